@@ -77,7 +77,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"internal/sentinel", "import _ \"embed\"\n//go:embed a\nvar x []byte", ""},
 		{"tests/integration", `import "time"; func TestX() { time.Sleep(1) }`, "TestX sleeps for luck"},
 		{"tests/integration", `import "time"; func TestX() { for !done() { time.Sleep(1) } }`, ""},
-		{"internal/proxy", `import "stolon/cmd/proxy"`, "don't know cmd/proxy"},
+		{"internal/proxy", `import "stolon/cmd/stolon-proxy"`, "don't know cmd/stolon-proxy"},
 		{"internal/proxy", `import "stolon/tests/harness"`, "don't know tests/harness"},
 	}
 	for _, tt := range tests {
