@@ -35,6 +35,7 @@ func TestBadCommandLines(t *testing.T) {
 		{append(cluster, "--lifeline-address", "192.0.2.1"), "--lifeline-address 192.0.2.1: listen"},
 		{append(cluster, "--store-endpoints", "ftp://a"), "cannot create cluster checker: cannot create kv store: endpoints scheme must be http or https"},
 		{append(cluster, "--metrics-listen-address", "nonsense"), "cannot serve metrics (--metrics-listen-address nonsense)"},
+		{append(cluster, "--metrics-listen-address=127.0.0.1:0", "--web-config-file=/none"), "invalid --web-config-file /none"},
 		{[]string{"--healthcheck"}, "--healthcheck needs the daemon's --metrics-listen-address"},
 		{[]string{"--healthcheck", "ready"}, `unknown argument "ready"; write --healthcheck=ready`},
 		{[]string{"--healthcheck=ready", "--metrics-listen-address=127.0.0.1:1"}, "--healthcheck at --metrics-listen-address 127.0.0.1:1: "},

@@ -6,9 +6,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/prometheus/common/config"
 
 	"stolon/internal/cluster"
 	"stolon/internal/lifeline"
@@ -90,12 +95,12 @@ type answer struct {
 
 // fetchAll gets a page of each daemon. It asks all at the same time, so that those that don't
 // answer take no longer than one.
-func fetchAll(daemons []server, page string) []answer {
+func (c *daemonClient) fetchAll(daemons []server, page string) []answer {
 	out := make([]answer, len(daemons))
 	var all sync.WaitGroup
 	for i, d := range daemons {
 		all.Go(func() {
-			out[i].text, out[i].err = d.fetch(page)
+			out[i].text, out[i].err = c.fetch(d, page)
 			if out[i].err != nil && page == "logs" {
 				out[i].err = fmt.Errorf("%w\n"+logElsewhere, out[i].err, d.Kind)
 			}
@@ -109,23 +114,64 @@ const (
 	fetchLimit  = 2 * time.Second
 	longestPage = 4 << 20 // bytes
 
-	logElsewhere = `Daemons of older versions and those with --serve-log=false serve no log. On the daemon's machine, "journalctl -u stolon-%s" or "docker logs CONTAINER" shows it.`
+	logElsewhere = `Only daemons with --serve-log serve their log. On the daemon's machine, "journalctl -u stolon-%s" or "docker logs CONTAINER" shows it.`
 )
 
-func (s server) fetch(page string) (string, error) {
+// daemonClient is a client of the daemons' HTTP ports.
+type daemonClient struct {
+	scheme string // http or https
+	client *http.Client
+}
+
+// newDaemonClient returns a client that is configured by configFile, which has the format of
+// promtool's --http.config.file; "" is no TLS and no credentials. The client uses HTTPS if the
+// file has a tls_config, and never falls back to HTTP, which would expose the password.
+func newDaemonClient(configFile string) (*daemonClient, error) {
+	conf := &config.HTTPClientConfig{}
+	if configFile != "" {
+		content, err := os.ReadFile(configFile)
+		if err != nil {
+			return nil, err
+		}
+		conf, err = config.LoadHTTPConfig(string(content))
+		if err != nil {
+			return nil, err
+		}
+		conf.SetDirectory(filepath.Dir(configFile))
+	}
+	conf.FollowRedirects = false
+
+	client, err := config.NewClientFromConfig(*conf, "stolonctl", config.WithKeepAlivesDisabled())
+	if err != nil {
+		return nil, err
+	}
+	client.Timeout = fetchLimit
+
+	if reflect.ValueOf(conf.TLSConfig).IsZero() {
+		return &daemonClient{scheme: "http", client: client}, nil
+	}
+	return &daemonClient{scheme: "https", client: client}, nil
+}
+
+func (c *daemonClient) fetch(s server, page string) (string, error) {
 	if s.err != nil {
 		return "", s.err
 	}
-	// Without the HTTP proxy of the environment, which is not for addresses of the cluster.
-	client := &http.Client{Timeout: fetchLimit, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + s.address + "/" + page)
+	resp, err := c.client.Get(c.scheme + "://" + s.address + "/" + page)
 	if err != nil {
 		return "", err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, longestPage))
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s answers %s", s.address, resp.Status)
+
+	switch resp.StatusCode {
+	case http.StatusOK:
+		text, err := io.ReadAll(io.LimitReader(resp.Body, longestPage))
+		return string(text), err
+	case http.StatusBadRequest:
+		return "", fmt.Errorf("%s requires TLS: give --http-config-file with a tls_config", s.address)
+	case http.StatusUnauthorized:
+		return "", fmt.Errorf("%s requires a password: give --http-config-file with a valid basic_auth", s.address)
+	default:
+		return "", fmt.Errorf("%s answers %s", s.address, resp.Status)
 	}
-	return string(text), err
 }

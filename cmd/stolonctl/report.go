@@ -23,17 +23,21 @@ import (
 )
 
 func (c *ctl) report() *cobra.Command {
-	var output string
+	var output, httpConfigFile string
 	cmd := &cobra.Command{
 		Use:   "report",
 		Short: "write an archive for a bug report, without secrets",
 		RunE: c.with(0, func(st *store.Client, _ []string) error {
+			client, err := newDaemonClient(httpConfigFile)
+			if err != nil {
+				return fmt.Errorf("invalid --http-config-file %s (see doc/metrics.md): %w", httpConfigFile, err)
+			}
 			title := c.fileName("stolon-report", c.now())
 			name := cmp.Or(output, title+".tar.gz")
 			if output == "-" {
-				return c.writeReport(st, title, c.stdout)
+				return c.writeReport(st, client, title, c.stdout)
 			}
-			if err := createFile("report", name, func(w io.Writer) error { return c.writeReport(st, title, w) }); err != nil {
+			if err := createFile("report", name, func(w io.Writer) error { return c.writeReport(st, client, title, w) }); err != nil {
 				return err
 			}
 			fmt.Fprintf(c.stdout, "%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the keepers (journalctl -u stolon-keeper), or where log_directory says.\n", name)
@@ -41,6 +45,8 @@ func (c *ctl) report() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "", `file to write, "-" for standard output (default stolon-report-CLUSTER-TIME.tar.gz)`)
+	cmd.Flags().StringVar(&httpConfigFile, "http-config-file", "",
+		"file with the TLS settings and credentials for daemons that have a --web-config-file, in promtool's format")
 	return cmd
 }
 
@@ -63,8 +69,8 @@ func createFile(what, name string, write func(io.Writer) error) error {
 }
 
 // writeReport writes the archive to to. All files are in a directory named title.
-func (c *ctl) writeReport(st *store.Client, title string, to io.Writer) error {
-	b, err := c.gather(st)
+func (c *ctl) writeReport(st *store.Client, client *daemonClient, title string, to io.Writer) error {
+	b, err := c.gather(st, client)
 	if err != nil {
 		return err
 	}
@@ -95,7 +101,7 @@ func (b *bundle) add(name, text string, err error) {
 }
 
 // gather collects the files. It fails only if the store doesn't answer.
-func (c *ctl) gather(st *store.Client) (*bundle, error) {
+func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
 	ctx, cancel := c.request()
 	defer cancel()
 	snap, err := st.List(ctx, st.Base())
@@ -122,7 +128,7 @@ func (c *ctl) gather(st *store.Client) (*bundle, error) {
 	b.add("stolonctl.version", daemon.Version+"\n", nil)
 	daemons := servers(state)
 	for _, page := range []string{"metrics", "logs"} {
-		for i, a := range fetchAll(daemons, page) {
+		for i, a := range client.fetchAll(daemons, page) {
 			b.add(page+"/"+daemons[i].name()+".txt", scrub.Text(a.text), a.err)
 		}
 	}

@@ -179,8 +179,12 @@ func TestAReportSaysWhereMissingLogsAre(t *testing.T) {
 		t.Errorf("the older one's metrics are missing: %q", files)
 	}
 
+	client, err := newDaemonClient("")
+	if err != nil {
+		t.Fatal(err)
+	}
 	start := time.Now()
-	fetchAll(slices.Repeat([]server{{address: hangs.Addr().String()}}, 20), "logs")
+	client.fetchAll(slices.Repeat([]server{{address: hangs.Addr().String()}}, 20), "logs")
 	if took := time.Since(start); took > 10*fetchLimit {
 		t.Errorf("twenty daemons that hang took %s", took)
 	}

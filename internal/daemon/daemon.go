@@ -5,22 +5,16 @@ package daemon
 import (
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"stolon/internal/cluster"
-	"stolon/internal/health"
 	"stolon/internal/lifeline"
 )
 
@@ -85,31 +79,4 @@ func Metrics(clusterName, component string) (*prometheus.Registry, error) {
 		}
 	}
 	return r, nil
-}
-
-// ServeMetrics listens on address, "" being nowhere. serve then serves r at
-// /metrics, h beside it, and what else there is on mux, until ctx ends, or returns the
-// error that ended it before; call it.
-func ServeMetrics(ctx context.Context, address string, mux *http.ServeMux, r *prometheus.Registry, h *health.Health) (serve func() error, err error) {
-	if address == "" {
-		return func() error { <-ctx.Done(); return nil }, nil
-	}
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("cannot serve metrics (--metrics-listen-address %s): %w", address, err)
-	}
-	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(r, promhttp.HandlerFor(r, promhttp.HandlerOpts{})))
-	h.Serve(mux)
-	srv := &http.Server{
-		Handler: mux, ConnState: new(visitors).note,
-		ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute,
-	}
-	return func() error {
-		stop := context.AfterFunc(ctx, func() { srv.Close() })
-		defer stop()
-		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("serve metrics on %s: %w", address, err)
-		}
-		return nil
-	}, nil
 }

@@ -161,7 +161,7 @@ func TestMetrics(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	address := freePort(t)
-	serve, err := daemon.ServeMetrics(ctx, address, http.NewServeMux(), r, health.New())
+	serve, err := daemon.ServeMetrics(ctx, daemon.HTTPOptions{Address: address}, http.NewServeMux(), r, health.New())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func TestMetrics(t *testing.T) {
 	if status, _ := get(t, "http://"+address+"/"); status != http.StatusNotFound {
 		t.Errorf("GET /: status %d, want 404", status)
 	}
-	if _, err := daemon.ServeMetrics(t.Context(), address, http.NewServeMux(), r, health.New()); err == nil || !strings.Contains(err.Error(), "--metrics-listen-address "+address) {
+	if _, err := daemon.ServeMetrics(t.Context(), daemon.HTTPOptions{Address: address}, http.NewServeMux(), r, health.New()); err == nil || !strings.Contains(err.Error(), "--metrics-listen-address "+address) {
 		t.Errorf("a used address: error %v, which should name flag and address", err)
 	}
 	cancel()
@@ -190,7 +190,7 @@ func TestMetrics(t *testing.T) {
 
 func TestWithoutAnAddressNothingIsServed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	serve, err := daemon.ServeMetrics(ctx, "", nil, nil, nil)
+	serve, err := daemon.ServeMetrics(ctx, daemon.HTTPOptions{}, nil, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"crypto/tls"
 	"net"
 	"net/http"
 	"slices"
@@ -32,7 +33,7 @@ func (v *visitors) note(conn net.Conn, s http.ConnState) {
 	case s == http.StateNew:
 		if len(v.here) >= mostVisitors {
 			oldest := max(0, slices.IndexFunc(v.here, func(o visitor) bool { return !o.busy }))
-			v.here[oldest].conn.Close()
+			abort(v.here[oldest].conn)
 			v.here = slices.Delete(v.here, oldest, oldest+1)
 		}
 		v.here = append(v.here, visitor{conn: conn})
@@ -42,4 +43,12 @@ func (v *visitors) note(conn net.Conn, s http.ConnState) {
 	default:
 		v.here[i].busy = s == http.StateActive
 	}
+}
+
+// abort closes conn without TLS's closing alert, which would wait for a peer that doesn't read.
+func abort(conn net.Conn) {
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	conn.Close()
 }

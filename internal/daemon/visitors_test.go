@@ -24,7 +24,7 @@ func TestIdleVisitorsKeepNobodyOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	serve, err := ServeMetrics(ctx, address, http.NewServeMux(), r, health.New())
+	serve, err := ServeMetrics(ctx, HTTPOptions{Address: address}, http.NewServeMux(), r, health.New())
 	if err != nil {
 		t.Fatal(err)
 	}

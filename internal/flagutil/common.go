@@ -32,11 +32,12 @@ type Common struct {
 	LogLevel        string
 
 	// Of the daemons.
-	LogColor    bool
-	LogFormat   string
-	Debug       bool
-	ServeLog    bool
-	HealthCheck healthCheck
+	LogColor      bool
+	LogFormat     string
+	Debug         bool
+	ServeLog      bool
+	WebConfigFile string
+	HealthCheck   healthCheck
 }
 
 // Add adds the flags that every program has.
@@ -64,7 +65,10 @@ func (c *Common) AddDaemon(fs *pflag.FlagSet) {
 	fs.StringVar(&c.LogFormat, logFormat, "text", "text, or json for one object per line")
 	fs.BoolVar(&c.Debug, "debug", false, "the same as --log-level=debug")
 	_ = fs.MarkDeprecated("debug", "use --log-level=debug instead") // the flag exists
-	fs.BoolVar(&c.ServeLog, "serve-log", true, "serve the latest lines of this process's log at --metrics-listen-address, for \"stolonctl report\"")
+	fs.BoolVar(&c.ServeLog, "serve-log", false,
+		`serve the latest lines of this process's log at /logs of --metrics-listen-address, for "stolonctl report"`)
+	fs.StringVar(&c.WebConfigFile, "web-config-file", "",
+		"file that enables TLS and authentication at --metrics-listen-address, in the format of Prometheus exporters")
 	c.HealthCheck.addFlag(fs)
 }
 

@@ -46,7 +46,11 @@ func (c *Common) checkHealth(ctx context.Context, cmd *cobra.Command) error {
 	if c.HealthCheck == checkReady {
 		question = health.Ready
 	}
-	if err := health.Ask(ctx, c.MetricsAddress, question); err != nil {
+	ask := health.Ask
+	if c.WebConfigFile != "" {
+		ask = health.AskLocal
+	}
+	if err := ask(ctx, c.MetricsAddress, question); err != nil {
 		return fmt.Errorf("--healthcheck at --metrics-listen-address %s: %w", c.MetricsAddress, err)
 	}
 	fmt.Fprintln(cmd.OutOrStdout(), "ok")

@@ -175,7 +175,8 @@ func (d Daemon) Run(ctx context.Context, c *Common, loop func(context.Context, P
 	if d.recent != nil {
 		mux.Handle("GET /logs", d.recent)
 	}
-	serve, err := daemon.ServeMetrics(ctx, c.MetricsAddress, mux, registry, h)
+	port := daemon.HTTPOptions{Address: c.MetricsAddress, WebConfigFile: c.WebConfigFile, Log: d.log}
+	serve, err := daemon.ServeMetrics(ctx, port, mux, registry, h)
 	if err != nil {
 		return err
 	}

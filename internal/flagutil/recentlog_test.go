@@ -101,7 +101,7 @@ func serving(t *testing.T, flags ...string) (status int, served, printed string)
 
 func TestADaemonServesItsLog(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
-		status, served, printed := serving(t, "--log-color", "--log-format="+format)
+		status, served, printed := serving(t, "--serve-log", "--log-color", "--log-format="+format)
 		want := "20 % done"
 		if status != http.StatusOK || !strings.Contains(served, want) || strings.Contains(served, "not logged") || strings.Contains(served, "\x1b") {
 			t.Errorf("as %s it serves status %d, %q, want %q and no colour", format, status, served, want)
@@ -113,7 +113,7 @@ func TestADaemonServesItsLog(t *testing.T) {
 			t.Errorf("as %s it prints %q, want the line once", format, printed)
 		}
 	}
-	if status, served, printed := serving(t, "--serve-log=false"); status != http.StatusNotFound || !strings.Contains(printed, "data restore command") {
-		t.Errorf("with --serve-log=false it serves status %d, %q, and prints %q", status, served, printed)
+	if status, served, printed := serving(t); status != http.StatusNotFound || !strings.Contains(printed, "data restore command") {
+		t.Errorf("by default it serves status %d, %q, and prints %q", status, served, printed)
 	}
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -61,6 +62,36 @@ func (h *Health) stalledLoops() string {
 // Ask asks the daemon that serves its metrics at address, as that was given to it.
 // The error says what is wrong with it, nil that the answer is yes.
 func Ask(ctx context.Context, address string, q Question) error {
+	return query(ctx, address, q, new(net.Dialer).DialContext)
+}
+
+// ListenLocal opens the socket that AskLocal connects to, for the daemon whose HTTP port is at
+// address. It is an abstract Unix socket: like a loopback address it can be reached only from the
+// same network namespace, and it needs no writable directory.
+func ListenLocal(ctx context.Context, address string) (net.Listener, error) {
+	address, err := reach(address)
+	if err != nil {
+		return nil, err
+	}
+	return new(net.ListenConfig).Listen(ctx, "unix", localSocket(address))
+}
+
+// AskLocal is Ask for a daemon that has called ListenLocal.
+func AskLocal(ctx context.Context, address string, q Question) error {
+	return query(ctx, address, q, func(ctx context.Context, _, address string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", localSocket(address))
+	})
+}
+
+// localSocket returns the name of the socket for an address that reach has returned. A host name
+// may be longer than a socket's name, so it is hashed.
+func localSocket(address string) string {
+	return fmt.Sprintf("@stolon-health-%.8x", sha256.Sum256([]byte(address)))
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func query(ctx context.Context, address string, q Question, dial dialFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
 	address, err := reach(address)
@@ -72,7 +103,7 @@ func Ask(ctx context.Context, address string, q Question) error {
 		return err
 	}
 	// No proxy of the environment lies between a daemon and itself.
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}).Do(req)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s does not answer within %s", address, answerLimit)
 	}
@@ -86,6 +117,8 @@ func Ask(ctx context.Context, address string, q Question) error {
 		return fmt.Errorf("read the answer of %s: %w", address, err)
 	case resp.StatusCode == http.StatusNotFound:
 		return fmt.Errorf("%s has no %s: is it the address of a stolon daemon of this version?", address, q)
+	case resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusUnauthorized:
+		return fmt.Errorf("%s requires TLS or a password: add the daemon's --web-config-file", address)
 	case resp.StatusCode != http.StatusOK:
 		return errors.New(strings.TrimSpace(string(body)))
 	}

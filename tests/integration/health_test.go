@@ -149,7 +149,7 @@ func TestALoopThatStandsStillIsNotAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command(d.program, d.flag(), "--cluster-name=test", "--store-backend="+c.Server.Backend, "--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
+	cmd := exec.Command(d.program, d.flag(), "--serve-log", "--cluster-name=test", "--store-backend="+c.Server.Backend, "--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
 	cmd.Stderr = write
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ func TestAReportHasLogsWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	address := fmt.Sprintf("127.0.0.1:%d", servers.Port(t))
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: func(k *harness.Keeper) {
-		k.Flags = append(k.Flags, "--metrics-listen-address="+address)
+		k.Flags = append(k.Flags, "--metrics-listen-address="+address, "--serve-log=true")
 	}})
 	k := c.Keepers[0]
 	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{

@@ -1,0 +1,147 @@
+//go:build integration
+
+package integration
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"stolon/tests/certs"
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+// With TLS, client certificates and a password, no path of any daemon answers a client that lacks
+// one of them, while --healthcheck and "stolonctl report" keep working.
+func TestWebConfigProtectsEveryPath(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name, content string) string {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	ca := certs.New(t, dir, "ca")
+	ca.Sign("server")
+	clientCert, clientKey := ca.Sign("client")
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	webConfig := "--web-config-file=" + write("web.yaml", `
+tls_server_config:
+  {cert_file: server.crt, key_file: server.key, client_auth_type: RequireAndVerifyClientCert, client_ca_file: ca.pem}
+basic_auth_users: {monitor: "`+string(hash)+`"}`)
+	httpConfig := write("client.yaml", `
+tls_config: {ca_file: ca.pem, cert_file: client.crt, key_file: client.key}
+basic_auth: {username: monitor, password: secret}`)
+
+	var daemons []checked
+	flags := func(name, program string) []string {
+		d := checked{name, os.Getenv(program), fmt.Sprintf("127.0.0.1:%d", servers.Port(t))}
+		daemons = append(daemons, d)
+		return []string{d.flag(), webConfig, "--serve-log=true"}
+	}
+	c := harness.New(t)
+	keeper := c.AddKeeper()
+	keeper.Flags = append(keeper.Flags, flags("keeper", "STKEEPER_BIN")...)
+	keeper.Start()
+	sentinel := c.AddSentinel(c.WriteSpec(harness.Quick(nil)))
+	sentinel.Flags = flags("sentinel", "STSENTINEL_BIN")
+	sentinel.Start()
+	proxy := c.AddProxy()
+	proxy.Flags = flags("proxy", "STPROXY_BIN")
+	proxy.Start()
+	c.AwaitHealthy(3*soon, 1)
+
+	awaitReady := func(d checked) {
+		t.Helper()
+		harness.Await(t, soon, d.name+" is ready", func() (string, bool) {
+			out, err := exec.Command(d.program, "--healthcheck=ready", d.flag(), webConfig).CombinedOutput()
+			return string(out), err == nil
+		})
+	}
+
+	pair, err := tls.LoadX509KeyPair(clientCert, clientKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	if pem, err := os.ReadFile(ca.File); err != nil || !roots.AppendCertsFromPEM(pem) {
+		t.Fatalf("read %s: %v", ca.File, err)
+	}
+	served := func(url string, certificates ...tls.Certificate) bool {
+		conf := &tls.Config{RootCAs: roots, Certificates: certificates}
+		client := &http.Client{Timeout: soon, Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
+		resp, err := client.Get(url)
+		if err != nil {
+			return false
+		}
+		resp.Body.Close()
+		return resp.StatusCode == http.StatusOK
+	}
+	for _, d := range daemons {
+		awaitReady(d)
+		if out, ok := d.says("--healthcheck"); ok || !strings.Contains(out, "--web-config-file") {
+			t.Errorf("%s --healthcheck without the flag prints %q, want an error that names it", d.name, out)
+		}
+		paths := []string{"/metrics", "/logs", "/healthz", "/readyz"}
+		if d.name == "sentinel" {
+			paths = append(paths, "/")
+		}
+		for _, path := range paths {
+			target := d.address + path
+			if !served("https://monitor:secret@"+target, pair) {
+				t.Errorf("%s doesn't serve %s with all credentials", d.name, path)
+			}
+			for lacking, got := range map[string]bool{
+				"TLS":                  served("http://monitor:secret@" + target),
+				"a client certificate": served("https://monitor:secret@" + target),
+				"a password":           served("https://"+target, pair),
+				"the right password":   served("https://monitor:wrong@"+target, pair),
+			} {
+				if got {
+					t.Errorf("%s serves %s without %s", d.name, path, lacking)
+				}
+			}
+		}
+	}
+
+	report := func(tarFlag string, args ...string) string {
+		t.Helper()
+		archive := filepath.Join(t.TempDir(), "report.tar.gz")
+		c.Ctl(append([]string{"report", "-o", archive}, args...)...)
+		out, err := exec.Command("tar", tarFlag, "-f", archive).CombinedOutput()
+		if err != nil {
+			t.Fatalf("tar: %v: %s", err, out)
+		}
+		return string(out)
+	}
+	names := report("-tz", "--http-config-file", httpConfig)
+	if strings.Contains(names, ".missing") || strings.Count(names, "/logs/") != len(daemons) {
+		t.Errorf("the report has the files\n%s\nwant the metrics and logs of all daemons", names)
+	}
+	if !strings.Contains(report("-xzO"), "--http-config-file") {
+		t.Error("a report without credentials doesn't name --http-config-file")
+	}
+
+	// An invalid file closes the port, and must not get the daemons restarted.
+	write("web.yaml", "basic_auth_user: {}")
+	for _, d := range daemons {
+		if served("https://monitor:secret@"+d.address+"/metrics", pair) {
+			t.Errorf("%s serves /metrics with an invalid web configuration", d.name)
+		}
+		awaitReady(d)
+	}
+}
