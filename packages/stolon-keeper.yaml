@@ -39,6 +39,9 @@ contents:
     dst: /usr/share/man/man1/stolon-keeper.1.gz
     expand: true
     file_info: {mode: 0644}
+  - src: NOTICE
+    dst: /usr/share/doc/stolon-keeper/NOTICE
+    file_info: {mode: 0644}
   - src: LICENSE
     dst: /usr/share/doc/stolon-keeper/copyright
     file_info: {mode: 0644}

@@ -30,6 +30,9 @@ contents:
     dst: /usr/share/man/man1/stolon-sentinel.1.gz
     expand: true
     file_info: {mode: 0644}
+  - src: NOTICE
+    dst: /usr/share/doc/stolon-sentinel/NOTICE
+    file_info: {mode: 0644}
   - src: LICENSE
     dst: /usr/share/doc/stolon-sentinel/copyright
     file_info: {mode: 0644}

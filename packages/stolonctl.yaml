@@ -34,6 +34,9 @@ contents:
     dst: /usr/share/man/man1/
     expand: true
     file_info: {mode: 0644}
+  - src: NOTICE
+    dst: /usr/share/doc/stolonctl/NOTICE
+    file_info: {mode: 0644}
   - src: LICENSE
     dst: /usr/share/doc/stolonctl/copyright
     file_info: {mode: 0644}
