@@ -97,7 +97,7 @@ func (l *login) readFile(log *zap.Logger) error {
 	what := map[string]string{"repl": "pg replication user", "su": "pg superuser"}[l.kind]
 	fi, err := os.Stat(l.file)
 	if err == nil {
-		if fi.Mode().Perm()&0o077 != 0 {
+		if secretTooOpen(ownerOf(fi), fi.Mode()) {
 			log.Warn("password file permissions are too open: chmod 0600 it", zap.String("file", l.file), zap.Stringer("mode", fi.Mode().Perm()))
 		}
 		var b []byte

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
@@ -45,12 +44,15 @@ func (o *options) makeDataDir(log *zap.Logger) error {
 		log.Warn("other users of this machine can replace PostgreSQL's data: let the data dir belong to the user who runs the keeper, with mode 0700",
 			zap.String("directory", o.dataDir), zap.Int("owner", owner), zap.Stringer("mode", mode))
 	}
-	return o.preparePostgresDir()
+	return o.preparePostgresDir(log)
 }
 
 // preparePostgresDir sees to the owner and mode of a directory for PostgreSQL's
 // data that is there already. One that is empty is made what it has to be.
-func (o *options) preparePostgresDir() error {
+func (o *options) preparePostgresDir(log *zap.Logger) error {
+	if err := restrictDataDirs(o.dataDir, log); err != nil {
+		return fmt.Errorf("data dir (--data-dir): %w", err)
+	}
 	dir := filepath.Join(o.dataDir, "postgres")
 	owner, mode, err := ownerAndMode(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,7 +65,7 @@ func (o *options) preparePostgresDir() error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("data dir (--data-dir): %w", err)
-	case owner == os.Geteuid() && mode.Perm()&0o027 == 0 && mode.Perm()&0o700 == 0o700:
+	case owner == os.Geteuid() && !dataDirTooOpen(mode) && mode.Perm()&0o700 == 0o700:
 		return nil
 	case empty && (unix.Rmdir(dir) == nil || os.Chmod(dir, 0o700) == nil):
 		return nil // initdb makes what is missing
@@ -90,7 +92,7 @@ func ownerAndMode(path string) (uid int, mode fs.FileMode, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	return int(fi.Sys().(*syscall.Stat_t).Uid), fi.Mode(), nil
+	return ownerOf(fi), fi.Mode(), nil
 }
 
 // checkWALDir refuses a directory that isn't there, because that is a disk that

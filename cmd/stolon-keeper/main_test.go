@@ -277,7 +277,7 @@ func TestTheDataDirIsMadeAndChecked(t *testing.T) {
 
 	pgdata := filepath.Join(dir, "postgres")
 	must(os.Mkdir(pgdata, 0o755))
-	accepted("an empty PostgreSQL directory", "")
+	accepted("an empty PostgreSQL directory", "revoking access")
 	must(os.MkdirAll(filepath.Join(pgdata, "pg_wal"), 0o755))
 	accepted("one with an empty pg_wal", "")
 	if _, err := os.Stat(filepath.Join(pgdata, "pg_wal")); !errors.Is(err, fs.ErrNotExist) {
@@ -291,7 +291,7 @@ func TestTheDataDirIsMadeAndChecked(t *testing.T) {
 		t.Errorf("the link to the WAL is gone: %v", err)
 	}
 	must(os.Chmod(pgdata, 0o755))
-	refused("a PostgreSQL directory for everybody, with data")
+	accepted("a PostgreSQL directory for everybody, with data", "revoking access")
 	must(os.Chmod(pgdata, 0o700))
 	if os.Geteuid() == 0 {
 		must(os.Chown(dir, 12345, 12345))

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/pflag"
 
@@ -58,12 +57,7 @@ func (l *login) checkCert(t tls) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
-	// As libpq has it: root's may be read by a group.
-	open := fi.Mode().Perm() & 0o077
-	if st, ok := fi.Sys().(*syscall.Stat_t); ok && st.Uid == 0 && os.Geteuid() != 0 {
-		open = fi.Mode().Perm() & 0o037
-	}
-	if open != 0 {
+	if secretTooOpen(ownerOf(fi), fi.Mode()) {
 		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", key, l.key, fi.Mode().Perm())
 	}
 	return nil
