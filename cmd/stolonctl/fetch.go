@@ -114,7 +114,7 @@ const (
 	fetchLimit  = 2 * time.Second
 	longestPage = 4 << 20 // bytes
 
-	logElsewhere = `Only daemons with --serve-log serve their log. On the daemon's machine, "journalctl -u stolon-%s" or "docker logs CONTAINER" shows it.`
+	logElsewhere = `Only daemons with --serve-log serve their log. It is the standard error of stolon-%s.`
 )
 
 // daemonClient is a client of the daemons' HTTP ports.

@@ -25,15 +25,16 @@ func (c *ctl) removekeeper() *cobra.Command {
 				return fmt.Sprintf("keeper %s is running, so it registers again within seconds and gets a new copy of the master's data", uid)
 			}, true, nil
 		case !stop:
-			return nil, false, fmt.Errorf("keeper %[1]s is running, so it would register again within seconds. Stop it first (systemctl disable --now stolon-keeper), "+
-				"or run \"stolonctl removekeeper --stop %[1]s\". To give it a new copy of the master's data, run \"stolonctl reinit %[1]s\"", uid)
+			return nil, false, fmt.Errorf("keeper %[1]s is running, so it would register again within seconds. Stop it first, "+
+				"or run \"stolonctl removekeeper --stop %[1]s\". To give it a new copy of the master's data, "+
+				"run \"stolonctl reinit %[1]s\". %[2]s", uid, k.Location.Disable())
 		}
 		if ok, err := c.quit(st, uid, yes); err != nil || !ok {
 			return nil, false, err
 		}
 		return func() string {
-			return fmt.Sprintf("keeper %s has stopped and is removed. Its data stays on its machine. Make sure that nothing starts it again, or it will register again: "+
-				"systemctl disable stolon-keeper, or remove its container", uid)
+			return fmt.Sprintf("keeper %s has stopped and is removed. Its data stays on its machine. "+
+				"Make sure that nothing starts it again, or it will register again. %s", uid, k.Location.Disable())
 		}, true, nil
 	}, func(cd *cluster.ClusterData, uid string) error {
 		if db := cd.DBOf(uid); db != nil {
@@ -93,7 +94,8 @@ func whyNotQuit(p picture, uid string) error {
 	case p.Report.Master == uid:
 		return fmt.Errorf(`keeper %s has the master; run "stolonctl switchover" first`, uid)
 	case !p.State.Keepers[uid].Features.Has(cluster.Quitting):
-		return fmt.Errorf("keeper %s runs a version that doesn't support this; stop it on its machine (systemctl disable --now stolon-keeper)", uid)
+		return fmt.Errorf("keeper %s runs a version that doesn't support this. %s",
+			uid, p.Report.Locate(report.KeeperKind, uid).Disable())
 	case db != nil && decide.Awaited(p.State.Data, db.UID) && !decide.Replaceable(p.State.Data, db.UID):
 		return fmt.Errorf("commits wait for the standby of keeper %s, and no other standby can take its place, so all writes would wait; start another keeper first", uid)
 	}

@@ -42,7 +42,7 @@ func TestAKeeperThatRunsIsStoppedBeforeItIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.load("async")
-		b.fails("not stopped: keeper keeper2 runs a version that doesn't support this; stop it on its machine", "", "removekeeper", "--stop", "keeper2")
+		b.fails("not stopped: keeper keeper2 runs a version that doesn't support this. End its process", "", "removekeeper", "--stop", "keeper2")
 		b.modern()
 		if r := b.run("", "removekeeper", "--stop", "keeper2"); r.code != 1 || !strings.Contains(r.errout, "not stopped: its keeper has not answered within 30s") || b.data().Keepers["keeper2"] == nil {
 			t.Errorf("removekeeper --stop without an answer: %+v", r)

@@ -40,7 +40,7 @@ func (c *ctl) report() *cobra.Command {
 			if err := createFile("report", name, func(w io.Writer) error { return c.writeReport(st, client, title, w) }); err != nil {
 				return err
 			}
-			fmt.Fprintf(c.stdout, "%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the keepers (journalctl -u stolon-keeper), or where log_directory says.\n", name)
+			fmt.Fprintf(c.stdout, "%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the keepers, or where log_directory says.\n", name)
 			return nil
 		}),
 	}

@@ -13,6 +13,8 @@ type Program struct {
 	Host string `json:"host,omitempty"`
 	// Metrics is where it serves them, as --metrics-listen-address says; "" is nowhere.
 	Metrics string `json:"metrics,omitempty"`
+	// Supervisor is what starts and stops the process.
+	Supervisor Supervisor `json:"supervisor,omitzero"`
 }
 
 // Checkup is what a keeper finds out about its machine and its instance once a minute.

@@ -23,7 +23,13 @@ var Version = "No version defined at build time"
 
 // Program returns what a daemon publishes of itself; metrics is where it serves them.
 func Program(metrics string) cluster.Program {
-	return cluster.Program{Version: Version, Machine: lifeline.Machine(), Host: lifeline.Host(), Metrics: metrics}
+	return cluster.Program{
+		Version:    Version,
+		Machine:    lifeline.Machine(),
+		Host:       lifeline.Host(),
+		Metrics:    metrics,
+		Supervisor: currentSurroundings().supervisor(),
+	}
 }
 
 // Context ends with the first SIGINT or SIGTERM. The second one calls force,

@@ -73,7 +73,7 @@ func archiving(f Facts) []Finding {
 			report.Step{Do: "set archive_command in pgParameters, or archive_mode to off"})
 	case c.ArchivingFails && c.Unarchived > 0:
 		return find(Warning, "archiving-fails", fmt.Sprintf("archive_command fails on the master %s, and %d WAL files wait to be archived. They are missing from backups, and fill the disk.", f.Report.Master, c.Unarchived),
-			report.Step{Do: "find the cause in PostgreSQL's log", Command: "journalctl -u stolon-keeper"})
+			f.Report.Locate(report.KeeperKind, f.Report.Master).ShowLog("find the cause in PostgreSQL's log"))
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func standbySettings(f Facts) []Finding {
 		}
 		if len(less) > 0 {
 			out = append(out, find(Warning, "standby-has-lower-limits", fmt.Sprintf("Keeper %s has lower limits than the master: %s. It may stop replaying WAL, and as the master it would refuse clients.", k.UID, strings.Join(less, ", ")),
-				report.Step{Do: "restart its PostgreSQL if the parameter waits for a restart; otherwise read its log", Command: "journalctl -u stolon-keeper"})...)
+				k.Location.ShowLog("restart its PostgreSQL if the parameter waits for a restart; otherwise read its log"))...)
 		}
 	}
 	return out

@@ -106,7 +106,7 @@ func spares(f Facts) []Finding {
 	}{{report.SentinelKind, "a failed master is not replaced"}, {report.ProxyKind, "clients can't connect"}} {
 		if all := of(k.kind, f.processes()); len(all) == 1 {
 			out = append(out, find(Warning, report.Code("one-"+k.kind), fmt.Sprintf("There is only one %s, %s. While it is down, %s.", k.kind, all[0].UID, k.then),
-				report.Step{Do: "start a second one on another machine", Command: "systemctl start stolon-" + string(k.kind)})...)
+				f.Report.Locate(k.kind, all[0].UID).AddReplica())...)
 		}
 	}
 	return out
@@ -136,11 +136,18 @@ func lifelines(f Facts) []Finding {
 
 // proxies finds proxies that are running but may not forward clients yet.
 func proxies(f Facts) []Finding {
+	leader := f.Report.Locate(report.SentinelKind, "")
+	for _, s := range f.Report.Sentinels {
+		if s.State == report.Leading {
+			leader = f.Report.Locate(report.SentinelKind, s.UID)
+		}
+	}
+
 	var out []Finding
 	for _, p := range f.Report.Proxies {
 		if p.State == report.NotEnabled {
 			out = append(out, find(Warning, "proxy-not-enabled", fmt.Sprintf("Proxy %s is running, but no sentinel has enabled it yet, so its clients can't connect.", p.UID),
-				report.Step{Do: "find the cause in the leading sentinel's log, if this lasts", Command: "journalctl -u stolon-sentinel"})...)
+				leader.ShowLog("find the cause, if this lasts, in the leading sentinel's log"))...)
 		}
 	}
 	return out

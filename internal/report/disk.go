@@ -20,7 +20,7 @@ func diskProblems(in In) []Problem {
 	fsync, free := in.Data.Cluster.Spec.Settings().DiskLimits()
 	for _, uid := range cluster.SortedKeys(in.Keepers) {
 		for _, d := range in.Keepers[uid].DegradedDisks {
-			p := Problem{Next: []Step{{"see the kernel's messages about it", "journalctl -k"}}}
+			p := Problem{Next: []Step{{"see the kernel's messages about it on its machine", "dmesg"}}}
 			switch d.State {
 			case cluster.DiskHangs:
 				p.Code, p.Text = DiskHangs, "hangs: writes never return"
@@ -28,10 +28,11 @@ func diskProblems(in In) []Problem {
 				p.Code, p.Text = DiskFails, "fails: it refuses writes"
 			case cluster.DiskFull:
 				p.Code, p.Text = DiskFull, fmt.Sprintf("has less than %d %% free. PostgreSQL stops when it is full", free)
-				p.Next = []Step{{"see what uses the space", "du -xh --max-depth=2 " + d.Path}}
+				keeper := supervisorsOf(in).resolve(KeeperKind, uid, "")
+				p.Next = []Step{keeper.Exec("see what uses the space", "du -xh --max-depth=2 "+d.Path)}
 			case cluster.DiskSlow:
 				p.Code, p.Text = DiskSlow, fmt.Sprintf("is slow: it takes longer than %s to store a block", fsync)
-				p.Next = []Step{{"see what is using it", "iostat -x 5"}}
+				p.Next = []Step{{"see what is using it on its machine", "iostat -x 5"}}
 			default:
 				continue // a state that a later version has added
 			}

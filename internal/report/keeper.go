@@ -39,6 +39,8 @@ type Keeper struct {
 	// Priority is the keeper's --priority, by which a master is preferred; 0 if it can't be
 	// master.
 	Priority int `json:"priority"`
+	// Location is where the keeper runs.
+	Location Location `json:"-"`
 
 	detailTold  bool // a problem already contains Detail
 	lowersLimit bool // see the method

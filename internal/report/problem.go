@@ -54,15 +54,19 @@ const (
 	ClusterDataWrong Code = "cluster-data-unusable"
 )
 
+// String returns the step as a sentence without a full stop, which would be copied with the command.
+func (s Step) String() string {
+	if s.Command == "" {
+		return strings.TrimSuffix(sentence(s.Do), ".")
+	}
+	return "To " + s.Do + ": " + s.Command
+}
+
 // String returns the problem in one line.
 func (p Problem) String() string {
 	text := strings.TrimSuffix(p.Text, ".")
 	for _, s := range p.Next {
-		if s.Command == "" {
-			text += ". " + strings.TrimSuffix(sentence(s.Do), ".")
-		} else {
-			text += ". To " + s.Do + ": " + s.Command
-		}
+		text += ". " + s.String()
 	}
 	if text+"." == p.Text {
 		return p.Text
@@ -106,23 +110,15 @@ func (r *reader) problems(rep Report) []Problem {
 	return append(out, Recorded(r.In)...)
 }
 
-// on returns "on" and the address of a keeper's machine, if it is known.
-func on(k Keeper) string {
-	if k.Address == "" {
-		return "on its machine"
-	}
-	return "on " + k.Address[:strings.LastIndex(k.Address, ":")]
-}
-
 // start returns the first step for a keeper that no longer reports.
 func start(k Keeper) Step {
 	if k.State == KeeperSilence {
-		return Step{"see whether it is running " + on(k), "systemctl status stolon-keeper"}
+		return k.Location.inspect()
 	}
-	return Step{"start it " + on(k), "systemctl start stolon-keeper"}
+	return k.Location.restart()
 }
 
-func readLog(k Keeper) Step { return Step{"read its log " + on(k), "journalctl -u stolon-keeper"} }
+func readLog(k Keeper) Step { return k.Location.ShowLog("read its log") }
 
 // ended says how the keeper has gone, and when.
 func (k Keeper) ended() string {
@@ -303,7 +299,7 @@ func (r *reader) stalledCopies(rep Report) []Problem {
 			continue
 		}
 		out = append(out, Problem{NoProgress, fmt.Sprintf("Keeper %s is %s, but has shown no progress for %s. It may hang, or just be slow.", k.UID, doing, Ago(since)),
-			[]Step{{"see what it is doing " + on(k), "ps -o etime,args -u postgres"}, readLog(k)}})
+			[]Step{k.Location.listChildren(), readLog(k)}})
 	}
 	return out
 }
@@ -365,17 +361,17 @@ func (r *reader) allWithoutWAL(rep Report) []Problem {
 func (r *reader) processProblems(rep Report) []Problem {
 	var out []Problem
 	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State != SilentState && p.State != Gone }) {
-		out = append(out, Problem{NoProxy, "No proxy reports, so clients can't connect.", []Step{{"start one, also if it hangs", "systemctl restart stolon-proxy"}}})
+		out = append(out, Problem{NoProxy, "No proxy reports, so clients can't connect.", []Step{rep.Locate(ProxyKind, "").reviveAny()}})
 	} else {
 		for _, p := range rep.Proxies {
 			if p.State == SilentState {
 				out = append(out, Problem{ProxyGone, fmt.Sprintf("Proxy %s has been silent for %s. Its clients may fail, and a change of master may have to wait for it.", p.UID, Ago(time.Duration(deref(p.LastSeen)))),
-					[]Step{{"see whether it is running on its machine", "systemctl status stolon-proxy"}}})
+					[]Step{rep.Locate(ProxyKind, p.UID).inspect()}})
 			}
 		}
 	}
 	if r.Leader == "" {
-		out = append(out, Problem{NoSentinel, "No sentinel is leading, so a master that fails now is not replaced.", []Step{{"start one, also if it hangs", "systemctl restart stolon-sentinel"}}})
+		out = append(out, Problem{NoSentinel, "No sentinel is leading, so a master that fails now is not replaced.", []Step{rep.Locate(SentinelKind, "").reviveAny()}})
 	}
 	return out
 }

@@ -65,6 +65,8 @@ type Report struct {
 	// ClockOffset is by how much the reader's clock is ahead of the cluster's, if that is more
 	// than a few seconds. All times in the report are corrected for it.
 	ClockOffset Seconds `json:"clockOffsetSeconds,omitempty"`
+
+	supervisors supervisors
 }
 
 // Condition summarizes the state of a cluster in a word.
@@ -116,12 +118,14 @@ func Of(in In) Report {
 	r := reader{In: in, set: in.Data.Cluster.Spec.Settings(), master: in.Data.Master()}
 	r.ages = ages(in)
 	out := Report{Cluster: in.Name, Time: in.Now.UTC().Truncate(time.Millisecond), Keepers: []Keeper{}, Sentinels: []Sentinel{}, Proxies: []Proxy{}, Problems: []Problem{}, ClockOffset: Seconds(offset)}
+	out.supervisors = supervisorsOf(in)
 	out.Paused, out.Scheduled = r.paused(), r.scheduled()
 	if r.master != nil {
 		out.Master = r.master.Spec.KeeperUID
 	}
 	for _, uid := range cluster.SortedKeys(in.Data.Keepers) {
 		k := r.keeper(uid)
+		k.Location = out.supervisors.resolve(KeeperKind, uid, k.Address)
 		k.detailTold = r.tellsDetail(k)
 		out.Keepers = append(out.Keepers, k)
 	}
@@ -138,7 +142,7 @@ func Of(in In) Report {
 	}
 	if since, silent := r.silence(out); silent {
 		out.Condition, out.Summary, out.Failover = r.withoutWrites(since)
-		out.Problems = append(out.Problems, noWrites(since))
+		out.Problems = append(out.Problems, noWrites(since, out.Locate(KeeperKind, "")))
 		out.Problems = append(out.Problems, Recorded(in)...)
 		return out
 	}

@@ -71,6 +71,7 @@ func (s *scene) keeper(i int, age time.Duration) {
 		FollowConfig: &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db0"}},
 		Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 2, ListenAddress: host, Port: "5432", SystemID: "1", TimelineID: 3, XLogPos: position}}
 	s.Keepers[uid] = cluster.KeeperInfo{InfoUID: "i", UID: uid, ClusterUID: "c1", BootUUID: "boot", PostgresBinaryVersion: version, Published: noon.Add(-age),
+		Program:  cluster.Program{Supervisor: cluster.Supervisor{Kind: cluster.Systemd}},
 		Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver},
 		PostgresState: &cluster.PostgresState{UID: db, Generation: 2, SyncGeneration: 2, ListenAddress: host, Port: "5432", Healthy: true, SystemID: "1", TimelineID: 3,
 			XLogPos: position - 16_384*wal.LSN(i/2), ReplayPos: position - 16_384*wal.LSN(i/2), ReceiverUp: true}}

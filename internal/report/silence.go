@@ -69,7 +69,7 @@ func (r *reader) beforeAllHaveWritten() (Condition, string, Failover) {
 		Failover{Why: why, Text: "It isn't known yet which keeper could take over: " + why + "."}
 }
 
-func noWrites(since time.Duration) Problem {
+func noWrites(since time.Duration, keepers Location) Problem {
 	return Problem{NoWrites, fmt.Sprintf("No process has written to the store for %s. Either the store accepts no writes, or all processes are down or can't reach it.", Ago(since)),
-		[]Step{{"see whether etcd is out of space", "etcdctl alarm list"}, {"see whether the processes are running", "systemctl status 'stolon-*'"}}}
+		[]Step{{"see whether etcd is out of space", "etcdctl alarm list"}, keepers.inspectAll()}}
 }

@@ -1,0 +1,83 @@
+package daemon
+
+import (
+	"cmp"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"stolon/internal/cluster"
+)
+
+// surroundings is what a process can find out about how it was started.
+type surroundings struct {
+	root      fs.FS
+	getenv    func(string) string
+	program   string // the base name of the executable
+	pid, ppid int
+}
+
+func currentSurroundings() surroundings {
+	return surroundings{
+		root:    os.DirFS("/"),
+		getenv:  os.Getenv,
+		program: path.Base(os.Args[0]),
+		pid:     os.Getpid(),
+		ppid:    os.Getppid(),
+	}
+}
+
+// dockerContainerID matches the directory from which Docker mounts /etc/hostname, and captures the short id.
+var dockerContainerID = regexp.MustCompile(`/containers/([0-9a-f]{12})[0-9a-f]{52}/hostname `)
+
+// supervisor returns what supervises the process. Merely running inside a service, container or pod
+// doesn't count, as a shell there may have started it: restarting those would not restart the process.
+func (s surroundings) supervisor() cluster.Supervisor {
+	if unit := s.systemdUnit(); unit != "" {
+		return cluster.Supervisor{Kind: cluster.Systemd, Name: unit}
+	}
+
+	// Process 1 may also be RunFirst, an init or a shell, with the program in its arguments.
+	isMain := s.pid == 1 || s.ppid == 1 && strings.Contains(s.read("proc/1/cmdline"), s.program)
+	podName := s.getenv("POD_NAME")
+	if s.getenv("KUBERNETES_SERVICE_HOST") != "" && (isMain || podName != "") {
+		return cluster.Supervisor{
+			Kind:      cluster.Pod,
+			Name:      cmp.Or(podName, s.read("proc/sys/kernel/hostname")),
+			Namespace: cmp.Or(s.getenv("POD_NAMESPACE"), s.read("run/secrets/kubernetes.io/serviceaccount/namespace")),
+		}
+	}
+	if !isMain {
+		return cluster.Supervisor{Kind: cluster.Unsupervised}
+	}
+
+	container := cluster.Supervisor{Kind: cluster.Container}
+	if match := dockerContainerID.FindStringSubmatch(s.read("proc/self/mountinfo")); match != nil {
+		container.Name = match[1]
+	}
+	return container
+}
+
+// systemdUnit returns the name of the system service that exists to run the process, "" if there is none.
+func (s surroundings) systemdUnit() string {
+	// systemd before 248 doesn't set the variable, and a wrapper script has another pid.
+	executed := s.getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(s.pid)
+
+	for line := range strings.Lines(s.read("proc/self/cgroup")) {
+		unit, isService := strings.CutSuffix(path.Base(strings.TrimSpace(line)), ".service")
+		ofUser := strings.Contains(line, "/user@")
+		if isService && !ofUser && (executed || strings.Contains(unit, "stolon")) {
+			return unit
+		}
+	}
+	return ""
+}
+
+// read returns the content of a file without surrounding space, "" if it can't be read.
+func (s surroundings) read(name string) string {
+	content, _ := fs.ReadFile(s.root, name) // most of these files exist only under one supervisor
+	return strings.TrimSpace(string(content))
+}
