@@ -2,6 +2,7 @@
 #
 #   docker build --target keeper --build-arg PGVERSION=15 -t stolon-keeper .
 #   docker build --target stolon -t stolon .          (sentinel, proxy, stolonctl)
+#   docker build --target kubernetes -t stolon-kubernetes:pg15 .    (all four, and PostgreSQL)
 #
 # DEBIAN is the release of Debian below the keeper. A PGVERSION (13 to 18) that is
 # not this release's own comes from apt.postgresql.org, or where that isn't reached
@@ -50,7 +51,11 @@ LABEL org.opencontainers.image.title="stolon" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="$VERSION"
 
-FROM version AS keeper
+FROM version AS postgres
+ARG PGVERSION
+RUN /tmp/install-postgres "$PGVERSION" && rm /tmp/install-postgres
+
+FROM postgres AS keeper
 ARG PGVERSION
 # An orderly stop. PostgreSQL writes a checkpoint then: give it more than the 10 s
 # after which docker kills by default (docker stop -t 120, stop_grace_period).
@@ -58,8 +63,7 @@ STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10s CMD ["stolon-keeper", "--healthcheck"]
 CMD ["stolon-keeper"]
 EXPOSE 5432
-RUN /tmp/install-postgres "$PGVERSION" && rm /tmp/install-postgres \
- && useradd --create-home --uid 1500 --user-group stolon \
+RUN useradd --create-home --uid 1500 --user-group stolon \
  && install -d -m 700 -o stolon -g stolon /stolon-data /backup
 ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/bin:/usr/bin:/bin LANG=C.UTF-8 \
     STKEEPER_DATA_DIR=/stolon-data STKEEPER_METRICS_LISTEN_ADDRESS=127.0.0.1:8080
@@ -69,5 +73,28 @@ COPY --from=build /src/bin/stolon-keeper /src/bin/stolonctl /usr/local/bin/
 ARG VERSION
 LABEL org.opencontainers.image.title="stolon-keeper" \
       org.opencontainers.image.description="Keeper of stolon with PostgreSQL $PGVERSION" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="$VERSION"
+
+# One image for all pods: for examples/kubernetes, and in place of the image of 0.17.
+# The manifests of 0.17 start as root and run "gosu stolon" from bash. Their volumes belong
+# to user 1000, and their databases have the locale of the official PostgreSQL image.
+# libnss-unknown names any other user id, without which initdb and pg_rewind fail.
+# The chart creates its Secret with curl.
+FROM postgres AS kubernetes
+ARG PGVERSION
+RUN useradd --create-home --uid 1000 --user-group --shell /bin/bash stolon \
+ && apt-get update -q \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends curl gosu libnss-unknown locales procps \
+ && rm -rf /var/lib/apt/lists/* \
+ && localedef -i en_US -f UTF-8 en_US.UTF-8
+ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LANG=en_US.utf8
+STOPSIGNAL SIGTERM
+EXPOSE 5432
+CMD ["stolonctl", "--help"]
+COPY --from=build /src/bin/stolon-keeper /src/bin/stolon-sentinel /src/bin/stolon-proxy /src/bin/stolonctl /usr/local/bin/
+ARG VERSION
+LABEL org.opencontainers.image.title="stolon-kubernetes" \
+      org.opencontainers.image.description="All programs of stolon with PostgreSQL $PGVERSION" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="$VERSION"

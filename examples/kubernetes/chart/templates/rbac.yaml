@@ -1,0 +1,37 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels:
+    {{- include "stolon.labels" . | nindent 4 }}
+{{- if eq .Values.store.backend "kubernetes" }}
+{{- $configMap := printf "stolon-cluster-%s" (include "stolon.clusterName" .) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels:
+    {{- include "stolon.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [get, list, watch, patch]
+  # Kubernetes can't restrict "create" to a name.
+  - apiGroups: [""]
+    resources: [configmaps, events]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels:
+    {{- include "stolon.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name | quote }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ .Release.Name | quote }}}
+{{- end }}

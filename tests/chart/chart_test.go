@@ -1,0 +1,161 @@
+//go:build integration
+
+// Package chart checks what Helm makes of examples/kubernetes/chart. It needs no cluster.
+package chart
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const (
+	chart     = "../../examples/kubernetes/chart"
+	manifests = "../../examples/kubernetes/stolon.yaml"
+	header    = "# Generated from the chart with its default values. Don't edit: see README.md.\n"
+)
+
+var update = flag.Bool("update", false, "write examples/kubernetes/stolon.yaml")
+
+// helm runs the Helm that "./test kubernetes" has built, or else the one in $PATH, and returns its output.
+func helm(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	program, err := exec.LookPath(filepath.Join("..", "..", ".test", "kubernetes", "bin", "helm"))
+	if err != nil {
+		program, err = exec.LookPath("helm")
+	}
+	if err != nil {
+		t.Fatalf("%v; install Helm, or run ./test kubernetes", err)
+	}
+
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(t.TempDir(), "none"))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// withValues appends --set for each of the space-separated assignments in values.
+func withValues(values string, args ...string) []string {
+	for value := range strings.FieldsSeq(values) {
+		args = append(args, "--set", value)
+	}
+	return args
+}
+
+func TestManifestsAreGeneratedFromTheChart(t *testing.T) {
+	out, err := helm(t, "template", "stolon", chart)
+	if err != nil {
+		t.Fatalf("helm template: %v\n%s", err, out)
+	}
+	want := header + out
+	if *update {
+		if err := os.WriteFile(manifests, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	got, err := os.ReadFile(manifests)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf("%s differs from the chart; run go test -tags integration ./tests/chart -update", manifests)
+	}
+	// A Secret would be committed or deleted with the release, and a namespace would defeat "kubectl apply -n".
+	for _, forbidden := range []string{"kind: Secret\n", " namespace: "} {
+		if strings.Contains(want, forbidden) {
+			t.Errorf("the manifests contain %q", forbidden)
+		}
+	}
+}
+
+func TestValuesTakeEffect(t *testing.T) {
+	for _, test := range []struct {
+		name, values    string
+		present, absent []string
+	}{
+		{
+			name:    "defaults",
+			present: []string{"kind: Job", "kind: PodDisruptionBudget", `"synchronousReplication": true`},
+			absent:  []string{"kind: NetworkPolicy", "kind: PodMonitor", "ssl"},
+		},
+		{
+			name:    "existing Secret",
+			values:  "auth.existingSecret=mine auth.superuserPasswordKey=su",
+			present: []string{`secretName: "mine"`, `key: "su"`},
+			absent:  []string{"kind: Job", "[secrets]"},
+		},
+		{
+			name:    "TLS",
+			values:  "tls.secretName=cert tls.keeperSSLMode=verify-ca initialClusterSpec.pgParameters.work_mem=8MB",
+			present: []string{`secretName: "cert"`, `"ssl": "on"`, `"work_mem": "8MB"`, "STKEEPER_PG_SSLROOTCERT"},
+		},
+		{
+			name: "etcd",
+			values: "store.backend=etcdv3 store.etcd.endpoints={https://a:2379,https://b:2379} auth.existingSecret=mine " +
+				"store.etcd.caSecretName=ca store.etcd.clientSecretName=client store.etcd.authSecretName=user",
+			present: []string{`"https://a:2379,https://b:2379"`, "STOLON_STORE_KEY", "projected:"},
+			absent:  []string{"kind: Role", "automountServiceAccountToken: true"},
+		},
+		{
+			name:    "optional objects",
+			values:  "networkPolicy.enabled=true networkPolicy.monitoring[0].podSelector.matchLabels.a=b podMonitor.enabled=true",
+			present: []string{"kind: NetworkPolicy", "a: b", "kind: PodMonitor"},
+		},
+		{
+			name:   "ids assigned by the platform",
+			values: "podSecurityContext.runAsUser=null podSecurityContext.runAsGroup=null podSecurityContext.fsGroup=null",
+			absent: []string{"runAsUser", "fsGroup:"},
+		},
+		{
+			name:   "one keeper",
+			values: "keeper.replicas=1 initialClusterSpec.synchronousReplication=false",
+			absent: []string{`"synchronousReplication": true`},
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			if out, err := helm(t, withValues(test.values, "lint", "--strict", chart)...); err != nil {
+				t.Errorf("helm lint: %v\n%s", err, out)
+			}
+
+			out, err := helm(t, withValues(test.values, "template", "db", chart)...)
+			if err != nil {
+				t.Fatalf("helm template: %v\n%s", err, out)
+			}
+			for _, text := range test.present {
+				if !strings.Contains(out, text) {
+					t.Errorf("the objects lack %q", text)
+				}
+			}
+			for _, text := range test.absent {
+				if strings.Contains(out, text) {
+					t.Errorf("the objects contain %q", text)
+				}
+			}
+		})
+	}
+}
+
+func TestBadValuesAreRefusedByName(t *testing.T) {
+	for values, field := range map[string]string{
+		"keeper.replica=3":          "replica",
+		"keeper.replicas=1":         "keeper.replicas",
+		"keeper.storage.size=10GB":  "size",
+		"store.backend=consul":      "backend",
+		"store.backend=etcdv3":      "endpoints",
+		"tls.keeperSSLMode=require": "secretName",
+		"clusterName=Prod_1":        "clusterName",
+
+		"initialClusterSpec.pgParameters.max_connections=200": "max_connections",
+	} {
+		out, err := helm(t, withValues(values, "template", "db", chart)...)
+		if err == nil {
+			t.Errorf("%s is accepted", values)
+		} else if !strings.Contains(out, field) {
+			t.Errorf("%s: the error doesn't name %s: %s", values, field, out)
+		}
+	}
+}
