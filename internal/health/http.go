@@ -60,10 +60,21 @@ func (h *Health) stalledLoops() string {
 }
 
 // Ask asks the daemon that serves its metrics at address, as that was given to it.
-// The error says what is wrong with it, nil that the answer is yes.
+// The error says what is wrong with it, nil that the answer is yes. If the port requires TLS or a
+// password, Ask continues with AskLocal.
 func Ask(ctx context.Context, address string, q Question) error {
-	return query(ctx, address, q, new(net.Dialer).DialContext)
+	err := query(ctx, address, q, new(net.Dialer).DialContext)
+	if !errors.Is(err, errProtected) {
+		return err
+	}
+	if err := AskLocal(ctx, address, q); !errors.As(err, new(*net.OpError)) {
+		return err
+	}
+	return fmt.Errorf("%w: run the check on the daemon's machine, with the address written as for the daemon", err)
 }
+
+// errProtected is the answer of a port that has a web configuration.
+var errProtected = errors.New("the port requires TLS or a password")
 
 // ListenLocal opens the socket that AskLocal connects to, for the daemon whose HTTP port is at
 // address. It is an abstract Unix socket: like a loopback address it can be reached only from the
@@ -118,7 +129,7 @@ func query(ctx context.Context, address string, q Question, dial dialFunc) error
 	case resp.StatusCode == http.StatusNotFound:
 		return fmt.Errorf("%s has no %s: is it the address of a stolon daemon of this version?", address, q)
 	case resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusUnauthorized:
-		return fmt.Errorf("%s requires TLS or a password: add the daemon's --web-config-file", address)
+		return errProtected
 	case resp.StatusCode != http.StatusOK:
 		return errors.New(strings.TrimSpace(string(body)))
 	}

@@ -93,8 +93,9 @@ basic_auth: {username: monitor, password: secret}`)
 	}
 	for _, d := range daemons {
 		awaitReady(d)
-		if out, ok := d.says("--healthcheck"); ok || !strings.Contains(out, "--web-config-file") {
-			t.Errorf("%s --healthcheck without the flag prints %q, want an error that names it", d.name, out)
+		// As the health check of a sentinel's image, which has only the address.
+		if out, ok := d.says("--healthcheck"); !ok {
+			t.Errorf("%s --healthcheck without --web-config-file fails: %s", d.name, out)
 		}
 		paths := []string{"/metrics", "/logs", "/healthz", "/readyz"}
 		if d.name == "sentinel" {
