@@ -13,6 +13,7 @@ description: |
   Clients connect to a proxy, which leads them to the elected master and to no other
   instance.
 depends:
+  - passwd
   - stolonctl (>= ${DEB_VERSION})
 contents:
   - src: bin/stolon-proxy

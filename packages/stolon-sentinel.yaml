@@ -13,6 +13,7 @@ description: |
   Sentinels watch the instances of a stolon cluster. The one that leads replaces a
   master that has failed.
 depends:
+  - passwd
   - stolonctl (>= ${DEB_VERSION})
 contents:
   - src: bin/stolon-sentinel

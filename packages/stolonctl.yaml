@@ -11,10 +11,8 @@ license: Apache-2.0
 description: |
   administers a highly available PostgreSQL cluster
   stolonctl shows the state of a stolon cluster, changes its settings and moves its
-  master. This package also has what all stolon programs of a machine share: the
-  user stolon and /etc/stolon/cluster.env.
-depends:
-  - passwd
+  master. This package also has what all stolon programs of a machine share:
+  /etc/stolon/cluster.env.
 contents:
   - src: bin/stolonctl
     dst: /usr/bin/stolonctl
@@ -25,6 +23,9 @@ contents:
     file_info: {mode: 0644}
   - dst: /etc/stolon/tls
     type: dir
+    file_info: {mode: 0755}
+  - src: examples/etcd/roles
+    dst: /usr/share/stolon/etcd-roles
     file_info: {mode: 0755}
   - src: packages/profile.sh
     dst: /etc/profile.d/stolon.sh
@@ -52,5 +53,3 @@ contents:
     dst: /usr/share/fish/vendor_completions.d/stolonctl.fish
     expand: true
     file_info: {mode: 0644}
-scripts:
-  postinstall: packages/scripts/stolonctl.postinst

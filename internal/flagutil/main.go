@@ -142,7 +142,7 @@ func (c *Common) Main(cmd *cobra.Command, component string, stderr io.Writer, ru
 func (d Daemon) Log() *zap.Logger { return d.log }
 
 // warnOfOpen tells of files with secrets of the store that every user can read. Their
-// group may: keepers run as another user than sentinels and proxies.
+// group may, so that they can belong to root.
 func warnOfOpen(log *zap.Logger, files ...string) {
 	for _, file := range files {
 		if fi, err := os.Stat(file); err == nil && fi.Mode().Perm()&0o027 != 0 {

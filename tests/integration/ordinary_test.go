@@ -25,8 +25,12 @@ func TestMain(m *testing.M) {
 			panic("integration: " + err.Error())
 		}
 	}
-	for variable, file := range map[string]string{alertRules: "alerts.yaml", dashboard: "dashboard.json"} {
-		if text, err := os.ReadFile("../../examples/monitoring/" + file); err == nil {
+	for variable, file := range map[string]string{
+		alertRules: "examples/monitoring/alerts.yaml",
+		dashboard:  "examples/monitoring/dashboard.json",
+		storePage:  "doc/store.md",
+	} {
+		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere
 		}
 	}

@@ -357,7 +357,6 @@ func TestAClusterWhoseEtcdHasUsers(t *testing.T) {
 			if c.Server.Backend != servers.Etcd {
 				t.Skip("this is about etcd")
 			}
-			// The least that it needs.
 			admitUsersOnly(t, c.Server.Endpoint, "stolon/cluster/"+c.Name+"/")
 			c.Store = store.NewClient(closing(t, asUser(t, c.Server.Endpoint, file, 10*time.Second)), "stolon/cluster", c.Name)
 		},

@@ -286,7 +286,7 @@ func TestConsulDemandsAToken(t *testing.T) {
 			t.Errorf("%s: a list = %v, %v, want an error that names --store-token-file", name, snap, err)
 		}
 	}
-	// What doc/store.md says that it needs, and no more.
+	// A token for the keys of one cluster.
 	acl := libraryOf(t, consul, root).ACL()
 	policy, _, err := acl.PolicyCreate(&api.ACLPolicy{
 		Name: "stolon", Rules: `key_prefix "stolon/cluster/c" { policy = "write" } session_prefix "" { policy = "write" }`,

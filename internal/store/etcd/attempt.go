@@ -161,7 +161,7 @@ func withAdvice(err error) error {
 	case errors.Is(err, rpctypes.ErrUserEmpty):
 		return fmt.Errorf("%w: it lets in users only; give --store-username and --store-password-file", err)
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return fmt.Errorf("%w: the user needs readwrite on the keys below --store-prefix (etcdctl role grant-permission)", err)
+		return fmt.Errorf("%w: the user lacks a permission on the keys below --store-prefix (see doc/store.md)", err)
 	case !errors.As(err, new(rpctypes.EtcdError)) && status.Code(err) != codes.Unknown:
 		return errors.New(status.Convert(err).Message())
 	}

@@ -1,0 +1,240 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"stolon/internal/store"
+	"stolon/internal/store/connconfig"
+	"stolon/internal/store/open"
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+// storePage is the variable with the text of doc/store.md.
+const storePage = "STOLON_TEST_STORE_PAGE"
+
+// testBase is the prefix of the keys of a harness.Cluster.
+const testBase = "stolon/cluster/test/"
+
+// credentials are the clients' configurations for a store, by user.
+type credentials map[string]open.Config
+
+func (c credentials) flags(user string) []string {
+	conf := c[user]
+	if conf.TokenFile != "" {
+		return []string{"--store-token-file=" + conf.TokenFile}
+	}
+	return []string{"--store-username=" + conf.Username, "--store-password-file=" + conf.Password.File}
+}
+
+func (c credentials) open(t *testing.T, server *servers.Store, user string) store.Backend {
+	t.Helper()
+	conf := c[user]
+	conf.Backend = server.Backend
+	conf.Endpoints = server.Endpoint
+	conf.Timeout = soon
+	b, err := open.Backend(conf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return closing(t, b)
+}
+
+// etcdWithDocumentedRoles starts an etcd whose users have the permissions in the table of doc/store.md.
+func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
+	t.Helper()
+	server := servers.StartEtcd(t)
+	admitUsersOnly(t, server.Endpoint, "unused/")
+	root := asRoot(t, server.Endpoint)
+	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	defer cancel()
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	users := credentials{}
+	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write) \\| (?:all|`(.*?)`) \\|")
+	for _, m := range row.FindAllStringSubmatch(os.Getenv(storePage), -1) {
+		user, prefix := m[1], testBase+m[3]
+		if _, ok := users[user]; !ok {
+			password := "password of " + user
+			must(root.UserAdd(ctx, user, password))
+			must(root.RoleAdd(ctx, user))
+			must(root.UserGrantRole(ctx, user, user))
+			users[user] = open.Config{Username: user, Password: connconfig.Password{File: secretFile(t, password)}}
+		}
+		permission, err := clientv3.StrToPermissionType(m[2])
+		must(permission, err)
+		must(root.RoleGrantPermission(ctx, user, prefix, clientv3.GetPrefixRangeEnd(prefix), permission))
+	}
+	return server, users
+}
+
+// consulWithDocumentedPolicies starts a Consul whose tokens have the policies of doc/store.md.
+func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
+	t.Helper()
+	const root = "c9a1d2ab-1111-4222-8333-444455556666"
+	server := servers.StartConsul(t, map[string]any{
+		"session_ttl_min": "5s",
+		"acl": map[string]any{
+			"enabled": true, "default_policy": "deny", "tokens": map[string]any{"master": root, "agent": root},
+		},
+	})
+	client := libraryOf(t, server, root)
+	harness.Await(t, soon, "Consul accepts its management token", func() (string, bool) {
+		_, err := client.KV().Put(&api.KVPair{Key: "x", Value: []byte("v")}, nil)
+		return fmt.Sprint(err), err == nil
+	})
+
+	users := credentials{}
+	for _, m := range regexp.MustCompile("(?s)```hcl\n# (.*?)\n(.*?)```").FindAllStringSubmatch(os.Getenv(storePage), -1) {
+		user, rules := m[1], strings.ReplaceAll(m[2], "stolon/cluster/main/", testBase)
+		policy, _, err := client.ACL().PolicyCreate(&api.ACLPolicy{Name: user, Rules: rules}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		token, _, err := client.ACL().TokenCreate(&api.ACLToken{Policies: []*api.ACLTokenPolicyLink{{ID: policy.ID}}}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		users[user] = open.Config{TokenFile: secretFile(t, token.SecretID)}
+	}
+	return server, users
+}
+
+// The permissions of doc/store.md suffice for each kind of change of master, and keep each program
+// from writing what another one is trusted for. A program that starts to use another key fails here
+// until the page lists it.
+func TestDocumentedStorePermissions(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) (*servers.Store, credentials){
+		"etcd":   etcdWithDocumentedRoles,
+		"consul": consulWithDocumentedPolicies,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, users := start(t)
+			if len(users) != 4 {
+				t.Fatalf("doc/store.md has permissions for %d users, want 4", len(users))
+			}
+			wantPermissionsSuffice(t, server, users)
+			wantWritesDenied(t, server, users)
+		})
+	}
+}
+
+func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentials) {
+	c := harness.Start(t, harness.Options{
+		Sentinels: 2,
+		Spec:      harness.Quick(harness.Spec{"synchronousReplication": true}),
+		TLS:       &harness.TLS{Server: server},
+		Flags:     append(users.flags("stolon-sentinel"), "--store-timeout=2s"),
+		Hurry:     true,
+		Early: func(c *harness.Cluster) {
+			c.Store = store.NewClient(users.open(t, server, "stolonctl"), "stolon/cluster", c.Name)
+		},
+	})
+	ctl := func(args ...string) {
+		t.Helper()
+		c.Ctl(append(args, users.flags("stolonctl")...)...)
+	}
+	for range 3 {
+		k := c.AddKeeper()
+		k.Flags = append(k.Flags, append(users.flags("stolon-keeper"), "--switchover-on-stop=true")...)
+		k.Start()
+	}
+	proxy := c.AddProxy()
+	proxy.Flags = users.flags("stolon-proxy")
+	proxy.Start()
+	c.AwaitHealthy(4*soon, 3)
+	writer := harness.StartWriter(proxy.SQL())
+
+	for _, change := range []func(master *harness.Keeper){
+		func(*harness.Keeper) { ctl("switchover", "--yes") },
+		func(master *harness.Keeper) { master.Stop() },
+		func(master *harness.Keeper) {
+			c.Leader().Kill()
+			master.KillBoth()
+		},
+	} {
+		c.AwaitSynchronous(2 * soon)
+		writer.AwaitRows(t, soon, 20)
+		master, _ := c.Roles()
+		change(master)
+		c.AwaitRoute(soon, c.AwaitAnother(2*soon, master))
+		if !master.Running() {
+			master.Start()
+		}
+		c.AwaitHealthy(4*soon, 3)
+	}
+	writer.AwaitRows(t, soon, 20)
+	writer.WantAll(t, proxy.SQL())
+
+	ctl("update", "--patch", `{"pgParameters": {"work_mem": "5MB"}}`)
+	ctl("reload", "--all")
+	ctl("pause")
+	ctl("resume")
+	ctl("history")
+	ctl("status")
+	proxy.Stop()
+
+	// Some writes only speed a failover up or explain it, and a process continues without them.
+	processes := []*harness.Process{proxy.Process, c.Sentinels[0].Process, c.Sentinels[1].Process}
+	for _, k := range c.Keepers {
+		processes = append(processes, k.Process)
+	}
+	for _, p := range processes {
+		for line := range strings.Lines(p.Log()) {
+			if isDenial(line) {
+				t.Errorf("%s lacks a permission: %s", p.Name, line)
+				break
+			}
+		}
+	}
+	for _, prefix := range []string{"ext/withdrawn/", "ext/timelines/", "ext/decisions"} {
+		if snap, err := c.Store.List(t.Context(), testBase+prefix); err != nil || len(snap.KVs) == 0 {
+			t.Errorf("no key %s was written: %v", prefix, err)
+		}
+	}
+}
+
+// isDenial reports whether text has the error of etcd or Consul for a missing permission.
+func isDenial(text string) bool {
+	return strings.Contains(text, "etcdserver: permission denied") || strings.Contains(text, "--store-token-file")
+}
+
+func wantWritesDenied(t *testing.T, server *servers.Store, users credentials) {
+	decisions := []string{"clusterdata", "ext/spec", "ext/init", "ext/election", "ext/requests/crash", "sentinel-leader/0"}
+	for user, keys := range map[string][]string{
+		"stolon-proxy":    append([]string{"keepers/info/keeper0", "ext/switchover/request"}, decisions...),
+		"stolon-keeper":   append([]string{"proxies/info/p", "ext/withdrawn/p", "ext/switchover/state"}, decisions...),
+		"stolon-sentinel": {"keepers/info/keeper0", "proxies/info/p"},
+		"stolonctl":       {"keepers/info/keeper0", "proxies/info/p", "sentinel-leader/0"},
+	} {
+		b := users.open(t, server, user)
+		paths := []string{"stolon/cluster/other/clusterdata"}
+		for _, key := range keys {
+			paths = append(paths, testBase+key)
+		}
+		for _, path := range paths {
+			for _, op := range []store.Op{{Key: path, Value: []byte("{}")}, {Key: path, Delete: true}} {
+				if _, err := b.Commit(t.Context(), nil, []store.Op{op}); err == nil || !isDenial(err.Error()) {
+					t.Errorf("%s writes %s (delete: %t): error %v, want a denial", user, path, op.Delete, err)
+				}
+			}
+		}
+	}
+}
