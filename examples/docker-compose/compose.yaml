@@ -1,6 +1,6 @@
 # A cluster on one Docker host: etcd, keepers with PostgreSQL, sentinels, proxies.
-# ./run starts it and makes what it needs first: the passwords and the file .env,
-# by which "docker compose ps", "logs" and so on work here too.
+# ./run starts it and makes what it needs first: the passwords, the certificates and
+# the file .env, by which "docker compose ps", "logs" and so on work here too.
 
 x-common: &common
   restart: unless-stopped
@@ -18,21 +18,47 @@ x-needs-store: &needs-store [etcd1, etcd2, etcd3]
 x-etcd: &etcd
   <<: *common
   image: quay.io/coreos/etcd:v3.7.3
+  secrets: [store-ca, store-etcd, store-root]
   mem_limit: 512m
   # A leader that waits for its turn behind others is a store that doesn't answer.
   cpu_shares: 2048
 
 x-etcd-environment: &etcd-environment
   ETCD_DATA_DIR: /etcd-data
-  ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
-  ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
-  ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
+  ETCD_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
+  ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
+  # Only /metrics and /health, for Prometheus.
+  ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:2381
+  ETCD_INITIAL_CLUSTER: etcd1=https://etcd1:2380,etcd2=https://etcd2:2380,etcd3=https://etcd3:2380
   ETCD_INITIAL_CLUSTER_TOKEN: stolon
+  # Both ports require a client certificate: every user of the Docker host can reach a container's address.
+  ETCD_CLIENT_CERT_AUTH: "true"
+  ETCD_TRUSTED_CA_FILE: /run/secrets/store-ca
+  ETCD_CERT_FILE: /run/secrets/store-etcd
+  ETCD_KEY_FILE: /run/secrets/store-etcd
+  ETCD_PEER_CLIENT_CERT_AUTH: "true"
+  ETCD_PEER_TRUSTED_CA_FILE: /run/secrets/store-ca
+  ETCD_PEER_CERT_FILE: /run/secrets/store-etcd
+  ETCD_PEER_KEY_FILE: /run/secrets/store-etcd
+  # A member is identified by its common name, not by its address, which changes.
+  ETCD_PEER_CERT_ALLOWED_CN: etcd
+  ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true"
+  # For etcdctl in the container.
+  ETCDCTL_ENDPOINTS: https://127.0.0.1:2379
+  ETCDCTL_CACERT: /run/secrets/store-ca
+  ETCDCTL_CERT: /run/secrets/store-root
+  ETCDCTL_KEY: /run/secrets/store-root
   ETCD_AUTO_COMPACTION_MODE: periodic
   ETCD_AUTO_COMPACTION_RETENTION: 1h
   # Three members share one machine: a busy moment is no reason for an election.
   ETCD_HEARTBEAT_INTERVAL: 250
   ETCD_ELECTION_TIMEOUT: 2500
+
+# Each program has its own certificate at this path, and its own permissions in etcd.
+x-store-credentials: &store-credentials
+  STOLON_STORE_CA_FILE: /run/secrets/store-ca
+  STOLON_STORE_CERT_FILE: /run/secrets/store-client
+  STOLON_STORE_KEY: /run/secrets/store-client
 
 x-keeper: &keeper
   <<: *common
@@ -42,7 +68,7 @@ x-keeper: &keeper
     target: keeper
     args: {PGVERSION: "${PGVERSION:-15}"}
   depends_on: *needs-store
-  secrets: [superuser, replication]
+  secrets: [superuser, replication, store-ca, {source: store-keeper, target: store-client}]
   mem_limit: ${KEEPER_MEMORY:-1g}
   # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
   shm_size: 256m
@@ -57,9 +83,10 @@ x-keeper: &keeper
     start_period: 10m
 
 x-keeper-environment: &keeper-environment
+  <<: *store-credentials
   STKEEPER_CLUSTER_NAME: main
   STKEEPER_STORE_BACKEND: etcdv3
-  STKEEPER_STORE_ENDPOINTS: &endpoints http://etcd1:2379,http://etcd2:2379,http://etcd3:2379
+  STKEEPER_STORE_ENDPOINTS: &endpoints https://etcd1:2379,https://etcd2:2379,https://etcd3:2379
   STKEEPER_METRICS_LISTEN_ADDRESS: ":8080"
   STKEEPER_PG_LISTEN_ADDRESS: 0.0.0.0
   STKEEPER_PG_SU_USERNAME: postgres
@@ -85,7 +112,9 @@ x-proxy: &proxy
   networks:
     private: {aliases: [proxy]}
     clients: {aliases: [proxy]}
+  secrets: [store-ca, {source: store-proxy, target: store-client}]
   environment:
+    <<: *store-credentials
     STPROXY_CLUSTER_NAME: main
     STPROXY_STORE_BACKEND: etcdv3
     STPROXY_STORE_ENDPOINTS: *endpoints
@@ -98,15 +127,15 @@ x-proxy: &proxy
 services:
   etcd1:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd1, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd1:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd1:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd1, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd1:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd1:2380"}
     volumes: [etcd1:/etcd-data]
   etcd2:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd2, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd2:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd2:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd2, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd2:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd2:2380"}
     volumes: [etcd2:/etcd-data]
   etcd3:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd3, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd3:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd3:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd3, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd3:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd3:2380"}
     volumes: [etcd3:/etcd-data]
 
   keeper1:
@@ -127,7 +156,9 @@ services:
     scale: 2
     command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
     volumes: ["./cluster-spec.json:/cluster-spec.json:ro"]
+    secrets: [store-ca, {source: store-sentinel, target: store-client}]
     environment:
+      <<: *store-credentials
       STSENTINEL_CLUSTER_NAME: main
       STSENTINEL_STORE_BACKEND: etcdv3
       STSENTINEL_STORE_ENDPOINTS: *endpoints
@@ -181,7 +212,8 @@ services:
     ports: ["127.0.0.1:${GRAFANA_PORT:-23000}:3000"]
     mem_limit: 512m
 
-# Nobody outside reaches the store or PostgreSQL: clients go through proxies.
+# Other machines and containers reach neither the store nor PostgreSQL: clients go through
+# proxies. The Docker host itself reaches every container.
 networks:
   private: {internal: true}
   clients: {}
@@ -191,3 +223,9 @@ volumes: {etcd1: , etcd2: , etcd3: , keeper1: , keeper2: , keeper3: , backup: , 
 secrets:
   superuser: {file: "${STOLON_SECRETS:-./secrets}/superuser"}
   replication: {file: "${STOLON_SECRETS:-./secrets}/replication"}
+  store-ca: {file: "${STOLON_SECRETS:-./secrets}/store/ca.crt"}
+  store-etcd: {file: "${STOLON_SECRETS:-./secrets}/store/etcd.pem"}
+  store-root: {file: "${STOLON_SECRETS:-./secrets}/store/root.pem"}
+  store-keeper: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-keeper.pem"}
+  store-sentinel: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-sentinel.pem"}
+  store-proxy: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-proxy.pem"}

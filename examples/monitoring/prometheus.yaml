@@ -18,5 +18,5 @@ scrape_configs:
     relabel_configs: [{target_label: cluster, replacement: main}]
   - job_name: etcd
     static_configs:
-      - targets: ["etcd1:2379", "etcd2:2379", "etcd3:2379"]
+      - targets: ["etcd1:2381", "etcd2:2381", "etcd3:2381"]
         labels: {cluster: main}

@@ -7,15 +7,39 @@ version: "3.8"
 x-etcd: &etcd
   image: quay.io/coreos/etcd:v3.7.3
   networks: [private]
+  secrets: [store-ca, {source: store-etcd, mode: 0400}, {source: store-root, mode: 0400}]
 
 x-etcd-environment: &etcd-environment
   ETCD_DATA_DIR: /etcd-data
-  ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
-  ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
-  ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
+  ETCD_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
+  ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
+  ETCD_INITIAL_CLUSTER: etcd1=https://etcd1:2380,etcd2=https://etcd2:2380,etcd3=https://etcd3:2380
   ETCD_INITIAL_CLUSTER_TOKEN: stolon
+  # Both ports require a client certificate: every user of the Docker host can reach a container's address.
+  ETCD_CLIENT_CERT_AUTH: "true"
+  ETCD_TRUSTED_CA_FILE: /run/secrets/store-ca
+  ETCD_CERT_FILE: /run/secrets/store-etcd
+  ETCD_KEY_FILE: /run/secrets/store-etcd
+  ETCD_PEER_CLIENT_CERT_AUTH: "true"
+  ETCD_PEER_TRUSTED_CA_FILE: /run/secrets/store-ca
+  ETCD_PEER_CERT_FILE: /run/secrets/store-etcd
+  ETCD_PEER_KEY_FILE: /run/secrets/store-etcd
+  # A member is identified by its common name, not by its address, which changes.
+  ETCD_PEER_CERT_ALLOWED_CN: etcd
+  ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true"
+  # For etcdctl in the container.
+  ETCDCTL_ENDPOINTS: https://127.0.0.1:2379
+  ETCDCTL_CACERT: /run/secrets/store-ca
+  ETCDCTL_CERT: /run/secrets/store-root
+  ETCDCTL_KEY: /run/secrets/store-root
   ETCD_AUTO_COMPACTION_MODE: periodic
   ETCD_AUTO_COMPACTION_RETENTION: 1h
+
+# Each program has its own certificate at this path, and its own permissions in etcd.
+x-store-credentials: &store-credentials
+  STOLON_STORE_CA_FILE: /run/secrets/store-ca
+  STOLON_STORE_CERT_FILE: /run/secrets/store-client
+  STOLON_STORE_KEY: /run/secrets/store-client
 
 x-keeper: &keeper
   image: ${STOLON_REGISTRY:-}stolon-keeper:${STOLON_TAG:-latest}
@@ -26,11 +50,14 @@ x-keeper: &keeper
   secrets:
     - {source: superuser, uid: "1500", gid: "1500", mode: 0400}
     - {source: replication, uid: "1500", gid: "1500", mode: 0400}
+    - store-ca
+    - {source: store-keeper, target: store-client, uid: "1500", gid: "1500", mode: 0400}
 
 x-keeper-environment: &keeper-environment
+  <<: *store-credentials
   STOLON_CLUSTER_NAME: &name main
   STOLON_STORE_BACKEND: &backend etcdv3
-  STOLON_STORE_ENDPOINTS: &endpoints http://etcd1:2379,http://etcd2:2379,http://etcd3:2379
+  STOLON_STORE_ENDPOINTS: &endpoints https://etcd1:2379,https://etcd2:2379,https://etcd3:2379
   STKEEPER_METRICS_LISTEN_ADDRESS: ":8080"
   STKEEPER_PG_LISTEN_ADDRESS: 0.0.0.0
   STKEEPER_PG_SU_USERNAME: postgres
@@ -46,6 +73,7 @@ x-keeper-environment: &keeper-environment
 x-shared-memory: &shared-memory {type: tmpfs, target: /dev/shm, tmpfs: {size: 268435456}}
 
 x-stolon-environment: &stolon-environment
+  <<: *store-credentials
   STOLON_CLUSTER_NAME: *name
   STOLON_STORE_BACKEND: *backend
   STOLON_STORE_ENDPOINTS: *endpoints
@@ -58,17 +86,17 @@ x-stolon-environment: &stolon-environment
 services:
   etcd1:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd1, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd1:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd1:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd1, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd1:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd1:2380"}
     volumes: ["etcd1:/etcd-data"]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.etcd1 == yes]}}
   etcd2:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd2, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd2:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd2:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd2, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd2:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd2:2380"}
     volumes: ["etcd2:/etcd-data"]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.etcd2 == yes]}}
   etcd3:
     <<: *etcd
-    environment: {<<: *etcd-environment, ETCD_NAME: etcd3, ETCD_ADVERTISE_CLIENT_URLS: "http://etcd3:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://etcd3:2380"}
+    environment: {<<: *etcd-environment, ETCD_NAME: etcd3, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd3:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd3:2380"}
     volumes: ["etcd3:/etcd-data"]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.etcd3 == yes]}}
 
@@ -94,6 +122,9 @@ services:
     hostname: &node "{{.Node.Hostname}}" # by which "stolonctl status" names it
     networks: [private]
     environment: *stolon-environment
+    secrets:
+      - store-ca
+      - {source: store-sentinel, target: store-client, uid: "1500", gid: "1500", mode: 0400}
     configs: [{source: cluster-spec, target: /cluster-spec.json}]
     read_only: true
     cap_drop: [ALL]
@@ -110,6 +141,9 @@ services:
     hostname: *node
     networks: [private]
     environment: *stolon-environment
+    secrets:
+      - store-ca
+      - {source: store-proxy, target: store-client, uid: "1500", gid: "1500", mode: 0400}
     ports: [{target: 5432, published: "${STOLON_PORT:-25432}", protocol: tcp, mode: host}]
     read_only: true
     cap_drop: [ALL]
@@ -130,3 +164,9 @@ configs:
 secrets:
   superuser: {external: true, name: stolon_superuser}
   replication: {external: true, name: stolon_replication}
+  store-ca: {external: true, name: stolon_store_ca.crt}
+  store-etcd: {external: true, name: stolon_store_etcd.pem}
+  store-root: {external: true, name: stolon_store_root.pem}
+  store-keeper: {external: true, name: stolon_store_stolon-keeper.pem}
+  store-sentinel: {external: true, name: stolon_store_stolon-sentinel.pem}
+  store-proxy: {external: true, name: stolon_store_stolon-proxy.pem}

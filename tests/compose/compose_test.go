@@ -8,11 +8,13 @@ package compose
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +36,7 @@ type example struct {
 	env     []string
 	project string
 	tag     string // of the images
+	certs   string // the directory that examples/etcd/certificates has made
 	proxies []harness.Server
 }
 
@@ -127,6 +130,7 @@ func start(t *testing.T) *example {
 	ports := []int{servers.Port(t), servers.Port(t)}
 	data := t.TempDir()
 	e := &example{t: t, project: fmt.Sprintf("stolontest%d", os.Getpid()), tag: images(t)}
+	e.certs = filepath.Join(data, "secrets", "store")
 	e.env = []string{"DATA=" + data, "STOLON_TAG=" + e.tag, "COMPOSE_PROJECT_NAME=" + e.project, fmt.Sprint("PORT=", ports[0]), fmt.Sprint("PORT2=", ports[1])}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -167,6 +171,7 @@ func TestTheComposeExample(t *testing.T) {
 	if os.Getenv("STOLON_TAG") == "" {
 		e.wantVersion(sources(t))
 	}
+	e.wantStoreClosedToHost()
 	// As low as it can be: two sleepIntervals and the sentinels' patience with the store.
 	e.ctl("update", "--patch", `{"sleepInterval": "1s", "failInterval": "7s"}`)
 	w := harness.StartWriter(e.proxies...)
@@ -215,10 +220,31 @@ func TestTheComposeExample(t *testing.T) {
 		}
 	}
 	e.run("psql", "-c", "delete from written")
+	e.ctl("update", "--patch", `{"pgHBA": ["host all all samenet scram-sha-256"], "maxStandbyLag": 12345,
+		"failbackWindow": "03:00-04:00", "pgParameters": {"work_mem": "7MB"}}`)
+	settings := e.settings()
 	e.run("restore")
+	if got := e.settings(); !reflect.DeepEqual(got, settings) {
+		t.Errorf("after a restore the settings are\n%v\nwant\n%v", got, settings)
+	}
+	if got := e.proxies[1].Query("select count(*) from pg_hba_file_rules where address = '0.0.0.0' and 'all' = any(user_name)"); got != "0" {
+		t.Errorf("after a restore %s rules admit all users from every address, want 0", got)
+	}
 	if got := e.proxies[1].Query("select count(*) from written"); got != rows {
 		t.Errorf("after a restore there are %s rows, want the %s of the backup", got, rows)
 	}
+}
+
+// settings returns the cluster spec without the fields that say where its data came from.
+func (e *example) settings() map[string]any {
+	e.t.Helper()
+	var spec map[string]any
+	if err := json.Unmarshal([]byte(e.ctl("spec")), &spec); err != nil {
+		e.t.Fatal(err)
+	}
+	delete(spec, "initMode")
+	delete(spec, "pitrConfig")
+	return spec
 }
 
 // wantVersion checks what the images and the programs in them say that they are.
@@ -264,6 +290,7 @@ func TestBadInputIsToldInOneLine(t *testing.T) {
 		{made + "chmod 755 $DATA/secrets", "", "up", "others may look into"},
 		{made + "chmod 400 $DATA/secrets/superuser", "", "up", "may not read"},
 		{made, "", "up", "is in use; end what uses it, or change STOLON_PORT1"},
+		{made + "sed -i s/PORT1=.*/PORT1=1/ $DATA/.env", "", "up", "secrets/store is missing"},
 	} {
 		data := filepath.Join(t.TempDir(), "data")
 		e := &example{t: t, env: []string{"DATA=" + data, tt.env}}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -60,6 +61,17 @@ func TestTheSwarmExample(t *testing.T) {
 			t.Fatalf("docker secret create: %v\n%s", err, out)
 		}
 	}
+	e.certs = filepath.Join(t.TempDir(), "store")
+	if out, err := exec.Command("../../examples/etcd/certificates", e.certs).CombinedOutput(); err != nil {
+		t.Fatalf("certificates: %v\n%s", err, out)
+	}
+	files, err := os.ReadDir(e.certs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		e.docker("secret", "create", "stolon_store_"+file.Name(), filepath.Join(e.certs, file.Name()))
+	}
 	port := servers.Port(t)
 	deploy := exec.Command("docker", "stack", "deploy", "--resolve-image", "never", "-c", "../../examples/swarm/stack.yaml", stack)
 	deploy.Env = append(os.Environ(), "STOLON_TAG="+tag, fmt.Sprint("STOLON_PORT=", port))
@@ -68,6 +80,18 @@ func TestTheSwarmExample(t *testing.T) {
 	}
 	p := harness.ServerAt(t, port, "postgres").As("postgres", "secret of stolon_superuser")
 	p.AwaitQuery(5*soon, "select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
+
+	etcd := e.docker("ps", "-q", "--no-trunc", "--filter", "name="+stack+"_etcd1")
+	roles := exec.Command("../../examples/etcd/roles", "stolon/cluster/main", "docker", "exec", etcd, "etcdctl")
+	if out, err := roles.CombinedOutput(); err != nil {
+		t.Fatalf("roles: %v\n%s", err, out)
+	}
+	// The host can't reach the overlay network, but each container is in this one too.
+	address := e.docker("network", "inspect", "-f", `{{(index .Containers "`+etcd+`").IPv4Address}}`, "docker_gwbridge")
+	ip, _, _ := strings.Cut(address, "/")
+	e.wantCertificateRequired(ip)
+	e.wantProxyReadOnly(e.docker("ps", "-q", "--filter", "name="+stack+"_proxy"))
+
 	// Acknowledged by a synchronous standby, which may only just have been listed.
 	if _, err := p.Try(soon, "create table t ()"); err != nil {
 		t.Errorf("create table: %v", err)

@@ -174,6 +174,15 @@ func New(t testing.TB) *Cluster {
 	return newOn(t, servers.StartStore(t, 1), &TLS{})
 }
 
+// Sibling returns another cluster without processes, in the same store.
+func (c *Cluster) Sibling(name string) *Cluster {
+	c.t.Helper()
+	other := newOn(c.t, c.Members, &TLS{})
+	other.Name = name
+	other.Store = store.NewClient(other.Store.Backend, "stolon/cluster", name)
+	return other
+}
+
 func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 	t.Helper()
 	c := &Cluster{

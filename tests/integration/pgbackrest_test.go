@@ -35,7 +35,8 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := harness.Start(t, harness.Options{Keepers: 2})
+	const hba = "host all all 127.0.0.1/32 md5"
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.Quick(harness.Spec{"pgHBA": []string{hba}})})
 	master, standby := pair(c)
 	master.SQL().Query("create table rows as select 1 as n")
 	repo, config := filepath.Join(c.Dir, "repo"), filepath.Join(c.Dir, "pgbackrest.conf")
@@ -87,13 +88,16 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	archiveAll(master)
 
 	// A new cluster beside it.
-	trial := harness.New(t)
+	trial := c.Sibling("trial")
 	k := trial.AddKeeper()
-	run(env(trial, "trial="+k.DataDir, "time="+then), "bash", "-c", restoreScript)
+	run(env(trial, "production="+c.Name, "trial="+k.DataDir, "time="+then), "bash", "-c", restoreScript)
 	trial.AddSentinel("").Start()
 	k.Start()
 	awaitNormal(trial, "")
 	k.SQL().AwaitQuery(soon, allRows, "1,2")
+	if got := trial.Data().Cluster.Spec.PGHBA; len(got) != 1 || got[0] != hba {
+		t.Errorf("pgHBA of the restored cluster is %q, want production's %q", got, hba)
+	}
 	k.SQL().Query("insert into rows values (100)")
 	k.SQL().Query("select pg_switch_wal()")
 	if got := k.SQL().Query("show archive_mode"); got != "off" {

@@ -41,7 +41,7 @@ find_postgres() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, compose, debootstrap, jq, network (what makes and cuts networks).
+# needs), postgres, compose, debootstrap, jq, openssl, network (what makes and cuts networks).
 # Who isn't root is told what to install.
 need() {
 	local what packages=()
@@ -50,7 +50,7 @@ need() {
 		cc) command -v gcc >/dev/null || command -v cc >/dev/null || packages+=(gcc libc6-dev) ;;
 		postgres) find_postgres || packages+=(postgresql) ;;
 		compose) docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || packages+=(docker-compose) ;;
-		debootstrap | jq) command -v "$what" >/dev/null || packages+=("$what") ;;
+		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		network)
 			# An ordinary user does not look into /usr/sbin.
 			PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || packages+=(iproute2)

@@ -1,5 +1,8 @@
 set -eu
-stolonctl init --yes --file - <<JSON
+spec=$(stolonctl --cluster-name "$production" spec)
+jq --slurpfile old <(echo "$spec") '($old[0] | del(.existingConfig, .role, .standbyConfig)
+  | .pgParameters |= (. // {} | with_entries(select(.key | test("^archive_"; "i") | not)))
+) + .' <<JSON | stolonctl init --yes --file -
 {
   "initMode": "pitr",
   "pitrConfig": {
