@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/store"
 )
@@ -118,9 +119,15 @@ func (c *ctl) runSwitchover(st *store.Client, req cluster.SwitchoverRequest, fro
 	if !outcome.Done {
 		return fmt.Errorf("not switched over: %s", cluster.Printable(outcome.Why))
 	}
+	master := a.awaitCommits(ctx)
 	to := "another keeper"
-	if cd, _, err := c.read(st); err == nil && cd != nil && cd.Master() != nil {
-		to = "keeper " + cd.Master().Spec.KeeperUID
+	if master != nil {
+		to = "keeper " + master.Spec.KeeperUID
+	}
+	if master != nil && master.Status.CommitsWait {
+		fmt.Fprintf(c.stdout, "switched over from keeper %s to %s, but after %.3f s commits still wait for a "+
+			"synchronous standby; see \"stolonctl status\"\n", from, to, a.last.Sub(begun).Seconds())
+		return nil
 	}
 	fmt.Fprintf(c.stdout, "switched over from keeper %s to %s in %.3f s\n", from, to, a.last.Sub(begun).Seconds())
 	return nil
@@ -139,10 +146,16 @@ type account struct {
 // asking is the phase before a sentinel has accepted the request.
 const asking cluster.SwitchoverPhase = "asking"
 
+// synchronizing is the phase after the switchover in which commits wait for a synchronous standby.
+const synchronizing cluster.SwitchoverPhase = "synchronizing"
+
+// commitsPollInterval is the first pause between two reads of the cluster data in that phase.
+const commitsPollInterval = 20 * time.Millisecond
+
 // told has the names of the phases in the output.
 var told = map[cluster.SwitchoverPhase]string{
 	asking: "ask", cluster.Preparing: "prepare", cluster.Cutting: "cut", cluster.Stopping: "stop", cluster.Shipping: "ship",
-	cluster.Electing: "promote", cluster.RollingBack: "roll back",
+	cluster.Electing: "promote", cluster.RollingBack: "roll back", synchronizing: "sync",
 }
 
 func (a *account) enter(next cluster.SwitchoverPhase) {
@@ -178,6 +191,22 @@ func (a *account) follow(ctx context.Context) *cluster.SwitchoverOutcome {
 				}
 			}
 		}
+	}
+}
+
+// awaitCommits waits until the new master can acknowledge commits, or ctx ends. It returns the
+// master as it was last read; nil if it could not be read.
+func (a *account) awaitCommits(ctx context.Context) (master *cluster.DB) {
+	for pause := commitsPollInterval; ; pause = min(pause*5/4, time.Second) {
+		if cd, _, err := a.read(a.st); err == nil && cd != nil {
+			master = cd.Master()
+		}
+		if master == nil || !master.Status.CommitsWait || ctx.Err() != nil {
+			a.enter("")
+			return master
+		}
+		a.phase = synchronizing
+		clock.Sleep(ctx, pause)
 	}
 }
 

@@ -107,3 +107,43 @@ func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
 		})
 	}
 }
+
+func TestASwitchoverLastsUntilCommitsAreAcknowledged(t *testing.T) {
+	for name, tt := range map[string]struct {
+		commitsWait time.Duration
+		want        string
+	}{
+		"a standby comes":  {30 * time.Second, "\nsync "},
+		"no standby comes": {time.Hour, "commits still wait for a synchronous standby"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				b.load("async")
+				b.put(b.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+				if _, err := b.store.Campaign(t.Context(), b.store.ElectionKey(), "new", 2*time.Hour); err != nil {
+					t.Fatal(err)
+				}
+				setCommitsWait := func(wait bool) {
+					err := b.store.Update(t.Context(), func(cd *cluster.ClusterData) error {
+						cd.Master().Status.CommitsWait = wait
+						return nil
+					})
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				ended := make(chan result, 1)
+				go func() { ended <- b.run("", "switchover", "--yes") }()
+				synctest.Wait()
+				setCommitsWait(true)
+				b.put(b.store.ExtKey(cluster.ExtSwitchoverOutcome), `{"id":"0badcafe","done":true}`)
+				time.Sleep(tt.commitsWait)
+				setCommitsWait(false)
+				if r := <-ended; r.code != 0 || !strings.Contains(r.out, tt.want) {
+					t.Errorf("stolonctl switchover ended with %+v, want a success with %q", r, tt.want)
+				}
+			})
+		})
+	}
+}

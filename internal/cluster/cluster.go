@@ -188,6 +188,9 @@ type DBStatus struct {
 	// Reverted reports that the instance runs without changed parameters that PostgreSQL did
 	// not start with. 0.17 doesn't know it.
 	Reverted bool `json:"reverted,omitempty"`
+	// CommitsWait reports that the master has not been able to acknowledge commits since clients
+	// were routed to it. 0.17 doesn't know it.
+	CommitsWait bool `json:"commitsWait,omitempty"`
 }
 
 // TimelineHistory is one line of a timeline history file; a DB keeps its last two.

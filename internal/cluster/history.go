@@ -40,6 +40,8 @@ const (
 	PostgresStarted = "PostgreSQL started by a new keeper process"
 	// PostgresRestarted is that the keeper has restarted PostgreSQL.
 	PostgresRestarted = "PostgreSQL restarted"
+	// FetchedWAL is that an elected standby has fetched WAL from a standby that was ahead of it.
+	FetchedWAL = "fetched WAL before its promotion"
 	// How a standby got its data.
 	StandbyKeptData = "became a standby with the data it had"
 	StandbyRewound  = "became a standby after pg_rewind"
@@ -84,7 +86,13 @@ type Account struct {
 	// Complete reports that the old master had been shut down, and the elected one had all that
 	// was written there.
 	Complete bool `json:"complete,omitempty"`
+	// CommitsWait reports that clients were routed to a master that could not acknowledge commits
+	// yet. A later entry records the end of the outage.
+	CommitsWait bool `json:"commitsWait,omitempty"`
 }
+
+// CommitsStillWait returns CommitsWait, or false for a nil Account.
+func (a *Account) CommitsStillWait() bool { return a != nil && a.CommitsWait }
 
 // mostFacts bounds an Account.
 const mostFacts = 12

@@ -13,6 +13,11 @@ type MasterChange struct {
 	// At Cut the proxies were told to disconnect all clients, at Elected the new master was
 	// elected, and at Routed the proxies were told to forward clients to it.
 	Cut, Elected, Routed *cluster.HistoryEntry
+	// Writable is the end of the outage: from then on commits could be acknowledged. It is Routed,
+	// unless commits had to wait for a synchronous standby.
+	Writable *cluster.HistoryEntry
+	// Fetched says which WAL the new master fetched from another standby before its promotion.
+	Fetched *cluster.HistoryEntry
 	// Begun says why the master was to move, if this is or was a switchover.
 	Begun *cluster.HistoryEntry
 	// Asked is the operator's request to fail the old master; nil if there was none.
@@ -59,15 +64,35 @@ func MasterChanges(h cluster.History) []MasterChange {
 			}
 			out = append(out, now)
 			now = MasterChange{}
+		case e.What == cluster.FetchedWAL:
+			if n := len(out); n > 0 && out[n-1].Elected.DB == e.DB {
+				out[n-1].Fetched = e
+			}
 		case e.What == decide.LeadingProxies:
 			if n := len(out); n > 0 && out[n-1].Routed == nil && now.Cut == nil {
 				out[n-1].Routed = e
 			}
 			now = MasterChange{}
 		}
+		if endsOutage(&h[i]) {
+			for n := len(out) - 1; n >= 0 && out[n].Writable == nil; n-- {
+				out[n].Writable = &h[i]
+			}
+		}
 	}
 	slices.Reverse(out)
 	return out
+}
+
+// endsOutage reports whether commits could be acknowledged from this entry on.
+func endsOutage(e *cluster.HistoryEntry) bool {
+	return e.What == decide.CommitsAcknowledged || e.What == decide.LeadingProxies && !e.Account.CommitsStillWait()
+}
+
+// CommitsWaited reports whether commits waited for a synchronous standby after clients were routed
+// to the new master, or still do.
+func (c MasterChange) CommitsWaited() bool {
+	return c.Routed != nil && c.Routed.Account.CommitsStillWait()
 }
 
 // From returns the keeper of the replaced master, "" if it is unknown.
@@ -104,8 +129,10 @@ func between(from, to *cluster.HistoryEntry) (time.Duration, bool) {
 	return to.Time.Sub(from.Time), true
 }
 
-// Election returns the time from Cut to Elected, Promotion that from Elected to Routed, and
-// Outage that from Cut to Routed. Each reports false if the time is unknown.
-func (c MasterChange) Election() (time.Duration, bool)  { return between(c.Cut, c.Elected) }
-func (c MasterChange) Promotion() (time.Duration, bool) { return between(c.Elected, c.Routed) }
-func (c MasterChange) Outage() (time.Duration, bool)    { return between(c.Cut, c.Routed) }
+// Election returns the time from Cut to Elected, Promotion that from Elected to Routed,
+// Synchronization that from Routed to Writable, and Outage their sum. Each reports false if the
+// time is unknown.
+func (c MasterChange) Election() (time.Duration, bool)        { return between(c.Cut, c.Elected) }
+func (c MasterChange) Promotion() (time.Duration, bool)       { return between(c.Elected, c.Routed) }
+func (c MasterChange) Synchronization() (time.Duration, bool) { return between(c.Routed, c.Writable) }
+func (c MasterChange) Outage() (time.Duration, bool)          { return between(c.Cut, c.Writable) }

@@ -82,10 +82,20 @@ func (c MasterChange) phases(old string) []string {
 	if c.Routed == nil {
 		return append(out, "clients are not forwarded to it yet")
 	}
-	out = append(out, fmt.Sprintf("%s until it accepted writes and clients were forwarded to it", took(c.Promotion())))
+	promotion := took(c.Promotion()) + " until it was promoted and clients were forwarded to it"
+	if c.Fetched != nil {
+		promotion += "; it first fetched " + c.Fetched.Why
+	}
+	out = append(out, promotion)
+	if c.Writable == nil {
+		return append(out, "commits wait for a synchronous standby, and the end of that is not recorded yet")
+	}
+	if c.CommitsWaited() {
+		out = append(out, took(c.Synchronization())+" until its synchronous standbys confirmed commits")
+	}
 	if c.Cut != nil {
 		outage, known := c.Outage()
-		text := "in total, clients had no master for " + took(outage+lost, known)
+		text := "in total, clients " + outageText(c.CommitsWaited()) + " for " + took(outage+lost, known)
 		if before > 0 && known {
 			text += fmt.Sprintf(" to %s, depending on when %s failed", took(before+outage, true), old)
 		}
@@ -127,6 +137,10 @@ func (c MasterChange) loss(old string) string {
 		return "This was not recorded."
 	case a.Synchronous:
 		return "No acknowledged commit. Each commit had waited for a synchronous standby, and only a standby with all of them could be elected."
+	case a.Behind > 0 && c.Fetched != nil:
+		return fmt.Sprintf("Commits that no standby had received. According to the last reports %s lacked %s of WAL, "+
+			"and it then fetched %s. The old data of %s has the rest.",
+			c.Elected.Keeper, Bytes(a.Behind), c.Fetched.Why, old)
 	case a.Behind > 0:
 		return fmt.Sprintf("Commits that %s had not received. According to the last reports it lacked %s of WAL; anything written after those reports may be missing too. The old data of %s has these commits. If it diverges from the new master's, it is kept there.", c.Elected.Keeper, Bytes(a.Behind), old)
 	}

@@ -39,7 +39,7 @@ How long it took:
 - 1.5s from when keeper2 was last known to be healthy until the sentinel gave it
   up
 - 27ms until every proxy had disconnected its clients and keeper1 was elected
-- 213ms until it accepted writes and clients were forwarded to it
+- 213ms until it was promoted and clients were forwarded to it
 - in total, clients had no master for 240ms to 1.74s, depending on when keeper2
   failed
 

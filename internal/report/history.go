@@ -9,8 +9,8 @@ import (
 )
 
 // History returns the last entries of a history as text, the oldest one first, with times in
-// the given location. If last is 0, it returns all entries. Where clients are forwarded to a
-// master again, it says for how long they had none, if the same sentinel disconnected them.
+// the given location. If last is 0, it returns all entries. Where commits can be acknowledged
+// again, it says how long the outage was, if the same sentinel disconnected the clients.
 func History(h cluster.History, last int, location *time.Location, s Style) string {
 	if len(h) == 0 {
 		return "Nothing has been recorded yet.\n"
@@ -18,7 +18,7 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 	const layout = "2006-01-02 15:04:05.000"
 	indent := strings.Repeat(" ", len(layout)+2)
 	var b strings.Builder
-	var cut *cluster.HistoryEntry // the entry since which clients have no master; nil while they have one
+	var cut *cluster.HistoryEntry // the entry with which the outage began; nil if there is none
 	for i, e := range h {
 		text := decide.KindText(e.What)
 		if e.Keeper != "" {
@@ -34,9 +34,10 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 		switch {
 		case decide.Cuts(e.What) && cut == nil:
 			cut = &h[i]
-		case e.What == decide.LeadingProxies:
+		case endsOutage(&h[i]):
 			if outage, known := between(cut, &h[i]); known {
-				text += " Clients had no master for " + outage.Round(10*time.Millisecond).String() + "."
+				effect := outageText(e.What == decide.CommitsAcknowledged)
+				text += " Clients " + effect + " for " + outage.Round(10*time.Millisecond).String() + "."
 			}
 			cut = nil
 		}
@@ -46,4 +47,12 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 		b.WriteString(e.Time.In(location).Format(layout) + "  " + wrap(indent+cluster.Printable(text), s.Width, indent)[len(indent):] + "\n")
 	}
 	return b.String()
+}
+
+// outageText returns what an outage meant for clients, as the predicate of a sentence.
+func outageText(commitsWaited bool) string {
+	if commitsWaited {
+		return "could not commit"
+	}
+	return "had no master"
 }

@@ -23,6 +23,7 @@ type metrics struct {
 type masterChange struct {
 	cause         string // "failover" or "switchover"; "" for none
 	cut, election time.Duration
+	routed        time.Duration // when clients were routed to the new master; 0 before that
 }
 
 func (m *metrics) register(r prometheus.Registerer) error {
@@ -34,13 +35,17 @@ func (m *metrics) register(r prometheus.Registerer) error {
 		Name: "stolon_sentinel_master_changes_total", Help: "Changes of master that this sentinel has completed, by cause.",
 	}, []string{"cause"})
 	m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "stolon_sentinel_master_change_seconds", Help: "Duration of each phase of a change of master. The election phase starts when the proxies disconnect clients. The promotion phase follows, until they forward clients to the new master.",
+		Name: "stolon_sentinel_master_change_seconds",
+		Help: "Duration of each phase of a change of master. " +
+			"The election phase starts when the proxies disconnect clients. " +
+			"The promotion phase follows, until they forward clients to the new master. " +
+			"The synchronization phase lasts until commits can be acknowledged again.",
 		Buckets: []float64{.05, .1, .2, .5, 1, 2, 5, 10, 20, 60},
 	}, []string{"cause", "phase"})
 	// All exist from the start, because Prometheus can't tell that a new one has risen from 0.
 	for _, cause := range []string{"failover", "switchover"} {
 		m.changes.WithLabelValues(cause)
-		for _, phase := range []string{"election", "promotion"} {
+		for _, phase := range []string{"election", "promotion", "synchronization"} {
 			m.seconds.WithLabelValues(cause, phase)
 		}
 	}
@@ -69,13 +74,16 @@ func (m *metrics) note(events []decide.Event, now time.Duration) {
 		c := &m.change
 		switch {
 		case decide.Cuts(e.Kind):
+			if c.routed != 0 { // the outage continues as part of the next change
+				m.endChange(now)
+			}
 			if c.cause == "" { // otherwise the first cut counts
 				*c = masterChange{cause: "switchover", cut: now}
 			}
 			if e.Kind == decide.MasterFailed {
 				c.cause = "failover"
 			}
-		case e.Kind == decide.SwitchoverNotDone && c.cause != "":
+		case e.Kind == decide.SwitchoverNotDone && c.cause != "" && c.routed == 0:
 			c.cause = "failover" // if another master is elected later
 		case e.Kind == decide.MasterElected && c.cause != "":
 			c.election = now
@@ -84,8 +92,21 @@ func (m *metrics) note(events []decide.Event, now time.Duration) {
 				m.changes.WithLabelValues(c.cause).Inc()
 				m.seconds.WithLabelValues(c.cause, "election").Observe((c.election - c.cut).Seconds())
 				m.seconds.WithLabelValues(c.cause, "promotion").Observe((now - c.election).Seconds())
+				c.routed = now
 			}
-			*c = masterChange{}
+			if c.routed == 0 || !e.Account.CommitsStillWait() {
+				m.endChange(now)
+			}
+		case e.Kind == decide.CommitsAcknowledged:
+			m.endChange(now)
 		}
 	}
+}
+
+// endChange ends the current change of master, and measures its last phase if it has reached it.
+func (m *metrics) endChange(now time.Duration) {
+	if c := m.change; c.routed != 0 {
+		m.seconds.WithLabelValues(c.cause, "synchronization").Observe((now - c.routed).Seconds())
+	}
+	m.change = masterChange{}
 }

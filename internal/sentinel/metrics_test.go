@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/decide"
 )
 
@@ -21,12 +22,12 @@ func TestChangesOfMasterAreMeasured(t *testing.T) {
 		failovers, switchover float64
 		seconds               int // kinds of phases that were measured
 	}{
-		"a failover":   {steps: []step{{1, []string{"db unhealthy", decide.MasterFailed}}, {2, []string{decide.MasterElected}}, {3, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 2},
-		"a switchover": {steps: []step{{1, []string{decide.CuttingProxies + " for a switchover"}}, {2, []string{again}}, {3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, switchover: 1, seconds: 2},
+		"a failover":   {steps: []step{{1, []string{"db unhealthy", decide.MasterFailed}}, {2, []string{decide.MasterElected}}, {3, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
+		"a switchover": {steps: []step{{1, []string{decide.CuttingProxies + " for a switchover"}}, {2, []string{again}}, {3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, switchover: 1, seconds: 3},
 		"a switchover that becomes a failover": {steps: []step{{1, []string{decide.CuttingProxies + " for a switchover"}}, {2, []string{decide.MasterFailed}},
-			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 2},
+			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
 		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []string{decide.CuttingForSwitchover}}, {2, []string{decide.SwitchoverNotDone}},
-			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 2},
+			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
 		"the same master again":              {steps: []step{{1, []string{decide.CuttingProxies}}, {2, []string{decide.LeadingProxies}}}},
 		"the end of another sentinel's work": {steps: []step{{1, []string{decide.MasterElected}}, {2, []string{decide.LeadingProxies}}}},
 	} {
@@ -64,5 +65,31 @@ func TestChangesOfMasterAreMeasured(t *testing.T) {
 				t.Errorf("%d kinds of phases were measured, want %d", n, tt.seconds)
 			}
 		})
+	}
+}
+
+func TestTheSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
+	var m metrics
+	registry := prometheus.NewRegistry()
+	if err := m.register(registry); err != nil {
+		t.Fatal(err)
+	}
+	m.note([]decide.Event{{Kind: decide.CuttingForSwitchover}}, 1*time.Second)
+	m.note([]decide.Event{{Kind: decide.MasterElected}}, 2*time.Second)
+	m.note([]decide.Event{{Kind: decide.LeadingProxies, Account: &cluster.Account{CommitsWait: true}}}, 3*time.Second)
+	m.note([]decide.Event{{Kind: decide.CommitsAcknowledged}}, 31*time.Second)
+
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	outage := 0.0
+	for _, family := range families {
+		for _, phase := range family.Metric {
+			outage += phase.GetHistogram().GetSampleSum()
+		}
+	}
+	if outage != 30 {
+		t.Errorf("the phases add up to %v s, want 30 s", outage)
 	}
 }

@@ -118,10 +118,10 @@ type content struct {
 // change is a change of master with its drawing, which is 100 wide. Unknown times are "".
 type change struct {
 	report.MasterChange
-	ElectionTook, PromotionTook, NoMaster string
-	// Split is where the election ends in the drawing, and End where clients have a master again.
-	// All changes have the same scale. 0 means unknown.
-	Split, End float64
+	ElectionTook, PromotionTook, SynchronizationTook, OutageTook string
+	// Split is where the election ends in the drawing, Promoted where the promotion does, and End
+	// where commits are acknowledged again. All changes have the same scale. 0 means unknown.
+	Split, Promoted, End float64
 }
 
 // cluster returns the content of the page as HTML, which is at most freshness old.
@@ -168,7 +168,13 @@ func drawn(all []report.MasterChange) []change {
 		if c.Cut == nil || c.Routed == nil && i > 0 || len(out) == mostChanges {
 			continue
 		}
-		out = append(out, change{MasterChange: c, ElectionTook: took(c.Election()), PromotionTook: took(c.Promotion()), NoMaster: took(c.Outage())})
+		out = append(out, change{
+			MasterChange:        c,
+			ElectionTook:        took(c.Election()),
+			PromotionTook:       took(c.Promotion()),
+			SynchronizationTook: took(c.Synchronization()),
+			OutageTook:          took(c.Outage()),
+		})
 	}
 	scale(out)
 	return out
@@ -188,8 +194,11 @@ func scale(changes []change) {
 		election, _ := c.Election()
 		if outage, known := c.Outage(); known && outage > 0 {
 			end := max(2*leastDrawn, 100*float64(outage)/float64(longest))
+			synchronization, _ := c.Synchronization()
+			promoted := max(2*leastDrawn, end*(1-float64(synchronization)/float64(outage)))
 			changes[i].End = end
-			changes[i].Split = min(max(leastDrawn, end*float64(election)/float64(outage)), end-leastDrawn)
+			changes[i].Promoted = promoted
+			changes[i].Split = min(max(leastDrawn, end*float64(election)/float64(outage)), promoted-leastDrawn)
 		}
 	}
 }

@@ -172,3 +172,24 @@ func TestThePageFollowsTheCluster(t *testing.T) {
 		t.Errorf("the proxy went, and the page did not follow: %v", lines.Err())
 	}
 }
+
+func TestThePageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	keys := recorded(t)
+	keys["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
+		{Time: at, What: decide.MasterFailed, Keeper: "keeper1"},
+		{Time: at.Add(time.Second), What: decide.MasterElected, Keeper: "keeper0"},
+		{Time: at.Add(2 * time.Second), What: decide.LeadingProxies, Account: &cluster.Account{CommitsWait: true}},
+		{Time: at.Add(8 * time.Second), What: decide.CommitsAcknowledged},
+	})
+	url, _ := serve(t, keys)
+	text, _ := get(t, url)
+	for _, want := range []string{
+		"clients could not commit for 8s", "synchronization 6s",
+		`<rect class="synchronization" width="100"`, `<rect class="promotion" width="25"`,
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+}

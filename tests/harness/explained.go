@@ -21,7 +21,7 @@ func (c *Cluster) AwaitHistory(timeout time.Duration, text string) (rest string)
 
 // outages finds how long clients had no master, according to an explanation: the time, or the
 // shortest and the longest one.
-var outages = regexp.MustCompile(`in total, clients had no master for (\S+?)(?: to (\S+?),| What may be lost:)`)
+var outages = regexp.MustCompile(`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`)
 
 // busy is how much longer than explained clients may have waited: until they were connected, on a
 // machine that does much else.
@@ -35,7 +35,11 @@ func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, n
 	gap := w.Gap(since)
 	w.Stop()
 	lost := w.Lost(now.SQL())
-	text := c.Ctl("history", "--explain", "1")
+	var text string
+	Await(t, busy, "the history has the end of the outage", func() (string, bool) {
+		text = c.Ctl("history", "--explain", "1")
+		return text, !strings.Contains(text, "commits wait for a synchronous standby")
+	})
 	t.Logf("%s without an acknowledgement, %d of %d rows lost, explained as:\n%s", gap.Round(time.Millisecond), len(lost), w.Acked(), text)
 	flat := strings.Join(strings.Fields(text), " ") // without the line breaks
 	for _, part := range append(parts, now.UID+" took over from "+old.UID, "Reason: "+why) {

@@ -217,6 +217,7 @@ func Next(in Input, mem Memory) Decision {
 	if p.contradicted() {
 		return p.freeze()
 	}
+	p.recordOutageEnd()
 
 	switch p.cd.Cluster.Status.Phase {
 	case cluster.Initializing:

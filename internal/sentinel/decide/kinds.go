@@ -23,6 +23,10 @@ const (
 	CuttingProxies = "cutting the proxies off"
 	LeadingProxies = "leading proxies to the master"
 
+	// CommitsAcknowledged ends an outage that continued after LeadingProxies, because commits waited
+	// for a synchronous standby.
+	CommitsAcknowledged = "commits are acknowledged again"
+
 	CuttingForSwitchover = CuttingProxies + " for a switchover"
 	cuttingAgain         = CuttingProxies + " again for a switchover"
 	SwitchoverBegins     = "switchover begins"

@@ -103,7 +103,7 @@ func (p *pass) routeProxies(master *cluster.DB) bool {
 		}
 		px.Spec.MasterDBUID = master.UID
 		p.renewRoute()
-		p.addEvent(Info, LeadingProxies, at)
+		p.recordRouted(master)
 		return true
 	}
 	p.cutProxies()
