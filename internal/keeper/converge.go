@@ -71,6 +71,7 @@ type appliedState struct {
 	tellNoChange      bool          // say once that nothing more changed
 	restarted         bool          // for the configuration in force
 	slotsFailed       time.Duration // when a slot could last not be made or dropped; 0: none
+	caughtUp          election      // for which the missing WAL was fetched, as far as that was possible
 	awaitedLastWAL    string        // db that has waited for the old master's last WAL
 	shutsDown         bool          // it was told to for a switchover, and not started since
 	tookDown          bool          // this process has stopped it by a step, and not started it since

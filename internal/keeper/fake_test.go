@@ -207,6 +207,19 @@ func (f *fake) TryLogin(context.Context) error {
 	return f.fails["log in"]
 }
 
+// InspectPeer finds standbys that have no more WAL than the instance.
+func (f *fake) InspectPeer(context.Context, postgresql.Source) (postgresql.PeerState, error) {
+	return postgresql.PeerState{}, nil
+}
+
+func (f *fake) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sample) (bool, error) {
+	return false, nil
+}
+
+func (f *fake) ResumeReplay(context.Context) error { return nil }
+
+func (f *fake) EndReceiver(int) {}
+
 func (f *fake) ServesWAL(context.Context, postgresql.Source) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

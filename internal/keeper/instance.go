@@ -3,6 +3,7 @@ package keeper
 import (
 	"context"
 
+	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/provision"
 	"stolon/internal/postgresql"
@@ -40,6 +41,7 @@ type Observed interface {
 // Operated is an instance for the one who changes it: one goroutine calls it at a time.
 type Operated interface {
 	provision.Instance
+	catchup.Instance
 	// TryLogin opens a new connection to the running instance as the superuser, and closes it.
 	TryLogin(ctx context.Context) error
 	// Reaches reports whether the data directory, which no postmaster uses, holds
@@ -69,6 +71,8 @@ type Operated interface {
 	// their files have changed, and reports whether it did. parameters are those in
 	// its configuration files. The error may be that it can't use them.
 	RenewCertificates(ctx context.Context, parameters map[string]string) (bool, error)
+	// EndReceiver terminates the WAL receiver with that process ID; one that has ended is fine.
+	EndReceiver(pid int)
 	// Promote makes a standby a primary and waits until it is one.
 	Promote(ctx context.Context) error
 

@@ -112,18 +112,28 @@ func (c *converger) warnIgnored(db *cluster.DB) {
 // promote makes the standby a primary. That it may have created a timeline is recorded
 // before it can have done so.
 func (c *converger) promote(ctx context.Context, in decide.Input, step decide.Promote) error {
-	if c.applied.awaitedLastWAL != step.DB.UID && c.electedEarly(ctx) {
+	elected := election{step.DB.UID, step.DB.Generation}
+	caughtUp := c.applied.caughtUp == elected
+	if !caughtUp && c.applied.awaitedLastWAL != step.DB.UID && c.electedEarly(ctx) {
 		c.applied.awaitedLastWAL = step.DB.UID
 		return c.awaitLastWAL(ctx) // then decided again: what was read for this is old
 	}
+	began := c.opts.Clock()
 	if len(step.Slots.Create)+len(step.Slots.Drop) > 0 {
-		began := c.opts.Clock()
 		sctx, cancel := context.WithTimeout(ctx, slotsLimit)
 		c.changeSlots(sctx, step.Slots)
 		cancel()
-		if ctx.Err() != nil || c.opts.Clock()-began > slotsLimit/2 {
-			return ctx.Err() // decided again: what was read for this is old
-		}
+	}
+	reconfigured := false
+	if !caughtUp {
+		reconfigured = c.catchUp(ctx, in, step)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	c.applied.caughtUp = elected
+	if reconfigured || c.opts.Clock()-began > slotsLimit/2 {
+		return nil // decided again: what was read for this is old
 	}
 	sample := c.snapshot().Report.Sample
 	if sample == nil {
@@ -194,6 +204,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 		c.applied.restarted = false
 		c.updateShared(func(s *shared) { s.restarted = false })
 	}
+	before := c.snapshot()
 	if err := c.saved.Update(func(s *localstate.State) { s.Followed, s.HBA = s.Followed.When(step.Run), s.HBA.When(step.Run) }); err != nil {
 		return err
 	}
@@ -211,6 +222,13 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 	}
 	if err := c.opts.Instance.Reload(ctx, step.Config); err != nil {
 		return err
+	}
+	// PostgreSQL leaves the old master only when the replay needs more WAL. Until then the standby
+	// would receive WAL that the new master doesn't have (doc/protocol.md K17).
+	followed := before.local.Followed.DB
+	followsAnother := followed != "" && followed != c.snapshot().local.Followed.DB
+	if m := before.Report.Sample; followsAnother && m != nil && m.ReceiverUp && !m.AwaitsWAL {
+		c.opts.Instance.EndReceiver(m.ReceiverPID)
 	}
 	if !answers {
 		c.applied.config = &decide.Applied{Config: step.Config}

@@ -68,3 +68,18 @@ func (i *Instance) wakeRecovery(ctx context.Context) error {
 	}
 	return err
 }
+
+// EndReceiver terminates the WAL receiver with that process ID; one that has ended is fine.
+func (i *Instance) EndReceiver(pid int) { signalServerProcess(pid, i.o.DataDir, unix.SIGTERM) }
+
+// ResumeReplay ends a pause of a standby's replay, if there is one.
+func (i *Instance) ResumeReplay(ctx context.Context) error {
+	err := i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
+		_, err := c.ExecContext(ctx, "select pg_wal_replay_resume()")
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("resume replay: %w", err)
+	}
+	return nil
+}

@@ -111,6 +111,7 @@ func (i *Instance) completeSample(st state) (Sample, error) {
 		Primary:        !st.inRecovery,
 		SystemID:       st.systemID,
 		ReceiverUp:     st.receiver != 0,
+		ReceiverPID:    st.receiver,
 		ReceiverGone:   i.receivers.processEnd(st.receiver),
 		SyncNames:      st.syncNames,
 		PendingRestart: st.pendingRestart,

@@ -81,6 +81,8 @@ type Sample struct {
 	Recovering bool
 	// ReceiverUp reports that a standby's WAL receiver is streaming.
 	ReceiverUp bool
+	// ReceiverPID is the process ID of that WAL receiver; 0 without one.
+	ReceiverPID int
 	// AwaitsWAL reports that a standby has replayed what it can, and waits for WAL. While it
 	// doesn't, as in a pause or a conflict with a query, PostgreSQL starts no WAL receiver.
 	AwaitsWAL bool

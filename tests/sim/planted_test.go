@@ -66,6 +66,10 @@ var always = map[string]uint64{
 	"a pause is not heeded":                         1,
 	"a proxy counts as what it was before":          1,
 	"a slow store is not heeded":                    1,
+	"a stalled fetch is not noticed":                1,
+	"every position is final":                       1,
+	"no standby is ever ahead":                      1,
+	"WAL is fetched from any history":               1,
 	"a store that refuses writes is not heeded":     50,
 	"a switchover waits for every standby":          1,
 	"an address belongs to its name for ever":       1,
@@ -493,6 +497,42 @@ var plants = map[string]plant{
 				return b
 			}
 			return onlyAmbiguous{b, p}
+		},
+	},
+
+	// The elected standby is promoted without the WAL that another one has (doc/protocol.md K17).
+	"no standby is ever ahead": {
+		caught: []string{"I15"},
+		plan:   inScenario(standbyAhead),
+		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+			return misreadPeers{Instance: i, edit: func(s *postgresql.PeerState) { s.Position = 0 }}
+		},
+	},
+
+	// A standby's position counts as final while it streams from the old master (K17).
+	"every position is final": {
+		caught: []string{"I15"},
+		plan:   inScenario(standbyKeepsGoing),
+		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+			return misreadPeers{Instance: i, edit: func(s *postgresql.PeerState) { s.Upstream = "" }}
+		},
+	},
+
+	// The same timeline number counts as the same history (K17).
+	"WAL is fetched from any history": {
+		caught: []string{"I7"},
+		plan:   inScenario(standbyDiverged),
+		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+			return misreadPeers{Instance: i, alwaysPrefix: true}
+		},
+	},
+
+	// A standby that gets no WAL from its peer seems to be busy with its replay (K17).
+	"a stalled fetch is not noticed": {
+		caught: []string{"I15"},
+		plan:   inScenario(standbySendsNoWAL),
+		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+			return changed{Instance: i, sample: func(s *postgresql.Sample) { s.AwaitsWAL = false }}
 		},
 	},
 }

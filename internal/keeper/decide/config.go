@@ -179,11 +179,7 @@ func (in Input) follow(db *cluster.DB) *conf.Recovery {
 	if followed.Status.ListenAddress == "" {
 		return r // without a host it would be this very instance
 	}
-	primary := conf.Primary{
-		Host: followed.Status.ListenAddress, Port: followed.Status.Port,
-		User: in.Own.Replication.User, Passfile: in.Own.Passfile,
-		ApplicationName: conf.ApplicationName(db.UID), TLS: in.Own.TLS,
-	}
+	primary := in.upstream(followed, conf.ApplicationName(db.UID))
 	if in.syncsSlots() {
 		primary.Database = conf.SyncDatabase
 	}
@@ -234,7 +230,7 @@ func (in Input) hba(db *cluster.DB, set cluster.Settings, usersKeptOut bool, use
 		UsersMethod:  usersMethod,
 		SlotSync:     in.syncsSlots(),
 	}
-	if db.Spec.Role == cluster.RoleMaster || external(db) {
+	if in.servesOthers(db) {
 		for _, uid := range cluster.SortedKeys(in.Data.DBs) {
 			if other := in.Data.DBs[uid]; uid != db.UID && other.Status.ListenAddress != "" {
 				h.Others = append(h.Others, other.Status.ListenAddress)

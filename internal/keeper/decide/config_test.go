@@ -107,6 +107,10 @@ func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
 		{"a master", func(*Input) {}, []string{from2, from3}},
 		{"one that follows from nowhere yet", func(in *Input) { in.Data.DBs["db3"].Status.ListenAddress = "" }, []string{from2}},
 		{"a standby", func(in *Input) { in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby }, nil},
+		{"a standby while the route is cut", func(in *Input) {
+			in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby
+			in.Data.Proxy.Spec.MasterDBUID = ""
+		}, []string{from2, from3}},
 		{"the master of a standby cluster", func(in *Input) {
 			in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby
 			in.Data.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"}}
@@ -115,6 +119,7 @@ func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
 	} {
 		in := world()
 		in.Data.Cluster.Spec.DefaultSUReplAccessMode = &strict
+		in.Data.Proxy.Spec.MasterDBUID = "db1"
 		in.Data.DBs["db3"] = &cluster.DB{UID: "db3", Spec: &cluster.DBSpec{KeeperUID: "keeper3", Role: cluster.RoleStandby}}
 		for uid, address := range map[string]string{"db1": "10.0.0.1", "db2": "10.0.0.2", "db3": "10.0.0.3"} {
 			in.Data.DBs[uid].Status.ListenAddress = address

@@ -373,7 +373,7 @@ func (in Input) promote(db *cluster.DB) Step {
 	// The other standbys come at once; without their slots they would have to
 	// come again.
 	slots, _ := in.slots(db)
-	return Promote{Because(Elected), db, slots}
+	return Promote{Because(Elected), db, slots, in.peers(db)}
 }
 
 // wantsRestart reports whether changed parameters are to be brought into force

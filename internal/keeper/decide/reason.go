@@ -67,6 +67,7 @@ const (
 	Elected           Code = "elected master"
 	ElectedAndDown    Code = "elected master, to be promoted"
 	BeforePromotion   Code = "before promotion"
+	FetchesWAL        Code = "to fetch WAL from db %s before the promotion"
 	ConfigNotKnown    Code = "the configuration in force is not known"
 	ConfigDiffers     Code = "%s" // the names of the settings
 	ParametersPending Code = "changed parameters need a restart"

@@ -115,6 +115,8 @@ type (
 		Reason
 		DB    *cluster.DB
 		Slots ChangeSlots // that its standbys need at once
+		// Peers are the standbys from which it first fetches the WAL that it lacks.
+		Peers []*cluster.DB
 	}
 	// Reload gives the running instance its configuration.
 	Reload struct {

@@ -229,7 +229,7 @@ type Reached struct {
 // what came from the db before.
 func (before Followed) When(run decide.Run) Followed {
 	switch r := run.Config.Recovery; {
-	case r != nil && r.PrimaryConninfo == "":
+	case r != nil && (r.PrimaryConninfo == "" || run.Mode == decide.Parked): // a peer has the same history
 		before.Standby = r.Standby
 		return before
 	case run.Mode == decide.Standby && run.DB.Spec.FollowConfig != nil:

@@ -37,7 +37,7 @@ type HBAInput struct {
 	// from everywhere.
 	Strict bool
 	// Others are the advertised addresses of the cluster's other DBs, when
-	// this instance serves them (a master); nil on a standby.
+	// this instance serves them; usually nil on a standby.
 	Others []string
 	// SlotSync lets the replication user into SyncDatabase too: standbys ask
 	// there for logical slots.

@@ -30,8 +30,9 @@ type postmaster struct {
 	receiverGone                        chan struct{} // of the receiver that is up, or was last
 	senderGone                          chan struct{} // closed and replaced when a WAL sender ends
 	receiverUp                          bool
-	received                            bool // WAL has come since the start
-	replaying                           bool // WAL that was there before the start
+	upstream                            string // host and port from which the receiver streams
+	received                            bool   // WAL has come since the start
+	replaying                           bool   // WAL that was there before the start
 
 	// A setting is in force at different times in different processes.
 	config      conf.Config // in new backends

@@ -161,6 +161,9 @@ func (i *Instance) stream(pm *postmaster, follow conf.Recovery, changed <-chan s
 		return
 	}
 	s := &sender{name: info["application_name"], slot: follow.PrimarySlotName}
+	i.w.mu.Lock()
+	pm.upstream = net.JoinHostPort(info["host"], info["port"])
+	i.w.mu.Unlock()
 	spm, tl, why := i.connect(pm, server, s)
 	if why != "" {
 		if why == "mixed" {

@@ -451,10 +451,12 @@ func (p *pass) markForked(master, by *cluster.DB) {
 		Value: ForkedRecord{ClusterUID: p.cd.Cluster.UID, DB: master.UID, ReplacedBy: by.UID}})
 }
 
-// followWinner makes the running standbys follow the elected DB, and returns them. A standby that
-// is ahead of it can't stream from it, and is left alone until the new master has a timeline to
-// compare with.
+// followWinner makes the running standbys follow the elected DB, and returns them. That includes
+// standbys that are ahead of it, if its keeper fetches their WAL before the promotion
+// (doc/protocol.md K17). Otherwise these are left alone until the new master has a timeline to
+// compare with: under a keeper of 0.17 they would confirm commits that they don't have (K5).
 func (p *pass) followWinner(db, master *cluster.DB) []*cluster.DB {
+	catchesUp := db.Spec.Role == cluster.RoleMaster && p.runsOurKeeper(db)
 	var out []*cluster.DB
 	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
 		b := p.cd.DBs[uid]
@@ -462,7 +464,8 @@ func (p *pass) followWinner(db, master *cluster.DB) []*cluster.DB {
 			continue
 		}
 		st := p.standingOf(b, db)
-		if (st != good && st != converging) || b.Status.XLogPos > db.Status.XLogPos || b.Status.TimelineID != db.Status.TimelineID {
+		staysAhead := b.Status.XLogPos > db.Status.XLogPos && !catchesUp
+		if (st != good && st != converging) || staysAhead || b.Status.TimelineID != db.Status.TimelineID {
 			continue
 		}
 		b.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: db.UID}

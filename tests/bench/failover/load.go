@@ -3,16 +3,21 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"sync"
 	"time"
 
+	"stolon/internal/clock"
 	"stolon/tests/harness"
 )
 
 // loads are what clients write beside the numbered rows.
 var loads = map[string]func(*harness.Script, []harness.Server){
-	"rows": func(*harness.Script, []harness.Server) {},
-	"bulk": bulk,
+	"rows":    func(*harness.Script, []harness.Server) {},
+	"bulk":    bulk,
+	"inserts": inserts,
 }
 
 const (
@@ -44,4 +49,31 @@ func bulk(t *harness.Script, servers []harness.Server) {
 			}
 		})
 	}
+}
+
+// inserts runs pgbench with 8 clients that insert single rows as fast as they can, until the test
+// ends. The standbys' positions then often differ when the master is killed.
+func inserts(t *harness.Script, servers []harness.Server) {
+	servers[0].Query("create table inserted (n int)")
+	script := filepath.Join(t.TempDir(), "insert.sql")
+	if err := os.WriteFile(script, []byte("insert into inserted values (1);\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var group sync.WaitGroup
+	t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
+	pgbench := filepath.Join(harness.PGBin(), "pgbench")
+	if _, err := os.Stat(pgbench); err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"-n", "-c", "8", "-T", "3600", "-f", script, servers[0].ConnInfo()}
+	group.Go(func() {
+		for clock.Sleep(ctx, 10*time.Millisecond) {
+			// It ends with an error at each failover.
+			_ = exec.CommandContext(ctx, pgbench, args...).Run()
+		}
+	})
 }

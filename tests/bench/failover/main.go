@@ -10,6 +10,11 @@
 // they can meanwhile. faults.go lists the faults, phases.go tells where the time
 // goes.
 //
+// It also counts the faults after which the elected standby had to fetch WAL from
+// another one, and fails if a surviving standby was rewound or copied:
+//
+//	go run ./tests/bench/failover -n 100 -sync -load inserts -rewind -pause 0 -members 1 -sentinels 1 -proxies 1
+//
 // As root it runs itself again as an ordinary user; package tests/harness tells
 // how, and which variables name other binaries.
 package main
@@ -31,12 +36,14 @@ var (
 	runs      = flag.Int("n", 10, "number of faults of each kind, one after the other")
 	inSync    = flag.Bool("sync", false, "synchronous replication")
 	kinds     = flag.String("fault", "kill", "faults, separated by commas, or all: "+strings.Join(names(), ", "))
-	load      = flag.String("load", "rows", "what is written: a row each 10 ms (rows), or as much as possible besides (bulk)")
+	load      = flag.String("load", "rows", "a row each 10 ms (rows), also wide rows (bulk) or pgbench (inserts)")
+	pause     = flag.Duration("pause", 5*time.Second, "longest random pause before a fault, in addition to a second")
 	members   = flag.Int("members", 3, "number of etcd members")
 	sentinels = flag.Int("sentinels", 3, "number of sentinels")
 	awaits    = flag.Int("max", 1, "maxSynchronousStandbys")
 	keepers   = flag.Int("keepers", 3, "number of keepers")
 	proxies   = flag.Int("proxies", 2, "number of proxies")
+	rewind    = flag.Bool("rewind", false, "usePgrewind, so that the old master needs no copy")
 	fsync     = flag.Bool("fsync", true, "let PostgreSQL write through to the disk")
 )
 
@@ -66,6 +73,7 @@ func main() {
 func measure(t *harness.Script, kind string) {
 	fault := faults[kind]
 	spec := harness.Spec{"initMode": "new", "synchronousReplication": *inSync, "maxSynchronousStandbys": *awaits}
+	spec["usePgrewind"] = *rewind
 	if !*fsync {
 		spec["pgParameters"] = map[string]string{"fsync": "off"}
 	}
@@ -85,10 +93,12 @@ func measure(t *harness.Script, kind string) {
 	var gaps []time.Duration
 	var phases [][]time.Duration
 	before, _ := w.FailedConnects()
+	var standbys survivors
 	for i := range *runs {
 		// At any moment between two heartbeats.
-		time.Sleep(time.Second + rand.N(5*time.Second))
+		time.Sleep(time.Second + rand.N(*pause+1))
 		master := c.Data().Cluster.Status.Master
+		standbys.beforeFault(c)
 		start := time.Now()
 		undo := fault.do(t, c)
 		w.AwaitRowsSince(t, long, start, 50)
@@ -97,7 +107,8 @@ func measure(t *harness.Script, kind string) {
 		settle(t, c) // a client notices nothing of that
 		gap, parts := w.Gap(start), h.phases(start, master, w)
 		gaps, phases = append(gaps, gap), append(phases, parts)
-		fmt.Printf("%s %d: %s without a commit: %s\n", kind, i+1, gap.Round(time.Millisecond), tell(parts))
+		outcome := standbys.afterFault(c)
+		fmt.Printf("%s %d: %s without a commit: %s%s\n", kind, i+1, gap.Round(time.Millisecond), tell(parts), outcome)
 	}
 	w.Stop()
 	settle(t, c)
@@ -109,6 +120,11 @@ func measure(t *harness.Script, kind string) {
 	slices.Sort(gaps)
 	fmt.Printf("%s, sync %t, load %s: n %d, median %s, longest %s, %d failed connects, %d of %d acknowledged rows lost; medians: %s\n",
 		kind, *inSync, *load, *runs, median(gaps), gaps[len(gaps)-1].Round(time.Millisecond), failed-before, len(lost), w.Acked(), tell(medians(phases)))
+	fmt.Printf("%s: another standby was ahead in %d of %d runs; %d standbys were rewound or copied\n",
+		kind, standbys.fetches, *runs, standbys.replaced)
+	if standbys.replaced > 0 {
+		t.Errorf("%d surviving standbys were rewound or copied, want none", standbys.replaced)
+	}
 	if *inSync && len(lost) > 0 {
 		t.Errorf("synchronous replication has lost rows %v", lost)
 	}

@@ -1,0 +1,239 @@
+// Package catchup makes an elected standby fetch the WAL that other standbys have received beyond
+// its own, before it is promoted (doc/protocol.md K17). Otherwise these standbys could not follow
+// it, and would have to be rewound or copied.
+//
+// The election doesn't depend on it: the elected standby has every acknowledged commit already. So
+// every wait here is bounded, and a failure only costs a standby. Start with Standby.CatchUp.
+package catchup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/clock"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// inspectTimeout is how long the peers have to answer, and to stop receiving from the old
+	// master.
+	inspectTimeout = time.Second
+	// stallTimeout is how long a peer may send nothing while the standby waits for WAL.
+	stallTimeout = 2 * time.Second
+	// reconnectInterval is how often a standby without a WAL receiver is told to start one.
+	reconnectInterval = 250 * time.Millisecond
+	pollInterval      = 10 * time.Millisecond
+)
+
+var (
+	errOtherHistory = errors.New("its WAL is not a continuation of the WAL here")
+	errStalled      = fmt.Errorf("it sent no WAL for %s", stallTimeout)
+)
+
+// Instance is the PostgreSQL instance of the elected standby. InspectPeer is called concurrently.
+type Instance interface {
+	Sample(ctx context.Context) (postgresql.Sample, error)
+	// InspectPeer returns the state of another instance.
+	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	// IsPrefixOf reports whether the peer has the same WAL as the instance up to own.Position, and
+	// knows no later timeline.
+	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
+	// ResumeReplay ends a pause of the replay, if there is one.
+	ResumeReplay(ctx context.Context) error
+	// LookForPrimary makes a standby without a WAL receiver start one now.
+	LookForPrimary(ctx context.Context) error
+}
+
+// Peer is another standby of the cluster.
+type Peer struct {
+	Keeper string
+	Source postgresql.Source // with the superuser's login
+	// StreamFrom configures the instance to stream from this peer.
+	StreamFrom func(ctx context.Context) error
+}
+
+// Fetch is the WAL that the standby has received from one peer.
+type Fetch struct {
+	Keeper   string
+	From, To wal.LSN
+}
+
+// Standby is an elected standby that has not been promoted yet.
+type Standby struct {
+	Instance Instance
+	// Address is the host and port by which peers follow the standby.
+	Address string
+	Clock   clock.Clock
+	Log     *zap.Logger
+}
+
+// CatchUp fetches WAL from the peers until the standby has all that they have. position is a
+// position that the standby has reached already; if no peer is past it, the instance is not
+// touched. CatchUp returns what it has fetched, and logs the peers that it had to give up. ctx must
+// have a deadline.
+func (s Standby) CatchUp(ctx context.Context, position wal.LSN, peers []Peer) []Fetch {
+	var fetched []Fetch
+	for _, peer := range s.inspectAll(ctx, peers) {
+		if peer.position <= position {
+			break
+		}
+		fetch, err := s.fetch(ctx, peer)
+		if err != nil {
+			s.Log.Warn("cannot fetch WAL from a standby that is ahead, it may have to be rewound or copied",
+				zap.String("keeper", peer.Keeper), zap.Stringer("lsn", peer.position), zap.Error(err))
+			continue
+		}
+		if fetch.To > fetch.From {
+			fetched = append(fetched, fetch)
+		}
+		position = fetch.To
+	}
+	return fetched
+}
+
+// inspected is a peer with the end of its WAL.
+type inspected struct {
+	Peer
+	position wal.LSN // 0 if it is unknown
+}
+
+// inspectAll returns the peers with their positions, the most advanced first.
+func (s Standby) inspectAll(ctx context.Context, peers []Peer) []inspected {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	out := make([]inspected, len(peers))
+	var group sync.WaitGroup
+	for n, peer := range peers {
+		group.Go(func() {
+			position, err := s.finalPosition(ctx, peer)
+			if err != nil {
+				s.Log.Warn("the final position of a standby is unknown, it may have to be rewound or copied",
+					zap.String("keeper", peer.Keeper), zap.Error(err))
+			}
+			out[n] = inspected{Peer: peer, position: position}
+		})
+	}
+	group.Wait()
+
+	slices.SortStableFunc(out, func(a, b inspected) int { return cmp.Compare(b.position, a.position) })
+	return out
+}
+
+// finalPosition waits until the peer can get no WAL that the standby lacks, and returns the end of
+// its WAL. With an error it returns the last position that it has seen, or 0.
+func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) {
+	var position wal.LSN
+	var why error
+	for {
+		state, err := s.Instance.InspectPeer(ctx, peer.Source)
+		switch {
+		case errors.Is(err, syscall.ECONNREFUSED):
+			return 0, err
+		case err != nil && ctx.Err() != nil:
+			return position, cmp.Or(why, err)
+		case err != nil:
+			why = err // it may be starting, or about to admit this host
+		case state.Primary:
+			return 0, errors.New("it is a primary")
+		case state.Recovering:
+			position = state.Position
+			why = errors.New("it still replays the WAL that it had when it was started")
+		case state.Upstream != "" && state.Upstream != s.Address:
+			position = state.Position
+			why = fmt.Errorf("it still streams from %s", state.Upstream)
+		default:
+			return state.Position, nil
+		}
+		clock.Sleep(ctx, pollInterval)
+	}
+}
+
+// fetch streams from the peer until the standby has reached its position.
+func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
+	// PostgreSQL connects to another server only when it has replayed what it has. The promotion
+	// would end a pause too.
+	if err := s.Instance.ResumeReplay(ctx); err != nil {
+		return Fetch{}, err
+	}
+	own, err := s.Instance.Sample(ctx)
+	for err == nil && own.Recovering { // until then the end of its WAL is unknown
+		clock.Sleep(ctx, pollInterval)
+		own, err = s.Instance.Sample(ctx)
+	}
+	if err != nil {
+		return Fetch{}, err
+	}
+	if own.Position >= peer.position {
+		return Fetch{Keeper: peer.Keeper, From: own.Position, To: own.Position}, nil
+	}
+
+	if err := s.checkHistory(ctx, peer.Source, own); err != nil {
+		return Fetch{}, err
+	}
+	s.Log.Info("fetching WAL from a standby that is ahead", zap.String("keeper", peer.Keeper),
+		zap.Stringer("from", own.Position), zap.Stringer("to", peer.position))
+	if err := peer.StreamFrom(ctx); err != nil {
+		return Fetch{}, err
+	}
+	if err := s.awaitPosition(ctx, own.Position, peer.position); err != nil {
+		return Fetch{}, err
+	}
+	return Fetch{Keeper: peer.Keeper, From: own.Position, To: peer.position}, nil
+}
+
+// checkHistory returns nil if the peer's WAL continues the standby's. Streaming starts at the
+// beginning of a segment, so WAL of another history would overwrite acknowledged commits.
+func (s Standby) checkHistory(ctx context.Context, peer postgresql.Source, own postgresql.Sample) error {
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
+	defer cancel()
+	isPrefix, err := s.Instance.IsPrefixOf(ctx, peer, own)
+	if err != nil {
+		return err
+	}
+	if !isPrefix {
+		return errOtherHistory
+	}
+	return nil
+}
+
+// awaitPosition waits until the standby has flushed the WAL up to target. Time in which it replays
+// is no stall, because the promotion would wait for the replay too.
+func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
+	progressAt := s.Clock()
+	reconnectAt := progressAt + reconnectInterval
+	for {
+		clock.Sleep(ctx, pollInterval)
+		own, err := s.Instance.Sample(ctx)
+		if err != nil {
+			return err
+		}
+		if own.Position >= target {
+			return nil
+		}
+
+		now := s.Clock()
+		if own.Position > position || !own.AwaitsWAL {
+			position = max(position, own.Position)
+			progressAt = now
+		}
+		if now-progressAt > stallTimeout {
+			return errStalled
+		}
+		if !own.ReceiverUp && now > reconnectAt {
+			reconnectAt = now + reconnectInterval
+			if err := s.Instance.LookForPrimary(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}

@@ -1,0 +1,223 @@
+//go:build integration
+
+package integration
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/tests/harness"
+)
+
+// aheadCluster is a cluster of three keepers in which the standby that will be elected lacks row 2,
+// and the other standby, which can't be master, has it.
+type aheadCluster struct {
+	*harness.Cluster
+	old, elected, ahead *harness.Keeper
+	aheadDB             string
+	stoppedSender       int // the WAL sender of the elected standby
+}
+
+// startAheadCluster calls prepare before row 2 is written.
+func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluster)) aheadCluster {
+	t.Helper()
+	c := aheadCluster{Cluster: harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.Quick(spec),
+		Keeper: func(k *harness.Keeper) {
+			if k.UID == "keeper2" {
+				k.Flags = []string{"--can-be-master=false"}
+			}
+		},
+	})}
+	var standbys []*harness.Keeper
+	c.old, standbys = c.Roles()
+	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
+	c.elected = standbys[0]
+	c.ahead = standbys[1]
+	c.aheadDB = c.DB(c.ahead).UID
+	electedDB := c.DB(c.elected).UID
+	if spec["synchronousReplication"] == true {
+		harness.Await(t, soon, "only the electable standby is synchronous", func() (string, bool) {
+			db := c.DB(c.old)
+			want := []string{electedDB}
+			return harness.Summary(c.Data()),
+				slices.Equal(db.Spec.SynchronousStandbys, want) && slices.Equal(db.Status.SynchronousStandbys, want)
+		})
+	}
+	c.old.SQL().Query("create table rows (n int)")
+	c.old.SQL().Query(insert(1))
+	c.AwaitCaughtUp(soon, c.old, standbys...)
+	prepare(c)
+
+	pid := c.old.SQL().Query("select pid from pg_stat_replication where application_name = '" +
+		conf.ApplicationName(electedDB) + "'")
+	var err error
+	if c.stoppedSender, err = strconv.Atoi(pid); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Kill(c.stoppedSender, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	c.old.SQL().Query("set synchronous_commit = local; " + insert(2))
+	written := c.old.SQL().Query("select pg_current_wal_flush_lsn()")
+	c.ahead.SQL().AwaitQuery(soon, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
+	return c
+}
+
+func (c aheadCluster) killMaster() {
+	c.old.KillBoth()
+	_ = unix.Kill(c.stoppedSender, unix.SIGKILL) // it would send the row before it noticed the postmaster's death
+}
+
+// wantKept checks that the new master acknowledges commits while the old one is still away, and
+// that the standby that was ahead follows it with the data that it had.
+func (c aheadCluster) wantKept(t *testing.T) {
+	t.Helper()
+	c.AwaitMaster(2*soon, c.elected)
+	c.AwaitRoute(soon, c.elected)
+	c.ahead.SQL().Query("select pg_wal_replay_resume()")
+	c.elected.SQL().Query(insert(3))
+	c.ahead.SQL().AwaitQuery(soon, "select string_agg(n::text, ',' order by n) from rows", "1,2,3")
+	if db := c.DB(c.ahead).UID; db != c.aheadDB {
+		t.Errorf("the standby that was ahead has db %s, want its db %s", db, c.aheadDB)
+	}
+	from := c.AwaitHistory(soon, c.elected.UID+": fetched WAL before its promotion: ")
+	if !strings.Contains(from, c.ahead.UID) {
+		t.Errorf("the WAL was fetched from %q, want %s", from, c.ahead.UID)
+	}
+}
+
+// doc/protocol.md K17.
+func TestTheElectedStandbyFetchesWALFromOneThatIsAhead(t *testing.T) {
+	t.Parallel()
+	t.Run("synchronous, strict access", func(t *testing.T) {
+		t.Parallel()
+		spec := harness.Spec{"synchronousReplication": true, "defaultSUReplAccessMode": "strict"}
+		c := startAheadCluster(t, spec, func(aheadCluster) {})
+		c.killMaster()
+		c.wantKept(t)
+	})
+	t.Run("asynchronous, in the next segment, both replays paused", func(t *testing.T) {
+		t.Parallel()
+		c := startAheadCluster(t, harness.Spec{"maxStandbyLag": 1 << 30}, func(c aheadCluster) {
+			c.ahead.SQL().Query("select pg_wal_replay_pause()")
+			c.elected.SQL().Query("select pg_wal_replay_pause()")
+		})
+		c.old.SQL().Query("select pg_switch_wal()")
+		c.old.SQL().Query("create table next_segment ()")
+		written := c.old.SQL().Query("select pg_current_wal_flush_lsn()")
+		c.ahead.SQL().AwaitQuery(soon, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
+		c.killMaster()
+		c.wantKept(t)
+	})
+	t.Run("the old master keeps streaming to a paused standby", func(t *testing.T) {
+		t.Parallel()
+		c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(c aheadCluster) {
+			c.ahead.SQL().Query("select pg_wal_replay_pause()")
+		})
+		c.old.Kill() // PostgreSQL runs on, as if its machine had lost the store
+		harness.Await(t, 2*soon, "the elected standby is promoted", func() (string, bool) {
+			c.old.SQL().Query("set synchronous_commit = local; select pg_logical_emit_message(true, 'load', '')")
+			recovering := c.elected.SQL().Query("select pg_is_in_recovery()")
+			return recovering, recovering == "false"
+		})
+		c.old.SQL().Query("checkpoint")
+		c.wantKept(t)
+	})
+}
+
+// If the standby that is ahead doesn't answer, the promotion goes on without it. Commits then wait
+// until it has been copied, and the history counts that time as part of the outage.
+func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
+	t.Parallel()
+	c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(aheadCluster) {})
+	c.ahead.Freeze()
+	c.killMaster()
+	c.AwaitRoute(2*soon, c.elected)
+	routed := time.Now()
+	harness.Holds(t, time.Second, "the explanation says that commits wait", func() (string, bool) {
+		text := c.Ctl("history", "--explain", "1")
+		return text, strings.Contains(text, "commits wait for a synchronous standby")
+	})
+	blocked := time.Since(routed)
+
+	c.ahead.Resume()
+	c.AwaitHistory(3*soon, c.elected.UID+": commits are acknowledged again. Clients could not commit for ")
+	c.elected.SQL().Query(insert(3))
+	text := c.Ctl("history", "--explain", "1")
+	t.Log(text)
+	found := regexp.MustCompile(`- (\S+) until its synchronous standbys confirmed commits`).FindStringSubmatch(text)
+	if found == nil {
+		t.Fatal("the explanation has no synchronization phase")
+	}
+	if took, err := time.ParseDuration(found[1]); err != nil || took < blocked {
+		t.Errorf("the synchronization took %s (%v), want at least %s", found[1], err, blocked)
+	}
+}
+
+// Positions and timeline numbers don't show whether a standby may stream from another instance
+// (doc/protocol.md K17).
+func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
+	if !asPostgres(t) {
+		return
+	}
+	ctx := short(t)
+	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
+	master := newNode(t, "master", roles, "trust")
+	master.initialise(cluster.NewConfig{})
+	master.must(master.try(ctx, "create table t (i int)"))
+	newStandby := func(name string) *node {
+		n := newNode(t, name, roles, "trust")
+		master.must(master.CreateSlot(ctx, conf.SlotName(name)))
+		n.must(n.BaseBackup(ctx, master.source(false, ""), postgresql.Notes{}, nil))
+		n.start(master.behind(name))
+		return n
+	}
+	elected := newStandby("elected")
+	other := newStandby("other")
+	wantPrefix := func(of string, want bool) {
+		t.Helper()
+		if got, err := elected.IsPrefixOf(ctx, other.source(true, ""), elected.sample()); err != nil || got != want {
+			t.Errorf("IsPrefixOf(%s) = %t, %v, want %t", of, got, err, want)
+		}
+	}
+	master.must(master.try(ctx, "insert into t values (1)"))
+	elected.caughtUp(master)
+	other.caughtUp(master)
+	elected.must(elected.Reload(ctx, elected.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
+	elected.await("the end of its WAL receiver", func() bool { return !elected.sample().ReceiverUp })
+	master.must(master.try(ctx, "insert into t values (2)"))
+	other.caughtUp(master)
+	wantPrefix("a standby that is ahead", true)
+	state, err := elected.InspectPeer(ctx, other.source(true, ""))
+	if err != nil || state.Position <= elected.sample().Position || state.Upstream != "127.0.0.1:"+master.options.Port {
+		t.Errorf("InspectPeer = %+v, %v, want a standby that is ahead and streams from the master", state, err)
+	}
+
+	// The other standby goes on as a primary without a new timeline, as after a loss of WAL.
+	other.must(other.Stop(ctx, postgresql.Fast))
+	other.must(os.Remove(filepath.Join(other.options.DataDir, "standby.signal")))
+	other.start(nil)
+	other.must(other.try(ctx, "insert into t select generate_series(1, 1000)"))
+	master.must(master.try(ctx, "insert into t values (3)"))
+	elected.must(elected.Reload(ctx, elected.config(master.behind("elected"))))
+	elected.caughtUp(master)
+	own := elected.sample()
+	theirs := other.sample()
+	if own.TimelineID != theirs.TimelineID || own.Position >= theirs.Position {
+		t.Fatalf("the standby is at %s on timeline %d, want it before %s on timeline %d",
+			own.Position, own.TimelineID, theirs.Position, theirs.TimelineID)
+	}
+	wantPrefix("another history with the same timeline number", false)
+}
