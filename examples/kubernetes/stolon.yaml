@@ -102,11 +102,13 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [get, list, watch, patch]
+    resourceNames: [stolon-cluster-stolon, stolon-decisions-stolon]
+    verbs: [get, watch, patch]
   # Kubernetes can't restrict "create" to a name.
   - apiGroups: [""]
     resources: [configmaps, events]
     verbs: [create]
+  # Each daemon annotates its own pod. A Role can't name the pods of a Deployment.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, patch]

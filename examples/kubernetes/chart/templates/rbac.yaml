@@ -5,7 +5,7 @@ metadata:
   labels:
     {{- include "stolon.labels" . | nindent 4 }}
 {{- if eq .Values.store.backend "kubernetes" }}
-{{- $configMap := printf "stolon-cluster-%s" (include "stolon.clusterName" .) }}
+{{- $cluster := include "stolon.clusterName" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -16,11 +16,13 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [get, list, watch, patch]
+    resourceNames: [stolon-cluster-{{ $cluster }}, stolon-decisions-{{ $cluster }}]
+    verbs: [get, watch, patch]
   # Kubernetes can't restrict "create" to a name.
   - apiGroups: [""]
     resources: [configmaps, events]
     verbs: [create]
+  # Each daemon annotates its own pod. A Role can't name the pods of a Deployment.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, patch]
