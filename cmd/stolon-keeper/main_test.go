@@ -34,7 +34,7 @@ func TestCommandLine(t *testing.T) {
 		{nil, nil, 1, "data dir required (--data-dir)"},
 		{[]string{"--data-dir", "x", "ignored"}, nil, 1, "cluster name required (--cluster-name)"},
 		{nil, map[string]string{"STKEEPER_DATA_DIR": "x", "STKEEPER_CLUSTER_NAME": "c"}, 1, "store backend type required (--store-backend"},
-		{[]string{"--data-dir", "x", "--cluster-name", "c", "--store-backend", "kubernetes"}, nil, 1, "not supported"},
+		{[]string{"--data-dir", "x", "--cluster-name", "c", "--store-backend", "kubernetes"}, nil, 1, "--kube-resource-kind"},
 		{append(cluster, "--log-level", "loud"), nil, 1, "invalid log level: loud"},
 		{append(cluster, "--log-format", "xml"), nil, 1, "invalid log format: xml; text or json (--log-format)"},
 		{append(cluster, "--nope"), nil, 1, "Error: unknown flag: --nope\nUsage:"},

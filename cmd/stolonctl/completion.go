@@ -59,7 +59,7 @@ func (c *ctl) completion() *cobra.Command {
 // completes registers the completion of flags with fixed values.
 func completes(root *cobra.Command) {
 	values := map[string][]string{
-		"stolonctl --store-backend": {"etcdv3", "consul"}, "stolonctl --log-level": {"debug", "info", "warn", "error"},
+		"stolonctl --store-backend": {"etcdv3", "consul", "kubernetes"}, "stolonctl --log-level": {"debug", "info", "warn", "error"},
 		"status --format": statusFormats, "history --format": {"text", "json"}, "doctor --format": {"text", "json"},
 	}
 	for _, f := range cluster.SpecFields() {

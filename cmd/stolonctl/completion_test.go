@@ -40,7 +40,7 @@ func TestCompletion(t *testing.T) {
 		"removekeeper |":        "keeper0\tstandby\nkeeper2\tstandby\n:4\n",
 		"switchover --to |":     "keeper0\tstandby\nkeeper2\tstandby\n:4\n",
 		"status --format js|":   "json\njson-v2\n:4\n",
-		"--store-backend |":     "etcdv3\nconsul\n:4\n",
+		"--store-backend |":     "etcdv3\nconsul\nkubernetes\n:4\n",
 		"spec --explain failI|": "failInterval\n:4\n",
 		"history --format |":    "text\njson\n:4\n",
 		"completion |":          "bash\nzsh\nfish\n:4\n",

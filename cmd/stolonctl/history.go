@@ -91,12 +91,12 @@ func (c *ctl) exportDecisions(st *store.Client, h cluster.History, n int, output
 	}
 	ctx, cancel := c.request()
 	defer cancel()
-	state, err := st.State(ctx)
+	decisions, err := st.Decisions(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot read the store: %w", err)
 	}
 	var recordings []*decide.Recording
-	for _, d := range sentinel.RecordedDecisions(state) {
+	for _, d := range decisions {
 		if !all[n-1].Includes(d.Time) {
 			continue
 		}

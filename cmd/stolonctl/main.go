@@ -216,7 +216,11 @@ func (p present) warn(c *ctl) {
 
 // noData reports that the store has no cluster data.
 func (c *ctl) noData() error {
-	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, check --cluster-name and --store-prefix or run "stolonctl init"`, c.ClusterName)}
+	scope := "--store-prefix"
+	if c.StoreBackend == "kubernetes" {
+		scope = "--kube-namespace"
+	}
+	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, check --cluster-name and %s or run "stolonctl init"`, c.ClusterName, scope)}
 }
 
 // usable returns why no command can work with the cluster data, and what to do; nil if it is

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/doctor"
 	"stolon/internal/report"
@@ -117,6 +118,10 @@ func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
 		for _, kv := range snap.KVs {
 			content[strings.TrimPrefix(kv.Key, st.Base())] = scrub.JSON(kv.Value)
 		}
+	}
+	// They are optional, and not every store lists them.
+	if decisions, err := st.Decisions(ctx); err == nil && len(decisions) > 0 {
+		content["ext/"+cluster.ExtDecisions] = scrub.JSON(store.Encode(decisions))
 	}
 	b := &bundle{}
 	all, err := json.MarshalIndent(content, "", "  ")

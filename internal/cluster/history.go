@@ -120,6 +120,15 @@ type RecordedDecision struct {
 	Recording []byte    `json:"recording"` // see package sentinel
 }
 
+// ParseRecordedDecisions reads stored RecordedDecisions. What can't be read is an empty list.
+func ParseRecordedDecisions(value []byte) RecordedDecisions {
+	var r RecordedDecisions
+	if json.Unmarshal(value, &r) != nil {
+		return nil
+	}
+	return r
+}
+
 // With returns the recordings with more, and without the oldest ones where there is too much.
 func (r RecordedDecisions) With(more ...RecordedDecision) RecordedDecisions {
 	all := append(append(RecordedDecisions{}, r...), more...)

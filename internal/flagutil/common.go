@@ -31,6 +31,12 @@ type Common struct {
 	MetricsAddress  string
 	LogLevel        string
 
+	// Of the kubernetes backend. Only stolonctl has flags for the last three.
+	KubeResourceKind string
+	Kubeconfig       string
+	KubeContext      string
+	KubeNamespace    string
+
 	// Of the daemons.
 	LogColor      bool
 	LogFormat     string
@@ -43,7 +49,7 @@ type Common struct {
 // Add adds the flags that every program has.
 func (c *Common) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&c.ClusterName, "cluster-name", "", "name of the cluster (required)")
-	fs.StringVar(&c.StoreBackend, "store-backend", "", "store that holds the cluster's state: etcdv3 or consul (required)")
+	fs.StringVar(&c.StoreBackend, "store-backend", "", "store that holds the cluster's state: etcdv3, consul or kubernetes (required)")
 	fs.StringVar(&c.StoreEndpoints, "store-endpoints", "", "comma-separated endpoints of the store, as host:port or URL, all http or all https; for Consul a single agent (default http://127.0.0.1:2379, for Consul http://127.0.0.1:8500)")
 	fs.DurationVar(&c.StoreTimeout, "store-timeout", 5*time.Second, "how long one request to the store may take")
 	fs.StringVar(&c.StorePrefix, "store-prefix", "stolon/cluster", "path in the store below which clusters live")
@@ -55,7 +61,8 @@ func (c *Common) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&c.StoreUsername, "store-username", "", "user name for etcd; requires a password")
 	fs.Var(&c.StorePassword, "store-password-file", "file with the password of --store-username, read for each login; alternatively the environment variable of this flag without _FILE can contain the password itself")
 	fs.StringVar(&c.MetricsAddress, "metrics-listen-address", "", "host:port on which to serve Prometheus metrics and the daemon's health; empty for neither")
-	fs.String("kube-resource-kind", "", "ignored, kept for compatibility with 0.17; the kubernetes backend is not supported")
+	fs.StringVar(&c.KubeResourceKind, "kube-resource-kind", "",
+		"kind of the object that holds the cluster's state: configmap (required with --store-backend kubernetes)")
 	fs.StringVar(&c.LogLevel, "log-level", "info", "debug, info, warn or error")
 }
 
@@ -79,9 +86,11 @@ func AddLogCompat(fs *pflag.FlagSet, on *bool) {
 
 // AddCtl adds the flags that only stolonctl has, after Add.
 func (c *Common) AddCtl(fs *pflag.FlagSet) {
-	for _, name := range []string{"kubeconfig", "kube-context", "kube-namespace"} {
-		fs.String(name, "", "ignored, kept for compatibility with 0.17; the kubernetes backend is not supported")
-	}
+	fs.StringVar(&c.Kubeconfig, "kubeconfig", "",
+		"kubeconfig file (default: KUBECONFIG, ~/.kube/config, or the service account of this pod)")
+	fs.StringVar(&c.KubeContext, "kube-context", "", "context of the kubeconfig (default: its current context)")
+	fs.StringVar(&c.KubeNamespace, "kube-namespace", "",
+		"Kubernetes namespace of the cluster (default: that of the context, or of this pod)")
 	fs.Lookup("metrics-listen-address").Usage = "ignored, kept for compatibility with 0.17"
 	fs.Lookup("log-level").Usage = `debug, info, warn or error, for "stolonctl register"; other commands ignore it`
 }
@@ -109,21 +118,23 @@ func (c *Common) store() open.Config {
 		CertFile: c.StoreCertFile, KeyFile: c.StoreKey, CAFile: c.StoreCAFile, SkipTLSVerify: c.StoreSkipVerify,
 		TokenFile: c.StoreTokenFile,
 		Username:  c.StoreUsername, Password: c.StorePassword.password(),
+		ResourceKind: c.KubeResourceKind, Kubeconfig: c.Kubeconfig, KubeContext: c.KubeContext, Namespace: c.KubeNamespace,
+		ClusterName: c.ClusterName,
 	}
 }
 
 // Open opens the store of the cluster.
-func (c *Common) Open() (*store.Client, error) { return c.openMeasured(nil) }
+func (c *Common) Open() (*store.Client, error) { return c.openMeasured(c.store(), nil) }
 
 // openMeasured opens the store of the cluster. Its requests are measured by metrics that
 // are registered with r; nil for none.
-func (c *Common) openMeasured(r prometheus.Registerer) (*store.Client, error) {
-	b, err := open.Backend(c.store())
+func (c *Common) openMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
+	b, err := open.Backend(config)
 	if err == nil && r != nil {
 		b, err = measured.New(b, r)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return store.NewClient(b, c.store().Prefix(c.StorePrefix), c.ClusterName), nil
+	return store.NewClient(b, config.Prefix(c.StorePrefix), c.ClusterName), nil
 }

@@ -60,7 +60,7 @@ func TestCommonCheck(t *testing.T) {
 		{"c", "etcdv2", "etcdv3"},
 		{"c", "etcd", "etcdv3"},
 		{"c", "consul", ""},
-		{"c", "kubernetes", "not supported"},
+		{"c", "kubernetes", "--kube-resource-kind"},
 	}
 	for _, tt := range tests {
 		c := flagutil.Common{ClusterName: tt.name, StoreBackend: tt.backend, StoreTimeout: time.Second}

@@ -110,11 +110,11 @@ func (f *Lifeline) listen(ctx context.Context, c *Common, log *zap.Logger) (net.
 		return nil, nil, err
 	}
 	if host == lifelineAuto {
-		endpoints := c.StoreEndpoints
-		if endpoints == "" {
-			endpoints = "127.0.0.1" // the default of either store
+		endpoints, err := c.store().Addresses()
+		if err != nil {
+			return nil, nil, err
 		}
-		if host, err = lifeline.Address(ctx, strings.Split(endpoints, ",")); err != nil {
+		if host, err = lifeline.Address(ctx, endpoints); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -158,7 +158,11 @@ func (d Daemon) Run(ctx context.Context, c *Common, loop func(context.Context, P
 	if err != nil {
 		return err
 	}
-	st, err := c.openMeasured(registry)
+	config := c.store()
+	config.Component = d.component
+	config.Pod = os.Getenv("POD_NAME")
+	config.Log = d.log
+	st, err := c.openMeasured(config, registry)
 	if err != nil {
 		what := d.component
 		if what == "proxy" {

@@ -85,6 +85,27 @@ func (s *Sentinel) saveKeeperEvents(ctx context.Context, st *store.State) {
 	}
 }
 
+// recordMasterChanges publishes the events of a change of master, if the store has events. cd is
+// the cluster data that was written with them.
+func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []decide.Event) {
+	recorder, ok := b.(store.EventRecorder)
+	if !ok {
+		return
+	}
+	for _, e := range events {
+		message := e.Kind + ": keeper " + keeperOf(cd, e)
+		if e.Why != "" {
+			message += ": " + e.Why
+		}
+		switch {
+		case e.Kind == decide.MasterElected:
+			recorder.RecordEvent("MasterElected", message)
+		case decide.Cuts(e.Kind):
+			recorder.RecordEvent("MasterFenced", message)
+		}
+	}
+}
+
 // keeperOf returns the keeper that an event is about.
 func keeperOf(cd *cluster.ClusterData, e decide.Event) string {
 	if db := cd.DBs[e.DB]; e.Keeper == "" && db != nil {

@@ -48,23 +48,17 @@ func (s *Sentinel) saveRecordings(ctx context.Context, st *store.State) {
 	}
 	s.recordings = nil // there is only one attempt
 	err := s.write(ctx, func(ctx context.Context) error {
-		_, err := s.opts.Store.Commit(ctx, []store.Condition{s.candidacy.Leading()},
-			[]store.Op{{Key: s.opts.Store.ExtKey(cluster.ExtDecisions), Value: store.Encode(RecordedDecisions(st).With(more...))}})
+		stored, err := s.opts.Store.Decisions(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = s.opts.Store.Commit(ctx, []store.Condition{s.candidacy.Leading()},
+			[]store.Op{{Key: s.opts.Store.ExtKey(cluster.ExtDecisions), Value: store.Encode(stored.With(more...))}})
 		return err
 	})
 	if err != nil {
 		s.log.Info("could not store what the change of master was decided on", zap.Error(err))
 	}
-}
-
-// RecordedDecisions returns the recordings of the last decisions about the master. It skips
-// unreadable ones.
-func RecordedDecisions(st *store.State) cluster.RecordedDecisions {
-	var out cluster.RecordedDecisions
-	if json.Unmarshal(st.Ext[cluster.ExtDecisions].Value, &out) != nil {
-		return nil
-	}
-	return out
 }
 
 // packRecording returns the recording in its stored form, without secrets.

@@ -44,18 +44,18 @@ func TestWhatAChangeOfMasterWentByIsStored(t *testing.T) {
 			s.keepRecording(recording, []decide.Event{{Kind: decide.EnabledProxies}, {Kind: kind}})
 		}
 		s.saveRecordings(t.Context(), st)
-		if got := RecordedDecisions(read()); len(got) != 0 {
+		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 0 {
 			t.Errorf("%d recordings were stored while clients had no master", len(got))
 		}
 		led := read()
 		led.Data.Proxy = &cluster.Proxy{Spec: cluster.ProxySpec{MasterDBUID: "db"}}
 		s.saveRecordings(t.Context(), led)
-		stored := RecordedDecisions(read())
+		stored := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value)
 		if len(stored) != 3 {
 			t.Fatalf("%d recordings are stored, want 3", len(stored))
 		}
 		s.saveRecordings(t.Context(), led)
-		if got := RecordedDecisions(read()); len(got) != 3 {
+		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 3 {
 			t.Errorf("%d recordings are stored when there is none to add", len(got))
 		}
 		again, err := UnpackRecording(stored[0])

@@ -430,6 +430,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 		s.mem = decide.DeathRecorded(s.mem)
 	}
 	s.logEvents(d.Events)
+	recordMasterChanges(s.opts.Store.Backend, d.Data, d.Events)
 	s.metrics.note(d.Events, s.opts.Clock())
 	s.keepRecording(recording, d.Events)
 	s.recordIdle(d)

@@ -8,6 +8,13 @@ type Examiner interface {
 	Examine(ctx context.Context) ([]Member, error)
 }
 
+// EventRecorder is a Backend whose platform shows events to operators, as Kubernetes does.
+type EventRecorder interface {
+	// RecordEvent publishes an event in the background, if it can. reason is one word in
+	// UpperCamelCase.
+	RecordEvent(reason, message string)
+}
+
 // Member is one server of the store as it was seen.
 type Member struct {
 	Name    string

@@ -32,3 +32,16 @@ func (st *State) History() cluster.History {
 func (c *Client) AddHistory(h cluster.History, entries ...cluster.HistoryEntry) Op {
 	return Op{Key: c.ExtKey(cluster.ExtHistory), Value: Encode(h.With(entries...))}
 }
+
+// Decisions reads the recordings of the last decisions about the master. They need not be part
+// of a State: Kubernetes keeps them in another object.
+func (c *Client) Decisions(ctx context.Context) (cluster.RecordedDecisions, error) {
+	kv, err := c.Get(ctx, c.ExtKey(cluster.ExtDecisions))
+	if err != nil {
+		return nil, fmt.Errorf("read the recorded decisions: %w", err)
+	}
+	if kv == nil {
+		return nil, nil
+	}
+	return cluster.ParseRecordedDecisions(kv.Value), nil
+}

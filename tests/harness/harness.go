@@ -69,6 +69,9 @@ type Options struct {
 	Proxies   int
 	Spec      Spec // nil is Quick(nil)
 	Members   int  // of the store; 0 is 1
+	// Kubernetes makes that the store: the real API server if $STOLON_TEST_STORE_BACKEND names
+	// it, and else the stand-in.
+	Kubernetes bool
 	// TLS names another store, and the files that everybody needs for it.
 	TLS *TLS
 	// Early is called before the first process but the store's starts.
@@ -194,15 +197,22 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 			t.Fatal(err)
 		}
 	}
-	b, err := open.Backend(open.Config{
+	config := open.Config{
 		Backend: c.Server.Backend, Endpoints: servers.Endpoints(c.Members), Timeout: 2 * time.Second,
 		CAFile: files.CAFile, CertFile: files.CertFile, KeyFile: files.KeyFile,
-	})
+	}
+	if c.Server.Backend == servers.Kubernetes {
+		c.Server.CreateNamespace(Namespace, servers.StolonRole())
+		config.ResourceKind = "configmap"
+		config.Kubeconfig = c.kubeconfig(nil)
+		config.ClusterName = c.Name
+	}
+	b, err := open.Backend(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() })
-	c.Store = store.NewClient(b, "stolon/cluster", c.Name)
+	c.Store = store.NewClient(b, config.Prefix("stolon/cluster"), c.Name)
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.showData()
@@ -252,7 +262,9 @@ func Start(t testing.TB, o Options) *Cluster {
 func (o Options) cluster(t testing.TB) *Cluster {
 	t.Helper()
 	var c *Cluster
-	if o.TLS == nil {
+	if o.Kubernetes && os.Getenv("STOLON_TEST_STORE_BACKEND") != servers.Kubernetes {
+		c = newOn(t, []*servers.Store{servers.StartFakeKubernetes(t)}, &TLS{})
+	} else if o.TLS == nil {
 		at := servers.Here
 		if o.Place != nil {
 			at = o.Place("store")
@@ -291,6 +303,7 @@ func (c *Cluster) AddSentinel(initialSpec string) *Sentinel {
 	name := "sentinel" + strconv.Itoa(len(c.Sentinels))
 	s := &Sentinel{Process: newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STSENTINEL_BIN")), InitialSpec: initialSpec, c: c}
 	s.Relay = c.relay()
+	c.createPod(s.Process, "sentinel")
 	c.Sentinels = append(c.Sentinels, s)
 	return s
 }
@@ -304,6 +317,7 @@ func (c *Cluster) AddKeeper() *Keeper {
 		Port: strconv.Itoa(servers.Port(c.t)), DataDir: filepath.Join(c.Dir, uid), c: c,
 	}
 	k.Relay = c.relay()
+	c.createPod(k.Process, "keeper")
 	c.t.Cleanup(k.destroy)
 	c.Keepers = append(c.Keepers, k)
 	return k
@@ -315,6 +329,7 @@ func (c *Cluster) AddProxy() *Proxy {
 	name := "proxy" + strconv.Itoa(len(c.Proxies))
 	p := &Proxy{Process: newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STPROXY_BIN")), Port: strconv.Itoa(servers.Port(c.t)), c: c}
 	p.Relay = c.relay()
+	c.createPod(p.Process, "proxy")
 	c.Proxies = append(c.Proxies, p)
 	return p
 }
@@ -333,12 +348,20 @@ func (c *Cluster) storeFlags(by *servers.Relay) []string {
 	if by != nil {
 		endpoints = by.Endpoint
 	}
-	return append([]string{"--cluster-name=" + c.Name, "--store-backend=" + c.Server.Backend, "--store-endpoints=" + endpoints}, c.flags...)
+	flags := []string{"--cluster-name=" + c.Name, "--store-backend=" + c.Server.Backend, "--store-endpoints=" + endpoints}
+	if c.Server.Backend == servers.Kubernetes {
+		flags = append(flags, "--kube-resource-kind=configmap")
+	}
+	return append(flags, c.flags...)
 }
 
 // Environment is by which a stolonctl in a script finds the cluster.
 func (c *Cluster) Environment() []string {
-	return []string{"STOLONCTL_CLUSTER_NAME=" + c.Name, "STOLONCTL_STORE_BACKEND=" + c.Server.Backend, "STOLONCTL_STORE_ENDPOINTS=" + servers.Endpoints(c.Members)}
+	env := []string{"STOLONCTL_CLUSTER_NAME=" + c.Name, "STOLONCTL_STORE_BACKEND=" + c.Server.Backend, "STOLONCTL_STORE_ENDPOINTS=" + servers.Endpoints(c.Members)}
+	if c.Server.Backend == servers.Kubernetes {
+		env = append(env, "STOLONCTL_KUBE_RESOURCE_KIND=configmap", "STOLONCTL_KUBECONFIG="+c.kubeconfig(nil))
+	}
+	return env
 }
 
 func (c *Cluster) passwordFile(role string) string { return filepath.Join(c.Dir, role+".password") }
@@ -349,6 +372,7 @@ func (c *Cluster) RunCtl(stdin string, args ...string) (stdout, stderr string, c
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Getenv("STCTL_BIN"), append(c.storeFlags(nil), args...)...)
+	cmd.Env = append(cmd.Environ(), c.Environment()...)
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &errs
 	var exit *exec.ExitError
@@ -362,6 +386,7 @@ func (c *Cluster) RunCtl(stdin string, args ...string) (stdout, stderr string, c
 func (c *Cluster) StartCtl(args ...string) *Process {
 	c.t.Helper()
 	p := newProcess(c.t, c.Dir, servers.Here, "stolonctl", os.Getenv("STCTL_BIN"))
+	p.env = c.Environment
 	p.start(append(c.storeFlags(nil), args...)...)
 	return p
 }

@@ -116,6 +116,13 @@ func again(scratch string, apart bool) (int, error) {
 		}
 		env = append(env, p.env+"="+to)
 	}
+	if os.Getenv("STOLON_TEST_STORE_BACKEND") == servers.Kubernetes {
+		from := filepath.Join(os.Getenv("KUBERNETES_BIN"), "kube-apiserver")
+		if err := copyProgram(from, filepath.Join(bin, "kube-apiserver")); err != nil {
+			return 0, err
+		}
+		env = append(env, "KUBERNETES_BIN="+bin)
+	}
 	cmd := exec.Command(self, os.Args[1:]...)
 	cmd.Dir, cmd.Env = tmp, env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}

@@ -29,6 +29,7 @@ type Process struct {
 	t     testing.TB
 	place servers.Place
 	bin   string
+	env   func() []string // returns additional environment variables; may be nil
 	log   string
 	cmd   *exec.Cmd
 	done  chan struct{} // closed when it has ended
@@ -57,6 +58,9 @@ func (p *Process) start(args ...string) {
 	defer log.Close()
 	p.cmd = p.place.Command(p.bin, args...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
+	if p.env != nil {
+		p.cmd.Env = append(p.cmd.Environ(), p.env()...)
+	}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: unix.SIGTERM}
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatalf("start %s: %v", p.Name, err)

@@ -1,10 +1,11 @@
 // Package servers starts real servers for tests and stops them with the test:
-// stores (store.go), which are etcd (etcd.go) or Consul (consul.go), on loopback ports that no other test
-// process takes (ports.go).
+// stores (store.go), which are etcd (etcd.go), Consul (consul.go) or a Kubernetes API server
+// (kubernetes.go), on loopback ports that no other test process takes (ports.go).
 package servers
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -29,6 +30,7 @@ type process struct {
 	name string
 	args []string
 	log  string
+	http *http.Client // for requests to it; nil is http.DefaultClient
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended
 }
@@ -138,7 +140,7 @@ func (p *process) awaitOK(url string) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startTime)
 	defer cancel()
-	for !ok(ctx, url) {
+	for !ok(ctx, cmp.Or(p.http, http.DefaultClient), url) {
 		select {
 		case <-p.done:
 			p.showLog()
@@ -151,14 +153,14 @@ func (p *process) awaitOK(url string) {
 	}
 }
 
-func ok(ctx context.Context, url string) bool {
+func ok(ctx context.Context, client *http.Client, url string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return false
 	}

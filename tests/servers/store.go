@@ -8,13 +8,14 @@ import (
 
 // The backends, by their names for --store-backend.
 const (
-	Etcd   = "etcdv3"
-	Consul = "consul"
+	Etcd       = "etcdv3"
+	Consul     = "consul"
+	Kubernetes = "kubernetes"
 )
 
 // A Store is one server of a store.
 type Store struct {
-	Backend string // Etcd or Consul
+	Backend string // Etcd, Consul or Kubernetes
 	// Endpoint is its URL for clients, for --store-endpoints.
 	Endpoint string
 
@@ -27,8 +28,8 @@ type Store struct {
 }
 
 // StartStore starts the store that $STOLON_TEST_STORE_BACKEND names, etcd if
-// nothing, with so many members. Of Consul there is one: a test that needs
-// more is skipped.
+// nothing, with so many members. Of Consul and Kubernetes there is one: a test that
+// needs more is skipped.
 func StartStore(t testing.TB, members int) []*Store {
 	t.Helper()
 	return StartStoreAt(t, Here, members)
@@ -47,8 +48,13 @@ func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 		}
 		// A dead sentinel's session ends after twice its TTL.
 		return []*Store{startConsul(t, at, nil, map[string]any{"session_ttl_min": "5s"})}
+	case Kubernetes:
+		if members > 1 {
+			t.Skip("the tests have one Kubernetes API server")
+		}
+		return []*Store{StartKubernetes(t, at)}
 	default:
-		t.Fatalf("STOLON_TEST_STORE_BACKEND=%s is neither %s nor %s", backend, Etcd, Consul)
+		t.Fatalf("STOLON_TEST_STORE_BACKEND=%s is none of %s, %s and %s", backend, Etcd, Consul, Kubernetes)
 		return nil
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
 	"stolon/internal/sentinel/decide"
 )
@@ -80,7 +81,7 @@ func decidedAnew(t *testing.T, file string, recordings []*decide.Recording) []*d
 // decideAgain replays the decisions that the store holds at the end.
 func (t *truth) decideAgain() {
 	st := t.s.keys.Decode(t.s.server.Dump())
-	for _, stored := range sentinel.RecordedDecisions(st) {
+	for _, stored := range cluster.ParseRecordedDecisions(st.Ext[cluster.ExtDecisions].Value) {
 		r, err := sentinel.UnpackRecording(stored)
 		if err != nil {
 			t.fail("%v", err)

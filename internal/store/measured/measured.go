@@ -113,6 +113,13 @@ func (b backend) Leader(ctx context.Context, prefix string) (string, error) {
 	return uid, err
 }
 
+// RecordEvent implements store.EventRecorder. It does nothing if the measured store has no events.
+func (b backend) RecordEvent(reason, message string) {
+	if recorder, ok := b.Backend.(store.EventRecorder); ok {
+		recorder.RecordEvent(reason, message)
+	}
+}
+
 // Watch counts how often the watch tells everything again after its beginning, which it does
 // after a break.
 func (b backend) Watch(ctx context.Context, prefix string) <-chan store.Change {

@@ -10,10 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/store"
 	"stolon/internal/store/connconfig"
 	"stolon/internal/store/consul"
 	"stolon/internal/store/etcd"
+	"stolon/internal/store/kubernetes"
 )
 
 // DefaultTimeout is the request timeout where none is given, as in 0.17.
@@ -31,6 +34,20 @@ type Config struct {
 	TokenFile     string              // --store-token-file, for Consul
 	Username      string              // --store-username, for etcd
 	Password      connconfig.Password // --store-password-file or the environment
+
+	// Only for Kubernetes.
+	ResourceKind string // --kube-resource-kind
+	Kubeconfig   string // --kubeconfig
+	KubeContext  string // --kube-context
+	Namespace    string // --kube-namespace
+	ClusterName  string // --cluster-name
+	Component    string // "keeper", "sentinel" or "proxy"; "" for other programs
+	Pod          string // $POD_NAME
+	Log          *zap.Logger
+}
+
+func (c Config) kubernetesAccess() kubernetes.Access {
+	return kubernetes.Access{Kubeconfig: c.Kubeconfig, Context: c.KubeContext, Namespace: c.Namespace}
 }
 
 // Check reports what is wrong with the choice of backend, without opening
@@ -38,7 +55,7 @@ type Config struct {
 func (c Config) Check() error {
 	switch c.Backend {
 	case "":
-		return errors.New("store backend type required (--store-backend etcdv3 or consul)")
+		return errors.New("store backend type required (--store-backend etcdv3, consul or kubernetes)")
 	case "etcdv3":
 		if c.TokenFile != "" {
 			return errors.New("--store-token-file is Consul's; --store-backend etcdv3 has no token")
@@ -52,9 +69,31 @@ func (c Config) Check() error {
 	case "etcd", "etcdv2":
 		return fmt.Errorf("store backend %q is not supported: the etcd v2 API is gone from etcd itself; use --store-backend etcdv3 (the data of 0.17's etcdv2 backend moves by \"stolonctl clusterdata read\" and \"write\")", c.Backend)
 	case "kubernetes":
-		return fmt.Errorf("store backend %q is not supported; use --store-backend etcdv3 or consul", c.Backend)
+		return c.checkKubernetes()
 	}
-	return fmt.Errorf("Unknown store backend: %q (--store-backend); use etcdv3 or consul", c.Backend) // 0.17's words
+	return fmt.Errorf("Unknown store backend: %q (--store-backend); use etcdv3, consul or kubernetes", c.Backend) // 0.17's words
+}
+
+func (c Config) checkKubernetes() error {
+	switch {
+	case c.ResourceKind == "":
+		return errors.New("unspecified kubernetes resource kind; use --kube-resource-kind configmap")
+	case c.ResourceKind != "configmap":
+		return fmt.Errorf("wrong kubernetes resource kind: %q; use --kube-resource-kind configmap", c.ResourceKind)
+	case c.TokenFile != "" || c.Username != "" || c.Password.Given():
+		return errors.New("--store-token-file, --store-username and --store-password-file don't apply to Kubernetes; " +
+			"its credentials are those of the kubeconfig or the service account")
+	}
+	return nil
+}
+
+// Addresses returns the hosts or URLs by which the store is reached.
+func (c Config) Addresses() ([]string, error) {
+	if c.Backend == "kubernetes" {
+		server, err := c.kubernetesAccess().Server()
+		return []string{server}, err
+	}
+	return strings.Split(cmp.Or(c.Endpoints, "127.0.0.1"), ","), nil // the default host of etcd and Consul
 }
 
 // Backend opens the store. It doesn't wait for it to answer: a store that is
@@ -72,6 +111,14 @@ func Backend(c Config) (store.Backend, error) {
 		b, err = etcd.Open(etcd.Config{Endpoints: c.Endpoints, Timeout: timeout, TLS: tls, User: c.Username, Password: c.Password})
 	case "consul":
 		b, err = consul.Open(consul.Config{Endpoint: c.Endpoints, Timeout: timeout, TLS: tls, TokenFile: c.TokenFile})
+	case "kubernetes":
+		b, err = kubernetes.Open(kubernetes.Config{
+			Access: c.kubernetesAccess(), Cluster: c.ClusterName, Component: c.Component, Pod: c.Pod,
+			Timeout: timeout, Log: c.Log,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("cannot create kubernetes store: %w", err)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot create kv store: %w", err)
@@ -80,10 +127,13 @@ func Backend(c Config) (store.Backend, error) {
 }
 
 // Prefix is what --store-prefix means to the backend: Consul's keys begin with
-// no slash, etcd tells such keys apart.
+// no slash, etcd tells such keys apart, and Kubernetes has namespaces instead.
 func (c Config) Prefix(prefix string) string {
-	if c.Backend == "consul" {
+	switch c.Backend {
+	case "consul":
 		return strings.TrimLeft(prefix, "/")
+	case "kubernetes":
+		return ""
 	}
 	return prefix
 }

@@ -6,15 +6,18 @@
 // Requests and bytes are etcd's own counts. Connections are the sessions that
 // the three PostgreSQL have begun, forks those of the whole machine
 // (/proc/stat), so run it alone; PostgreSQL forks for each session and its own
-// background work too.
+// background work too. With STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the
+// ConfigMap and their size instead.
 //
 // As root it runs itself again as an ordinary user; package tests/harness tells
 // how, and which variables name other binaries.
 package main
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -37,6 +40,10 @@ func measure(t *harness.Script) {
 		Spec: harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}})
 	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
 	time.Sleep(20 * time.Second) // what the last changes caused is done
+	if c.Server.Backend == servers.Kubernetes {
+		measureConfigMap(t, c)
+		return
+	}
 	start, before := time.Now(), count(t, c)
 	time.Sleep(*rest)
 	after, seconds := count(t, c), time.Since(start).Seconds()
@@ -52,6 +59,28 @@ func measure(t *harness.Script) {
 	connections := after.connections - before.connections - float64(len(c.Keepers))
 	fmt.Printf("%-30s %9.2f/s\n", "connections to PostgreSQL", connections/seconds)
 	fmt.Printf("%-30s %9.2f/s\n", "forks on the machine", (after.forks-before.forks)/seconds)
+}
+
+// measureConfigMap prints the load on a Kubernetes API server, before and after failovers have
+// filled the history.
+func measureConfigMap(t *harness.Script, c *harness.Cluster) {
+	measure := func(when string) {
+		query := fmt.Sprintf("?watch=true&fieldSelector=metadata.name=stolon-cluster-%s&timeoutSeconds=%.0f",
+			c.Name, rest.Seconds())
+		events := c.Server.Admin(http.MethodGet, "/api/v1/namespaces/"+harness.Namespace+"/configmaps"+query, nil)
+		versions := bytes.Count(events, []byte("\n")) // the first is the initial state
+		fmt.Printf("%-30s %9.2f writes/s of %d bytes as JSON\n", when, float64(versions-1)/rest.Seconds(), len(events)/versions)
+	}
+	measure("new cluster")
+	for range 3 {
+		master, _ := c.Roles()
+		master.KillBoth()
+		c.AwaitAnother(time.Minute, master)
+		master.Start()
+		c.AwaitHealthy(2*time.Minute, len(c.Keepers))
+	}
+	time.Sleep(20 * time.Second)
+	measure("after three failovers")
 }
 
 type counts struct {

@@ -1,0 +1,53 @@
+package kubernetes
+
+import (
+	"strconv"
+	"testing"
+	"time"
+)
+
+func configMap(uid string, version int) *object {
+	var o object
+	if uid != "" {
+		o.Metadata.UID = uid
+		o.Metadata.ResourceVersion = strconv.Itoa(version)
+	}
+	return &o
+}
+
+func TestCacheOrdersAnswersAndEvents(t *testing.T) {
+	absent := configMap("", 0)
+	tests := []struct {
+		name string
+		// The cache has version 10 of object "a" when the read is sent. meanwhile is the answer
+		// to another read, which arrives first; nil for none.
+		meanwhile, answer *object
+		version           int64 // that the read returns; -1 if it must be repeated
+		reset             bool
+	}{
+		{"unchanged", nil, configMap("a", 10), 10, false},
+		{"newer", nil, configMap("a", 11), 11, false},
+		{"overtaken", configMap("a", 12), configMap("a", 11), 12, false},
+		{"restored", nil, configMap("a", 9), 9, true},
+		{"restored, with a late answer from before", configMap("a", 12), configMap("a", 9), 9, true},
+		{"from before a restore", configMap("a", 5), configMap("a", 11), -1, true},
+		{"deleted", nil, absent, 0, true},
+		{"from before a deletion", absent, configMap("a", 11), -1, true},
+		{"replaced", nil, configMap("b", 20), 20, true},
+		{"deleted at an unknown time", configMap("a", 12), absent, -1, false},
+	}
+	for _, tt := range tests {
+		c := newCache("lock", func() time.Duration { return time.Second })
+		before := c.confirm(configMap("a", 10), c.current)
+		if tt.meanwhile != nil {
+			c.confirm(tt.meanwhile, before)
+		}
+		version := int64(-1)
+		if s := c.confirm(tt.answer, before); s != nil {
+			version = s.object.version()
+		}
+		if reset := c.current.epoch != before.epoch; version != tt.version || reset != tt.reset {
+			t.Errorf("%s: got version %d and reset %t, want %d and %t", tt.name, version, reset, tt.version, tt.reset)
+		}
+	}
+}
