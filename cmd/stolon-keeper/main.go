@@ -158,6 +158,7 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 			Superuser: o.su.keeper(), Replication: o.repl.keeper(), SSLMode: o.tls.mode, SSLRootCert: o.tls.rootCert, Passwords: o.passwords,
 			CanBeMaster: o.canBeMaster, CanBeSynchronousReplica: o.canBeSync, Zone: o.zone, Priority: o.priority, ResyncWithoutAside: o.noAside, SwitchoverOnStop: o.switchFirst, LogCompat: o.logCompat,
 			Program: daemon.Program(o.MetricsAddress), Checkup: instance.Checkup, Disks: instance.MeasureDisks,
+			WAL:   instance.WALFiles(),
 			Store: p.Store, Instance: instance, Files: localstate.NewFiles(o.dataDir), Clock: clock.Boot,
 			NewUID: daemon.NewUID, BootUUID: boot, Lifeline: o.lifeline.ServeFromFirst(ctx, &o.Common, first, boot, log), Log: p.Log, Metrics: p.Metrics, Health: p.Health, StoreTimeout: o.StoreTimeout,
 		})

@@ -41,6 +41,7 @@ func (f Finding) String() string { return f.Where + ": " + f.What }
 var pure = []string{
 	"internal/cluster", "internal/postgresql/wal", "internal/postgresql/conf",
 	"internal/sentinel/decide", "internal/keeper/decide", "internal/proxy/decide", "internal/report", "internal/doctor", "internal/secrets",
+	"internal/keeper/archive/decide",
 }
 
 // words is all of the standard library, and of others, that a pure package may import:

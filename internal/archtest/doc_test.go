@@ -97,6 +97,7 @@ func TestStepsInPagesAreThoseTested(t *testing.T) {
 		"adopt.sh": "initialization.md", "backup.sh": "pitr.md", "restore.sh": "pitr.md", "by_hand.sh": "manual_switchover.md",
 		"upgrade.sh": "major_upgrade.md", "take.sh": "major_upgrade.md", "replicate.sh": "major_upgrade.md",
 		"sequences.sh": "major_upgrade.md", "settle.sh": "major_upgrade.md", "return.sh": "major_upgrade.md",
+		"archive-wal.sh": "pitr.md",
 	} {
 		text, err := os.ReadFile("../../doc/" + page)
 		if err != nil {

@@ -41,6 +41,8 @@ const (
 	// Copying is of a keeper that copies its data again when asked, and of a sentinel that has
 	// it do so.
 	Copying Feature = "reinit"
+	// ArchiveLedger is announced by a keeper that records in the store which WAL its master has archived.
+	ArchiveLedger Feature = "archiveLedger"
 	// Scheduling is of a sentinel that begins a ScheduledSwitchover.
 	Scheduling Feature = "schedule"
 )
@@ -108,6 +110,8 @@ type KeeperInfo struct {
 	Events []HistoryEntry `json:"events,omitempty"`
 	// DegradedDisks are the disks of the instance that are not as they should be.
 	DegradedDisks []DegradedDisk `json:"degradedDisks,omitempty"`
+	// Archive is the state of WAL that is not archived.
+	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign is the data that the keeper holds when that isn't this cluster's.
 	Foreign *ForeignData `json:"foreign,omitempty"`
 	// Pong is the nonce of the last ping that was answered (doc/protocol.md K12).

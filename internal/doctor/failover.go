@@ -9,8 +9,9 @@ import (
 	"stolon/internal/report"
 )
 
-// criticalCodes are the problems because of which clients, or the next failover, wait.
+// criticalCodes are the problems because of which clients, or the next failover, wait, or a restore fails.
 var criticalCodes = []report.Code{
+	report.ArchiveGap,
 	report.MasterGone, report.PostgresDown, report.WritesWait, report.MasterUnreached, report.NoSentinel, report.NoWrites, report.ClusterDataWrong,
 	report.DiskHangs, report.DiskFails, report.DiskFull, "no-eligible-masters",
 }

@@ -82,6 +82,7 @@ type appliedState struct {
 	lingersUntil      time.Duration // how long that is waited for
 	noReceiverSince   time.Duration // since when there is no WAL receiver; 0: there is one
 	walShortage       walShortage
+	archiveHeld       bool // the instance has an empty archive_command, whatever config says
 	looked, ran       bool // this process has looked at the instance, and it ran at the last look
 	outage            outage
 }
@@ -121,6 +122,7 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 		}
 	}()
 	for range maxSteps {
+		c.releaseArchive()
 		in, err := c.observe(ctx)
 		if ctx.Err() != nil {
 			return 0

@@ -321,6 +321,9 @@ func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
 	if !running {
 		return nil
 	}
+	if mode == postgresql.FastWithoutArchiver { // it has none
+		mode = postgresql.Fast
+	}
 	return f.do("stop "+string(mode), func() {
 		f.down()
 		f.look.State, f.look.Recorded = postgresql.ShutDown, time.Now().Truncate(time.Second)

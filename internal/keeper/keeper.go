@@ -89,7 +89,8 @@ func New(o Options) (*Keeper, error) {
 	if err := k.makeParts(l); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics)); err != nil {
+	err = errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics))
+	if err != nil {
 		return nil, fmt.Errorf("keeper: metrics: %w", err)
 	}
 	return k, nil
@@ -126,6 +127,7 @@ func (k *Keeper) makeParts(l localstate.State) error {
 		Transitions: k.Transitions, Store: o.Store, Cluster: k.reader, Saved: saved, Publisher: k.publisher, Published: published, Reaches: o.Instance.Reaches,
 	})
 	k.disks = disks.New(k.Transitions, k.reader, o.Disks, k.news)
+	k.archiver = newArchiver(k.parts)
 	k.converger = newConverger(k.parts, l)
 	return err
 }
@@ -176,6 +178,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	g.Go(func() error { k.passwords.Run(gctx); return nil })
 	g.Go(func() error { k.disks.Run(gctx); return nil })
 	g.Go(func() error { k.loginLoop(gctx); return nil })
+	if k.opts.WAL != nil {
+		g.Go(func() error { k.archiver.Run(gctx); return nil })
+	}
 	if k.opts.Checkup != nil {
 		g.Go(func() error { k.checkupLoop(gctx); return nil })
 	}

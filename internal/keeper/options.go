@@ -14,6 +14,7 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/roles"
 	"stolon/internal/postgresql"
@@ -66,6 +67,8 @@ type Options struct {
 	// Disks measures the disks of the instance (postgresql.Instance); nil: they aren't. It
 	// may never return.
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
+	// WAL is the instance's pg_wal; nil: the keeper leaves archiving to PostgreSQL alone.
+	WAL archive.WALFiles
 
 	Store    *store.Client
 	Instance Instance

@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/decide"
 	"stolon/internal/keeper/disks"
@@ -37,6 +38,7 @@ type parts struct {
 	timelines *timelines.List
 	lostWAL   *lostwal.Detector
 	disks     *disks.Disks
+	archiver  *archive.Archiver
 	metrics   metrics
 	vitals    vitals
 

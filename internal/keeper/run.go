@@ -160,15 +160,17 @@ func (c *converger) crash(ctx context.Context, step decide.Crash) error {
 }
 
 // Stop stops the instance, fast and if need be immediately.
-func (c *converger) Stop(ctx context.Context) error { return c.stopWithin(ctx, stopFast) }
+func (c *converger) Stop(ctx context.Context) error {
+	return c.stopWithin(ctx, postgresql.Fast, stopFast)
+}
 
-func (c *converger) stopWithin(ctx context.Context, patience time.Duration) error {
+func (c *converger) stopWithin(ctx context.Context, mode postgresql.StopMode, patience time.Duration) error {
 	if c.snapshot().Hung() != "" {
 		patience = min(patience, stopHung)
 	}
 	fast, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	err := c.opts.Instance.Stop(fast, postgresql.Fast)
+	err := c.opts.Instance.Stop(fast, mode)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -200,5 +202,6 @@ func (c *converger) noteGone() {
 // ForgetInstance drops what was known of the instance that ran.
 func (c *converger) ForgetInstance() {
 	c.applied.config, c.applied.usersKeptOut, c.applied.starting, c.applied.ran = nil, false, false, false
+	c.applied.archiveHeld = false
 	c.observer.SetSyncList(decide.SyncList{})
 }

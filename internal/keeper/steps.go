@@ -15,6 +15,7 @@ import (
 	"stolon/internal/keeper/decide"
 	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
@@ -31,15 +32,18 @@ func (c *converger) carryOut(ctx context.Context, in decide.Input, step decide.S
 	case decide.InitNew, decide.Adopt, decide.Restore:
 		c.applied.outage = outage{} // it was that of other data
 	}
+	if err := c.preserveWAL(ctx, step); err != nil {
+		return err
+	}
 	switch step := step.(type) {
 	case decide.Stop:
 		c.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
 		c.applied.tookDown = true
-		patience := stopFast
 		if c.applied.shutsDown {
-			patience = stopHandedOver
+			return errors.Join(c.stopWithin(ctx, postgresql.Fast, stopHandedOver), c.forgotten())
 		}
-		return errors.Join(c.stopWithin(ctx, patience), c.forgotten())
+		// It may have WAL past the fork (doc/protocol.md K18).
+		return errors.Join(c.stopWithin(ctx, postgresql.FastWithoutArchiver, stopFast), c.forgotten())
 	case decide.InitNew:
 		return long(func(ctx context.Context) error { return c.maker.InitNew(ctx, step.Run) })
 	case decide.Adopt:
@@ -132,6 +136,9 @@ func (c *converger) promote(ctx context.Context, in decide.Input, step decide.Pr
 		return ctx.Err()
 	}
 	c.applied.caughtUp = elected
+	if err := c.holdArchive(ctx); err != nil {
+		return err
+	}
 	if reconfigured || c.opts.Clock()-began > slotsLimit/2 {
 		return nil // decided again: what was read for this is old
 	}
@@ -220,7 +227,11 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 	if r := step.Config.Recovery; r != nil && r.PrimaryConninfo != "" {
 		c.observer.DataMoves() // also if it doesn't answer from now on
 	}
-	if err := c.opts.Instance.Reload(ctx, step.Config); err != nil {
+	config := step.Config
+	if c.applied.archiveHeld {
+		config = decide.WithoutArchiveCommand(config)
+	}
+	if err := c.opts.Instance.Reload(ctx, config); err != nil {
 		return err
 	}
 	// PostgreSQL leaves the old master only when the replay needs more WAL. Until then the standby

@@ -22,6 +22,7 @@ type control struct {
 	written            time.Time // to the second
 	checkpoint         wal.LSN
 	checkpointTimeline uint64
+	redo               wal.LSN
 }
 
 // Versions of pg_control that parseControl knows; the fields that it reads lie
@@ -76,6 +77,7 @@ func parseControl(b []byte) (control, error) {
 		written:            time.Unix(int64(order.Uint64(b[24:])), 0),
 		checkpoint:         wal.LSN(order.Uint64(b[32:])),
 		checkpointTimeline: uint64(order.Uint32(b[48:])),
+		redo:               wal.LSN(order.Uint64(b[40:])),
 	}, nil
 }
 

@@ -116,6 +116,7 @@ func (i *Instance) BaseBackup(ctx context.Context, from Source, notes Notes, pro
 		return err
 	}
 	args := []string{"-v", "-P", "-Xs", "--no-password", "--checkpoint=fast", "-D", i.newDir(), "-d", from.conninfo("")}
+	args = append(args, "--label", resyncLabel)
 	more, err := i.elsewhere(ctx, from)
 	if err != nil {
 		return err

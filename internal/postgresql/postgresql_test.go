@@ -45,6 +45,7 @@ func controlFile(version, state uint32, checkpoint wal.LSN, timeline uint32) []b
 	order.PutUint32(b[16:], state)
 	order.PutUint64(b[24:], 1700000000)
 	order.PutUint64(b[32:], uint64(checkpoint))
+	order.PutUint64(b[40:], uint64(checkpoint)&^0xFFF)
 	order.PutUint32(b[48:], timeline)
 	return b
 }
@@ -55,7 +56,7 @@ func TestParseControl(t *testing.T) {
 		4: InCrashRecovery, 5: InArchiveRecovery, 6: InProduction, 7: OtherControlState,
 	} {
 		got, err := parseControl(controlFile(1300, n, 0x16B374D848, 3))
-		if want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3}); err != nil || got != want {
+		if want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3, 0x16B374D000}); err != nil || got != want {
 			t.Errorf("parseControl of state %d = %+v, %v, want %+v", n, got, err, want)
 		}
 	}

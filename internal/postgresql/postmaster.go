@@ -239,9 +239,12 @@ func (i *Instance) Stop(ctx context.Context, mode StopMode) error {
 	if err != nil || p == nil {
 		return err
 	}
-	if mode == Immediate {
+	switch mode {
+	case Immediate:
 		err = p.signal(unix.SIGQUIT)
-	} else {
+	case FastWithoutArchiver:
+		err = i.shutDownWithoutArchiver(p)
+	default:
 		err = i.shutDown(p)
 	}
 	if err != nil {

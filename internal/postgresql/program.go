@@ -24,6 +24,7 @@ type program struct {
 	// secret is what the program finds in the file secretPath: it exists in
 	// memory only, and for this program only.
 	secret string
+	dir    string       // working directory; "" is the keeper's
 	env    []string     // beside the inherited
 	line   func(string) // gets each line that the program prints; may be nil
 }
@@ -42,6 +43,7 @@ func (i *Instance) run(ctx context.Context, p program) error {
 	out := &lineWriter{each: p.line}
 	cmd := exec.CommandContext(ctx, path, p.args...)
 	cmd.Env = append(environment(), p.env...)
+	cmd.Dir = p.dir
 	cmd.Stdout, cmd.Stderr = out, out
 	// Without a terminal, what would ask for a password there fails instead of
 	// waiting for ever.

@@ -71,6 +71,7 @@ type state struct {
 	// What is asked first was true first: with no receiver, then awaitsWAL, then
 	// the position replayed, that position is the end.
 	syncNames      string
+	archiveMode    string
 	pendingRestart bool
 	commitWait     float64 // seconds
 }
@@ -92,12 +93,13 @@ func queryState(ctx context.Context, c asker) (state, error) {
 			coalesce((select min_recovery_end_timeline from pg_control_recovery()), 0),
 			(select timeline_id from pg_control_checkpoint()),
 			current_setting('synchronous_standby_names'),
+			current_setting('archive_mode'),
 			exists (select 1 from pg_settings where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change)) from pg_stat_activity where wait_event = 'SyncRep'), 0)`,
 		func(rows *sql.Rows) (state, error) {
 			var s state
 			return s, rows.Scan(&s.inRecovery, &s.systemID, &s.segmentSize, &s.receiver, &s.awaitsWAL, &s.inserted, &s.flushed, &s.segment, &s.received, &s.replayed,
-				&s.receivedTimeline, &s.minRecoveryEnd, &s.checkpointTimeline, &s.syncNames, &s.pendingRestart, &s.commitWait)
+				&s.receivedTimeline, &s.minRecoveryEnd, &s.checkpointTimeline, &s.syncNames, &s.archiveMode, &s.pendingRestart, &s.commitWait)
 		})
 	if err != nil {
 		return state{}, err
@@ -114,6 +116,7 @@ func (i *Instance) completeSample(st state) (Sample, error) {
 		ReceiverPID:    st.receiver,
 		ReceiverGone:   i.receivers.processEnd(st.receiver),
 		SyncNames:      st.syncNames,
+		ArchiveMode:    st.archiveMode,
 		PendingRestart: st.pendingRestart,
 		CommitWait:     time.Duration(st.commitWait * float64(time.Second)),
 	}

@@ -111,6 +111,8 @@ type Sample struct {
 	CommitWait time.Duration
 	// Unarchived counts the WAL files that a primary still has to archive.
 	Unarchived int
+	// ArchiveMode is archive_mode as it is in force: "off", "on" or "always".
+	ArchiveMode string
 }
 
 // ReplicationRow is a row of pg_stat_replication.
@@ -162,6 +164,8 @@ type StopMode string
 const (
 	Fast      StopMode = "fast"
 	Immediate StopMode = "immediate"
+	// FastWithoutArchiver is Fast, but nothing more is archived, and the stop doesn't wait for the archive.
+	FastWithoutArchiver StopMode = "fast without archiver"
 )
 
 // Source is an instance to copy or rewind from. The password reaches the

@@ -96,6 +96,7 @@ func (r *reader) problems(rep Report) []Problem {
 	out := r.stalledCopies(rep)
 	if r.master != nil && r.Data.Cluster.Status.Phase == cluster.Normal {
 		out = slices.Concat(r.pauseProblems(), r.masterProblems(rep), r.waitingWrites(rep), r.standbyProblems(rep), r.processProblems(rep), out)
+		out = append(out, r.archiveProblems(rep)...)
 	}
 	leader := r.Sentinels[r.Leader]
 	for i, text := range leader.Problems {

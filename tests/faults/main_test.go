@@ -8,6 +8,7 @@
 package faults
 
 import (
+	"flag"
 	"os"
 	"testing"
 	"time"
@@ -18,4 +19,7 @@ import (
 // soon is how long a change may take.
 const soon = 45 * time.Second
 
-func TestMain(m *testing.M) { os.Exit(harness.Apart(m.Run)) }
+func TestMain(m *testing.M) {
+	flag.Int("archive-changes", 0, `ignored; "./test integration" passes the flags of package integration here too`)
+	os.Exit(harness.Apart(m.Run))
+}

@@ -48,3 +48,20 @@ func (in Input) firstConfig(db *cluster.DB) conf.Config {
 	}
 	return config
 }
+
+// WithoutArchiveCommand returns config with an empty archive_command, with which PostgreSQL keeps the files that
+// it would archive.
+func WithoutArchiveCommand(config conf.Config) conf.Config {
+	config.Parameters = maps.Clone(config.Parameters)
+	config.Parameters["archive_command"] = ""
+	return config
+}
+
+// AwaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it.
+func AwaitsRoute(cd *cluster.ClusterData, keeperUID string) bool {
+	if cd == nil {
+		return false
+	}
+	master := cd.Master()
+	return master != nil && master.Spec.KeeperUID == keeperUID && cd.Proxy.Spec.MasterDBUID != master.UID
+}

@@ -39,7 +39,7 @@ func Existing(params map[string]string) (taken map[string]string, left []Warning
 // itself where the user doesn't.
 func DropDefaults(params map[string]string) {
 	for name, value := range map[string]string{
-		"wal_keep_size": keepSize, "wal_retrieve_retry_interval": retryInterval, "wal_log_hints": "on", "restart_after_crash": "off",
+		"wal_keep_size": DefaultKeepSize, "wal_retrieve_retry_interval": retryInterval, "wal_log_hints": "on", "restart_after_crash": "off",
 	} {
 		if params[name] == value {
 			delete(params, name)

@@ -90,7 +90,7 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 		out["wal_level"] = "replica"
 	}
 	out["hot_standby"] = "on"
-	out["wal_keep_size"] = cmp.Or(out["wal_keep_size"], keepSize)
+	out["wal_keep_size"] = cmp.Or(out["wal_keep_size"], DefaultKeepSize)
 	out["wal_retrieve_retry_interval"] = cmp.Or(out["wal_retrieve_retry_interval"], retryInterval)
 	out["listen_addresses"] = in.ListenAddress
 	out["port"] = in.Port
@@ -112,8 +112,8 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 // before the name server's time is over.
 const retryInterval = "2s"
 
-// keepSize is wal_keep_size, in MB, that 0.17 has by its older name.
-const keepSize = "128"
+// DefaultKeepSize is wal_keep_size, in MB, that 0.17 has by its older name.
+const DefaultKeepSize = "128"
 
 // removed are parameters that a supported version knew and a later one refuses
 // to start with, and since which version.

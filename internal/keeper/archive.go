@@ -1,0 +1,70 @@
+package keeper
+
+import (
+	"context"
+
+	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/localstate"
+)
+
+// newArchiver returns the keeper's archiver, which reads the other parts only once it runs.
+func newArchiver(p *parts) *archive.Archiver {
+	return archive.New(archive.Options{
+		Transitions:  p.Transitions,
+		KeeperUID:    p.uid,
+		DataDir:      p.opts.DataDir,
+		WAL:          p.opts.WAL,
+		Store:        p.opts.Store,
+		StoreTimeout: p.opts.StoreTimeout,
+		Changed:      p.news,
+		State: func() archive.State {
+			s := p.snapshot()
+			state := archive.State{Data: s.Data, Revision: s.Revision, Local: s.local, Running: s.Report.Look.Running}
+			if state.Running && s.Report.DBUID == s.local.DB.UID {
+				state.Sample = s.Report.Sample
+			}
+			return state
+		},
+		Ambiguous: func(ctx context.Context, clusterUID string, timeline uint64) (bool, error) {
+			return p.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, localstate.Promotion{})
+		},
+	})
+}
+
+// preserveWAL spools the unarchived WAL before each step that may recycle, rewind or delete it
+// (doc/protocol.md K18). InitNew and Restore set the old data aside for good.
+func (c *converger) preserveWAL(ctx context.Context, step decide.Step) error {
+	switch step.(type) {
+	case decide.Start, decide.FindEnd, decide.Resync:
+		_, starts := step.(decide.Start)
+		return c.runLongStep(ctx, func(ctx context.Context) error { return c.archiver.Preserve(ctx, !starts) })
+	}
+	return nil
+}
+
+// holdArchive empties the archive_command of a standby that is about to be promoted. If it fails before it has
+// clients, its successor creates files with the same names, which the archive would refuse (doc/protocol.md K18).
+func (c *converger) holdArchive(ctx context.Context) error {
+	applied := c.applied.config
+	if c.applied.archiveHeld || applied == nil || applied.Parameters["archive_command"] == "" {
+		return nil
+	}
+	err := c.opts.Instance.Reload(ctx, decide.WithoutArchiveCommand(applied.Config))
+	c.applied.archiveHeld = err == nil
+	return err
+}
+
+// releaseArchive ends the hold once clients are routed to the instance, or it is not the master any more.
+// The next step then finds that archive_command differs, and reloads the configuration.
+func (c *converger) releaseArchive() {
+	if !c.applied.archiveHeld || decide.AwaitsRoute(c.snapshot().Data, c.uid) {
+		return
+	}
+	c.applied.archiveHeld = false
+	if c.applied.config != nil {
+		applied := *c.applied.config
+		applied.Config = decide.WithoutArchiveCommand(applied.Config)
+		c.applied.config = &applied
+	}
+}

@@ -1,0 +1,119 @@
+package archive
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// readyTimeout is how long a segment may wait for the master's archiver before that is reported.
+	readyTimeout = 30 * time.Second
+	// missingTimeout is how long other keepers have to spool and report missing files before they are a gap.
+	missingTimeout = 10 * time.Second
+)
+
+// recorder keeps the ledger in step with the master's archiver. One goroutine uses it.
+type recorder struct {
+	*Archiver
+	missing      int
+	missingSince time.Duration // when missing last changed
+}
+
+// record is one pass of the recorder.
+func (r *recorder) record(ctx context.Context) error {
+	s := r.opts.State()
+	switch {
+	case s.Data == nil || s.routed() == nil:
+		return nil
+	case !s.isMaster():
+		r.publish(cluster.ArchiveStatus{})
+		return r.checkMaster(ctx, s)
+	case s.Sample == nil || !s.Sample.Primary:
+		return nil
+	case !s.archives() || !s.hasArchiver():
+		r.publish(cluster.ArchiveStatus{})
+		return r.ledger.update(ctx, s, deactivate)
+	}
+
+	listing, err := r.opts.WAL.List()
+	if err != nil || listing.Newest.Timeline != s.Sample.TimelineID || listing.Standby {
+		return err
+	}
+	spooled, err := spoolOf(r.opts.DataDir, s.Data.Cluster.UID).list()
+	if err != nil {
+		return err
+	}
+	primary := decide.Primary{
+		DB: s.Local.DB.UID, Position: s.Sample.Position, WAL: listing.Directory, Spool: spooled, Backup: listing.Backup,
+	}
+	updateErr := r.ledger.update(ctx, s, func(l decide.Ledger) decide.Ledger { return l.WithPrimary(primary) })
+	ledger, err := r.ledger.get(ctx, s.Data.Cluster.UID)
+	if err != nil {
+		return err
+	}
+
+	now := r.opts.Transitions.Clock()
+	var found cluster.ArchiveStatus
+	found.Missing, found.FirstMissing = ledger.Missing(listing.Newest, listing.SegmentSize)
+	if found.Missing != r.missing {
+		r.missing = found.Missing
+		r.missingSince = now
+	}
+	found.Stalled = found.Missing > 0 && now-r.missingSince >= missingTimeout
+	if !listing.ReadySince.IsZero() && time.Since(listing.ReadySince) >= readyTimeout {
+		for _, e := range listing.Entries {
+			if e.Status == wal.Ready {
+				found.Overdue++
+			}
+		}
+	}
+	r.publish(found)
+	return updateErr
+}
+
+// publish sets the part of the status that only the master has.
+func (r *recorder) publish(found cluster.ArchiveStatus) {
+	r.updateStatus(func(status *cluster.ArchiveStatus) {
+		status.Overdue = found.Overdue
+		status.Missing = found.Missing
+		status.FirstMissing = found.FirstMissing
+		status.Stalled = found.Stalled
+	})
+}
+
+// checkMaster deactivates the ledger if the master's keeper is of a version that doesn't keep it. All its WAL
+// would otherwise be spooled, and later count as missing.
+func (r *recorder) checkMaster(ctx context.Context, s State) error {
+	master := s.routed()
+	ledger, err := r.ledger.get(ctx, s.Data.Cluster.UID)
+	if err != nil || !ledger.Active() {
+		return err
+	}
+	if slices.Contains(ledger.Masters, master.UID) {
+		return nil
+	}
+
+	limited, cancel := context.WithTimeout(ctx, r.opts.StoreTimeout)
+	defer cancel()
+	kv, err := r.opts.Store.Get(limited, r.opts.Store.KeeperKey(master.Spec.KeeperUID))
+	if err != nil {
+		return fmt.Errorf("read the info of the master's keeper: %w", err)
+	}
+	var info cluster.KeeperInfo
+	if kv == nil || json.Unmarshal(kv.Value, &info) != nil || info.Features.Has(cluster.ArchiveLedger) {
+		return nil
+	}
+	return r.ledger.update(ctx, s, deactivate)
+}
+
+func deactivate(l decide.Ledger) decide.Ledger {
+	l.Since = decide.Point{}
+	return l
+}

@@ -1,0 +1,76 @@
+package wal
+
+import "strings"
+
+// Kind is a kind of file that PostgreSQL archives.
+type Kind int
+
+const (
+	Segment         Kind = iota + 1 // 000000010000000000000003
+	Partial                         // 000000010000000000000003.partial: the end of a timeline, left by a promotion
+	BackupHistory                   // 000000010000000000000003.00000028.backup
+	TimelineHistory                 // 00000002.history
+)
+
+// File is what the name of an archivable file says about it.
+type File struct {
+	Name     string
+	Kind     Kind
+	Timeline uint64
+	// Start and End delimit the segment that the file is or refers to. They are 0 for a timeline history.
+	Start, End LSN
+}
+
+// ParseFile parses the name of a file in pg_wal. It returns false for a file that is never archived.
+func ParseFile(name string, segmentSize uint64) (File, bool) {
+	stem, suffix, _ := strings.Cut(name, ".")
+	if suffix == "history" {
+		timeline, _ := parseHex32(stem) // after an error the names differ
+		if name != HistoryFileName(timeline) {
+			return File{}, false
+		}
+		return File{Name: name, Kind: TimelineHistory, Timeline: timeline}, true
+	}
+
+	timeline, start, err := ParseSegmentName(stem, segmentSize)
+	if err != nil {
+		return File{}, false
+	}
+	f := File{Name: name, Timeline: timeline, Start: start, End: start + LSN(segmentSize)}
+	switch {
+	case name == stem:
+		f.Kind = Segment
+	case suffix == "partial":
+		f.Kind = Partial
+	case strings.HasSuffix(suffix, ".backup"):
+		f.Kind = BackupHistory
+	default:
+		return File{}, false
+	}
+	return f, true
+}
+
+// ArchiveStatus is the suffix of a file's entry in pg_wal/archive_status, or "" if it has none.
+type ArchiveStatus string
+
+const (
+	// Ready means that the file waits for the archiver.
+	Ready ArchiveStatus = "ready"
+	// Done means that the archiver ignores the file. Only on the primary that wrote the file does it mean that
+	// the file is archived: a standby marks all that it receives.
+	Done ArchiveStatus = "done"
+)
+
+// Entry is a file with its archive status.
+type Entry struct {
+	File
+	Status ArchiveStatus
+}
+
+// Directory describes a pg_wal directory.
+type Directory struct {
+	SegmentSize uint64  // in bytes
+	Entries     []Entry // sorted by name; includes preallocated and recycled segments
+	// Newest is the highest timeline that has a history file here, or timeline 1. Its Position is 0.
+	Newest Branch
+}

@@ -1,0 +1,454 @@
+//go:build integration
+
+package integration
+
+import (
+	_ "embed"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+	"stolon/tests/harness"
+)
+
+var archiveChanges = flag.Int("archive-changes", 3, "changes of master in TestRestoreAfterChangesOfMaster")
+
+// archiveScript is the archive command of doc/pitr.md; internal/archtest compares them.
+//
+//go:embed testdata/archive-wal.sh
+var archiveScript string
+
+// walArchive is a directory in which a cluster archives its WAL, with one base backup.
+type walArchive struct {
+	t   *testing.T
+	dir string
+}
+
+func newWALArchive(t *testing.T) walArchive {
+	a := walArchive{t: t, dir: t.TempDir()}
+	a.must(os.Mkdir(a.path("wal"), 0o700))
+	a.must(os.WriteFile(a.path("archive-wal"), []byte(archiveScript), 0o700))
+	return a
+}
+
+func (a walArchive) path(name string) string { return filepath.Join(a.dir, name) }
+
+func (a walArchive) must(err error) {
+	a.t.Helper()
+	if err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+func (a walArchive) run(name string, args ...string) {
+	a.t.Helper()
+	cmd := exec.Command(name, args...)
+	cmd.Env = append(os.Environ(), "PGPASSWORD="+harness.SuperuserPassword)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		a.t.Fatalf("%s: %v\n%s", name, err, out)
+	}
+}
+
+func (a walArchive) command() string {
+	return "sh " + a.path("archive-wal") + " %p " + a.path("wal/%f")
+}
+
+// setWritable makes archiving succeed or fail.
+func (a walArchive) setWritable(writable bool) {
+	mode := os.FileMode(0o500)
+	if writable {
+		mode = 0o700
+	}
+	a.must(os.Chmod(a.path("wal"), mode))
+}
+
+// backUp takes a base backup without WAL, and returns the pitrConfig that restores it.
+func (a walArchive) backUp(k *harness.Keeper) harness.Spec {
+	a.t.Helper()
+	a.must(os.RemoveAll(a.path("base")))
+	a.run(filepath.Join(harness.PGBin(), "pg_basebackup"), "-X", "none", "-F", "tar", "-c", "fast",
+		"-D", a.path("base"), "-d", k.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo())
+	return harness.Spec{
+		"dataRestoreCommand":      "tar -C %d -xf " + a.path("base/base.tar"),
+		"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + a.path("wal/%f") + " %p"},
+	}
+}
+
+// pgBackRest configures a repository and returns the command line up to the subcommand.
+func (a walArchive) pgBackRest() string {
+	config := fmt.Sprintf("[global]\nrepo1-path=%s\nlock-path=%s\nlog-level-file=off\nstart-fast=y\n"+
+		"compress-type=lz4\nrepo1-retention-full=1\n", a.path("wal"), a.path("lock"))
+	a.must(os.WriteFile(a.path("pgbackrest.conf"), []byte(config), 0o600))
+	return "pgbackrest --config=" + a.path("pgbackrest.conf") + " --stanza=main"
+}
+
+// restoreToEnd restores a backup with all archived WAL into a new cluster.
+func restoreToEnd(t *testing.T, pitr harness.Spec) harness.Server {
+	c := harness.New(t)
+	c.AddSentinel(c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": pitr}))).Start()
+	k := c.AddKeeper()
+	k.Start()
+	awaitNormal(c, "")
+	k.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
+	return k.SQL()
+}
+
+// fillSegments completes n WAL segments, each with one new row in the table segments.
+func fillSegments(k *harness.Keeper, n int) {
+	k.SQL().Query("create table if not exists segments (at timestamptz default now())")
+	for range n {
+		k.SQL().Query("insert into segments default values")
+		k.SQL().Query("select pg_switch_wal()")
+	}
+}
+
+const countSegments = "select count(*) from segments"
+
+// readyFiles returns how many files wait for the archiver of the keeper's instance.
+func readyFiles(k *harness.Keeper) int {
+	ready, _ := filepath.Glob(filepath.Join(k.PGDir(), "pg_wal", "archive_status", "*.ready")) // a valid pattern
+	return len(ready)
+}
+
+// awaitArchiveProblem waits until status has a problem with that code, or for "" none with the archive.
+func awaitArchiveProblem(t *testing.T, c *harness.Cluster, timeout time.Duration, code string) {
+	t.Helper()
+	harness.Await(t, timeout, fmt.Sprintf("the archive's problem in status is %q", code), func() (string, bool) {
+		status, _, _ := c.RunCtl("", "status", "--format", "json-v2")
+		_, problems, found := strings.Cut(status, `"problems"`)
+		if code == "" {
+			return problems, found && !strings.Contains(problems, `"archive-`)
+		}
+		return problems, strings.Contains(problems, `"`+code+`"`)
+	})
+}
+
+// awaitArchived waits until all that was written is in the archive, according to PostgreSQL and status.
+func awaitArchived(t *testing.T, c *harness.Cluster, timeout time.Duration) {
+	t.Helper()
+	master, _ := c.Roles()
+	fillSegments(master, 1)
+	harness.Await(t, timeout, "the master's archiver is idle", func() (string, bool) {
+		n := readyFiles(master)
+		return fmt.Sprint(n, " files are ready"), n == 0
+	})
+	awaitArchiveProblem(t, c, timeout, "")
+}
+
+// Each change of master happens under write load, while the old master has WAL that its slow archive
+// command has not stored. The long form is -archive-changes=20.
+func TestRestoreAfterChangesOfMaster(t *testing.T) {
+	t.Parallel()
+	for _, tool := range []string{"plain", "pgbackrest"} {
+		t.Run(tool, func(t *testing.T) {
+			t.Parallel()
+			a := newWALArchive(t)
+			command := a.command()
+			if tool == "pgbackrest" {
+				if _, err := exec.LookPath(tool); err != nil {
+					t.Skip("pgBackRest is neither installed nor could ./test fetch it")
+				}
+				command = a.pgBackRest() + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
+			}
+			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.path("slow"), command)
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.Quick(harness.Spec{
+				"synchronousReplication": true,
+				"usePgrewind":            true,
+				"pgParameters": harness.Parameters(map[string]string{
+					"archive_mode": "on", "archive_command": slow,
+				}),
+			})})
+
+			master, _ := c.Roles()
+			var pitr harness.Spec
+			if tool == "pgbackrest" {
+				onMaster := fmt.Sprintf("%s --pg1-path=%s --pg1-port=%s --pg1-socket-path=/tmp --pg1-user=%s",
+					a.pgBackRest(), master.PGDir(), master.Port, harness.Superuser)
+				a.run("sh", "-ec", onMaster+" stanza-create; "+onMaster+" backup")
+				pitr = harness.Spec{
+					"dataRestoreCommand": a.pgBackRest() + " --pg1-path=%d restore",
+					"archiveRecoverySettings": harness.Spec{
+						"restoreCommand": a.pgBackRest() + ` --pg1-path="$(pwd -P)" archive-get %f %p`,
+					},
+				}
+			} else {
+				pitr = a.backUp(master)
+			}
+
+			a.must(os.WriteFile(a.path("slow"), nil, 0o600))
+			w := harness.StartWriter(c.Proxies[0].SQL())
+			for i := range *archiveChanges {
+				c.AwaitSynchronous(soon)
+				w.AwaitRowsSince(t, soon, time.Now(), 20)
+				changeMasterWithBacklog(t, c, i)
+			}
+			w.Stop()
+			awaitArchived(t, c, 4*soon)
+
+			master, _ = c.Roles()
+			want := master.SQL().Query(countSegments)
+			restored := restoreToEnd(t, pitr)
+			w.WantAll(t, restored)
+			if got := restored.Query(countSegments); got != want {
+				t.Errorf("rows of %s segments are restored, want %s", got, want)
+			}
+			t.Logf("%d changes of master, %d acknowledged rows, %s segments", *archiveChanges, w.Acked(), want)
+		})
+	}
+}
+
+// changeMasterWithBacklog makes the i-th change of master, and waits until the old master has rejoined.
+func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
+	old, _ := c.Roles()
+	fillSegments(old, 2)
+	if readyFiles(old) == 0 {
+		t.Fatalf("change %d: the master has no backlog", i)
+	}
+
+	if i%2 == 0 {
+		c.Ctl("switchover", "--yes")
+	} else {
+		old.KillBoth()
+		c.AwaitAnother(2*soon, old)
+		if i%8 == 3 { // with an empty disk
+			if err := os.RemoveAll(old.PGDir()); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.RemoveAll(filepath.Join(old.DataDir, "wal-spool")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		old.Start()
+	}
+	c.AwaitHealthy(4*soon, 3)
+}
+
+// The master is lost for good with a backlog of which the standby has recycled a part.
+func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"archive_command", "archive_library"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newWALArchive(t)
+			t.Cleanup(func() { a.setWritable(true) })
+			parameters := map[string]string{"archive_mode": "on"}
+			if name == "archive_library" {
+				version, err := exec.Command(filepath.Join(harness.PGBin(), "postgres"), "-V").Output()
+				a.must(err)
+				if major, _, _ := conf.ParseVersion(string(version)); major < 15 {
+					t.Skip("archive_library needs PostgreSQL 15")
+				}
+				parameters[name] = "basic_archive"
+				parameters["basic_archive.archive_directory"] = a.path("wal")
+			} else {
+				// The command of PostgreSQL's manual, which fails for a file that is offered twice.
+				parameters[name] = fmt.Sprintf("test ! -f %[1]s && cp %%p %[1]s", a.path("wal/%f"))
+			}
+			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1,
+				Spec: harness.Quick(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
+			master, standby := pair(c)
+			pitr := a.backUp(master)
+
+			a.setWritable(false)
+			fillSegments(master, 1)
+			first := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
+			fillSegments(master, 11) // more than wal_keep_size
+			harness.Await(t, soon, "the standby has recycled "+first, func() (string, bool) {
+				master.SQL().Query("checkpoint")
+				c.AwaitCaughtUp(soon, master, standby)
+				standby.SQL().Query("checkpoint")
+				_, err := os.Stat(filepath.Join(standby.PGDir(), "pg_wal", first))
+				return fmt.Sprint(err), err != nil
+			})
+			master.KillBoth()
+			c.AwaitAnother(2*soon, master)
+			awaitArchiveProblem(t, c, soon, "archive-backlog")
+
+			standby.Kill() // the spool outlives its keeper
+			mark := standby.Mark()
+			standby.Start()
+			standby.AwaitLog(soon, mark, "already master")
+			awaitArchiveProblem(t, c, soon, "archive-backlog")
+			a.setWritable(true)
+			awaitArchived(t, c, 3*soon)
+			if got := restoreToEnd(t, pitr).Query(countSegments); got != "13" {
+				t.Errorf("rows of %s segments are restored, want 13", got)
+			}
+		})
+	}
+}
+
+// Only the old master has a part of the surviving history, and it also has WAL past the fork.
+func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
+	t.Parallel()
+	for mode, rejoin := range map[string]string{"on": "pg_rewind succeeded", "always": "old data directory"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			a := newWALArchive(t)
+			t.Cleanup(func() { a.setWritable(true) })
+			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.Quick(harness.Spec{
+				"usePgrewind":   mode == "on",
+				"maxStandbyLag": 1 << 30,
+				"pgParameters": harness.Parameters(map[string]string{
+					"archive_mode": mode, "archive_command": a.command(),
+				}),
+			})})
+			old := c.Keepers[0]
+			pitr := a.backUp(old)
+
+			a.setWritable(false)
+			fillSegments(old, 2)
+			standby := c.AddKeeper()
+			standby.Start()
+			c.AwaitHealthy(4*soon, 2)
+			old.SQL().Query("checkpoint")
+			c.AwaitCaughtUp(soon, old, standby)
+			senders := old.SignalServer("walsender", unix.SIGSTOP)
+			fillSegments(old, 2)
+			old.KillBoth()
+			for _, pid := range senders {
+				a.must(unix.Kill(pid, unix.SIGKILL))
+			}
+			c.AwaitAnother(2*soon, old)
+			awaitArchiveProblem(t, c, 2*soon, "archive-gap")
+
+			a.setWritable(true)
+			old.Start()
+			c.AwaitHealthy(4*soon, 2)
+			old.AwaitLog(soon, 0, rejoin)
+			awaitArchived(t, c, 3*soon)
+			if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
+				t.Errorf("rows of %s segments are restored, want 3", got)
+			}
+			wantNothingPastTheFork(t, a)
+		})
+	}
+}
+
+// A master that learns of its successor while it runs shuts down without its archiver.
+func TestReplacedMasterStopsArchiving(t *testing.T) {
+	t.Parallel()
+	a := newWALArchive(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+	})})
+	old, standby := pair(c)
+	fillSegments(old, 1)
+	old.SQL().Query("insert into segments default values")
+	c.AwaitCaughtUp(soon, old, standby)
+
+	old.Process.Freeze() // PostgreSQL keeps running
+	c.AwaitAnother(2*soon, old)
+	old.SQL().Query("insert into segments default values")
+	old.Process.Resume()
+	c.AwaitHealthy(4*soon, 2)
+	awaitArchived(t, c, 2*soon)
+	wantNothingPastTheFork(t, a)
+}
+
+// wantNothingPastTheFork checks that the archive's segments of timeline 1 end where timeline 2 begins.
+func wantNothingPastTheFork(t *testing.T, a walArchive) {
+	t.Helper()
+	text, err := os.ReadFile(a.path("wal/" + wal.HistoryFileName(2)))
+	a.must(err)
+	history, err := wal.ParseHistory(string(text))
+	a.must(err)
+	fork := wal.SegmentName(1, history[0].SwitchPoint, 16<<20)
+
+	entries, err := os.ReadDir(a.path("wal"))
+	a.must(err)
+	pastFork := slices.DeleteFunc(entries, func(e os.DirEntry) bool {
+		timeline, _, err := wal.ParseSegmentName(e.Name(), 16<<20)
+		return err != nil || timeline != 1 || e.Name() < fork
+	})
+	if len(pastFork) > 0 {
+		t.Errorf("the archive has %v, past the fork at %s", pastFork, history[0].SwitchPoint)
+	}
+}
+
+// The elected master is promoted and dies before clients reach it. The old one returns, and creates another
+// timeline with the same number.
+func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
+	t.Parallel()
+	a := newWALArchive(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+	})})
+	old, standby := pair(c)
+	pitr := a.backUp(old)
+	fillSegments(old, 1)
+	old.SQL().Query("insert into segments default values")
+	c.AwaitCaughtUp(soon, old, standby)
+
+	// The promotion ends only after its keeper is dead, so the sentinel never routes clients to it.
+	standby.SignalServer("startup", unix.SIGSTOP)
+	old.Stop()
+	harness.Await(t, 2*soon, "the standby is told to promote", func() (string, bool) {
+		_, err := os.Stat(filepath.Join(standby.PGDir(), "promote"))
+		return fmt.Sprint(err), err == nil
+	})
+	standby.Kill()
+	a.must(unix.Kill(standby.Postmaster(), unix.SIGUSR1)) // the keeper may not have sent it yet
+	standby.SignalServer("startup", unix.SIGCONT)
+	standby.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
+	harness.Holds(t, time.Second, "the new timeline is not archived", func() (string, bool) {
+		_, err := os.Stat(a.path("wal/" + wal.HistoryFileName(2)))
+		return fmt.Sprint(err), err != nil
+	})
+
+	standby.KillPostgres()
+	old.Start()
+	c.AwaitMaster(2*soon, old)
+	standby.Start()
+	c.AwaitHealthy(4*soon, 2)
+	awaitArchived(t, c, 2*soon)
+	if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
+		t.Errorf("%s rows are restored, want 3", got)
+	}
+}
+
+// With archive_mode=always the old master of a standby cluster has a backlog that its successor never received.
+func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
+	t.Parallel()
+	a := newWALArchive(t)
+	t.Cleanup(func() { a.setWritable(true) })
+	a.setWritable(false)
+	primary := outside(t, nil)
+	c := standbyCluster(t, primary, 1, streaming(primary), harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "always", "archive_command": a.command()}),
+	})
+	old := c.Keepers[0]
+	fillSegments(primary, 1)
+	backlog := primary.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
+	primary.SQL().Query("checkpoint")
+	c.AwaitCaughtUp(soon, primary, old)
+	old.SQL().Query("checkpoint")
+
+	successor := c.AddKeeper()
+	successor.Start()
+	c.AwaitHealthy(4*soon, 2)
+	if _, err := os.Stat(filepath.Join(successor.PGDir(), "pg_wal", backlog)); err == nil {
+		t.Fatalf("the successor has %s too", backlog)
+	}
+	old.KillBoth()
+	awaitLead(c, successor)
+	old.Start()
+	c.AwaitHealthy(4*soon, 2)
+	c.Ctl("reinit", old.UID, "--yes", "--last-standby")
+
+	a.setWritable(true)
+	harness.Await(t, soon, backlog+" is archived", func() (string, bool) {
+		_, err := os.Stat(a.path("wal/" + backlog))
+		return fmt.Sprint(err), err == nil
+	})
+}
