@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -19,6 +20,7 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/localstate"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 func main() {
@@ -76,7 +78,8 @@ func command(stderr io.Writer) *cobra.Command {
 	fs.StringVar(&o.port, "pg-port", "5432", "port that PostgreSQL listens on")
 	fs.StringVar(&o.advertPort, "pg-advertise-port", "", "port for connections to PostgreSQL from other machines (default: --pg-port)")
 	fs.StringVar(&o.binPath, "pg-bin-path", "", "directory with PostgreSQL's programs (default: found in $PATH)")
-	fs.StringVar(&o.socketDir, "pg-socket-dir", "", "directory for the socket by which the keeper connects to PostgreSQL; the one in /tmp may be deleted by clean-up programs (default: sockets in --data-dir)")
+	fs.StringVar(&o.socketDir, "pg-socket-dir", conf.DefaultSocketDir, "directories with PostgreSQL's socket for local "+
+		"clients, separated by commas, or none; the keeper has a private socket in --data-dir")
 	o.repl.add(fs, "repl", "replication user")
 	o.su.add(fs, "su", "superuser")
 	o.tls.add(fs)
@@ -114,7 +117,7 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 		o.lifeline.Check,
 		func() error { return o.makeDataDir(log) },
 		func() error { return o.checkWALDir(log) },
-		func() error { return o.makeSocketDir(log) },
+		o.makeSocketDirs,
 		func() error { return o.checkAddresses(ctx, log) },
 		o.tls.check,
 		func() error { return o.checkLogins(log) },
@@ -150,10 +153,14 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 	if err := instance.CheckSockets(); err != nil {
 		return fmt.Errorf("%w; end it, or give this keeper another --pg-port", err)
 	}
+	libpq, err := o.inspectLibpq(ctx, instance, log)
+	if err != nil {
+		return err
+	}
 	return d.Run(ctx, &o.Common, func(ctx context.Context, p flagutil.Parts) error {
 		boot := daemon.NewBootUUID()
 		k, err := keeper.New(keeper.Options{
-			UID: o.uid, DataDir: o.dataDir, ListenAddress: o.listenAddress, Port: o.port, SocketDir: o.socketDir,
+			UID: o.uid, DataDir: o.dataDir, ListenAddress: o.listenAddress, Port: o.port, Libpq: libpq,
 			AdvertiseAddress: o.advertiseAddress, AdvertisePort: o.advertPort,
 			Superuser: o.su.keeper(), Replication: o.repl.keeper(), SSLMode: o.tls.mode, SSLRootCert: o.tls.rootCert, Passwords: o.passwords,
 			CanBeMaster: o.canBeMaster, CanBeSynchronousReplica: o.canBeSync, Zone: o.zone, Priority: o.priority, ResyncWithoutAside: o.noAside, SwitchoverOnStop: o.switchFirst, LogCompat: o.logCompat,
@@ -180,6 +187,22 @@ func (o *options) instance(log *zap.Logger) (*postgresql.Instance, error) {
 		SocketDir: o.socketDir, ListenAddress: o.listenAddress,
 		Superuser: o.su.user, SuperuserPassword: o.su.password, Log: log,
 	})
+}
+
+// inspectLibpq describes the libpq of PostgreSQL's programs, and logs what limits it.
+func (o *options) inspectLibpq(ctx context.Context, i *postgresql.Instance, log *zap.Logger) (conf.Libpq, error) {
+	postgresql.LogEnvironment(log)
+	libpq, err := i.Libpq(ctx)
+	if err != nil {
+		return conf.Libpq{}, fmt.Errorf("%w (--pg-bin-path)", err)
+	}
+	verifiesServer := strings.HasPrefix(o.tls.mode, "verify-")
+	bindsChannel := conf.ChannelBinding(o.repl.method, conf.TLS{Mode: o.tls.mode}) != ""
+	if o.repl.password != "" && !libpq.HasRequireAuth && !verifiesServer && !bindsChannel {
+		log.Warn("libpq is older than 16, so the WAL receiver would send the replication password to any program " +
+			"that listens on the master's port; install a newer libpq, or use --pg-sslmode verify-full")
+	}
+	return libpq, nil
 }
 
 // checkUser refuses to go on as root, which PostgreSQL would too, later and

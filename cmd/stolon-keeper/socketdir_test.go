@@ -2,45 +2,39 @@ package main
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// The keeper has a socket of its own, and the one in /tmp stays for tools that know
-// 0.17. Only a directory that was asked for has to serve.
-func TestSocketsLieInTheDataDirAndInTmp(t *testing.T) {
+func TestSocketDirFlag(t *testing.T) {
 	dir, err := os.MkdirTemp("/tmp", "s") // short enough for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	long := filepath.Join(dir, strings.Repeat("x", longestSocketDir))
-	for _, tt := range []struct{ dataDir, asked, want, fails string }{
-		{dir, "", dir + "/sockets,/tmp", ""},
-		{long, "", "/tmp", ""},
-		{dir + "/a,b", "", "/tmp", ""},
-		{long, dir + "/own", dir + "/own,/tmp", ""},
-		{dir, "/tmp", "/tmp", ""},
-		{dir, long, "", "--pg-socket-dir: " + long + " is longer than"},
-		{dir, dir + "/a,b", "", "no comma"},
+	long := dir + "/" + strings.Repeat("x", 100)
+	for _, tt := range []struct{ flag, want, fails string }{
+		{flag: "/tmp", want: "/tmp"},
+		{flag: "none"},
+		{flag: dir + "/a", want: dir + "/a"},
+		{flag: dir + "/b/, /tmp", want: dir + "/b,/tmp"},
+		{flag: long, fails: "--pg-socket-dir: " + long + " is longer than"},
+		{flag: dir + `/a"b`, fails: "no comma or quote"},
+		{flag: "/tmp,", fails: "empty element"},
 	} {
-		log, _ := logger()
-		o := &options{dataDir: tt.dataDir, socketDir: tt.asked}
-		err := o.makeSocketDir(log)
+		o := &options{socketDir: tt.flag}
+		err := o.makeSocketDirs()
 		if tt.fails != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.fails) {
-				t.Errorf("--pg-socket-dir %s: %v, want %q", tt.asked, err, tt.fails)
+				t.Errorf("--pg-socket-dir %s: got %v, want %q", tt.flag, err, tt.fails)
 			}
 			continue
 		}
 		if err != nil || o.socketDir != tt.want {
-			t.Errorf("--data-dir %s --pg-socket-dir %q: sockets in %s, %v, want %s", tt.dataDir, tt.asked, o.socketDir, err, tt.want)
+			t.Errorf("--pg-socket-dir %s: got %q, %v, want %q", tt.flag, o.socketDir, err, tt.want)
 		}
-		if own, _, both := strings.Cut(o.socketDir, ","); both {
-			if fi, err := os.Stat(own); err != nil || fi.Mode().Perm() != 0o700 {
-				t.Errorf("%s: %v, %v", own, fi, err)
-			}
-		}
+	}
+	if _, err := os.Stat(dir + "/a"); err != nil {
+		t.Error(err)
 	}
 }

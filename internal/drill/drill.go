@@ -3,6 +3,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"stolon/internal/clock"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgauth"
 
 	"github.com/lib/pq"
 )
@@ -180,16 +183,17 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 }
 
 // connector reads the connection string as libpq does, which uses TLS where the server has it
-// unless told otherwise.
-func connector(connInfo string) (*pq.Connector, error) {
+// unless told otherwise. The user's authentication method isn't known here, so without require_auth
+// any is accepted that doesn't send the password in cleartext.
+func connector(connInfo string) (pgauth.Connector, error) {
 	c, err := pq.NewConfig(connInfo)
 	if err != nil {
-		return nil, err
+		return pgauth.Connector{}, err
 	}
-	if c.SSLMode == "" { // not set, which pq takes for "require"
-		c.SSLMode = pq.SSLModePrefer
-	}
-	return pq.NewConnectorConfig(c)
+	// lib/pq takes the keyword for a parameter of the server.
+	policy, err := pgauth.ParsePolicy(cmp.Or(c.Runtime["require_auth"], conf.AnyButCleartext))
+	delete(c.Runtime, "require_auth")
+	return pgauth.Connector{Config: c, Policy: policy}, err
 }
 
 // session calls use with a single connection, so that database/sql repeats no statement.
@@ -199,7 +203,7 @@ func session(connInfo string, use func(*sql.Conn, *deadlineDialer) error) error 
 		return errors.New(`invalid connection string; use a form such as "host=db port=5432 user=app dbname=app"`)
 	}
 	dial := &deadlineDialer{}
-	c.Dialer(dial)
+	c.Dial = dial.dial
 	db := sql.OpenDB(pq.ConnectorWithNoticeHandler(c, func(e *pq.Error) {
 		dial.unsure = dial.unsure || strings.Contains(e.Message, "synchronous replication")
 	}))
@@ -220,12 +224,8 @@ type deadlineDialer struct {
 	unsure bool // a commit was acknowledged without a standby (doc/protocol.md C5)
 }
 
-func (d *deadlineDialer) Dial(network, address string) (net.Conn, error) {
-	return d.DialTimeout(network, address, writeTimeout)
-}
-
-func (d *deadlineDialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
-	c, err := net.DialTimeout(network, address, timeout)
+func (d *deadlineDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := (&net.Dialer{Timeout: writeTimeout}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

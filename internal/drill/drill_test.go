@@ -1,10 +1,11 @@
 package drill
 
 import (
-	"context"
 	"net"
 	"testing"
 	"time"
+
+	"stolon/tests/impostor"
 )
 
 func TestTheLongestPauseIsBetweenTwoAcknowledgements(t *testing.T) {
@@ -32,7 +33,7 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go func() { // pq leaves the refused connection open while it makes the next
+			go func() {
 				defer conn.Close()
 				request := make([]byte, 8)
 				for {
@@ -51,11 +52,7 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 	}()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	for mode, want := range map[string]string{"": "SP", " sslmode=disable": "P"} {
-		c, err := connector("host=127.0.0.1 user=a dbname=b port=" + port + mode)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Connect(context.Background()); err == nil {
+		if _, err := Begin("host=127.0.0.1 user=a dbname=b port=" + port + mode); err == nil {
 			t.Error("connected to a server that closes at once")
 		}
 		for _, b := range []byte(want) {
@@ -67,6 +64,17 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 			case <-time.After(10 * time.Second):
 				t.Fatalf("with %q the server is not sent %c", mode, b)
 			}
+		}
+	}
+}
+
+func TestPasswordIsSentInCleartextOnlyOnRequest(t *testing.T) {
+	for option, want := range map[string]bool{"": false, " require_auth=md5": false, " require_auth=password": true} {
+		server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.Cleartext(), nil)
+		_, port, _ := net.SplitHostPort(server.Addr().String())
+		_, err := Begin("host=127.0.0.1 user=a password=s3cret port=" + port + option)
+		if sent := len(server.Received()) > 0; sent != want || len(server.Startups()) == 0 {
+			t.Errorf("with %q the server received %q (%v), want the password: %t", option, server.Received(), err, want)
 		}
 	}
 }

@@ -301,7 +301,7 @@ func (c *converger) observe(ctx context.Context) (decide.Input, error) {
 		if s.PendingRestart && s.Primary {
 			seen.InForce = c.limits(ctx)
 		}
-		seen.TargetTimeline, seen.SocketDir = s.FileParameters["recovery_target_timeline"], s.FileParameters["unix_socket_directories"]
+		seen.TargetTimeline = s.FileParameters["recovery_target_timeline"]
 		seen.Slots = c.slots(ctx)
 		c.applied.starting = false
 		c.noteServing(s.Primary)
@@ -416,9 +416,9 @@ func (c *converger) setup() decide.Setup {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
 	return decide.Setup{
-		DataDir: c.opts.DataDir, ListenAddress: c.opts.ListenAddress, Port: c.opts.Port, AdvertiseAddress: c.opts.AdvertiseAddress, SocketDir: c.opts.SocketDir,
+		DataDir: c.opts.DataDir, ListenAddress: c.opts.ListenAddress, Port: c.opts.Port, AdvertiseAddress: c.opts.AdvertiseAddress,
 		Superuser: login(c.opts.Superuser), Replication: login(c.opts.Replication), Passfile: c.passwords.Passfile(),
-		TLS: c.passwords.TLS(c.opts.Replication),
+		TLS: c.passwords.TLS(c.opts.Replication), Libpq: c.opts.Libpq,
 	}
 }
 

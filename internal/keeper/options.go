@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/roles"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
@@ -27,7 +28,6 @@ type Options struct {
 	DataDir          string // absolute; PostgreSQL lives in DataDir/postgres
 	ListenAddress    string // listen_addresses
 	Port             string
-	SocketDir        string // unix_socket_directories; "" is /tmp
 	AdvertiseAddress string // how others reach the instance
 	AdvertisePort    string
 	Superuser        roles.Login
@@ -36,6 +36,8 @@ type Options struct {
 	// instances, as libpq's settings of these names. Where SSLMode asks for TLS,
 	// so does pg_hba.conf of both roles.
 	SSLMode, SSLRootCert string
+	// Libpq is the client library of the WAL receiver (postgresql.Instance).
+	Libpq conf.Libpq
 	// Passwords reads the passwords again; nil: they never change.
 	Passwords               func() (superuser, replication string, err error)
 	CanBeMaster             bool

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"path/filepath"
 )
 
 // encryptionRequest is what a client may begin with. The server forks a process
@@ -36,11 +34,7 @@ func (i *Instance) Accept(ctx context.Context) error {
 }
 
 func (i *Instance) acceptAt(ctx context.Context, host string) error {
-	network, address := "tcp", net.JoinHostPort(host, i.o.Port)
-	if filepath.IsAbs(host) {
-		network, address = "unix", i.socketIn(host)
-	}
-	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	conn, err := i.dialPostmaster(ctx, host)
 	if err != nil {
 		return errors.Join(ctx.Err(), err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -55,6 +56,7 @@ func TestAcceptTriesEachWay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := instance(t)
+			asPostmaster(i, os.Getpid())
 			var dirs []string
 			for range tt.dirs {
 				dirs = append(dirs, short.TempDir())

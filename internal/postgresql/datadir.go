@@ -125,12 +125,15 @@ func (i *Instance) BaseBackup(ctx context.Context, from Source, notes Notes, pro
 	if from.Slot != "" {
 		args = append(args, "--slot", from.Slot)
 	}
+	if err := i.authenticate(ctx, from, true); err != nil {
+		return err
+	}
 	var told time.Time
 	err = i.run(ctx, program{
 		name:   "pg_basebackup",
 		args:   args,
 		secret: passfile,
-		env:    []string{"PGPASSFILE=" + secretPath},
+		env:    from.environment(),
 		line: func(line string) {
 			if progress != nil && time.Since(told) >= progressEvery {
 				told = time.Now()
@@ -284,6 +287,7 @@ func (s Source) conninfo(database string) string {
 	values := s.TLS.Settings()
 	maps.Copy(values, map[string]string{
 		"application_name":    s.ApplicationName,
+		"channel_binding":     conf.ChannelBinding(s.Method, s.TLS),
 		"connect_timeout":     "10",
 		"dbname":              database,
 		"host":                s.Host,
@@ -307,4 +311,10 @@ func (s Source) passfile() (string, error) {
 		return "# no password\n", nil
 	}
 	return conf.PassfileLine(s.Host, s.Port, s.User, s.Password), nil
+}
+
+// environment returns the variables for a program that connects to the source. require_auth is
+// among them because a libpq before 16 ignores the variable, but rejects the keyword.
+func (s Source) environment() []string {
+	return []string{"PGPASSFILE=" + secretPath, "PGREQUIREAUTH=" + conf.RequireAuth(s.Method)}
 }

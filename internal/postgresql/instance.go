@@ -9,11 +9,10 @@ import (
 	"errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-
-	"stolon/internal/postgresql/conf"
 )
 
 // Options is what an Instance needs.
@@ -23,8 +22,8 @@ type Options struct {
 	// directory for each; "" is the data directory itself.
 	WALDir string
 	BinDir string // of the programs; "" looks in $PATH
-	// SocketDir holds the socket that the keeper connects by; "" is /tmp. There may
-	// be several, separated by commas, as in unix_socket_directories.
+	// SocketDir lists the directories with a socket for clients, separated by commas; "" for none.
+	// The keeper's own socket is in a private directory beside DataDir (sockets.go).
 	SocketDir string
 	// ListenAddress is where PostgreSQL listens beside its sockets; "": unknown.
 	ListenAddress     string
@@ -55,6 +54,10 @@ type Instance struct {
 
 	certificates certificates
 
+	// startTimedOut is set while the last start had a socket in a shared directory and timed out, as
+	// it does if the lock file there is a FIFO.
+	startTimedOut atomic.Bool
+
 	mu         sync.Mutex // never held across I/O or a wait
 	postmaster *postmaster
 	passwords  []string // of the superuser, to try one after the other
@@ -69,9 +72,6 @@ func New(o Options) (*Instance, error) {
 		return nil, errors.New("DataDir is not an absolute path")
 	case o.Superuser == "":
 		return nil, errors.New("Superuser is empty")
-	}
-	if o.SocketDir == "" {
-		o.SocketDir = conf.DefaultSocketDir
 	}
 	if o.RequestTimeout == 0 {
 		o.RequestTimeout = 10 * time.Second

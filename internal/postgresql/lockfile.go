@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -31,11 +32,14 @@ func (i *Instance) clearLeftovers(ctx context.Context) error {
 	}
 	for _, dir := range i.socketDirs() {
 		socket := i.socketIn(dir)
+		if checkSocketFiles(socket) != nil {
+			continue // planSockets leaves the directory out
+		}
 		if isListening(socket) {
 			continue // PostgreSQL will say whose it is
 		}
 		if err := i.removeStale(socket + ".lock"); err != nil {
-			return err
+			i.log.Warn("cannot remove a stale lock file", zap.String("socket", socket), zap.Error(err))
 		}
 	}
 	return nil
@@ -44,7 +48,7 @@ func (i *Instance) clearLeftovers(ctx context.Context) error {
 // removeStale removes a lock file unless it is that of a running server, or one
 // that PostgreSQL itself takes for stale.
 func (i *Instance) removeStale(path string) error {
-	text, err := os.ReadFile(path)
+	text, err := readLockFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -62,19 +66,36 @@ func (i *Instance) removeStale(path string) error {
 	return removeFile(path)
 }
 
-// CheckSockets returns an error when another process listens where the instance,
-// which doesn't run, is to have a socket: PostgreSQL would not start.
+// readLockFile reads a lock file, which another user may have replaced by a FIFO or a huge file.
+func readLockFile(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	return io.ReadAll(io.LimitReader(f, 2*unix.PathMax))
+}
+
+// CheckSockets returns an error when another process of this user listens where the instance,
+// which doesn't run, is to have a socket: most likely another PostgreSQL has the same port.
 func (i *Instance) CheckSockets() error {
 	if p, err := i.runningPostmaster(); err != nil || p != nil {
 		return err
 	}
 	for _, dir := range i.socketDirs() {
 		socket := i.socketIn(dir)
-		if trySocket(socket) != nil {
+		if checkSocketFiles(socket) != nil || trySocket(socket) != nil {
 			continue
 		}
 		whose := ""
-		if text, err := os.ReadFile(socket + ".lock"); err == nil {
+		if text, err := readLockFile(socket + ".lock"); err == nil {
 			if lines := strings.SplitN(string(text), "\n", 3); len(lines) == 3 {
 				whose = fmt.Sprintf(": process %s with data directory %s", strings.TrimSpace(lines[0]), strings.TrimSpace(lines[1]))
 			}
@@ -87,15 +108,20 @@ func (i *Instance) CheckSockets() error {
 // isListening reports whether a server accepts connections at the socket, or may do so.
 func isListening(path string) bool {
 	err := trySocket(path)
-	return err != unix.ENOENT && err != unix.ECONNREFUSED
+	return !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ECONNREFUSED)
 }
 
 // trySocket tries a connection to the socket.
 func trySocket(path string) error {
+	address, release, err := socketAddress(path)
+	if err != nil {
+		return err
+	}
+	defer release()
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
-	return unix.Connect(fd, &unix.SockaddrUnix{Name: path})
+	return unix.Connect(fd, &unix.SockaddrUnix{Name: address})
 }

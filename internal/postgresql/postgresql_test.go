@@ -82,7 +82,7 @@ func TestParsePostmasterFile(t *testing.T) {
 		name, text string
 		want       postmasterFile
 	}{
-		{"whole", whole, postmasterFile{4711, "127.0.0.1", "5432", "ready"}},
+		{"whole", whole, postmasterFile{4711, "127.0.0.1", "5432", "/tmp", "ready"}},
 		{"before it listens", "4711\n/data\n1700000000\n5432\n/tmp\n", postmasterFile{pid: 4711}},
 		{"half a number", "47", postmasterFile{}},
 		{"empty", "", postmasterFile{}},
@@ -478,7 +478,11 @@ func TestProgramsGetNoSettingsThatLeadElsewhere(t *testing.T) {
 	t.Setenv("STOLON_STORE_PASSWORD", "topsecret")
 	t.Setenv("STKEEPER_STORE_PASSWORD_FILE", "/password")
 	t.Setenv("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj")
-	env := environment()
+	users := userEnvironment()
+	if !slices.Contains(users, "PGHOST=elsewhere") || slices.Contains(users, "STOLON_STORE_PASSWORD=topsecret") {
+		t.Errorf("users' commands get %v", users)
+	}
+	env := toolEnvironment()
 	if slices.Contains(env, "PGHOST=elsewhere") || slices.Contains(env, "PGDATA=/elsewhere") {
 		t.Errorf("environment has %v", env)
 	}

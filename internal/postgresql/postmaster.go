@@ -200,6 +200,7 @@ func backendTitle(pid int) string {
 type postmasterFile struct {
 	pid           int    // 0 without a file; negative for a single-user server
 	address, port string // where it listens, the first address of several; "" before it does
+	socketDir     string // the first of unix_socket_directories; "" before it listens there
 	status        string // "starting", "standby", "ready", "stopping"; "" before it listens
 }
 
@@ -225,6 +226,7 @@ func parsePostmasterFile(text string) postmasterFile {
 	f := postmasterFile{pid: int(pid)}
 	if len(lines) >= 8 {
 		f.port, f.address, f.status = strings.TrimSpace(lines[3]), strings.TrimSpace(lines[5]), strings.TrimSpace(lines[7])
+		f.socketDir = lines[4]
 	}
 	return f
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
@@ -42,7 +43,11 @@ func (i *Instance) run(ctx context.Context, p program) error {
 	}
 	out := &lineWriter{each: p.line}
 	cmd := exec.CommandContext(ctx, path, p.args...)
-	cmd.Env = append(environment(), p.env...)
+	cmd.Env = toolEnvironment()
+	if filepath.IsAbs(p.name) { // not PostgreSQL's: the shell for a user's command
+		cmd.Env = userEnvironment()
+	}
+	cmd.Env = append(cmd.Env, p.env...)
 	cmd.Dir = p.dir
 	cmd.Stdout, cmd.Stderr = out, out
 	// Without a terminal, what would ask for a password there fails instead of

@@ -93,12 +93,15 @@ func (i *Instance) Rewind(ctx context.Context, from Source, progress func(string
 	if err != nil {
 		return err
 	}
+	if err := i.authenticate(ctx, from, false); err != nil {
+		return err
+	}
 	var fork wal.LSN
 	err = i.run(ctx, program{
 		name:   "pg_rewind",
 		args:   []string{"--progress", "-D", i.o.DataDir, "--source-server=" + from.conninfo("postgres")},
 		secret: passfile,
-		env:    []string{"PGPASSFILE=" + secretPath, "LC_ALL=C"},
+		env:    append(from.environment(), "LC_ALL=C"),
 		line: func(line string) {
 			i.log.Debug("pg_rewind", zap.String("line", line))
 			if copied.MatchString(line) {

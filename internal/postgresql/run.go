@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,13 +72,46 @@ func (i *Instance) Start(ctx context.Context, c conf.Config, firstStart bool) er
 	if err := i.clearLeftovers(ctx); err != nil {
 		return err
 	}
-	if err := i.writeStartFiles(c, firstStart, look.MajorVersion); err != nil {
+
+	// Another user can take the lock file in a shared directory after the plan was made, and remove
+	// it again before the keeper sees it. So any failure is followed by a start without them.
+	plan := i.planSockets()
+	if len(plan.exclusive) == len(plan.all) {
+		return i.launch(ctx, withSockets(c, plan.all), firstStart, look.MajorVersion)
+	}
+	if !i.startTimedOut.Swap(false) {
+		err := i.launch(ctx, withSockets(c, plan.all), firstStart, look.MajorVersion)
+		if err == nil || ctx.Err() != nil {
+			i.startTimedOut.Store(errors.Is(err, context.DeadlineExceeded))
+			return err
+		}
+	}
+	if err := i.launch(ctx, withSockets(c, plan.exclusive), firstStart, look.MajorVersion); err != nil {
+		return err
+	}
+	i.log.Warn("PostgreSQL started only without its sockets in directories that other users can write to",
+		zap.Strings("tried", plan.all), zap.Strings("directories", plan.exclusive))
+	return nil
+}
+
+// withSockets returns c with unix_socket_directories set to dirs.
+func withSockets(c conf.Config, dirs []string) conf.Config {
+	parameters := map[string]string{}
+	maps.Copy(parameters, c.Parameters)
+	parameters[conf.SocketDirs] = strings.Join(dirs, ",")
+	c.Parameters = parameters
+	return c
+}
+
+// launch makes one attempt to start the postmaster. If it fails, nothing is left running.
+func (i *Instance) launch(ctx context.Context, c conf.Config, firstStart bool, major int) error {
+	if err := i.writeStartFiles(c, firstStart, major); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	p, err := i.startServer(c, firstStart, look.MajorVersion)
+	p, err := i.startServer(c, firstStart, major)
 	if err != nil {
 		return err
 	}
@@ -155,7 +189,7 @@ func (i *Instance) startServer(c conf.Config, firstStart bool, major int) (*post
 		hba = firstHBA
 	}
 	args := []string{
-		"-D", i.o.DataDir, "-c", "unix_socket_directories=" + i.o.SocketDir,
+		"-D", i.o.DataDir, "-c", conf.SocketDirs + "=" + c.Parameters[conf.SocketDirs],
 		"-c", "data_directory=" + i.o.DataDir, "-c", "hba_file=" + filepath.Join(i.o.DataDir, hba),
 	}
 	if major >= refusesAlterSystem {
@@ -166,7 +200,7 @@ func (i *Instance) startServer(c conf.Config, firstStart bool, major int) (*post
 			"-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C")
 	}
 	cmd := exec.Command(path, args...)
-	cmd.Env = environment()
+	cmd.Env = userEnvironment()
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	var said *lastWords
@@ -296,6 +330,10 @@ func (i *Instance) Reload(ctx context.Context, c conf.Config) error {
 	if p == nil {
 		return errors.New("reload: postgres is not running")
 	}
+	// Other sockets than those that it was started with would only make a restart pending.
+	if dirs, ok := i.socketsInForce(p); ok {
+		c = withSockets(c, []string{dirs})
+	}
 	before, asked := i.loadTime(ctx)
 	if err := i.writeConfig(c, false); err != nil {
 		return err
@@ -413,7 +451,7 @@ func (i *Instance) Version(ctx context.Context) (major, minor int, err error) {
 		return 0, 0, err
 	}
 	cmd := exec.CommandContext(ctx, path, "-V")
-	cmd.Env = environment()
+	cmd.Env = toolEnvironment()
 	out, err := cmd.Output()
 	if err != nil {
 		return 0, 0, fmt.Errorf("run %s -V: %w", path, err)
@@ -444,32 +482,4 @@ func (i *Instance) programPath(name string) (string, error) {
 		return "", fmt.Errorf("PostgreSQL's programs are not in %s (--pg-bin-path): %w", i.o.BinDir, err)
 	}
 	return path, nil
-}
-
-// environment returns the keeper's environment without what would lead PostgreSQL's
-// programs to another server, directory or password, and without the keeper's own
-// passwords.
-func environment() []string {
-	var env []string
-	for _, v := range os.Environ() {
-		name, _, _ := strings.Cut(v, "=")
-		misleads := strings.HasPrefix(name, "PG") &&
-			!strings.HasPrefix(name, "PGSSL") && !strings.HasPrefix(name, "PGBACKREST_") && !strings.HasPrefix(name, "PG_OOM_ADJUST_")
-		if !misleads && !isSecret(name) {
-			env = append(env, v)
-		}
-	}
-	return env
-}
-
-// isSecret reports whether the environment variable may hold a password or a
-// token of ours. What PostgreSQL runs for its users, such as an archive command,
-// would inherit it.
-func isSecret(name string) bool {
-	switch name {
-	case "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_AUTH", "ETCDCTL_USER", "ETCDCTL_PASSWORD":
-		return true
-	}
-	ours := strings.HasPrefix(name, "STKEEPER_") || strings.HasPrefix(name, "STOLON_")
-	return ours && (strings.HasSuffix(name, "_PASSWORD") || strings.HasSuffix(name, "_TOKEN"))
 }

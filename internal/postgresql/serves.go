@@ -30,3 +30,20 @@ func (i *Instance) ServesWAL(ctx context.Context, from Source) error {
 		return err
 	})
 }
+
+// authenticate returns nil if the source authenticates its user by the configured method. Call it
+// right before a program connects there: a libpq before 16 would accept any method.
+func (i *Instance) authenticate(ctx context.Context, from Source, replication bool) error {
+	if from.Password == "" {
+		return nil // there is nothing to disclose
+	}
+	if replication {
+		return i.ServesWAL(ctx, from)
+	}
+	server, err := i.sessionAt(from)
+	if err != nil {
+		return err
+	}
+	defer server.disconnect()
+	return i.ask(ctx, server, func(context.Context, *sql.Conn) error { return nil })
+}

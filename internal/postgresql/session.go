@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"github.com/lib/pq"
+
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgauth"
 )
 
 // ourName is the application_name of the keeper's own sessions.
 const ourName = "stolon keeper"
-
-// noPassfile is no file, so that lib/pq neither takes a password from one nor
-// warns of who may read it.
-const noPassfile = "/dev/null/none"
 
 // session is one superuser connection that lives from question to question. It
 // is made when it is first needed and made again when it broke. Users of one
@@ -31,9 +30,13 @@ type session struct {
 	passwords func() []string
 	// major is the server's version, which its settings depend on.
 	major func(context.Context) (int, error)
-	// hosts are tried one after the other; nil: only the server's. What answers
-	// there must be the server of dataDir.
-	hosts   []string
+	// hosts are tried one after the other; nil: only the server's.
+	hosts func() []string
+	// dial connects to one of them.
+	dial func(ctx context.Context, host string) (net.Conn, error)
+	// requireAuth lists the accepted authentication methods, as libpq's setting of this name.
+	requireAuth string
+	// dataDir is that of the instance here; "" for another one.
 	dataDir string
 	// timeout ends each of its statements.
 	timeout time.Duration
@@ -69,11 +72,17 @@ func (p planned) QueryContext(ctx context.Context, query string, args ...any) (*
 // localSession connects to the instance here: by a socket, where it needs no
 // TLS, or else by its address.
 func (i *Instance) localSession() (*session, error) {
-	s, err := newSession(i.hosts()[0], i.o.Port, i.o.Superuser, i.superuserPasswords, i.o.RequestTimeout)
+	s, err := newSession(i.beside(privateSockets), i.o.Port, i.o.Superuser, i.superuserPasswords, i.o.RequestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	s.server.SSLMode, s.major, s.hosts = pq.SSLModeDisable, i.majorVersion, i.hosts()
+	s.server.SSLMode = pq.SSLModePrefer // pg_hba.conf may ask for TLS at the address
+	s.major = i.majorVersion
+	s.hosts = i.hosts
+	s.dial = i.dialPostmaster
+	// The kernel has identified the server. Its pg_hba.conf may still have the previous method of the
+	// superuser, which the keeper must be able to replace.
+	s.requireAuth = conf.AnyButCleartext
 	s.dataDir = i.o.DataDir
 	return s, nil
 }
@@ -92,14 +101,18 @@ func (i *Instance) sessionAt(s Source) (*session, error) {
 		return nil, err
 	}
 	out.major = i.majorVersion
+	out.requireAuth = conf.RequireAuth(s.Method)
+	out.dial = func(ctx context.Context, host string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, s.Port))
+	}
 	tls := s.TLS.Settings()
 	out.server.SSLMode, out.server.SSLRootCert = pq.SSLMode(tls["sslmode"]), tls["sslrootcert"]
 	out.server.SSLCert, out.server.SSLKey = tls["sslcert"], tls["sslkey"]
 	return out, nil
 }
 
-// newSession makes a session that isn't connected yet; the caller says what TLS
-// it needs. What users set for all roles doesn't apply to it (settings.go).
+// newSession makes a session that isn't connected yet; the caller says how it dials and
+// what it requires of the server. What users set for all roles doesn't apply to it (settings.go).
 func newSession(host, port, user string, passwords func() []string, timeout time.Duration) (*session, error) {
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
@@ -114,7 +127,7 @@ func newSession(host, port, user string, passwords func() []string, timeout time
 			Port:               uint16(number),
 			Database:           databases[0],
 			User:               user,
-			Passfile:           noPassfile,
+			Passfile:           conf.NoPassfile,
 			SSLSNI:             true,
 			ConnectTimeout:     timeout,
 			ApplicationName:    ourName,
@@ -185,7 +198,7 @@ func (s *session) connect(ctx context.Context, server pq.Config) error {
 	if server.Runtime == nil { // who logs in for replication may set nothing, and runs no queries
 		server.Options = startupOptions(major, s.timeout)
 	}
-	connector, err := pq.NewConnectorConfig(server)
+	policy, err := pgauth.ParsePolicy(s.requireAuth)
 	if err != nil {
 		return err
 	}
@@ -197,17 +210,20 @@ func (s *session) connect(ctx context.Context, server pq.Config) error {
 		}
 	})
 	defer stop()
-	connector.Dialer(dialer{ctx: ctx, made: func(c net.Conn) {
-		// Where a server has no TLS, lib/pq connects again and forgets the first connection:
-		// PostgreSQL would wait for it, also before it shuts down.
-		if forgotten := raw.Swap(&c); forgotten != nil {
-			(*forgotten).Close()
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		limited, cancel := context.WithTimeout(ctx, s.timeout)
+		defer cancel()
+		c, err := s.dial(limited, server.Host)
+		if err != nil {
+			return nil, err
 		}
+		raw.Store(&c)
 		if ctx.Err() != nil {
 			c.Close()
 		}
-	}})
-	db := sql.OpenDB(connector)
+		return c, nil
+	}
+	db := sql.OpenDB(pgauth.Connector{Config: server, Policy: policy, Dial: dial})
 	db.SetMaxOpenConns(1)
 	conn, err := db.Conn(context.WithoutCancel(ctx))
 	if err != nil {
@@ -256,23 +272,4 @@ func breaks(err error) bool {
 		return true
 	}
 	return answer.Severity == "FATAL" || answer.Severity == "PANIC" || answer.Code.Class() == "57"
-}
-
-// dialer connects under the context of the session's user, and tells of the
-// connection.
-type dialer struct {
-	ctx  context.Context
-	made func(net.Conn)
-}
-
-func (d dialer) Dial(network, address string) (net.Conn, error) {
-	return d.DialTimeout(network, address, 0)
-}
-
-func (d dialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
-	c, err := (&net.Dialer{Timeout: timeout}).DialContext(d.ctx, network, address)
-	if err == nil {
-		d.made(c)
-	}
-	return c, err
 }

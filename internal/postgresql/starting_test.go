@@ -56,7 +56,8 @@ func TestAStandbyThatRefusesTheLoginIsWaitedFor(t *testing.T) {
 		i, err := New(Options{DataDir: dir, SocketDir: dir, Port: "5432", Superuser: "su"})
 		must(t, err)
 		defer i.Close()
-		i.major, i.postmaster = 15, &postmaster{exited: make(chan struct{})}
+		i.major = 15
+		asPostmaster(i, os.Getpid())
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		server, err := net.Listen("unix", i.socketIn(dir))

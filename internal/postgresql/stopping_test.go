@@ -22,6 +22,7 @@ func TestABrokenConnectionIsNotMadeAnewWhileTheServerStops(t *testing.T) {
 		must(t, err)
 		defer i.Close()
 		i.major = 15
+		asPostmaster(i, os.Getpid())
 		server, err := net.Listen("unix", i.socketIn(dir))
 		must(t, err)
 		defer server.Close()

@@ -171,8 +171,10 @@ const (
 // Source is an instance to copy or rewind from. The password reaches the
 // programs by a private file, never by their arguments.
 type Source struct {
-	Host, Port      string
-	User, Password  string // Password "" with trust
+	Host, Port     string
+	User, Password string // Password "" with trust
+	// Method is the user's authentication method. No weaker one is accepted (conf.RequireAuth).
+	Method          string
 	ApplicationName string
 	Slot            string // for a base backup; "" for none
 	TLS             conf.TLS

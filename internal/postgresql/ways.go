@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/lib/pq"
+
+	"stolon/internal/postgresql/pgauth"
 )
 
 // databases that a session may use: the usual one, and the one that every
@@ -18,7 +19,8 @@ var databases = []string{"postgres", "template1"}
 
 // ErrNoLogin reports that the server runs and answers, but refuses the keeper's login:
 // the role, its password, its right to log in, a line of pg_hba.conf or
-// the database is gone. It says nothing against the server's health.
+// the database is gone, or it asks for a weaker authentication method than the configured one.
+// It says nothing against the server's health.
 var ErrNoLogin = errors.New("PostgreSQL runs, but the keeper can't log in")
 
 // hosts returns where the instance here is reached: its sockets, and its address in
@@ -37,36 +39,18 @@ func (i *Instance) hosts() []string {
 	return append(out, address)
 }
 
-// socketDirs returns the directories in which the instance has a socket.
-func (i *Instance) socketDirs() []string {
-	dirs := strings.Split(i.o.SocketDir, ",")
-	for n, dir := range dirs {
-		dirs[n] = strings.TrimSpace(dir)
-	}
-	return dirs
-}
-
-// socketIn returns the path of the instance's socket in one of these directories.
-func (i *Instance) socketIn(dir string) string { return filepath.Join(dir, ".s.PGSQL."+i.o.Port) }
-
 // connectAny connects by the first of the addresses that leads to the server.
 func (s *session) connectAny(ctx context.Context) error {
-	hosts := s.hosts
-	if hosts == nil {
-		hosts = []string{s.server.Host}
+	hosts := []string{s.server.Host}
+	if s.hosts != nil {
+		hosts = s.hosts()
 	}
 	var first error
 	for _, host := range hosts {
 		for _, database := range databases {
 			server := s.server
 			server.Host, server.Database = host, database
-			if len(hosts) > 1 && !strings.HasPrefix(host, "/") {
-				server.SSLMode = pq.SSLModePrefer // pg_hba.conf may ask for TLS there
-			}
 			err := s.login(ctx, server)
-			if err == nil && server.SSLMode == pq.SSLModePrefer && s.dataDir != "" {
-				err = s.checkServer(ctx)
-			}
 			if err == nil {
 				return nil
 			}
@@ -84,20 +68,6 @@ func (s *session) connectAny(ctx context.Context) error {
 	return first
 }
 
-// checkServer returns an error unless the server that answers is that of the data directory:
-// another one may have the same port.
-func (s *session) checkServer(ctx context.Context) error {
-	var dir string
-	err := s.conn.QueryRowContext(context.WithoutCancel(ctx), "select current_setting('data_directory')").Scan(&dir)
-	if err == nil && !sameFile(dir, s.dataDir) {
-		err = fmt.Errorf("the server there is another one, of %s", dir)
-	}
-	if err != nil {
-		s.disconnect()
-	}
-	return err
-}
-
 func sameFile(a, b string) bool {
 	x, errX := os.Stat(a)
 	y, errY := os.Stat(b)
@@ -112,6 +82,10 @@ func (s *session) login(ctx context.Context, server pq.Config) error {
 		if err = s.connect(ctx, server); !isPasswordRefused(err) {
 			break
 		}
+	}
+	if errors.Is(err, pgauth.ErrMethod) {
+		return fmt.Errorf("%w: %w; all keepers need the same --pg-su-auth-method and --pg-repl-auth-method, "+
+			"and no other program may listen on PostgreSQL's port", ErrNoLogin, err)
 	}
 	if isPasswordRefused(err) || isDatabaseMissing(err) {
 		return fmt.Errorf("%w: %w", ErrNoLogin, err)

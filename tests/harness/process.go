@@ -25,6 +25,8 @@ type Process struct {
 	Name string
 	// Relay lies between it and the store; nil: nothing does.
 	Relay *servers.Relay
+	// Env is added to its environment at the next start.
+	Env []string
 
 	t     testing.TB
 	place servers.Place
@@ -57,6 +59,7 @@ func (p *Process) start(args ...string) {
 	}
 	defer log.Close()
 	p.cmd = p.place.Command(p.bin, args...)
+	p.cmd.Env = append(p.cmd.Environ(), p.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	if p.env != nil {
 		p.cmd.Env = append(p.cmd.Environ(), p.env()...)

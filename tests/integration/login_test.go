@@ -29,8 +29,8 @@ func TestTheKeeperFindsAWayIn(t *testing.T) {
 		_, err := i.Sample(short(t))
 		return err
 	}
-	if err := os.Remove(filepath.Join(n.options.SocketDir, ".s.PGSQL."+n.options.Port)); err != nil {
-		t.Fatal(err)
+	for _, dir := range []string{n.options.SocketDir, filepath.Join(n.options.DataDir, "..", "sockets")} {
+		n.must(os.Remove(filepath.Join(dir, ".s.PGSQL."+n.options.Port)))
 	}
 	if err := sample(); err != nil {
 		t.Errorf("without the socket's file: %v", err)

@@ -157,7 +157,7 @@ func (n *node) another() *postgresql.Instance {
 
 func (n *node) config(r *conf.Recovery) conf.Config {
 	params, _ := conf.Parameters(conf.ParametersInput{
-		User: n.user, ListenAddress: "127.0.0.1", Port: n.options.Port, SocketDir: n.options.SocketDir,
+		User: n.user, ListenAddress: "127.0.0.1", Port: n.options.Port,
 		MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true, SyncNames: n.sync,
 	})
 	return conf.Config{Parameters: params, Recovery: r, HBA: conf.HBA(conf.HBAInput{
@@ -180,7 +180,7 @@ func (n *node) behind(name string) *conf.Recovery {
 
 func (n *node) source(superuser bool, slot string) postgresql.Source {
 	s := postgresql.Source{Host: "127.0.0.1", Port: n.options.Port, User: n.roles.Replication, Password: n.roles.ReplicationPassword,
-		ApplicationName: "stolon_copy", Slot: slot}
+		Method: n.method, ApplicationName: "stolon_copy", Slot: slot}
 	if superuser {
 		s.User, s.Password, s.Slot = n.roles.Superuser, n.roles.SuperuserPassword, ""
 	}

@@ -43,6 +43,7 @@ func (in Input) upstream(from *cluster.DB, applicationName string) conf.Primary 
 		Host: from.Status.ListenAddress, Port: from.Status.Port,
 		User: in.Own.Replication.User, Passfile: in.Own.Passfile,
 		ApplicationName: applicationName, TLS: in.Own.TLS,
+		Method: in.Own.Replication.Method, Libpq: in.Own.Libpq,
 	}
 }
 

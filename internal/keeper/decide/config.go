@@ -11,23 +11,21 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-const (
-	syncNames  = "synchronous_standby_names"
-	socketDirs = "unix_socket_directories"
-)
+const syncNames = "synchronous_standby_names"
 
 // Setup is what the keeper was started with.
 type Setup struct {
 	DataDir                string
 	ListenAddress, Port    string
 	AdvertiseAddress       string
-	SocketDir              string
 	Superuser, Replication conf.HBALogin
 	// Passfile holds the replication password for a standby's own connection;
 	// "" with trust.
 	Passfile string
 	// TLS secures that connection. Where it is required, so it is of others.
 	TLS conf.TLS
+	// Libpq is the library that makes that connection.
+	Libpq conf.Libpq
 }
 
 // Config returns the configuration of the db's instance in mode. usersKeptOut admits no
@@ -105,12 +103,8 @@ func (in Input) isAwaited(db *cluster.DB) bool {
 }
 
 // withoutNeedlessRestart returns config with the present values of what isn't worth a restart:
-// the directories for sockets, which an earlier version of the keeper may have
-// chosen, and recovery_target_timeline, which a primary has no use for.
+// recovery_target_timeline, which a primary has no use for.
 func (in Input) withoutNeedlessRestart(config conf.Config) conf.Config {
-	if dirs := in.Seen.SocketDir; dirs != "" {
-		config.Parameters[socketDirs] = dirs // the map is the caller's own
-	}
 	target := in.Seen.TargetTimeline
 	switch {
 	case target == "":
@@ -140,7 +134,6 @@ func (in Input) parameters(db *cluster.DB, set cluster.Settings, names string) c
 		User:                 db.Spec.PGParameters,
 		ListenAddress:        in.Own.ListenAddress,
 		Port:                 in.Own.Port,
-		SocketDir:            in.Own.SocketDir,
 		MaxStandbys:          db.Spec.MaxStandbys,
 		AdditionalWalSenders: db.Spec.AdditionalWalSenders,
 		UsePgrewind:          db.Spec.UsePgrewind,

@@ -222,14 +222,10 @@ func TestParametersOfBeforeStayWhereThatIsAskedFor(t *testing.T) {
 // A running instance keeps what it would need a restart for and that is worth none.
 func TestWhatARunningInstanceWasStartedWithStays(t *testing.T) {
 	in := standbyWorld()
-	in.Seen.SocketDir, in.Seen.TargetTimeline = "/run/before", "current"
+	in.Seen.TargetTimeline = "current"
 	got := in.withoutNeedlessRestart(in.Config(in.Data.DBs["db2"], Standby, false))
-	if got.Parameters[socketDirs] != "/run/before" || got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
-		t.Errorf("a standby gets %s = %q, recovers to %q", socketDirs, got.Parameters[socketDirs], got.Recovery.TargetTimeline)
-	}
-	in.Seen.SocketDir, in.Own.SocketDir = "", "/run/now"
-	if got := in.withoutNeedlessRestart(in.Config(in.Data.DBs["db2"], Standby, false)); got.Parameters[socketDirs] != "/run/now" {
-		t.Errorf("where nobody knows what it was started with it gets %s = %q", socketDirs, got.Parameters[socketDirs])
+	if got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
+		t.Errorf("a standby recovers to %q", got.Recovery.TargetTimeline)
 	}
 }
 

@@ -55,8 +55,8 @@ type Observed struct {
 	// standby must have of them to start; nil: not asked.
 	InForce, Needed map[string]int
 	// TargetTimeline is recovery_target_timeline in the configuration files, ""
-	// when it isn't there, and SocketDir likewise unix_socket_directories.
-	TargetTimeline, SocketDir string
+	// when it isn't there.
+	TargetTimeline string
 
 	InSync []string // DB UIDs of standbys proven in sync with the list in force
 	Joined []string // DB UIDs of standbys that stream the timeline that this primary is on

@@ -157,7 +157,7 @@ var situations = []situation{
 	{"a limit lowered", func(in *Input, _ *cluster.DB) {
 		in.Seen.Needed, in.Seen.InForce = map[string]int{"max_connections": 300}, map[string]int{"max_connections": 300}
 	}},
-	{"files of before", func(in *Input, _ *cluster.DB) { in.Seen.TargetTimeline, in.Seen.SocketDir = "latest", "/run/before" }},
+	{"files of before", func(in *Input, _ *cluster.DB) { in.Seen.TargetTimeline = "latest" }},
 	{"its parameters of before", func(in *Input, db *cluster.DB) {
 		db.Spec.IncludePreviousConfig, in.Own.State.InitPGParameters = true, map[string]string{"archive_mode": "before"}
 	}},

@@ -113,6 +113,7 @@ func (s secret) changed(now string) secret {
 func (p *Passwords) AsReplication(from postgresql.Source) postgresql.Source {
 	s := p.Secrets()
 	from.User, from.Password, from.TLS = p.opts.Replication.User, s.replication.in(s.older), p.TLS(p.opts.Replication)
+	from.Method = string(p.opts.Replication.Method)
 	return from
 }
 
@@ -131,6 +132,7 @@ func (p *Passwords) ReplicationLogins(from postgresql.Source) []postgresql.Sourc
 func (p *Passwords) AsSuperuser(from postgresql.Source) postgresql.Source {
 	s := p.Secrets()
 	from.User, from.Password, from.TLS = p.opts.Superuser.User, s.superuser.in(s.older), p.TLS(p.opts.Superuser)
+	from.Method = string(p.opts.Superuser.Method)
 	from.Slot = ""
 	return from
 }

@@ -11,11 +11,16 @@ import (
 // values left out. Its text is stable, because a change of primary_conninfo's
 // means work for the standby.
 func Conninfo(values map[string]string) string {
+	values = maps.Clone(values)
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	return exactConninfo(values)
+}
+
+// exactConninfo is like Conninfo, but keeps empty values, which override environment variables.
+func exactConninfo(values map[string]string) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if v := values[key]; v != "" {
-			pairs = append(pairs, key+"="+conninfoEscaper.Replace(v))
-		}
+		pairs = append(pairs, key+"="+cmp.Or(conninfoEscaper.Replace(values[key]), "''"))
 	}
 	return strings.Join(pairs, " ")
 }
@@ -60,6 +65,9 @@ type Primary struct {
 	// Database is where a standby asks for logical slots; "" for none.
 	Database string
 	TLS      TLS
+	// Method is the user's authentication method. No weaker one is accepted, if Libpq can enforce that.
+	Method string
+	Libpq  Libpq
 }
 
 // Conninfo returns the standby's primary_conninfo.
@@ -67,6 +75,7 @@ func (p Primary) Conninfo() string {
 	values := p.TLS.Settings()
 	maps.Copy(values, map[string]string{
 		"application_name": p.ApplicationName,
+		"channel_binding":  ChannelBinding(p.Method, p.TLS),
 		"dbname":           p.Database,
 		"host":             p.Host,
 		"passfile":         p.Passfile,
@@ -74,7 +83,17 @@ func (p Primary) Conninfo() string {
 		"port":             p.Port,
 		"user":             p.User,
 	})
-	return Conninfo(values)
+	if p.Libpq.HasRequireAuth {
+		values["require_auth"] = RequireAuth(p.Method)
+	}
+
+	settings := p.Libpq.overrides()
+	for key, value := range values {
+		if value != "" {
+			settings[key] = value
+		}
+	}
+	return exactConninfo(settings)
 }
 
 // PassfileLine returns a line of a libpq password file, for any database of the server.

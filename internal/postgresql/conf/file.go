@@ -42,3 +42,17 @@ func line(name, value string) string { return name + " = '" + fileEscaper.Replac
 var fileEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\t", `\t`, "\f", `\f`, "\b", `\b`,
 )
+
+var fileUnescaper = strings.NewReplacer(
+	`\\`, `\`, `''`, `'`, `\n`, "\n", `\r`, "\r", `\t`, "\t", `\f`, "\f", `\b`, "\b",
+)
+
+// Lookup returns the value of a parameter in a text that File has returned.
+func Lookup(text, name string) (value string, ok bool) {
+	for l := range strings.Lines(text) {
+		if quoted, found := strings.CutPrefix(l, name+" = '"); found {
+			return fileUnescaper.Replace(strings.TrimSuffix(quoted, "'\n")), true
+		}
+	}
+	return "", false
+}

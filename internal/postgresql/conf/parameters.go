@@ -12,6 +12,9 @@ import (
 // DefaultSocketDir is where 0.17 has the sockets.
 const DefaultSocketDir = "/tmp"
 
+// SocketDirs is the parameter that lists the directories with a socket.
+const SocketDirs = "unix_socket_directories"
+
 // ParametersInput is what the parameters of an instance are made of.
 type ParametersInput struct {
 	// Previous are the parameters found at the end of an initialisation, when
@@ -20,7 +23,6 @@ type ParametersInput struct {
 	User     map[string]string // the DB's pgParameters; they win over Previous
 
 	ListenAddress, Port  string
-	SocketDir            string // "" is DefaultSocketDir
 	MaxStandbys          uint16
 	AdditionalWalSenders uint16
 	UsePgrewind          bool
@@ -85,7 +87,7 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	}
 	maps.Copy(out, in.Before)
 
-	out["unix_socket_directories"] = cmp.Or(in.SocketDir, DefaultSocketDir)
+	out[SocketDirs] = DefaultSocketDir // postgresql.Instance replaces it by the directories that it can use
 	if out["wal_level"] != "logical" {
 		out["wal_level"] = "replica"
 	}

@@ -1,0 +1,40 @@
+package conf
+
+import "testing"
+
+func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
+	modern := Libpq{HasRequireAuth: true}
+	for _, tt := range []struct {
+		primary Primary
+		want    string
+	}{
+		{Primary{Method: "scram-sha-256"}, "sslmode=prefer"},
+		{Primary{Method: "scram-sha-256", TLS: TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
+		{Primary{Method: "scram-sha-256", Libpq: modern}, "require_auth=scram-sha-256 sslmode=prefer"},
+		{
+			Primary{Method: "md5", Libpq: modern, TLS: TLS{Mode: "require"}},
+			"require_auth=md5,scram-sha-256 sslmode=require",
+		},
+		{
+			Primary{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGPASSFILE", "PGPASSWORD", "PGUSER"}}},
+			"passfile=/p password='' sslmode=prefer",
+		},
+		{
+			Primary{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGSERVICE"}}},
+			"channel_binding=prefer gssencmode=prefer hostaddr='' options='' passfile=/p password='' sslmode=prefer " +
+				"target_session_attrs=any",
+		},
+	} {
+		if got := tt.primary.Conninfo(); got != tt.want {
+			t.Errorf("%+v: got %q, want %q", tt.primary, got, tt.want)
+		}
+	}
+}
+
+func TestLookupReadsWhatFileWrites(t *testing.T) {
+	const want = `/it's\n,/a b`
+	text := File(Config{Parameters: map[string]string{"port": "1", SocketDirs: want}})
+	if got, ok := Lookup(text, SocketDirs); !ok || got != want {
+		t.Errorf("got %q, %t, want %q", got, ok, want)
+	}
+}

@@ -1,0 +1,72 @@
+package pgauth
+
+import (
+	"crypto/tls"
+	"net"
+	"testing"
+
+	"github.com/lib/pq"
+
+	"stolon/tests/certs"
+	"stolon/tests/impostor"
+)
+
+func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
+	ca := certs.New(t, t.TempDir(), "authority")
+	other := certs.New(t, t.TempDir(), "other")
+	pair, err := tls.LoadX509KeyPair(ca.Sign("server"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	withTLS := &tls.Config{Certificates: []tls.Certificate{pair}}
+	for _, tt := range []struct {
+		options  string
+		server   *tls.Config
+		connects bool
+	}{
+		{"sslmode=prefer", nil, true},
+		{"sslmode=prefer sslrootcert=" + other.File, withTLS, true},
+		{"sslmode=require", nil, false},
+		{"sslmode=require", withTLS, true},
+		{"sslmode=require sslrootcert=" + other.File, withTLS, false},
+		{"sslmode=verify-ca", withTLS, false},
+		{"sslmode=verify-ca sslrootcert=" + other.File, withTLS, false},
+		{"sslmode=verify-ca host=wrong sslrootcert=" + ca.File, withTLS, true},
+		{"sslmode=verify-full host=wrong sslrootcert=" + ca.File, withTLS, false},
+		{"sslmode=verify-full sslrootcert=" + other.File, withTLS, false},
+		{"sslmode=verify-full sslrootcert=" + ca.File, withTLS, true},
+	} {
+		server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.NoAuthentication(), tt.server)
+		_, port, _ := net.SplitHostPort(server.Addr().String())
+		config, err := pq.NewConfig("host=localhost hostaddr=127.0.0.1 user=u port=" + port + " " + tt.options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := Connector{Config: config, Policy: Policy{methods: []string{none}}, Dial: new(net.Dialer).DialContext}
+
+		conn, err := c.Connect(t.Context())
+
+		if (err == nil) != tt.connects {
+			t.Errorf("%s: got error %v, want a connection: %t", tt.options, err, tt.connects)
+		}
+		if err == nil {
+			conn.Close()
+		}
+	}
+}
+
+func TestParsePolicyRejectsInvalidLists(t *testing.T) {
+	for _, text := range []string{"", "scram", "md5,", "md5,!password", "!md5,password"} {
+		if _, err := ParsePolicy(text); err == nil {
+			t.Errorf("%q: got no error", text)
+		}
+	}
+}
+
+func TestSCRAMIterationCountIsBounded(t *testing.T) {
+	for count, want := range map[string]bool{"4096": true, "0001": false, "2000000000": false, "": false} {
+		if err := checkIterations([]byte("r=a,s=b,i=" + count)); (err == nil) != want {
+			t.Errorf("i=%s: got error %v, want accepted: %t", count, err, want)
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package pgauth
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/lib/pq"
+)
+
+const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
+
+// dialTLS connects, and negotiates TLS as the sslmode of c.Config demands.
+func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
+	mode := cmp.Or(c.Config.SSLMode, pq.SSLModePrefer)
+	raw, err := c.Dial(ctx, network, address)
+	if err != nil || network == "unix" || mode == pq.SSLModeDisable {
+		return raw, err
+	}
+
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	conn, err := c.startTLS(raw, address)
+	if !stop() {
+		return nil, ctx.Err()
+	}
+	switch {
+	case err == nil:
+		return conn, nil
+	case mode == pq.SSLModePrefer && errors.Is(err, pq.ErrSSLNotSupported):
+		return raw, nil
+	}
+	raw.Close()
+	if mode == pq.SSLModePrefer {
+		return c.Dial(ctx, network, address)
+	}
+	return nil, err
+}
+
+// startTLS upgrades a new connection. After pq.ErrSSLNotSupported it can be used without TLS.
+func (c Connector) startTLS(raw net.Conn, address string) (net.Conn, error) {
+	if _, err := io.WriteString(raw, sslRequest); err != nil {
+		return nil, err
+	}
+	var answer [1]byte
+	if _, err := io.ReadFull(raw, answer[:]); err != nil {
+		return nil, err
+	}
+	if answer[0] == 'N' {
+		return nil, pq.ErrSSLNotSupported
+	}
+	if answer[0] != 'S' {
+		return nil, fmt.Errorf("unexpected response %q to the request for TLS", answer[0])
+	}
+
+	config, err := tlsConfig(c.Config, serverName(c.Config, address))
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(raw, config)
+	return conn, conn.Handshake()
+}
+
+// serverName returns the host that lib/pq dials at address, which is its hostaddr if it has one.
+func serverName(c pq.Config, address string) string {
+	dialed, _, _ := net.SplitHostPort(address) // lib/pq has joined them
+	for _, h := range append([]pq.ConfigMultihost{{Host: c.Host, Hostaddr: c.Hostaddr}}, c.Multi...) {
+		if h.Host != "" && h.Hostaddr.IsValid() && h.Hostaddr.String() == dialed {
+			return h.Host
+		}
+	}
+	return dialed
+}
+
+// tlsConfig reads the certificates, and verifies the server as libpq does: the chain from verify-ca
+// on, or whenever there is a root certificate, and the name with verify-full.
+func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
+	config := &tls.Config{ServerName: host, InsecureSkipVerify: true} // VerifyConnection does it
+	if c.SSLMinProtocolVersion == pq.SSLProtocolVersionTLS13 {
+		config.MinVersion = tls.VersionTLS13
+	}
+
+	if certFile := orDefault(c.SSLCert, "postgresql.crt"); certFile != "" {
+		cert, err := tls.LoadX509KeyPair(certFile, orDefault(c.SSLKey, "postgresql.key"))
+		if err != nil {
+			return nil, fmt.Errorf("read the client certificate: %w", err)
+		}
+		// Unlike Certificates, this sends it whichever issuers the server names.
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
+	}
+
+	rootFile := orDefault(c.SSLRootCert, "root.crt")
+	mustVerify := c.SSLMode == pq.SSLModeVerifyCA || c.SSLMode == pq.SSLModeVerifyFull
+	if rootFile == "" && !mustVerify {
+		return config, nil
+	}
+	var options x509.VerifyOptions // without Roots, the system's
+	if c.SSLMode == pq.SSLModeVerifyFull {
+		options.DNSName = host
+	}
+	if rootFile != "" && rootFile != "system" {
+		roots, err := os.ReadFile(rootFile)
+		if err != nil {
+			return nil, fmt.Errorf("read the root certificates: %w", err)
+		}
+		options.Roots = x509.NewCertPool()
+		if !options.Roots.AppendCertsFromPEM(roots) {
+			return nil, fmt.Errorf("%s has no certificate in PEM format", rootFile)
+		}
+	}
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		options.Intermediates = x509.NewCertPool()
+		for _, cert := range s.PeerCertificates[1:] {
+			options.Intermediates.AddCert(cert)
+		}
+		_, err := s.PeerCertificates[0].Verify(options)
+		return err
+	}
+	return config, nil
+}
+
+// orDefault returns path if it is set, else libpq's default file of that name if it exists, else "".
+func orDefault(path, name string) string {
+	home, err := os.UserHomeDir()
+	if path != "" || err != nil {
+		return path
+	}
+	path = filepath.Join(home, ".postgresql", name)
+	if _, err := os.Stat(path); err != nil {
+		return ""
+	}
+	return path
+}
