@@ -41,7 +41,8 @@ find_postgres() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, compose, debootstrap, jq, openssl, network (what makes and cuts networks).
+# needs), postgres, compose, debootstrap, jq, openssl, network (what makes and cuts networks),
+# kubernetes (what a node runs besides the programs of Kubernetes).
 # Who isn't root is told what to install.
 need() {
 	local what packages=()
@@ -51,6 +52,11 @@ need() {
 		postgres) find_postgres || packages+=(postgresql) ;;
 		compose) docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || packages+=(docker-compose) ;;
 		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
+		kubernetes)
+			command -v containerd >/dev/null || packages+=(containerd)
+			command -v iptables >/dev/null || packages+=(iptables)
+			[ -x /usr/lib/cni/ptp ] || packages+=(containernetworking-plugins)
+			;;
 		network)
 			# An ordinary user does not look into /usr/sbin.
 			PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || packages+=(iproute2)
