@@ -25,3 +25,6 @@ func (r *retry) nextPause() time.Duration {
 }
 
 func (r *retry) succeeded() { r.failures = 0 }
+
+// failing reports whether the last call has failed.
+func (r *retry) failing() bool { return r.failures > 0 }

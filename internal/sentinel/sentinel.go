@@ -277,7 +277,8 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 	}
 	s.beating.succeeded()
 	if written {
-		s.storeAnswers()
+		s.pinging.succeeded() // the store accepts writes, so a ping would succeed too
+		s.logStoreRecovery()
 		s.mem = decide.WriteSucceeded(s.mem, set, sent)
 	}
 }
@@ -292,7 +293,9 @@ func (s *Sentinel) publish(ctx context.Context) (written bool, err error) {
 	kv, there := s.mirror.Get(key)
 	unheld := s.unheldLifelines()
 	hasNews := s.leadingSince != s.published.leadingSince || !slices.Equal(s.problems, s.published.problems) || !slices.Equal(unheld, s.published.unheld)
-	if s.leading && s.opts.Clock() < s.writeDue() && there && kv.Revision == s.published.revision && lease == s.published.lease && !hasNews {
+	upToDate := there && kv.Revision == s.published.revision && lease == s.published.lease && !hasNews
+	writeFailed := s.beating.failing() || s.pinging.failing() // only a write shows that the store has recovered
+	if s.leading && s.opts.Clock() < s.writeDue() && upToDate && !writeFailed {
 		return false, nil
 	}
 	info := cluster.SentinelInfo{UID: s.opts.UID, InfoUID: s.opts.NewUID(), Published: cluster.Published(s.opts.Wall()), LeadingSince: s.leadingSince, Problems: s.problems, ProblemCodes: s.problemCodes, Features: cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling}, Lifeline: s.opts.Lifeline, UnheldLifelines: unheld, Program: s.opts.Program}
@@ -358,6 +361,7 @@ func (s *Sentinel) runPass(ctx context.Context, fresh bool) {
 	switch err := s.readDecideWrite(ctx); {
 	case err == nil:
 		s.passing.succeeded()
+		s.logStoreRecovery()
 	case errors.Is(err, store.ErrConflict):
 		// Another process has written, or this sentinel is no longer the leader.
 		s.renewAt, s.passAt = s.opts.Clock(), s.opts.Clock()
@@ -371,10 +375,14 @@ func (s *Sentinel) runPass(ctx context.Context, fresh bool) {
 func (s *Sentinel) observeOnly(ctx context.Context, st *store.State) {
 	if st.Data == nil && st.DataErr == nil && s.opts.InitialSpec != nil {
 		if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
+			s.passing.nextPause() // records the failure; the next pass is the retry
 			s.logStoreError("create the cluster data", err)
+			return
 		}
+		s.passing.succeeded()
 		return
 	}
+	s.passing.succeeded() // a pass that failed while this sentinel led is not repeated
 	if view, ok := s.usableView(st); ok {
 		s.mem = decide.Observe(s.mem, view, s.opts.Clock(), false)
 	}
@@ -394,7 +402,6 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.storeAnswers()
 	s.newestRevision = st.Newest
 	if st.Data == nil && st.DataErr == nil {
 		return s.createCluster(ctx, st)
@@ -423,6 +430,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
+		s.logWritesRefused(d.Waiting)
 		return err
 	}
 	s.newLeader = false

@@ -35,6 +35,8 @@ type room struct {
 	cut    map[string]bool
 	hangs  func(memory.Request) bool // nil, or whether a request shall hang
 
+	writeErr error // of each commit; nil for none
+
 	storeTimeout time.Duration
 	compat       bool // --log-compat
 	health       *health.Health
@@ -57,6 +59,9 @@ func (r *room) hook(ctx context.Context, q memory.Request) error {
 	defer r.mu.Unlock()
 	if r.cut[q.Client] {
 		return fmt.Errorf("%s is cut off", q.Client)
+	}
+	if q.Kind == memory.Commit && r.writeErr != nil {
+		return r.writeErr
 	}
 	if q.Stage == memory.After && q.Err == nil {
 		for _, op := range q.Ops {

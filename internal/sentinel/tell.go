@@ -122,11 +122,23 @@ func (s *Sentinel) logStoreError(doing string, err error) {
 	}
 }
 
-func (s *Sentinel) storeAnswers() {
-	if s.storeDown != nil {
-		s.log.Info("store answers again")
+// logStoreRecovery ends the outage once every kind of store call that has failed succeeds again.
+// A successful read alone proves nothing: etcd without space answers reads and refuses writes.
+func (s *Sentinel) logStoreRecovery() {
+	failing := s.renewing.failing() || s.beating.failing() || s.passing.failing() || s.pinging.failing()
+	if s.storeDown == nil || failing {
+		return
 	}
+	s.log.Info("store answers again")
 	s.storeDown = nil
+}
+
+// logWritesRefused logs the decide.WritesRefused event of a decision that could not be written.
+// Its other events describe cluster data that the store doesn't have.
+func (s *Sentinel) logWritesRefused(waiting []decide.Event) {
+	if i := slices.IndexFunc(waiting, func(e decide.Event) bool { return e.Kind == decide.WritesRefused }); i >= 0 {
+		s.logWaiting(waiting[i : i+1])
+	}
 }
 
 // logStrayKeys logs keys among the election's candidates that belong to no candidate.

@@ -49,10 +49,17 @@ func TestAStoreThatRefusesWritesCausesNoFailover(t *testing.T) {
 		}
 		return st.Keepers[standbys[0].UID].InfoUID
 	}
+	// Positions keep moving until the alarm, so the leader usually has a decision that it can't write.
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, soon, 20)
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_ACTIVATE)
+	w.Stop()
 	leader.AwaitLog(soon, mark, "the store takes no writes")
 	// Longer than any silence that counts: 2 sleepIntervals and the store's timeout.
 	harness.SameMaster(t, c, 12*time.Second)
+	if leader.Logged(mark, "store answers again") {
+		t.Errorf("the sentinel logged a recovery while the store refused writes:\n%s", leader.Log()[mark:])
+	}
 	old := infoUID()
 	master.Process.Freeze()
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_DEACTIVATE)
@@ -60,6 +67,7 @@ func TestAStoreThatRefusesWritesCausesNoFailover(t *testing.T) {
 	harness.SameMaster(t, c, 2*time.Second) // the leading sentinel has looked at that
 	master.Process.Resume()
 	c.Proxies[0].SQL().AwaitQuery(soon, "select 1", "1")
+	leader.AwaitLog(soon, mark, "store answers again")
 	if now := c.Data().Cluster.Status.Master; now != before || leader.Logged(mark, "master db is failed") {
 		t.Errorf("the master was %s and is %s; log of the leading sentinel since the alarm:\n%s", before, now, leader.Log()[mark:])
 	}
