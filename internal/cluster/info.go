@@ -93,7 +93,7 @@ type KeeperInfo struct {
 	// everything.
 	ShutDownAt wal.LSN `json:"shutDownAt,omitempty"`
 	// Leaving asks that no commit waits for the instance any more: the keeper will
-	// stop it, and waits for a moment until that is so.
+	// stop it, and waits for a moment until that is so. Nor is the keeper given a new DB.
 	Leaving bool `json:"leaving,omitempty"`
 	// Downtime is why the keeper is about to take its healthy instance down
 	// on purpose (doc/protocol.md K11); "" when it isn't.

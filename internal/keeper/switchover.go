@@ -91,6 +91,10 @@ func (k *Keeper) switchOverFirst(ctx context.Context) {
 	if db == nil || s.Data.Cluster.Status.Master != db.UID || len(s.Data.DBs) < 2 {
 		return
 	}
+	// Otherwise this keeper would be given a standby as soon as the switchover is done.
+	k.updateShared(func(s *shared) { s.leaving = true })
+	k.news.Ring()
+
 	ctx, cancel := context.WithTimeout(ctx, stopPatience)
 	defer cancel()
 	req := cluster.SwitchoverRequest{ID: k.opts.NewUID(), ClusterUID: s.Data.Cluster.UID, Master: db.UID, Timeout: stopPatience / 2, By: "keeper " + k.uid + ", which was being stopped"}

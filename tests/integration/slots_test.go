@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/tests/harness"
 )
 
@@ -100,4 +101,33 @@ func testLogicalSlots(t *testing.T, v variant) {
 	copied(master, next)
 	next.SQL().Query("insert into t values (4)")
 	want(next, "4")
+}
+
+// A master's keeper that was stopped normally gets no standby, so the new master retains no WAL
+// for it.
+func TestAStoppedKeeperGetsNoSlot(t *testing.T) {
+	t.Parallel()
+	for _, switchover := range []string{"false", "true"} {
+		t.Run("switchover-on-stop="+switchover, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Keepers: 2, Keeper: func(k *harness.Keeper) {
+				k.Flags = append(k.Flags, "--switchover-on-stop="+switchover)
+			}})
+			old, _ := c.Roles()
+			mark := c.Leader().Mark()
+			old.Stop()
+			next := c.AwaitAnother(soon, old)
+			c.AwaitData(soon, "the stopped keeper is unhealthy and has no DB", func(cd *cluster.ClusterData) bool {
+				return !cd.Keepers[old.UID].Status.Healthy && cd.DBOf(old.UID) == nil
+			})
+			if c.Leader().Logged(mark, "adding standby db") {
+				t.Error("the stopped keeper was given a standby")
+			}
+			if got := next.SQL().Query("select count(*) from pg_replication_slots"); got != "0" {
+				t.Errorf("the new master has %s replication slots, want 0", got)
+			}
+			old.Start()
+			c.AwaitHealthy(2*soon, 2)
+		})
+	}
 }

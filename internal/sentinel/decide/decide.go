@@ -291,6 +291,7 @@ func (p *pass) stepCluster() {
 	p.removeOldMasters(master)
 	p.removeInvalid(master)
 	p.removeStuck(master)
+	p.removeUnprovisioned(master)
 	p.settleStandbys(master)
 	p.reinit(master)
 	p.syncStandbys(master)

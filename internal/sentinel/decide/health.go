@@ -16,13 +16,22 @@ func (p *pass) silenceLimit(info cluster.KeeperInfo) time.Duration {
 	if !info.Features.Has(cluster.FailClosedPromotion) {
 		return fail + sleep
 	}
+	if info.Stopping {
+		return fail // no report is overdue that would deserve a margin (doc/protocol.md S14)
+	}
 	return max(fail, 2*sleep+p.StoreTimeout)
+}
+
+// isAvailable reports whether the keeper can be given a DB. One that has stopped, or is about to,
+// may still count as healthy (doc/protocol.md S14), but would never use the DB's replication slot.
+func (p *pass) isAvailable(k *cluster.Keeper) bool {
+	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !p.mem.keepers[k.UID].info.Leaving
 }
 
 // recordKeepers registers new keepers and records the health of all keepers.
 func (p *pass) recordKeepers() {
 	if p.mem.writesFailed(p.settings, p.Now) {
-		p.addWaiting(Warn, "the store takes no writes, so silence does not count", Event{})
+		p.addWaiting(Warn, WritesRefused, Event{})
 	}
 	for _, uid := range cluster.SortedKeys(p.mem.keepers) {
 		s := p.mem.keepers[uid]

@@ -97,7 +97,7 @@ func (p *pass) firstKeeper(mode cluster.InitMode) string {
 	}
 	var able []string
 	for _, uid := range cluster.SortedKeys(p.cd.Keepers) {
-		if k := p.cd.Keepers[uid]; k.Status.Healthy && canBeMaster(k) {
+		if k := p.cd.Keepers[uid]; p.isAvailable(k) && canBeMaster(k) {
 			able = append(able, uid)
 		}
 	}

@@ -83,6 +83,20 @@ func (p *pass) removeInvalid(master *cluster.DB) {
 	}
 }
 
+// removeUnprovisioned removes standbys whose keeper has stopped before they had their data, such
+// as one that was assigned while the keeper's last report was on its way. Their replication slots
+// would retain WAL for nothing. A DB with an order to copy stays, or the order would be lost.
+func (p *pass) removeUnprovisioned(master *cluster.DB) {
+	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
+		db := p.cd.DBs[uid]
+		unprovisioned := db.Spec.InitMode == cluster.InitResync && db.Status.CurrentGeneration == 0
+		needed := slices.Contains(master.Spec.SynchronousStandbys, uid) || slices.Contains(p.CopyAnew, uid)
+		if unprovisioned && !needed && p.keeperOf(db).Status.Ended == cluster.Stopped {
+			p.removeDB(db, Info, "removing standby db", "its keeper stopped before the standby was created")
+		}
+	}
+}
+
 // stuckAfter is the number of sleepIntervals without progress after which the sentinel checks
 // whether the master still has the WAL that a standby needs.
 const stuckAfter = 10
@@ -147,7 +161,7 @@ func (p *pass) countStandbys(master *cluster.DB) {
 		if missing <= 0 {
 			return
 		}
-		if k := p.cd.Keepers[uid]; k.Status.Healthy && !p.forced[uid] && !assigned[uid] {
+		if p.isAvailable(p.cd.Keepers[uid]) && !p.forced[uid] && !assigned[uid] {
 			p.addStandby(uid, master)
 			missing--
 		}
