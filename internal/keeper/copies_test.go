@@ -117,3 +117,31 @@ func TestACompleteCopyIsPutInItsPlaceAfterACrash(t *testing.T) {
 		}
 	})
 }
+
+// A new standby connects once the master has applied the generation that gives it a replication
+// slot. A master that can't apply it, perhaps for lack of this standby, delays the copy only briefly.
+func TestACopyWaitsForItsReplicationSlot(t *testing.T) {
+	for _, applies := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBench(t)
+			b.createCopy()
+			b.edit(func(cd *cluster.ClusterData) {
+				master := cd.DBs["db2"]
+				master.Status.Healthy = true
+				master.Generation = master.Status.CurrentGeneration + 2
+			})
+			b.start()
+			defer b.stop()
+			settle(2 * time.Second)
+			b.wantCalls("the slot does not exist")
+
+			if applies {
+				b.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.CurrentGeneration = cd.DBs["db2"].Generation })
+				settle(time.Second)
+			} else {
+				settle(5 * time.Second)
+			}
+			b.wantCalls("after the wait", "basebackup host2", "start")
+		})
+	}
+}

@@ -40,7 +40,10 @@ func TestAStandbyWithoutWALIsCopiedAnewLaterAndLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := elected(t, false)
 		defer b.stop()
-		b.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.Healthy = true })
+		b.edit(func(cd *cluster.ClusterData) {
+			cd.DBs["db2"].Status.Healthy = true
+			cd.DBs["db2"].Status.CurrentGeneration = cd.DBs["db2"].Generation
+		})
 		settle(time.Hour)
 		if b.info().PostgresState.Forked {
 			t.Fatal("a standby that streams asked for a copy")

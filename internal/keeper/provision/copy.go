@@ -128,6 +128,9 @@ func (m *Maker) Resync(ctx context.Context, in decide.Input, step decide.Resync)
 		}
 	}
 	followed := in.Data.DBs[step.FollowedDB]
+	if m.awaitSlot(ctx, step.DB.UID, followed) {
+		return ctx.Err() // decided again: the cluster data may have changed meanwhile
+	}
 	began := time.Now()
 	m.Logger.Info("resyncing the database cluster", zap.String("db", step.DB.UID))
 	if err := m.beginRejoin(step); err != nil {

@@ -31,6 +31,7 @@ type Maker struct {
 	copyNumber     int    // of the last one that this process began
 	endUnknownFor  string // db for which the end of the data could not be found
 	notStreamingAs string // db as which the data did not stream
+	awaitedSlotFor string // db whose replication slot was last waited for
 }
 
 // Options is what a maker needs.
