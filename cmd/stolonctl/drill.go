@@ -57,6 +57,9 @@ func (c *ctl) drill() *cobra.Command {
 				}
 				what, do = "PostgreSQL on the master, keeper "+from+", is killed and another keeper takes over", func() error { return c.crash(st, p, from) }
 			}
+			if err := c.checkLeader(st); err != nil {
+				return fmt.Errorf("drill not started: %w", err)
+			}
 			fmt.Fprintf(c.stdout, "This command creates the table %s in the database of --connect and writes rows to it. Then %s, so all clients are disconnected and wait for a moment. At the end it drops the table.\n", drill.Table, what)
 			if !yes && c.interactive() {
 				if ok, err := c.confirm(); err != nil || !ok {

@@ -83,12 +83,18 @@ func (c *ctl) interactive() bool {
 	return is && (!file || term.IsTerminal(int(f.Fd())))
 }
 
+// checkLeader returns store.ErrOldLeader or store.ErrNoSentinel if no sentinel would serve a
+// request. Commands call it before they change anything.
+func (c *ctl) checkLeader(st *store.Client) error {
+	ctx, cancel := c.request()
+	defer cancel()
+	return st.LeaderHandsOver(ctx)
+}
+
 // withoutSentinel returns a warning if no sentinel is running that could carry out the command,
 // and "" otherwise. The next sentinel that starts will do it.
 func (c *ctl) withoutSentinel(st *store.Client) string {
-	ctx, cancel := c.request()
-	defer cancel()
-	if !errors.Is(st.LeaderHandsOver(ctx), store.ErrNoSentinel) {
+	if !errors.Is(c.checkLeader(st), store.ErrNoSentinel) {
 		return ""
 	}
 	return "WARNING: no sentinel is running, so this takes effect when one is started"

@@ -44,6 +44,12 @@ func (c *ctl) restart() *cobra.Command {
 				fmt.Fprintln(c.stderr, "no PostgreSQL needs a restart")
 				return nil
 			}
+			if last := plan[len(plan)-1]; last.HandOver {
+				if err := c.checkLeader(st); err != nil {
+					return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
+						last.Keeper, err)
+				}
+			}
 			for _, step := range plan {
 				if !step.HandOver && !p.State.Keepers[step.Keeper].Features.Has(cluster.Restarting) {
 					return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; restart the keeper itself instead", step.Keeper)

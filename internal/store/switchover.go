@@ -30,8 +30,9 @@ var (
 	ErrParameters = errors.New("another command is asking about parameters; try again in a moment")
 	// ErrReinit reports that another copy is asked for.
 	ErrReinit = errors.New("another reinit is asked for; try again in a moment")
-	// ErrOldLeader reports that the leading sentinel does nothing for switchovers.
-	ErrOldLeader = errors.New(`it is of stolon 0.17, which doesn't know switchovers; stop it, so that a sentinel of this version leads (within 20 s), or use "stolonctl failkeeper"`)
+	// ErrOldLeader reports that the leading sentinel is of 0.17, which ignores all requests.
+	ErrOldLeader = errors.New("it is of stolon 0.17, which doesn't support this; " +
+		"stop it, so that a sentinel of this version leads (within 20 s)")
 	// ErrNoSentinel reports that no sentinel runs, which alone could change the master.
 	ErrNoSentinel = errors.New("no sentinel runs; start one")
 )
@@ -44,55 +45,61 @@ var (
 // at the end in any case, or until this process dies. kept ends with ctx, and
 // earlier, with the cause, when nothing will come of the request any more.
 func (c *Client) RequestSwitchover(ctx context.Context, req cluster.SwitchoverRequest) (kept context.Context, withdraw func() error, err error) {
-	if err := c.LeaderHandsOver(ctx); err != nil {
-		return nil, nil, err
-	}
-	return c.ask(ctx, cluster.ExtSwitchoverRequest, req, ErrSwitchover)
+	return c.ask(ctx, cluster.ExtSwitchoverRequest, req, ErrSwitchover, c.CanSwitchOver)
 }
 
 // RequestRestart asks a keeper to restart its PostgreSQL. It reports ErrRestart when
-// another restart is asked for. Otherwise it is like RequestSwitchover.
+// another restart is asked for. It needs no sentinel. Otherwise it is like RequestSwitchover.
 func (c *Client) RequestRestart(ctx context.Context, req cluster.InstanceRequest) (kept context.Context, withdraw func() error, err error) {
-	return c.ask(ctx, cluster.ExtRestart, req, ErrRestart)
+	return c.ask(ctx, cluster.ExtRestart, req, ErrRestart, anyLeader)
 }
 
 // RequestReload asks a keeper to have its PostgreSQL read its configuration again. It reports
-// ErrReload when another reload is asked for. Otherwise it is like RequestSwitchover.
+// ErrReload when another reload is asked for. Otherwise it is like RequestRestart.
 func (c *Client) RequestReload(ctx context.Context, req cluster.InstanceRequest) (kept context.Context, withdraw func() error, err error) {
-	return c.ask(ctx, cluster.ExtReload, req, ErrReload)
+	return c.ask(ctx, cluster.ExtReload, req, ErrReload, anyLeader)
 }
 
 // RequestCrash asks a keeper to end its PostgreSQL as a crash would, and not to start it again
 // before another DB is the master, for as long as the request is there. It reports ErrCrash when
 // another crash is asked for. Otherwise it is like RequestSwitchover.
 func (c *Client) RequestCrash(ctx context.Context, req cluster.InstanceRequest) (kept context.Context, withdraw func() error, err error) {
-	if err := c.LeaderHandsOver(ctx); err != nil {
-		return nil, nil, err
-	}
-	return c.ask(ctx, cluster.ExtCrash, req, ErrCrash)
+	return c.ask(ctx, cluster.ExtCrash, req, ErrCrash, c.LeaderHandsOver)
 }
 
 // RequestQuit asks a keeper to stop. It reports ErrQuit when another one is asked to. Otherwise
-// it is like RequestSwitchover.
+// it is like RequestRestart.
 func (c *Client) RequestQuit(ctx context.Context, req cluster.QuitRequest) (kept context.Context, withdraw func() error, err error) {
-	return c.ask(ctx, cluster.ExtQuit, req, ErrQuit)
+	return c.ask(ctx, cluster.ExtQuit, req, ErrQuit, anyLeader)
 }
 
 // RequestParameters asks all keepers about parameters. It reports ErrParameters when another command
-// does. Otherwise it is like RequestSwitchover.
+// does. Otherwise it is like RequestRestart.
 func (c *Client) RequestParameters(ctx context.Context, req cluster.ParametersRequest) (kept context.Context, withdraw func() error, err error) {
-	return c.ask(ctx, cluster.ExtParameters, req, ErrParameters)
+	return c.ask(ctx, cluster.ExtParameters, req, ErrParameters, anyLeader)
 }
 
 // RequestReinit asks the leading sentinel to have a standby's data copied again. It reports
 // ErrReinit when another one is asked for. Otherwise it is like RequestSwitchover.
 func (c *Client) RequestReinit(ctx context.Context, req cluster.ReinitRequest) (kept context.Context, withdraw func() error, err error) {
-	return c.ask(ctx, cluster.ExtReinitRequest, req, ErrReinit)
+	return c.ask(ctx, cluster.ExtReinitRequest, req, ErrReinit, c.LeaderHandsOver)
 }
+
+// A leaderCheck returns ErrOldLeader or ErrNoSentinel if a request needs a leading sentinel of this
+// version and there is none.
+type leaderCheck func(context.Context) error
+
+// anyLeader is the leaderCheck of the requests that keepers serve without a sentinel.
+func anyLeader(context.Context) error { return nil }
 
 // ask writes a request below ext/ that lasts until withdraw is called; taken is the error
 // when there is one already.
-func (c *Client) ask(ctx context.Context, name string, req any, taken error) (kept context.Context, withdraw func() error, err error) {
+func (c *Client) ask(ctx context.Context, name string, req any, taken error, check leaderCheck) (
+	kept context.Context, withdraw func() error, err error,
+) {
+	if err := check(ctx); err != nil {
+		return nil, nil, err
+	}
 	lease, err := c.Grant(ctx, requestTTL)
 	if err != nil {
 		return nil, nil, err
@@ -112,7 +119,7 @@ func (c *Client) ask(ctx context.Context, name string, req any, taken error) (ke
 	}
 	kept, end := context.WithCancelCause(ctx)
 	var keeping sync.WaitGroup
-	keeping.Go(func() { end(c.keepRequest(kept, lease)) })
+	keeping.Go(func() { end(c.keepRequest(kept, lease, check)) })
 	return kept, func() error {
 		end(nil)
 		keeping.Wait()
@@ -121,7 +128,7 @@ func (c *Client) ask(ctx context.Context, name string, req any, taken error) (ke
 }
 
 // keepRequest renews the lease until ctx ends or nothing will come of the request.
-func (c *Client) keepRequest(ctx context.Context, lease Lease) error {
+func (c *Client) keepRequest(ctx context.Context, lease Lease, check leaderCheck) error {
 	t := time.NewTicker(requestTTL / 5)
 	defer t.Stop()
 	renewed := time.Now()
@@ -137,10 +144,19 @@ func (c *Client) keepRequest(ctx context.Context, lease Lease) error {
 		case errors.Is(err, ErrLeaseLost), time.Since(renewed) > requestTTL:
 			return fmt.Errorf("the store was out of reach: %w", err)
 		}
-		if err := c.LeaderHandsOver(ctx); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
+		if err := check(ctx); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
 			return err
 		}
 	}
+}
+
+// CanSwitchOver is LeaderHandsOver, with advice on how to change the master under a leader of 0.17.
+func (c *Client) CanSwitchOver(ctx context.Context) error {
+	err := c.LeaderHandsOver(ctx)
+	if errors.Is(err, ErrOldLeader) {
+		return fmt.Errorf(`%w, or use "stolonctl failkeeper"`, err)
+	}
+	return err
 }
 
 // LeaderHandsOver reports ErrOldLeader, with the sentinel's uid, when a sentinel of 0.17

@@ -3,7 +3,9 @@
 package integration
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/tests/harness"
@@ -45,4 +47,32 @@ func TestAnElectionBy017LosesAndCopiesNothing(t *testing.T) {
 	master.WantLog("rejoined without a copy")
 	w.Stop()
 	w.WantAll(t, c.Proxies[0].SQL())
+}
+
+// Keepers serve restarts and reloads by themselves, so these work under a leader of 0.17. A command
+// that needs the leader is refused before it changes anything.
+func TestCommandsUnderALeaderOf017(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(nil)})
+	_, standbys := c.Roles()
+	standby := standbys[0]
+	c.Sentinels[0].Stop()
+	defer c.LeadAs017("old")()
+
+	for _, args := range [][]string{{"restart", standby.UID}, {"reload", standby.UID}} {
+		// The request has to outlast the renewal of its lease.
+		standby.Process.Freeze()
+		ctl := c.StartCtl(args...)
+		harness.Holds(t, 2*time.Second, args[0]+" waits", func() (string, bool) { return ctl.Log(), ctl.Running() })
+		standby.Process.Resume()
+		if code := ctl.AwaitExit(soon); code != 0 {
+			t.Errorf("%s: exit code %d: %s", args[0], code, ctl.Log())
+		}
+	}
+
+	postmaster := standby.Postmaster()
+	_, stderr, code := c.RunCtl("", "restart", "--all")
+	if code == 0 || !strings.Contains(stderr, "--in-place") || standby.Postmaster() != postmaster {
+		t.Errorf("restart --all: exit code %d, %q; want a refusal before any restart", code, stderr)
+	}
 }
