@@ -370,10 +370,7 @@ func (c *converger) slots(ctx context.Context) []decide.Slot {
 	}
 	out := []decide.Slot{}
 	for _, s := range slots {
-		leftover := s.Failover && !s.Copied
-		if s.Physical || leftover {
-			out = append(out, decide.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Leftover: leftover})
-		}
+		out = append(out, decide.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced})
 	}
 	return out
 }
@@ -401,6 +398,7 @@ func (c *converger) withPresent(in decide.Input) decide.Input {
 	if r := s.local.Rejoin; s.local.DB.Initializing { // else it is of a copy that was recorded, and just not forgotten
 		in.Own.WentBack, in.Own.CopyAsked, in.Own.Copied = r.WentBack, r.Asked, r.Copy != "" && r.Copy == s.Report.Look.CopyNote
 	}
+	in.Own.HasMasterSlots = s.local.HasMasterSlots()
 	in.Own.MayHoldLostWAL = s.local.Rejoin.NoWAL
 	in.Own.NoWALForLong = c.applied.walShortage.over && c.applied.walShortage.db == s.local.DB.UID
 	if db := s.DB(); db != nil {

@@ -550,3 +550,19 @@ func (f *memFiles) Save(name string, data []byte) error {
 	f.m[name] = data
 	return nil
 }
+
+func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.look.Running {
+		return nil, errors.New("the postmaster runs")
+	}
+	f.slots = slices.DeleteFunc(f.slots, func(s postgresql.Slot) bool {
+		if _, ours := conf.DBUID(s.Name); ours || s.Synced {
+			return false
+		}
+		removed = append(removed, s.Name)
+		return true
+	})
+	return removed, nil
+}

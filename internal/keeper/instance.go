@@ -95,4 +95,7 @@ type Operated interface {
 	// CreateSlot makes a physical slot that reserves WAL at once.
 	CreateSlot(ctx context.Context, name string) error
 	DropSlot(ctx context.Context, name string) error
+	// RemoveUserSlots removes the slots of the stopped instance that are neither stolon's nor
+	// synchronised, and returns their names.
+	RemoveUserSlots(ctx context.Context) ([]string, error)
 }

@@ -81,8 +81,10 @@ func (c *converger) StartWithConfig(ctx context.Context, run decide.Run) error {
 	if run.UsersKeptOut && run.DB.Spec.SynchronousReplication {
 		closed.ClosedFor = run.DB.UID
 	}
+	standbySignal := c.snapshot().Report.Look.StandbySignal
 	if err := c.saved.Update(func(s *localstate.State) {
 		s.UserAccess, s.Followed, s.HBA = closed, s.Followed.When(run), s.HBA.When(run)
+		s.RecordMasterSlots(run, standbySignal)
 	}); err != nil {
 		return err
 	}

@@ -68,6 +68,8 @@ func (c *converger) carryOut(ctx context.Context, in decide.Input, step decide.S
 	case decide.ChangeSlots:
 		c.changeSlots(ctx, step)
 		return nil
+	case decide.DropMasterSlots:
+		return c.dropMasterSlots(ctx, in.Seen.Running)
 	case decide.Note:
 		return c.noteTimeline(ctx, in)
 	case decide.Restart:
@@ -212,7 +214,10 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 		c.updateShared(func(s *shared) { s.restarted = false })
 	}
 	before := c.snapshot()
-	if err := c.saved.Update(func(s *localstate.State) { s.Followed, s.HBA = s.Followed.When(step.Run), s.HBA.When(step.Run) }); err != nil {
+	if err := c.saved.Update(func(s *localstate.State) {
+		s.Followed, s.HBA = s.Followed.When(step.Run), s.HBA.When(step.Run)
+		s.RecordMasterSlots(step.Run, before.Report.Look.StandbySignal)
+	}); err != nil {
 		return err
 	}
 	names := step.Config.Parameters[syncNames]
@@ -362,6 +367,20 @@ func (c *converger) changeSlots(ctx context.Context, slots decide.ChangeSlots) {
 		}
 		c.log.Info("replication slot created", zap.String("slot", name))
 	}
+}
+
+// dropMasterSlots carries out decide.DropMasterSlots.
+func (c *converger) dropMasterSlots(ctx context.Context, running bool) error {
+	if !running {
+		removed, err := c.opts.Instance.RemoveUserSlots(ctx)
+		for _, name := range removed {
+			c.log.Warn("replication slot of the former master dropped", zap.String("slot", name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.saved.Update(func(s *localstate.State) { s.MasterSlots = localstate.MasterSlots{} })
 }
 
 // noteTimeline tells the cluster which timeline the running primary created, if that

@@ -40,7 +40,7 @@ func wordsOf(step decide.Step) stepWords {
 		return stepWords{"promote", "PostgreSQL is being promoted", "failed to promote instance", ""}
 	case decide.Reload:
 		return stepWords{"reload", "", "failed to reload postgres instance", ""}
-	case decide.ChangeSlots:
+	case decide.ChangeSlots, decide.DropMasterSlots:
 		return stepWords{"slots", "", failure, ""}
 	case decide.Note:
 		return stepWords{"note", "", failure, ""}

@@ -168,12 +168,12 @@ func (i *Instance) Slots(ctx context.Context) ([]Slot, error) {
 		var err error
 		slots, err = queryRows(ctx, c, `
 			select slot_name, active, slot_type = 'physical', coalesce(wal_status = 'lost', false),
-				coalesce((to_jsonb(s)->>'failover')::bool, false), coalesce((to_jsonb(s)->>'synced')::bool, false) -- since 17
+				coalesce((to_jsonb(s)->>'synced')::bool, false) -- since 17
 			from pg_replication_slots s
 			where not temporary order by slot_name`,
 			func(rows *sql.Rows) (Slot, error) {
 				var s Slot
-				return s, rows.Scan(&s.Name, &s.Active, &s.Physical, &s.Lost, &s.Failover, &s.Copied)
+				return s, rows.Scan(&s.Name, &s.Active, &s.Physical, &s.Lost, &s.Synced)
 			})
 		return err
 	})

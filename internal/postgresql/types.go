@@ -138,9 +138,9 @@ type Slot struct {
 	// Lost reports that PostgreSQL has given the slot up. From PostgreSQL 18 on no client can
 	// use it any more.
 	Lost bool
-	// Failover reports that this is a logical slot that standbys may copy, and Copied that it
-	// is such a copy.
-	Failover, Copied bool
+	// Synced reports that this logical slot was synchronised from a primary (PostgreSQL 17 and
+	// later). It stays set after a promotion.
+	Synced bool
 }
 
 // InitDB is what a new data directory is made with.

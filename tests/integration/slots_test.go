@@ -101,6 +101,15 @@ func testLogicalSlots(t *testing.T, v variant) {
 	copied(master, next)
 	next.SQL().Query("insert into t values (4)")
 	want(next, "4")
+
+	// A synchronised slot survives a switchover, also on the former master.
+	mark := next.Mark()
+	c.AwaitHealthy(time.Minute, keepers)
+	c.Ctl("switchover", "--yes")
+	c.AwaitHealthy(time.Minute, keepers)
+	if got := next.SQL().Query(userSlots); got != "app" || next.Logged(mark, "slot of the former master dropped") {
+		t.Errorf("%s has the slots %q after a switchover, want its synchronised slot untouched", next.UID, got)
+	}
 }
 
 // A master's keeper that was stopped normally gets no standby, so the new master retains no WAL
@@ -130,4 +139,53 @@ func TestAStoppedKeeperGetsNoSlot(t *testing.T) {
 			c.AwaitHealthy(2*soon, 2)
 		})
 	}
+}
+
+const userSlots = `select coalesce(string_agg(slot_name, ',' order by slot_name), '')
+	from pg_replication_slots where slot_name !~ '^stolon_'`
+
+// The slots that users created on a master are gone when it has become a standby, however it was
+// replaced. Those that they create on a standby stay, also under a name that a master's slot had.
+func TestAFormerMasterDropsItsSlots(t *testing.T) {
+	t.Parallel()
+	spec := harness.Quick(harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"})})
+	c := harness.Start(t, harness.Options{Keepers: 3, Spec: spec})
+	first, standbys := c.Roles()
+	second, bystander := standbys[0], standbys[1]
+	createSlots := func(k *harness.Keeper) {
+		k.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+		k.SQL().Query("select pg_create_logical_replication_slot('app', 'test_decoding')")
+	}
+	wantSlots := func(k *harness.Keeper, want string) {
+		t.Helper()
+		if got := k.SQL().Query(userSlots); got != want {
+			t.Errorf("%s has the slots %q, want %q", k.UID, got, want)
+		}
+	}
+	createSlots(first)
+	bystander.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+
+	c.Ctl("switchover", "--yes", "--to", second.UID)
+	c.AwaitHealthy(2*soon, 3)
+	first.WantLog("rejoined without a copy")
+	wantSlots(first, "")
+
+	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+	first.Stop()
+	first.Start()
+	first.SQL().AwaitQuery(soon, "select status from pg_stat_wal_receiver", "streaming")
+	c.AwaitHealthy(2*soon, 3)
+	wantSlots(first, "backup")
+
+	// The killed master's keeper has recorded nothing about its slots, like one of 0.17.
+	createSlots(second)
+	second.SQL().Query("create table flushed (n int)")
+	c.AwaitCaughtUp(soon, second, first, bystander)
+	second.KillBoth()
+	c.AwaitAnother(soon, second)
+	second.Start()
+	c.AwaitHealthy(2*soon, 3)
+	wantSlots(second, "")
+	wantSlots(first, "backup")
+	wantSlots(bystander, "backup")
 }

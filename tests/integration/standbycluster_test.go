@@ -122,6 +122,7 @@ func TestAStandbyClusterFailsOver(t *testing.T) {
 	old, standbys := c.Roles()
 	next := standbys[0]
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1")
+	old.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	old.Stop()
 	awaitLead(c, next)
 	primary.SQL().Query("insert into rows values (2)")
@@ -132,8 +133,11 @@ func TestAStandbyClusterFailsOver(t *testing.T) {
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(30*time.Second, allRows, "1,2,3")
 	}
+	old.SQL().AwaitQuery(30*time.Second, userSlots, "")
+	next.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	c.Ctl("failkeeper", next.UID)
 	awaitLead(c, old)
+	next.SQL().AwaitQuery(30*time.Second, userSlots, "")
 	primary.SQL().Query("insert into rows values (4)")
 	old.SQL().AwaitQuery(30*time.Second, allRows, "1,2,3,4")
 	promoted(t, c)

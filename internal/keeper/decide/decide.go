@@ -63,16 +63,15 @@ type Observed struct {
 	Slots  []Slot   // nil: not asked
 }
 
-// Slot is a replication slot: a physical one, or a leftover.
+// Slot is a replication slot that is not temporary.
 type Slot struct {
 	Name   string
 	Active bool
 	// Lost reports that PostgreSQL has given it up, because it kept too much WAL or was idle
 	// for too long.
 	Lost bool
-	// Leftover reports that this is a logical slot for failover and not a copy of the
-	// primary's. On a standby it is from the time when that was a primary itself.
-	Leftover bool
+	// Logical slots are never stolon's. Synced reports that one was synchronised from a primary.
+	Logical, Synced bool
 }
 
 // LocalState is the keeper and what it remembers.
@@ -101,6 +100,8 @@ type LocalState struct {
 	// RanAsStandby reports that the data was last run as a standby's, and not promoted by an
 	// order of the cluster since.
 	RanAsStandby bool
+	// HasMasterSlots reports that the data's replication slots are from its time as master.
+	HasMasterSlots bool
 	// Restarted reports that a restart was done for the configuration in force, so that
 	// another would not help.
 	Restarted bool
@@ -404,6 +405,8 @@ func (in Input) standby(db *cluster.DB, mode Mode) Step {
 		return Refuse{Because(WasMaster), in.promotedByHand()}
 	case mode == Standby && config.Recovery.PrimaryConninfo == "" && in.Seen.Running && !external(db):
 		return Refuse{Reason: Because(NothingToFollow)}
+	case in.dropsMasterSlotsInPlace(db, mode):
+		return in.dropMasterSlots()
 	case mode == Standby && f != nil && !external(db) && in.Own.Followed != "" && in.Own.Followed != f.DBUID && in.AmbiguousTimeline:
 		return in.leaveFollowed(db, config)
 	case !in.Seen.Running:
@@ -473,11 +476,7 @@ func (in Input) slots(db *cluster.DB) (step ChangeSlots, changes bool) {
 		wanted[conf.SlotName(name)] = true
 	}
 	for _, s := range in.Seen.Slots {
-		if s.Leftover {
-			// It keeps its primary's copy out, and WAL that is never read.
-			if !s.Active && in.syncsSlots() && in.mode(db) == Standby {
-				step.Drop = append(step.Drop, s.Name)
-			}
+		if s.Logical {
 			continue
 		}
 		if _, ours := conf.DBUID(s.Name); ours && !s.Active && (s.Lost || !wanted[s.Name]) {

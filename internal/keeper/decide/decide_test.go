@@ -431,18 +431,25 @@ func TestNext(t *testing.T) {
 			return s.Config.Parameters["sync_replication_slots"] == "on" && strings.Contains(s.Config.Recovery.PrimaryConninfo, "dbname=postgres")
 		})},
 		{"PostgreSQL 16 can't", s(func(in *Input) { logical(in); in.Own.MajorVersion = 16 }), is[Done]()},
-		{"a former master's own slots for failover go", s(func(in *Input) {
-			logical(in)
-			apply(in, Standby, false)
-			in.Seen.Slots = []Slot{{Name: "app", Leftover: true}, {Name: "busy", Leftover: true, Active: true}}
-		}), is(func(s ChangeSlots) bool { return slices.Equal(s.Drop, []string{"app"}) })},
-		{"not where logical slots aren't kept in step", s(func(in *Input) { in.Seen.Slots = []Slot{{Name: "app", Leftover: true}} }), is[Done]()},
-		{"nor on a master", m(func(in *Input) {
-			logical(in)
-			apply(in, Primary, false)
-			in.Seen.Slots = append(in.Seen.Slots, Slot{Name: "app", Leftover: true})
+		{"slots that users created on a standby stay", s(func(in *Input) {
+			in.Seen.Slots = []Slot{{Name: "backup"}, {Name: "stolon_app", Logical: true}}
 		}), is[Done]()},
-		{"a master's own stay", m(func(in *Input) { in.Seen.Slots = append(in.Seen.Slots, Slot{Name: "app", Leftover: true}) }), is[Done]()},
+		{"a standby cluster's former master is stopped to drop its slots", s(func(in *Input) {
+			in.Own.HasMasterSlots = true
+			in.Seen.Slots = []Slot{{Name: "backup", Active: true}}
+		}), is[Stop]()},
+		{"but not for synchronised slots or stolon's", s(func(in *Input) {
+			in.Own.HasMasterSlots = true
+			in.Seen.Slots = []Slot{{Name: "app", Logical: true, Synced: true}, {Name: "stolon_db7"}}
+		}), is[DropMasterSlots]()},
+		{"nor while they can't be listed", s(func(in *Input) {
+			in.Own.HasMasterSlots = true
+			in.Seen.Slots = nil
+		}), is[Done]()},
+		{"a master that has returned keeps its slots", m(func(in *Input) {
+			in.Own.HasMasterSlots = true
+			in.Seen.Slots = append(in.Seen.Slots, Slot{Name: "app", Logical: true})
+		}), is[Done]()},
 		{"slots that can't be listed hold nothing up", m(func(in *Input) { in.Seen.Slots = nil }), is[Done]()},
 		{"a replaced master restarts whoever is in sync", m(func(in *Input) {
 			elect(in)

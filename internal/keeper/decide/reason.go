@@ -51,6 +51,7 @@ const (
 	UnknownInitMode   Code = "init mode not supported"
 	ToBeCopied        Code = "it is to be copied anew for db %s"
 	HandoverGivenUp   Code = "the switchover was given up while it was shutting down; it is started again"
+	FormerMasterSlots Code = "the replication slots from its time as master are to be dropped"
 	MayMixTimelines   Code = "db %s, which it has followed, may create a timeline of the same number as db %s, which it is to follow"
 )
 

@@ -56,6 +56,9 @@ func (in Input) resync(db *cluster.DB) Step {
 	if oneSystem && in.Own.End.State == EndNotSought {
 		return in.findEnd(db)
 	}
+	if in.Own.HasMasterSlots && in.Seen.Initialized && in.Seen.SystemID == followed.Status.SystemID {
+		return in.dropMasterSlots()
+	}
 	step.WentBack = in.wentBack(followed) // so that its data is kept
 	step.CopyAsked = in.CopyAsked || in.Own.CopyAsked
 	if oneSystem && !step.WentBack && !step.CopyAsked {

@@ -174,8 +174,9 @@ var situations = []situation{
 	}},
 	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Seen.Slots = nil }},
 	{"other slots", func(in *Input, _ *cluster.DB) {
-		in.Seen.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "left", Leftover: true}, {Name: "used", Leftover: true, Active: true}}
+		in.Seen.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true}}
 	}},
+	{"slots of a master", func(in *Input, _ *cluster.DB) { in.Own.HasMasterSlots = true }},
 	{"own slot asked for", func(_ *Input, db *cluster.DB) {
 		db.Spec.Followers, db.Spec.AdditionalReplicationSlots = append(db.Spec.Followers, db.UID), []string{"more"}
 	}},

@@ -11,6 +11,7 @@ import (
 //	Done, Idle, Wait, Refuse           there is nothing to do now
 //	InitNew, Adopt, Restore, Resync    give the db its data
 //	FindEnd                            find out where the data ends
+//	DropMasterSlots                    drop users' slots of a former master
 //	Start, Stop, Restart, Crash, Promote  change what runs
 //	Reload, ChangeSlots                change how it runs
 //	Note, Record                       tell what was done
@@ -131,6 +132,9 @@ type (
 		Reason
 		Create, Drop []string
 	}
+	// DropMasterSlots drops the slots that users created while the data was a master's. If the
+	// instance runs, there are none, which is only recorded.
+	DropMasterSlots struct{ Reason }
 )
 
 // Steps that tell what was done, or belong to a switchover.

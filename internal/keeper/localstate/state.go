@@ -16,19 +16,20 @@ import (
 // State is everything that survives the process. What its maps and slices hold is never
 // changed, only replaced.
 type State struct {
-	Keeper     Keeper
-	Identity   Identity
-	DB         decide.DBState
-	Promotion  Promotion
-	Followed   Followed
-	UserAccess UserAccess
-	Rejoin     Rejoin
-	Origin     Origin
-	Restored   Restored
-	Reached    Reached
-	Accepted   map[string]string // the users' parameters that PostgreSQL last took
-	HBA        decide.HBALines
-	Untried    Untried
+	Keeper      Keeper
+	Identity    Identity
+	DB          decide.DBState
+	Promotion   Promotion
+	Followed    Followed
+	UserAccess  UserAccess
+	Rejoin      Rejoin
+	Origin      Origin
+	Restored    Restored
+	Reached     Reached
+	Accepted    map[string]string // the users' parameters that PostgreSQL last took
+	HBA         decide.HBALines
+	Untried     Untried
+	MasterSlots MasterSlots
 }
 
 // file is a part of the state that has a file of its own.
@@ -44,7 +45,8 @@ func (s *State) files() []file {
 	return []file{
 		{"keeperstate", &s.Keeper}, {"identitystate", &s.Identity}, {"promotionstate", &s.Promotion}, {"followedstate", &s.Followed},
 		{"doorstate", &s.UserAccess}, {"rejoinstate", &s.Rejoin}, {"restorestate", &s.Restored}, {"originstate", &s.Origin},
-		{"acceptedstate", &s.Accepted}, {"hbastate", &s.HBA}, {"untriedstate", &s.Untried}, {"reachedstate", &s.Reached}, {"dbstate", &s.DB},
+		{"acceptedstate", &s.Accepted}, {"hbastate", &s.HBA}, {"untriedstate", &s.Untried}, {"reachedstate", &s.Reached},
+		{"slotstate", &s.MasterSlots}, {"dbstate", &s.DB},
 	}
 }
 
@@ -193,6 +195,26 @@ type Origin struct {
 	// Before lists the clusters before that one, oldest first. An operator gives up
 	// data for a new cluster once: not again after a return to the old one.
 	Before []string `json:"before,omitempty"`
+}
+
+// MasterSlots records that the replication slots in the data directory are from its time as
+// master (doc/protocol.md, "A former master's replication slots").
+type MasterSlots struct {
+	Present bool `json:"present,omitempty"`
+	// DB is what State.DB.UID was then. The record is void under any other: a keeper of 0.17 may
+	// have replaced the data since.
+	DB string `json:"db,omitempty"`
+}
+
+// HasMasterSlots reports whether State.MasterSlots applies to the present data.
+func (s State) HasMasterSlots() bool { return s.MasterSlots.Present && s.MasterSlots.DB == s.DB.UID }
+
+// RecordMasterSlots sets State.MasterSlots if the run shows that the data is or was a master's.
+// standbySignal is whether the data directory has that file before the run.
+func (s *State) RecordMasterSlots(run decide.Run, standbySignal bool) {
+	if run.OfMasterData(standbySignal) {
+		s.MasterSlots = MasterSlots{Present: true, DB: s.DB.UID}
+	}
 }
 
 // Restored is how far the restore of a db's backup has come.

@@ -255,3 +255,6 @@ func (i *Instance) DropSlot(ctx context.Context, name string) error {
 		return nil
 	})
 }
+
+// RemoveUserSlots finds none: simulated users create no slots.
+func (i *Instance) RemoveUserSlots(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
