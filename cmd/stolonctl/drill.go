@@ -61,6 +61,7 @@ func (c *ctl) drill() *cobra.Command {
 				return fmt.Errorf("drill not started: %w", err)
 			}
 			fmt.Fprintf(c.stdout, "This command creates the table %s in the database of --connect and writes rows to it. Then %s, so all clients are disconnected and wait for a moment. At the end it drops the table.\n", drill.Table, what)
+			c.printLosses(c.stdout, st, to, inventoryTimeout)
 			if !yes && c.interactive() {
 				if ok, err := c.confirm(); err != nil || !ok {
 					return err

@@ -42,6 +42,7 @@ stolonctl drill --kill --connect "host=db.example port=5432 user=app dbname=app"
 stolonctl reload keeper1`,
 	"resume": "stolonctl resume",
 	"switchover": `stolonctl switchover
+stolonctl switchover --dry-run
 stolonctl switchover --to keeper1 --yes
 stolonctl switchover --at 03:00`,
 	"history": `stolonctl history

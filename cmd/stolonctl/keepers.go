@@ -108,6 +108,11 @@ func (c *ctl) failkeeper() *cobra.Command {
 			return nil, false, err
 		}
 		k, failover := c.keeperNow(st, uid)
+		movesMaster := k != nil && k.Role == report.Master && failover.Successor != ""
+		// Scripts for 0.17 expect no standard output, and no message at all from a cluster of 0.17.
+		if movesMaster && !dryRun && !k.Gone() && c.takesInventory(st, uid) {
+			c.printLosses(c.stderr, st, "", urgentInventoryTimeout)
+		}
 		if !dryRun && (yes || !c.interactive()) {
 			if k != nil && k.Role == report.Master && failover.Successor == "" {
 				text := "WARNING: " + cluster.Printable(ifFailed(*k, failover))
@@ -120,6 +125,9 @@ func (c *ctl) failkeeper() *cobra.Command {
 				return nil, false, fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 			}
 			fmt.Fprintln(c.stdout, cluster.Printable(ifFailed(*k, failover)))
+			if movesMaster {
+				c.previewLosses(st, "")
+			}
 			return nil, false, nil
 		}
 		if k == nil || k.Role != report.Master {

@@ -44,7 +44,8 @@ func (c *ctl) restart() *cobra.Command {
 				fmt.Fprintln(c.stderr, "no PostgreSQL needs a restart")
 				return nil
 			}
-			if last := plan[len(plan)-1]; last.HandOver {
+			last := plan[len(plan)-1] // the master, if it is restarted
+			if last.HandOver {
 				if err := c.checkLeader(st); err != nil {
 					return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
 						last.Keeper, err)
@@ -57,7 +58,13 @@ func (c *ctl) restart() *cobra.Command {
 				fmt.Fprintf(c.stdout, "%s: %s\n", step.Keeper, step.Costs)
 			}
 			if dryRun {
+				if last.HandOver {
+					c.previewLosses(st, "")
+				}
 				return nil
+			}
+			if last.HandOver {
+				c.printLosses(c.stdout, st, "", inventoryTimeout)
 			}
 			if !yes && c.interactive() {
 				if ok, err := c.confirm(); err != nil || !ok {

@@ -11,7 +11,7 @@ import (
 )
 
 // schedule stores a switchover for a later time. The sentinels carry it out without this command.
-func (c *ctl) schedule(st *store.Client, at, to string, yes bool) error {
+func (c *ctl) schedule(st *store.Client, at, to string, yes, dryRun bool) error {
 	when, err := parseTime(at, c.now())
 	if err != nil {
 		return err
@@ -28,6 +28,12 @@ func (c *ctl) schedule(st *store.Client, at, to string, yes bool) error {
 		return errors.New("not scheduled: no sentinel is leading, or its version doesn't support this; start or upgrade the sentinels")
 	}
 	what := fmt.Sprintf("the master moves from keeper %s to %s at %s", from, namedTarget(to), when.Format("2006-01-02 15:04 MST"))
+	if dryRun {
+		fmt.Fprintf(c.stdout, "would be scheduled: %s\n", what)
+		c.previewLosses(st, to)
+		return nil
+	}
+	c.printLosses(c.stdout, st, to, inventoryTimeout)
 	if !yes {
 		fmt.Fprintf(c.stderr, "In %s %s; clients are disconnected and wait for a moment.\n", report.Ago(when.Sub(c.now())), what)
 		if ok, err := c.confirm(); err != nil || !ok {

@@ -20,7 +20,7 @@ func TestASwitchoverIsScheduled(t *testing.T) {
 		b.fails("keeper keeper1 already has the master (--to)", "", "switchover", "--at=3099-01-01T03:00:00Z", "--to=keeper1", "--yes")
 		b.fails("no switchover is scheduled (--cancel)", "", "switchover", "--cancel")
 		want := "scheduled: the master moves from keeper keeper1 to keeper keeper0 at 3099-01-01 03:00 UTC\n"
-		if out := b.ok("", "switchover", "--at=3099-01-01T03:00:00Z", "--to=keeper0", "--yes"); out != want {
+		if out := b.ok("", "switchover", "--at=3099-01-01T03:00:00Z", "--to=keeper0", "--yes"); !strings.HasSuffix(out, want) {
 			t.Errorf("switchover --at printed %q", out)
 		}
 		st, err := b.store.State(t.Context())

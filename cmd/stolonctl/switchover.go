@@ -26,7 +26,7 @@ const withdrawnLimit = 15 * time.Second
 func (c *ctl) switchover() *cobra.Command {
 	var to, at string
 	var timeout time.Duration
-	var yes, force, cancel bool
+	var yes, force, cancel, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "switchover",
 		Short: "move the master to another keeper without losing a commit",
@@ -37,12 +37,14 @@ func (c *ctl) switchover() *cobra.Command {
 			switch {
 			case cancel && (at != "" || to != ""):
 				return errors.New("--cancel can't be combined with --at or --to: only one switchover can be scheduled")
+			case cancel && dryRun:
+				return errors.New("--cancel can't be combined with --dry-run")
 			case cancel:
 				return c.unschedule(st)
 			case at != "" && force:
 				return errors.New("--force can't be combined with --at")
 			case at != "":
-				return c.schedule(st, at, to, yes)
+				return c.schedule(st, at, to, yes, dryRun)
 			}
 			if err := c.refuseIfPaused(st); err != nil {
 				return err
@@ -51,8 +53,19 @@ func (c *ctl) switchover() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := c.checkSwitchover(st); err != nil {
+				return err
+			}
+			what := fmt.Sprintf("The master moves from keeper %s to %s; clients are disconnected and wait for a moment.",
+				from, namedTarget(to))
+			if dryRun {
+				fmt.Fprintln(c.stdout, what)
+				c.previewLosses(st, to)
+				return nil
+			}
+			c.printLosses(c.stdout, st, to, inventoryTimeout)
 			if !yes {
-				fmt.Fprintf(c.stderr, "The master moves from keeper %s to %s; clients are disconnected and wait for a moment.\n", from, namedTarget(to))
+				fmt.Fprintln(c.stderr, what)
 				if ok, err := c.confirm(); err != nil || !ok {
 					return err
 				}
@@ -65,9 +78,17 @@ func (c *ctl) switchover() *cobra.Command {
 	cmd.Flags().StringVar(&at, "at", "", "schedule the switchover for this time, such as 03:00 or \"2026-12-24 03:00\"; it begins within 10 minutes of it, or not at all")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the scheduled switchover")
 	cmd.Flags().DurationVar(&timeout, "timeout", 60*time.Second, "how long the preparation may take, during which clients are served")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	cmd.Flags().BoolVar(&force, "force", false, "switch over even if a proxy is silent or of 0.17; its clients then wait until it reads the store again")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
+}
+
+// checkSwitchover returns an error if no sentinel would serve a request for a switchover.
+func (c *ctl) checkSwitchover(st *store.Client) error {
+	ctx, cancel := c.request()
+	defer cancel()
+	return st.CanSwitchOver(ctx)
 }
 
 // switchoverRequest returns the request, and the keeper that has the master now.

@@ -43,6 +43,8 @@ const (
 	Copying Feature = "reinit"
 	// ArchiveLedger is announced by a keeper that records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
+	// TakingInventory is of a keeper that answers an InventoryRequest.
+	TakingInventory Feature = "inventory"
 	// Scheduling is of a sentinel that begins a ScheduledSwitchover.
 	Scheduling Feature = "schedule"
 )
@@ -133,6 +135,10 @@ type KeeperInfo struct {
 	Crashed string `json:"crashed,omitempty"`
 	// Checked answers a ParametersRequest, for as long as that is there; nil for none.
 	Checked *ParametersAnswer `json:"checked,omitempty"`
+	// Inventory answers an InventoryRequest, for as long as that is there; nil for none.
+	Inventory *Inventory `json:"inventory,omitempty"`
+	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
+	SyncedSlots []string `json:"syncedSlots,omitempty"`
 	// Lifeline, unless nil, tells who holds it that process 1 of the keeper's container has
 	// exited, and PostgreSQL with it (doc/protocol.md S3). It has the name BootUUID.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`

@@ -115,6 +115,8 @@ type Handover struct {
 	Stopped  bool    `json:"stopped,omitempty"`  // pg_control says so, at Position
 	Position wal.LSN `json:"position,omitempty"`
 	Failed   string  `json:"failed,omitempty"` // why it could not be stopped
+	// Inventory is that of the instance shortly before it was stopped; nil if none was taken.
+	Inventory *Inventory `json:"inventory,omitempty"`
 }
 
 // Stops reports whether the master's instance shall be down in this phase.

@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/timelines"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -368,6 +369,7 @@ func (c *converger) slots(ctx context.Context) []decide.Slot {
 		c.log.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
 	}
+	c.updateShared(func(s *shared) { s.syncedSlots = postgresql.SyncedSlots(slots) })
 	out := []decide.Slot{}
 	for _, s := range slots {
 		out = append(out, decide.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced})

@@ -566,3 +566,5 @@ func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
 	})
 	return removed, nil
 }
+
+func (f *fake) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }

@@ -3,6 +3,7 @@ package keeper
 import (
 	"context"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/provision"
@@ -36,6 +37,9 @@ type Observed interface {
 	// Fixed returns the parameters that the running instance takes only when it
 	// starts, in lower case.
 	Fixed(ctx context.Context) ([]string, error)
+	// Inventory lists what the running instance has that is not replicated, with the names of at
+	// most maxNames unlogged relations.
+	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 }
 
 // Operated is an instance for the one who changes it: one goroutine calls it at a time.

@@ -46,9 +46,10 @@ type Keeper struct {
 	dataDirectory string
 	// unclaimed reports that the data directory is new, and that its uid may be another
 	// keeper's. It is read and changed before any goroutine is started.
-	unclaimed bool
-	quit      func() // ends Run; it is set there
-	wakeCheck clock.Alarm
+	unclaimed     bool
+	quit          func() // ends Run; it is set there
+	wakeCheck     clock.Alarm
+	wakeInventory clock.Alarm
 }
 
 // New checks the options and loads the local state.
@@ -73,6 +74,7 @@ func New(o Options) (*Keeper, error) {
 			opts: o, uid: cmp.Or(l.Keeper.UID, o.UID), saved: saved, vitals: newVitals(o.Health), wakeConverge: clock.NewAlarm(), news: clock.NewAlarm(),
 		},
 		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "", wakeCheck: clock.NewAlarm(),
+		wakeInventory: clock.NewAlarm(),
 	}
 	if k.uid == "" {
 		k.uid = o.NewUID()
@@ -102,7 +104,7 @@ func (k *Keeper) makeParts(l localstate.State) error {
 	o, saved, published := k.opts, k.saved, clock.NewAlarm()
 	k.reader = clusterview.New(clusterview.Options{
 		Transitions: k.Transitions, Store: o.Store, KeeperUID: k.uid, ClusterUID: l.Keeper.ClusterUID, BootUUID: o.BootUUID, Timeout: o.StoreTimeout, Seen: k.clusterSeen,
-		ToldToQuit: func() { k.quit() }, CheckAsked: k.wakeCheck.Ring,
+		ToldToQuit: func() { k.quit() }, CheckAsked: k.wakeCheck.Ring, InventoryAsked: k.wakeInventory.Ring,
 	})
 	k.publisher = publish.New(publish.Options{
 		Transitions: k.Transitions, Cluster: k.reader, Store: o.Store, Timeout: o.StoreTimeout, UID: k.uid, BootUUID: o.BootUUID, NewUID: o.NewUID,
@@ -171,6 +173,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(work)
 	g.Go(func() error { k.reader.Run(gctx); return nil })
 	g.Go(func() error { k.checkLoop(gctx); return nil })
+	g.Go(func() error { k.inventoryLoop(gctx); return nil })
 	g.Go(func() error { k.converger.loop(gctx); return nil })
 	g.Go(func() error { k.observer.Run(gctx); return nil })
 	g.Go(func() error { k.publisher.Run(gctx); return nil })

@@ -82,6 +82,8 @@ type shared struct {
 	events       []cluster.HistoryEntry    // the last ones; never changed, only replaced
 	checkup      *cluster.Checkup          // the last one; nil before the first
 	checked      *cluster.ParametersAnswer // the last one; nil before the first
+	inventory    *cluster.Inventory        // the last one that was requested; nil before the first
+	syncedSlots  []string                  // see cluster.KeeperInfo; never changed, only replaced
 	// cancelStep ends a long step that the cluster data no longer wants: when
 	// it isn't stepFor any more.
 	cancelStep context.CancelFunc

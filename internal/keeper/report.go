@@ -31,11 +31,11 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 		PostgresBinaryVersion: cluster.BinaryVersion{Maj: major, Min: minor},
 		PostgresState:         k.postgresState(s),
 		CanBeMaster:           &canMaster, CanBeSynchronousReplica: &canSync, Zone: k.opts.Zone, Priority: k.opts.Priority,
-		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger},
+		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory},
 		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Leaving: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: problems, ProblemCodes: problemCodes, DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
 		Suspect: s.Suspect, Handover: handover, Doing: s.doing(), DoingSince: s.waitingSince, Copy: s.copying, Paused: s.heeded, Restarted: s.restartedFor, Reloaded: s.reloadedFor, Crashed: s.crashedFor,
 		Program: k.opts.Program, Checkup: s.checkup, Checked: s.answerToAsked(), Events: s.events, Lifeline: k.opts.Lifeline,
-		Archive: k.archiver.Status(),
+		Archive: k.archiver.Status(), Inventory: s.requestedInventory(), SyncedSlots: s.syncedSlots,
 	}, s.Report.Began
 }
 

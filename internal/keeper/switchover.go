@@ -37,6 +37,7 @@ func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switch
 	if err := c.opts.Instance.Checkpoint(ctx, true); err != nil {
 		return err
 	}
+	inventory := c.takeInventory(ctx, preparedInventoryTimeout, maxRecordedNames)
 	// While clients write, the end of a record that is known to be flushed may be of
 	// before the checkpoint. A later one is known in a moment.
 	sctx, cancel := context.WithTimeout(ctx, recordLimit)
@@ -49,7 +50,7 @@ func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switch
 	if ctx.Err() != nil || end == 0 {
 		return fmt.Errorf("postgres does not tell where its checkpoint is: %w", err)
 	}
-	h := cluster.Handover{Attempt: st.Attempt, Prepared: true, Position: end}
+	h := cluster.Handover{Attempt: st.Attempt, Prepared: true, Position: end, Inventory: inventory}
 	c.updateShared(func(s *shared) { s.handover = h })
 	return c.publisher.Publish(ctx)
 }
@@ -59,11 +60,17 @@ func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switch
 // (doc/protocol.md K13).
 func (c *converger) stopForSwitchover(ctx context.Context, st *cluster.Switchover) error {
 	h := cluster.Handover{Attempt: st.Attempt, Prepared: true}
+	if prepared := c.snapshot().handover; prepared.Attempt == st.Attempt {
+		h.Inventory = prepared.Inventory
+	}
 	c.updateShared(func(s *shared) { s.downtime, s.handover = "switchover", h })
 	defer c.updateShared(func(s *shared) { s.downtime = "" })
 	if err := c.publisher.Publish(ctx); err != nil {
 		c.updateShared(func(s *shared) { s.handover = cluster.Handover{} })
 		return fmt.Errorf("not handing over, the cluster could not be told: %w", err)
+	}
+	if h.Inventory == nil { // the switchover of a failed keeper has no preparation
+		h.Inventory = c.takeInventory(ctx, unpreparedInventoryTimeout, maxRecordedNames)
 	}
 	c.log.Info("stopping postgres for a switchover", zap.String("target", st.Target))
 	c.applied.shutsDown, c.applied.tookDown = true, true

@@ -38,6 +38,8 @@ type session struct {
 	requireAuth string
 	// dataDir is that of the instance here; "" for another one.
 	dataDir string
+	// databases are tried one after the other.
+	databases []string
 	// timeout ends each of its statements.
 	timeout time.Duration
 
@@ -121,6 +123,7 @@ func newSession(host, port, user string, passwords func() []string, timeout time
 	return &session{
 		turn:      make(chan struct{}, 1),
 		passwords: passwords,
+		databases: databases,
 		timeout:   timeout,
 		server: pq.Config{
 			Host:               host,

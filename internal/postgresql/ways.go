@@ -47,7 +47,7 @@ func (s *session) connectAny(ctx context.Context) error {
 	}
 	var first error
 	for _, host := range hosts {
-		for _, database := range databases {
+		for _, database := range s.databases {
 			server := s.server
 			server.Host, server.Database = host, database
 			err := s.login(ctx, server)

@@ -27,6 +27,8 @@ type MasterChange struct {
 	// NotShutDown says why a master that an operator failed did not shut down normally; nil
 	// if it did, or if it was not told to.
 	NotShutDown *cluster.HistoryEntry
+	// Unreplicated lists the replication slots and unlogged tables that a switchover lost; nil for none.
+	Unreplicated *cluster.HistoryEntry
 	// GivenUp says why a switchover failed that was under way; nil if there was none.
 	GivenUp *cluster.HistoryEntry
 	Planned bool // a switchover, not a failover
@@ -50,6 +52,8 @@ func MasterChanges(h cluster.History) []MasterChange {
 			now.Begun = e
 		case e.What == decide.FailkeeperAsked:
 			now.Asked = e
+		case e.What == decide.UnreplicatedLost:
+			now.Unreplicated = e
 		case e.What == decide.NotShutDown:
 			now.NotShutDown = e
 		case e.What == decide.SwitchoverNotDone:

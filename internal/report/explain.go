@@ -131,6 +131,9 @@ func took(d time.Duration, known bool) string {
 func (c MasterChange) loss(old string) string {
 	a := c.Elected.Account
 	switch {
+	case c.Unreplicated != nil:
+		return fmt.Sprintf("Only what PostgreSQL doesn't replicate, because %s was shut down normally: %s.",
+			old, c.Unreplicated.Why)
 	case c.Planned, a != nil && a.Complete:
 		return fmt.Sprintf("Nothing. %s was shut down normally, and %s had received everything before it was elected.", old, c.Elected.Keeper)
 	case a == nil:

@@ -29,6 +29,7 @@ func TestOnlyRequestsToTheLeaderDependOnIt(t *testing.T) {
 		"reload":     {ask: requestOf((*store.Client).RequestReload)},
 		"quit":       {ask: requestOf((*store.Client).RequestQuit)},
 		"parameters": {ask: requestOf((*store.Client).RequestParameters)},
+		"inventory":  {ask: requestOf((*store.Client).RequestInventory)},
 		"switchover": {ask: requestOf((*store.Client).RequestSwitchover), needsLeader: true},
 		"crash":      {ask: requestOf((*store.Client).RequestCrash), needsLeader: true},
 		"reinit":     {ask: requestOf((*store.Client).RequestReinit), needsLeader: true},

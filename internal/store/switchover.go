@@ -28,6 +28,8 @@ var (
 	ErrQuit = errors.New("another keeper is being stopped; try again in a moment")
 	// ErrParameters reports that another command asks about parameters.
 	ErrParameters = errors.New("another command is asking about parameters; try again in a moment")
+	// ErrInventory reports that another command asks for an inventory.
+	ErrInventory = errors.New("another command is listing them; try again in a moment")
 	// ErrReinit reports that another copy is asked for.
 	ErrReinit = errors.New("another reinit is asked for; try again in a moment")
 	// ErrOldLeader reports that the leading sentinel is of 0.17, which ignores all requests.
@@ -77,6 +79,14 @@ func (c *Client) RequestQuit(ctx context.Context, req cluster.QuitRequest) (kept
 // does. Otherwise it is like RequestRestart.
 func (c *Client) RequestParameters(ctx context.Context, req cluster.ParametersRequest) (kept context.Context, withdraw func() error, err error) {
 	return c.ask(ctx, cluster.ExtParameters, req, ErrParameters, anyLeader)
+}
+
+// RequestInventory asks all keepers for an inventory. It reports ErrInventory when another command
+// does. Otherwise it is like RequestRestart.
+func (c *Client) RequestInventory(ctx context.Context, req cluster.InventoryRequest) (
+	kept context.Context, withdraw func() error, err error,
+) {
+	return c.ask(ctx, cluster.ExtInventory, req, ErrInventory, anyLeader)
 }
 
 // RequestReinit asks the leading sentinel to have a standby's data copied again. It reports

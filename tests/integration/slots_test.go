@@ -3,6 +3,8 @@
 package integration
 
 import (
+	"database/sql"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -105,7 +107,9 @@ func testLogicalSlots(t *testing.T, v variant) {
 	// A synchronised slot survives a switchover, also on the former master.
 	mark := next.Mark()
 	c.AwaitHealthy(time.Minute, keepers)
-	c.Ctl("switchover", "--yes")
+	if out := c.Ctl("switchover", "--yes"); strings.Contains(out, "replication slots") {
+		t.Errorf("the switchover lists a synchronised slot as lost:\n%s", out)
+	}
 	c.AwaitHealthy(time.Minute, keepers)
 	if got := next.SQL().Query(userSlots); got != "app" || next.Logged(mark, "slot of the former master dropped") {
 		t.Errorf("%s has the slots %q after a switchover, want its synchronised slot untouched", next.UID, got)
@@ -188,4 +192,55 @@ func TestAFormerMasterDropsItsSlots(t *testing.T) {
 	wantSlots(second, "")
 	wantSlots(first, "backup")
 	wantSlots(bystander, "backup")
+}
+
+// Each command that moves the master names the slots and unlogged tables that this loses, in any
+// database, and so does the history.
+func TestPlannedChangesListTheirLosses(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	master, standbys := c.Roles()
+	if out := c.Ctl("switchover", "--dry-run"); !strings.Contains(out, "No replication slot or unlogged table") {
+		t.Errorf("switchover --dry-run with nothing to lose:\n%s", out)
+	}
+
+	master.SQL().Query(`create database "my app"`)
+	app, err := sql.Open("postgres", master.SQL().ConnInfo()+" dbname='my app'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = app.ExecContext(t.Context(), "create unlogged table cache (id serial); create table orders (id serial)")
+	if err := errors.Join(err, app.Close()); err != nil {
+		t.Fatal(err)
+	}
+	master.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+	const table = `sequences: "my app".public.cache`
+	wantLosses := func(slot string, args ...string) {
+		t.Helper()
+		stdout, stderr, code := c.RunCtl("", args...)
+		out := strings.Join(strings.Fields(stdout+stderr), " ")
+		listed := strings.Contains(out, "replication slots: "+slot) && strings.Contains(out, table)
+		if code != 0 || !listed || strings.Contains(out, "orders") || strings.Contains(out, "cache_id_seq") {
+			t.Errorf("stolonctl %v: exit code %d, want 0 and the slot %s and one table:\n%s", args, code, slot, out)
+		}
+	}
+	c.AwaitCaughtUp(soon, master, standbys...)
+	awaitStatus(t, c, soon, "a successor", func(s status) bool { return s.Failover.Successor != "" })
+	wantLosses("backup", "switchover", "--dry-run")
+	wantLosses("backup", "switchover", "--dry-run", "--at", "03:00")
+	wantLosses("backup", "failkeeper", "--dry-run", master.UID)
+	wantLosses("backup", "restart", "--dry-run", master.UID)
+	if now, _ := c.Roles(); now != master {
+		t.Fatalf("a dry run moved the master to %s", now.UID)
+	}
+
+	wantLosses("backup", "switchover", "--yes")
+	wantLosses("backup", "history", "--explain", "1")
+
+	c.AwaitHealthy(2*soon, 2)
+	awaitStatus(t, c, soon, "a successor", func(s status) bool { return s.Failover.Successor != "" })
+	standbys[0].SQL().Query("select pg_create_physical_replication_slot('archive', true)")
+	c.Ctl("failkeeper", standbys[0].UID)
+	c.AwaitMaster(soon, master)
+	c.AwaitHistory(soon, "replication slots: archive")
 }

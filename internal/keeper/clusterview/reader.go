@@ -117,6 +117,8 @@ type Options struct {
 	// ToldToQuit is called when an operator wants this process to end, and CheckAsked when
 	// one asks about parameters.
 	ToldToQuit, CheckAsked func()
+	// InventoryAsked is called when there is a new cluster.InventoryRequest.
+	InventoryAsked func()
 }
 
 // New returns a Reader that has seen nothing yet.

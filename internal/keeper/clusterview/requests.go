@@ -12,13 +12,14 @@ import (
 
 // Requests is what operators ask of keepers, as last seen.
 type Requests struct {
-	revision int64 // of the store when it held them
-	pause    cluster.Pause
-	Restart  cluster.InstanceRequest
-	Reload   cluster.InstanceRequest
-	Crash    cluster.InstanceRequest
-	quit     cluster.QuitRequest
-	Check    cluster.ParametersRequest
+	revision  int64 // of the store when it held them
+	pause     cluster.Pause
+	Restart   cluster.InstanceRequest
+	Reload    cluster.InstanceRequest
+	Crash     cluster.InstanceRequest
+	quit      cluster.QuitRequest
+	Check     cluster.ParametersRequest
+	Inventory cluster.InventoryRequest
 }
 
 // PauseID returns the ID of the pause of this keeper's cluster, "" for none.
@@ -70,6 +71,8 @@ func (r *Reader) takeRequests(snap store.Snapshot, reset bool) {
 			_ = json.Unmarshal(kv.Value, &next.quit)
 		case r.store.ExtKey(cluster.ExtParameters):
 			_ = json.Unmarshal(kv.Value, &next.Check)
+		case r.store.ExtKey(cluster.ExtInventory):
+			_ = json.Unmarshal(kv.Value, &next.Inventory)
 		}
 	}
 	r.mu.Lock()
@@ -86,6 +89,9 @@ func (r *Reader) takeRequests(snap store.Snapshot, reset bool) {
 	}
 	if next.Check.ID != "" && next.Check.ID != before.Requests.Check.ID {
 		r.opts.CheckAsked()
+	}
+	if next.Inventory.ID != "" && next.Inventory.ID != before.Requests.Inventory.ID {
+		r.opts.InventoryAsked()
 	}
 	switch {
 	case now.PauseID() == before.PauseID() && next.Restart == before.Requests.Restart && next.Reload == before.Requests.Reload && next.Crash == before.Requests.Crash:

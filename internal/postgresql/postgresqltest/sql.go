@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -258,3 +259,6 @@ func (i *Instance) DropSlot(ctx context.Context, name string) error {
 
 // RemoveUserSlots finds none: simulated users create no slots.
 func (i *Instance) RemoveUserSlots(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
+
+// Inventory is empty: simulated users have neither slots nor unlogged tables.
+func (i *Instance) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }

@@ -32,6 +32,10 @@ const (
 	SwitchoverBegins     = "switchover begins"
 	SwitchoverNotDone    = "switchover not done"
 
+	// UnreplicatedLost precedes the election of a switchover that loses replication slots or the
+	// contents of unlogged tables.
+	UnreplicatedLost = "lost with the old master"
+
 	// NotShutDown is that a master that an operator failed did not shut down normally, and
 	// was replaced without that.
 	NotShutDown = "the failed master did not shut down in order"

@@ -401,6 +401,12 @@ func (p *pass) takeOver(master, target *cluster.DB, st *cluster.Switchover) bool
 	if p.settings.SynchronousReplication && !master.Spec.SynchronousReplication {
 		return false
 	}
+	if h.Inventory != nil {
+		if losses := h.Inventory.Losses(p.mem.keepers[target.Spec.KeeperUID].info.SyncedSlots); len(losses) > 0 {
+			why := strings.Join(losses, "; ")
+			p.addEvent(Warn, UnreplicatedLost, Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
+		}
+	}
 	p.elect(target, master, fmt.Sprintf("the old master was shut down at %s", st.Position))
 	p.elected.PreviousDown = true
 	p.restAfterRequest(master, st)
