@@ -173,6 +173,7 @@ func TestTheMasterBeforeReturnsForOneThatNeverServed(t *testing.T) {
 	c.AwaitSynchronous(soon)
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
+	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	c.AwaitCaughtUp(soon, first, standbys...)
 	for _, k := range standbys { // whichever is elected is never promoted, because its recovery never ends
 		if pids := k.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
@@ -199,6 +200,7 @@ func TestTheMasterBeforeReturnsForOneThatNeverServed(t *testing.T) {
 	c.AwaitMaster(2*soon, first)
 	c.AwaitRoute(soon, first)
 	c.Proxies[0].SQL().AwaitQuery(soon, "insert into rows values (2) returning id", "2")
+	first.SQL().AwaitQuery(soon, userSlots, "backup")
 }
 
 // Both of two keepers die, one after the other, and the first one returns. Its data lacks what
