@@ -43,7 +43,9 @@ func (c *ctl) previewLosses(st *store.Client, target string) {
 
 // inventories asks the keepers of the master and of the target for their inventories. If the
 // master's is missing, its Incomplete says why.
-func (c *ctl) inventories(st *store.Client, target string, timeout time.Duration) (master, successor cluster.Inventory) {
+func (c *ctl) inventories(st *store.Client, target string, timeout time.Duration) (
+	master, successor cluster.Inventory,
+) {
 	p, err := c.lookNow(st)
 	if err != nil {
 		return cluster.Inventory{Incomplete: err.Error()}, successor
