@@ -13,6 +13,8 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -385,6 +387,21 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 		_, err := kubernetes.Open(config)
 		wantMessage(t, err, want)
 	}
+}
+
+func TestOpenAcceptsAnOIDCUser(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	config := `{"current-context": "c", "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:1"}}],
+		"contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+		"users": [{"name": "u", "user": {"auth-provider":
+			{"name": "oidc", "config": {"idp-issuer-url": "https://127.0.0.1:2", "client-id": "kubectl"}}}}]}`
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	access := kubernetes.Access{Kubeconfig: file}
+	b := must(kubernetes.Open(kubernetes.Config{Access: access, Cluster: "t", Timeout: time.Second}))(t)
+	wantErr(t, "Close", b.Close(), nil)
 }
 
 func TestAnotherServerIsNoEmptyStore(t *testing.T) {
