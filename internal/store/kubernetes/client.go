@@ -265,6 +265,8 @@ func (c *client) explain(r request, err error) error {
 		advice = fmt.Sprintf("; a Role in namespace %q must allow %q on %q", c.namespace, r.verb, r.resource)
 	case status.code == http.StatusNotFound && status.Details.Kind == "namespaces":
 		advice = "; check --kube-namespace, or the namespace in the kubeconfig"
+	case status.code == http.StatusUnprocessableEntity && strings.Contains(status.Message, "Too long"):
+		advice = "; remove the fields and annotations that aren't stolon's, or shorten the cluster spec"
 	}
 	return fmt.Errorf("kubernetes: %s: %w%s", r, err, advice)
 }

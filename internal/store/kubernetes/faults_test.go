@@ -290,7 +290,7 @@ func sizeLimits(t *testing.T, n *namespace) {
 	_, _ = rand.Read(random) // it never fails
 	for key, value := range map[string][]byte{clusterData: []byte(strings.Repeat("x", 256<<10)), "t/k": random} {
 		_, err := b.Commit(t.Context(), nil, []store.Op{{Key: "t/other"}, {Key: key, Value: value}})
-		wantMessage(t, err, "stolon-cluster-t", "Too long")
+		wantMessage(t, err, "stolon-cluster-t", "Too long", "shorten the cluster spec")
 		if kvs := list(t, b); errors.Is(err, store.ErrConflict) || len(kvs) != 1 || string(kvs[0].Value) != "1" {
 			t.Errorf("too large a value of %s: error %.100v, and %d keys", key, err, len(kvs))
 		}
