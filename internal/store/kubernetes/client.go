@@ -104,8 +104,7 @@ func testFailed(err error) bool {
 }
 
 // do sends a request and decodes the answer into out. Within the timeout it tries again after a
-// failure that may be transient. Each attempt gets half of the remaining time, because a dead
-// connection never answers, and the next attempt opens another.
+// failure that may be transient. An attempt is hedged after half of the remaining time.
 //
 // lost reports that an attempt may have been executed although it failed (doc/protocol.md C7).
 func (c *client) do(ctx context.Context, r request, out any) (lost bool, err error) {
@@ -116,7 +115,8 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 
 	var cause error
 	for ctx.Err() == nil {
-		err := c.attempt(ctx, max(time.Until(deadline)/2, c.timeout/10), r, out)
+		hedged, err := c.attempt(ctx, max(time.Until(deadline)/2, c.timeout/10), r, out)
+		lost = lost || hedged
 		if err == nil {
 			return lost, nil
 		}
@@ -146,19 +146,57 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 	return lost, c.timeoutError(r, time.Since(start), cause)
 }
 
-func (c *client) attempt(ctx context.Context, limit time.Duration, r request, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// An answer is the body of a successful response, or why there is none.
+type answer struct {
+	body []byte
+	err  error
+}
+
+func (a answer) decode(out any) error {
+	if a.err != nil {
+		return a.err
+	}
+	return json.Unmarshal(a.body, out)
+}
+
+// attempt sends a request. If there is no answer after delay, it sends the request again over a
+// new connection, and reports that as hedged: both may be executed. The first answer counts. So a
+// dead connection costs only the delay, and a slow API server still has all of the time.
+func (c *client) attempt(ctx context.Context, delay time.Duration, r request, out any) (hedged bool, _ error) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	body, err := c.send(ctx, r)
-	if err != nil {
-		return err
+
+	first := make(chan answer, 1)
+	requests.Go(func() { first <- c.receive(ctx, r) })
+	select {
+	case a := <-first:
+		return false, a.decode(out)
+	case <-time.After(delay):
 	}
-	defer body.Close()
-	answer, err := io.ReadAll(body)
-	if err != nil {
-		return err
+
+	utilnet.CloseIdleConnectionsFor(c.http.Transport)
+	second := make(chan answer, 1)
+	requests.Go(func() { second <- c.receive(ctx, r) })
+	select {
+	case a := <-first:
+		return true, a.decode(out)
+	case a := <-second:
+		c.disconnect()
+		return true, a.decode(out)
 	}
-	return json.Unmarshal(answer, out)
+}
+
+// receive sends a request once, and reads the whole answer.
+func (c *client) receive(ctx context.Context, r request) answer {
+	stream, err := c.send(ctx, r)
+	if err != nil {
+		return answer{err: err}
+	}
+	defer stream.Close()
+	body, err := io.ReadAll(stream)
+	return answer{body: body, err: err}
 }
 
 // send sends a request once. It returns the body of a successful answer, or a *statusError.

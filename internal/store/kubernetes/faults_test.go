@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"stolon/internal/clock"
 	"stolon/internal/store"
 	"stolon/internal/store/kubernetes"
 	"stolon/internal/store/kubernetes/fakeapi"
@@ -77,6 +78,22 @@ func survivesTransientFailures(t *testing.T, n *namespace) {
 		}
 	}))
 	put(t, n.open(), "t/k", "1")
+	wantValue(t, b, "t/k", "1")
+}
+
+// waitsForASlowServer has an API server that queues each request for more than half of the timeout.
+func waitsForASlowServer(t *testing.T, n *namespace) {
+	const timeout = 10 * time.Second
+	var slow atomic.Bool
+	b := n.open(withTimeout(timeout), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if slow.Load() && !clock.Sleep(r.Context(), timeout/2+100*time.Millisecond) {
+			return
+		}
+		next.ServeHTTP(w, r)
+	}))
+	revision := put(t, b, "t/k", "1")
+	slow.Store(true)
+	wantErr(t, "Commit", putIf(t, b, "t/k", revision), nil)
 	wantValue(t, b, "t/k", "1")
 }
 

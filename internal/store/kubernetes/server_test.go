@@ -134,6 +134,7 @@ var cases = map[string]func(*testing.T, *namespace){
 	"infos of 0.17 are watched":            watchesLegacyInfos,
 
 	"transient failures are retried":          survivesTransientFailures,
+	"a slow server has the whole timeout":     waitsForASlowServer,
 	"a lost answer is no conflict":            lostAnswerIsNoConflict,
 	"a watch survives compaction and silence": watchSurvivesBrokenStreams,
 	"an outage expires no lease":              outageExpiresNothing,
