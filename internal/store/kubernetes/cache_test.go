@@ -51,3 +51,18 @@ func TestCacheOrdersAnswersAndEvents(t *testing.T) {
 		}
 	}
 }
+
+func TestALeaseWithoutIDOwnsNoKeys(t *testing.T) {
+	o := configMap("a", 10)
+	o.Metadata.Annotations = map[string]string{clusterDataAnnotation: "{}"}
+	o.Data = map[string]string{leasePrefix: "1"} // as after an edit by hand
+	s := emptySnapshot(0).next(o, "lock", time.Second)
+
+	expiry := &txn{patch: patch{base: o}, snapshot: s, lockName: "lock"}
+	for id := range s.leases {
+		expiry.endLease(id)
+	}
+	if len(expiry.writes) > 0 {
+		t.Errorf("the expiry of all leases writes %+v, want nothing", expiry.writes)
+	}
+}

@@ -69,7 +69,7 @@ func (s *snapshot) next(o *object, lockName string, now time.Duration) *snapshot
 	}
 
 	for field := range o.Data {
-		if id, ok := strings.CutPrefix(field, leasePrefix); ok {
+		if id, ok := strings.CutPrefix(field, leasePrefix); ok && id != "" { // "" would own all other keys
 			n.leases[id] = s.leases[id].next(o.Data[field], now)
 		}
 		escaped, isRecord := strings.CutPrefix(field, recordPrefix)
