@@ -37,12 +37,13 @@ const (
 // object has the fields of a ConfigMap or a pod that this package reads.
 type object struct {
 	Metadata struct {
-		Name            string
-		UID             string // "" if the object doesn't exist
-		ResourceVersion string
-		Labels          map[string]string
-		Annotations     map[string]string
-		ManagedFields   []struct{}
+		Name              string
+		CreationTimestamp time.Time
+		UID               string // "" if the object doesn't exist
+		ResourceVersion   string
+		Labels            map[string]string
+		Annotations       map[string]string
+		ManagedFields     []struct{}
 	}
 	Data   map[string]string
 	Status struct{ Phase string }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -62,8 +63,10 @@ type podLister struct {
 	cluster string
 	ownPod  string
 
-	listing *semaphore.Weighted // keeps an older list from replacing a newer one
-	listed  atomic.Int64        // when the last successful list was sent, by the cache's clock
+	listing *semaphore.Weighted    // keeps an older list from replacing a newer one, and guards seen
+	seen    map[string]observation // the infos of the last list, by name
+	listed  atomic.Int64           // when the last successful list was sent, by the cache's clock
+	found   atomic.Bool            // that list had an info of 0.17, even an expired one: its proxy may resume
 }
 
 func newPodLister(api *client, cache *cache, cluster, ownPod string) *podLister {
@@ -74,23 +77,21 @@ func newPodLister(api *client, cache *cache, cluster, ownPod string) *podLister 
 // sends no request. That delays only the discovery of a process, and a proxy forwards no client
 // before a sentinel has discovered and enabled it.
 func (l *podLister) refresh(ctx context.Context) (*snapshot, error) {
-	s, _ := l.cache.latest()
 	listed := time.Duration(l.listed.Load())
 	recent := listed != 0 && l.cache.clock()-listed < 2*discoveryInterval
-	if recent && len(s.podInfos) == 0 {
-		return s, nil
+	if !recent || l.found.Load() {
+		if err := l.fetch(ctx); err != nil {
+			return nil, err
+		}
 	}
-	if err := l.fetch(ctx); err != nil {
-		return nil, err
-	}
-	s, _ = l.cache.latest()
+	s, _ := l.cache.latest()
 	return s, nil
 }
 
 func (l *podLister) poll(ctx context.Context) {
 	for {
 		interval := discoveryInterval
-		if s, _ := l.cache.latest(); len(s.podInfos) > 0 {
+		if l.found.Load() {
 			interval = legacyInterval
 		}
 		if !clock.Sleep(ctx, interval) {
@@ -114,25 +115,53 @@ func (l *podLister) fetch(ctx context.Context) error {
 	if _, err := l.api.do(ctx, request{verb: "list", resource: "pods", query: query}, &pods); err != nil {
 		return err
 	}
-	l.cache.setPodInfos(legacyInfos(pods.Items, l.ownPod))
+	infos := legacyInfos(pods.Items, l.ownPod)
+	l.found.Store(len(infos) > 0)
+	l.cache.setPodInfos(l.unexpired(infos))
 	l.listed.Store(int64(sent))
 	return nil
 }
 
+// unexpired returns the infos without those of proxies that have been unchanged for the TTL that
+// 0.17 gives them in etcd. A pod may outlive its process for days, as on a node that is down, and
+// every failover would wait for a proxy that has a key (doc/protocol.md S4).
+func (l *podLister) unexpired(infos map[string][]byte) map[string][]byte {
+	now := l.cache.clock()
+	seen := map[string]observation{}
+	current := map[string][]byte{}
+	for name, value := range infos {
+		seen[name] = l.seen[name].next(string(value), now)
+		var info infoFields
+		expires := strings.HasPrefix(name, infoDirectory("proxy")) && json.Unmarshal(value, &info) == nil
+		if !expires || now-seen[name].since <= max(2*info.ProxyTimeout, store.MinTTL) {
+			current[name] = value
+		}
+	}
+	l.seen = seen
+	return current
+}
+
 // legacyInfos returns the infos of 0.17 in the pods, by name. It leaves out those of processes
-// that have ended: in a terminated pod, or in the pod of this process.
+// that have ended: in a terminated pod, in the pod of this process, or in a pod whose keeper has
+// moved to a newer one.
 func legacyInfos(pods []object, ownPod string) map[string][]byte {
+	byAge := func(a, b object) int { return a.Metadata.CreationTimestamp.Compare(b.Metadata.CreationTimestamp) }
 	infos := map[string][]byte{}
-	for _, pod := range pods {
+	for _, pod := range slices.SortedStableFunc(slices.Values(pods), byAge) {
 		component, labelled := strings.CutPrefix(pod.Metadata.Labels["component"], "stolon-")
 		directory := infoDirectory(component)
 		terminated := pod.Status.Phase == "Succeeded" || pod.Status.Phase == "Failed"
-		if !labelled || directory == "" || terminated || pod.Metadata.Name == ownPod {
+		if !labelled || directory == "" || terminated {
 			continue
 		}
 		value := []byte(pod.Metadata.Annotations[statusAnnotation])
 		var info infoFields
-		if json.Unmarshal(value, &info) == nil && info.UID != "" && len(info.Features) == 0 {
+		if json.Unmarshal(value, &info) != nil || info.UID == "" {
+			continue
+		}
+
+		delete(infos, directory+info.UID)
+		if len(info.Features) == 0 && pod.Metadata.Name != ownPod {
 			infos[directory+info.UID] = value
 		}
 	}
