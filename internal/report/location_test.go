@@ -71,3 +71,18 @@ func TestNoStepUsesTheToolsOfAnotherSupervisor(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForPodsWithoutWritesAssumesNoEtcd(t *testing.T) {
+	s := newScene()
+	s.supervise("keeper0", cluster.Supervisor{Kind: cluster.Pod, Name: "db-0", Namespace: "shop"})
+	s.fullFor(32 * time.Second)
+
+	problems := Of(s.In).Problems
+	if len(problems) == 0 || problems[0].Code != NoWrites {
+		t.Fatalf("problems = %+v, want %s", problems, NoWrites)
+	}
+	want := "kubectl -n shop logs -l component=stolon-keeper --tail 200"
+	if got := problems[0].Next[0].Command; got != want {
+		t.Errorf("command = %q, want %q", got, want)
+	}
+}

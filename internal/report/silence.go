@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"stolon/internal/cluster"
 )
 
 // silence reports whether no process has written to the store for longer than its interval, and
@@ -70,6 +72,10 @@ func (r *reader) beforeAllHaveWritten() (Condition, string, Failover) {
 }
 
 func noWrites(since time.Duration, keepers Location) Problem {
+	cause := Step{"see whether etcd is out of space", "etcdctl alarm list"}
+	if keepers.supervisor.Kind == cluster.Pod { // the store is probably a ConfigMap
+		cause = keepers.ShowLog("see whether the store refuses their writes, and why")
+	}
 	return Problem{NoWrites, fmt.Sprintf("No process has written to the store for %s. Either the store accepts no writes, or all processes are down or can't reach it.", Ago(since)),
-		[]Step{{"see whether etcd is out of space", "etcdctl alarm list"}, keepers.inspectAll()}}
+		[]Step{cause, keepers.inspectAll()}}
 }
