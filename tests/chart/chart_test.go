@@ -111,6 +111,15 @@ func TestValuesTakeEffect(t *testing.T) {
 			absent: []string{"runAsUser", "fsGroup:"},
 		},
 		{
+			name: "extraEnv replaces a variable of the chart",
+			values: "keeper.extraEnv[0].name=STKEEPER_LIFELINE_ADDRESS keeper.extraEnv[0].value=off " +
+				"keeper.extraEnv[1].name=STKEEPER_LOG_LEVEL keeper.extraEnv[1].value=debug " +
+				"sentinel.extraEnv[0].name=STSENTINEL_LIFELINE_ADDRESS sentinel.extraEnv[0].value=off " +
+				"proxy.extraEnv[0].name=STPROXY_LIFELINE_ADDRESS proxy.extraEnv[0].value=off",
+			present: []string{`value: "off"`, "STKEEPER_LOG_LEVEL", "STKEEPER_DATA_DIR", "STPROXY_KUBE_RESOURCE_KIND"},
+			absent:  []string{":7000"},
+		},
+		{
 			name:   "one keeper",
 			values: "keeper.replicas=1 initialClusterSpec.synchronousReplication=false",
 			absent: []string{`"synchronousReplication": true`},
@@ -150,6 +159,8 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"clusterName=Prod_1":        "clusterName",
 
 		"initialClusterSpec.pgParameters.max_connections=200": "max_connections",
+		"initialClusterSpec.minSynchronousStandbys=3":         "keeper.replicas",
+		"auth.replicationUser=postgres":                       "auth.replicationUser",
 	} {
 		out, err := helm(t, withValues(values, "template", "db", chart)...)
 		if err == nil {

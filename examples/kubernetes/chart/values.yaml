@@ -16,6 +16,7 @@ initialClusterSpec:
 
 store:
   # kubernetes (a ConfigMap of this namespace) or etcdv3.
+  # An upgrade doesn't move the state: never change the backend or the prefix of a cluster that has data.
   backend: kubernetes
   etcd:
     # For example ["https://etcd-0.etcd:2379", "https://etcd-1.etcd:2379", "https://etcd-2.etcd:2379"].
@@ -58,6 +59,7 @@ keeper:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   # Any other flag can be set by its environment variable, such as STKEEPER_LOG_LEVEL.
+  # A variable that the chart sets too is replaced.
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []

@@ -177,6 +177,28 @@ lifecycle:
 {{- end }}
 {{- end }}
 
+{{/*
+The variables in "env", which is YAML, together with the list "extra". A variable of both takes its place in "env",
+because server-side apply refuses a name that appears twice.
+*/}}
+{{- define "stolon.withExtraEnv" -}}
+{{- if .extra }}
+{{- $names := list }}
+{{- $variables := dict }}
+{{- range concat (fromYamlArray .env) .extra }}
+{{- $names = append $names .name }}
+{{- $_ := set $variables .name . }}
+{{- end }}
+{{- $merged := list }}
+{{- range uniq $names }}
+{{- $merged = append $merged (get $variables .) }}
+{{- end }}
+{{- toYaml $merged }}
+{{- else }}
+{{- .env }}
+{{- end }}
+{{- end }}
+
 {{/* The sources of the volume with the credentials for etcd; empty if there are none. Takes the root. */}}
 {{- define "stolon.storeSecrets" -}}
 {{- if eq .Values.store.backend "etcdv3" }}

@@ -1,6 +1,32 @@
+{{- define "stolon.keeperEnv" -}}
+{{ include "stolon.env" (dict "root" . "component" "keeper") }}
+# The locale of a new cluster. Its sort order is the same in every version of the image.
+- {name: LANG, value: C.UTF-8}
+- {name: STKEEPER_DATA_DIR, value: /stolon-data}
+- {name: STKEEPER_SWITCHOVER_ON_STOP, value: "true"}
+- {name: STKEEPER_PG_LISTEN_ADDRESS, value: $(POD_IP)}
+- {name: STKEEPER_PG_SU_USERNAME, value: {{ .Values.auth.superuser | quote }}}
+- {name: STKEEPER_PG_SU_AUTH_METHOD, value: scram-sha-256}
+- {name: STKEEPER_PG_SU_PASSWORDFILE, value: /etc/stolon/passwords/superuser}
+- {name: STKEEPER_PG_REPL_USERNAME, value: {{ .Values.auth.replicationUser | quote }}}
+- {name: STKEEPER_PG_REPL_AUTH_METHOD, value: scram-sha-256}
+- {name: STKEEPER_PG_REPL_PASSWORDFILE, value: /etc/stolon/passwords/replication}
+{{- if .Values.tls.secretName }}
+- {name: STKEEPER_PG_SSLMODE, value: {{ .Values.tls.keeperSSLMode }}}
+{{- if eq .Values.tls.keeperSSLMode "verify-ca" }}
+- {name: STKEEPER_PG_SSLROOTCERT, value: /etc/stolon/tls/ca.crt}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- $keeper := dict "root" . "component" "keeper" -}}
 {{- if gt (len .Release.Name) 45 }}
 {{- fail "the name of the release is longer than 45 characters, too long for the labels of a StatefulSet" }}
+{{- end }}
+{{- $auth := .Values.auth }}
+{{- $generatesTwo := and (not $auth.existingSecret) (ne $auth.superuserPasswordKey $auth.replicationPasswordKey) }}
+{{- if and $generatesTwo (eq $auth.superuser $auth.replicationUser) }}
+{{- fail "auth.replicationUser is the superuser, who can't have two passwords: name another user, or give auth.replicationPasswordKey the value of auth.superuserPasswordKey" }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -30,27 +56,8 @@ spec:
           command: [bash, -c, 'exec stolon-keeper --uid "keeper${POD_NAME##*-}"']
           {{- include "stolon.daemonContainer" $keeper | nindent 10 }}
           env:
-            {{- include "stolon.env" $keeper | nindent 12 }}
-            # The locale of a new cluster. Its sort order is the same in every version of the image.
-            - {name: LANG, value: C.UTF-8}
-            - {name: STKEEPER_DATA_DIR, value: /stolon-data}
-            - {name: STKEEPER_SWITCHOVER_ON_STOP, value: "true"}
-            - {name: STKEEPER_PG_LISTEN_ADDRESS, value: $(POD_IP)}
-            - {name: STKEEPER_PG_SU_USERNAME, value: {{ .Values.auth.superuser | quote }}}
-            - {name: STKEEPER_PG_SU_AUTH_METHOD, value: scram-sha-256}
-            - {name: STKEEPER_PG_SU_PASSWORDFILE, value: /etc/stolon/passwords/superuser}
-            - {name: STKEEPER_PG_REPL_USERNAME, value: {{ .Values.auth.replicationUser | quote }}}
-            - {name: STKEEPER_PG_REPL_AUTH_METHOD, value: scram-sha-256}
-            - {name: STKEEPER_PG_REPL_PASSWORDFILE, value: /etc/stolon/passwords/replication}
-            {{- if .Values.tls.secretName }}
-            - {name: STKEEPER_PG_SSLMODE, value: {{ .Values.tls.keeperSSLMode }}}
-            {{- if eq .Values.tls.keeperSSLMode "verify-ca" }}
-            - {name: STKEEPER_PG_SSLROOTCERT, value: /etc/stolon/tls/ca.crt}
-            {{- end }}
-            {{- end }}
-            {{- with .Values.keeper.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- $env := include "stolon.keeperEnv" . }}
+            {{- include "stolon.withExtraEnv" (dict "env" $env "extra" .Values.keeper.extraEnv) | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /stolon-data}
             - {name: tmp, mountPath: /tmp}

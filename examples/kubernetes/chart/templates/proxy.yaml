@@ -23,10 +23,8 @@ spec:
           command: [stolon-proxy, --listen-address=0.0.0.0]
           {{- include "stolon.daemonContainer" $proxy | nindent 10 }}
           env:
-            {{- include "stolon.env" $proxy | nindent 12 }}
-            {{- with .Values.proxy.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- $env := include "stolon.env" $proxy }}
+            {{- include "stolon.withExtraEnv" (dict "env" $env "extra" .Values.proxy.extraEnv) | nindent 12 }}
           {{- with include "stolon.storeVolumeMount" . }}
           volumeMounts:
             {{- . | nindent 12 }}

@@ -1,8 +1,9 @@
 {{- $sentinel := dict "root" . "component" "sentinel" -}}
 {{- $spec := deepCopy .Values.initialClusterSpec -}}
-{{- $needsStandby := and $spec.synchronousReplication (ne (toString $spec.minSynchronousStandbys) "0") -}}
-{{- if and $needsStandby (eq (int .Values.keeper.replicas) 1) }}
-{{- fail "keeper.replicas is 1, so no commit would ever be acknowledged: add keepers, or set initialClusterSpec.synchronousReplication to false" }}
+{{- $keepers := int .Values.keeper.replicas -}}
+{{- $standbys := int (dig "minSynchronousStandbys" 1 $spec) -}}
+{{- if and $spec.synchronousReplication (gt $keepers 0) (le $keepers $standbys) }}
+{{- fail (printf "keeper.replicas is %d, so no commit would ever be acknowledged: use at least %d, or set initialClusterSpec.synchronousReplication to false" $keepers (add1 $standbys)) }}
 {{- end }}
 {{- if .Values.tls.secretName }}
 {{- $spec = mergeOverwrite (include "stolon.tlsSpec" . | fromJson) $spec }}
@@ -42,10 +43,8 @@ spec:
           command: [stolon-sentinel, --initial-cluster-spec=/etc/stolon/spec/cluster-spec.json]
           {{- include "stolon.daemonContainer" $sentinel | nindent 10 }}
           env:
-            {{- include "stolon.env" $sentinel | nindent 12 }}
-            {{- with .Values.sentinel.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- $env := include "stolon.env" $sentinel }}
+            {{- include "stolon.withExtraEnv" (dict "env" $env "extra" .Values.sentinel.extraEnv) | nindent 12 }}
           volumeMounts:
             - {name: spec, mountPath: /etc/stolon/spec, readOnly: true}
             {{- with include "stolon.storeVolumeMount" . }}
