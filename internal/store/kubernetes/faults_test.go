@@ -150,7 +150,13 @@ func outageExpiresNothing(t *testing.T, n *namespace) {
 		}
 		next.ServeHTTP(w, r)
 	}))
-	putUnder(t, b, grant(t, b, ttl), "t/k")
+	eventually(t, "the key is written within the short timeout", func() bool {
+		l, err := b.Grant(t.Context(), ttl)
+		if err == nil {
+			_, err = b.Commit(t.Context(), nil, []store.Op{{Key: "t/k", Lease: l}})
+		}
+		return err == nil
+	})
 	down.Store(true)
 	for end := time.Now().Add(ttl + time.Second); time.Now().Before(end); {
 		_, err := b.Get(t.Context(), "t/k")
