@@ -69,11 +69,13 @@ func inserts(t *harness.Script, servers []harness.Server) {
 	if _, err := os.Stat(pgbench); err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"-n", "-c", "8", "-T", "3600", "-f", script, servers[0].ConnInfo()}
+	s := servers[0]
+	args := []string{"-n", "-c", "8", "-T", "3600", "-f", script, "-h", s.Host, "-p", s.Port, "-U", s.User, "postgres"}
 	group.Go(func() {
 		for clock.Sleep(ctx, 10*time.Millisecond) {
-			// It ends with an error at each failover.
-			_ = exec.CommandContext(ctx, pgbench, args...).Run()
+			cmd := exec.CommandContext(ctx, pgbench, args...)
+			cmd.Env = append(os.Environ(), "PGPASSWORD="+s.Password)
+			_ = cmd.Run() // it ends with an error at each failover
 		}
 	})
 }
