@@ -42,7 +42,7 @@ func (c Clocks) of(kind report.Kind) map[string]time.Duration {
 	return out
 }
 
-// Store describes etcd or Consul.
+// Store describes the store.
 type Store struct {
 	Etcd    bool
 	Members []Member // empty if unknown

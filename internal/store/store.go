@@ -1,6 +1,6 @@
 // Package store is the one door to the key-value store in which the processes
-// of a cluster meet. Backend is what a store must be able to do, in words that
-// etcd and Consul share; each lives in a package of its own below this one and
+// of a cluster meet. Backend is what a store must be able to do, in terms that
+// all backends share; each lives in a package of its own below this one and
 // passes store/storetest. Client (client.go) puts the keys and JSON of a
 // stolon cluster on top of it. Nothing here decides anything.
 package store
