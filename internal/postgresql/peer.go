@@ -40,8 +40,7 @@ func (i *Instance) InspectPeer(ctx context.Context, peer Source) (PeerState, err
 			return err
 		}
 		return c.QueryRowContext(ctx, `
-			select exists (select 1 from pg_stat_get_activity(null) where backend_type = 'startup'
-					and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
+			select exists (select 1 from pg_stat_get_activity(null) where `+startupAwaitsWAL+`),
 				pg_last_wal_receive_lsn()::text, pg_last_wal_replay_lsn()::text`).Scan(&awaitsWAL, &received, &replayed)
 	})
 	if err != nil {

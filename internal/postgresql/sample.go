@@ -76,14 +76,17 @@ type state struct {
 	commitWait     float64 // seconds
 }
 
+// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL.
+const startupAwaitsWAL = `backend_type = 'startup'
+	and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')`
+
 func queryState(ctx context.Context, c asker) (state, error) {
 	rows, err := queryRows(ctx, c, `
 		select pg_is_in_recovery(),
 			(select system_identifier::text from pg_control_system()),
 			(select bytes_per_wal_segment from pg_control_init()),
 			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
-			exists (select 1 from pg_stat_activity where backend_type = 'startup'
-				and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
+			exists (select 1 from pg_stat_activity where `+startupAwaitsWAL+`),
 			case when not pg_is_in_recovery() then pg_current_wal_insert_lsn()::text end,
 			case when not pg_is_in_recovery() then pg_current_wal_flush_lsn()::text end,
 			case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_flush_lsn()) end,

@@ -40,10 +40,5 @@ func (i *Instance) authenticate(ctx context.Context, from Source, replication bo
 	if replication {
 		return i.ServesWAL(ctx, from)
 	}
-	server, err := i.sessionAt(from)
-	if err != nil {
-		return err
-	}
-	defer server.disconnect()
-	return i.ask(ctx, server, func(context.Context, *sql.Conn) error { return nil })
+	return i.askPeer(ctx, from, func(context.Context, *sql.Conn) error { return nil })
 }

@@ -115,15 +115,18 @@ func (p Policy) next(now phase, kind byte, body []byte) (phase, error) {
 	after := awaitingOK
 	switch request := binary.BigEndian.Uint32(body); {
 	case now == awaitingRequest && request == requestOK:
-		after, err = awaitingReady, p.check(none)
+		after = awaitingReady
+		err = p.check(none)
 	case now == awaitingRequest && request == requestCleartext:
 		err = p.check(cleartext)
 	case now == awaitingRequest && request == requestMD5:
 		err = p.check(md5)
 	case now == awaitingRequest && request == requestSASL:
-		after, err = awaitingSCRAMContinue, p.check(scram)
+		after = awaitingSCRAMContinue
+		err = p.check(scram)
 	case now == awaitingSCRAMContinue && request == requestSASLContinue:
-		after, err = awaitingSCRAMFinal, checkIterations(body[4:])
+		after = awaitingSCRAMFinal
+		err = checkIterations(body[4:])
 	case now == awaitingSCRAMFinal && request == requestSASLFinal:
 	case now == awaitingOK && request == requestOK:
 		after = awaitingReady
