@@ -33,14 +33,17 @@ func newArchiver(p *parts) *archive.Archiver {
 }
 
 // preserveWAL spools the unarchived WAL before each step that may recycle, rewind or delete it
-// (doc/protocol.md K18). InitNew and Restore set the old data aside for good.
+// (doc/protocol.md K18). InitNew and Restore set the old data aside, with its WAL.
 func (c *converger) preserveWAL(ctx context.Context, step decide.Step) error {
+	var resync bool
 	switch step.(type) {
-	case decide.Start, decide.FindEnd, decide.Resync:
-		_, starts := step.(decide.Start)
-		return c.runLongStep(ctx, func(ctx context.Context) error { return c.archiver.Preserve(ctx, !starts) })
+	case decide.Start:
+	case decide.FindEnd, decide.Resync:
+		resync = true
+	default:
+		return nil
 	}
-	return nil
+	return c.runLongStep(ctx, func(ctx context.Context) error { return c.archiver.Preserve(ctx, resync) })
 }
 
 // holdArchive empties the archive_command of a standby that is about to be promoted. If it fails before it has

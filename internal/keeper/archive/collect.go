@@ -80,6 +80,7 @@ func (s State) keepSize() uint64 {
 	return decide.KeepSize(cmp.Or(s.parameter("wal_keep_size"), conf.DefaultKeepSize))
 }
 
+// collectStopped spools the files of a stopped instance. The caller holds a.collecting.
 func (a *Archiver) collectStopped(ctx context.Context, s State) error {
 	if !s.ownsData() {
 		return nil
@@ -101,8 +102,11 @@ func (a *Archiver) collectStopped(ctx context.Context, s State) error {
 	return a.apply(ctx, s, listing, ledger, decide.WhileStopped(listing.Directory, ledger, stopped))
 }
 
+// collectRunning spools the files of an instance that has a Sample, and returns the pause before the next pass.
+// The caller holds a.collecting.
 func (a *Archiver) collectRunning(ctx context.Context, s State) (pause time.Duration, err error) {
-	if !s.ownsData() || s.Sample.Primary && !s.isMaster() {
+	replacedPrimary := s.Sample.Primary && !s.isMaster()
+	if !s.ownsData() || replacedPrimary {
 		return interval, nil
 	}
 	listing, err := a.opts.WAL.List()

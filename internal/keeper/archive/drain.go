@@ -28,15 +28,20 @@ var (
 // drainer archives spooled files, one at a time. One goroutine uses it.
 type drainer struct {
 	*Archiver
+	retryState
+
+	ambiguous    map[uint64]bool // by timeline
+	ambiguousFor string          // the master under which that was read
+}
+
+// retryState is what a drainer remembers of failed attempts. It is reset when no file is due.
+type retryState struct {
 	// failed has the files whose last attempt has failed. The others go first, so that a file which the archive
 	// refuses blocks no other.
 	failed  map[string]bool
 	failure error // of the last attempt
 	backoff time.Duration
-	retryAt time.Duration
-
-	ambiguous    map[uint64]bool // by timeline
-	ambiguousFor string          // the master under which that was read
+	retryAt time.Duration // by Transitions.Clock
 }
 
 // drain archives files until none is due or an attempt fails.
@@ -52,7 +57,7 @@ func (d *drainer) drain(ctx context.Context) error {
 			return err
 		}
 		if len(due) == 0 {
-			*d = drainer{Archiver: d.Archiver, ambiguous: d.ambiguous, ambiguousFor: d.ambiguousFor}
+			d.retryState = retryState{}
 		}
 		d.updateStatus(func(status *cluster.ArchiveStatus) {
 			status.Spooled = len(due)
@@ -86,6 +91,7 @@ func (d *drainer) drain(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// fail records a failed attempt, and schedules the next one.
 func (d *drainer) fail(err error) {
 	d.failure = err
 	d.backoff = min(max(2*d.backoff, interval), maxBackoff)
@@ -144,15 +150,17 @@ func (d *drainer) survivor(ctx context.Context, s State, spooled []decide.Spoole
 	if master == nil {
 		return decide.Survivor{}, nil
 	}
+	isPrimary := s.Sample != nil && s.Sample.Primary
+	onMasterTimeline := s.Sample != nil && s.Sample.TimelineID == master.Status.TimelineID
 	survivor := decide.Survivor{
 		Branch:   wal.Branch{Timeline: master.Status.TimelineID, Position: master.Status.XLogPos},
 		DB:       master.UID,
-		Local:    s.isMaster() && s.Sample != nil && s.Sample.Primary && s.Sample.TimelineID == master.Status.TimelineID,
+		Local:    s.isMaster() && isPrimary && onMasterTimeline,
 		External: s.isStandbyCluster(),
 	}
 	history := master.Status.TimelinesHistory // only its last lines
-	if m := s.Sample; m != nil && m.TimelineID == survivor.Timeline && s.source() == master.UID {
-		history = m.History
+	if onMasterTimeline && s.source() == master.UID {
+		history = s.Sample.History
 	}
 	for _, h := range history {
 		survivor.History = append(survivor.History, wal.HistoryEntry{Timeline: h.TimelineID, SwitchPoint: h.SwitchPoint})
@@ -211,7 +219,8 @@ func (d *drainer) claim(ctx context.Context, s State, due []decide.Spooled) (f d
 			}
 		}
 		i := slices.IndexFunc(untried, func(f decide.Spooled) bool { return !taken[f.Name] && !l.Has(f.File) })
-		if ok = i >= 0; !ok {
+		ok = i >= 0
+		if !ok {
 			return l
 		}
 		f = untried[i]

@@ -113,6 +113,7 @@ func (r *recorder) checkMaster(ctx context.Context, s State) error {
 	return r.ledger.update(ctx, s, deactivate)
 }
 
+// deactivate returns l such that it expects no further files.
 func deactivate(l decide.Ledger) decide.Ledger {
 	l.Since = decide.Point{}
 	return l

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -85,17 +86,13 @@ func (s spool) list() ([]decide.Spooled, error) {
 		return nil
 	})
 
-	var spooled []decide.Spooled
-	for _, f := range found {
-		spooled = append(spooled, f)
-	}
-	slices.SortFunc(spooled, func(a, b decide.Spooled) int {
+	spooled := slices.SortedFunc(maps.Values(found), func(a, b decide.Spooled) int {
 		return cmp.Or(cmp.Compare(a.End, b.End), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Source, b.Source))
 	})
 	return spooled, err
 }
 
-// add has put create the file at the path that it is given, and makes that durable.
+// add calls put to create the file at the given path, and makes the result durable.
 func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) error) error {
 	source := filepath.Dir(s.path(f))
 	_, sourceErr := os.Stat(filepath.Join(source, statusName))
