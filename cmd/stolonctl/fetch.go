@@ -125,7 +125,7 @@ type daemonClient struct {
 
 // newDaemonClient returns a client that is configured by configFile, which has the format of
 // promtool's --http.config.file; "" is no TLS and no credentials. The client uses HTTPS if the
-// file has a tls_config, and never falls back to HTTP, which would expose the password.
+// file has any setting below tls_config, and never falls back to HTTP, which would expose the password.
 func newDaemonClient(configFile string) (*daemonClient, error) {
 	conf := &config.HTTPClientConfig{}
 	if configFile != "" {

@@ -43,7 +43,7 @@ const (
 	Copying Feature = "reinit"
 	// ArchiveLedger is announced by a keeper that records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
-	// TakingInventory is of a keeper that answers an InventoryRequest.
+	// TakingInventory is announced by a keeper that answers an InventoryRequest.
 	TakingInventory Feature = "inventory"
 	// Scheduling is of a sentinel that begins a ScheduledSwitchover.
 	Scheduling Feature = "schedule"

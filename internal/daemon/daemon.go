@@ -28,7 +28,7 @@ func Program(metrics string) cluster.Program {
 		Machine:    lifeline.Machine(),
 		Host:       lifeline.Host(),
 		Metrics:    metrics,
-		Supervisor: currentSurroundings().supervisor(),
+		Supervisor: currentProcess().supervisor(),
 	}
 }
 

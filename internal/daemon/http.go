@@ -69,7 +69,8 @@ func ServeMetrics(
 		g.Go(func() error {
 			defer port.Close() // web.Serve leaves it open if the file has become invalid
 			logger := slog.New(slog.NewTextHandler(errorLog, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			return web.Serve(port, newServer(ctx, mux, errorLog), &web.FlagConfig{WebConfigFile: &o.WebConfigFile}, logger)
+			flags := &web.FlagConfig{WebConfigFile: &o.WebConfigFile}
+			return web.Serve(port, newServer(ctx, mux, errorLog), flags, logger)
 		})
 		if local != nil {
 			checks := http.NewServeMux()

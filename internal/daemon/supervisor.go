@@ -12,16 +12,16 @@ import (
 	"stolon/internal/cluster"
 )
 
-// surroundings is what a process can find out about how it was started.
-type surroundings struct {
+// process describes how a process was started.
+type process struct {
 	root      fs.FS
 	getenv    func(string) string
 	program   string // the base name of the executable
 	pid, ppid int
 }
 
-func currentSurroundings() surroundings {
-	return surroundings{
+func currentProcess() process {
+	return process{
 		root:    os.DirFS("/"),
 		getenv:  os.Getenv,
 		program: path.Base(os.Args[0]),
@@ -35,19 +35,19 @@ var dockerContainerID = regexp.MustCompile(`/containers/([0-9a-f]{12})[0-9a-f]{5
 
 // supervisor returns what supervises the process. Merely running inside a service, container or pod
 // doesn't count, as a shell there may have started it: restarting those would not restart the process.
-func (s surroundings) supervisor() cluster.Supervisor {
-	if unit := s.systemdUnit(); unit != "" {
+func (p process) supervisor() cluster.Supervisor {
+	if unit := p.systemdUnit(); unit != "" {
 		return cluster.Supervisor{Kind: cluster.Systemd, Name: unit}
 	}
 
 	// Process 1 may also be RunFirst, an init or a shell, with the program in its arguments.
-	isMain := s.pid == 1 || s.ppid == 1 && strings.Contains(s.read("proc/1/cmdline"), s.program)
-	podName := s.getenv("POD_NAME")
-	if s.getenv("KUBERNETES_SERVICE_HOST") != "" && (isMain || podName != "") {
+	isMain := p.pid == 1 || p.ppid == 1 && strings.Contains(p.read("proc/1/cmdline"), p.program)
+	podName := p.getenv("POD_NAME")
+	if p.getenv("KUBERNETES_SERVICE_HOST") != "" && (isMain || podName != "") {
 		return cluster.Supervisor{
 			Kind:      cluster.Pod,
-			Name:      cmp.Or(podName, s.read("proc/sys/kernel/hostname")),
-			Namespace: cmp.Or(s.getenv("POD_NAMESPACE"), s.read("run/secrets/kubernetes.io/serviceaccount/namespace")),
+			Name:      cmp.Or(podName, p.read("proc/sys/kernel/hostname")),
+			Namespace: cmp.Or(p.getenv("POD_NAMESPACE"), p.read("run/secrets/kubernetes.io/serviceaccount/namespace")),
 		}
 	}
 	if !isMain {
@@ -55,18 +55,18 @@ func (s surroundings) supervisor() cluster.Supervisor {
 	}
 
 	container := cluster.Supervisor{Kind: cluster.Container}
-	if match := dockerContainerID.FindStringSubmatch(s.read("proc/self/mountinfo")); match != nil {
+	if match := dockerContainerID.FindStringSubmatch(p.read("proc/self/mountinfo")); match != nil {
 		container.Name = match[1]
 	}
 	return container
 }
 
 // systemdUnit returns the name of the system service that exists to run the process, "" if there is none.
-func (s surroundings) systemdUnit() string {
+func (p process) systemdUnit() string {
 	// systemd before 248 doesn't set the variable, and a wrapper script has another pid.
-	executed := s.getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(s.pid)
+	executed := p.getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(p.pid)
 
-	for line := range strings.Lines(s.read("proc/self/cgroup")) {
+	for line := range strings.Lines(p.read("proc/self/cgroup")) {
 		unit, isService := strings.CutSuffix(path.Base(strings.TrimSpace(line)), ".service")
 		ofUser := strings.Contains(line, "/user@")
 		if isService && !ofUser && (executed || strings.Contains(unit, "stolon")) {
@@ -77,7 +77,7 @@ func (s surroundings) systemdUnit() string {
 }
 
 // read returns the content of a file without surrounding space, "" if it can't be read.
-func (s surroundings) read(name string) string {
-	content, _ := fs.ReadFile(s.root, name) // most of these files exist only under one supervisor
+func (p process) read(name string) string {
+	content, _ := fs.ReadFile(p.root, name) // most of these files exist only under one supervisor
 	return strings.TrimSpace(string(content))
 }

@@ -78,7 +78,7 @@ func TestSupervisorIsWhatWouldRestartTheProcess(t *testing.T) {
 		}
 		getenv := func(name string) string { return test.env[name] }
 
-		s := surroundings{root: root, getenv: getenv, program: "stolon-keeper", pid: test.pid, ppid: test.ppid}
+		s := process{root: root, getenv: getenv, program: "stolon-keeper", pid: test.pid, ppid: test.ppid}
 		if got := s.supervisor(); got != test.want {
 			t.Errorf("%s: supervisor = %+v, want %+v", test.name, got, test.want)
 		}

@@ -29,7 +29,7 @@ const (
 	inspectTimeout = time.Second
 	// stallTimeout is how long a peer may send nothing while the standby waits for WAL.
 	stallTimeout = 2 * time.Second
-	// reconnectInterval is how often a standby without a WAL receiver is told to start one.
+	// reconnectInterval is how often a standby without a WAL receiver is signalled to start one.
 	reconnectInterval = 250 * time.Millisecond
 	pollInterval      = 10 * time.Millisecond
 )

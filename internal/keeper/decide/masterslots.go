@@ -34,14 +34,14 @@ func (in Input) dropsMasterSlotsInPlace(db *cluster.DB, mode Mode) bool {
 // has none is not stopped for that.
 func (in Input) dropMasterSlots() Step {
 	why := Because(FormerMasterSlots)
-	if in.Seen.Running && slices.ContainsFunc(in.Seen.Slots, Slot.isUsers) {
+	if in.Seen.Running && slices.ContainsFunc(in.Seen.Slots, Slot.isUserCreated) {
 		return Stop{why}
 	}
 	return DropMasterSlots{why}
 }
 
-// isUsers reports whether a user created the slot on this instance.
-func (s Slot) isUsers() bool {
+// isUserCreated reports whether a user created the slot on this instance.
+func (s Slot) isUserCreated() bool {
 	_, ourName := conf.DBUID(s.Name)
 	return !s.Synced && (s.Logical || !ourName)
 }
