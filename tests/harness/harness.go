@@ -180,6 +180,9 @@ func New(t testing.TB) *Cluster {
 // Sibling returns another cluster without processes, in the same store.
 func (c *Cluster) Sibling(name string) *Cluster {
 	c.t.Helper()
+	if c.Server.Backend == servers.Kubernetes {
+		c.t.Skip("the tests have one cluster per Kubernetes API server")
+	}
 	other := newOn(c.t, c.Members, &TLS{})
 	other.Name = name
 	other.Store = store.NewClient(other.Store.Backend, "stolon/cluster", name)

@@ -118,7 +118,14 @@ func TestADeadConnectionToTheStoreIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := servers.StartStore(t, 1)[0]
 	relay := servers.StartRelay(t, server)
-	b, err := open.Backend(open.Config{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second})
+	config := open.Config{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second}
+	if server.Backend == servers.Kubernetes {
+		server.CreateNamespace(harness.Namespace, servers.StolonRole())
+		config.ResourceKind = "configmap"
+		config.Kubeconfig = server.Kubeconfig(relay.Endpoint, harness.Namespace, servers.StolonUser)
+		config.ClusterName = "p"
+	}
+	b, err := open.Backend(config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -93,7 +93,8 @@ func (l legacyClient) publish(pod, info string) {
 
 func legacyInfos[T any](l legacyClient, component string) (infos []T) {
 	var pods struct{ Items []kubeObject }
-	l.do(http.MethodGet, kubeNamespace+"/pods?labelSelector=stolon-cluster=test,component=stolon-"+component, nil, &pods)
+	selector := "stolon-cluster=test,component=stolon-" + component
+	l.do(http.MethodGet, kubeNamespace+"/pods?labelSelector="+selector, nil, &pods)
 	for _, pod := range pods.Items {
 		var info T
 		if json.Unmarshal([]byte(pod.Metadata.Annotations[legacyStatus]), &info) == nil {
@@ -130,7 +131,8 @@ type legacySentinel struct {
 func (s *legacySentinel) lead() bool {
 	previous := s.annotation(legacyLock)
 	var lock struct{ HolderIdentity string }
-	if json.Unmarshal([]byte(previous), &lock) != nil || lock.HolderIdentity != "" && lock.HolderIdentity != "01701701" {
+	err := json.Unmarshal([]byte(previous), &lock)
+	if err != nil || lock.HolderIdentity != "" && lock.HolderIdentity != "01701701" {
 		return false
 	}
 	return s.swap(legacyLock, previous, fmt.Sprintf(`{"holderIdentity":"01701701","leaseDurationSeconds":15,`+
@@ -215,8 +217,8 @@ func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
 	var frozen atomic.Bool
 	repeatedly(t, func() {
 		if cd, err := store.DecodeClusterData([]byte(old.annotation(legacyData))); err == nil && !frozen.Load() {
-			old.publish("old-proxy", fmt.Sprintf(`{"infoUID":"%08x","UID":"01701701","Generation":%d,"ProxyTimeout":%d}`,
-				uint32(time.Now().UnixMilli()), cd.Proxy.Generation, time.Hour))
+			const info = `{"infoUID":"%08x","UID":"01701701","Generation":%d,"ProxyTimeout":%d}`
+			old.publish("old-proxy", fmt.Sprintf(info, uint32(time.Now().UnixMilli()), cd.Proxy.Generation, time.Hour))
 		}
 	})
 	c.AwaitData(soon, "the proxy of 0.17 is enabled", func(cd *cluster.ClusterData) bool {

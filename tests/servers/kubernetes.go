@@ -163,7 +163,8 @@ func (s *Store) CreateNamespace(name string, role Role) {
 		rules = append(rules, map[string][]string{"apiGroups": {""}, "resources": {resource}, "verbs": verbs})
 	}
 	rbac := "/apis/rbac.authorization.k8s.io/v1/namespaces/" + name
-	s.Admin(http.MethodPost, rbac+"/roles", map[string]any{"metadata": map[string]string{"name": StolonUser}, "rules": rules})
+	metadata := map[string]string{"name": StolonUser}
+	s.Admin(http.MethodPost, rbac+"/roles", map[string]any{"metadata": metadata, "rules": rules})
 	s.Admin(http.MethodPost, rbac+"/rolebindings", fmt.Sprintf(`{"metadata": {"name": %[1]q},
 		"roleRef": {"kind": "Role", "name": %[1]q}, "subjects": [{"kind": "User", "name": %[1]q}]}`, StolonUser))
 

@@ -29,7 +29,7 @@ type Store struct {
 
 // StartStore starts the store that $STOLON_TEST_STORE_BACKEND names, etcd if
 // nothing, with so many members. Of Consul and Kubernetes there is one: a test that
-// needs more is skipped.
+// needs more is skipped. "kubernetes-fake" is the stand-in for the API server.
 func StartStore(t testing.TB, members int) []*Store {
 	t.Helper()
 	return StartStoreAt(t, Here, members)
@@ -48,9 +48,12 @@ func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 		}
 		// A dead sentinel's session ends after twice its TTL.
 		return []*Store{startConsul(t, at, nil, map[string]any{"session_ttl_min": "5s"})}
-	case Kubernetes:
+	case Kubernetes, Kubernetes + "-fake":
 		if members > 1 {
 			t.Skip("the tests have one Kubernetes API server")
+		}
+		if backend != Kubernetes {
+			return []*Store{StartFakeKubernetes(t)}
 		}
 		return []*Store{StartKubernetes(t, at)}
 	default:

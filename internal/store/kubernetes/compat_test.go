@@ -70,7 +70,8 @@ func readsLegacyObjects(t *testing.T, n *namespace) {
 	if err != nil || st.Unusable != nil || len(st.Undecodable) > 0 {
 		t.Fatalf("State() = %+v, %v", st, err)
 	}
-	got := slices.Concat(cluster.SortedKeys(st.Keepers), cluster.SortedKeys(st.Proxies), cluster.SortedKeys(st.Sentinels))
+	got := slices.Concat(
+		cluster.SortedKeys(st.Keepers), cluster.SortedKeys(st.Proxies), cluster.SortedKeys(st.Sentinels))
 	want := []string{"keeper0", "keeper1", "keeper2", "d9db367a", "dba3e765", "231eef67", "27044976", "7764b5c1"}
 	if !slices.Equal(got, want) {
 		t.Errorf("processes = %q, want %q", got, want)

@@ -14,9 +14,14 @@ import (
 	"stolon/internal/store"
 )
 
+// lockRefresh is the age at which a renewal rewrites the lock record, well within legacyLockTTL.
+// Checks of proxies test the record, so over a slow connection none would succeed if it changed
+// with every renewal.
+const lockRefresh = 4 * time.Second
+
 // A candidate competes for the lock of 0.17. It writes nothing while it waits: the patch that
-// takes the lock also creates the lease of its session. It is its own store.Lease, because a
-// renewal must change the lock record too, which is all that 0.17 looks at.
+// takes the lock also creates the lease of its session. It is its own store.Lease, because
+// renewals must change the lock record too, which is all that 0.17 looks at.
 type candidate struct {
 	b       *Backend
 	uid     string
@@ -158,9 +163,13 @@ func (c *candidate) Renew(ctx context.Context) error {
 		if !c.holds(t.snapshot) {
 			return store.ErrLeaseLost
 		}
-		renewed := t.lock
-		renewed.RenewTime = lockTime(time.Now())
-		t.replaceLock(renewed)
+		if c.b.cache.clock()-t.lockSeen.since < lockRefresh {
+			t.requireKey(t.lockName)
+		} else {
+			renewed := t.lock
+			renewed.RenewTime = lockTime(time.Now())
+			t.replaceLock(renewed)
+		}
 		return t.renewLease(c.session.id)
 	})
 	if errors.Is(err, store.ErrLeaseLost) {

@@ -43,7 +43,8 @@ func (n *namespace) through(f interceptor) func(*kubernetes.Config) {
 	next := httputil.NewSingleHostReverseProxy(target)
 	next.Transport = &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	next.ErrorLog = log.New(io.Discard, "", 0)
-	front := servers.ServeKubernetes(n.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, next) }))
+	handler := func(w http.ResponseWriter, r *http.Request) { f(w, r, next) }
+	front := servers.ServeKubernetes(n.t, http.HandlerFunc(handler))
 	return func(c *kubernetes.Config) {
 		c.Kubeconfig = front.Kubeconfig(front.Endpoint, n.name, servers.StolonUser)
 	}
@@ -97,6 +98,25 @@ func waitsForASlowServer(t *testing.T, n *namespace) {
 	wantValue(t, b, "t/k", "1")
 }
 
+// slowHeartbeatsSucceed delays each request by more than the interval of the leader's renewals.
+func slowHeartbeatsSucceed(t *testing.T, n *namespace) {
+	leader := campaign(t, n.open(), "a")
+	n.server.CreatePod(n.name, "p", "proxy", "t")
+	var slow atomic.Bool
+	b := n.open(asProxy("p"), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if slow.Load() {
+			time.Sleep(time.Second)
+			if err := leader.Lease().Renew(t.Context()); err != nil {
+				t.Errorf("Renew: %v", err)
+			}
+		}
+		next.ServeHTTP(w, r)
+	}))
+	put(t, b, proxyKey, proxyInfo(1, time.Second))
+	slow.Store(true)
+	put(t, b, proxyKey, proxyInfo(2, time.Second))
+}
+
 func lostAnswerIsNoConflict(t *testing.T, n *namespace) {
 	var lose atomic.Bool
 	b := n.open(n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -125,7 +145,7 @@ func watchSurvivesBrokenStreams(t *testing.T, n *namespace) {
 		}
 		switch streams.Add(1) {
 		case 1:
-			fmt.Fprint(w, `{"type":"ERROR","object":{"kind":"Status","status":"Failure","reason":"Expired","code":410}}`)
+			fmt.Fprint(w, `{"type":"ERROR","object":{"kind":"Status","reason":"Expired","code":410}}`)
 		case 2:
 			hang(r)
 		default:
@@ -208,7 +228,8 @@ func deletionIsAReset(t *testing.T, n *namespace) {
 	wantErr(t, "write of the former leader", err, store.ErrConflict)
 	wantErr(t, "Renew of the session", leader.Lease().Renew(t.Context()), store.ErrLeaseLost)
 	wantErr(t, "Renew", l.Renew(t.Context()), store.ErrLeaseLost)
-	if status, _ := n.server.Request(servers.AdminUser, http.MethodGet, n.path(configMap), nil); status != http.StatusNotFound {
+	status, _ := n.server.Request(servers.AdminUser, http.MethodGet, n.path(configMap), nil)
+	if status != http.StatusNotFound {
 		t.Errorf("reads and refused writes have created the ConfigMap: status %d", status)
 	}
 
@@ -380,7 +401,8 @@ func keepsDecisionsApart(t *testing.T, n *namespace) {
 	b := n.open()
 	leader := campaign(t, b, "a")
 	write := func(value string) error {
-		_, err := b.Commit(t.Context(), []store.Condition{leader.Leading()}, []store.Op{{Key: key, Value: []byte(value)}})
+		ops := []store.Op{{Key: key, Value: []byte(value)}}
+		_, err := b.Commit(t.Context(), []store.Condition{leader.Leading()}, ops)
 		return err
 	}
 	wantErr(t, "write of the leader", write("1"), nil)

@@ -210,13 +210,16 @@ func (b *Backend) planCommit(t *txn, conds []store.Condition, ops []store.Op) er
 	return nil
 }
 
+// A planner adds a write to t, or reports why it is refused in t's snapshot.
+type planner func(ctx context.Context, t *txn) error
+
 // update applies the patch that plan makes for a snapshot, and returns the resulting ConfigMap.
 // The first plan is for the cached snapshot. If a test of the patch fails, update reads the
 // ConfigMap and plans again. That plan fails or writes nothing is final only for a snapshot
 // that was read during the call.
 //
 // lost reports that a patch may have been applied although it seemed to fail.
-func (b *Backend) update(ctx context.Context, plan func(context.Context, *txn) error) (_ *object, lost bool, _ error) {
+func (b *Backend) update(ctx context.Context, plan planner) (_ *object, lost bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	s, _ := b.cache.latest()
@@ -252,9 +255,11 @@ func (b *Backend) update(ctx context.Context, plan func(context.Context, *txn) e
 	}
 }
 
-// create creates the ConfigMap, empty, unless it exists.
+// create creates the ConfigMap, without keys, unless it exists.
 func (b *Backend) create(ctx context.Context) error {
-	empty := map[string]any{"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]string{"name": b.name}}
+	annotations := map[string]string{"kubernetes.io/description": "Maintained by stolon. Change it only with stolonctl."}
+	metadata := map[string]any{"name": b.name, "annotations": annotations}
+	empty := map[string]any{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
 	_, err := b.api.do(ctx, request{verb: "create", resource: "configmaps", body: empty}, &object{})
 	if hasStatus(err, http.StatusConflict) {
 		return nil
@@ -269,7 +274,8 @@ func (b *Backend) apply(ctx context.Context, t *txn) (_ *object, lost bool, _ er
 		ops = append(ops, operation{Op: "add", Path: "/metadata/managedFields", Value: []struct{}{{}}})
 	}
 	var written object
-	lost, err := b.api.do(ctx, request{verb: "patch", resource: "configmaps", name: b.name, body: ops}, &written)
+	r := request{verb: "patch", resource: "configmaps", name: b.name, body: ops}
+	lost, err := b.api.do(ctx, r, &written)
 	if err != nil {
 		return nil, lost, err
 	}

@@ -134,7 +134,7 @@ func (b *Backend) expireLeases(ctx context.Context) {
 
 // updateAfterRead is update for a plan that acts on an expiry. The read shows whether the
 // API server was unreachable, which restarts the count.
-func (b *Backend) updateAfterRead(ctx context.Context, plan func(context.Context, *txn) error) error {
+func (b *Backend) updateAfterRead(ctx context.Context, plan planner) error {
 	if _, err := b.read(ctx); err != nil {
 		return err
 	}

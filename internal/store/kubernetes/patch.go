@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"slices"
 	"strings"
 
 	"stolon/internal/store"
@@ -30,15 +31,19 @@ func pointer(parent, field string) string {
 	return parent + "/" + strings.NewReplacer("~", "~0", "/", "~1").Replace(field)
 }
 
-// require adds the test that a field of dataPath or annotationsPath is unchanged. For the API
+// fields returns the map of base at parent, which is dataPath or annotationsPath.
+func (p *patch) fields(parent string) map[string]string {
+	if parent == annotationsPath {
+		return p.base.Metadata.Annotations
+	}
+	return p.base.Data
+}
+
+// require adds the test that a field is unchanged. For the API
 // server an absent field equals null; RFC 6902 has no test for absence.
 func (p *patch) require(parent, field string) {
-	fields := p.base.Data
-	if parent == annotationsPath {
-		fields = p.base.Metadata.Annotations
-	}
 	test := operation{Op: "test", Path: pointer(parent, field)}
-	if value, ok := fields[field]; ok {
+	if value, ok := p.fields(parent)[field]; ok {
 		test.Value = value
 	}
 	p.tests = append(p.tests, test)
@@ -56,27 +61,21 @@ func (p *patch) unset(parent, field string) {
 
 // stamp sets a field of the data to the resourceVersion to which the patch is applied.
 func (p *patch) stamp(field string) {
-	p.writes = append(p.writes, operation{Op: "copy", From: "/metadata/resourceVersion", Path: pointer(dataPath, field)})
+	path := pointer(dataPath, field)
+	p.writes = append(p.writes, operation{Op: "copy", From: "/metadata/resourceVersion", Path: path})
 }
 
 // operations returns the JSON Patch. It applies only to the object that base is a version of.
 func (p *patch) operations() []operation {
 	ops := []operation{{Op: "test", Path: "/metadata/uid", Value: p.base.Metadata.UID}}
-	steps := append(p.tests[:len(p.tests):len(p.tests)], p.writes...)
+	steps := slices.Concat(p.tests, p.writes)
 	// The API server omits empty maps, and a path can't lead through a missing one.
-	create := func(parent string) {
-		for _, step := range steps {
-			if strings.HasPrefix(step.Path, parent+"/") {
-				ops = append(ops, operation{Op: "test", Path: parent}, operation{Op: "add", Path: parent, Value: struct{}{}})
-				return
-			}
+	for _, parent := range []string{dataPath, annotationsPath} {
+		used := slices.ContainsFunc(steps, func(step operation) bool { return strings.HasPrefix(step.Path, parent) })
+		if used && len(p.fields(parent)) == 0 {
+			ops = append(ops, operation{Op: "test", Path: parent})
+			ops = append(ops, operation{Op: "add", Path: parent, Value: struct{}{}})
 		}
-	}
-	if len(p.base.Data) == 0 {
-		create(dataPath)
-	}
-	if len(p.base.Metadata.Annotations) == 0 {
-		create(annotationsPath)
 	}
 	return append(ops, steps...)
 }

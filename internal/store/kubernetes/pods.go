@@ -170,8 +170,9 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 
 // publishToPod writes the info of this daemon, if it is among ops, to its pod before t writes it
 // to the ConfigMap. It does so while 0.17 leads, and for the first info: a sentinel of 0.17 that
-// takes the lock later must find every proxy, to wait for it (doc/protocol.md P6). Otherwise t
-// requires that the lock is unchanged, so no proxy extends its promise unseen by the leader.
+// takes the lock later must find every proxy, to wait for it (doc/protocol.md P6). Otherwise a
+// proxy requires that the lock is unchanged, so that it extends no promise unseen by the
+// leader. For other daemons it is early enough if their next info reaches the new leader.
 func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []store.Op) error {
 	if b.ownPod == nil {
 		return nil
@@ -183,7 +184,9 @@ func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []store.Op) erro
 		if t.lock.legacy() || !b.ownPod.announces(op.Value) {
 			return b.ownPod.publish(ctx, op.Value)
 		}
-		t.requireKey(t.lockName)
+		if b.component == "proxy" {
+			t.requireKey(t.lockName)
+		}
 	}
 	return nil
 }

@@ -135,6 +135,7 @@ var cases = map[string]func(*testing.T, *namespace){
 
 	"transient failures are retried":          survivesTransientFailures,
 	"a slow server has the whole timeout":     waitsForASlowServer,
+	"slow heartbeats don't starve":            slowHeartbeatsSucceed,
 	"a lost answer is no conflict":            lostAnswerIsNoConflict,
 	"a watch survives compaction and silence": watchSurvivesBrokenStreams,
 	"an outage expires no lease":              outageExpiresNothing,
@@ -159,12 +160,14 @@ func testForNull(t *testing.T, n *namespace) {
 		"/data":                 http.StatusUnprocessableEntity,
 	} {
 		patch := fmt.Sprintf(`[{"op": "test", "path": %q, "value": null}]`, path)
-		if got, answer := n.server.Request(servers.StolonUser, http.MethodPatch, n.path("configmaps/c"), patch); got != want {
+		got, answer := n.server.Request(servers.StolonUser, http.MethodPatch, n.path("configmaps/c"), patch)
+		if got != want {
 			t.Errorf("test of %s for null: status %d, want %d: %s", path, got, want, answer)
 		}
 	}
 	patch := `[{"op": "test", "path": "/data/absent", "value": ""}]`
-	if got, _ := n.server.Request(servers.StolonUser, http.MethodPatch, n.path("configmaps/c"), patch); got == http.StatusOK {
+	got, _ := n.server.Request(servers.StolonUser, http.MethodPatch, n.path("configmaps/c"), patch)
+	if got == http.StatusOK {
 		t.Error("an absent field equals the empty string")
 	}
 }

@@ -21,7 +21,7 @@ const (
 	// backgroundPause is the time between two attempts of background work.
 	backgroundPause = 250 * time.Millisecond
 	// maxStreamSilence is the time without an event after which the stream is opened again. A
-	// leading sentinel renews its lock at least every 2 s, so the connection is probably dead.
+	// leading sentinel renews its session at least every 2 s, so the connection is probably dead.
 	maxStreamSilence = 5 * time.Second
 )
 

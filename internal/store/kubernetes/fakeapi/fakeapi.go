@@ -171,7 +171,7 @@ func (s *Server) execute(r *http.Request, verb string, at location, body []byte)
 	case "patch":
 		patched, err := applyPatch(r.Header.Get("Content-Type"), current, body)
 		if err != nil {
-			return nil, failure(http.StatusUnprocessableEntity, "the server rejected our request due to an error in our request")
+			return nil, failure(http.StatusUnprocessableEntity, "the server rejected our request")
 		}
 		return s.update(at, patched)
 	case "delete":
@@ -269,10 +269,10 @@ func (s *Server) store(at location, eventType, uid string, object []byte) ([]byt
 	}
 	f := decode(object)
 	if size(f.Metadata.Annotations) > maxAnnotations {
-		return nil, invalid(at, fmt.Sprintf("metadata.annotations: Too long: may not be more than %d bytes", maxAnnotations))
+		return nil, invalid(at, fmt.Sprintf("metadata.annotations: Too long: more than %d bytes", maxAnnotations))
 	}
 	if size(f.Data) > maxData {
-		return nil, invalid(at, fmt.Sprintf("[]: Too long: may not be more than %d bytes", maxData))
+		return nil, invalid(at, fmt.Sprintf("[]: Too long: more than %d bytes", maxData))
 	}
 	for name := range f.Data {
 		if !fieldName.MatchString(name) {
