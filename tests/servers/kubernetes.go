@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -77,7 +78,9 @@ func StartFakeKubernetes(t testing.TB) *Store { return ServeKubernetes(t, fakeap
 
 // ServeKubernetes serves a handler of the Kubernetes API in this process until the test ends.
 func ServeKubernetes(t testing.TB, api http.Handler) *Store {
-	server := httptest.NewTLSServer(api)
+	server := httptest.NewUnstartedServer(api)
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // abandoned handshakes are normal
+	server.StartTLS()
 	t.Cleanup(func() {
 		server.CloseClientConnections()
 		server.Close()

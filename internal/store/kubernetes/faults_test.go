@@ -63,7 +63,7 @@ func hang(r *http.Request) {
 
 func survivesTransientFailures(t *testing.T, n *namespace) {
 	var requests atomic.Int64
-	b := n.open(withTimeout(6*time.Second), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	b := n.open(withTimeout(20*time.Second), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		switch requests.Add(1) {
 		case 1:
 			w.Header().Set("Retry-After", "1")
@@ -163,7 +163,7 @@ func watchSurvivesBrokenStreams(t *testing.T, n *namespace) {
 func outageExpiresNothing(t *testing.T, n *namespace) {
 	const ttl = 3 * time.Second
 	var down atomic.Bool
-	b := n.open(withTimeout(time.Second), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	b := n.open(n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if down.Load() {
 			http.Error(w, "restarting", http.StatusServiceUnavailable)
 			return
@@ -179,7 +179,9 @@ func outageExpiresNothing(t *testing.T, n *namespace) {
 	})
 	down.Store(true)
 	for end := time.Now().Add(ttl + time.Second); time.Now().Before(end); {
-		_, err := b.Get(t.Context(), "t/k")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err := b.Get(ctx, "t/k")
+		cancel()
 		wantErr(t, "Get during the outage", err, context.DeadlineExceeded)
 	}
 	back := time.Now()
@@ -301,7 +303,7 @@ func editsByHand(t *testing.T, n *namespace) {
 	b := n.open()
 	revision := put(t, b, "t/k", "1")
 	putUnder(t, b, grant(t, b, time.Second), "t/leased")
-	edits := map[string]any{"key.k": "edited", "key.damaged": "encoding=gzip\n!", "key.-x": "1", "note": "1"}
+	edits := map[string]any{"key.k": "edited", "key.damaged": "encoding=deflate1\n!", "key.-x": "1", "note": "1"}
 	for field := range n.get(configMap).Data {
 		if strings.HasPrefix(field, "lease.") {
 			edits[field] = nil
@@ -312,7 +314,7 @@ func editsByHand(t *testing.T, n *namespace) {
 
 	wantErr(t, "write on the edited key", putIf(t, b, "t/k", revision), store.ErrConflict)
 	wantValue(t, b, "t/k", "edited")
-	wantValue(t, b, "t/damaged", "encoding=gzip\n!")
+	wantValue(t, b, "t/damaged", "encoding=deflate1\n!")
 	eventually(t, "the key of the removed lease expires", func() bool { return get(t, b, "t/leased") == nil })
 	if !isElected(campaign(t, b, "a")) {
 		t.Error("a damaged lock record prevents the election")

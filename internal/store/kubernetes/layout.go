@@ -2,8 +2,9 @@ package kubernetes
 
 import (
 	"bytes"
-	"compress/gzip"
+	"compress/flate"
 	"crypto/sha256"
+	_ "embed" // for the dictionary
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -82,10 +83,18 @@ func unescape(field string) (string, bool) {
 const (
 	// compressAbove is the length above which a value is compressed. Each write stores the
 	// whole ConfigMap and sends it to every process.
-	compressAbove = 512
+	compressAbove = 256
 	// maxValue bounds a decompressed value.
 	maxValue = 16 << 20
+	// compressed is the encoding of a compressed value: DEFLATE with dictionary, then base64.
+	compressed = "deflate1"
 )
+
+// dictionary has text that is common in infos and in the history. It halves their compressed
+// size. It is part of the stored format and must never change; another one needs another encoding.
+//
+//go:embed dictionary.txt
+var dictionary string
 
 // A record is the stored form of a key: one line of attributes in the syntax of a URL query,
 // then the value.
@@ -107,12 +116,12 @@ func (r record) encode() string {
 	}
 	payload := string(r.value)
 	if len(r.value) > compressAbove || !utf8.Valid(r.value) {
-		attributes.Set("encoding", "gzip")
-		var compressed bytes.Buffer
-		z := gzip.NewWriter(&compressed)
-		_, _ = z.Write(r.value) // writes to a buffer don't fail
+		attributes.Set("encoding", compressed)
+		var buffer bytes.Buffer
+		z, _ := flate.NewWriterDict(&buffer, flate.BestCompression, []byte(dictionary)) // the level is valid
+		_, _ = z.Write(r.value)                                                         // writes to a buffer don't fail
 		_ = z.Close()
-		payload = base64.StdEncoding.EncodeToString(compressed.Bytes())
+		payload = base64.StdEncoding.EncodeToString(buffer.Bytes())
 	}
 	return attributes.Encode() + "\n" + payload
 }
@@ -126,15 +135,12 @@ func decodeRecord(text string) record {
 		return record{value: []byte(text)}
 	}
 	r := record{value: []byte(payload), lease: attributes.Get("lease"), digest: attributes.Get("sha256")}
-	if attributes.Get("encoding") != "gzip" {
+	if attributes.Get("encoding") != compressed {
 		return r
 	}
 
-	z, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(payload)))
-	if err == nil {
-		r.value, err = io.ReadAll(io.LimitReader(z, maxValue))
-	}
-	if err != nil {
+	z := flate.NewReaderDict(base64.NewDecoder(base64.StdEncoding, strings.NewReader(payload)), []byte(dictionary))
+	if r.value, err = io.ReadAll(io.LimitReader(z, maxValue)); err != nil {
 		r.value = []byte(text)
 	}
 	return r
