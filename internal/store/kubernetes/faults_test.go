@@ -170,13 +170,7 @@ func outageExpiresNothing(t *testing.T, n *namespace) {
 		}
 		next.ServeHTTP(w, r)
 	}))
-	eventually(t, "the key is written within the short timeout", func() bool {
-		l, err := b.Grant(t.Context(), ttl)
-		if err == nil {
-			_, err = b.Commit(t.Context(), nil, []store.Op{{Key: "t/k", Lease: l}})
-		}
-		return err == nil
-	})
+	putUnder(t, b, grant(t, b, ttl), "t/k")
 	down.Store(true)
 	for end := time.Now().Add(ttl + time.Second); time.Now().Before(end); {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
