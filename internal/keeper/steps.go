@@ -42,6 +42,10 @@ func (c *converger) carryOut(ctx context.Context, in decide.Input, step decide.S
 		if c.applied.shutsDown {
 			return errors.Join(c.stopWithin(ctx, postgresql.Fast, stopHandedOver), c.forgotten())
 		}
+		if in.Own.Origin != in.Data.Cluster.UID {
+			// Nothing spools the WAL of a previous cluster, and the new one may be a restore from its archive.
+			return errors.Join(c.Stop(ctx), c.forgotten())
+		}
 		// It may have WAL past the fork (doc/protocol.md K18).
 		return errors.Join(c.stopWithin(ctx, postgresql.FastWithoutArchiver, stopFast), c.forgotten())
 	case decide.InitNew:

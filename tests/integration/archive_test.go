@@ -356,6 +356,28 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	wantNothingPastTheFork(t, a)
 }
 
+// A restore in place needs the segment that the previous cluster's master completes when it is stopped.
+func TestInitArchivesTheLastWALOfThePreviousCluster(t *testing.T) {
+	t.Parallel()
+	a := newWALArchive(t)
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+	})})
+	k := c.Keepers[0]
+	pitr := a.backUp(k)
+	fillSegments(k, 1)
+	k.SQL().Query("insert into segments default values")
+
+	old := c.Data().Cluster.UID
+	c.Ctl("init", "--yes", "--file", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": pitr})))
+	awaitNormal(c, old)
+
+	k.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
+	if got := k.SQL().Query(countSegments); got != "2" {
+		t.Errorf("got %s rows after the restore, want 2", got)
+	}
+}
+
 // wantNothingPastTheFork checks that the archive's segments of timeline 1 end where timeline 2 begins.
 func wantNothingPastTheFork(t *testing.T, a walArchive) {
 	t.Helper()
