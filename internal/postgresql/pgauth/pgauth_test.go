@@ -2,6 +2,8 @@ package pgauth
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"net"
 	"testing"
 
@@ -51,6 +53,33 @@ func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
 		}
 		if err == nil {
 			conn.Close()
+		}
+	}
+}
+
+func TestHostNameIsMatchedAsInLibpq(t *testing.T) {
+	leaf := func(commonName string, alternatives ...string) *x509.Certificate {
+		return &x509.Certificate{Subject: pkix.Name{CommonName: commonName}, DNSNames: alternatives}
+	}
+	constrained := &x509.Certificate{PermittedDNSDomains: []string{"example.org"}}
+	for _, tt := range []struct {
+		name, host string
+		chain      []*x509.Certificate
+		matches    bool
+	}{
+		{"common name", "db1", []*x509.Certificate{leaf("db1")}, true},
+		{"other common name", "db2", []*x509.Certificate{leaf("db1")}, false},
+		{"no name", "db1", []*x509.Certificate{leaf("")}, false},
+		{"wildcard", "db1.example.com", []*x509.Certificate{leaf("*.example.com")}, true},
+		{"alternative name", "db2", []*x509.Certificate{leaf("db1", "db2")}, true},
+		{"common name beside an alternative name", "db1", []*x509.Certificate{leaf("db1", "db2")}, false},
+		{"address as common name", "10.0.0.1", []*x509.Certificate{leaf("10.0.0.1")}, true},
+		{"address as DNS name", "10.0.0.1", []*x509.Certificate{leaf("db1", "10.0.0.1")}, true},
+		{"other address", "10.0.0.2", []*x509.Certificate{leaf("10.0.0.1")}, false},
+		{"name constraints", "db1", []*x509.Certificate{leaf("db1"), constrained}, false},
+	} {
+		if err := verifyName(tt.chain, tt.host); (err == nil) != tt.matches {
+			t.Errorf("%s: got error %v, want a match: %t", tt.name, err, tt.matches)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/lib/pq"
 )
@@ -101,9 +102,6 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 		return config, nil
 	}
 	var options x509.VerifyOptions // without Roots, the system's
-	if c.SSLMode == pq.SSLModeVerifyFull {
-		options.DNSName = host
-	}
 	if rootFile != "" && rootFile != "system" {
 		roots, err := os.ReadFile(rootFile)
 		if err != nil {
@@ -119,10 +117,38 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 		for _, cert := range s.PeerCertificates[1:] {
 			options.Intermediates.AddCert(cert)
 		}
-		_, err := s.PeerCertificates[0].Verify(options)
-		return err
+		chains, err := s.PeerCertificates[0].Verify(options)
+		if err != nil || c.SSLMode != pq.SSLModeVerifyFull {
+			return err
+		}
+		return verifyName(chains[0], host)
 	}
 	return config, nil
+}
+
+// verifyName checks that a verified chain is for host. Like libpq, and unlike crypto/x509, it uses
+// the common name if the certificate has no alternative name of the host's type. It doesn't under
+// name constraints, which crypto/x509 has checked only for the alternative names.
+func verifyName(chain []*x509.Certificate, host string) error {
+	leaf := *chain[0]
+	if slices.ContainsFunc(chain, hasNameConstraints) {
+		return leaf.VerifyHostname(host)
+	}
+
+	isAddress := net.ParseIP(host) != nil
+	switch {
+	case !isAddress && len(leaf.DNSNames) == 0:
+		leaf.DNSNames = []string{leaf.Subject.CommonName}
+	case isAddress && slices.Contains(leaf.DNSNames, host): // the only form that libpq before 15 reads
+		return nil
+	case isAddress && len(leaf.IPAddresses) == 0 && leaf.Subject.CommonName == host:
+		return nil
+	}
+	return leaf.VerifyHostname(host)
+}
+
+func hasNameConstraints(c *x509.Certificate) bool {
+	return len(c.PermittedDNSDomains)+len(c.ExcludedDNSDomains)+len(c.PermittedIPRanges)+len(c.ExcludedIPRanges) > 0
 }
 
 // orDefault returns path if it is set, else libpq's default file of that name if it exists, else "".
