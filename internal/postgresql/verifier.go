@@ -34,13 +34,9 @@ func newScramVerifier(password string) (string, error) {
 }
 
 // scramVerifier computes SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>
-// as by RFC 5803. Like PostgreSQL it takes a password that SASLprep refuses,
-// such as one that is not UTF-8, as it is.
+// as by RFC 5803.
 func scramVerifier(password string, salt []byte) (string, error) {
-	if prepared, err := stringprep.SASLprep.Prepare(password); err == nil && prepared != "" {
-		password = prepared
-	}
-	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
+	salted, err := pbkdf2.Key(sha256.New, saslPrep(password), salt, scramIterations, sha256.Size)
 	if err != nil {
 		return "", fmt.Errorf("derive a key from the password: %w", err)
 	}
@@ -52,4 +48,13 @@ func scramVerifier(password string, salt []byte) (string, error) {
 	stored := sha256.Sum256(key("Client Key"))
 	encode := base64.StdEncoding.EncodeToString
 	return fmt.Sprintf("SCRAM-SHA-256$%d:%s$%s:%s", scramIterations, encode(salt), encode(stored[:]), encode(key("Server Key"))), nil
+}
+
+// saslPrep normalizes a password for SCRAM. Like PostgreSQL it takes a password that SASLprep
+// refuses, such as one that is not UTF-8, as it is.
+func saslPrep(password string) string {
+	if prepared, err := stringprep.SASLprep.Prepare(password); err == nil && prepared != "" {
+		return prepared
+	}
+	return password
 }

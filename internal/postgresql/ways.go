@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/lib/pq"
@@ -76,8 +77,14 @@ func sameFile(a, b string) bool {
 
 // login connects with the first password that the server accepts.
 func (s *session) login(ctx context.Context, server pq.Config) error {
-	var err error
+	// MD5 takes a password as it is and SCRAM takes it normalized, which lib/pq doesn't do.
+	var passwords []string
 	for _, password := range s.passwords() {
+		passwords = append(passwords, password, saslPrep(password))
+	}
+
+	var err error
+	for _, password := range slices.Compact(passwords) {
 		server.Password = password
 		if err = s.connect(ctx, server); !isPasswordRefused(err) {
 			break

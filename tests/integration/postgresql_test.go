@@ -291,7 +291,8 @@ func TestAnInstanceLives(t *testing.T) {
 func live(t *testing.T, method string) {
 	roles := postgresql.Roles{Superuser: `su per`, Replication: `re pl'1`, Scram: method == "scram-sha-256"}
 	if method != "trust" {
-		roles.SuperuserPassword, roles.ReplicationPassword = awkward+"1", awkward+"2"
+		roles.SuperuserPassword = awkward + "1"
+		roles.ReplicationPassword = awkward + "²" // which SASLprep changes
 	}
 	ctx := short(t)
 	a := newNode(t, "a", roles, method)
