@@ -11,7 +11,10 @@ import (
 )
 
 // decisions are the packages of which every condition is broken, listed or not.
-var decisions = []string{"internal/keeper/decide", "internal/postgresql/wal", "internal/proxy/decide", "internal/sentinel/decide"}
+var decisions = []string{
+	"internal/keeper/archive/decide", "internal/keeper/decide", "internal/postgresql/wal", "internal/proxy/decide",
+	"internal/sentinel/decide",
+}
 
 // inDecisions reports whether the file's conditions are found rather than listed.
 func inDecisions(file string) bool {

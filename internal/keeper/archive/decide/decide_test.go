@@ -246,3 +246,40 @@ func TestSpoolTakesHalfOfTheFreeSpace(t *testing.T) {
 		t.Errorf("the spool takes %d segments of 10, want 5", spool/size)
 	}
 }
+
+func TestLedgerHasOnlyWhatWasRecorded(t *testing.T) {
+	l := ledger("1/3 1/2 1/5 2/6 2.history 2.history 1/4.partial")
+	want := ledger("")
+	want.Segments = []Range{{1, 2 * size, 4 * size}, {1, 5 * size, 6 * size}, {2, 6 * size, 7 * size}}
+	want.Histories = []uint64{2}
+	if !reflect.DeepEqual(l, want) {
+		t.Errorf("got %+v, want %+v", l, want)
+	}
+	for short, want := range map[string]bool{
+		"1/1": false, "1/2": true, "1/3": true, "1/4": false, "2/3": false, "1/3.partial": false,
+		"2.history": true, "3.history": false,
+	} {
+		if got := l.Has(file(short)); got != want {
+			t.Errorf("Has(%s) = %t, want %t", short, got, want)
+		}
+	}
+}
+
+func TestLedgerExpectsFilesSinceArchivingBegan(t *testing.T) {
+	l := Ledger{Since: Point{2, 5 * size}}
+	for short, want := range map[string]bool{
+		"1/6": false, "2/4": false, "2/5": true, "2/6": true, "3/4": true, "2/6.partial": false,
+		"2.history": false, "3.history": true,
+	} {
+		if got := l.expects(file(short)); got != want {
+			t.Errorf("expects(%s) = %t, want %t", short, got, want)
+		}
+	}
+}
+
+func TestClaimIsReleased(t *testing.T) {
+	got := Ledger{}.WithClaim("k1", "a").WithClaim("k2", "b").WithClaim("k1", "").Claims
+	if want := map[string]string{"k2": "b"}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
