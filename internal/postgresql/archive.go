@@ -292,15 +292,26 @@ func (i *Instance) archivers() []int {
 	})
 }
 
-// shutDownWithoutArchiver begins a fast stop in which nothing more is archived. After SIGTERM an archiver starts
-// no further command, and its process group includes the command that is running.
+// archiveCommandGrace is how long a stop without the archiver waits for the archive_command that is running. A plain
+// cp that is terminated leaves an incomplete file in the archive.
+const archiveCommandGrace = time.Second
+
+// shutDownWithoutArchiver begins a fast stop in which no further archive_command is started, which an archiver
+// doesn't after SIGTERM.
 func (i *Instance) shutDownWithoutArchiver(p *postmaster) error {
 	terminate := func() {
 		for _, pid := range i.archivers() {
-			_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited
+			signalServerProcess(pid, i.o.DataDir, unix.SIGTERM)
 		}
 	}
 	terminate()       // before the shutdown completes the last segment
 	defer terminate() // the postmaster replaces an archiver that exits before the shutdown
 	return i.shutDown(p)
+}
+
+// terminateArchiveCommand terminates the archiver's process group, which includes the command that is running.
+func (i *Instance) terminateArchiveCommand() {
+	for _, pid := range i.archivers() {
+		_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited
+	}
 }

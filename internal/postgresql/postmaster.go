@@ -246,6 +246,8 @@ func (i *Instance) Stop(ctx context.Context, mode StopMode) error {
 		err = p.signal(unix.SIGQUIT)
 	case FastWithoutArchiver:
 		err = i.shutDownWithoutArchiver(p)
+		grace := time.AfterFunc(archiveCommandGrace, i.terminateArchiveCommand)
+		defer grace.Stop()
 	default:
 		err = i.shutDown(p)
 	}

@@ -164,7 +164,7 @@ type StopMode string
 const (
 	Fast      StopMode = "fast"
 	Immediate StopMode = "immediate"
-	// FastWithoutArchiver is Fast, but nothing more is archived, and the stop doesn't wait for the archive.
+	// FastWithoutArchiver is Fast, but no further archive_command is started, and one that is running gets 1 s.
 	FastWithoutArchiver StopMode = "fast without archiver"
 )
 

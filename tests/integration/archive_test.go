@@ -339,10 +339,14 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 func TestReplacedMasterStopsArchiving(t *testing.T) {
 	t.Parallel()
 	a := newWALArchive(t)
+	// A file "block" in the data directory makes the next command last until the shutdown has begun.
+	command := "if rm block 2>/dev/null; then until grep -q stopping postmaster.pid; do sleep 0.05; done; touch " +
+		a.path("finished") + "; fi; " + a.command()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": command}),
 	})})
 	old, standby := pair(c)
+	a.must(os.WriteFile(filepath.Join(old.PGDir(), "block"), nil, 0o600))
 	fillSegments(old, 1)
 	old.SQL().Query("insert into segments default values")
 	c.AwaitCaughtUp(soon, old, standby)
@@ -354,6 +358,9 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	c.AwaitHealthy(4*soon, 2)
 	awaitArchived(t, c, 2*soon)
 	wantNothingPastTheFork(t, a)
+	if _, err := os.Stat(a.path("finished")); err != nil {
+		t.Errorf("the archive_command that was running at the shutdown has not finished: %v", err)
+	}
 }
 
 // A restore in place needs the segment that the previous cluster's master completes when it is stopped.

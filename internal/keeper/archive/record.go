@@ -17,6 +17,8 @@ const (
 	readyTimeout = 30 * time.Second
 	// missingTimeout is how long other keepers have to spool and report missing files before they are a gap.
 	missingTimeout = 10 * time.Second
+	// recheckInterval is how often a standby's keeper checks that the master's keeper has not been downgraded.
+	recheckInterval = 30 * time.Second
 )
 
 // recorder keeps the ledger in step with the master's archiver. One goroutine uses it.
@@ -24,6 +26,7 @@ type recorder struct {
 	*Archiver
 	missing      int
 	missingSince time.Duration // when missing last changed
+	recheckAt    time.Duration // by Transitions.Clock
 }
 
 // record is one pass of the recorder.
@@ -96,9 +99,11 @@ func (r *recorder) checkMaster(ctx context.Context, s State) error {
 	if err != nil || !ledger.Active() {
 		return err
 	}
-	if slices.Contains(ledger.Masters, master.UID) {
+	now := r.opts.Transitions.Clock()
+	if slices.Contains(ledger.Masters, master.UID) && now < r.recheckAt {
 		return nil
 	}
+	r.recheckAt = now + recheckInterval
 
 	limited, cancel := context.WithTimeout(ctx, r.opts.StoreTimeout)
 	defer cancel()
