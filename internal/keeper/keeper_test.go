@@ -70,7 +70,7 @@ func (b *bench) start() {
 	b.logs = logs
 	b.boots++
 	b.gauges = prometheus.NewRegistry()
-	uids := 0
+	var uids atomic.Int32
 	began := time.Now()
 	k, err := New(Options{
 		UID: "keeper1", DataDir: "/data", ListenAddress: "host1", Port: "5432", AdvertiseAddress: "host1", AdvertisePort: "5432",
@@ -82,7 +82,7 @@ func (b *bench) start() {
 			return b.hook(ctx, r)
 		}), "stolon/cluster", "c"),
 		Instance: b.pg, Files: b.files, Clock: func() time.Duration { return time.Since(began) + time.Hour },
-		NewUID:   func() string { uids++; return fmt.Sprintf("%04d%04d", b.boots, uids) },
+		NewUID:   func() string { return fmt.Sprintf("%04d%04d", b.boots, uids.Add(1)) },
 		Dial:     b.dial,
 		BootUUID: fmt.Sprintf("boot%d", b.boots), Log: zap.New(core), Metrics: b.gauges, StoreTimeout: 5 * time.Second, LogCompat: b.compat, SwitchoverOnStop: b.onStop, Checkup: b.checkup, Disks: b.disks, Health: b.health,
 	})
