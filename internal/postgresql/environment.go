@@ -72,8 +72,8 @@ func LogEnvironment(log *zap.Logger) {
 		log.Info("environment variables removed for all child processes", zap.Strings("variables", names))
 	}
 	if names := variableNames(redirectsTools); len(names) > 0 {
-		log.Info("environment variables removed for initdb, pg_basebackup, pg_rewind and the keeper's other tools; "+
-			"PostgreSQL and users' commands inherit them", zap.Strings("variables", names))
+		log.Info("environment variables removed for PostgreSQL's utilities; the server and users' commands inherit them",
+			zap.Strings("variables", names))
 	}
 }
 

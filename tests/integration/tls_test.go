@@ -132,7 +132,7 @@ func TestAForeignServerIsNotCopied(t *testing.T) {
 	k := c.AddKeeper()
 	k.Flags = []string{"--pg-sslmode=verify-ca", "--pg-sslrootcert=" + other.File}
 	k.Start()
-	k.AwaitLog(soon, 0, "certificate verify failed")
+	k.AwaitLog(soon, 0, "certificate signed by unknown authority")
 	if _, err := os.Stat(filepath.Join(k.PGDir(), "PG_VERSION")); err == nil {
 		t.Error("the data of a server with a foreign certificate was copied")
 	}
