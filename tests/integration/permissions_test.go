@@ -4,6 +4,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -131,6 +132,7 @@ func TestDocumentedStorePermissions(t *testing.T) {
 				t.Fatalf("doc/store.md has permissions for %d users, want 4", len(users))
 			}
 			wantPermissionsSuffice(t, server, users)
+			wantAbsenceConflicts(t, server, users)
 			wantWritesDenied(t, server, users)
 		})
 	}
@@ -208,6 +210,16 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 		if snap, err := c.Store.List(t.Context(), testBase+prefix); err != nil || len(snap.KVs) == 0 {
 			t.Errorf("no key %s was written: %v", prefix, err)
 		}
+	}
+}
+
+// wantAbsenceConflicts sends the write of a restarted keeper that has not read the cluster data yet.
+func wantAbsenceConflicts(t *testing.T, server *servers.Store, users credentials) {
+	_, err := users.open(t, server, "stolon-keeper").Commit(t.Context(),
+		[]store.Condition{{Key: testBase + "clusterdata"}},
+		[]store.Op{{Key: testBase + "keepers/info/other", Value: []byte("{}")}})
+	if !errors.Is(err, store.ErrConflict) {
+		t.Errorf("a write on condition that the cluster data is absent: error %v, want %v", err, store.ErrConflict)
 	}
 }
 

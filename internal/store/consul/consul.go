@@ -87,12 +87,31 @@ func (b *Backend) Commit(ctx context.Context, conds []store.Condition, ops []sto
 	var revision int64
 	lost, err := b.requestWithRetries(ctx, what, func(ctx context.Context) error {
 		revision, err = b.txn(ctx, txn, len(conds))
+		var status *statusError
+		denied := errors.As(err, &status) && status.code == http.StatusForbidden
+		if denied && b.absenceFails(ctx, conds) {
+			return &refusal{store.ErrConflict}
+		}
 		return err
 	})
 	if lost && errors.As(err, new(*refusal)) {
 		return 0, fmt.Errorf("consul: %s: %w", what, store.ErrOutcome)
 	}
 	return revision, err
+}
+
+// absenceFails reports whether a key exists that conds require to be absent. Consul checks for absence only if the
+// token may write the key, so for a key that is only readable it answers with a denial instead of the conflict.
+func (b *Backend) absenceFails(ctx context.Context, conds []store.Condition) bool {
+	for _, c := range conds {
+		if c.Lease != nil || c.Revision != 0 {
+			continue
+		}
+		if pair, _, err := b.client.KV().Get(c.Key, consistent(ctx)); err == nil && pair != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // transaction makes Consul's steps of a commit. Each put deletes its key first:
