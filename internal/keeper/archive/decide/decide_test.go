@@ -89,6 +89,18 @@ func TestStandbySpoolsOnlyWhatMayBeLost(t *testing.T) {
 	t.Run("no master keeps the ledger", func(t *testing.T) {
 		wantActions(t, WhileRunning(dir, Ledger{}, standby))
 	})
+	t.Run("a later timeline is left alone", func(t *testing.T) {
+		wantActions(t, WhileRunning(directory(branch(inside(7)), "2.history"), ledger("2.history"), standby))
+	})
+	t.Run("a history file is never recycled", func(t *testing.T) {
+		dir := directory(branch(inside(2)), "2.history:done")
+		wantActions(t, WhileRunning(dir, ledger(""), Running{Timeline: 2, Position: inside(6), MasterTimeline: 2}))
+	})
+	t.Run("a waiting file is left only to a running archiver", func(t *testing.T) {
+		dir := directory(branch(), "1/1:ready")
+		wantActions(t, WhileRunning(dir, ledger("1/1"), standby), Action{file("1/1"), None, true})
+		wantActions(t, WhileRunning(dir, ledger("1/1"), Running{Timeline: 1, HasArchiver: true}))
+	})
 	t.Run("the master was replaced", func(t *testing.T) {
 		standby.MasterTimeline = 2
 		wantActions(t, WhileRunning(dir, ledger("1/1 1/2 1/3"), standby),
@@ -121,6 +133,10 @@ func TestStoppedInstanceHandsOverItsBacklog(t *testing.T) {
 		dir := directory(branch(), "1/1:done 1/2")
 		wantActions(t, WhileStopped(dir, ledger(""), Stopped{}), Action{file("1/1"), Copy, false})
 	})
+	t.Run("a segment that ends at the fork and at the redo point is complete", func(t *testing.T) {
+		dir := directory(branch(2*size), "1/1")
+		wantActions(t, WhileStopped(dir, ledger(""), Stopped{Redo: 2 * size}), Action{file("1/1"), Copy, false})
+	})
 	t.Run("without a ledger", func(t *testing.T) {
 		dir := directory(branch(), "1/1:done 1/2:ready 1/3")
 		wantActions(t, WhileStopped(dir, Ledger{}, Stopped{WasPrimary: true}), Action{file("1/2"), Copy, true})
@@ -139,6 +155,9 @@ func TestOnlyTheSurvivingHistoryIsDue(t *testing.T) {
 	ambiguous := with(func(s *Survivor) { s.Ambiguous = map[uint64]bool{2: true} })
 	local := with(func(s *Survivor) { s.Local = true })
 	external := with(func(s *Survivor) { s.External, s.Position = true, inside(9) })
+	externalAtEnd := with(func(s *Survivor) { s.External, s.Position = true, 9*size })
+	advanced := with(func(s *Survivor) { s.Position = inside(9) })
+	lastLine := Survivor{Branch: wal.Branch{Timeline: 4, History: []wal.HistoryEntry{{Timeline: 3}}}}
 
 	for _, c := range []struct {
 		name, file, source string
@@ -168,7 +187,14 @@ func TestOnlyTheSurvivingHistoryIsDue(t *testing.T) {
 		{"taken from the master here", "3/8", "m3", local, Due},
 		{"another timeline of the master's number", "3/8", "m2", local, Hold},
 		{"received by a standby cluster", "3/8", "m3", external, Due},
-		{"not received by it", "3/9", "m3", external, Hold},
+		{"just received by it", "3/8", "m3", externalAtEnd, Due},
+		{"written by a primary", "3/8", "m3", advanced, Hold},
+		{"the history of a later timeline", "4.history", "m4", third, Hold},
+		{"a history file before the known history", "2.history", "m2", lastLine, Due},
+		{"a partial segment that ends at the fork", "2/7.partial", "m1", third, Discard},
+		{"a partial segment that begins at the fork", "2/8.partial", "m1", third, Discard},
+		{"a backup that begins at the fork", "2/8.00000028.backup", "m1", third, Discard},
+		{"not received by a standby cluster", "3/9", "m3", external, Hold},
 	} {
 		f := Spooled{Entry: wal.Entry{File: file(c.file)}, Source: c.source}
 		if got := Judge(f, ledger("1/3"), c.survivor); got != c.want {
@@ -197,15 +223,60 @@ func TestLedgerFollowsTheMastersArchiver(t *testing.T) {
 	}
 }
 
+func TestLedgerRecordsOnlyWhatTheMasterHasArchived(t *testing.T) {
+	const done = "2.history:done 2/3:done 2/4:done 2/5:done"
+	const all = "2.history 2/3 2/4 2/5"
+	spool := func(short, source string, status wal.ArchiveStatus) []Spooled {
+		return []Spooled{{wal.Entry{File: file(short), Status: status}, source}}
+	}
+	for _, c := range []struct {
+		name, wal string
+		spool     []Spooled
+		want      string
+	}{
+		{"other files wait", "1/2:ready 2.history:ready 2/3:done", nil, "2/3"},
+		{"an earlier timeline is done", "1/7:done", nil, ""},
+		{"a backup history file is done", "2/3:done 2/4.00000028.backup:done", nil, "2/3"},
+		{"a segment is spooled", done, spool("2/4", "m2", ""), "2.history 2/3"},
+		{"the history is spooled", done, spool("2.history", "m2", ""), "2/3 2/4 2/5"},
+		{"the spooled segment is archived", done, spool("2/4", "m2", wal.Done), all},
+		{"it is another DB's", done, spool("2/4", "m1", ""), all},
+		{"it is of an earlier timeline", done, spool("1/2", "m2", ""), all},
+	} {
+		primary := Primary{DB: "m2", Position: inside(9), WAL: directory(branch(inside(3)), c.wal), Spool: c.spool}
+		got := ledger("").WithPrimary(primary)
+		want := ledger(c.want)
+		if !slices.Equal(got.Segments, want.Segments) || !slices.Equal(got.Histories, want.Histories) {
+			t.Errorf("%s: got %v and %v, want %q", c.name, got.Segments, got.Histories, c.want)
+		}
+	}
+}
+
+func TestLedgerKeepsTheLastBackupOfTheMaster(t *testing.T) {
+	for backup, known := range map[string]Point{"1/2.00000028.backup": {}, "2/4.00000028.backup": {2, 5 * size}} {
+		primary := Primary{WAL: directory(branch(inside(3)), ""), Backup: file(backup)}
+		if got := (Ledger{Backup: known}).WithPrimary(primary).Backup; got != known {
+			t.Errorf("with %s: got %v, want %v", backup, got, known)
+		}
+	}
+}
+
 func TestLedgerForgetsOldTimelines(t *testing.T) {
-	got := ledger("1/1 2.history 60/9").WithPrimary(Primary{WAL: directory(wal.Branch{Timeline: 150}, "")})
-	if got.Since != (Point{Timeline: 50}) || len(got.Segments) != 1 || len(got.Histories) != 0 {
+	l := ledger("1/1 2.history 50.history 50/9")
+	got := l.WithPrimary(Primary{WAL: directory(wal.Branch{Timeline: 150}, "")})
+	if got.Since != (Point{Timeline: 50}) || len(got.Segments) != 1 || len(got.Histories) != 1 {
 		t.Errorf("got %+v, want only timelines from 50 on", got)
+	}
+	if got := l.WithPrimary(Primary{WAL: directory(wal.Branch{Timeline: 101}, "")}); got.Since != l.Since {
+		t.Errorf("on timeline 101 the ledger begins at %v, want %v", got.Since, l.Since)
 	}
 }
 
 func TestMissingFilesAreCounted(t *testing.T) {
 	master := branch(inside(5), inside(5), inside(8))
+	if count, _ := (Ledger{}).Missing(master, size); count != 0 {
+		t.Errorf("an inactive ledger misses %d files, want none", count)
+	}
 	for _, c := range []struct {
 		archived string
 		backup   Point
@@ -215,6 +286,8 @@ func TestMissingFilesAreCounted(t *testing.T) {
 		{"1/1 1/2 1/3 1/4 1/5 1/6 2.history 3.history 3/5 3/6 3/7", Point{}, 0, ""},
 		{"1/1 1/4 2.history 3.history 3/5 3/7", Point{}, 3, file("1/2").Name},
 		{"1/1 1/2 1/3 1/4 3.history 3/5 3/6 3/7", Point{}, 1, file("2.history").Name},
+		{"1/1 1/2 1/3 1/4 1/5 1/6 2.history 3.history 3/7", Point{}, 2, file("3/5").Name},
+		{"", Point{1, 7 * size}, 5, file("3/5").Name},
 		{"", Point{}, 9, file("1/1").Name},
 		{"", Point{3, 7 * size}, 1, file("3/7").Name},
 		{"", Point{4, 9 * size}, 0, ""},
@@ -229,7 +302,9 @@ func TestMissingFilesAreCounted(t *testing.T) {
 }
 
 func TestKeepSizeHasUnits(t *testing.T) {
-	for value, want := range map[string]uint64{"128": 128 << 20, "2GB": 2 << 30, "64 kB": 64 << 10, "1.5GB": 0} {
+	for value, want := range map[string]uint64{
+		"128": 128 << 20, "2GB": 2 << 30, "64 kB": 64 << 10, "1.5GB": 0, "99999999999": 0,
+	} {
 		if got := KeepSize(value); got != want {
 			t.Errorf("KeepSize(%q) = %d, want %d", value, got, want)
 		}
