@@ -228,7 +228,7 @@ spec:
                   matchLabels:
                     component: stolon-proxy
                     stolon-cluster: "stolon"
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 33
       containers:
         - name: proxy
           command: [stolon-proxy, --listen-address=0.0.0.0]
@@ -267,7 +267,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [sleep, "5"]
+                command: [sleep, "8"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -341,7 +341,7 @@ spec:
                   matchLabels:
                     component: stolon-sentinel
                     stolon-cluster: "stolon"
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 33
       containers:
         - name: sentinel
           command: [stolon-sentinel, --initial-cluster-spec=/etc/stolon/spec/cluster-spec.json]
@@ -379,7 +379,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [sleep, "5"]
+                command: [sleep, "8"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -498,6 +498,10 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 2
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "3"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

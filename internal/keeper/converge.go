@@ -384,7 +384,7 @@ func (c *converger) withPresent(in decide.Input) decide.Input {
 	in.RestartAsked, in.ReloadAsked = s.asksRestart(), s.asksReload()
 	in.CrashAsked, in.StaysDown = s.asksCrash(c.opts.BootUUID), s.staysDown(c.opts.Clock())
 	in.Own = decide.LocalState{
-		Handover: s.handover, ShutsDown: c.applied.shutsDown, TookDown: c.applied.tookDown,
+		Handover: s.handover, ShutsDown: c.applied.shutsDown, TookDown: c.applied.tookDown, Leaving: s.leaving,
 		KeeperUID: c.uid, BootUUID: c.opts.BootUUID, BootSeen: s.BootSeen, State: s.local.DB,
 		Applied: c.applied.config, UsersKeptOut: c.applied.usersKeptOut, DataBehindReport: c.applied.dataBehindReport,
 		Promoted: s.local.Promotion.DB, NotedTimeline: c.applied.notedTimeline, Followed: s.local.Followed.DB, RanAsStandby: s.local.Followed.Standby,

@@ -92,7 +92,6 @@ func (c *Cluster) loadImages(t testing.TB, image string) {
 	RunWithInput(t, dockerfile, "docker", "build", "--quiet", "--tag", sandboxImage, "-")
 	archive := c.path("images.tar")
 	Run(t, "docker", "save", "--output", archive, image, sandboxImage)
-	defer os.Remove(archive)
 
 	var imports errgroup.Group
 	for _, n := range c.Nodes {
@@ -104,9 +103,14 @@ func (c *Cluster) loadImages(t testing.TB, image string) {
 	if err := imports.Wait(); err != nil {
 		t.Fatal(err)
 	}
+	os.Remove(archive)
 	for _, n := range c.Nodes {
 		n.Run(t, "ctr", "--namespace", "k8s.io", "images", "tag", "--force", library+image, library+chartImage)
 	}
+
+	// The end of a container flushes the file system. With these gigabytes unwritten, that would stall
+	// the first failover for seconds.
+	Run(t, "sync", "--file-system", c.dir)
 }
 
 // kubeProxyFlags leave the limits and timeouts of connection tracking, which belong to the host, as they are.

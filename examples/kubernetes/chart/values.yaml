@@ -53,6 +53,9 @@ keeper:
     className: ""
   # The size of /dev/shm, which parallel queries use. It counts towards the memory of the pod.
   sharedMemory: 256Mi
+  # How long a terminating keeper goes on before it hands the master over. In a drain, the other nodes first start the
+  # replacements of the evicted pods, which would slow the switchover down. Keep it below the sentinels' delay.
+  shutdownDelaySeconds: 3
   # A switchover takes up to 30 s, and the shutdown of PostgreSQL up to 60 s.
   terminationGracePeriodSeconds: 120
   # Set no CPU limit on any component: a throttled process misses its deadlines.
@@ -74,7 +77,7 @@ keeper:
 sentinel:
   replicas: 2
   # How long a terminating sentinel goes on, so that it completes the switchover of a keeper that is evicted with it.
-  shutdownDelaySeconds: 5
+  shutdownDelaySeconds: 8
   resources:
     requests: {cpu: 50m, memory: 64Mi}
   extraEnv: []
@@ -88,7 +91,7 @@ sentinel:
 proxy:
   replicas: 2
   # How long a terminating proxy goes on, so that every node has removed it from the Service before it stops listening.
-  shutdownDelaySeconds: 5
+  shutdownDelaySeconds: 8
   service:
     type: ClusterIP
     port: 5432

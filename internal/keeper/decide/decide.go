@@ -138,6 +138,9 @@ type LocalState struct {
 	// was told to stop for it and wasn't started since.
 	Handover  cluster.Handover
 	ShutsDown bool
+	// Leaving reports that the keeper was told to stop, and only completes a switchover or waits
+	// for its standby to be replaced.
+	Leaving bool
 	// TookDown reports that this process has stopped the instance itself, and not started it
 	// since.
 	TookDown bool
@@ -409,6 +412,10 @@ func (in Input) standby(db *cluster.DB, mode Mode) Step {
 		return in.dropMasterSlots()
 	case mode == Standby && f != nil && !external(db) && in.Own.Followed != "" && in.Own.Followed != f.DBUID && in.AmbiguousTimeline:
 		return in.leaveFollowed(db, config)
+	case !in.Seen.Running && mode == Parked && in.Own.Leaving:
+		// A former master would start during its successor's promotion, and the standbys would
+		// reconnect to it just before they have to follow the successor.
+		return Idle{Because(KeeperStops)}
 	case !in.Seen.Running:
 		return Start{Because(IsNoMaster, mode), Run{DB: db, Mode: mode, Config: config}}
 	case in.listensElsewhere():

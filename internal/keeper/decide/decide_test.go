@@ -2,6 +2,7 @@ package decide
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -823,4 +824,18 @@ func logical(in *Input) {
 	on := true
 	in.Own.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
 	in.Data.DBs["db2"].Status.Healthy = false
+}
+
+func TestAStoppingKeeperDoesNotStartAReplacedMaster(t *testing.T) {
+	in := world()
+	down(&in)
+	in.Own.Leaving = true
+	if step := Next(in); reflect.TypeOf(step) != reflect.TypeFor[Start]() {
+		t.Errorf("after a failed switchover the step is %T, want Start", step)
+	}
+
+	in.Data.Cluster.Status.Master = "db2"
+	if step := Next(in); step.Why().Code != KeeperStops {
+		t.Errorf("after another master was elected the step is %T (%s), want Idle", step, step.Why())
+	}
 }

@@ -36,6 +36,7 @@ const (
 	RecoveringAlone    Code = "waiting until the data here is recovered, to learn which timeline it is on"
 	FollowedBehind     Code = "waiting for the followed db's timeline: db %s is on timeline %d, here is %d"
 	KilledForDrill     Code = "PostgreSQL was killed for a drill, and stays down until another keeper has the master"
+	KeeperStops        Code = "the keeper is stopping, so PostgreSQL is not started"
 	PausedAndDown      Code = "the cluster is paused; PostgreSQL is down, and would be started otherwise"
 	PausedAndUp        Code = "the cluster is paused; PostgreSQL would be stopped otherwise: %s"
 	PausedStep         Code = "the cluster is paused; this would be done otherwise: %s"
