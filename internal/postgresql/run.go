@@ -243,7 +243,7 @@ func (i *Instance) awaitLockFile(ctx context.Context, p *postmaster) error {
 		}
 		select {
 		case <-p.exited:
-			return p.unexpected()
+			return i.exitError(p)
 		case <-ctx.Done():
 			return fmt.Errorf("instance still starting: %w", ctx.Err())
 		case <-tick.C:
@@ -296,12 +296,23 @@ func (i *Instance) Ready(ctx context.Context) error {
 		}
 		select {
 		case <-p.exited:
-			return p.unexpected()
+			return i.exitError(p)
 		case <-ctx.Done():
 			return errors.Join(fmt.Errorf("wait until postgres takes connections: %w", ctx.Err()), last)
 		case <-tick.C:
 		}
 	}
+}
+
+// exitError returns how a postmaster has exited. If the data directory's file system is full, the error says so,
+// because PostgreSQL gives the reason only in its own log.
+func (i *Instance) exitError(p *postmaster) error {
+	const minFreeBytes = 1 << 20
+	var fs unix.Statfs_t
+	if unix.Statfs(i.o.DataDir, &fs) == nil && fs.Blocks > 0 && fs.Bavail*uint64(fs.Bsize) < minFreeBytes {
+		return fmt.Errorf("%w; %s: %w", p.unexpected(), i.o.DataDir, unix.ENOSPC)
+	}
+	return p.unexpected()
 }
 
 // whyEnded returns why no postmaster runs, as far as that is known.
@@ -310,7 +321,7 @@ func (i *Instance) whyEnded() error {
 	last := i.postmaster
 	i.mu.Unlock()
 	if last != nil && !last.alive() {
-		return last.unexpected()
+		return i.exitError(last)
 	}
 	return errors.New("postgres is not running")
 }
