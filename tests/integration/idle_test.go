@@ -57,9 +57,10 @@ func TestAClusterAtRestIsSilent(t *testing.T) {
 			if sync {
 				c.AwaitData(soon, "a standby is known in sync", func(cd *cluster.ClusterData) bool { return len(cd.Master().Status.SynchronousStandbys) == 1 })
 			}
-			// What the last changes caused is done: PostgreSQL writes one more record
-			// up to 15 s after them, and the sentinel records positions that moved.
-			time.Sleep(20 * time.Second)
+			// The background writer logs one more WAL record after the last change: within 15 s, plus up
+			// to 10 s of hibernation. Reporting and recording that position take a sleepInterval each,
+			// and then every process reads the cluster data once.
+			time.Sleep(32 * time.Second)
 			var all []*harness.Process
 			for _, p := range c.Keepers {
 				all = append(all, p.Process)
