@@ -1,6 +1,6 @@
 // Package doctor finds problems that would do harm at the next failure: of the master, of a
 // machine, or of the store. It is pure: it turns facts into findings. The caller gathers the
-// facts (cmd/stolonctl/doctor.go).
+// facts (internal/ctl/doctor.go).
 //
 // Start with Examine. Each check is one function from Facts to findings.
 package doctor

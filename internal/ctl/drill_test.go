@@ -1,0 +1,69 @@
+package ctl
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/flagutil"
+)
+
+func TestADrillThatWouldHarmIsRefused(t *testing.T) {
+	b := newBench(t)
+	b.load("async")
+	b.fails("drill not started: keeper keeper1 runs a version that doesn't support --kill", "", "drill", "--kill")
+	b.modern()
+	b.fails("drill not started: keeper doesn't exist", "", "drill", "--yes", "--to", "keeper9")
+	b.fails("drill not started: create table stolon_drill: ", "", "drill", "--yes", "--connect", "host=127.0.0.1 port=1 user=app password=x sslmode=disable")
+	b.fails("--to can't be combined with --kill: ", "", "drill", "--kill", "--to", "keeper0")
+	b.fails("drill not started: replication is asynchronous, so a crash may lose the last commits of all clients; ", "", "drill", "--kill")
+	b.fails("drill not started: create table stolon_drill: ", "", "drill", "--kill", "--allow-loss", "--connect", "host=127.0.0.1 port=1 user=app password=x sslmode=disable")
+}
+
+// A crash is over when another keeper has the master, or when PostgreSQL is back where it was.
+func TestACrashEndsWithAnotherMaster(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		then      func(b *bench)
+		out, fail string
+	}{
+		{"another takes over", func(b *bench) {
+			b.elect("keeper2")
+			b.says("keeper1", func(*cluster.KeeperInfo) {})
+		}, "PostgreSQL was killed on keeper keeper1; keeper keeper2 has the master now\n", ""},
+		{"no keeper takes over", func(b *bench) {
+			b.says("keeper1", func(info *cluster.KeeperInfo) { info.PostgresState.Healthy = true })
+		}, "", `no failover was seen: PostgreSQL was started again on keeper keeper1; "stolonctl history" may show why`},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				b.load("async")
+				b.modern()
+				var out bytes.Buffer
+				c := &ctl{world: b.world(nil, &out, nil), Common: flagutil.Common{StorePrefix: "stolon/cluster", ClusterName: "bench", StoreTimeout: time.Second}}
+				p, err := c.lookNow(b.store)
+				if err != nil {
+					t.Fatal(err)
+				}
+				go func() {
+					time.Sleep(time.Second)
+					b.says("keeper1", func(info *cluster.KeeperInfo) { info.Crashed, info.PostgresState.Healthy = "0badcafe", false })
+					time.Sleep(time.Second)
+					tt.then(b)
+				}()
+				began := time.Now()
+				err = c.crash(b.store, p, "keeper1")
+				got := ""
+				if err != nil {
+					got = err.Error()
+				}
+				if out.String() != tt.out || got != tt.fail || time.Since(began) != 2*time.Second {
+					t.Errorf("after %s: %q, %q; want %q, %q", time.Since(began), out.String(), got, tt.out, tt.fail)
+				}
+			})
+		})
+	}
+}

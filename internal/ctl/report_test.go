@@ -1,0 +1,191 @@
+package ctl
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/daemon"
+	"stolon/internal/store"
+)
+
+// planted is in every secret that the test hides in the cluster.
+const planted = "hunter2"
+
+func unpack(t *testing.T, archive []byte) map[string]string {
+	t.Helper()
+	z, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for r := tar.NewReader(z); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return files
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, name, _ := strings.Cut(h.Name, "/")
+		files[name] = string(text)
+	}
+}
+
+// serving starts a server with these pages, and returns what a daemon there publishes.
+func serving(t *testing.T, pages map[string]string) cluster.Program {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		text, ok := pages[r.URL.Path]
+		if !ok {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = io.WriteString(w, text)
+	}))
+	t.Cleanup(srv.Close)
+	return daemon.Program(srv.Listener.Addr().String())
+}
+
+// Secrets are planted wherever the store may hold one, in commands, connection strings,
+// pg_hba.conf, parameters of extensions, and in errors that quote them; and in a daemon's log.
+func TestAReportHasNoSecrets(t *testing.T) {
+	secret := func(what string) string { return what + " --password " + planted + what + " " + planted }
+	daemonOf := serving(t, map[string]string{"/metrics": "stolon_up 1\n", "/logs": `INFO	uid generated	{"uid": "keeper0"}
+ERROR	cannot restore	{"error": "/bin/sh: exit status 1: ` + secret("data") + `: denied"}
+INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + planted + `new\" fetch --token ` + planted + `newer https://me:` + planted + `newest@host/x"}
+`})
+	b := newBench(t)
+	b.load("async")
+	cd := b.data()
+	parameters := map[string]string{
+		"archive_command": secret("archive"), "restore_command": secret("restore"), "ssl_passphrase_command": secret("ssl"),
+		"pgaudit.key": planted, "primary_conninfo": "host=a password=" + planted, "work_mem": "4MB",
+	}
+	hba := []string{`host all all ::/0 ldap ldapserver=x ldapbindpasswd="` + planted + `"`, "host all all ::/0 radius radiussecrets=" + planted}
+	recovery := &cluster.ArchiveRecoverySettings{RestoreCommand: secret("recover")}
+	standby := &cluster.StandbySettings{PrimaryConninfo: "host=a user=b password=" + planted}
+	spec := cd.Cluster.Spec
+	spec.SleepInterval, spec.ProxyCheckInterval = &cluster.Duration{Duration: 500 * time.Millisecond}, &cluster.Duration{Duration: 500 * time.Millisecond}
+	spec.PGParameters, spec.PGHBA = parameters, hba
+	spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: secret("data"), ArchiveRecoverySettings: recovery}
+	spec.StandbyConfig = &cluster.StandbyConfig{StandbySettings: standby, ArchiveRecoverySettings: recovery}
+	for _, db := range cd.DBs {
+		db.Spec.PGParameters, db.Status.PGParameters, db.Spec.PGHBA, db.Spec.PITRConfig = parameters, parameters, hba, spec.PITRConfig
+	}
+	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	b.put(b.store.KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
+		UID: "keeper0", Published: now, Refuses: "the backup command failed: " + planted + "data is wrong", Problems: []string{"pgParameters: " + planted + " is refused"},
+		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: daemonOf,
+	})))
+	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(cluster.History{{Time: now, What: "failed", Why: "postgres://me:" + planted + "x@db/x and PGPASSWORD=" + planted + "y", By: "s"}})))
+	stop := b.publishing("keeper1", "keeper2")
+
+	dir := t.TempDir()
+	name := filepath.Join(dir, "r.tar.gz")
+	if out := b.ok("", "report", "--output", name); !strings.HasPrefix(out, name+"\n") {
+		t.Errorf("report printed %s", out)
+	}
+	archive, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("others may read the report: %v, %v", info.Mode(), err)
+	}
+	files := unpack(t, archive)
+	for name, text := range files {
+		if i := strings.Index(text, planted); i >= 0 {
+			t.Errorf("%s has a secret: %s", name, text[max(0, i-80):min(len(text), i+40)])
+		}
+	}
+	for name, want := range map[string]string{
+		"store.json": `"work_mem": "4MB"`, "status.txt": "Cluster bench: ", "status.json": `"keeper1"`, "doctor.txt": "Cluster bench: ", "history.txt": "failed",
+		"spec-with-defaults.json": `"failInterval":"20s"`, "stolonctl.version": "version", "store-members.json": "WriteTime", "metrics/keeper-keeper0.txt": "stolon_up 1",
+		"logs/keeper-keeper0.txt": "uid generated",
+	} {
+		if !strings.Contains(files[name], want) {
+			t.Errorf("%s is %q, without %q", name, files[name], want)
+		}
+	}
+	if !json.Valid([]byte(files["store.json"])) {
+		t.Error("store.json is no JSON")
+	}
+	stop()
+	b.fails("cannot write the report: open "+name, "", "report", "-o", name)
+}
+
+// A report is needed most when the cluster data can't be used.
+func TestAReportOfABrokenCluster(t *testing.T) {
+	b := newBench(t)
+	b.fails("nil cluster data: <nil>; ", "", "report", "-o", "-")
+	b.put(b.store.ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+planted+`"}}`)
+	b.put(b.store.SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{UID: "sentinel0", Program: serving(t, map[string]string{"/logs": "cluster data can't be used\n"})})))
+	files := unpack(t, []byte(b.ok("", "report", "-o", "-")))
+	if !strings.Contains(files["status.txt.missing"], "initMode undefined") || files["logs/sentinel-sentinel0.txt"] == "" || !strings.Contains(files["store.json"], `"archive_command": "***"`) {
+		t.Errorf("the report is %q", files)
+	}
+}
+
+// A daemon may be of an older version, unreachable or dead, or hang. Its log is elsewhere then, and the
+// report says where.
+func TestAReportSaysWhereMissingLogsAre(t *testing.T) {
+	b := newBench(t)
+	b.load("async")
+	hangs, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hangs.Close()
+	older := serving(t, map[string]string{"/metrics": "stolon_up 1\n"})
+	elsewhere := older
+	elsewhere.Host = "another one"
+	everywhere := daemon.Program(strings.Replace(older.Metrics, "127.0.0.1", "0.0.0.0", 1))
+	programs := map[string]cluster.Program{
+		"older": older, "elsewhere": elsewhere, "everywhere": everywhere, "oldest": {},
+		"hangs": daemon.Program(hangs.Addr().String()),
+	}
+	for uid, p := range programs {
+		b.put(b.store.KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
+	}
+	cd := b.data()
+	cd.Keepers["gone"] = cd.Keepers["keeper0"]
+	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
+	files := unpack(t, []byte(b.ok("", "report", "-o", "-")))
+	for uid, want := range map[string]string{
+		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known", "oldest": "no address of its metrics", "gone": "no address of its metrics", "hangs": "Timeout exceeded",
+	} {
+		if got := files["logs/keeper-"+uid+".txt.missing"]; !strings.Contains(got, want) || !strings.Contains(got, "standard error of stolon-keeper") {
+			t.Errorf("instead of the log of %s there is %q, want %q and where the log is", uid, got, want)
+		}
+	}
+	if files["metrics/keeper-older.txt"] != "stolon_up 1\n" {
+		t.Errorf("the older one's metrics are missing: %q", files)
+	}
+
+	client, err := newDaemonClient("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := time.Now()
+	client.fetchAll(slices.Repeat([]server{{address: hangs.Addr().String()}}, 20), "logs")
+	if took := time.Since(start); took > 10*fetchLimit {
+		t.Errorf("twenty daemons that hang took %s", took)
+	}
+}
