@@ -18,8 +18,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/doctor"
+	"stolon/internal/redact"
 	"stolon/internal/report"
-	"stolon/internal/secrets"
 	"stolon/internal/store"
 )
 
@@ -112,7 +112,7 @@ func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
 	if len(snap.KVs) == 0 {
 		return nil, c.noData()
 	}
-	var scrub secrets.Scrubber
+	var scrub redact.Redactor
 	content := map[string]json.RawMessage{}
 	for range 2 { // a key may quote a secret of a later one
 		for _, kv := range snap.KVs {

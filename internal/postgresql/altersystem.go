@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 )
 
 // ALTER SYSTEM would make instances differ. From refusesAlterSystem on PostgreSQL
@@ -23,7 +23,7 @@ func forgetAutoConf(dir string, major int) error {
 	if major < refusesAlterSystem {
 		return linkToNothing(dir, autoConf)
 	}
-	return files.Replace(dir, autoConf, setsNothing)
+	return atomicfile.Replace(dir, autoConf, setsNothing)
 }
 
 // autoConfForgotten reports whether forgetAutoConf has done its work already.

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -204,7 +204,7 @@ func (w *WALFiles) MarkDone(name string) error {
 			return err
 		}
 	}
-	return errors.Join(removeFile(w.statusPath(name, wal.Ready)), files.SyncDir(w.path("archive_status")))
+	return errors.Join(removeFile(w.statusPath(name, wal.Ready)), atomicfile.SyncDir(w.path("archive_status")))
 }
 
 // RunCommand runs an archive_command for the file at path as PostgreSQL would: in the data directory, with a

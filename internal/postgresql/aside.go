@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 
 	"golang.org/x/sys/unix"
 )
@@ -65,13 +65,13 @@ func (i *Instance) SetAside(ctx context.Context, note string) (name string, err 
 	if len(names) > 0 {
 		name += "." + strconv.Itoa(i.asideNumber(names[len(names)-1])+1)
 	}
-	if err := files.Replace(i.o.DataDir, asideNote, note); err != nil {
+	if err := atomicfile.Replace(i.o.DataDir, asideNote, note); err != nil {
 		return "", err
 	}
 	if err := os.Rename(i.o.DataDir, i.beside(name)); err != nil {
 		return "", err
 	}
-	return name, files.SyncDir(filepath.Dir(i.o.DataDir))
+	return name, atomicfile.SyncDir(filepath.Dir(i.o.DataDir))
 }
 
 // Asides returns the directories that were set aside, oldest first.
@@ -149,7 +149,7 @@ func (i *Instance) markIncomplete() error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(filepath.Dir(i.o.DataDir), filepath.Base(i.incompleteFile()), id)
+	return atomicfile.Replace(filepath.Dir(i.o.DataDir), filepath.Base(i.incompleteFile()), id)
 }
 
 // markComplete records that the data directory is complete.
@@ -157,7 +157,7 @@ func (i *Instance) markComplete() error {
 	if !exists(i.incompleteFile()) {
 		return nil
 	}
-	return errors.Join(removeFile(i.incompleteFile()), files.SyncDir(filepath.Dir(i.o.DataDir)))
+	return errors.Join(removeFile(i.incompleteFile()), atomicfile.SyncDir(filepath.Dir(i.o.DataDir)))
 }
 
 // isIncomplete reports whether the data directory is the one that markIncomplete

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -64,7 +64,7 @@ func (i *Instance) InitDB(ctx context.Context, o InitDB) error {
 	// This data was never configured: there is nothing to keep (existing.go).
 	err := linkToNothing(i.o.DataDir, autoConf)
 	if o.Scram {
-		err = errors.Join(err, files.Replace(i.o.DataDir, scramNote, ""))
+		err = errors.Join(err, atomicfile.Replace(i.o.DataDir, scramNote, ""))
 	}
 	return errors.Join(err, i.markComplete())
 }
@@ -152,14 +152,14 @@ func (i *Instance) BaseBackup(ctx context.Context, from Source, notes Notes, pro
 		return fmt.Errorf("pg_basebackup made no complete data directory in %s", i.newDir())
 	}
 	// A snapshot of the disk may be taken before the first start, and restored later.
-	if err := files.Replace(i.newDir(), standbySignal, ""); err != nil {
+	if err := atomicfile.Replace(i.newDir(), standbySignal, ""); err != nil {
 		return err
 	}
-	if err := files.SyncDir(i.newDir()); err != nil {
+	if err := atomicfile.SyncDir(i.newDir()); err != nil {
 		return err
 	}
 	// The note comes last: a directory that has it is complete (FinishCopy).
-	if err := errors.Join(files.Replace(i.newDir(), copyNote, notes.Copy), files.SyncDir(i.newDir())); err != nil {
+	if err := errors.Join(atomicfile.Replace(i.newDir(), copyNote, notes.Copy), atomicfile.SyncDir(i.newDir())); err != nil {
 		return err
 	}
 	if err := i.forgetWAL(ctx); err != nil {
@@ -176,7 +176,7 @@ func (i *Instance) placeCopy() error {
 	if err := os.Rename(i.newDir(), i.o.DataDir); err != nil {
 		return err
 	}
-	return errors.Join(removeFile(i.madeFile()), files.SyncDir(filepath.Dir(i.o.DataDir)))
+	return errors.Join(removeFile(i.madeFile()), atomicfile.SyncDir(filepath.Dir(i.o.DataDir)))
 }
 
 // FinishCopy puts the complete copy with that note in its place if BaseBackup was

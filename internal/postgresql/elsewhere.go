@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 )
 
 // What belongs to a data directory may lie elsewhere: its WAL below
@@ -97,7 +97,7 @@ func (i *Instance) elsewhere(ctx context.Context, from Source) (args []string, e
 	if len(made) == 0 {
 		return nil, err
 	}
-	return args, errors.Join(err, files.Replace(filepath.Dir(i.madeFile()), filepath.Base(i.madeFile()), strings.Join(made, "\n")))
+	return args, errors.Join(err, atomicfile.Replace(filepath.Dir(i.madeFile()), filepath.Base(i.madeFile()), strings.Join(made, "\n")))
 }
 
 // makeElsewhere returns the directories of a copy, also those that were made

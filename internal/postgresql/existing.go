@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -58,12 +58,12 @@ func (i *Instance) keepConfig() error {
 	}
 	alters, err := altersIn(tmp)
 	if err == nil && alters != "" {
-		err = files.Replace(tmp, altersFile, alters)
+		err = atomicfile.Replace(tmp, altersFile, alters)
 	}
-	if err := errors.Join(err, files.SyncDir(tmp), os.RemoveAll(kept)); err != nil {
+	if err := errors.Join(err, atomicfile.SyncDir(tmp), os.RemoveAll(kept)); err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(tmp, kept), files.SyncDir(dir))
+	return errors.Join(os.Rename(tmp, kept), atomicfile.SyncDir(dir))
 }
 
 // altersIn returns, as configuration lines, what the kept files say of settings
@@ -99,7 +99,7 @@ func copyConfig(from, dir, name string) error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(dir, name, string(text))
+	return atomicfile.Replace(dir, name, string(text))
 }
 
 // include returns the lines by which a first start goes by what the data came
@@ -213,5 +213,5 @@ func (i *Instance) GiveBack(context.Context) error {
 			return err
 		}
 	}
-	return files.SyncDir(dir)
+	return atomicfile.SyncDir(dir)
 }

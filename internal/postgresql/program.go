@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/secrets"
+	"stolon/internal/redact"
 )
 
 // program run once to its end.
@@ -135,7 +135,7 @@ func (w *lineWriter) line(s string) {
 	if s == "" || strings.Contains(s, "STATEMENT:") { // initdb shows the one that sets the password
 		return
 	}
-	s = new(secrets.Scrubber).Text(s) // a user's command may print any
+	s = new(redact.Redactor).Text(s) // a user's command may print any
 	w.last = append(w.last, s)
 	w.last = w.last[max(0, len(w.last)-linesKept):]
 	if w.each != nil {

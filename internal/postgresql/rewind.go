@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -77,7 +77,7 @@ func (i *Instance) Rewind(ctx context.Context, from Source, progress func(string
 	if look.StandbySignal {
 		defer func() {
 			if err != nil { // still a standby's data: it must not look like a primary's
-				err = errors.Join(err, files.Replace(i.o.DataDir, standbySignal, ""), files.SyncDir(i.o.DataDir))
+				err = errors.Join(err, atomicfile.Replace(i.o.DataDir, standbySignal, ""), atomicfile.SyncDir(i.o.DataDir))
 			}
 		}()
 	}
@@ -225,7 +225,7 @@ func (i *Instance) giveBackWAL(ctx context.Context, dir string, fork wal.LSN) er
 			i.log.Debug("WAL kept over the rewind", zap.String("segment", name))
 		}
 	}
-	return errors.Join(files.SyncDir(i.walDir()), removeAll(ctx, dir))
+	return errors.Join(atomicfile.SyncDir(i.walDir()), removeAll(ctx, dir))
 }
 
 func (i *Instance) checkpointSource(ctx context.Context, from Source) error {

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -144,7 +144,7 @@ func (i *Instance) writeStartFiles(c conf.Config, firstStart bool, major int) er
 	for _, name := range []string{standbySignal, recoverySignal} {
 		var err error
 		if wanted[name] {
-			err = files.Replace(dir, name, "")
+			err = atomicfile.Replace(dir, name, "")
 		} else {
 			err = removeFile(filepath.Join(dir, name))
 		}
@@ -166,13 +166,13 @@ func (i *Instance) writeConfig(c conf.Config, firstStart bool) error {
 		}
 		name, hba, text = firstConf, firstHBA, include+text
 	}
-	if err := files.Replace(dir, name, text); err != nil {
+	if err := atomicfile.Replace(dir, name, text); err != nil {
 		return err
 	}
-	if err := files.Replace(dir, hba, conf.HBAFile(c)); err != nil {
+	if err := atomicfile.Replace(dir, hba, conf.HBAFile(c)); err != nil {
 		return err
 	}
-	return files.SyncDir(dir)
+	return atomicfile.SyncDir(dir)
 }
 
 // startServer starts the server as our child, in a session of its own: signals that a
@@ -399,7 +399,7 @@ func (i *Instance) Promote(ctx context.Context) error {
 		return err
 	}
 	if look.StandbySignal { // else it has been promoted
-		if err := files.Replace(i.o.DataDir, "promote", ""); err != nil {
+		if err := atomicfile.Replace(i.o.DataDir, "promote", ""); err != nil {
 			return err
 		}
 		if err := p.signal(unix.SIGUSR1); err != nil {

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -59,7 +59,7 @@ func (i *Instance) RemoveUserSlots(ctx context.Context) (removed []string, err e
 		}
 		removed = append(removed, name)
 	}
-	return removed, files.SyncDir(dir)
+	return removed, atomicfile.SyncDir(dir)
 }
 
 // removeSlotDir removes a slot as PostgreSQL does, which would not start with half of one.
@@ -71,7 +71,7 @@ func removeSlotDir(ctx context.Context, path string) error {
 	if err := os.Rename(path, trash); err != nil {
 		return err
 	}
-	if err := files.SyncDir(filepath.Dir(path)); err != nil {
+	if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
 		return err
 	}
 	return removeAll(ctx, trash)

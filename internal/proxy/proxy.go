@@ -86,8 +86,8 @@ type Proxy struct {
 	expired           bool          // no good check within the deadline; nothing flows
 	expiredAt         time.Time     // zero before the first good check
 	events            []cluster.HistoryEntry
-	failing           *log.Lasting // that checks fail; nil: the last one did not
-	lastLoggedRoute   string       // where clients are forwarded, as last logged
+	failing           *log.Throttle // that checks fail; nil: the last one did not
+	lastLoggedRoute   string        // where clients are forwarded, as last logged
 
 	noticed   chan struct{} // holds a token when the forwarder noticed something about the master
 	noticedAt time.Duration // when that was last published out of turn, or is to be
@@ -300,7 +300,7 @@ func (p *Proxy) checkOnce(ctx context.Context) {
 		return
 	}
 	if p.failing == nil {
-		p.failing = &log.Lasting{}
+		p.failing = &log.Throttle{}
 	}
 	if p.expired || p.stopServing == nil {
 		p.opts.Health.SetWaiting(err.Error())

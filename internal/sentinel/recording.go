@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/secrets"
+	"stolon/internal/redact"
 	"stolon/internal/sentinel/decide"
 	"stolon/internal/store"
 )
@@ -63,7 +63,7 @@ func (s *Sentinel) saveRecordings(ctx context.Context, st *store.State) {
 
 // packRecording returns the recording in its stored form, without secrets.
 func packRecording(r *decide.Recording) []byte {
-	scrub := secrets.Scrubber{WordsStay: true}
+	scrub := redact.Redactor{KeepSingleWords: true}
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	if _, err := z.Write(scrub.JSON(store.Encode(r))); err != nil {
@@ -92,6 +92,6 @@ func UnpackRecording(d cluster.RecordedDecision) (*decide.Recording, error) {
 // be compared, because the recording lacks the secret.
 func Replay(r *decide.Recording) []cluster.Difference {
 	return slices.DeleteFunc(cluster.Diff(r.Outcome, r.Again()), func(d cluster.Difference) bool {
-		return slices.ContainsFunc(d.Removed, func(v string) bool { return strings.Contains(v, secrets.Hidden) })
+		return slices.ContainsFunc(d.Removed, func(v string) bool { return strings.Contains(v, redact.Placeholder) })
 	})
 }

@@ -68,10 +68,10 @@ type Sentinel struct {
 	// One retry per kind of call, because reads may succeed while writes fail.
 	renewing, beating, passing, pinging retry
 
-	lastWaiting  map[string]*log.Lasting // what the last pass was waiting for
-	problems     []string                // the part of it that an operator must fix
-	problemCodes []cluster.ProblemCode   // of problems
-	storeDown    *log.Lasting            // nil while the store answers
+	lastWaiting  map[string]*log.Throttle // what the last pass was waiting for
+	problems     []string                 // the part of it that an operator must fix
+	problemCodes []cluster.ProblemCode    // of problems
+	storeDown    *log.Throttle            // nil while the store answers
 	badData      log.Condition
 	strays       log.Condition
 	metrics      metrics

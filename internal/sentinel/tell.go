@@ -32,11 +32,11 @@ func (s *Sentinel) recordIdle(d decide.Decision) {
 
 // logWaiting logs what the cluster waits for: each message once, and again at growing intervals.
 func (s *Sentinel) logWaiting(events []decide.Event) {
-	last := map[string]*log.Lasting{}
+	last := map[string]*log.Throttle{}
 	for _, e := range events {
 		key := e.Kind + "\x00" + e.DB + "\x00" + e.Keeper + "\x00" + e.Proxy
 		if last[key] = s.lastWaiting[key]; last[key] == nil {
-			last[key] = &log.Lasting{}
+			last[key] = &log.Throttle{}
 			if s.opts.LogCompat {
 				last[key].Every = s.settings().SleepInterval.Duration * 9 / 10 // passes may be slightly early
 			}
@@ -115,7 +115,7 @@ func (s *Sentinel) whyNotReady() string {
 // logStoreError logs that the store doesn't answer: once, and again at growing intervals.
 func (s *Sentinel) logStoreError(doing string, err error) {
 	if s.storeDown == nil {
-		s.storeDown = &log.Lasting{}
+		s.storeDown = &log.Throttle{}
 	}
 	if s.storeDown.Due(s.opts.Clock()) {
 		s.log.Error("store does not answer, trying on", zap.String("doing", doing), zap.Error(err))

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 	"stolon/internal/keeper/archive/decide"
 	"stolon/internal/postgresql/wal"
 )
@@ -101,11 +101,11 @@ func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) e
 		if err := os.MkdirAll(filepath.Join(source, statusName), 0o700); err != nil {
 			return err
 		}
-		if err := files.Replace(s.dir, segmentSizeName, strconv.FormatUint(segmentSize, 10)); err != nil {
+		if err := atomicfile.Replace(s.dir, segmentSizeName, strconv.FormatUint(segmentSize, 10)); err != nil {
 			return err
 		}
 		root := filepath.Dir(s.dir)
-		if err := errors.Join(files.SyncDir(s.dir), files.SyncDir(root), files.SyncDir(filepath.Dir(root))); err != nil {
+		if err := errors.Join(atomicfile.SyncDir(s.dir), atomicfile.SyncDir(root), atomicfile.SyncDir(filepath.Dir(root))); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) e
 	if err := put(s.path(f)); err != nil {
 		return err
 	}
-	return files.SyncDir(source)
+	return atomicfile.SyncDir(source)
 }
 
 // setStatus creates a status file. It is durable, so that an archived file isn't offered again.
@@ -122,7 +122,7 @@ func (s spool) setStatus(f decide.Spooled, status wal.ArchiveStatus) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err
 	}
-	return files.SyncDir(filepath.Dir(path))
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
 // remove removes a file. Its status Done goes last, so that an archived file never looks like one that isn't.

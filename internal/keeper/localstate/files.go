@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/files"
+	"stolon/internal/atomicfile"
 )
 
 // Files is where the local state is kept. Save is atomic and durable when it returns.
@@ -35,10 +35,10 @@ func (f dirFiles) Load(name string) ([]byte, error) {
 
 // Save replaces the file, whole and for good: it is on the disk when Save returns.
 func (f dirFiles) Save(name string, data []byte) error {
-	if err := files.Replace(f.dir, name, string(data)); err != nil {
+	if err := atomicfile.Replace(f.dir, name, string(data)); err != nil {
 		return err
 	}
-	return files.SyncDir(f.dir)
+	return atomicfile.SyncDir(f.dir)
 }
 
 // LockDataDir takes the lock that keeps a second keeper out of the data

@@ -7,11 +7,11 @@ const (
 	longestReminder = 6 * time.Hour
 )
 
-// Lasting decides when a condition that goes on is told again: at once, after a
+// Throttle decides when a condition that goes on is told again: at once, after a
 // minute, and then after pauses that double up to six hours, so that a log that
 // begins in the middle has it too, and none is filled with it. The zero value is
 // for a condition that has not been told yet.
-type Lasting struct {
+type Throttle struct {
 	// Every, unless 0, is the pause instead.
 	Every time.Duration
 
@@ -19,7 +19,7 @@ type Lasting struct {
 }
 
 // Due reports whether to tell the condition now, and takes it for told.
-func (l *Lasting) Due(now time.Duration) bool {
+func (l *Throttle) Due(now time.Duration) bool {
 	if l.pause != 0 && now-l.told < l.pause {
 		return false
 	}
@@ -33,7 +33,7 @@ func (l *Lasting) Due(now time.Duration) bool {
 // A Condition is one of which more than one thing can be told, one at a time.
 type Condition struct {
 	state string
-	Lasting
+	Throttle
 }
 
 // Due reports whether to tell the state now: it is a new one, or has lasted for
@@ -46,5 +46,5 @@ func (c *Condition) Due(state string, now time.Duration) bool {
 	if state == "" {
 		return changed
 	}
-	return c.Lasting.Due(now)
+	return c.Throttle.Due(now)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestALastingConditionIsToldAtGrowingIntervals(t *testing.T) {
-	var l log.Lasting
+	var l log.Throttle
 	var told []time.Duration
 	for now := time.Hour; now < 25*time.Hour; now += time.Second {
 		if l.Due(now) {

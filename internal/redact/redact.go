@@ -1,6 +1,6 @@
-// Package secrets removes secrets from what leaves the cluster, or from what others than its
+// Package redact removes secrets from what leaves the cluster, or from what others than its
 // operators can read: bug reports, recorded decisions and the output of programs.
-package secrets
+package redact
 
 import (
 	"bytes"
@@ -14,18 +14,18 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Scrubber removes secrets from data that leaves the cluster. It also removes each secret that it
+// Redactor removes secrets from data that leaves the cluster. It also removes each secret that it
 // has found from all later texts, such as an error that quotes a command. So scrub the values
 // before the texts.
-type Scrubber struct {
+type Redactor struct {
 	secrets []string
-	// WordsStay keeps values of a single word, such as UIDs and addresses, unless their names
+	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names
 	// suggest a secret. So references between values stay intact.
-	WordsStay bool
+	KeepSingleWords bool
 }
 
-// Hidden replaces a secret.
-const Hidden = "***"
+// Placeholder replaces a secret.
+const Placeholder = "***"
 
 // secretNames matches names of fields and parameters whose values may contain a secret. Users'
 // commands, such as archive_command, may have passwords as arguments. The commands that stolon
@@ -38,16 +38,16 @@ var inText = []struct {
 	form *regexp.Regexp
 	to   string
 }{
-	{regexp.MustCompile(`(?i)((?:passw|secret|token|passphrase|apikey|api_key|access_key)[a-z0-9_-]*\\*["']?\s*[=:]\s*)(\\*"[^"]*"|'[^']*'|[^\s,;]+)`), "${1}" + Hidden},
-	{regexp.MustCompile(`(?i)((?:--[a-z0-9-]*(?:passw|secret|token|passphrase|api-key|access-key)[a-z0-9-]*|authorization: *[a-z]+)\s+)[^\s"]+`), "${1}" + Hidden},
-	{regexp.MustCompile(`(://[^/\s:@]*:)[^/\s@]+@`), "${1}" + Hidden + "@"},
+	{regexp.MustCompile(`(?i)((?:passw|secret|token|passphrase|apikey|api_key|access_key)[a-z0-9_-]*\\*["']?\s*[=:]\s*)(\\*"[^"]*"|'[^']*'|[^\s,;]+)`), "${1}" + Placeholder},
+	{regexp.MustCompile(`(?i)((?:--[a-z0-9-]*(?:passw|secret|token|passphrase|api-key|access-key)[a-z0-9-]*|authorization: *[a-z]+)\s+)[^\s"]+`), "${1}" + Placeholder},
+	{regexp.MustCompile(`(://[^/\s:@]*:)[^/\s@]+@`), "${1}" + Placeholder + "@"},
 }
 
 // hbaOption matches an option of a line in pg_hba.conf, such as ldapbindpasswd=x.
 var hbaOption = regexp.MustCompile(`([a-z_]+)=("[^"]*"|\S+)`)
 
 // JSON returns a value of the store without its secrets, even if the value isn't JSON.
-func (s *Scrubber) JSON(value []byte) json.RawMessage {
+func (s *Redactor) JSON(value []byte) json.RawMessage {
 	var tree any
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber() // positions have more digits than a float
@@ -61,7 +61,7 @@ func (s *Scrubber) JSON(value []byte) json.RawMessage {
 	return out
 }
 
-func (s *Scrubber) walk(name string, v any) any {
+func (s *Redactor) walk(name string, v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, key := range cluster.SortedKeys(v) {
@@ -86,7 +86,7 @@ func (s *Scrubber) walk(name string, v any) any {
 		case secretNames.MatchString(name) && name != "password_encryption":
 			return s.hide(v)
 		}
-		if s.WordsStay && !strings.Contains(v, " ") {
+		if s.KeepSingleWords && !strings.Contains(v, " ") {
 			return v
 		}
 		return s.Text(v)
@@ -95,7 +95,7 @@ func (s *Scrubber) walk(name string, v any) any {
 }
 
 // hide remembers a secret and its longer words, and returns the replacement.
-func (s *Scrubber) hide(secret string) string {
+func (s *Redactor) hide(secret string) string {
 	if secret == "" {
 		return "" // an empty value is no secret, and worth knowing
 	}
@@ -118,7 +118,7 @@ func (s *Scrubber) hide(secret string) string {
 	}
 	// The longest first, so that no part of a secret is left.
 	slices.SortStableFunc(s.secrets, func(a, b string) int { return len(b) - len(a) })
-	return Hidden
+	return Placeholder
 }
 
 // shortestSecret is the length from which a word of a secret is also removed from other texts.
@@ -140,14 +140,14 @@ func withoutWord(text, word string) string {
 		if within(before) || within(after) {
 			b.WriteString(word)
 		} else {
-			b.WriteString(Hidden)
+			b.WriteString(Placeholder)
 		}
 		text = text[i+len(word):]
 	}
 }
 
 // Text returns a text without its secrets.
-func (s *Scrubber) Text(text string) string {
+func (s *Redactor) Text(text string) string {
 	for _, secret := range s.secrets {
 		text = withoutWord(text, secret)
 	}

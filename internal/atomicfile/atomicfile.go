@@ -1,5 +1,5 @@
-// Package files replaces files such that a crash leaves the old or the new content, whole.
-package files
+// Package atomicfile replaces files such that a crash leaves the old or the new content, whole.
+package atomicfile
 
 import (
 	"errors"

@@ -1,12 +1,12 @@
-package secrets
+package redact
 
 import (
 	"strings"
 	"testing"
 )
 
-func TestScrubber(t *testing.T) {
-	var s Scrubber
+func TestRedactor(t *testing.T) {
+	var s Redactor
 	for value, want := range map[string]string{
 		`{"pgParameters":{"archive_command":"put --key hunter2","work_mem":"4MB","my.thing":"hunter2","archive_mode":"on"}}`: `{"pgParameters":{"archive_command":"***","archive_mode":"on","my.thing":"***","work_mem":"4MB"}}`,
 		`{"pgHBA":["host all all ::/0 ldap ldapserver=x ldapbindpasswd=\"hunter2 x\"","local all all trust"]}`:               `{"pgHBA":["host all all ::/0 ldap ldapserver=*** ldapbindpasswd=***","local all all trust"]}`,
@@ -27,8 +27,8 @@ func TestScrubber(t *testing.T) {
 }
 
 // Values in log lines are encoded as JSON, some of them after Go or a shell has quoted them.
-func TestScrubberOfLogLines(t *testing.T) {
-	var s Scrubber
+func TestRedactorOfLogLines(t *testing.T) {
+	var s Redactor
 	s.JSON([]byte(`{"archive_command":"put --key hunter2\\of\\archive"}`))
 	for line, want := range map[string]string{
 		`{"error": "put --key hunter2\\of\\archive: denied"}`:          `{"error": "***: denied"}`,
