@@ -18,7 +18,7 @@ import (
 	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -128,7 +128,7 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 		}
 	}
 	if !o.noLock {
-		lock, err := localstate.LockDataDir(o.dataDir)
+		lock, err := state.LockDataDir(o.dataDir)
 		if err != nil {
 			return fmt.Errorf("%w (--data-dir)", err)
 		}
@@ -166,7 +166,7 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 			CanBeMaster: o.canBeMaster, CanBeSynchronousReplica: o.canBeSync, Zone: o.zone, Priority: o.priority, ResyncWithoutAside: o.noAside, SwitchoverOnStop: o.switchFirst, LogCompat: o.logCompat,
 			Program: daemon.Program(o.MetricsAddress), Checkup: instance.Checkup, Disks: instance.MeasureDisks,
 			WAL:   instance.WALFiles(),
-			Store: p.Store, Instance: instance, Files: localstate.NewFiles(o.dataDir), Clock: clock.Boot,
+			Store: p.Store, Instance: instance, Files: state.NewFiles(o.dataDir), Clock: clock.Boot,
 			NewUID: daemon.NewUID, BootUUID: boot, Lifeline: o.lifeline.ServeFromFirst(ctx, &o.Common, first, boot, log), Log: p.Log, Metrics: p.Metrics, Health: p.Health, StoreTimeout: o.StoreTimeout,
 		})
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
@@ -96,7 +96,7 @@ func whyNotQuit(p picture, uid string) error {
 	case !p.State.Keepers[uid].Features.Has(cluster.Quitting):
 		return fmt.Errorf("keeper %s runs a version that doesn't support this. %s",
 			uid, p.Report.Locate(report.KeeperKind, uid).Disable())
-	case db != nil && decide.Awaited(p.State.Data, db.UID) && !decide.Replaceable(p.State.Data, db.UID):
+	case db != nil && reconcile.Awaited(p.State.Data, db.UID) && !reconcile.Replaceable(p.State.Data, db.UID):
 		return fmt.Errorf("commits wait for the standby of keeper %s, and no other standby can take its place, so all writes would wait; start another keeper first", uid)
 	}
 	return nil

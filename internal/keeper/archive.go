@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 )
 
 // newArchiver returns the keeper's archiver, which reads the other parts only once it runs.
@@ -27,18 +27,18 @@ func newArchiver(p *parts) *archive.Archiver {
 			return state
 		},
 		Ambiguous: func(ctx context.Context, clusterUID string, timeline uint64) (bool, error) {
-			return p.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, localstate.Promotion{})
+			return p.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, state.Promotion{})
 		},
 	})
 }
 
 // preserveWAL spools the unarchived WAL before each step that may recycle, rewind or delete it
 // (doc/protocol.md K18). InitNew and Restore set the old data aside, with its WAL.
-func (c *converger) preserveWAL(ctx context.Context, step decide.Step) error {
+func (c *converger) preserveWAL(ctx context.Context, step reconcile.Step) error {
 	var resync bool
 	switch step.(type) {
-	case decide.Start:
-	case decide.FindEnd, decide.Resync:
+	case reconcile.Start:
+	case reconcile.FindEnd, reconcile.Resync:
 		resync = true
 	default:
 		return nil
@@ -53,7 +53,7 @@ func (c *converger) holdArchive(ctx context.Context) error {
 	if c.applied.archiveHeld || applied == nil || applied.Parameters["archive_command"] == "" {
 		return nil
 	}
-	err := c.opts.Instance.Reload(ctx, decide.WithoutArchiveCommand(applied.Config))
+	err := c.opts.Instance.Reload(ctx, reconcile.WithoutArchiveCommand(applied.Config))
 	c.applied.archiveHeld = err == nil
 	return err
 }
@@ -61,13 +61,13 @@ func (c *converger) holdArchive(ctx context.Context) error {
 // releaseArchive ends the hold once clients are routed to the instance, or it is not the master any more.
 // The next step then finds that archive_command differs, and reloads the configuration.
 func (c *converger) releaseArchive() {
-	if !c.applied.archiveHeld || decide.AwaitsRoute(c.snapshot().Data, c.uid) {
+	if !c.applied.archiveHeld || reconcile.AwaitsRoute(c.snapshot().Data, c.uid) {
 		return
 	}
 	c.applied.archiveHeld = false
 	if c.applied.config != nil {
 		applied := *c.applied.config
-		applied.Config = decide.WithoutArchiveCommand(applied.Config)
+		applied.Config = reconcile.WithoutArchiveCommand(applied.Config)
 		c.applied.config = &applied
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/catchup"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
 
@@ -20,7 +20,7 @@ type election struct {
 
 // catchUp fetches the WAL that other standbys have beyond the elected one's (doc/protocol.md K17).
 // It reports whether it has changed the configuration of the instance.
-func (c *converger) catchUp(ctx context.Context, in decide.Input, step decide.Promote) (reconfigured bool) {
+func (c *converger) catchUp(ctx context.Context, in reconcile.Input, step reconcile.Promote) (reconfigured bool) {
 	// The sentinel replaces a master that isn't a primary after convergenceTimeout.
 	ctx, cancel := clock.Within(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration/2)
 	defer cancel()

@@ -13,10 +13,10 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/provision"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -40,7 +40,7 @@ const (
 	withoutReceiverLimit = time.Minute
 )
 
-// converger brings the instance to what the cluster data asks: it looks, has decide.Next say
+// converger brings the instance to what the cluster data asks: it looks, has reconcile.Next say
 // what to do, and does it, step by step. It is the only one that starts, stops and changes the
 // instance.
 type converger struct {
@@ -50,7 +50,7 @@ type converger struct {
 }
 
 // newConverger returns a converger that knows nothing of the instance but the local state.
-func newConverger(p *parts, l localstate.State) *converger {
+func newConverger(p *parts, l state.State) *converger {
 	c := &converger{parts: p}
 	c.applied.usersKeptOut = l.UserAccess.ClosedFor != "" && l.UserAccess.ClosedFor == l.DB.UID
 	c.maker = provision.New(provision.Options{
@@ -62,7 +62,7 @@ func newConverger(p *parts, l localstate.State) *converger {
 
 // appliedState is what a converger remembers of the instance that runs.
 type appliedState struct {
-	config            *decide.Applied // nil: not known
+	config            *reconcile.Applied // nil: not known
 	usersKeptOut      bool
 	passwords         int    // version of the secrets that the roles have
 	dataBehindReport  string // db that ends before what it had reported
@@ -135,14 +135,14 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 			return c.nextPause()
 		}
 		c.LogTransition("look", "", zap.InfoLevel, "")
-		step := decide.Next(in)
+		step := reconcile.Next(in)
 		if needsNoRead(step) {
 			return c.finishIdle(ctx, in, step)
 		}
 		// Only what the store says itself leads to an act (doc/protocol.md C6, K2).
 		var undecided timelines.NotPromotedError
 		if err := c.readForAct(ctx, &in); errors.As(err, &undecided) {
-			return c.finishIdle(ctx, in, decide.Wait(undecided))
+			return c.finishIdle(ctx, in, reconcile.Wait(undecided))
 		} else if err != nil {
 			if ctx.Err() == nil {
 				c.LogTransition("store", "down", zap.ErrorLevel, "store does not answer, leaving the instance as it is", zap.Error(err))
@@ -150,8 +150,8 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 			return c.nextPause()
 		}
 		c.LogTransition("store", "", zap.InfoLevel, "store answers again")
-		step = decide.Next(in)
-		if _, refuses := step.(decide.Refuse); refuses || needsNoRead(step) {
+		step = reconcile.Next(in)
+		if _, refuses := step.(reconcile.Refuse); refuses || needsNoRead(step) {
 			return c.finishIdle(ctx, in, step)
 		}
 		if c.refusesStart(ctx, in.Seen, step) {
@@ -185,7 +185,7 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 }
 
 // stepFailed tells of a step that failed, and returns when to try again.
-func (c *converger) stepFailed(step decide.Step, words stepWords, err error) time.Duration {
+func (c *converger) stepFailed(step reconcile.Step, words stepWords, err error) time.Duration {
 	c.LogTransition("step", words.name+err.Error(), zap.ErrorLevel, words.failure,
 		zap.String("step", words.name), zap.Stringer("why", step.Why()), zap.Error(err))
 	failing := ""
@@ -197,7 +197,7 @@ func (c *converger) stepFailed(step decide.Step, words stepWords, err error) tim
 		c.SetWaiting(cmp.Or(failing, words.failure+", trying again: "+err.Error()))
 	}
 	c.news.Ring()
-	if _, ok := step.(decide.Restore); ok {
+	if _, ok := step.(reconcile.Restore); ok {
 		return restorePause
 	}
 	return c.nextPause()
@@ -205,7 +205,7 @@ func (c *converger) stepFailed(step decide.Step, words stepWords, err error) tim
 
 // readForAct reads what an act is decided on. A pause and a switchover are read at once,
 // both before the cluster data: a promotion waits for each round trip.
-func (c *converger) readForAct(ctx context.Context, in *decide.Input) error {
+func (c *converger) readForAct(ctx context.Context, in *reconcile.Input) error {
 	requests := make(chan error, 1)
 	go func() { requests <- c.reader.ReadRequests(ctx) }()
 	st, err := c.reader.ReadSwitchover(ctx)
@@ -232,7 +232,7 @@ func (c *converger) readForAct(ctx context.Context, in *decide.Input) error {
 
 // followedReport reads what the db to be copied last said of itself. Only a
 // resync needs it.
-func (c *converger) followedReport(ctx context.Context, in decide.Input) (*cluster.PostgresState, error) {
+func (c *converger) followedReport(ctx context.Context, in reconcile.Input) (*cluster.PostgresState, error) {
 	if in.Data == nil {
 		return nil, nil
 	}
@@ -257,9 +257,9 @@ func (c *converger) followedReport(ctx context.Context, in decide.Input) (*clust
 
 // needsNoRead reports whether the step leaves nothing to do for which the store would
 // have to be read.
-func needsNoRead(step decide.Step) bool {
+func needsNoRead(step reconcile.Step) bool {
 	switch step.(type) {
-	case decide.Done, decide.Idle, decide.Wait:
+	case reconcile.Done, reconcile.Idle, reconcile.Wait:
 		return true
 	}
 	return false
@@ -271,19 +271,19 @@ func (c *converger) nextPause() time.Duration {
 }
 
 // observe looks at the instance and returns what a step is decided from.
-func (c *converger) observe(ctx context.Context) (decide.Input, error) {
+func (c *converger) observe(ctx context.Context) (reconcile.Input, error) {
 	r, err := c.observer.Look(ctx)
 	if err != nil {
-		return decide.Input{}, err
+		return reconcile.Input{}, err
 	}
 	c.noteIfDown(r.Look)
 	if !r.Look.Running && c.applied.config != nil {
 		c.noteGone()
 	}
 	if r.Look.Damaged != "" && !r.Look.Running && !c.snapshot().lacksItsData() {
-		return decide.Input{}, errors.New(r.Look.Damaged)
+		return reconcile.Input{}, errors.New(r.Look.Damaged)
 	}
-	seen := decide.Observed{
+	seen := reconcile.Observed{
 		Initialized: r.Look.Initialized, Damaged: r.Look.Damaged != "", SystemID: r.Look.SystemID, Running: r.Look.Running, StandbySignal: r.Look.StandbySignal,
 		Checkpoint: r.Look.Checkpoint, Timeline: r.Look.CheckpointTimeline, Lingers: c.isEnding(r.Look.Lingering),
 		Address: r.Look.Address, Port: r.Look.Port,
@@ -309,7 +309,7 @@ func (c *converger) observe(ctx context.Context) (decide.Input, error) {
 		c.noteUntried(ctx, s)
 		c.updateShared(func(s *shared) { s.failedStarts, s.startError = 0, "" })
 	}
-	in := c.withPresent(decide.Input{Seen: seen})
+	in := c.withPresent(reconcile.Input{Seen: seen})
 	if in.Lowers() {
 		in.Seen.Needed = c.needed(ctx)
 	}
@@ -334,7 +334,7 @@ func (c *converger) limits(ctx context.Context) map[string]int {
 	sctx, cancel := clock.Within(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
 	out := map[string]int{}
-	for _, name := range cluster.SortedKeys(decide.Limits) {
+	for _, name := range cluster.SortedKeys(reconcile.Limits) {
 		text, err := c.opts.Instance.Show(sctx, name)
 		if n, convErr := strconv.Atoi(text); err == nil && convErr == nil {
 			out[name] = n
@@ -358,7 +358,7 @@ func (c *converger) needed(ctx context.Context) map[string]int {
 
 // slots returns the replication slots, nil when they can't be read, which is worth no outage:
 // what is wanted of them is tried again later.
-func (c *converger) slots(ctx context.Context) []decide.Slot {
+func (c *converger) slots(ctx context.Context) []reconcile.Slot {
 	if since := c.applied.slotsFailed; since != 0 && c.opts.Clock()-since < c.snapshot().Settings().SleepInterval.Duration {
 		return nil
 	}
@@ -370,20 +370,20 @@ func (c *converger) slots(ctx context.Context) []decide.Slot {
 		return nil
 	}
 	c.updateShared(func(s *shared) { s.syncedSlots = postgresql.SyncedSlots(slots) })
-	out := []decide.Slot{}
+	out := []reconcile.Slot{}
 	for _, s := range slots {
-		out = append(out, decide.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced})
+		out = append(out, reconcile.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced})
 	}
 	return out
 }
 
 // withPresent returns in with the cluster data and the local state of now.
-func (c *converger) withPresent(in decide.Input) decide.Input {
+func (c *converger) withPresent(in reconcile.Input) reconcile.Input {
 	s := c.snapshot()
 	in.Data, in.Switchover, in.Paused = s.Data, s.Switchover, s.PauseID() != ""
 	in.RestartAsked, in.ReloadAsked = s.asksRestart(), s.asksReload()
 	in.CrashAsked, in.StaysDown = s.asksCrash(c.opts.BootUUID), s.staysDown(c.opts.Clock())
-	in.Own = decide.LocalState{
+	in.Own = reconcile.LocalState{
 		Handover: s.handover, ShutsDown: c.applied.shutsDown, TookDown: c.applied.tookDown, Leaving: s.leaving,
 		KeeperUID: c.uid, BootUUID: c.opts.BootUUID, BootSeen: s.BootSeen, State: s.local.DB,
 		Applied: c.applied.config, UsersKeptOut: c.applied.usersKeptOut, DataBehindReport: c.applied.dataBehindReport,
@@ -411,11 +411,11 @@ func (c *converger) withPresent(in decide.Input) decide.Input {
 }
 
 // setup returns what the keeper was started with, as far as the instance goes.
-func (c *converger) setup() decide.Setup {
+func (c *converger) setup() reconcile.Setup {
 	login := func(l roles.Login) conf.HBALogin {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
-	return decide.Setup{
+	return reconcile.Setup{
 		DataDir: c.opts.DataDir, ListenAddress: c.opts.ListenAddress, Port: c.opts.Port, AdvertiseAddress: c.opts.AdvertiseAddress,
 		Superuser: login(c.opts.Superuser), Replication: login(c.opts.Replication), Passfile: c.passwords.Passfile(),
 		TLS: c.passwords.TLS(c.opts.Replication), Libpq: c.opts.Libpq,
@@ -423,19 +423,19 @@ func (c *converger) setup() decide.Setup {
 }
 
 // dataEnd returns what is known of where the data here ends.
-func (c *converger) dataEnd(s shared) decide.End {
+func (c *converger) dataEnd(s shared) reconcile.End {
 	if e := s.Report.End; e.Exact {
-		return decide.End{State: decide.EndFound, Timeline: e.Timeline, Position: e.Position, History: e.History}
+		return reconcile.End{State: reconcile.EndFound, Timeline: e.Timeline, Position: e.Position, History: e.History}
 	}
 	db, a := s.DB(), c.applied
 	if db == nil {
-		return decide.End{}
+		return reconcile.End{}
 	}
 	runsAlone := a.config != nil && a.config.Recovery != nil && a.config.Recovery.PrimaryConninfo == ""
 	if c.maker.EndUnknown(db.UID) || runsAlone && c.opts.Clock()-a.started > provision.EndLimit {
-		return decide.End{State: decide.EndNotFound}
+		return reconcile.End{State: reconcile.EndNotFound}
 	}
-	return decide.End{}
+	return reconcile.End{}
 }
 
 // noteUnreadable records that the data can't be read, so that it can't be started
@@ -463,9 +463,9 @@ func (s *shared) forgetFailedStarts() {
 
 // finishIdle does what is left when there is no step to take: it reports why, and cleans
 // up.
-func (c *converger) finishIdle(ctx context.Context, in decide.Input, step decide.Step) time.Duration {
+func (c *converger) finishIdle(ctx context.Context, in reconcile.Input, step reconcile.Step) time.Duration {
 	c.SetWaiting(c.snapshot().awaits(step.Why()))
-	refuse, refuses := step.(decide.Refuse)
+	refuse, refuses := step.(reconcile.Refuse)
 	again := refuses && refuse.String() == c.applied.refused
 	c.applied.refused = refuse.String()
 	c.updateShared(func(s *shared) {
@@ -493,14 +493,14 @@ func (c *converger) finishIdle(ctx context.Context, in decide.Input, step decide
 	}
 	c.news.Ring()
 	switch step.(type) {
-	case decide.Wait:
+	case reconcile.Wait:
 		return waitPause
-	case decide.Done:
+	case reconcile.Done:
 		c.metrics.noteInSync(c.snapshot())
 		c.renewRoles(ctx, in)
 		c.noteWALShortage(ctx, in)
 		c.renewCertificates(ctx)
-		if err := c.saved.Update(func(s *localstate.State) {
+		if err := c.saved.Update(func(s *state.State) {
 			s.Origin = s.Origin.Under(in.Data)
 			s.Rejoin.NoWAL = s.Rejoin.NoWAL && !in.Seen.Primary // all others get what the master has
 		}); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/store"
 )
 
@@ -90,10 +90,10 @@ func TestResyncsAreCounted(t *testing.T) {
 		settle(100 * time.Millisecond)
 		b.pg.set(func() { clear(b.pg.fails) })
 		settle(time.Minute)
-		count := func(way decide.Way, outcome string) float64 {
+		count := func(way reconcile.Way, outcome string) float64 {
 			return testutil.ToFloat64(b.keeper.converger.metrics.resyncs.WithLabelValues(string(way), outcome))
 		}
-		if done, failed, rewound := count(decide.Copy, "done"), count(decide.Copy, "failed"), count(decide.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
+		if done, failed, rewound := count(reconcile.Copy, "done"), count(reconcile.Copy, "failed"), count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
 			t.Errorf("%v copies were made, %v have failed, %v rewinds were done", done, failed, rewound)
 		}
 	})
@@ -104,8 +104,8 @@ func TestResyncsAreCounted(t *testing.T) {
 func TestACompleteCopyIsPutInItsPlaceAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.save("dbstate", string(store.Encode(decide.DBState{UID: "db1", Initializing: true})))
-		b.save("rejoinstate", string(store.Encode(localstate.Rejoin{DB: "db1", Copy: "boot0-1", CopyOf: "db2"})))
+		b.save("dbstate", string(store.Encode(reconcile.DBState{UID: "db1", Initializing: true})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", Copy: "boot0-1", CopyOf: "db2"})))
 		b.pg.outOfPlace, b.pg.fails["basebackup host2"], b.pg.fails["space"] = "boot0-1", errors.New("no route to host"), errors.New("no route to host")
 		b.createCopy()
 		b.start()

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
 	"stolon/internal/keeper/provision"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
 
@@ -101,16 +101,16 @@ func (c *converger) NoteResync(a provision.Attempt) {
 	if !a.Done {
 		return
 	}
-	if a.Way != decide.Copy { // the instance runs already, which is the end of an outage
+	if a.Way != reconcile.Copy { // the instance runs already, which is the end of an outage
 		c.noteServing(false)
 	}
 	took := a.Took.Round(10 * time.Millisecond)
 	switch a.Way {
-	case decide.Follow:
+	case reconcile.Follow:
 		c.noteEvent(cluster.StandbyKeptData, "it follows "+a.From)
-	case decide.Rewind:
+	case reconcile.Rewind:
 		c.noteEvent(cluster.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", a.From, took))
-	case decide.Copy:
+	case reconcile.Copy:
 		of := a.From
 		if a.Size != "" {
 			of += ", " + a.Size

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -431,7 +431,7 @@ func (f *fake) Show(_ context.Context, name string) (string, error) {
 }
 
 func (f *fake) Needed(context.Context) (map[string]int, error) {
-	return maps.Clone(decide.Limits), nil
+	return maps.Clone(reconcile.Limits), nil
 }
 
 func (f *fake) Checkpoint(context.Context, bool) error {

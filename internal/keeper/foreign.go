@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 )
 
 // givenUp reads whether an operator gave up the data here for this cluster. Only
 // data of another one makes that matter.
-func (c *converger) givenUp(ctx context.Context, in decide.Input) (bool, error) {
+func (c *converger) givenUp(ctx context.Context, in reconcile.Input) (bool, error) {
 	o := c.snapshot().local.Origin
 	if !in.Foreign() || slices.Contains(o.Before, in.Data.Cluster.UID) {
 		return false, nil
@@ -28,7 +28,7 @@ func (c *converger) givenUp(ctx context.Context, in decide.Input) (bool, error) 
 // foreign is what is told of data that isn't the present cluster's.
 func (s shared) foreign() *cluster.ForeignData {
 	l := s.Report.Look
-	in := decide.Input{Data: s.Data, Seen: decide.Observed{Initialized: l.Initialized, Damaged: l.Damaged != ""}, Own: decide.LocalState{Origin: s.local.Origin.ClusterUID, OriginNew: s.local.Origin.New, State: s.local.DB}}
+	in := reconcile.Input{Data: s.Data, Seen: reconcile.Observed{Initialized: l.Initialized, Damaged: l.Damaged != ""}, Own: reconcile.LocalState{Origin: s.local.Origin.ClusterUID, OriginNew: s.local.Origin.New, State: s.local.DB}}
 	if !in.Foreign() {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 )
 
 // vitals are the loops by which the keeper's health is judged. The others wait
@@ -20,7 +20,7 @@ func newVitals(h *health.Health) vitals {
 
 // awaits returns what the instance waits for when there is nothing to do now for that
 // reason.
-func (s shared) awaits(why decide.Reason) string {
+func (s shared) awaits(why reconcile.Reason) string {
 	db := s.DB()
 	switch {
 	case s.Data == nil && s.Absent:

@@ -1,4 +1,4 @@
-// Package keeper is the loop around keeper/decide: it brings one PostgreSQL
+// Package keeper is the loop around keeper/reconcile: it brings one PostgreSQL
 // instance to what the cluster data asks of it, and tells the cluster what the
 // instance is.
 //
@@ -20,13 +20,13 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
 	"stolon/internal/keeper/disks"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/publish"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
@@ -60,7 +60,7 @@ func New(o Options) (*Keeper, error) {
 	if o.Dial == nil {
 		o.Dial = lifeline.Dial
 	}
-	saved, err := localstate.Open(o.Files)
+	saved, err := state.Open(o.Files)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func New(o Options) (*Keeper, error) {
 
 // makeParts makes the types that each own a part of what the keeper knows and does. l is
 // the local state.
-func (k *Keeper) makeParts(l localstate.State) error {
+func (k *Keeper) makeParts(l state.State) error {
 	o, saved, published := k.opts, k.saved, clock.NewAlarm()
 	k.reader = clusterview.New(clusterview.Options{
 		Transitions: k.Transitions, Store: o.Store, KeeperUID: k.uid, ClusterUID: l.Keeper.ClusterUID, BootUUID: o.BootUUID, Timeout: o.StoreTimeout, Seen: k.clusterSeen,
@@ -136,7 +136,7 @@ func (k *Keeper) makeParts(l localstate.State) error {
 
 // saveIdentity records that the data directory is this keeper's.
 func (k *Keeper) saveIdentity() error {
-	return k.saved.Update(func(s *localstate.State) {
+	return k.saved.Update(func(s *state.State) {
 		s.Keeper.UID, s.Identity.ID = k.uid, k.dataDirectory
 		if s.Origin.ClusterUID == "" && s.DB.UID != "" {
 			s.Origin.ClusterUID = s.Keeper.ClusterUID // the data is of 0.17, which notes only that
@@ -253,8 +253,8 @@ func (k *Keeper) clusterSeen(changed, cut bool) {
 	}
 	if s.ClusterUID != s.local.Keeper.ClusterUID {
 		// What PostgreSQL took of the other cluster's settings means nothing here.
-		if err := k.saved.Update(func(l *localstate.State) {
-			l.Keeper.ClusterUID, l.HBA, l.Accepted = s.ClusterUID, decide.HBALines{}, nil
+		if err := k.saved.Update(func(l *state.State) {
+			l.Keeper.ClusterUID, l.HBA, l.Accepted = s.ClusterUID, reconcile.HBALines{}, nil
 		}); err != nil {
 			k.log.Error("cannot save local state", zap.Error(err))
 		}

@@ -22,9 +22,9 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -746,7 +746,7 @@ func TestAnInstanceThatDoesNotAnswerIsNotPromoted(t *testing.T) {
 		defer b.stop()
 		data := b.keeper.snapshot().Data
 		b.keeper.observer.NoteStopped()
-		if err := b.keeper.converger.promote(t.Context(), decide.Input{Data: data}, decide.Promote{DB: data.DBs["db1"]}); err != nil {
+		if err := b.keeper.converger.promote(t.Context(), reconcile.Input{Data: data}, reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
 			t.Errorf("promote = %v, want another decision", err)
 		}
 		if got := b.pg.took(); slices.Contains(got, "promote") {
@@ -825,7 +825,7 @@ func TestACompleteCopyIsNotMadeAgainAfterACrash(t *testing.T) {
 		b.pg.took()
 		// As if the keeper had been killed just before it recorded the copy.
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(localstate.Rejoin{Copy: b.pg.look.CopyNote})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.CopyNote})))
 		b.edit(func(cd *cluster.ClusterData) {
 			cd.Keepers["keeper1"].Status.BootUUID = "boot2"
 			cd.DBs["db1"].Spec.InitMode = cluster.InitResync
@@ -845,7 +845,7 @@ func TestACompleteCopyIsOfTheMasterThatItWasMadeOf(t *testing.T) {
 		b.stop()
 		b.pg.took()
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(localstate.Rejoin{Copy: b.pg.look.CopyNote, CopyOf: "db2"})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.CopyNote, CopyOf: "db2"})))
 		b.save("followedstate", `{"db":""}`)
 		if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
 			t.Fatal(err)
@@ -977,7 +977,7 @@ func TestHowAnOldMasterRejoins(t *testing.T) {
 				if (kept == 1) != (copied && !dropped) {
 					t.Errorf("%d data directories are set aside", kept)
 				}
-				var st decide.DBState
+				var st reconcile.DBState
 				if err := json.Unmarshal(b.files.m["dbstate"], &st); err != nil || st.UID != "db4" || st.Initializing {
 					t.Errorf("dbstate %+v, %v", st, err)
 				}
@@ -992,7 +992,7 @@ func TestACopyOfBeforeIsNotTakenForTheNextDBs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
 			b.pg.set(func() { b.pg.look.CopyNote = "boot0-1" })
-			b.save("rejoinstate", string(store.Encode(localstate.Rejoin{DB: "db1", Copy: "boot0-1", Asked: true})))
+			b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", Copy: "boot0-1", Asked: true})))
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
 				db.Spec.UsePgrewind = true

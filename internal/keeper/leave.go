@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 )
 
 // leavePatience is how long a keeper waits, before it stops or restarts its standby, until no
@@ -20,10 +20,10 @@ const leavePatience = 3 * time.Second
 func (p *parts) leaveFirst(ctx context.Context, ask func(*shared)) {
 	s := p.snapshot()
 	db := s.DB()
-	if db == nil || !decide.Awaited(s.Data, db.UID) {
+	if db == nil || !reconcile.Awaited(s.Data, db.UID) {
 		return
 	}
-	if !decide.Replaceable(s.Data, db.UID) {
+	if !reconcile.Replaceable(s.Data, db.UID) {
 		p.log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back", zap.String("db", db.UID))
 		return
 	}
@@ -34,7 +34,7 @@ func (p *parts) leaveFirst(ctx context.Context, ask func(*shared)) {
 	p.news.Ring()
 	for ch := range p.opts.Store.Watch(patience, p.opts.Store.ClusterDataKey()) {
 		for _, kv := range ch.Puts {
-			if cd, err := p.opts.Store.Usable(kv.Value); err == nil && cd != nil && !decide.Awaited(cd, db.UID) {
+			if cd, err := p.opts.Store.Usable(kv.Value); err == nil && cd != nil && !reconcile.Awaited(cd, db.UID) {
 				return
 			}
 		}

@@ -9,8 +9,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -22,7 +22,7 @@ import (
 // after each copy that didn't help twice as late, up to longestCopyAfter.
 //
 // Another reason is a master that has lost WAL and written other WAL in its place: then
-// the data here may be the only one with what was lost, so it is kept (localstate.Rejoin.NoWAL).
+// the data here may be the only one with what was lost, so it is kept (state.Rejoin.NoWAL).
 const firstCopyAfter, longestCopyAfter = 10 * time.Minute, 24 * time.Hour
 
 const (
@@ -71,7 +71,7 @@ func (d *walShortage) copyPause() time.Duration {
 
 // noteWALShortage finds out whether the standby, with which nothing else is wrong, has got
 // no WAL for so long that it needs a new copy, and could have one.
-func (c *converger) noteWALShortage(ctx context.Context, in decide.Input) {
+func (c *converger) noteWALShortage(ctx context.Context, in reconcile.Input) {
 	d, now := &c.applied.walShortage, c.opts.Clock()
 	db := in.Data.DBOf(c.uid)
 	if db == nil || db.UID != d.db || d.over || now-d.since <= d.copyPause() || d.asked != 0 && now-d.asked < askMasterPause {
@@ -101,7 +101,7 @@ func (c *converger) noteWALShortage(ctx context.Context, in decide.Input) {
 	if d.copies == 0 { // later it is a copy that never streamed
 		// On disk before the copy can be asked for, which another run of this
 		// keeper may make.
-		if err := c.saved.Update(func(s *localstate.State) { s.Rejoin.NoWAL = true }); err != nil {
+		if err := c.saved.Update(func(s *state.State) { s.Rejoin.NoWAL = true }); err != nil {
 			c.LogTransition("wal shortage", err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
 			return
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/store"
 )
 
@@ -121,7 +121,7 @@ func TestDataThatGotNoWALIsKeptBesideItsCopy(t *testing.T) {
 func TestDataThatGotNoWALIsNotRewound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
-			b.save("rejoinstate", string(store.Encode(localstate.Rejoin{NoWAL: true})))
+			b.save("rejoinstate", string(store.Encode(state.Rejoin{NoWAL: true})))
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
 				db.Spec.UsePgrewind = true

@@ -15,8 +15,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -74,7 +74,7 @@ type Options struct {
 
 	Store    *store.Client
 	Instance Instance
-	Files    localstate.Files // of DataDir
+	Files    state.Files // of DataDir
 	Clock    clock.Clock
 	NewUID   func() string // 8 lower-case hexadecimal digits, random
 	BootUUID string        // of this process: a random UUID v4

@@ -11,13 +11,13 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
 	"stolon/internal/keeper/disks"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/publish"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/postgresql/wal"
@@ -33,7 +33,7 @@ type parts struct {
 	reader    *clusterview.Reader
 	observer  *observe.Observer
 	publisher *publish.Publisher
-	saved     *localstate.Saved
+	saved     *state.Saved
 	passwords *roles.Passwords
 	timelines *timelines.List
 	lostWAL   *lostwal.Detector
@@ -51,17 +51,17 @@ type parts struct {
 
 // shared is what the goroutines know together; below parts.mu.
 type shared struct {
-	clusterview.View                     // of reader, as it is at the moment
-	observe.Observation                  // of observer, likewise
-	local               localstate.State // of saved, likewise
+	clusterview.View                // of reader, as it is at the moment
+	observe.Observation             // of observer, likewise
+	local               state.State // of saved, likewise
 	// Why PostgreSQL isn't tried again yet, and how often it refused.
 	failedStarts int
 	startError   string // of the last one
 	restarted    bool   // the instance that runs was restarted for its parameters
 	forked       string // db whose data can't follow the master; "" for none
 	startRefused string
-	failingStep  string         // the step that gives a db its data fails, and why
-	refused      decide.Refused // never changed, only replaced
+	failingStep  string            // the step that gives a db its data fails, and why
+	refused      reconcile.Refused // never changed, only replaced
 	logins       refusedLogins
 	certificates string // what is wrong with the server's; "" for nothing
 	downtime     string

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
@@ -24,7 +24,7 @@ func (b *bench) recordReach(master string, r cluster.Replayed) {
 }
 
 // reached is what the keeper has noted.
-func (b *bench) reached() (r localstate.Reached) {
+func (b *bench) reached() (r state.Reached) {
 	b.t.Helper()
 	if err := json.Unmarshal([]byte(b.file("reachedstate")), &r); err != nil {
 		b.t.Fatal(err)
@@ -224,7 +224,7 @@ func TestAFullDiskCountsAsAStartThatFailed(t *testing.T) {
 				b.elect()
 				settle(10 * time.Second)
 				if lost {
-					if err := b.keeper.saved.Update(func(s *localstate.State) { s.Reached.Lost = 1 }); err != nil {
+					if err := b.keeper.saved.Update(func(s *state.State) { s.Reached.Lost = 1 }); err != nil {
 						t.Fatal(err)
 					}
 					b.recordReach("", cluster.Replayed{Losses: 1})

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -23,9 +23,9 @@ import (
 // before. So no start fails for a parameter that a reload could have shown.
 // A reload doesn't show it of a parameter that already waits for a restart: that goes on to
 // wait, whatever its new value is. So PostgreSQL is asked before such a reload too.
-func (c *converger) refusesStart(ctx context.Context, seen decide.Observed, step decide.Step) bool {
-	starts, ok := step.(interface{ ToRun() decide.Run })
-	_, reloads := step.(decide.Reload)
+func (c *converger) refusesStart(ctx context.Context, seen reconcile.Observed, step reconcile.Step) bool {
+	starts, ok := step.(interface{ ToRun() reconcile.Run })
+	_, reloads := step.(reconcile.Reload)
 	if !ok || seen.Running && !(reloads && seen.PendingRestart) {
 		return false
 	}
@@ -49,7 +49,7 @@ func (c *converger) refusesStart(ctx context.Context, seen decide.Observed, step
 // refusesReload asks the instance, which has just been given its configuration, whether
 // it takes the user's parameters. It reports true when it doesn't: the step is decided
 // again then, with the values that it accepted before.
-func (c *converger) refusesReload(ctx context.Context, run decide.Run) (bool, error) {
+func (c *converger) refusesReload(ctx context.Context, run reconcile.Run) (bool, error) {
 	asked := c.askedFor(run)
 	if c.isAccepted(asked) {
 		return false, nil
@@ -85,7 +85,7 @@ func (c *converger) refusesReload(ctx context.Context, run decide.Run) (bool, er
 
 // askedFor returns what the configuration has of the parameters that users set; nil
 // without one.
-func (c *converger) askedFor(run decide.Run) map[string]string {
+func (c *converger) askedFor(run reconcile.Run) map[string]string {
 	if run.Config.Parameters == nil {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (c *converger) rememberRefused(asked map[string]string, refused map[string]
 		accepted = maps.Clone(c.snapshot().local.Accepted)
 		maps.DeleteFunc(accepted, func(name, value string) bool { r, ok := refused[name]; return ok && r.Value == value })
 	}
-	if err := c.saved.Update(func(s *localstate.State) { s.Accepted = accepted }); err != nil {
+	if err := c.saved.Update(func(s *state.State) { s.Accepted = accepted }); err != nil {
 		c.LogTransition("accepted", err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
 	}
 	if len(refused) == 0 {
@@ -138,9 +138,9 @@ func (c *converger) rememberRefused(asked map[string]string, refused map[string]
 // takes the user's lines in pg_hba.conf. It reports true when it doesn't: the instance
 // goes on by the lines that it had, and the step is decided again, with those in the file
 // too.
-func (c *converger) refusesHBA(ctx context.Context, run decide.Run) bool {
+func (c *converger) refusesHBA(ctx context.Context, run reconcile.Run) bool {
 	asked := run.DB.Spec.PGHBA
-	if asked == nil || c.snapshot().local.HBA.Are(asked) || !decide.EndsWith(run.Config.HBA, asked) {
+	if asked == nil || c.snapshot().local.HBA.Are(asked) || !reconcile.EndsWith(run.Config.HBA, asked) {
 		return false
 	}
 	n, why, err := c.opts.Instance.RefusedHBA(ctx)
@@ -149,14 +149,14 @@ func (c *converger) refusesHBA(ctx context.Context, run decide.Run) bool {
 		return false
 	}
 	if n == 0 {
-		taken := decide.HBALines{Known: true, Lines: asked}
-		if err := c.saved.Update(func(s *localstate.State) { s.HBA = taken }); err != nil {
+		taken := reconcile.HBALines{Known: true, Lines: asked}
+		if err := c.saved.Update(func(s *state.State) { s.HBA = taken }); err != nil {
 			c.LogTransition("hba", err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
 		}
 		return false
 	}
 	at := max(n-1-(len(run.Config.HBA)-len(asked)), 0)
-	c.updateShared(func(s *shared) { s.refused.HBA = &decide.RefusedHBA{Lines: asked, At: at, Reason: why} })
+	c.updateShared(func(s *shared) { s.refused.HBA = &reconcile.RefusedHBA{Lines: asked, At: at, Reason: why} })
 	if a := c.applied.config; a != nil {
 		// That is what the file says now, so it will be written again.
 		config := *a

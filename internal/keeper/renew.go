@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 )
 
 // streams reports whether the instance streams from another, or needs not.
@@ -19,7 +19,7 @@ func (p *parts) streams() bool {
 
 // renewRoles gives the roles of a primary the passwords that were read since
 // it last did.
-func (c *converger) renewRoles(ctx context.Context, in decide.Input) {
+func (c *converger) renewRoles(ctx context.Context, in reconcile.Input) {
 	s := c.passwords.Secrets()
 	if s.Version == c.applied.passwords || !in.Seen.Primary || !in.Seen.Answers {
 		return

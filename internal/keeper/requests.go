@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 )
 
 // asksRestart reports whether an operator asks for a restart of the instance that was not
@@ -41,7 +41,7 @@ func (s shared) isAsked(r cluster.InstanceRequest, last string) bool {
 // copyAsked reads whether an operator wants the db's data copied, however well the data here
 // would fit. The order names the db, which is new, so that it is used once (doc/protocol.md
 // K16).
-func (c *converger) copyAsked(ctx context.Context, in decide.Input) (bool, error) {
+func (c *converger) copyAsked(ctx context.Context, in reconcile.Input) (bool, error) {
 	if in.Data == nil {
 		return false, nil
 	}

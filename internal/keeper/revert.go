@@ -8,8 +8,8 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -23,7 +23,7 @@ func (c *converger) noteUntried(ctx context.Context, sample *postgresql.Sample) 
 	if db == nil {
 		return
 	}
-	next := localstate.Untried{InForce: map[string]string{}}
+	next := state.Untried{InForce: map[string]string{}}
 	if sample.PendingRestart {
 		sctx, cancel := clock.Within(ctx, s.Settings().RequestTimeout.Duration)
 		defer cancel()
@@ -41,7 +41,7 @@ func (c *converger) noteUntried(ctx context.Context, sample *postgresql.Sample) 
 	if maps.Equal(next.InForce, s.local.Untried.InForce) && maps.Equal(next.Reverted, s.local.Untried.Reverted) {
 		return
 	}
-	if err := c.saved.Update(func(s *localstate.State) { s.Untried = next }); err != nil {
+	if err := c.saved.Update(func(s *state.State) { s.Untried = next }); err != nil {
 		c.LogTransition("untried", err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
 	}
 }
@@ -49,12 +49,12 @@ func (c *converger) noteUntried(ctx context.Context, sample *postgresql.Sample) 
 // revertUntried follows a start that failed: the next one has the values that
 // PostgreSQL last ran with, in place of those that it has not started with yet. Where
 // it had them already, they were not the reason.
-func (c *converger) revertUntried(run decide.Run) {
+func (c *converger) revertUntried(run reconcile.Run) {
 	s := c.snapshot()
-	reverted := map[string]decide.Reverted{}
+	reverted := map[string]reconcile.Reverted{}
 	for name, before := range s.local.Untried.InForce {
 		if !conf.Managed(name) && run.Config.Parameters[name] != before {
-			reverted[name] = decide.Reverted{Asked: run.DB.Spec.PGParameters[name], Before: before}
+			reverted[name] = reconcile.Reverted{Asked: run.DB.Spec.PGParameters[name], Before: before}
 		}
 	}
 	c.updateShared(func(s *shared) { s.refused.Reverted = reverted })

@@ -13,8 +13,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 )
 
@@ -33,13 +33,13 @@ const (
 )
 
 // start starts the instance in the role that the cluster data gives it.
-func (c *converger) start(ctx context.Context, run decide.Run) error {
+func (c *converger) start(ctx context.Context, run reconcile.Run) error {
 	// If the disk of a master was restored from before its promotion, the master would
 	// start as a standby and be promoted to a second timeline with the same number.
 	a := c.snapshot().Aim()
-	master := run.Mode == decide.Primary || a.DB == run.DB.UID && a.Master && a.Role == cluster.RoleMaster
+	master := run.Mode == reconcile.Primary || a.DB == run.DB.UID && a.Master && a.Role == cluster.RoleMaster
 	lost, err := c.lostWAL.LostPosition(ctx, run, master)
-	if errors.As(err, new(*localstate.DiskError)) {
+	if errors.As(err, new(*state.DiskError)) {
 		c.noteFailedStart(err) // as when PostgreSQL finds no room
 	}
 	if err != nil {
@@ -52,7 +52,7 @@ func (c *converger) start(ctx context.Context, run decide.Run) error {
 		c.news.Ring()
 		return nil
 	}
-	if run.Mode == decide.Primary {
+	if run.Mode == reconcile.Primary {
 		// Reading the WAL took its time, in which another db may have been elected
 		// (doc/protocol.md K2).
 		if err := c.reader.ReadClusterData(ctx); err != nil {
@@ -73,16 +73,16 @@ func (c *converger) start(ctx context.Context, run decide.Run) error {
 
 // StartWithConfig starts the instance with the step's configuration and gives it a
 // moment to take connections.
-func (c *converger) StartWithConfig(ctx context.Context, run decide.Run) error {
+func (c *converger) StartWithConfig(ctx context.Context, run reconcile.Run) error {
 	defer c.updateShared(func(s *shared) { s.downtime, s.restarting = "", false })
 	c.ForgetInstance()
 	c.observer.MayCreate(0)
-	closed := localstate.UserAccess{}
+	closed := state.UserAccess{}
 	if run.UsersKeptOut && run.DB.Spec.SynchronousReplication {
 		closed.ClosedFor = run.DB.UID
 	}
 	standbySignal := c.snapshot().Report.Look.StandbySignal
-	if err := c.saved.Update(func(s *localstate.State) {
+	if err := c.saved.Update(func(s *state.State) {
 		s.UserAccess, s.Followed, s.HBA = closed, s.Followed.When(run), s.HBA.When(run)
 		s.RecordMasterSlots(run, standbySignal)
 	}); err != nil {
@@ -91,10 +91,10 @@ func (c *converger) StartWithConfig(ctx context.Context, run decide.Run) error {
 	if err := c.opts.Instance.Start(ctx, run.Config, false); err != nil {
 		return err
 	}
-	c.applied.config = &decide.Applied{Config: run.Config, ListState: decide.ListInForce}
+	c.applied.config = &reconcile.Applied{Config: run.Config, ListState: reconcile.ListInForce}
 	c.applied.usersKeptOut, c.applied.starting, c.applied.shutsDown, c.applied.tookDown = run.UsersKeptOut, true, false, false
 	c.applied.started = c.opts.Clock()
-	if run.Mode == decide.Primary { // it has its list since before its first connection
+	if run.Mode == reconcile.Primary { // it has its list since before its first connection
 		c.observer.SetSyncList(c.applied.config.SyncList())
 	}
 	c.updateShared(func(s *shared) { s.restarted, s.killedAt = c.applied.restarted, 0 })
@@ -115,7 +115,7 @@ func (c *converger) StartWithConfig(ctx context.Context, run decide.Run) error {
 // restart stops the instance; the next step starts it. The cluster is told
 // before, so that it isn't taken for dead, and until it was started, by every
 // report in between (doc/protocol.md K11).
-func (c *converger) restart(ctx context.Context, step decide.Restart) error {
+func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 	err := c.runLongStep(ctx, func(ctx context.Context) error {
 		if m := c.snapshot().Report.Sample; m != nil && m.Primary {
 			// The stop would have to write all of it, while no client is served.
@@ -148,7 +148,7 @@ func (c *converger) restart(ctx context.Context, step decide.Restart) error {
 }
 
 // crash ends the instance as a crash would. It stays down for a while: see staysDown.
-func (c *converger) crash(ctx context.Context, step decide.Crash) error {
+func (c *converger) crash(ctx context.Context, step reconcile.Crash) error {
 	asked := c.snapshot().Requests.Crash.ID
 	c.log.Warn("ending postgres as a crash would", zap.Stringer("why", step.Reason))
 	c.applied.tookDown = true // it is started again also if a pause begins now
@@ -205,5 +205,5 @@ func (c *converger) noteGone() {
 func (c *converger) ForgetInstance() {
 	c.applied.config, c.applied.usersKeptOut, c.applied.starting, c.applied.ran = nil, false, false, false
 	c.applied.archiveHeld = false
-	c.observer.SetSyncList(decide.SyncList{})
+	c.observer.SetSyncList(reconcile.SyncList{})
 }

@@ -12,9 +12,9 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -26,17 +26,17 @@ const slotsLimit = time.Second
 const syncNames = "synchronous_standby_names"
 
 // carryOut carries out one step.
-func (c *converger) carryOut(ctx context.Context, in decide.Input, step decide.Step) error {
+func (c *converger) carryOut(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
 	long := func(do func(context.Context) error) error { return c.runLongStep(ctx, do) }
 	switch step.(type) {
-	case decide.InitNew, decide.Adopt, decide.Restore:
+	case reconcile.InitNew, reconcile.Adopt, reconcile.Restore:
 		c.applied.outage = outage{} // it was that of other data
 	}
 	if err := c.preserveWAL(ctx, step); err != nil {
 		return err
 	}
 	switch step := step.(type) {
-	case decide.Stop:
+	case reconcile.Stop:
 		c.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
 		c.applied.tookDown = true
 		if c.applied.shutsDown {
@@ -48,47 +48,47 @@ func (c *converger) carryOut(ctx context.Context, in decide.Input, step decide.S
 		}
 		// It may have WAL past the fork (doc/protocol.md K18).
 		return errors.Join(c.stopWithin(ctx, postgresql.FastWithoutArchiver, stopFast), c.forgotten())
-	case decide.InitNew:
+	case reconcile.InitNew:
 		return long(func(ctx context.Context) error { return c.maker.InitNew(ctx, step.Run) })
-	case decide.Adopt:
+	case reconcile.Adopt:
 		return long(func(ctx context.Context) error { return c.maker.Adopt(ctx, step.Run) })
-	case decide.Restore:
+	case reconcile.Restore:
 		return long(func(ctx context.Context) error { return c.maker.Restore(ctx, step.Run) })
-	case decide.Resync:
+	case reconcile.Resync:
 		return long(func(ctx context.Context) error { return c.maker.Resync(ctx, in, step) })
-	case decide.FindEnd:
+	case reconcile.FindEnd:
 		return long(func(ctx context.Context) error { return c.maker.FindEnd(ctx, step.Run) })
-	case decide.Start:
+	case reconcile.Start:
 		return c.start(ctx, step.Run)
-	case decide.Promote:
+	case reconcile.Promote:
 		return long(func(ctx context.Context) error { return c.promote(ctx, in, step) })
-	case decide.Reload:
+	case reconcile.Reload:
 		asked := c.snapshot().Requests.Reload.ID
 		err := c.reload(ctx, in.Seen.Answers, step)
 		if err == nil {
 			c.updateShared(func(s *shared) { s.reloadedFor = asked })
 		}
 		return err
-	case decide.ChangeSlots:
+	case reconcile.ChangeSlots:
 		c.changeSlots(ctx, step)
 		return nil
-	case decide.DropMasterSlots:
+	case reconcile.DropMasterSlots:
 		return c.dropMasterSlots(ctx, in.Seen.Running)
-	case decide.Note:
+	case reconcile.Note:
 		return c.noteTimeline(ctx, in)
-	case decide.Restart:
+	case reconcile.Restart:
 		return c.restart(ctx, step)
-	case decide.Crash:
+	case reconcile.Crash:
 		return c.crash(ctx, step)
-	case decide.Prepare:
+	case reconcile.Prepare:
 		return long(func(ctx context.Context) error { return c.checkpointBeforeStop(ctx, step.Switchover) })
-	case decide.StopForSwitchover:
+	case reconcile.StopForSwitchover:
 		return c.stopForSwitchover(ctx, step.Switchover)
-	case decide.Record:
+	case reconcile.Record:
 		// A new generation may ask who is in sync again: what a standby had flushed
 		// before says nothing of one whose disk was restored since.
 		c.observer.ProveInSyncAnew()
-		return c.maker.Save(func(s *localstate.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
+		return c.maker.Save(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
 	}
 	panic(fmt.Sprintf("keeper: unknown step %T", step))
 }
@@ -110,7 +110,7 @@ func (c *converger) runLongStep(ctx context.Context, do func(context.Context) er
 }
 
 func (c *converger) warnIgnored(db *cluster.DB) {
-	in := c.withPresent(decide.Input{})
+	in := c.withPresent(reconcile.Input{})
 	if in.Data == nil || db == nil {
 		return
 	}
@@ -121,7 +121,7 @@ func (c *converger) warnIgnored(db *cluster.DB) {
 
 // promote makes the standby a primary. That it may have created a timeline is recorded
 // before it can have done so.
-func (c *converger) promote(ctx context.Context, in decide.Input, step decide.Promote) error {
+func (c *converger) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
 	elected := election{step.DB.UID, step.DB.Generation}
 	caughtUp := c.applied.caughtUp == elected
 	if !caughtUp && c.applied.awaitedLastWAL != step.DB.UID && c.electedEarly(ctx) {
@@ -152,7 +152,7 @@ func (c *converger) promote(ctx context.Context, in decide.Input, step decide.Pr
 	if sample == nil {
 		return nil // it answers no more, so its timeline isn't known; decided again
 	}
-	p := localstate.Promotion{DB: step.DB.UID, Doubtful: true, Timeline: sample.TimelineID, Position: sample.Position, Created: sample.TimelineID + 1}
+	p := state.Promotion{DB: step.DB.UID, Doubtful: true, Timeline: sample.TimelineID, Position: sample.Position, Created: sample.TimelineID + 1}
 	// Standbys have been told to follow since the election, so they may be on the
 	// new timeline as soon as it is there.
 	nctx, cancel := context.WithTimeout(ctx, min(c.opts.StoreTimeout, time.Second))
@@ -161,7 +161,7 @@ func (c *converger) promote(ctx context.Context, in decide.Input, step decide.Pr
 	if err != nil {
 		return fmt.Errorf("note who creates timeline %d: %w", p.Created, err)
 	}
-	if err := c.saved.Update(func(s *localstate.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
+	if err := c.saved.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
 		return err
 	}
 	c.applied.notedTimeline = p.Created
@@ -208,26 +208,26 @@ func (c *converger) awaitLastWAL(ctx context.Context) error {
 // reload gives the running instance the step's configuration, and returns once
 // it is in force (doc/protocol.md K6).
 // An instance that takes no connections is only told.
-func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload) error {
+func (c *converger) reload(ctx context.Context, answers bool, step reconcile.Reload) error {
 	if ended, err := c.endDoubtfulSenders(ctx, step.Run); ended || err != nil {
 		return err // decided again: they seemed to stream the new timeline
 	}
 	c.tellReload(step)
-	if a := c.applied.config; a == nil || a.ListState != decide.ListInForce || len(conf.Changed(a.Parameters, step.Config.Parameters)) > 0 {
+	if a := c.applied.config; a == nil || a.ListState != reconcile.ListInForce || len(conf.Changed(a.Parameters, step.Config.Parameters)) > 0 {
 		c.applied.restarted = false
 		c.updateShared(func(s *shared) { s.restarted = false })
 	}
 	before := c.snapshot()
-	if err := c.saved.Update(func(s *localstate.State) {
+	if err := c.saved.Update(func(s *state.State) {
 		s.Followed, s.HBA = s.Followed.When(step.Run), s.HBA.When(step.Run)
 		s.RecordMasterSlots(step.Run, before.Report.Look.StandbySignal)
 	}); err != nil {
 		return err
 	}
 	names := step.Config.Parameters[syncNames]
-	changes := !c.applied.config.HasList(names) || step.Mode == decide.Primary && c.snapshot().SyncList.State != decide.ListInForce
+	changes := !c.applied.config.HasList(names) || step.Mode == reconcile.Primary && c.snapshot().SyncList.State != reconcile.ListInForce
 	if changes {
-		c.observer.SetSyncList(decide.SyncList{})
+		c.observer.SetSyncList(reconcile.SyncList{})
 		if a := c.applied.config; a != nil {
 			changing := a.WhileChanging(names)
 			c.applied.config = &changing
@@ -238,7 +238,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 	}
 	config := step.Config
 	if c.applied.archiveHeld {
-		config = decide.WithoutArchiveCommand(config)
+		config = reconcile.WithoutArchiveCommand(config)
 	}
 	if err := c.opts.Instance.Reload(ctx, config); err != nil {
 		return err
@@ -251,7 +251,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 		c.opts.Instance.EndReceiver(m.ReceiverPID)
 	}
 	if !answers {
-		c.applied.config = &decide.Applied{Config: step.Config}
+		c.applied.config = &reconcile.Applied{Config: step.Config}
 		return nil
 	}
 	if refused, err := c.refusesReload(ctx, step.Run); refused || err != nil {
@@ -275,12 +275,12 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 		}
 	}
 	if c.applied.usersKeptOut && !step.UsersKeptOut {
-		if err := c.saved.Update(func(s *localstate.State) { s.UserAccess = localstate.UserAccess{} }); err != nil {
+		if err := c.saved.Update(func(s *state.State) { s.UserAccess = state.UserAccess{} }); err != nil {
 			return err
 		}
 	}
-	c.applied.config, c.applied.usersKeptOut = &decide.Applied{Config: step.Config, ListState: decide.ListInForce}, step.UsersKeptOut
-	if changes && step.Mode == decide.Primary {
+	c.applied.config, c.applied.usersKeptOut = &reconcile.Applied{Config: step.Config, ListState: reconcile.ListInForce}, step.UsersKeptOut
+	if changes && step.Mode == reconcile.Primary {
 		c.observer.SetSyncList(c.applied.config.SyncList())
 		c.wakeStandbys(ctx, names)
 	}
@@ -292,17 +292,17 @@ func (c *converger) reload(ctx context.Context, answers bool, step decide.Reload
 // It is called before a promoted primary gets its first list of real standbys: until it
 // has succeeded, commits wait for the placeholder, which no standby confirms
 // (doc/protocol.md K5). It reports whether there may have been any.
-func (c *converger) endDoubtfulSenders(ctx context.Context, run decide.Run) (ended bool, err error) {
+func (c *converger) endDoubtfulSenders(ctx context.Context, run reconcile.Run) (ended bool, err error) {
 	p := c.snapshot().local.Promotion
 	names := run.Config.Parameters[syncNames]
-	if !p.Doubtful || run.Mode != decide.Primary || names == "" || names == conf.FakeStandby {
+	if !p.Doubtful || run.Mode != reconcile.Primary || names == "" || names == conf.FakeStandby {
 		return false, nil
 	}
 	dropped, err := c.opts.Instance.EndDoubtfulSenders(ctx)
 	if err != nil || !dropped {
 		return false, err // to ask again costs less than to note that nothing was dropped
 	}
-	return true, c.saved.Update(func(s *localstate.State) { s.Promotion.Doubtful = false })
+	return true, c.saved.Update(func(s *state.State) { s.Promotion.Doubtful = false })
 }
 
 // wakeStandbys has the standbys of a new list release who waits for them.
@@ -315,11 +315,11 @@ func (c *converger) wakeStandbys(ctx context.Context, names string) {
 	}
 }
 
-func (c *converger) tellReload(step decide.Reload) {
+func (c *converger) tellReload(step reconcile.Reload) {
 	switch {
 	case c.applied.usersKeptOut && !step.UsersKeptOut:
 		c.log.Info("letting users in")
-	case c.applied.config == nil || step.Reason.Code == decide.ReloadAsked:
+	case c.applied.config == nil || step.Reason.Code == reconcile.ReloadAsked:
 		c.log.Info("reloading postgres instance", zap.Stringer("why", step.Reason))
 	case slices.Equal(c.applied.config.HBA, step.Config.HBA):
 		c.log.Info("postgres parameters changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
@@ -352,7 +352,7 @@ func (c *converger) awaitShown(ctx context.Context, name, want string) error {
 	}
 }
 
-func (c *converger) changeSlots(ctx context.Context, slots decide.ChangeSlots) {
+func (c *converger) changeSlots(ctx context.Context, slots reconcile.ChangeSlots) {
 	c.applied.slotsFailed = 0
 	for _, name := range slots.Drop {
 		if err := c.opts.Instance.DropSlot(ctx, name); err != nil {
@@ -373,7 +373,7 @@ func (c *converger) changeSlots(ctx context.Context, slots decide.ChangeSlots) {
 	}
 }
 
-// dropMasterSlots carries out decide.DropMasterSlots.
+// dropMasterSlots carries out reconcile.DropMasterSlots.
 func (c *converger) dropMasterSlots(ctx context.Context, running bool) error {
 	if !running {
 		removed, err := c.opts.Instance.RemoveUserSlots(ctx)
@@ -384,18 +384,18 @@ func (c *converger) dropMasterSlots(ctx context.Context, running bool) error {
 			return err
 		}
 	}
-	return c.saved.Update(func(s *localstate.State) { s.MasterSlots = localstate.MasterSlots{} })
+	return c.saved.Update(func(s *state.State) { s.MasterSlots = state.MasterSlots{} })
 }
 
 // noteTimeline tells the cluster which timeline the running primary created, if that
 // was not done before its promotion or turned out to be another one.
-func (c *converger) noteTimeline(ctx context.Context, in decide.Input) error {
+func (c *converger) noteTimeline(ctx context.Context, in reconcile.Input) error {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.StoreTimeout)
 	defer cancel()
 	dbUID := in.Own.State.UID
-	err := c.saved.Update(func(s *localstate.State) {
+	err := c.saved.Update(func(s *state.State) {
 		if s.Promotion.DB != dbUID {
-			s.Promotion = localstate.Promotion{DB: dbUID}
+			s.Promotion = state.Promotion{DB: dbUID}
 		}
 		s.Promotion.Created = in.Seen.Timeline
 	})

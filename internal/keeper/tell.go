@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -49,7 +49,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "stolon_keeper_resyncs_total", Help: "Attempts to turn the data into a standby's, by way (follow as it is, rewind or copy) and outcome.",
 	}, []string{"way", "outcome"})
-	for _, way := range []decide.Way{decide.Follow, decide.Rewind, decide.Copy} { // none is missing before its first time
+	for _, way := range []reconcile.Way{reconcile.Follow, reconcile.Rewind, reconcile.Copy} { // none is missing before its first time
 		for _, outcome := range []string{"done", "failed"} {
 			m.resyncs.WithLabelValues(string(way), outcome)
 		}
@@ -135,8 +135,8 @@ func (m *primaryMetrics) set(s shared) {
 	}
 }
 
-func (m *metrics) noteStep(step decide.Step) {
-	if _, ok := step.(decide.Reload); ok {
+func (m *metrics) noteStep(step reconcile.Step) {
+	if _, ok := step.(reconcile.Reload); ok {
 		m.needsReload.Set(1)
 	}
 }

@@ -1,6 +1,6 @@
 package keeper
 
-import "stolon/internal/keeper/decide"
+import "stolon/internal/keeper/reconcile"
 
 // stepWords describe a step in logs and in "stolonctl status".
 type stepWords struct {
@@ -15,40 +15,40 @@ type stepWords struct {
 	failing string
 }
 
-func wordsOf(step decide.Step) stepWords {
+func wordsOf(step reconcile.Step) stepWords {
 	const failure = "step failed, trying again"
 	switch step.(type) {
-	case decide.InitNew:
+	case reconcile.InitNew:
 		return stepWords{"initdb", "the database is being made", "failed to initialize postgres database cluster", "the db can't be made"}
-	case decide.Adopt:
+	case reconcile.Adopt:
 		return stepWords{"adopt", "the database is being made", failure, "the existing data can't be adopted"}
-	case decide.Restore:
+	case reconcile.Restore:
 		return stepWords{"restore", "a backup is being restored", "failed to restore postgres database cluster", "the backup can't be restored"}
-	case decide.Resync:
+	case reconcile.Resync:
 		return stepWords{"resync", "the instance is being made a standby of the present master", "failed to resync from followed instance", "the db can't be copied"}
-	case decide.FindEnd:
+	case reconcile.FindEnd:
 		return stepWords{"end", "PostgreSQL is being started", failure, ""}
-	case decide.Start:
+	case reconcile.Start:
 		return stepWords{"start", "PostgreSQL is being started", "failed to start postgres", "PostgreSQL does not start (its log tells why)"}
-	case decide.Stop:
+	case reconcile.Stop:
 		return stepWords{"stop", "PostgreSQL is being stopped", "failed to stop pg instance", ""}
-	case decide.Restart:
+	case reconcile.Restart:
 		return stepWords{"restart", "PostgreSQL is being started", failure, ""}
-	case decide.Crash:
+	case reconcile.Crash:
 		return stepWords{"crash", "PostgreSQL is being started", failure, ""}
-	case decide.Promote:
+	case reconcile.Promote:
 		return stepWords{"promote", "PostgreSQL is being promoted", "failed to promote instance", ""}
-	case decide.Reload:
+	case reconcile.Reload:
 		return stepWords{"reload", "", "failed to reload postgres instance", ""}
-	case decide.ChangeSlots, decide.DropMasterSlots:
+	case reconcile.ChangeSlots, reconcile.DropMasterSlots:
 		return stepWords{"slots", "", failure, ""}
-	case decide.Note:
+	case reconcile.Note:
 		return stepWords{"note", "", failure, ""}
-	case decide.Record:
+	case reconcile.Record:
 		return stepWords{"record", "", failure, ""}
-	case decide.Prepare:
+	case reconcile.Prepare:
 		return stepWords{"prepare", "", failure, ""}
-	case decide.StopForSwitchover:
+	case reconcile.StopForSwitchover:
 		return stepWords{"handover", "PostgreSQL is being stopped", failure, ""}
 	}
 	return stepWords{"none", "", failure, ""}

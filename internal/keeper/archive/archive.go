@@ -21,7 +21,7 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -45,7 +45,7 @@ type WALFiles interface {
 type State struct {
 	Data     *cluster.ClusterData // nil: none
 	Revision int64                // of Data
-	Local    localstate.State
+	Local    state.State
 	Running  bool               // a postmaster owns the data directory
 	Sample   *postgresql.Sample // of the instance of Local.DB; nil if it doesn't answer
 }

@@ -19,7 +19,7 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -189,7 +189,7 @@ type member struct {
 	dataDir  string
 	up       bool
 	diskFull bool
-	local    localstate.State
+	local    state.State
 	upstream *member
 	released bool // its archive_command is set
 
@@ -509,7 +509,7 @@ func (m *member) db() string { return m.local.DB.UID }
 
 func (m *member) newDB() {
 	m.sim.dbs++
-	m.local = localstate.State{Origin: localstate.Origin{ClusterUID: clusterUID}}
+	m.local = state.State{Origin: state.Origin{ClusterUID: clusterUID}}
 	m.local.DB.UID = fmt.Sprint("db", m.sim.dbs)
 }
 
@@ -525,17 +525,17 @@ func (m *member) history() []cluster.TimelineHistory {
 }
 
 func (m *member) state() State {
-	state := State{Data: m.data, Revision: m.revision, Local: m.local, Running: m.running}
+	st := State{Data: m.data, Revision: m.revision, Local: m.local, Running: m.running}
 	if m.sim.bug == claimIsUnconditional {
-		state.Revision = m.sim.revision
+		st.Revision = m.sim.revision
 	}
 	if m.running {
-		state.Sample = &postgresql.Sample{
+		st.Sample = &postgresql.Sample{
 			Primary: m.primary, TimelineID: m.timeline.number, History: m.history(),
 			Position: m.position, Replayed: m.position, ArchiveMode: "on",
 		}
 	}
-	return state
+	return st
 }
 
 // restartKeeper discards all that the keeper has in memory, except for the cluster data.
@@ -563,7 +563,7 @@ func (m *member) restartKeeper() {
 
 func (m *member) replaceDisk() {
 	m.instance = instance{files: map[string]walFile{}, had: map[[2]string]bool{}}
-	m.local = localstate.State{}
+	m.local = state.State{}
 	var err error
 	if m.dataDir, err = os.MkdirTemp(m.sim.dir, m.uid); err != nil {
 		m.sim.t.Fatal(err)
@@ -634,7 +634,7 @@ func (m *member) converge() {
 	m.primary = false
 	m.running = true
 	m.upstream = master
-	m.local.Followed = localstate.Followed{DB: master.db(), Standby: true}
+	m.local.Followed = state.Followed{DB: master.db(), Standby: true}
 }
 
 // preserve reports whether the keeper may go on to change the stopped instance.

@@ -15,7 +15,7 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 )
@@ -40,10 +40,10 @@ type Disks struct {
 	mu      sync.Mutex
 	next    string        // the disk that is being measured
 	since   time.Duration // for how long it has been
-	known   map[string]decide.Disk
+	known   map[string]reconcile.Disk
 	volumes []cluster.Volume
 
-	fill map[string]decide.DiskFill // of take alone
+	fill map[string]reconcile.DiskFill // of take alone
 }
 
 // New returns the disks that measure measures, nil for none: see keeper.Options.
@@ -134,14 +134,14 @@ func (d *Disks) take(m measured) {
 	if m.err != nil {
 		d.Logger.Debug("some disks could not be measured", zap.Error(m.err))
 	}
-	set, known, fill := d.reader.View().Settings(), map[string]decide.Disk{}, map[string]decide.DiskFill{}
+	set, known, fill := d.reader.View().Settings(), map[string]reconcile.Disk{}, map[string]reconcile.DiskFill{}
 	var volumes []cluster.Volume
 	d.metrics.free.Reset()
 	d.metrics.size.Reset()
 	for _, disk := range m.disks {
 		found := disk.Refuses
 		if found == "" {
-			found = decide.JudgeVolume(disk.Volume, set)
+			found = reconcile.JudgeVolume(disk.Volume, set)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
 		known[disk.Path] = d.known[disk.Path].Next(found)
@@ -164,14 +164,14 @@ func (d *Disks) noteHanging() {
 		return
 	}
 	if known == nil {
-		known = map[string]decide.Disk{}
+		known = map[string]reconcile.Disk{}
 	}
 	known[path] = known[path].Next(cluster.DiskHangs)
 	d.change(known, volumes)
 }
 
 // change replaces what is known, and reports which disks have another state.
-func (d *Disks) change(known map[string]decide.Disk, volumes []cluster.Volume) {
+func (d *Disks) change(known map[string]reconcile.Disk, volumes []cluster.Volume) {
 	d.mu.Lock()
 	before := d.known
 	d.known, d.volumes = known, volumes
@@ -192,7 +192,7 @@ func (d *Disks) change(known map[string]decide.Disk, volumes []cluster.Volume) {
 }
 
 // listDegraded lists the disks that are not as they should be.
-func listDegraded(known map[string]decide.Disk) []cluster.DegradedDisk {
+func listDegraded(known map[string]reconcile.Disk) []cluster.DegradedDisk {
 	var out []cluster.DegradedDisk
 	for _, path := range cluster.SortedKeys(known) {
 		if s := known[path].State; s != "" {

@@ -12,9 +12,9 @@ import (
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/publish"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -38,7 +38,7 @@ type Options struct {
 	Transitions *log.Transitions
 	Store       *store.Client
 	Cluster     *clusterview.Reader
-	Saved       *localstate.Saved
+	Saved       *state.Saved
 	Publisher   *publish.Publisher
 	Published   clock.Alarm // rings after each publication
 	// Reaches reports whether the data directory, which no postmaster uses, holds every record
@@ -56,7 +56,7 @@ func New(o Options) *Detector {
 // or has lost writes (doc/protocol.md K14). It returns 0 when all is there. The
 // keeper's own files may have gone back together with the data, so what the sentinels
 // have recorded is compared as well.
-func (d *Detector) LostPosition(ctx context.Context, run decide.Run, master bool) (wal.LSN, error) {
+func (d *Detector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
 	if c := run.Config.Recovery; c != nil && c.RestoreCommand != nil && *c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
@@ -69,7 +69,7 @@ func (d *Detector) LostPosition(ctx context.Context, run decide.Run, master bool
 	d.checked = d.opts.Publisher.Last().Revision
 	known, stored := d.opts.Saved.State().Reached, cluster.Replayed{}
 	if known.DB != run.DB.UID {
-		known = localstate.Reached{DB: run.DB.UID}
+		known = state.Reached{DB: run.DB.UID}
 	}
 	stored, err := d.stored(ctx, run.DB.UID)
 	if err != nil {
@@ -77,7 +77,7 @@ func (d *Detector) LostPosition(ctx context.Context, run decide.Run, master bool
 	}
 	if next := withoutRecorded(known, stored); next != known {
 		known = next
-		if err := d.opts.Saved.Update(func(s *localstate.State) { s.Reached = known }); err != nil {
+		if err := d.opts.Saved.Update(func(s *state.State) { s.Reached = known }); err != nil {
 			return 0, err
 		}
 	}
@@ -96,7 +96,7 @@ func (d *Detector) LostPosition(ctx context.Context, run decide.Run, master bool
 	if complete {
 		if known.Lost != 0 && position >= known.Lost {
 			known.Lost, known.Losses = 0, 0 // it is all there, be it again
-			return 0, d.opts.Saved.Update(func(s *localstate.State) { s.Reached = known })
+			return 0, d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
 		}
 		return 0, nil
 	}
@@ -106,7 +106,7 @@ func (d *Detector) LostPosition(ctx context.Context, run decide.Run, master bool
 	if !master {
 		known.Position = 0 // from here on it counts from the beginning
 	}
-	return position, d.opts.Saved.Update(func(s *localstate.State) { s.Reached = known })
+	return position, d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
 }
 
 // stored returns what the sentinels recorded of the db.
@@ -157,7 +157,7 @@ func (d *Detector) recordPublished(ctx context.Context) {
 	}
 	known, err := d.withPublished(ctx, st)
 	if err == nil {
-		err = d.opts.Saved.Update(func(s *localstate.State) { s.Reached = known })
+		err = d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
 	}
 	if err != nil && ctx.Err() == nil {
 		d.LogTransition("reached", err.Error(), zap.WarnLevel, "cannot note how far the data has come", zap.Error(err))
@@ -166,10 +166,10 @@ func (d *Detector) recordPublished(ctx context.Context) {
 
 // withPublished adds what was published to what is known. A loss is published until
 // a sentinel has recorded it.
-func (d *Detector) withPublished(ctx context.Context, st *cluster.PostgresState) (localstate.Reached, error) {
+func (d *Detector) withPublished(ctx context.Context, st *cluster.PostgresState) (state.Reached, error) {
 	known := d.opts.Saved.State().Reached
 	if known.DB != st.UID {
-		known = localstate.Reached{DB: st.UID}
+		known = state.Reached{DB: st.UID}
 	}
 	known.Position = max(known.Position, st.ReplayPos)
 	if known.Lost != 0 && st.LostWAL != 0 {
@@ -184,7 +184,7 @@ func (d *Detector) withPublished(ctx context.Context, st *cluster.PostgresState)
 
 // withoutRecorded returns known without a loss that a sentinel has recorded. Told again it
 // would count as another one.
-func withoutRecorded(known localstate.Reached, stored cluster.Replayed) localstate.Reached {
+func withoutRecorded(known state.Reached, stored cluster.Replayed) state.Reached {
 	if stored.Losses > known.Losses {
 		known.Lost, known.Losses = 0, 0
 	}

@@ -9,7 +9,7 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -98,7 +98,7 @@ func (s *Observation) findInSync(r *Report, sameList bool) {
 	if len(r.impostors) > 0 {
 		s.lastImpostor = r.At
 	}
-	if s.SyncList.State != decide.ListInForce || !sameList || r.Sample.SyncNames != s.SyncList.Names {
+	if s.SyncList.State != reconcile.ListInForce || !sameList || r.Sample.SyncNames != s.SyncList.Names {
 		return
 	}
 	if s.impostorsSeen || impostorsBefore {

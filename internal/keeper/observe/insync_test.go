@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -56,7 +56,7 @@ func TestADoubtOutlivesTheList(t *testing.T) {
 		{"gone", 5*time.Minute + 30*time.Second, "stolon_db3", nil, 1},
 		{"gone for good", 7 * time.Minute, "stolon_db3", nil, 0},
 	} {
-		s.SyncList = decide.SyncList{State: decide.ListInForce, Names: step.names}
+		s.SyncList = reconcile.SyncList{State: reconcile.ListInForce, Names: step.names}
 		r := Report{At: step.at, Sample: &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}}
 		r.impostors = impostors(r.Sample)
 		s.findInSync(&r, true)

@@ -19,8 +19,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -61,7 +61,7 @@ type Observer struct {
 type Options struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
-	Saved       *localstate.Saved
+	Saved       *state.Saved
 	Instance    Instance
 	Dial        func(ctx context.Context, address string) (net.Conn, error)
 	// Sampling and Accepting tell that the two loops go on.
@@ -119,8 +119,8 @@ type Observation struct {
 	// and may still create although it is no longer wanted; 0 for none. Until it has, its
 	// data has no end.
 	promoting uint64
-	SyncList  decide.SyncList // that commits of this primary wait for
-	listEpoch int             // moves with every change of the list
+	SyncList  reconcile.SyncList // that commits of this primary wait for
+	listEpoch int                // moves with every change of the list
 	// Doubted are the standbys in whose name an impostor may have confirmed
 	// commits, and that were not proven in sync since; see findInSync. impostorsSeen:
 	// the last sample had an impostor.
@@ -148,7 +148,7 @@ func (o *Observer) update(f func(*Observation)) {
 
 // SetSyncList records that the instance was given another list of synchronous standbys, and
 // whether that is in force.
-func (o *Observer) SetSyncList(l decide.SyncList) {
+func (o *Observer) SetSyncList(l reconcile.SyncList) {
 	o.update(func(s *Observation) { s.SyncList, s.listEpoch = l, s.listEpoch+1 })
 }
 

@@ -9,9 +9,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -33,7 +33,7 @@ type aside struct {
 	Position wal.LSN `json:"position"` // that it reaches at least
 	Exact    bool    `json:"exact"`    // and at most
 	// Promotion is the last one that the data went through.
-	Promotion localstate.Promotion `json:"promotion"`
+	Promotion state.Promotion `json:"promotion"`
 }
 
 // describe returns the note for the present data, which is about to be set aside for
@@ -152,7 +152,7 @@ func (o *asides) dropExpendable(ctx context.Context, clusterUID string, l lineag
 
 // removeUnneeded removes old data directories once the new copy streams, if nothing
 // in them can be missing from the cluster's history (doc/protocol.md K9).
-func (o *asides) removeUnneeded(ctx context.Context, in decide.Input) error {
+func (o *asides) removeUnneeded(ctx context.Context, in reconcile.Input) error {
 	r := o.opts.Observer.Observation().Report
 	if o.done || !r.Look.Aside || r.Sample == nil || !r.Sample.ReceiverUp {
 		return nil

@@ -11,24 +11,24 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 // InitNew makes a new data directory. What is there already is set aside.
-func (m *Maker) InitNew(ctx context.Context, run decide.Run) error {
+func (m *Maker) InitNew(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("initializing the database cluster", zap.String("db", run.DB.UID))
-	if err := m.Save(func(s *localstate.State) { s.DB = decide.DBState{UID: run.DB.UID, Initializing: true} }); err != nil {
+	if err := m.Save(func(s *state.State) { s.DB = reconcile.DBState{UID: run.DB.UID, Initializing: true} }); err != nil {
 		return err
 	}
 	if err := errors.Join(m.opts.Runner.Stop(ctx), m.forgotten()); err != nil {
 		return err
 	}
-	err := m.opts.Saved.Update(func(s *localstate.State) { s.Promotion, s.Followed = localstate.Promotion{}, localstate.Followed{} })
+	err := m.opts.Saved.Update(func(s *state.State) { s.Promotion, s.Followed = state.Promotion{}, state.Followed{} })
 	if err != nil {
 		return err
 	}
@@ -47,12 +47,12 @@ func (m *Maker) InitNew(ctx context.Context, run decide.Run) error {
 	if err != nil {
 		return errors.Join(err, m.removeNew(ctx))
 	}
-	return m.Save(func(s *localstate.State) { s.DB.Initializing, s.DB.InitPGParameters = false, params })
+	return m.Save(func(s *state.State) { s.DB.Initializing, s.DB.InitPGParameters = false, params })
 }
 
 // firstStart starts what initdb has made, gives it its roles and stops it. It
 // returns the parameters that the data came with.
-func (m *Maker) firstStart(ctx context.Context, run decide.Run, s roles.Secrets) (map[string]string, error) {
+func (m *Maker) firstStart(ctx context.Context, run reconcile.Run, s roles.Secrets) (map[string]string, error) {
 	if err := m.opts.Instance.Start(ctx, run.Config, true); err != nil {
 		return nil, fmt.Errorf("first start: %w", err)
 	}
@@ -85,7 +85,7 @@ func (m *Maker) removeNew(ctx context.Context) error {
 
 // previous returns the parameters that the data came with, if they are wanted,
 // and says which are left.
-func (m *Maker) previous(ctx context.Context, run decide.Run) (map[string]string, error) {
+func (m *Maker) previous(ctx context.Context, run reconcile.Run) (map[string]string, error) {
 	e, err := m.opts.Instance.Existing(ctx)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (m *Maker) ready(ctx context.Context) error {
 
 // Resync makes the data directory a copy of the followed db's. The old one is
 // touched only once the new one is complete, but for a rewind.
-func (m *Maker) Resync(ctx context.Context, in decide.Input, step decide.Resync) error {
+func (m *Maker) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	if len(step.Ways) == 0 {
 		return m.copied(step.Run)
 	}
@@ -136,10 +136,10 @@ func (m *Maker) Resync(ctx context.Context, in decide.Input, step decide.Resync)
 	if err := m.beginRejoin(step); err != nil {
 		return err
 	}
-	if slices.Contains(step.Ways, decide.Follow) {
+	if slices.Contains(step.Ways, reconcile.Follow) {
 		done, err := m.follow(ctx, step.Run)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: decide.Follow, Done: done})
+			m.noteAttempt(followed, began, Attempt{Way: reconcile.Follow, Done: done})
 		}
 		if done || err != nil {
 			return err
@@ -152,11 +152,11 @@ func (m *Maker) Resync(ctx context.Context, in decide.Input, step decide.Resync)
 		ApplicationName: "copy_" + conf.ApplicationName(step.DB.UID), Slot: conf.SlotName(step.DB.UID),
 	})
 	m.Logger.Info("syncing from followed db", zap.String("followedDB", step.FollowedDB), zap.String("keeper", followed.Spec.KeeperUID))
-	if slices.Contains(step.Ways, decide.Rewind) {
+	if slices.Contains(step.Ways, reconcile.Rewind) {
 		began = time.Now()
 		done, err := m.rewind(ctx, step.Run, from)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: decide.Rewind, Done: done})
+			m.noteAttempt(followed, began, Attempt{Way: reconcile.Rewind, Done: done})
 		}
 		if done || err != nil {
 			return err
@@ -166,7 +166,7 @@ func (m *Maker) Resync(ctx context.Context, in decide.Input, step decide.Resync)
 }
 
 // copyFrom replaces the data directory by a copy of the source's, once that is complete.
-func (m *Maker) copyFrom(ctx context.Context, in decide.Input, step decide.Resync, from postgresql.Source) error {
+func (m *Maker) copyFrom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) error {
 	m.notStreamingAs = "" // if this fails, the source may have been away before
 	if err := m.pauseCopies(ctx); err != nil {
 		return err
@@ -183,7 +183,7 @@ func (m *Maker) copyFrom(ctx context.Context, in decide.Input, step decide.Resyn
 	old.Exact = old.Exact && !r.Keeps()
 	m.copyNumber++
 	r.Copy, r.CopyOf = fmt.Sprintf("%s-%d", m.opts.BootUUID, m.copyNumber), step.FollowedDB
-	if err := m.opts.Saved.Update(func(s *localstate.State) { s.Rejoin = r }); err != nil {
+	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = r }); err != nil {
 		return err
 	}
 	before := m.copies
@@ -194,7 +194,7 @@ func (m *Maker) copyFrom(ctx context.Context, in decide.Input, step decide.Resyn
 		m.Logger.Info("pg_basebackup", zap.String("progress", line))
 		m.noteProgress(line)
 	})
-	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Way: decide.Copy, Done: err == nil, Size: size})
+	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Way: reconcile.Copy, Done: err == nil, Size: size})
 	if err != nil {
 		if m.opts.Instance.ServesWAL(ctx, from) != nil {
 			m.copies = before // the source is away, and is copied as soon as it is back
@@ -220,18 +220,18 @@ func (m *Maker) noteProgress(line string) {
 }
 
 // copied records that the data directory is a complete copy, made for the db.
-func (m *Maker) copied(run decide.Run) error {
+func (m *Maker) copied(run reconcile.Run) error {
 	m.asides.done = false
 	m.opts.Observer.SetEnd(observe.End{}) // it is other data
-	err := m.Save(func(s *localstate.State) {
-		s.Promotion, s.Followed, s.DB.Initializing = localstate.Promotion{}, s.Followed.When(run), false
+	err := m.Save(func(s *state.State) {
+		s.Promotion, s.Followed, s.DB.Initializing = state.Promotion{}, s.Followed.When(run), false
 		if of := s.Rejoin.CopyOf; of != "" {
 			s.Followed.DB = of // the run's may have been elected since this keeper was killed
 		}
 	})
 	if err == nil {
 		// Not before: until the data is the db's, this reports that the copy is complete.
-		err = m.opts.Saved.Update(func(s *localstate.State) { s.Rejoin = localstate.Rejoin{} })
+		err = m.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{} })
 	}
 	if err != nil {
 		return err
@@ -243,7 +243,7 @@ func (m *Maker) copied(run decide.Run) error {
 // rewind tries to rewind instead of copying. It reports false when a copy is
 // needed after all. A source that isn't there now is waited for: a copy would
 // need it too.
-func (m *Maker) rewind(ctx context.Context, run decide.Run, from postgresql.Source) (bool, error) {
+func (m *Maker) rewind(ctx context.Context, run reconcile.Run, from postgresql.Source) (bool, error) {
 	from = m.opts.Passwords.AsSuperuser(from)
 	if err := m.opts.Instance.PrepareRewind(ctx, from); err != nil {
 		if errors.Is(err, postgresql.ErrCannotRewind) {
@@ -252,7 +252,7 @@ func (m *Maker) rewind(ctx context.Context, run decide.Run, from postgresql.Sour
 		}
 		return false, err
 	}
-	if err := m.opts.Saved.Update(func(s *localstate.State) { s.Rejoin = localstate.Rejoin{NoWAL: s.Rejoin.NoWAL} }); err != nil {
+	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{NoWAL: s.Rejoin.NoWAL} }); err != nil {
 		return false, err
 	}
 	e := m.opts.Observer.Observation().Report.End

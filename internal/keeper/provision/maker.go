@@ -2,7 +2,7 @@
 // restores a backup, or turns the data into that of a standby, by a copy if necessary. Data that may be the
 // only copy of something is kept beside the new one (aside.go).
 //
-// Start with Maker. Which of these is right is decided in keeper/decide.
+// Start with Maker. Which of these is right is decided in keeper/reconcile.
 package provision
 
 import (
@@ -11,10 +11,10 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
@@ -38,7 +38,7 @@ type Maker struct {
 type Options struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
-	Saved       *localstate.Saved
+	Saved       *state.Saved
 	Observer    *observe.Observer
 	Passwords   *roles.Passwords
 	Timelines   *timelines.List
@@ -64,7 +64,7 @@ func (m *Maker) DidNotStream(dbUID string) bool { return m.notStreamingAs == dbU
 
 // RemoveOldData removes old data directories once the new copy streams, if nothing in them can
 // be missing from the cluster's history (doc/protocol.md K9).
-func (m *Maker) RemoveOldData(ctx context.Context, in decide.Input) error {
+func (m *Maker) RemoveOldData(ctx context.Context, in reconcile.Input) error {
 	return m.asides.removeUnneeded(ctx, in)
 }
 
@@ -123,7 +123,7 @@ type Instance interface {
 
 // Runner runs the instance for a maker, and tells others how that goes.
 type Runner interface {
-	StartWithConfig(ctx context.Context, run decide.Run) error
+	StartWithConfig(ctx context.Context, run reconcile.Run) error
 	Stop(ctx context.Context) error
 	// ForgetInstance drops what was known of an instance that was stopped, or was run
 	// otherwise than by StartWithConfig.
@@ -137,7 +137,7 @@ type Runner interface {
 
 // Attempt is an attempt to make the data here a standby's.
 type Attempt struct {
-	Way  decide.Way
+	Way  reconcile.Way
 	Done bool
 	From string // keeper of the followed db
 	Took time.Duration
@@ -148,9 +148,9 @@ func (m *Maker) forgotten() error { m.opts.Runner.ForgetInstance(); return nil }
 
 // Save changes what the local state says of the data directory, which is the present
 // cluster's from then on.
-func (m *Maker) Save(edit func(*localstate.State)) error {
+func (m *Maker) Save(edit func(*state.State)) error {
 	cd := m.opts.Cluster.View().Data
-	err := m.opts.Saved.Update(func(s *localstate.State) {
+	err := m.opts.Saved.Update(func(s *state.State) {
 		s.Origin = s.Origin.Under(cd)
 		edit(s)
 	})

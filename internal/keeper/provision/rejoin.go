@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/clock"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -26,7 +26,7 @@ const EndLimit = 5 * time.Minute
 
 // FindEnd runs the instance by itself until it has recovered all its WAL. If recovery
 // fails, the end stays unknown and is not searched again for this db.
-func (m *Maker) FindEnd(ctx context.Context, run decide.Run) error {
+func (m *Maker) FindEnd(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("looking how far the data here goes", zap.String("db", run.DB.UID))
 	err := m.recoverAlone(ctx, run)
 	if stopErr := errors.Join(m.opts.Runner.Stop(ctx), m.forgotten()); stopErr != nil || ctx.Err() != nil {
@@ -42,7 +42,7 @@ func (m *Maker) FindEnd(ctx context.Context, run decide.Run) error {
 	return nil
 }
 
-func (m *Maker) recoverAlone(ctx context.Context, run decide.Run) error {
+func (m *Maker) recoverAlone(ctx context.Context, run reconcile.Run) error {
 	ctx, cancel := context.WithTimeout(ctx, EndLimit)
 	defer cancel()
 	if err := m.opts.Runner.StartWithConfig(ctx, run); err != nil {
@@ -66,13 +66,13 @@ var errPromotedByHand = errors.New("it was promoted by hand meanwhile")
 
 // beginRejoin records that the data directory is to become the step's db. That tells
 // the cluster its address, which strict access needs.
-func (m *Maker) beginRejoin(step decide.Resync) error {
-	return m.Save(func(s *localstate.State) {
-		untouched := localstate.Rejoin{NoWAL: s.Rejoin.NoWAL, WentBack: step.WentBack, Asked: step.CopyAsked}
+func (m *Maker) beginRejoin(step reconcile.Resync) error {
+	return m.Save(func(s *state.State) {
+		untouched := state.Rejoin{NoWAL: s.Rejoin.NoWAL, WentBack: step.WentBack, Asked: step.CopyAsked}
 		if !s.DB.Initializing || s.Rejoin.DB == s.DB.UID {
 			untouched.DB = step.DB.UID
 		}
-		s.Rejoin, s.DB = untouched, decide.DBState{UID: step.DB.UID, Initializing: true}
+		s.Rejoin, s.DB = untouched, reconcile.DBState{UID: step.DB.UID, Initializing: true}
 	})
 }
 
@@ -80,7 +80,7 @@ func (m *Maker) beginRejoin(step decide.Resync) error {
 // new db's as it is. It reports false when it doesn't stream after all. The
 // data directory is the old db's until it does: nothing is lost by an
 // interruption.
-func (m *Maker) follow(ctx context.Context, run decide.Run) (bool, error) {
+func (m *Maker) follow(ctx context.Context, run reconcile.Run) (bool, error) {
 	was := m.opts.Observer.Observation().Report.End
 	err := m.opts.Runner.StartWithConfig(ctx, run)
 	if err == nil {

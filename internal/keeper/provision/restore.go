@@ -9,9 +9,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/clock"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 )
 
@@ -20,7 +20,7 @@ const recoveryNews = time.Minute
 
 // Adopt takes the data that is here as the db's. Until that is recorded the
 // data belongs to the db that it did before: an interruption leaves nothing half done.
-func (m *Maker) Adopt(ctx context.Context, run decide.Run) error {
+func (m *Maker) Adopt(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("adopting the existing data", zap.String("db", run.DB.UID))
 	defer m.opts.Runner.ForgetInstance()
 	err := m.firstRun(ctx, run)
@@ -32,7 +32,7 @@ func (m *Maker) Adopt(ctx context.Context, run decide.Run) error {
 
 // firstRun starts the existing data for the first time and makes it the db's. It
 // leaves nothing running.
-func (m *Maker) firstRun(ctx context.Context, run decide.Run) error {
+func (m *Maker) firstRun(ctx context.Context, run reconcile.Run) error {
 	if err := m.opts.Instance.Start(ctx, run.Config, true); err != nil {
 		return fmt.Errorf("first start: %w", err)
 	}
@@ -49,7 +49,7 @@ func (m *Maker) firstRun(ctx context.Context, run decide.Run) error {
 
 // recordAdopted records that the data of the instance, which runs for the first time
 // for this db, is the db's, and stops the instance.
-func (m *Maker) recordAdopted(ctx context.Context, run decide.Run) error {
+func (m *Maker) recordAdopted(ctx context.Context, run reconcile.Run) error {
 	params, err := m.previous(ctx, run)
 	if err != nil {
 		return errors.Join(err, m.opts.Runner.Stop(ctx))
@@ -58,28 +58,28 @@ func (m *Maker) recordAdopted(ctx context.Context, run decide.Run) error {
 		return err
 	}
 	m.opts.Observer.SetEnd(observe.End{})
-	return m.Save(func(s *localstate.State) {
-		s.Promotion, s.Followed, s.Rejoin.Asked = localstate.Promotion{}, localstate.Followed{}, false
-		s.DB = decide.DBState{UID: run.DB.UID, InitPGParameters: params}
+	return m.Save(func(s *state.State) {
+		s.Promotion, s.Followed, s.Rejoin.Asked = state.Promotion{}, state.Followed{}, false
+		s.DB = reconcile.DBState{UID: run.DB.UID, InitPGParameters: params}
 	})
 }
 
 // Restore makes the db's data by the restore command and lets it recover. What
 // was here before is set aside once and stays so whatever fails; a command that
 // has succeeded is not run again.
-func (m *Maker) Restore(ctx context.Context, run decide.Run) error {
+func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
 	st := m.opts.Saved.State().Restored
 	if st.DB != run.DB.UID {
-		st = localstate.Restored{DB: run.DB.UID}
+		st = state.Restored{DB: run.DB.UID}
 	}
 	m.Logger.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("data is there", st.Data))
-	err := m.Save(func(s *localstate.State) {
-		s.Restored, s.DB = st, decide.DBState{UID: run.DB.UID, Initializing: true}
+	err := m.Save(func(s *state.State) {
+		s.Restored, s.DB = st, reconcile.DBState{UID: run.DB.UID, Initializing: true}
 	})
 	if err != nil {
 		return err
 	}
-	save := func() error { return m.opts.Saved.Update(func(s *localstate.State) { s.Restored = st }) }
+	save := func() error { return m.opts.Saved.Update(func(s *state.State) { s.Restored = st }) }
 	if !st.Aside {
 		if err := m.asides.setAside(ctx, run.DB.UID); err != nil {
 			return err
@@ -109,7 +109,7 @@ func (m *Maker) Restore(ctx context.Context, run decide.Run) error {
 		}
 	}
 	config := run.Config
-	if st.Started && !look.RecoverySignal && run.Mode == decide.Primary {
+	if st.Started && !look.RecoverySignal && run.Mode == reconcile.Primary {
 		config.Recovery = nil // it is over, and would not reach its target once more
 	}
 	if err := m.opts.Instance.Start(ctx, config, true); err != nil {
@@ -130,7 +130,7 @@ func (m *Maker) Restore(ctx context.Context, run decide.Run) error {
 	if run.Config.Parameters["archive_mode"] == "off" {
 		m.Logger.Warn("the new cluster does not archive its WAL: the backup's archive is another cluster's; archive_mode and archive_command in pgParameters give it one of its own")
 	}
-	st = localstate.Restored{}
+	st = state.Restored{}
 	return save()
 }
 

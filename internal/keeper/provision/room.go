@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/decide"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
 
@@ -15,7 +15,7 @@ import (
 // operator allows that, in its place. Otherwise it refuses the copy before that fills the
 // disk. It returns the source with what the copy must know of it, and the size of its databases,
 // "" if that isn't known.
-func (m *Maker) makeRoom(ctx context.Context, in decide.Input, step decide.Resync, from postgresql.Source) (_ postgresql.Source, size string, _ error) {
+func (m *Maker) makeRoom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (_ postgresql.Source, size string, _ error) {
 	s, err := m.opts.Instance.Space(ctx, m.opts.Passwords.AsSuperuser(from))
 	if err == nil && s.Needed > s.Free && !s.Guessed && len(s.Asides) > 0 {
 		s, err = m.clearAsides(ctx, in, step, from)
@@ -58,7 +58,7 @@ func (m *Maker) CheckSpace(ctx context.Context, from postgresql.Source, mayGo bo
 
 // clearAsides removes what was set aside before and the followed db holds too.
 // It returns the space that there is now.
-func (m *Maker) clearAsides(ctx context.Context, in decide.Input, step decide.Resync, from postgresql.Source) (postgresql.Space, error) {
+func (m *Maker) clearAsides(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (postgresql.Space, error) {
 	followed := in.Data.DBs[step.FollowedDB]
 	l := lineage{systemID: followed.Status.SystemID, history: followed.Status.TimelinesHistory}
 	l.timeline, l.position = in.FollowedAt(followed)

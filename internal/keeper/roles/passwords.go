@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -38,7 +38,7 @@ type Options struct {
 	// Read reads the passwords again; nil: they never change.
 	Read    func() (superuser, replication string, err error)
 	DataDir string
-	Files   localstate.Files // of DataDir
+	Files   state.Files // of DataDir
 	Cluster *clusterview.Reader
 	// Use tells the instance the superuser's password, and the one before to try too.
 	Use func(now, before string)

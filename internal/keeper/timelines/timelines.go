@@ -12,8 +12,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/decide"
-	"stolon/internal/keeper/localstate"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/store"
 )
 
@@ -21,11 +21,11 @@ import (
 type List struct {
 	store  *store.Client
 	reader *clusterview.Reader
-	saved  *localstate.Saved
+	saved  *state.Saved
 }
 
 // New returns the list of the cluster that the reader sees.
-func New(st *store.Client, reader *clusterview.Reader, saved *localstate.Saved) *List {
+func New(st *store.Client, reader *clusterview.Reader, saved *state.Saved) *List {
 	return &List{store: st, reader: reader, saved: saved}
 }
 
@@ -128,7 +128,7 @@ func (c creators) besides(dbUID string) bool {
 
 // NotPromotedError reports that the followed db has not created its next timeline yet, so
 // that it isn't known whether that is the one here.
-type NotPromotedError struct{ decide.Reason }
+type NotPromotedError struct{ reconcile.Reason }
 
 func (e NotPromotedError) Error() string { return e.String() }
 
@@ -139,7 +139,7 @@ func (e NotPromotedError) Error() string { return e.String() }
 // only while it is the master. So a db that is on a timeline finds all that may have
 // created it on its list, but for the followed db if that has yet to be promoted:
 // it is waited for.
-func (t *List) AmbiguousFor(ctx context.Context, in decide.Input) (bool, error) {
+func (t *List) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
 	if in.Data == nil || !in.Seen.Initialized {
 		return false, nil
 	}
@@ -153,7 +153,7 @@ func (t *List) AmbiguousFor(ctx context.Context, in decide.Input) (bool, error) 
 		return false, nil
 	}
 	own := in.Seen.Timeline
-	if in.Own.End.State == decide.EndFound {
+	if in.Own.End.State == reconcile.EndFound {
 		own = in.Own.End.Timeline
 	}
 	theirs, _ := in.FollowedAt(followed)
@@ -167,7 +167,7 @@ func (t *List) AmbiguousFor(ctx context.Context, in decide.Input) (bool, error) 
 	promoted := t.saved.State().Promotion
 	// A primary receives no WAL, so its data is on the timeline that it created.
 	wasPrimary := !in.Own.RanAsStandby && promoted.DB != "" && promoted.Created == own
-	if in.Own.End.State == decide.EndFound || in.Seen.Answers || wasPrimary {
+	if in.Own.End.State == reconcile.EndFound || in.Seen.Answers || wasPrimary {
 		return t.unknownOrigin(ctx, in, followed, own, theirs)
 	}
 	// Its last timeline may be a later one, and only those matter that the
@@ -176,16 +176,16 @@ func (t *List) AmbiguousFor(ctx context.Context, in decide.Input) (bool, error) 
 }
 
 // apartFrom is AmbiguousFor a standby that changes over to the followed db.
-func (t *List) apartFrom(ctx context.Context, in decide.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
+func (t *List) apartFrom(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
 	if theirs < own {
 		if in.Data.Proxy.Spec.MasterDBUID == followed.UID {
 			return true, nil // it serves, and creates none
 		}
 		// It was elected before it heard of this timeline, and creates another one
 		// of the same number: then both are on the list.
-		return false, NotPromotedError{decide.Because(decide.FollowedBehind, followed.UID, theirs, own)}
+		return false, NotPromotedError{reconcile.Because(reconcile.FollowedBehind, followed.UID, theirs, own)}
 	}
-	if in.Own.End.State != decide.EndFound {
+	if in.Own.End.State != reconcile.EndFound {
 		// What comes from the db that it has followed may already be of a later
 		// timeline, up to the one that the followed db would create now.
 		clusterUID := in.Data.Cluster.UID
@@ -203,7 +203,7 @@ func (t *List) apartFrom(ctx context.Context, in decide.Input, followed *cluster
 // unknownOrigin reports whether the timeline here may not be the followed db's,
 // though that was on one of the same number. It is when both had followed the
 // same db until the followed one created the next.
-func (t *List) unknownOrigin(ctx context.Context, in decide.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
+func (t *List) unknownOrigin(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
 	clusterUID, promoted := in.Data.Cluster.UID, t.saved.State().Promotion
 	if ambiguous, err := t.Ambiguous(ctx, clusterUID, own, own, promoted); !ambiguous || err != nil {
 		return ambiguous, err
@@ -225,7 +225,7 @@ func (t *List) unknownOrigin(ctx context.Context, in decide.Input, followed *clu
 		}
 	}
 	if in.Data.Proxy.Spec.MasterDBUID != followed.UID {
-		return false, NotPromotedError{decide.Because(decide.FollowedNotKnown, followed.UID, own)}
+		return false, NotPromotedError{reconcile.Because(reconcile.FollowedNotKnown, followed.UID, own)}
 	}
 	return true, nil
 }
@@ -233,7 +233,7 @@ func (t *List) unknownOrigin(ctx context.Context, in decide.Input, followed *clu
 // Ambiguous reports whether one of the timelines may have been created by more
 // than one db, or by another than the one that this data directory was when it
 // created it.
-func (t *List) Ambiguous(ctx context.Context, clusterUID string, from, to uint64, own localstate.Promotion) (bool, error) {
+func (t *List) Ambiguous(ctx context.Context, clusterUID string, from, to uint64, own state.Promotion) (bool, error) {
 	for timeline := max(from, 2); timeline <= to; timeline++ {
 		list, err := t.creatorsOf(ctx, clusterUID, timeline)
 		if err != nil {

@@ -1,0 +1,348 @@
+package reconcile
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+var update = flag.Bool("update", false, "write testdata/situations.txt anew")
+
+// TestSituations holds what a keeper does in each of the situations below, alone and
+// in pairs: a condition that is dropped or turned around shows somewhere. The outcome
+// is testdata/situations.txt. It lists the pairs that come to something else than
+// either of the two alone, those that cancel each other, and which one prevails. After
+// a change of the decisions, write it again by
+//
+//	go test ./internal/keeper/reconcile -update
+//
+// and read the diff: each line is a sentence about what keepers do now.
+func TestSituations(t *testing.T) {
+	const file = "testdata/situations.txt"
+	var out strings.Builder
+	for _, w := range worlds {
+		alone := map[string]string{}
+		play := func(apply ...situation) string {
+			in := w.in()
+			for _, s := range apply {
+				s.is(&in, in.Data.DBs[w.db])
+			}
+			return told(Next(in))
+		}
+		normal := play()
+		fmt.Fprintf(&out, "%s: %s\n", w.name, normal)
+		for _, s := range situations {
+			if alone[s.name] = play(s); alone[s.name] != normal {
+				fmt.Fprintf(&out, "\t%s: %s\n", s.name, alone[s.name])
+			}
+		}
+		prevails := map[string][]string{}
+		for i, a := range situations {
+			for _, b := range situations[i+1:] {
+				one, other := alone[a.name], alone[b.name]
+				switch got := play(a, b); {
+				case got != one && got != other, got == normal && one != other:
+					fmt.Fprintf(&out, "\t%s, %s: %s\n", a.name, b.name, got)
+				case one == normal || other == normal || one == other:
+				case got == one:
+					prevails[a.name] = append(prevails[a.name], b.name)
+				default:
+					prevails[b.name] = append(prevails[b.name], a.name)
+				}
+			}
+		}
+		for _, s := range situations {
+			if over := prevails[s.name]; len(over) > 0 {
+				fmt.Fprintf(&out, "\t%s prevails over: %s\n", s.name, strings.Join(over, ", "))
+			}
+		}
+	}
+	if *update {
+		if err := os.WriteFile(file, []byte(out.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, want := strings.Split(out.String(), "\n"), strings.Split(string(b), "\n")
+	for i := range min(len(got), len(want)) {
+		if got[i] != want[i] {
+			t.Fatalf("%s:%d: got\n%s\nwant\n%s\nIf that is meant, run this test with -update and read the diff", file, i+1, got[i], want[i])
+		}
+	}
+	if len(got) != len(want) {
+		t.Errorf("%d lines, want %d", len(got), len(want))
+	}
+}
+
+// worlds are where the situations arise, and the db that they are about.
+var worlds = []struct {
+	name, db string
+	in       func() Input
+}{
+	{"a master", "db1", world},
+	{"a standby", "db2", standbyWorld},
+	{"an elected standby", "db2", func() Input { in := standbyWorld(); elect(&in); return in }},
+	{"an instance to start as master", "db1", func() Input { in := world(); down(&in); return in }},
+	{"an old master to become a standby", "db4", func() Input { in := world(); resync(&in); ends(&in, 100); return in }},
+	{"a keeper with a db to make", "db1", func() Input { in := world(); made(&in); in.Own.Origin = "c"; return in }},
+	{"a standby cluster's master", "db1", func() Input {
+		return outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "fetch %f")
+	}},
+	{"a master of a limit that was raised", "db1", func() Input { in := world(); raised(&in); return in }},
+	{"a standby of a limit that was lowered", "db2", func() Input { in := standbyWorld(); raised(&in); lowered(&in, 200); return in }},
+}
+
+// situation is one thing that is other than usual, by itself or with another.
+type situation struct {
+	name string
+	is   func(in *Input, db *cluster.DB)
+}
+
+var situations = []situation{
+	{"down", func(in *Input, _ *cluster.DB) { down(in) }},
+	{"running", func(in *Input, _ *cluster.DB) { in.Seen.Running = true }},
+	{"listening elsewhere", func(in *Input, _ *cluster.DB) { in.Seen.Address, in.Seen.Port = "host9", "5432" }},
+	{"unanswering", func(in *Input, _ *cluster.DB) { in.Seen.Answers, in.Seen.Primary = false, false }},
+	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Seen.StandbySignal = !in.Seen.StandbySignal }},
+	{"no data", func(in *Input, _ *cluster.DB) { in.Seen.Initialized = false }},
+	{"damaged", func(in *Input, _ *cluster.DB) { in.Seen.Initialized, in.Seen.Damaged = false, true }},
+	{"lingering", func(in *Input, _ *cluster.DB) { in.Seen.Lingers = true }},
+	{"new process", func(in *Input, _ *cluster.DB) { in.Own.BootUUID, in.Own.BootSeen = "new", false }},
+	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Own.KeeperUID) }},
+	{"another db's data", func(in *Input, _ *cluster.DB) { in.Own.State.UID = "db9" }},
+	{"begun", func(in *Input, db *cluster.DB) { in.Own.State = DBState{UID: db.UID, Initializing: true} }},
+	{"untouched", func(in *Input, _ *cluster.DB) { in.Own.InitNotBegun = true }},
+	{"later generation applied", func(in *Input, db *cluster.DB) { in.Own.State.Generation = db.Generation + 1 }},
+	{"no generation applied", func(in *Input, _ *cluster.DB) { in.Own.State.Generation = 0 }},
+	{"new generation", func(_ *Input, db *cluster.DB) { db.Generation++ }},
+	{"another master", func(in *Input, _ *cluster.DB) { in.Data.Cluster.Status.Master = "db8" }},
+	{"not yet initialized", func(in *Input, _ *cluster.DB) { in.Data.Cluster.Status.Phase = cluster.Initializing }},
+	{"initMode new", func(_ *Input, db *cluster.DB) { db.Spec.InitMode = cluster.InitNew }},
+	{"initMode existing", func(_ *Input, db *cluster.DB) { db.Spec.InitMode = cluster.InitExisting }},
+	{"initMode pitr", func(_ *Input, db *cluster.DB) {
+		db.Spec.InitMode, db.Spec.PITRConfig = cluster.InitPITR, &cluster.PITRConfig{}
+	}},
+	{"unknown configuration", func(in *Input, _ *cluster.DB) { in.Own.Applied = nil }},
+	{"unseen configuration", func(in *Input, _ *cluster.DB) {
+		if in.Own.Applied != nil {
+			in.Own.Applied.ListState = ListUnknown
+		}
+	}},
+	{"empty list", func(in *Input, _ *cluster.DB) { inForce(in, "") }},
+	{"another list", func(in *Input, _ *cluster.DB) { inForce(in, "stolon_db9") }},
+	{"users out", func(in *Input, _ *cluster.DB) { in.Own.UsersKeptOut = true }},
+	{"nobody in sync", func(in *Input, _ *cluster.DB) { in.Seen.InSync = nil }},
+	{"elected another", func(in *Input, _ *cluster.DB) {
+		if in.Own.KeeperUID == "keeper1" && in.Data.DBs["db1"] != nil {
+			elect(in)
+		}
+	}},
+	{"another role asked for", func(_ *Input, db *cluster.DB) {
+		db.Spec.Role = map[cluster.Role]cluster.Role{cluster.RoleMaster: cluster.RoleStandby, cluster.RoleStandby: cluster.RoleMaster}[db.Spec.Role]
+	}},
+	{"archive_mode on", func(_ *Input, db *cluster.DB) {
+		db.Spec.PGParameters = map[string]string{"archive_mode": "on", "restore_command": "get %f"}
+	}},
+	{"a limit lowered", func(in *Input, _ *cluster.DB) {
+		in.Seen.Needed, in.Seen.InForce = map[string]int{"max_connections": 300}, map[string]int{"max_connections": 300}
+	}},
+	{"files of before", func(in *Input, _ *cluster.DB) { in.Seen.TargetTimeline = "latest" }},
+	{"its parameters of before", func(in *Input, db *cluster.DB) {
+		db.Spec.IncludePreviousConfig, in.Own.State.InitPGParameters = true, map[string]string{"archive_mode": "before"}
+	}},
+	{"a follower gone", func(in *Input, db *cluster.DB) {
+		db.Spec.Followers = append(db.Spec.Followers, "db7")
+		in.Seen.Slots = append(in.Seen.Slots, Slot{Name: "stolon_db7", Active: true})
+	}},
+	{"asynchronous", func(in *Input, _ *cluster.DB) {
+		off := false
+		in.Data.Cluster.Spec.SynchronousReplication = &off
+		for _, db := range in.Data.DBs {
+			db.Spec.SynchronousReplication, db.Spec.SynchronousStandbys = false, nil
+		}
+	}},
+	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Seen.Slots = nil }},
+	{"other slots", func(in *Input, _ *cluster.DB) {
+		in.Seen.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true}}
+	}},
+	{"slots of a master", func(in *Input, _ *cluster.DB) { in.Own.HasMasterSlots = true }},
+	{"own slot asked for", func(_ *Input, db *cluster.DB) {
+		db.Spec.Followers, db.Spec.AdditionalReplicationSlots = append(db.Spec.Followers, db.UID), []string{"more"}
+	}},
+	{"restart due", func(in *Input, _ *cluster.DB) { in.Seen.PendingRestart = true }},
+	{"restarted", func(in *Input, _ *cluster.DB) { in.Own.Restarted = true }},
+	{"automatic restarts", func(in *Input, _ *cluster.DB) { on := true; in.Data.Cluster.Spec.AutomaticPgRestart = &on }},
+	{"standbys well", func(in *Input, _ *cluster.DB) {
+		for _, db := range in.Data.DBs {
+			db.Status.Healthy, db.Status.CurrentGeneration = true, db.Generation
+		}
+	}},
+	{"standbys sick", func(in *Input, _ *cluster.DB) {
+		for _, db := range in.Data.DBs {
+			db.Status.Healthy = false
+		}
+	}},
+	{"just promoted", func(in *Input, db *cluster.DB) { in.Own.Promoted = db.UID }},
+	{"timeline noted", func(in *Input, _ *cluster.DB) { in.Own.NotedTimeline = in.Seen.Timeline }},
+	{"short data", func(in *Input, db *cluster.DB) { in.Own.DataBehindReport = db.UID }},
+	{"followed another", func(in *Input, _ *cluster.DB) { in.Own.Followed = "db0" }},
+	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.AmbiguousTimeline = true }},
+	{"unknown end", func(in *Input, _ *cluster.DB) { in.Own.End = End{} }},
+	{"end past the fork", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 1, Position: 101} }},
+	{"end on the same timeline", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 2, Position: 100} }},
+	{"end of a later timeline", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 3, Position: 100} }},
+	{"no end to be found", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndNotFound} }},
+	{"did not stream", func(in *Input, _ *cluster.DB) { in.Own.StreamingFailed = true }},
+	{"copied", func(in *Input, _ *cluster.DB) { in.Own.Copied = true }},
+	{"the followed one is further", func(in *Input, _ *cluster.DB) { in.Followed = followed("db2", true) }},
+	{"the followed one is sick", func(in *Input, _ *cluster.DB) { in.Followed = followed("db2", false) }},
+	{"news of a third one", func(in *Input, _ *cluster.DB) { in.Followed = followed("db3", true) }},
+	{"nobody to follow", func(in *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }},
+	{"an unknown one to follow", func(_ *Input, db *cluster.DB) {
+		db.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db7"}
+	}},
+	{"addresses unknown", func(in *Input, _ *cluster.DB) {
+		for _, db := range in.Data.DBs {
+			db.Status.ListenAddress = ""
+		}
+	}},
+	{"WAL gone", func(in *Input, _ *cluster.DB) {
+		for _, db := range in.Data.DBs {
+			db.Status.OlderWalFile = "000000010000000000000001"
+		}
+	}},
+	{"no rewind", func(_ *Input, db *cluster.DB) { db.Spec.UsePgrewind = !db.Spec.UsePgrewind }},
+	{"another system", func(in *Input, _ *cluster.DB) { in.Seen.SystemID = "8" }},
+	{"unknown system", func(in *Input, _ *cluster.DB) { in.Seen.SystemID = "" }},
+	{"another cluster's data", func(in *Input, _ *cluster.DB) { in.Own.Origin = "old" }},
+	{"of an unknown cluster", func(in *Input, _ *cluster.DB) { in.Own.Origin = "" }},
+	{"of a cluster never used", func(in *Input, _ *cluster.DB) { in.Own.OriginNew = true }},
+	{"given up", func(in *Input, _ *cluster.DB) { in.GivenUp = true }},
+	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Seen.Timeline = 3 }},
+	{"preparing a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Preparing) }},
+	{"stopping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Stopping) }},
+	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Shipping) }},
+	{"giving a switchover up", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.RollingBack) }},
+	{"another cluster's switchover", func(in *Input, db *cluster.DB) {
+		in.Switchover = handingOver(db, cluster.Stopping)
+		in.Switchover.ClusterUID = "old"
+	}},
+	{"another master's switchover", func(in *Input, db *cluster.DB) {
+		in.Switchover = handingOver(db, cluster.Stopping)
+		in.Switchover.Master = "db7"
+	}},
+	{"done for it", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a1", Stopped: true} }},
+	{"failed for it", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a1", Failed: "it hangs"} }},
+	{"done for another attempt", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a0", Stopped: true} }},
+	{"to be killed for a drill", func(in *Input, _ *cluster.DB) { in.CrashAsked = true }},
+	{"killed for a drill", func(in *Input, _ *cluster.DB) { in.StaysDown = true }},
+	{"told to shut down", func(in *Input, _ *cluster.DB) { in.Own.ShutsDown = true }},
+	{"logical slots", func(in *Input, _ *cluster.DB) {
+		on := true
+		in.Own.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
+	}},
+	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Own.MajorVersion = 16 }},
+	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
+	{"refused pgHBA", func(in *Input, _ *cluster.DB) {
+		in.Own.Refused.HBA = &RefusedHBA{Lines: []string{"host a", "host b"}, At: 1}
+	}},
+	{"old pgHBA", func(in *Input, _ *cluster.DB) { in.Own.HBA = HBALines{Known: true, Lines: []string{"host old"}} }},
+	{"taken pgHBA", func(in *Input, _ *cluster.DB) {
+		in.Own.HBA = HBALines{Known: true, Lines: []string{"host a", "host b"}}
+	}},
+}
+
+func inForce(in *Input, names string) {
+	if in.Own.Applied != nil {
+		in.Own.Applied.Parameters[syncNames], in.Own.Applied.ListState = names, ListInForce
+	}
+}
+
+func followed(uid string, healthy bool) *cluster.PostgresState {
+	return &cluster.PostgresState{UID: uid, Healthy: healthy, TimelineID: 2, XLogPos: 200, TimelinesHistory: []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 101}}}
+}
+
+func handingOver(db *cluster.DB, phase cluster.SwitchoverPhase) *cluster.Switchover {
+	return &cluster.Switchover{Attempt: "a1", ClusterUID: "c", Master: db.UID, Target: "db3", Phase: phase}
+}
+
+// names are those of the steps in testdata/situations.txt, where they differ from the types'.
+var names = map[string]string{"Done": "none", "Idle": "none", "InitNew": "initdb", "FindEnd": "end", "ChangeSlots": "slots"}
+
+// told is a step in words: what is done, how, and why.
+func told(step Step) string {
+	name := strings.TrimPrefix(kind(step), "decide.")
+	out := []string{cmp.Or(names[name], strings.ToLower(name))}
+	add := func(is bool, format string, args ...any) {
+		if is {
+			out = append(out, fmt.Sprintf(format, args...))
+		}
+	}
+	run := runOf(step)
+	add(run.Mode != "", "as %s", run.Mode)
+	add(run.UsersKeptOut, "without users")
+	add(run.ForeignArchive, "without its archive")
+	slots, _ := step.(ChangeSlots)
+	switch s := step.(type) {
+	case Reload:
+		add(s.Checkpoint, "with a checkpoint")
+	case Resync:
+		add(tries(s, Follow), "as it is")
+		add(tries(s, Rewind), "by a rewind")
+		add(len(s.Ways) == 0, "with the copy")
+		add(true, "of %s", s.FollowedDB)
+	case Refuse:
+		add(s.Forked, "for a new copy")
+	case Promote:
+		add(true, "as primary")
+		slots = s.Slots
+	case Record:
+		add(s.Generation != 0, "%d", s.Generation)
+	case Prepare, StopForSwitchover:
+		add(true, "for the switchover")
+	}
+	add(len(slots.Create) > 0, "+%v", slots.Create)
+	add(len(slots.Drop) > 0, "-%v", slots.Drop)
+	if run.Config.Parameters != nil {
+		add(true, "(%s)", configured(run.Config))
+	}
+	why := []rune(step.Why().String())
+	if strings.Contains(string(why), "%!") {
+		return "a reason with other facts than its text names: " + string(why)
+	}
+	return strings.Join(out, " ") + cmp.Or("; "+string(why[:min(len(why), 70)]), "")
+}
+
+// configured returns what is special about a configuration.
+func configured(c conf.Config) string {
+	out := []string{fmt.Sprintf("waits for %q", c.Parameters[syncNames])}
+	if lets(c) {
+		out = append(out, "users in")
+	}
+	if r := c.Recovery; r != nil {
+		out = append(out, fmt.Sprintf("follows %t to %s", r.PrimaryConninfo != "", r.TargetTimeline))
+	}
+	for name, usual := range map[string]string{retryInterval: "2s", "wal_keep_size": "128", "hot_standby": "on", "sync_replication_slots": "", "hot_standby_feedback": "", waitedForSlots: "", "archive_mode": ""} {
+		if v := c.Parameters[name]; v != usual {
+			out = append(out, name+" "+v)
+		}
+	}
+	slices.Sort(out)
+	if i := slices.IndexFunc(c.HBA, func(l string) bool {
+		return strings.HasPrefix(l, "host a") && !strings.HasPrefix(l, "host all") || l == "host b" || l == "host old"
+	}); i >= 0 {
+		out = append(out, fmt.Sprint(c.HBA[i:]))
+	}
+	return strings.Join(out, ", ")
+}

@@ -1,0 +1,104 @@
+package reconcile
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+)
+
+// outsideWorld is keeper2's world in a standby cluster that db2 leads.
+func outsideWorld(s *cluster.StandbySettings, restore string) Input {
+	in := standbyWorld()
+	role := cluster.RoleStandby
+	in.Data.Cluster.Spec.Role = &role
+	in.Data.Cluster.Spec.StandbyConfig = &cluster.StandbyConfig{}
+	in.Data.Cluster.Status.Master = "db2"
+	f := &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: s}
+	if restore != "" {
+		f.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: restore}
+	}
+	in.Data.DBs["db2"].Spec.FollowConfig = f
+	in.Own.Followed = ""
+	apply(&in, Standby, false)
+	return in
+}
+
+func TestAPrimaryOutsideIsFollowed(t *testing.T) {
+	stream := &cluster.StandbySettings{PrimaryConninfo: "host=outside", PrimarySlotName: "slot", RecoveryMinApplyDelay: "5s"}
+	in := outsideWorld(stream, "fetch %f %p")
+	if got := Next(in); !is[Done]().holds(got) {
+		t.Errorf("as it should be: %T (%s)", got, got.Why())
+	}
+	if got := Next(outsideWorld(nil, "fetch %f %p")); !is[Done]().holds(got) {
+		t.Errorf("from the archive alone: %T (%s)", got, got.Why())
+	}
+	in.Own.Followed, in.AmbiguousTimeline = "db0", true
+	if got := Next(in); !is[Done]().holds(got) {
+		t.Errorf("whatever db it followed before: %T (%s), want nothing", got, got.Why())
+	}
+	in.Own.NoWALForLong = true
+	if got := Next(in); !is[Done]().holds(got) {
+		t.Errorf("without new WAL: %T (%s), want it to go on: there is no db to copy", got, got.Why())
+	}
+	down(&in)
+	start, ok := Next(in).(Start)
+	if !ok || start.Mode != Standby {
+		t.Fatalf("%T as %s, want a start as a standby", Next(in), start.Mode)
+	}
+	got := start.Config.Recovery.Parameters()
+	for name, want := range map[string]string{"primary_conninfo": "host=outside", "primary_slot_name": "slot",
+		"recovery_min_apply_delay": "5s", "restore_command": "fetch %f %p", "recovery_target_timeline": "latest"} {
+		if got[name] != want {
+			t.Errorf("%s = %q at the first start, want %q", name, got[name], want)
+		}
+	}
+}
+
+func TestAStandbyClusterIsPromotedFailClosed(t *testing.T) {
+	in := outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "")
+	in.Data.Cluster.Spec.Role = nil
+	db := in.Data.DBs["db2"]
+	db.Spec.Role, db.Spec.FollowConfig, db.Generation = cluster.RoleMaster, nil, 4
+	step, ok := Next(in).(Reload)
+	if !ok || step.Config.Parameters[syncNames] != "stolonfakestandby" || step.Config.Recovery.PrimaryConninfo != "" {
+		t.Fatalf("%T with %q, want first a list that nobody can confirm", Next(in), step.Config.Parameters[syncNames])
+	}
+	in.Own.Applied = &Applied{step.Config, ListInForce}
+	if got := Next(in); !is[Promote]().holds(got) {
+		t.Errorf("then %T (%s), want a promotion", got, got.Why())
+	}
+}
+
+// The data of a standby cluster comes with the archive of the primary outside.
+func TestDataOfAPrimaryOutsideIsAdoptedOrRestored(t *testing.T) {
+	outside := func(restore string) func(*Input, *cluster.DBSpec) {
+		return func(in *Input, s *cluster.DBSpec) {
+			in.Seen.StandbySignal = true
+			s.Role = cluster.RoleStandby
+			s.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"}}
+			s.PITRConfig.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: "from the backup's"}
+			if restore != "" {
+				s.FollowConfig.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: restore}
+			}
+		}
+	}
+	bare := func(in *Input, s *cluster.DBSpec) { outside("")(in, s); s.PITRConfig.ArchiveRecoverySettings = nil }
+	for _, tt := range []struct {
+		name    string
+		in      Input
+		kind    wanted
+		restore string
+	}{
+		{"adopted", first(cluster.InitExisting, outside("")), is[Adopt](), ""},
+		{"restored, it goes on from the archive of the backup", first(cluster.InitPITR, outside("")), is[Restore](), "from the backup's"},
+		{"unless it has one of its own", first(cluster.InitPITR, outside("from its own")), is[Restore](), "from its own"},
+		{"or there is none", first(cluster.InitPITR, bare), is[Restore](), ""},
+	} {
+		got := runOf(Next(tt.in))
+		if !tt.kind.holds(Next(tt.in)) || got.Mode != Standby || !got.ForeignArchive || got.Config.Parameters["archive_mode"] != "off" {
+			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in), got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
+		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore || r["primary_conninfo"] != "host=outside" {
+			t.Errorf("%s: recovers by %q and %q, want %q", tt.name, r["restore_command"], r["primary_conninfo"], tt.restore)
+		}
+	}
+}
