@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -227,7 +227,7 @@ func (a *account) awaitCommits(ctx context.Context) (master *cluster.DB) {
 			return master
 		}
 		a.phase = synchronizing
-		clock.Sleep(ctx, pause)
+		mono.Sleep(ctx, pause)
 	}
 }
 

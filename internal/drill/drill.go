@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgauth"
 
@@ -147,7 +147,7 @@ func longest(times []time.Time) (pause time.Duration) {
 
 func (w *Writer) run(ctx context.Context) {
 	defer close(w.done)
-	for n := 0; ctx.Err() == nil; clock.Sleep(ctx, writePause) {
+	for n := 0; ctx.Err() == nil; mono.Sleep(ctx, writePause) {
 		_, err := Write(ctx, w.connInfo, Table, &n, func() {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -175,7 +175,7 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 				return fmt.Errorf("row %d was acknowledged without a synchronous standby", *n)
 			}
 			acked()
-			clock.Sleep(ctx, writePause)
+			mono.Sleep(ctx, writePause)
 		}
 		return nil
 	})

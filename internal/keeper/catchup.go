@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"net"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
 
@@ -22,7 +22,7 @@ type election struct {
 // It reports whether it has changed the configuration of the instance.
 func (c *converger) catchUp(ctx context.Context, in reconcile.Input, step reconcile.Promote) (reconfigured bool) {
 	// The sentinel replaces a master that isn't a primary after convergenceTimeout.
-	ctx, cancel := clock.Within(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration/2)
+	ctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration/2)
 	defer cancel()
 
 	var peers []catchup.Peer

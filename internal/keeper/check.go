@@ -19,7 +19,7 @@ func (k *Keeper) checkLoop(ctx context.Context) {
 		}
 		answer := k.checkParameters(ctx, k.reader.View().Requests.Check)
 		k.updateShared(func(s *shared) { s.checked = &answer })
-		k.news.Ring()
+		k.news.Notify()
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/provision"
@@ -18,6 +17,7 @@ import (
 	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -103,7 +103,7 @@ func (c *converger) loop(ctx context.Context) {
 				exited = gone // between the look and now
 			}
 		}
-		if !c.wakeConverge.Sleep(ctx, pause, exited) {
+		if !c.wakeConverge.Wait(ctx, pause, exited) {
 			return
 		}
 		c.vitals.converge.Beat(c.reader.Turn())
@@ -196,7 +196,7 @@ func (c *converger) stepFailed(step reconcile.Step, words stepWords, err error) 
 	if words.underWay != "" {
 		c.SetWaiting(cmp.Or(failing, words.failure+", trying again: "+err.Error()))
 	}
-	c.news.Ring()
+	c.news.Notify()
 	if _, ok := step.(reconcile.Restore); ok {
 		return restorePause
 	}
@@ -331,7 +331,7 @@ func (c *converger) isEnding(pid int) bool {
 // limits asks a primary for its settings that a standby must not have lower. One that
 // can't be read is left out.
 func (c *converger) limits(ctx context.Context) map[string]int {
-	sctx, cancel := clock.Within(ctx, c.snapshot().Settings().RequestTimeout.Duration)
+	sctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
 	out := map[string]int{}
 	for _, name := range cluster.SortedKeys(reconcile.Limits) {
@@ -346,7 +346,7 @@ func (c *converger) limits(ctx context.Context) map[string]int {
 // needed returns what a standby must have of the limits to start; nil when that can't
 // be told.
 func (c *converger) needed(ctx context.Context) map[string]int {
-	sctx, cancel := clock.Within(ctx, c.snapshot().Settings().RequestTimeout.Duration)
+	sctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
 	out, err := c.opts.Instance.Needed(sctx)
 	if err != nil {
@@ -362,7 +362,7 @@ func (c *converger) slots(ctx context.Context) []reconcile.Slot {
 	if since := c.applied.slotsFailed; since != 0 && c.opts.Clock()-since < c.snapshot().Settings().SleepInterval.Duration {
 		return nil
 	}
-	sctx, cancel := clock.Within(ctx, c.snapshot().Settings().RequestTimeout.Duration)
+	sctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
 	slots, err := c.opts.Instance.Slots(sctx)
 	if err != nil {
@@ -450,7 +450,7 @@ func (c *converger) noteUnreadable() {
 		s.failedStarts++
 		s.forgetFailedStarts()
 	})
-	c.news.Ring()
+	c.news.Notify()
 }
 
 // forgetFailedStarts drops the count while the cluster is paused: once the pause is over
@@ -491,7 +491,7 @@ func (c *converger) finishIdle(ctx context.Context, in reconcile.Input, step rec
 	default:
 		c.LogTransition("rest", why, zap.DebugLevel, why)
 	}
-	c.news.Ring()
+	c.news.Notify()
 	switch step.(type) {
 	case reconcile.Wait:
 		return waitPause

@@ -19,7 +19,7 @@ func (c *converger) noteEvent(what, why string) {
 		kept := s.events[max(0, len(s.events)+1-cluster.MostEvents):]
 		s.events = append(append([]cluster.HistoryEntry{}, kept...), e)
 	})
-	c.news.Ring()
+	c.news.Notify()
 }
 
 // An outage is why and since when the instance is down. The zero value stands for an instance that

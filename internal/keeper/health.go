@@ -75,7 +75,7 @@ func (c *converger) NoteCopy(p *cluster.CopyProgress) {
 func (c *converger) Refuse(why string) {
 	c.updateShared(func(s *shared) { s.startRefused = why })
 	if why != "" {
-		c.news.Ring()
+		c.news.Notify()
 	}
 }
 

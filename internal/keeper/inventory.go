@@ -32,7 +32,7 @@ func (k *Keeper) inventoryLoop(ctx context.Context) {
 		inv := k.takeInventory(ctx, req.Timeout, maxRequestedNames)
 		inv.ID = req.ID
 		k.updateShared(func(s *shared) { s.inventory = inv })
-		k.news.Ring()
+		k.news.Notify()
 	}
 }
 

@@ -18,7 +18,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"stolon/internal/clock"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/lostwal"
@@ -30,6 +29,7 @@ import (
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
 
@@ -48,8 +48,8 @@ type Keeper struct {
 	// keeper's. It is read and changed before any goroutine is started.
 	unclaimed     bool
 	quit          func() // ends Run; it is set there
-	wakeCheck     clock.Alarm
-	wakeInventory clock.Alarm
+	wakeCheck     mono.Signal
+	wakeInventory mono.Signal
 }
 
 // New checks the options and loads the local state.
@@ -71,10 +71,10 @@ func New(o Options) (*Keeper, error) {
 	k := &Keeper{
 		parts: &parts{
 			Transitions: log.NewTransitions(o.Log, o.Clock), log: o.Log,
-			opts: o, uid: cmp.Or(l.Keeper.UID, o.UID), saved: saved, vitals: newVitals(o.Health), wakeConverge: clock.NewAlarm(), news: clock.NewAlarm(),
+			opts: o, uid: cmp.Or(l.Keeper.UID, o.UID), saved: saved, vitals: newVitals(o.Health), wakeConverge: mono.NewSignal(), news: mono.NewSignal(),
 		},
-		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "", wakeCheck: clock.NewAlarm(),
-		wakeInventory: clock.NewAlarm(),
+		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "", wakeCheck: mono.NewSignal(),
+		wakeInventory: mono.NewSignal(),
 	}
 	if k.uid == "" {
 		k.uid = o.NewUID()
@@ -101,10 +101,10 @@ func New(o Options) (*Keeper, error) {
 // makeParts makes the types that each own a part of what the keeper knows and does. l is
 // the local state.
 func (k *Keeper) makeParts(l state.State) error {
-	o, saved, published := k.opts, k.saved, clock.NewAlarm()
+	o, saved, published := k.opts, k.saved, mono.NewSignal()
 	k.reader = clusterview.New(clusterview.Options{
 		Transitions: k.Transitions, Store: o.Store, KeeperUID: k.uid, ClusterUID: l.Keeper.ClusterUID, BootUUID: o.BootUUID, Timeout: o.StoreTimeout, Seen: k.clusterSeen,
-		ToldToQuit: func() { k.quit() }, CheckAsked: k.wakeCheck.Ring, InventoryAsked: k.wakeInventory.Ring,
+		ToldToQuit: func() { k.quit() }, CheckAsked: k.wakeCheck.Notify, InventoryAsked: k.wakeInventory.Notify,
 	})
 	k.publisher = publish.New(publish.Options{
 		Transitions: k.Transitions, Cluster: k.reader, Store: o.Store, Timeout: o.StoreTimeout, UID: k.uid, BootUUID: o.BootUUID, NewUID: o.NewUID,
@@ -260,7 +260,7 @@ func (k *Keeper) clusterSeen(changed, cut bool) {
 		}
 	}
 	if changed {
-		k.wakeConverge.Ring()
+		k.wakeConverge.Notify()
 	}
 	if cut {
 		// An election may be near: it waits to hear where this instance stands.

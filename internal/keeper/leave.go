@@ -31,7 +31,7 @@ func (p *parts) leaveFirst(ctx context.Context, ask func(*shared)) {
 	defer cancel()
 	p.log.Info("waiting until the master no longer waits for this standby", zap.String("db", db.UID), zap.Duration("atMost", leavePatience))
 	p.updateShared(ask)
-	p.news.Ring()
+	p.news.Notify()
 	for ch := range p.opts.Store.Watch(patience, p.opts.Store.ClusterDataKey()) {
 		for _, kv := range ch.Puts {
 			if cd, err := p.opts.Store.Usable(kv.Value); err == nil && cd != nil && !reconcile.Awaited(cd, db.UID) {

@@ -47,7 +47,7 @@ func (k *Keeper) loginLoop(ctx context.Context) {
 			}
 			k.updateShared(func(s *shared) { s.logins = found })
 			if found != s.logins {
-				k.news.Ring()
+				k.news.Notify()
 			}
 		}
 	}

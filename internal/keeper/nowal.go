@@ -108,5 +108,5 @@ func (c *converger) noteWALShortage(ctx context.Context, in reconcile.Input) {
 	}
 	d.over = true
 	d.copies++
-	c.wakeConverge.Ring()
+	c.wakeConverge.Notify()
 }

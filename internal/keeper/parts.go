@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
@@ -20,6 +19,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -42,8 +42,8 @@ type parts struct {
 	metrics   metrics
 	vitals    vitals
 
-	wakeConverge clock.Alarm
-	news         clock.Alarm // there is something to publish
+	wakeConverge mono.Signal
+	news         mono.Signal // there is something to publish
 
 	mu sync.Mutex
 	shared

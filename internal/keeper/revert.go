@@ -6,10 +6,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -25,7 +25,7 @@ func (c *converger) noteUntried(ctx context.Context, sample *postgresql.Sample) 
 	}
 	next := state.Untried{InForce: map[string]string{}}
 	if sample.PendingRestart {
-		sctx, cancel := clock.Within(ctx, s.Settings().RequestTimeout.Duration)
+		sctx, cancel := mono.WithTimeout(ctx, s.Settings().RequestTimeout.Duration)
 		defer cancel()
 		pending, err := c.opts.Instance.Pending(sctx)
 		if err != nil {

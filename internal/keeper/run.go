@@ -49,7 +49,7 @@ func (c *converger) start(ctx context.Context, run reconcile.Run) error {
 		c.applied.dataBehindReport = run.DB.UID // it is not started
 		// No further attempt would end otherwise, so none is waited for.
 		c.updateShared(func(s *shared) { s.failedStarts = max(s.failedStarts, cluster.StartsInVain) })
-		c.news.Ring()
+		c.news.Notify()
 		return nil
 	}
 	if run.Mode == reconcile.Primary {
@@ -138,7 +138,7 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 	}
 	if err != nil {
 		c.updateShared(func(s *shared) { s.downtime, s.restarting, s.restartedFor = "", false, before })
-		c.news.Ring()
+		c.news.Notify()
 		return fmt.Errorf("not restarting: %w", err)
 	}
 	c.log.Info("Restarting postgres", zap.Stringer("why", step.Reason))

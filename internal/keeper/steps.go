@@ -9,12 +9,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -166,7 +166,7 @@ func (c *converger) promote(ctx context.Context, in reconcile.Input, step reconc
 	}
 	c.applied.notedTimeline = p.Created
 	c.log.Info("promoting to master", zap.String("db", step.DB.UID), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
-	pctx, cancel := clock.Within(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration)
+	pctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration)
 	defer cancel()
 	c.observer.MayCreate(p.Created)
 	if err := c.opts.Instance.Promote(pctx); err != nil {
@@ -331,7 +331,7 @@ func (c *converger) tellReload(step reconcile.Reload) {
 
 // awaitShown waits until a new connection sees the value, or the instance ends.
 func (c *converger) awaitShown(ctx context.Context, name, want string) error {
-	ctx, cancel := clock.Within(ctx, c.snapshot().Settings().RequestTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
 	exited := c.opts.Instance.Exited()
 	if exited == nil {

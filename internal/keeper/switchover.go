@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/observe"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -100,14 +100,14 @@ func (k *Keeper) switchOverFirst(ctx context.Context) {
 	}
 	// Otherwise this keeper would be given a standby as soon as the switchover is done.
 	k.updateShared(func(s *shared) { s.leaving = true })
-	k.news.Ring()
+	k.news.Notify()
 
 	ctx, cancel := context.WithTimeout(ctx, stopPatience)
 	defer cancel()
 	req := cluster.SwitchoverRequest{ID: k.opts.NewUID(), ClusterUID: s.Data.Cluster.UID, Master: db.UID, Timeout: stopPatience / 2, By: "keeper " + k.uid + ", which was being stopped"}
 	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
 	kept, withdraw, err := k.opts.Store.RequestSwitchover(ctx, req)
-	for errors.Is(err, store.ErrSwitchover) && clock.Sleep(ctx, otherSwitchoverPause) {
+	for errors.Is(err, store.ErrSwitchover) && mono.Sleep(ctx, otherSwitchoverPause) {
 		if cd := k.snapshot().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
 			k.log.Info("another switchover has moved the master, stopping")
 			return

@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 )
 
 const (
@@ -157,7 +157,7 @@ func (h *Holder) keepHolding(ctx context.Context, uid, address string) {
 			h.log.Info("a lifeline can't be held: should that process die, its promises are waited for (--lifeline-address)",
 				zap.String("uid", uid), zap.String("address", address), zap.Error(err))
 		}
-		clock.Sleep(ctx, retryPause)
+		mono.Sleep(ctx, retryPause)
 	}
 }
 
@@ -194,7 +194,7 @@ func (h *Holder) hasExited(ctx context.Context, uid, address string) bool {
 		} else if gone++; gone == 2 {
 			return true
 		}
-		if !clock.Sleep(ctx, probePause) {
+		if !mono.Sleep(ctx, probePause) {
 			break
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 )
 
 // Background runs the lasting work of a backend: watches and candidacies. The zero
@@ -51,7 +51,7 @@ func (b *Background) Watch(ctx context.Context, pause time.Duration, watch func(
 		defer close(out)
 		for ctx.Err() == nil {
 			watch(ctx, out)
-			clock.Sleep(ctx, pause)
+			mono.Sleep(ctx, pause)
 		}
 	})
 	if !started {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/lib/pq"
 
-	"stolon/internal/clock"
 	"stolon/internal/drill"
+	"stolon/internal/mono"
 )
 
 // queryTime is how long a statement may take where nothing else is said.
@@ -271,7 +271,7 @@ func (w *Writer) run(ctx context.Context, n int) {
 			w.fails, w.fail = w.fails+1, err
 		}
 		w.mu.Unlock()
-		clock.Sleep(ctx, writePause)
+		mono.Sleep(ctx, writePause)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -109,7 +109,7 @@ func repeatedly(t *testing.T, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for clock.Sleep(ctx, 200*time.Millisecond) {
+		for mono.Sleep(ctx, 200*time.Millisecond) {
 			f()
 		}
 	})

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 )
 
 // A network carries bytes between nodes, late, and not at all between those
@@ -507,7 +507,7 @@ func (n *network) closeOf(p *proc) {
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	if !clock.Sleep(ctx, d) {
+	if !mono.Sleep(ctx, d) {
 		return ctx.Err()
 	}
 	return nil

@@ -19,10 +19,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -61,7 +61,7 @@ type Options struct {
 	State        func() State
 	// Ambiguous reports whether several DBs may have created the timeline.
 	Ambiguous func(ctx context.Context, clusterUID string, timeline uint64) (bool, error)
-	Changed   clock.Alarm // rung when Status changes
+	Changed   mono.Signal // rung when Status changes
 }
 
 // Archiver spools and archives the WAL files for which no archiver of PostgreSQL is responsible.
@@ -89,19 +89,19 @@ func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { a.ledger.watch(ctx) })
 	wg.Go(func() {
-		for pause := interval; clock.Sleep(ctx, pause); {
+		for pause := interval; mono.Sleep(ctx, pause); {
 			var err error
 			pause, err = a.collect(ctx)
 			a.logOutcome(ctx, "cannot spool unarchived WAL", err)
 		}
 	})
 	wg.Go(func() {
-		for clock.Sleep(ctx, interval) {
+		for mono.Sleep(ctx, interval) {
 			a.logOutcome(ctx, "cannot record archived WAL", r.record(ctx))
 		}
 	})
 	wg.Go(func() {
-		for clock.Sleep(ctx, interval) {
+		for mono.Sleep(ctx, interval) {
 			a.logOutcome(ctx, "cannot archive spooled WAL", d.drain(ctx))
 		}
 	})
@@ -132,7 +132,7 @@ func (a *Archiver) updateStatus(edit func(*cluster.ArchiveStatus)) {
 	before := a.status
 	edit(&a.status)
 	if a.status != before {
-		a.opts.Changed.Ring()
+		a.opts.Changed.Notify()
 	}
 }
 

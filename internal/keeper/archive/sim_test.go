@@ -16,11 +16,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/decide"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -548,7 +548,7 @@ func (m *member) restartKeeper() {
 	m.archiver = New(Options{
 		Transitions: log.NewTransitions(zap.NewNop(), func() time.Duration { return s.now }),
 		KeeperUID:   m.uid, DataDir: m.dataDir, WAL: m, Store: s.store, StoreTimeout: time.Minute,
-		State: m.state, Changed: clock.NewAlarm(),
+		State: m.state, Changed: mono.NewSignal(),
 		Ambiguous: func(_ context.Context, _ string, number uint64) (bool, error) {
 			if s.creators[number] < 2 || s.bug == ambiguityIsIgnored {
 				return false, nil

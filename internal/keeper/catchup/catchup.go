@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -154,7 +155,7 @@ func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) 
 		default:
 			return state.Position, nil
 		}
-		clock.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, pollInterval)
 	}
 }
 
@@ -167,7 +168,7 @@ func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
 	}
 	own, err := s.Instance.Sample(ctx)
 	for err == nil && own.Recovering { // until then the end of its WAL is unknown
-		clock.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, pollInterval)
 		own, err = s.Instance.Sample(ctx)
 	}
 	if err != nil {
@@ -212,7 +213,7 @@ func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) er
 	progressAt := s.Clock()
 	reconnectAt := progressAt + reconnectInterval
 	for {
-		clock.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, pollInterval)
 		own, err := s.Instance.Sample(ctx)
 		if err != nil {
 			return err

@@ -12,11 +12,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
 
@@ -34,7 +34,7 @@ type Disks struct {
 	*log.Transitions
 	reader  *clusterview.Reader
 	measure func(begin func(path string)) ([]postgresql.Disk, error)
-	news    clock.Alarm // there is another state
+	news    mono.Signal // there is another state
 	metrics metrics
 
 	mu      sync.Mutex
@@ -47,7 +47,7 @@ type Disks struct {
 }
 
 // New returns the disks that measure measures, nil for none: see keeper.Options.
-func New(t *log.Transitions, reader *clusterview.Reader, measure func(begin func(path string)) ([]postgresql.Disk, error), news clock.Alarm) *Disks {
+func New(t *log.Transitions, reader *clusterview.Reader, measure func(begin func(path string)) ([]postgresql.Disk, error), news mono.Signal) *Disks {
 	return &Disks{Transitions: t, reader: reader, measure: measure, news: news}
 }
 
@@ -187,7 +187,7 @@ func (d *Disks) change(known map[string]reconcile.Disk, volumes []cluster.Volume
 		d.LogTransition(topic, state, zap.WarnLevel, "a disk is degraded", zap.String("path", path), zap.String("state", state))
 	}
 	if !slices.Equal(listDegraded(before), listDegraded(known)) {
-		d.news.Ring()
+		d.news.Notify()
 	}
 }
 

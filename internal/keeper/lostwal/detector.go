@@ -9,13 +9,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
@@ -40,7 +40,7 @@ type Options struct {
 	Cluster     *clusterview.Reader
 	Saved       *state.Saved
 	Publisher   *publish.Publisher
-	Published   clock.Alarm // rings after each publication
+	Published   mono.Signal // rings after each publication
 	// Reaches reports whether the data directory, which no postmaster uses, holds every record
 	// that ends at or before position.
 	Reaches func(ctx context.Context, position wal.LSN) (bool, error)

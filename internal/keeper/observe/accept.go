@@ -97,6 +97,6 @@ func (o *Observer) setRefusal(r refusal) {
 	})
 	o.opts.Judged()
 	if now != before {
-		o.opts.News.Ring()
+		o.opts.News.Notify()
 	}
 }

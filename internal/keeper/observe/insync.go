@@ -7,9 +7,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -30,7 +30,7 @@ const doubtLasts = time.Minute
 // senders. One that is just ending can look like an impostor, so the instance is asked
 // again about these.
 func (o *Observer) sample(ctx context.Context) (*postgresql.Sample, []postgresql.ReplicationRow, error) {
-	ctx, cancel := clock.Within(ctx, o.opts.Cluster.View().Settings().RequestTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, o.opts.Cluster.View().Settings().RequestTimeout.Duration)
 	defer cancel()
 	first, err := o.opts.Instance.Sample(ctx)
 	if err != nil {

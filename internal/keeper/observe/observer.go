@@ -15,13 +15,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -44,7 +44,7 @@ type Observer struct {
 	opts Options
 	*log.Transitions
 
-	wake clock.Alarm // asks for a look
+	wake mono.Signal // asks for a look
 	// lookedForMaster is when the instance was last told to look for its master, acceptedSince
 	// since when the master that it has lost accepts connections; 0 if it doesn't. Only loop
 	// reads and changes them.
@@ -68,7 +68,7 @@ type Options struct {
 	Sampling, Accepting *health.Loop
 	// Changed and News ask others to look when something has changed, and when there is
 	// something to publish.
-	Changed, News clock.Alarm
+	Changed, News mono.Signal
 	// Judged is called when it was found out whether new connections are answered.
 	Judged func()
 }
@@ -97,7 +97,7 @@ type Instance interface {
 func New(o Options, created uint64) *Observer {
 	return &Observer{
 		opts: o, Transitions: o.Transitions,
-		wake: clock.NewAlarm(), sem: make(chan struct{}, 1), last: Observation{promoting: created},
+		wake: mono.NewSignal(), sem: make(chan struct{}, 1), last: Observation{promoting: created},
 	}
 }
 
@@ -110,7 +110,7 @@ func (o *Observer) Run(ctx context.Context) {
 }
 
 // LookSoon has the instance looked at now, or once more if that is under way.
-func (o *Observer) LookSoon() { o.wake.Ring() }
+func (o *Observer) LookSoon() { o.wake.Notify() }
 
 // Observation is what was seen of the instance. What its pointers lead to is never changed.
 type Observation struct {
@@ -252,8 +252,8 @@ func (o *Observer) Look(ctx context.Context) (Report, error) {
 		s.Report = r
 	})
 	if stateChanged(before.Report, r) {
-		o.opts.Changed.Ring()
-		o.opts.News.Ring()
+		o.opts.Changed.Notify()
+		o.opts.News.Notify()
 	}
 	return r, nil
 }
@@ -275,7 +275,7 @@ func (o *Observer) loop(ctx context.Context) {
 	var hurrying time.Duration // since when; 0: not
 	var lost <-chan struct{}   // closed when who streamed at the last look, the master or a standby, is lost
 	pause := fastSample        // the first look is converge's
-	for o.wake.Sleep(ctx, pause, lost) {
+	for o.wake.Wait(ctx, pause, lost) {
 		r, err := o.Look(ctx)
 		if ctx.Err() != nil {
 			return
@@ -289,7 +289,7 @@ func (o *Observer) loop(ctx context.Context) {
 		o.suspectMaster(ctx, r)
 		o.cancelReplayConflicts(ctx, r)
 		o.endImpostors(ctx, r)
-		o.opts.News.Ring()
+		o.opts.News.Notify()
 		pause = o.opts.Cluster.View().Settings().SleepInterval.Duration / 2
 		if o.pollFast(r) {
 			if hurrying == 0 {

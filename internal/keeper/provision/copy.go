@@ -9,12 +9,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -111,7 +111,7 @@ func (m *Maker) previous(ctx context.Context, run reconcile.Run) (map[string]str
 }
 
 func (m *Maker) ready(ctx context.Context) error {
-	ctx, cancel := clock.Within(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
 	return m.opts.Instance.Ready(ctx)
 }
@@ -278,7 +278,7 @@ func (m *Maker) rewind(ctx context.Context, run reconcile.Run, from postgresql.S
 }
 
 func (m *Maker) awaitStreaming(ctx context.Context) error {
-	ctx, cancel := clock.Within(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
 	if err := m.opts.Instance.Ready(ctx); err != nil {
 		return err

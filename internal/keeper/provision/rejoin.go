@@ -9,10 +9,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -105,7 +105,7 @@ func (m *Maker) follow(ctx context.Context, run reconcile.Run) (bool, error) {
 // awaitFollowing waits until WAL has come from the followed db. A receiver that
 // is up proves nothing yet: it is for a moment when the WAL is refused, too.
 func (m *Maker) awaitFollowing(ctx context.Context, from wal.LSN) error {
-	ctx, cancel := clock.Within(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
 	if err := m.opts.Instance.Ready(ctx); err != nil {
 		return err

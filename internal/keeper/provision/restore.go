@@ -8,10 +8,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/keeper/observe"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
 
@@ -137,7 +137,7 @@ func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
 // awaitRecovery waits for the end of recovery, which is when the instance takes
 // connections, for up to syncTimeout.
 func (m *Maker) awaitRecovery(ctx context.Context) error {
-	ctx, cancel := clock.Within(ctx, m.opts.Cluster.View().Settings().SyncTimeout.Duration)
+	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().SyncTimeout.Duration)
 	defer cancel()
 	for {
 		rctx, cancel := context.WithTimeout(ctx, recoveryNews)

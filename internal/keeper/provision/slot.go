@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 )
 
 const (
@@ -30,7 +30,7 @@ func (m *Maker) awaitSlot(ctx context.Context, dbUID string, followed *cluster.D
 
 	ctx, cancel := context.WithTimeout(ctx, slotTimeout)
 	defer cancel()
-	for clock.Sleep(ctx, slotPollInterval) {
+	for mono.Sleep(ctx, slotPollInterval) {
 		if cd := m.opts.Cluster.View().Data; cd == nil || !pending(cd.DBs[followed.UID]) {
 			break
 		}

@@ -13,11 +13,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -50,7 +50,7 @@ type Options struct {
 	Info func() (info cluster.KeeperInfo, looked time.Duration)
 	// News asks for a look whether there is something to publish. Done reports that something
 	// was published.
-	News, Done clock.Alarm
+	News, Done mono.Signal
 	// UpToDate is called when the cluster data that is known was found to be the store's.
 	UpToDate func()
 }
@@ -90,7 +90,7 @@ func (p *Publisher) loop(ctx context.Context) {
 	defer p.opts.Vital.Suspend()
 	var last cluster.KeeperInfo
 	var next, sent, pause time.Duration
-	for p.opts.News.Sleep(ctx, pause, nil) {
+	for p.opts.News.Wait(ctx, pause, nil) {
 		v, now := p.opts.Cluster.View(), p.Clock()
 		info, looked := p.opts.Info()
 		if sent != 0 {
@@ -107,7 +107,7 @@ func (p *Publisher) loop(ctx context.Context) {
 			}
 			if err == nil {
 				last = info
-				p.opts.Done.Ring()
+				p.opts.Done.Notify()
 				next = now + v.Settings().SleepInterval.Duration
 				p.LogTransition("publish", "", zap.InfoLevel, "publishing again")
 			} else {

@@ -9,10 +9,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -44,7 +44,7 @@ type Options struct {
 	Use func(now, before string)
 	// Streams reports whether the instance has a master and gets WAL from it, or needs none.
 	Streams func() bool
-	Changed clock.Alarm
+	Changed mono.Signal
 }
 
 // New returns the passwords that the logins have, and stores the one that PostgreSQL
@@ -209,7 +209,7 @@ func (p *Passwords) read(last *[2]string) error {
 	p.last = now
 	p.mu.Unlock()
 	if changed {
-		p.opts.Changed.Ring()
+		p.opts.Changed.Notify()
 	}
 	return p.save()
 }

@@ -27,6 +27,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/clock"
+	"stolon/internal/mono"
 )
 
 const (
@@ -268,6 +269,6 @@ func (f *Forwarder) Serve(ctx context.Context, l net.Listener) {
 			f.opts.Log.Warn("cannot accept connections, trying on", zap.Error(err))
 		}
 		pause = min(max(2*pause, shortPause), longPause)
-		clock.Sleep(ctx, pause)
+		mono.Sleep(ctx, pause)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 
 	"github.com/hashicorp/consul/api"
@@ -57,7 +57,7 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(c
 			last = err // the end of the time is less telling than what came before
 		}
 		lost = lost || !neverDone(err)
-		clock.Sleep(ctx, retryPause)
+		mono.Sleep(ctx, retryPause)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return lost, b.timeoutError(what, time.Since(start), last)
 		}

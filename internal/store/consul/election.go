@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -87,7 +87,7 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 		})
 		if err != nil {
 			index = 0
-			clock.Sleep(ctx, retryWatch)
+			mono.Sleep(ctx, retryWatch)
 			continue
 		}
 		index = int64(meta.LastIndex)
@@ -105,7 +105,7 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 				return
 			}
 			index = 0 // look who has it
-			clock.Sleep(ctx, lockDelay)
+			mono.Sleep(ctx, lockDelay)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -63,7 +63,7 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(c
 		if ctx.Err() == nil {
 			b.moveToNextEndpoint(i)
 			if (n+1)%len(b.clients) == 0 {
-				clock.Sleep(ctx, retryPause)
+				mono.Sleep(ctx, retryPause)
 			}
 		}
 		switch {

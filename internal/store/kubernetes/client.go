@@ -19,7 +19,7 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -137,7 +137,7 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 		} else {
 			c.disconnect()
 		}
-		clock.Sleep(ctx, pause)
+		mono.Sleep(ctx, pause)
 	}
 
 	if errors.Is(ctx.Err(), context.Canceled) {

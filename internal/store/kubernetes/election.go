@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -100,7 +100,7 @@ func (c *candidate) acquire(_ context.Context, t *txn) error {
 // wait takes the lock when it is free, and returns when it has it or ctx ends.
 func (c *candidate) wait(ctx context.Context) {
 	defer close(c.done)
-	alarm := clock.NewAlarm()
+	alarm := mono.NewSignal()
 	var failure log.Condition
 	for ctx.Err() == nil && !c.isElected() && !c.ended.Load() {
 		s, changed := c.b.cache.latest()
@@ -109,7 +109,7 @@ func (c *candidate) wait(ctx context.Context) {
 			return
 		}
 		if wait := c.untilFree(s); wait > 0 {
-			alarm.Sleep(ctx, wait, changed)
+			alarm.Wait(ctx, wait, changed)
 			continue
 		}
 
@@ -123,7 +123,7 @@ func (c *candidate) wait(ctx context.Context) {
 			if failure.Due("failed", c.b.cache.clock()) {
 				c.b.log.Warn("cannot take the leader lock, retrying", zap.Error(err))
 			}
-			clock.Sleep(ctx, backgroundPause)
+			mono.Sleep(ctx, backgroundPause)
 		}
 	}
 }

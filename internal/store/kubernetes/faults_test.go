@@ -24,7 +24,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 	"stolon/internal/store/kubernetes"
 	"stolon/internal/store/kubernetes/fakeapi"
@@ -87,7 +87,7 @@ func waitsForASlowServer(t *testing.T, n *namespace) {
 	const timeout = 10 * time.Second
 	var slow atomic.Bool
 	b := n.open(withTimeout(timeout), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-		if slow.Load() && !clock.Sleep(r.Context(), timeout/2+100*time.Millisecond) {
+		if slow.Load() && !mono.Sleep(r.Context(), timeout/2+100*time.Millisecond) {
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -106,7 +106,7 @@ func (b *Backend) startExpiry() {
 }
 
 func (b *Backend) expireLeases(ctx context.Context) {
-	alarm := clock.NewAlarm()
+	alarm := mono.NewSignal()
 	for ctx.Err() == nil {
 		s, changed := b.cache.latest()
 		wait := time.Hour
@@ -114,7 +114,7 @@ func (b *Backend) expireLeases(ctx context.Context) {
 			wait = min(wait, b.cache.remaining(seen, lifetime(id)))
 		}
 		if wait > 0 {
-			alarm.Sleep(ctx, wait, changed)
+			alarm.Wait(ctx, wait, changed)
 			continue
 		}
 
@@ -127,7 +127,7 @@ func (b *Backend) expireLeases(ctx context.Context) {
 			return nil
 		})
 		if err != nil {
-			clock.Sleep(ctx, backgroundPause) // the owner's own requests report the error
+			mono.Sleep(ctx, backgroundPause) // the owner's own requests report the error
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -94,7 +94,7 @@ func (l *podLister) poll(ctx context.Context) {
 		if l.found.Load() {
 			interval = legacyInterval
 		}
-		if !clock.Sleep(ctx, interval) {
+		if !mono.Sleep(ctx, interval) {
 			return
 		}
 		_ = l.fetch(ctx) // if the failure lasts, refresh reports it

@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -98,7 +98,7 @@ func (b *Backend) startStream() {
 						b.log.Error("cannot watch the store, polling instead", zap.Error(err))
 					}
 				}
-				clock.Sleep(ctx, pause)
+				mono.Sleep(ctx, pause)
 			}
 		})
 	})

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/tests/harness"
 )
 
@@ -72,7 +72,7 @@ func inserts(t *harness.Script, servers []harness.Server) {
 	s := servers[0]
 	args := []string{"-n", "-c", "8", "-T", "3600", "-f", script, "-h", s.Host, "-p", s.Port, "-U", s.User, "postgres"}
 	group.Go(func() {
-		for clock.Sleep(ctx, 10*time.Millisecond) {
+		for mono.Sleep(ctx, 10*time.Millisecond) {
 			cmd := exec.CommandContext(ctx, pgbench, args...)
 			cmd.Env = append(os.Environ(), "PGPASSWORD="+s.Password)
 			_ = cmd.Run() // it ends with an error at each failover

@@ -1,0 +1,7 @@
+package mono
+
+import "golang.org/x/sys/unix"
+
+// clockID selects the clock that keeps running while the machine is suspended. On macOS,
+// CLOCK_MONOTONIC does.
+const clockID = unix.CLOCK_MONOTONIC
