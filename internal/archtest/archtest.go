@@ -40,7 +40,7 @@ func (f Finding) String() string { return f.Where + ": " + f.What }
 // pure packages decide or are words: values in, values out.
 var pure = []string{
 	"internal/cluster", "internal/postgresql/wal", "internal/postgresql/conf",
-	"internal/sentinel/decide", "internal/keeper/reconcile", "internal/proxy/decide", "internal/report", "internal/doctor", "internal/redact",
+	"internal/sentinel/plan", "internal/keeper/reconcile", "internal/proxy/decide", "internal/report", "internal/doctor", "internal/redact",
 	"internal/keeper/archive/decide",
 }
 

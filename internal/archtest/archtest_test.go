@@ -45,7 +45,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"internal/keeper/reconcile", `import "time"; func f(time options) { time.After() }`, ""},
 		{"internal/keeper/reconcile", `func f() { go f() }`, "goroutine"},
 		{"internal/keeper/reconcile", `import "stolon/internal/store"`, "pure ones only"},
-		{"internal/keeper", `import "stolon/internal/sentinel/decide"`, "meet only in the store"},
+		{"internal/keeper", `import "stolon/internal/sentinel/plan"`, "meet only in the store"},
 		{"internal/keeper", `import "stolon/internal/keeper/reconcile"`, ""},
 		{"internal/keeper", `import "os/exec"`, "only internal/postgresql"},
 		{"internal/postgresql", `import "os/exec"`, ""},

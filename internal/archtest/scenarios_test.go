@@ -87,7 +87,7 @@ func testNames(files []File) map[string]bool {
 // shownBy returns an error unless name is a test function or a decide script.
 func shownBy(tests map[string]bool, name string) error {
 	if strings.HasSuffix(name, ".txt") {
-		_, err := os.Stat("../sentinel/decide/testdata/" + name)
+		_, err := os.Stat("../sentinel/plan/testdata/" + name)
 		return err
 	}
 	if !tests[name] {

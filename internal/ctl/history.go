@@ -14,7 +14,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/report"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -95,7 +95,7 @@ func (c *ctl) exportDecisions(st *store.Client, h cluster.History, n int, output
 	if err != nil {
 		return fmt.Errorf("cannot read the store: %w", err)
 	}
-	var recordings []*decide.Recording
+	var recordings []*plan.Recording
 	for _, d := range decisions {
 		if !all[n-1].Includes(d.Time) {
 			continue

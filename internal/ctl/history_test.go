@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -81,8 +81,8 @@ func TestADecisionIsExported(t *testing.T) {
 	b.put(b.store.ExtKey(cluster.ExtDecisions), string(store.Encode(stored)))
 	var h cluster.History
 	for _, from := range []time.Time{at.Add(-time.Hour), at} {
-		h = h.With(cluster.HistoryEntry{Time: from, What: decide.MasterFailed, Keeper: "db1", By: "sentinel s"},
-			cluster.HistoryEntry{Time: from.Add(time.Second), What: decide.MasterElected, Keeper: "db2", By: "sentinel s"})
+		h = h.With(cluster.HistoryEntry{Time: from, What: plan.MasterFailed, Keeper: "db1", By: "sentinel s"},
+			cluster.HistoryEntry{Time: from.Add(time.Second), What: plan.MasterElected, Keeper: "db2", By: "sentinel s"})
 	}
 	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(h)))
 

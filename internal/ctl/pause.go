@@ -12,7 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/report"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -52,7 +52,7 @@ func (c *ctl) pause() *cobra.Command {
 			ctx, cancel := c.request()
 			defer cancel()
 			err := st.Pause(ctx, p, func(state *store.State) error {
-				if why := decide.WhyNotPaused(sentinel.View(state), state.Sentinels); why != "" {
+				if why := plan.WhyNotPaused(sentinel.View(state), state.Sentinels); why != "" {
 					return errors.New("not paused: " + cluster.Printable(why))
 				}
 				return nil
@@ -129,7 +129,7 @@ func (c *ctl) resume() *cobra.Command {
 			}
 			ctx, cancel := c.request()
 			defer cancel()
-			was, err := st.Resume(ctx, c.signed(cluster.HistoryEntry{What: decide.Resumed}))
+			was, err := st.Resume(ctx, c.signed(cluster.HistoryEntry{What: plan.Resumed}))
 			switch {
 			case err != nil:
 				return fmt.Errorf("cannot resume: %w", err)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // MasterChange is one change of master as recorded in the history. Missing entries are nil.
@@ -41,24 +41,24 @@ func MasterChanges(h cluster.History) []MasterChange {
 	var now MasterChange
 	for i := range h {
 		switch e := &h[i]; {
-		case decide.Cuts(e.What):
+		case plan.Cuts(e.What):
 			if now.Cut == nil {
-				now.Cut, now.Planned = e, e.What == decide.CuttingForSwitchover
+				now.Cut, now.Planned = e, e.What == plan.CuttingForSwitchover
 			}
-			if e.What == decide.MasterFailed {
+			if e.What == plan.MasterFailed {
 				now.Failed, now.Planned = e, false
 			}
-		case e.What == decide.SwitchoverBegins:
+		case e.What == plan.SwitchoverBegins:
 			now.Begun = e
-		case e.What == decide.FailkeeperAsked:
+		case e.What == plan.FailkeeperAsked:
 			now.Asked = e
-		case e.What == decide.UnreplicatedLost:
+		case e.What == plan.UnreplicatedLost:
 			now.Unreplicated = e
-		case e.What == decide.NotShutDown:
+		case e.What == plan.NotShutDown:
 			now.NotShutDown = e
-		case e.What == decide.SwitchoverNotDone:
+		case e.What == plan.SwitchoverNotDone:
 			now.Planned, now.GivenUp = false, e // the target may still be elected, but then in a failover
-		case e.What == decide.MasterElected:
+		case e.What == plan.MasterElected:
 			if n := len(out); n > 0 && now.Cut == nil && out[n-1].Routed == nil {
 				now.Cut = out[n-1].Cut // the previous one failed before clients were forwarded to it
 			}
@@ -72,7 +72,7 @@ func MasterChanges(h cluster.History) []MasterChange {
 			if n := len(out); n > 0 && out[n-1].Elected.DB == e.DB {
 				out[n-1].Fetched = e
 			}
-		case e.What == decide.LeadingProxies:
+		case e.What == plan.LeadingProxies:
 			if n := len(out); n > 0 && out[n-1].Routed == nil && now.Cut == nil {
 				out[n-1].Routed = e
 			}
@@ -90,7 +90,7 @@ func MasterChanges(h cluster.History) []MasterChange {
 
 // endsOutage reports whether commits could be acknowledged from this entry on.
 func endsOutage(e *cluster.HistoryEntry) bool {
-	return e.What == decide.CommitsAcknowledged || e.What == decide.LeadingProxies && !e.Account.CommitsStillWait()
+	return e.What == plan.CommitsAcknowledged || e.What == plan.LeadingProxies && !e.Account.CommitsStillWait()
 }
 
 // CommitsWaited reports whether commits waited for a synchronous standby after clients were routed

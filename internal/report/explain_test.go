@@ -7,22 +7,22 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 func TestExplain(t *testing.T) {
 	at := func(ms int) time.Time { return noon.Add(time.Duration(ms) * time.Millisecond) }
 	h := cluster.History{
-		{Time: at(0), What: decide.SwitchoverBegins, Keeper: "keeper2", By: "sentinel s", Account: &cluster.Account{Facts: []string{"requested by ann@db1"}}},
-		{Time: at(300), What: decide.CuttingProxies + " for a switchover", Keeper: "keeper0", By: "sentinel s"},
-		{Time: at(500), What: decide.MasterElected, Keeper: "keeper2", By: "sentinel s", Account: &cluster.Account{Facts: []string{"keeper2 had WAL up to 0/3 and was elected"}}},
-		{Time: at(700), What: decide.LeadingProxies, Keeper: "keeper2", By: "sentinel s"},
+		{Time: at(0), What: plan.SwitchoverBegins, Keeper: "keeper2", By: "sentinel s", Account: &cluster.Account{Facts: []string{"requested by ann@db1"}}},
+		{Time: at(300), What: plan.CuttingProxies + " for a switchover", Keeper: "keeper0", By: "sentinel s"},
+		{Time: at(500), What: plan.MasterElected, Keeper: "keeper2", By: "sentinel s", Account: &cluster.Account{Facts: []string{"keeper2 had WAL up to 0/3 and was elected"}}},
+		{Time: at(700), What: plan.LeadingProxies, Keeper: "keeper2", By: "sentinel s"},
 		{Time: at(60_000), What: "master's death confirmed", Keeper: "keeper2", By: "sentinel s"},
-		{Time: at(60_000), What: decide.MasterFailed, Keeper: "keeper2", Why: "the master is dead", By: "sentinel s", Account: &cluster.Account{Heard: at(58_500),
+		{Time: at(60_000), What: plan.MasterFailed, Keeper: "keeper2", Why: "the master is dead", By: "sentinel s", Account: &cluster.Account{Heard: at(58_500),
 			Facts: []string{"its keeper last reported 1.5s earlier", "proxy p reported 600ms earlier that its connections were refused"}}},
-		{Time: at(60_027), What: decide.MasterElected, Keeper: "keeper1", By: "sentinel s", Account: &cluster.Account{Behind: 4096,
+		{Time: at(60_027), What: plan.MasterElected, Keeper: "keeper1", By: "sentinel s", Account: &cluster.Account{Behind: 4096,
 			Facts: []string{"keeper1 had WAL up to 0/4000000 and was elected", "keeper0 had WAL up to 0/3FFF000 and could have been elected too"}}},
-		{Time: at(60_240), What: decide.LeadingProxies, Keeper: "keeper1", By: "sentinel s"},
+		{Time: at(60_240), What: plan.LeadingProxies, Keeper: "keeper1", By: "sentinel s"},
 	}
 	want := `2026-12-24 03:01:00.027: keeper1 took over from keeper2. Reason: the master is
 dead. Decided by sentinel s.
@@ -71,7 +71,7 @@ there.
 		t.Errorf("lost by others before:\n%s", got)
 	}
 	h[5].Account.Lost = time.Time{}
-	failed := slices.Insert(slices.Clone(h), 6, cluster.HistoryEntry{Time: at(60_020), What: decide.NotShutDown, Why: "its keeper does not answer", By: "sentinel s"})
+	failed := slices.Insert(slices.Clone(h), 6, cluster.HistoryEntry{Time: at(60_020), What: plan.NotShutDown, Why: "its keeper does not answer", By: "sentinel s"})
 	failed[5].Why = "the master was failed by an operator"
 	if got, _ := Explain(failed, 1, time.UTC, Style{Width: 200}); !strings.Contains(got, "from keeper2. Reason: the master was failed by an operator. Decided") || !strings.Contains(got, "as it was told to: its keeper does not answer") {
 		t.Errorf("failed by an operator in vain:\n%s", got)
@@ -88,7 +88,7 @@ there.
 		t.Errorf("stopped normally, and not started again:\n%s", got)
 	}
 	failed[5].Account.Stopped = false
-	failed = slices.Insert(failed, 5, cluster.HistoryEntry{Time: at(59_999), What: decide.FailkeeperAsked, Keeper: "keeper2", By: "ann@db1"})
+	failed = slices.Insert(failed, 5, cluster.HistoryEntry{Time: at(59_999), What: plan.FailkeeperAsked, Keeper: "keeper2", By: "ann@db1"})
 	failed[6].Why = "the master was failed by an operator"
 	if got, _ := Explain(failed, 1, time.UTC, Style{Width: 200}); !strings.Contains(got, "Reason: the master was failed by an operator (ann@db1).") {
 		t.Errorf("failed by ann:\n%s", got)

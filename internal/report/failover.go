@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // Failover says what would happen if the master died now or, if it is gone already, what will
@@ -46,10 +46,10 @@ func (r *reader) failover(rep Report) Failover {
 	if r.master == nil || r.Data.Cluster.Status.Phase != cluster.Normal {
 		return Failover{Why: "the cluster has no master yet", Text: "The cluster has no master yet, so none can take over."}
 	}
-	in := decide.Input{View: r.View, Moment: decide.Moment{Wall: r.Now}, StoreTimeout: r.StoreTimeout}
+	in := plan.Input{View: r.View, Moment: plan.Moment{Wall: r.Now}, StoreTimeout: r.StoreTimeout}
 	silent := lifeless(rep)
 	f := Failover{Synchronous: r.master.Spec.SynchronousReplication}
-	killed, silence := decide.Foresee(in, silent, decide.Killed), decide.Foresee(in, silent, decide.Silence)
+	killed, silence := plan.Foresee(in, silent, plan.Killed), plan.Foresee(in, silent, plan.Silence)
 	if f.Why = killed.Why; killed.Keeper != "" {
 		f.Successor, f.LossBytes = killed.Keeper, killed.Behind
 		soon, late := Seconds(killed.After), Seconds(silence.After)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // History returns the last entries of a history as text, the oldest one first, with times in
@@ -20,7 +20,7 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 	var b strings.Builder
 	var cut *cluster.HistoryEntry // the entry with which the outage began; nil if there is none
 	for i, e := range h {
-		text := decide.KindText(e.What)
+		text := plan.KindText(e.What)
 		if e.Keeper != "" {
 			text = e.Keeper + ": " + text
 		}
@@ -32,11 +32,11 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 		}
 		text = strings.TrimSuffix(text, ".") + "."
 		switch {
-		case decide.Cuts(e.What) && cut == nil:
+		case plan.Cuts(e.What) && cut == nil:
 			cut = &h[i]
 		case endsOutage(&h[i]):
 			if outage, known := between(cut, &h[i]); known {
-				effect := outageText(e.What == decide.CommitsAcknowledged)
+				effect := outageText(e.What == plan.CommitsAcknowledged)
 				text += " Clients " + effect + " for " + outage.Round(10*time.Millisecond).String() + "."
 			}
 			cut = nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
@@ -15,9 +15,9 @@ func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 		return cluster.HistoryEntry{Time: at, What: what, Keeper: "k", By: "sentinel s", Account: account}
 	}
 	waiting := cluster.History{
-		entry(0, decide.MasterFailed, nil),
-		entry(1, decide.MasterElected, nil),
-		entry(2, decide.LeadingProxies, &cluster.Account{CommitsWait: true}),
+		entry(0, plan.MasterFailed, nil),
+		entry(1, plan.MasterElected, nil),
+		entry(2, plan.LeadingProxies, &cluster.Account{CommitsWait: true}),
 	}
 	for name, tt := range map[string]struct {
 		history                  cluster.History
@@ -25,12 +25,12 @@ func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	}{
 		"commits still wait": {waiting, "", "- commits wait for a synchronous standby"},
 		"a standby confirms them": {
-			waiting.With(entry(30, decide.CommitsAcknowledged, nil)),
+			waiting.With(entry(30, plan.CommitsAcknowledged, nil)),
 			"Clients could not commit for 30s.",
 			"- 28s until its synchronous standbys confirmed commits\n- in total, clients could not commit for 30s\n",
 		},
 		"the master is restarted in between": {
-			waiting.With(entry(10, decide.CuttingProxies, nil), entry(12, decide.LeadingProxies, nil)),
+			waiting.With(entry(10, plan.CuttingProxies, nil), entry(12, plan.LeadingProxies, nil)),
 			"Clients had no master for 12s.",
 			"- in total, clients could not commit for 12s\n",
 		},

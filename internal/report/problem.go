@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // Problem is something that an operator should know or fix.
@@ -176,9 +176,9 @@ func (r *reader) masterProblems(rep Report) []Problem {
 func (r *reader) mayGetThrough(p Proxy) bool {
 	for _, e := range slices.Backward(r.History) {
 		switch ago := r.Now.Sub(e.Time); e.What {
-		case decide.LeadingProxies:
+		case plan.LeadingProxies:
 			return p.State == Holding && !late(ago, r.set.ProxyCheckInterval.Duration)
-		case decide.Resumed, decide.PauseOver:
+		case plan.Resumed, plan.PauseOver:
 			return !late(ago, startTime+r.set.ProxyCheckInterval.Duration)
 		}
 	}
@@ -189,7 +189,7 @@ func (r *reader) mayGetThrough(p Proxy) bool {
 // ago, so that its standbys may still be connecting to it.
 func (r *reader) isMasterNew() bool {
 	for _, e := range slices.Backward(r.History) {
-		if e.What == decide.LeadingProxies {
+		if e.What == plan.LeadingProxies {
 			return r.Now.Sub(e.Time) < startTime
 		}
 	}

@@ -1,6 +1,6 @@
 // Package report describes the state of a cluster, from one read of the store: the role of each
 // process, what would happen if the master died now, and each problem with the next command. It
-// is pure. Which keeper could become master it asks internal/sentinel/decide, so it can't
+// is pure. Which keeper could become master it asks internal/sentinel/plan, so it can't
 // disagree with the sentinels.
 //
 // Start with Of. table.go makes the text for terminals. Programs get the Report itself.
@@ -11,18 +11,18 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // In is the input of a report.
 type In struct {
-	decide.View // Data must not be nil and must have passed cluster.ClusterData.Check
-	Name        string
-	Sentinels   map[string]cluster.SentinelInfo
-	Leader      string   // the leading sentinel, "" for none
-	Strays      []string // see store.State
-	Written     map[Process]int64
-	Now         time.Time
+	plan.View // Data must not be nil and must have passed cluster.ClusterData.Check
+	Name      string
+	Sentinels map[string]cluster.SentinelInfo
+	Leader    string   // the leading sentinel, "" for none
+	Strays    []string // see store.State
+	Written   map[Process]int64
+	Now       time.Time
 	// Quiet is how long the reader has been waiting for a write of any process, by its own clock;
 	// 0 if it has read the store only once.
 	Quiet time.Duration

@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 var update = flag.Bool("update", false, "write the reports to testdata")
@@ -29,7 +29,7 @@ func newScene() *scene {
 	cd := cluster.New("c1", &cluster.Spec{SynchronousReplication: &sync}, noon)
 	cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Normal, Master: "db0"}
 	cd.Proxy = &cluster.Proxy{Generation: 4, Spec: cluster.ProxySpec{MasterDBUID: "db0", EnabledProxies: []string{"db1-0c2e9b1f", "db2-d81b6a33"}}}
-	s := &scene{In: In{View: decide.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
+	s := &scene{In: In{View: plan.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
 		Name: "prod", Sentinels: map[string]cluster.SentinelInfo{}, Leader: "db1-5a1c07de", Written: map[Process]int64{}, Now: noon, StoreTimeout: 5 * time.Second}}
 	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{UID: "db1-5a1c07de", Published: noon.Add(-3 * time.Hour)}
 	s.wrote(SentinelKind, "db1-5a1c07de")
@@ -209,7 +209,7 @@ var scenes = []struct {
 			db.Generation, db.Spec.InitMode, db.Status = 1, cluster.InitResync, cluster.DBStatus{}
 			s.info(db.Spec.KeeperUID, func(k *cluster.KeeperInfo) { k.PostgresState = nil })
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: decide.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// Both were killed, and the other standby was not in sync yet.
 	{"master_and_sync_standby_killed", Down, func(s *scene) {
@@ -289,14 +289,14 @@ var scenes = []struct {
 		p := s.Proxies["db2-d81b6a33"]
 		p.Clients, p.Waiting = 0, 1
 		s.Proxies["db2-d81b6a33"] = p
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: decide.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// A switchover has just ended, and the standbys haven't connected to the new master yet.
 	{"standbys_connect", Healthy, func(s *scene) {
 		for _, standby := range []string{"keeper1", "keeper2"} {
 			s.says(standby).ReceiverUp = false
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: decide.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// Its processes were killed a moment ago, and nobody but the standbys has noticed.
 	{"master_just_killed", Impaired, func(s *scene) {
@@ -379,7 +379,7 @@ var scenes = []struct {
 			p.Suspect, p.Clients, p.Waiting = "db0", 0, 12
 			s.Proxies[uid] = p
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Hour), What: decide.LeadingProxies}, {Time: noon.Add(-8 * time.Second), What: decide.Resumed, By: "ann@db1"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Hour), What: plan.LeadingProxies}, {Time: noon.Add(-8 * time.Second), What: plan.Resumed, By: "ann@db1"}}
 	}},
 	// What it has may do, and it may have to copy the master's.
 	{"keeper_joins", Healthy, func(s *scene) {

@@ -8,7 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/lifeline"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -73,7 +73,7 @@ func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.News) {
 		return
 	}
 	var proxy bool
-	s.mem, proxy = decide.Exited(s.mem, n.UID)
+	s.mem, proxy = plan.Exited(s.mem, n.UID)
 	if proxy {
 		s.log.Info("proxy has exited", zap.String("proxy", n.UID))
 		return
@@ -91,13 +91,13 @@ func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.News) {
 
 // noteContainer records what has become of the container of a keeper.
 func (s *Sentinel) noteContainer(keeper string, n lifeline.News) {
-	state := decide.ContainerRuns
+	state := plan.ContainerRuns
 	switch n.Sign {
 	case lifeline.Ended:
-		state = decide.ContainerSuspected
+		state = plan.ContainerSuspected
 	case lifeline.Exited:
-		state = decide.ContainerEnded
+		state = plan.ContainerEnded
 		s.log.Info("the container of a keeper has ended", zap.String("keeper", keeper))
 	}
-	s.mem = decide.ContainerIs(s.mem, keeper, n.UID, state, s.opts.Clock())
+	s.mem = plan.ContainerIs(s.mem, keeper, n.UID, state, s.opts.Clock())
 }

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -19,7 +19,7 @@ const dialTimeout = 200 * time.Millisecond
 // runProbe does what a decision has asked for, and stores the result in the memory for the next
 // decision. A ping is a write of the leader, with the same conditions as others (doc/protocol.md
 // S1).
-func (s *Sentinel) runProbe(ctx context.Context, ask *decide.Probe, revision int64) {
+func (s *Sentinel) runProbe(ctx context.Context, ask *plan.Probe, revision int64) {
 	if ask == nil {
 		return
 	}
@@ -40,7 +40,7 @@ func (s *Sentinel) runProbe(ctx context.Context, ask *decide.Probe, revision int
 	s.passAt = s.opts.Clock()
 }
 
-func (s *Sentinel) ping(ctx context.Context, ask decide.Probe, revision int64) error {
+func (s *Sentinel) ping(ctx context.Context, ask plan.Probe, revision int64) error {
 	ping := *ask.Ping
 	ping.Nonce = s.opts.NewUID()
 	sent := s.opts.Clock()
@@ -53,7 +53,7 @@ func (s *Sentinel) ping(ctx context.Context, ask decide.Probe, revision int64) e
 	if err != nil {
 		return err
 	}
-	s.mem = decide.PingWritten(s.mem, ask, s.opts.Clock())
+	s.mem = plan.PingWritten(s.mem, ask, s.opts.Clock())
 	s.noteCallTime(sent)
 	return nil
 }
@@ -85,12 +85,12 @@ func (s *Sentinel) dialMaster(ctx context.Context, address string) {
 	if !refused {
 		s.log.Info("the suspected master may live", zap.String("address", address), zap.NamedError("dial", err))
 	}
-	s.mem = decide.Dialled(s.mem, refused, s.opts.Clock())
+	s.mem = plan.Dialled(s.mem, refused, s.opts.Clock())
 }
 
 // noteCallTime records the duration of a store call that was sent at the given time.
 func (s *Sentinel) noteCallTime(sent time.Duration) time.Duration {
 	now := s.opts.Clock()
-	s.mem = decide.StoreCallTook(s.mem, now-sent, now)
+	s.mem = plan.StoreCallTook(s.mem, now-sent, now)
 	return now - sent
 }

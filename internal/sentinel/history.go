@@ -9,17 +9,17 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
 // historyOps returns the write that adds the events of a decision, and those of keepers that are
 // missing, to the cluster's history; none if there is nothing to add. st must be the state on which
 // the decision is based.
-func (s *Sentinel) historyOps(st *store.State, at time.Time, events []decide.Event) []store.Op {
+func (s *Sentinel) historyOps(st *store.State, at time.Time, events []plan.Event) []store.Op {
 	var entries []cluster.HistoryEntry
 	for _, e := range events {
-		if e.Kind != decide.EnabledProxies { // every restart of a proxy causes this event
+		if e.Kind != plan.EnabledProxies { // every restart of a proxy causes this event
 			entries = append(entries, cluster.HistoryEntry{
 				Time: at, What: e.Kind, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: reason(st.Data, e), By: "sentinel " + s.opts.UID, Account: e.Account,
 			})
@@ -87,7 +87,7 @@ func (s *Sentinel) saveKeeperEvents(ctx context.Context, st *store.State) {
 
 // recordMasterChanges publishes the events of a change of master, if the store has events. cd is
 // the cluster data that was written with them.
-func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []decide.Event) {
+func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []plan.Event) {
 	recorder, ok := b.(store.EventRecorder)
 	if !ok {
 		return
@@ -98,16 +98,16 @@ func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []deci
 			message += ": " + e.Why
 		}
 		switch {
-		case e.Kind == decide.MasterElected:
+		case e.Kind == plan.MasterElected:
 			recorder.RecordEvent("MasterElected", message)
-		case decide.Cuts(e.Kind):
+		case plan.Cuts(e.Kind):
 			recorder.RecordEvent("MasterFenced", message)
 		}
 	}
 }
 
 // keeperOf returns the keeper that an event is about.
-func keeperOf(cd *cluster.ClusterData, e decide.Event) string {
+func keeperOf(cd *cluster.ClusterData, e plan.Event) string {
 	if db := cd.DBs[e.DB]; e.Keeper == "" && db != nil {
 		return db.Spec.KeeperUID
 	}
@@ -116,9 +116,9 @@ func keeperOf(cd *cluster.ClusterData, e decide.Event) string {
 
 // reason returns the event's reason. In a list of DBs it replaces their UIDs by keepers, because
 // "stolonctl status" shows only keepers.
-func reason(cd *cluster.ClusterData, e decide.Event) string {
+func reason(cd *cluster.ClusterData, e plan.Event) string {
 	why := e.Why
-	if e.Kind == decide.SynchronousStandbysChanged {
+	if e.Kind == plan.SynchronousStandbysChanged {
 		for uid, db := range cd.DBs {
 			why = strings.ReplaceAll(why, uid, db.Spec.KeeperUID)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -18,7 +18,7 @@ func TestTheHistoryNamesSynchronousStandbysByTheirKeepers(t *testing.T) {
 	for db, keeper := range map[string]string{"96615e99": "keeper0", "b6d58912": "keeper2"} {
 		cd.DBs[db] = &cluster.DB{UID: db, Spec: &cluster.DBSpec{KeeperUID: keeper}}
 	}
-	e := decide.Event{Kind: decide.SynchronousStandbysChanged, DB: "96615e99", Why: "[] -> [b6d58912]"}
+	e := plan.Event{Kind: plan.SynchronousStandbysChanged, DB: "96615e99", Why: "[] -> [b6d58912]"}
 	if got := keeperOf(cd, e) + " " + reason(cd, e); got != "keeper0 [] -> [keeper2]" {
 		t.Errorf("the history says %q", got)
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/memory"
 )
@@ -220,7 +220,7 @@ func TestWhatEveryProcessWouldRefuseIsNotWritten(t *testing.T) {
 		if err != nil || cd.Check() != nil || len(cd.DBs) != 0 {
 			t.Errorf("cluster data with %d dbs: %v, %v", len(cd.DBs), err, cd.Check())
 		}
-		if !slices.ContainsFunc(s.problems, func(p string) bool { return strings.HasPrefix(p, decide.Unusable) }) {
+		if !slices.ContainsFunc(s.problems, func(p string) bool { return strings.HasPrefix(p, plan.Unusable) }) {
 			t.Errorf("stolonctl status would tell %q", s.problems)
 		}
 	})
@@ -271,8 +271,8 @@ func TestASwitchoversStateEndsWithItsLeader(t *testing.T) {
 		r := newRoom(t)
 		r.made("")
 		s := r.stepping("s1")
-		for name, bound := range map[string]bool{cluster.ExtSwitchover: true, decide.ExtElection: false} {
-			ops := s.extOps([]decide.ExtWrite{{Name: name, Value: 1}})
+		for name, bound := range map[string]bool{cluster.ExtSwitchover: true, plan.ExtElection: false} {
+			ops := s.extOps([]plan.ExtWrite{{Name: name, Value: 1}})
 			if len(ops) != 1 || (ops[0].Lease != nil) != bound {
 				t.Errorf("%s is written by %+v, want it bound to the session: %t", name, ops, bound)
 			}
@@ -296,12 +296,12 @@ func TestWhatIsRememberedComesFromTheStoreAsItIs(t *testing.T) {
 		s.mirror.Apply(store.Change{Reset: true, Puts: snap.KVs, Revision: snap.Revision})
 		s.newestRevision = snap.Revision + 1
 		s.runPass(t.Context(), false)
-		if !reflect.DeepEqual(s.mem, decide.Memory{}) {
+		if !reflect.DeepEqual(s.mem, plan.Memory{}) {
 			t.Errorf("a late watch is remembered: %+v", s.mem)
 		}
 		s.newestRevision = 0
 		s.runPass(t.Context(), false)
-		if reflect.DeepEqual(s.mem, decide.Memory{}) {
+		if reflect.DeepEqual(s.mem, plan.Memory{}) {
 			t.Error("a watch in time isn't")
 		}
 		time.Sleep(time.Minute)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // metrics has the metrics of doc/metrics.md. The gauges have the names of 0.17.
@@ -69,25 +69,25 @@ func (m *metrics) pausedIs(paused bool) {
 }
 
 // note updates the current change of master with the events that were written at now.
-func (m *metrics) note(events []decide.Event, now time.Duration) {
+func (m *metrics) note(events []plan.Event, now time.Duration) {
 	for _, e := range events {
 		c := &m.change
 		switch {
-		case decide.Cuts(e.Kind):
+		case plan.Cuts(e.Kind):
 			if c.routed != 0 { // the outage continues as part of the next change
 				m.endChange(now)
 			}
 			if c.cause == "" { // otherwise the first cut counts
 				*c = masterChange{cause: "switchover", cut: now}
 			}
-			if e.Kind == decide.MasterFailed {
+			if e.Kind == plan.MasterFailed {
 				c.cause = "failover"
 			}
-		case e.Kind == decide.SwitchoverNotDone && c.cause != "" && c.routed == 0:
+		case e.Kind == plan.SwitchoverNotDone && c.cause != "" && c.routed == 0:
 			c.cause = "failover" // if another master is elected later
-		case e.Kind == decide.MasterElected && c.cause != "":
+		case e.Kind == plan.MasterElected && c.cause != "":
 			c.election = now
-		case e.Kind == decide.LeadingProxies:
+		case e.Kind == plan.LeadingProxies:
 			if c.election != 0 { // otherwise clients got the same master again
 				m.changes.WithLabelValues(c.cause).Inc()
 				m.seconds.WithLabelValues(c.cause, "election").Observe((c.election - c.cut).Seconds())
@@ -97,7 +97,7 @@ func (m *metrics) note(events []decide.Event, now time.Duration) {
 			if c.routed == 0 || !e.Account.CommitsStillWait() {
 				m.endChange(now)
 			}
-		case e.Kind == decide.CommitsAcknowledged:
+		case e.Kind == plan.CommitsAcknowledged:
 			m.endChange(now)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 func TestChangesOfMasterAreMeasured(t *testing.T) {
@@ -16,20 +16,20 @@ func TestChangesOfMasterAreMeasured(t *testing.T) {
 		at    time.Duration
 		kinds []string
 	}
-	again := decide.CuttingProxies + " again for a switchover"
+	again := plan.CuttingProxies + " again for a switchover"
 	for name, tt := range map[string]struct {
 		steps                 []step
 		failovers, switchover float64
 		seconds               int // kinds of phases that were measured
 	}{
-		"a failover":   {steps: []step{{1, []string{"db unhealthy", decide.MasterFailed}}, {2, []string{decide.MasterElected}}, {3, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"a switchover": {steps: []step{{1, []string{decide.CuttingProxies + " for a switchover"}}, {2, []string{again}}, {3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, switchover: 1, seconds: 3},
-		"a switchover that becomes a failover": {steps: []step{{1, []string{decide.CuttingProxies + " for a switchover"}}, {2, []string{decide.MasterFailed}},
-			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []string{decide.CuttingForSwitchover}}, {2, []string{decide.SwitchoverNotDone}},
-			{3, []string{decide.MasterElected}}, {4, []string{decide.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"the same master again":              {steps: []step{{1, []string{decide.CuttingProxies}}, {2, []string{decide.LeadingProxies}}}},
-		"the end of another sentinel's work": {steps: []step{{1, []string{decide.MasterElected}}, {2, []string{decide.LeadingProxies}}}},
+		"a failover":   {steps: []step{{1, []string{"db unhealthy", plan.MasterFailed}}, {2, []string{plan.MasterElected}}, {3, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
+		"a switchover": {steps: []step{{1, []string{plan.CuttingProxies + " for a switchover"}}, {2, []string{again}}, {3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, switchover: 1, seconds: 3},
+		"a switchover that becomes a failover": {steps: []step{{1, []string{plan.CuttingProxies + " for a switchover"}}, {2, []string{plan.MasterFailed}},
+			{3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
+		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []string{plan.CuttingForSwitchover}}, {2, []string{plan.SwitchoverNotDone}},
+			{3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
+		"the same master again":              {steps: []step{{1, []string{plan.CuttingProxies}}, {2, []string{plan.LeadingProxies}}}},
+		"the end of another sentinel's work": {steps: []step{{1, []string{plan.MasterElected}}, {2, []string{plan.LeadingProxies}}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var m metrics
@@ -38,9 +38,9 @@ func TestChangesOfMasterAreMeasured(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, s := range tt.steps {
-				var events []decide.Event
+				var events []plan.Event
 				for _, kind := range s.kinds {
-					events = append(events, decide.Event{Kind: kind})
+					events = append(events, plan.Event{Kind: kind})
 				}
 				m.note(events, s.at*time.Second)
 			}
@@ -74,10 +74,10 @@ func TestTheSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	if err := m.register(registry); err != nil {
 		t.Fatal(err)
 	}
-	m.note([]decide.Event{{Kind: decide.CuttingForSwitchover}}, 1*time.Second)
-	m.note([]decide.Event{{Kind: decide.MasterElected}}, 2*time.Second)
-	m.note([]decide.Event{{Kind: decide.LeadingProxies, Account: &cluster.Account{CommitsWait: true}}}, 3*time.Second)
-	m.note([]decide.Event{{Kind: decide.CommitsAcknowledged}}, 31*time.Second)
+	m.note([]plan.Event{{Kind: plan.CuttingForSwitchover}}, 1*time.Second)
+	m.note([]plan.Event{{Kind: plan.MasterElected}}, 2*time.Second)
+	m.note([]plan.Event{{Kind: plan.LeadingProxies, Account: &cluster.Account{CommitsWait: true}}}, 3*time.Second)
+	m.note([]plan.Event{{Kind: plan.CommitsAcknowledged}}, 31*time.Second)
 
 	families, err := registry.Gather()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/redact"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -22,9 +22,9 @@ const mostUnsaved = 10
 
 // keepRecording keeps the recording of a decision that disconnected the clients or elected a
 // master. It is stored later, so that the failover doesn't wait for it.
-func (s *Sentinel) keepRecording(r *decide.Recording, events []decide.Event) {
-	if slices.ContainsFunc(events, func(e decide.Event) bool {
-		return e.Kind == decide.MasterElected || decide.Cuts(e.Kind)
+func (s *Sentinel) keepRecording(r *plan.Recording, events []plan.Event) {
+	if slices.ContainsFunc(events, func(e plan.Event) bool {
+		return e.Kind == plan.MasterElected || plan.Cuts(e.Kind)
 	}) {
 		s.recordings = append(s.recordings, r)
 		s.recordings = s.recordings[max(0, len(s.recordings)-mostUnsaved):]
@@ -62,7 +62,7 @@ func (s *Sentinel) saveRecordings(ctx context.Context, st *store.State) {
 }
 
 // packRecording returns the recording in its stored form, without secrets.
-func packRecording(r *decide.Recording) []byte {
+func packRecording(r *plan.Recording) []byte {
 	scrub := redact.Redactor{KeepSingleWords: true}
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
@@ -76,8 +76,8 @@ func packRecording(r *decide.Recording) []byte {
 }
 
 // UnpackRecording decodes a stored recording.
-func UnpackRecording(d cluster.RecordedDecision) (*decide.Recording, error) {
-	var r decide.Recording
+func UnpackRecording(d cluster.RecordedDecision) (*plan.Recording, error) {
+	var r plan.Recording
 	z, err := gzip.NewReader(bytes.NewReader(d.Recording))
 	if err == nil {
 		err = json.NewDecoder(z).Decode(&r)
@@ -90,7 +90,7 @@ func UnpackRecording(d cluster.RecordedDecision) (*decide.Recording, error) {
 
 // Replay makes a recorded decision again and returns the differences. Texts with a secret can't
 // be compared, because the recording lacks the secret.
-func Replay(r *decide.Recording) []cluster.Difference {
+func Replay(r *plan.Recording) []cluster.Difference {
 	return slices.DeleteFunc(cluster.Diff(r.Outcome, r.Again()), func(d cluster.Difference) bool {
 		return slices.ContainsFunc(d.Removed, func(v string) bool { return strings.Contains(v, redact.Placeholder) })
 	})

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -35,13 +35,13 @@ func TestWhatAChangeOfMasterWentByIsStored(t *testing.T) {
 			return st
 		}
 		st := read()
-		s.mem = decide.Observe(s.mem, View(st), s.opts.Clock(), true)
+		s.mem = plan.Observe(s.mem, View(st), s.opts.Clock(), true)
 		d, recording := s.next(View(st), s.opts.Clock(), 0)
 		if len(d.Events) == 0 {
 			t.Fatal("nothing was decided")
 		}
-		for _, kind := range []string{decide.KeeperUnhealthy, decide.MasterFailed, decide.MasterElected, decide.CuttingForSwitchover} {
-			s.keepRecording(recording, []decide.Event{{Kind: decide.EnabledProxies}, {Kind: kind}})
+		for _, kind := range []string{plan.KeeperUnhealthy, plan.MasterFailed, plan.MasterElected, plan.CuttingForSwitchover} {
+			s.keepRecording(recording, []plan.Event{{Kind: plan.EnabledProxies}, {Kind: kind}})
 		}
 		s.saveRecordings(t.Context(), st)
 		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 0 {

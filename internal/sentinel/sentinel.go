@@ -1,5 +1,5 @@
 // Package sentinel is the sentinel's main loop. It campaigns for leadership and records when each
-// process last reported. While it leads, it calls sentinel/decide and writes the decisions to the
+// process last reported. While it leads, it calls sentinel/plan and writes the decisions to the
 // store.
 //
 // One goroutine does everything, so nothing continues if a step hangs: the loop that decides also
@@ -20,7 +20,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -41,7 +41,7 @@ type Sentinel struct {
 	mirror         store.Mirror
 	newestRevision int64 // revision of the newest key in the last read
 	changes        <-chan store.Change
-	mem            decide.Memory
+	mem            plan.Memory
 
 	// Durations are measured per kind of call, because writes, reads and renewals differ.
 	reads, writes store.Retrier
@@ -75,7 +75,7 @@ type Sentinel struct {
 	badData      log.Condition
 	strays       log.Condition
 	metrics      metrics
-	recordings   []*decide.Recording // waiting to be stored
+	recordings   []*plan.Recording // waiting to be stored
 }
 
 // New returns a Sentinel, or an error if the options are incomplete.
@@ -279,7 +279,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 	if written {
 		s.pinging.succeeded() // the store accepts writes, so a ping would succeed too
 		s.logStoreRecovery()
-		s.mem = decide.WriteSucceeded(s.mem, set, sent)
+		s.mem = plan.WriteSucceeded(s.mem, set, sent)
 	}
 }
 
@@ -349,7 +349,7 @@ func (s *Sentinel) runPass(ctx context.Context, fresh bool) {
 		now := s.opts.Clock()
 		view, ok := s.usableView(st)
 		if ok {
-			s.mem = decide.Observe(s.mem, view, now, false)
+			s.mem = plan.Observe(s.mem, view, now, false)
 			d, _ := s.next(view, now, 0)
 			if d.Data == nil {
 				s.recordIdle(d)
@@ -384,7 +384,7 @@ func (s *Sentinel) observeOnly(ctx context.Context, st *store.State) {
 	}
 	s.passing.succeeded() // a pass that failed while this sentinel led is not repeated
 	if view, ok := s.usableView(st); ok {
-		s.mem = decide.Observe(s.mem, view, s.opts.Clock(), false)
+		s.mem = plan.Observe(s.mem, view, s.opts.Clock(), false)
 	}
 }
 
@@ -410,7 +410,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	s.mem = decide.Observe(s.mem, view, s.opts.Clock(), true)
+	s.mem = plan.Observe(s.mem, view, s.opts.Clock(), true)
 	if !s.leading {
 		return nil
 	}
@@ -435,7 +435,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	}
 	s.newLeader = false
 	if d.Death {
-		s.mem = decide.DeathRecorded(s.mem)
+		s.mem = plan.DeathRecorded(s.mem)
 	}
 	s.logEvents(d.Events)
 	recordMasterChanges(s.opts.Store.Backend, d.Data, d.Events)
@@ -450,7 +450,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 // createCluster creates the cluster of the initial spec.
 func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	if s.opts.InitialSpec == nil {
-		s.logWaiting([]decide.Event{{Level: decide.Info, Kind: "no cluster data", Why: `run "stolonctl init" to make a cluster`}})
+		s.logWaiting([]plan.Event{{Level: plan.Info, Kind: "no cluster data", Why: `run "stolonctl init" to make a cluster`}})
 		return nil
 	}
 	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())
@@ -465,7 +465,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	return nil
 }
 
-func (s *Sentinel) extOps(writes []decide.ExtWrite) []store.Op {
+func (s *Sentinel) extOps(writes []plan.ExtWrite) []store.Op {
 	var ops []store.Op
 	for _, w := range writes {
 		op := store.Op{Key: s.opts.Store.ExtKey(w.Name), Delete: w.Value == nil}
@@ -480,10 +480,10 @@ func (s *Sentinel) extOps(writes []decide.ExtWrite) []store.Op {
 	return ops
 }
 
-func (s *Sentinel) next(v decide.View, now, took time.Duration) (decide.Decision, *decide.Recording) {
-	d, recording := decide.NextRecorded(decide.Input{
+func (s *Sentinel) next(v plan.View, now, took time.Duration) (plan.Decision, *plan.Recording) {
+	d, recording := plan.NextRecorded(plan.Input{
 		View:         v,
-		Moment:       decide.Moment{Now: now, Wall: s.opts.Wall()},
+		Moment:       plan.Moment{Now: now, Wall: s.opts.Wall()},
 		StoreTimeout: s.opts.StoreTimeout,
 		NewLeader:    s.newLeader,
 		ReadTook:     took,
@@ -495,16 +495,16 @@ func (s *Sentinel) next(v decide.View, now, took time.Duration) (decide.Decision
 
 // usableView returns the input of decide. It reports false, and logs the reason once, if the
 // cluster data is invalid.
-func (s *Sentinel) usableView(st *store.State) (decide.View, bool) {
+func (s *Sentinel) usableView(st *store.State) (plan.View, bool) {
 	if err := st.Unusable; err != nil {
 		if s.badData.Due(err.Error(), s.opts.Clock()) {
 			s.log.Error("cluster data can't be used, doing nothing", zap.Error(err), zap.String("repair", cluster.Repair(err)))
 		}
-		return decide.View{}, false
+		return plan.View{}, false
 	}
 	s.badData.Due("", s.opts.Clock())
 	if st.Data == nil {
-		return decide.View{}, false
+		return plan.View{}, false
 	}
 	for _, key := range cluster.SortedKeys(st.Undecodable) {
 		s.log.Debug("key can't be read, taken as absent", zap.String("key", key), zap.Error(st.Undecodable[key]))

@@ -17,7 +17,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/memory"
 )
@@ -275,8 +275,8 @@ func TestQuietClusterWritesHeartbeatsOnly(t *testing.T) {
 func TestAFailoverIsToldInTheWordsOf017(t *testing.T) {
 	r := newRoom(t)
 	s := &Sentinel{log: r.log}
-	for _, kind := range []string{decide.MasterFailed, decide.MasterElected, "synchronous standbys changed"} {
-		s.logEvent(decide.Event{Level: decide.Warn, Kind: kind, DB: "db1", Keeper: "keeper1", Why: "it is dead"})
+	for _, kind := range []string{plan.MasterFailed, plan.MasterElected, "synchronous standbys changed"} {
+		s.logEvent(plan.Event{Level: plan.Warn, Kind: kind, DB: "db1", Keeper: "keeper1", Why: "it is dead"})
 	}
 	var got []string
 	for _, e := range r.logs.All() {

@@ -9,20 +9,20 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/log"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 )
 
 // logEvents logs the events of a decision that was written.
-func (s *Sentinel) logEvents(events []decide.Event) {
+func (s *Sentinel) logEvents(events []plan.Event) {
 	for _, e := range events {
 		s.logEvent(e)
 	}
 }
 
 // recordIdle handles a decision without a write.
-func (s *Sentinel) recordIdle(d decide.Decision) {
+func (s *Sentinel) recordIdle(d plan.Decision) {
 	s.logWaiting(d.Waiting)
-	if texts, codes := decide.Problems(d.Waiting); !slices.Equal(texts, s.problems) {
+	if texts, codes := plan.Problems(d.Waiting); !slices.Equal(texts, s.problems) {
 		s.problems, s.problemCodes, s.heartbeatAt = texts, codes, s.opts.Clock() // "stolonctl status" shows them
 	}
 	if d.Wake != 0 {
@@ -31,7 +31,7 @@ func (s *Sentinel) recordIdle(d decide.Decision) {
 }
 
 // logWaiting logs what the cluster waits for: each message once, and again at growing intervals.
-func (s *Sentinel) logWaiting(events []decide.Event) {
+func (s *Sentinel) logWaiting(events []plan.Event) {
 	last := map[string]*log.Throttle{}
 	for _, e := range events {
 		key := e.Kind + "\x00" + e.DB + "\x00" + e.Keeper + "\x00" + e.Proxy
@@ -55,27 +55,27 @@ func logLines(kind string) []string {
 	switch kind {
 	case "no cluster data":
 		return []string{"no cluster data available, waiting for it to appear"}
-	case decide.Initialising:
+	case plan.Initialising:
 		return []string{"trying to find initial master", "initializing cluster"}
-	case decide.Initialised:
+	case plan.Initialised:
 		return []string{"db initialized"}
-	case decide.MasterFailed:
+	case plan.MasterFailed:
 		return []string{failed, search + ": disconnecting clients first"}
-	case decide.NoEligibleMasters:
+	case plan.NoEligibleMasters:
 		return []string{failed, search, kind}
-	case decide.MasterElected:
+	case plan.MasterElected:
 		return []string{"electing db as the new master"}
-	case decide.KeeperUnhealthy:
+	case plan.KeeperUnhealthy:
 		return []string{"no keeper info available", kind}
-	case decide.DeadKeeperRemoved:
+	case plan.DeadKeeperRemoved:
 		return []string{"removing old dead keeper"}
 	}
-	return []string{decide.KindText(kind)}
+	return []string{plan.KindText(kind)}
 }
 
-func (s *Sentinel) logEvent(e decide.Event) {
-	level := map[decide.Level]zapcore.Level{
-		decide.Debug: zap.DebugLevel, decide.Info: zap.InfoLevel, decide.Warn: zap.WarnLevel, decide.Error: zap.ErrorLevel,
+func (s *Sentinel) logEvent(e plan.Event) {
+	level := map[plan.Level]zapcore.Level{
+		plan.Debug: zap.DebugLevel, plan.Info: zap.InfoLevel, plan.Warn: zap.WarnLevel, plan.Error: zap.ErrorLevel,
 	}[e.Level]
 	if !s.log.Core().Enabled(level) {
 		return
@@ -133,10 +133,10 @@ func (s *Sentinel) logStoreRecovery() {
 	s.storeDown = nil
 }
 
-// logWritesRefused logs the decide.WritesRefused event of a decision that could not be written.
+// logWritesRefused logs the plan.WritesRefused event of a decision that could not be written.
 // Its other events describe cluster data that the store doesn't have.
-func (s *Sentinel) logWritesRefused(waiting []decide.Event) {
-	if i := slices.IndexFunc(waiting, func(e decide.Event) bool { return e.Kind == decide.WritesRefused }); i >= 0 {
+func (s *Sentinel) logWritesRefused(waiting []plan.Event) {
+	if i := slices.IndexFunc(waiting, func(e plan.Event) bool { return e.Kind == plan.WritesRefused }); i >= 0 {
 		s.logWaiting(waiting[i : i+1])
 	}
 }

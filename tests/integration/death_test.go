@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	"stolon/internal/sentinel/plan"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -61,7 +61,7 @@ func TestAKilledMasterIsReplacedInAMoment(t *testing.T) {
 // mustDecideAgain exports what the last change of master was decided on, and decides again.
 func mustDecideAgain(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	var recordings []*decide.Recording
+	var recordings []*plan.Recording
 	harness.Await(t, soon, "the decisions are stored", func() (string, bool) {
 		out, refused, code := c.RunCtl("", "history", "--export", "1", "-o", "-")
 		return refused, code == 0 && json.Unmarshal([]byte(out), &recordings) == nil

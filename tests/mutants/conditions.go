@@ -13,7 +13,7 @@ import (
 // decisions are the packages of which every condition is broken, listed or not.
 var decisions = []string{
 	"internal/keeper/archive/decide", "internal/keeper/reconcile", "internal/postgresql/wal", "internal/proxy/decide",
-	"internal/sentinel/decide",
+	"internal/sentinel/plan",
 }
 
 // inDecisions reports whether the file's conditions are found rather than listed.

@@ -112,7 +112,7 @@ func TestTheListsFitTheCode(t *testing.T) {
 }
 
 func TestARemarkIsAboutACondition(t *testing.T) {
-	const file = "internal/sentinel/decide/x.go"
+	const file = "internal/sentinel/plan/x.go"
 	found, err := conditions(file, "package p\n\nfunc f() bool { return a < b }\n")
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -99,9 +99,9 @@ func init() {
 }
 
 // foresee returns what the master's death would lead to, as stolonctl status tells it.
-func (s *sim) foresee() decide.Forecast {
+func (s *sim) foresee() sentinelplan.Forecast {
 	st := s.keys.Decode(s.server.Dump())
-	return decide.Foresee(decide.Input{View: sentinel.View(st), Moment: decide.Moment{Wall: time.Now()}, StoreTimeout: storeTimeout}, nil, decide.Killed)
+	return sentinelplan.Foresee(sentinelplan.Input{View: sentinel.View(st), Moment: sentinelplan.Moment{Wall: time.Now()}, StoreTimeout: storeTimeout}, nil, sentinelplan.Killed)
 }
 
 // restart has a keeper restart its instance, as stolonctl restart does, and waits for it.

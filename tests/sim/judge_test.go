@@ -9,7 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/memory"
 )
@@ -33,7 +33,7 @@ func (s *sim) isJudged() bool { return *exam > 0 && s.plant.caught == nil }
 // shown is what a read has shown a sentinel.
 type shown struct {
 	at       time.Time // when the store answered
-	view     decide.View
+	view     sentinelplan.View
 	leader   string               // UID of the leading sentinel
 	reported map[string]time.Time // when the last report of each keeper had been stored
 	well     map[string]time.Time // when each db was last seen to be reported in health

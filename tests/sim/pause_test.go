@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -100,7 +100,7 @@ func (n *nemesis) pauseCluster() (func(), time.Duration) {
 	defer done()
 	refused := errors.New("refused")
 	err := st.Pause(s.over, p, func(state *store.State) error {
-		if why := decide.WhyNotPaused(sentinel.View(state), state.Sentinels); why != "" {
+		if why := sentinelplan.WhyNotPaused(sentinel.View(state), state.Sentinels); why != "" {
 			return fmt.Errorf("%w: %s", refused, why)
 		}
 		return nil

@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 )
 
 var exported = flag.String("replay", "", "decide again what is in this file, which \"stolonctl history --export\" has written, and nothing else")
@@ -40,7 +40,7 @@ func TestADecisionIsReplayed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var recordings []*decide.Recording
+	var recordings []*sentinelplan.Recording
 	if err := json.Unmarshal(b, &recordings); err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
@@ -60,12 +60,12 @@ func TestADecisionIsReplayed(t *testing.T) {
 
 // decidedAnew writes the recordings with what is decided now, as "stolonctl history
 // --export" would.
-func decidedAnew(t *testing.T, file string, recordings []*decide.Recording) []*decide.Recording {
+func decidedAnew(t *testing.T, file string, recordings []*sentinelplan.Recording) []*sentinelplan.Recording {
 	for _, r := range recordings {
 		r.Outcome = r.Again()
 	}
 	b, err := json.Marshal(recordings)
-	var stored []*decide.Recording
+	var stored []*sentinelplan.Recording
 	if err = errors.Join(err, json.Unmarshal(b, &stored)); err != nil {
 		t.Fatal(err)
 	}

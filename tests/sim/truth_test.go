@@ -14,7 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/postgresqltest"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/memory"
 )
@@ -339,7 +339,7 @@ func (t *truth) changed(ch store.Change) {
 			var info cluster.SentinelInfo
 			if json.Unmarshal(kv.Value, &info) == nil {
 				for _, problem := range info.Problems {
-					if strings.HasPrefix(problem, decide.Unusable) {
+					if strings.HasPrefix(problem, sentinelplan.Unusable) {
 						t.fail("cluster data would not be valid: %s", problem)
 					}
 				}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/decide"
+	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -300,11 +300,11 @@ func wrongRecord(w *write) string {
 	if !cluster.SameSet(followers, m.Spec.Followers) {
 		return fmt.Sprintf("%v follow the master, which keeps WAL for %v", followers, m.Spec.Followers)
 	}
-	written, named := w.ext[decide.ExtElection]
+	written, named := w.ext[sentinelplan.ExtElection]
 	switch valid := record != nil && record.DB == was.UID && record.Generation == was.Generation; {
 	case m.UID != was.UID && !written:
 		return "an election isn't recorded (doc/protocol.md S11)"
-	case m.UID != was.UID && valid && !record.Routed && was.Spec.Role == cluster.RoleMaster && !w.ext[decide.ExtForked+was.UID]:
+	case m.UID != was.UID && valid && !record.Routed && was.Spec.Role == cluster.RoleMaster && !w.ext[sentinelplan.ExtForked+was.UID]:
 		return fmt.Sprintf("%s may have made a timeline, and is not marked (doc/protocol.md K7)", was.UID)
 	case m.UID == was.UID && valid && named && !written && cluster.SameSet(m.Spec.SynchronousStandbys, record.SynchronousStandbys):
 		return "an election is forgotten before its standbys are others (doc/protocol.md S11)"

@@ -12,7 +12,7 @@ import (
 	"os"
 	"testing"
 
-	"stolon/internal/sentinel/decide/decidetest"
+	"stolon/internal/sentinel/plan/plantest"
 )
 
 func main() {
@@ -25,7 +25,7 @@ func main() {
 func measure(sizes ...int) error {
 	fmt.Printf("%7s %12s %9s %8s %11s %10s %11s\n", "keepers", "ns/decision", "bytes", "allocs", "ns/keeper", "bytes/k.", "allocs/k.")
 	for _, keepers := range sizes {
-		c, err := decidetest.AtRest(keepers)
+		c, err := plantest.AtRest(keepers)
 		if err != nil {
 			return err
 		}

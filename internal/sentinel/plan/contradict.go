@@ -1,0 +1,141 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"unicode"
+
+	"stolon/internal/cluster"
+)
+
+// keepersJustHeard iterates over the keepers that have reported within the last moment.
+func (p *pass) keepersJustHeard() iter.Seq[cluster.KeeperInfo] {
+	return func(yield func(cluster.KeeperInfo) bool) {
+		for _, uid := range cluster.SortedKeys(p.mem.keepers) {
+			if s := p.mem.keepers[uid]; s.proven && !s.info.Stopping && p.Now <= s.since+p.silenceLimit(s.info) && !yield(s.info) {
+				return
+			}
+		}
+	}
+}
+
+// contradicted reports whether a primary was elected after the cluster data was written. Then the
+// store was restored from an older state, or swapped. To continue would stop the real master and
+// elect one with older data.
+func (p *pass) contradicted() bool {
+	master := p.cd.Master()
+	if p.cd.Cluster.Status.Phase != cluster.Normal || master == nil {
+		return false
+	}
+	for info := range p.keepersJustHeard() {
+		st := info.PostgresState
+		if st == nil || info.Foreign != nil || !st.Healthy || !st.Primary || st.UID == master.UID || st.SystemID != master.Status.SystemID {
+			continue
+		}
+		stored := p.old.DBs[st.UID]
+		if stored != nil && st.Generation <= stored.Generation || stored == nil && st.TimelineID <= master.Status.TimelineID {
+			continue
+		}
+		p.addWaiting(Error, "store and data contradict each other", Event{DB: st.UID, Keeper: info.UID, Why: fmt.Sprintf(
+			"keeper %s runs a primary on timeline %d at %s, but the store names db %s of keeper %s on timeline %d as master: was the store restored or swapped? "+
+				"The sentinel changes nothing until this is resolved. Restore the newer cluster data with \"stolonctl clusterdata write\", or make a cluster of that keeper's data. To do that: %s",
+			info.UID, st.TimelineID, st.XLogPos, master.UID, master.Spec.KeeperUID, master.Status.TimelineID, cluster.AdoptCommand(info.UID))})
+		return true
+	}
+	return false
+}
+
+// freeze only cuts the route, and decides nothing else. The master that the store names would
+// accept writes beside the real one.
+func (p *pass) freeze() Decision {
+	out := Decision{Waiting: p.out.Waiting, Wake: p.out.Wake}
+	p.out.Events = nil
+	if p.routeBefore() != "" {
+		p.cd = p.old.Clone()
+		p.cutProxies()
+		p.addEvent(Error, CuttingProxies, Event{Why: "store and data contradict each other"})
+		p.setChangeTimes()
+		out.Data, out.Events = p.cd, p.out.Events
+	}
+	return out
+}
+
+// foreignData reports whether a keeper has data of another cluster, so that no new database may
+// be created: the store was wiped or swapped. Data that an operator gave up for this cluster
+// doesn't count. A spec that restores or adopts data can't come from a wiped store. With such a
+// spec only data of this cluster counts, because it was in use already.
+func (p *pass) foreignData(mode cluster.InitMode) bool {
+	var found []cluster.KeeperInfo
+	for info := range p.keepersJustHeard() {
+		f := info.Foreign
+		if f == nil || mode != cluster.InitNew && f.ClusterUID != p.cd.Cluster.UID {
+			continue
+		}
+		if !p.Init.GivesUp(p.cd.Cluster.UID, cluster.GivenData{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}) {
+			found = append(found, info)
+		}
+	}
+	if len(found) == 0 {
+		return false
+	}
+	best := slices.MaxFunc(found, func(a, b cluster.KeeperInfo) int {
+		x, y := a.Foreign, b.Foreign
+		return cmp.Or(cmp.Compare(x.TimelineID, y.TimelineID), cmp.Compare(x.Checkpoint, y.Checkpoint),
+			cmp.Compare(boolInt(!x.Standby), boolInt(!y.Standby)), cmp.Compare(b.UID, a.UID))
+	})
+	names := ""
+	for _, info := range found {
+		names += " " + info.UID
+	}
+	p.addWaiting(Error, "keepers hold data of another cluster", Event{Keeper: best.UID, Why: fmt.Sprintf(
+		"so no new database is created. Was the store wiped or swapped? Keepers with data:%s; that of keeper %s looks newest, on timeline %d. "+
+			"To continue with it, restore the cluster data with \"stolonctl clusterdata write\", or run %s. To start with an empty database, run \"stolonctl init\"",
+		names, best.UID, best.Foreign.TimelineID, cluster.AdoptCommand(best.UID))})
+	return true
+}
+
+// refusals reports the keepers that refuse what the cluster data says.
+func (p *pass) refusals() {
+	for info := range p.keepersJustHeard() {
+		if info.Refuses != "" {
+			p.addWaiting(Error, keeperRefuses, Event{Keeper: info.UID, Why: info.Refuses})
+		}
+	}
+}
+
+const keeperRefuses = "keeper refuses what the cluster data asks"
+
+// Problems returns what only an operator can resolve, as texts and their codes. It leaves out what keepers
+// refuse, because they publish that themselves.
+func Problems(waiting []Event) (texts []string, codes []cluster.ProblemCode) {
+	for _, e := range waiting {
+		if e.Level != Error && e.Kind != silentProxy || e.Kind == keeperRefuses {
+			continue
+		}
+		text := e.Kind
+		if e.Keeper != "" {
+			text += " (" + e.Keeper + ")"
+		}
+		if e.Proxy != "" {
+			text += " (" + e.Proxy + ")"
+		}
+		if e.Why != "" {
+			text += ": " + e.Why
+		}
+		texts, codes = append(texts, text), append(codes, problemCode(e.Kind))
+	}
+	return texts, codes
+}
+
+// problemCode returns the code for a kind of event: "no eligible masters" is no-eligible-masters.
+func problemCode(kind string) cluster.ProblemCode {
+	return cluster.ProblemCode(strings.Map(func(c rune) rune {
+		if unicode.IsLetter(c) {
+			return unicode.ToLower(c)
+		}
+		return '-'
+	}, strings.ReplaceAll(kind, ",", "")))
+}
