@@ -36,20 +36,20 @@ type Checkup struct {
 	// NoArchiving that archiving is on but has no command.
 	ArchivingFails bool `json:"archivingFails,omitempty"`
 	NoArchiving    bool `json:"noArchiving,omitempty"`
-	// IdleSlots are the replication slots that have no reader and hold the most WAL;
-	// up to three that hold HeldWAL at least.
-	IdleSlots []IdleSlot `json:"idleSlots,omitempty"`
+	// InactiveSlots are the replication slots that have no reader and hold the most WAL;
+	// up to three that hold MinRetainedWAL at least.
+	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
 }
 
-// HeldWAL is how much WAL an idle slot holds that is worth telling, in bytes.
-const HeldWAL = 256 << 20
+// MinRetainedWAL is how much WAL an idle slot holds that is worth telling, in bytes.
+const MinRetainedWAL = 256 << 20
 
-// IdleSlot is a replication slot without a reader.
-type IdleSlot struct {
-	Name string `json:"name"`
-	Held int64  `json:"held"` // WAL, in bytes
+// InactiveSlot is a replication slot without a reader.
+type InactiveSlot struct {
+	Name     string `json:"name"`
+	Retained int64  `json:"held"` // WAL, in bytes
 }
 
 // StandbyMinimums are the parameters that a standby may not have lower than its primary.

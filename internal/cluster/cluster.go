@@ -80,9 +80,9 @@ type KeeperStatus struct {
 	// DiedAfter is the InfoUID of the last sign of life of a keeper that has died, so that
 	// each sentinel can tell whether it has heard of it since. Unknown to 0.17.
 	DiedAfter string `json:"diedAfter,omitempty"`
-	// LastHeard is when an unhealthy keeper gave its last sign of life, by the
+	// LastHeartbeat is when an unhealthy keeper gave its last sign of life, by the
 	// sentinel's wall clock. It is for people to read. Unknown to 0.17.
-	LastHeard time.Time `json:"lastHeard,omitzero"`
+	LastHeartbeat time.Time `json:"lastHeard,omitzero"`
 }
 
 // End is how a process has ended.

@@ -18,10 +18,10 @@ type Volume struct {
 type DiskState string
 
 const (
-	DiskHangs DiskState = "hangs" // a write doesn't return
-	DiskFails DiskState = "fails" // it refuses writes
-	DiskFull  DiskState = "full"  // it has less room than minFreeDiskSpace
-	DiskSlow  DiskState = "slow"  // writes take longer than maxFsyncLatency
+	DiskStalled DiskState = "hangs" // a write doesn't return
+	DiskFailing DiskState = "fails" // it refuses writes
+	DiskFull    DiskState = "full"  // it has less room than minFreeDiskSpace
+	DiskSlow    DiskState = "slow"  // writes take longer than maxFsyncLatency
 )
 
 // DegradedDisk is a disk on which a master does badly, or soon will.

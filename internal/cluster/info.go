@@ -22,9 +22,9 @@ const (
 	FailClosedPromotion Feature = "failClosedPromotion"
 	// Ping is of a keeper that answers pings (doc/protocol.md K12).
 	Ping Feature = "ping"
-	// HandingOver is of a keeper that takes its part in switchovers (doc/protocol.md, the
+	// SwitchoverSupport is of a keeper that takes its part in switchovers (doc/protocol.md, the
 	// switchover).
-	HandingOver Feature = "switchover"
+	SwitchoverSupport Feature = "switchover"
 	// Pausing is of a keeper or a sentinel that heeds a Pause.
 	Pausing Feature = "pause"
 	// Restarting is of a keeper that restarts its PostgreSQL when asked.
@@ -73,13 +73,13 @@ type KeeperInfo struct {
 	// Published is when this was written, by the keeper's wall clock. It is for
 	// people to read; nothing is decided by it.
 	Published time.Time `json:"published,omitzero"`
-	// Doing is what is being done to the instance, or what it waits for, in words; ""
+	// Activity is what is being done to the instance, or what it waits for, in words; ""
 	// when it is what the cluster data asks for. It may be a sleepInterval old.
-	Doing string `json:"doing,omitempty"`
-	// DoingSince is when that began or, of a copy and a restore, last went on.
-	DoingSince time.Time `json:"doingSince,omitzero"`
-	// Copy is how far the base backup is that the keeper makes; nil for none.
-	Copy *CopyProgress `json:"copy,omitempty"`
+	Activity string `json:"doing,omitempty"`
+	// ActivitySince is when that began or, of a copy and a restore, last went on.
+	ActivitySince time.Time `json:"doingSince,omitzero"`
+	// BaseBackup is how far the base backup is that the keeper makes; nil for none.
+	BaseBackup *BaseBackupProgress `json:"copy,omitempty"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
 	// a rack; "" when it isn't known.
 	Zone string `json:"zone,omitempty"`
@@ -94,9 +94,9 @@ type KeeperInfo struct {
 	// stop. It is for people to read, like Published: a standby that has replayed more has
 	// everything.
 	ShutDownAt wal.LSN `json:"shutDownAt,omitempty"`
-	// Leaving asks that no commit waits for the instance any more: the keeper will
+	// Draining asks that no commit waits for the instance any more: the keeper will
 	// stop it, and waits for a moment until that is so. Nor is the keeper given a new DB.
-	Leaving bool `json:"leaving,omitempty"`
+	Draining bool `json:"leaving,omitempty"`
 	// Downtime is why the keeper is about to take its healthy instance down
 	// on purpose (doc/protocol.md K11); "" when it isn't.
 	Downtime string `json:"downtime,omitempty"`
@@ -150,8 +150,8 @@ type KeeperInfo struct {
 // DefaultPriority is that of a keeper that says nothing of it.
 const DefaultPriority = 100
 
-// PreferredBy returns the keeper's priority among those that could be master.
-func (k KeeperInfo) PreferredBy() int {
+// EffectivePriority returns the keeper's priority among those that could be master.
+func (k KeeperInfo) EffectivePriority() int {
 	if k.Priority == 0 {
 		return DefaultPriority
 	}
@@ -161,9 +161,9 @@ func (k KeeperInfo) PreferredBy() int {
 // Published returns the wall clock's time as infos have it.
 func Published(now time.Time) time.Time { return now.UTC().Truncate(time.Millisecond) }
 
-// CopyProgress is how much of a base backup has arrived, in bytes. Total is an
+// BaseBackupProgress is how much of a base backup has arrived, in bytes. Total is an
 // estimate that PostgreSQL makes at the beginning.
-type CopyProgress struct {
+type BaseBackupProgress struct {
 	Done  int64 `json:"done"`
 	Total int64 `json:"total"`
 }
@@ -189,9 +189,9 @@ type ForeignData struct {
 	Standby    bool    `json:"standby,omitempty"`
 }
 
-// StartsInVain is how many starts may fail before no process waits for another.
+// MaxStartFailures is how many starts may fail before no process waits for another.
 // One may have met what is left of the instance before.
-const StartsInVain = 2
+const MaxStartFailures = 2
 
 // PostgresState is what a keeper saw of its instance.
 type PostgresState struct {
@@ -213,9 +213,9 @@ type PostgresState struct {
 	// SyncGeneration is the DB generation whose synchronous_standby_names was
 	// in force when SynchronousStandbys was sampled (doc/protocol.md K8).
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`
-	// Doubted lists the standbys in whose name another WAL client may have
+	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
 	// confirmed commits, and that were not proven in sync since; DB UIDs.
-	Doubted []string `json:"doubted,omitempty"`
+	UnverifiedStandbys []string `json:"doubted,omitempty"`
 	// Replayed is how far the followers say that they have replayed, by DB UID.
 	Replayed map[string]wal.LSN `json:"replayed,omitempty"`
 	// Flushed is up to where the followers have said that they have flushed, by DB
@@ -241,17 +241,17 @@ type PostgresState struct {
 	// LostWAL, unless 0, is the replay position that was published of the data
 	// directory before its last start, when it did not reach that any more.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
-	// NoLogin is why the keeper can't log in to its instance, which runs and
+	// LoginError is why the keeper can't log in to its instance, which runs and
 	// answers; "" when it can, or gets no answer. If the instance is healthy, the keeper
 	// still has a connection from before.
-	NoLogin string `json:"noLogin,omitempty"`
-	// FailedStart counts the starts that PostgreSQL refused in a row, see
-	// StartsInVain.
-	FailedStart int `json:"failedStart,omitempty"`
+	LoginError string `json:"noLogin,omitempty"`
+	// StartFailures counts the starts that PostgreSQL refused in a row, see
+	// MaxStartFailures.
+	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is why the last of them failed, as far as that is known. It is for people to read.
 	StartError string `json:"startError,omitempty"`
-	// Killed reports that an operator had the keeper kill PostgreSQL for a drill. FailedStart is
-	// StartsInVain then, because it isn't started before another DB is the master.
+	// Killed reports that an operator had the keeper kill PostgreSQL for a drill. StartFailures is
+	// MaxStartFailures then, because it isn't started before another DB is the master.
 	Killed bool `json:"killed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.

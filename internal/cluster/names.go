@@ -18,9 +18,9 @@ func ValidUID(uid string) bool {
 	return uid != "" && len(uid) <= 255 && strings.TrimLeft(uid, uidText) == ""
 }
 
-// CheckName reports why a cluster can't have the name, which is part of its keys
+// ValidateName reports why a cluster can't have the name, which is part of its keys
 // in the store: it must not lead out of the prefix, nor be unreadable.
-func CheckName(name string) error {
+func ValidateName(name string) error {
 	bad := !utf8.ValidString(name) || strings.IndexFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) >= 0
 	for part := range strings.SplitSeq(name, "/") {
 		bad = bad || part == "." || part == ".."

@@ -11,7 +11,7 @@ func TestNames(t *testing.T) {
 		"main": true, "my cluster": true, "team/prod": true, "Größe": true, "a..b": true,
 		"../../x": false, ".": false, "..": false, "a/../b": false, "/": false, "a\nb": false, "a\x1b[2J": false, "\x00": false, "\xff": false,
 	} {
-		if err := cluster.CheckName(name); (err == nil) != ok {
+		if err := cluster.ValidateName(name); (err == nil) != ok {
 			t.Errorf("CheckName(%q) = %v, want ok %t", name, err, ok)
 		}
 	}

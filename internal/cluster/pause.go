@@ -30,13 +30,13 @@ func PausedBy(who string) string {
 	return fmt.Sprintf(`the cluster is paused, by %s; run "stolonctl resume" first`, Printable(who))
 }
 
-// Over reports whether the pause was to end before now.
-func (p *Pause) Over(now time.Time) bool { return !p.Until.IsZero() && now.After(p.Until) }
+// Expired reports whether the pause was to end before now.
+func (p *Pause) Expired(now time.Time) bool { return !p.Until.IsZero() && now.After(p.Until) }
 
-// JudgeMasterAnew has the master count as healthy until it was silent or down for
+// ResetMasterHealth has the master count as healthy until it was silent or down for
 // failInterval once more. That belongs to the end of a pause, in which no keeper could start
 // it again.
-func (c *ClusterData) JudgeMasterAnew() {
+func (c *ClusterData) ResetMasterHealth() {
 	master := c.Master()
 	if master == nil {
 		return

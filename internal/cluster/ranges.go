@@ -163,9 +163,9 @@ func (s *Settings) useDefaults() []string {
 	return replaced
 }
 
-// Replaced lists, in words, the values of a stored spec that can't work and
+// Overrides lists, in words, the values of a stored spec that can't work and
 // what holds in their place. Too many slots are all kept: any may be in use.
-func (s *Spec) Replaced() []string {
+func (s *Spec) Overrides() []string {
 	set := s.filled()
 	replaced := set.useDefaults()
 	if err := set.tooManySlots(); err != nil {

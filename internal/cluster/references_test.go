@@ -69,7 +69,7 @@ func TestBrokenReferencesAreNamedByTheirField(t *testing.T) {
 	for _, tt := range tests {
 		cd := pair(t)
 		tt.edit(cd)
-		err := cd.Check()
+		err := cd.Validate()
 		var at *cluster.FieldError
 		if errors.As(err, &at); tt.want == "" && err != nil || tt.want != "" && (at == nil || at.Field != tt.want) {
 			t.Errorf("Check of data with %s = %v, want field %q", tt.name, err, tt.want)
@@ -94,8 +94,8 @@ func TestDurationsAndNumbersHaveRanges(t *testing.T) {
 		s := parse(t, `{"initMode":"new",`+tt.spec+`}`)
 		wantError(t, "Validate "+tt.spec, s.Validate(), tt.refused)
 		cd := cluster.New("c", s, time.Time{})
-		wantError(t, "Check of stored "+tt.spec, cd.Check(), "")
-		replaced := s.Replaced()
+		wantError(t, "Check of stored "+tt.spec, cd.Validate(), "")
+		replaced := s.Overrides()
 		if tt.refused == "" {
 			if len(replaced) > 0 {
 				t.Errorf("%s is replaced: %q", tt.spec, replaced)

@@ -5,8 +5,8 @@ const (
 	ExtReinitRequest = ExtRequests + "reinit"
 	// ExtReinitOutcome is the name below ext/ of the ReinitOutcome of the last one.
 	ExtReinitOutcome = "reinit/outcome"
-	// ExtCopyAnew is followed by the UID of a DB: the name below ext/ of its CopyAnew.
-	ExtCopyAnew = "reinit/db/"
+	// ExtForceResync is followed by the UID of a DB: the name below ext/ of its CopyAnew.
+	ExtForceResync = "reinit/db/"
 )
 
 // ReinitRequest asks the leading sentinel to have a standby's data copied again. It is void
@@ -28,9 +28,9 @@ type ReinitOutcome struct {
 	Why string `json:"why,omitempty"` // it was refused
 }
 
-// CopyAnew tells a DB's keeper that its data must come from a copy, even if the present
+// ForceResync tells a DB's keeper that its data must come from a copy, even if the present
 // data would fit (doc/protocol.md K16).
-type CopyAnew struct {
+type ForceResync struct {
 	ClusterUID string `json:"clusterUID"`
 	DB         string `json:"db"`
 	Replaces   string `json:"replaces"` // the DB that the data was

@@ -15,10 +15,10 @@ type ReplayedRecord struct {
 	DBs    map[string]Replayed `json:"dbs"` // by DB UID
 }
 
-// Under returns how far each DB had come as far as it holds while master is the
+// ValidUnder returns how far each DB had come as far as it holds while master is the
 // master. A sentinel of 0.17 may have elected it and left the record alone: what the
 // one before attested may lie past the point where the new master's WAL begins.
-func (r ReplayedRecord) Under(master string) map[string]Replayed {
+func (r ReplayedRecord) ValidUnder(master string) map[string]Replayed {
 	some := map[string]Replayed{}
 	for uid, db := range r.DBs {
 		if r.Master != "" && r.Master != master {

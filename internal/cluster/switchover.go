@@ -65,17 +65,17 @@ type Switchover struct {
 type SwitchoverCause string
 
 const (
-	// LeaveDisk has the master leave a disk that is degraded.
-	LeaveDisk SwitchoverCause = "degraded-disk"
-	// Return has the master return to the keeper that operators prefer.
-	Return SwitchoverCause = "preferred-keeper"
-	// Scheduled is of a switchover that an operator has asked for at that time.
-	Scheduled SwitchoverCause = "scheduled"
+	// CauseDegradedDisk has the master leave a disk that is degraded.
+	CauseDegradedDisk SwitchoverCause = "degraded-disk"
+	// CauseFailback has the master return to the keeper that operators prefer.
+	CauseFailback SwitchoverCause = "preferred-keeper"
+	// CauseScheduled is of a switchover that an operator has asked for at that time.
+	CauseScheduled SwitchoverCause = "scheduled"
 )
 
-// ScheduledFor is how long after its time a scheduled switchover may still begin. After that it
+// MaxScheduleDelay is how long after its time a scheduled switchover may still begin. After that it
 // would surprise the operator.
-const ScheduledFor = 10 * time.Minute
+const MaxScheduleDelay = 10 * time.Minute
 
 // ScheduledSwitchover asks the sentinel that leads at a later time for a switchover. It is
 // void once its cluster has another UID or another master.

@@ -136,9 +136,9 @@ func (set Settings) validateInitMode() error {
 	return nil
 }
 
-// CheckUpdate reports why a running cluster's spec may not change from old to
+// ValidateUpdate reports why a running cluster's spec may not change from old to
 // next. Both must be valid.
-func CheckUpdate(old, next *Spec) error {
+func ValidateUpdate(old, next *Spec) error {
 	o, n := old.Settings(), next.Settings()
 	if o.InitMode != nil && n.InitMode != nil && *o.InitMode != *n.InitMode {
 		return errors.New("cannot change cluster init mode")
@@ -149,9 +149,9 @@ func CheckUpdate(old, next *Spec) error {
 	return nil
 }
 
-// Check reports why the cluster data can't be worked with. Every reader calls
+// Validate reports why the cluster data can't be worked with. Every reader calls
 // it at every read.
-func (c *ClusterData) Check() error {
+func (c *ClusterData) Validate() error {
 	switch {
 	case c == nil:
 		return errors.New("no cluster data")
@@ -188,7 +188,7 @@ func (c *ClusterData) UpdateSpec(next *Spec, now time.Time) error {
 	if err := next.validateChange(c.Cluster.Spec); err != nil {
 		return fmt.Errorf("invalid cluster spec: %w", err)
 	}
-	if err := CheckUpdate(c.Cluster.Spec, next); err != nil {
+	if err := ValidateUpdate(c.Cluster.Spec, next); err != nil {
 		return err
 	}
 	c.Cluster.Spec = next

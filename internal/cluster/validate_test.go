@@ -116,11 +116,11 @@ func TestASlotWhoseNameIsTooLongIsLeftOut(t *testing.T) {
 	if got := s.Settings().AdditionalMasterReplicationSlots; len(got) != 1 || got[0] != "a" || len(s.AdditionalMasterReplicationSlots) != 2 {
 		t.Errorf("slots %q of %q", got, s.AdditionalMasterReplicationSlots)
 	}
-	if got := s.Replaced(); len(got) != 1 || !strings.Contains(got[0], "there is no such slot") {
+	if got := s.Overrides(); len(got) != 1 || !strings.Contains(got[0], "there is no such slot") {
 		t.Errorf("Replaced = %q", got)
 	}
 	cd := cluster.New("c", s, time.Time{})
-	wantError(t, "Check of stored data with it", cd.Check(), "")
+	wantError(t, "Check of stored data with it", cd.Validate(), "")
 }
 
 // There are as many places as maxStandbys says, for standbys too.
@@ -128,8 +128,8 @@ func TestTooManySlotsAreRefusedAndTold(t *testing.T) {
 	const want = "additionalMasterReplicationSlots: PostgreSQL has no room for 3 slots; maxStandbys must be higher than that, as each standby needs one too, and is 2"
 	s := parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b","c"]}`)
 	wantError(t, "Validate", s.Validate(), want)
-	wantError(t, "Check of stored data with it", cluster.New("c", s, time.Time{}).Check(), "")
-	if got := s.Replaced(); len(got) != 1 || got[0] != want || len(s.Settings().AdditionalMasterReplicationSlots) != 3 {
+	wantError(t, "Check of stored data with it", cluster.New("c", s, time.Time{}).Validate(), "")
+	if got := s.Overrides(); len(got) != 1 || got[0] != want || len(s.Settings().AdditionalMasterReplicationSlots) != 3 {
 		t.Errorf("Replaced = %q, slots %q", got, s.Settings().AdditionalMasterReplicationSlots)
 	}
 	wantError(t, "Validate of as many as fit", parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b"]}`).Validate(), "")
@@ -180,9 +180,9 @@ func TestOddClusterDataIsRefused(t *testing.T) {
 	for _, tt := range tests {
 		cd := good()
 		tt.edit(cd)
-		wantError(t, "Check of cluster data with odd "+tt.name, cd.Check(), tt.want)
+		wantError(t, "Check of cluster data with odd "+tt.name, cd.Validate(), tt.want)
 	}
-	if err := (*cluster.ClusterData)(nil).Check(); err == nil || !strings.Contains(err.Error(), "no cluster data") {
+	if err := (*cluster.ClusterData)(nil).Validate(); err == nil || !strings.Contains(err.Error(), "no cluster data") {
 		t.Errorf("Check of no cluster data = %v", err)
 	}
 }

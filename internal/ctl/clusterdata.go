@@ -88,10 +88,10 @@ func (c *ctl) clusterdataWrite() *cobra.Command {
 			if old.exists && !yes {
 				return errors.New("WARNING: cluster data already available use --yes to override")
 			}
-			if err := cd.Check(); err != nil {
+			if err := cd.Validate(); err != nil {
 				return fmt.Errorf("invalid cluster data: %w; nothing was written", err)
 			}
-			for _, why := range cd.Cluster.Spec.Replaced() {
+			for _, why := range cd.Cluster.Spec.Overrides() {
 				fmt.Fprintf(c.stderr, "WARNING: cluster spec: %s\n", why)
 			}
 			old.warn(c)

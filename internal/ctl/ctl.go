@@ -233,7 +233,7 @@ func (c *ctl) usable(cd *cluster.ClusterData) error {
 	case cd.Cluster == nil || cd.Cluster.Spec == nil:
 		return errors.New(`no cluster spec available; run "stolonctl init"`)
 	}
-	if err := cd.Check(); err != nil {
+	if err := cd.Validate(); err != nil {
 		return &unusableError{fmt.Errorf("%w; %s", err, cluster.Repair(err))}
 	}
 	return nil
@@ -252,7 +252,7 @@ func (c *ctl) change(st *store.Client, edit func(*cluster.ClusterData) error, di
 			err = edit(cd)
 		}
 		if err == nil {
-			err = cd.Check() // otherwise every process would refuse the data
+			err = cd.Validate() // otherwise every process would refuse the data
 		}
 		refused = err != nil
 		return err

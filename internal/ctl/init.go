@@ -92,7 +92,7 @@ func giveUp(st *store.Client, clusterUID string, now *store.State) store.Op {
 	if json.Unmarshal(now.Ext[cluster.ExtInit].Value, &before) != nil {
 		before = nil // an unreadable record allows nothing
 	}
-	return store.Op{Key: st.ExtKey(cluster.ExtInit), Value: store.Encode(cluster.Initialize(clusterUID, now.Data, before, now.Keepers))}
+	return store.Op{Key: st.ExtKey(cluster.ExtInit), Value: store.Encode(cluster.NewInitRecord(clusterUID, now.Data, before, now.Keepers))}
 }
 
 // replace writes new cluster data in the place of old, also if the cluster's sentinel has written

@@ -98,7 +98,7 @@ func (c *ctl) awaitHeed(st *store.Client, id string) (busy []string) {
 		infos := st.Decode(mirror.Snapshot()).Keepers
 		for _, uid := range cluster.SortedKeys(infos) {
 			if info := infos[uid]; info.Paused != id && !info.Stopping {
-				does := info.Doing
+				does := info.Activity
 				if does == "" {
 					does = "it has not answered yet"
 				}

@@ -22,7 +22,7 @@ func (b *bench) modern() {
 		b.put(b.store.SentinelKey(uid), string(store.Encode(info)))
 	}
 	for uid, info := range st.Keepers {
-		info.Features = cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying}
+		info.Features = cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying}
 		b.put(b.store.KeeperKey(uid), string(store.Encode(info)))
 	}
 }

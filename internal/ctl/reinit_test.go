@@ -78,11 +78,11 @@ func (b *bench) replace(db *cluster.DB) {
 		b.t.Fatal(err)
 	}
 	info := st.Keepers[keeper]
-	info.Copy = &cluster.CopyProgress{Done: 35, Total: 100}
+	info.BaseBackup = &cluster.BaseBackupProgress{Done: 35, Total: 100}
 	b.put(b.store.KeeperKey(keeper), string(store.Encode(info)))
 	go func() {
 		time.Sleep(time.Minute)
-		info.Copy = nil
+		info.BaseBackup = nil
 		info.PostgresState.UID, info.PostgresState.ReceiverUp = "anew", true
 		b.put(b.store.KeeperKey(keeper), string(store.Encode(info)))
 	}()

@@ -157,7 +157,7 @@ func TestFindings(t *testing.T) {
 		{"it failed last, and nothing waits", func(f *Facts) { f.Keepers["keeper0"].Checkup.ArchivingFails = true }, "", "", ""},
 		{"no archive_command", func(f *Facts) { f.Keepers["keeper0"].Checkup.NoArchiving = true }, Warning, "no-archive-command", ""},
 		{"a forgotten slot", func(f *Facts) {
-			f.Keepers["keeper0"].Checkup.IdleSlots = []cluster.IdleSlot{{Name: "old", Held: 5e9}}
+			f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "old", Retained: 5e9}}
 		}, Warning, "slot-holds-wal", "slot old on keeper keeper0 is unused, but retains 5.0 GB"},
 		{"a lower limit on a standby", func(f *Facts) { f.set("keeper2", "max_connections", "50") }, Warning, "standby-has-lower-limits", "keeper2 has lower limits than the master: max_connections 50 instead of 100"},
 		{"a higher one", func(f *Facts) { f.set("keeper2", "max_connections", "500") }, "", "", ""},
@@ -244,7 +244,7 @@ func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 // The slot of a standby goes when its keeper is forgotten.
 func TestTheSlotOfAStandbyNamesItsKeeper(t *testing.T) {
 	f := healthy()
-	f.Keepers["keeper0"].Checkup.IdleSlots = []cluster.IdleSlot{{Name: "stolon_db2", Held: 5e9}}
+	f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "stolon_db2", Retained: 5e9}}
 	if found := Examine(f); len(found) != 1 || found[0].Next[0].Command != "stolonctl removekeeper keeper2" {
 		t.Errorf("found %+v", found)
 	}

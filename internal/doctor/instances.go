@@ -86,12 +86,12 @@ func idleSlots(f Facts) []Finding {
 		if c == nil {
 			continue
 		}
-		for _, s := range c.IdleSlots {
+		for _, s := range c.InactiveSlots {
 			next := report.Step{Do: "drop the slot on that instance, if its client is gone for good", Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(s.Name, "'", "''") + "')"}
 			if db := f.Data.DBs[strings.TrimPrefix(s.Name, "stolon_")]; db != nil {
 				next = report.Step{Do: "remove keeper " + db.Spec.KeeperUID + ", which uses the slot, if it is gone for good", Command: "stolonctl removekeeper " + db.Spec.KeeperUID}
 			}
-			out = append(out, find(Warning, "slot-holds-wal", fmt.Sprintf("Replication slot %s on keeper %s is unused, but retains %s of WAL. It can fill the disk.", s.Name, k.UID, report.Bytes(uint64(max(s.Held, 0)))), next)...)
+			out = append(out, find(Warning, "slot-holds-wal", fmt.Sprintf("Replication slot %s on keeper %s is unused, but retains %s of WAL. It can fill the disk.", s.Name, k.UID, report.Bytes(uint64(max(s.Retained, 0)))), next)...)
 		}
 	}
 	return out

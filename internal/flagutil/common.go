@@ -100,7 +100,7 @@ func (c *Common) Check() error {
 	if c.ClusterName == "" {
 		return errors.New("cluster name required (--cluster-name)")
 	}
-	if err := cluster.CheckName(c.ClusterName); err != nil {
+	if err := cluster.ValidateName(c.ClusterName); err != nil {
 		return fmt.Errorf("%w (--cluster-name)", err)
 	}
 	if err := c.store().Check(); err != nil {

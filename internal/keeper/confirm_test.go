@@ -37,8 +37,8 @@ func (b *bench) goSynchronous() {
 // wantReport compares what is published of the synchronous standbys.
 func (b *bench) wantReport(when string, inSync, doubted []string) {
 	b.t.Helper()
-	if s := b.info().PostgresState; !slices.Equal(s.SynchronousStandbys, inSync) || !slices.Equal(s.Doubted, doubted) {
-		b.t.Errorf("%s: reported in sync %q, doubted %q; want %q, %q", when, s.SynchronousStandbys, s.Doubted, inSync, doubted)
+	if s := b.info().PostgresState; !slices.Equal(s.SynchronousStandbys, inSync) || !slices.Equal(s.UnverifiedStandbys, doubted) {
+		b.t.Errorf("%s: reported in sync %q, doubted %q; want %q, %q", when, s.SynchronousStandbys, s.UnverifiedStandbys, inSync, doubted)
 	}
 }
 

@@ -68,7 +68,7 @@ func TestTheProgressOfACopyIsMeasured(t *testing.T) {
 		b.start()
 		defer b.stop()
 		settle(time.Second)
-		b.keeper.converger.NoteCopy(&cluster.CopyProgress{Done: 3, Total: 8})
+		b.keeper.converger.NoteCopy(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := b.gauge("copy_done_bytes"), b.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("during a copy the metrics are %g of %g, want 3 of 8", done, total)
 		}

@@ -37,7 +37,7 @@ func TestADiskThatHangsHoldsUpNoLoop(t *testing.T) {
 		}
 		hangs.Store(true)
 		settle(20 * time.Second)
-		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskHangs}}
+		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskStalled}}
 		if d := b.info().DegradedDisks; !slices.Equal(d, want) {
 			t.Fatalf("a disk that hangs is told as %v", d)
 		}

@@ -21,8 +21,8 @@ func (c *converger) givenUp(ctx context.Context, in reconcile.Input) (bool, erro
 		return false, err
 	}
 	var r cluster.InitRecord
-	here := cluster.GivenData{KeeperUID: c.uid, ClusterUID: o.ClusterUID, SystemID: in.Seen.SystemID}
-	return json.Unmarshal(kv.Value, &r) == nil && r.GivesUp(in.Data.Cluster.UID, here), nil
+	here := cluster.DataIdentity{KeeperUID: c.uid, ClusterUID: o.ClusterUID, SystemID: in.Seen.SystemID}
+	return json.Unmarshal(kv.Value, &r) == nil && r.AllowsDiscard(in.Data.Cluster.UID, here), nil
 }
 
 // foreign is what is told of data that isn't the present cluster's.

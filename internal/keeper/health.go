@@ -66,7 +66,7 @@ func (c *converger) NoteProgress() {
 }
 
 // NoteCopy records how much of a copy is there, nil while none is made.
-func (c *converger) NoteCopy(p *cluster.CopyProgress) {
+func (c *converger) NoteCopy(p *cluster.BaseBackupProgress) {
 	c.updateShared(func(s *shared) { s.copying = p })
 	c.metrics.setCopied(p)
 }

@@ -348,7 +348,7 @@ func TestAStartThatFailsIsReportedAndTriedAgainLater(t *testing.T) {
 		b.pg.set(func() { b.pg.fails["start"] = errors.New("broken") })
 		b.pg.kill()
 		settle(20 * time.Second)
-		tries = b.info().PostgresState.FailedStart
+		tries = b.info().PostgresState.StartFailures
 		if tries < 5 || tries > 12 || b.info().PostgresState.Healthy {
 			t.Errorf("%d failed starts reported after 20 s, healthy %t", tries, b.info().PostgresState.Healthy)
 		}
@@ -357,7 +357,7 @@ func TestAStartThatFailsIsReportedAndTriedAgainLater(t *testing.T) {
 		}
 		b.pg.set(func() { clear(b.pg.fails) })
 		settle(6 * time.Second)
-		if s := b.info().PostgresState; s.FailedStart != 0 || !s.Healthy {
+		if s := b.info().PostgresState; s.StartFailures != 0 || !s.Healthy {
 			t.Errorf("reported %+v", s)
 		}
 	})
@@ -1095,7 +1095,7 @@ func TestAStartWaitsForTheEndOfThePostmasterToBeNoticed(t *testing.T) {
 		linger(17)
 		settle(reapLimit - time.Second)
 		b.wantCalls("not reaped")
-		if s := b.info().PostgresState; s.Healthy || s.FailedStart != 0 {
+		if s := b.info().PostgresState; s.Healthy || s.StartFailures != 0 {
 			t.Errorf("reported %+v", s)
 		}
 		b.pg.set(func() { b.pg.look.Lingering = 0 })

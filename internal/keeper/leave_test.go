@@ -34,14 +34,14 @@ func TestAStandbyThatIsWaitedForLeavesBeforeItStops(t *testing.T) {
 		stopped := make(chan struct{})
 		go func() { b.stop(); close(stopped) }()
 		settle(time.Second)
-		if !b.info().Leaving {
+		if !b.info().Draining {
 			t.Error("it does not ask to leave")
 		}
 		b.wantCalls("still waited for")
 		b.pg.kill()
 		settle(time.Second)
 		b.wantCalls("its instance has died", "start")
-		if !b.info().Leaving {
+		if !b.info().Draining {
 			t.Error("once its instance was started, it does not ask to leave any more")
 		}
 		b.edit(func(cd *cluster.ClusterData) {
@@ -77,7 +77,7 @@ func TestAStandbyThatIsWaitedForLeavesBeforeItRestarts(t *testing.T) {
 					t.Fatal(err)
 				}
 				settle(time.Second)
-				if !b.info().Leaving {
+				if !b.info().Draining {
 					t.Error("it does not ask to leave")
 				}
 				b.wantCalls("still waited for")
@@ -87,7 +87,7 @@ func TestAStandbyThatIsWaitedForLeavesBeforeItRestarts(t *testing.T) {
 				if calls := b.pg.took(); slices.Contains(calls, "stop fast") != tt.restarts {
 					t.Errorf("the instance was told %q", calls)
 				}
-				if b.info().Leaving {
+				if b.info().Draining {
 					t.Error("it asks to leave for good")
 				}
 			})
@@ -120,8 +120,8 @@ func TestAStandbyThatIsReplacedWhileItRestartsMayBeListed(t *testing.T) {
 		b.pg.set(func() { delete(b.pg.fails, "look") })
 		settle(time.Minute)
 		b.wantCalls("replaced by another db", "start", "stop fast", "start")
-		if i := b.info(); i.Leaving || i.Downtime != "" {
-			t.Errorf("it streams, and reports leaving: %t, downtime: %q", i.Leaving, i.Downtime)
+		if i := b.info(); i.Draining || i.Downtime != "" {
+			t.Errorf("it streams, and reports leaving: %t, downtime: %q", i.Draining, i.Downtime)
 		}
 	})
 }

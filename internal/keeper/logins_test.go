@@ -26,11 +26,11 @@ func TestARefusedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
 		refused := fmt.Errorf("connect: %w: %w", postgresql.ErrNoLogin, errors.New(`pq: password authentication failed for user "postgres"`))
 		b.pg.set(func() { b.pg.fails["log in"] = refused })
 		settle(loginEvery + 10*time.Second)
-		if i := b.info(); !slices.Equal(told(), []cluster.ProblemCode{cluster.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.NoLogin != `password authentication failed for user "postgres"` {
+		if i := b.info(); !slices.Equal(told(), []cluster.ProblemCode{cluster.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
 			t.Errorf("after a minute it reports %s, %+v", i.Problems, i.PostgresState)
 		}
 		b.pg.set(func() { delete(b.pg.fails, "log in") })
-		if settle(10 * time.Second); len(told()) != 0 || b.info().PostgresState.NoLogin != "" {
+		if settle(10 * time.Second); len(told()) != 0 || b.info().PostgresState.LoginError != "" {
 			t.Errorf("10 s after it was mended it reports %s", b.info().Problems)
 		}
 	})

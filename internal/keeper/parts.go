@@ -78,7 +78,7 @@ type shared struct {
 	toldLines    []oldLine        // of 0.17, that were true when they were last told
 	waiting      string           // what keeps the instance from being what it shall be, for health.go
 	waitingSince time.Time        // or since it last went on
-	copying      *cluster.CopyProgress
+	copying      *cluster.BaseBackupProgress
 	events       []cluster.HistoryEntry    // the last ones; never changed, only replaced
 	checkup      *cluster.Checkup          // the last one; nil before the first
 	checked      *cluster.ParametersAnswer // the last one; nil before the first

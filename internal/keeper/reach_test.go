@@ -233,8 +233,8 @@ func TestAFullDiskCountsAsAStartThatFailed(t *testing.T) {
 				b.pg.took()
 				b.pg.kill()
 				settle(3 * time.Second)
-				if got := b.info().PostgresState.FailedStart; got < cluster.StartsInVain {
-					t.Errorf("%d starts are told to have failed, and %d have another db elected; the instance was told %q", got, cluster.StartsInVain, b.pg.took())
+				if got := b.info().PostgresState.StartFailures; got < cluster.MaxStartFailures {
+					t.Errorf("%d starts are told to have failed, and %d have another db elected; the instance was told %q", got, cluster.MaxStartFailures, b.pg.took())
 				}
 				b.files.set(func() { b.files.full = false })
 			})

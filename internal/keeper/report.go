@@ -31,9 +31,9 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 		PostgresBinaryVersion: cluster.BinaryVersion{Maj: major, Min: minor},
 		PostgresState:         k.postgresState(s),
 		CanBeMaster:           &canMaster, CanBeSynchronousReplica: &canSync, Zone: k.opts.Zone, Priority: k.opts.Priority,
-		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory},
-		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Leaving: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: problems, ProblemCodes: problemCodes, DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
-		Suspect: s.Suspect, Handover: handover, Doing: s.doing(), DoingSince: s.waitingSince, Copy: s.copying, Paused: s.heeded, Restarted: s.restartedFor, Reloaded: s.reloadedFor, Crashed: s.crashedFor,
+		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory},
+		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Draining: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: problems, ProblemCodes: problemCodes, DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
+		Suspect: s.Suspect, Handover: handover, Activity: s.doing(), ActivitySince: s.waitingSince, BaseBackup: s.copying, Paused: s.heeded, Restarted: s.restartedFor, Reloaded: s.reloadedFor, Crashed: s.crashedFor,
 		Program: k.opts.Program, Checkup: s.checkup, Checked: s.answerToAsked(), Events: s.events, Lifeline: k.opts.Lifeline,
 		Archive: k.archiver.Status(), Inventory: s.requestedInventory(), SyncedSlots: s.syncedSlots,
 	}, s.Report.Began
@@ -47,13 +47,13 @@ func (k *Keeper) postgresState(s shared) *cluster.PostgresState {
 	st := &cluster.PostgresState{
 		UID: s.local.DB.UID, Generation: s.local.DB.Generation,
 		ListenAddress: k.opts.AdvertiseAddress, Port: k.opts.AdvertisePort,
-		FailedStart: s.failedStarts, StartError: s.startError, Forked: s.forked != "" && s.forked == s.local.DB.UID, Doubted: s.Doubted,
+		StartFailures: s.failedStarts, StartError: s.startError, Forked: s.forked != "" && s.forked == s.local.DB.UID, UnverifiedStandbys: s.Doubted,
 	}
 	if s.staysDown(k.opts.Clock()) {
-		st.Killed, st.FailedStart, st.StartError = true, cluster.StartsInVain, ""
+		st.Killed, st.StartFailures, st.StartError = true, cluster.MaxStartFailures, ""
 	}
 	if r.DBUID == s.local.DB.UID && r.Look.Running {
-		st.NoLogin, st.Hung = r.NoLogin, s.Hung() != ""
+		st.LoginError, st.Hung = r.NoLogin, s.Hung() != ""
 	}
 	tooOld := k.opts.Clock()-r.At > 2*s.Settings().SleepInterval.Duration
 	if r.Sample == nil || tooOld || s.Hung() != "" || r.DBUID != s.local.DB.UID || s.local.DB.Initializing {
@@ -67,7 +67,7 @@ func (k *Keeper) postgresState(s shared) *cluster.PostgresState {
 		return st
 	}
 	st.Generation = r.Generation
-	st.Healthy, st.NoLogin = true, s.logins.superuser
+	st.Healthy, st.LoginError = true, s.logins.superuser
 	st.SystemID, st.TimelineID, st.XLogPos = m.SystemID, m.TimelineID, m.Position
 	if r.Recovered {
 		st.ReplayPos = m.Replayed

@@ -49,10 +49,10 @@ func (c *converger) copyAsked(ctx context.Context, in reconcile.Input) (bool, er
 	if db == nil || db.Spec.InitMode != cluster.InitResync || db.UID == in.Own.State.UID && !in.Own.State.Initializing {
 		return false, nil
 	}
-	kv, err := c.reader.ReadKey(ctx, c.opts.Store.ExtKey(cluster.ExtCopyAnew+db.UID))
+	kv, err := c.reader.ReadKey(ctx, c.opts.Store.ExtKey(cluster.ExtForceResync+db.UID))
 	if err != nil || kv == nil {
 		return false, err
 	}
-	var order cluster.CopyAnew
+	var order cluster.ForceResync
 	return json.Unmarshal(kv.Value, &order) == nil && order.ClusterUID == in.Data.Cluster.UID && order.DB == db.UID, nil
 }

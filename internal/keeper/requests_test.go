@@ -38,15 +38,15 @@ func TestAPausedKeeperStartsNothing(t *testing.T) {
 		settle(time.Second)
 		b.pause()
 		settle(time.Second)
-		if i := b.info(); i.Paused != "p1" || i.Doing != "" {
+		if i := b.info(); i.Paused != "p1" || i.Activity != "" {
 			t.Errorf("reported %+v", i)
 		}
 		b.pg.took()
 		b.pg.kill()
 		settle(time.Minute)
 		b.wantCalls("down while the cluster is paused")
-		if i := b.info(); i.Doing != "the cluster is paused; PostgreSQL is down, and would be started otherwise" {
-			t.Errorf("the keeper says %q", i.Doing)
+		if i := b.info(); i.Activity != "the cluster is paused; PostgreSQL is down, and would be started otherwise" {
+			t.Errorf("the keeper says %q", i.Activity)
 		}
 		b.resume()
 		settle(100 * time.Millisecond)
@@ -82,17 +82,17 @@ func TestAPauseEndsTheCountOfFailedStarts(t *testing.T) {
 		b.pg.set(func() { b.pg.fails["start"] = errors.New("disk full") })
 		b.pg.kill()
 		settle(time.Minute)
-		if n := b.info().PostgresState.FailedStart; n < cluster.StartsInVain {
+		if n := b.info().PostgresState.StartFailures; n < cluster.MaxStartFailures {
 			t.Fatalf("%d failed starts reported", n)
 		}
 		b.pause()
 		settle(time.Minute)
-		if n := b.info().PostgresState.FailedStart; n != 0 {
+		if n := b.info().PostgresState.StartFailures; n != 0 {
 			t.Errorf("%d failed starts reported while paused", n)
 		}
 		b.pg.set(func() { b.pg.look.Damaged = "no disk" })
 		settle(time.Minute)
-		if n := b.info().PostgresState.FailedStart; n != 0 {
+		if n := b.info().PostgresState.StartFailures; n != 0 {
 			t.Errorf("%d failed starts reported while paused and the disk is away", n)
 		}
 	})
@@ -302,7 +302,7 @@ func TestADrillKeepsTheMasterDownForAnother(t *testing.T) {
 				settle(20 * time.Second)
 				b.wantCalls("asked for", tt.before...)
 				down := len(tt.before) > 0
-				if i := b.info(); (i.Crashed == "r") != down || i.PostgresState.Killed != down || i.PostgresState.Healthy == down || (i.PostgresState.FailedStart >= cluster.StartsInVain) != down {
+				if i := b.info(); (i.Crashed == "r") != down || i.PostgresState.Killed != down || i.PostgresState.Healthy == down || (i.PostgresState.StartFailures >= cluster.MaxStartFailures) != down {
 					t.Errorf("reported %+v, %+v", i, i.PostgresState)
 				}
 				if tt.then != nil {
@@ -310,7 +310,7 @@ func TestADrillKeepsTheMasterDownForAnother(t *testing.T) {
 				}
 				settle(tt.wait)
 				b.wantCalls("afterwards", tt.after...)
-				if i := b.info(); i.PostgresState.Killed || i.PostgresState.FailedStart != 0 {
+				if i := b.info(); i.PostgresState.Killed || i.PostgresState.StartFailures != 0 {
 					t.Errorf("afterwards it reports %+v", i.PostgresState)
 				}
 			})
@@ -404,22 +404,22 @@ func TestAPromotionWaitsForFewRoundTrips(t *testing.T) {
 func TestDataIsCopiedAnewWhenAsked(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		order  cluster.CopyAnew
+		order  cluster.ForceResync
 		breaks bool // the first copy, and then another db takes the place of the one that was to get it
 		want   []string
 	}{
 		{name: "nobody asks", want: []string{"stop fast", "start", "stop fast", "start"}},
-		{name: "asked", order: cluster.CopyAnew{ClusterUID: "cluster1", DB: "db4"}, want: []string{"stop fast", "start", "stop fast", "basebackup host2", "start", "dropaside"}},
-		{name: "asked for another db", order: cluster.CopyAnew{ClusterUID: "cluster1", DB: "db1"}, want: []string{"stop fast", "start", "stop fast", "start"}},
-		{name: "asked in another cluster", order: cluster.CopyAnew{ClusterUID: "cluster0", DB: "db4"}, want: []string{"stop fast", "start", "stop fast", "start"}},
-		{name: "the db is replaced", order: cluster.CopyAnew{ClusterUID: "cluster1", DB: "db4"}, breaks: true, want: []string{"basebackup host2", "start", "dropaside"}},
+		{name: "asked", order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db4"}, want: []string{"stop fast", "start", "stop fast", "basebackup host2", "start", "dropaside"}},
+		{name: "asked for another db", order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db1"}, want: []string{"stop fast", "start", "stop fast", "start"}},
+		{name: "asked in another cluster", order: cluster.ForceResync{ClusterUID: "cluster0", DB: "db4"}, want: []string{"stop fast", "start", "stop fast", "start"}},
+		{name: "the db is replaced", order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db4"}, breaks: true, want: []string{"basebackup host2", "start", "dropaside"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := elected(t, false)
 				defer b.stop()
 				b.pg.took()
-				if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey(cluster.ExtCopyAnew + "db4"), Value: store.Encode(tt.order)}}); err != nil {
+				if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey(cluster.ExtForceResync + "db4"), Value: store.Encode(tt.order)}}); err != nil {
 					t.Fatal(err)
 				}
 				b.pg.set(func() { b.pg.block = tt.breaks })

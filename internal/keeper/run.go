@@ -48,7 +48,7 @@ func (c *converger) start(ctx context.Context, run reconcile.Run) error {
 	if lost != 0 && master {
 		c.applied.dataBehindReport = run.DB.UID // it is not started
 		// No further attempt would end otherwise, so none is waited for.
-		c.updateShared(func(s *shared) { s.failedStarts = max(s.failedStarts, cluster.StartsInVain) })
+		c.updateShared(func(s *shared) { s.failedStarts = max(s.failedStarts, cluster.MaxStartFailures) })
 		c.news.Notify()
 		return nil
 	}

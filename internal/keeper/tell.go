@@ -75,9 +75,9 @@ func (m *metrics) register(r prometheus.Registerer) error {
 func (m *metrics) noteClusterData() { m.lastData.SetToCurrentTime() }
 
 // setCopied records how much of a copy is there, nil while none is made.
-func (m *metrics) setCopied(p *cluster.CopyProgress) {
+func (m *metrics) setCopied(p *cluster.BaseBackupProgress) {
 	if p == nil {
-		p = &cluster.CopyProgress{}
+		p = &cluster.BaseBackupProgress{}
 	}
 	m.copied.Set(float64(p.Done))
 	m.toCopy.Set(float64(p.Total))

@@ -38,7 +38,7 @@ func At(ctx context.Context, c *store.Client, snap store.Snapshot, in report.In)
 	case p.State.Data == nil:
 		return p, ErrNoCluster
 	}
-	if err := p.State.Data.Check(); err != nil && !errors.As(err, &p.Broken) {
+	if err := p.State.Data.Validate(); err != nil && !errors.As(err, &p.Broken) {
 		return p, fmt.Errorf("the cluster data can't be used: %w; %s", err, cluster.Repair(err))
 	}
 	var err error

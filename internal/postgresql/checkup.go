@@ -44,10 +44,10 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error
 				select slot_name, pg_wal_lsn_diff(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end, restart_lsn)::bigint as held
 				from pg_replication_slots where not active and restart_lsn is not null
 				order by held desc limit 3) as s where held >= $2), '[]')`,
-		pq.Array(cluster.CheckupSettings()), cluster.HeldWAL).
+		pq.Array(cluster.CheckupSettings()), cluster.MinRetainedWAL).
 		Scan(&settings, &c.ArchivingFails, &c.NoArchiving, &c.MD5Passwords, &slots)
 	if err != nil {
 		return err
 	}
-	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.IdleSlots))
+	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.InactiveSlots))
 }

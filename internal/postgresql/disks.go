@@ -115,7 +115,7 @@ func refusal(err error) cluster.DiskState {
 	}
 	for _, e := range []error{unix.EIO, unix.EROFS, unix.ENXIO, unix.ENODEV, unix.ESTALE, unix.EUCLEAN, unix.EBADMSG, unix.EREMOTEIO} {
 		if errors.Is(err, e) {
-			return cluster.DiskFails
+			return cluster.DiskFailing
 		}
 	}
 	return ""

@@ -22,9 +22,9 @@ func diskProblems(in In) []Problem {
 		for _, d := range in.Keepers[uid].DegradedDisks {
 			p := Problem{Next: []Step{{"see the kernel's messages about it on its machine", "dmesg"}}}
 			switch d.State {
-			case cluster.DiskHangs:
+			case cluster.DiskStalled:
 				p.Code, p.Text = DiskHangs, "hangs: writes never return"
-			case cluster.DiskFails:
+			case cluster.DiskFailing:
 				p.Code, p.Text = DiskFails, "fails: it refuses writes"
 			case cluster.DiskFull:
 				p.Code, p.Text = DiskFull, fmt.Sprintf("has less than %d %% free. PostgreSQL stops when it is full", free)
@@ -49,7 +49,7 @@ func diskProblems(in In) []Problem {
 // moveAway returns how to move the master away from a degraded disk. If the disk hangs or fails, the
 // master can't shut down normally, so a switchover is impossible.
 func moveAway(keeper string, s cluster.DiskState) Step {
-	if s == cluster.DiskHangs || s == cluster.DiskFails {
+	if s == cluster.DiskStalled || s == cluster.DiskFailing {
 		return Step{"replace the master", "stolonctl failkeeper " + keeper}
 	}
 	return Step{"move the master to another keeper", "stolonctl switchover"}

@@ -108,7 +108,7 @@ func (k Keeper) serves() bool {
 func (r *reader) keeper(uid string) Keeper {
 	info, db := r.Keepers[uid], r.Data.DBOf(uid)
 	recorded := r.Data.Keepers[uid].Status
-	k := Keeper{UID: uid, Role: Spare, State: Idle, PostgreSQL: version(recorded.PostgresBinaryVersion), Zone: info.Zone, Priority: info.PreferredBy()}
+	k := Keeper{UID: uid, Role: Spare, State: Idle, PostgreSQL: version(recorded.PostgresBinaryVersion), Zone: info.Zone, Priority: info.EffectivePriority()}
 	if can := recorded.CanBeMaster; can != nil && !*can {
 		k.Priority = 0
 	}
@@ -129,8 +129,8 @@ func (r *reader) keeper(uid string) Keeper {
 			k.Address = net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)
 		}
 		r.compare(&k, db, r.report(db))
-		if !info.DoingSince.IsZero() {
-			since := Seconds(max(0, r.Now.Sub(info.DoingSince)))
+		if !info.ActivitySince.IsZero() {
+			since := Seconds(max(0, r.Now.Sub(info.ActivitySince)))
 			k.Since = &since
 		}
 		if k.State, k.Detail = r.instance(k, db, info); info.Refuses != "" && !k.serves() {
@@ -166,7 +166,7 @@ func (r *reader) end(uid string, k *Keeper) KeeperState {
 		least := Seconds(leastGone)
 		k.LastSeen = &least
 	}
-	if at := recorded.LastHeard; !there && !recorded.Healthy {
+	if at := recorded.LastHeartbeat; !there && !recorded.Healthy {
 		if at.IsZero() {
 			at = recorded.LastHealthyTime // recorded by a sentinel of 0.17
 		}
@@ -239,20 +239,20 @@ func (r *reader) sync(db *cluster.DB) Sync {
 func (r *reader) instance(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
 	st := r.report(db)
 	switch {
-	case info.Copy != nil && info.Copy.Total > 0:
-		return Copying, strconv.FormatInt(min(99, 100*info.Copy.Done/info.Copy.Total), 10) + " %"
+	case info.BaseBackup != nil && info.BaseBackup.Total > 0:
+		return Copying, strconv.FormatInt(min(99, 100*info.BaseBackup.Done/info.BaseBackup.Total), 10) + " %"
 	case st != nil && st.Healthy:
 		return r.running(k, db, st, info)
-	case st != nil && st.FailedStart > 0 && !st.Killed:
+	case st != nil && st.StartFailures > 0 && !st.Killed:
 		return DoesNotStart, st.StartError
 	case db.Status.CurrentGeneration == 0 || st == nil:
 		return map[cluster.InitMode]KeeperState{
 			cluster.InitResync: Joining, cluster.InitPITR: Restoring, cluster.InitNew: Making, cluster.InitExisting: Making, cluster.InitNone: NotReady,
-		}[db.Spec.InitMode], info.Doing
-	case st.NoLogin != "":
-		return LockedOut, st.NoLogin
+		}[db.Spec.InitMode], info.Activity
+	case st.LoginError != "":
+		return LockedOut, st.LoginError
 	}
-	return NotReady, info.Doing
+	return NotReady, info.Activity
 }
 
 // running returns the state, and its detail, of an instance that answers.
@@ -267,7 +267,7 @@ func (r *reader) running(k Keeper, db *cluster.DB, st *cluster.PostgresState, in
 	case db.Spec.Role == cluster.RoleMaster:
 		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
 	case ours && !st.ReceiverUp, r.lostByMaster(db):
-		return NotStreaming, info.Doing
+		return NotStreaming, info.Activity
 	case deref(k.ReceiveLag) >= farBehind:
 		return CatchingUp, Bytes(lag)
 	case lag >= farBehind:

@@ -393,7 +393,7 @@ func Recorded(in In) []Problem {
 		add(StrayKey, "key %q has no lease and belongs to no candidate in the sentinels' election. Sentinels of 0.17 wait for it forever. Delete it", key)
 	}
 	spec := in.Data.Cluster.Spec
-	for _, why := range spec.Replaced() {
+	for _, why := range spec.Overrides() {
 		add(SpecProblem, `cluster spec: %s; set another value with "stolonctl update --patch"`, why)
 	}
 	if why := spec.Settings().ArchiveOff(); why != "" {

@@ -72,7 +72,7 @@ func (s *scene) keeper(i int, age time.Duration) {
 		Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 2, ListenAddress: host, Port: "5432", SystemID: "1", TimelineID: 3, XLogPos: position}}
 	s.Keepers[uid] = cluster.KeeperInfo{InfoUID: "i", UID: uid, ClusterUID: "c1", BootUUID: "boot", PostgresBinaryVersion: version, Published: noon.Add(-age),
 		Program:  cluster.Program{Supervisor: cluster.Supervisor{Kind: cluster.Systemd}},
-		Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver},
+		Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
 		PostgresState: &cluster.PostgresState{UID: db, Generation: 2, SyncGeneration: 2, ListenAddress: host, Port: "5432", Healthy: true, SystemID: "1", TimelineID: 3,
 			XLogPos: position - 16_384*wal.LSN(i/2), ReplayPos: position - 16_384*wal.LSN(i/2), ReceiverUp: true}}
 	s.wrote(KeeperKind, uid)
@@ -225,7 +225,7 @@ var scenes = []struct {
 	// The superuser's password was changed, and the keeper was started again.
 	{"master_no_login", Impaired, func(s *scene) {
 		st := s.says("keeper0")
-		st.Healthy, st.NoLogin = false, "password authentication failed"
+		st.Healthy, st.LoginError = false, "password authentication failed"
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
 			k.Problems, k.ProblemCodes = []string{"PostgreSQL runs, but the keeper can't log in"}, []cluster.ProblemCode{cluster.NoLogin}
 		})
@@ -261,7 +261,7 @@ var scenes = []struct {
 		db.Generation, db.Spec.InitMode, db.Status = 1, cluster.InitResync, cluster.DBStatus{}
 		s.info("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2"}
-			k.Copy = &cluster.CopyProgress{Done: 35 << 30, Total: 100 << 30}
+			k.BaseBackup = &cluster.BaseBackupProgress{Done: 35 << 30, Total: 100 << 30}
 		})
 	}},
 	{"power_cut", Interrupted, func(s *scene) {
@@ -273,7 +273,7 @@ var scenes = []struct {
 		}
 		s.Data.Proxy.Spec.MasterDBUID = ""
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
-			k.Doing, k.DoingSince = "PostgreSQL is being started", noon.Add(-2*time.Second)
+			k.Activity, k.ActivitySince = "PostgreSQL is being started", noon.Add(-2*time.Second)
 		})
 		*s.says("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
 	}},
@@ -324,14 +324,14 @@ var scenes = []struct {
 	{"restore_fails", Down, func(s *scene) {
 		s.restoring()
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
-			k.Doing = "the backup can't be restored, trying again: data restore command: exit status 3"
-			k.Problems, k.ProblemCodes = []string{k.Doing}, []cluster.ProblemCode{cluster.StepFails}
+			k.Activity = "the backup can't be restored, trying again: data restore command: exit status 3"
+			k.Problems, k.ProblemCodes = []string{k.Activity}, []cluster.ProblemCode{cluster.StepFails}
 		})
 	}},
 	{"restore_hangs", Interrupted, func(s *scene) {
 		s.restoring()
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
-			k.Doing, k.DoingSince = "a backup is being restored", noon.Add(-47*time.Minute)
+			k.Activity, k.ActivitySince = "a backup is being restored", noon.Add(-47*time.Minute)
 		})
 	}},
 	{"old_master_waits", Healthy, func(s *scene) {
@@ -341,8 +341,8 @@ var scenes = []struct {
 	}},
 	{"disks_degraded", Impaired, func(s *scene) {
 		for uid, disks := range map[string][]cluster.DegradedDisk{
-			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskSlow}, {Path: "/wal", State: cluster.DiskHangs}},
-			"keeper1": {{Path: "/wal", State: cluster.DiskFails}},
+			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskSlow}, {Path: "/wal", State: cluster.DiskStalled}},
+			"keeper1": {{Path: "/wal", State: cluster.DiskFailing}},
 			"keeper2": {{Path: "/wal", State: cluster.DiskFull}, {Path: "/wal", State: "of a later version"}},
 		} {
 			info := s.Keepers[uid]
@@ -386,14 +386,14 @@ var scenes = []struct {
 		db := s.Data.DBs["db2"]
 		db.Generation, db.Spec.InitMode, db.Status = 1, cluster.InitResync, cluster.DBStatus{}
 		s.info("keeper2", func(k *cluster.KeeperInfo) {
-			k.PostgresState, k.Doing, k.DoingSince = nil, "PostgreSQL is being stopped", noon
+			k.PostgresState, k.Activity, k.ActivitySince = nil, "PostgreSQL is being stopped", noon
 		})
 	}},
 	{"no_sentinel", Impaired, func(s *scene) { s.Sentinels, s.Leader = nil, "" }},
 	{"no_proxy", Down, func(s *scene) { s.Proxies = nil }},
 	{"postgresql_hangs", Interrupted, func(s *scene) {
 		*s.says("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
-		s.info("keeper0", func(k *cluster.KeeperInfo) { k.Doing = "it does not answer new connections" })
+		s.info("keeper0", func(k *cluster.KeeperInfo) { k.Activity = "it does not answer new connections" })
 	}},
 	// It was elected a moment ago, and its standbys turn to it.
 	{"master_elected", Interrupted, func(s *scene) {
@@ -426,7 +426,7 @@ var scenes = []struct {
 		s.pause()
 		*s.says("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
-			k.Doing, k.DoingSince = "the cluster is paused; PostgreSQL is down, and would be started otherwise", noon.Add(-2*time.Minute)
+			k.Activity, k.ActivitySince = "the cluster is paused; PostgreSQL is down, and would be started otherwise", noon.Add(-2*time.Minute)
 		})
 	}},
 	{"keeper_stopped", Impaired, func(s *scene) {
@@ -435,7 +435,7 @@ var scenes = []struct {
 	}},
 	{"postgresql_does_not_start", Impaired, func(s *scene) {
 		s.info("keeper2", func(k *cluster.KeeperInfo) {
-			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, FailedStart: 4}
+			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4}
 			k.Problems = []string{"PostgreSQL does not start (its log tells why), trying again: exit status 1"}
 		})
 	}},

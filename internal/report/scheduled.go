@@ -29,7 +29,7 @@ func (s Scheduled) note(now time.Time) string {
 	}
 	when := "in " + Ago(s.At.Sub(now))
 	if now.After(s.At) {
-		when = "due; it begins as soon as nothing prevents it, by " + s.At.Add(cluster.ScheduledFor).UTC().Format("15:04 MST") + " at the latest"
+		when = "due; it begins as soon as nothing prevents it, by " + s.At.Add(cluster.MaxScheduleDelay).UTC().Format("15:04 MST") + " at the latest"
 	}
 	return fmt.Sprintf("A switchover to %s is scheduled for %s (%s), by %s. To cancel it: stolonctl switchover --cancel",
 		to, s.At.UTC().Format("2006-01-02 15:04 MST"), when, s.By)

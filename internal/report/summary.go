@@ -34,9 +34,9 @@ func (r *reader) summary(rep Report) (Condition, string) {
 			to = db.Spec.KeeperUID
 		}
 		switch st.Cause {
-		case cluster.LeaveDisk:
+		case cluster.CauseDegradedDisk:
 			to += ", off a degraded disk,"
-		case cluster.Return:
+		case cluster.CauseFailback:
 			to += ", the preferred keeper,"
 		}
 		return Interrupted, fmt.Sprintf("A switchover to %s is in progress: %s.", to, phases[st.Phase])
@@ -58,7 +58,7 @@ func (r *reader) summary(rep Report) (Condition, string) {
 	case master.State == LockedOut:
 		text := fmt.Sprintf("Clients are served by %s, but its keeper can't log in to PostgreSQL.", master.UID)
 		if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool {
-			return k.Role == Standby && k.serves() && r.Keepers[k.UID].PostgresState.NoLogin == ""
+			return k.Role == Standby && k.serves() && r.Keepers[k.UID].PostgresState.LoginError == ""
 		}) {
 			text += " If it stays so, another keeper takes over."
 		}

@@ -154,7 +154,7 @@ func TestAConfirmedDeathIsRemembered(t *testing.T) {
 			keeper := func(uid, db string) {
 				st := &cluster.PostgresState{UID: db, Healthy: true, Primary: db == "db", Generation: applied[db], SystemID: "1", TimelineID: 1, XLogPos: 100, ReplayPos: 101}
 				put(r.client().KeeperKey(uid), cluster.KeeperInfo{UID: uid, ClusterUID: "c", InfoUID: fmt.Sprint(beat), Suspect: suspect, PostgresState: st,
-					Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver}})
+					Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport}})
 			}
 			if !dead {
 				keeper("k", "db")
@@ -217,8 +217,8 @@ func TestWhatEveryProcessWouldRefuseIsNotWritten(t *testing.T) {
 		s.opts.NewUID = func() string { return "no/uid" } // of the first db
 		s.mustAct(t)
 		cd, _, err := r.client().ClusterData(t.Context())
-		if err != nil || cd.Check() != nil || len(cd.DBs) != 0 {
-			t.Errorf("cluster data with %d dbs: %v, %v", len(cd.DBs), err, cd.Check())
+		if err != nil || cd.Validate() != nil || len(cd.DBs) != 0 {
+			t.Errorf("cluster data with %d dbs: %v, %v", len(cd.DBs), err, cd.Validate())
 		}
 		if !slices.ContainsFunc(s.problems, func(p string) bool { return strings.HasPrefix(p, plan.Unusable) }) {
 			t.Errorf("stolonctl status would tell %q", s.problems)

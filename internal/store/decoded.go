@@ -61,7 +61,7 @@ func (c *Client) check(value []byte) (checked, error) {
 		if data == nil || err != nil {
 			return checked{unusable: err}, err
 		}
-		return checked{data, data.Check()}, nil
+		return checked{data, data.Validate()}, nil
 	})
 	return is.(checked), err
 }

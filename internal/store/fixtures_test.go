@@ -123,7 +123,7 @@ func TestStateOfWhat017Wrote(t *testing.T) {
 			t.Errorf("%s: %d keepers, %d sentinels, %d proxies, undecodable %v, want 3, 2, 1, none",
 				file, len(st.Keepers), len(st.Sentinels), len(st.Proxies), st.Undecodable)
 		}
-		if err := st.Data.Check(); err != nil {
+		if err := st.Data.Validate(); err != nil {
 			t.Errorf("%s: Check() = %v", file, err)
 		}
 		for uid, info := range st.Keepers {
@@ -155,7 +155,7 @@ func FuzzDecodeClusterData(f *testing.F) {
 		if st.Data == nil {
 			return
 		}
-		if err := st.Data.Check(); err == nil {
+		if err := st.Data.Validate(); err == nil {
 			st.Data.Master()
 			st.Data.DBOf("k")
 			st.Data.Cluster.Spec.Settings()

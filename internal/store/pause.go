@@ -27,7 +27,7 @@ func (c *Client) Resume(ctx context.Context, did cluster.HistoryEntry) (*cluster
 		if was = st.Pause(); was == nil {
 			return nil, errNothingToDo
 		}
-		cd.JudgeMasterAnew()
+		cd.ResetMasterHealth()
 		return []Op{{Key: c.ExtKey(cluster.ExtPause), Delete: true}, c.AddHistory(st.History(), did)}, nil
 	})
 	if errors.Is(err, errNothingToDo) {

@@ -70,7 +70,7 @@ func TestCheckup(t *testing.T) {
 	n.query("set password_encryption = 'md5'; create role old login password 'x'")
 	c, err := n.Checkup(short(t), true)
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" || len(c.Settings) != len(cluster.CheckupSettings()) ||
-		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 || len(c.IdleSlots) != 0 || c.MD5Passwords != 1 {
+		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 || len(c.InactiveSlots) != 0 || c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
 	}
 	for name := range strings.FieldsSeq(n.query("select string_agg(name, ' ') from pg_settings where context = 'postmaster'")) {

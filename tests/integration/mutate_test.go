@@ -71,7 +71,7 @@ func breakKey(t *testing.T, c *harness.Cluster, n int) bool {
 	}
 	snap.KVs[i].Value = m.JSON
 	st := c.Store.Decode(snap)
-	dataBroken := was.Key == c.Store.ClusterDataKey() && (st.DataErr != nil || st.Data.Check() != nil)
+	dataBroken := was.Key == c.Store.ClusterDataKey() && (st.DataErr != nil || st.Data.Validate() != nil)
 	if !dataBroken && st.Undecodable[was.Key] == nil {
 		return false
 	}

@@ -123,7 +123,7 @@ func (x *shown) isOurs(db *cluster.DB) bool {
 func (x *shown) isSound(db *cluster.DB, cd *cluster.ClusterData) bool {
 	rep, info, k := x.report(db), x.view.Keepers[db.Spec.KeeperUID], cd.Keepers[db.Spec.KeeperUID]
 	return rep != nil && rep.Healthy && !rep.Primary && !rep.Forked && rep.ReplayPos != 0 && rep.LostWAL == 0 && x.isOurs(db) &&
-		!info.Leaving && !info.Stopping && info.Downtime == "" && len(info.DegradedDisks) == 0 &&
+		!info.Draining && !info.Stopping && info.Downtime == "" && len(info.DegradedDisks) == 0 &&
 		k != nil && k.Status.Healthy && !k.Status.ForceFail && db.Status.Healthy && db.Status.CurrentGeneration == db.Generation &&
 		db.Spec.Role == cluster.RoleStandby && db.Spec.FollowConfig != nil && db.Spec.FollowConfig.Type == cluster.FollowInternal &&
 		!slices.Contains(x.view.Forked, db.UID) && x.view.Replayed.DBs[db.UID].LostFrom == 0 && (x.view.Reinit == nil || x.view.Reinit.DB != db.UID)
@@ -133,7 +133,7 @@ func (x *shown) isSound(db *cluster.DB, cd *cluster.ClusterData) bool {
 func (x *shown) streams(db, master *cluster.DB) bool {
 	rep, m := x.report(db), x.report(master)
 	return rep != nil && rep.ReceiverUp && m != nil && m.Healthy && m.Primary && rep.TimelineID == m.TimelineID &&
-		!slices.Contains(m.Missing, db.UID) && !slices.Contains(m.Doubted, db.UID) && db.Spec.FollowConfig != nil && db.Spec.FollowConfig.DBUID == master.UID
+		!slices.Contains(m.Missing, db.UID) && !slices.Contains(m.UnverifiedStandbys, db.UID) && db.Spec.FollowConfig != nil && db.Spec.FollowConfig.DBUID == master.UID
 }
 
 func canBeMaster(k *cluster.Keeper) bool { return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster }

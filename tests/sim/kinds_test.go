@@ -258,7 +258,7 @@ func (s *sim) showsLoss(files map[string][]byte, keeper string, at wal.LSN) bool
 	case s.plan.has(mixedVersions) && master.Spec.SynchronousReplication:
 		return false // a sentinel of 0.17 may elect it, and it refuses to serve
 	}
-	seen := r.Under(cd.Cluster.Status.Master)[now.UID]
+	seen := r.ValidUnder(cd.Cluster.Status.Master)[now.UID]
 	return max(seen.Position, seen.Attested) > at
 }
 

@@ -70,7 +70,7 @@ func (o *overdue) health() {
 		case rep == nil || !fresh || k.Status.ForceFail:
 		case rep.Healthy && !db.Status.Healthy:
 			o.due(o.next, o.soon, "db %s counts as failed, which is reported in health", uid)
-		case !rep.Healthy && db.Status.Healthy && db.Status.CurrentGeneration > 0 && rep.NoLogin == "" && !o.hands():
+		case !rep.Healthy && db.Status.Healthy && db.Status.CurrentGeneration > 0 && rep.LoginError == "" && !o.hands():
 			o.due(o.next, max(o.set.FailInterval.Duration, 10*time.Second)+o.soon, "db %s counts as well, which is reported in bad health", uid)
 		}
 	}

@@ -417,7 +417,7 @@ var plants = map[string]plant{
 		plan:   inDoubt("postgres does not start any more"),
 		store: ofKeeperInfos(func(info *cluster.KeeperInfo) {
 			if info.PostgresState != nil {
-				info.PostgresState.FailedStart = 0
+				info.PostgresState.StartFailures = 0
 			}
 		}),
 	},

@@ -223,7 +223,7 @@ func (b oldKeeper) Commit(ctx context.Context, conds []store.Condition, ops []st
 		info.Foreign, info.Pong, info.Suspect, info.Handover = nil, "", "", nil
 		if st := info.PostgresState; st != nil {
 			st.SyncGeneration, st.Primary, st.ReceiverUp, st.ReplayPos = 0, false, false, 0
-			st.FailedStart, st.Forked, st.WALSegmentSize = 0, false, 0
+			st.StartFailures, st.Forked, st.WALSegmentSize = 0, false, 0
 		}
 		ops[n].Value = store.Encode(info)
 	}

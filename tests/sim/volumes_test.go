@@ -64,7 +64,7 @@ func init() {
 // degradeDisk has a disk go bad for longer than it takes to notice, seldom two at once.
 func (n *nemesis) degradeDisk() (func(), time.Duration) {
 	s, p := n.s, n.pick("keeper")
-	state := []cluster.DiskState{cluster.DiskSlow, cluster.DiskFull, cluster.DiskFails, cluster.DiskHangs}[n.dice.intN(4)]
+	state := []cluster.DiskState{cluster.DiskSlow, cluster.DiskFull, cluster.DiskFailing, cluster.DiskStalled}[n.dice.intN(4)]
 	lasts, both := n.dice.between(10*time.Second, 90*time.Second), n.dice.chance(10)
 	for _, name := range s.names("keeper") {
 		if bad := s.volume(name).state != ""; bad && (name == p.name || !both) {
@@ -74,9 +74,9 @@ func (n *nemesis) degradeDisk() (func(), time.Duration) {
 	s.trace("fault: the disk of %s is %q", p.name, state)
 	i, heal := s.instances[p.n-1], func() {}
 	switch state {
-	case cluster.DiskHangs:
+	case cluster.DiskStalled:
 		heal = i.HangDisk()
-	case cluster.DiskFails:
+	case cluster.DiskFailing:
 		i.BreakStart(true)
 		i.Kill(true)
 		heal = func() { i.BreakStart(false) }
@@ -105,7 +105,7 @@ func (p *proc) measureDisk(begin func(string)) ([]postgresql.Disk, error) {
 	d := postgresql.Disk{Volume: cluster.Volume{Path: "/data/" + p.name, Free: 50 << 30, Total: 100 << 30, Fsync: time.Millisecond}}
 	begin(d.Path)
 	v := p.s.volume(p.name)
-	for ; v.state == cluster.DiskHangs; v = p.s.volume(p.name) {
+	for ; v.state == cluster.DiskStalled; v = p.s.volume(p.name) {
 		select {
 		case <-v.over:
 		case <-p.life.Done():
@@ -117,7 +117,7 @@ func (p *proc) measureDisk(begin func(string)) ([]postgresql.Disk, error) {
 		d.Fsync = 3 * time.Second
 	case cluster.DiskFull:
 		d.Free = 1 << 30
-	case cluster.DiskFails:
+	case cluster.DiskFailing:
 		d.Refuses = v.state
 	}
 	return []postgresql.Disk{d}, nil
@@ -139,7 +139,7 @@ func (t *truth) noteLeftDisk(ch store.Change) {
 		var st cluster.Switchover
 		var r cluster.PlannedSwitchover
 		switch {
-		case kv.Key == t.s.keys.ExtKey(cluster.ExtSwitchover) && json.Unmarshal(kv.Value, &st) == nil && st.Cause == cluster.LeaveDisk && st.Phase == cluster.Cutting:
+		case kv.Key == t.s.keys.ExtKey(cluster.ExtSwitchover) && json.Unmarshal(kv.Value, &st) == nil && st.Cause == cluster.CauseDegradedDisk && st.Phase == cluster.Cutting:
 			now.id, now.keeper = st.ID, cd.DBs[st.Master].Spec.KeeperUID
 		case kv.Key == t.s.keys.ExtKey(cluster.ExtPlanned) && json.Unmarshal(kv.Value, &r) == nil && r.Failed:
 			now.id, now.keeper, now.failed = r.ID, r.Keeper, true
@@ -163,7 +163,7 @@ func (t *truth) hangsSince(master *cluster.DB) bool {
 	left := t.left
 	t.mu.Unlock()
 	v := t.s.volume(master.Spec.KeeperUID)
-	return left.failed && left.keeper == master.Spec.KeeperUID && v.state == cluster.DiskHangs && v.since.Before(left.at)
+	return left.failed && left.keeper == master.Spec.KeeperUID && v.state == cluster.DiskStalled && v.since.Before(left.at)
 }
 
 func (t *truth) giveUp(db string) {
@@ -182,8 +182,8 @@ func (t *truth) checkReinit(ch store.Change) {
 		}
 	}
 	for _, kv := range ch.Puts {
-		var c cluster.CopyAnew
-		if !strings.HasPrefix(kv.Key, t.s.keys.ExtKey(cluster.ExtCopyAnew)) || json.Unmarshal(kv.Value, &c) != nil {
+		var c cluster.ForceResync
+		if !strings.HasPrefix(kv.Key, t.s.keys.ExtKey(cluster.ExtForceResync)) || json.Unmarshal(kv.Value, &c) != nil {
 			continue
 		}
 		t.mu.Lock()

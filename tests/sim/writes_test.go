@@ -34,7 +34,7 @@ var writeRules = []func(*write) string{
 func wrongHealth(w *write) string {
 	for _, uid := range cluster.SortedKeys(w.old.Keepers) {
 		k, was := w.new.Keepers[uid], w.old.Keepers[uid]
-		if k != nil && !k.Status.Healthy && !was.Status.Healthy && k.Status.LastHeard.Before(was.Status.LastHeard) {
+		if k != nil && !k.Status.Healthy && !was.Status.Healthy && k.Status.LastHeartbeat.Before(was.Status.LastHeartbeat) {
 			return fmt.Sprintf("it is forgotten when %s was last heard of", uid)
 		}
 		if k == nil || k.Status.Healthy || !was.Status.Healthy || k.Status.Ended == cluster.Died {
@@ -57,7 +57,7 @@ func wrongHealth(w *write) string {
 			continue
 		}
 		if !k.Status.Healthy || k.Status.ForceFail || w.old.Keepers[k.UID].Status.ForceFail || len(info.DegradedDisks) > 0 ||
-			rep != nil && !rep.Healthy && rep.FailedStart >= cluster.StartsInVain {
+			rep != nil && !rep.Healthy && rep.StartFailures >= cluster.MaxStartFailures {
 			continue
 		}
 		if bad := w.at.Sub(latest(w.well[uid], w.resumed)); bad < w.set.FailInterval.Duration {
@@ -180,7 +180,7 @@ func wrongWinner(w *write) string {
 		if other.XLogPos > rep.XLogPos {
 			return fmt.Sprintf("%s is elected at %s, and %s is at %s", winner.UID, rep.XLogPos, uid, other.XLogPos)
 		}
-		p, q := w.view.Keepers[winner.Spec.KeeperUID].PreferredBy(), w.view.Keepers[db.Spec.KeeperUID].PreferredBy()
+		p, q := w.view.Keepers[winner.Spec.KeeperUID].EffectivePriority(), w.view.Keepers[db.Spec.KeeperUID].EffectivePriority()
 		if other.XLogPos == rep.XLogPos && len(w.view.Keepers[winner.Spec.KeeperUID].DegradedDisks) == 0 && p < q {
 			return fmt.Sprintf("%s is elected, and %s has the same WAL and is preferred", winner.UID, uid)
 		}

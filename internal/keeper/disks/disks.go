@@ -166,7 +166,7 @@ func (d *Disks) noteHanging() {
 	if known == nil {
 		known = map[string]reconcile.Disk{}
 	}
-	known[path] = known[path].Next(cluster.DiskHangs)
+	known[path] = known[path].Next(cluster.DiskStalled)
 	d.change(known, volumes)
 }
 

@@ -123,7 +123,7 @@ func (d *Detector) stored(ctx context.Context, dbUID string) (cluster.Replayed, 
 	if cd := d.opts.Cluster.View().Data; cd != nil {
 		master = cd.Cluster.Status.Master
 	}
-	return all.Under(master)[dbUID], nil
+	return all.ValidUnder(master)[dbUID], nil
 }
 
 // Run records after each publication what was published last. No publication waits

@@ -215,7 +215,7 @@ func (m *Maker) noteAttempt(followed *cluster.DB, began time.Time, a Attempt) {
 func (m *Maker) noteProgress(line string) {
 	if done, total, ok := postgresql.CopyProgress(line); ok {
 		m.opts.Runner.NoteProgress()
-		m.opts.Runner.NoteCopy(&cluster.CopyProgress{Done: done, Total: total})
+		m.opts.Runner.NoteCopy(&cluster.BaseBackupProgress{Done: done, Total: total})
 	}
 }
 

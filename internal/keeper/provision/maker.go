@@ -130,7 +130,7 @@ type Runner interface {
 	ForgetInstance()
 	SetWaiting(what string)
 	NoteProgress()
-	NoteCopy(*cluster.CopyProgress)
+	NoteCopy(*cluster.BaseBackupProgress)
 	NoteResync(Attempt)
 	Refuse(why string)
 }

@@ -125,7 +125,7 @@ func (p *Publisher) loop(ctx context.Context) {
 // election may compare them.
 func worthPublishing(a, b cluster.KeeperInfo, positions bool) bool {
 	strip := func(i cluster.KeeperInfo) cluster.KeeperInfo {
-		i.InfoUID, i.Doing, i.DoingSince, i.Copy, i.Checkup = "", "", time.Time{}, nil, nil // all but the first wait for the next report
+		i.InfoUID, i.Activity, i.ActivitySince, i.BaseBackup, i.Checkup = "", "", time.Time{}, nil, nil // all but the first wait for the next report
 		if i.PostgresState != nil {
 			st := *i.PostgresState
 			st.OlderWalFile, st.Delays = "", nil

@@ -20,13 +20,13 @@ func (d Disk) Next(found cluster.DiskState) Disk {
 		switch {
 		case d.good >= goodMeasures:
 			d.State = ""
-		case d.State == cluster.DiskHangs:
+		case d.State == cluster.DiskStalled:
 			d.State = cluster.DiskSlow // that write has returned
 		}
 		return d
 	}
 	d.bad, d.good = d.bad+1, 0
-	if d.bad >= badMeasures || d.State != "" || found == cluster.DiskHangs {
+	if d.bad >= badMeasures || d.State != "" || found == cluster.DiskStalled {
 		d.State = found
 	}
 	return d

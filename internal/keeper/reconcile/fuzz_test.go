@@ -30,7 +30,7 @@ func FuzzNext(f *testing.F) {
 			second, ok = clustertest.Mutate(m.JSON, place2, how2, other)
 		}
 		var cd *cluster.ClusterData
-		if !ok || json.Unmarshal(second.JSON, &cd) != nil || cd.Check() != nil {
+		if !ok || json.Unmarshal(second.JSON, &cd) != nil || cd.Validate() != nil {
 			return
 		}
 		in.Data = cd

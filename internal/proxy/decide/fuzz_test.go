@@ -31,7 +31,7 @@ func FuzzEvaluate(f *testing.F) {
 		if !ok || json.Unmarshal(m.JSON, &cd) != nil {
 			return
 		}
-		r := Evaluate(cd, cd.Check(), "p1")
+		r := Evaluate(cd, cd.Validate(), "p1")
 		if r.Route.Enabled && (r.Route.DB != cd.Cluster.Status.Master || r.Route.Address == "") {
 			t.Errorf("%s: clients are led to %+v, master is %q", m.Path, r.Route, cd.Cluster.Status.Master)
 		}

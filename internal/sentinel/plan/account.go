@@ -68,12 +68,12 @@ func (f *failure) addKeeper() {
 	case rep == nil || rep.Healthy || own.info.Stopping:
 	case rep.Killed:
 		f.add("its keeper reported that it had killed PostgreSQL for a drill")
-	case rep.FailedStart > 0:
+	case rep.StartFailures > 0:
 		why := ""
 		if rep.StartError != "" {
 			why = ": " + rep.StartError
 		}
-		f.add("its keeper reported that PostgreSQL had failed to start %d times%s", rep.FailedStart, why)
+		f.add("its keeper reported that PostgreSQL had failed to start %d times%s", rep.StartFailures, why)
 	case rep.Hung:
 		f.add("its keeper reported that PostgreSQL had answered no new connections for %s; clients that were connected may have been served until now", failing)
 	default:

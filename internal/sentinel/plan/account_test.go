@@ -156,10 +156,10 @@ func TestWhyAMasterIsUnhealthy(t *testing.T) {
 	for want, is := range map[string]func(*stage){
 		"the master's keeper is silent":                      func(s *stage) { s.keeperOf(s.m).Status.Healthy = false },
 		"the master's keeper was stopped":                    func(s *stage) { s.keeperOf(s.m).Status.Healthy, s.keeperOf(s.m).Status.Ended = false, cluster.Stopped },
-		"the master's PostgreSQL does not start":             func(s *stage) { s.says(s.m).FailedStart = cluster.StartsInVain },
-		"the master's PostgreSQL was killed for a drill":     func(s *stage) { s.says(s.m).FailedStart, s.says(s.m).Killed = cluster.StartsInVain, true },
+		"the master's PostgreSQL does not start":             func(s *stage) { s.says(s.m).StartFailures = cluster.MaxStartFailures },
+		"the master's PostgreSQL was killed for a drill":     func(s *stage) { s.says(s.m).StartFailures, s.says(s.m).Killed = cluster.MaxStartFailures, true },
 		"the master's PostgreSQL does not answer":            func(*stage) {},
-		"the master's keeper can't log in to PostgreSQL":     func(s *stage) { s.says(s.m).NoLogin = "no role" },
+		"the master's keeper can't log in to PostgreSQL":     func(s *stage) { s.says(s.m).LoginError = "no role" },
 		"the master's PostgreSQL answers no new connections": func(s *stage) { s.says(s.m).Hung = true },
 	} {
 		s := newStage(false)
@@ -175,7 +175,7 @@ func TestWhyAMasterIsUnhealthy(t *testing.T) {
 func TestADrillIsToldAsADrill(t *testing.T) {
 	s := newStage(false)
 	s.sight(s.m, func(d *dbSight) { d.failing = true })
-	s.says(s.m).Healthy, s.says(s.m).FailedStart, s.says(s.m).Killed = false, cluster.StartsInVain, true
+	s.says(s.m).Healthy, s.says(s.m).StartFailures, s.says(s.m).Killed = false, cluster.MaxStartFailures, true
 	s.recordDB(s.m)
 	if len(s.out.Events) != 1 || s.out.Events[0].Why != "its keeper killed PostgreSQL for a drill" {
 		t.Errorf("it tells %+v", s.out.Events)
@@ -189,7 +189,7 @@ func TestTheAccountOfAFailureTellsWhoSawWhat(t *testing.T) {
 	s := newStage(false)
 	s.Wall = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	s.keeper(s.m, func(k *keeperSight) { k.since -= 3 * time.Second })
-	s.says(s.m).Healthy, s.says(s.m).FailedStart, s.says(s.m).StartError = false, 2, "no space"
+	s.says(s.m).Healthy, s.says(s.m).StartFailures, s.says(s.m).StartError = false, 2, "no space"
 	s.says(s.a).ReceiverUp = true
 	s.keeper(s.b, func(k *keeperSight) { k.info.Suspect, k.suspect = "m", cutAt })
 	s.mem.proxies["p"] = proxySight{present: true, proven: true, since: cutAt, info: cluster.ProxyInfo{MasterSeen: time.Second}}
@@ -216,7 +216,7 @@ func TestTheAccountOfAFailureTellsWhoSawWhat(t *testing.T) {
 		t.Errorf("of a container that has ended it tells %q, lost %s", a.Facts, a.Lost)
 	}
 	s.out.Death = false
-	s.says(s.m).FailedStart = 0
+	s.says(s.m).StartFailures = 0
 	if a := s.accountOfFailure(s.m); !strings.HasPrefix(a.Facts[1], "its keeper reported that PostgreSQL had not answered for ") {
 		t.Errorf("of one that hangs: %q", a.Facts)
 	}

@@ -57,7 +57,7 @@ func (m *Memory) masterSendsNothing(cd *cluster.ClusterData, uid string) bool {
 // it, or whether an operator wants the DB replaced.
 func (p *pass) isLeaving(db *cluster.DB) bool {
 	info := p.mem.keepers[db.Spec.KeeperUID].info
-	return info.Leaving || info.Stopping || p.Reinit != nil && p.Reinit.DB == db.UID
+	return info.Draining || info.Stopping || p.Reinit != nil && p.Reinit.DB == db.UID
 }
 
 // canConfirmCommits reports whether the DB is streaming from the master and may be synchronous.

@@ -74,7 +74,7 @@ func (p *pass) foreignData(mode cluster.InitMode) bool {
 		if f == nil || mode != cluster.InitNew && f.ClusterUID != p.cd.Cluster.UID {
 			continue
 		}
-		if !p.Init.GivesUp(p.cd.Cluster.UID, cluster.GivenData{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}) {
+		if !p.Init.AllowsDiscard(p.cd.Cluster.UID, cluster.DataIdentity{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}) {
 			found = append(found, info)
 		}
 	}

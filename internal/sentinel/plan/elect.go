@@ -53,9 +53,9 @@ func (p *pass) whyUnhealthy(master *cluster.DB) string {
 		return "the master's keeper is silent"
 	case rep != nil && rep.Killed:
 		return "the master's PostgreSQL was killed for a drill"
-	case rep != nil && rep.FailedStart >= cluster.StartsInVain:
+	case rep != nil && rep.StartFailures >= cluster.MaxStartFailures:
 		return "the master's PostgreSQL does not start"
-	case rep != nil && rep.NoLogin != "":
+	case rep != nil && rep.LoginError != "":
 		return "the master's keeper can't log in to PostgreSQL"
 	case rep != nil && rep.Hung:
 		return "the master's PostgreSQL answers no new connections"
@@ -496,4 +496,4 @@ func (p *pass) firstSyncStandbys(db *cluster.DB, followers []*cluster.DB) {
 
 // isRunning reports whether the instance runs according to the report, also if its keeper can't log
 // in.
-func isRunning(rep *cluster.PostgresState) bool { return rep.Healthy || rep.NoLogin != "" }
+func isRunning(rep *cluster.PostgresState) bool { return rep.Healthy || rep.LoginError != "" }

@@ -76,7 +76,7 @@ func TestACandidateOfASynchronousMaster(t *testing.T) {
 		{name: "in sync", sync: true, ask: candidate, want: true, turns: []turn{
 			{"marked as forked", func(s *stage) { s.Forked = []string{"a"} }},
 			{"sick", func(s *stage) { s.a.Status.Healthy = false }},
-			{"in doubt", func(s *stage) { s.says(s.m).Doubted = []string{"a"} }},
+			{"in doubt", func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"a"} }},
 			{"with lost WAL", func(s *stage) { s.progress["a"] = cluster.Replayed{LostFrom: 1} }},
 			{"not waited for", func(s *stage) { s.m.Spec.SynchronousStandbys = []string{"b"} }},
 			{"not known in sync", func(s *stage) { s.m.Status.SynchronousStandbys = []string{"b"} }},
@@ -96,7 +96,7 @@ func TestACandidateOfASynchronousMaster(t *testing.T) {
 			}},
 		}, same: []turn{
 			{"a timeline behind", func(s *stage) { s.m.Status.TimelineID = 2 }},
-			{"in doubt", func(s *stage) { s.says(s.m).Doubted = []string{"a"} }},
+			{"in doubt", func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"a"} }},
 			{"unheard, and far behind when it was last seen", func(s *stage) { s.m.Status.XLogPos += soMuch; s.keeper(s.a, unheardSinceTheCut) }},
 			{"still receiving, and far behind", func(s *stage) { s.m.Status.XLogPos += soMuch; s.says(s.a).ReceiverUp = true }},
 		}},

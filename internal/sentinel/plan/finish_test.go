@@ -63,7 +63,7 @@ func TestTheRecordOfAnElectionIsKeptWhileItIsTrue(t *testing.T) {
 		}
 		return &r
 	}
-	doubted := func(s *stage) { s.says(s.m).Doubted = []string{"a"} }
+	doubted := func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"a"} }
 	led := func(s *stage) { s.cd.Proxy.Spec.MasterDBUID = "m" }
 	ask(t, []question{
 		{name: "it is kept", sync: true, ready: (*stage).elected, ask: func(s *stage) bool { return record(s).DB == "m" }, want: true, turns: []turn{

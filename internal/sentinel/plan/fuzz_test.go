@@ -37,7 +37,7 @@ func FuzzNext(f *testing.F) {
 			return
 		}
 		cd, err := store.DecodeClusterData(second.JSON)
-		if err != nil || cd == nil || cd.Check() != nil {
+		if err != nil || cd == nil || cd.Validate() != nil {
 			return
 		}
 		// What an operator may wish for is no accident.
@@ -66,7 +66,7 @@ func FuzzNext(f *testing.F) {
 				t.Errorf("%s, %s: db %s was removed: %s", m.Path, second.Path, uid, events(d))
 			}
 		}
-		if err := d.Data.Check(); err != nil {
+		if err := d.Data.Validate(); err != nil {
 			t.Errorf("%s, %s: wrote data that every process refuses: %v", m.Path, second.Path, err)
 		}
 	})

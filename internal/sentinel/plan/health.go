@@ -25,7 +25,7 @@ func (p *pass) silenceLimit(info cluster.KeeperInfo) time.Duration {
 // isAvailable reports whether the keeper can be given a DB. One that has stopped, or is about to,
 // may still count as healthy (doc/protocol.md S14), but would never use the DB's replication slot.
 func (p *pass) isAvailable(k *cluster.Keeper) bool {
-	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !p.mem.keepers[k.UID].info.Leaving
+	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !p.mem.keepers[k.UID].info.Draining
 }
 
 // recordKeepers registers new keepers and records the health of all keepers.
@@ -78,10 +78,10 @@ func (p *pass) recordKeeper(k *cluster.Keeper) {
 	}
 	switch {
 	case k.Status.Healthy && !healthy:
-		k.Status.LastHeard = p.Wall.Add(s.since - p.Now)
+		k.Status.LastHeartbeat = p.Wall.Add(s.since - p.Now)
 		p.addEvent(Warn, KeeperUnhealthy, Event{Keeper: k.UID, Why: fmt.Sprintf("no report for %s", (p.Now - s.since).Round(time.Millisecond))})
 	case !k.Status.Healthy && healthy:
-		k.Status.LastHeard = time.Time{}
+		k.Status.LastHeartbeat = time.Time{}
 		p.addEvent(Info, "keeper healthy", Event{Keeper: k.UID})
 	}
 	switch {
@@ -132,7 +132,7 @@ func (p *pass) recordDBs() {
 // its running keeper (doc/protocol.md S13). Then there is no point in waiting for failInterval.
 // The election still waits until the proxies have cut.
 func (p *pass) failsToStart(db *cluster.DB, rep *cluster.PostgresState) bool {
-	return rep != nil && rep.FailedStart >= cluster.StartsInVain && !rep.Healthy && db.UID == p.cd.Cluster.Status.Master && p.mem.keepers[db.Spec.KeeperUID].proven
+	return rep != nil && rep.StartFailures >= cluster.MaxStartFailures && !rep.Healthy && db.UID == p.cd.Cluster.Status.Master && p.mem.keepers[db.Spec.KeeperUID].proven
 }
 
 func (p *pass) recordDB(db *cluster.DB) {
@@ -176,7 +176,7 @@ func (p *pass) recordDB(db *cluster.DB) {
 		case p.isConfirmedDead(db):
 			why = "its death is confirmed"
 		case p.failsToStart(db, rep):
-			if why = fmt.Sprintf("its keeper failed to start PostgreSQL %d times", rep.FailedStart); rep.Killed {
+			if why = fmt.Sprintf("its keeper failed to start PostgreSQL %d times", rep.StartFailures); rep.Killed {
 				why = "its keeper killed PostgreSQL for a drill"
 			}
 		case keeper.Status.Healthy:
@@ -233,7 +233,7 @@ func (p *pass) recordReport(db *cluster.DB, rep *cluster.PostgresState) {
 			st.SynchronousStandbys = []string{}
 		}
 	}
-	if known := cluster.Intersect(st.SynchronousStandbys, rep.Doubted); len(known) > 0 {
+	if known := cluster.Intersect(st.SynchronousStandbys, rep.UnverifiedStandbys); len(known) > 0 {
 		st.SynchronousStandbys = slices.DeleteFunc(slices.Clone(st.SynchronousStandbys), func(uid string) bool { return slices.Contains(known, uid) })
 		p.addEvent(Error, "synchronous standbys are in doubt", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Details: map[string]any{"standbys": known},
 			Why: "another WAL client has confirmed commits in their names"})

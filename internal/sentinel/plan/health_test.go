@@ -115,8 +115,8 @@ func TestWhichDBsAreHealthy(t *testing.T) {
 			s.keeper(s.a, func(k *keeperSight) { k.proven = false })
 			return well(a)(s)
 		}, want: false},
-		{name: "a master that does not start", ready: func(s *stage) { failing(m, 1)(s); s.says(s.m).FailedStart = cluster.StartsInVain }, ask: well(m), want: false, turns: []turn{
-			{"once", func(s *stage) { s.says(s.m).FailedStart = cluster.StartsInVain - 1 }},
+		{name: "a master that does not start", ready: func(s *stage) { failing(m, 1)(s); s.says(s.m).StartFailures = cluster.MaxStartFailures }, ask: well(m), want: false, turns: []turn{
+			{"once", func(s *stage) { s.says(s.m).StartFailures = cluster.MaxStartFailures - 1 }},
 			{"by an old report", func(s *stage) { s.keeper(s.m, func(k *keeperSight) { k.proven = false }) }},
 			{"by a report of another db", func(s *stage) { s.says(s.m).UID = "other" }},
 			{"that is none any more", func(s *stage) { s.cd.Cluster.Status.Master = "a" }},
@@ -168,8 +168,8 @@ func TestAReportOfALaterGenerationProvesNobodyInSync(t *testing.T) {
 			return slices.Equal(s.m.Status.SynchronousStandbys, []string{"a", "b"}) && s.m.Generation == 2
 		}, want: true, turns: []turn{
 			{"not by a store of another time", later},
-			{"not when another client has its name", func(s *stage) { s.says(s.m).Doubted = []string{"a"} }},
-		}, same: []turn{{"when that is somebody else's", func(s *stage) { s.says(s.m).Doubted = []string{"other"} }}}},
+			{"not when another client has its name", func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"a"} }},
+		}, same: []turn{{"when that is somebody else's", func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"other"} }}}},
 		{name: "the next generation is one that nobody has seen", ready: later, ask: func(s *stage) bool {
 			take(s)
 			return s.m.Generation == 4 && s.m.Status.SynchronousStandbys == nil

@@ -49,7 +49,7 @@ func TestALossIsRecordedBeforeTheRestIsReplayed(t *testing.T) {
 	again := v.Keepers["k"]
 	again.InfoUID = "2"
 	v.Keepers["k"] = again
-	p := &pass{Input: Input{View: v}, mem: Observe(mem, v, 2*time.Second, true), cd: v.Data, progress: v.Replayed.Under("")}
+	p := &pass{Input: Input{View: v}, mem: Observe(mem, v, 2*time.Second, true), cd: v.Data, progress: v.Replayed.ValidUnder("")}
 	p.noteLostWAL(v.Data.DBs["db"])
 	p.keepReplayed()
 	if len(p.out.Ext) != 1 {
@@ -113,7 +113,7 @@ func TestWhatAnotherMasterAttestedIsForgotten(t *testing.T) {
 		v := onlyDB(nil, 20)
 		v.Data.Cluster.Status.Master = "master"
 		v.Replayed = cluster.ReplayedRecord{Master: tt.by, DBs: map[string]cluster.Replayed{"db": {Position: 20, Attested: 30}}}
-		p := &pass{Input: Input{View: v}, mem: Observe(Memory{}, v, time.Second, true), cd: v.Data, progress: v.Replayed.Under("master")}
+		p := &pass{Input: Input{View: v}, mem: Observe(Memory{}, v, time.Second, true), cd: v.Data, progress: v.Replayed.ValidUnder("master")}
 		p.keepReplayed()
 		next := v.Replayed
 		for _, w := range p.out.Ext {

@@ -7,12 +7,12 @@ import "stolon/internal/cluster"
 // passwords and databases are the same on every instance. So a new master would have the same
 // problem, and the failover would disconnect clients for nothing.
 func (p *pass) onlyLockedOut(db *cluster.DB, rep *cluster.PostgresState) bool {
-	if rep == nil || rep.NoLogin == "" || !db.Status.Healthy || db.UID != p.cd.Cluster.Status.Master || !p.mem.keepers[db.Spec.KeeperUID].proven {
+	if rep == nil || rep.LoginError == "" || !db.Status.Healthy || db.UID != p.cd.Cluster.Status.Master || !p.mem.keepers[db.Spec.KeeperUID].proven {
 		return false
 	}
 	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
 		other := p.cd.DBs[uid]
-		if r := p.report(other); uid == db.UID || !p.keeperOf(other).Status.Healthy || r == nil || !r.Healthy || r.NoLogin != "" {
+		if r := p.report(other); uid == db.UID || !p.keeperOf(other).Status.Healthy || r == nil || !r.Healthy || r.LoginError != "" {
 			continue // that keeper only has a connection from before
 		}
 		// The keeper may be able to log in to the master slightly later than to a standby.

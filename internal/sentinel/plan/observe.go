@@ -291,7 +291,7 @@ func (m *Memory) observeDBs(mem Memory, v View, now time.Duration, restart bool)
 		if st := v.Switchover; failing && (!s.failing || st.Stops() && st.Master == uid) {
 			s.failingSince = now
 		}
-		if !failing && (s.failing || !seen || restart || rep.NoLogin != "") {
+		if !failing && (s.failing || !seen || restart || rep.LoginError != "") {
 			s.wellSince = now
 		}
 		s.failing = failing

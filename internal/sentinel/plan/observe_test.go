@@ -80,7 +80,7 @@ func TestWhereAFailedDBStood(t *testing.T) {
 func TestADBIsWellOnlySinceItsKeeperCanLogIn(t *testing.T) {
 	var mem Memory
 	for i, noLogin := range []string{"", "refused", "refused", "", ""} {
-		v := onlyDB(&cluster.PostgresState{UID: "db", Healthy: true, NoLogin: noLogin}, 0)
+		v := onlyDB(&cluster.PostgresState{UID: "db", Healthy: true, LoginError: noLogin}, 0)
 		info := v.Keepers["k"]
 		info.InfoUID = string(rune('a' + i))
 		v.Keepers["k"] = info

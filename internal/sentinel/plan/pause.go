@@ -53,9 +53,9 @@ func (p *pass) refuseForced() {
 
 // stepPaused does what must continue while the cluster is paused.
 func (p *pass) stepPaused() {
-	if p.Pause.Over(p.Wall) {
+	if p.Pause.Expired(p.Wall) {
 		// The pass ends here, because silence counts only from the end of the pause.
-		p.cd.JudgeMasterAnew()
+		p.cd.ResetMasterHealth()
 		p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtPause})
 		p.addEvent(Info, PauseOver, Event{Why: "it was set to end at " + p.Pause.Until.UTC().Format(time.DateTime) + " UTC"})
 		return

@@ -107,7 +107,7 @@ func (d Decision) Usable() Decision {
 	if d.Data == nil {
 		return d
 	}
-	err := d.Data.Check()
+	err := d.Data.Validate()
 	if err == nil {
 		return d
 	}
@@ -203,14 +203,14 @@ type pass struct {
 // Next decides the next step. It doesn't change its arguments. in.Data must have passed
 // ClusterData.Check.
 func Next(in Input, mem Memory) Decision {
-	p := &pass{Input: in, mem: mem, old: in.Data, cd: in.Data.Clone(), forced: map[string]bool{}, progress: in.Replayed.Under(in.Data.Cluster.Status.Master)}
+	p := &pass{Input: in, mem: mem, old: in.Data, cd: in.Data.Clone(), forced: map[string]bool{}, progress: in.Replayed.ValidUnder(in.Data.Cluster.Status.Master)}
 	p.keepNewFields()
 	p.settings = p.cd.Cluster.Spec.Settings()
 	p.normalize()
 	p.refuseForced()
 	p.recordKeepers()
 	p.recordDBs()
-	if replaced := p.cd.Cluster.Spec.Replaced(); len(replaced) > 0 {
+	if replaced := p.cd.Cluster.Spec.Overrides(); len(replaced) > 0 {
 		p.addWaiting(Warn, "the cluster spec has values that can't work", Event{Why: strings.Join(replaced, "; ")})
 	}
 	p.refusals()
@@ -267,7 +267,7 @@ func (p *pass) stepCluster() {
 		p.out.Death, master.Status.Healthy, p.keeperOf(master).Status.Healthy = true, false, false
 		k := p.keeperOf(master)
 		s := p.mem.keepers[k.UID]
-		k.Status.Ended, k.Status.DiedAfter, k.Status.LastHeard = cluster.Died, s.infoUID, p.Wall.Add(s.since-p.Now)
+		k.Status.Ended, k.Status.DiedAfter, k.Status.LastHeartbeat = cluster.Died, s.infoUID, p.Wall.Add(s.since-p.Now)
 		sign := "its address refuses connections"
 		if s.container == ContainerEnded {
 			sign = "its container has ended"

@@ -102,14 +102,14 @@ func (p *pass) leaveDisk(master *cluster.DB, state cluster.DiskState, rests bool
 	case refusesWrites:
 		p.failForDisk(master, why)
 	default:
-		p.beginPlanned(master, target, cluster.LeaveDisk, why)
+		p.beginPlanned(master, target, cluster.CauseDegradedDisk, why)
 	}
 	return true
 }
 
 // inWords describes the state of a disk.
 func inWords(state cluster.DiskState) string {
-	return map[cluster.DiskState]string{cluster.DiskHangs: "hangs", cluster.DiskFails: "refuses writes", cluster.DiskFull: "is nearly full", cluster.DiskSlow: "is slow"}[state]
+	return map[cluster.DiskState]string{cluster.DiskStalled: "hangs", cluster.DiskFailing: "refuses writes", cluster.DiskFull: "is nearly full", cluster.DiskSlow: "is slow"}[state]
 }
 
 // mayLeaveHanging reports whether the master may leave a disk that accepts no writes although it
@@ -136,7 +136,7 @@ func (p *pass) returnToPreferred(master *cluster.DB) bool {
 		p.addWaiting(Info, "the master does not return to the preferred keeper yet", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why})
 		return false
 	}
-	p.beginPlanned(master, db, cluster.Return, fmt.Sprintf("%s is preferred (priority %d, not %d)", db.Spec.KeeperUID, p.priority(db), p.priority(master)))
+	p.beginPlanned(master, db, cluster.CauseFailback, fmt.Sprintf("%s is preferred (priority %d, not %d)", db.Spec.KeeperUID, p.priority(db), p.priority(master)))
 	return true
 }
 
@@ -267,7 +267,7 @@ func (p *pass) whyNoSuccessor(master *cluster.DB) string {
 // restAfterRequest prevents planned switchovers for a while after a requested one. This is
 // written with the election, because the sentinel may no longer lead at the end.
 func (p *pass) restAfterRequest(master *cluster.DB, st *cluster.Switchover) {
-	if p.settings.FailbackWindow != "" && (st.Cause == "" || st.Cause == cluster.Scheduled) && !p.wasFailedForDisk(master.Spec.KeeperUID) {
+	if p.settings.FailbackWindow != "" && (st.Cause == "" || st.Cause == cluster.CauseScheduled) && !p.wasFailedForDisk(master.Spec.KeeperUID) {
 		p.putPlanned(cluster.PlannedSwitchover{ID: st.ID, ClusterUID: st.ClusterUID, Disconnected: true})
 	}
 }
@@ -305,7 +305,7 @@ func (p *pass) diskToLeave(master *cluster.DB) cluster.DiskState {
 // worstDisk returns the worst state of the DB's disks; "" if all are healthy.
 func (p *pass) worstDisk(db *cluster.DB) cluster.DiskState {
 	disks := p.mem.keepers[db.Spec.KeeperUID].info.DegradedDisks
-	for _, state := range []cluster.DiskState{cluster.DiskHangs, cluster.DiskFails, cluster.DiskFull, cluster.DiskSlow} {
+	for _, state := range []cluster.DiskState{cluster.DiskStalled, cluster.DiskFailing, cluster.DiskFull, cluster.DiskSlow} {
 		if slices.ContainsFunc(disks, func(d cluster.DegradedDisk) bool { return d.State == state }) {
 			return state
 		}
@@ -320,7 +320,9 @@ func (p *pass) refusesWrites(db *cluster.DB) bool {
 
 // takesNoWrites reports whether one of the disks accepts no writes.
 func takesNoWrites(disks []cluster.DegradedDisk) bool {
-	return slices.ContainsFunc(disks, func(d cluster.DegradedDisk) bool { return d.State == cluster.DiskHangs || d.State == cluster.DiskFails })
+	return slices.ContainsFunc(disks, func(d cluster.DegradedDisk) bool {
+		return d.State == cluster.DiskStalled || d.State == cluster.DiskFailing
+	})
 }
 
 // successorFor returns the preferred DB among those to which a switchover is possible and whose
@@ -376,7 +378,7 @@ func (p *pass) beginUnasked(master, target *cluster.DB, cause cluster.Switchover
 func (p *pass) failForDisk(master *cluster.DB, why string) {
 	p.keeperOf(master).Status.ForceFail = true
 	p.addEvent(Warn, "replacing a master whose disk takes no writes", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
-	p.putPlanned(cluster.PlannedSwitchover{ID: p.NewUID(), ClusterUID: p.cd.Cluster.UID, Cause: cluster.LeaveDisk, Keeper: master.Spec.KeeperUID, Disconnected: true, Failed: true})
+	p.putPlanned(cluster.PlannedSwitchover{ID: p.NewUID(), ClusterUID: p.cd.Cluster.UID, Cause: cluster.CauseDegradedDisk, Keeper: master.Spec.KeeperUID, Disconnected: true, Failed: true})
 }
 
 // failedBy returns why a running keeper was failed.
@@ -404,7 +406,7 @@ func (p *pass) putPlanned(r cluster.PlannedSwitchover) {
 // planned switchover.
 func (p *pass) isWanted(st *cluster.Switchover) bool {
 	if st.Cause != "" {
-		return p.Request == nil && (st.Cause != cluster.Scheduled || p.Scheduled != nil && !p.Wall.Before(p.Scheduled.At))
+		return p.Request == nil && (st.Cause != cluster.CauseScheduled || p.Scheduled != nil && !p.Wall.Before(p.Scheduled.At))
 	}
 	return p.Request != nil && p.Request.ID == st.ID
 }

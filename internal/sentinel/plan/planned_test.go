@@ -59,11 +59,11 @@ func TestWhenAMasterLeavesItsDisk(t *testing.T) {
 			s.Planned, s.mem.planned.since, s.Now = &r, cutAt, cutAt+rest
 		}
 	}
-	left := cluster.PlannedSwitchover{Cause: cluster.LeaveDisk, Disconnected: true}
+	left := cluster.PlannedSwitchover{Cause: cluster.CauseDegradedDisk, Disconnected: true}
 	behind := func(s *stage) { s.a.Status.XLogPos, s.b.Status.XLogPos = 999, 999 }
 	replaced := func(s *stage) bool { return s.planSwitchover(s.m) && s.cd.Keepers["km"].Status.ForceFail }
 	ask(t, []question{
-		{name: "it leaves a slow one", ready: on(cluster.DiskSlow), ask: begins(cluster.LeaveDisk), want: true, turns: []turn{
+		{name: "it leaves a slow one", ready: on(cluster.DiskSlow), ask: begins(cluster.CauseDegradedDisk), want: true, turns: []turn{
 			{"not unless that is asked for", func(s *stage) { s.settings.SwitchoverOnDegraded = false }},
 			{"not for a moment's slowness", func(s *stage) { s.mem.degraded["km"] = s.Now - s.settings.FailInterval.Duration }},
 			{"not to other slow disks", func(s *stage) { s.hasDisk(s.a, cluster.DiskSlow); s.hasDisk(s.b, cluster.DiskSlow) }},
@@ -75,20 +75,20 @@ func TestWhenAMasterLeavesItsDisk(t *testing.T) {
 			{"to a standby that has yet to receive a little", behind},
 			{"to another standby when the first one can't take over", func(s *stage) { s.says(s.a).ReceiverUp = false }},
 		}},
-		{name: "it is replaced when a disk takes no writes", ready: on(cluster.DiskHangs), ask: replaced, want: true, turns: []turn{
+		{name: "it is replaced when a disk takes no writes", ready: on(cluster.DiskStalled), ask: replaced, want: true, turns: []turn{
 			{"not by a standby that lacks its last commits", behind},
 			{"not for some minutes after it has left another disk", after(left, retryRest)},
 		}, same: []turn{
-			{"a disk that refuses writes is as bad", on(cluster.DiskFails)},
+			{"a disk that refuses writes is as bad", on(cluster.DiskFailing)},
 			{"then it is, as no client can write", after(left, retryRest+1)},
 		}},
-		{name: "a synchronous standby has every commit, whatever else the master wrote", sync: true, ready: func(s *stage) { on(cluster.DiskHangs)(s); behind(s) }, ask: replaced, want: true},
+		{name: "a synchronous standby has every commit, whatever else the master wrote", sync: true, ready: func(s *stage) { on(cluster.DiskStalled)(s); behind(s) }, ask: replaced, want: true},
 		{name: "a keeper whose disks were never slow is good", ask: func(s *stage) bool { return s.hasGoodDisks("ka") }, want: true, turns: []turn{
 			{"not one with a slow disk", func(s *stage) { s.hasDisk(s.a, cluster.DiskSlow) }},
 			{"nor within an hour after that", func(s *stage) { s.mem.recovered = map[string]time.Duration{"ka": cutAt}; s.Now = cutAt + calmFor }},
 		}, same: []turn{{"but then", func(s *stage) { s.mem.recovered = map[string]time.Duration{"ka": cutAt}; s.Now = cutAt + calmFor + 1 }}}},
 		{name: "the sentinel failed the keeper for its disk", ready: func(s *stage) {
-			after(cluster.PlannedSwitchover{Cause: cluster.LeaveDisk, Keeper: "km", Disconnected: true, Failed: true}, time.Minute)(s)
+			after(cluster.PlannedSwitchover{Cause: cluster.CauseDegradedDisk, Keeper: "km", Disconnected: true, Failed: true}, time.Minute)(s)
 		}, ask: func(s *stage) bool { return s.wasFailedForDisk("km") }, want: true, turns: []turn{
 			{"it had only moved the master", func(s *stage) { s.Planned.Failed = false }},
 			{"it was another keeper", func(s *stage) { s.Planned.Keeper = "ka" }},
@@ -127,7 +127,7 @@ func preferring(s *stage) {
 
 func TestWhenTheMasterReturnsToThePreferredKeeper(t *testing.T) {
 	ask(t, []question{
-		{name: "it returns", ready: preferring, ask: begins(cluster.Return), want: true, turns: []turn{
+		{name: "it returns", ready: preferring, ask: begins(cluster.CauseFailback), want: true, turns: []turn{
 			{"not on the day on which it was moved", func(s *stage) {
 				s.Planned, s.mem.planned.since = &cluster.PlannedSwitchover{ClusterUID: "c", Disconnected: true}, s.Now
 			}},
@@ -163,12 +163,12 @@ func TestOnlyOneSwitchoverBeginsAtATime(t *testing.T) {
 		}
 	}
 	ask(t, []question{
-		{name: "the scheduled one first", ready: scheduled, ask: begins(cluster.Scheduled), want: true, turns: []turn{
+		{name: "the scheduled one first", ready: scheduled, ask: begins(cluster.CauseScheduled), want: true, turns: []turn{
 			{"which waits for its time", func(s *stage) { s.Scheduled.At = s.Wall.Add(1) }},
 		}},
-		{name: "what could not begin in time is dropped", ready: func(s *stage) { scheduled(s); s.Scheduled.At = s.Wall.Add(-cluster.ScheduledFor - 1) }, ask: dropped("no sentinel could begin it within 10m"), want: true},
+		{name: "what could not begin in time is dropped", ready: func(s *stage) { scheduled(s); s.Scheduled.At = s.Wall.Add(-cluster.MaxScheduleDelay - 1) }, ask: dropped("no sentinel could begin it within 10m"), want: true},
 		{name: "and so is one for another master", ready: func(s *stage) { scheduled(s); s.Scheduled.Master = "a" }, ask: dropped("the master has changed"), want: true},
-		{name: "it is wanted until it is put off", ready: scheduled, ask: func(s *stage) bool { return s.isWanted(&cluster.Switchover{Cause: cluster.Scheduled}) }, want: true, turns: []turn{
+		{name: "it is wanted until it is put off", ready: scheduled, ask: func(s *stage) bool { return s.isWanted(&cluster.Switchover{Cause: cluster.CauseScheduled}) }, want: true, turns: []turn{
 			{"to later", func(s *stage) { s.Scheduled.At = s.Wall.Add(time.Hour) }},
 			{"for good", func(s *stage) { s.Scheduled = nil }},
 			{"or an operator asks for another one now", func(s *stage) { s.Request = &cluster.SwitchoverRequest{} }},
@@ -180,11 +180,11 @@ func TestOnlyOneSwitchoverBeginsAtATime(t *testing.T) {
 			}},
 		}},
 		{name: "also after a scheduled one", ready: preferring, ask: func(s *stage) bool {
-			s.restAfterRequest(s.m, &cluster.Switchover{Cause: cluster.Scheduled})
+			s.restAfterRequest(s.m, &cluster.Switchover{Cause: cluster.CauseScheduled})
 			return len(s.out.Ext) == 1
 		}, want: true},
 		{name: "one that the sentinel began by itself has a record already", ready: preferring, ask: func(s *stage) bool {
-			s.restAfterRequest(s.m, &cluster.Switchover{Cause: cluster.Return})
+			s.restAfterRequest(s.m, &cluster.Switchover{Cause: cluster.CauseFailback})
 			return len(s.out.Ext) == 0
 		}, want: true},
 	})
@@ -231,7 +231,7 @@ func TestTheNextMasterIsListedFirst(t *testing.T) {
 		}},
 		{name: "from a slow disk to the standby that has every commit, whatever is preferred", sync: true, ready: slow, ask: is("a"), want: true, turns: []turn{
 			{"unless its disks are slow too", func(s *stage) { s.hasDisk(s.a, cluster.DiskSlow) }},
-			{"or the master's takes no writes, so that no other list can come into force", func(s *stage) { s.hasDisk(s.m, cluster.DiskHangs) }},
+			{"or the master's takes no writes, so that no other list can come into force", func(s *stage) { s.hasDisk(s.m, cluster.DiskStalled) }},
 		}},
 		{name: "then to another one", sync: true, ready: func(s *stage) { slow(s); s.hasDisk(s.a, cluster.DiskSlow) }, ask: is("b"), want: true, turns: []turn{
 			{"whose disks are well", func(s *stage) { s.hasDisk(s.b, cluster.DiskSlow) }},

@@ -12,7 +12,7 @@ import (
 
 // priority returns the priority of the DB's keeper.
 func (p *pass) priority(db *cluster.DB) int {
-	return p.mem.keepers[db.Spec.KeeperUID].info.PreferredBy()
+	return p.mem.keepers[db.Spec.KeeperUID].info.EffectivePriority()
 }
 
 // byPriority sorts DBs that could all take over without loss: those with healthy disks first,

@@ -61,7 +61,7 @@ func TestNoDatabaseIsMadeBesideAnotherClustersData(t *testing.T) {
 		{name: "a new one", ready: holds("other"), ask: held(cluster.InitNew), want: true, turns: []turn{
 			{"where nobody holds any", func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Foreign = nil }) }},
 			{"where an operator gave it up", func(s *stage) {
-				s.Init = &cluster.InitRecord{ClusterUID: "c", GivenUp: []cluster.GivenData{{ClusterUID: "other"}}}
+				s.Init = &cluster.InitRecord{ClusterUID: "c", Discardable: []cluster.DataIdentity{{ClusterUID: "other"}}}
 			}},
 		}},
 		{name: "a restore is asked for by name", ready: holds("other"), ask: held(cluster.InitPITR), want: false, turns: []turn{
@@ -270,18 +270,18 @@ func TestAMasterThatOnlyLetsItsKeeperInNoMoreStays(t *testing.T) {
 	fail := newStage(false).settings.FailInterval.Duration
 	better := func(since time.Duration) func(*stage) {
 		return func(s *stage) {
-			s.says(s.a).Healthy, s.says(s.a).NoLogin = true, ""
+			s.says(s.a).Healthy, s.says(s.a).LoginError = true, ""
 			s.sight(s.a, func(d *dbSight) { d.wellSince = since })
 			s.Now = cutAt + fail + 1
 		}
 	}
 	ask(t, []question{{name: "all are locked out", ready: func(s *stage) {
 		for _, db := range []*cluster.DB{s.m, s.a, s.b} {
-			s.says(db).Healthy, s.says(db).NoLogin = false, "no role"
+			s.says(db).Healthy, s.says(db).LoginError = false, "no role"
 		}
 	}, ask: func(s *stage) bool { return s.onlyLockedOut(s.m, s.report(s.m)) }, want: true, turns: []turn{
 		{"it says nothing", func(s *stage) { s.keeper(s.m, silent) }},
-		{"it is down", func(s *stage) { s.says(s.m).NoLogin = "" }},
+		{"it is down", func(s *stage) { s.says(s.m).LoginError = "" }},
 		{"it was sick before", func(s *stage) { s.m.Status.Healthy = false }},
 		{"it is not the master", func(s *stage) { s.cd.Cluster.Status.Master = "a" }},
 		{"that is an old report", func(s *stage) { s.keeper(s.m, func(k *keeperSight) { k.proven = false }) }},
@@ -289,7 +289,7 @@ func TestAMasterThatOnlyLetsItsKeeperInNoMoreStays(t *testing.T) {
 	}, same: []turn{
 		{"another one has been better off for a while", better(cutAt + 1)},
 		{"another one says nothing", func(s *stage) { s.keeper(s.a, silent) }},
-		{"another one only has a connection from before", func(s *stage) { better(cutAt)(s); s.says(s.a).NoLogin = "no role" }},
+		{"another one only has a connection from before", func(s *stage) { better(cutAt)(s); s.says(s.a).LoginError = "no role" }},
 		{"whose keeper is silent", func(s *stage) { better(cutAt)(s); s.cd.Keepers["ka"].Status.Healthy = false }},
 	}}})
 }

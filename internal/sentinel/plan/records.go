@@ -45,8 +45,8 @@ func (v *View) AddRecord(name string, value []byte) {
 		if r := decoded[cluster.ReinitRequest](value); r != nil && r.ClusterUID == v.Data.Cluster.UID {
 			v.Reinit = r
 		}
-	case strings.HasPrefix(name, cluster.ExtCopyAnew):
-		v.CopyAnew = append(v.CopyAnew, strings.TrimPrefix(name, cluster.ExtCopyAnew))
+	case strings.HasPrefix(name, cluster.ExtForceResync):
+		v.CopyAnew = append(v.CopyAnew, strings.TrimPrefix(name, cluster.ExtForceResync))
 	case strings.HasPrefix(name, ExtForked):
 		v.Forked = append(v.Forked, strings.TrimPrefix(name, ExtForked))
 	case strings.HasPrefix(name, cluster.ExtWithdrawn):

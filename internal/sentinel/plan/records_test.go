@@ -54,7 +54,7 @@ func TestWhatIsStoredBesideTheClusterDataIsRead(t *testing.T) {
 	}
 	v.AddRecord(ExtForked+"a", nil)
 	v.AddRecord(cluster.ExtWithdrawn+"p", nil)
-	v.AddRecord(cluster.ExtCopyAnew+"b", nil)
+	v.AddRecord(cluster.ExtForceResync+"b", nil)
 	if !slices.Equal(v.Forked, []string{"a"}) || !slices.Equal(v.Withdrawn, []string{"p"}) || !slices.Equal(v.CopyAnew, []string{"b"}) {
 		t.Errorf("marks are read as %q, %q and %q", v.Forked, v.Withdrawn, v.CopyAnew)
 	}

@@ -29,7 +29,7 @@ func (p *pass) reinit(master *cluster.DB) {
 	}
 	p.removeDB(db, Info, "removing db to have its data copied anew", "an operator asked for it")
 	next := p.addStandby(req.Keeper, master)
-	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtCopyAnew + next.UID, Value: cluster.CopyAnew{ClusterUID: p.cd.Cluster.UID, DB: next.UID, Replaces: db.UID}})
+	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtForceResync + next.UID, Value: cluster.ForceResync{ClusterUID: p.cd.Cluster.UID, DB: next.UID, Replaces: db.UID}})
 	p.endReinit(cluster.ReinitOutcome{ID: req.ID, DB: next.UID})
 }
 
@@ -111,7 +111,7 @@ func (p *pass) anotherTakesOver(db, master *cluster.DB) bool {
 func (p *pass) dropCopyOrders() {
 	for _, uid := range p.CopyAnew {
 		if db := p.cd.DBs[uid]; db == nil || db.Spec.InitMode != cluster.InitResync {
-			p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtCopyAnew + uid})
+			p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtForceResync + uid})
 		}
 	}
 }

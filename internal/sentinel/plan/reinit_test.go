@@ -73,7 +73,7 @@ func TestWhenAStandbyIsCopiedAnew(t *testing.T) {
 func TestAnOrderToCopyGoesWithItsDB(t *testing.T) {
 	ask(t, []question{{name: "it goes", ready: func(s *stage) { s.CopyAnew = []string{"a"} }, ask: func(s *stage) bool {
 		s.dropCopyOrders()
-		return len(s.out.Ext) == 1 && s.out.Ext[0] == ExtWrite{Name: cluster.ExtCopyAnew + s.CopyAnew[0]}
+		return len(s.out.Ext) == 1 && s.out.Ext[0] == ExtWrite{Name: cluster.ExtForceResync + s.CopyAnew[0]}
 	}, want: true, turns: []turn{
 		{"not before it was carried out", func(s *stage) { s.a.Spec.InitMode = cluster.InitResync }},
 	}, same: []turn{{"the db was removed", func(s *stage) { delete(s.cd.DBs, "a") }}}}})

@@ -8,7 +8,7 @@ import (
 )
 
 // beginScheduled begins the scheduled switchover when its time has come. It waits for up to
-// cluster.ScheduledFor if something prevents it. If the master has changed since it was
+// cluster.MaxScheduleDelay if something prevents it. If the master has changed since it was
 // scheduled, it is dropped. The record is deleted when clients are disconnected for the switchover. So if this
 // sentinel dies earlier, the next leader begins it again (doc/protocol.md S20).
 func (p *pass) beginScheduled(master *cluster.DB) bool {
@@ -24,17 +24,17 @@ func (p *pass) beginScheduled(master *cluster.DB) bool {
 	req := cluster.SwitchoverRequest{ClusterUID: s.ClusterUID, Master: s.Master, Target: s.Target}
 	target, why, _ := p.mayHandOver(master, &req)
 	switch {
-	case since > cluster.ScheduledFor || s.Master != master.UID:
+	case since > cluster.MaxScheduleDelay || s.Master != master.UID:
 		p.addEvent(Warn, "scheduled switchover dropped", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
-			Why: cmp.Or(why, fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.ScheduledFor))})
+			Why: cmp.Or(why, fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay))})
 		p.dropScheduled()
 		return false
 	case target == nil:
 		p.addWaiting(Warn, "a scheduled switchover can't begin", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
-		p.wakeAt(p.Now + cluster.ScheduledFor - since)
+		p.wakeAt(p.Now + cluster.MaxScheduleDelay - since)
 		return false
 	}
-	p.beginUnasked(master, target, cluster.Scheduled, "scheduled by "+s.By)
+	p.beginUnasked(master, target, cluster.CauseScheduled, "scheduled by "+s.By)
 	return true
 }
 

@@ -400,7 +400,7 @@ func (w *world) command(f []string, rest string) {
 		w.ext[cluster.ExtPause] = pause
 	case "resume":
 		delete(w.ext, cluster.ExtPause)
-		w.cd.JudgeMasterAnew()
+		w.cd.ResetMasterHealth()
 	case "interrupted":
 		delete(w.ext, cluster.ExtSwitchoverRequest)
 		delete(w.ext, cluster.ExtReinitRequest)
@@ -542,7 +542,7 @@ func (w *world) command(f []string, rest string) {
 	case "masterless":
 		w.cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Initializing}
 	case "asked":
-		r := cluster.Initialize(w.cd.Cluster.UID, nil, nil, w.infos)
+		r := cluster.NewInitRecord(w.cd.Cluster.UID, nil, nil, w.infos)
 		w.init = &r
 	case "says":
 		w.keepers[args[0]].says = strings.TrimSpace(strings.TrimPrefix(rest, args[0]))
@@ -588,7 +588,7 @@ func (w *world) report() {
 		if k.silent {
 			continue
 		}
-		info := cluster.KeeperInfo{InfoUID: w.uid("i"), Leaving: k.leaving, UID: uid, ClusterUID: w.cd.Cluster.UID, BootUUID: fmt.Sprintf("boot-%s-%d", uid, k.boots), Foreign: k.foreign, Zone: k.zone, Priority: k.priority}
+		info := cluster.KeeperInfo{InfoUID: w.uid("i"), Draining: k.leaving, UID: uid, ClusterUID: w.cd.Cluster.UID, BootUUID: fmt.Sprintf("boot-%s-%d", uid, k.boots), Foreign: k.foreign, Zone: k.zone, Priority: k.priority}
 		on := w.cd.Keepers[uid]
 		k.unrecorded = on != nil && on.Status.BootUUID != info.BootUUID
 		if k.disk != "" {
@@ -601,7 +601,7 @@ func (w *world) report() {
 			info.CanBeSynchronousReplica = new(bool)
 		}
 		if !k.old {
-			info.Features = []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver, cluster.Copying}
+			info.Features = []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Copying}
 		}
 		if k.suspects {
 			info.Suspect = w.cd.Cluster.Status.Master
@@ -706,11 +706,11 @@ func (w *world) apply(k *fakeKeeper, db *cluster.DB) {
 		st.SyncGeneration = db.Generation
 	}
 	st.Forked = k.needsCopy == db.UID
-	st.NoLogin = ""
+	st.LoginError = ""
 	if k.lockedOut {
-		st.NoLogin = "role does not exist"
+		st.LoginError = "role does not exist"
 	}
-	st.Healthy, st.FailedStart = !k.broken && !k.down && !k.unrecorded && k.stopped == 0, k.failedStart
+	st.Healthy, st.StartFailures = !k.broken && !k.down && !k.unrecorded && k.stopped == 0, k.failedStart
 	k.primaryOf = ""
 	if st.Primary && st.Healthy {
 		k.primaryOf = db.UID
@@ -733,7 +733,7 @@ func (w *world) apply(k *fakeKeeper, db *cluster.DB) {
 		}
 	}
 	st.ReceiverUp = st.ReceiverUp && !k.cutOff
-	st.SynchronousStandbys, st.Doubted, st.Missing = nil, nil, nil
+	st.SynchronousStandbys, st.UnverifiedStandbys, st.Missing = nil, nil, nil
 	for _, uid := range db.Spec.Followers {
 		b := w.cd.DBs[uid]
 		if b == nil {
@@ -748,7 +748,7 @@ func (w *world) apply(k *fakeKeeper, db *cluster.DB) {
 	for _, uid := range db.Spec.SynchronousStandbys {
 		if b := w.cd.DBs[uid]; b != nil {
 			if w.keepers[b.Spec.KeeperUID].impostor {
-				st.Doubted = append(st.Doubted, uid)
+				st.UnverifiedStandbys = append(st.UnverifiedStandbys, uid)
 				continue
 			}
 			if bk := w.keepers[b.Spec.KeeperUID]; bk != nil && !bk.silent && !bk.unconfirmed && !bk.broken && !bk.cutOff {
@@ -915,7 +915,7 @@ func (w *world) in() Input {
 		if r, ok := w.ext[name].(cluster.ReinitRequest); ok {
 			v.Reinit = &r
 		}
-		if uid, ok := strings.CutPrefix(name, cluster.ExtCopyAnew); ok {
+		if uid, ok := strings.CutPrefix(name, cluster.ExtForceResync); ok {
 			v.CopyAnew = append(v.CopyAnew, uid)
 		}
 		if strings.HasPrefix(name, ExtForked) {
@@ -931,7 +931,7 @@ func (w *world) in() Input {
 // checkSteps holds what every single write must respect.
 func checkSteps(t testing.TB, old, next *cluster.ClusterData) {
 	t.Helper()
-	if err := next.Check(); err != nil && old.Check() == nil {
+	if err := next.Validate(); err != nil && old.Validate() == nil {
 		t.Errorf("wrote cluster data that every process refuses: %v", err)
 	}
 	elected := old.Cluster.Status.Master != next.Cluster.Status.Master && old.Cluster.Status.Phase == cluster.Normal

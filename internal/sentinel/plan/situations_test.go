@@ -267,7 +267,7 @@ var reported = []struct {
 }{
 	{"of another db", func(st *cluster.PostgresState) { st.UID = "another" }},
 	{"sick", func(st *cluster.PostgresState) { st.Healthy = false }},
-	{"with failed starts", func(st *cluster.PostgresState) { st.Healthy, st.FailedStart = false, 2 }},
+	{"with failed starts", func(st *cluster.PostgresState) { st.Healthy, st.StartFailures = false, 2 }},
 	{"primary or not", func(st *cluster.PostgresState) { st.Primary = !st.Primary }},
 	{"of another system", func(st *cluster.PostgresState) { st.SystemID = "another" }},
 	{"on the next timeline", func(st *cluster.PostgresState) {
@@ -285,9 +285,9 @@ var reported = []struct {
 	{"of a later generation", func(st *cluster.PostgresState) { st.Generation++ }},
 	{"with the list before", func(st *cluster.PostgresState) { st.SyncGeneration-- }},
 	{"with nobody in sync", func(st *cluster.PostgresState) { st.SynchronousStandbys = nil }},
-	{"in doubt of its list", func(st *cluster.PostgresState) { st.Doubted = st.SynchronousStandbys }},
+	{"in doubt of its list", func(st *cluster.PostgresState) { st.UnverifiedStandbys = st.SynchronousStandbys }},
 	{"in need of a copy", func(st *cluster.PostgresState) { st.Forked = true }},
-	{"without a login", func(st *cluster.PostgresState) { st.Healthy, st.NoLogin = false, "no role" }},
+	{"without a login", func(st *cluster.PostgresState) { st.Healthy, st.LoginError = false, "no role" }},
 }
 
 // seen are differences in what is stored of a db and its keeper, and remembered.
@@ -307,7 +307,7 @@ var seen = []struct {
 	}},
 	{"dead", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.dead = true }},
 	{"stopping", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.info.Stopping = true }},
-	{"leaving", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.info.Leaving = true }},
+	{"leaving", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.info.Draining = true }},
 	{"to restart", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.info.Downtime = "restart" }},
 	{"of another process", func(_ *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) { k.info.BootUUID = "another" }},
 	{"suspecting", func(in *Input, _ *Memory, _ *cluster.DB, k *keeperSight, _ *dbSight) {

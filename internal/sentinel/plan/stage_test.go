@@ -28,7 +28,7 @@ func newStage(sync bool) *stage {
 			Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 2, SystemID: "1", TimelineID: 1, XLogPos: 1000}}
 		cd.DBs[uid] = db
 		mem.keepers["k"+uid] = keeperSight{infoUID: "i", since: cutAt, proven: true, info: cluster.KeeperInfo{UID: "k" + uid, ClusterUID: "c", BootUUID: "boot",
-			Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver},
+			Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
 			PostgresState: &cluster.PostgresState{UID: uid, Healthy: true, Generation: 2, SyncGeneration: 2, SystemID: "1", TimelineID: 1, XLogPos: 1000, ReplayPos: 1001}}}
 		mem.dbs[uid] = dbSight{last: mem.keepers["k"+uid].info.PostgresState, replay: replaySight{position: 1001}}
 		return db

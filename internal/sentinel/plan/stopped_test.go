@@ -34,7 +34,7 @@ func TestStoppedKeepers(t *testing.T) {
 			turns: []turn{
 				{"it is unhealthy", func(s *stage) { s.keeperOf(s.a).Status.Healthy = false }},
 				{"it has stopped", func(s *stage) { s.keeperOf(s.a).Status.Ended = cluster.Stopped }},
-				{"it is about to stop", func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Leaving = true }) }},
+				{"it is about to stop", func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Draining = true }) }},
 			},
 		},
 		{

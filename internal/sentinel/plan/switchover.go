@@ -172,7 +172,7 @@ func (p *pass) beginFailed(master *cluster.DB) bool {
 // supportsSwitchover reports whether the DB's keeper supports switchovers.
 func (p *pass) supportsSwitchover(db *cluster.DB) bool {
 	s := p.mem.keepers[db.Spec.KeeperUID]
-	return s.proven && !s.info.Stopping && s.info.Features.Has(cluster.HandingOver)
+	return s.proven && !s.info.Stopping && s.info.Features.Has(cluster.SwitchoverSupport)
 }
 
 // isHeardOf reports whether this sentinel has seen the DB's keeper report. Until then a new
@@ -297,7 +297,7 @@ func (p *pass) preparing(master, target *cluster.DB, st *cluster.Switchover, too
 	case why != "":
 	case !p.isWanted(st):
 		why = "the request was withdrawn"
-	case st.Cause == cluster.LeaveDisk && p.refusesWrites(master) && p.diskToLeave(master) != "":
+	case st.Cause == cluster.CauseDegradedDisk && p.refusesWrites(master) && p.diskToLeave(master) != "":
 		why = "the disk accepts no more writes"
 	case targetLost != "" && st.Cause == "" && p.Request.Target == "":
 		p.addEvent(Info, "choosing another target for a switchover", Event{DB: target.UID, Keeper: target.Spec.KeeperUID, Why: targetLost})
@@ -329,7 +329,7 @@ func (p *pass) preparing(master, target *cluster.DB, st *cluster.Switchover, too
 	p.cutProxies()
 	p.addEvent(Info, CuttingForSwitchover, Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
 	p.nextPhase(st, cluster.Cutting)
-	if st.Cause == cluster.Scheduled {
+	if st.Cause == cluster.CauseScheduled {
 		p.dropScheduled()
 	}
 	if p.Planned != nil && p.Planned.ID == st.ID {

@@ -21,7 +21,7 @@ func TestWhatEndsThePreparationOfASwitchover(t *testing.T) {
 			}
 		}
 	}
-	hangs := func(s *stage) { s.settings.SwitchoverOnDegraded = true; s.hasDisk(s.m, cluster.DiskHangs) }
+	hangs := func(s *stage) { s.settings.SwitchoverOnDegraded = true; s.hasDisk(s.m, cluster.DiskStalled) }
 	cuts := func(s *stage) bool { return s.preparing(s.m, s.a, s.Switchover, 0) }
 	ends := func(s *stage) bool {
 		cuts(s)
@@ -38,12 +38,12 @@ func TestWhatEndsThePreparationOfASwitchover(t *testing.T) {
 			{"to another standby when the first one fails", func(s *stage) { s.a.Status.Healthy = false }},
 			{"also when a disk takes no more writes, as long as the master serves", hangs},
 		}},
-		{name: "one that leaves a slow disk goes on", ready: begun(cluster.LeaveDisk), ask: ends, want: false, turns: []turn{
+		{name: "one that leaves a slow disk goes on", ready: begun(cluster.CauseDegradedDisk), ask: ends, want: false, turns: []turn{
 			{"not when its target fails; the next one is planned anew", func(s *stage) { s.a.Status.Healthy = false }},
 			{"not when that takes no more writes, since there will be no checkpoint", hangs},
 		}},
 		{name: "it is on record that clients were disconnected for a planned one", ready: func(s *stage) {
-			begun(cluster.LeaveDisk)(s)
+			begun(cluster.CauseDegradedDisk)(s)
 			s.Planned = &cluster.PlannedSwitchover{ID: "1"}
 		}, ask: disconnected, want: true, turns: []turn{
 			{"not for another one", func(s *stage) { s.Planned.ID = "0" }},

@@ -91,7 +91,7 @@ func (p *pass) knownInSync(master *cluster.DB, spec, known []string) []string {
 // so that the standby may lack them.
 func (p *pass) isDoubted(uid string, master *cluster.DB) bool {
 	rep := p.report(master)
-	return rep != nil && slices.Contains(rep.Doubted, uid)
+	return rep != nil && slices.Contains(rep.UnverifiedStandbys, uid)
 }
 
 func (p *pass) isAnyDoubted(uids []string, master *cluster.DB) bool {

@@ -68,9 +68,9 @@ func TestWhoIsWaitedForNoMore(t *testing.T) {
 			s.says(s.b).ReceiverUp = false
 		}
 	}
-	leaving := func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Leaving = true }) }
+	leaving := func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Draining = true }) }
 	stopping := func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Stopping = true }) }
-	doubted := func(s *stage) { s.says(s.m).Doubted = []string{"a"} }
+	doubted := func(s *stage) { s.says(s.m).UnverifiedStandbys = []string{"a"} }
 	two := func(s *stage) { s.settings.MinSynchronousStandbys = 2 }
 	ask(t, []question{
 		{name: "one that streams", sync: true, ready: streams, ask: hopeless, want: false, turns: []turn{
@@ -204,7 +204,7 @@ func TestNobodyInSyncIsNotEnough(t *testing.T) {
 
 func TestADoubtedStandbyThatHasGoneIsNotTold(t *testing.T) {
 	s := newStage(true)
-	s.m.Spec.SynchronousStandbys, s.says(s.m).Doubted = []string{"gone", "a"}, []string{"gone", "a"}
+	s.m.Spec.SynchronousStandbys, s.says(s.m).UnverifiedStandbys = []string{"gone", "a"}, []string{"gone", "a"}
 	if s.tellDoubted(s.m); len(s.out.Waiting) != 1 || s.out.Waiting[0].DB != "a" {
 		t.Errorf("told: %+v", s.out.Waiting)
 	}

@@ -77,7 +77,7 @@ func (c *Cluster) report(keepers int) {
 	for n := range keepers {
 		uid := "keeper" + strconv.Itoa(n)
 		info := cluster.KeeperInfo{InfoUID: c.infoUID(), UID: uid, ClusterUID: v.Data.Cluster.UID, BootUUID: "boot-" + uid,
-			Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.HandingOver}}
+			Features: []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport}}
 		if db := v.Data.DBOf(uid); db != nil {
 			info.PostgresState = &cluster.PostgresState{
 				UID: db.UID, Generation: db.Generation, Healthy: true, ListenAddress: "host" + strconv.Itoa(n), Port: "5432",
