@@ -62,19 +62,19 @@ var outside = map[string][]string{
 
 // only lists imports with the few packages that may have them.
 var only = map[string][]string{
-	"os/exec":                   {"internal/postgresql", "internal/ctl"}, // for an editor
-	"database/sql":              {"internal/postgresql", "internal/drill"},
-	"github.com/lib/pq":         {"internal/postgresql", "internal/drill"},
-	"go.etcd.io/etcd":           {"internal/store/etcd"},
-	"github.com/hashicorp":      {"internal/store/consul", "internal/register/consul"},
-	"github.com/spf13/cobra":    {"cmd", "internal/ctl", "internal/flagutil"},
-	"github.com/spf13/pflag":    {"cmd", "internal/ctl", "internal/flagutil"},
-	"internal/store/etcd":       {"internal/store/open"},
-	"internal/store/consul":     {"internal/store/open"},
-	"k8s.io":                    {"internal/store/kubernetes"},
-	"internal/store/kubernetes": {"internal/store/open"},
-	"internal/store/memory":     {},
-	"internal/store/storetest":  {},
+	"os/exec":                      {"internal/postgresql", "internal/ctl"}, // for an editor
+	"database/sql":                 {"internal/postgresql", "internal/drill"},
+	"github.com/lib/pq":            {"internal/postgresql", "internal/drill"},
+	"go.etcd.io/etcd":              {"internal/store/kv/etcd"},
+	"github.com/hashicorp":         {"internal/store/kv/consul", "internal/register/consul"},
+	"github.com/spf13/cobra":       {"cmd", "internal/ctl", "internal/flagutil"},
+	"github.com/spf13/pflag":       {"cmd", "internal/ctl", "internal/flagutil"},
+	"internal/store/kv/etcd":       {"internal/store/open"},
+	"internal/store/kv/consul":     {"internal/store/open"},
+	"k8s.io":                       {"internal/store/kv/kubernetes"},
+	"internal/store/kv/kubernetes": {"internal/store/open"},
+	"internal/store/kv/memory":     {},
+	"internal/store/kv/kvtest":     {},
 }
 
 // daemons never import each other: they meet in the store.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 func TestEachCommandHasExamples(t *testing.T) {

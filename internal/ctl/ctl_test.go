@@ -16,7 +16,7 @@ import (
 	"stolon/internal/flagutil"
 	"stolon/internal/flagutil/flagtest"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 func TestFlagsAreThoseOf017(t *testing.T) { flagtest.Check(t, (&ctl{}).root(), "STOLONCTL") }

@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // publishing has the keepers publish until the returned function is called. The clock of

@@ -10,7 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/report"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A cluster that is used without proxies has no problem for monitoring that reads the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A sentinel of 0.17 does nothing for switchovers, so that none is asked for.

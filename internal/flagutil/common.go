@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/measured"
+	"stolon/internal/store/kv/measured"
 	"stolon/internal/store/open"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"stolon/internal/log"
-	"stolon/internal/store/connconfig"
+	"stolon/internal/store/kv/connconfig"
 )
 
 // A secretFile is the value of a flag that ends with -file and names a file

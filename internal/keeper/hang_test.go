@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // hang makes the next request of that kind, at that stage, hang until the

@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A keeper is ready while its instance is what the cluster data asks for, and

@@ -29,7 +29,7 @@ import (
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // bench is one keeper with a fake instance and a store, on virtual time. The

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 func (b *bench) pause() {

@@ -13,7 +13,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // gauge is the present value of one of the keeper's metrics without labels.

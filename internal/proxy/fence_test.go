@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A cut that the watch has delivered waits for nothing: neither for a store call

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // One store call that hangs, whichever it is and whether or not it is done,

@@ -24,7 +24,7 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/health"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // stepping returns a sentinel whose steps the test takes itself, and that leads.

@@ -19,7 +19,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // room is a store with sentinels around it, on virtual time.

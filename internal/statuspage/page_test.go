@@ -15,7 +15,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // serve serves the page of a cluster that the store holds by these keys and values.

@@ -1,3 +1,4 @@
+// Package store reads and writes the records of a cluster.
 package store
 
 import (
@@ -7,13 +8,13 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
 )
 
 // MinTTL is the shortest time to live of an info key, as in 0.17.
-const MinTTL = 20 * time.Second
+const MinTTL = kv.MinInfoTTL
 
 // Client reads and writes one cluster's keys.
 type Client struct {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 func TestHeldLeaseIsRenewedWhileItCanBe(t *testing.T) {

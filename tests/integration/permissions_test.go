@@ -15,7 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"stolon/internal/store"
-	"stolon/internal/store/connconfig"
+	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"

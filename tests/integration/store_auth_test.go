@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/store"
-	"stolon/internal/store/connconfig"
+	"stolon/internal/store/kv/connconfig"
+	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
-	"stolon/internal/store/storetest"
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -110,7 +110,7 @@ func TestEtcdConformanceAsAUser(t *testing.T) {
 			members := servers.StartEtcdCluster(t, n)
 			admitUsersOnly(t, members[0].Endpoint, t.Name())
 			file := secretFile(t, etcdPassword)
-			storetest.Run(t, func(t *testing.T) store.Backend {
+			kvtest.Run(t, func(t *testing.T) store.Backend {
 				return within{asUser(t, servers.Endpoints(members), file, 10*time.Second), t.Name() + ": "}
 			})
 		})
@@ -136,7 +136,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	defer c.Close()
 	admitUsersBy(t, c, t.Name())
 	as := open.Config{Backend: "etcdv3", Endpoints: e.Endpoint, Timeout: 10 * time.Second, CAFile: ca.File, CertFile: cert, KeyFile: key}
-	storetest.Run(t, func(t *testing.T) store.Backend {
+	kvtest.Run(t, func(t *testing.T) store.Backend {
 		b, err := open.Backend(as)
 		if err != nil {
 			t.Fatal(err)

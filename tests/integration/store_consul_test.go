@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
-	"stolon/internal/store/storetest"
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -39,7 +39,7 @@ func openConsul(t *testing.T, conf open.Config) store.Backend {
 func TestConsulConformance(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, shortSessions)
-	storetest.Run(t, func(t *testing.T) store.Backend {
+	kvtest.Run(t, func(t *testing.T) store.Backend {
 		return within{openConsul(t, open.Config{Endpoints: consul.Endpoint}), t.Name() + ": "}
 	})
 }

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
-	"stolon/internal/store/storetest"
 	"stolon/tests/servers"
 )
 
@@ -130,7 +130,7 @@ func TestEtcdConformance(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
 			endpoints := servers.Endpoints(servers.StartEtcdCluster(t, n))
-			storetest.Run(t, func(t *testing.T) store.Backend {
+			kvtest.Run(t, func(t *testing.T) store.Backend {
 				return within{openStore(t, endpoints, 10*time.Second), t.Name() + ": "}
 			})
 		})

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store/kubernetes/fakeapi"
+	"stolon/internal/store/kv/kubernetes/fakeapi"
 	"stolon/tests/certs"
 )
 

@@ -11,7 +11,7 @@ import (
 	"stolon/internal/sentinel"
 	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A judge holds what a sentinel decides against the rules of doc/protocol.md, said anew and

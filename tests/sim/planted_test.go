@@ -21,7 +21,7 @@ import (
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // A plant wraps the doors of processes such that they behave as a program with

@@ -19,7 +19,7 @@ import (
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // errDead is what a door answers to a process that has been killed.

@@ -22,7 +22,7 @@ import (
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"stolon/internal/postgresql/postgresqltest"
 	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // truth is the history as it really was, and the invariants of doc/protocol.md

@@ -24,7 +24,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
-	"stolon/internal/store/memory"
+	"stolon/internal/store/kv/memory"
 )
 
 // This file simulates doc/protocol.md K18. The passes of the Archiver, its spool and its ledger are real.

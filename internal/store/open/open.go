@@ -1,6 +1,6 @@
 // Package open chooses and opens the store that the --store-* flags name. It
 // is the only place that knows every backend; the rest of the program sees a
-// store.Backend.
+// kv.Backend.
 package open
 
 import (
@@ -12,11 +12,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/store"
-	"stolon/internal/store/connconfig"
-	"stolon/internal/store/consul"
-	"stolon/internal/store/etcd"
-	"stolon/internal/store/kubernetes"
+	"stolon/internal/store/kv"
+	"stolon/internal/store/kv/connconfig"
+	"stolon/internal/store/kv/consul"
+	"stolon/internal/store/kv/etcd"
+	"stolon/internal/store/kv/kubernetes"
 )
 
 // DefaultTimeout is the request timeout where none is given, as in 0.17.
@@ -98,11 +98,11 @@ func (c Config) Addresses() ([]string, error) {
 
 // Backend opens the store. It doesn't wait for it to answer: a store that is
 // away shows in the first request. Each error names the flag at fault.
-func Backend(c Config) (store.Backend, error) {
+func Backend(c Config) (kv.Backend, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	var b store.Backend
+	var b kv.Backend
 	var err error
 	timeout := cmp.Or(c.Timeout, DefaultTimeout)
 	tls := connconfig.TLS{CertFile: c.CertFile, KeyFile: c.KeyFile, CAFile: c.CAFile, SkipVerify: c.SkipTLSVerify}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store/connconfig"
+	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/open"
 )
 

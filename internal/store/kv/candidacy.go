@@ -1,0 +1,140 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+)
+
+// QueueCandidacy is a candidacy by etcd's concurrency recipe, which 0.17 uses. Each
+// candidate has one key, bound to the lease of its session and never written again. The
+// candidate whose key was created first leads. A key without a lease doesn't count, as
+// nothing would ever remove it.
+type QueueCandidacy struct {
+	session  *Session
+	revision int64 // revision of the key
+	elected  chan struct{}
+	stop     context.CancelFunc
+	done     chan struct{}
+}
+
+// NewQueueCandidacy returns the candidacy of a key that was created at the revision and
+// is bound to lease. stop ends the watch that Follow gets; it is called when the
+// candidacy ends.
+func NewQueueCandidacy(lease Lease, key string, created int64, stop context.CancelFunc) *QueueCandidacy {
+	return &QueueCandidacy{
+		session:  NewSession(lease, key),
+		revision: created,
+		elected:  make(chan struct{}),
+		stop:     stop,
+		done:     make(chan struct{}),
+	}
+}
+
+// A Candidate is what enters an election: its own key, with its UID as the value,
+// bound to Lease.
+type Candidate struct {
+	Key, UID string
+	Lease    Lease
+}
+
+// EnterQueue writes the candidate's key, which must not exist, and returns the candidacy
+// that follows the keys beside it in the background until ctx ends. entry bounds the
+// write only.
+func EnterQueue(ctx, entry context.Context, b Backend, background *Background, c Candidate) (Candidacy, error) {
+	created, err := b.Commit(entry, []Condition{{Key: c.Key}}, []Op{{Key: c.Key, Value: []byte(c.UID), Lease: c.Lease}})
+	if err != nil {
+		// The key may have been written. It goes with its lease; should this fail
+		// too, when the lease expires.
+		background.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = c.Lease.Revoke(ctx) })
+		return nil, fmt.Errorf("enter the election: %w", err)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	q := NewQueueCandidacy(c.Lease, c.Key, created, stop)
+	changes := b.Watch(ctx, path.Dir(c.Key)+"/")
+	if !background.Go(ctx, func(context.Context) { q.Follow(changes) }) {
+		stop()
+		return nil, errors.New("enter the election: the client of the store is closed")
+	}
+	return q, nil
+}
+
+// DeposeFromQueue revokes the leases of the candidate uid below prefix. The recipe's keys
+// end with the lease's id in hexadecimal digits; leaseOf returns the lease with that id.
+func DeposeFromQueue(ctx context.Context, b Backend, prefix, uid string, leaseOf func(id int64) Lease) error {
+	snap, err := b.List(ctx, prefix+"/")
+	if err != nil {
+		return fmt.Errorf("depose %s: %w", uid, err)
+	}
+	for _, pair := range snap.KVs {
+		id, err := strconv.ParseInt(strings.TrimPrefix(pair.Key, prefix+"/"), 16, 64)
+		if err != nil || string(pair.Value) != uid {
+			continue
+		}
+		if err := leaseOf(id).Revoke(ctx); err != nil {
+			return fmt.Errorf("depose %s: %w", uid, err)
+		}
+	}
+	return nil
+}
+
+// Follow reads the changes below the election's prefix until they end or the candidacy
+// does. It closes Elected when no older candidate is left, and marks the session as
+// lost when the candidate's own key is gone. Call it once.
+func (q *QueueCandidacy) Follow(changes <-chan Change) {
+	defer close(q.done)
+	defer q.stop()
+	var m Mirror
+	elected := false
+	for ch := range changes {
+		m.Apply(ch)
+		snap := m.Snapshot()
+		if snap.Revision < q.revision {
+			continue // from before the own key
+		}
+		mine, older := false, false
+		for _, pair := range snap.KVs {
+			mine = mine || pair.Key == q.session.key && pair.Revision == q.revision
+			older = older || pair.Leased && pair.Revision < q.revision
+		}
+		switch {
+		case !mine:
+			q.session.Lose()
+			return
+		case !older && !elected:
+			elected = true
+			close(q.elected)
+		}
+	}
+}
+
+// Elected implements Candidacy.
+func (q *QueueCandidacy) Elected() <-chan struct{} { return q.elected }
+
+// Lease implements Candidacy.
+func (q *QueueCandidacy) Lease() Lease { return q.session }
+
+// Leading implements Candidacy.
+func (q *QueueCandidacy) Leading() Condition {
+	select {
+	case <-q.elected:
+		// The key's revision never comes again and no older candidate can enter:
+		// while the key has it, its owner leads.
+		return Condition{Key: q.session.key, Revision: q.revision}
+	default:
+		return Condition{Key: q.session.key, Revision: -1} // never holds
+	}
+}
+
+// Resign implements Candidacy.
+func (q *QueueCandidacy) Resign(ctx context.Context) error {
+	q.stop()
+	<-q.done
+	if err := q.session.Revoke(ctx); err != nil {
+		return fmt.Errorf("resign: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"stolon/internal/store/kv"
+)
+
+// Campaign implements kv.Backend. The key is <prefix>/<lease id in hex>, as
+// etcd's concurrency recipe has it. That is written by hand (kv.QueueCandidacy)
+// because the recipe's session keeps its lease alive in the background, also
+// for a leader that is stuck.
+func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
+	entry, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	l, err := b.newLease(entry, ttl)
+	if err != nil {
+		return nil, fmt.Errorf("enter the election: %w", err)
+	}
+	key := fmt.Sprintf("%s/%x", prefix, int64(l.id))
+	return kv.EnterQueue(ctx, entry, b, &b.work, kv.Candidate{Key: key, UID: uid, Lease: l})
+}
+
+// Leader implements kv.Backend.
+func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
+	var resp *clientv3.GetResponse
+	_, err := b.requestWithRetries(ctx, "read the leader at "+prefix, func(ctx context.Context, c *clientv3.Client) (err error) {
+		resp, err = c.Get(ctx, prefix+"/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+		return err
+	})
+	if err != nil || len(resp.Kvs) == 0 {
+		return "", err
+	}
+	for _, pair := range resp.Kvs {
+		if pair.Lease != 0 {
+			return string(pair.Value), nil
+		}
+	}
+	return string(resp.Kvs[0].Value), nil // as in a copy of another store
+}
+
+// Depose implements kv.Backend. The recipe's keys end with their lease.
+func (b *Backend) Depose(ctx context.Context, prefix, uid string) error {
+	return kv.DeposeFromQueue(ctx, b, prefix, uid, func(id int64) kv.Lease { return &lease{b: b, id: clientv3.LeaseID(id)} })
+}

@@ -1,0 +1,330 @@
+package kubernetes
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/client-go/rest"
+
+	"stolon/internal/mono"
+	"stolon/internal/store/kv"
+)
+
+// retryPause is the least time between two attempts of a request.
+const retryPause = 100 * time.Millisecond
+
+// A client sends requests for the core resources of one namespace. client-go provides the
+// transport with its credentials; its typed clients would add 18 MB to each program.
+type client struct {
+	http      *http.Client
+	server    string // URL without a trailing slash
+	namespace string
+	timeout   time.Duration
+
+	mu sync.Mutex
+	// connected ends when a request got no answer. Watch streams end with it.
+	connected context.Context
+	interrupt context.CancelFunc
+}
+
+func newClient(config *rest.Config, namespace string, timeout time.Duration) (*client, error) {
+	config.UserAgent = "stolon"
+	// With HTTP/2 all requests would share a connection that hangs.
+	config.NextProtos = []string{"http/1.1"}
+	config.DisableCompression = true
+	server, _, err := rest.DefaultServerUrlFor(config)
+	if err != nil {
+		return nil, fmt.Errorf("address of the Kubernetes API server: %w", err)
+	}
+	transport, err := rest.TransportFor(config)
+	if err != nil {
+		return nil, fmt.Errorf("credentials for the Kubernetes API server: %w", err)
+	}
+
+	c := &client{
+		http:      &http.Client{Transport: transport},
+		server:    strings.TrimSuffix(server.String(), "/"),
+		namespace: namespace,
+		timeout:   timeout,
+	}
+	c.connected, c.interrupt = context.WithCancel(context.Background())
+	return c, nil
+}
+
+// A request is one call of the API.
+type request struct {
+	verb     string // as in a Role: get, list, watch, create or patch
+	resource string // such as "pods"; "" is the namespace itself
+	name     string
+	query    url.Values
+	body     any // an object to create, or a JSON Patch
+}
+
+func (r request) String() string { return strings.TrimSpace(r.verb + " " + r.resource + " " + r.name) }
+
+// A statusError is an answer that reports a failure, with the fields of the API's Status.
+type statusError struct {
+	Kind    string // "Status" if it is the API server that answered
+	Message string
+	Details struct {
+		Kind   string
+		Causes []json.RawMessage
+	}
+	code       int
+	retryAfter time.Duration
+}
+
+func (e *statusError) Error() string { return fmt.Sprintf("%s (HTTP status %d)", e.Message, e.code) }
+
+// hasStatus reports whether err is an answer of the API server with this HTTP status.
+func hasStatus(err error, code int) bool {
+	status, ok := errors.AsType[*statusError](err)
+	return ok && status.Kind == "Status" && status.code == code
+}
+
+// testFailed reports whether err may mean that a "test" operation of a JSON Patch failed. The
+// API server doesn't explain that, whereas it lists causes if the patched object is invalid.
+func testFailed(err error) bool {
+	status, ok := errors.AsType[*statusError](err)
+	unexplained := ok && status.code == http.StatusUnprocessableEntity && len(status.Details.Causes) == 0
+	return unexplained || hasStatus(err, http.StatusConflict)
+}
+
+// do sends a request and decodes the answer into out. Within the timeout it tries again after a
+// failure that may be transient. An attempt is hedged after half of the remaining time.
+//
+// lost reports that an attempt may have been executed although it failed (doc/protocol.md C7).
+func (c *client) do(ctx context.Context, r request, out any) (lost bool, err error) {
+	start := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+
+	var cause error
+	for ctx.Err() == nil {
+		hedged, err := c.attempt(ctx, max(time.Until(deadline)/2, c.timeout/10), r, out)
+		lost = lost || hedged
+		if err == nil {
+			return lost, nil
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			break
+		}
+		if !isTransient(err) {
+			return lost, c.explain(r, err)
+		}
+
+		lost = lost || !neverExecuted(err)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			cause = err
+		}
+		pause := retryPause
+		if status, ok := errors.AsType[*statusError](err); ok {
+			pause = max(pause, min(status.retryAfter, time.Until(deadline)/2))
+		} else {
+			c.disconnect()
+		}
+		mono.Sleep(ctx, pause)
+	}
+
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return lost, fmt.Errorf("kubernetes: %s: %w", r, context.Canceled)
+	}
+	return lost, c.timeoutError(r, time.Since(start), cause)
+}
+
+// An answer is the body of a successful response, or why there is none.
+type answer struct {
+	body []byte
+	err  error
+}
+
+func (a answer) decode(out any) error {
+	if a.err != nil {
+		return a.err
+	}
+	return json.Unmarshal(a.body, out)
+}
+
+// attempt sends a request. If there is no answer after delay, it sends the request again over a
+// new connection, and reports that as hedged: both may be executed. The first answer counts. So a
+// dead connection costs only the delay, and a slow API server still has all of the time.
+func (c *client) attempt(ctx context.Context, delay time.Duration, r request, out any) (hedged bool, _ error) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	first := make(chan answer, 1)
+	requests.Go(func() { first <- c.receive(ctx, r) })
+	select {
+	case a := <-first:
+		return false, a.decode(out)
+	case <-time.After(delay):
+	}
+
+	utilnet.CloseIdleConnectionsFor(c.http.Transport)
+	second := make(chan answer, 1)
+	requests.Go(func() { second <- c.receive(ctx, r) })
+	select {
+	case a := <-first:
+		return true, a.decode(out)
+	case a := <-second:
+		c.disconnect()
+		return true, a.decode(out)
+	}
+}
+
+// receive sends a request once, and reads the whole answer.
+func (c *client) receive(ctx context.Context, r request) answer {
+	stream, err := c.send(ctx, r)
+	if err != nil {
+		return answer{err: err}
+	}
+	defer stream.Close()
+	body, err := io.ReadAll(stream)
+	return answer{body: body, err: err}
+}
+
+// send sends a request once. It returns the body of a successful answer, or a *statusError.
+func (c *client) send(ctx context.Context, r request) (io.ReadCloser, error) {
+	method := http.MethodGet
+	contentType := "application/json"
+	switch r.verb {
+	case "create":
+		method = http.MethodPost
+	case "patch":
+		method = http.MethodPatch
+		contentType = "application/json-patch+json"
+	}
+	var body io.Reader
+	if r.body != nil {
+		body = bytes.NewReader(mustMarshal(r.body))
+	}
+	target, err := url.JoinPath(c.server, "api/v1/namespaces", c.namespace, r.resource, url.PathEscape(r.name))
+	if err != nil {
+		return nil, err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, target, body)
+	if err != nil {
+		return nil, err
+	}
+	req.URL.RawQuery = r.query.Encode()
+	req.Header.Set("Accept", "application/json")
+	req.Header.Set("Content-Type", contentType)
+
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, errors.Unwrap(err) // without the URL
+	}
+	if resp.StatusCode/100 == 2 {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	return nil, readStatus(resp)
+}
+
+func readStatus(resp *http.Response) error {
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	if err != nil {
+		return err
+	}
+	status := &statusError{code: resp.StatusCode}
+	if json.Unmarshal(text, status) != nil || status.Message == "" {
+		status.Message = fmt.Sprintf("%.200s", bytes.TrimSpace(text))
+	}
+	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil {
+		status.retryAfter = time.Duration(seconds) * time.Second
+	}
+	return status
+}
+
+// disconnect closes the idle connections and ends the watch streams. If one connection is dead,
+// the others probably are too.
+func (c *client) disconnect() {
+	utilnet.CloseIdleConnectionsFor(c.http.Transport)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.interrupt()
+	c.connected, c.interrupt = context.WithCancel(context.Background())
+}
+
+// onDisconnect calls f at the next disconnect, unless stop is called before.
+func (c *client) onDisconnect(f func()) (stop func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return context.AfterFunc(c.connected, f)
+}
+
+// isTransient reports whether another attempt may succeed.
+func isTransient(err error) bool {
+	if status, ok := errors.AsType[*statusError](err); ok {
+		return status.code >= 500 || status.code == http.StatusTooManyRequests
+	}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return !untrusted
+}
+
+// neverExecuted reports whether the failed request certainly had no effect.
+func neverExecuted(err error) bool {
+	if status, ok := errors.AsType[*statusError](err); ok {
+		// The API server also answers 429 if its etcd timed out, but then with a Status.
+		return status.code == http.StatusTooManyRequests && status.Kind == ""
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
+
+// explain adds the request and the next thing to try to a permanent error.
+func (c *client) explain(r request, err error) error {
+	advice := ""
+	status, _ := errors.AsType[*statusError](err)
+	switch {
+	case status == nil:
+		advice = "; check the certificate authority in the kubeconfig"
+	case status.Kind != "Status":
+		advice = fmt.Sprintf("; check that %s is a Kubernetes API server", c.server)
+	case status.code == http.StatusUnauthorized:
+		advice = "; check the credentials in the kubeconfig, or the token of the service account"
+	case status.code == http.StatusForbidden && strings.Contains(status.Message, " cannot "+r.verb):
+		advice = fmt.Sprintf("; a Role in namespace %q must allow %q on %q", c.namespace, r.verb, r.resource)
+	case status.code == http.StatusNotFound && status.Details.Kind == "namespaces":
+		advice = "; check --kube-namespace, or the namespace in the kubeconfig"
+	case status.code == http.StatusUnprocessableEntity && strings.Contains(status.Message, "Too long"):
+		advice = "; remove the fields and annotations that aren't stolon's, or shorten the cluster spec"
+	}
+	return fmt.Errorf("kubernetes: %s: %w%s", r, err, advice)
+}
+
+func (c *client) timeoutError(r request, after time.Duration, cause error) error {
+	reason := ""
+	if cause != nil {
+		reason = ": " + cause.Error()
+	}
+	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	return &kv.NoAnswerError{
+		Text: fmt.Sprintf("the Kubernetes API server %s does not answer within %s%s (%s)", c.server, after, reason, r),
+	}
+}
+
+// mustMarshal returns the JSON of a value whose type can always be encoded.
+func mustMarshal(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic("kubernetes: encode: " + err.Error())
+	}
+	return b
+}

@@ -1,0 +1,148 @@
+package kubernetes_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/store/kv"
+)
+
+const waitTimeout = time.Minute
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func wantErr(t *testing.T, what string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Errorf("%s: got error %v, want %v", what, got, want)
+	}
+}
+
+func wantMessage(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Errorf("got error %.500v, want one with %q", err, part)
+		}
+	}
+}
+
+func wantValue(t *testing.T, b kv.Backend, key, want string) {
+	t.Helper()
+	if pair := get(t, b, key); pair == nil || string(pair.Value) != want {
+		t.Errorf("Get(%s) = %+v, want %q", key, pair, want)
+	}
+}
+
+// must returns a function that ends the test unless err is nil, and else returns v.
+func must[T any](v T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}
+
+func get(t *testing.T, b kv.Backend, key string) *kv.Pair {
+	t.Helper()
+	return must(b.Get(t.Context(), key))(t)
+}
+
+func list(t *testing.T, b kv.Backend) []kv.Pair {
+	t.Helper()
+	return must(b.List(t.Context(), "t/"))(t).KVs
+}
+
+func put(t *testing.T, b kv.Backend, key, value string) int64 {
+	t.Helper()
+	return must(b.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}}))(t)
+}
+
+func tryPut(t *testing.T, b kv.Backend, key, value string) error {
+	_, err := b.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}})
+	return err
+}
+
+// putIf writes another key on condition that key has the revision.
+func putIf(t *testing.T, b kv.Backend, key string, revision int64) error {
+	_, err := b.Commit(t.Context(), []kv.Condition{{Key: key, Revision: revision}}, []kv.Op{{Key: "t/out"}})
+	return err
+}
+
+func putUnder(t *testing.T, b kv.Backend, l kv.Lease, key string) {
+	t.Helper()
+	must(b.Commit(t.Context(), nil, []kv.Op{{Key: key, Lease: l}}))(t)
+}
+
+func grant(t *testing.T, b kv.Backend, ttl time.Duration) kv.Lease {
+	t.Helper()
+	return must(b.Grant(t.Context(), ttl))(t)
+}
+
+func campaign(t *testing.T, b kv.Backend, uid string) kv.Candidacy {
+	t.Helper()
+	return must(b.Campaign(t.Context(), election, uid, time.Minute))(t)
+}
+
+func isElected(c kv.Candidacy) bool {
+	select {
+	case <-c.Elected():
+		return true
+	default:
+		return false
+	}
+}
+
+// A follower mirrors all keys.
+type follower struct {
+	t       *testing.T
+	changes <-chan kv.Change
+	mirror  kv.Mirror
+}
+
+// follow returns a follower that has received the initial state.
+func follow(t *testing.T, b kv.Backend) *follower {
+	t.Helper()
+	f := &follower{t: t, changes: b.Watch(t.Context(), "t/")}
+	f.awaitReset()
+	return f
+}
+
+func (f *follower) next(awaited string) kv.Change {
+	f.t.Helper()
+	select {
+	case change := <-f.changes:
+		f.mirror.Apply(change)
+		return change
+	case <-time.After(waitTimeout):
+		f.t.Fatalf("timed out waiting for %s", awaited)
+		return kv.Change{}
+	}
+}
+
+func (f *follower) awaitReset() {
+	f.t.Helper()
+	for !f.next("a Reset").Reset {
+	}
+}
+
+func (f *follower) await(key, value string) {
+	f.t.Helper()
+	for {
+		if pair, _ := f.mirror.Get(key); string(pair.Value) == value {
+			return
+		}
+		f.next(key + " = " + value)
+	}
+}

@@ -1,0 +1,155 @@
+package kubernetes
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/util/validation"
+	_ "k8s.io/client-go/plugin/pkg/client/auth/oidc" // the one auth-provider that kubectl still has
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"stolon/internal/clock"
+	"stolon/internal/store/kv"
+)
+
+// Access selects an API server, the credentials for it and a namespace. The zero value
+// selects those of $KUBECONFIG or ~/.kube/config, and else those of the pod's service account.
+type Access struct {
+	Kubeconfig string // --kubeconfig
+	Context    string // --kube-context
+	Namespace  string // --kube-namespace
+}
+
+// Config configures a Backend.
+type Config struct {
+	Access
+	// Cluster is the name of the stolon cluster. Every key begins with it and a slash.
+	Cluster string
+	// Election is the prefix of the one election; "" is the sentinels'.
+	Election string
+	// Component is "keeper", "sentinel" or "proxy" for a daemon, and Pod the name of its
+	// pod. Both are empty for other programs.
+	Component, Pod string
+	Timeout        time.Duration // of one call
+	Log            *zap.Logger   // for failures of background work; nil discards them
+}
+
+// A Backend is the store of one stolon cluster.
+type Backend struct {
+	api       *client
+	name      string // of the ConfigMap
+	root      string // prefix of all keys
+	election  string
+	component string
+	timeout   time.Duration
+	log       *zap.Logger
+
+	cache  *cache
+	ownPod *ownPod // nil unless this is a daemon
+	pods   *podLister
+	// decisions is the backend of the ConfigMap for decisionsName; nil in that backend itself.
+	decisions *Backend
+
+	work                             kv.Background
+	streaming, expiring, pollingPods sync.Once
+}
+
+var _ kv.Backend = (*Backend)(nil)
+
+// Open returns a client. It checks the configuration and reads the credentials, but sends no
+// request.
+func Open(c Config) (*Backend, error) {
+	name := "stolon-cluster-" + c.Cluster
+	problems := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(c.Cluster)...)
+	if len(problems) > 0 {
+		return nil, fmt.Errorf("--cluster-name %q can't name a ConfigMap and label pods: %s", c.Cluster, problems[0])
+	}
+	if c.Timeout <= 0 {
+		return nil, fmt.Errorf("--store-timeout must be positive, not %s", c.Timeout)
+	}
+	if c.Component != "" && c.Pod == "" {
+		return nil, errors.New("missing required env variable \"POD_NAME\"; set it from the pod's metadata.name")
+	}
+
+	config, namespace, err := c.load()
+	if err != nil {
+		return nil, err
+	}
+	api, err := newClient(config, namespace, c.Timeout)
+	if err != nil {
+		return nil, err
+	}
+
+	b := newBackend(c, api, name)
+	b.decisions = newBackend(c, api, "stolon-decisions-"+c.Cluster)
+	if c.Component != "" {
+		b.ownPod = newOwnPod(api, c.Pod, c.Component)
+	}
+	return b, nil
+}
+
+func newBackend(c Config, api *client, name string) *Backend {
+	root := c.Cluster + "/"
+	election := cmp.Or(c.Election, root+"sentinel-leader")
+	cache := newCache(strings.TrimPrefix(election, root)+"/lock", clock.Boot)
+	return &Backend{
+		api:       api,
+		name:      name,
+		root:      root,
+		election:  election,
+		component: c.Component,
+		timeout:   c.Timeout,
+		log:       cmp.Or(c.Log, zap.NewNop()),
+		cache:     cache,
+		pods:      newPodLister(api, cache, c.Cluster, c.Pod),
+	}
+}
+
+// Server returns the URL of the API server.
+func (a Access) Server() (string, error) {
+	config, _, err := a.load()
+	if err != nil {
+		return "", err
+	}
+	return config.Host, nil
+}
+
+func (a Access) load() (config *rest.Config, namespace string, err error) {
+	rules := clientcmd.NewDefaultClientConfigLoadingRules()
+	rules.ExplicitPath = a.Kubeconfig
+	rules.MigrationRules = nil // they would write to the home directory
+	overrides := &clientcmd.ConfigOverrides{CurrentContext: a.Context}
+	overrides.Context.Namespace = a.Namespace
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
+
+	config, err = loader.ClientConfig()
+	if clientcmd.IsEmptyConfig(err) {
+		return nil, "", errors.New("no Kubernetes API server is configured: name a kubeconfig file in KUBECONFIG, " +
+			"or run in a pod that mounts the token of its service account (automountServiceAccountToken)")
+	}
+	if err != nil {
+		return nil, "", fmt.Errorf("load the kubeconfig: %w", err)
+	}
+
+	namespace, _, err = loader.Namespace()
+	if err != nil {
+		return nil, "", fmt.Errorf("determine the Kubernetes namespace: %w", err)
+	}
+	if problems := validation.IsDNS1123Label(namespace); len(problems) > 0 {
+		return nil, "", fmt.Errorf("invalid Kubernetes namespace %q: %s", namespace, problems[0])
+	}
+	return config, namespace, nil
+}
+
+// Close implements kv.Backend.
+func (b *Backend) Close() error {
+	b.work.Close()
+	b.api.disconnect()
+	return nil
+}

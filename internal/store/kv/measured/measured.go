@@ -1,0 +1,141 @@
+// Package measured tells Prometheus how long a store takes to answer.
+package measured
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"stolon/internal/store/kv"
+)
+
+// backend is a store whose requests are measured, except those of candidates.
+type backend struct {
+	kv.Backend
+	seconds *prometheus.HistogramVec
+	errors  *prometheus.CounterVec
+	anew    prometheus.Counter
+}
+
+// New returns b with its requests measured by metrics that it registers with r.
+func New(b kv.Backend, r prometheus.Registerer) (kv.Backend, error) {
+	m := backend{
+		Backend: b,
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "stolon_store_request_seconds", Help: "Response time of the store, by kind of request.",
+			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5},
+		}, []string{"request"}),
+		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "stolon_store_request_errors_total", Help: "Requests to the store that failed or got no answer in time, by kind.",
+		}, []string{"request"}),
+		anew: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "stolon_store_watch_restarts_total", Help: "How often a watch of the store was interrupted and started again.",
+		}),
+	}
+	for _, request := range []string{"get", "list", "commit", "grant", "renew", "leader"} { // none is missing before its first time
+		m.errors.WithLabelValues(request)
+	}
+	for _, c := range []prometheus.Collector{m.seconds, m.errors, m.anew} {
+		if err := r.Register(c); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// measure notes a request that began at start. That another writer was faster, or that
+// the caller has given up, is no failure of the store.
+func (b backend) measure(ctx context.Context, request string, start time.Time, err error) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	if err != nil && !errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrLeaseLost) {
+		b.errors.WithLabelValues(request).Inc()
+		return
+	}
+	b.seconds.WithLabelValues(request).Observe(time.Since(start).Seconds())
+}
+
+func (b backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
+	start := time.Now()
+	pair, err := b.Backend.Get(ctx, key)
+	b.measure(ctx, "get", start, err)
+	return pair, err
+}
+
+func (b backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
+	start := time.Now()
+	all, err := b.Backend.List(ctx, prefix)
+	b.measure(ctx, "list", start, err)
+	return all, err
+}
+
+func (b backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	start := time.Now()
+	revision, err := b.Backend.Commit(ctx, conds, ops)
+	b.measure(ctx, "commit", start, err)
+	return revision, err
+}
+
+func (b backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
+	start := time.Now()
+	granted, err := b.Backend.Grant(ctx, ttl)
+	b.measure(ctx, "grant", start, err)
+	if err != nil {
+		return nil, err
+	}
+	return &lease{granted, b}, nil
+}
+
+// lease is a lease whose renewals are measured. While the store doesn't answer, keepers and
+// proxies get no further than to a renewal.
+type lease struct {
+	kv.Lease
+	b backend
+}
+
+func (l *lease) Renew(ctx context.Context) error {
+	start := time.Now()
+	err := l.Lease.Renew(ctx)
+	l.b.measure(ctx, "renew", start, err)
+	return err
+}
+
+// Unwrap returns the lease that the store granted.
+func (l *lease) Unwrap() kv.Lease { return l.Lease }
+
+func (b backend) Leader(ctx context.Context, prefix string) (string, error) {
+	start := time.Now()
+	uid, err := b.Backend.Leader(ctx, prefix)
+	b.measure(ctx, "leader", start, err)
+	return uid, err
+}
+
+// RecordEvent implements kv.EventRecorder. It does nothing if the measured store has no events.
+func (b backend) RecordEvent(reason, message string) {
+	if recorder, ok := b.Backend.(kv.EventRecorder); ok {
+		recorder.RecordEvent(reason, message)
+	}
+}
+
+// Watch counts how often the watch tells everything again after its beginning, which it does
+// after a break.
+func (b backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+	changes, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
+	go func() {
+		defer close(out)
+		for begun := false; ; begun = true {
+			ch, ok := <-changes
+			if !ok {
+				return
+			}
+			if ch.Reset && begun {
+				b.anew.Inc()
+			}
+			kv.SendMerged(out, ch)
+		}
+	}()
+	return out
+}

@@ -1,0 +1,41 @@
+package memory
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"stolon/internal/store/kv"
+)
+
+// Campaign implements kv.Backend, as etcd does.
+func (c *Client) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
+	entry, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	l, err := c.newLease(entry, ttl)
+	if err != nil {
+		return nil, fmt.Errorf("enter the election: %w", err)
+	}
+	key := fmt.Sprintf("%s/%016x", prefix, l.id)
+	return kv.EnterQueue(ctx, entry, c, &c.background, kv.Candidate{Key: key, UID: uid, Lease: l})
+}
+
+// Leader implements kv.Backend.
+func (c *Client) Leader(ctx context.Context, prefix string) (string, error) {
+	snap, err := c.List(ctx, prefix+"/")
+	if err != nil {
+		return "", fmt.Errorf("read the leader: %w", err)
+	}
+	var leader kv.Pair
+	for _, pair := range snap.KVs {
+		if leader.Key == "" || pair.Leased && !leader.Leased || pair.Leased == leader.Leased && pair.Revision < leader.Revision {
+			leader = pair
+		}
+	}
+	return string(leader.Value), nil
+}
+
+// Depose implements kv.Backend, as etcd does.
+func (c *Client) Depose(ctx context.Context, prefix, uid string) error {
+	return kv.DeposeFromQueue(ctx, c, prefix, uid, func(id int64) kv.Lease { return &clientLease{c: c, id: id} })
+}
