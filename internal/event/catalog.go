@@ -1,0 +1,121 @@
+// Package event is the catalog of everything that stolon reports to people: history entries, log
+// lines, problems, and the reasons for a keeper's steps. Each has a stable Code. Programs, including
+// stolon itself, act on codes and never on text, so any text can be reworded here.
+//
+// Start with Definition, then Event and Problem. To add an event, add a constant and a Definition to
+// the catalog_*.go file of the component that produces it, and regenerate doc/events.md with
+// "go test ./internal/event -update".
+package event
+
+import "slices"
+
+// Code identifies an event or a problem. A code never changes once it is released.
+type Code string
+
+// Class says where an event is reported.
+type Class string
+
+// The classes of events.
+const (
+	// ClassHistory is a change to the cluster. It is recorded in the history.
+	ClassHistory Class = "history"
+	// ClassLog is only logged.
+	ClassLog Class = "log"
+	// ClassProblem is a condition that needs an operator. "stolonctl status" lists it while it lasts.
+	ClassProblem Class = "problem"
+	// ClassReason explains why a keeper takes a step, waits, or refuses to continue.
+	ClassReason Class = "reason"
+)
+
+// Severity says how serious an event is. It determines the log level.
+type Severity int
+
+// The severities, in ascending order.
+const (
+	Debug Severity = iota
+	Info
+	Warning
+	Error
+)
+
+// String returns the name of the corresponding log level.
+func (s Severity) String() string {
+	return [...]string{"debug", "info", "warning", "error"}[s]
+}
+
+// Definition is an entry of the catalog.
+//
+// Text, Detail and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the subject
+// of the event, and {name} for each name in Params.
+type Definition struct {
+	Code     Code
+	Class    Class
+	Severity Severity
+	// Fences is true if the proxies disconnect all clients because of the event.
+	Fences bool
+
+	// Text says what happened. It is the log message, so only that of a reason has placeholders.
+	Text string
+	// Detail is the part of the explanation that is the same for every occurrence.
+	Detail string
+	// Params names the elements of Event.Args. Those that no template uses are logged as fields.
+	Params []string
+	// Remedy lists what an operator can do. Actions that lose data come last.
+	Remedy []Action
+	// LegacyLog has the lines that 0.17 logs for the event, if they differ from Text. They are logged
+	// instead of Text, because scripts match them (doc/compat.md).
+	LegacyLog []string
+}
+
+// adoptCommand creates a cluster from the data of a keeper, and keeps the rest of the cluster spec.
+const adoptCommand = `stolonctl init --patch '{"initMode":"existing","existingConfig":{"keeperUID":"{keeper}"}}'`
+
+// AdoptCommand returns the command that creates a cluster from the data of the keeper.
+func AdoptCommand(keeperUID string) string {
+	return Event{Keeper: keeperUID}.expand(adoptCommand)
+}
+
+var definitions = indexByCode(Catalog())
+
+// Catalog returns all definitions. The caller must not modify the slices in them.
+func Catalog() []Definition {
+	return slices.Concat(sentinelEvents, keeperEvents, proxyEvents, operatorEvents)
+}
+
+func indexByCode(all []Definition) map[Code]Definition {
+	index := make(map[Code]Definition, len(all))
+	for _, d := range all {
+		index[d.Code] = d
+	}
+	return index
+}
+
+// Definition returns the catalog entry of c. For an unknown code, which a later version may have
+// published, it returns a warning whose text is the code.
+func (c Code) Definition() Definition {
+	if d, ok := definitions[c]; ok {
+		return d
+	}
+	return Definition{Code: c, Severity: Warning, Text: string(c)}
+}
+
+// Text returns the text of c, with its placeholders unexpanded.
+func (c Code) Text() string { return c.Definition().Text }
+
+// Class returns where events with this code are reported.
+func (c Code) Class() Class { return c.Definition().Class }
+
+// Severity returns the severity of c.
+func (c Code) Severity() Severity { return c.Definition().Severity }
+
+// Fences reports whether the proxies disconnect all clients because of an event with this code.
+func (c Code) Fences() bool { return c.Definition().Fences }
+
+// LogLines returns the messages to log for c. There is at least one.
+func (c Code) LogLines() []string {
+	d := c.Definition()
+	if len(d.LegacyLog) > 0 {
+		return slices.Clone(d.LegacyLog)
+	}
+	return []string{d.Text}
+}

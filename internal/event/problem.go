@@ -1,0 +1,95 @@
+package event
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Problem is a condition that an operator should know about or fix. Processes publish problems with
+// their text and remedy, so that a reader can display a code that its own catalog lacks.
+type Problem struct {
+	Code   Code     `json:"code"`
+	Text   string   `json:"text"`
+	Remedy []Action `json:"next,omitempty"`
+}
+
+// Action is one way to resolve a problem.
+type Action struct {
+	// Do is the purpose of Command, such as "replace it now". Without a command, it is the instruction.
+	Do      string `json:"do"`
+	Command string `json:"command,omitempty"`
+}
+
+// NewProblem returns a problem whose text describes the case at hand, instead of the catalog's general
+// text. Its remedy consists of the given actions, followed by those of the catalog.
+func NewProblem(code Code, text string, remedy ...Action) Problem {
+	return Problem{Code: code, Text: text, Remedy: Event{Code: code, Remedy: remedy}.Actions()}
+}
+
+// Problems returns those of the events that are problems.
+func Problems(events []Event) []Problem {
+	var problems []Problem
+	for _, e := range events {
+		if e.Code.Class() == ClassProblem {
+			problems = append(problems, e.Problem())
+		}
+	}
+	return problems
+}
+
+// Contains reports whether one of the problems has the code.
+func Contains(problems []Problem, code Code) bool {
+	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Code == code })
+}
+
+// Equal reports whether p and other have the same code, text and remedy.
+func (p Problem) Equal(other Problem) bool {
+	return p.Code == other.Code && p.Text == other.Text && slices.Equal(p.Remedy, other.Remedy)
+}
+
+// String returns the text and the remedy in one line.
+func (p Problem) String() string { return WithRemedy(p.Text, p.Remedy) }
+
+// UnmarshalJSON also accepts a plain string, which is how problems were published before they had
+// a remedy. Such a problem has no code.
+func (p *Problem) UnmarshalJSON(data []byte) error {
+	if len(data) > 0 && data[0] == '"' {
+		*p = Problem{}
+		return json.Unmarshal(data, &p.Text)
+	}
+	type plain Problem
+	return json.Unmarshal(data, (*plain)(p))
+}
+
+// String returns the action as a sentence. It has no full stop, which would be copied with the command.
+func (a Action) String() string {
+	if a.Command != "" {
+		return "To " + a.Do + ": " + a.Command
+	}
+	if a.Do == "" {
+		return ""
+	}
+	first, size := utf8.DecodeRuneInString(a.Do)
+	return string(unicode.ToUpper(first)) + strings.TrimSuffix(a.Do[size:], ".")
+}
+
+// WithRemedy returns the text followed by a sentence for each action.
+func WithRemedy(text string, remedy []Action) string {
+	for _, a := range remedy {
+		text = appendSentence(text, a.String())
+	}
+	return text
+}
+
+func appendSentence(text, sentence string) string {
+	switch {
+	case text == "":
+		return sentence
+	case strings.HasSuffix(text, "."), strings.HasSuffix(text, "?"):
+		return text + " " + sentence
+	}
+	return text + ". " + sentence
+}
