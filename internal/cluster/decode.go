@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// Unmarshal does what json.Unmarshal does, with errors that always name the wrong
-// field.
+// Unmarshal is like json.Unmarshal, but its errors always name the invalid field.
 func Unmarshal(data []byte, v any) error {
 	err := json.Unmarshal(data, v)
 	var mistyped *json.UnmarshalTypeError // names the field itself
@@ -20,22 +19,31 @@ func Unmarshal(data []byte, v any) error {
 	case errors.As(err, &mistyped) && strings.HasPrefix(mistyped.Value, "number"):
 		switch mistyped.Type.Kind() {
 		case reflect.Uint16:
-			return fmt.Errorf("%w; it takes whole numbers from 0 to %d", err, mostConnections)
+			return fmt.Errorf("%w; it takes whole numbers from 0 to %d", err, maxSenders)
 		case reflect.Uint32:
 			return fmt.Errorf("%w; it takes whole numbers from 0 to %d", err, math.MaxUint32)
 		}
 	case mistyped == nil:
-		if field := wrongField(data, reflect.TypeOf(v).Elem(), ""); field != "" {
+		if field := invalidField(data, reflect.TypeOf(v).Elem(), ""); field != "" {
 			return fmt.Errorf("%s: %w", field, err)
 		}
 	}
 	return err
 }
 
-// wrongField returns the path of the first field that keeps the JSON from being a
-// t, such as dbs["a"].changeTime; path when that is the whole. encoding/json
-// doesn't say where a type with a decoder of its own failed.
-func wrongField(data []byte, t reflect.Type, path string) string {
+// mustMarshal encodes a value of one of this package's types, which can't fail.
+func mustMarshal(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("cluster: encode %T: %v", v, err))
+	}
+	return b
+}
+
+// invalidField returns the path of the first field that prevents decoding data into a t, such as
+// dbs["a"].changeTime, or path if data is invalid as a whole. encoding/json doesn't report where a
+// type's own UnmarshalJSON failed.
+func invalidField(data []byte, t reflect.Type, path string) string {
 	if json.Unmarshal(data, reflect.New(t).Interface()) == nil {
 		return ""
 	}
@@ -60,8 +68,8 @@ func wrongField(data []byte, t reflect.Type, path string) string {
 		default:
 			return path
 		}
-		if wrong := wrongField(parts[key], inner, name); wrong != "" {
-			return wrong
+		if invalid := invalidField(parts[key], inner, name); invalid != "" {
+			return invalid
 		}
 	}
 	return path

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -81,7 +82,7 @@ func TestEventsAreMergedOnce(t *testing.T) {
 			if more != tt.more || !tt.want(got) {
 				t.Errorf("Merge = %d entries, %t, want more: %t", len(got), more, tt.more)
 			}
-			if !Equal(tt.h, before) {
+			if !reflect.DeepEqual(tt.h, before) {
 				t.Error("it has changed the history")
 			}
 			if again, more := got.Merge(tt.events); more {

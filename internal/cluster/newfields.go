@@ -2,62 +2,55 @@ package cluster
 
 import (
 	"encoding/json"
-	"reflect"
-	"strings"
 )
 
 // ExtNewFields is the name below ext/ of the NewFields.
 const ExtNewFields = "spec"
 
-// lastOldField is the last field of a Spec that 0.17 knows.
-const lastOldField = "automaticPgRestart"
-
-// NewFields are the fields that a cluster's Spec has set and 0.17 doesn't know.
-// 0.17 leaves them out of the cluster data when it writes that, so they are kept
-// below ext/ too. A program that changes the Spec writes both at once: what only the
-// cluster data lacks was left out by a program of 0.17.
+// NewFields is a backup of the extensions that a cluster's Spec sets. 0.17 drops them when it writes
+// the cluster data. A program of this version writes the Spec and this record in one transaction, so
+// a field that only the record has was dropped by 0.17.
 type NewFields struct {
 	ClusterUID string                     `json:"clusterUID"`
-	Fields     map[string]json.RawMessage `json:"fields"` // by their name in the Spec
+	Fields     map[string]json.RawMessage `json:"fields"` // by JSON name
 }
 
-// NewFields returns those of the cluster's Spec.
+// NewFields returns the record for the cluster's current Spec.
 func (c *Cluster) NewFields() NewFields {
-	out := NewFields{ClusterUID: c.UID, Fields: map[string]json.RawMessage{}}
-	v := reflect.ValueOf(c.Spec).Elem()
-	known := true
-	for i := range v.NumField() {
-		name, _, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ",")
-		if !known && !v.Field(i).IsZero() {
-			b, err := json.Marshal(v.Field(i).Interface())
-			if err != nil {
-				panic("cluster: encode " + name + ": " + err.Error())
-			}
-			out.Fields[name] = b
+	return NewFields{ClusterUID: c.UID, Fields: c.Spec.extensions()}
+}
+
+// extensions returns the fields that are set and that 0.17 doesn't know, by JSON name.
+func (s *Spec) extensions() map[string]json.RawMessage {
+	out := map[string]json.RawMessage{}
+	for row, value := range fields(s) {
+		if row.extension && isSet(value) {
+			out[row.path] = mustMarshal(value.Interface())
 		}
-		known = known && name != lastOldField
 	}
 	return out
 }
 
-// RestoreNewFields sets the fields that kept has and the Spec lacks, unless the
-// Spec would not be valid with them, and returns their names. kept may be nil.
-func (c *Cluster) RestoreNewFields(kept *NewFields) []string {
-	if kept == nil || kept.ClusterUID != c.UID {
+// RestoreNewFields sets the fields that backup has and the Spec lacks, and returns their names. It
+// skips fields that would make the Spec invalid, and those of later versions. backup may be nil.
+func (c *Cluster) RestoreNewFields(backup *NewFields) []string {
+	if backup == nil || backup.ClusterUID != c.UID {
 		return nil
 	}
-	has := c.NewFields().Fields
+
+	present := c.Spec.extensions()
 	var restored []string
-	for _, name := range SortedKeys(kept.Fields) {
-		if _, ok := has[name]; ok {
+	for _, name := range SortedKeys(backup.Fields) {
+		if present[name] != nil {
 			continue
 		}
+
 		next := *c.Spec
-		field, err := json.Marshal(map[string]json.RawMessage{name: kept.Fields[name]})
-		if err != nil || json.Unmarshal(field, &next) != nil || next.ValidateStored() != nil {
+		field, err := json.Marshal(map[string]json.RawMessage{name: backup.Fields[name]})
+		if err != nil || json.Unmarshal(field, &next) != nil {
 			continue
 		}
-		if _, known := (&Cluster{Spec: &next}).NewFields().Fields[name]; known { // else it is a later version's
+		if next.ValidateStored() == nil && next.extensions()[name] != nil {
 			*c.Spec = next
 			restored = append(restored, name)
 		}

@@ -1,8 +1,8 @@
 package cluster
 
-// Spec is what users wish of a cluster, with unset fields left unset: defaults
-// are applied at each reading by Settings and never stored, so that a later
-// version may choose others. Order and names of the fields are the stored form.
+// Spec is the cluster specification as the user wrote it; specTable describes its fields. Unset
+// fields stay unset: Settings applies the defaults on each read, so a later version can change them.
+// The order and the JSON names of the fields are part of the stored format.
 type Spec struct {
 	SleepInterval                    *Duration         `json:"sleepInterval,omitempty"`
 	RequestTimeout                   *Duration         `json:"requestTimeout,omitempty"`
@@ -35,7 +35,7 @@ type Spec struct {
 	PGHBA                            []string          `json:"pgHBA"` // nil: the two default lines; empty: none
 	AutomaticPgRestart               *bool             `json:"automaticPgRestart"`
 
-	// Unknown to 0.17, which drops them at its next write.
+	// Extensions: 0.17 drops these fields when it writes the cluster data. See NewFields.
 
 	SyncLogicalSlots     *bool     `json:"syncLogicalSlots,omitempty"`
 	FastFailover         *bool     `json:"fastFailover,omitempty"`
@@ -45,35 +45,83 @@ type Spec struct {
 	MinFreeDiskSpace     *uint16   `json:"minFreeDiskSpace,omitempty"`
 }
 
-// SUReplAccessMode is the shape of the pg_hba lines for the superuser and the
+// Settings is a Spec with its defaults applied. It has the same fields in the same order; those
+// that have a default are not pointers. It shares maps and nested objects with its Spec.
+type Settings struct {
+	SleepInterval                    Duration
+	RequestTimeout                   Duration
+	ConvergenceTimeout               Duration // 0: no limit
+	InitTimeout                      Duration // 0: no limit
+	SyncTimeout                      Duration // 0: no limit
+	DBWaitReadyTimeout               Duration
+	FailInterval                     Duration
+	DeadKeeperRemovalInterval        Duration
+	ProxyCheckInterval               Duration
+	ProxyTimeout                     Duration
+	MaxStandbys                      uint16
+	MaxStandbysPerSender             uint16
+	MaxStandbyLag                    uint32 // bytes
+	SynchronousReplication           bool
+	MinSynchronousStandbys           uint16
+	MaxSynchronousStandbys           uint16
+	AdditionalWalSenders             uint16
+	AdditionalMasterReplicationSlots []string
+	UsePgrewind                      bool
+	InitMode                         *InitMode
+	MergePgParameters                bool
+	Role                             Role
+	NewConfig                        *NewConfig
+	PITRConfig                       *PITRConfig
+	ExistingConfig                   *ExistingConfig
+	StandbyConfig                    *StandbyConfig
+	DefaultSUReplAccessMode          SUReplAccessMode
+	PGParameters                     map[string]string // names in lower case
+	PGHBA                            []string
+	AutomaticPgRestart               bool
+	SyncLogicalSlots                 bool
+	FastFailover                     bool
+	SwitchoverOnDegraded             bool
+	FailbackWindow                   string   // "": never; see ParseWindow
+	MaxFsyncLatency                  Duration // 0: no limit
+	MinFreeDiskSpace                 uint16   // percent
+}
+
+// Synchronous reports whether synchronous replication is in effect. A standby cluster ignores
+// synchronousReplication.
+func (s Settings) Synchronous() bool {
+	return s.SynchronousReplication && s.Role == RoleMaster
+}
+
+// SUReplAccessMode selects the addresses from which pg_hba.conf admits the superuser and the
 // replication user.
 type SUReplAccessMode string
 
+// Access modes: from any address, or only from those of the cluster's keepers.
 const (
 	AccessAll    SUReplAccessMode = "all"
 	AccessStrict SUReplAccessMode = "strict"
 )
 
-// NewConfig is what initdb gets.
+// NewConfig holds the options of initdb.
 type NewConfig struct {
 	Locale        string `json:"locale,omitempty"`
 	Encoding      string `json:"encoding,omitempty"`
 	DataChecksums bool   `json:"dataChecksums,omitempty"`
 }
 
-// PITRConfig is how a cluster is restored from a backup.
+// PITRConfig describes how a cluster is restored from a backup.
 type PITRConfig struct {
 	DataRestoreCommand      string                   `json:"dataRestoreCommand,omitempty"`
 	ArchiveRecoverySettings *ArchiveRecoverySettings `json:"archiveRecoverySettings,omitempty"`
 	RecoveryTargetSettings  *RecoveryTargetSettings  `json:"recoveryTargetSettings,omitempty"`
 }
 
-// ArchiveRecoverySettings is where recovery finds archived WAL.
+// ArchiveRecoverySettings specifies where recovery finds archived WAL.
 type ArchiveRecoverySettings struct {
 	RestoreCommand string `json:"restoreCommand,omitempty"`
 }
 
-// RecoveryTargetSettings is where recovery ends.
+// RecoveryTargetSettings specifies the recovery target.
 type RecoveryTargetSettings struct {
 	RecoveryTarget         string `json:"recoveryTarget,omitempty"`
 	RecoveryTargetLsn      string `json:"recoveryTargetLsn,omitempty"`
@@ -83,18 +131,18 @@ type RecoveryTargetSettings struct {
 	RecoveryTargetTimeline string `json:"recoveryTargetTimeline,omitempty"`
 }
 
-// ExistingConfig names the keeper whose data a cluster is made from.
+// ExistingConfig names the keeper whose data directory the cluster adopts.
 type ExistingConfig struct {
 	KeeperUID string `json:"keeperUID,omitempty"`
 }
 
-// StandbyConfig is what a standby cluster follows.
+// StandbyConfig specifies the upstream of a standby cluster.
 type StandbyConfig struct {
 	StandbySettings         *StandbySettings         `json:"standbySettings,omitempty"`
 	ArchiveRecoverySettings *ArchiveRecoverySettings `json:"archiveRecoverySettings,omitempty"`
 }
 
-// StandbySettings is how a standby streams.
+// StandbySettings configures streaming replication from an external primary.
 type StandbySettings struct {
 	PrimaryConninfo       string `json:"primaryConninfo,omitempty"`
 	PrimarySlotName       string `json:"primarySlotName,omitempty"`

@@ -3,154 +3,34 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
-	"time"
+	"slices"
 )
 
-var slotName = regexp.MustCompile(`^[a-z0-9_]+$`)
+// FieldError reports an invalid field of the cluster data. Field is its path in the stored JSON.
+type FieldError struct{ Field, Why string }
 
-// reservedSlotPrefix starts the names of the slots that stolon makes itself.
-const reservedSlotPrefix = "stolon_"
+func (e *FieldError) Error() string { return e.Field + ": " + e.Why }
 
-// mostFree is how many percent of a disk can be asked to be free.
-const mostFree = 90
-
-// Validate reports the first thing that is wrong with a spec that is to be
-// stored, defaults applied.
-func (s *Spec) Validate() error { return s.validateChange(nil) }
-
-// validateChange is Validate for a spec that replaces before. Values that 0.17 takes
-// and that can't work are refused only where before has others: a change of one
-// field must not fail for another one that was stored long ago.
-func (s *Spec) validateChange(before *Spec) error {
-	if err := s.ValidateStored(); err != nil {
-		return err
-	}
-	set := s.filled()
-	var old *Settings
-	if before != nil {
-		filled := before.filled()
-		old = &filled
-	}
-	if err := set.validateSlots(old); err != nil {
-		return err
-	}
-	return set.validateRanges(old)
+func fieldErrorf(field, format string, args ...any) error {
+	return &FieldError{Field: field, Why: fmt.Sprintf(format, args...)}
 }
 
-// ValidateStored reports the first thing that is wrong with a spec that may be
-// stored already. Rules, their order and their words are those of 0.17, which
-// every one of its components applies at every read: never store what fails here.
-func (s *Spec) ValidateStored() error {
-	set := s.filled()
-	for _, l := range limits {
-		switch d := l.of(&set); {
-		case d.Duration < 0 && l.orZero:
-			return fmt.Errorf("%s must be positive, or 0 for no limit", l.name)
-		case d.Duration < 0:
-			return fmt.Errorf("%s must be positive", l.name)
-		}
-	}
-	switch {
-	case set.ProxyCheckInterval.Duration >= set.ProxyTimeout.Duration:
-		return errors.New("proxyCheckInterval should be less than proxyTimeout")
-	case set.MaxStandbys < 1:
-		return errors.New("maxStandbys must be at least 1")
-	case set.MaxStandbysPerSender < 1:
-		return errors.New("maxStandbysPerSender must be at least 1")
-	case set.MaxSynchronousStandbys < 1:
-		return errors.New("maxSynchronousStandbys must be at least 1")
-	case set.MaxSynchronousStandbys < set.MinSynchronousStandbys:
-		return errors.New("maxSynchronousStandbys must be greater or equal to minSynchronousStandbys")
-	case set.InitMode == nil:
-		return errors.New("initMode undefined")
-	}
-	for _, name := range set.AdditionalMasterReplicationSlots {
-		if !slotName.MatchString(name) {
-			return fmt.Errorf("wrong replication slot name: %q", name)
-		}
-		if strings.HasPrefix(name, reservedSlotPrefix) {
-			return fmt.Errorf("replication slot name is reserved: %q", name)
-		}
-	}
-	if set.SyncLogicalSlots && set.PGParameters["wal_level"] != "logical" {
-		return errors.New(`syncLogicalSlots needs "wal_level": "logical" in pgParameters`)
-	}
-	if w := set.FailbackWindow; w != "" {
-		if _, err := ParseWindow(w); err != nil {
-			return fmt.Errorf("failbackWindow: %w", err)
-		}
-	}
-	if _, free := set.DiskLimits(); free > mostFree {
-		return fmt.Errorf("minFreeDiskSpace is in percent and at most %d, not %d", mostFree, free)
-	}
-	for _, line := range set.PGHBA {
-		if strings.Contains(line, "\n") {
-			return errors.New("pgHBA entries cannot contain newline characters")
-		}
-	}
-	if err := set.validateInitMode(); err != nil {
-		return err
-	}
-	if m := set.DefaultSUReplAccessMode; m != AccessAll && m != AccessStrict {
-		return fmt.Errorf("unknown defaultSUReplAccessMode: %q", m)
-	}
-	switch set.Role {
-	case RoleMaster:
-	case RoleStandby:
-		if set.StandbyConfig == nil {
-			return errors.New(`standbyConfig undefined. Required when cluster role is "standby"`)
-		}
-	default:
-		return fmt.Errorf("unknown role: %q", set.Role)
-	}
-	return nil
+// FormatError reports cluster data of a format version that this program doesn't know.
+type FormatError struct{ Version uint64 }
+
+func (e *FormatError) Error() string {
+	return fmt.Sprintf("unsupported cluster data format version %d", e.Version)
 }
 
-func (set Settings) validateInitMode() error {
-	switch *set.InitMode {
-	case InitNew:
-		if set.Role == RoleStandby {
-			return errors.New(`invalid cluster role standby when initMode is "new"`)
-		}
-	case InitExisting:
-		if set.ExistingConfig == nil {
-			return errors.New(`existingConfig undefined. Required when initMode is "existing"`)
-		}
-		if set.ExistingConfig.KeeperUID == "" {
-			return errors.New("existingConfig.keeperUID undefined")
-		}
-	case InitPITR:
-		switch {
-		case set.PITRConfig == nil:
-			return errors.New(`pitrConfig undefined. Required when initMode is "pitr"`)
-		case set.PITRConfig.DataRestoreCommand == "":
-			return errors.New("pitrConfig.DataRestoreCommand undefined")
-		case set.PITRConfig.RecoveryTargetSettings != nil && set.Role == RoleStandby:
-			return errors.New("cannot define pitrConfig.RecoveryTargetSettings when required cluster role is standby")
-		}
-	default:
-		return fmt.Errorf("unknown initMode: %q", *set.InitMode)
+// Repair returns the remedy for cluster data that failed validation with err.
+func Repair(err error) string {
+	if f, ok := errors.AsType[*FormatError](err); ok && f.Version > FormatVersion {
+		return "a newer version of stolon has written it: upgrade this program, which changes nothing until then"
 	}
-	return nil
+	return `all processes keep their current state; write valid cluster data with "stolonctl clusterdata write --yes"`
 }
 
-// ValidateUpdate reports why a running cluster's spec may not change from old to
-// next. Both must be valid.
-func ValidateUpdate(old, next *Spec) error {
-	o, n := old.Settings(), next.Settings()
-	if o.InitMode != nil && n.InitMode != nil && *o.InitMode != *n.InitMode {
-		return errors.New("cannot change cluster init mode")
-	}
-	if o.Role == RoleMaster && n.Role == RoleStandby {
-		return errors.New("cannot update a cluster from master role to standby role")
-	}
-	return nil
-}
-
-// Validate reports why the cluster data can't be worked with. Every reader calls
-// it at every read.
+// Validate returns the first error in the cluster data. Every reader calls it on every read.
 func (c *ClusterData) Validate() error {
 	switch {
 	case c == nil:
@@ -176,22 +56,105 @@ func (c *ClusterData) Validate() error {
 			return fmt.Errorf("clusterdata validation failed: db %q has no spec", uid)
 		}
 	}
-	if err := c.checkReferences(); err != nil {
+	if err := c.validateReferences(); err != nil {
 		return fmt.Errorf("clusterdata validation failed: %w", err)
 	}
 	return nil
 }
 
-// UpdateSpec replaces the spec of usable cluster data (Check), if the next one
-// is valid and allowed.
-func (c *ClusterData) UpdateSpec(next *Spec, now time.Time) error {
-	if err := next.validateChange(c.Cluster.Spec); err != nil {
-		return fmt.Errorf("invalid cluster spec: %w", err)
+// validateReferences returns the first dangling or inconsistent reference. Every write by stolon keeps
+// the references valid, so an invalid one comes from a manual edit or a damaged store. Acting on it
+// could promote a standby or stop a master.
+//
+// The lists of followers and synchronous standbys, and a standby's upstream, may name a DB that
+// doesn't exist: removekeeper leaves them until the leading sentinel's next decision.
+func (c *ClusterData) validateReferences() error {
+	if c.Proxy == nil {
+		return fieldErrorf("proxy", "is missing")
 	}
-	if err := ValidateUpdate(c.Cluster.Spec, next); err != nil {
+	for _, uid := range SortedKeys(c.Keepers) {
+		if inner := c.Keepers[uid].UID; inner != uid {
+			return fieldErrorf(fmt.Sprintf("keepers[%q].uid", uid), "is %q, not the key", inner)
+		}
+		if !ValidUID(uid) {
+			return fieldErrorf(fmt.Sprintf("keepers[%q]", uid), "is not a valid uid")
+		}
+	}
+	dbOfKeeper := map[string]string{}
+	for _, uid := range SortedKeys(c.DBs) {
+		if err := c.validateDB(uid); err != nil {
+			return err
+		}
+		keeper := c.DBs[uid].Spec.KeeperUID
+		if other := dbOfKeeper[keeper]; other != "" {
+			return fieldErrorf(fmt.Sprintf("dbs[%q].spec.keeperUID", uid), "is %q, which db %q has already", keeper, other)
+		}
+		dbOfKeeper[keeper] = uid
+	}
+	if err := c.validateMaster(); err != nil {
 		return err
 	}
-	c.Cluster.Spec = next
-	c.Cluster.ChangeTime = now
+	if routed := c.Proxy.Spec.MasterDBUID; routed != "" && routed != c.Cluster.Status.Master {
+		return fieldErrorf("proxy.spec.masterDbUid", "is %q, not the master %q", routed, c.Cluster.Status.Master)
+	}
+	return nil
+}
+
+// validateMaster validates the elected master against the phase.
+func (c *ClusterData) validateMaster() error {
+	const field = "cluster.status.master"
+	status := c.Cluster.Status
+	master := c.DBs[status.Master]
+	switch {
+	case status.Phase != Initializing && status.Phase != Normal:
+		return fieldErrorf("cluster.status.phase", "is %q, neither %q nor %q", status.Phase, Initializing, Normal)
+	case status.Master == "" && status.Phase == Normal:
+		return fieldErrorf(field, "is empty, but the cluster has been initialised")
+	case status.Master == "" && len(c.DBs) > 0:
+		return fieldErrorf(field, "is empty, but there are dbs")
+	case status.Master == "":
+		return nil
+	case master == nil:
+		return fieldErrorf(field, "is %q, which is none of the dbs", status.Master)
+	case status.Phase == Initializing && (len(c.DBs) > 1 || master.Spec.InitMode == InitNone):
+		// Initialising it again would replace its data.
+		return fieldErrorf("cluster.status.phase", "is %q, but the master has been initialised", status.Phase)
+	case master.Spec.Role == RoleStandby && master.Spec.FollowConfig.Type != FollowExternal:
+		return fieldErrorf(field, "is %q, which is a standby of this cluster", status.Master)
+	}
+	return nil
+}
+
+// validateDB validates one DB.
+func (c *ClusterData) validateDB(uid string) error {
+	db, path := c.DBs[uid], fmt.Sprintf("dbs[%q]", uid)
+	follow := db.Spec.FollowConfig
+	initModes := []InitMode{"", InitNone, InitNew, InitExisting, InitPITR, InitResync}
+
+	switch {
+	case db.UID != uid:
+		return fieldErrorf(path+".uid", "is %q, not the key", db.UID)
+	case !ValidUID(uid):
+		return fieldErrorf(path, "is not a valid uid")
+	case c.Keepers[db.Spec.KeeperUID] == nil:
+		return fieldErrorf(path+".spec.keeperUID", "is %q, which is none of the keepers", db.Spec.KeeperUID)
+	case !slices.Contains(initModes, db.Spec.InitMode):
+		return fieldErrorf(path+".spec.initMode", "is %q, which is not an init mode", db.Spec.InitMode)
+	case db.Spec.Role == RoleMaster && follow != nil:
+		return fieldErrorf(path+".spec.role", "is %q, but the db follows another", db.Spec.Role)
+	case db.Spec.Role == RoleMaster:
+		return nil
+	case db.Spec.Role != RoleStandby:
+		return fieldErrorf(path+".spec.role", "is %q, neither %q nor %q", db.Spec.Role, RoleMaster, RoleStandby)
+	case follow == nil:
+		return fieldErrorf(path+".spec.followConfig", "is missing, but the db is a standby")
+	case follow.Type == FollowExternal:
+		return nil
+	case follow.Type != FollowInternal:
+		return fieldErrorf(path+".spec.followConfig.type", "is %q, neither %q nor %q",
+			follow.Type, FollowInternal, FollowExternal)
+	case follow.DBUID == "" || follow.DBUID == uid:
+		return fieldErrorf(path+".spec.followConfig.dbuid", "is %q, which the db can't follow", follow.DBUID)
+	}
 	return nil
 }

@@ -420,7 +420,7 @@ func TestStatusTellsOfSettingsThatCanNotWork(t *testing.T) {
 	cd := b.data()
 	cd.Cluster.Spec.SleepInterval = &cluster.Duration{}
 	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
-	if out := b.ok("", "status"); !strings.Contains(out, "cluster spec: sleepInterval must be between 100ms and 24h, not 0s; the default holds: 5s") {
+	if out := b.ok("", "status"); !strings.Contains(out, "cluster spec: sleepInterval must be between 100ms and 24h, not 0s; using the default, 5s") {
 		t.Errorf("status printed\n%s", out)
 	}
 	b.fails("Cannot update cluster spec: invalid cluster spec: sleepInterval must be between 100ms and 24h, not 1ns", "", "update", "--patch", `{"sleepInterval":"1ns"}`)

@@ -28,7 +28,7 @@ func (c *ctl) edit() *cobra.Command {
 				return err
 			}
 			before := cd.Cluster.Spec
-			text, err := before.Editable()
+			text, err := before.MarshalEditable()
 			if err != nil {
 				return err
 			}

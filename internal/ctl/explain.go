@@ -20,7 +20,7 @@ func (c *ctl) explain(field string) error {
 			if f.Default != "" {
 				head += "; default " + f.Default
 			}
-			out = append(out, head+"\n"+report.Paragraph(f.Meaning+" "+string(f.Effect), c.style(), "  "))
+			out = append(out, head+"\n"+report.Paragraph(f.Description+" "+f.Effect, c.style(), "  "))
 		} else if strings.Contains(path, name) {
 			like = append(like, f.Path)
 		}

@@ -148,7 +148,7 @@ func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
 	b.add("doctor.txt", scrub.Text(doctor.Text(c.ClusterName, doctor.Examine(facts), plain)), nil)
 	members, err := json.MarshalIndent(facts.Store, "", "  ")
 	b.add("store-members.json", string(scrub.JSON(members))+"\n", err)
-	spec, err := json.Marshal(facts.Data.Cluster.Spec.Settings())
+	spec, err := facts.Data.Cluster.Spec.MarshalSettings()
 	b.add("spec-with-defaults.json", string(scrub.JSON(spec))+"\n", err)
 	return b, nil
 }

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"encoding/json"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -23,9 +22,9 @@ func (c *ctl) spec() *cobra.Command {
 			}
 			var out []byte
 			if defaults {
-				out, err = json.MarshalIndent(cd.Cluster.Spec.Settings(), "", "\t")
+				out, err = cd.Cluster.Spec.MarshalSettings()
 			} else {
-				out, err = cd.Cluster.Spec.SetOnly()
+				out, err = cd.Cluster.Spec.MarshalSet()
 			}
 			if err != nil {
 				return err

@@ -17,7 +17,8 @@ const (
 // diskProblems returns a problem for each degraded disk.
 func diskProblems(in In) []Problem {
 	var out []Problem
-	fsync, free := in.Data.Cluster.Spec.Settings().DiskLimits()
+	set := in.Data.Cluster.Spec.Settings()
+	fsync, free := set.MaxFsyncLatency.Duration, set.MinFreeDiskSpace
 	for _, uid := range cluster.SortedKeys(in.Keepers) {
 		for _, d := range in.Keepers[uid].DegradedDisks {
 			p := Problem{Next: []Step{{"see the kernel's messages about it on its machine", "dmesg"}}}

@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -82,7 +83,7 @@ func wrongGeneration(w *write) string {
 		if was == nil {
 			continue
 		}
-		same := cluster.Equal(db.Spec, was.Spec) || bytes.Equal(store.Encode(db.Spec), store.Encode(was.Spec))
+		same := reflect.DeepEqual(db.Spec, was.Spec) || bytes.Equal(store.Encode(db.Spec), store.Encode(was.Spec))
 		if !same && db.Generation <= was.Generation {
 			return fmt.Sprintf("db %s is told to be something else under the generation %d of before", uid, db.Generation)
 		}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"time"
 
@@ -137,7 +138,7 @@ func worthPublishing(a, b cluster.KeeperInfo, positions bool) bool {
 		return i
 	}
 	a, b = strip(a), strip(b)
-	return !cluster.Equal(a, b) && !bytes.Equal(store.Encode(a), store.Encode(b))
+	return !reflect.DeepEqual(a, b) && !bytes.Equal(store.Encode(a), store.Encode(b))
 }
 
 // Publish writes the info if the cluster data is still the one that this

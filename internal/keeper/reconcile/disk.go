@@ -34,7 +34,7 @@ func (d Disk) Next(found cluster.DiskState) Disk {
 
 // JudgeVolume returns what one measure says of a disk that took the write.
 func JudgeVolume(v cluster.Volume, set cluster.Settings) cluster.DiskState {
-	fsync, free := set.DiskLimits()
+	fsync, free := set.MaxFsyncLatency.Duration, set.MinFreeDiskSpace
 	switch {
 	case v.Free < v.Total/100*uint64(free):
 		return cluster.DiskFull

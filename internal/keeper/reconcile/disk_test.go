@@ -34,7 +34,7 @@ func TestADiskIsDegradedWhenItStaysBad(t *testing.T) {
 
 func TestJudgeVolume(t *testing.T) {
 	limits := func(fsync time.Duration, free uint16) cluster.Settings {
-		return cluster.Settings{MaxFsyncLatency: &cluster.Duration{Duration: fsync}, MinFreeDiskSpace: &free}
+		return cluster.Settings{MaxFsyncLatency: cluster.Duration{Duration: fsync}, MinFreeDiskSpace: free}
 	}
 	const tb = 1 << 40
 	tests := []struct {
@@ -43,13 +43,13 @@ func TestJudgeVolume(t *testing.T) {
 		set  cluster.Settings
 		want cluster.DiskState
 	}{
-		{"well", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: time.Second}, cluster.Settings{}, ""},
-		{"slow", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: 1001 * time.Millisecond}, cluster.Settings{}, cluster.DiskSlow},
+		{"well", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: time.Second}, new(cluster.Spec).Settings(), ""},
+		{"slow", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: 1001 * time.Millisecond}, new(cluster.Spec).Settings(), cluster.DiskSlow},
 		{"slow without a limit", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: time.Minute}, limits(0, 5), ""},
-		{"nearly full", cluster.Volume{Free: 4 * tb, Total: 100 * tb, Fsync: time.Minute}, cluster.Settings{}, cluster.DiskFull},
-		{"as full as it may be", cluster.Volume{Free: 5 * tb, Total: 100 * tb}, cluster.Settings{}, ""},
+		{"nearly full", cluster.Volume{Free: 4 * tb, Total: 100 * tb, Fsync: time.Minute}, new(cluster.Spec).Settings(), cluster.DiskFull},
+		{"as full as it may be", cluster.Volume{Free: 5 * tb, Total: 100 * tb}, new(cluster.Spec).Settings(), ""},
 		{"full without a limit", cluster.Volume{Total: tb}, limits(0, 0), ""},
-		{"a file system that doesn't tell its size", cluster.Volume{}, cluster.Settings{}, ""},
+		{"a file system that doesn't tell its size", cluster.Volume{}, new(cluster.Spec).Settings(), ""},
 	}
 	for _, tt := range tests {
 		if got := JudgeVolume(tt.v, tt.set); got != tt.want {

@@ -147,7 +147,7 @@ func (p *pass) confirmMasterDeath(master *cluster.DB) bool {
 	k, q := p.keeperOf(master), p.mem.deathProbe
 	s := p.mem.keepers[k.UID]
 	route := p.cd.Proxy.Spec.MasterDBUID
-	if !p.settings.ConfirmDeaths() || route != master.UID && route != "" || !s.info.Features.Has(cluster.Ping) ||
+	if !p.settings.FastFailover || route != master.UID && route != "" || !s.info.Features.Has(cluster.Ping) ||
 		!s.proven || s.info.Stopping || s.info.Downtime != "" && !p.isDownForSwitchover(master) || p.report(master) == nil {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
+	"reflect"
 	"time"
 
 	"stolon/internal/cluster"
@@ -163,7 +164,7 @@ func equalJSON[T any](a, b *T) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	if cluster.Equal(a, b) {
+	if reflect.DeepEqual(a, b) {
 		return true // the usual case, and much cheaper to check
 	}
 	x, err := json.Marshal(a)

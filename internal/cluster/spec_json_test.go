@@ -120,14 +120,14 @@ func TestPrintedSpecsAreThoseOf017(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			short, full := file(t, name+".spec.json"), file(t, name+".spec-defaults.json")
 			spec := parse(t, string(short))
-			got, err := spec.SetOnly()
+			got, err := spec.MarshalSet()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if string(got)+"\n" != string(short) {
 				t.Errorf("SetOnly = %s\nwant %s", got, short)
 			}
-			got, err = json.MarshalIndent(spec.Settings(), "", "\t")
+			got, err = spec.MarshalSettings()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -139,11 +139,11 @@ func TestPrintedSpecsAreThoseOf017(t *testing.T) {
 }
 
 func TestUnsetFieldsAreNotPrinted(t *testing.T) {
-	got, err := parse(t, `{"pgHBA":[],"pgParameters":{},"additionalMasterReplicationSlots":null,"newConfig":{},"automaticPgRestart":false}`).SetOnly()
+	got, err := parse(t, `{"pgHBA":[],"pgParameters":{},"additionalMasterReplicationSlots":null,"newConfig":{},"automaticPgRestart":false}`).MarshalSet()
 	if want := "{\n\t\"newConfig\": {},\n\t\"automaticPgRestart\": false\n}"; err != nil || string(got) != want {
 		t.Errorf("SetOnly = %s, %v, want %s", got, err, want)
 	}
-	got, err = (&cluster.Spec{}).SetOnly()
+	got, err = (&cluster.Spec{}).MarshalSet()
 	if err != nil || string(got) != "{}" {
 		t.Errorf("SetOnly of an empty spec = %s, %v", got, err)
 	}
@@ -175,7 +175,7 @@ func FuzzParseSpec(f *testing.F) {
 			return
 		}
 		_ = s.Validate()
-		if _, err := s.SetOnly(); err != nil {
+		if _, err := s.MarshalSet(); err != nil {
 			t.Errorf("SetOnly: %v", err)
 		}
 		once, err := json.Marshal(s)

@@ -1,0 +1,366 @@
+package cluster
+
+import (
+	"math"
+	"time"
+)
+
+// DefaultMaxStandbyLag is the default of maxStandbyLag, in bytes. It is 0.17's value (whose
+// documentation says 1 MiB), because sentinels of both versions must agree on it.
+const DefaultMaxStandbyLag = 1024 * 1204
+
+// The ranges exclude only values that can't work, so that a spec that worked with 0.17 still does:
+// a sleepInterval of 1ns overloads the store, and a failInterval of 292 years overflows the clock.
+const (
+	minInterval = 100 * time.Millisecond
+	day         = 24 * time.Hour
+	year        = 365 * day
+
+	// maxSenders limits the numbers of standbys and WAL senders. PostgreSQL reserves shared memory
+	// for each.
+	maxSenders = 10000
+)
+
+// specTable describes every field of a Spec, in the order of that struct, each object followed by
+// its members. Defaults, range checks, "stolonctl spec --explain", the JSON schema and the table
+// in doc/cluster_spec.md derive from it.
+//
+// To add a field, declare it in Spec and in Settings, and add a row with extension set.
+var specTable = []specRow{
+	{
+		path:         "sleepInterval",
+		defaultValue: Duration{5 * time.Second},
+		bounds:       durationRange{min: minInterval, max: day},
+		description:  "How often keepers and sentinels report, and the leading sentinel checks the cluster.",
+	},
+	{
+		path:         "requestTimeout",
+		defaultValue: Duration{10 * time.Second},
+		bounds:       durationRange{min: minInterval, max: day},
+		description:  "How long a single SQL request of a keeper may take.",
+	},
+	{
+		path:         "convergenceTimeout",
+		defaultValue: Duration{30 * time.Second},
+		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
+		description:  "How long a DB may take to apply a change before it counts as failed. 0 means no limit.",
+	},
+	{
+		path:         "initTimeout",
+		defaultValue: Duration{5 * time.Minute},
+		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
+		description:  "How long the creation of the first master may take. 0 means no limit.",
+	},
+	{
+		path:         "syncTimeout",
+		defaultValue: Duration{},
+		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
+		description: "How long a standby's first base backup, or the recovery of a restored backup, may take. 0 " +
+			"means no limit.",
+	},
+	{
+		path:         "dbWaitReadyTimeout",
+		defaultValue: Duration{time.Minute},
+		bounds:       durationRange{min: minInterval, max: year},
+		description:  "How long PostgreSQL may take to accept connections after its start.",
+	},
+	{
+		path:         "failInterval",
+		defaultValue: Duration{20 * time.Second},
+		bounds:       durationRange{min: minInterval, max: year},
+		description: "How long a keeper may be silent before it counts as failed, and a master is replaced. The " +
+			"minimum is twice sleepInterval plus the sentinels' --store-timeout; it also applies if the " +
+			"value is lower.",
+	},
+	{
+		path:         "deadKeeperRemovalInterval",
+		defaultValue: Duration{48 * time.Hour},
+		bounds:       durationRange{min: minInterval, max: 100 * year},
+		description:  "After how long a failed keeper without a DB is removed from the cluster.",
+	},
+	{
+		path:         "proxyCheckInterval",
+		defaultValue: Duration{5 * time.Second},
+		bounds:       durationRange{min: minInterval, max: day},
+		description:  "How often proxies check the store.",
+	},
+	{
+		path:         "proxyTimeout",
+		defaultValue: Duration{15 * time.Second},
+		bounds:       durationRange{min: minInterval, max: day},
+		description: "A proxy that has not reached the store for this long disconnects all its clients. A failover " +
+			"may wait this long for a silent proxy.",
+	},
+	{
+		path:         "maxStandbys",
+		defaultValue: uint16(20),
+		bounds:       integerRange{min: 1, max: maxSenders},
+		effect:       effectRestart,
+		description: "How many replication slots the master may have, for standbys and " +
+			"additionalMasterReplicationSlots. It determines max_replication_slots and max_wal_senders.",
+	},
+	{
+		path:         "maxStandbysPerSender",
+		defaultValue: uint16(3),
+		bounds:       integerRange{min: 1, max: maxSenders},
+		description:  "How many standbys the master may have. Further keepers have no data.",
+	},
+	{
+		path:         "maxStandbyLag",
+		defaultValue: uint32(DefaultMaxStandbyLag),
+		bounds:       integerRange{max: math.MaxUint32},
+		description:  "How many bytes a standby may lag and still be elected, without synchronous replication.",
+	},
+	{
+		path:         "synchronousReplication",
+		defaultValue: false,
+		page:         "syncrepl.md",
+		description:  "Whether commits wait for a standby, so that no failover loses an acknowledged commit.",
+	},
+	{
+		path:         "minSynchronousStandbys",
+		defaultValue: uint16(1),
+		bounds:       integerRange{max: maxSenders},
+		description: "The smallest number of standbys for which commits wait. With 0, writes continue without a " +
+			"standby, and commits are lost if the master is then lost.",
+	},
+	{
+		path:         "maxSynchronousStandbys",
+		defaultValue: uint16(1),
+		bounds:       integerRange{min: 1, max: math.MaxUint16},
+		description:  "The largest number of standbys for which commits wait.",
+	},
+	{
+		path:         "additionalWalSenders",
+		defaultValue: uint16(5),
+		bounds:       integerRange{max: maxSenders},
+		effect:       effectRestart,
+		description: "How many replication connections are reserved for other purposes than standbys, such as " +
+			"backups.",
+	},
+	{
+		path: "additionalMasterReplicationSlots",
+		description: "Physical replication slots on every master, for clients outside the cluster. Their names get " +
+			"the prefix stolon_.",
+	},
+	{
+		path:         "usePgrewind",
+		defaultValue: false,
+		effect:       effectRestart,
+		page:         "pg_rewind.md",
+		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
+			"by a base backup. This turns wal_log_hints on.",
+	},
+	{
+		path:   "initMode",
+		enum:   []string{string(InitNew), string(InitExisting), string(InitPITR)},
+		effect: effectImmutable,
+		page:   "initialization.md",
+		description: "How the first master is created: new for an empty database, existing for the data of a " +
+			"keeper, pitr for a backup.",
+	},
+	{
+		path:         "mergePgParameters",
+		defaultValue: true,
+		effect:       effectInitOnly,
+		description: "Whether the parameters in the first master's existing configuration are added to " +
+			"pgParameters.",
+	},
+	{
+		path:         "role",
+		defaultValue: RoleMaster,
+		enum:         []string{string(RoleMaster), string(RoleStandby)},
+		page:         "standbycluster.md",
+		description: "Whether the cluster has its own primary (master) or follows an external one (standby). A " +
+			"standby cluster can be promoted, but not the other way round.",
+	},
+	{
+		path:        "newConfig",
+		effect:      effectInitOnly,
+		description: "Options for initdb, for initMode new.",
+	},
+	{
+		path:        "newConfig.locale",
+		effect:      effectInitOnly,
+		description: "The locale of the databases.",
+	},
+	{
+		path:        "newConfig.encoding",
+		effect:      effectInitOnly,
+		description: "The encoding of the databases.",
+	},
+	{
+		path:   "newConfig.dataChecksums",
+		effect: effectInitOnly,
+		description: "Whether data pages have checksums, so that corruption is noticed. From PostgreSQL 18 on they " +
+			"always have.",
+	},
+	{
+		path:        "pitrConfig",
+		effect:      effectInitOnly,
+		page:        "pitr.md",
+		description: "How a backup is restored, for initMode pitr.",
+	},
+	{
+		path:        "pitrConfig.dataRestoreCommand",
+		effect:      effectInitOnly,
+		description: "The shell command that restores the data directory. %d stands for its path.",
+	},
+	{
+		path:        "pitrConfig.archiveRecoverySettings",
+		effect:      effectInitOnly,
+		description: "Where recovery finds archived WAL.",
+	},
+	{
+		path:        "pitrConfig.archiveRecoverySettings.restoreCommand",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's restore_command.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings",
+		effect:      effectInitOnly,
+		description: "Where recovery ends. By default it ends at the end of the archive.",
+	},
+	{
+		path:   "pitrConfig.recoveryTargetSettings.recoveryTarget",
+		effect: effectInitOnly,
+		description: "PostgreSQL's recovery_target: with immediate, recovery ends as soon as the data is " +
+			"consistent.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings.recoveryTargetLsn",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's recovery_target_lsn.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings.recoveryTargetName",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's recovery_target_name.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings.recoveryTargetTime",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's recovery_target_time.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings.recoveryTargetXid",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's recovery_target_xid.",
+	},
+	{
+		path:        "pitrConfig.recoveryTargetSettings.recoveryTargetTimeline",
+		effect:      effectInitOnly,
+		description: "PostgreSQL's recovery_target_timeline.",
+	},
+	{
+		path:        "existingConfig",
+		effect:      effectInitOnly,
+		description: "Which existing data the cluster uses, for initMode existing.",
+	},
+	{
+		path:        "existingConfig.keeperUID",
+		effect:      effectInitOnly,
+		description: "The keeper that has the data.",
+	},
+	{
+		path:        "standbyConfig",
+		description: "What a standby cluster follows, for role standby.",
+	},
+	{
+		path:        "standbyConfig.standbySettings",
+		description: "The streaming connection. Without it, the cluster uses only the archive.",
+	},
+	{
+		path:        "standbyConfig.standbySettings.primaryConninfo",
+		description: "PostgreSQL's primary_conninfo: the connection to the external primary.",
+	},
+	{
+		path:        "standbyConfig.standbySettings.primarySlotName",
+		description: "The replication slot on the external primary.",
+	},
+	{
+		path:        "standbyConfig.standbySettings.recoveryMinApplyDelay",
+		description: "PostgreSQL's recovery_min_apply_delay: by how much the cluster delays the replay on purpose.",
+	},
+	{
+		path:        "standbyConfig.archiveRecoverySettings",
+		description: "Where the standby cluster finds archived WAL.",
+	},
+	{
+		path:        "standbyConfig.archiveRecoverySettings.restoreCommand",
+		description: "PostgreSQL's restore_command.",
+	},
+	{
+		path:         "defaultSUReplAccessMode",
+		defaultValue: AccessAll,
+		enum:         []string{string(AccessAll), string(AccessStrict)},
+		description: "From which addresses pg_hba.conf accepts stolon's own roles: from all, or only from those of " +
+			"the cluster (strict).",
+	},
+	{
+		path:   "pgParameters",
+		effect: effectPerParameter,
+		page:   "postgres_parameters.md",
+		description: "PostgreSQL's parameters, the same for all instances. Values are strings. In a patch, null " +
+			"removes a parameter.",
+	},
+	{
+		path: "pgHBA",
+		page: "custom_pg_hba_entries.md",
+		description: "The lines of pg_hba.conf after those of stolon's own roles; if unset, every user can log in " +
+			"with a password.",
+	},
+	{
+		path:         "automaticPgRestart",
+		defaultValue: false,
+		description: "Whether keepers restart PostgreSQL when a changed parameter requires it: one after the " +
+			"other, the standbys first.",
+	},
+	{
+		path:         "syncLogicalSlots",
+		defaultValue: false,
+		extension:    true,
+		description: "Whether logical replication slots that were created with failover enabled survive a change " +
+			"of master. This requires PostgreSQL 17 or later, and wal_level logical.",
+	},
+	{
+		path:         "fastFailover",
+		defaultValue: true,
+		extension:    true,
+		page:         "failover.md",
+		description:  "Whether a master whose crash is confirmed is replaced before failInterval expires.",
+	},
+	{
+		path:         "switchoverOnDegraded",
+		defaultValue: false,
+		extension:    true,
+		page:         "disks.md",
+		description: "Whether the master automatically moves to another keeper when its disk is degraded. While " +
+			"the disk accepts writes, this happens at most once a day.",
+	},
+	{
+		path:         "failbackWindow",
+		defaultValue: "",
+		extension:    true,
+		page:         "switchover.md",
+		description: "The time of day, in UTC, when the master automatically returns to the keeper with the " +
+			"highest --priority, such as 02:00-04:00. By default it never returns.",
+	},
+	{
+		path:         "maxFsyncLatency",
+		defaultValue: Duration{time.Second},
+		bounds:       durationRange{min: time.Millisecond, max: day, zeroDisables: true},
+		extension:    true,
+		page:         "disks.md",
+		description: "A keeper's disk that takes longer than this to sync a block, several times in a row, counts " +
+			"as slow. 0 means no limit.",
+	},
+	{
+		path:         "minFreeDiskSpace",
+		defaultValue: uint16(5),
+		bounds:       integerRange{max: 90},
+		extension:    true,
+		page:         "disks.md",
+		description:  "The percentage of a keeper's disk that must be free. With less, the disk counts as full.",
+	},
+}
