@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -55,16 +55,16 @@ func (l *login) defaultUser() error {
 	return nil
 }
 
-func (l *login) keeper() roles.Login {
-	return roles.Login{User: l.user, Password: l.password, Method: roles.AuthMethod(l.method), Cert: l.cert, Key: l.key}
+func (l *login) keeper() credentials.Login {
+	return credentials.Login{User: l.user, Password: l.password, Method: credentials.AuthMethod(l.method), Cert: l.cert, Key: l.key}
 }
 
-func (l *login) trust() bool { return l.method == string(roles.Trust) }
+func (l *login) trust() bool { return l.method == string(credentials.Trust) }
 
-func (l *login) certified() bool { return l.method == string(roles.Cert) }
+func (l *login) certified() bool { return l.method == string(credentials.Cert) }
 
 func (l *login) knownMethod() bool {
-	return l.trust() || l.certified() || l.method == string(roles.MD5) || l.method == string(roles.ScramSHA256)
+	return l.trust() || l.certified() || l.method == string(credentials.MD5) || l.method == string(credentials.ScramSHA256)
 }
 
 func (l *login) checkTrust(log *zap.Logger) error {

@@ -147,7 +147,7 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 		return fmt.Errorf("cannot create keeper: %w", err)
 	}
 	defer instance.Close()
-	if err := instance.EndRestore(ctx); err != nil {
+	if err := instance.TerminateRestore(ctx); err != nil {
 		return err
 	}
 	if err := instance.CheckSockets(); err != nil {
@@ -166,7 +166,8 @@ func (o *options) runDaemon(ctx context.Context, d flagutil.Daemon) error {
 			CanBeMaster: o.canBeMaster, CanBeSynchronousReplica: o.canBeSync, Zone: o.zone, Priority: o.priority, ResyncWithoutAside: o.noAside, SwitchoverOnStop: o.switchFirst, LogCompat: o.logCompat,
 			Program: daemon.Program(o.MetricsAddress), Checkup: instance.Checkup, Disks: instance.MeasureDisks,
 			WAL:   instance.WALFiles(),
-			Store: p.Store, Instance: instance, Files: state.NewFiles(o.dataDir), Clock: clock.Boot,
+			Store: p.Store, Postmaster: instance, Client: instance, DataDirectory: instance,
+			Files: state.NewFiles(o.dataDir), Clock: clock.Boot,
 			NewUID: daemon.NewUID, BootUUID: boot, Lifeline: o.lifeline.ServeFromFirst(ctx, &o.Common, first, boot, log), Log: p.Log, Metrics: p.Metrics, Health: p.Health, StoreTimeout: o.StoreTimeout,
 		})
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 
 	"stolon/internal/flagutil/flagtest"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/log"
 )
 
@@ -373,7 +373,7 @@ func TestTheSuperuserIsTheSystemsUserUnlessNamed(t *testing.T) {
 }
 
 func TestMethodsAreThoseOfTheKeeper(t *testing.T) {
-	for _, m := range []roles.AuthMethod{roles.Trust, roles.MD5, roles.ScramSHA256} {
+	for _, m := range []credentials.AuthMethod{credentials.Trust, credentials.MD5, credentials.ScramSHA256} {
 		if l := (&login{method: string(m)}); !l.knownMethod() || l.keeper().Method != m {
 			t.Errorf("method %s is not known", m)
 		}

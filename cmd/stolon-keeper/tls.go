@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -46,7 +46,7 @@ func (l *login) checkCert(t tls) error {
 	switch {
 	case (l.cert == "") != (l.key == ""):
 		return fmt.Errorf("%s and %s belong together", cert, key)
-	case l.method == string(roles.Cert) && l.cert == "":
+	case l.method == string(credentials.Cert) && l.cert == "":
 		return fmt.Errorf("--pg-%s-auth-method cert needs %s and %s", l.kind, cert, key)
 	case l.cert == "":
 		return nil

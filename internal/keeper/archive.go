@@ -20,7 +20,7 @@ func newArchiver(p *parts) *archive.Archiver {
 		Changed:      p.news,
 		State: func() archive.State {
 			s := p.snapshot()
-			state := archive.State{Data: s.Data, Revision: s.Revision, Local: s.local, Running: s.Report.Look.Running}
+			state := archive.State{Data: s.Data, Revision: s.Revision, Local: s.local, Running: s.Report.DataDir.Running}
 			if state.Running && s.Report.DBUID == s.local.DB.UID {
 				state.Sample = s.Report.Sample
 			}
@@ -53,7 +53,7 @@ func (c *converger) holdArchive(ctx context.Context) error {
 	if c.applied.archiveHeld || applied == nil || applied.Parameters["archive_command"] == "" {
 		return nil
 	}
-	err := c.opts.Instance.Reload(ctx, reconcile.WithoutArchiveCommand(applied.Config))
+	err := c.opts.Postmaster.Reload(ctx, reconcile.WithoutArchiveCommand(applied.Config))
 	c.applied.archiveHeld = err == nil
 	return err
 }

@@ -37,10 +37,11 @@ func (c *converger) catchUp(ctx context.Context, in reconcile.Input, step reconc
 		})
 	}
 	standby := catchup.Standby{
-		Instance: c.opts.Instance,
-		Address:  net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port),
-		Clock:    c.opts.Clock,
-		Log:      c.log,
+		Client:     c.opts.Client,
+		Postmaster: c.opts.Postmaster,
+		Address:    net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port),
+		Clock:      c.opts.Clock,
+		Log:        c.log,
 	}
 	for _, f := range standby.CatchUp(ctx, in.Seen.Position, peers) {
 		c.noteEvent(cluster.FetchedWAL, fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To))

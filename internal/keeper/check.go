@@ -25,7 +25,7 @@ func (k *Keeper) checkLoop(ctx context.Context) {
 
 func (k *Keeper) checkParameters(ctx context.Context, req cluster.ParametersRequest) cluster.ParametersAnswer {
 	a := cluster.ParametersAnswer{ID: req.ID, Refused: map[string]string{}}
-	refused, err := k.opts.Instance.Refused(ctx, req.PGParameters)
+	refused, err := k.opts.Postmaster.ValidateParameters(ctx, req.PGParameters)
 	if err != nil {
 		a.Failed = err.Error()
 		return a
@@ -34,10 +34,10 @@ func (k *Keeper) checkParameters(ctx context.Context, req cluster.ParametersRequ
 	for name, r := range refused {
 		a.Refused[name] = r.Reason + "; " + s.insteadOf(name)
 	}
-	if !s.Report.Look.Running {
+	if !s.Report.DataDir.Running {
 		return a
 	}
-	fixed, err := k.opts.Instance.Fixed(ctx)
+	fixed, err := k.opts.Client.RestartOnlyParameters(ctx)
 	if err != nil {
 		a.Failed = err.Error()
 	}

@@ -47,7 +47,7 @@ func (k *Keeper) checkupLoop(ctx context.Context) {
 			c.DataSize = size
 			timer.Reset(checkupEvery)
 		}
-		c.Time, c.Volumes = cluster.Published(time.Now()), k.disks.Last()
+		c.Time, c.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
 		k.updateShared(func(s *shared) { s.checkup = &c })
 	}
 }

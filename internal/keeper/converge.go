@@ -12,9 +12,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/mono"
@@ -46,7 +46,7 @@ const (
 type converger struct {
 	*parts
 	applied appliedState
-	maker   *provision.Maker
+	maker   *provision.Provisioner
 }
 
 // newConverger returns a converger that knows nothing of the instance but the local state.
@@ -54,7 +54,8 @@ func newConverger(p *parts, l state.State) *converger {
 	c := &converger{parts: p}
 	c.applied.usersKeptOut = l.UserAccess.ClosedFor != "" && l.UserAccess.ClosedFor == l.DB.UID
 	c.maker = provision.New(provision.Options{
-		Transitions: p.Transitions, Cluster: p.reader, Saved: p.saved, Observer: p.observer, Passwords: p.passwords, Timelines: p.timelines, Instance: p.opts.Instance, Runner: c,
+		Transitions: p.Transitions, Cluster: p.reader, Saved: p.saved, Monitor: p.observer, Credentials: p.passwords, Timelines: p.timelines,
+		Postmaster: p.opts.Postmaster, Client: p.opts.Client, DataDirectory: p.opts.DataDirectory, Runner: c,
 		DataDir: p.opts.DataDir, BootUUID: p.opts.BootUUID, WithoutAside: p.opts.ResyncWithoutAside,
 	})
 	return c
@@ -98,8 +99,8 @@ func (c *converger) loop(ctx context.Context) {
 	for pause := time.Duration(0); ; {
 		// Ends at once when the instance dies under us.
 		var exited <-chan struct{}
-		if c.snapshot().Report.Look.Running {
-			if exited = c.opts.Instance.Exited(); exited == nil {
+		if c.snapshot().Report.DataDir.Running {
+			if exited = c.opts.Postmaster.Exited(); exited == nil {
 				exited = gone // between the look and now
 			}
 		}
@@ -119,7 +120,7 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 	took := false
 	defer func() {
 		if took {
-			c.observer.LookSoon() // how often it looks depends on what is expected now
+			c.observer.RequestRefresh() // how often it looks depends on what is expected now
 		}
 	}()
 	for range maxSteps {
@@ -272,21 +273,21 @@ func (c *converger) nextPause() time.Duration {
 
 // observe looks at the instance and returns what a step is decided from.
 func (c *converger) observe(ctx context.Context) (reconcile.Input, error) {
-	r, err := c.observer.Look(ctx)
+	r, err := c.observer.Refresh(ctx)
 	if err != nil {
 		return reconcile.Input{}, err
 	}
-	c.noteIfDown(r.Look)
-	if !r.Look.Running && c.applied.config != nil {
+	c.noteIfDown(r.DataDir)
+	if !r.DataDir.Running && c.applied.config != nil {
 		c.noteGone()
 	}
-	if r.Look.Damaged != "" && !r.Look.Running && !c.snapshot().lacksItsData() {
-		return reconcile.Input{}, errors.New(r.Look.Damaged)
+	if r.DataDir.Damaged != "" && !r.DataDir.Running && !c.snapshot().lacksItsData() {
+		return reconcile.Input{}, errors.New(r.DataDir.Damaged)
 	}
 	seen := reconcile.Observed{
-		Initialized: r.Look.Initialized, Damaged: r.Look.Damaged != "", SystemID: r.Look.SystemID, Running: r.Look.Running, StandbySignal: r.Look.StandbySignal,
-		Checkpoint: r.Look.Checkpoint, Timeline: r.Look.CheckpointTimeline, Lingers: c.isEnding(r.Look.Lingering),
-		Address: r.Look.Address, Port: r.Look.Port,
+		Initialized: r.DataDir.Initialized, Damaged: r.DataDir.Damaged != "", SystemID: r.DataDir.SystemID, Running: r.DataDir.Running, StandbySignal: r.DataDir.StandbySignal,
+		Checkpoint: r.DataDir.Checkpoint, Timeline: r.DataDir.CheckpointTimeline, Lingers: c.isEnding(r.DataDir.ZombiePID),
+		Address: r.DataDir.Address, Port: r.DataDir.Port,
 	}
 	if s := r.Sample; s != nil {
 		seen.Answers, seen.Primary, seen.Position, seen.Timeline = true, s.Primary, s.Position, s.TimelineID
@@ -335,7 +336,7 @@ func (c *converger) limits(ctx context.Context) map[string]int {
 	defer cancel()
 	out := map[string]int{}
 	for _, name := range cluster.SortedKeys(reconcile.Limits) {
-		text, err := c.opts.Instance.Show(sctx, name)
+		text, err := c.opts.Client.Show(sctx, name)
 		if n, convErr := strconv.Atoi(text); err == nil && convErr == nil {
 			out[name] = n
 		}
@@ -348,7 +349,7 @@ func (c *converger) limits(ctx context.Context) map[string]int {
 func (c *converger) needed(ctx context.Context) map[string]int {
 	sctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
-	out, err := c.opts.Instance.Needed(sctx)
+	out, err := c.opts.DataDirectory.StandbyMinimums(sctx)
 	if err != nil {
 		c.log.Debug("cannot tell what a restart needs", zap.Error(err))
 		return nil
@@ -364,7 +365,7 @@ func (c *converger) slots(ctx context.Context) []reconcile.Slot {
 	}
 	sctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
-	slots, err := c.opts.Instance.Slots(sctx)
+	slots, err := c.opts.Client.Slots(sctx)
 	if err != nil {
 		c.log.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
@@ -389,7 +390,7 @@ func (c *converger) withPresent(in reconcile.Input) reconcile.Input {
 		Applied: c.applied.config, UsersKeptOut: c.applied.usersKeptOut, DataBehindReport: c.applied.dataBehindReport,
 		Promoted: s.local.Promotion.DB, NotedTimeline: c.applied.notedTimeline, Followed: s.local.Followed.DB, RanAsStandby: s.local.Followed.Standby,
 		Restarted:    c.applied.restarted,
-		MajorVersion: s.Report.Look.MajorVersion, Scram: s.Report.Look.Scram, Refused: s.refused, Accepted: s.local.Accepted, HBA: s.local.HBA,
+		MajorVersion: s.Report.DataDir.MajorVersion, Scram: s.Report.DataDir.Scram, Refused: s.refused, Accepted: s.local.Accepted, HBA: s.local.HBA,
 		Setup: c.setup(),
 	}
 	if p := s.local.Promotion; p.DB == s.local.DB.UID {
@@ -398,13 +399,13 @@ func (c *converger) withPresent(in reconcile.Input) reconcile.Input {
 	in.Own.Origin, in.Own.OriginNew = s.local.Origin.ClusterUID, s.local.Origin.New
 	in.Own.InitNotBegun = s.local.Rejoin.DB != "" && s.local.Rejoin.DB == s.local.DB.UID
 	if r := s.local.Rejoin; s.local.DB.Initializing { // else it is of a copy that was recorded, and just not forgotten
-		in.Own.WentBack, in.Own.CopyAsked, in.Own.Copied = r.WentBack, r.Asked, r.Copy != "" && r.Copy == s.Report.Look.CopyNote
+		in.Own.WentBack, in.Own.CopyAsked, in.Own.Copied = r.WentBack, r.Asked, r.Copy != "" && r.Copy == s.Report.DataDir.BackupID
 	}
 	in.Own.HasMasterSlots = s.local.HasMasterSlots()
 	in.Own.MayHoldLostWAL = s.local.Rejoin.NoWAL
 	in.Own.NoWALForLong = c.applied.walShortage.over && c.applied.walShortage.db == s.local.DB.UID
 	if db := s.DB(); db != nil {
-		in.Own.StreamingFailed = c.maker.DidNotStream(db.UID)
+		in.Own.StreamingFailed = c.maker.FailedToStream(db.UID)
 	}
 	in.Own.End = c.dataEnd(s)
 	return in
@@ -412,7 +413,7 @@ func (c *converger) withPresent(in reconcile.Input) reconcile.Input {
 
 // setup returns what the keeper was started with, as far as the instance goes.
 func (c *converger) setup() reconcile.Setup {
-	login := func(l roles.Login) conf.HBALogin {
+	login := func(l credentials.Login) conf.HBALogin {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
 	return reconcile.Setup{
@@ -424,7 +425,7 @@ func (c *converger) setup() reconcile.Setup {
 
 // dataEnd returns what is known of where the data here ends.
 func (c *converger) dataEnd(s shared) reconcile.End {
-	if e := s.Report.End; e.Exact {
+	if e := s.Report.WALEnd; e.Exact {
 		return reconcile.End{State: reconcile.EndFound, Timeline: e.Timeline, Position: e.Position, History: e.History}
 	}
 	db, a := s.DB(), c.applied
@@ -432,7 +433,7 @@ func (c *converger) dataEnd(s shared) reconcile.End {
 		return reconcile.End{}
 	}
 	runsAlone := a.config != nil && a.config.Recovery != nil && a.config.Recovery.PrimaryConninfo == ""
-	if c.maker.EndUnknown(db.UID) || runsAlone && c.opts.Clock()-a.started > provision.EndLimit {
+	if c.maker.WALEndUnknown(db.UID) || runsAlone && c.opts.Clock()-a.started > provision.FindWALEndTimeout {
 		return reconcile.End{State: reconcile.EndNotFound}
 	}
 	return reconcile.End{}
@@ -441,11 +442,11 @@ func (c *converger) dataEnd(s shared) reconcile.End {
 // noteUnreadable records that the data can't be read, so that it can't be started
 // either.
 func (c *converger) noteUnreadable() {
-	if c.opts.Instance.Exited() != nil {
+	if c.opts.Postmaster.Exited() != nil {
 		return // it runs
 	}
 	// It is known not to run, so its end is no reason to look again at once.
-	c.observer.NoteUnreadable()
+	c.observer.RecordUnreadable()
 	c.updateShared(func(s *shared) {
 		s.failedStarts++
 		s.forgetFailedStarts()

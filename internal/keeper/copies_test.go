@@ -68,11 +68,11 @@ func TestTheProgressOfACopyIsMeasured(t *testing.T) {
 		b.start()
 		defer b.stop()
 		settle(time.Second)
-		b.keeper.converger.NoteCopy(&cluster.BaseBackupProgress{Done: 3, Total: 8})
+		b.keeper.converger.SetTransferProgress(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := b.gauge("copy_done_bytes"), b.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("during a copy the metrics are %g of %g, want 3 of 8", done, total)
 		}
-		b.keeper.converger.NoteCopy(nil)
+		b.keeper.converger.SetTransferProgress(nil)
 		if total := b.gauge("copy_total_bytes"); total != 0 {
 			t.Errorf("after the copy the metrics tell of %g bytes", total)
 		}

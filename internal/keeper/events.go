@@ -31,21 +31,21 @@ type outage struct {
 }
 
 // outageBefore returns the outage that a new keeper process finds.
-func outageBefore(l postgresql.Look) outage {
+func outageBefore(l postgresql.DataDirStatus) outage {
 	if l.State == postgresql.ShutDown || l.State == postgresql.ShutDownInRecovery {
-		return outage{cluster.PostgresStarted, "it had been shut down normally", l.Recorded, true}
+		return outage{cluster.PostgresStarted, "it had been shut down normally", l.StateTime, true}
 	}
 	return outage{what: cluster.PostgresStarted, why: "it had not been shut down normally"}
 }
 
 // unexpectedOutage returns the outage of an instance that the keeper has not stopped.
-func unexpectedOutage(l postgresql.Look, now time.Time) outage {
+func unexpectedOutage(l postgresql.DataDirStatus, now time.Time) outage {
 	o := outage{what: cluster.PostgresStartedAgain, why: "it had ended unexpectedly", since: now}
 	switch {
 	case l.State == postgresql.ShutDown, l.State == postgresql.ShutDownInRecovery:
 		o.why = "it had been shut down, but not by the keeper"
-	case l.Ended != "":
-		o.why += " (" + l.Ended + ")"
+	case l.ExitStatus != "":
+		o.why += " (" + l.ExitStatus + ")"
 	}
 	return o
 }
@@ -75,7 +75,7 @@ func (c *converger) noteOutage(o outage) {
 }
 
 // noteIfDown records an outage that the keeper hasn't caused, at each look.
-func (c *converger) noteIfDown(l postgresql.Look) {
+func (c *converger) noteIfDown(l postgresql.DataDirStatus) {
 	first, ran := !c.applied.looked, c.applied.ran
 	c.applied.looked, c.applied.ran = true, l.Running
 	switch db := c.snapshot().local.DB; {
@@ -95,16 +95,16 @@ func (c *converger) noteServing(primary bool) {
 	}
 }
 
-// NoteResync counts an attempt to make the data here a standby's, and tells of one that succeeded.
-func (c *converger) NoteResync(a provision.Attempt) {
-	c.metrics.resyncs.WithLabelValues(string(a.Way), map[bool]string{true: "done", false: "failed"}[a.Done]).Inc()
-	if !a.Done {
+// RecordResync counts an attempt to make the data here a standby's, and tells of one that succeeded.
+func (c *converger) RecordResync(a provision.Attempt) {
+	c.metrics.resyncs.WithLabelValues(string(a.Way), map[bool]string{true: "done", false: "failed"}[a.Succeeded]).Inc()
+	if !a.Succeeded {
 		return
 	}
 	if a.Way != reconcile.Copy { // the instance runs already, which is the end of an outage
 		c.noteServing(false)
 	}
-	took := a.Took.Round(10 * time.Millisecond)
+	took := a.Duration.Round(10 * time.Millisecond)
 	switch a.Way {
 	case reconcile.Follow:
 		c.noteEvent(cluster.StandbyKeptData, "it follows "+a.From)

@@ -40,7 +40,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 			}
 		}
 
-		b.pg.set(func() { b.pg.look.Ended = "signal: killed" })
+		b.pg.set(func() { b.pg.look.ExitStatus = "signal: killed" })
 		b.pg.kill()
 		last("killed", "PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for 0s")
 

@@ -23,7 +23,7 @@ import (
 type fake struct {
 	mu     sync.Mutex
 	calls  []string // of what changes something
-	look   postgresql.Look
+	look   postgresql.DataDirStatus
 	sample postgresql.Sample
 	config conf.Config
 	exited chan struct{}
@@ -50,7 +50,7 @@ type fake struct {
 	outOfPlace string
 	// setAsides counts them.
 	setAsides int
-	existing  postgresql.Existing
+	existing  postgresql.ExistingConfig
 	pending   map[string]string
 	// attempts counts the base backups, those that fail too.
 	attempts int
@@ -108,7 +108,7 @@ func (f *fake) down() {
 
 func (f *fake) Version(context.Context) (int, int, error) { return 15, 3, nil }
 
-func (f *fake) Look(context.Context) (postgresql.Look, error) {
+func (f *fake) Inspect(context.Context) (postgresql.DataDirStatus, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.look, f.fails["look"]
@@ -123,7 +123,7 @@ func (f *fake) Exited() <-chan struct{} {
 	return f.exited
 }
 
-func (f *fake) Reaches(_ context.Context, position wal.LSN) (bool, error) {
+func (f *fake) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
 	f.mu.Lock()
 	reading := f.reading
 	f.mu.Unlock()
@@ -135,20 +135,20 @@ func (f *fake) Reaches(_ context.Context, position wal.LSN) (bool, error) {
 	return f.sample.Position >= position, nil
 }
 
-func (f *fake) HandOver(context.Context, string) (wal.LSN, error) {
+func (f *fake) StopForSwitchover(context.Context, string) (wal.LSN, error) {
 	return f.sample.Position, f.do("hand over", func() { f.look.State = postgresql.ShutDown; f.down() })
 }
 
-func (f *fake) InitDB(context.Context, postgresql.InitDB) error {
+func (f *fake) InitDB(context.Context, postgresql.InitDBOptions) error {
 	return f.do("initdb", func() {
-		f.look = postgresql.Look{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown}
+		f.look = postgresql.DataDirStatus{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown}
 		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
 
 func (f *fake) Restore(context.Context, string, func(string)) error {
 	return f.do("restore", func() {
-		f.look = postgresql.Look{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction}
+		f.look = postgresql.DataDirStatus{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction}
 		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
@@ -164,24 +164,24 @@ func (f *fake) blocked(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (f *fake) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.Notes, _ func(string)) error {
+func (f *fake) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, _ func(string)) error {
 	if err := f.blocked(ctx); err != nil {
 		return err
 	}
 	f.set(func() { f.attempts++ })
 	return f.do("basebackup "+from.Host, func() {
 		f.unfit, f.outOfPlace = false, ""
-		f.setAside(notes.Aside)
-		f.placeCopy(notes.Copy)
+		f.setAside(notes.AsideNote)
+		f.placeCopy(notes.ID)
 	})
 }
 
 func (f *fake) placeCopy(note string) {
-	f.look = postgresql.Look{Initialized: true, StandbySignal: true, SystemID: "7", Checkpoint: 90, CheckpointTimeline: 2, Aside: len(f.asides) > 0, CopyNote: note}
+	f.look = postgresql.DataDirStatus{Initialized: true, StandbySignal: true, SystemID: "7", Checkpoint: 90, CheckpointTimeline: 2, HasAsides: len(f.asides) > 0, BackupID: note}
 	f.sample = postgresql.Sample{SystemID: "7", TimelineID: 2, Position: 100, History: f.history}
 }
 
-func (f *fake) FinishCopy(note string) (bool, error) {
+func (f *fake) FinishBaseBackup(note string) (bool, error) {
 	f.mu.Lock()
 	finishes := note == f.outOfPlace && !f.look.Initialized
 	f.mu.Unlock()
@@ -191,7 +191,7 @@ func (f *fake) FinishCopy(note string) (bool, error) {
 	return true, f.do("finish copy", func() { f.placeCopy(note) })
 }
 
-func (f *fake) Space(context.Context, postgresql.Source) (postgresql.Space, error) {
+func (f *fake) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := postgresql.Space{Path: "/data", Needed: 10, Guessed: f.guessed, Free: f.free, Own: 5}
@@ -201,7 +201,7 @@ func (f *fake) Space(context.Context, postgresql.Source) (postgresql.Space, erro
 	return s, f.fails["space"]
 }
 
-func (f *fake) TryLogin(context.Context) error {
+func (f *fake) CheckLogin(context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.fails["log in"]
@@ -218,9 +218,9 @@ func (f *fake) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sample)
 
 func (f *fake) ResumeReplay(context.Context) error { return nil }
 
-func (f *fake) EndReceiver(int) {}
+func (f *fake) TerminateWALReceiver(int) {}
 
-func (f *fake) ServesWAL(context.Context, postgresql.Source) error {
+func (f *fake) CheckReplicationLogin(context.Context, postgresql.Source) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.fails["serves WAL"]
@@ -243,7 +243,7 @@ func (f *fake) setAside(note string) (name string) {
 		name = fmt.Sprintf("postgres.aside.%d", f.setAsides)
 		f.asides = append(f.asides, postgresql.Aside{Name: name, Note: note})
 	}
-	f.look = postgresql.Look{Aside: len(f.asides) > 0}
+	f.look = postgresql.DataDirStatus{HasAsides: len(f.asides) > 0}
 	return name
 }
 
@@ -261,7 +261,7 @@ func (f *fake) Asides(context.Context) ([]postgresql.Aside, error) {
 func (f *fake) DropAside(_ context.Context, name string) error {
 	return f.do("dropaside", func() {
 		f.asides = slices.DeleteFunc(f.asides, func(a postgresql.Aside) bool { return a.Name == name })
-		f.look.Aside = len(f.asides) > 0
+		f.look.HasAsides = len(f.asides) > 0
 	})
 }
 
@@ -297,7 +297,7 @@ func (f *fake) configured() {
 }
 
 // Ready is when a recovery to a target is over.
-func (f *fake) Ready(context.Context) error {
+func (f *fake) WaitReady(context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.look.Running && f.look.RecoverySignal {
@@ -306,13 +306,13 @@ func (f *fake) Ready(context.Context) error {
 	return f.fails["ready"]
 }
 
-func (f *fake) Existing(context.Context) (postgresql.Existing, error) {
+func (f *fake) ExistingConfig(context.Context) (postgresql.ExistingConfig, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.existing, nil
 }
 
-func (f *fake) GiveBack(context.Context) error { return f.do("give back", func() {}) }
+func (f *fake) RollbackAdoption(context.Context) error { return f.do("give back", func() {}) }
 
 func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
 	f.mu.Lock()
@@ -326,7 +326,7 @@ func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
 	}
 	return f.do("stop "+string(mode), func() {
 		f.down()
-		f.look.State, f.look.Recorded = postgresql.ShutDown, time.Now().Truncate(time.Second)
+		f.look.State, f.look.StateTime = postgresql.ShutDown, time.Now().Truncate(time.Second)
 		if f.look.StandbySignal {
 			f.look.State = postgresql.ShutDownInRecovery
 		}
@@ -338,7 +338,7 @@ func (f *fake) Reload(_ context.Context, c conf.Config) error {
 }
 
 // Refused takes no parameter that is called wrong, and no work_mem that ends with its typo.
-func (f *fake) Refused(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
+func (f *fake) ValidateParameters(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]conf.Refusal{}
@@ -351,9 +351,11 @@ func (f *fake) Refused(_ context.Context, parameters map[string]string) (map[str
 	return out, nil
 }
 
-func (f *fake) Fixed(context.Context) ([]string, error) { return []string{"fixed"}, nil }
+func (f *fake) RestartOnlyParameters(context.Context) ([]string, error) {
+	return []string{"fixed"}, nil
+}
 
-func (f *fake) RefusedInForce(context.Context) (map[string]string, error) {
+func (f *fake) ConfigFileErrors(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]string{}
@@ -366,21 +368,21 @@ func (f *fake) RefusedInForce(context.Context) (map[string]string, error) {
 }
 
 // Pending is what differs from the configuration that it was started with.
-func (f *fake) Pending(context.Context) (map[string]string, error) {
+func (f *fake) PendingRestart(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.pending), nil
 }
 
-// RefusedHBA takes no line that begins so.
-func (f *fake) RefusedHBA(context.Context) (int, string, error) {
+// HBAFileError takes no line that begins so.
+func (f *fake) HBAFileError(context.Context) (int, string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := slices.IndexFunc(f.config.HBA, func(l string) bool { return strings.HasPrefix(l, "wrong") })
 	return n + 1, "invalid connection type \"wrong\"", nil
 }
 
-func (f *fake) RenewCertificates(context.Context, map[string]string) (bool, error) {
+func (f *fake) ReloadCertificates(context.Context, map[string]string) (bool, error) {
 	return false, nil
 }
 
@@ -406,7 +408,7 @@ func (f *fake) Sample(context.Context) (postgresql.Sample, error) {
 	return s, nil
 }
 
-func (f *fake) Accept(ctx context.Context) error {
+func (f *fake) ProbeConnection(ctx context.Context) error {
 	f.mu.Lock()
 	running, hung, fails := f.look.Running, f.hung, f.fails["accept"]
 	f.mu.Unlock()
@@ -430,7 +432,7 @@ func (f *fake) Show(_ context.Context, name string) (string, error) {
 	return f.config.Parameters[name], nil
 }
 
-func (f *fake) Needed(context.Context) (map[string]int, error) {
+func (f *fake) StandbyMinimums(context.Context) (map[string]int, error) {
 	return maps.Clone(reconcile.Limits), nil
 }
 
@@ -442,7 +444,7 @@ func (f *fake) Checkpoint(context.Context, bool) error {
 	})
 }
 
-func (f *fake) EndDoubtfulSenders(context.Context) (bool, error) {
+func (f *fake) TerminateStaleWALSenders(context.Context) (bool, error) {
 	f.mu.Lock()
 	torn := f.torn
 	f.mu.Unlock()
@@ -457,20 +459,20 @@ func (f *fake) EndDoubtfulSenders(context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// EndConflicts lets replay go on.
-func (f *fake) EndConflicts(context.Context) (int, error) {
+// CancelRecoveryConflicts lets replay go on.
+func (f *fake) CancelRecoveryConflicts(context.Context) (int, error) {
 	return 1, f.do("end conflicts", func() { f.sample.Replayed = f.sample.Position })
 }
 
-// EndSender ends a connection of a WAL client.
-func (f *fake) EndSender(_ context.Context, pid int) error {
+// TerminateWALSender ends a connection of a WAL client.
+func (f *fake) TerminateWALSender(_ context.Context, pid int) error {
 	return f.do("end sender", func() {
 		f.sample.Standbys = slices.DeleteFunc(slices.Clone(f.sample.Standbys), func(r postgresql.ReplicationRow) bool { return r.PID == pid })
 	})
 }
 
-func (f *fake) WakeStandbys(context.Context) error { return f.do("wake standbys", func() {}) }
-func (f *fake) LookForPrimary(context.Context) error {
+func (f *fake) RequestStandbyFeedback(context.Context) error { return f.do("wake standbys", func() {}) }
+func (f *fake) WakeRecovery(context.Context) error {
 	return f.do("look for primary", func() {})
 }
 

@@ -27,7 +27,7 @@ func (c *converger) givenUp(ctx context.Context, in reconcile.Input) (bool, erro
 
 // foreign is what is told of data that isn't the present cluster's.
 func (s shared) foreign() *cluster.ForeignData {
-	l := s.Report.Look
+	l := s.Report.DataDir
 	in := reconcile.Input{Data: s.Data, Seen: reconcile.Observed{Initialized: l.Initialized, Damaged: l.Damaged != ""}, Own: reconcile.LocalState{Origin: s.local.Origin.ClusterUID, OriginNew: s.local.Origin.New, State: s.local.DB}}
 	if !in.Foreign() {
 		return nil

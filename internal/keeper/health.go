@@ -40,7 +40,7 @@ func (s shared) awaits(why reconcile.Reason) string {
 // doing returns what is done to the instance, or what keeps it from being what the cluster
 // data asks for, in words; "" for nothing.
 func (s shared) doing() string {
-	if s.Hung() != "" {
+	if s.Unresponsive() != "" {
 		return "it does not answer new connections"
 	}
 	return s.waiting
@@ -60,13 +60,13 @@ func (p *parts) SetWaiting(what string) {
 	p.tellHealth()
 }
 
-// NoteProgress records that what is done to the instance makes progress.
-func (c *converger) NoteProgress() {
+// RecordProgress records that what is done to the instance makes progress.
+func (c *converger) RecordProgress() {
 	c.updateShared(func(s *shared) { s.waitingSince = cluster.Published(time.Now()) })
 }
 
-// NoteCopy records how much of a copy is there, nil while none is made.
-func (c *converger) NoteCopy(p *cluster.BaseBackupProgress) {
+// SetTransferProgress records how much of a copy is there, nil while none is made.
+func (c *converger) SetTransferProgress(p *cluster.BaseBackupProgress) {
 	c.updateShared(func(s *shared) { s.copying = p })
 	c.metrics.setCopied(p)
 }
@@ -82,7 +82,7 @@ func (c *converger) Refuse(why string) {
 // tellHealth reports what the instance waits for.
 func (p *parts) tellHealth() {
 	s := p.snapshot()
-	if why := s.Hung(); why != "" {
+	if why := s.Unresponsive(); why != "" {
 		p.opts.Health.SetWaiting("PostgreSQL does not answer new connections: " + why)
 		return
 	}

@@ -39,7 +39,7 @@ func (k *Keeper) inventoryLoop(ctx context.Context) {
 func (p *parts) takeInventory(ctx context.Context, timeout time.Duration, maxNames int) *cluster.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	inv := p.opts.Instance.Inventory(ctx, maxNames)
+	inv := p.opts.Client.Inventory(ctx, maxNames)
 	return &inv
 }
 

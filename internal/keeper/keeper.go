@@ -4,7 +4,7 @@
 //
 // Run starts and awaits all goroutines. The main one is the converger, which takes step
 // after step (converge.go, steps.go). What the others find out belongs to types of their own:
-// clusterview.Reader, observe.Observer, publish.Publisher and a few more; see
+// clusterview.Reader, monitor.Monitor, publish.Publisher and a few more; see
 // Keeper. None of their mutexes is held across a call to the outside.
 package keeper
 
@@ -19,12 +19,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/disks"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/lostwal"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/lifeline"
@@ -110,25 +109,27 @@ func (k *Keeper) makeParts(l state.State) error {
 		Transitions: k.Transitions, Cluster: k.reader, Store: o.Store, Timeout: o.StoreTimeout, UID: k.uid, BootUUID: o.BootUUID, NewUID: o.NewUID,
 		Vital: k.vitals.publish, Info: k.keeperInfo, News: k.news, Done: published, UpToDate: k.metrics.noteClusterData,
 	})
-	k.observer = observe.New(observe.Options{
-		Transitions: k.Transitions, Cluster: k.reader, Saved: saved, Instance: o.Instance, Dial: o.Dial, Sampling: k.vitals.sample, Accepting: k.vitals.accept,
-		Changed: k.wakeConverge, News: k.news, Judged: k.tellHealth,
+	k.observer = monitor.New(monitor.Options{
+		Transitions: k.Transitions, Cluster: k.reader, Saved: saved,
+		Postmaster: o.Postmaster, Client: o.Client, DataDirectory: o.DataDirectory,
+		Dial: o.Dial, Sampling: k.vitals.sample, Accepting: k.vitals.accept,
+		Changed: k.wakeConverge, Publish: k.news, OnProbe: k.tellHealth,
 	}, l.Promotion.Created)
 
-	if o.Instance.Exited() != nil {
+	if o.Postmaster.Exited() != nil {
 		// It is not restarted to fail once more. One that is down may try again.
 		k.refused.Reverted = l.Untried.Reverted
 	}
 	var err error
-	k.passwords, err = roles.New(roles.Options{
+	k.passwords, err = credentials.New(credentials.Options{
 		Transitions: k.Transitions, Superuser: o.Superuser, Replication: o.Replication, SSLMode: o.SSLMode, SSLRootCert: o.SSLRootCert, Read: o.Passwords,
-		DataDir: o.DataDir, Files: o.Files, Cluster: k.reader, Use: o.Instance.SetPassword, Streams: k.streams, Changed: k.wakeConverge,
+		DataDir: o.DataDir, Files: o.Files, Cluster: k.reader, SetSuperuserPassword: o.Client.SetPassword, IsStreaming: k.streams, Changed: k.wakeConverge,
 	})
 	k.timelines = timelines.New(o.Store, k.reader, saved)
 	k.lostWAL = lostwal.New(lostwal.Options{
-		Transitions: k.Transitions, Store: o.Store, Cluster: k.reader, Saved: saved, Publisher: k.publisher, Published: published, Reaches: o.Instance.Reaches,
+		Transitions: k.Transitions, Store: o.Store, Cluster: k.reader, Saved: saved, Publisher: k.publisher, Published: published, HasWALUpTo: o.DataDirectory.HasWALUpTo,
 	})
-	k.disks = disks.New(k.Transitions, k.reader, o.Disks, k.news)
+	k.disks = monitor.NewDisks(k.Transitions, k.reader, o.Disks, k.news)
 	k.archiver = newArchiver(k.parts)
 	k.converger = newConverger(k.parts, l)
 	return err
@@ -229,11 +230,11 @@ func (k *Keeper) tellShutDown() {
 	if db := s.DB(); db == nil || s.Data.Cluster.Status.Master != db.UID || s.local.DB.UID != db.UID {
 		return
 	}
-	look, err := k.opts.Instance.Look(ctx)
+	look, err := k.opts.DataDirectory.Inspect(ctx)
 	if err != nil || look.State != postgresql.ShutDown {
 		return
 	}
-	k.observer.NoteStopped()
+	k.observer.RecordStopped()
 	k.updateShared(func(s *shared) { s.shutDownAt = look.Checkpoint })
 	if err := k.publisher.Publish(ctx); err != nil {
 		k.log.Info("could not tell the cluster where the master's WAL ends", zap.Stringer("lsn", look.Checkpoint), zap.Error(err))
@@ -264,6 +265,6 @@ func (k *Keeper) clusterSeen(changed, cut bool) {
 	}
 	if cut {
 		// An election may be near: it waits to hear where this instance stands.
-		k.observer.LookSoon()
+		k.observer.RequestRefresh()
 	}
 }

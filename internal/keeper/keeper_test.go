@@ -22,8 +22,8 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -74,14 +74,15 @@ func (b *bench) start() {
 	began := time.Now()
 	k, err := New(Options{
 		UID: "keeper1", DataDir: "/data", ListenAddress: "host1", Port: "5432", AdvertiseAddress: "host1", AdvertisePort: "5432",
-		Superuser: roles.Login{User: "postgres", Password: hidden + "1", Method: roles.MD5}, Replication: roles.Login{User: "repl", Password: hidden + "2", Method: roles.MD5}, CanBeMaster: true, CanBeSynchronousReplica: true,
+		Superuser: credentials.Login{User: "postgres", Password: hidden + "1", Method: credentials.MD5}, Replication: credentials.Login{User: "repl", Password: hidden + "2", Method: credentials.MD5}, CanBeMaster: true, CanBeSynchronousReplica: true,
 		Store: store.NewClient(b.server.Client("keeper1", func(ctx context.Context, r memory.Request) error {
 			if b.hook == nil {
 				return nil
 			}
 			return b.hook(ctx, r)
 		}), "stolon/cluster", "c"),
-		Instance: b.pg, Files: b.files, Clock: func() time.Duration { return time.Since(began) + time.Hour },
+		Postmaster: b.pg, Client: b.pg, DataDirectory: b.pg,
+		Files: b.files, Clock: func() time.Duration { return time.Since(began) + time.Hour },
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", b.boots, uids.Add(1)) },
 		Dial:     b.dial,
 		BootUUID: fmt.Sprintf("boot%d", b.boots), Log: zap.New(core), Metrics: b.gauges, StoreTimeout: 5 * time.Second, LogCompat: b.compat, SwitchoverOnStop: b.onStop, Checkup: b.checkup, Disks: b.disks, Health: b.health,
@@ -745,7 +746,7 @@ func TestAnInstanceThatDoesNotAnswerIsNotPromoted(t *testing.T) {
 		b := elected(t, false)
 		defer b.stop()
 		data := b.keeper.snapshot().Data
-		b.keeper.observer.NoteStopped()
+		b.keeper.observer.RecordStopped()
 		if err := b.keeper.converger.promote(t.Context(), reconcile.Input{Data: data}, reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
 			t.Errorf("promote = %v, want another decision", err)
 		}
@@ -765,9 +766,9 @@ func TestDataThatMayStillBePromotedHasNoEnd(t *testing.T) {
 			b.pg.sample.AtEnd, b.pg.sample.ReceiverUp, b.pg.sample.FileParameters = true, false, map[string]string{"primary_conninfo": ""}
 		})
 		for told, want := range map[uint64]bool{0: true, 2: true, 3: false} { // it is on timeline 2
-			o.MayCreate(told)
-			if r, err := o.Look(t.Context()); err != nil || r.End.Exact != want {
-				t.Errorf("told to create timeline %d: the end is known: %t, %v, want %t", told, r.End.Exact, err, want)
+			o.ExpectTimeline(told)
+			if r, err := o.Refresh(t.Context()); err != nil || r.WALEnd.Exact != want {
+				t.Errorf("told to create timeline %d: the end is known: %t, %v, want %t", told, r.WALEnd.Exact, err, want)
 			}
 		}
 	})
@@ -825,7 +826,7 @@ func TestACompleteCopyIsNotMadeAgainAfterACrash(t *testing.T) {
 		b.pg.took()
 		// As if the keeper had been killed just before it recorded the copy.
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.CopyNote})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.BackupID})))
 		b.edit(func(cd *cluster.ClusterData) {
 			cd.Keepers["keeper1"].Status.BootUUID = "boot2"
 			cd.DBs["db1"].Spec.InitMode = cluster.InitResync
@@ -845,7 +846,7 @@ func TestACompleteCopyIsOfTheMasterThatItWasMadeOf(t *testing.T) {
 		b.stop()
 		b.pg.took()
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.CopyNote, CopyOf: "db2"})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.BackupID, CopyOf: "db2"})))
 		b.save("followedstate", `{"db":""}`)
 		if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
 			t.Fatal(err)
@@ -991,7 +992,7 @@ func TestHowAnOldMasterRejoins(t *testing.T) {
 func TestACopyOfBeforeIsNotTakenForTheNextDBs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
-			b.pg.set(func() { b.pg.look.CopyNote = "boot0-1" })
+			b.pg.set(func() { b.pg.look.BackupID = "boot0-1" })
 			b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", Copy: "boot0-1", Asked: true})))
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
@@ -1031,7 +1032,7 @@ func TestACopyWithoutRoomIsRefused(t *testing.T) {
 func TestDamagedDataIsReplacedByACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
-			b.pg.set(func() { b.pg.look = postgresql.Look{Damaged: "pg_control: damaged"} })
+			b.pg.set(func() { b.pg.look = postgresql.DataDirStatus{Damaged: "pg_control: damaged"} })
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 		}, `{"db2":""}`)
 		defer b.stop()
@@ -1089,7 +1090,7 @@ func TestAStartWaitsForTheEndOfThePostmasterToBeNoticed(t *testing.T) {
 		settle(time.Second)
 		b.pg.took()
 		linger := func(pid int) {
-			b.pg.set(func() { b.pg.look.Lingering = pid })
+			b.pg.set(func() { b.pg.look.ZombiePID = pid })
 			b.pg.kill()
 		}
 		linger(17)
@@ -1098,7 +1099,7 @@ func TestAStartWaitsForTheEndOfThePostmasterToBeNoticed(t *testing.T) {
 		if s := b.info().PostgresState; s.Healthy || s.StartFailures != 0 {
 			t.Errorf("reported %+v", s)
 		}
-		b.pg.set(func() { b.pg.look.Lingering = 0 })
+		b.pg.set(func() { b.pg.look.ZombiePID = 0 })
 		settle(time.Second)
 		b.wantCalls("reaped", "start", "reload")
 
@@ -1213,7 +1214,9 @@ func TestTheLastPublicationSaysThatTheKeeperStops(t *testing.T) {
 
 func TestNewRefusesAnotherUID(t *testing.T) {
 	files := newFiles()
-	o := Options{Store: store.NewClient(memory.New().Client("k", nil), "p", "c"), Instance: newFake(), Files: files, Clock: func() time.Duration { return 0 },
+	o := Options{Store: store.NewClient(memory.New().Client("k", nil), "p", "c"),
+		Postmaster: newFake(), Client: newFake(), DataDirectory: newFake(),
+		Files: files, Clock: func() time.Duration { return 0 },
 		NewUID: func() string { return "0a0b0c0d" }, BootUUID: "b", Log: zap.NewNop(), StoreTimeout: time.Second}
 	if _, err := New(o); err != nil {
 		t.Fatal(err)
@@ -1236,5 +1239,3 @@ func TestNewRefusesAnotherUID(t *testing.T) {
 		t.Errorf("New with a corrupt dbstate: %v", err)
 	}
 }
-
-var _ Instance = (*postgresql.Instance)(nil)

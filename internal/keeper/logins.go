@@ -60,7 +60,7 @@ func (k *Keeper) tryLogins(ctx context.Context, s shared) refusedLogins {
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	out := refusedLogins{superuser: whyNoLogin(k.opts.Instance.TryLogin(ctx))}
+	out := refusedLogins{superuser: whyNoLogin(k.opts.Client.CheckLogin(ctx))}
 	db := s.DB()
 	if db == nil || s.Report.Sample.Primary || db.Spec.FollowConfig == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal {
 		return out
@@ -71,7 +71,7 @@ func (k *Keeper) tryLogins(ctx context.Context, s shared) refusedLogins {
 	}
 	from := postgresql.Source{Host: followed.Status.ListenAddress, Port: followed.Status.Port, ApplicationName: "login_" + conf.ApplicationName(db.UID)}
 	for _, from := range k.passwords.ReplicationLogins(from) {
-		if out.replication = whyNoLogin(k.opts.Instance.ServesWAL(ctx, from)); out.replication == "" {
+		if out.replication = whyNoLogin(k.opts.Client.CheckReplicationLogin(ctx, from)); out.replication == "" {
 			break
 		}
 	}
@@ -80,14 +80,14 @@ func (k *Keeper) tryLogins(ctx context.Context, s shared) refusedLogins {
 
 // whyNoLogin returns why PostgreSQL refuses a login; "" if it accepts it or doesn't answer.
 func whyNoLogin(err error) string {
-	if !errors.Is(err, postgresql.ErrNoLogin) {
+	if !errors.Is(err, postgresql.ErrLoginRejected) {
 		return ""
 	}
 	return refusalIn(err.Error())
 }
 
-// refusalIn returns what PostgreSQL said, of the text of an ErrNoLogin.
+// refusalIn returns what PostgreSQL said, of the text of an ErrLoginRejected.
 func refusalIn(text string) string {
-	_, why, _ := strings.Cut(text, postgresql.ErrNoLogin.Error()+": ")
+	_, why, _ := strings.Cut(text, postgresql.ErrLoginRejected.Error()+": ")
 	return strings.TrimPrefix(why, "pq: ")
 }

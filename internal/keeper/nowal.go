@@ -86,7 +86,7 @@ func (c *converger) noteWALShortage(ctx context.Context, in reconcile.Input) {
 	c.vitals.converge.Suspend() // the size of the data is asked for
 	from := c.passwords.AsReplication(postgresql.Source{Host: followed.Status.ListenAddress, Port: followed.Status.Port, ApplicationName: "copy_" + conf.ApplicationName(db.UID)})
 	err := c.runLongStep(ctx, func(ctx context.Context) error {
-		if err := c.opts.Instance.ServesWAL(ctx, from); err != nil {
+		if err := c.opts.Client.CheckReplicationLogin(ctx, from); err != nil {
 			return err
 		}
 		return c.maker.CheckSpace(ctx, from, c.applied.walShortage.copies > 0)

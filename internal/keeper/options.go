@@ -15,7 +15,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -30,8 +30,8 @@ type Options struct {
 	Port             string
 	AdvertiseAddress string // how others reach the instance
 	AdvertisePort    string
-	Superuser        roles.Login
-	Replication      roles.Login
+	Superuser        credentials.Login
+	Replication      credentials.Login
 	// SSLMode, "" for prefer, and SSLRootCert secure connections to other
 	// instances, as libpq's settings of these names. Where SSLMode asks for TLS,
 	// so does pg_hba.conf of both roles.
@@ -72,15 +72,17 @@ type Options struct {
 	// WAL is the instance's pg_wal; nil: the keeper leaves archiving to PostgreSQL alone.
 	WAL archive.WALFiles
 
-	Store    *store.Client
-	Instance Instance
-	Files    state.Files // of DataDir
-	Clock    clock.Clock
-	NewUID   func() string // 8 lower-case hexadecimal digits, random
-	BootUUID string        // of this process: a random UUID v4
-	Log      *zap.Logger
-	Metrics  prometheus.Registerer // nil for none
-	Health   *health.Health        // nil: it isn't reported
+	Store         *store.Client
+	Postmaster    Postmaster
+	Client        Client
+	DataDirectory DataDirectory
+	Files         state.Files // of DataDir
+	Clock         clock.Clock
+	NewUID        func() string // 8 lower-case hexadecimal digits, random
+	BootUUID      string        // of this process: a random UUID v4
+	Log           *zap.Logger
+	Metrics       prometheus.Registerer // nil for none
+	Health        *health.Health        // nil: it isn't reported
 	// StoreTimeout bounds each store call of the loops with its repetitions.
 	StoreTimeout time.Duration
 }
@@ -96,8 +98,10 @@ func CheckUID(uid string) error {
 // check returns an error for what is missing or can't be.
 func (o Options) check() error {
 	switch {
-	case o.Store == nil || o.Instance == nil || o.Files == nil || o.Clock == nil || o.NewUID == nil || o.Log == nil:
-		return errors.New("keeper: Store, Instance, Files, Clock, NewUID and Log are required")
+	case o.Postmaster == nil || o.Client == nil || o.DataDirectory == nil:
+		return errors.New("keeper: Postmaster, Client and DataDirectory are required")
+	case o.Store == nil || o.Files == nil || o.Clock == nil || o.NewUID == nil || o.Log == nil:
+		return errors.New("keeper: Store, Files, Clock, NewUID and Log are required")
 	case o.BootUUID == "":
 		return errors.New("keeper: no BootUUID")
 	case o.StoreTimeout <= 0:

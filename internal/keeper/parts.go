@@ -10,12 +10,11 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/disks"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/lostwal"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
@@ -31,13 +30,13 @@ type parts struct {
 	opts      Options
 	uid       string
 	reader    *clusterview.Reader
-	observer  *observe.Observer
+	observer  *monitor.Monitor
 	publisher *publish.Publisher
 	saved     *state.Saved
-	passwords *roles.Passwords
-	timelines *timelines.List
+	passwords *credentials.Manager
+	timelines *timelines.Registry
 	lostWAL   *lostwal.Detector
-	disks     *disks.Disks
+	disks     *monitor.Disks
 	archiver  *archive.Archiver
 	metrics   metrics
 	vitals    vitals
@@ -52,7 +51,7 @@ type parts struct {
 // shared is what the goroutines know together; below parts.mu.
 type shared struct {
 	clusterview.View                // of reader, as it is at the moment
-	observe.Observation             // of observer, likewise
+	monitor.Observation             // of observer, likewise
 	local               state.State // of saved, likewise
 	// Why PostgreSQL isn't tried again yet, and how often it refused.
 	failedStarts int

@@ -33,7 +33,7 @@ func (c *converger) refusesStart(ctx context.Context, seen reconcile.Observed, s
 	if c.isAccepted(asked) {
 		return false
 	}
-	refused, err := c.opts.Instance.Refused(ctx, asked)
+	refused, err := c.opts.Postmaster.ValidateParameters(ctx, asked)
 	if err != nil {
 		if ctx.Err() == nil {
 			c.LogTransition("check", err.Error(), zap.WarnLevel, "cannot check the parameters, using all of them", zap.Error(err))
@@ -54,7 +54,7 @@ func (c *converger) refusesReload(ctx context.Context, run reconcile.Run) (bool,
 	if c.isAccepted(asked) {
 		return false, nil
 	}
-	said, err := c.opts.Instance.RefusedInForce(ctx)
+	said, err := c.opts.Client.ConfigFileErrors(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -143,7 +143,7 @@ func (c *converger) refusesHBA(ctx context.Context, run reconcile.Run) bool {
 	if asked == nil || c.snapshot().local.HBA.Are(asked) || !reconcile.EndsWith(run.Config.HBA, asked) {
 		return false
 	}
-	n, why, err := c.opts.Instance.RefusedHBA(ctx)
+	n, why, err := c.opts.Client.HBAFileError(ctx)
 	if err != nil {
 		c.log.Debug("cannot check pg_hba.conf", zap.Error(err))
 		return false
@@ -156,7 +156,7 @@ func (c *converger) refusesHBA(ctx context.Context, run reconcile.Run) bool {
 		return false
 	}
 	at := max(n-1-(len(run.Config.HBA)-len(asked)), 0)
-	c.updateShared(func(s *shared) { s.refused.HBA = &reconcile.RefusedHBA{Lines: asked, At: at, Reason: why} })
+	c.updateShared(func(s *shared) { s.refused.HBA = &reconcile.HBAFileError{Lines: asked, At: at, Reason: why} })
 	if a := c.applied.config; a != nil {
 		// That is what the file says now, so it will be written again.
 		config := *a
@@ -198,8 +198,8 @@ func (s shared) problems() (texts []string, codes []cluster.ProblemCode) {
 		add(cluster.StepFails, s.failingStep)
 	}
 	const restore = "If its password was changed in PostgreSQL, write the new one into the keepers' password files (%s). If it was changed only there, set it in PostgreSQL too (alter role). Otherwise give the role its login back"
-	if s.Report.NoLogin != "" && s.Report.Look.Running {
-		add(cluster.NoLogin, postgresql.ErrNoLogin.Error()+" as superuser: "+refusalIn(s.Report.NoLogin)+". "+fmt.Sprintf(restore, "--pg-su-passwordfile")+", or a database postgres or template1 that it may connect to")
+	if s.Report.LoginError != "" && s.Report.DataDir.Running {
+		add(cluster.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+refusalIn(s.Report.LoginError)+". "+fmt.Sprintf(restore, "--pg-su-passwordfile")+", or a database postgres or template1 that it may connect to")
 	} else if s.logins.superuser != "" {
 		add(cluster.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+s.logins.superuser+". After its next start the keeper can't control PostgreSQL. "+fmt.Sprintf(restore, "--pg-su-passwordfile"))
 	}

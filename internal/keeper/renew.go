@@ -20,11 +20,11 @@ func (p *parts) streams() bool {
 // renewRoles gives the roles of a primary the passwords that were read since
 // it last did.
 func (c *converger) renewRoles(ctx context.Context, in reconcile.Input) {
-	s := c.passwords.Secrets()
+	s := c.passwords.Passwords()
 	if s.Version == c.applied.passwords || !in.Seen.Primary || !in.Seen.Answers {
 		return
 	}
-	err := c.opts.Instance.SetRoles(ctx, c.passwords.Roles(s))
+	err := c.opts.Client.SetRoles(ctx, c.passwords.Roles(s))
 	switch {
 	case err == nil:
 		c.applied.passwords = s.Version
@@ -40,7 +40,7 @@ func (c *converger) renewCertificates(ctx context.Context) {
 	if sample == nil {
 		return
 	}
-	renewed, err := c.opts.Instance.RenewCertificates(ctx, sample.FileParameters)
+	renewed, err := c.opts.Postmaster.ReloadCertificates(ctx, sample.FileParameters)
 	if ctx.Err() != nil {
 		return
 	}

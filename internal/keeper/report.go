@@ -15,7 +15,7 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 	s := k.snapshot()
 	ctx, cancel := context.WithTimeout(context.Background(), k.opts.StoreTimeout)
 	defer cancel()
-	major, minor, err := k.opts.Instance.Version(ctx)
+	major, minor, err := k.opts.Postmaster.Version(ctx)
 	if err != nil {
 		major, minor = 0, 0
 	}
@@ -47,16 +47,16 @@ func (k *Keeper) postgresState(s shared) *cluster.PostgresState {
 	st := &cluster.PostgresState{
 		UID: s.local.DB.UID, Generation: s.local.DB.Generation,
 		ListenAddress: k.opts.AdvertiseAddress, Port: k.opts.AdvertisePort,
-		StartFailures: s.failedStarts, StartError: s.startError, Forked: s.forked != "" && s.forked == s.local.DB.UID, UnverifiedStandbys: s.Doubted,
+		StartFailures: s.failedStarts, StartError: s.startError, Forked: s.forked != "" && s.forked == s.local.DB.UID, UnverifiedStandbys: s.Unverified,
 	}
 	if s.staysDown(k.opts.Clock()) {
 		st.Killed, st.StartFailures, st.StartError = true, cluster.MaxStartFailures, ""
 	}
-	if r.DBUID == s.local.DB.UID && r.Look.Running {
-		st.LoginError, st.Hung = r.NoLogin, s.Hung() != ""
+	if r.DBUID == s.local.DB.UID && r.DataDir.Running {
+		st.LoginError, st.Hung = r.LoginError, s.Unresponsive() != ""
 	}
 	tooOld := k.opts.Clock()-r.At > 2*s.Settings().SleepInterval.Duration
-	if r.Sample == nil || tooOld || s.Hung() != "" || r.DBUID != s.local.DB.UID || s.local.DB.Initializing {
+	if r.Sample == nil || tooOld || s.Unresponsive() != "" || r.DBUID != s.local.DB.UID || s.local.DB.Initializing {
 		return st
 	}
 	m := r.Sample
@@ -84,7 +84,7 @@ func (k *Keeper) postgresState(s shared) *cluster.PostgresState {
 		st.Reverted = len(s.refused.Before(db)) > 0
 	}
 	st.PGParameters = conf.Reported(m.FileParameters, s.asked())
-	st.SynchronousStandbys, st.SyncGeneration, st.Missing = r.InSync, r.Generation, r.Missing
+	st.SynchronousStandbys, st.SyncGeneration, st.Missing = r.InSync, r.Generation, r.Disconnected
 	st.Replayed, st.Flushed, st.Delays = r.Replayed(), r.Flushed, r.Delays()
 	if st.SynchronousStandbys == nil {
 		st.SynchronousStandbys = []string{}

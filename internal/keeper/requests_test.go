@@ -327,7 +327,7 @@ func TestADrillIsFinishedWhenAPauseBegins(t *testing.T) {
 		b.pg.took()
 		var paused atomic.Bool
 		b.hook = func(context.Context, memory.Request) error {
-			if look, _ := b.pg.Look(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
+			if look, _ := b.pg.Inspect(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
 				b.pause()
 			}
 			return nil

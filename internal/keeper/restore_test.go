@@ -19,7 +19,7 @@ func TestARecoveryThatIsOverIsNotRepeated(t *testing.T) {
 		spec.InitMode = cluster.InitPITR
 		spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: "x", RecoveryTargetSettings: &cluster.RecoveryTargetSettings{RecoveryTargetName: "here"}}
 		b.create(spec, nil)
-		b.pg.fails["ready"] = postgresql.ErrNoLogin
+		b.pg.fails["ready"] = postgresql.ErrLoginRejected
 		b.start()
 		defer b.stop()
 		settle(2*restorePause + time.Second)

@@ -27,7 +27,7 @@ func (c *converger) noteUntried(ctx context.Context, sample *postgresql.Sample) 
 	if sample.PendingRestart {
 		sctx, cancel := mono.WithTimeout(ctx, s.Settings().RequestTimeout.Duration)
 		defer cancel()
-		pending, err := c.opts.Instance.Pending(sctx)
+		pending, err := c.opts.Client.PendingRestart(sctx)
 		if err != nil {
 			c.log.Debug("cannot tell which parameters wait for a restart", zap.Error(err))
 			return

@@ -75,20 +75,20 @@ func (c *converger) start(ctx context.Context, run reconcile.Run) error {
 // moment to take connections.
 func (c *converger) StartWithConfig(ctx context.Context, run reconcile.Run) error {
 	defer c.updateShared(func(s *shared) { s.downtime, s.restarting = "", false })
-	c.ForgetInstance()
-	c.observer.MayCreate(0)
+	c.ResetInstanceState()
+	c.observer.ExpectTimeline(0)
 	closed := state.UserAccess{}
 	if run.UsersKeptOut && run.DB.Spec.SynchronousReplication {
 		closed.ClosedFor = run.DB.UID
 	}
-	standbySignal := c.snapshot().Report.Look.StandbySignal
+	standbySignal := c.snapshot().Report.DataDir.StandbySignal
 	if err := c.saved.Update(func(s *state.State) {
 		s.UserAccess, s.Followed, s.HBA = closed, s.Followed.When(run), s.HBA.When(run)
 		s.RecordMasterSlots(run, standbySignal)
 	}); err != nil {
 		return err
 	}
-	if err := c.opts.Instance.Start(ctx, run.Config, false); err != nil {
+	if err := c.opts.Postmaster.Start(ctx, run.Config, false); err != nil {
 		return err
 	}
 	c.applied.config = &reconcile.Applied{Config: run.Config, ListState: reconcile.ListInForce}
@@ -101,10 +101,10 @@ func (c *converger) StartWithConfig(ctx context.Context, run reconcile.Run) erro
 	c.warnIgnored(run.DB)
 	rctx, cancel := context.WithTimeout(ctx, readyPause)
 	defer cancel()
-	if err := c.opts.Instance.Ready(rctx); err != nil {
-		look, lookErr := c.opts.Instance.Look(ctx)
+	if err := c.opts.Postmaster.WaitReady(rctx); err != nil {
+		look, lookErr := c.opts.DataDirectory.Inspect(ctx)
 		if lookErr == nil && !look.Running {
-			c.ForgetInstance()
+			c.ResetInstanceState()
 			return err
 		}
 		c.log.Debug("postgres does not take connections yet", zap.Error(err))
@@ -119,7 +119,7 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 	err := c.runLongStep(ctx, func(ctx context.Context) error {
 		if m := c.snapshot().Report.Sample; m != nil && m.Primary {
 			// The stop would have to write all of it, while no client is served.
-			return c.opts.Instance.Checkpoint(ctx, true)
+			return c.opts.Client.Checkpoint(ctx, true)
 		}
 		c.leaveFirst(ctx, func(s *shared) { s.restarting = true })
 		return cmp.Or(c.reader.ReadClusterData(ctx), ctx.Err()) // it may have been elected meanwhile
@@ -153,10 +153,10 @@ func (c *converger) crash(ctx context.Context, step reconcile.Crash) error {
 	c.log.Warn("ending postgres as a crash would", zap.Stringer("why", step.Reason))
 	c.applied.tookDown = true // it is started again also if a pause begins now
 	c.noteOutage(outage{what: cluster.PostgresStartedAgain, why: step.String(), since: time.Now()})
-	if err := errors.Join(c.opts.Instance.Stop(ctx, postgresql.Immediate), c.forgotten()); err != nil {
+	if err := errors.Join(c.opts.Postmaster.Stop(ctx, postgresql.Immediate), c.forgotten()); err != nil {
 		return err
 	}
-	c.observer.NoteStopped() // before it is told that it was killed
+	c.observer.RecordStopped() // before it is told that it was killed
 	c.updateShared(func(s *shared) { s.crashedFor, s.killedAt = asked, c.opts.Clock() })
 	return nil
 }
@@ -167,19 +167,19 @@ func (c *converger) Stop(ctx context.Context) error {
 }
 
 func (c *converger) stopWithin(ctx context.Context, mode postgresql.StopMode, patience time.Duration) error {
-	if c.snapshot().Hung() != "" {
+	if c.snapshot().Unresponsive() != "" {
 		patience = min(patience, stopHung)
 	}
 	fast, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	err := c.opts.Instance.Stop(fast, mode)
+	err := c.opts.Postmaster.Stop(fast, mode)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	c.log.Warn("postgres did not stop in time, stopping it immediately", zap.Error(err))
 	now, cancel := context.WithTimeout(ctx, stopFast)
 	defer cancel()
-	return c.opts.Instance.Stop(now, postgresql.Immediate)
+	return c.opts.Postmaster.Stop(now, postgresql.Immediate)
 }
 
 // noteFailedStart records that PostgreSQL could not be started, and why.
@@ -198,11 +198,11 @@ func (c *converger) noteGone() {
 		// It came up and went down again without ever taking a connection.
 		c.updateShared(func(s *shared) { s.failedStarts++ })
 	}
-	c.ForgetInstance()
+	c.ResetInstanceState()
 }
 
-// ForgetInstance drops what was known of the instance that ran.
-func (c *converger) ForgetInstance() {
+// ResetInstanceState drops what was known of the instance that ran.
+func (c *converger) ResetInstanceState() {
 	c.applied.config, c.applied.usersKeptOut, c.applied.starting, c.applied.ran = nil, false, false, false
 	c.applied.archiveHeld = false
 	c.observer.SetSyncList(reconcile.SyncList{})

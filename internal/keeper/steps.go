@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -57,7 +57,7 @@ func (c *converger) carryOut(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Resync:
 		return long(func(ctx context.Context) error { return c.maker.Resync(ctx, in, step) })
 	case reconcile.FindEnd:
-		return long(func(ctx context.Context) error { return c.maker.FindEnd(ctx, step.Run) })
+		return long(func(ctx context.Context) error { return c.maker.FindWALEnd(ctx, step.Run) })
 	case reconcile.Start:
 		return c.start(ctx, step.Run)
 	case reconcile.Promote:
@@ -87,13 +87,13 @@ func (c *converger) carryOut(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Record:
 		// A new generation may ask who is in sync again: what a standby had flushed
 		// before says nothing of one whose disk was restored since.
-		c.observer.ProveInSyncAnew()
+		c.observer.ResetInSync()
 		return c.maker.Save(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
 	}
 	panic(fmt.Sprintf("keeper: unknown step %T", step))
 }
 
-func (c *converger) forgotten() error { c.ForgetInstance(); return nil }
+func (c *converger) forgotten() error { c.ResetInstanceState(); return nil }
 
 // runLongStep runs a step that may take hours. It ends early when the cluster data no
 // longer wants it.
@@ -168,8 +168,8 @@ func (c *converger) promote(ctx context.Context, in reconcile.Input, step reconc
 	c.log.Info("promoting to master", zap.String("db", step.DB.UID), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
 	pctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().ConvergenceTimeout.Duration)
 	defer cancel()
-	c.observer.MayCreate(p.Created)
-	if err := c.opts.Instance.Promote(pctx); err != nil {
+	c.observer.ExpectTimeline(p.Created)
+	if err := c.opts.Postmaster.Promote(pctx); err != nil {
 		return err
 	}
 	c.log.Info("promoted", zap.String("db", step.DB.UID))
@@ -199,7 +199,7 @@ func (c *converger) awaitLastWAL(ctx context.Context) error {
 	c.log.Info("elected while the old master still sends WAL, waiting for its end", zap.Duration("atMost", lastWALLimit))
 	wctx, cancel := context.WithTimeout(ctx, lastWALLimit)
 	defer cancel()
-	if err := c.observer.Await(wctx, func(r observe.Report) bool { return !r.Sample.ReceiverUp }); err != nil && ctx.Err() == nil {
+	if err := c.observer.Await(wctx, func(r monitor.Report) bool { return !r.Sample.ReceiverUp }); err != nil && ctx.Err() == nil {
 		c.log.Warn("the old master still sends WAL, promoting all the same", zap.Error(err))
 	}
 	return ctx.Err()
@@ -220,7 +220,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step reconcile.Rel
 	before := c.snapshot()
 	if err := c.saved.Update(func(s *state.State) {
 		s.Followed, s.HBA = s.Followed.When(step.Run), s.HBA.When(step.Run)
-		s.RecordMasterSlots(step.Run, before.Report.Look.StandbySignal)
+		s.RecordMasterSlots(step.Run, before.Report.DataDir.StandbySignal)
 	}); err != nil {
 		return err
 	}
@@ -234,13 +234,13 @@ func (c *converger) reload(ctx context.Context, answers bool, step reconcile.Rel
 		}
 	}
 	if r := step.Config.Recovery; r != nil && r.PrimaryConninfo != "" {
-		c.observer.DataMoves() // also if it doesn't answer from now on
+		c.observer.InvalidateWALEnd() // also if it doesn't answer from now on
 	}
 	config := step.Config
 	if c.applied.archiveHeld {
 		config = reconcile.WithoutArchiveCommand(config)
 	}
-	if err := c.opts.Instance.Reload(ctx, config); err != nil {
+	if err := c.opts.Postmaster.Reload(ctx, config); err != nil {
 		return err
 	}
 	// PostgreSQL leaves the old master only when the replay needs more WAL. Until then the standby
@@ -248,7 +248,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step reconcile.Rel
 	followed := before.local.Followed.DB
 	followsAnother := followed != "" && followed != c.snapshot().local.Followed.DB
 	if m := before.Report.Sample; followsAnother && m != nil && m.ReceiverUp && !m.AwaitsWAL {
-		c.opts.Instance.EndReceiver(m.ReceiverPID)
+		c.opts.Postmaster.TerminateWALReceiver(m.ReceiverPID)
 	}
 	if !answers {
 		c.applied.config = &reconcile.Applied{Config: step.Config}
@@ -269,7 +269,7 @@ func (c *converger) reload(ctx context.Context, answers bool, step reconcile.Rel
 		// The first one may have been about to begin when the list came. The checkpointer
 		// reads changed settings before it begins the next.
 		for range 2 {
-			if err := c.opts.Instance.Checkpoint(ctx, false); err != nil {
+			if err := c.opts.Client.Checkpoint(ctx, false); err != nil {
 				return err
 			}
 		}
@@ -298,7 +298,7 @@ func (c *converger) endDoubtfulSenders(ctx context.Context, run reconcile.Run) (
 	if !p.Doubtful || run.Mode != reconcile.Primary || names == "" || names == conf.FakeStandby {
 		return false, nil
 	}
-	dropped, err := c.opts.Instance.EndDoubtfulSenders(ctx)
+	dropped, err := c.opts.Client.TerminateStaleWALSenders(ctx)
 	if err != nil || !dropped {
 		return false, err // to ask again costs less than to note that nothing was dropped
 	}
@@ -310,7 +310,7 @@ func (c *converger) wakeStandbys(ctx context.Context, names string) {
 	if names == "" {
 		return
 	}
-	if err := c.opts.Instance.WakeStandbys(ctx); err != nil {
+	if err := c.opts.Client.RequestStandbyFeedback(ctx); err != nil {
 		c.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
 	}
 }
@@ -333,12 +333,12 @@ func (c *converger) tellReload(step reconcile.Reload) {
 func (c *converger) awaitShown(ctx context.Context, name, want string) error {
 	ctx, cancel := mono.WithTimeout(ctx, c.snapshot().Settings().RequestTimeout.Duration)
 	defer cancel()
-	exited := c.opts.Instance.Exited()
+	exited := c.opts.Postmaster.Exited()
 	if exited == nil {
-		return observe.ErrExited
+		return monitor.ErrExited
 	}
 	for {
-		got, err := c.opts.Instance.Show(ctx, name)
+		got, err := c.opts.Client.Show(ctx, name)
 		if err == nil && got == want {
 			return nil
 		}
@@ -346,7 +346,7 @@ func (c *converger) awaitShown(ctx context.Context, name, want string) error {
 		case <-ctx.Done():
 			return errors.Join(fmt.Errorf("%s is %q after a reload, not %q", name, got, want), err)
 		case <-exited:
-			return observe.ErrExited // it is to be started, not waited for
+			return monitor.ErrExited // it is to be started, not waited for
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -355,16 +355,16 @@ func (c *converger) awaitShown(ctx context.Context, name, want string) error {
 func (c *converger) changeSlots(ctx context.Context, slots reconcile.ChangeSlots) {
 	c.applied.slotsFailed = 0
 	for _, name := range slots.Drop {
-		if err := c.opts.Instance.DropSlot(ctx, name); err != nil {
+		if err := c.opts.Client.DropSlot(ctx, name); err != nil {
 			c.LogTransition("slot "+name, err.Error(), zap.WarnLevel, "cannot drop replication slot", zap.String("slot", name), zap.Error(err))
 			c.applied.slotsFailed = c.opts.Clock()
 			continue
 		}
-		c.observer.SlotDropped(name)
+		c.observer.RecordSlotDropped(name)
 		c.log.Info("replication slot dropped", zap.String("slot", name))
 	}
 	for _, name := range slots.Create {
-		if err := c.opts.Instance.CreateSlot(ctx, name); err != nil {
+		if err := c.opts.Client.CreateSlot(ctx, name); err != nil {
 			c.LogTransition("slot "+name, err.Error(), zap.ErrorLevel, "cannot create replication slot", zap.String("slot", name), zap.Error(err))
 			c.applied.slotsFailed = c.opts.Clock()
 			continue
@@ -376,7 +376,7 @@ func (c *converger) changeSlots(ctx context.Context, slots reconcile.ChangeSlots
 // dropMasterSlots carries out reconcile.DropMasterSlots.
 func (c *converger) dropMasterSlots(ctx context.Context, running bool) error {
 	if !running {
-		removed, err := c.opts.Instance.RemoveUserSlots(ctx)
+		removed, err := c.opts.DataDirectory.RemoveUserSlots(ctx)
 		for _, name := range removed {
 			c.log.Warn("replication slot of the former master dropped", zap.String("slot", name))
 		}

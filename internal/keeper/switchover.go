@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -34,7 +34,7 @@ const (
 // checkpointBeforeStop writes a checkpoint, which would make the stop take longer.
 func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switchover) error {
 	c.log.Info("preparing a switchover: checkpoint", zap.String("target", st.Target))
-	if err := c.opts.Instance.Checkpoint(ctx, true); err != nil {
+	if err := c.opts.Client.Checkpoint(ctx, true); err != nil {
 		return err
 	}
 	inventory := c.takeInventory(ctx, preparedInventoryTimeout, maxRecordedNames)
@@ -43,7 +43,7 @@ func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switch
 	sctx, cancel := context.WithTimeout(ctx, recordLimit)
 	defer cancel()
 	var flushed, end wal.LSN
-	err := c.observer.Await(sctx, func(r observe.Report) bool {
+	err := c.observer.Await(sctx, func(r monitor.Report) bool {
 		flushed, end = cmp.Or(flushed, r.Sample.Position), r.Sample.Replayed
 		return end >= flushed
 	})
@@ -75,9 +75,9 @@ func (c *converger) stopForSwitchover(ctx context.Context, st *cluster.Switchove
 	c.log.Info("stopping postgres for a switchover", zap.String("target", st.Target))
 	c.applied.shutsDown, c.applied.tookDown = true, true
 	hctx, cancel := context.WithTimeout(ctx, handOverLimit)
-	at, err := c.opts.Instance.HandOver(hctx, conf.ApplicationName(st.Target))
+	at, err := c.opts.Postmaster.StopForSwitchover(hctx, conf.ApplicationName(st.Target))
 	cancel()
-	c.ForgetInstance()
+	c.ResetInstanceState()
 	if err != nil {
 		h.Failed = err.Error()
 		c.log.Error("postgres could not be stopped for a switchover", zap.Error(err))
@@ -85,7 +85,7 @@ func (c *converger) stopForSwitchover(ctx context.Context, st *cluster.Switchove
 		h.Stopped, h.Position = true, at
 		c.log.Info("postgres has shut down for a switchover", zap.Stringer("lsn", at))
 	}
-	c.observer.NoteStopped() // before it is told that it has stopped
+	c.observer.RecordStopped() // before it is told that it has stopped
 	c.updateShared(func(s *shared) { s.handover = h })
 	return c.publisher.Publish(ctx)
 }

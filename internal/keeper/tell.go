@@ -102,8 +102,8 @@ func (m *metrics) noteState(s shared) {
 	local := "undefined"
 	if r := s.Report; r.Sample != nil {
 		local = map[bool]string{true: "master", false: "standby"}[r.Sample.Primary]
-	} else if r.Look.Initialized {
-		local = map[bool]string{true: "standby", false: "master"}[r.Look.StandbySignal]
+	} else if r.DataDir.Initialized {
+		local = map[bool]string{true: "standby", false: "master"}[r.DataDir.StandbySignal]
 	}
 	for _, role := range []string{"undefined", "master", "standby"} {
 		m.target.WithLabelValues(role).Set(boolFloat(string(db.Spec.Role) == role))

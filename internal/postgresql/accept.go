@@ -18,7 +18,7 @@ var encryptionRequest = []byte{0, 0, 0, 8, 4, 210, 22, 47}
 // its address, and returns nil once the instance has answered. Connections that
 // are open already go on working when the postmaster hangs or can't start a
 // process.
-func (i *Instance) Accept(ctx context.Context) error {
+func (i *Instance) ProbeConnection(ctx context.Context) error {
 	var failed error
 	for _, host := range i.hosts() {
 		err := i.acceptAt(ctx, host)

@@ -75,7 +75,7 @@ func TestAcceptTriesEachWay(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			defer cancel()
-			err := i.Accept(ctx)
+			err := i.ProbeConnection(ctx)
 			if (err == nil) != tt.accepted || err != nil && !strings.Contains(err.Error(), tt.says) {
 				t.Errorf("Accept = %v, want accepted: %t %q", err, tt.accepted, tt.says)
 			}

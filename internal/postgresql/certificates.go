@@ -16,7 +16,7 @@ import (
 )
 
 // certificates is what is known of the files that the server needs for TLS. It
-// belongs to who calls RenewCertificates.
+// belongs to who calls ReloadCertificates.
 type certificates struct {
 	seen time.Time // their last change, at the last look
 	read time.Time // the last change that the server was told of, or had read before
@@ -32,12 +32,12 @@ var tlsFiles = map[string]string{
 // clockGrain is how much earlier than the clock a file may say that it changed.
 const clockGrain = 20 * time.Millisecond
 
-// RenewCertificates has the running instance read its certificates again after their
+// ReloadCertificates has the running instance read its certificates again after their
 // files have changed, and reports whether it did. parameters are those in its
 // configuration files. It acts on a change once a second look finds nothing newer: a
 // certificate and its key are replaced one after the other, and PostgreSQL accepts only
 // a matching pair. The error may be that PostgreSQL can't use the present files.
-func (i *Instance) RenewCertificates(ctx context.Context, parameters map[string]string) (bool, error) {
+func (i *Instance) ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) {
 	if slices.Contains([]string{"", "off", "false", "no", "0"}, parameters["ssl"]) {
 		return false, nil
 	}

@@ -111,7 +111,7 @@ var needed = map[string]string{
 // Needed returns what a standby must have at least of the parameters that it
 // may not have lower than its primary, as of what it has replayed. Their places
 // in pg_control differ between the versions, so PostgreSQL's own program reads it.
-func (i *Instance) Needed(ctx context.Context) (map[string]int, error) {
+func (i *Instance) StandbyMinimums(ctx context.Context) (map[string]int, error) {
 	control, err := i.controlData(ctx)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ const scramNote = "stolon-scram"
 const progressEvery = 5 * time.Second
 
 // InitDB makes a new data directory. There must be none.
-func (i *Instance) InitDB(ctx context.Context, o InitDB) error {
+func (i *Instance) InitDB(ctx context.Context, o InitDBOptions) error {
 	if err := i.checkAbsent(); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (i *Instance) checkAbsent() error {
 // directory and, only once that is complete, sets the old one aside and puts
 // the copy, which is a standby's from then on, in its place. progress is told lines worth
 // logging.
-func (i *Instance) BaseBackup(ctx context.Context, from Source, notes Notes, progress func(string)) error {
+func (i *Instance) BaseBackup(ctx context.Context, from Source, notes BackupMetadata, progress func(string)) error {
 	if err := i.stopped("base backup"); err != nil {
 		return err
 	}
@@ -158,14 +158,14 @@ func (i *Instance) BaseBackup(ctx context.Context, from Source, notes Notes, pro
 	if err := atomicfile.SyncDir(i.newDir()); err != nil {
 		return err
 	}
-	// The note comes last: a directory that has it is complete (FinishCopy).
-	if err := errors.Join(atomicfile.Replace(i.newDir(), copyNote, notes.Copy), atomicfile.SyncDir(i.newDir())); err != nil {
+	// The note comes last: a directory that has it is complete (FinishBaseBackup).
+	if err := errors.Join(atomicfile.Replace(i.newDir(), copyNote, notes.ID), atomicfile.SyncDir(i.newDir())); err != nil {
 		return err
 	}
 	if err := i.forgetWAL(ctx); err != nil {
 		return err
 	}
-	if _, err := i.SetAside(ctx, notes.Aside); err != nil {
+	if _, err := i.SetAside(ctx, notes.AsideNote); err != nil {
 		return err
 	}
 	return i.placeCopy()
@@ -179,10 +179,10 @@ func (i *Instance) placeCopy() error {
 	return errors.Join(removeFile(i.madeFile()), atomicfile.SyncDir(filepath.Dir(i.o.DataDir)))
 }
 
-// FinishCopy puts the complete copy with that note in its place if BaseBackup was
+// FinishBaseBackup puts the complete copy with that note in its place if BaseBackup was
 // interrupted after it had set the old data aside. The source may be gone by now, and the
 // next copy would remove this one before it is made. It reports whether there was one.
-func (i *Instance) FinishCopy(note string) (bool, error) {
+func (i *Instance) FinishBaseBackup(note string) (bool, error) {
 	if exists(i.o.DataDir) {
 		return false, nil
 	}
@@ -202,7 +202,7 @@ var copied = regexp.MustCompile(`^\s*(\d+)/\s*(\d+) kB`)
 
 // CopyProgress returns how many bytes have been copied, and of how many, if the line is
 // a progress report of pg_basebackup or pg_rewind.
-func CopyProgress(line string) (done, total int64, ok bool) {
+func ParseProgress(line string) (done, total int64, ok bool) {
 	m := copied.FindStringSubmatch(line)
 	if m == nil {
 		return 0, 0, false

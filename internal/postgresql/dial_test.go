@@ -41,10 +41,10 @@ func TestLocalSessionsTalkOnlyToThePostmaster(t *testing.T) {
 				}
 
 				want := name == "listener"
-				if err := i.TryLogin(t.Context()); (err == nil) != want {
-					t.Errorf("TryLogin = %v, want success: %t", err, want)
+				if err := i.CheckLogin(t.Context()); (err == nil) != want {
+					t.Errorf("CheckLogin = %v, want success: %t", err, want)
 				}
-				if err := i.Accept(t.Context()); (err == nil) != want {
+				if err := i.ProbeConnection(t.Context()); (err == nil) != want {
 					t.Errorf("Accept = %v, want success: %t", err, want)
 				}
 				if got := server.Startups(); !want && len(got) > 0 {

@@ -17,8 +17,8 @@ import (
 type Disk struct {
 	cluster.Volume
 	// Refuses is DiskFails or DiskFull when it took no write, with Err; "" when it did.
-	Refuses cluster.DiskState
-	Err     error
+	WriteFailure cluster.DiskState
+	Err          error
 }
 
 // MeasureDisks writes a block to each disk of the instance and waits until it is stored.
@@ -48,7 +48,7 @@ func (i *Instance) MeasureDisks(begin func(path string)) ([]Disk, error) {
 		begin(path)
 		d := Disk{Volume: cluster.Volume{Path: path, Free: fs.Bavail * uint64(fs.Bsize), Total: fs.Blocks * uint64(fs.Bsize)}}
 		if d.Fsync, d.Err = storeBlock(path); d.Err != nil {
-			if d.Refuses = refusal(d.Err); d.Refuses == "" {
+			if d.WriteFailure = refusal(d.Err); d.WriteFailure == "" {
 				errs = append(errs, fmt.Errorf("write to %s: %w", path, d.Err))
 				d.Err = nil
 			}

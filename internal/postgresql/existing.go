@@ -28,8 +28,8 @@ const (
 	optsFile = "postmaster.opts"
 )
 
-// Existing is what data that runs for the first time came with.
-type Existing struct {
+// ExistingConfig is what data that runs for the first time came with.
+type ExistingConfig struct {
 	Parameters map[string]string // of its configuration files and its last command line
 	Prepared   int               // prepared transactions
 	Kept       string            // directory with copies of the files
@@ -131,11 +131,11 @@ func (i *Instance) include() (string, error) {
 	return text, nil
 }
 
-// Existing returns what the data came with, by the words of the server that runs
+// ExistingConfig returns what the data came with, by the words of the server that runs
 // for the first time. Configuration files from outside the data directory are
 // copied, so that standbys get them too.
-func (i *Instance) Existing(ctx context.Context) (Existing, error) {
-	e := Existing{Parameters: map[string]string{}}
+func (i *Instance) ExistingConfig(ctx context.Context) (ExistingConfig, error) {
+	e := ExistingConfig{Parameters: map[string]string{}}
 	var ident string
 	err := i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		// What the command line has another value for has an error.
@@ -152,7 +152,7 @@ func (i *Instance) Existing(ctx context.Context) (Existing, error) {
 		return c.QueryRowContext(ctx, "select count(*), current_setting('ident_file') from pg_prepared_xacts").Scan(&e.Prepared, &ident)
 	})
 	if err != nil {
-		return Existing{}, fmt.Errorf("ask what the data was configured with: %w", err)
+		return ExistingConfig{}, fmt.Errorf("ask what the data was configured with: %w", err)
 	}
 	dir := i.o.DataDir
 	kept := filepath.Join(dir, adoptingDir)
@@ -170,7 +170,7 @@ func (i *Instance) Existing(ctx context.Context) (Existing, error) {
 			continue
 		}
 		if err := copyConfig(f.from, f.dir, f.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return Existing{}, fmt.Errorf("copy what the data was configured with: %w", err)
+			return ExistingConfig{}, fmt.Errorf("copy what the data was configured with: %w", err)
 		}
 	}
 	return e, nil
@@ -186,9 +186,9 @@ func (i *Instance) configKept() error {
 	return errors.Join(os.RemoveAll(original), os.Rename(kept, original))
 }
 
-// GiveBack undoes what a first start changed in the files of the data, which was
+// RollbackAdoption undoes what a first start changed in the files of the data, which was
 // not adopted: what started PostgreSQL before can start it again.
-func (i *Instance) GiveBack(context.Context) error {
+func (i *Instance) RollbackAdoption(context.Context) error {
 	dir, kept := i.o.DataDir, filepath.Join(i.o.DataDir, adoptingDir)
 	if !exists(kept) {
 		return nil

@@ -60,7 +60,7 @@ func keepsConfiguration(t *testing.T, major int) {
 	}
 	first("first start")
 	first("after an interruption")
-	must(t, i.GiveBack(ctx))
+	must(t, i.RollbackAdoption(ctx))
 	if got := read("postgresql.auto.conf") + read("postmaster.opts"); got != altered+started {
 		t.Errorf("given back: %q", got)
 	}
@@ -93,7 +93,7 @@ func TestDataIsGivenBackAsWhatItWas(t *testing.T) {
 				c.Recovery = &conf.Recovery{Standby: true}
 			}
 			must(t, i.writeStartFiles(c, true, 15))
-			must(t, i.GiveBack(t.Context()))
+			must(t, i.RollbackAdoption(t.Context()))
 			for _, name := range []string{standbySignal, recoverySignal} {
 				if there := exists(filepath.Join(i.o.DataDir, name)); there != (name == was) {
 					t.Errorf("data with %q, started as a standby: %t: given back with %s: %t", was, standby, name, there)

@@ -24,11 +24,11 @@ const (
 	hangsAfter = time.Second
 )
 
-// HandOver begins a fast stop and waits until pg_control reports that the
+// StopForSwitchover begins a fast stop and waits until pg_control reports that the
 // shutdown checkpoint is written, and where. That is before the postmaster
 // ends, which waits for every standby, for wal_sender_timeout if need be, and
 // for the archiver (doc/protocol.md W3).
-func (i *Instance) HandOver(ctx context.Context, to string) (wal.LSN, error) {
+func (i *Instance) StopForSwitchover(ctx context.Context, to string) (wal.LSN, error) {
 	p, err := i.runningPostmaster()
 	if err != nil {
 		return 0, fmt.Errorf("hand over: %w", err)

@@ -18,19 +18,19 @@ import (
 //
 // Reads of a disk that hangs, such as one by NFS whose server is gone, don't return, and
 // nothing ends them. They are left behind by one goroutine, and Look returns an error.
-func (i *Instance) Look(ctx context.Context) (Look, error) {
+func (i *Instance) Inspect(ctx context.Context) (DataDirStatus, error) {
 	if err := ctx.Err(); err != nil {
-		return Look{}, err
+		return DataDirStatus{}, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, i.o.RequestTimeout, fmt.Errorf("the disk of %s does not answer", i.o.DataDir))
 	defer cancel()
 	select {
 	case i.lookSem <- struct{}{}:
 	case <-ctx.Done():
-		return Look{}, context.Cause(ctx)
+		return DataDirStatus{}, context.Cause(ctx)
 	}
 	type result struct {
-		look Look
+		look DataDirStatus
 		err  error
 	}
 	done := make(chan result, 1)
@@ -43,29 +43,29 @@ func (i *Instance) Look(ctx context.Context) (Look, error) {
 	case r := <-done:
 		return r.look, r.err
 	case <-ctx.Done():
-		return Look{}, context.Cause(ctx)
+		return DataDirStatus{}, context.Cause(ctx)
 	}
 }
 
-func (i *Instance) lookAtFiles() (Look, error) {
+func (i *Instance) lookAtFiles() (DataDirStatus, error) {
 	l, err := readDataDir(i.o.DataDir)
 	if damaged(err) {
-		l = Look{Damaged: err.Error()}
+		l = DataDirStatus{Damaged: err.Error()}
 	} else if err != nil {
-		return Look{}, err
+		return DataDirStatus{}, err
 	}
 	asides, err := i.asidesByNumber()
 	if err != nil {
-		return Look{}, err
+		return DataDirStatus{}, err
 	}
-	l.Aside = len(asides) > 0
+	l.HasAsides = len(asides) > 0
 	p, err := i.runningPostmaster()
 	if err != nil {
-		return Look{}, err
+		return DataDirStatus{}, err
 	}
 	file, err := readPostmasterFile(i.o.DataDir)
 	if err != nil {
-		return Look{}, err
+		return DataDirStatus{}, err
 	}
 	if p != nil {
 		l.Running, l.PID = true, p.pid
@@ -75,12 +75,12 @@ func (i *Instance) lookAtFiles() (Look, error) {
 		return l, nil
 	}
 	if pid := max(file.pid, -file.pid); zombie(pid) {
-		l.Lingering = pid
+		l.ZombiePID = pid
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if last := i.postmaster; last != nil && !last.alive() {
-		l.Ended = last.why
+		l.ExitStatus = last.why
 	}
 	return l, nil
 }
@@ -93,8 +93,8 @@ var errDamaged = errors.New("damaged")
 func damaged(err error) bool { return errors.Is(err, errDamaged) || errors.Is(err, unix.EIO) }
 
 // readDataDir reads the files of a data directory.
-func readDataDir(dir string) (Look, error) {
-	var l Look
+func readDataDir(dir string) (DataDirStatus, error) {
+	var l DataDirStatus
 	complete, err := initialized(dir)
 	if err != nil || !complete {
 		return l, err
@@ -115,14 +115,14 @@ func readDataDir(dir string) (Look, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return l, err
 	}
-	return Look{
+	return DataDirStatus{
 		Initialized:        true,
-		CopyNote:           string(note),
+		BackupID:           string(note),
 		Scram:              exists(filepath.Join(dir, scramNote)),
 		MajorVersion:       major,
 		SystemID:           c.systemID,
 		State:              c.state,
-		Recorded:           c.written,
+		StateTime:          c.written,
 		Checkpoint:         c.checkpoint,
 		CheckpointTimeline: c.checkpointTimeline,
 		StandbySignal:      exists(filepath.Join(dir, standbySignal)),

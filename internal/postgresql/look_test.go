@@ -29,13 +29,13 @@ func TestALookAtADiskThatHangsEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if _, err := i.Look(t.Context()); err == nil || !strings.Contains(err.Error(), "does not answer") {
+		if _, err := i.Inspect(t.Context()); err == nil || !strings.Contains(err.Error(), "does not answer") {
 			t.Errorf("a look at a disk that hangs: %v", err)
 		}
 	}
 	given, up := context.WithCancel(t.Context())
 	time.AfterFunc(10*time.Millisecond, up)
-	if _, err := i.Look(given); !errors.Is(err, context.Canceled) {
+	if _, err := i.Inspect(given); !errors.Is(err, context.Canceled) {
 		t.Errorf("a look that is given up: %v", err)
 	}
 	if err := os.WriteFile(hangs, []byte("none"), 0); err != nil { // which ends the read
@@ -45,7 +45,7 @@ func TestALookAtADiskThatHangsEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	i.o.RequestTimeout = time.Minute
-	if l, err := i.Look(t.Context()); err != nil || l.Damaged == "" {
+	if l, err := i.Inspect(t.Context()); err != nil || l.Damaged == "" {
 		t.Errorf("once the disk answers: %+v, %v", l, err)
 	}
 }

@@ -136,26 +136,26 @@ func instance(t *testing.T) *Instance {
 func TestLook(t *testing.T) {
 	ctx := context.Background()
 	i := instance(t)
-	look := func() Look {
+	look := func() DataDirStatus {
 		t.Helper()
-		l, err := i.Look(ctx)
+		l, err := i.Inspect(ctx)
 		must(t, err)
 		return l
 	}
-	if got := look(); got != (Look{}) {
-		t.Errorf("Look at nothing = %+v", got)
+	if got := look(); got != (DataDirStatus{}) {
+		t.Errorf("DataDirStatus at nothing = %+v", got)
 	}
 	dataDir(t, i.o.DataDir, 2)
 	must(t, os.WriteFile(filepath.Join(i.o.DataDir, "standby.signal"), nil, 0o600))
-	want := Look{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109", State: ShutDownInRecovery, Recorded: time.Unix(1700000000, 0),
+	want := DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109", State: ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
 		Checkpoint: 0x2000028, CheckpointTimeline: 1, StandbySignal: true}
 	if got := look(); got != want {
-		t.Errorf("Look = %+v, want %+v", got, want)
+		t.Errorf("DataDirStatus = %+v, want %+v", got, want)
 	}
 	// The number in a postmaster.pid that was left behind may be anybody's.
 	must(t, os.WriteFile(filepath.Join(i.o.DataDir, "postmaster.pid"), []byte("1\n"+i.o.DataDir+"\n"), 0o600))
 	if got := look(); got.Running {
-		t.Errorf("Look with another process under the postmaster's number = %+v", got)
+		t.Errorf("DataDirStatus with another process under the postmaster's number = %+v", got)
 	}
 	// One that has ended keeps PostgreSQL from starting until its parent looks.
 	child := exec.Command("true")
@@ -163,21 +163,21 @@ func TestLook(t *testing.T) {
 	defer child.Wait()
 	must(t, os.WriteFile(filepath.Join(i.o.DataDir, "postmaster.pid"), fmt.Appendf(nil, "%d\n%s\n", child.Process.Pid, i.o.DataDir), 0o600))
 	must(t, unix.Waitid(unix.P_PID, child.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)) // it has ended
-	if got := look(); got.Running || got.Lingering != child.Process.Pid {
-		t.Errorf("Look with a zombie, %d = %+v", child.Process.Pid, got)
+	if got := look(); got.Running || got.ZombiePID != child.Process.Pid {
+		t.Errorf("DataDirStatus with a zombie, %d = %+v", child.Process.Pid, got)
 	}
 	must(t, child.Wait())
 	if got := look(); got != want {
-		t.Errorf("Look after that = %+v, want %+v", got, want)
+		t.Errorf("DataDirStatus after that = %+v, want %+v", got, want)
 	}
 	control := filepath.Join(i.o.DataDir, "global/pg_control")
 	must(t, os.Truncate(control, 10))
-	if got := look(); got != (Look{Damaged: control + ": damaged: it is too short"}) {
-		t.Errorf("Look at a damaged data directory = %+v", got)
+	if got := look(); got != (DataDirStatus{Damaged: control + ": damaged: it is too short"}) {
+		t.Errorf("DataDirStatus at a damaged data directory = %+v", got)
 	}
 	must(t, os.Remove(filepath.Join(i.o.DataDir, "pg_xact")))
 	if got := look(); got.Initialized {
-		t.Errorf("Look at an incomplete data directory = %+v", got)
+		t.Errorf("DataDirStatus at an incomplete data directory = %+v", got)
 	}
 }
 
@@ -403,7 +403,7 @@ func TestWhatAnEndedRestoreHasLeftGoesBeforeNewData(t *testing.T) {
 func TestInitDBRefusesADirectoryWithSomethingInIt(t *testing.T) {
 	i := instance(t)
 	must(t, os.MkdirAll(filepath.Join(i.o.DataDir, "base"), 0o700))
-	if err := i.InitDB(context.Background(), InitDB{Superuser: "su"}); err == nil || !strings.Contains(err.Error(), "not empty") {
+	if err := i.InitDB(context.Background(), InitDBOptions{Superuser: "su"}); err == nil || !strings.Contains(err.Error(), "not empty") {
 		t.Errorf("InitDB = %v", err)
 	}
 	if !exists(filepath.Join(i.o.DataDir, "base")) {

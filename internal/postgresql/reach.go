@@ -19,7 +19,7 @@ import (
 
 // Reaches reports whether the data directory, which no postmaster uses, holds
 // every record that ends at or before position.
-func (i *Instance) Reaches(ctx context.Context, position wal.LSN) (bool, error) {
+func (i *Instance) HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error) {
 	control, err := readControl(filepath.Join(i.o.DataDir, "global", "pg_control"))
 	if err != nil {
 		return false, err

@@ -53,7 +53,7 @@ func TestOnlyAGapInTheWALIsLostWAL(t *testing.T) {
 			for _, n := range tt.emptied {
 				must(t, os.Truncate(filepath.Join(i.walDir(), wal.SegmentName(1, n<<24, 16<<20)), 0))
 			}
-			complete, err := i.Reaches(context.Background(), 0x5000100)
+			complete, err := i.HasWALUpTo(context.Background(), 0x5000100)
 			if complete != tt.complete || (err != nil) != tt.fails {
 				t.Errorf("Reaches = %t, %v, want %t, an error: %t", complete, err, tt.complete, tt.fails)
 			}

@@ -46,9 +46,9 @@ func (r *receivers) processEnd(pid int) <-chan struct{} {
 	return gone
 }
 
-// LookForPrimary has a standby that has lost its primary connect to it now, and not when
+// WakeRecovery has a standby that has lost its primary connect to it now, and not when
 // wal_retrieve_retry_interval is over.
-func (i *Instance) LookForPrimary(ctx context.Context) error {
+func (i *Instance) WakeRecovery(ctx context.Context) error {
 	if err := i.wakeRecovery(ctx); err != nil {
 		return fmt.Errorf("have recovery look for the primary: %w", err)
 	}
@@ -69,8 +69,8 @@ func (i *Instance) wakeRecovery(ctx context.Context) error {
 	return err
 }
 
-// EndReceiver terminates the WAL receiver with that process ID; one that has ended is fine.
-func (i *Instance) EndReceiver(pid int) { signalServerProcess(pid, i.o.DataDir, unix.SIGTERM) }
+// TerminateWALReceiver terminates the WAL receiver with that process ID; one that has ended is fine.
+func (i *Instance) TerminateWALReceiver(pid int) { signalServerProcess(pid, i.o.DataDir, unix.SIGTERM) }
 
 // ResumeReplay ends a pause of a standby's replay, if there is one.
 func (i *Instance) ResumeReplay(ctx context.Context) error {

@@ -26,7 +26,7 @@ const refusedLimit = time.Minute
 // Refused returns which of the parameters PostgreSQL would not start with, and
 // why in its own words. It reads them from a file of their own, so that the
 // running instance and its files are not touched.
-func (i *Instance) Refused(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
+func (i *Instance) ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
 	ctx, cancel := context.WithTimeout(ctx, refusedLimit)
 	defer cancel()
 	dir, err := os.MkdirTemp(filepath.Dir(i.o.DataDir), "postgresql.conf.check")
@@ -106,10 +106,10 @@ func parseRefusal(line string, parameters map[string]string) (name, why string) 
 	return "", ""
 }
 
-// RefusedInForce returns which parameters in its files the running instance does
+// ConfigFileErrors returns which parameters in its files the running instance does
 // not take, and why. If it doesn't know one of them, it has taken none of the
 // changes, and tells of values only once that one is gone.
-func (i *Instance) RefusedInForce(ctx context.Context) (map[string]string, error) {
+func (i *Instance) ConfigFileErrors(ctx context.Context) (map[string]string, error) {
 	out := map[string]string{}
 	err := i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		// What waits for a restart has an error too, but its value was taken.
@@ -131,7 +131,7 @@ func (i *Instance) RefusedInForce(ctx context.Context) (map[string]string, error
 
 // Fixed returns the parameters that the running instance takes only when it starts, in lower
 // case. It knows those of the extensions that it has loaded.
-func (i *Instance) Fixed(ctx context.Context) (names []string, err error) {
+func (i *Instance) RestartOnlyParameters(ctx context.Context) (names []string, err error) {
 	err = i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		names, err = queryRows(ctx, c, "select lower(name) from pg_settings where context = 'postmaster'",
 			func(rows *sql.Rows) (name string, err error) { return name, rows.Scan(&name) })
@@ -145,7 +145,7 @@ func (i *Instance) Fixed(ctx context.Context) (names []string, err error) {
 
 // Pending returns the parameters that wait for a restart, with the values that are in
 // force.
-func (i *Instance) Pending(ctx context.Context) (map[string]string, error) {
+func (i *Instance) PendingRestart(ctx context.Context) (map[string]string, error) {
 	out := map[string]string{}
 	err := i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		rows, err := queryRows(ctx, c, "select name, setting from pg_settings where pending_restart",
@@ -161,10 +161,10 @@ func (i *Instance) Pending(ctx context.Context) (map[string]string, error) {
 	return out, nil
 }
 
-// RefusedHBA returns the first line of pg_hba.conf that the running instance
+// HBAFileError returns the first line of pg_hba.conf that the running instance
 // does not take, counted from 1, and why; 0 when it takes all. With such a line
 // in it PostgreSQL goes on by the file that it read before.
-func (i *Instance) RefusedHBA(ctx context.Context) (line int, why string, err error) {
+func (i *Instance) HBAFileError(ctx context.Context) (line int, why string, err error) {
 	err = i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		// A line that is taken, but has no effect now, has a type and an error.
 		err := c.QueryRowContext(ctx, "select line_number, error from pg_hba_file_rules where error is not null and type is null order by 1 limit 1").Scan(&line, &why)

@@ -16,7 +16,7 @@ func TestReasonsOfARefusalHoldNoValue(t *testing.T) {
 		"something else":          {`FATAL:  cannot use ` + secret, ""},
 	} {
 		i := shell(t, "postgres", "grep -q s3cret \"$2/postgresql.conf\" || exit 0\ncat >&2 <<'EOF'\n"+tt.says+"\nEOF\nexit 1")
-		refused, err := i.Refused(context.Background(), map[string]string{"p": secret})
+		refused, err := i.ValidateParameters(context.Background(), map[string]string{"p": secret})
 		if refused["p"].Reason != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: refused for %q, %v, want %q", name, refused["p"].Reason, err, tt.want)
 		}

@@ -39,10 +39,10 @@ func (i *Instance) Restore(ctx context.Context, command string, progress func(st
 // processes that the command starts inherit it.
 const restoreVariable = "STOLON_RESTORES"
 
-// EndRestore ends the processes of a restore command whose keeper was killed. The shell ends
+// TerminateRestore ends the processes of a restore command whose keeper was killed. The shell ends
 // with its keeper, but what it has started goes on, and would write into the data that is made
 // next, or is in use by then. Call it before anything else is done with the data directory.
-func (i *Instance) EndRestore(ctx context.Context) error {
+func (i *Instance) TerminateRestore(ctx context.Context) error {
 	if !exists(i.incompleteFile()) {
 		return nil // none was interrupted
 	}

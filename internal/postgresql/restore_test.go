@@ -42,7 +42,7 @@ func TestWhatARestoreCommandHasStartedEndsBeforeTheNextOne(t *testing.T) {
 	if left, err := processes(i.isRestoring); err != nil || len(left) == 0 {
 		t.Fatalf("the command's processes are %v, %v, want one that outlives the keeper", left, err)
 	}
-	if err := i.EndRestore(t.Context()); err != nil {
+	if err := i.TerminateRestore(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := processes(i.isRestoring); err != nil || len(left) > 0 {

@@ -126,7 +126,7 @@ func (i *Instance) Rewind(ctx context.Context, from Source, progress func(string
 //
 // After a crash pg_rewind has such a server recover; either refuses to be a
 // standby.
-func (i *Instance) checkpointOwn(ctx context.Context, look Look) error {
+func (i *Instance) checkpointOwn(ctx context.Context, look DataDirStatus) error {
 	if !look.StandbySignal {
 		return nil
 	}

@@ -265,7 +265,7 @@ func (i *Instance) stopFailedStart(p *postmaster) {
 }
 
 // Ready waits until the instance takes connections.
-func (i *Instance) Ready(ctx context.Context) error {
+func (i *Instance) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(pollFile)
 	defer tick.Stop()
 	var last error
@@ -288,7 +288,7 @@ func (i *Instance) Ready(ctx context.Context) error {
 			if last = i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 				_, err := c.ExecContext(ctx, "select 1")
 				return err
-			}); last == nil || errors.Is(last, ErrNoLogin) && !exists(filepath.Join(i.o.DataDir, standbySignal)) {
+			}); last == nil || errors.Is(last, ErrLoginRejected) && !exists(filepath.Join(i.o.DataDir, standbySignal)) {
 				// Only an operator could change that. A standby may yet learn of the
 				// password that its primary was given while it was away.
 				return last
@@ -437,9 +437,9 @@ func (i *Instance) Promote(ctx context.Context) error {
 	}
 }
 
-// tryEndConflicts calls EndConflicts and logs its error.
+// tryEndConflicts calls CancelRecoveryConflicts and logs its error.
 func (i *Instance) tryEndConflicts(ctx context.Context) {
-	n, err := i.EndConflicts(ctx)
+	n, err := i.CancelRecoveryConflicts(ctx)
 	if err != nil {
 		i.log.Debug("cannot look for what replay waits for", zap.Error(err))
 	}

@@ -45,7 +45,7 @@ func (i *Instance) Sample(ctx context.Context) (Sample, error) {
 		if s.Flushed, err = queryFlushed(ctx, c); err != nil {
 			return err
 		}
-		s.SenderGone = i.senders.end(s.Standbys)
+		s.SenderExited = i.senders.end(s.Standbys)
 		s.FileParameters, err = queryFileParameters(ctx, c)
 		return err
 	})
@@ -117,7 +117,7 @@ func (i *Instance) completeSample(st state) (Sample, error) {
 		SystemID:       st.systemID,
 		ReceiverUp:     st.receiver != 0,
 		ReceiverPID:    st.receiver,
-		ReceiverGone:   i.receivers.processEnd(st.receiver),
+		ReceiverExited: i.receivers.processEnd(st.receiver),
 		SyncNames:      st.syncNames,
 		ArchiveMode:    st.archiveMode,
 		PendingRestart: st.pendingRestart,

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// EndDoubtfulSenders ends the WAL senders of a primary that was promoted when it had
+// TerminateStaleWALSenders ends the WAL senders of a primary that was promoted when it had
 // received the beginning of a record whose end never came, and reports whether
 // that was so. A promotion drops the beginning, but standbys that streamed from
 // this one may have confirmed it, and PostgreSQL would take it for a confirmation
 // of what is now written in the same place. They come back at once
 // (doc/protocol.md K5).
-func (i *Instance) EndDoubtfulSenders(ctx context.Context) (doubtful bool, err error) {
+func (i *Instance) TerminateStaleWALSenders(ctx context.Context) (doubtful bool, err error) {
 	err = i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		// Both stay what they were at the promotion until the next start.
 		err := c.QueryRowContext(ctx, "select coalesce(pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn(), false)").Scan(&doubtful)

@@ -5,9 +5,9 @@ import (
 	"database/sql"
 )
 
-// TryLogin opens a new connection to the running instance as the superuser, and closes it. The error is
-// ErrNoLogin if PostgreSQL refuses it.
-func (i *Instance) TryLogin(ctx context.Context) error {
+// CheckLogin opens a new connection to the running instance as the superuser, and closes it. The error is
+// ErrLoginRejected if PostgreSQL refuses it.
+func (i *Instance) CheckLogin(ctx context.Context) error {
 	s, err := i.localSession()
 	if err != nil {
 		return err
@@ -16,9 +16,9 @@ func (i *Instance) TryLogin(ctx context.Context) error {
 	return i.ask(ctx, s, func(context.Context, *sql.Conn) error { return nil })
 }
 
-// ServesWAL returns nil when the source lets its user log in for replication, as
+// CheckReplicationLogin returns nil when the source lets its user log in for replication, as
 // standbys and copies do.
-func (i *Instance) ServesWAL(ctx context.Context, from Source) error {
+func (i *Instance) CheckReplicationLogin(ctx context.Context, from Source) error {
 	server, err := i.sessionAt(from)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (i *Instance) authenticate(ctx context.Context, from Source, replication bo
 		return nil // there is nothing to disclose
 	}
 	if replication {
-		return i.ServesWAL(ctx, from)
+		return i.CheckReplicationLogin(ctx, from)
 	}
 	return i.askPeer(ctx, from, func(context.Context, *sql.Conn) error { return nil })
 }

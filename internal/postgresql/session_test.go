@@ -71,8 +71,8 @@ func TestRejectedMethodIsARefusedLogin(t *testing.T) {
 	server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.NoAuthentication(), nil)
 	i := instance(t)
 	i.major = 15
-	if err := i.ServesWAL(t.Context(), sourceAt(server, "md5")); !errors.Is(err, ErrNoLogin) {
-		t.Errorf("got %v, want %v", err, ErrNoLogin)
+	if err := i.CheckReplicationLogin(t.Context(), sourceAt(server, "md5")); !errors.Is(err, ErrLoginRejected) {
+		t.Errorf("got %v, want %v", err, ErrLoginRejected)
 	}
 }
 

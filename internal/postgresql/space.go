@@ -35,7 +35,7 @@ type AsideSize struct {
 // Space reports what a copy of the source needs, which is asked as a superuser.
 // It fails where no copy could take the place of the data directory. What an
 // interrupted copy has left is removed first.
-func (i *Instance) Space(ctx context.Context, from Source) (Space, error) {
+func (i *Instance) EstimateSpace(ctx context.Context, from Source) (Space, error) {
 	s := Space{Path: filepath.Dir(i.o.DataDir)}
 	err := movable(i.o.DataDir)
 	if err != nil {

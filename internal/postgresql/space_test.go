@@ -12,7 +12,7 @@ import (
 func TestTheSizeOfACopyIsAGuessWhileItsSourceIsAway(t *testing.T) {
 	i := instance(t)
 	dataDir(t, i.o.DataDir, 1)
-	s, err := i.Space(context.Background(), Source{Host: t.TempDir(), Port: "5432", User: "su"}) // no socket is there
+	s, err := i.EstimateSpace(context.Background(), Source{Host: t.TempDir(), Port: "5432", User: "su"}) // no socket is there
 	if err != nil || !s.Guessed || s.Needed != s.Own || s.Own == 0 {
 		t.Errorf("Space = %+v, %v, want a guess", s, err)
 	}
@@ -32,7 +32,7 @@ func TestLeftoversMakeRoomForACopy(t *testing.T) {
 	for _, name := range slices.Concat(leftovers, kept) {
 		must(t, os.MkdirAll(filepath.Join(i.beside(name), "base"), 0o700))
 	}
-	if _, err := i.Space(context.Background(), from); err != nil {
+	if _, err := i.EstimateSpace(context.Background(), from); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range leftovers {

@@ -109,29 +109,29 @@ func (i *Instance) Checkpoint(ctx context.Context, unlogged bool) error {
 	return nil
 }
 
-// WakeStandbys has standbys that are connected tell how far they are.
+// RequestStandbyFeedback has standbys that are connected tell how far they are.
 //
 // A commit that waits is released by what a standby tells, not by a change of synchronous_standby_names:
 // where every client waits already, nothing new is
 // written, and a standby that has everything tells so only when
 // wal_receiver_status_interval (10 s) is over. Any record makes it answer, once
 // that is flushed, which only a transaction's end sees to before PostgreSQL 17.
-func (i *Instance) WakeStandbys(ctx context.Context) error {
+func (i *Instance) RequestStandbyFeedback(ctx context.Context) error {
 	if err := i.exec(ctx, "select pg_logical_emit_message(true, 'stolon', '')"); err != nil {
 		return fmt.Errorf("write a record for the standbys: %w", err)
 	}
 	return nil
 }
 
-// EndSender ends the WAL sender with that process id, if there is one.
-func (i *Instance) EndSender(ctx context.Context, pid int) error {
+// TerminateWALSender ends the WAL sender with that process id, if there is one.
+func (i *Instance) TerminateWALSender(ctx context.Context, pid int) error {
 	if err := i.exec(ctx, "select pg_terminate_backend(pid) from pg_stat_replication where pid = $1", pid); err != nil {
 		return fmt.Errorf("end WAL sender %d: %w", pid, err)
 	}
 	return nil
 }
 
-// EndConflicts ends the transactions on a standby that its replay waits for, as
+// CancelRecoveryConflicts ends the transactions on a standby that its replay waits for, as
 // PostgreSQL does after max_standby_streaming_delay, and reports how many; 0
 // when replay waits for none. What a single statement holds goes with that, what
 // an idle transaction holds goes with its connection.
@@ -139,7 +139,7 @@ func (i *Instance) EndSender(ctx context.Context, pid int) error {
 // PostgreSQL reports that replay waits, but not always for which session: all
 // transactions of clients are ended. A reload with a shorter delay would come
 // too late, recovery doesn't see it while it waits.
-func (i *Instance) EndConflicts(ctx context.Context) (int, error) {
+func (i *Instance) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	var ended []bool
 	err := i.ask(ctx, i.session, func(ctx context.Context, c *sql.Conn) error {
 		var err error

@@ -78,7 +78,7 @@ func TestAStandbyThatRefusesTheLoginIsWaitedFor(t *testing.T) {
 				c.Close()
 			}
 		}()
-		if err := i.Ready(ctx); errors.Is(err, context.Canceled) != standby || !standby && !errors.Is(err, ErrNoLogin) {
+		if err := i.WaitReady(ctx); errors.Is(err, context.Canceled) != standby || !standby && !errors.Is(err, ErrLoginRejected) {
 			t.Errorf("standby %t: Ready = %v", standby, err)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Look is what the files and the process table tell of an instance, without
+// DataDirStatus is what the files and the process table tell of an instance, without
 // asking PostgreSQL and without starting a program.
-type Look struct {
+type DataDirStatus struct {
 	Initialized bool // the data directory is a complete one
 	// Damaged is why data that is there can't be read; "" when it can. Initialized is
 	// false then.
@@ -21,7 +21,7 @@ type Look struct {
 	State ControlState
 	// Recorded is when that was written, to the second: for State ShutDown and
 	// ShutDownInRecovery the time of the shutdown.
-	Recorded time.Time
+	StateTime time.Time
 	// Checkpoint is the last checkpoint in pg_control and its timeline.
 	Checkpoint         wal.LSN
 	CheckpointTimeline uint64
@@ -33,23 +33,23 @@ type Look struct {
 	Address, Port string
 	// Ended is how the last postmaster ended that this process has started, such as "signal:
 	// killed"; "" when it runs, or when that isn't known.
-	Ended string
+	ExitStatus string
 	// Lingering is the process id of a postmaster that has ended, but whose
 	// parent has not noticed that yet: PostgreSQL takes it for a running one and
 	// does not start beside it. 0 for none.
-	Lingering int
+	ZombiePID int
 	// Aside is whether older data directories are kept beside this one.
-	Aside bool
+	HasAsides bool
 	// Scram reports that the data was made by a keeper that uses scram-sha-256.
 	Scram bool
 	// CopyNote is Notes.Copy of the base backup that made the data; "" for none.
-	CopyNote string
+	BackupID string
 }
 
 // Notes are kept in the two directories that a base backup exchanges.
-type Notes struct {
-	Copy  string // what the copy is made for
-	Aside string // what the old data holds
+type BackupMetadata struct {
+	ID        string // what the copy is made for
+	AsideNote string // what the old data holds
 }
 
 // ControlState is PostgreSQL's DBState, by the words of pg_controldata.
@@ -86,8 +86,8 @@ type Sample struct {
 	// AwaitsWAL reports that a standby has replayed what it can, and waits for WAL. While it
 	// doesn't, as in a pause or a conflict with a query, PostgreSQL starts no WAL receiver.
 	AwaitsWAL bool
-	// ReceiverGone is closed when that WAL receiver has ended; nil without one.
-	ReceiverGone <-chan struct{}
+	// ReceiverExited is closed when that WAL receiver has ended; nil without one.
+	ReceiverExited <-chan struct{}
 	// AtEnd reports that a standby has replayed all the WAL that it has, and that none of
 	// this is of a later timeline.
 	AtEnd          bool
@@ -98,9 +98,9 @@ type Sample struct {
 	// said that it has flushed, by slot; 0 if the primary doesn't have that much. It outlives
 	// the connection.
 	Flushed map[string]wal.LSN
-	// SenderGone is closed when one of the standbys' WAL senders has ended; nil
+	// SenderExited is closed when one of the standbys' WAL senders has ended; nil
 	// without any.
-	SenderGone     <-chan struct{}
+	SenderExited   <-chan struct{}
 	OldestWAL      string // name of the oldest segment kept
 	SegmentSize    uint64 // of WAL, in bytes
 	PendingRestart bool   // a changed parameter waits for a restart
@@ -144,7 +144,7 @@ type Slot struct {
 }
 
 // InitDB is what a new data directory is made with.
-type InitDB struct {
+type InitDBOptions struct {
 	Superuser string
 	Password  string // "" for trust
 	Scram     bool   // store the password as SCRAM-SHA-256, whatever the version's default

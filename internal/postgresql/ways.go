@@ -18,11 +18,11 @@ import (
 // cluster has when that was dropped or renamed, or takes no connections.
 var databases = []string{"postgres", "template1"}
 
-// ErrNoLogin reports that the server runs and answers, but refuses the keeper's login:
+// ErrLoginRejected reports that the server runs and answers, but refuses the keeper's login:
 // the role, its password, its right to log in, a line of pg_hba.conf or
 // the database is gone, or it asks for a weaker authentication method than the configured one.
 // It says nothing against the server's health.
-var ErrNoLogin = errors.New("PostgreSQL runs, but the keeper can't log in")
+var ErrLoginRejected = errors.New("PostgreSQL runs, but the keeper can't log in")
 
 // hosts returns where the instance here is reached: its sockets, and its address in
 // case the socket's file was removed, which the server doesn't notice.
@@ -55,14 +55,14 @@ func (s *session) connectAny(ctx context.Context) error {
 			if err == nil {
 				return nil
 			}
-			if first == nil || errors.Is(err, ErrNoLogin) && !errors.Is(first, ErrNoLogin) {
+			if first == nil || errors.Is(err, ErrLoginRejected) && !errors.Is(first, ErrLoginRejected) {
 				first = err // an answer says more than a missing socket
 			}
 			if ctx.Err() != nil || !isDatabaseMissing(err) {
 				break
 			}
 		}
-		if ctx.Err() != nil || !isUnreachable(first) && !errors.Is(first, ErrNoLogin) {
+		if ctx.Err() != nil || !isUnreachable(first) && !errors.Is(first, ErrLoginRejected) {
 			break
 		}
 	}
@@ -92,10 +92,10 @@ func (s *session) login(ctx context.Context, server pq.Config) error {
 	}
 	if errors.Is(err, pgauth.ErrMethod) {
 		return fmt.Errorf("%w: %w; all keepers need the same --pg-su-auth-method and --pg-repl-auth-method, "+
-			"and no other program may listen on PostgreSQL's port", ErrNoLogin, err)
+			"and no other program may listen on PostgreSQL's port", ErrLoginRejected, err)
 	}
 	if isPasswordRefused(err) || isDatabaseMissing(err) {
-		return fmt.Errorf("%w: %w", ErrNoLogin, err)
+		return fmt.Errorf("%w: %w", ErrLoginRejected, err)
 	}
 	return err
 }

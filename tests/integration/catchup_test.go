@@ -180,7 +180,7 @@ func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
 	newStandby := func(name string) *node {
 		n := newNode(t, name, roles, "trust")
 		master.must(master.CreateSlot(ctx, conf.SlotName(name)))
-		n.must(n.BaseBackup(ctx, master.source(false, ""), postgresql.Notes{}, nil))
+		n.must(n.BaseBackup(ctx, master.source(false, ""), postgresql.BackupMetadata{}, nil))
 		n.start(master.behind(name))
 		return n
 	}

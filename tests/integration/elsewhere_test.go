@@ -97,7 +97,7 @@ func TestRemovedDataLeavesNothingElsewhere(t *testing.T) {
 	from := a.source(false, "")
 	from.Tablespaces = []string{space}
 	for _, want := range []string{"space/PG space/stolon_1 wal/stolon_2", "space/PG space/stolon_2 wal/stolon_1"} {
-		b.must(b.BaseBackup(ctx, from, postgresql.Notes{}, nil))
+		b.must(b.BaseBackup(ctx, from, postgresql.BackupMetadata{}, nil))
 		b.must(b.DropAside(ctx, "postgres.aside"))
 		there, err := filepath.Glob(disk + "/*/*")
 		for n, path := range there {

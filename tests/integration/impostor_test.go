@@ -78,7 +78,7 @@ func TestBaseBackupAndRewindSendNoPasswordToAnImpostor(t *testing.T) {
 	if err := n.Rewind(short(t), from, func(string) {}); err == nil {
 		t.Error("rewound from an impostor")
 	}
-	if err := n.BaseBackup(short(t), from, postgresql.Notes{}, nil); err == nil {
+	if err := n.BaseBackup(short(t), from, postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("took a base backup of an impostor")
 	}
 	if len(server.Startups()) < 2 || len(server.Received()) > 0 {
@@ -98,7 +98,7 @@ func TestPrivateSocketWorksBelowALongPath(t *testing.T) {
 	n.start(nil)
 	n.must(n.Reload(short(t), n.config(nil)))
 
-	n.must(n.Accept(short(t)))
+	n.must(n.ProbeConnection(short(t)))
 	if got, want := n.query(socketsInForce), "../sockets false"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -40,12 +40,12 @@ func TestTheKeeperFindsAWayIn(t *testing.T) {
 		t.Errorf("without database postgres: %v", err)
 	}
 	n.as("admin", "alter role su nologin")
-	if err := sample(); !errors.Is(err, postgresql.ErrNoLogin) {
-		t.Errorf("without the right to log in: %v, want %v", err, postgresql.ErrNoLogin)
+	if err := sample(); !errors.Is(err, postgresql.ErrLoginRejected) {
+		t.Errorf("without the right to log in: %v, want %v", err, postgresql.ErrLoginRejected)
 	}
 	n.as("admin", "alter role su login")
 	n.must(n.Stop(short(t), postgresql.Fast))
-	if err := sample(); err == nil || errors.Is(err, postgresql.ErrNoLogin) {
+	if err := sample(); err == nil || errors.Is(err, postgresql.ErrLoginRejected) {
 		t.Errorf("while PostgreSQL is down: %v", err)
 	}
 }

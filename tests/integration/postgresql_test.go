@@ -27,14 +27,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 )
-
-var _ keeper.Instance = (*postgresql.Instance)(nil)
 
 // asPostgres reports whether the test shall go on in this process. PostgreSQL
 // refuses to run as root: then the test runs again in a process of the user
@@ -200,9 +197,9 @@ func (n *node) must(err error) {
 	}
 }
 
-func (n *node) look() postgresql.Look {
+func (n *node) look() postgresql.DataDirStatus {
 	n.t.Helper()
-	l, err := n.Look(short(n.t))
+	l, err := n.Inspect(short(n.t))
 	n.must(err)
 	return l
 }
@@ -217,16 +214,16 @@ func (n *node) sample() postgresql.Sample {
 func (n *node) start(r *conf.Recovery) {
 	n.t.Helper()
 	n.must(n.Start(short(n.t), n.config(r), false))
-	n.must(n.Ready(short(n.t)))
+	n.must(n.WaitReady(short(n.t)))
 }
 
 // initialise makes a primary as a keeper does: first start, roles, restart.
 func (n *node) initialise(c cluster.NewConfig) {
 	n.t.Helper()
 	ctx := short(n.t)
-	n.must(n.InitDB(ctx, postgresql.InitDB{Superuser: n.roles.Superuser, Password: n.roles.SuperuserPassword, Scram: n.roles.Scram, Config: c}))
+	n.must(n.InitDB(ctx, postgresql.InitDBOptions{Superuser: n.roles.Superuser, Password: n.roles.SuperuserPassword, Scram: n.roles.Scram, Config: c}))
 	n.must(n.Start(ctx, n.config(nil), true))
-	n.must(n.Ready(ctx))
+	n.must(n.WaitReady(ctx))
 	n.must(n.SetRoles(ctx, n.roles))
 	n.must(n.Stop(ctx, postgresql.Fast))
 	n.start(nil)
@@ -301,7 +298,7 @@ func live(t *testing.T, method string) {
 		a.user["password_encryption"] = "md5"
 	}
 
-	if l := a.look(); l != (postgresql.Look{}) {
+	if l := a.look(); l != (postgresql.DataDirStatus{}) {
 		t.Errorf("Look at nothing = %+v", l)
 	}
 	if a.Exited() != nil {
@@ -313,7 +310,7 @@ func live(t *testing.T, method string) {
 	}
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C", DataChecksums: true})
 	wantRoles(t, a, method)
-	if err := a.InitDB(ctx, postgresql.InitDB{Superuser: "x"}); err == nil {
+	if err := a.InitDB(ctx, postgresql.InitDBOptions{Superuser: "x"}); err == nil {
 		t.Error("InitDB over a data directory succeeds")
 	}
 	a.must(a.SetRoles(ctx, roles)) // again: they are updated
@@ -345,11 +342,11 @@ func live(t *testing.T, method string) {
 	if want := []postgresql.Slot{{Name: "stolon_b", Physical: true}}; err != nil || !slices.Equal(slots, want) {
 		t.Errorf("Slots = %v, %v, want %v", slots, err, want)
 	}
-	a.must(a.ServesWAL(ctx, a.source(false, "")))
+	a.must(a.CheckReplicationLogin(ctx, a.source(false, "")))
 	stranger := a.source(false, "")
 	stranger.User = "stranger"
-	if err := a.ServesWAL(ctx, stranger); err == nil {
-		t.Error("ServesWAL for a role that isn't there succeeds")
+	if err := a.CheckReplicationLogin(ctx, stranger); err == nil {
+		t.Error("CheckReplicationLogin for a role that isn't there succeeds")
 	}
 	if err := a.CreateSlot(ctx, conf.SlotName("b")); err == nil {
 		t.Error("CreateSlot of one that exists succeeds")
@@ -361,7 +358,7 @@ func live(t *testing.T, method string) {
 	b := newNode(t, "b", roles, method)
 	var progress []string
 	b.must(os.MkdirAll(b.options.DataDir+".new/junk", 0o700)) // of an attempt before
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(s string) { progress = append(progress, s) }))
+	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(s string) { progress = append(progress, s) }))
 	if len(progress) == 0 {
 		t.Error("a base backup tells nothing")
 	}
@@ -393,7 +390,7 @@ func live(t *testing.T, method string) {
 	if !a.sample().PendingRestart {
 		t.Error("a reload is not over when Reload returns")
 	}
-	if got, err := a.Needed(ctx); err != nil || got["max_connections"] != 100 || len(got) != 5 {
+	if got, err := a.StandbyMinimums(ctx); err != nil || got["max_connections"] != 100 || len(got) != 5 {
 		t.Errorf("Needed = %v, %v", got, err)
 	}
 	delete(a.user, "max_connections")
@@ -445,8 +442,8 @@ func live(t *testing.T, method string) {
 	b.must(b.Promote(ctx))
 	t.Logf("promotion took %v", time.Since(began))
 	b.must(b.Promote(ctx)) // again: nothing to do
-	if dropped, err := b.EndDoubtfulSenders(ctx); dropped || err != nil {
-		t.Errorf("EndDoubtfulSenders after a promotion at the end of a record = %t, %v", dropped, err)
+	if dropped, err := b.TerminateStaleWALSenders(ctx); dropped || err != nil {
+		t.Errorf("TerminateStaleWALSenders after a promotion at the end of a record = %t, %v", dropped, err)
 	}
 	b.must(b.Reload(ctx, b.config(nil)))
 	s = b.sample()
@@ -468,7 +465,7 @@ func live(t *testing.T, method string) {
 	}
 	rewound := ""
 	a.must(a.Rewind(ctx, b.source(true, ""), func(line string) { rewound = line }))
-	if done, total, ok := postgresql.CopyProgress(rewound); !ok || done == 0 || done != total {
+	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
 		t.Errorf("the last word on the progress of pg_rewind is %q", rewound)
 	}
 	a.start(b.behind("a"))
@@ -498,7 +495,7 @@ func TestAStandbyAheadOfTheForkIsSentNothingBehindIt(t *testing.T) {
 	for _, n := range []*node{b, c} {
 		name := map[*node]string{b: "b", c: "c"}[n]
 		a.must(a.CreateSlot(ctx, conf.SlotName(name)))
-		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.Notes{}, nil))
+		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil))
 		n.start(a.behind(name))
 		n.caughtUp(a)
 	}
@@ -596,7 +593,7 @@ func wantRoles(t *testing.T, n *node, method string) {
 }
 
 // controlData compares with what pg_controldata says.
-func controlData(t *testing.T, n *node, l postgresql.Look) {
+func controlData(t *testing.T, n *node, l postgresql.DataDirStatus) {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(n.options.BinDir, "pg_controldata"), n.options.DataDir)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
@@ -742,12 +739,12 @@ func TestABaseBackupKeepsTheOldData(t *testing.T) {
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")
 	a.initialise(cluster.NewConfig{})
 	b.initialise(cluster.NewConfig{})
-	if err := b.BaseBackup(ctx, a.source(false, ""), postgresql.Notes{}, nil); err == nil {
+	if err := b.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("BaseBackup over a running instance succeeds")
 	}
 	b.must(b.Stop(ctx, postgresql.Fast))
 	old := b.look()
-	if err := b.BaseBackup(ctx, a.source(false, "no_such_slot"), postgresql.Notes{}, nil); err == nil || !strings.Contains(err.Error(), "no_such_slot") {
+	if err := b.BaseBackup(ctx, a.source(false, "no_such_slot"), postgresql.BackupMetadata{}, nil); err == nil || !strings.Contains(err.Error(), "no_such_slot") {
 		t.Errorf("BaseBackup with a slot that isn't there = %v", err)
 	}
 	if l := b.look(); l != old {
@@ -755,26 +752,26 @@ func TestABaseBackupKeepsTheOldData(t *testing.T) {
 	}
 	done, cancel := context.WithCancel(ctx)
 	cancel()
-	if err := b.BaseBackup(done, a.source(false, ""), postgresql.Notes{}, nil); err == nil {
+	if err := b.BaseBackup(done, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("BaseBackup with a context that ended succeeds")
 	}
-	b.must(b.BaseBackup(ctx, a.source(false, ""), postgresql.Notes{Copy: "b-1"}, nil))
+	b.must(b.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{ID: "b-1"}, nil))
 	// As if the keeper had been killed between the two renames.
 	b.must(os.Rename(b.options.DataDir, b.options.DataDir+".new"))
 	for _, tt := range []struct {
 		note string
 		want bool
 	}{{"b-0", false}, {"b-1", true}, {"b-1", false}} {
-		if done, err := b.FinishCopy(tt.note); done != tt.want || err != nil {
-			t.Errorf("FinishCopy(%q) = %t, %v, want %t", tt.note, done, err, tt.want)
+		if done, err := b.FinishBaseBackup(tt.note); done != tt.want || err != nil {
+			t.Errorf("FinishBaseBackup(%q) = %t, %v, want %t", tt.note, done, err, tt.want)
 		}
 	}
 	l := b.look()
-	if l.CopyNote != "b-1" || l.SystemID != a.look().SystemID || !l.Aside || !l.StandbySignal {
+	if l.BackupID != "b-1" || l.SystemID != a.look().SystemID || !l.HasAsides || !l.StandbySignal {
 		t.Errorf("after the copy: %+v", l)
 	}
 	b.must(b.DropAside(ctx, "postgres.aside"))
-	if b.look().Aside {
+	if b.look().HasAsides {
 		t.Error("still there after DropAside")
 	}
 	names, err := filepath.Glob(b.options.DataDir + ".*")

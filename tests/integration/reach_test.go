@@ -48,7 +48,7 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	a.query("create table bulk (t text)")
 	b := newNode(t, "b", a.roles, "trust")
 	a.must(a.CreateSlot(ctx, conf.SlotName("b")))
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(string) {}))
+	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
 
@@ -123,7 +123,7 @@ func TestAPrimaryAttestsOnlyWALThatItHas(t *testing.T) {
 		name   string
 		follow *node
 	}{{b, "b", a}, {c, "c", b}} {
-		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.Notes{}, func(string) {}))
+		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, func(string) {}))
 		n.must(n.follow.CreateSlot(ctx, conf.SlotName(n.name)))
 		n.start(n.follow.behind(n.name))
 		n.await("streaming", func() bool { return n.sample().ReceiverUp })
@@ -168,7 +168,7 @@ func (n *node) lastSegment(position wal.LSN) string {
 
 func (n *node) reaches(what string, position wal.LSN, want bool) {
 	n.t.Helper()
-	got, err := n.Reaches(short(n.t), position)
+	got, err := n.HasWALUpTo(short(n.t), position)
 	if err != nil || got != want {
 		n.t.Errorf("%s: Reaches(%s) = %t, %v, want %t", what, position, got, err, want)
 	}
@@ -186,7 +186,7 @@ func TestAPrimaryThatLostWALTellsOfItsStandby(t *testing.T) {
 	b := newNode(t, "b", a.roles, "trust")
 	slot := conf.SlotName("b")
 	a.must(a.CreateSlot(ctx, slot))
-	b.must(b.BaseBackup(ctx, a.source(false, slot), postgresql.Notes{}, func(string) {}))
+	b.must(b.BaseBackup(ctx, a.source(false, slot), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
 	a.query("create table bulk as select 1 n")

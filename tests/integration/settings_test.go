@@ -29,7 +29,7 @@ func TestUserSettingsDoNotBindTheKeeper(t *testing.T) {
 	b := newNode(t, "b", roles, "trust")
 	ctx := short(t)
 	n.must(n.CreateSlot(ctx, conf.SlotName("b")))
-	n.must(b.BaseBackup(ctx, n.source(false, conf.SlotName("b")), postgresql.Notes{}, nil))
+	n.must(b.BaseBackup(ctx, n.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, nil))
 	b.start(n.behind("b"))
 	b.caughtUp(n)
 	n.query("create role nobody; create schema shadow; create function shadow.pg_is_in_recovery() returns bool language sql as 'select null::bool'")
@@ -166,13 +166,13 @@ func asKeeper(n *node, roles postgresql.Roles) error {
 	if _, err := i.Slots(ctx); err != nil {
 		return err
 	}
-	if _, err := i.EndConflicts(ctx); err != nil {
+	if _, err := i.CancelRecoveryConflicts(ctx); err != nil {
 		return err
 	}
 	if !s.Primary {
 		return nil
 	}
-	if err := i.WakeStandbys(ctx); err != nil {
+	if err := i.RequestStandbyFeedback(ctx); err != nil {
 		return err
 	}
 	return i.SetRoles(ctx, roles)

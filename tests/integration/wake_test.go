@@ -28,7 +28,7 @@ func TestAWaitingCommitIsReleasedByANewList(t *testing.T) {
 	a.must(a.CreateSlot(ctx, conf.SlotName("b")))
 	a.query("create table t (i int)")
 	b := newNode(t, "b", roles, "trust")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(string) {}))
+	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	for range 3 {
 		a.sync = conf.SyncNames([]string{"gone"}, nil)
@@ -49,7 +49,7 @@ func TestAWaitingCommitIsReleasedByANewList(t *testing.T) {
 		a.sync = conf.SyncNames([]string{"b"}, nil)
 		a.must(a.Reload(ctx, a.config(nil)))
 		began := time.Now()
-		a.must(a.WakeStandbys(ctx))
+		a.must(a.RequestStandbyFeedback(ctx))
 		if took := (<-released).Sub(began); took > 5*time.Second { // wal_receiver_status_interval is 10 s
 			t.Errorf("released %v after the list was in force", took)
 		}
@@ -76,17 +76,17 @@ func TestAStandbyLooksForItsPrimaryWhenTold(t *testing.T) {
 	}
 	ctx := short(t)
 	a, b := lookingForPrimaryEvery(t, "10min")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(string) {}))
+	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
-	a.must(a.LookForPrimary(ctx)) // it has none
+	a.must(a.WakeRecovery(ctx)) // it has none
 	a.must(a.Stop(ctx, postgresql.Fast))
 	b.await("lost", func() bool { return !b.sample().ReceiverUp })
 	b.await("waiting for the next look", func() bool {
 		return b.query("select count(*) from pg_stat_activity where wait_event = 'RecoveryRetrieveRetryInterval'") == "1"
 	})
 	a.start(nil)
-	b.must(b.LookForPrimary(ctx))
+	b.must(b.WakeRecovery(ctx))
 	b.await("streaming again", func() bool { return b.sample().ReceiverUp })
 }
 
@@ -100,7 +100,7 @@ func TestAPromotionDoesNotWaitForTheLostPrimary(t *testing.T) {
 	ctx := short(t)
 	a, b := lookingForPrimaryEvery(t, "5s")
 	for range 8 {
-		b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(string) {}))
+		b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 		b.start(a.behind("b"))
 		b.await("streaming", func() bool { return b.sample().ReceiverUp })
 		exited := a.Exited() // of one that has ended there is none to wait for
@@ -125,7 +125,7 @@ func TestAPromotionReloadsNothing(t *testing.T) {
 	}
 	ctx := short(t)
 	a, b := lookingForPrimaryEvery(t, "5s")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.Notes{}, func(string) {}))
+	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	recovery, err := strconv.Atoi(b.query("select pid from pg_stat_activity where backend_type = 'startup'"))
 	b.must(err)

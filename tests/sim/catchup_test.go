@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
 )
 
@@ -175,7 +174,7 @@ func inScenario(name string) func(*plan) {
 
 // misreadPeers is an instance whose keeper gets wrong answers about the other standbys.
 type misreadPeers struct {
-	keeper.Instance
+	Instance
 	edit         func(*postgresql.PeerState) // nil: the state is right
 	alwaysPrefix bool
 }

@@ -203,7 +203,7 @@ func (s *sim) misconfigured(master *cluster.DB, standbys []string) string {
 			return fmt.Sprintf("synchronous_standby_names is %q, and %v are to be listed", st.SyncNames, master.Spec.SynchronousStandbys)
 		}
 	}
-	slots, err := inst.Slots(s.over)
+	slots, err := inst.Client().Slots(s.over)
 	if err != nil {
 		return "the master's slots: " + err.Error()
 	}

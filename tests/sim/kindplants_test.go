@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -53,7 +52,7 @@ var kindPlants = map[string]plant{
 	"a disk never goes back": {
 		caught:   []string{"I3", "I4", "I7", "I11"},
 		plan:     func(p *plan) { synchronous(1, 1)(p); among("crashes", disksGoBack)(p) },
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance { return endless{i} },
+		instance: func(_ *proc, i Instance) Instance { return endless{i} },
 		store: func(p *proc, b store.Backend) store.Backend {
 			highest := map[string]wal.LSN{}
 			return ofKeeperInfos(func(info *cluster.KeeperInfo) {
@@ -69,7 +68,7 @@ var kindPlants = map[string]plant{
 	"a part of a record counts": {
 		caught: []string{"I10"},
 		plan:   func(p *plan) { synchronous(1, 1)(p); among("crashes", partialRecords)(p) },
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+		instance: func(_ *proc, i Instance) Instance {
 			return changed{Instance: i, sample: func(s *postgresql.Sample) {
 				if s.Replayed != 0 {
 					s.Replayed = s.Position
@@ -97,7 +96,7 @@ var kindPlants = map[string]plant{
 	"new connections are not tried": {
 		caught:   []string{"I10"},
 		plan:     inDoubt("the postmaster hangs"),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance { return accepting{i} },
+		instance: func(_ *proc, i Instance) Instance { return accepting{i} },
 	},
 
 	// A name is looked up once (doc/protocol.md P11).
@@ -128,11 +127,11 @@ func asOurs(info *cluster.ProxyInfo) {
 }
 
 // endless has every WAL that it is asked for.
-type endless struct{ keeper.Instance }
+type endless struct{ Instance }
 
-func (endless) Reaches(context.Context, wal.LSN) (bool, error) { return true, nil }
+func (endless) HasWALUpTo(context.Context, wal.LSN) (bool, error) { return true, nil }
 
 // accepting answers each new connection, whatever becomes of it.
-type accepting struct{ keeper.Instance }
+type accepting struct{ Instance }
 
-func (accepting) Accept(context.Context) error { return nil }
+func (accepting) ProbeConnection(context.Context) error { return nil }

@@ -34,7 +34,7 @@ type state017 struct {
 }
 
 func (s *sim) bootKeeper017(p *proc, disk map[string][]byte) {
-	k := &keeper017{old: p.asOld(p.name), db: door{p, s.instances[p.n-1]}, files: files{p, disk}}
+	k := &keeper017{old: p.asOld(p.name), db: door{p, partsOf(s.instances[p.n-1])}, files: files{p, disk}}
 	p.run(k.Run)
 }
 
@@ -136,7 +136,7 @@ func (k *keeper017) resync(ctx context.Context, cd *cluster.ClusterData, db *clu
 	if err := k.db.Stop(ctx, postgresql.Fast); err != nil {
 		return err
 	}
-	look, err := k.db.Look(ctx)
+	look, err := k.db.Inspect(ctx)
 	if err != nil {
 		return err
 	}
@@ -145,11 +145,11 @@ func (k *keeper017) resync(ctx context.Context, cd *cluster.ClusterData, db *clu
 			return nil
 		}
 	}
-	return k.db.BaseBackup(ctx, from, postgresql.Notes{}, func(string) {})
+	return k.db.BaseBackup(ctx, from, postgresql.BackupMetadata{}, func(string) {})
 }
 
 func (k *keeper017) run(ctx context.Context, cd *cluster.ClusterData, db *cluster.DB) error {
-	look, err := k.db.Look(ctx)
+	look, err := k.db.Inspect(ctx)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (k *keeper017) run(ctx context.Context, cd *cluster.ClusterData, db *cluste
 		if err := k.db.Start(ctx, c, false); err != nil {
 			return err
 		}
-		if err := k.db.Ready(ctx); err != nil {
+		if err := k.db.WaitReady(ctx); err != nil {
 			return err
 		}
 	case !promote:

@@ -75,7 +75,7 @@ func (s *sim) moveAway() {
 		// Meanwhile the keeper may have found a way to use the data.
 		if last, ok := s.keeperReports()[info.UID]; ok && last.Refuses == "" {
 			s.trace("operator: %s has taken its data, which stays", p.id)
-		} else if _, err := s.instances[p.n-1].SetAside(s.over, ""); err != nil {
+		} else if _, err := s.instances[p.n-1].DataDir().SetAside(s.over, ""); err != nil {
 			s.truth.fail("operator: move data away: %v", err)
 		}
 		s.boot(p.name)

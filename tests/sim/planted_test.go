@@ -16,7 +16,6 @@ import (
 
 	"stolon/internal/clock"
 	"stolon/internal/cluster"
-	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -31,7 +30,7 @@ type plant struct {
 	caught   []string
 	plan     func(*plan)
 	store    func(*proc, store.Backend) store.Backend
-	instance func(*proc, keeper.Instance) keeper.Instance
+	instance func(*proc, Instance) Instance
 	clock    func(*proc, clock.Clock) clock.Clock
 	resolve  func(func(context.Context, string) (string, error)) func(context.Context, string) (string, error)
 	// silenceEnds has a lifeline that is cut count as one that has ended.
@@ -245,7 +244,7 @@ var plants = map[string]plant{
 	"known without flush": {
 		caught: []string{"I3", "I4", "I11"},
 		plan:   synchronous(0, 2),
-		instance: func(p *proc, i keeper.Instance) keeper.Instance {
+		instance: func(p *proc, i Instance) Instance {
 			return changed{Instance: i, sample: func(s *postgresql.Sample) {
 				for n := range s.Standbys {
 					s.Standbys[n].Sent, s.Standbys[n].Flush = 1<<60, 1<<60
@@ -258,7 +257,7 @@ var plants = map[string]plant{
 	"no checkpoint": {
 		caught: []string{"I3", "I4", "I11"},
 		plan:   synchronous(0, 1),
-		instance: func(p *proc, i keeper.Instance) keeper.Instance {
+		instance: func(p *proc, i Instance) Instance {
 			return changed{Instance: i, noCheckpoint: true}
 		},
 	},
@@ -268,7 +267,7 @@ var plants = map[string]plant{
 	"one checkpoint is enough": {
 		caught: []string{"I3", "I4", "I11"},
 		plan:   synchronous(0, 1),
-		instance: func(p *proc, i keeper.Instance) keeper.Instance {
+		instance: func(p *proc, i Instance) Instance {
 			return changed{Instance: i, checkpoints: new(atomic.Int64)}
 		},
 	},
@@ -292,7 +291,7 @@ var plants = map[string]plant{
 	"users let in after a crash": {
 		caught: []string{"I4", "I11"},
 		plan:   synchronous(1, 1),
-		instance: func(p *proc, i keeper.Instance) keeper.Instance {
+		instance: func(p *proc, i Instance) Instance {
 			return changed{Instance: i, config: func(c conf.Config) conf.Config {
 				c.HBA = append(slices.Clone(c.HBA), "host all all 0.0.0.0/0 md5")
 				return c
@@ -304,7 +303,7 @@ var plants = map[string]plant{
 	"old data is always expendable": {
 		caught: []string{"I7"},
 		plan:   func(p *plan) { p.sync = false },
-		instance: func(p *proc, i keeper.Instance) keeper.Instance {
+		instance: func(p *proc, i Instance) Instance {
 			return changed{Instance: i, aside: func(note map[string]any) { note["position"], note["exact"] = 0, true }}
 		},
 	},
@@ -426,7 +425,7 @@ var plants = map[string]plant{
 	"a switchover waits for every standby": {
 		caught:   []string{"W3", "I9"}, // the master is down for longer than anybody waits
 		plan:     inDoubt("a switchover beside a standby that is stuck"),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance { return patient{i} },
+		instance: func(_ *proc, i Instance) Instance { return patient{i} },
 	},
 
 	// The old master waits for the end of a switchover whose leader is gone (doc/protocol.md W2).
@@ -504,7 +503,7 @@ var plants = map[string]plant{
 	"no standby is ever ahead": {
 		caught: []string{"I15"},
 		plan:   inScenario(standbyAhead),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+		instance: func(_ *proc, i Instance) Instance {
 			return misreadPeers{Instance: i, edit: func(s *postgresql.PeerState) { s.Position = 0 }}
 		},
 	},
@@ -513,7 +512,7 @@ var plants = map[string]plant{
 	"every position is final": {
 		caught: []string{"I15"},
 		plan:   inScenario(standbyKeepsGoing),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+		instance: func(_ *proc, i Instance) Instance {
 			return misreadPeers{Instance: i, edit: func(s *postgresql.PeerState) { s.Upstream = "" }}
 		},
 	},
@@ -522,7 +521,7 @@ var plants = map[string]plant{
 	"WAL is fetched from any history": {
 		caught: []string{"I7"},
 		plan:   inScenario(standbyDiverged),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+		instance: func(_ *proc, i Instance) Instance {
 			return misreadPeers{Instance: i, alwaysPrefix: true}
 		},
 	},
@@ -531,7 +530,7 @@ var plants = map[string]plant{
 	"a stalled fetch is not noticed": {
 		caught: []string{"I15"},
 		plan:   inScenario(standbySendsNoWAL),
-		instance: func(_ *proc, i keeper.Instance) keeper.Instance {
+		instance: func(_ *proc, i Instance) Instance {
 			return changed{Instance: i, sample: func(s *postgresql.Sample) { s.AwaitsWAL = false }}
 		},
 	},
@@ -627,13 +626,13 @@ func (b timeless) Commit(ctx context.Context, conds []store.Condition, ops []sto
 }
 
 // patient hands over by an ordinary stop.
-type patient struct{ keeper.Instance }
+type patient struct{ Instance }
 
-func (i patient) HandOver(ctx context.Context, _ string) (wal.LSN, error) {
+func (i patient) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, error) {
 	if err := i.Stop(ctx, postgresql.Fast); err != nil {
 		return 0, err
 	}
-	look, err := i.Look(ctx)
+	look, err := i.Inspect(ctx)
 	return look.Checkpoint, err
 }
 
@@ -740,8 +739,8 @@ func setBack(p *proc, c clock.Clock) clock.Clock {
 
 // withoutPlaceholder leaves the name that nobody has out of the configurations
 // that are meant, and lets the keeper believe that it is there.
-func withoutPlaceholder(meant func(conf.Config) bool) func(*proc, keeper.Instance) keeper.Instance {
-	return func(_ *proc, i keeper.Instance) keeper.Instance {
+func withoutPlaceholder(meant func(conf.Config) bool) func(*proc, Instance) Instance {
+	return func(_ *proc, i Instance) Instance {
 		told := ""
 		return changed{Instance: i, config: func(c conf.Config) conf.Config {
 			told = ""
@@ -906,7 +905,7 @@ func (b fromTheAnswer) Commit(ctx context.Context, conds []store.Condition, ops 
 
 // changed is an instance that is told or tells something else.
 type changed struct {
-	keeper.Instance
+	Instance
 	sample       func(*postgresql.Sample)
 	config       func(conf.Config) conf.Config
 	shown        *string // what an empty list of synchronous standbys is shown as

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper"
 	"stolon/internal/lifeline"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -351,7 +350,7 @@ func (p *proc) sleep(ctx context.Context, d time.Duration) error {
 // door is an instance as one keeper process reaches it.
 type door struct {
 	p *proc
-	keeper.Instance
+	Instance
 }
 
 func (d door) do(ctx context.Context, f func(context.Context) error) error {
@@ -378,12 +377,14 @@ func (d door) act(ctx context.Context, what string, f func(context.Context) erro
 	return d.do(ctx, f)
 }
 
-func (d door) Look(ctx context.Context) (l postgresql.Look, err error) {
-	err = d.do(ctx, func(ctx context.Context) (err error) { l, err = d.Instance.Look(ctx); return })
+func (d door) Inspect(ctx context.Context) (l postgresql.DataDirStatus, err error) {
+	err = d.do(ctx, func(ctx context.Context) (err error) { l, err = d.Instance.Inspect(ctx); return })
 	return l, err
 }
 
-func (d door) Accept(ctx context.Context) error { return d.do(ctx, d.Instance.Accept) }
+func (d door) ProbeConnection(ctx context.Context) error {
+	return d.do(ctx, d.Instance.ProbeConnection)
+}
 
 func (d door) Sample(ctx context.Context) (x postgresql.Sample, err error) {
 	err = d.do(ctx, func(ctx context.Context) (err error) { x, err = d.Instance.Sample(ctx); return })
@@ -400,8 +401,8 @@ func (d door) Show(ctx context.Context, name string) (x string, err error) {
 	return x, err
 }
 
-func (d door) Needed(ctx context.Context) (x map[string]int, err error) {
-	err = d.do(ctx, func(ctx context.Context) (err error) { x, err = d.Instance.Needed(ctx); return })
+func (d door) StandbyMinimums(ctx context.Context) (x map[string]int, err error) {
+	err = d.do(ctx, func(ctx context.Context) (err error) { x, err = d.Instance.StandbyMinimums(ctx); return })
 	return x, err
 }
 
@@ -410,23 +411,23 @@ func (d door) Slots(ctx context.Context) (x []postgresql.Slot, err error) {
 	return x, err
 }
 
-func (d door) InitDB(ctx context.Context, o postgresql.InitDB) error {
+func (d door) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
 	return d.act(ctx, "make a database", func(ctx context.Context) error { return d.Instance.InitDB(ctx, o) })
 }
 
-func (d door) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.Notes, progress func(string)) error {
+func (d door) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, progress func(string)) error {
 	return d.act(ctx, "copy another instance", func(ctx context.Context) error { return d.Instance.BaseBackup(ctx, from, notes, progress) })
 }
 
-func (d door) Space(ctx context.Context, from postgresql.Source) (x postgresql.Space, err error) {
-	err = d.do(ctx, func(ctx context.Context) (err error) { x, err = d.Instance.Space(ctx, from); return })
+func (d door) EstimateSpace(ctx context.Context, from postgresql.Source) (x postgresql.Space, err error) {
+	err = d.do(ctx, func(ctx context.Context) (err error) { x, err = d.Instance.EstimateSpace(ctx, from); return })
 	return x, err
 }
 
-func (d door) TryLogin(ctx context.Context) error { return d.do(ctx, d.Instance.TryLogin) }
+func (d door) CheckLogin(ctx context.Context) error { return d.do(ctx, d.Instance.CheckLogin) }
 
-func (d door) ServesWAL(ctx context.Context, from postgresql.Source) error {
-	return d.do(ctx, func(ctx context.Context) error { return d.Instance.ServesWAL(ctx, from) })
+func (d door) CheckReplicationLogin(ctx context.Context, from postgresql.Source) error {
+	return d.do(ctx, func(ctx context.Context) error { return d.Instance.CheckReplicationLogin(ctx, from) })
 }
 
 func (d door) PrepareRewind(ctx context.Context, from postgresql.Source) error {
@@ -454,7 +455,7 @@ func (d door) DropAside(ctx context.Context, name string) error {
 func (d door) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	return d.act(ctx, "start", func(ctx context.Context) error {
 		d.p.s.truth.mayTouch(d.p, "starts")
-		if l, err := d.Instance.Look(ctx); c.Recovery == nil && !firstStart && err == nil && l.StandbySignal {
+		if l, err := d.Instance.Inspect(ctx); c.Recovery == nil && !firstStart && err == nil && l.StandbySignal {
 			d.p.s.truth.fail("I14: %s starts a standby's data as a primary, which takes a promotion", d.p.id)
 		}
 		if c.Recovery == nil && !firstStart {
@@ -475,7 +476,7 @@ func (d door) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	})
 }
 
-func (d door) Ready(ctx context.Context) error { return d.do(ctx, d.Instance.Ready) }
+func (d door) WaitReady(ctx context.Context) error { return d.do(ctx, d.Instance.WaitReady) }
 
 func (d door) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	return d.act(ctx, "stop", func(ctx context.Context) error {
@@ -484,10 +485,10 @@ func (d door) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	})
 }
 
-func (d door) HandOver(ctx context.Context, to string) (at wal.LSN, err error) {
+func (d door) StopForSwitchover(ctx context.Context, to string) (at wal.LSN, err error) {
 	err = d.act(ctx, "hand over", func(ctx context.Context) (err error) {
 		d.p.s.truth.mayTouch(d.p, "hands over")
-		at, err = d.Instance.HandOver(ctx, to)
+		at, err = d.Instance.StopForSwitchover(ctx, to)
 		return err
 	})
 	return at, err

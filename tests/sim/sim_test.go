@@ -16,9 +16,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/roles"
+	"stolon/internal/keeper/credentials"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/postgresqltest"
+	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
 	"stolon/internal/store"
@@ -41,7 +41,7 @@ type sim struct {
 	server  *memory.Server
 	keys    *store.Client // for the names of keys, and for what values were decoded to
 	network *network
-	world   *postgresqltest.World
+	world   *pgtest.World
 	truth   *truth
 	log     *zap.Logger
 	wg      sync.WaitGroup // processes, clients, observers
@@ -60,11 +60,11 @@ type sim struct {
 	upgraded bool // from 0.17, for good
 	versions versions
 
-	instances  []*postgresqltest.Instance
-	outside    *postgresqltest.Instance // what a standby cluster follows; nil: nothing
-	promoted   chan struct{}            // closed when there is no standby cluster any more
-	ambushes   []chan occasion          // who waits for the next occasion
-	containers map[int]*proc            // process 1 of the container of each keeper, where they have containers
+	instances  []*pgtest.Instance
+	outside    *pgtest.Instance // what a standby cluster follows; nil: nothing
+	promoted   chan struct{}    // closed when there is no standby cluster any more
+	ambushes   []chan occasion  // who waits for the next occasion
+	containers map[int]*proc    // process 1 of the container of each keeper, where they have containers
 	// For doubts: whether somebody may be elected, and who waits for a keeper to
 	// announce that it takes its instance down, or for a switchover to do so.
 	elects    bool
@@ -226,7 +226,7 @@ func play(t *testing.T, seed uint64, pl plant, print func(string)) result {
 				zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "m", LevelKey: "l", NameKey: "n", EncodeLevel: zapcore.LowercaseLevelEncoder, ConsoleSeparator: " "}),
 				logLines{s}, zapcore.DebugLevel))
 		}
-		s.world = postgresqltest.NewWorld(postgresqltest.Options{
+		s.world = pgtest.NewWorld(pgtest.Options{
 			Seed: uint64(s.dice.of("world")), Reachable: s.network.reachable, Changed: s.network.change, Watcher: s.truth,
 			Host: s.network.hostNamed, PartialRecords: slices.Contains(s.plan.kinds, partialRecords),
 			ForksConfirm: !slices.Contains(s.plan.kinds, mixedVersions) && s.plan.profile != upgrades,
@@ -295,7 +295,7 @@ func (s *sim) isPrimary(name string) bool {
 	return true // outside
 }
 
-func (s *sim) instance(keeper string) *postgresqltest.Instance {
+func (s *sim) instance(keeper string) *pgtest.Instance {
 	var n int
 	if _, err := fmt.Sscanf(keeper, "keeper%d", &n); err != nil || n < 1 || n > len(s.instances) {
 		return nil
@@ -505,7 +505,7 @@ func (s *sim) bootKeeper(p *proc) error {
 		s.bootKeeper017(p, disk)
 		return nil
 	}
-	var inst keeper.Instance = s.instances[p.n-1]
+	var inst Instance = partsOf(s.instances[p.n-1])
 	if wrap := s.plant.instance; wrap != nil {
 		inst = wrap(p, inst)
 	}
@@ -519,10 +519,10 @@ func (s *sim) bootKeeper(p *proc) error {
 	}
 	k, err := keeper.New(keeper.Options{
 		UID: p.name, DataDir: "/data/" + p.name, ListenAddress: host(p.n), Port: pgPort, AdvertiseAddress: s.network.nameOf(p.n), AdvertisePort: pgPort,
-		Superuser:   roles.Login{User: "su", Password: "x", Method: roles.MD5},
-		Replication: roles.Login{User: "repl", Password: "x", Method: roles.MD5},
+		Superuser:   credentials.Login{User: "su", Password: "x", Method: credentials.MD5},
+		Replication: credentials.Login{User: "repl", Password: "x", Method: credentials.MD5},
 		CanBeMaster: p.name != s.plan.noMaster, CanBeSynchronousReplica: p.name != s.plan.noSync, Zone: zone, Priority: priority, Disks: measure,
-		Store: p.store(), Instance: door{p, inst}, Files: files{p, disk}, Clock: p.clockOf(), NewUID: p.uid,
+		Store: p.store(), Postmaster: door{p, inst}, Client: door{p, inst}, DataDirectory: door{p, inst}, Files: files{p, disk}, Clock: p.clockOf(), NewUID: p.uid,
 		BootUUID: p.id, Dial: p.dial, Lifeline: p.containerLifeline(), SwitchoverOnStop: p.n == 1 && s.plan.profile != upgrades, Log: s.log.Named(p.id), StoreTimeout: storeTimeout,
 	})
 	if err != nil {
@@ -607,7 +607,7 @@ func (s *sim) client(n int) {
 				continue
 			}
 			c.within = d.between(2*time.Second, 5*time.Second)
-			if err := postgresqltest.Login(c); err != nil {
+			if err := pgtest.Login(c); err != nil {
 				drop()
 				continue
 			}
@@ -708,4 +708,19 @@ func (s *sim) proc(name string) *proc {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.procs[name]
+}
+
+// Instance is all that a keeper calls of PostgreSQL.
+type Instance interface {
+	keeper.Postmaster
+	keeper.Client
+	keeper.DataDirectory
+}
+
+func partsOf(i *pgtest.Instance) Instance {
+	return struct {
+		keeper.Postmaster
+		keeper.Client
+		keeper.DataDirectory
+	}{i.Postmaster(), i.Client(), i.DataDir()}
 }

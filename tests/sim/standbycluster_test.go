@@ -9,7 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/postgresqltest"
+	"stolon/internal/postgresql/pgtest"
 )
 
 // outsideHost is where the primary runs that a standby cluster follows.
@@ -30,7 +30,7 @@ func (p *plan) followOutside() {
 // startOutside starts the primary outside and somebody who writes to it.
 func (s *sim) startOutside() error {
 	s.outside = s.world.Instance(outsideHost, pgPort)
-	if err := s.outside.InitDB(s.over, postgresql.InitDB{}); err != nil {
+	if err := s.outside.DataDir().InitDB(s.over, postgresql.InitDBOptions{}); err != nil {
 		return err
 	}
 	if err := s.startOutsideAgain(); err != nil {
@@ -47,15 +47,15 @@ func (s *sim) startOutside() error {
 }
 
 func (s *sim) startOutsideAgain() error {
-	return s.outside.Start(s.over, conf.Config{HBA: []string{"host all all 0.0.0.0/0 md5"}}, false)
+	return s.outside.Postmaster().Start(s.over, conf.Config{HBA: []string{"host all all 0.0.0.0/0 md5"}}, false)
 }
 
 // writeTo inserts a row, if the instance lets it.
-func writeTo(i *postgresqltest.Instance, row int) {
+func writeTo(i *pgtest.Instance, row int) {
 	client, server := net.Pipe()
 	defer client.Close()
 	i.Serve(server, fmt.Sprintf("outside %d", row))
-	if err := postgresqltest.Login(client); err != nil {
+	if err := pgtest.Login(client); err != nil {
 		return // it is down
 	}
 	if _, err := fmt.Fprintf(client, "I %d\n", row); err != nil {
@@ -127,7 +127,7 @@ func (t *truth) promotedInVain(master *cluster.DB) bool {
 	t.mu.Lock()
 	p := t.promotion
 	t.mu.Unlock()
-	return p.master == master.UID && !p.alone && !slices.ContainsFunc(t.s.instances, func(i *postgresqltest.Instance) bool {
+	return p.master == master.UID && !p.alone && !slices.ContainsFunc(t.s.instances, func(i *pgtest.Instance) bool {
 		return i != t.s.instance(master.Spec.KeeperUID) && i.State().Timeline > p.timeline
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/postgresqltest"
+	"stolon/internal/postgresql/pgtest"
 	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
@@ -33,8 +33,8 @@ type truth struct {
 	promotion clusterPromotion
 	left      leftDisk
 	givenUp   map[string]bool // dbs that an operator has copied although they are the last standby
-	commits   map[int64]postgresqltest.Commit
-	bySerial  map[int64]postgresqltest.Commit
+	commits   map[int64]pgtest.Commit
+	bySerial  map[int64]pgtest.Commit
 	promised  []promise
 	proxies   map[string]int64 // generation last published, by uid
 	sentinels map[string]string
@@ -81,12 +81,12 @@ func (m mastership) mayLose(c promise) bool {
 
 // promise is a commit that a client knows of: acknowledged, or read.
 type promise struct {
-	postgresqltest.Commit
+	pgtest.Commit
 	how string
 }
 
 func newTruth(s *sim) *truth {
-	return &truth{s: s, commits: map[int64]postgresqltest.Commit{}, bySerial: map[int64]postgresqltest.Commit{}, restored: map[string]bool{}, givenUp: map[string]bool{}, recorded: map[string]time.Time{}, proxies: map[string]int64{}, sentinels: map[string]string{}, procs: map[string]*proc{}, reports: map[string]time.Time{}, promises: map[string]leads{}}
+	return &truth{s: s, commits: map[int64]pgtest.Commit{}, bySerial: map[int64]pgtest.Commit{}, restored: map[string]bool{}, givenUp: map[string]bool{}, recorded: map[string]time.Time{}, proxies: map[string]int64{}, sentinels: map[string]string{}, procs: map[string]*proc{}, reports: map[string]time.Time{}, promises: map[string]leads{}}
 }
 
 // fail notes the first broken invariant.
@@ -144,7 +144,7 @@ func (t *truth) ackedSince(at time.Time) bool {
 
 // What the instances do.
 
-func (t *truth) Committed(c postgresqltest.Commit) {
+func (t *truth) Committed(c pgtest.Commit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.commits[c.Row], t.bySerial[c.Serial] = c, c
@@ -158,7 +158,7 @@ func (t *truth) BecamePrimary(host string, promoted bool) {
 }
 
 // Dropped checks I7: nothing is lost that is nowhere else.
-func (t *truth) Dropped(host string, rows []postgresqltest.Commit) {
+func (t *truth) Dropped(host string, rows []pgtest.Commit) {
 	t.s.trace("%s drops what was set aside, %d rows", host, len(rows))
 	for _, c := range rows {
 		if !t.s.world.SomewhereElse(c, nil) {
@@ -568,7 +568,7 @@ func (t *truth) acked(client string, row int64) {
 }
 
 // inTime checks I1: the commit was made on who was master then.
-func (t *truth) inTime(client string, c postgresqltest.Commit) {
+func (t *truth) inTime(client string, c pgtest.Commit) {
 	t.mu.Lock()
 	var m mastership
 	for _, x := range t.masters {

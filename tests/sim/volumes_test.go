@@ -118,7 +118,7 @@ func (p *proc) measureDisk(begin func(string)) ([]postgresql.Disk, error) {
 	case cluster.DiskFull:
 		d.Free = 1 << 30
 	case cluster.DiskFailing:
-		d.Refuses = v.state
+		d.WriteFailure = v.state
 	}
 	return []postgresql.Disk{d}, nil
 }

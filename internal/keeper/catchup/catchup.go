@@ -40,18 +40,17 @@ var (
 	errStalled      = fmt.Errorf("it sent no WAL for %s", stallTimeout)
 )
 
-// Instance is the PostgreSQL instance of the elected standby. InspectPeer is called concurrently.
-type Instance interface {
+// Client is the part of client.Client that a Standby uses. InspectPeer is called concurrently.
+type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
-	// InspectPeer returns the state of another instance.
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
-	// IsPrefixOf reports whether the peer has the same WAL as the instance up to own.Position, and
-	// knows no later timeline.
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
-	// ResumeReplay ends a pause of the replay, if there is one.
 	ResumeReplay(ctx context.Context) error
-	// LookForPrimary makes a standby without a WAL receiver start one now.
-	LookForPrimary(ctx context.Context) error
+}
+
+// Postmaster is the part of postmaster.Postmaster that a Standby uses.
+type Postmaster interface {
+	WakeRecovery(ctx context.Context) error
 }
 
 // Peer is another standby of the cluster.
@@ -70,7 +69,8 @@ type Fetch struct {
 
 // Standby is an elected standby that has not been promoted yet.
 type Standby struct {
-	Instance Instance
+	Client     Client
+	Postmaster Postmaster
 	// Address is the host and port by which peers follow the standby.
 	Address string
 	Clock   clock.Clock
@@ -136,7 +136,7 @@ func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) 
 	var position wal.LSN
 	var why error
 	for {
-		state, err := s.Instance.InspectPeer(ctx, peer.Source)
+		state, err := s.Client.InspectPeer(ctx, peer.Source)
 		switch {
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return 0, err
@@ -163,13 +163,13 @@ func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) 
 func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
 	// PostgreSQL connects to another server only when it has replayed what it has. The promotion
 	// would end a pause too.
-	if err := s.Instance.ResumeReplay(ctx); err != nil {
+	if err := s.Client.ResumeReplay(ctx); err != nil {
 		return Fetch{}, err
 	}
-	own, err := s.Instance.Sample(ctx)
+	own, err := s.Client.Sample(ctx)
 	for err == nil && own.Recovering { // until then the end of its WAL is unknown
 		mono.Sleep(ctx, pollInterval)
-		own, err = s.Instance.Sample(ctx)
+		own, err = s.Client.Sample(ctx)
 	}
 	if err != nil {
 		return Fetch{}, err
@@ -197,7 +197,7 @@ func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
 func (s Standby) checkHistory(ctx context.Context, peer postgresql.Source, own postgresql.Sample) error {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
-	isPrefix, err := s.Instance.IsPrefixOf(ctx, peer, own)
+	isPrefix, err := s.Client.IsPrefixOf(ctx, peer, own)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) er
 	reconnectAt := progressAt + reconnectInterval
 	for {
 		mono.Sleep(ctx, pollInterval)
-		own, err := s.Instance.Sample(ctx)
+		own, err := s.Client.Sample(ctx)
 		if err != nil {
 			return err
 		}
@@ -232,7 +232,7 @@ func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) er
 		}
 		if !own.ReceiverUp && now > reconnectAt {
 			reconnectAt = now + reconnectInterval
-			if err := s.Instance.LookForPrimary(ctx); err != nil {
+			if err := s.Postmaster.WakeRecovery(ctx); err != nil {
 				return err
 			}
 		}

@@ -75,8 +75,8 @@ func (f *fakeInstance) IsPrefixOf(_ context.Context, source postgresql.Source, _
 	return !f.peer(source).diverged, nil
 }
 
-func (f *fakeInstance) ResumeReplay(context.Context) error   { return nil }
-func (f *fakeInstance) LookForPrimary(context.Context) error { return nil }
+func (f *fakeInstance) ResumeReplay(context.Context) error { return nil }
+func (f *fakeInstance) WakeRecovery(context.Context) error { return nil }
 
 func TestCatchUp(t *testing.T) {
 	const soon = 100 * time.Millisecond
@@ -146,7 +146,7 @@ func TestCatchUp(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), deadline)
 				defer cancel()
 
-				standby := Standby{Instance: f, Address: ownAddress, Clock: elapsed, Log: zap.NewNop()}
+				standby := Standby{Client: f, Postmaster: f, Address: ownAddress, Clock: elapsed, Log: zap.NewNop()}
 				fetched := standby.CatchUp(ctx, ownPosition, peers)
 
 				if !slices.Equal(f.streamedFrom, tt.wantSources) {

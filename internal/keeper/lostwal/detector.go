@@ -43,7 +43,7 @@ type Options struct {
 	Published   mono.Signal // rings after each publication
 	// Reaches reports whether the data directory, which no postmaster uses, holds every record
 	// that ends at or before position.
-	Reaches func(ctx context.Context, position wal.LSN) (bool, error)
+	HasWALUpTo func(ctx context.Context, position wal.LSN) (bool, error)
 }
 
 // New returns a Detector that has noted nothing yet.
@@ -85,7 +85,7 @@ func (d *Detector) LostPosition(ctx context.Context, run reconcile.Run, master b
 	if position == 0 {
 		return 0, nil
 	}
-	complete, err := d.opts.Reaches(ctx, position)
+	complete, err := d.opts.HasWALUpTo(ctx, position)
 	if err != nil && ctx.Err() == nil {
 		d.Logger.Warn("cannot tell whether the data directory is complete, taking it for so", zap.Error(err))
 		return 0, nil

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
@@ -39,7 +39,7 @@ type aside struct {
 // describe returns the note for the present data, which is about to be set aside for
 // the db.
 func (o *asides) describe(ctx context.Context, dbUID string) (aside, error) {
-	look, err := o.opts.Instance.Look(ctx)
+	look, err := o.opts.DataDirectory.Inspect(ctx)
 	if err != nil {
 		return aside{}, err
 	}
@@ -50,12 +50,12 @@ func (o *asides) describe(ctx context.Context, dbUID string) (aside, error) {
 	a.Promotion = o.opts.Saved.State().Promotion
 	a.SystemID, a.Timeline = look.SystemID, look.CheckpointTimeline
 	a.Position, a.Exact = look.Checkpoint, look.State == postgresql.ShutDown
-	return a.upTo(o.opts.Observer.Observation().Report.End), nil
+	return a.upTo(o.opts.Monitor.Observation().Report.WALEnd), nil
 }
 
 // upTo returns the note with the end of the data, if that is known to lie behind the last
 // checkpoint. A standby may have followed changes of master since that one.
-func (a aside) upTo(e observe.End) aside {
+func (a aside) upTo(e monitor.WALEnd) aside {
 	if e.Timeline >= a.Timeline && e.Position > a.Position {
 		a.Timeline, a.Position, a.Exact = e.Timeline, e.Position, e.Exact
 	}
@@ -79,7 +79,7 @@ func (o *asides) setAside(ctx context.Context, dbUID string) error {
 		return err
 	}
 	a.Exact = false
-	name, err := o.opts.Instance.SetAside(ctx, a.encode())
+	name, err := o.opts.DataDirectory.SetAside(ctx, a.encode())
 	if name != "" {
 		o.Logger.Info("old data directory set aside", zap.String("directory", o.beside(name)))
 	}
@@ -125,7 +125,7 @@ func (o *asides) expendable(ctx context.Context, clusterUID string, a aside, l l
 // dropExpendable removes the directories that were set aside and whose content the
 // history holds, and reports the others to kept.
 func (o *asides) dropExpendable(ctx context.Context, clusterUID string, l lineage, kept func(name string, a aside)) error {
-	asides, err := o.opts.Instance.Asides(ctx)
+	asides, err := o.opts.DataDirectory.Asides(ctx)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (o *asides) dropExpendable(ctx context.Context, clusterUID string, l lineag
 			kept(x.Name, a)
 			continue
 		}
-		if err := o.opts.Instance.DropAside(ctx, x.Name); err != nil {
+		if err := o.opts.DataDirectory.DropAside(ctx, x.Name); err != nil {
 			return err
 		}
 		o.Logger.Info("old data directory removed", zap.String("directory", o.beside(x.Name)), zap.String("why", "it holds nothing that the cluster has not"))
@@ -153,8 +153,8 @@ func (o *asides) dropExpendable(ctx context.Context, clusterUID string, l lineag
 // removeUnneeded removes old data directories once the new copy streams, if nothing
 // in them can be missing from the cluster's history (doc/protocol.md K9).
 func (o *asides) removeUnneeded(ctx context.Context, in reconcile.Input) error {
-	r := o.opts.Observer.Observation().Report
-	if o.done || !r.Look.Aside || r.Sample == nil || !r.Sample.ReceiverUp {
+	r := o.opts.Monitor.Observation().Report
+	if o.done || !r.DataDir.HasAsides || r.Sample == nil || !r.Sample.ReceiverUp {
 		return nil
 	}
 	l := lineage{systemID: r.Sample.SystemID, timeline: r.Sample.TimelineID, position: r.Sample.Position, history: r.Sample.History}

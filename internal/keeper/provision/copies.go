@@ -21,7 +21,7 @@ func (c *copies) failed() { c.pause = min(max(2*c.pause, firstCopyPause), longes
 
 // pauseCopies waits before a base backup that is tried again. Another aim, such as
 // another master or another address of it, ends the wait with the step.
-func (m *Maker) pauseCopies(ctx context.Context) error {
+func (m *Provisioner) pauseCopies(ctx context.Context) error {
 	c := &m.copies
 	if now := m.opts.Cluster.View().Aim(); c.aim != now {
 		*c = copies{aim: now}

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -20,13 +20,13 @@ import (
 // connections; a copy is made when it takes longer.
 const followLimit = 20 * time.Second
 
-// EndLimit is how long the recovery of data that is to rejoin may take; a copy
+// FindWALEndTimeout is how long the recovery of data that is to rejoin may take; a copy
 // is made when it takes longer.
-const EndLimit = 5 * time.Minute
+const FindWALEndTimeout = 5 * time.Minute
 
 // FindEnd runs the instance by itself until it has recovered all its WAL. If recovery
 // fails, the end stays unknown and is not searched again for this db.
-func (m *Maker) FindEnd(ctx context.Context, run reconcile.Run) error {
+func (m *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("looking how far the data here goes", zap.String("db", run.DB.UID))
 	err := m.recoverAlone(ctx, run)
 	if stopErr := errors.Join(m.opts.Runner.Stop(ctx), m.forgotten()); stopErr != nil || ctx.Err() != nil {
@@ -37,24 +37,24 @@ func (m *Maker) FindEnd(ctx context.Context, run reconcile.Run) error {
 		m.Logger.Warn("the data here does not recover by itself, so it is not known what it holds", zap.Error(err))
 		return nil
 	}
-	e := m.opts.Observer.Observation().Report.End
+	e := m.opts.Monitor.Observation().Report.WALEnd
 	m.Logger.Info("the data here was recovered", zap.Uint64("timeline", e.Timeline), zap.Stringer("lsn", e.Position))
 	return nil
 }
 
-func (m *Maker) recoverAlone(ctx context.Context, run reconcile.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, EndLimit)
+func (m *Provisioner) recoverAlone(ctx context.Context, run reconcile.Run) error {
+	ctx, cancel := context.WithTimeout(ctx, FindWALEndTimeout)
 	defer cancel()
 	if err := m.opts.Runner.StartWithConfig(ctx, run); err != nil {
 		return err
 	}
-	if err := m.opts.Instance.Ready(ctx); err != nil {
+	if err := m.opts.Postmaster.WaitReady(ctx); err != nil {
 		return err
 	}
-	if err := m.opts.Observer.Await(ctx, func(r observe.Report) bool { return r.End.Exact || r.Sample.Primary }); err != nil {
+	if err := m.opts.Monitor.Await(ctx, func(r monitor.Report) bool { return r.WALEnd.Exact || r.Sample.Primary }); err != nil {
 		return err
 	}
-	if !m.opts.Observer.Observation().Report.End.Exact {
+	if !m.opts.Monitor.Observation().Report.WALEnd.Exact {
 		return errPromotedByHand
 	}
 	return nil
@@ -66,7 +66,7 @@ var errPromotedByHand = errors.New("it was promoted by hand meanwhile")
 
 // beginRejoin records that the data directory is to become the step's db. That tells
 // the cluster its address, which strict access needs.
-func (m *Maker) beginRejoin(step reconcile.Resync) error {
+func (m *Provisioner) beginRejoin(step reconcile.Resync) error {
 	return m.Save(func(s *state.State) {
 		untouched := state.Rejoin{NoWAL: s.Rejoin.NoWAL, WentBack: step.WentBack, Asked: step.CopyAsked}
 		if !s.DB.Initializing || s.Rejoin.DB == s.DB.UID {
@@ -80,8 +80,8 @@ func (m *Maker) beginRejoin(step reconcile.Resync) error {
 // new db's as it is. It reports false when it doesn't stream after all. The
 // data directory is the old db's until it does: nothing is lost by an
 // interruption.
-func (m *Maker) follow(ctx context.Context, run reconcile.Run) (bool, error) {
-	was := m.opts.Observer.Observation().Report.End
+func (m *Provisioner) follow(ctx context.Context, run reconcile.Run) (bool, error) {
+	was := m.opts.Monitor.Observation().Report.WALEnd
 	err := m.opts.Runner.StartWithConfig(ctx, run)
 	if err == nil {
 		err = m.awaitFollowing(ctx, was.Position)
@@ -93,27 +93,27 @@ func (m *Maker) follow(ctx context.Context, run reconcile.Run) (bool, error) {
 	if stopErr := errors.Join(m.opts.Runner.Stop(ctx), m.forgotten()); stopErr != nil || ctx.Err() != nil {
 		return false, errors.Join(stopErr, ctx.Err())
 	}
-	if look, lookErr := m.opts.Instance.Look(ctx); lookErr != nil || !look.StandbySignal {
+	if look, lookErr := m.opts.DataDirectory.Inspect(ctx); lookErr != nil || !look.StandbySignal {
 		return false, errors.Join(err, cmp.Or(lookErr, errPromotedByHand))
 	}
 	m.notStreamingAs = run.DB.UID
-	m.opts.Observer.SetEnd(was) // what has come since is the cluster's
+	m.opts.Monitor.SetWALEnd(was) // what has come since is the cluster's
 	m.Logger.Warn("the data here fits, but does not stream", zap.Error(err))
 	return false, nil
 }
 
 // awaitFollowing waits until WAL has come from the followed db. A receiver that
 // is up proves nothing yet: it is for a moment when the WAL is refused, too.
-func (m *Maker) awaitFollowing(ctx context.Context, from wal.LSN) error {
+func (m *Provisioner) awaitFollowing(ctx context.Context, from wal.LSN) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
-	if err := m.opts.Instance.Ready(ctx); err != nil {
+	if err := m.opts.Postmaster.WaitReady(ctx); err != nil {
 		return err
 	}
 	sctx, cancel := context.WithTimeout(ctx, followLimit)
 	defer cancel()
 	up := 0
-	err := m.opts.Observer.Await(sctx, func(r observe.Report) bool {
+	err := m.opts.Monitor.Await(sctx, func(r monitor.Report) bool {
 		if up++; !r.Sample.ReceiverUp {
 			up = 0
 		}

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -20,26 +20,26 @@ const recoveryNews = time.Minute
 
 // Adopt takes the data that is here as the db's. Until that is recorded the
 // data belongs to the db that it did before: an interruption leaves nothing half done.
-func (m *Maker) Adopt(ctx context.Context, run reconcile.Run) error {
+func (m *Provisioner) Adopt(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("adopting the existing data", zap.String("db", run.DB.UID))
-	defer m.opts.Runner.ForgetInstance()
+	defer m.opts.Runner.ResetInstanceState()
 	err := m.firstRun(ctx, run)
 	if err == nil {
 		return nil
 	}
-	return errors.Join(err, m.opts.Instance.GiveBack(context.WithoutCancel(ctx)))
+	return errors.Join(err, m.opts.DataDirectory.RollbackAdoption(context.WithoutCancel(ctx)))
 }
 
 // firstRun starts the existing data for the first time and makes it the db's. It
 // leaves nothing running.
-func (m *Maker) firstRun(ctx context.Context, run reconcile.Run) error {
-	if err := m.opts.Instance.Start(ctx, run.Config, true); err != nil {
+func (m *Provisioner) firstRun(ctx context.Context, run reconcile.Run) error {
+	if err := m.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
 		return fmt.Errorf("first start: %w", err)
 	}
 	err := m.ready(ctx)
-	if errors.Is(err, postgresql.ErrNoLogin) {
+	if errors.Is(err, postgresql.ErrLoginRejected) {
 		err = fmt.Errorf("%w; existing data must have the superuser %s with this keeper's password (--pg-su-username): "+
-			"start it once more as it was before, give it that role, and stop it", err, m.opts.Passwords.Superuser())
+			"start it once more as it was before, give it that role, and stop it", err, m.opts.Credentials.Superuser())
 	}
 	if err != nil {
 		return errors.Join(err, m.opts.Runner.Stop(ctx))
@@ -49,7 +49,7 @@ func (m *Maker) firstRun(ctx context.Context, run reconcile.Run) error {
 
 // recordAdopted records that the data of the instance, which runs for the first time
 // for this db, is the db's, and stops the instance.
-func (m *Maker) recordAdopted(ctx context.Context, run reconcile.Run) error {
+func (m *Provisioner) recordAdopted(ctx context.Context, run reconcile.Run) error {
 	params, err := m.previous(ctx, run)
 	if err != nil {
 		return errors.Join(err, m.opts.Runner.Stop(ctx))
@@ -57,7 +57,7 @@ func (m *Maker) recordAdopted(ctx context.Context, run reconcile.Run) error {
 	if err := m.opts.Runner.Stop(ctx); err != nil {
 		return err
 	}
-	m.opts.Observer.SetEnd(observe.End{})
+	m.opts.Monitor.SetWALEnd(monitor.WALEnd{})
 	return m.Save(func(s *state.State) {
 		s.Promotion, s.Followed, s.Rejoin.Asked = state.Promotion{}, state.Followed{}, false
 		s.DB = reconcile.DBState{UID: run.DB.UID, InitPGParameters: params}
@@ -67,7 +67,7 @@ func (m *Maker) recordAdopted(ctx context.Context, run reconcile.Run) error {
 // Restore makes the db's data by the restore command and lets it recover. What
 // was here before is set aside once and stays so whatever fails; a command that
 // has succeeded is not run again.
-func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
+func (m *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 	st := m.opts.Saved.State().Restored
 	if st.DB != run.DB.UID {
 		st = state.Restored{DB: run.DB.UID}
@@ -89,14 +89,14 @@ func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
 			return err
 		}
 	}
-	look, err := m.opts.Instance.Look(ctx)
+	look, err := m.opts.DataDirectory.Inspect(ctx)
 	if err != nil {
 		return err
 	}
 	if !st.Data || !look.Initialized {
-		err := m.opts.Instance.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, func(line string) {
+		err := m.opts.DataDirectory.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, func(line string) {
 			m.Logger.Info("data restore command", zap.String("output", line))
-			m.opts.Runner.NoteProgress()
+			m.opts.Runner.RecordProgress()
 		})
 		if err != nil {
 			return fmt.Errorf("data restore command: %w", err)
@@ -112,10 +112,10 @@ func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
 	if st.Started && !look.RecoverySignal && run.Mode == reconcile.Primary {
 		config.Recovery = nil // it is over, and would not reach its target once more
 	}
-	if err := m.opts.Instance.Start(ctx, config, true); err != nil {
+	if err := m.opts.Postmaster.Start(ctx, config, true); err != nil {
 		return fmt.Errorf("start of the restored data: %w", err)
 	}
-	defer m.opts.Runner.ForgetInstance()
+	defer m.opts.Runner.ResetInstanceState()
 	st.Started = true
 	if err := save(); err != nil {
 		return errors.Join(err, m.opts.Runner.Stop(ctx))
@@ -136,17 +136,17 @@ func (m *Maker) Restore(ctx context.Context, run reconcile.Run) error {
 
 // awaitRecovery waits for the end of recovery, which is when the instance takes
 // connections, for up to syncTimeout.
-func (m *Maker) awaitRecovery(ctx context.Context) error {
+func (m *Provisioner) awaitRecovery(ctx context.Context) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().SyncTimeout.Duration)
 	defer cancel()
 	for {
 		rctx, cancel := context.WithTimeout(ctx, recoveryNews)
-		err := m.opts.Instance.Ready(rctx)
+		err := m.opts.Postmaster.WaitReady(rctx)
 		cancel()
-		if err == nil || ctx.Err() != nil || errors.Is(err, postgresql.ErrNoLogin) {
+		if err == nil || ctx.Err() != nil || errors.Is(err, postgresql.ErrLoginRejected) {
 			return err
 		}
-		look, lookErr := m.opts.Instance.Look(ctx)
+		look, lookErr := m.opts.DataDirectory.Inspect(ctx)
 		if lookErr != nil || !look.Running {
 			return errors.Join(err, lookErr)
 		}

@@ -19,7 +19,7 @@ const (
 // awaitSlot waits until the followed DB has applied the generation that lists dbUID as a follower,
 // and so has created its replication slot. A standby that connected earlier would fail, and the
 // master would log an error. It waits at most once for each DB, and reports whether it did.
-func (m *Maker) awaitSlot(ctx context.Context, dbUID string, followed *cluster.DB) (waited bool) {
+func (m *Provisioner) awaitSlot(ctx context.Context, dbUID string, followed *cluster.DB) (waited bool) {
 	pending := func(db *cluster.DB) bool {
 		return db != nil && db.Status.Healthy && db.Status.CurrentGeneration < followed.Generation
 	}

@@ -11,11 +11,11 @@ import (
 type Refused struct {
 	Parameters map[string]conf.Refusal
 	Reverted   map[string]Reverted
-	HBA        *RefusedHBA // nil: none
+	HBA        *HBAFileError // nil: none
 }
 
-// RefusedHBA is a pgHBA that PostgreSQL doesn't take, for the line At.
-type RefusedHBA struct {
+// HBAFileError is a pgHBA that PostgreSQL doesn't take, for the line At.
+type HBAFileError struct {
 	Lines  []string
 	At     int
 	Reason string

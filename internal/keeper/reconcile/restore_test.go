@@ -160,11 +160,11 @@ func TestValuesThatPostgreSQLDidNotStartWithGoBack(t *testing.T) {
 func TestWhichLinesOfPgHBAPostgreSQLGets(t *testing.T) {
 	asked := []string{"host a", "host b"}
 	before := HBALines{Known: true, Lines: []string{"host old"}}
-	refused := &RefusedHBA{Lines: asked, At: 1}
+	refused := &HBAFileError{Lines: asked, At: 1}
 	for _, tt := range []struct {
 		name    string
 		taken   HBALines
-		refused *RefusedHBA
+		refused *HBAFileError
 		running bool
 		want    string
 	}{
@@ -175,7 +175,7 @@ func TestWhichLinesOfPgHBAPostgreSQLGets(t *testing.T) {
 		{"the usual ones, when pgHBA wasn't set before", HBALines{Known: true}, refused, true, "usual"},
 		{"none, when it was empty before", HBALines{Known: true, Lines: []string{}}, refused, true, ""},
 		{"those before the one at fault, where there are none of before", HBALines{}, refused, true, "host a"},
-		{"new ones again, when others were refused", before, &RefusedHBA{Lines: []string{"host c"}}, true, "host a,host b"},
+		{"new ones again, when others were refused", before, &HBAFileError{Lines: []string{"host c"}}, true, "host a,host b"},
 	} {
 		in := world()
 		in.Own.HBA, in.Own.Refused.HBA, in.Seen.Running = tt.taken, tt.refused, tt.running

@@ -255,7 +255,7 @@ var situations = []situation{
 	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Own.MajorVersion = 16 }},
 	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
 	{"refused pgHBA", func(in *Input, _ *cluster.DB) {
-		in.Own.Refused.HBA = &RefusedHBA{Lines: []string{"host a", "host b"}, At: 1}
+		in.Own.Refused.HBA = &HBAFileError{Lines: []string{"host a", "host b"}, At: 1}
 	}},
 	{"old pgHBA", func(in *Input, _ *cluster.DB) { in.Own.HBA = HBALines{Known: true, Lines: []string{"host old"}} }},
 	{"taken pgHBA", func(in *Input, _ *cluster.DB) {

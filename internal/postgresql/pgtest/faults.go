@@ -1,8 +1,6 @@
-package postgresqltest
+package pgtest
 
-import (
-	"maps"
-)
+import "maps"
 
 // HangPostmaster stops the postmaster alone until the returned function is called:
 // the processes that it has started go on, and it starts no others,

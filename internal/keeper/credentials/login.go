@@ -1,6 +1,6 @@
 // Package roles has the two PostgreSQL roles of stolon's, by which keepers log in to their own
 // and to other instances: the superuser and the one for replication.
-package roles
+package credentials
 
 // AuthMethod is how PostgreSQL authenticates a role of ours.
 type AuthMethod string

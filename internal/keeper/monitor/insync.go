@@ -1,4 +1,4 @@
-package observe
+package monitor
 
 import (
 	"context"
@@ -29,10 +29,10 @@ const doubtLasts = time.Minute
 // sample asks the instance for its state, and returns the impostors among its WAL
 // senders. One that is just ending can look like an impostor, so the instance is asked
 // again about these.
-func (o *Observer) sample(ctx context.Context) (*postgresql.Sample, []postgresql.ReplicationRow, error) {
+func (o *Monitor) sample(ctx context.Context) (*postgresql.Sample, []postgresql.ReplicationRow, error) {
 	ctx, cancel := mono.WithTimeout(ctx, o.opts.Cluster.View().Settings().RequestTimeout.Duration)
 	defer cancel()
-	first, err := o.opts.Instance.Sample(ctx)
+	first, err := o.opts.Client.Sample(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -40,7 +40,7 @@ func (o *Observer) sample(ctx context.Context) (*postgresql.Sample, []postgresql
 	if len(suspects) == 0 {
 		return &first, nil, nil
 	}
-	second, err := o.opts.Instance.Sample(ctx)
+	second, err := o.opts.Client.Sample(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -88,9 +88,9 @@ func (s *Observation) findInSync(r *Report, sameList bool) {
 	}
 	confirming := r.confirming()
 	for _, row := range confirming {
-		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(s.Doubted, uid) {
-			s.Doubted = append(slices.Clone(s.Doubted), uid)
-			slices.Sort(s.Doubted)
+		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(s.Unverified, uid) {
+			s.Unverified = append(slices.Clone(s.Unverified), uid)
+			slices.Sort(s.Unverified)
 		}
 	}
 	impostorsBefore := s.impostorsSeen
@@ -110,7 +110,7 @@ func (s *Observation) findInSync(r *Report, sameList bool) {
 	}
 	r.InSync = inSync(r.Sample, s.SyncList.Required)
 	listed, _ := conf.ParseSyncNames(s.SyncList.Names)
-	s.Doubted = slices.DeleteFunc(slices.Clone(s.Doubted), func(uid string) bool {
+	s.Unverified = slices.DeleteFunc(slices.Clone(s.Unverified), func(uid string) bool {
 		return slices.Contains(r.InSync, uid) || !slices.Contains(listed, conf.ApplicationName(uid)) && r.At-s.lastImpostor > doubtLasts
 	})
 }
@@ -166,12 +166,12 @@ func isJoining(db *cluster.DB, s *postgresql.Sample) bool {
 // name. Their clients may come back at once, so this only shortens the time in
 // which the standby is in doubt. Those of standbys that commits don't wait for do
 // no harm.
-func (o *Observer) endImpostors(ctx context.Context, r Report) {
+func (o *Monitor) endImpostors(ctx context.Context, r Report) {
 	for _, row := range r.confirming() {
 		o.LogTransition("impostor "+row.ApplicationName, "there", zap.ErrorLevel, "a WAL client that is not the synchronous standby uses its application_name, ending its connection",
 			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
 		ctx, cancel := context.WithTimeout(ctx, clearLimit)
-		if err := o.opts.Instance.EndSender(ctx, row.PID); err != nil {
+		if err := o.opts.Client.TerminateWALSender(ctx, row.PID); err != nil {
 			o.Logger.Debug("cannot end a WAL sender", zap.Int("pid", row.PID), zap.Error(err))
 		}
 		cancel()
@@ -189,8 +189,8 @@ type followers struct {
 // withoutStream returns the followers of the db that nothing is sent to any more. Those that
 // have not connected since the instance was started are given a moment.
 func (f *followers) withoutStream(r Report, db *cluster.DB, moment time.Duration) []string {
-	if f.pid != r.Look.PID {
-		*f = followers{pid: r.Look.PID, since: r.At}
+	if f.pid != r.DataDir.PID {
+		*f = followers{pid: r.DataDir.PID, since: r.At}
 	}
 	if r.Sample == nil || !r.Sample.Primary || db == nil {
 		return nil
@@ -273,9 +273,9 @@ func (r Report) peerGone() <-chan struct{} {
 	case r.Sample == nil:
 		return nil
 	case r.Sample.Primary:
-		return r.Sample.SenderGone
+		return r.Sample.SenderExited
 	case r.Sample.ReceiverUp:
-		return r.Sample.ReceiverGone
+		return r.Sample.ReceiverExited
 	}
 	return nil
 }

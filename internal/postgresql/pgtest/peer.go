@@ -1,4 +1,4 @@
-package postgresqltest
+package pgtest
 
 import (
 	"cmp"
@@ -43,7 +43,7 @@ func (i *Instance) askPeer(ctx context.Context, from postgresql.Source, answer f
 	return nil
 }
 
-func (i *Instance) InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error) {
+func (i Client) InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error) {
 	var state postgresql.PeerState
 	err := i.askPeer(ctx, peer, func(pm *postmaster) {
 		state = postgresql.PeerState{Primary: pm.primary, Position: pm.d.end()}
@@ -58,7 +58,7 @@ func (i *Instance) InspectPeer(ctx context.Context, peer postgresql.Source) (pos
 	return state, err
 }
 
-func (i *Instance) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
+func (i Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
 	var isPrefix bool
 	err := i.askPeer(ctx, peer, func(pm *postmaster) {
 		isPrefix = i.data != nil && sameWAL(i.data, pm.d) && pm.d.newest <= own.TimelineID
@@ -67,10 +67,10 @@ func (i *Instance) IsPrefixOf(ctx context.Context, peer postgresql.Source, own p
 }
 
 // ResumeReplay does nothing: a simulated replay is never paused.
-func (i *Instance) ResumeReplay(ctx context.Context) error { return ctx.Err() }
+func (i Client) ResumeReplay(ctx context.Context) error { return ctx.Err() }
 
-// EndReceiver does nothing: a simulated receiver ends as soon as primary_conninfo changes.
-func (i *Instance) EndReceiver(pid int) {}
+// TerminateWALReceiver does nothing: a simulated receiver ends as soon as primary_conninfo changes.
+func (i Postmaster) TerminateWALReceiver(pid int) {}
 
 // Diverge gives a standby the WAL that it would have if it had followed another primary whose
 // timeline has the same number: the records that end at or after from are replaced by other ones,

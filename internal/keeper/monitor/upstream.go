@@ -1,4 +1,4 @@
-package observe
+package monitor
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const lookPause = 250 * time.Millisecond
 // suspectMaster checks whether the followed db takes connections, once the instance has
 // lost it: the sentinel wants to know when it refuses them (doc/protocol.md S3). As soon as
 // the db takes them, the instance connects to it again.
-func (o *Observer) suspectMaster(parent context.Context, r Report) {
+func (o *Monitor) suspectMaster(parent context.Context, r Report) {
 	suspect, accepts := "", false
 	if db, address := lostPrimary(o.opts.Cluster.View(), r); db != "" {
 		ctx, cancel := context.WithTimeout(parent, lookTimeout)
@@ -48,7 +48,7 @@ func (o *Observer) suspectMaster(parent context.Context, r Report) {
 // lookForMaster has the instance connect to its master, unless it has just been told to. If it
 // can't stream, for example because the master has removed the WAL, it is left alone after
 // fastFor. Each time it would ask the archive too, more often than users may want.
-func (o *Observer) lookForMaster(ctx context.Context) {
+func (o *Monitor) lookForMaster(ctx context.Context) {
 	now := o.Clock()
 	if o.acceptedSince == 0 {
 		o.acceptedSince = now
@@ -57,7 +57,7 @@ func (o *Observer) lookForMaster(ctx context.Context) {
 		return
 	}
 	o.lookedForMaster = now
-	if err := o.opts.Instance.LookForPrimary(ctx); err != nil && ctx.Err() == nil {
+	if err := o.opts.Postmaster.WakeRecovery(ctx); err != nil && ctx.Err() == nil {
 		o.Logger.Debug("the standby looks for its master by itself only", zap.Error(err))
 	}
 }

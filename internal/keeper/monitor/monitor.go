@@ -3,7 +3,7 @@
 // nothing, but ends sessions that hold up a switchover or confirm commits in a standby's name.
 //
 // Start with Observer. Which standbys are in sync is found out in insync.go.
-package observe
+package monitor
 
 import (
 	"context"
@@ -40,7 +40,7 @@ const (
 
 // Observer looks at the instance, and knows what it has seen. It is the one that finds
 // out who is in sync, whether the instance answers, and who has lost its master.
-type Observer struct {
+type Monitor struct {
 	opts Options
 	*log.Transitions
 
@@ -59,58 +59,60 @@ type Observer struct {
 
 // Options is what an observer needs.
 type Options struct {
-	Transitions *log.Transitions
-	Cluster     *clusterview.Reader
-	Saved       *state.Saved
-	Instance    Instance
-	Dial        func(ctx context.Context, address string) (net.Conn, error)
+	Transitions   *log.Transitions
+	Cluster       *clusterview.Reader
+	Saved         *state.Saved
+	Postmaster    Postmaster
+	Client        Client
+	DataDirectory DataDirectory
+	Dial          func(ctx context.Context, address string) (net.Conn, error)
 	// Sampling and Accepting tell that the two loops go on.
 	Sampling, Accepting *health.Loop
 	// Changed and News ask others to look when something has changed, and when there is
 	// something to publish.
-	Changed, News mono.Signal
+	Changed, Publish mono.Signal
 	// Judged is called when it was found out whether new connections are answered.
-	Judged func()
+	OnProbe func()
 }
 
-// Instance is the instance that an observer looks at. Several goroutines may call it
-// at a time, also while the instance is started, stopped or changed.
-type Instance interface {
-	// Look reports what is there. It starts no program and sends no query.
-	Look(ctx context.Context) (postgresql.Look, error)
-	// Sample asks the running instance for everything that is reported.
+// DataDirectory is the part of datadir.Dir that a Monitor uses.
+type DataDirectory interface {
+	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+}
+
+// Client is the part of client.Client that a Monitor uses. It is called concurrently, also while
+// the instance is started, stopped or reconfigured.
+type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
-	// Accept makes a new connection and returns nil once the instance has answered
-	// it, be it with a refusal.
-	Accept(ctx context.Context) error
-	// EndConflicts ends the transactions on a standby that its replay waits for,
-	// and reports how many.
-	EndConflicts(ctx context.Context) (int, error)
-	// EndSender ends a WAL sender; one that has ended is fine.
-	EndSender(ctx context.Context, pid int) error
-	// LookForPrimary has a standby that has lost its primary connect to it now.
-	LookForPrimary(ctx context.Context) error
+	ProbeConnection(ctx context.Context) error
+	CancelRecoveryConflicts(ctx context.Context) (int, error)
+	TerminateWALSender(ctx context.Context, pid int) error
+}
+
+// Postmaster is the part of postmaster.Postmaster that a Monitor uses.
+type Postmaster interface {
+	WakeRecovery(ctx context.Context) error
 }
 
 // New returns an observer that has seen nothing yet. created is the timeline that the
 // last promotion was to create.
-func New(o Options, created uint64) *Observer {
-	return &Observer{
+func New(o Options, created uint64) *Monitor {
+	return &Monitor{
 		opts: o, Transitions: o.Transitions,
 		wake: mono.NewSignal(), sem: make(chan struct{}, 1), last: Observation{promoting: created},
 	}
 }
 
 // Run looks at the instance, and connects to it, until ctx ends.
-func (o *Observer) Run(ctx context.Context) {
+func (o *Monitor) Run(ctx context.Context) {
 	var g sync.WaitGroup
 	g.Go(func() { o.loop(ctx) })
 	g.Go(func() { o.acceptLoop(ctx) })
 	g.Wait()
 }
 
-// LookSoon has the instance looked at now, or once more if that is under way.
-func (o *Observer) LookSoon() { o.wake.Notify() }
+// RequestRefresh has the instance looked at now, or once more if that is under way.
+func (o *Monitor) RequestRefresh() { o.wake.Notify() }
 
 // Observation is what was seen of the instance. What its pointers lead to is never changed.
 type Observation struct {
@@ -124,7 +126,7 @@ type Observation struct {
 	// Doubted are the standbys in whose name an impostor may have confirmed
 	// commits, and that were not proven in sync since; see findInSync. impostorsSeen:
 	// the last sample had an impostor.
-	Doubted       []string
+	Unverified    []string
 	impostorsSeen bool
 	lastImpostor  time.Duration // when any impostor was last seen
 	followers     followers     // that the instance serves or has served
@@ -133,14 +135,14 @@ type Observation struct {
 }
 
 // Observation returns what was seen.
-func (o *Observer) Observation() Observation {
+func (o *Monitor) Observation() Observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.last
 }
 
 // update changes what was seen.
-func (o *Observer) update(f func(*Observation)) {
+func (o *Monitor) update(f func(*Observation)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	f(&o.last)
@@ -148,66 +150,66 @@ func (o *Observer) update(f func(*Observation)) {
 
 // SetSyncList records that the instance was given another list of synchronous standbys, and
 // whether that is in force.
-func (o *Observer) SetSyncList(l reconcile.SyncList) {
+func (o *Monitor) SetSyncList(l reconcile.SyncList) {
 	o.update(func(s *Observation) { s.SyncList, s.listEpoch = l, s.listEpoch+1 })
 }
 
-// ProveInSyncAnew has standbys count as in sync only by what they flush from now on.
-func (o *Observer) ProveInSyncAnew() {
+// ResetInSync has standbys count as in sync only by what they flush from now on.
+func (o *Monitor) ResetInSync() {
 	o.update(func(s *Observation) { s.SyncList.Required = 0 })
 }
 
-// SlotDropped records that the replication slot of that name is gone.
-func (o *Observer) SlotDropped(name string) {
+// RecordSlotDropped records that the replication slot of that name is gone.
+func (o *Monitor) RecordSlotDropped(name string) {
 	o.update(func(s *Observation) { s.followers.forgetSlot(name) })
 }
 
-// NoteStopped records that the instance was stopped, so that its last answer is no present one.
-func (o *Observer) NoteStopped() {
+// RecordStopped records that the instance was stopped, so that its last answer is no present one.
+func (o *Monitor) RecordStopped() {
 	o.update(func(s *Observation) { s.Report.Sample = nil })
 }
 
-// NoteUnreadable records that the data can't be read, and that the instance is down.
-func (o *Observer) NoteUnreadable() {
-	o.update(func(s *Observation) { s.Report.Sample, s.Report.Look.Running = nil, false })
+// RecordUnreadable records that the data can't be read, and that the instance is down.
+func (o *Monitor) RecordUnreadable() {
+	o.update(func(s *Observation) { s.Report.Sample, s.Report.DataDir.Running = nil, false })
 }
 
-// DataMoves records that the data may get more WAL, so that its end isn't known any more.
-func (o *Observer) DataMoves() {
-	o.update(func(s *Observation) { s.Report.End.Exact = false })
+// InvalidateWALEnd records that the data may get more WAL, so that its end isn't known any more.
+func (o *Monitor) InvalidateWALEnd() {
+	o.update(func(s *Observation) { s.Report.WALEnd.Exact = false })
 }
 
-// MayCreate records that the instance was started, or told to promote, and the timeline that it
+// ExpectTimeline records that the instance was started, or told to promote, and the timeline that it
 // may create; 0 for none.
-func (o *Observer) MayCreate(timeline uint64) {
-	o.update(func(s *Observation) { s.Report.End.Exact, s.promoting = false, timeline })
+func (o *Monitor) ExpectTimeline(timeline uint64) {
+	o.update(func(s *Observation) { s.Report.WALEnd.Exact, s.promoting = false, timeline })
 }
 
 // SetEnd records where the data ends that is in place now; the zero value when that isn't known.
-func (o *Observer) SetEnd(e End) {
-	o.update(func(s *Observation) { s.Report.End = e })
+func (o *Monitor) SetWALEnd(e WALEnd) {
+	o.update(func(s *Observation) { s.Report.WALEnd = e })
 }
 
 // Report is the last look at the instance.
 type Report struct {
 	Began, At time.Duration // and when it ended
-	Look      postgresql.Look
+	DataDir   postgresql.DataDirStatus
 	Sample    *postgresql.Sample // nil: not running, or no answer
 	// Recovered reports that the instance has replayed the WAL that it had when it was
 	// started.
-	Recovered  bool
-	NoLogin    string // why it runs and answers, but lets the keeper not log in
-	InSync     []string
-	impostors  []postgresql.ReplicationRow
-	Missing    []string           // followers that no WAL sender serves
-	Flushed    map[string]wal.LSN // up to where followers have said that they have, by DB UID
-	End        End
-	Generation int64  // applied when the look began
-	DBUID      string // of the data directory then
+	Recovered    bool
+	LoginError   string // why it runs and answers, but lets the keeper not log in
+	InSync       []string
+	impostors    []postgresql.ReplicationRow
+	Disconnected []string           // followers that no WAL sender serves
+	Flushed      map[string]wal.LSN // up to where followers have said that they have, by DB UID
+	WALEnd       WALEnd
+	Generation   int64  // applied when the look began
+	DBUID        string // of the data directory then
 }
 
 // End is how far the data is known to reach.
-type End struct {
+type WALEnd struct {
 	Timeline uint64
 	Position wal.LSN // at least
 	History  []cluster.TimelineHistory
@@ -216,7 +218,7 @@ type End struct {
 
 // Look looks at the instance, for one caller at a time, and remembers what it
 // saw. An instance that doesn't answer is no error; it has no sample.
-func (o *Observer) Look(ctx context.Context) (Report, error) {
+func (o *Monitor) Refresh(ctx context.Context) (Report, error) {
 	select {
 	case o.sem <- struct{}{}:
 	case <-ctx.Done():
@@ -226,14 +228,14 @@ func (o *Observer) Look(ctx context.Context) (Report, error) {
 	before, db := o.Observation(), o.opts.Saved.State().DB
 	r := Report{Began: o.Clock(), Generation: db.Generation, DBUID: db.UID}
 	var err error
-	if r.Look, err = o.opts.Instance.Look(ctx); err != nil {
+	if r.DataDir, err = o.opts.DataDirectory.Inspect(ctx); err != nil {
 		return Report{}, err
 	}
-	if r.Look.Running {
+	if r.DataDir.Running {
 		if r.Sample, r.impostors, err = o.sample(ctx); err != nil && ctx.Err() == nil {
 			o.Logger.Debug("the instance does not answer", zap.Error(err))
-			if errors.Is(err, postgresql.ErrNoLogin) {
-				r.NoLogin = err.Error()
+			if errors.Is(err, postgresql.ErrLoginRejected) {
+				r.LoginError = err.Error()
 			}
 		}
 	}
@@ -241,42 +243,42 @@ func (o *Observer) Look(ctx context.Context) (Report, error) {
 	v := o.opts.Cluster.View()
 	o.update(func(s *Observation) {
 		s.findInSync(&r, s.listEpoch == before.listEpoch)
-		r.Missing = s.followers.withoutStream(r, v.DB(), v.Settings().SleepInterval.Duration)
+		r.Disconnected = s.followers.withoutStream(r, v.DB(), v.Settings().SleepInterval.Duration)
 		r.Flushed = s.followers.flushed(r.Sample)
-		r.Recovered = r.Sample != nil && !r.Sample.Recovering || s.Report.Recovered && s.Report.Look.PID == r.Look.PID
-		r.End = s.Report.End
+		r.Recovered = r.Sample != nil && !r.Sample.Recovering || s.Report.Recovered && s.Report.DataDir.PID == r.DataDir.PID
+		r.WALEnd = s.Report.WALEnd
 		if m := r.Sample; m != nil {
-			r.End = endOf(m, r.End)
-			r.End.Exact = r.End.Exact && m.TimelineID >= s.promoting
+			r.WALEnd = endOf(m, r.WALEnd)
+			r.WALEnd.Exact = r.WALEnd.Exact && m.TimelineID >= s.promoting
 		}
 		s.Report = r
 	})
 	if stateChanged(before.Report, r) {
 		o.opts.Changed.Notify()
-		o.opts.News.Notify()
+		o.opts.Publish.Notify()
 	}
 	return r, nil
 }
 
 // stateChanged reports whether a and b differ in anything but the WAL position.
 func stateChanged(a, b Report) bool {
-	if a.Look.PID != b.Look.PID || a.Look.Running != b.Look.Running || (a.Sample == nil) != (b.Sample == nil) || a.NoLogin != b.NoLogin {
+	if a.DataDir.PID != b.DataDir.PID || a.DataDir.Running != b.DataDir.Running || (a.Sample == nil) != (b.Sample == nil) || a.LoginError != b.LoginError {
 		return true
 	}
 	return b.Sample != nil && (a.Sample.Primary != b.Sample.Primary || a.Sample.TimelineID != b.Sample.TimelineID ||
 		a.Sample.ReceiverUp != b.Sample.ReceiverUp || a.Sample.PendingRestart != b.Sample.PendingRestart || !slices.Equal(a.InSync, b.InSync) ||
-		len(a.impostors) != len(b.impostors) || !slices.Equal(a.Missing, b.Missing) || !slices.Equal(a.Joined(), b.Joined()))
+		len(a.impostors) != len(b.impostors) || !slices.Equal(a.Disconnected, b.Disconnected) || !slices.Equal(a.Joined(), b.Joined()))
 }
 
 // loop looks at the instance every half sleepInterval, when asked to,
 // and often while a change is expected.
-func (o *Observer) loop(ctx context.Context) {
+func (o *Monitor) loop(ctx context.Context) {
 	defer o.opts.Sampling.Suspend()
 	var hurrying time.Duration // since when; 0: not
 	var lost <-chan struct{}   // closed when who streamed at the last look, the master or a standby, is lost
 	pause := fastSample        // the first look is converge's
 	for o.wake.Wait(ctx, pause, lost) {
-		r, err := o.Look(ctx)
+		r, err := o.Refresh(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -289,7 +291,7 @@ func (o *Observer) loop(ctx context.Context) {
 		o.suspectMaster(ctx, r)
 		o.cancelReplayConflicts(ctx, r)
 		o.endImpostors(ctx, r)
-		o.opts.News.Notify()
+		o.opts.Publish.Notify()
 		pause = o.opts.Cluster.View().Settings().SleepInterval.Duration / 2
 		if o.pollFast(r) {
 			if hurrying == 0 {
@@ -313,7 +315,7 @@ func (o *Observer) loop(ctx context.Context) {
 
 // pollFast reports whether something about the instance should change soon, and the
 // cluster waits to hear of it.
-func (o *Observer) pollFast(r Report) bool {
+func (o *Monitor) pollFast(r Report) bool {
 	v := o.opts.Cluster.View()
 	if v.Data == nil {
 		return false
@@ -334,15 +336,15 @@ func (o *Observer) pollFast(r Report) bool {
 var ErrExited = errors.New("postgres is not running any more")
 
 // Await looks at the instance until ok, or until it has ended.
-func (o *Observer) Await(ctx context.Context, ok func(Report) bool) error {
+func (o *Monitor) Await(ctx context.Context, ok func(Report) bool) error {
 	tick := time.NewTicker(fastSample)
 	defer tick.Stop()
 	for {
-		r, err := o.Look(ctx)
+		r, err := o.Refresh(ctx)
 		if err == nil && r.Sample != nil && ok(r) {
 			return nil
 		}
-		if err == nil && !r.Look.Running {
+		if err == nil && !r.DataDir.Running {
 			return ErrExited
 		}
 		select {
@@ -354,10 +356,10 @@ func (o *Observer) Await(ctx context.Context, ok func(Report) bool) error {
 }
 
 // endOf returns how far the sampled data reaches; before is what was known.
-func endOf(m *postgresql.Sample, before End) End {
+func endOf(m *postgresql.Sample, before WALEnd) WALEnd {
 	conninfo, told := m.FileParameters["primary_conninfo"]
 	alone := !m.Primary && !m.ReceiverUp && told && conninfo == "" && m.FileParameters["restore_command"] == ""
-	e := End{Timeline: m.TimelineID, Position: m.Position, History: m.History}
+	e := WALEnd{Timeline: m.TimelineID, Position: m.Position, History: m.History}
 	e.Exact = alone && (m.AtEnd || before.Exact && before.Timeline == e.Timeline && before.Position == e.Position)
 	return e
 }

@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/observe"
+	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/roles"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -20,7 +20,7 @@ import (
 )
 
 // InitNew makes a new data directory. What is there already is set aside.
-func (m *Maker) InitNew(ctx context.Context, run reconcile.Run) error {
+func (m *Provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("initializing the database cluster", zap.String("db", run.DB.UID))
 	if err := m.Save(func(s *state.State) { s.DB = reconcile.DBState{UID: run.DB.UID, Initializing: true} }); err != nil {
 		return err
@@ -35,12 +35,12 @@ func (m *Maker) InitNew(ctx context.Context, run reconcile.Run) error {
 	if err := m.asides.setAside(ctx, run.DB.UID); err != nil {
 		return err
 	}
-	secrets := m.opts.Passwords.Secrets()
-	initdb := m.opts.Passwords.InitDB(secrets)
+	secrets := m.opts.Credentials.Passwords()
+	initdb := m.opts.Credentials.InitDB(secrets)
 	if c := run.DB.Spec.NewConfig; c != nil {
 		initdb.Config = *c
 	}
-	if err := m.opts.Instance.InitDB(ctx, initdb); err != nil {
+	if err := m.opts.DataDirectory.InitDB(ctx, initdb); err != nil {
 		return err
 	}
 	params, err := m.firstStart(ctx, run, secrets)
@@ -52,11 +52,11 @@ func (m *Maker) InitNew(ctx context.Context, run reconcile.Run) error {
 
 // firstStart starts what initdb has made, gives it its roles and stops it. It
 // returns the parameters that the data came with.
-func (m *Maker) firstStart(ctx context.Context, run reconcile.Run, s roles.Secrets) (map[string]string, error) {
-	if err := m.opts.Instance.Start(ctx, run.Config, true); err != nil {
+func (m *Provisioner) firstStart(ctx context.Context, run reconcile.Run, s credentials.Passwords) (map[string]string, error) {
+	if err := m.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
 		return nil, fmt.Errorf("first start: %w", err)
 	}
-	defer m.opts.Runner.ForgetInstance()
+	defer m.opts.Runner.ResetInstanceState()
 	if err := m.ready(ctx); err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (m *Maker) firstStart(ctx context.Context, run reconcile.Run, s roles.Secre
 	if err != nil {
 		return nil, err
 	}
-	if err := m.opts.Instance.SetRoles(ctx, m.opts.Passwords.Roles(s)); err != nil {
+	if err := m.opts.Client.SetRoles(ctx, m.opts.Credentials.Roles(s)); err != nil {
 		return nil, err
 	}
 	return params, m.opts.Runner.Stop(ctx)
@@ -72,21 +72,21 @@ func (m *Maker) firstStart(ctx context.Context, run reconcile.Run, s roles.Secre
 
 // removeNew removes data that InitNew has just made and that was never used: set
 // aside at each attempt it would fill the disk.
-func (m *Maker) removeNew(ctx context.Context) error {
+func (m *Provisioner) removeNew(ctx context.Context) error {
 	if err := m.opts.Runner.Stop(ctx); err != nil {
 		return err
 	}
-	name, err := m.opts.Instance.SetAside(ctx, "")
+	name, err := m.opts.DataDirectory.SetAside(ctx, "")
 	if err != nil || name == "" {
 		return err
 	}
-	return m.opts.Instance.DropAside(ctx, name)
+	return m.opts.DataDirectory.DropAside(ctx, name)
 }
 
 // previous returns the parameters that the data came with, if they are wanted,
 // and says which are left.
-func (m *Maker) previous(ctx context.Context, run reconcile.Run) (map[string]string, error) {
-	e, err := m.opts.Instance.Existing(ctx)
+func (m *Provisioner) previous(ctx context.Context, run reconcile.Run) (map[string]string, error) {
+	e, err := m.opts.DataDirectory.ExistingConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -110,20 +110,20 @@ func (m *Maker) previous(ctx context.Context, run reconcile.Run) (map[string]str
 	return taken, nil
 }
 
-func (m *Maker) ready(ctx context.Context) error {
+func (m *Provisioner) ready(ctx context.Context) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
-	return m.opts.Instance.Ready(ctx)
+	return m.opts.Postmaster.WaitReady(ctx)
 }
 
 // Resync makes the data directory a copy of the followed db's. The old one is
 // touched only once the new one is complete, but for a rewind.
-func (m *Maker) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (m *Provisioner) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	if len(step.Ways) == 0 {
 		return m.copied(step.Run)
 	}
 	if note := m.opts.Saved.State().Rejoin.Copy; note != "" {
-		if done, err := m.opts.Instance.FinishCopy(note); done || err != nil {
+		if done, err := m.opts.DataDirectory.FinishBaseBackup(note); done || err != nil {
 			return err // decided again: the data is another
 		}
 	}
@@ -139,13 +139,13 @@ func (m *Maker) Resync(ctx context.Context, in reconcile.Input, step reconcile.R
 	if slices.Contains(step.Ways, reconcile.Follow) {
 		done, err := m.follow(ctx, step.Run)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: reconcile.Follow, Done: done})
+			m.noteAttempt(followed, began, Attempt{Way: reconcile.Follow, Succeeded: done})
 		}
 		if done || err != nil {
 			return err
 		}
 	}
-	from := m.opts.Passwords.AsReplication(postgresql.Source{
+	from := m.opts.Credentials.AsReplication(postgresql.Source{
 		Host: followed.Status.ListenAddress, Port: followed.Status.Port,
 		// Not the standby's: a copy reports what it has flushed, and PostgreSQL would
 		// take that for a synchronous standby's confirmation.
@@ -156,7 +156,7 @@ func (m *Maker) Resync(ctx context.Context, in reconcile.Input, step reconcile.R
 		began = time.Now()
 		done, err := m.rewind(ctx, step.Run, from)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: reconcile.Rewind, Done: done})
+			m.noteAttempt(followed, began, Attempt{Way: reconcile.Rewind, Succeeded: done})
 		}
 		if done || err != nil {
 			return err
@@ -166,12 +166,12 @@ func (m *Maker) Resync(ctx context.Context, in reconcile.Input, step reconcile.R
 }
 
 // copyFrom replaces the data directory by a copy of the source's, once that is complete.
-func (m *Maker) copyFrom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) error {
+func (m *Provisioner) copyFrom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) error {
 	m.notStreamingAs = "" // if this fails, the source may have been away before
 	if err := m.pauseCopies(ctx); err != nil {
 		return err
 	}
-	from, size, err := m.makeRoom(ctx, in, step, m.opts.Passwords.AsReplication(from))
+	from, size, err := m.makeRoom(ctx, in, step, m.opts.Credentials.AsReplication(from))
 	if err != nil {
 		return err
 	}
@@ -188,15 +188,15 @@ func (m *Maker) copyFrom(ctx context.Context, in reconcile.Input, step reconcile
 	}
 	before := m.copies
 	m.copies.failed() // until it has succeeded
-	defer m.opts.Runner.NoteCopy(nil)
+	defer m.opts.Runner.SetTransferProgress(nil)
 	began := time.Now()
-	err = m.opts.Instance.BaseBackup(ctx, from, postgresql.Notes{Copy: r.Copy, Aside: old.encode()}, func(line string) {
+	err = m.opts.DataDirectory.BaseBackup(ctx, from, postgresql.BackupMetadata{ID: r.Copy, AsideNote: old.encode()}, func(line string) {
 		m.Logger.Info("pg_basebackup", zap.String("progress", line))
 		m.noteProgress(line)
 	})
-	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Way: reconcile.Copy, Done: err == nil, Size: size})
+	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Way: reconcile.Copy, Succeeded: err == nil, Size: size})
 	if err != nil {
-		if m.opts.Instance.ServesWAL(ctx, from) != nil {
+		if m.opts.Client.CheckReplicationLogin(ctx, from) != nil {
 			m.copies = before // the source is away, and is copied as soon as it is back
 		}
 		return fmt.Errorf("base backup from %s:%s: %w", from.Host, from.Port, err)
@@ -206,23 +206,23 @@ func (m *Maker) copyFrom(ctx context.Context, in reconcile.Input, step reconcile
 }
 
 // noteAttempt tells of an attempt that began at that time and has ended.
-func (m *Maker) noteAttempt(followed *cluster.DB, began time.Time, a Attempt) {
-	a.From, a.Took = followed.Spec.KeeperUID, time.Since(began)
-	m.opts.Runner.NoteResync(a)
+func (m *Provisioner) noteAttempt(followed *cluster.DB, began time.Time, a Attempt) {
+	a.From, a.Duration = followed.Spec.KeeperUID, time.Since(began)
+	m.opts.Runner.RecordResync(a)
 }
 
 // noteProgress takes in what PostgreSQL's programs tell of their progress.
-func (m *Maker) noteProgress(line string) {
-	if done, total, ok := postgresql.CopyProgress(line); ok {
-		m.opts.Runner.NoteProgress()
-		m.opts.Runner.NoteCopy(&cluster.BaseBackupProgress{Done: done, Total: total})
+func (m *Provisioner) noteProgress(line string) {
+	if done, total, ok := postgresql.ParseProgress(line); ok {
+		m.opts.Runner.RecordProgress()
+		m.opts.Runner.SetTransferProgress(&cluster.BaseBackupProgress{Done: done, Total: total})
 	}
 }
 
 // copied records that the data directory is a complete copy, made for the db.
-func (m *Maker) copied(run reconcile.Run) error {
+func (m *Provisioner) copied(run reconcile.Run) error {
 	m.asides.done = false
-	m.opts.Observer.SetEnd(observe.End{}) // it is other data
+	m.opts.Monitor.SetWALEnd(monitor.WALEnd{}) // it is other data
 	err := m.Save(func(s *state.State) {
 		s.Promotion, s.Followed, s.DB.Initializing = state.Promotion{}, s.Followed.When(run), false
 		if of := s.Rejoin.CopyOf; of != "" {
@@ -243,9 +243,9 @@ func (m *Maker) copied(run reconcile.Run) error {
 // rewind tries to rewind instead of copying. It reports false when a copy is
 // needed after all. A source that isn't there now is waited for: a copy would
 // need it too.
-func (m *Maker) rewind(ctx context.Context, run reconcile.Run, from postgresql.Source) (bool, error) {
-	from = m.opts.Passwords.AsSuperuser(from)
-	if err := m.opts.Instance.PrepareRewind(ctx, from); err != nil {
+func (m *Provisioner) rewind(ctx context.Context, run reconcile.Run, from postgresql.Source) (bool, error) {
+	from = m.opts.Credentials.AsSuperuser(from)
+	if err := m.opts.DataDirectory.PrepareRewind(ctx, from); err != nil {
 		if errors.Is(err, postgresql.ErrCannotRewind) {
 			m.Logger.Warn("pg_rewind can't be used, copying everything", zap.Error(err))
 			return false, ctx.Err()
@@ -255,10 +255,10 @@ func (m *Maker) rewind(ctx context.Context, run reconcile.Run, from postgresql.S
 	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{NoWAL: s.Rejoin.NoWAL} }); err != nil {
 		return false, err
 	}
-	e := m.opts.Observer.Observation().Report.End
-	m.opts.Observer.DataMoves()
-	defer m.opts.Runner.NoteCopy(nil)
-	if err := m.opts.Instance.Rewind(ctx, from, m.noteProgress); err != nil {
+	e := m.opts.Monitor.Observation().Report.WALEnd
+	m.opts.Monitor.InvalidateWALEnd()
+	defer m.opts.Runner.SetTransferProgress(nil)
+	if err := m.opts.DataDirectory.Rewind(ctx, from, m.noteProgress); err != nil {
 		m.Logger.Warn("pg_rewind failed, copying everything", zap.Error(err))
 		return false, ctx.Err()
 	}
@@ -277,11 +277,11 @@ func (m *Maker) rewind(ctx context.Context, run reconcile.Run, from postgresql.S
 	return true, m.copied(run)
 }
 
-func (m *Maker) awaitStreaming(ctx context.Context) error {
+func (m *Provisioner) awaitStreaming(ctx context.Context) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
 	defer cancel()
-	if err := m.opts.Instance.Ready(ctx); err != nil {
+	if err := m.opts.Postmaster.WaitReady(ctx); err != nil {
 		return err
 	}
-	return m.opts.Observer.Await(ctx, func(r observe.Report) bool { return r.Sample.ReceiverUp })
+	return m.opts.Monitor.Await(ctx, func(r monitor.Report) bool { return r.Sample.ReceiverUp })
 }

@@ -1,6 +1,4 @@
-// Package disks measures the disks of a keeper's instance: how full they are, and how long they
-// take to store a block.
-package disks
+package monitor
 
 import (
 	"context"
@@ -47,7 +45,7 @@ type Disks struct {
 }
 
 // New returns the disks that measure measures, nil for none: see keeper.Options.
-func New(t *log.Transitions, reader *clusterview.Reader, measure func(begin func(path string)) ([]postgresql.Disk, error), news mono.Signal) *Disks {
+func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure func(begin func(path string)) ([]postgresql.Disk, error), news mono.Signal) *Disks {
 	return &Disks{Transitions: t, reader: reader, measure: measure, news: news}
 }
 
@@ -139,7 +137,7 @@ func (d *Disks) take(m measured) {
 	d.metrics.free.Reset()
 	d.metrics.size.Reset()
 	for _, disk := range m.disks {
-		found := disk.Refuses
+		found := disk.WriteFailure
 		if found == "" {
 			found = reconcile.JudgeVolume(disk.Volume, set)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
@@ -210,7 +208,7 @@ func (d *Disks) Degraded() []cluster.DegradedDisk {
 }
 
 // Last returns what was last measured.
-func (d *Disks) Last() []cluster.Volume {
+func (d *Disks) Volumes() []cluster.Volume {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.volumes

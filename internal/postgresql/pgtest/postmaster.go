@@ -1,4 +1,4 @@
-package postgresqltest
+package pgtest
 
 import (
 	"maps"

@@ -15,8 +15,8 @@ import (
 // operator allows that, in its place. Otherwise it refuses the copy before that fills the
 // disk. It returns the source with what the copy must know of it, and the size of its databases,
 // "" if that isn't known.
-func (m *Maker) makeRoom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (_ postgresql.Source, size string, _ error) {
-	s, err := m.opts.Instance.Space(ctx, m.opts.Passwords.AsSuperuser(from))
+func (m *Provisioner) makeRoom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (_ postgresql.Source, size string, _ error) {
+	s, err := m.opts.DataDirectory.EstimateSpace(ctx, m.opts.Credentials.AsSuperuser(from))
 	if err == nil && s.Needed > s.Free && !s.Guessed && len(s.Asides) > 0 {
 		s, err = m.clearAsides(ctx, in, step, from)
 	}
@@ -36,17 +36,17 @@ func (m *Maker) makeRoom(ctx context.Context, in reconcile.Input, step reconcile
 	}
 	m.Logger.Warn("removing the old data directory before the copy is made, as --resync-without-aside allows",
 		zap.Uint64("needed", s.Needed), zap.Uint64("free", s.Free), zap.Uint64("old", s.Own))
-	name, err := m.opts.Instance.SetAside(ctx, "")
+	name, err := m.opts.DataDirectory.SetAside(ctx, "")
 	if err != nil || name == "" {
 		return from, size, err
 	}
-	return from, size, m.opts.Instance.DropAside(ctx, name)
+	return from, size, m.opts.DataDirectory.DropAside(ctx, name)
 }
 
 // CheckSpace returns nil when a copy of the source could be made now. The old data makes room
 // for it only if it may go.
-func (m *Maker) CheckSpace(ctx context.Context, from postgresql.Source, mayGo bool) error {
-	s, err := m.opts.Instance.Space(ctx, m.opts.Passwords.AsSuperuser(from))
+func (m *Provisioner) CheckSpace(ctx context.Context, from postgresql.Source, mayGo bool) error {
+	s, err := m.opts.DataDirectory.EstimateSpace(ctx, m.opts.Credentials.AsSuperuser(from))
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (m *Maker) CheckSpace(ctx context.Context, from postgresql.Source, mayGo bo
 
 // clearAsides removes what was set aside before and the followed db holds too.
 // It returns the space that there is now.
-func (m *Maker) clearAsides(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (postgresql.Space, error) {
+func (m *Provisioner) clearAsides(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (postgresql.Space, error) {
 	followed := in.Data.DBs[step.FollowedDB]
 	l := lineage{systemID: followed.Status.SystemID, history: followed.Status.TimelinesHistory}
 	l.timeline, l.position = in.FollowedAt(followed)
@@ -68,7 +68,7 @@ func (m *Maker) clearAsides(ctx context.Context, in reconcile.Input, step reconc
 	if err := m.asides.dropExpendable(ctx, in.Data.Cluster.UID, l, func(string, aside) {}); err != nil {
 		return postgresql.Space{}, err
 	}
-	return m.opts.Instance.Space(ctx, m.opts.Passwords.AsSuperuser(from))
+	return m.opts.DataDirectory.EstimateSpace(ctx, m.opts.Credentials.AsSuperuser(from))
 }
 
 // planCopySpace returns whether the old data must be removed before a copy is made, and

@@ -1,4 +1,4 @@
-package postgresqltest
+package pgtest
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-func (i *Instance) InitDB(ctx context.Context, o postgresql.InitDB) error {
+func (i DataDir) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
 	i.w.mu.Lock()
 	if i.data != nil {
 		i.w.mu.Unlock()
@@ -40,12 +40,12 @@ func (i *Instance) InitDB(ctx context.Context, o postgresql.InitDB) error {
 
 // Restore restores what a primary has now; the command is its address, as
 // host:port.
-func (i *Instance) Restore(ctx context.Context, command string, progress func(string)) error {
+func (i DataDir) Restore(ctx context.Context, command string, progress func(string)) error {
 	host, port, err := net.SplitHostPort(command)
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
-	if err := i.BaseBackup(ctx, postgresql.Source{Host: host, Port: port}, postgresql.Notes{}, progress); err != nil {
+	if err := i.BaseBackup(ctx, postgresql.Source{Host: host, Port: port}, postgresql.BackupMetadata{}, progress); err != nil {
 		return err
 	}
 	i.w.mu.Lock()
@@ -109,7 +109,7 @@ func (i *Instance) transfer(ctx context.Context, from *Instance, pm *postmaster,
 	}
 }
 
-func (i *Instance) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.Notes, progress func(string)) error {
+func (i DataDir) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, progress func(string)) error {
 	if err := i.wait(ctx, "basebackup", 5*time.Millisecond, 30*time.Millisecond); err != nil {
 		return err
 	}
@@ -137,27 +137,27 @@ func (i *Instance) BaseBackup(ctx context.Context, from postgresql.Source, notes
 		return errors.New("base backup: the source went away")
 	}
 	fresh := copyOf(pm.d)
-	i.moveAside(notes.Aside)
-	fresh.copyNote, fresh.standbySignal = notes.Copy, true
+	i.moveAside(notes.AsideNote)
+	fresh.copyNote, fresh.standbySignal = notes.ID, true
 	i.data = fresh
 	i.w.mu.Unlock()
 	i.tellEvent("copied from %s: timeline %d, %s", source.host, fresh.timeline.id, fresh.end())
 	return nil
 }
 
-// FinishCopy finds nothing: here a complete copy is in its place at once.
-func (i *Instance) FinishCopy(string) (bool, error) { return false, nil }
+// FinishBaseBackup finds nothing: here a complete copy is in its place at once.
+func (i DataDir) FinishBaseBackup(string) (bool, error) { return false, nil }
 
-func (i *Instance) Space(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+func (i DataDir) EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
 	err := i.wait(ctx, "space", 5*time.Millisecond, 30*time.Millisecond)
 	return postgresql.Space{Path: "/", Needed: 1, Free: 1 << 40}, err
 }
 
-func (i *Instance) TryLogin(ctx context.Context) error {
+func (i Client) CheckLogin(ctx context.Context) error {
 	return i.wait(ctx, "log in", 5*time.Millisecond, 30*time.Millisecond)
 }
 
-func (i *Instance) ServesWAL(ctx context.Context, from postgresql.Source) error {
+func (i Client) CheckReplicationLogin(ctx context.Context, from postgresql.Source) error {
 	if err := i.wait(ctx, "serves WAL", 5*time.Millisecond, 30*time.Millisecond); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (i *Instance) ServesWAL(ctx context.Context, from postgresql.Source) error 
 	return err
 }
 
-func (i *Instance) PrepareRewind(ctx context.Context, from postgresql.Source) error {
+func (i DataDir) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	if err := i.wait(ctx, "prepare rewind", 5*time.Millisecond, 30*time.Millisecond); err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (i *Instance) PrepareRewind(ctx context.Context, from postgresql.Source) er
 	return nil
 }
 
-func (i *Instance) Rewind(ctx context.Context, from postgresql.Source, _ func(string)) error {
+func (i DataDir) Rewind(ctx context.Context, from postgresql.Source, _ func(string)) error {
 	if err := i.wait(ctx, "rewind", 5*time.Millisecond, 30*time.Millisecond); err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (i *Instance) moveAside(note string) string {
 	return name
 }
 
-func (i *Instance) SetAside(ctx context.Context, note string) (string, error) {
+func (i DataDir) SetAside(ctx context.Context, note string) (string, error) {
 	if err := i.wait(ctx, "set aside", time.Millisecond, 5*time.Millisecond); err != nil {
 		return "", err
 	}
@@ -271,7 +271,7 @@ func (i *Instance) SetAside(ctx context.Context, note string) (string, error) {
 	return i.moveAside(note), nil
 }
 
-func (i *Instance) Asides(ctx context.Context) ([]postgresql.Aside, error) {
+func (i DataDir) Asides(ctx context.Context) ([]postgresql.Aside, error) {
 	i.w.mu.Lock()
 	defer i.w.mu.Unlock()
 	var out []postgresql.Aside
@@ -281,7 +281,7 @@ func (i *Instance) Asides(ctx context.Context) ([]postgresql.Aside, error) {
 	return out, ctx.Err()
 }
 
-func (i *Instance) DropAside(ctx context.Context, name string) error {
+func (i DataDir) DropAside(ctx context.Context, name string) error {
 	if err := i.wait(ctx, "drop aside", time.Millisecond, 50*time.Millisecond); err != nil {
 		return err
 	}

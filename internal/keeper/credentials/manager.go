@@ -1,4 +1,4 @@
-package roles
+package credentials
 
 import (
 	"context"
@@ -19,13 +19,13 @@ import (
 
 // Passwords has the passwords of stolon's roles for all connections, and reads them
 // again.
-type Passwords struct {
+type Manager struct {
 	opts Options
 	*log.Transitions
 	file string // path of the replication password, "" with trust
 
 	mu   sync.Mutex
-	last Secrets
+	last Passwords
 }
 
 // Options is what passwords need.
@@ -41,18 +41,18 @@ type Options struct {
 	Files   state.Files // of DataDir
 	Cluster *clusterview.Reader
 	// Use tells the instance the superuser's password, and the one before to try too.
-	Use func(now, before string)
+	SetSuperuserPassword func(now, before string)
 	// Streams reports whether the instance has a master and gets WAL from it, or needs none.
-	Streams func() bool
-	Changed mono.Signal
+	IsStreaming func() bool
+	Changed     mono.Signal
 }
 
 // New returns the passwords that the logins have, and stores the one that PostgreSQL
 // reads.
-func New(o Options) (*Passwords, error) {
-	p := &Passwords{
+func New(o Options) (*Manager, error) {
+	p := &Manager{
 		opts: o, Transitions: o.Transitions,
-		last: Secrets{superuser: secret{now: o.Superuser.Password}, replication: secret{now: o.Replication.Password}},
+		last: Passwords{superuser: secret{now: o.Superuser.Password}, replication: secret{now: o.Replication.Password}},
 	}
 	if o.Replication.Password != "" {
 		p.file = filepath.Join(o.DataDir, replicationPassfile)
@@ -61,29 +61,29 @@ func New(o Options) (*Passwords, error) {
 }
 
 // Superuser returns the name of the superuser.
-func (p *Passwords) Superuser() string { return p.opts.Superuser.User }
+func (p *Manager) Superuser() string { return p.opts.Superuser.User }
 
 // Passfile returns the path of the file that holds the replication password, "" with trust.
-func (p *Passwords) Passfile() string { return p.file }
+func (p *Manager) Passfile() string { return p.file }
 
 // TLS returns how the role's connections to other instances are secured.
-func (p *Passwords) TLS(l Login) conf.TLS {
+func (p *Manager) TLS(l Login) conf.TLS {
 	return conf.TLS{Mode: p.opts.SSLMode, RootCert: p.opts.SSLRootCert, Cert: l.Cert, Key: l.Key}
 }
 
-// Secrets returns what was read last.
-func (p *Passwords) Secrets() Secrets {
+// Passwords returns what was read last.
+func (p *Manager) Passwords() Passwords {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
 }
 
-// Secrets are the passwords of stolon's roles. An operator changes the files
+// Passwords are the passwords of stolon's roles. An operator changes the files
 // that hold them one keeper after the other, while PostgreSQL knows one of them
 // at a time: the master's, which gives the roles its own as soon as it reads a
 // new one. So every other keeper goes on trying the one before as well, in
 // turn, for as long as it does not stream.
-type Secrets struct {
+type Passwords struct {
 	superuser, replication secret
 	Version                int  // counts the changes
 	older                  bool // it is the turn of the ones before
@@ -110,18 +110,18 @@ func (s secret) changed(now string) secret {
 }
 
 // AsReplication and AsSuperuser complete a source with who connects there.
-func (p *Passwords) AsReplication(from postgresql.Source) postgresql.Source {
-	s := p.Secrets()
+func (p *Manager) AsReplication(from postgresql.Source) postgresql.Source {
+	s := p.Passwords()
 	from.User, from.Password, from.TLS = p.opts.Replication.User, s.replication.in(s.older), p.TLS(p.opts.Replication)
 	from.Method = string(p.opts.Replication.Method)
 	return from
 }
 
 // ReplicationLogins returns the source once for each password that the replication role may have.
-func (p *Passwords) ReplicationLogins(from postgresql.Source) []postgresql.Source {
+func (p *Manager) ReplicationLogins(from postgresql.Source) []postgresql.Source {
 	from = p.AsReplication(from)
 	out := []postgresql.Source{from}
-	if s := p.Secrets().replication; s.before != "" {
+	if s := p.Passwords().replication; s.before != "" {
 		other := from
 		other.Password = s.in(from.Password == s.now)
 		out = append(out, other)
@@ -129,8 +129,8 @@ func (p *Passwords) ReplicationLogins(from postgresql.Source) []postgresql.Sourc
 	return out
 }
 
-func (p *Passwords) AsSuperuser(from postgresql.Source) postgresql.Source {
-	s := p.Secrets()
+func (p *Manager) AsSuperuser(from postgresql.Source) postgresql.Source {
+	s := p.Passwords()
 	from.User, from.Password, from.TLS = p.opts.Superuser.User, s.superuser.in(s.older), p.TLS(p.opts.Superuser)
 	from.Method = string(p.opts.Superuser.Method)
 	from.Slot = ""
@@ -142,11 +142,11 @@ const replicationPassfile = "replication.pgpass"
 
 // save writes the replication password where only the keeper's user
 // reads it, for PostgreSQL's WAL receiver.
-func (p *Passwords) save() error {
+func (p *Manager) save() error {
 	if p.file == "" {
 		return nil
 	}
-	s := p.Secrets()
+	s := p.Passwords()
 	line := conf.PassfileLine("*", "*", p.opts.Replication.User, s.replication.in(s.older))
 	if err := p.opts.Files.Save(replicationPassfile, []byte(line)); err != nil {
 		if there, loadErr := p.opts.Files.Load(replicationPassfile); loadErr == nil && string(there) == line {
@@ -158,7 +158,7 @@ func (p *Passwords) save() error {
 }
 
 // Run reads the passwords every sleepInterval.
-func (p *Passwords) Run(ctx context.Context) {
+func (p *Manager) Run(ctx context.Context) {
 	if p.opts.Read == nil {
 		return
 	}
@@ -182,12 +182,12 @@ func (p *Passwords) Run(ctx context.Context) {
 
 // read takes what was read twice: a file may be in the middle of
 // being written.
-func (p *Passwords) read(last *[2]string) error {
+func (p *Manager) read(last *[2]string) error {
 	superuser, replication, err := p.opts.Read()
 	if err != nil {
 		return err
 	}
-	was := p.Secrets()
+	was := p.Passwords()
 	now := was
 	if read := [2]string{superuser, replication}; read != *last {
 		*last = read
@@ -198,9 +198,9 @@ func (p *Passwords) read(last *[2]string) error {
 	switch {
 	case changed:
 		now.Version, now.older = now.Version+1, false
-		p.opts.Use(now.superuser.now, now.superuser.before)
+		p.opts.SetSuperuserPassword(now.superuser.now, now.superuser.before)
 		p.Logger.Info("passwords have changed", zap.Bool("superuser", now.superuser != was.superuser), zap.Bool("replication", now.replication != was.replication))
-	case now.Version > 0 && !p.opts.Streams():
+	case now.Version > 0 && !p.opts.IsStreaming():
 		now.older = !now.older
 	default:
 		return nil
@@ -214,7 +214,7 @@ func (p *Passwords) read(last *[2]string) error {
 	return p.save()
 }
 
-func (p *Passwords) Roles(s Secrets) postgresql.Roles {
+func (p *Manager) Roles(s Passwords) postgresql.Roles {
 	return postgresql.Roles{
 		Superuser: p.opts.Superuser.User, SuperuserPassword: s.superuser.now,
 		Replication: p.opts.Replication.User, ReplicationPassword: s.replication.now,
@@ -224,6 +224,6 @@ func (p *Passwords) Roles(s Secrets) postgresql.Roles {
 }
 
 // InitDB returns with which superuser a new data directory is made.
-func (p *Passwords) InitDB(s Secrets) postgresql.InitDB {
-	return postgresql.InitDB{Superuser: p.opts.Superuser.User, Password: s.superuser.now, Scram: p.opts.Superuser.Method == ScramSHA256}
+func (p *Manager) InitDB(s Passwords) postgresql.InitDBOptions {
+	return postgresql.InitDBOptions{Superuser: p.opts.Superuser.User, Password: s.superuser.now, Scram: p.opts.Superuser.Method == ScramSHA256}
 }

@@ -1,4 +1,4 @@
-package postgresqltest
+package pgtest
 
 import (
 	"context"
@@ -199,20 +199,20 @@ func (w *World) SomewhereElse(c Commit, except *Instance) bool {
 
 // keeper.Instance.
 
-func (i *Instance) Version(ctx context.Context) (major, minor int, err error) {
+func (i Postmaster) Version(ctx context.Context) (major, minor int, err error) {
 	return 15, 4, ctx.Err()
 }
 
-func (i *Instance) Look(ctx context.Context) (postgresql.Look, error) {
+func (i DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error) {
 	if err := i.wait(ctx, "look", 20*time.Microsecond, 200*time.Microsecond); err != nil {
-		return postgresql.Look{}, err
+		return postgresql.DataDirStatus{}, err
 	}
 	i.w.mu.Lock()
 	defer i.w.mu.Unlock()
-	var l postgresql.Look
-	l.Aside = len(i.asides) > 0
+	var l postgresql.DataDirStatus
+	l.HasAsides = len(i.asides) > 0
 	if d := i.data; d != nil && d.complete {
-		l.Initialized, l.MajorVersion, l.SystemID, l.State, l.CopyNote = true, 15, d.systemID, d.state, d.copyNote
+		l.Initialized, l.MajorVersion, l.SystemID, l.State, l.BackupID = true, 15, d.systemID, d.state, d.copyNote
 		l.Checkpoint, l.CheckpointTimeline, l.StandbySignal = d.checkpoint, d.checkpointTimeline.id, d.standbySignal
 	}
 	if i.pm != nil {
@@ -221,7 +221,7 @@ func (i *Instance) Look(ctx context.Context) (postgresql.Look, error) {
 	return l, nil
 }
 
-func (i *Instance) Exited() <-chan struct{} {
+func (i Postmaster) Exited() <-chan struct{} {
 	i.w.mu.Lock()
 	defer i.w.mu.Unlock()
 	if i.pm == nil {
@@ -230,7 +230,7 @@ func (i *Instance) Exited() <-chan struct{} {
 	return i.pm.exited
 }
 
-func (i *Instance) Start(ctx context.Context, c conf.Config, firstStart bool) error {
+func (i Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	if err := i.wait(ctx, "start", 5*time.Millisecond, 50*time.Millisecond); err != nil {
 		return err
 	}
@@ -259,7 +259,7 @@ func (i *Instance) Start(ctx context.Context, c conf.Config, firstStart bool) er
 	return nil
 }
 
-func (i *Instance) Ready(ctx context.Context) error {
+func (i Postmaster) WaitReady(ctx context.Context) error {
 	return i.awaitServer(ctx, "ready", func(pm *postmaster) bool { return pm.ready })
 }
 
@@ -299,7 +299,7 @@ func (i *Instance) thaw(ctx context.Context) error {
 	return errors.New("the world has ended")
 }
 
-func (i *Instance) Stop(ctx context.Context, mode postgresql.StopMode) error {
+func (i Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	if err := i.wait(ctx, "stop", time.Millisecond, 10*time.Millisecond); err != nil {
 		return err
 	}
@@ -329,8 +329,8 @@ func (i *Instance) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	}
 }
 
-// HandOver returns a position inside the last record, as pg_control does.
-func (i *Instance) HandOver(ctx context.Context, _ string) (wal.LSN, error) {
+// StopForSwitchover returns a position inside the last record, as pg_control does.
+func (i Postmaster) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, error) {
 	if err := i.wait(ctx, "hand over", time.Millisecond, 10*time.Millisecond); err != nil {
 		return 0, err
 	}
@@ -362,7 +362,7 @@ func (i *Instance) HandOver(ctx context.Context, _ string) (wal.LSN, error) {
 	}
 }
 
-func (i *Instance) Reload(ctx context.Context, c conf.Config) error {
+func (i Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	if err := i.wait(ctx, "reload", time.Millisecond, 5*time.Millisecond); err != nil {
 		return err
 	}
@@ -377,7 +377,7 @@ func (i *Instance) Reload(ctx context.Context, c conf.Config) error {
 	return nil
 }
 
-func (i *Instance) Promote(ctx context.Context) error {
+func (i Postmaster) Promote(ctx context.Context) error {
 	if err := i.wait(ctx, "promote call", time.Millisecond, 10*time.Millisecond); err != nil {
 		return err
 	}
@@ -394,3 +394,23 @@ func (i *Instance) PromoteByHand() {
 		i.w.wg.Go(func() { i.becomePrimary(pm) })
 	}
 }
+
+// Postmaster is the counterpart of postmaster.Postmaster.
+type Postmaster struct{ *machine }
+
+// Client is the counterpart of client.Client.
+type Client struct{ *machine }
+
+// DataDir is the counterpart of datadir.Dir.
+type DataDir struct{ *machine }
+
+type machine = Instance
+
+// Postmaster returns the instance's process control.
+func (i *Instance) Postmaster() Postmaster { return Postmaster{i} }
+
+// Client returns the instance's SQL client.
+func (i *Instance) Client() Client { return Client{i} }
+
+// DataDir returns the instance's data directory.
+func (i *Instance) DataDir() DataDir { return DataDir{i} }

@@ -1,4 +1,4 @@
-package postgresqltest
+package pgtest
 
 import (
 	"cmp"
@@ -33,7 +33,7 @@ func (i *Instance) ask(ctx context.Context, name string, answer func(*postmaster
 }
 
 // Accept succeeds with a server that starts or stops, too.
-func (i *Instance) Accept(ctx context.Context) error {
+func (i Client) ProbeConnection(ctx context.Context) error {
 	if err := i.wait(ctx, "accept", 200*time.Microsecond, 3*time.Millisecond); err != nil {
 		return err
 	}
@@ -51,13 +51,13 @@ func (i *Instance) Accept(ctx context.Context) error {
 	return nil
 }
 
-func (i *Instance) Sample(ctx context.Context) (postgresql.Sample, error) {
+func (i Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	var s postgresql.Sample
 	err := i.ask(ctx, "sample state", func(pm *postmaster) error {
 		d := pm.d
 		s = postgresql.Sample{
 			Primary: pm.primary, SystemID: d.systemID, TimelineID: d.timeline.id, Position: d.end(), Replayed: d.end(),
-			ReceiverUp: pm.receiverUp, AwaitsWAL: !pm.primary && !pm.replaying, ReceiverGone: pm.receiverGone, AtEnd: !pm.primary && !pm.replaying, History: d.timeline.history(), PendingRestart: pm.pendingRestart(),
+			ReceiverUp: pm.receiverUp, AwaitsWAL: !pm.primary && !pm.replaying, ReceiverExited: pm.receiverGone, AtEnd: !pm.primary && !pm.replaying, History: d.timeline.history(), PendingRestart: pm.pendingRestart(),
 			SyncNames: pm.config.Parameters[syncNames], OldestWAL: wal.SegmentName(d.timeline.id, firstLSN, segmentSize), SegmentSize: segmentSize,
 		}
 		if pm.replaying {
@@ -74,7 +74,7 @@ func (i *Instance) Sample(ctx context.Context) (postgresql.Sample, error) {
 		return postgresql.Sample{}, err
 	}
 	err = i.ask(ctx, "sample standbys", func(pm *postmaster) error {
-		s.Standbys, s.SenderGone = pm.rows(), pm.senderGone
+		s.Standbys, s.SenderExited = pm.rows(), pm.senderGone
 		s.FileParameters, s.Flushed = settings(pm.config), pm.flushedByStandbys()
 		return nil
 	})
@@ -100,8 +100,8 @@ func (pm *postmaster) flushedByStandbys() map[string]wal.LSN {
 }
 
 // Existing is what an initdb made.
-func (i *Instance) Existing(ctx context.Context) (postgresql.Existing, error) {
-	var e postgresql.Existing
+func (i DataDir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error) {
+	var e postgresql.ExistingConfig
 	err := i.ask(ctx, "existing", func(pm *postmaster) error {
 		e.Parameters = maps.Clone(pm.d.initParams)
 		return nil
@@ -109,16 +109,16 @@ func (i *Instance) Existing(ctx context.Context) (postgresql.Existing, error) {
 	return e, err
 }
 
-// RenewCertificates is nothing: there are none.
-func (i *Instance) RenewCertificates(context.Context, map[string]string) (bool, error) {
+// ReloadCertificates is nothing: there are none.
+func (i Postmaster) ReloadCertificates(context.Context, map[string]string) (bool, error) {
 	return false, nil
 }
 
-// GiveBack is nothing: there are no files.
-func (i *Instance) GiveBack(ctx context.Context) error { return ctx.Err() }
+// RollbackAdoption is nothing: there are no files.
+func (i DataDir) RollbackAdoption(ctx context.Context) error { return ctx.Err() }
 
 // Reaches looks at what was flushed, of which a start discards a part of a record.
-func (i *Instance) Reaches(ctx context.Context, position wal.LSN) (bool, error) {
+func (i DataDir) HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error) {
 	if err := i.wait(ctx, "read WAL", 10*time.Millisecond, 50*time.Millisecond); err != nil {
 		return false, err
 	}
@@ -130,7 +130,7 @@ func (i *Instance) Reaches(ctx context.Context, position wal.LSN) (bool, error) 
 	return max(i.data.received(), i.data.written) >= position, nil
 }
 
-func (i *Instance) Show(ctx context.Context, name string) (string, error) {
+func (i Client) Show(ctx context.Context, name string) (string, error) {
 	if !i.answers(ctx.Done()) {
 		return "", ctx.Err()
 	}
@@ -143,31 +143,31 @@ func (i *Instance) Show(ctx context.Context, name string) (string, error) {
 }
 
 // Refused and the like are nothing: a simulated server takes everything.
-func (i *Instance) Refused(ctx context.Context, _ map[string]string) (map[string]conf.Refusal, error) {
+func (i Postmaster) ValidateParameters(ctx context.Context, _ map[string]string) (map[string]conf.Refusal, error) {
 	return nil, ctx.Err()
 }
 
-func (i *Instance) RefusedInForce(ctx context.Context) (map[string]string, error) {
+func (i Client) ConfigFileErrors(ctx context.Context) (map[string]string, error) {
 	return nil, ctx.Err()
 }
 
-func (i *Instance) Fixed(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
+func (i Client) RestartOnlyParameters(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
 
-func (i *Instance) Pending(ctx context.Context) (map[string]string, error) {
+func (i Client) PendingRestart(ctx context.Context) (map[string]string, error) {
 	return nil, ctx.Err()
 }
 
-func (i *Instance) RefusedHBA(ctx context.Context) (line int, why string, err error) {
+func (i Client) HBAFileError(ctx context.Context) (line int, why string, err error) {
 	return 0, "", ctx.Err()
 }
 
 // Needed is nothing: a simulated standby starts whatever its primary has.
-func (i *Instance) Needed(ctx context.Context) (map[string]int, error) {
+func (i DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) {
 	return map[string]int{"max_connections": 0, "max_worker_processes": 0, "max_wal_senders": 0,
 		"max_prepared_transactions": 0, "max_locks_per_transaction": 0}, ctx.Err()
 }
 
-func (i *Instance) Checkpoint(ctx context.Context, _ bool) error {
+func (i Client) Checkpoint(ctx context.Context, _ bool) error {
 	var pm *postmaster
 	if err := i.ask(ctx, "checkpoint", func(p *postmaster) error { pm = p; return nil }); err != nil {
 		return err
@@ -190,13 +190,13 @@ func (i *Instance) Checkpoint(ctx context.Context, _ bool) error {
 	}
 }
 
-// WakeStandbys does nothing: a simulated list takes effect when it is read.
-func (i *Instance) WakeStandbys(ctx context.Context) error { return ctx.Err() }
+// RequestStandbyFeedback does nothing: a simulated list takes effect when it is read.
+func (i Client) RequestStandbyFeedback(ctx context.Context) error { return ctx.Err() }
 
-// LookForPrimary does nothing: a simulated standby looks for its primary often enough.
-func (i *Instance) LookForPrimary(ctx context.Context) error { return ctx.Err() }
+// WakeRecovery does nothing: a simulated standby looks for its primary often enough.
+func (i Postmaster) WakeRecovery(ctx context.Context) error { return ctx.Err() }
 
-func (i *Instance) EndSender(ctx context.Context, pid int) error {
+func (i Client) TerminateWALSender(ctx context.Context, pid int) error {
 	return i.ask(ctx, "end sender", func(pm *postmaster) error {
 		for _, s := range pm.senders {
 			s.ended = s.ended || s.pid == pid
@@ -206,16 +206,16 @@ func (i *Instance) EndSender(ctx context.Context, pid int) error {
 	})
 }
 
-// EndDoubtfulSenders finds none: a simulated receiver connects again when the
+// TerminateStaleWALSenders finds none: a simulated receiver connects again when the
 // timeline of its server changes.
-func (i *Instance) EndDoubtfulSenders(ctx context.Context) (bool, error) { return false, ctx.Err() }
+func (i Client) TerminateStaleWALSenders(ctx context.Context) (bool, error) { return false, ctx.Err() }
 
-// EndConflicts finds none: a simulated standby has no readers.
-func (i *Instance) EndConflicts(ctx context.Context) (int, error) { return 0, ctx.Err() }
+// CancelRecoveryConflicts finds none: a simulated standby has no readers.
+func (i Client) CancelRecoveryConflicts(ctx context.Context) (int, error) { return 0, ctx.Err() }
 
-func (i *Instance) SetPassword(now, before string) {}
+func (i Client) SetPassword(now, before string) {}
 
-func (i *Instance) SetRoles(ctx context.Context, r postgresql.Roles) error {
+func (i Client) SetRoles(ctx context.Context, r postgresql.Roles) error {
 	return i.ask(ctx, "roles", func(pm *postmaster) error {
 		if !pm.primary {
 			return errors.New("cannot execute ALTER ROLE in a read-only transaction")
@@ -226,7 +226,7 @@ func (i *Instance) SetRoles(ctx context.Context, r postgresql.Roles) error {
 	})
 }
 
-func (i *Instance) Slots(ctx context.Context) ([]postgresql.Slot, error) {
+func (i Client) Slots(ctx context.Context) ([]postgresql.Slot, error) {
 	var out []postgresql.Slot
 	err := i.ask(ctx, "slots", func(pm *postmaster) error {
 		for _, name := range slices.Sorted(maps.Keys(pm.d.slots)) {
@@ -237,7 +237,7 @@ func (i *Instance) Slots(ctx context.Context) ([]postgresql.Slot, error) {
 	return out, err
 }
 
-func (i *Instance) CreateSlot(ctx context.Context, name string) error {
+func (i Client) CreateSlot(ctx context.Context, name string) error {
 	return i.ask(ctx, "create slot", func(pm *postmaster) error {
 		if pm.d.slots[name] {
 			return fmt.Errorf("replication slot %q already exists", name)
@@ -247,7 +247,7 @@ func (i *Instance) CreateSlot(ctx context.Context, name string) error {
 	})
 }
 
-func (i *Instance) DropSlot(ctx context.Context, name string) error {
+func (i Client) DropSlot(ctx context.Context, name string) error {
 	return i.ask(ctx, "drop slot", func(pm *postmaster) error {
 		if pm.slotActive(name) {
 			return fmt.Errorf("replication slot %q is active", name)
@@ -258,7 +258,7 @@ func (i *Instance) DropSlot(ctx context.Context, name string) error {
 }
 
 // RemoveUserSlots finds none: simulated users create no slots.
-func (i *Instance) RemoveUserSlots(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
+func (i DataDir) RemoveUserSlots(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
 
 // Inventory is empty: simulated users have neither slots nor unlogged tables.
-func (i *Instance) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
+func (i Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }

@@ -1,4 +1,4 @@
-// Package postgresqltest is PostgreSQL made of variables, for the simulator:
+// Package pgtest is PostgreSQL made of variables, for the simulator:
 // instances with data directories, WAL, processes, settings that come into
 // force late, and streaming over a network that may be cut. What it imitates is
 // what stolon depends on; where PostgreSQL has a trap (doc/protocol.md K5 to K10,
@@ -8,7 +8,7 @@
 // Start with World, which makes the instances; an Instance is a
 // keeper.Instance (instance.go). postmaster.go is the life of the processes,
 // stream.go replication, backend.go clients, data.go WAL and timelines.
-package postgresqltest
+package pgtest
 
 import (
 	"fmt"

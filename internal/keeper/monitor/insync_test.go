@@ -1,4 +1,4 @@
-package observe
+package monitor
 
 import (
 	"slices"
@@ -61,8 +61,8 @@ func TestADoubtOutlivesTheList(t *testing.T) {
 		r.impostors = impostors(r.Sample)
 		s.findInSync(&r, true)
 		s.findInSync(&r, true) // the look after one with an impostor proves nothing yet
-		if len(s.Doubted) != step.want {
-			t.Errorf("%s: doubted %v, want %d", step.name, s.Doubted, step.want)
+		if len(s.Unverified) != step.want {
+			t.Errorf("%s: doubted %v, want %d", step.name, s.Unverified, step.want)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestWhichFollowersAreMissing(t *testing.T) {
 		{"neither came", 2, 13 * time.Second, nil, []string{"db2", "db3"}},
 	} {
 		r := Report{At: step.at, Sample: &postgresql.Sample{Primary: true}}
-		r.Look.PID = step.pid
+		r.DataDir.PID = step.pid
 		for _, uid := range step.streams {
 			r.Sample.Standbys = append(r.Sample.Standbys, postgresql.ReplicationRow{Slot: conf.SlotName(uid), State: "streaming"})
 		}

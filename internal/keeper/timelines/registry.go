@@ -18,26 +18,26 @@ import (
 )
 
 // List lists who may have created which timeline. It is in the store.
-type List struct {
+type Registry struct {
 	store  *store.Client
 	reader *clusterview.Reader
 	saved  *state.Saved
 }
 
 // New returns the list of the cluster that the reader sees.
-func New(st *store.Client, reader *clusterview.Reader, saved *state.Saved) *List {
-	return &List{store: st, reader: reader, saved: saved}
+func New(st *store.Client, reader *clusterview.Reader, saved *state.Saved) *Registry {
+	return &Registry{store: st, reader: reader, saved: saved}
 }
 
 // keyOf returns the key that lists who may have created the timeline.
-func (t *List) keyOf(clusterUID string, timeline uint64) string {
+func (t *Registry) keyOf(clusterUID string, timeline uint64) string {
 	return t.store.ExtKey("timelines/" + clusterUID + "/" + strconv.FormatUint(timeline, 10))
 }
 
 // AddMasterAsCreator adds the db to those that may create the timeline, if it is still the master:
 // a process that reads the list after another db was elected finds all that may
 // still create the timeline then.
-func (t *List) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
+func (t *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
 	for {
 		v := t.reader.View()
 		if a := v.Aim(); a.DB != dbUID || !a.Master {
@@ -55,7 +55,7 @@ func (t *List) AddMasterAsCreator(ctx context.Context, clusterUID string, timeli
 
 // AddCreator adds the db to those that may have created the timeline. It returns
 // store.ErrConflict when the list has changed meanwhile, or a condition isn't met.
-func (t *List) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string, conds ...store.Condition) error {
+func (t *Registry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string, conds ...store.Condition) error {
 	list, revision, err := t.readCreators(ctx, clusterUID, timeline)
 	if _, listed := list[dbUID]; err != nil || listed {
 		return err
@@ -73,7 +73,7 @@ type creators map[string]string
 // creatorsOf returns which dbs may have created the timeline. The primary to which
 // clients are routed counts as a creator of its timeline, because a keeper of 0.17 may
 // have promoted it without recording that.
-func (t *List) creatorsOf(ctx context.Context, clusterUID string, timeline uint64) (creators, error) {
+func (t *Registry) creatorsOf(ctx context.Context, clusterUID string, timeline uint64) (creators, error) {
 	list, _, err := t.readCreators(ctx, clusterUID, timeline)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (t *List) creatorsOf(ctx context.Context, clusterUID string, timeline uint6
 
 // readCreators reads who is listed as a possible creator of the timeline, and the
 // revision of that. What can't be read stands for some unknown db.
-func (t *List) readCreators(ctx context.Context, clusterUID string, timeline uint64) (creators, int64, error) {
+func (t *Registry) readCreators(ctx context.Context, clusterUID string, timeline uint64) (creators, int64, error) {
 	kv, err := t.reader.ReadKey(ctx, t.keyOf(clusterUID, timeline))
 	if err != nil {
 		return nil, 0, fmt.Errorf("read who created timeline %d: %w", timeline, err)
@@ -139,7 +139,7 @@ func (e NotPromotedError) Error() string { return e.String() }
 // only while it is the master. So a db that is on a timeline finds all that may have
 // created it on its list, but for the followed db if that has yet to be promoted:
 // it is waited for.
-func (t *List) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
+func (t *Registry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
 	if in.Data == nil || !in.Seen.Initialized {
 		return false, nil
 	}
@@ -176,7 +176,7 @@ func (t *List) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, erro
 }
 
 // apartFrom is AmbiguousFor a standby that changes over to the followed db.
-func (t *List) apartFrom(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
+func (t *Registry) apartFrom(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
 	if theirs < own {
 		if in.Data.Proxy.Spec.MasterDBUID == followed.UID {
 			return true, nil // it serves, and creates none
@@ -203,7 +203,7 @@ func (t *List) apartFrom(ctx context.Context, in reconcile.Input, followed *clus
 // unknownOrigin reports whether the timeline here may not be the followed db's,
 // though that was on one of the same number. It is when both had followed the
 // same db until the followed one created the next.
-func (t *List) unknownOrigin(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
+func (t *Registry) unknownOrigin(ctx context.Context, in reconcile.Input, followed *cluster.DB, own, theirs uint64) (bool, error) {
 	clusterUID, promoted := in.Data.Cluster.UID, t.saved.State().Promotion
 	if ambiguous, err := t.Ambiguous(ctx, clusterUID, own, own, promoted); !ambiguous || err != nil {
 		return ambiguous, err
@@ -233,7 +233,7 @@ func (t *List) unknownOrigin(ctx context.Context, in reconcile.Input, followed *
 // Ambiguous reports whether one of the timelines may have been created by more
 // than one db, or by another than the one that this data directory was when it
 // created it.
-func (t *List) Ambiguous(ctx context.Context, clusterUID string, from, to uint64, own state.Promotion) (bool, error) {
+func (t *Registry) Ambiguous(ctx context.Context, clusterUID string, from, to uint64, own state.Promotion) (bool, error) {
 	for timeline := max(from, 2); timeline <= to; timeline++ {
 		list, err := t.creatorsOf(ctx, clusterUID, timeline)
 		if err != nil {

@@ -1,4 +1,4 @@
-package observe
+package monitor
 
 import (
 	"context"
@@ -8,13 +8,13 @@ import (
 
 // cancelReplayConflicts ends the sessions that the replay of a switchover's target
 // waits for: the cluster waits for it, and would give up (doc/protocol.md W4).
-func (o *Observer) cancelReplayConflicts(ctx context.Context, r Report) {
+func (o *Monitor) cancelReplayConflicts(ctx context.Context, r Report) {
 	if m := r.Sample; m == nil || m.Primary || m.Replayed >= m.Position || !o.opts.Cluster.View().TakesOver() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, clearLimit)
 	defer cancel()
-	n, err := o.opts.Instance.EndConflicts(ctx)
+	n, err := o.opts.Client.CancelRecoveryConflicts(ctx)
 	if err != nil {
 		o.Logger.Debug("cannot look for what replay waits for", zap.Error(err))
 	}

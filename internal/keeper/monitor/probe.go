@@ -1,4 +1,4 @@
-package observe
+package monitor
 
 import (
 	"context"
@@ -23,8 +23,8 @@ type refusal struct {
 
 // Hung returns why the running instance counts as one that answers no new connections, ""
 // when it doesn't.
-func (s Observation) Hung() string {
-	if s.refusal.pid != s.Report.Look.PID {
+func (s Observation) Unresponsive() string {
+	if s.refusal.pid != s.Report.DataDir.PID {
 		return ""
 	}
 	return s.refusal.why
@@ -34,7 +34,7 @@ func (s Observation) Hung() string {
 // connections, which the session that samples it can't tell. The instance counts as
 // unhealthy after two failures in a row, or one that lasted for acceptLimit, until the
 // next success.
-func (o *Observer) acceptLoop(ctx context.Context) {
+func (o *Monitor) acceptLoop(ctx context.Context) {
 	failures := 0
 	defer o.opts.Accepting.Suspend()
 	for {
@@ -57,14 +57,14 @@ func (o *Observer) acceptLoop(ctx context.Context) {
 // checkAccepts makes one new connection and returns how many have failed in a
 // row. Only an instance that still answers its sampling session is judged: any
 // other one is not healthy anyway, and may be starting.
-func (o *Observer) checkAccepts(ctx context.Context, failures int) int {
+func (o *Monitor) checkAccepts(ctx context.Context, failures int) int {
 	before := o.Observation().Report
 	if before.Sample == nil {
 		return 0
 	}
 	began := o.Clock()
 	limited, cancel := context.WithTimeout(ctx, acceptLimit)
-	err := o.opts.Instance.Accept(limited)
+	err := o.opts.Client.ProbeConnection(limited)
 	cancel()
 	took := o.Clock() - began
 	now := o.Observation().Report
@@ -75,28 +75,28 @@ func (o *Observer) checkAccepts(ctx context.Context, failures int) int {
 		o.setRefusal(refusal{})
 		o.LogTransition("accept", "", zap.InfoLevel, "postgres answers new connections again")
 		return 0
-	case now.Sample == nil || now.Look.PID != before.Look.PID:
+	case now.Sample == nil || now.DataDir.PID != before.DataDir.PID:
 		return 0
 	case took > 2*acceptLimit:
 		return failures // this process stood still, and the instance perhaps too
 	}
 	failures++
 	if failures >= 2 || errors.Is(err, context.DeadlineExceeded) {
-		o.setRefusal(refusal{pid: now.Look.PID, why: err.Error()})
+		o.setRefusal(refusal{pid: now.DataDir.PID, why: err.Error()})
 		o.LogTransition("accept", "fails", zap.ErrorLevel, "postgres does not answer new connections, so it is not healthy", zap.Error(err))
 	}
 	return failures
 }
 
-func (o *Observer) setRefusal(r refusal) {
+func (o *Monitor) setRefusal(r refusal) {
 	var before, now bool
 	o.update(func(s *Observation) {
-		before = s.Hung() != ""
+		before = s.Unresponsive() != ""
 		s.refusal = r
-		now = s.Hung() != ""
+		now = s.Unresponsive() != ""
 	})
-	o.opts.Judged()
+	o.opts.OnProbe()
 	if now != before {
-		o.opts.News.Notify()
+		o.opts.Publish.Notify()
 	}
 }
