@@ -137,13 +137,19 @@ func TestAPrimaryAttestsOnlyWALThatItHas(t *testing.T) {
 	var writer int
 	a.must(session.QueryRowContext(ctx, "select pg_backend_pid()").Scan(&writer))
 	go session.ExecContext(ctx, "select pg_logical_emit_message(false, '', repeat('x', 200000000))")
-	a.await("writing", func() bool { _, err := os.Stat(c.lastSegment(start + 32<<20)); return err == nil })
+	receivedByC := func() wal.LSN {
+		lsn, err := wal.ParseLSN(c.query("select pg_last_wal_receive_lsn()"))
+		c.must(err)
+		return lsn
+	}
+	c.await("receiving the record", func() bool { return receivedByC() > start+20<<20 })
 	a.must(unix.Kill(writer, unix.SIGSTOP))
 	a.must(unix.Kill(a.look().PID, unix.SIGKILL))
 	a.must(unix.Kill(writer, unix.SIGKILL))
-	b.await("alone", func() bool { s := b.sample(); return !s.ReceiverUp && s.AtEnd })
-	received, err := wal.ParseLSN(c.query("select pg_last_wal_receive_lsn()"))
-	c.must(err)
+	// b may never report AtEnd: PostgreSQL can reread an incomplete record of this size without
+	// waiting in between.
+	b.await("disconnected", func() bool { return !b.sample().ReceiverUp })
+	received := receivedByC()
 
 	// c is slow to notice the promotion.
 	receiver, err := strconv.Atoi(c.query("select pid from pg_stat_wal_receiver"))

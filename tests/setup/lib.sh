@@ -1,14 +1,20 @@
-# What the scripts share: finding, installing or building what they need, and
-# saying so. To be sourced; $root is the repository, $self the script's name.
+# Functions that find, install or build the dependencies of the scripts. Source this file after
+# setting $root to the repository and $self to the script's name.
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # root and self are the script's that sources this
+# shellcheck disable=SC2154 # root and self are set by the caller
 
 say() { echo "$self: $*"; }
 die() { echo "$self: $*" >&2; exit 1; }
 
+# quiet runs a command and shows its output only if it fails.
+quiet() {
+	local out
+	out=$("$@" 2>&1) || { echo "$out" >&2; die "failed: $*"; }
+}
+
 as_root() { [ "$(id -u)" = 0 ]; }
 
-# need_go finds a Go that is new enough for go.mod, or ends.
+# need_go finds a Go that is new enough for go.mod, or exits.
 need_go() {
 	local want have
 	want=$(sed -n 's/^go //p' "$root/go.mod")
@@ -41,9 +47,9 @@ find_postgres() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, compose, debootstrap, jq, openssl, network (what makes and cuts networks),
-# kubernetes (what a node runs besides the programs of Kubernetes).
-# Who isn't root is told what to install.
+# needs), postgres, compose, debootstrap, jq, openssl, network (iproute2 and nftables),
+# kubernetes (a node's container runtime and CNI plugins).
+# An ordinary user gets the command to run instead.
 need() {
 	local what packages=()
 	for what in "$@"; do
@@ -58,7 +64,7 @@ need() {
 			[ -x /usr/lib/cni/ptp ] || packages+=(containernetworking-plugins)
 			;;
 		network)
-			# An ordinary user does not look into /usr/sbin.
+			# An ordinary user's PATH lacks /usr/sbin.
 			PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || packages+=(iproute2)
 			PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || packages+=(nftables)
 			;;
@@ -70,14 +76,14 @@ need() {
 	say "installing from Debian: ${packages[*]}"
 	local own=/etc/postgresql-common/createcluster.conf
 	if [[ " ${packages[*]} " = *" postgresql "* && ! -e $own ]]; then
-		# Debian would make and start a cluster of its own, which nobody here asked for.
+		# By default Debian's package creates and starts a cluster.
 		say "$own: create_main_cluster = false, so that no other cluster is started"
 		mkdir -p "$(dirname "$own")"
 		echo "create_main_cluster = false" >"$own"
 	fi
 	local log
 	log=$(mktemp /tmp/stolon-apt.XXXXXX)
-	# Another apt-get that is at work is waited for.
+	# Wait for a concurrent apt-get.
 	if ! { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -o DPkg::Lock::Timeout=600 -y -q --no-install-recommends "${packages[@]}"; } </dev/null >"$log" 2>&1; then
 		tail -n 5 "$log" >&2
 		die "apt-get failed to install ${packages[*]}; its log is $log"
@@ -86,8 +92,8 @@ need() {
 	[[ " $* " != *" postgres "* ]] || find_postgres || die "apt-get installed no PostgreSQL of a supported version (13 to 19)"
 }
 
-# begin_fetch waits until no other script puts something into .test, which worktrees
-# may share; what is missing then is to be looked at again. end_fetch lets the next one.
+# begin_fetch locks .test, which worktrees may share, and end_fetch unlocks it. Check again what is
+# missing after taking the lock.
 begin_fetch() {
 	mkdir -p "$root/.test"
 	exec 7>"$root/.test/lock"
@@ -116,7 +122,7 @@ need_etcd() {
 	need_tool etcd go.etcd.io/etcd/server/v3
 }
 
-# debian_mirror is where apt gets Debian's packages from here; empty for nowhere.
+# debian_mirror prints the URL of apt's Debian mirror, or nothing.
 # shellcheck disable=SC2016 # apt expands it
 debian_mirror() { apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' 'Label: Debian' | head -n 1; }
 
@@ -173,8 +179,8 @@ need_consul() {
 }
 
 # need_promtool puts Prometheus' promtool into PATH: the one that is installed, or that of
-# Debian bookworm, unpacked into .test/prometheus. It fails where there is neither, but in
-# CI, which must not leave anything out, it ends the script.
+# Debian bookworm, unpacked into .test/prometheus. It fails where there is neither, and in
+# CI, which must not skip anything, it exits.
 need_promtool() {
 	! command -v promtool >/dev/null || return 0
 	PATH=$PATH:$root/.test/prometheus/usr/bin
@@ -196,10 +202,10 @@ need_etcd34() {
 	unpack_program etcd-server bookworm etcd34 || die "etcd 3.4 could not be fetched; the log is $root/.test/etcd34.log. With one of your own: ETCD_BIN=... ./test integration"
 }
 
-# need_user makes sure that $1 exists, to run PostgreSQL as, when we are root.
+# need_user creates the system user $1 unless it exists. It requires root.
 need_user() {
 	id -u "$1" >/dev/null 2>&1 && return 0
-	say "making user $1, because PostgreSQL refuses to run as root"
+	say "creating user $1, because PostgreSQL refuses to run as root"
 	useradd --system --user-group --no-create-home --shell /usr/sbin/nologin "$1"
 }
 
