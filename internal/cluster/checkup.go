@@ -2,33 +2,32 @@ package cluster
 
 import "time"
 
-// Program is which program a process runs, and where. It is for people to read.
+// Program identifies the binary that a process runs, and its host. It is informational.
 type Program struct {
 	Version string `json:"version,omitempty"` // of stolon
-	// Machine is a name that all processes on one machine have in common, also those in
-	// containers; it is another one after a reboot.
+	// Machine identifies the machine. It is the same for all processes on it, in containers too, and
+	// changes with a reboot.
 	Machine string `json:"machine,omitempty"`
-	// Host is a name that processes have in common that reach the same loopback addresses:
-	// those on one machine that are not in different containers.
+	// Host identifies the network namespace: processes with the same Host share their loopback addresses.
 	Host string `json:"host,omitempty"`
-	// Metrics is where it serves them, as --metrics-listen-address says; "" is nowhere.
+	// Metrics is the value of --metrics-listen-address; "" if metrics are disabled.
 	Metrics string `json:"metrics,omitempty"`
 	// Supervisor is what starts and stops the process.
 	Supervisor Supervisor `json:"supervisor,omitzero"`
 }
 
-// Checkup is what a keeper finds out about its machine and its instance once a minute.
-// "stolonctl doctor" judges it; nothing is decided by it.
+// Checkup holds the diagnostics that a keeper collects once a minute. "stolonctl doctor" evaluates
+// them; no decision depends on them.
 type Checkup struct {
 	Time time.Time `json:"time"`
 	// Volumes are the file systems that hold the data, its WAL and its tablespaces.
 	Volumes []Volume `json:"volumes,omitempty"`
 
-	// What follows is of an instance that answers. Settings is nil of another one.
+	// The remaining fields are set only if the instance responds; otherwise Settings is nil.
 
-	// Settings are values in force, by name, see CheckupSettings.
+	// Settings are the effective values of CheckupSettings, by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// DataSize is what a copy of the databases takes, in bytes; up to an hour old.
+	// DataSize is the size of all databases in bytes, measured at most an hour ago.
 	DataSize int64 `json:"dataSize,omitempty"`
 	// Unarchived counts the WAL files of a primary that wait to be archived.
 	Unarchived int `json:"unarchived,omitempty"`
@@ -36,17 +35,17 @@ type Checkup struct {
 	// NoArchiving that archiving is on but has no command.
 	ArchivingFails bool `json:"archivingFails,omitempty"`
 	NoArchiving    bool `json:"noArchiving,omitempty"`
-	// InactiveSlots are the replication slots that have no reader and hold the most WAL;
-	// up to three that hold MinRetainedWAL at least.
+	// InactiveSlots are the replication slots that are inactive and retain the most WAL: up to three, each
+	// with at least MinRetainedWAL.
 	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
 }
 
-// MinRetainedWAL is how much WAL an idle slot holds that is worth telling, in bytes.
+// MinRetainedWAL is the amount of WAL, in bytes, from which an inactive slot is reported.
 const MinRetainedWAL = 256 << 20
 
-// InactiveSlot is a replication slot without a reader.
+// InactiveSlot is a replication slot without a consumer.
 type InactiveSlot struct {
 	Name     string `json:"name"`
 	Retained int64  `json:"held"` // WAL, in bytes

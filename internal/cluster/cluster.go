@@ -1,11 +1,10 @@
-// Package cluster is the vocabulary of the project: what the store holds, as
-// Go values. The JSON is that of stolon 0.17, field by field, because old and
-// new processes share one store; see doc/store.md. The package decides
-// nothing and does no I/O.
+// Package cluster defines the data that stolon keeps in the store. The JSON is that of stolon 0.17,
+// field by field, because old and new processes share one store; see doc/store.md. The package makes
+// no decisions and does no I/O.
 //
-// Start with ClusterData, the one value that sentinels write and every process
-// else follows; Spec (spec.go) is the part that users write; KeeperInfo,
-// SentinelInfo and ProxyInfo (info.go) are what processes say of themselves.
+// Start with ClusterData, which the leading sentinel writes and every other process follows. Spec
+// (spec.go, spec_table.go) is the part that users write. KeeperInfo, SentinelInfo and ProxyInfo
+// (info.go) are the heartbeats.
 package cluster
 
 import (
@@ -16,10 +15,10 @@ import (
 )
 
 // FormatVersion is the only version of ClusterData that exists. Readers
-// refuse any other.
+// reject any other.
 const FormatVersion = 1
 
-// ClusterData is the whole decided state of one cluster.
+// ClusterData is the desired and the recorded state of one cluster.
 type ClusterData struct {
 	FormatVersion uint64             `json:"formatVersion"`
 	ChangeTime    time.Time          `json:"changeTime"`
@@ -29,15 +28,16 @@ type ClusterData struct {
 	Proxy         *Proxy             `json:"proxy"`
 }
 
-// Phase is how far the initialisation of a cluster has come.
+// Phase is the stage of a cluster's lifecycle.
 type Phase string
 
+// Phases of a cluster.
 const (
-	Initializing Phase = "initializing" // the first master is being made
+	Initializing Phase = "initializing" // the first master is being initialised
 	Normal       Phase = "normal"
 )
 
-// Cluster is the wish (Spec) and the outcome (Status) for the whole cluster.
+// Cluster holds the desired state (Spec) and the status of the whole cluster.
 type Cluster struct {
 	UID        string        `json:"uid,omitempty"`
 	Generation int64         `json:"generation,omitempty"` // always 1
@@ -48,7 +48,7 @@ type Cluster struct {
 
 // ClusterStatus names the elected master.
 type ClusterStatus struct {
-	CurrentGeneration int64  `json:"currentGeneration,omitempty"` // not written since long; kept for old data
+	CurrentGeneration int64  `json:"currentGeneration,omitempty"` // unused; preserved if present
 	Phase             Phase  `json:"phase,omitempty"`
 	Master            string `json:"master,omitempty"` // DB UID
 }
@@ -65,7 +65,7 @@ type Keeper struct {
 // KeeperSpec is empty; the object exists in the stored form.
 type KeeperSpec struct{}
 
-// KeeperStatus is what the leading sentinel last concluded about a keeper.
+// KeeperStatus is the leading sentinel's latest assessment of a keeper.
 type KeeperStatus struct {
 	Healthy                 bool          `json:"healthy,omitempty"`
 	LastHealthyTime         time.Time     `json:"lastHealthyTime"` // wall clock of the sentinel
@@ -74,23 +74,23 @@ type KeeperStatus struct {
 	ForceFail               bool          `json:"forceFail,omitempty"`
 	CanBeMaster             *bool         `json:"canBeMaster,omitempty"`
 	CanBeSynchronousReplica *bool         `json:"canBeSynchronousReplica,omitempty"`
-	// Ended is how the keeper's process is known to have ended, unless it was heard
-	// of since. Unknown to 0.17.
+	// Ended is how the keeper's process terminated. The next heartbeat clears it. Unknown to 0.17.
 	Ended End `json:"ended,omitempty"`
-	// DiedAfter is the InfoUID of the last sign of life of a keeper that has died, so that
-	// each sentinel can tell whether it has heard of it since. Unknown to 0.17.
+	// DiedAfter is the InfoUID of the last heartbeat of a keeper that has died, so that each sentinel can
+	// recognise a later one. Unknown to 0.17.
 	DiedAfter string `json:"diedAfter,omitempty"`
-	// LastHeartbeat is when an unhealthy keeper gave its last sign of life, by the
-	// sentinel's wall clock. It is for people to read. Unknown to 0.17.
+	// LastHeartbeat is when an unhealthy keeper sent its last heartbeat, by the sentinel's wall clock. It
+	// is informational. Unknown to 0.17.
 	LastHeartbeat time.Time `json:"lastHeard,omitzero"`
 }
 
-// End is how a process has ended.
+// End is how a process terminated.
 type End string
 
+// Ways in which a process terminates.
 const (
 	Died    End = "died"    // its death was confirmed (doc/protocol.md S3)
-	Stopped End = "stopped" // in order
+	Stopped End = "stopped" // it shut down gracefully
 )
 
 // BinaryVersion is the version of the PostgreSQL programs; 0.0 is unknown.
@@ -99,20 +99,22 @@ type BinaryVersion struct {
 	Min int
 }
 
-// InitMode says how a DB gets its data directory.
+// InitMode selects how a DB's data directory is provisioned.
 type InitMode string
 
+// Init modes. A Spec accepts only new, existing and pitr.
 const (
-	InitNone     InitMode = "none"     // it has one
+	InitNone     InitMode = "none"     // it is already provisioned
 	InitNew      InitMode = "new"      // initdb
-	InitExisting InitMode = "existing" // adopt what is there
+	InitExisting InitMode = "existing" // adopt the existing data directory
 	InitPITR     InitMode = "pitr"     // restore a backup
-	InitResync   InitMode = "resync"   // copy the followed DB
+	InitResync   InitMode = "resync"   // rewind, or take a base backup of the followed DB
 )
 
-// Role is what an instance is or shall be.
+// Role is the actual or desired role of an instance.
 type Role string
 
+// Roles of an instance or a cluster.
 const (
 	RoleUndefined Role = "undefined"
 	RoleMaster    Role = "master"
@@ -128,10 +130,9 @@ type DB struct {
 	Status     DBStatus  `json:"status"`
 }
 
-// DBSpec is what the DB's keeper shall bring about.
+// DBSpec is the desired state of a DB, with which its keeper reconciles the instance.
 //
-// Nil and empty lists differ in the stored form and 0.17 counts the difference
-// as a change; see doc/store.md before touching one.
+// Nil and empty lists differ in the stored form and 0.17 treats the difference as a change; see doc/store.md.
 type DBSpec struct {
 	KeeperUID                   string            `json:"keeperUID,omitempty"`
 	RequestTimeout              Duration          `json:"requestTimeout"`
@@ -149,19 +150,20 @@ type DBSpec struct {
 	FollowConfig                *FollowConfig     `json:"followConfig,omitempty"`
 	Followers                   []string          `json:"followers"` // DB UIDs, sorted; never nil
 	IncludePreviousConfig       bool              `json:"includePreviousConfig,omitempty"`
-	SynchronousStandbys         []string          `json:"synchronousStandbys"`         // DB UIDs, sorted; nil without synchronous replication
-	ExternalSynchronousStandbys []string          `json:"externalSynchronousStandbys"` // names as they are; nil without synchronous replication
+	SynchronousStandbys         []string          `json:"synchronousStandbys"`         // sorted DB UIDs; nil if asynchronous
+	ExternalSynchronousStandbys []string          `json:"externalSynchronousStandbys"` // verbatim names; nil likewise
 }
 
-// FollowType says what a standby follows.
+// FollowType is the kind of a standby's upstream.
 type FollowType string
 
+// Kinds of upstream.
 const (
 	FollowInternal FollowType = "internal" // a DB of this cluster
 	FollowExternal FollowType = "external" // a primary outside of it
 )
 
-// FollowConfig is what a standby follows, and how.
+// FollowConfig describes a standby's upstream.
 type FollowConfig struct {
 	Type                    FollowType               `json:"type,omitempty"`
 	DBUID                   string                   `json:"dbuid,omitempty"`
@@ -175,18 +177,18 @@ type DBStatus struct {
 	CurrentGeneration   int64             `json:"currentGeneration,omitempty"` // applied; 0 is none yet
 	ListenAddress       string            `json:"listenAddress,omitempty"`     // the advertised one
 	Port                string            `json:"port,omitempty"`
-	SystemID            string            `json:"systemdID,omitempty"` // spelled so since ever
+	SystemID            string            `json:"systemdID,omitempty"` // 0.17's spelling
 	TimelineID          uint64            `json:"timelineID,omitempty"`
 	XLogPos             wal.LSN           `json:"xLogPos,omitempty"`
 	TimelinesHistory    []TimelineHistory `json:"timelinesHistory,omitempty"`
 	PGParameters        map[string]string `json:"pgParameters,omitempty"`
-	SynchronousStandbys []string          `json:"synchronousStandbys"` // known in sync, DB UIDs; nil without synchronous replication
+	SynchronousStandbys []string          `json:"synchronousStandbys"` // UIDs known in sync; nil if asynchronous
 	OlderWalFile        string            `json:"olderWalFile,omitempty"`
-	// RestartDue reports that a changed parameter waits for a restart, or had the instance
-	// restarted and it has not been healthy since. 0.17 doesn't know it.
+	// RestartDue reports that a changed parameter waits for a restart, or that the instance was restarted
+	// for one and has not been healthy since. 0.17 doesn't know it.
 	RestartDue bool `json:"restartDue,omitempty"`
-	// Reverted reports that the instance runs without changed parameters that PostgreSQL did
-	// not start with. 0.17 doesn't know it.
+	// Reverted reports that the instance runs with the previous parameters because PostgreSQL failed to
+	// start with the new ones. 0.17 doesn't know it.
 	Reverted bool `json:"reverted,omitempty"`
 	// CommitsWait reports that the master has not been able to acknowledge commits since clients
 	// were routed to it. 0.17 doesn't know it.
@@ -200,7 +202,7 @@ type TimelineHistory struct {
 	Reason      string  `json:"reason,omitempty"`
 }
 
-// Proxy is what every proxy shall do.
+// Proxy is the desired state of all proxies.
 type Proxy struct {
 	UID        string      `json:"uid,omitempty"` // never set
 	Generation int64       `json:"generation,omitempty"`
@@ -209,7 +211,7 @@ type Proxy struct {
 	Status     ProxyStatus `json:"status"`
 }
 
-// ProxySpec is the route and who may use it.
+// ProxySpec holds the route and the proxies that may use it.
 type ProxySpec struct {
 	MasterDBUID    string   `json:"masterDbUid,omitempty"` // "" if no client is forwarded
 	EnabledProxies []string `json:"enabledProxies,omitempty"`
@@ -235,10 +237,9 @@ func New(uid string, spec *Spec, now time.Time) *ClusterData {
 	}
 }
 
-// Clone returns a copy that shares nothing with c and keeps nil lists apart
-// from empty ones.
+// Clone returns a deep copy. It preserves the difference between nil and empty lists.
 func (c *ClusterData) Clone() *ClusterData {
-	detach(reflect.ValueOf(&c).Elem())
+	deepCopy(reflect.ValueOf(&c).Elem())
 	return c
 }
 
@@ -248,7 +249,7 @@ func (c *ClusterData) Master() *DB { return c.DBs[c.Cluster.Status.Master] }
 // DBOf returns the DB assigned to the keeper, or nil.
 func (c *ClusterData) DBOf(keeperUID string) *DB {
 	var found *DB
-	first := "" // UID; usable data has only one
+	first := "" // the lowest UID; valid data has only one match
 	for uid, db := range c.DBs {
 		if db.Spec != nil && db.Spec.KeeperUID == keeperUID && (found == nil || uid < first) {
 			found, first = db, uid
@@ -257,15 +258,15 @@ func (c *ClusterData) DBOf(keeperUID string) *DB {
 	return found
 }
 
-// detach replaces all that v refers to by copies. It knows the kinds that the
-// stored types are made of.
-func detach(v reflect.Value) {
+// deepCopy replaces everything that v references by copies. It handles only the kinds that the stored
+// types use.
+func deepCopy(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
 			p := reflect.New(v.Type().Elem())
 			p.Elem().Set(v.Elem())
-			detach(p.Elem())
+			deepCopy(p.Elem())
 			v.Set(p)
 		}
 	case reflect.Map:
@@ -275,7 +276,7 @@ func detach(v reflect.Value) {
 			for entries := v.MapRange(); entries.Next(); {
 				key.SetIterKey(entries)
 				e.SetIterValue(entries)
-				detach(e)
+				deepCopy(e)
 				m.SetMapIndex(key, e)
 			}
 			v.Set(m)
@@ -285,14 +286,14 @@ func detach(v reflect.Value) {
 			s := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
 			reflect.Copy(s, v)
 			for i := range s.Len() {
-				detach(s.Index(i))
+				deepCopy(s.Index(i))
 			}
 			v.Set(s)
 		}
 	case reflect.Struct:
 		if v.Type() != reflect.TypeFor[time.Time]() {
 			for i := range v.NumField() {
-				detach(v.Field(i))
+				deepCopy(v.Field(i))
 			}
 		}
 	}

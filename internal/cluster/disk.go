@@ -2,30 +2,31 @@ package cluster
 
 import "time"
 
-// Volume is a file system and what it has, in bytes.
+// Volume describes a file system. Sizes are in bytes.
 type Volume struct {
-	Path  string `json:"path"` // of what lies there
+	Path  string `json:"path"` // the data, WAL or tablespace directory on it
 	Free  uint64 `json:"free"` // for ordinary users
 	Total uint64 `json:"total"`
-	// Fsync is what it last took until a new block was stored; 0: that failed.
+	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
 	Fsync time.Duration `json:"fsync,omitempty"` // nanoseconds in JSON
-	// FullIn is when it is full if it fills up as in the last hour; 0: it doesn't, or that
-	// isn't known.
+	// FullIn is the time until it is full at the last hour's rate; 0 if usage isn't growing or the rate is
+	// unknown.
 	FullIn time.Duration `json:"fullIn,omitempty"` // nanoseconds in JSON
 }
 
-// DiskState is what is wrong with a disk; "" is nothing.
+// DiskState is the way in which a disk is degraded; "" means healthy.
 type DiskState string
 
+// States of a degraded disk.
 const (
 	DiskStalled DiskState = "hangs" // a write doesn't return
-	DiskFailing DiskState = "fails" // it refuses writes
-	DiskFull    DiskState = "full"  // it has less room than minFreeDiskSpace
+	DiskFailing DiskState = "fails" // writes fail
+	DiskFull    DiskState = "full"  // free space is below minFreeDiskSpace
 	DiskSlow    DiskState = "slow"  // writes take longer than maxFsyncLatency
 )
 
-// DegradedDisk is a disk on which a master does badly, or soon will.
+// DegradedDisk is a disk that impairs a master, or soon will.
 type DegradedDisk struct {
-	Path  string    `json:"path"` // of what lies there
+	Path  string    `json:"path"` // the data, WAL or tablespace directory on it
 	State DiskState `json:"state"`
 }

@@ -7,14 +7,13 @@ import (
 )
 
 // Duration is a time.Duration whose JSON is a Go duration string, such as
-// "1m30s". Reading also takes the bare number 0.
+// "1m30s". Decoding also accepts the bare number 0.
 type Duration struct{ time.Duration }
 
 // MarshalText writes Go's form: "5s", "5m0s".
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalJSON takes a quoted Go duration, or anything that is one once its
-// quotes are gone.
+// UnmarshalJSON accepts a Go duration, with or without quotes.
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	if string(b) == "null" {
 		return nil

@@ -2,19 +2,18 @@ package cluster
 
 import "slices"
 
-// InitRecord says that an operator asked for the cluster by "stolonctl init",
-// and which data was given up for it. It allows nothing else to be replaced: not
-// this cluster's own data, when early cluster data of it is restored, nor data
-// that a keeper brings along from elsewhere.
+// InitRecord records that an operator created the cluster with "stolonctl init", and which existing
+// data may be discarded for it. No other data may be replaced: neither this cluster's own, if an early
+// version of its cluster data is restored, nor data that a keeper brings from another cluster.
 type InitRecord struct {
 	ClusterUID  string         `json:"clusterUID"`
 	Discardable []DataIdentity `json:"givenUp,omitempty"`
 }
 
-// DataIdentity describes data by what its keeper knows of it.
+// DataIdentity identifies the contents of a data directory.
 type DataIdentity struct {
 	KeeperUID  string `json:"keeperUID,omitempty"`  // "" for any keeper
-	ClusterUID string `json:"clusterUID,omitempty"` // that the data was made for, "" when that isn't known
+	ClusterUID string `json:"clusterUID,omitempty"` // that the data belongs to; "" if unknown
 	SystemID   string `json:"systemID,omitempty"`   // "" for any
 }
 
@@ -23,16 +22,19 @@ const ExtInit = "init"
 
 // AllowsDiscard reports whether the data may be replaced for the cluster.
 func (r *InitRecord) AllowsDiscard(clusterUID string, data DataIdentity) bool {
-	return r != nil && r.ClusterUID == clusterUID && slices.ContainsFunc(r.Discardable, func(g DataIdentity) bool {
-		return g.ClusterUID == data.ClusterUID && (g.KeeperUID == "" || g.KeeperUID == data.KeeperUID) &&
-			(g.SystemID == data.SystemID || g.SystemID == "" && g.ClusterUID != "")
+	if r == nil || r.ClusterUID != clusterUID {
+		return false
+	}
+	return slices.ContainsFunc(r.Discardable, func(allowed DataIdentity) bool {
+		keeperMatches := allowed.KeeperUID == "" || allowed.KeeperUID == data.KeeperUID
+		systemMatches := allowed.SystemID == data.SystemID || (allowed.SystemID == "" && allowed.ClusterUID != "")
+		return allowed.ClusterUID == data.ClusterUID && keeperMatches && systemMatches
 	})
 }
 
-// NewInitRecord returns the record for the cluster that takes the place of old, nil
-// for none: it gives up what belongs to old, and what the keepers say they hold.
-// before is old's own record, nil for none: a keeper that was away since may
-// still have what was given up for old.
+// NewInitRecord returns the record for the cluster that replaces old. It allows discarding old's data
+// and the data that the keepers report. before is old's own record, whose entries are carried over
+// because a keeper that has been down since may still have that data. old and before may be nil.
 func NewInitRecord(clusterUID string, old *ClusterData, before *InitRecord, keepers map[string]KeeperInfo) InitRecord {
 	r := InitRecord{ClusterUID: clusterUID}
 	add := func(g DataIdentity) {
@@ -43,7 +45,7 @@ func NewInitRecord(clusterUID string, old *ClusterData, before *InitRecord, keep
 	if old != nil && old.Cluster != nil {
 		add(DataIdentity{ClusterUID: old.Cluster.UID})
 		if master := old.Master(); master != nil {
-			add(DataIdentity{SystemID: master.Status.SystemID}) // of keepers of 0.17, which note no cluster
+			add(DataIdentity{SystemID: master.Status.SystemID}) // keepers of 0.17 record no cluster UID
 		}
 		if before != nil && before.ClusterUID == old.Cluster.UID {
 			for _, g := range before.Discardable {

@@ -8,18 +8,16 @@ import (
 	"unicode/utf8"
 )
 
-// uidText is what a uid is made of: it is part of a key in the store, of a slot
-// name and of log lines.
-const uidText = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-"
+// uidAlphabet has the characters of a uid, which appears in store keys, slot names and log lines.
+const uidAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-"
 
-// ValidUID reports whether uid can be that of a keeper, a db or any process.
-// Those of 0.17 all can.
+// ValidUID reports whether uid is valid for a keeper, a DB or a process. All uids of 0.17 are.
 func ValidUID(uid string) bool {
-	return uid != "" && len(uid) <= 255 && strings.TrimLeft(uid, uidText) == ""
+	return uid != "" && len(uid) <= 255 && strings.TrimLeft(uid, uidAlphabet) == ""
 }
 
-// ValidateName reports why a cluster can't have the name, which is part of its keys
-// in the store: it must not lead out of the prefix, nor be unreadable.
+// ValidateName validates a cluster name. The name is part of the store keys, so it must be printable
+// and must not escape the prefix.
 func ValidateName(name string) error {
 	bad := !utf8.ValidString(name) || strings.IndexFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) >= 0
 	for part := range strings.SplitSeq(name, "/") {
@@ -31,8 +29,8 @@ func ValidateName(name string) error {
 	return nil
 }
 
-// Printable returns text of unknown origin for a terminal: what isn't printable
-// is written as in Go, so that it can't move the cursor or make up lines.
+// Printable escapes untrusted text for a terminal, in Go syntax, so that it can't move the cursor or
+// forge lines.
 func Printable(text string) string {
 	if strings.IndexFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) < 0 {
 		return text

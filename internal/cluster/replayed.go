@@ -5,42 +5,39 @@ import "stolon/internal/postgresql/wal"
 // ExtReplayed is the name below ext/ of the ReplayedRecord.
 const ExtReplayed = "replayed"
 
-// ReplayedRecord is how far each DB had come, as the sentinels saw it: what a
-// new leader, and a keeper whose disk was restored, can't know by themselves.
+// ReplayedRecord holds the highest WAL positions that the sentinels observed for each DB. A new
+// leader, or a keeper whose disk was restored from a snapshot, has no other source for them.
 type ReplayedRecord struct {
 	ClusterUID string `json:"clusterUID"`
-	// Master is the DB by whose word, or of whose WAL, the Attested positions are.
-	// It is empty in a record that was written before there was this field.
+	// Master is the DB to whose WAL the Attested positions refer. It is empty in records that predate this
+	// field.
 	Master string              `json:"master,omitempty"`
 	DBs    map[string]Replayed `json:"dbs"` // by DB UID
 }
 
-// ValidUnder returns how far each DB had come as far as it holds while master is the
-// master. A sentinel of 0.17 may have elected it and left the record alone: what the
-// one before attested may lie past the point where the new master's WAL begins.
+// ValidUnder returns the positions that remain valid under the given master. A sentinel of 0.17 may
+// have elected it without updating the record, and what the previous master attested may lie beyond
+// the new timeline's switch point.
 func (r ReplayedRecord) ValidUnder(master string) map[string]Replayed {
-	some := map[string]Replayed{}
+	valid := map[string]Replayed{}
 	for uid, db := range r.DBs {
 		if r.Master != "" && r.Master != master {
 			db.Attested = 0
 		}
-		some[uid] = db
+		valid[uid] = db
 	}
-	return some
+	return valid
 }
 
-// Replayed is how far one DB had come.
+// Replayed holds the highest observed WAL positions of one DB.
 type Replayed struct {
-	// Position is the highest replay position that its keeper reported, or since
-	// the DB lost WAL.
+	// Position is the highest replay position that its keeper has reported. It is reset when the DB loses WAL.
 	Position wal.LSN `json:"position"`
-	// Attested is up to where it has flushed WAL by the word of others: of the
-	// present master, and of its standbys for the master itself. It may lie inside
-	// of a record.
+	// Attested is the flush position that other instances report for it: the current master for a standby,
+	// the standbys for the master. It may lie inside a record.
 	Attested wal.LSN `json:"attested,omitempty"`
-	// LostFrom is the position from which it went back, as long as it was not
-	// seen in sync since; 0 for a DB that did not.
+	// LostFrom is the position that it had before it lost WAL, until it is observed in sync again; otherwise 0.
 	LostFrom wal.LSN `json:"lostFrom,omitempty"`
-	// Losses counts how often it went back.
+	// Losses counts how often it lost WAL.
 	Losses int `json:"losses,omitempty"`
 }

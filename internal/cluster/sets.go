@@ -5,8 +5,7 @@ import (
 	"slices"
 )
 
-// SortedKeys returns the keys of m in order. Every walk over a map whose order
-// could reach a result goes through it.
+// SortedKeys returns the keys of m in order. Use it wherever the iteration order could affect a result.
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
 	if len(m) == 0 {
 		return nil

@@ -13,8 +13,9 @@ type Supervisor struct {
 // SupervisorKind is a kind of Supervisor. Readers treat one that they don't know like Unsupervised.
 type SupervisorKind string
 
+// Kinds of supervisor.
 const (
-	Unsupervised SupervisorKind = "none"      // started by hand, by a script, or by something that stolon doesn't know
+	Unsupervised SupervisorKind = "none"      // started manually, or by an unknown supervisor
 	Systemd      SupervisorKind = "systemd"   // a service of the system's systemd
 	Container    SupervisorKind = "container" // the main process of a container, as with Docker Compose
 	Pod          SupervisorKind = "pod"       // the main process of a container in Kubernetes

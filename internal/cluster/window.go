@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Window is a part of each day, in UTC.
+// Window is a daily time window, in UTC.
 type Window struct{ from, to time.Duration } // since midnight
 
-// ParseWindow reads one such as "02:00-04:00". One that ends before it begins goes on past
-// midnight, and "00:00-24:00" is always.
+// ParseWindow parses a window such as "02:00-04:00". If the end precedes the start, the window spans
+// midnight. "00:00-24:00" is the whole day.
 func ParseWindow(s string) (Window, error) {
 	from, to, _ := strings.Cut(s, "-")
 	w := Window{timeOfDay(from), timeOfDay(to)}
@@ -21,14 +21,15 @@ func ParseWindow(s string) (Window, error) {
 	return w, nil
 }
 
-// timeOfDay returns the time that s, such as 02:30, is since midnight; -1 for another s.
+// timeOfDay parses a time such as 02:30 as the duration since midnight. It returns -1 if s is invalid.
 func timeOfDay(s string) time.Duration {
 	if len(s) != len("02:30") || s[2] != ':' {
 		return -1
 	}
 	h, errHours := strconv.ParseUint(s[:2], 10, 8)
 	m, errMinutes := strconv.ParseUint(s[3:], 10, 8)
-	if errHours != nil || errMinutes != nil || m > 59 || h*60+m > 24*60 {
+	inRange := m < 60 && h*60+m <= 24*60
+	if errHours != nil || errMinutes != nil || !inRange {
 		return -1
 	}
 	return time.Duration(h*60+m) * time.Minute
