@@ -81,7 +81,7 @@ func (c *ctl) hasEnded(st *store.Client, id string) bool {
 	ctx, cancel := c.request()
 	defer cancel()
 	state, err := st.State(ctx)
-	return err == nil && (state.Pause() == nil || state.Pause().ID != id)
+	return err == nil && (state.Pause == nil || state.Pause.ID != id)
 }
 
 // awaitHeed waits until every running keeper has confirmed the pause. It returns what the others
@@ -151,10 +151,10 @@ func (c *ctl) refuseIfPaused(st *store.Client) error {
 	ctx, cancel := c.request()
 	defer cancel()
 	state, err := st.State(ctx)
-	if err != nil || state.Pause() == nil {
+	if err != nil || state.Pause == nil {
 		return nil
 	}
-	return errors.New(cluster.PausedBy(state.Pause().By))
+	return errors.New(cluster.PausedBy(state.Pause.By))
 }
 
 // riskOfResuming returns a warning if the end of the pause would cause a failover: if the

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"stolon/internal/store/kv"
 )
 
 // Retrier repeats calls to the store that hang. A call on a member that has died, or on
@@ -61,4 +63,32 @@ func (r *Retrier) attempt(ctx context.Context, interval time.Duration, do func(c
 // of Timeout, whatever the interval is.
 func (r *Retrier) nextTimeout(interval time.Duration) time.Duration {
 	return min(max(min(interval, r.Timeout)/2, r.Timeout/10, time.Duration(r.leastTimeout.Load())), r.Timeout)
+}
+
+// WithReadRetries returns a client whose reads are repeated by a Retrier with the given timeout. interval returns the
+// argument for Retrier.Do.
+func (c *Client) WithReadRetries(timeout time.Duration, interval func() time.Duration) *Client {
+	return c.With(&retryingReader{Backend: c.backend, retrier: Retrier{Timeout: timeout}, interval: interval})
+}
+
+type retryingReader struct {
+	kv.Backend
+	retrier  Retrier
+	interval func() time.Duration
+}
+
+func (r *retryingReader) Get(ctx context.Context, key string) (pair *kv.Pair, err error) {
+	err = r.retrier.Do(ctx, r.interval(), func(ctx context.Context) (err error) {
+		pair, err = r.Backend.Get(ctx, key)
+		return err
+	})
+	return pair, err
+}
+
+func (r *retryingReader) List(ctx context.Context, prefix string) (snapshot kv.Snapshot, err error) {
+	err = r.retrier.Do(ctx, r.interval(), func(ctx context.Context) (err error) {
+		snapshot, err = r.Backend.List(ctx, prefix)
+		return err
+	})
+	return snapshot, err
 }

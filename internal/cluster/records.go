@@ -1,0 +1,123 @@
+package cluster
+
+import "maps"
+
+// View is the content of the store at one revision, as far as the leading sentinel's decisions depend on it.
+// Its values are shared and must not be modified.
+type View struct {
+	// Newest is the revision of the newest key. If it changes, the store accepts writes.
+	Newest  int64
+	Data    *ClusterData
+	Keepers map[string]KeeperInfo // by UID
+	Proxies map[string]ProxyInfo  // by UID
+	Records
+}
+
+// Records is the state that is stored beside the cluster data, where 0.17 doesn't read it. A field has its zero
+// value if its record is absent, undecodable or invalid. doc/store.md lists their writers and lifetimes.
+//
+// To change records, edit a Clone: assign new values to its fields and map entries, but never write through its
+// pointers. The store writes the difference.
+type Records struct {
+	// Election is the record of the last election (doc/protocol.md S11).
+	Election *ElectionRecord
+	// Forked has the DBs that may have created a timeline that differs from the master's (doc/protocol.md K7), by
+	// UID.
+	Forked map[string]ForkedRecord
+	// LastRoute is the DB to which the proxies last forwarded clients. It exists only while they are fenced.
+	LastRoute *LastRoute
+	// Replayed has the recorded WAL positions of the DBs.
+	Replayed ReplayedRecord
+	// Init says which data an operator allowed to be discarded for a new cluster.
+	Init *InitRecord
+	// NewFields has the last known values of the spec's fields that programs of 0.17 remove.
+	NewFields *NewFields
+	// Withdrawn has the UIDs of the proxies that have shut down, sorted. Only proxies write it.
+	Withdrawn []string
+	// Pause exists while an operator has paused the cluster.
+	Pause *Pause
+
+	// Request is a requested switchover.
+	Request *SwitchoverRequest
+	// Switchover is the switchover in progress.
+	Switchover *Switchover
+	// SwitchoverOutcome is the result of the last switchover.
+	SwitchoverOutcome *SwitchoverOutcome `json:",omitempty"`
+	// Planned is the last switchover that a sentinel began by itself, during its cooldown.
+	Planned *PlannedSwitchover `json:",omitempty"`
+	// Scheduled is a switchover that an operator has scheduled.
+	Scheduled *ScheduledSwitchover `json:",omitempty"`
+
+	// Reinit is a request to replace a standby's data with a base backup.
+	Reinit *ReinitRequest `json:",omitempty"`
+	// ReinitOutcome is the result of the last such request.
+	ReinitOutcome *ReinitOutcome `json:",omitempty"`
+	// ForceResync has the DBs that were added for such requests, by UID.
+	ForceResync map[string]ForceResync `json:",omitempty"`
+}
+
+// Clone returns records that can be edited without affecting r. Forked and ForceResync are not nil in the result.
+func (r Records) Clone() Records {
+	r.Forked = cloneMap(r.Forked)
+	r.ForceResync = cloneMap(r.ForceResync)
+	return r
+}
+
+// Equal reports whether r and other have the same records.
+func (r Records) Equal(other Records) bool {
+	return Equal(r.Clone(), other.Clone())
+}
+
+// cloneMap is like maps.Clone, but never returns nil.
+func cloneMap[V any](m map[string]V) map[string]V {
+	clone := make(map[string]V, len(m))
+	maps.Copy(clone, m)
+	return clone
+}
+
+// ElectionRecord is what must be known about an election until the new master's standbys are known to be in sync
+// (doc/protocol.md S11).
+type ElectionRecord struct {
+	ClusterUID string `json:"clusterUID"`
+	DB         string `json:"db"` // the elected DB
+	// Generation is the DB's generation. It is kept current while the standbys are those of the election.
+	Generation          int64    `json:"generation"`
+	SynchronousStandbys []string `json:"synchronousStandbys"`
+	Timeline            uint64   `json:"timeline"`         // the timeline before the promotion
+	Previous            string   `json:"previous"`         // the master before the election
+	Routed              bool     `json:"routed,omitempty"` // clients were routed to the elected DB
+	// AlwaysWaited reports that each commit since the election had to wait for a standby on the master's timeline,
+	// or for the placeholder. An operator may have let the master continue alone in between, and a keeper of 0.17
+	// counts a standby that is still on the previous timeline (doc/protocol.md K5).
+	AlwaysWaited bool `json:"alwaysWaited,omitempty"`
+
+	// Route is the proxies' generation at the election. Its route is empty.
+	Route int64 `json:"route,omitempty"`
+	// AllCut reports that every proxy had published that generation, had passed its deadline or had exited. This
+	// also holds for later elections, until the route changes.
+	AllCut bool `json:"allCut,omitempty"`
+	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
+	// primary. This holds only for this election, because the previous master could be elected next.
+	PreviousDown bool `json:"previousDown,omitempty"`
+}
+
+// ForkedRecord marks a master that was replaced before its successor had reached its timeline.
+type ForkedRecord struct {
+	ClusterUID string `json:"clusterUID"`
+	DB         string `json:"db"`
+	ReplacedBy string `json:"replacedBy"`
+}
+
+// LastRoute is the master to which the proxies forwarded clients before they were fenced. While no other master has
+// been elected since, a proxy that is not fenced yet reaches no other primary. This also holds for proxies that died
+// together with the master in a power failure, and for frozen ones.
+type LastRoute struct {
+	ClusterUID   string `json:"clusterUID"`
+	DB           string `json:"db"`
+	DBGeneration int64  `json:"dbGeneration"` // an election increases it, for the elected and the replaced DB
+	Generation   int64  `json:"generation"`   // the proxies' generation that fenced them
+}
+
+// TimelineCreators has the DBs that may have created one timeline (doc/protocol.md K7). The value of each is the DB
+// that it had followed until then, or "" if that is unknown.
+type TimelineCreators map[string]string

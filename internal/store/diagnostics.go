@@ -1,0 +1,42 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"stolon/internal/store/kv"
+)
+
+// Member is the status of one server of the store.
+type Member = kv.Member
+
+// Members returns the status of each server of the store, or nil if the backend can't report it. A server that doesn't
+// answer is no error.
+func (c *Client) Members(ctx context.Context) ([]Member, error) {
+	examiner, ok := c.backend.(kv.Examiner)
+	if !ok {
+		return nil, nil
+	}
+	return examiner.Examine(ctx)
+}
+
+// MeasureWrite returns the latency of a write that leaves nothing behind.
+func (c *Client) MeasureWrite(ctx context.Context) (time.Duration, error) {
+	start := time.Now()
+	lease, err := c.backend.Grant(ctx, MinTTL)
+	if err != nil {
+		return 0, err
+	}
+	latency := time.Since(start)
+
+	_ = lease.Revoke(ctx) // otherwise it expires
+	return latency, nil
+}
+
+// RecordEvent publishes an event in the background if the backend's platform has events, as Kubernetes does. reason is
+// one word in UpperCamelCase.
+func (c *Client) RecordEvent(reason, message string) {
+	if recorder, ok := c.backend.(kv.EventRecorder); ok {
+		recorder.RecordEvent(reason, message)
+	}
+}

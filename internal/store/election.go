@@ -1,0 +1,114 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
+)
+
+// A Candidate is a sentinel in the leader election. Each of its writes requires that it is the leader when the store
+// applies it, and otherwise returns ErrConflict. So a leader that was suspended and replaced can't act
+// (doc/protocol.md S1).
+type Candidate struct {
+	client    *Client
+	candidacy kv.Candidacy
+}
+
+// JoinElection enters the leader election, compatibly with 0.17. The candidacy lasts until Resign, the end of ctx, or
+// the loss of its session. The call itself is limited by the backend's request timeout.
+func (c *Client) JoinElection(ctx context.Context, uid string, sessionTTL time.Duration) (*Candidate, error) {
+	candidacy, err := c.backend.Campaign(ctx, c.keys.ElectionKey(), uid, sessionTTL)
+	if err != nil {
+		return nil, err
+	}
+	return &Candidate{client: c, candidacy: candidacy}, nil
+}
+
+// LeaderUID returns the UID of the leading sentinel, or "" if there is none.
+func (c *Client) LeaderUID(ctx context.Context) (string, error) {
+	return c.backend.Leader(ctx, c.keys.ElectionKey())
+}
+
+// DeposeSentinel ends the session of a sentinel that has exited, so that the next candidate leads at once
+// (doc/protocol.md S15). A UID that is not a candidate is no error.
+func (c *Client) DeposeSentinel(ctx context.Context, uid string) error {
+	return c.backend.Depose(ctx, c.keys.ElectionKey(), uid)
+}
+
+// Elected is closed when the candidate becomes the leader.
+func (c *Candidate) Elected() <-chan struct{} { return c.candidacy.Elected() }
+
+// Renew extends the session. Call it at least every third of the TTL, elected or not. After ErrLeaseLost the candidacy
+// is over.
+func (c *Candidate) Renew(ctx context.Context) error { return c.candidacy.Lease().Renew(ctx) }
+
+// Resign leaves the election, so that the next candidate leads at once.
+func (c *Candidate) Resign(ctx context.Context) error { return c.candidacy.Resign(ctx) }
+
+// A Decision is what the leading sentinel writes in one transaction.
+type Decision struct {
+	Data *cluster.ClusterData
+	// Records are all records after the decision. Only those that differ from the State's are written.
+	Records cluster.Records
+	// History replaces the history, unless it is nil.
+	History cluster.History
+}
+
+// Commit writes a decision that was based on st, if the cluster data is unchanged since.
+func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
+	keys := c.client.keys
+
+	var ops []kv.Op
+	changed := ChangedRecords(st.Records, d.Records)
+	for _, name := range cluster.SortedKeys(changed) {
+		ops = append(ops, c.recordOp(name, changed[name]))
+	}
+	if d.History != nil {
+		ops = append(ops, kv.Op{Key: keys.ExtKey(ExtHistory), Value: Encode(d.History)})
+	}
+
+	_, err := c.client.PutClusterData(ctx, d.Data, st.DataRevision, []kv.Condition{c.candidacy.Leading()}, ops...)
+	return err
+}
+
+// Ping asks a keeper to publish its info, if the cluster data has dataRevision (doc/protocol.md K12).
+func (c *Candidate) Ping(ctx context.Context, dataRevision int64, keeperUID string, ping cluster.PingRequest) error {
+	return c.write(ctx, c.recordOp(ExtPings+keeperUID, Encode(ping)), c.client.keys.dataUnchanged(dataRevision))
+}
+
+// SaveHistory replaces the history of st, if neither it nor the cluster data has changed since. The cluster data keeps
+// its revision, so another writer may overwrite the new entries: use it only for entries that can be added again.
+func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.History) error {
+	key := c.client.keys.ExtKey(ExtHistory)
+	return c.write(ctx, kv.Op{Key: key, Value: Encode(history)},
+		c.client.keys.dataUnchanged(st.DataRevision), kv.Condition{Key: key, Revision: st.pair(key).Revision})
+}
+
+// AppendDecisions adds recordings to those that Client.Decisions returns.
+func (c *Candidate) AppendDecisions(ctx context.Context, decisions ...cluster.RecordedDecision) error {
+	stored, err := c.client.Decisions(ctx)
+	if err != nil {
+		return err
+	}
+	return c.write(ctx, c.recordOp(ExtDecisions, Encode(stored.With(decisions...))))
+}
+
+// recordOp returns the write of a key below ext/. A nil value deletes it.
+func (c *Candidate) recordOp(name string, value []byte) kv.Op {
+	op := kv.Op{Key: c.client.keys.ExtKey(name), Value: value, Delete: value == nil}
+	if def, _ := lookup(name); def.leaderSession && !op.Delete {
+		op.Lease = c.candidacy.Lease()
+	}
+	return op
+}
+
+// write commits op if the candidate leads and the conditions hold.
+func (c *Candidate) write(ctx context.Context, op kv.Op, conds ...kv.Condition) error {
+	if _, err := c.client.backend.Commit(ctx, append(conds, c.candidacy.Leading()), []kv.Op{op}); err != nil {
+		return fmt.Errorf("write %s: %w", op.Key, err)
+	}
+	return nil
+}

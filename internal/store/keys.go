@@ -1,0 +1,100 @@
+package store
+
+import (
+	"path"
+	"strconv"
+
+	"stolon/internal/store/kv"
+)
+
+// Names of the keys below ext/. A name that ends with a slash is followed by a UID. They are exported for tests only.
+const (
+	ExtElection          = "election"
+	ExtForked            = "forked/"
+	ExtLastRoute         = "lastroute"
+	ExtReplayed          = "replayed"
+	ExtInit              = "init"
+	ExtNewFields         = "spec"
+	ExtWithdrawn         = "withdrawn/"
+	ExtPings             = "pings/"
+	ExtTimelines         = "timelines/"
+	ExtArchive           = "archive"
+	ExtHistory           = "history"
+	ExtDecisions         = "decisions"
+	ExtPause             = "requests/pause"
+	ExtSwitchoverRequest = "switchover/request"
+	ExtSwitchover        = "switchover/state"
+	ExtSwitchoverOutcome = "switchover/outcome"
+	ExtScheduled         = "switchover/scheduled"
+	ExtPlanned           = "switchover/planned"
+	ExtReinitRequest     = "requests/reinit"
+	ExtReinitOutcome     = "reinit/outcome"
+	ExtForceResync       = "reinit/db/"
+)
+
+// Names of 0.17's keys, and of the directory that it never reads, below a cluster's base.
+const (
+	clusterDataName = "clusterdata"
+	keepersDir      = "keepers/info/"
+	sentinelsDir    = "sentinels/info/"
+	proxiesDir      = "proxies/info/"
+	electionName    = "sentinel-leader"
+	extDir          = "ext/"
+)
+
+// layout computes the keys of one cluster.
+type layout struct {
+	base string // ends with a slash
+}
+
+// newLayout cleans the slashes of prefix. It keeps a leading one, because etcd distinguishes such keys.
+func newLayout(prefix, clusterName string) layout {
+	return layout{base: path.Join(prefix, clusterName) + "/"}
+}
+
+// Base returns the prefix of all keys of the cluster.
+func (l layout) Base() string { return l.base }
+
+// ClusterDataKey returns the key of the cluster data.
+func (l layout) ClusterDataKey() string { return l.base + clusterDataName }
+
+// KeeperKey returns the key of a keeper's info.
+func (l layout) KeeperKey(uid string) string { return l.base + keepersDir + uid }
+
+// SentinelKey returns the key of a sentinel's info.
+func (l layout) SentinelKey(uid string) string { return l.base + sentinelsDir + uid }
+
+// ProxyKey returns the key of a proxy's info.
+func (l layout) ProxyKey(uid string) string { return l.base + proxiesDir + uid }
+
+// ElectionKey returns the prefix of the sentinels' leader election.
+func (l layout) ElectionKey() string { return l.base + electionName }
+
+// ExtKey returns the key of a record that 0.17 doesn't have.
+func (l layout) ExtKey(name string) string { return l.base + extDir + name }
+
+func (l layout) timelineKey(clusterUID string, timeline uint64) string {
+	return l.ExtKey(ExtTimelines + clusterUID + "/" + strconv.FormatUint(timeline, 10))
+}
+
+// dataUnchanged returns the condition that the cluster data has the revision; 0 means that it doesn't exist.
+func (l layout) dataUnchanged(revision int64) kv.Condition {
+	return kv.Condition{Key: l.ClusterDataKey(), Revision: revision}
+}
+
+// put returns the write of a record below ext/.
+func (l layout) put(name string, value any) kv.Op {
+	return kv.Op{Key: l.ExtKey(name), Value: Encode(value)}
+}
+
+// delete returns the deletion of a record below ext/.
+func (l layout) delete(name string) kv.Op { return kv.Op{Key: l.ExtKey(name), Delete: true} }
+
+// Raw is the backend of a Client with the cluster's keys.
+type Raw struct {
+	kv.Backend
+	layout
+}
+
+// Raw gives tests access to keys and values. Programs must not call it, which internal/archtest checks.
+func (c *Client) Raw() Raw { return Raw{Backend: c.backend, layout: c.keys} }

@@ -1,0 +1,178 @@
+package store
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
+)
+
+// A Record is a handle for reading and watching one stored value. The methods of Client whose names end with Record
+// return them.
+type Record[T any] struct {
+	client *Client
+	key    string
+	decode func([]byte) (T, error)
+}
+
+// Versioned is the value of a record at one revision.
+type Versioned[T any] struct {
+	// Value is the zero value if the record doesn't exist or is unusable.
+	Value T
+	// Revision changes with every write of the record. It is 0 if the record doesn't exist.
+	Revision int64
+	// Unusable is why a record that exists can't be decoded or is invalid.
+	Unusable error
+}
+
+// Exists reports whether the record exists, even if it is unusable.
+func (v Versioned[T]) Exists() bool { return v.Revision != 0 }
+
+// An Event is a version of a record that a watch has delivered.
+type Event[T any] struct {
+	Versioned[T]
+	// Reset reports that the watch has begun, or was interrupted. The revision may then be lower than the previous one,
+	// if the store was restored.
+	Reset bool
+}
+
+// Get reads the record linearizably. An error means that the store has not answered.
+func (r Record[T]) Get(ctx context.Context) (Versioned[T], error) {
+	pair, err := r.client.backend.Get(ctx, r.key)
+	if err != nil || pair == nil {
+		return Versioned[T]{}, err
+	}
+	return r.versioned(*pair), nil
+}
+
+// Watch yields the current version of the record and each later one, until ctx ends. The watch starts with the call,
+// and only the end of ctx releases it. A slow reader may miss versions, but never the last one.
+func (r Record[T]) Watch(ctx context.Context) iter.Seq[Event[T]] {
+	changes := r.client.backend.Watch(ctx, r.key)
+	return func(yield func(Event[T]) bool) {
+		for change := range changes {
+			event := Event[T]{Reset: change.Reset}
+			// The watch also covers keys that have this one as their prefix.
+			if i := slices.IndexFunc(change.Puts, func(p kv.Pair) bool { return p.Key == r.key }); i >= 0 {
+				event.Versioned = r.versioned(change.Puts[i])
+			} else if !change.Reset && !slices.Contains(change.Deletes, r.key) {
+				continue
+			}
+
+			if !yield(event) {
+				return
+			}
+		}
+	}
+}
+
+func (r Record[T]) versioned(pair kv.Pair) Versioned[T] {
+	value, err := r.decode(pair.Value)
+	return Versioned[T]{Value: value, Revision: pair.Revision, Unusable: err}
+}
+
+// A MutableRecord is a record that keepers update by compare-and-swap.
+type MutableRecord[T any] struct {
+	Record[T]
+}
+
+// CompareAndSwap writes the value if the record has the revision, and otherwise returns ErrConflict.
+func (r MutableRecord[T]) CompareAndSwap(ctx context.Context, revision int64, value T) error {
+	return r.put(ctx, value, kv.Condition{Key: r.key, Revision: revision})
+}
+
+// CompareAndSwapWithData is like CompareAndSwap, but also requires that the cluster data has dataRevision.
+func (r MutableRecord[T]) CompareAndSwapWithData(ctx context.Context, revision, dataRevision int64, value T) error {
+	return r.put(ctx, value, r.client.keys.dataUnchanged(dataRevision), kv.Condition{Key: r.key, Revision: revision})
+}
+
+func (r MutableRecord[T]) put(ctx context.Context, value T, conds ...kv.Condition) error {
+	_, err := r.client.backend.Commit(ctx, conds, []kv.Op{{Key: r.key, Value: Encode(value)}})
+	return err
+}
+
+func jsonRecord[T any](c *Client, key string) Record[T] {
+	return Record[T]{client: c, key: key, decode: decodeJSON[T]}
+}
+
+// DataRecord returns the cluster data. Invalid data is unusable. Values are shared and must not be modified.
+func (c *Client) DataRecord() Record[*cluster.ClusterData] {
+	key := c.keys.ClusterDataKey()
+	return Record[*cluster.ClusterData]{client: c, key: key, decode: func(value []byte) (*cluster.ClusterData, error) {
+		validated, _ := decodeCached(c.cache, key, value, decodeAndValidate) // unusable includes the error
+		if validated.unusable != nil {
+			return nil, validated.unusable
+		}
+		return validated.data, nil
+	}}
+}
+
+// KeeperRecord returns the info of a keeper.
+func (c *Client) KeeperRecord(uid string) Record[*cluster.KeeperInfo] {
+	return jsonRecord[*cluster.KeeperInfo](c, c.keys.KeeperKey(uid))
+}
+
+// PingRecord returns the leading sentinel's last ping to a keeper.
+func (c *Client) PingRecord(keeperUID string) Record[*cluster.PingRequest] {
+	return jsonRecord[*cluster.PingRequest](c, c.keys.ExtKey(ExtPings+keeperUID))
+}
+
+// SwitchoverRecord returns the switchover in progress.
+func (c *Client) SwitchoverRecord() Record[*cluster.Switchover] {
+	record := jsonRecord[*cluster.Switchover](c, c.keys.ExtKey(ExtSwitchover))
+	record.decode = func(value []byte) (*cluster.Switchover, error) {
+		s, err := decodeJSON[*cluster.Switchover](value)
+		if s == nil || s.ID == "" {
+			return nil, err
+		}
+		return s, nil
+	}
+	return record
+}
+
+// ReplayedRecord returns the WAL positions that sentinels have recorded. They may be another cluster's.
+func (c *Client) ReplayedRecord() Record[cluster.ReplayedRecord] {
+	return jsonRecord[cluster.ReplayedRecord](c, c.keys.ExtKey(ExtReplayed))
+}
+
+// InitRecord returns the record of the last "stolonctl init". It may be another cluster's.
+func (c *Client) InitRecord() Record[*cluster.InitRecord] {
+	return jsonRecord[*cluster.InitRecord](c, c.keys.ExtKey(ExtInit))
+}
+
+// ForceResyncRecord returns the order to give a DB its data by a base backup. It may be another cluster's.
+func (c *Client) ForceResyncRecord(dbUID string) Record[*cluster.ForceResync] {
+	return jsonRecord[*cluster.ForceResync](c, c.keys.ExtKey(ExtForceResync+dbUID))
+}
+
+// TimelineRecord returns the DBs that may have created a timeline. The caller may modify its values. It is never
+// unusable: an undecodable value stands for one unknown DB.
+func (c *Client) TimelineRecord(clusterUID string, timeline uint64) MutableRecord[cluster.TimelineCreators] {
+	record := jsonRecord[cluster.TimelineCreators](c, c.keys.timelineKey(clusterUID, timeline))
+	record.decode = func(value []byte) (cluster.TimelineCreators, error) { return decodeCreators(value), nil }
+	return MutableRecord[cluster.TimelineCreators]{record}
+}
+
+func decodeCreators(value []byte) cluster.TimelineCreators {
+	if creators, _ := decodeJSON[cluster.TimelineCreators](value); creators != nil {
+		return creators
+	}
+
+	// Earlier versions wrote a list of DBs, without those that they had followed.
+	dbs, _ := decodeJSON[[]string](value)
+	if dbs == nil {
+		return cluster.TimelineCreators{"unknown": ""}
+	}
+	creators := cluster.TimelineCreators{}
+	for _, db := range dbs {
+		creators[db] = ""
+	}
+	return creators
+}
+
+// ArchiveRecord returns the ledger of WAL archiving. Its type is a parameter because it belongs to the keeper.
+func ArchiveRecord[Ledger any](c *Client) MutableRecord[Ledger] {
+	return MutableRecord[Ledger]{jsonRecord[Ledger](c, c.keys.ExtKey(ExtArchive))}
+}
