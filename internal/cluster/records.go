@@ -1,6 +1,11 @@
 package cluster
 
-import "maps"
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"reflect"
+)
 
 // View is the content of the store at one revision, as far as the leading sentinel's decisions depend on it.
 // Its values are shared and must not be modified.
@@ -63,9 +68,16 @@ func (r Records) Clone() Records {
 	return r
 }
 
-// Equal reports whether r and other have the same records.
+// Equal reports whether r and other have the same stored form.
 func (r Records) Equal(other Records) bool {
-	return Equal(r.Clone(), other.Clone())
+	r, other = r.Clone(), other.Clone() // a nil map is equal to an empty one
+	if reflect.DeepEqual(r, other) {
+		return true
+	}
+
+	a, errA := json.Marshal(r)
+	b, errB := json.Marshal(other)
+	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
 // cloneMap is like maps.Clone, but never returns nil.

@@ -72,11 +72,11 @@ func (c *ctl) readSpec(st *store.Client) (*cluster.ClusterData, error) {
 	}
 	ctx, cancel := c.request()
 	defer cancel()
-	kept, err := st.NewFields(ctx)
+	kept, err := st.NewFieldsRecord().Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot get cluster data: %w", err)
 	}
-	cd.Cluster.RestoreNewFields(kept) // a leading sentinel of this version does the same
+	cd.Cluster.RestoreNewFields(kept.Value) // a leading sentinel of this version does the same
 	return cd, nil
 }
 

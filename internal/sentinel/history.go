@@ -25,7 +25,7 @@ func (s *Sentinel) historyOps(st *store.State, at time.Time, events []plan.Event
 			})
 		}
 	}
-	reported := append(keeperEvents(st), proxyEvents(st)...)
+	reported := append(keeperEvents(st), proxyEvents(st, st.History())...)
 	if len(entries)+len(reported) == 0 {
 		return nil
 	}
@@ -48,9 +48,8 @@ func keeperEvents(st *store.State) []cluster.HistoryEntry {
 
 // proxyEvents returns what the proxies have published for the history. If the store was away, each
 // of them has disconnected its clients, and the history gets that only once.
-func proxyEvents(st *store.State) []cluster.HistoryEntry {
+func proxyEvents(st *store.State, h cluster.History) []cluster.HistoryEntry {
 	var out []cluster.HistoryEntry
-	h := st.History()
 	for _, uid := range cluster.SortedKeys(st.Proxies) {
 		for _, e := range st.Proxies[uid].Events {
 			same := func(o cluster.HistoryEntry) bool { return o.What == e.What && o.Time.Sub(e.Time).Abs() < time.Minute }

@@ -30,12 +30,11 @@ func TestAnOutageOfTheStoreIsInTheHistoryOnce(t *testing.T) {
 	event := func(at time.Time) []cluster.HistoryEntry {
 		return []cluster.HistoryEntry{{Time: at, What: cluster.StoreUnreached}}
 	}
-	st := &store.State{Proxies: map[string]cluster.ProxyInfo{"a": {Events: event(at)}, "b": {Events: event(at.Add(3 * time.Second))}, "c": {Events: event(at.Add(time.Hour))}}}
-	if got := proxyEvents(st); len(got) != 2 || got[0].Time != at {
+	st := &store.State{View: cluster.View{Proxies: map[string]cluster.ProxyInfo{"a": {Events: event(at)}, "b": {Events: event(at.Add(3 * time.Second))}, "c": {Events: event(at.Add(time.Hour))}}}}
+	if got := proxyEvents(st, nil); len(got) != 2 || got[0].Time != at {
 		t.Errorf("two outages give %+v", got)
 	}
-	st.Ext = map[string]store.KV{cluster.ExtHistory: {Value: store.Encode(cluster.History(event(at.Add(time.Second))))}}
-	if got := proxyEvents(st); len(got) != 1 || got[0].Time != at.Add(time.Hour) {
+	if got := proxyEvents(st, event(at.Add(time.Second))); len(got) != 1 || got[0].Time != at.Add(time.Hour) {
 		t.Errorf("with the first one in the history already: %+v", got)
 	}
 }

@@ -142,6 +142,11 @@ func (c *Client) InitRecord() Record[*cluster.InitRecord] {
 	return jsonRecord[*cluster.InitRecord](c, c.keys.ExtKey(ExtInit))
 }
 
+// NewFieldsRecord returns the fields of the spec that 0.17 drops. They may be another cluster's.
+func (c *Client) NewFieldsRecord() Record[*cluster.NewFields] {
+	return jsonRecord[*cluster.NewFields](c, c.keys.ExtKey(ExtNewFields))
+}
+
 // ForceResyncRecord returns the order to give a DB its data by a base backup. It may be another cluster's.
 func (c *Client) ForceResyncRecord(dbUID string) Record[*cluster.ForceResync] {
 	return jsonRecord[*cluster.ForceResync](c, c.keys.ExtKey(ExtForceResync+dbUID))

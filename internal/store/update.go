@@ -153,7 +153,7 @@ func (c *Client) Replace(ctx context.Context, r Replacement) error {
 
 		initOp := c.keys.delete(ExtInit)
 		if r.DiscardData {
-			initOp = c.keys.put(ExtInit, cluster.Initialize(uid, st.Data, st.Init, st.Keepers))
+			initOp = c.keys.put(ExtInit, cluster.NewInitRecord(uid, st.Data, st.Init, st.Keepers))
 		}
 		return transaction{
 			data:    r.Data,
