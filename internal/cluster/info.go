@@ -43,7 +43,7 @@ const (
 	Copying Feature = "reinit"
 	// ArchiveLedger is announced by a keeper that records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
-	// TakingInventory is announced by a keeper that answers an InventoryRequest.
+	// TakingInventory is announced by a keeper that executes OpInventory.
 	TakingInventory Feature = "inventory"
 	// Scheduling is of a sentinel that begins a ScheduledSwitchover.
 	Scheduling Feature = "schedule"
@@ -127,16 +127,8 @@ type KeeperInfo struct {
 	// Paused is the ID of the Pause that the keeper heeds; "" for none. While it is set the
 	// keeper neither starts nor stops PostgreSQL.
 	Paused string `json:"paused,omitempty"`
-	// Restarted is the ID of the last InstanceRequest that the keeper has begun to carry out.
-	Restarted string `json:"restarted,omitempty"`
-	// Reloaded is the ID of the last request for a reload that was carried out.
-	Reloaded string `json:"reloaded,omitempty"`
-	// Crashed is the ID of the last request for a crash that was carried out.
-	Crashed string `json:"crashed,omitempty"`
-	// Checked answers a ParametersRequest, for as long as that is there; nil for none.
-	Checked *ParametersAnswer `json:"checked,omitempty"`
-	// Inventory answers an InventoryRequest, for as long as that is there; nil for none.
-	Inventory *Inventory `json:"inventory,omitempty"`
+	// Results are the keeper's answers to the operations that exist at the moment.
+	Results Results `json:"results,omitempty"`
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
 	// Lifeline, unless nil, tells who holds it that process 1 of the keeper's container has

@@ -4,23 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 )
-
-// ExtInventory is the name below ext/ of an InventoryRequest.
-const ExtInventory = ExtRequests + "inventory"
-
-// InventoryRequest asks all keepers for the Inventory of their instance.
-type InventoryRequest struct {
-	ID string `json:"id"`
-	// Timeout is when a keeper answers with what it has found so far; nanoseconds in JSON.
-	Timeout time.Duration `json:"timeout"`
-}
 
 // Inventory lists what an instance has that PostgreSQL doesn't replicate, and that a change of
 // master therefore loses. It is for people to read; nothing is decided by it.
 type Inventory struct {
-	ID string `json:"id,omitempty"` // of the InventoryRequest that it answers, if any
 	// Slots are the replication slots that are neither temporary nor stolon's. SyncedSlots are
 	// those of them that were synchronised from a primary and are still valid.
 	Slots       []string `json:"slots,omitempty"`

@@ -85,16 +85,17 @@ func (c *ctl) drill() *cobra.Command {
 
 // crash has the master's keeper kill its PostgreSQL, and returns when another keeper has the master.
 func (c *ctl) crash(st *store.Client, p picture, from string) error {
-	req := cluster.InstanceRequest{ID: c.newUID(), ClusterUID: p.State.Data.Cluster.UID, DB: p.State.Data.DBOf(from).UID, BootUUID: p.State.Keepers[from].BootUUID}
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpCrash, Target: p.State.Data.TargetOf(p.State.Data.DBOf(from))}
+	op.Target.BootUUID = p.State.Keepers[from].BootUUID
 	if err := c.recordAct(st, "crash asked for, as a drill", from); err != nil {
 		return err
 	}
 	to := from
-	err := c.askKeeper(st, from, crashLimit, asks(st.RequestCrash, req), func(info cluster.KeeperInfo) bool {
+	err := c.askKeeper(st, op, crashLimit, func(info cluster.KeeperInfo) bool {
 		if cd, _, err := c.read(st); err == nil && cd != nil && cd.Master() != nil {
 			to = cd.Master().Spec.KeeperUID
 		}
-		returned := info.Crashed == req.ID && info.PostgresState != nil && info.PostgresState.Healthy
+		returned := info.Results.Has(op) && info.PostgresState != nil && info.PostgresState.Healthy
 		return to != from || returned
 	})
 	if err == nil && to == from {

@@ -50,7 +50,10 @@ func TestACrashEndsWithAnotherMaster(t *testing.T) {
 				}
 				go func() {
 					time.Sleep(time.Second)
-					b.says("keeper1", func(info *cluster.KeeperInfo) { info.Crashed, info.PostgresState.Healthy = "0badcafe", false })
+					b.says("keeper1", func(info *cluster.KeeperInfo) {
+						info.Results = cluster.Results{cluster.OpCrash: {ID: "0badcafe", State: cluster.OperationSucceeded}}
+						info.PostgresState.Healthy = false
+					})
 					time.Sleep(time.Second)
 					tt.then(b)
 				}()

@@ -88,7 +88,7 @@ func (c *ctl) interactive() bool {
 func (c *ctl) checkLeader(st *store.Client) error {
 	ctx, cancel := c.request()
 	defer cancel()
-	return st.LeaderHandsOver(ctx)
+	return st.CheckLeader(ctx)
 }
 
 // withoutSentinel returns a warning if no sentinel is running that could carry out the command,

@@ -60,21 +60,19 @@ func (c *ctl) inventories(st *store.Client, target string, timeout time.Duration
 	late := fmt.Errorf("keeper %s has not answered within %s", from, timeout)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), timeout, late)
 	defer cancel()
-	req := cluster.InventoryRequest{ID: c.newUID(), Timeout: timeout * 3 / 4}
-	var keepers store.Mirror
-	err = await(ctx, st, asks(st.RequestInventory, req), st.KeeperKey(""), func(ch store.Change) bool {
-		keepers.Apply(ch)
-		infos := st.Decode(keepers.Snapshot()).Keepers
-		if inv := infos[from].Inventory; inv != nil && inv.ID == req.ID {
-			master = *inv
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpInventory, Args: cluster.OperationArgs{Timeout: timeout * 3 / 4}}
+	var hasMaster, hasSuccessor bool
+	err = await(ctx, st, op, func(progress store.Progress) bool {
+		if result, ok := progress.Keepers[from].Results.Of(op); ok {
+			master, hasMaster = result.Inventory, true
 		}
-		if inv := infos[target].Inventory; inv != nil && inv.ID == req.ID {
-			successor = *inv
+		if result, ok := progress.Keepers[target].Results.Of(op); ok {
+			successor, hasSuccessor = result.Inventory, true
 		}
 		needsSuccessor := len(master.Slots) > 0 && answersInventory(p.State.Keepers[target])
-		return master.ID != "" && (successor.ID != "" || !needsSuccessor)
+		return hasMaster && (hasSuccessor || !needsSuccessor)
 	})
-	if err != nil && master.ID == "" {
+	if err != nil && !hasMaster {
 		master.Incomplete = err.Error()
 	}
 	return master, successor

@@ -31,17 +31,17 @@ type parametersSaid struct {
 
 // askParameters asks the PostgreSQL of each keeper about the pgParameters that change.
 func (c *ctl) askParameters(st *store.Client, cd *cluster.ClusterData, before, after cluster.Settings) parametersSaid {
-	req := cluster.ParametersRequest{ID: c.newUID(), PGParameters: newParameters(before, after)}
-	_, ignored := conf.Parameters(conf.ParametersInput{User: req.PGParameters})
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpCheckParameters, Args: cluster.OperationArgs{SetParameters: newParameters(before, after)}}
+	_, ignored := conf.Parameters(conf.ParametersInput{User: op.Args.SetParameters})
 	for _, w := range ignored {
-		delete(req.PGParameters, w.Parameter)
+		delete(op.Args.SetParameters, w.Parameter)
 	}
 	for _, name := range cluster.SortedKeys(before.PGParameters) {
 		if _, stays := after.PGParameters[name]; !stays {
-			req.Removed = append(req.Removed, name)
+			op.Args.RemovedParameters = append(op.Args.RemovedParameters, name)
 		}
 	}
-	if len(req.PGParameters)+len(req.Removed) == 0 {
+	if len(op.Args.SetParameters)+len(op.Args.RemovedParameters) == 0 {
 		return parametersSaid{}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
@@ -50,38 +50,35 @@ func (c *ctl) askParameters(st *store.Client, cd *cluster.ClusterData, before, a
 	if err != nil {
 		return parametersSaid{warnings: []string{"PostgreSQL was not asked about the parameters: " + err.Error()}}
 	}
-	answers := map[string]cluster.ParametersAnswer{}
+	answers := map[string]cluster.Result{}
 	var asked []string
 	for _, uid := range keepersWithDB(cd) {
 		info, there := state.Keepers[uid]
 		switch {
 		case !there || info.Stopping:
-			answers[uid] = cluster.ParametersAnswer{Failed: "its keeper is not running"}
+			answers[uid] = cluster.Result{Reason: "its keeper is not running"}
 		case !info.Features.Has(cluster.Checking):
-			answers[uid] = cluster.ParametersAnswer{Failed: "its keeper runs a version that doesn't support this"}
+			answers[uid] = cluster.Result{Reason: "its keeper runs a version that doesn't support this"}
 		default:
 			asked = append(asked, uid)
 		}
 	}
 	if len(asked) > 0 {
-		err = c.collectAnswers(ctx, st, req, asked, answers)
+		err = c.collectAnswers(ctx, st, op, asked, answers)
 	}
 	return summarize(answers, err)
 }
 
 // collectAnswers asks the keepers and adds their answers to answers.
-func (c *ctl) collectAnswers(ctx context.Context, st *store.Client, req cluster.ParametersRequest, asked []string, answers map[string]cluster.ParametersAnswer) error {
+func (c *ctl) collectAnswers(ctx context.Context, st *store.Client, op cluster.Operation, asked []string, answers map[string]cluster.Result) error {
 	missing := slices.Clone(asked)
-	var there store.Mirror
-	err := await(ctx, st, asks(st.RequestParameters, req), st.KeeperKey(""), func(ch store.Change) bool {
-		there.Apply(ch)
-		infos := st.Decode(there.Snapshot()).Keepers
+	err := await(ctx, st, op, func(p store.Progress) bool {
 		missing = slices.DeleteFunc(missing, func(uid string) bool {
-			a := infos[uid].Checked
-			if a == nil || a.ID != req.ID {
+			a, ok := p.Keepers[uid].Results.Of(op)
+			if !ok {
 				return false
 			}
-			answers[uid] = *a
+			answers[uid] = a
 			return true
 		})
 		return len(missing) == 0
@@ -90,13 +87,13 @@ func (c *ctl) collectAnswers(ctx context.Context, st *store.Client, req cluster.
 		return err
 	}
 	for _, uid := range missing {
-		answers[uid] = cluster.ParametersAnswer{Failed: fmt.Sprintf("its keeper has not answered within %s", answerLimit)}
+		answers[uid] = cluster.Result{Reason: fmt.Sprintf("its keeper has not answered within %s", answerLimit)}
 	}
 	return nil
 }
 
 // summarize combines equal answers of several keepers. failed is why no keeper was asked.
-func summarize(answers map[string]cluster.ParametersAnswer, failed error) parametersSaid {
+func summarize(answers map[string]cluster.Result, failed error) parametersSaid {
 	var said parametersSaid
 	if failed != nil {
 		said.warnings = append(said.warnings, "PostgreSQL was not asked about the parameters: "+failed.Error())
@@ -105,16 +102,16 @@ func summarize(answers map[string]cluster.ParametersAnswer, failed error) parame
 	refusing := map[string]int{}
 	for _, uid := range cluster.SortedKeys(answers) {
 		a := answers[uid]
-		said.restart = append(said.restart, a.Restart...)
-		for name, why := range a.Refused {
+		said.restart = append(said.restart, a.Parameters.NeedsRestart...)
+		for name, why := range a.Parameters.Rejected {
 			text := "pgParameters: PostgreSQL refuses " + name + ": " + why
 			if refusing[name]++; refusing[name] == len(answers) {
 				said.refused = append(said.refused, name)
 			}
 			by[text] = append(by[text], uid)
 		}
-		if a.Failed != "" {
-			text := "PostgreSQL was not asked about the parameters: " + a.Failed
+		if a.Reason != "" {
+			text := "PostgreSQL was not asked about the parameters: " + a.Reason
 			by[text] = append(by[text], uid)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 )
 
 // answerParameters has keepers answer what PostgreSQL says of parameters.
-func (b *bench) answerParameters(answers map[string]cluster.ParametersAnswer) {
-	for ch := range b.store.Watch(b.t.Context(), b.store.ExtKey(cluster.ExtParameters)) {
+func (b *bench) answerParameters(answers map[string]cluster.ParameterCheck) {
+	for ch := range b.store.Watch(b.t.Context(), b.store.OperationKey(cluster.OpCheckParameters)) {
 		for _, kv := range ch.Puts {
-			var req cluster.ParametersRequest
-			if err := json.Unmarshal(kv.Value, &req); err != nil || req.PGParameters["wrok_mem"] != "1GB" || req.PGParameters["hba_file"] != "" {
+			var req cluster.Operation
+			if err := json.Unmarshal(kv.Value, &req); err != nil || req.Args.SetParameters["wrok_mem"] != "1GB" || req.Args.SetParameters["hba_file"] != "" {
 				b.t.Errorf("asked for %+v, %v", req, err)
 			}
 			st, err := b.store.State(b.t.Context())
@@ -24,8 +24,7 @@ func (b *bench) answerParameters(answers map[string]cluster.ParametersAnswer) {
 			}
 			for uid, a := range answers {
 				info := st.Keepers[uid]
-				a.ID = req.ID
-				info.Checked = &a
+				info.Results = info.Results.With(req, cluster.Result{State: cluster.OperationSucceeded, Parameters: a})
 				b.put(b.store.KeeperKey(uid), string(store.Encode(info)))
 			}
 		}
@@ -41,17 +40,17 @@ func TestPostgreSQLIsAskedAboutParameters(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		old      bool
-		answers  map[string]cluster.ParametersAnswer
+		answers  map[string]cluster.ParameterCheck
 		out, err string
 	}{
 		{name: "of 0.17", old: true, err: "WARNING: PostgreSQL was not asked about the parameters: its keeper runs a version that doesn't support this\n"},
 		{
-			name: "all answer", answers: map[string]cluster.ParametersAnswer{"keeper0": {Refused: refused, Restart: restart}, "keeper1": {Refused: refused, Restart: restart}, "keeper2": {Refused: refused, Restart: restart}},
+			name: "all answer", answers: map[string]cluster.ParameterCheck{"keeper0": {Rejected: refused, NeedsRestart: restart}, "keeper1": {Rejected: refused, NeedsRestart: restart}, "keeper2": {Rejected: refused, NeedsRestart: restart}},
 			out: "PostgreSQL must be restarted for pg_stat_statements.max on keeper0, keeper2, keeper1.\n",
 			err: "WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\"\n",
 		},
 		{
-			name: "one does not", answers: map[string]cluster.ParametersAnswer{"keeper0": {Refused: refused}, "keeper1": {}},
+			name: "one does not", answers: map[string]cluster.ParameterCheck{"keeper0": {Rejected: refused}, "keeper1": {}},
 			err: "WARNING: PostgreSQL was not asked about the parameters: its keeper has not answered within 3s (keeper2)\n" +
 				"WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\" (keeper0)\n",
 		},
@@ -75,21 +74,21 @@ func TestPostgreSQLIsAskedAboutParameters(t *testing.T) {
 
 // A value that PostgreSQL refuses changes nothing, so it requires no restart.
 func TestARefusedValueRequiresNoRestart(t *testing.T) {
-	refused := cluster.ParametersAnswer{Refused: map[string]string{"max_locks_per_transaction": "invalid value", "shared_buffers": "invalid value"}}
+	refused := cluster.ParameterCheck{Rejected: map[string]string{"max_locks_per_transaction": "invalid value", "shared_buffers": "invalid value"}}
 	for _, tt := range []struct {
 		name string
-		last cluster.ParametersAnswer // of the third keeper
+		last cluster.ParameterCheck // of the third keeper
 		out  string
 	}{
 		{"all refuse", refused, ""},
-		{"one accepts", cluster.ParametersAnswer{Restart: []string{"max_locks_per_transaction"}}, "PostgreSQL must be restarted for max_locks_per_transaction, shared_buffers on "},
+		{"one accepts", cluster.ParameterCheck{NeedsRestart: []string{"max_locks_per_transaction"}}, "PostgreSQL must be restarted for max_locks_per_transaction, shared_buffers on "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t)
 				b.load("async")
 				b.modern()
-				go b.answerParameters(map[string]cluster.ParametersAnswer{"keeper0": refused, "keeper1": refused, "keeper2": tt.last})
+				go b.answerParameters(map[string]cluster.ParameterCheck{"keeper0": refused, "keeper1": refused, "keeper2": tt.last})
 				r := b.run("", "update", "--dry-run", "--patch", `{"pgParameters":{"wrok_mem":"1GB","max_locks_per_transaction":"many","shared_buffers":"nonsense"}}`)
 				if !strings.Contains(r.out, tt.out) || strings.Contains(r.out, "must be restarted") != (tt.out != "") ||
 					!strings.Contains(r.errout, "pgParameters: PostgreSQL refuses shared_buffers: invalid value") {

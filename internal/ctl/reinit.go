@@ -2,10 +2,8 @@ package ctl
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -119,14 +117,14 @@ func (c *ctl) runReinit(st *store.Client, cd *cluster.ClusterData, uid string, l
 	ctx, restore := c.signals()
 	defer restore()
 	db := cd.DBOf(uid)
-	outcome, err := c.askReinit(ctx, st, cluster.ReinitRequest{ID: c.newUID(), ClusterUID: cd.Cluster.UID, Keeper: uid, DB: db.UID, Generation: db.Generation, Last: last})
+	outcome, err := c.askReinit(ctx, st, cluster.Operation{ID: c.newUID(), Kind: cluster.OpReinit, Target: cd.TargetOf(db), Args: cluster.OperationArgs{LastStandby: last}})
 	if err != nil {
 		return fmt.Errorf("not copied: %w", err)
 	}
-	if outcome.DB == "" {
-		return fmt.Errorf("not copied: %s", cluster.Printable(outcome.Why))
+	if outcome.State != cluster.OperationSucceeded {
+		return fmt.Errorf("not copied: %s", cluster.Printable(outcome.Reason))
 	}
-	if err := c.followCopy(ctx, st, uid, outcome.DB); err != nil {
+	if err := c.followCopy(ctx, st, uid, outcome.DBUID); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.stdout, "%s: copied in %.1f s\n", uid, c.now().Sub(began).Seconds())
@@ -134,14 +132,12 @@ func (c *ctl) runReinit(st *store.Client, cd *cluster.ClusterData, uid string, l
 }
 
 // askReinit sends the request to the leading sentinel and returns its answer.
-func (c *ctl) askReinit(ctx context.Context, st *store.Client, req cluster.ReinitRequest) (o cluster.ReinitOutcome, err error) {
+func (c *ctl) askReinit(ctx context.Context, st *store.Client, op cluster.Operation) (o *cluster.Result, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, reinitLimit, fmt.Errorf(`no other standby has taken its place within %s; see "stolonctl status"`, reinitLimit))
 	defer cancel()
-	err = await(ctx, st, asks(st.RequestReinit, req), st.ExtKey(cluster.ExtReinitOutcome), func(ch store.Change) bool {
-		return slices.ContainsFunc(ch.Puts, func(kv store.KV) bool {
-			o = cluster.ReinitOutcome{}
-			return json.Unmarshal(kv.Value, &o) == nil && o.ID == req.ID
-		})
+	err = await(ctx, st, op, func(p store.Progress) bool {
+		o = p.Result
+		return o != nil
 	})
 	return o, err
 }

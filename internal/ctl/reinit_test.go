@@ -39,22 +39,22 @@ func (b *bench) sizes(size int64, free uint64) {
 // answerReinit is the leading sentinel, which answers the request, and the keeper, which has
 // its copy a minute later.
 func (b *bench) answerReinit(why string) {
-	for ch := range b.store.Watch(b.t.Context(), b.store.ExtKey(cluster.ExtReinitRequest)) {
+	for ch := range b.store.Watch(b.t.Context(), b.store.OperationKey(cluster.OpReinit)) {
 		for _, kv := range ch.Puts {
-			var req cluster.ReinitRequest
+			var req cluster.Operation
 			if err := json.Unmarshal(kv.Value, &req); err != nil {
 				b.t.Error(err)
 			}
-			db := b.data().DBs[req.DB]
-			if db == nil || db.Spec.KeeperUID != req.Keeper || db.Generation != req.Generation {
+			db := b.data().DBs[req.Target.DBUID]
+			if db == nil || db.Spec.KeeperUID != req.Target.KeeperUID || db.Generation != req.Target.Generation {
 				b.t.Errorf("asked for %+v", req)
 			}
 			if why != "" {
-				b.put(b.store.ExtKey(cluster.ExtReinitOutcome), string(store.Encode(cluster.ReinitOutcome{ID: req.ID, Why: why})))
+				b.put(b.store.ResultKey(cluster.OpReinit), string(store.Encode(cluster.Result{ID: req.ID, State: cluster.OperationFailed, Reason: why})))
 				return
 			}
 			b.replace(db)
-			b.put(b.store.ExtKey(cluster.ExtReinitOutcome), string(store.Encode(cluster.ReinitOutcome{ID: req.ID, DB: "anew"})))
+			b.put(b.store.ResultKey(cluster.OpReinit), string(store.Encode(cluster.Result{ID: req.ID, State: cluster.OperationSucceeded, DBUID: "anew"})))
 			return
 		}
 	}

@@ -75,10 +75,10 @@ func keepersWithDB(cd *cluster.ClusterData) []string {
 // reloadOne asks the keeper for a reload and returns when it is done. problems has what doesn't
 // apply, such as a parameter that PostgreSQL refuses.
 func (c *ctl) reloadOne(st *store.Client, cd *cluster.ClusterData, uid string) (problems []string, err error) {
-	req := cluster.InstanceRequest{ID: c.newUID(), ClusterUID: cd.Cluster.UID, DB: cd.DBOf(uid).UID}
-	err = c.askKeeper(st, uid, keeperLimit, asks(st.RequestReload, req), func(info cluster.KeeperInfo) bool {
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpReload, Target: cd.TargetOf(cd.DBOf(uid))}
+	err = c.askKeeper(st, op, keeperLimit, func(info cluster.KeeperInfo) bool {
 		problems = info.Problems
-		return info.Reloaded == req.ID
+		return info.Results.Has(op)
 	})
 	return problems, err
 }

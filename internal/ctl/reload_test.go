@@ -30,13 +30,13 @@ func TestAReloadIsDoneWhenTheKeeperSaysSo(t *testing.T) {
 }
 
 func (b *bench) answerReload(keeper string) {
-	for ch := range b.store.Watch(b.t.Context(), b.store.ExtKey(cluster.ExtReload)) {
+	for ch := range b.store.Watch(b.t.Context(), b.store.OperationKey(cluster.OpReload)) {
 		for _, kv := range ch.Puts {
-			var req cluster.InstanceRequest
-			if err := json.Unmarshal(kv.Value, &req); err != nil || b.data().DBs[req.DB].Spec.KeeperUID != keeper {
+			var req cluster.Operation
+			if err := json.Unmarshal(kv.Value, &req); err != nil || b.data().DBs[req.Target.DBUID].Spec.KeeperUID != keeper {
 				b.t.Errorf("asked for %+v, %v", req, err)
 			}
-			b.put(b.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{UID: keeper, Reloaded: req.ID, Problems: []string{"work_mem is refused"}})))
+			b.put(b.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}}, Problems: []string{"work_mem is refused"}})))
 			return
 		}
 	}

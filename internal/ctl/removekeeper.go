@@ -66,9 +66,9 @@ func (c *ctl) quit(st *store.Client, uid string, yes bool) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("not stopped: %w", err)
 	}
-	req := cluster.QuitRequest{BootUUID: bootUUID}
-	err = c.askKeeper(st, uid, keeperLimit, asks(st.RequestQuit, req), func(info cluster.KeeperInfo) bool {
-		return info.Stopping && info.BootUUID == req.BootUUID
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpQuit, Target: cluster.OperationTarget{KeeperUID: uid, BootUUID: bootUUID}}
+	err = c.askKeeper(st, op, keeperLimit, func(info cluster.KeeperInfo) bool {
+		return info.Stopping && info.BootUUID == bootUUID
 	})
 	if err != nil {
 		return false, fmt.Errorf("not stopped: %w", err)

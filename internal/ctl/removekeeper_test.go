@@ -71,11 +71,11 @@ func TestAKeeperThatRunsIsStoppedBeforeItIsRemoved(t *testing.T) {
 }
 
 func (b *bench) answerQuit(keeper string) {
-	for ch := range b.store.Watch(b.t.Context(), b.store.ExtKey(cluster.ExtQuit)) {
+	for ch := range b.store.Watch(b.t.Context(), b.store.OperationKey(cluster.OpQuit)) {
 		for _, kv := range ch.Puts {
-			var req cluster.QuitRequest
+			var req cluster.Operation
 			st, err := b.store.State(b.t.Context())
-			if err != nil || json.Unmarshal(kv.Value, &req) != nil || req.BootUUID != st.Keepers[keeper].BootUUID {
+			if err != nil || json.Unmarshal(kv.Value, &req) != nil || req.Target.BootUUID != st.Keepers[keeper].BootUUID {
 				b.t.Errorf("asked for %s, %v", kv.Value, err)
 			}
 			b.goes(keeper)

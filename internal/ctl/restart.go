@@ -116,15 +116,15 @@ func (c *ctl) restartOne(st *store.Client, step report.Restart, timeout time.Dur
 	defer restore()
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("PostgreSQL has not returned within %s (--timeout)", timeout))
 	defer cancel()
-	req := cluster.InstanceRequest{ID: c.newUID(), ClusterUID: cd.Cluster.UID, DB: db.UID}
-	err = await(ctx, st, asks(st.RequestRestart, req), st.KeeperKey(step.Keeper), func(store.Change) bool {
+	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpRestart, Target: cd.TargetOf(db)}
+	err = await(ctx, st, op, func(store.Progress) bool {
 		p, err := c.lookNow(st)
 		if err != nil {
 			return false
 		}
 		// The keeper reports the request before it stops the instance, which is still healthy
 		// then.
-		if info := p.State.Keepers[step.Keeper]; info.Restarted != req.ID || info.Downtime != "" {
+		if info := p.State.Keepers[step.Keeper]; !info.Results.Has(op) || info.Downtime != "" {
 			return false
 		}
 		return slices.ContainsFunc(p.Report.Keepers, func(k report.Keeper) bool {

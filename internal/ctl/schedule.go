@@ -42,7 +42,7 @@ func (c *ctl) schedule(st *store.Client, at, to string, yes, dryRun bool) error 
 	}
 	ctx, cancel := c.request()
 	defer cancel()
-	s := cluster.ScheduledSwitchover{ClusterUID: req.ClusterUID, Master: req.Master, Target: to, At: when, By: c.user()}
+	s := cluster.ScheduledSwitchover{ClusterUID: req.Target.ClusterUID, Master: req.Target.DBUID, Target: to, At: when, By: c.user()}
 	if err := st.Schedule(ctx, s, c.signed(cluster.HistoryEntry{What: "switchover scheduled", Why: what})); err != nil {
 		return fmt.Errorf("not scheduled: %w", err)
 	}

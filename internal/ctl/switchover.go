@@ -2,10 +2,8 @@ package ctl
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,57 +86,52 @@ func (c *ctl) switchover() *cobra.Command {
 func (c *ctl) checkSwitchover(st *store.Client) error {
 	ctx, cancel := c.request()
 	defer cancel()
-	return st.CanSwitchOver(ctx)
+	return st.CheckExecutor(ctx, cluster.OpSwitchover)
 }
 
 // switchoverRequest returns the request, and the keeper that has the master now.
-func (c *ctl) switchoverRequest(st *store.Client, to string, timeout time.Duration, force bool) (cluster.SwitchoverRequest, string, error) {
+func (c *ctl) switchoverRequest(st *store.Client, to string, timeout time.Duration, force bool) (cluster.Operation, string, error) {
 	cd, _, err := c.read(st)
 	if err != nil {
-		return cluster.SwitchoverRequest{}, "", err
+		return cluster.Operation{}, "", err
 	}
 	if err := c.usable(cd); err != nil {
-		return cluster.SwitchoverRequest{}, "", err
+		return cluster.Operation{}, "", err
 	}
 	if cd.Master() == nil {
-		return cluster.SwitchoverRequest{}, "", errors.New(`the cluster has no master; see "stolonctl status"`)
+		return cluster.Operation{}, "", errors.New(`the cluster has no master; see "stolonctl status"`)
 	}
 	from := cd.Master().Spec.KeeperUID
 	switch {
 	case to != "" && cd.Keepers[to] == nil:
-		return cluster.SwitchoverRequest{}, "", fmt.Errorf(`keeper doesn't exist: %q (--to); "stolonctl status" lists the keepers`, to)
+		return cluster.Operation{}, "", fmt.Errorf(`keeper doesn't exist: %q (--to); "stolonctl status" lists the keepers`, to)
 	case to == from:
-		return cluster.SwitchoverRequest{}, "", fmt.Errorf("keeper %s already has the master (--to)", to)
+		return cluster.Operation{}, "", fmt.Errorf("keeper %s already has the master (--to)", to)
 	}
-	return cluster.SwitchoverRequest{
-		ID: c.newUID(), ClusterUID: cd.Cluster.UID, Master: cd.Master().UID, Target: to, Timeout: timeout, Force: force, By: c.user(),
+	return cluster.Operation{
+		ID: c.newUID(), Kind: cluster.OpSwitchover, Target: cd.TargetOf(cd.Master()),
+		Args: cluster.OperationArgs{To: to, Timeout: timeout, Force: force, By: c.user()},
 	}, from, nil
 }
 
 // runSwitchover makes the request and prints each phase until the switchover has ended. If the
 // command is interrupted or waits for too long, it withdraws the request.
-func (c *ctl) runSwitchover(st *store.Client, req cluster.SwitchoverRequest, from string) error {
+func (c *ctl) runSwitchover(st *store.Client, req cluster.Operation, from string) error {
 	ctx, restore := c.signals()
 	defer restore()
-	ctx, cancel := context.WithTimeoutCause(ctx, req.Timeout+switchoverLimit, errors.New("no sentinel reported its end in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, req.Args.Timeout+switchoverLimit, errors.New("no sentinel reported its end in time"))
 	defer cancel()
-	watching, end := context.WithCancel(context.Background())
-	defer end()
 	begun := c.now()
-	a := account{ctl: c, st: st, id: req.ID, changes: st.Watch(watching, st.ExtKey("switchover/")), last: begun, phase: asking}
-	kept, withdraw, err := st.RequestSwitchover(ctx, req)
+	a := account{ctl: c, st: st, last: begun, phase: asking}
+	err := st.Execute(ctx, req, a.follow)
+	if withdrawn, ok := errors.AsType[*store.WithdrawnError](err); ok {
+		err = a.givenUp(req, withdrawn)
+	}
 	if err != nil {
 		return err
 	}
-	outcome := a.follow(kept)
-	why, withdrawn := context.Cause(kept), withdraw()
-	if outcome == nil {
-		if outcome, err = a.givenUp(why, withdrawn); err != nil {
-			return err
-		}
-	}
-	if !outcome.Done {
-		return fmt.Errorf("not switched over: %s", cluster.Printable(outcome.Why))
+	if a.result.State != cluster.OperationSucceeded {
+		return fmt.Errorf("not switched over: %s", cluster.Printable(a.result.Reason))
 	}
 	master := a.awaitCommits(ctx)
 	to := "another keeper"
@@ -157,11 +150,10 @@ func (c *ctl) runSwitchover(st *store.Client, req cluster.SwitchoverRequest, fro
 // An account prints each phase of a switchover as it begins.
 type account struct {
 	*ctl
-	st      *store.Client
-	id      string // of the request
-	changes <-chan store.Change
-	last    time.Time // when the current phase began
-	phase   cluster.SwitchoverPhase
+	st     *store.Client
+	result *cluster.Result
+	last   time.Time // when the current phase began
+	phase  cluster.SwitchoverPhase
 }
 
 // asking is the phase before a sentinel has accepted the request.
@@ -188,31 +180,15 @@ func (a *account) enter(next cluster.SwitchoverPhase) {
 	a.last, a.phase = now, next
 }
 
-// follow prints the phases and returns the outcome, or nil if ctx ends first.
-func (a *account) follow(ctx context.Context) *cluster.SwitchoverOutcome {
-	for {
-		var ch store.Change
-		select {
-		case ch = <-a.changes:
-		case <-ctx.Done():
-			return nil
-		}
-		for _, kv := range ch.Puts {
-			switch strings.TrimPrefix(kv.Key, a.st.ExtKey("")) {
-			case cluster.ExtSwitchover:
-				var s cluster.Switchover
-				if json.Unmarshal(kv.Value, &s) == nil && s.ID == a.id {
-					a.enter(s.Phase)
-				}
-			case cluster.ExtSwitchoverOutcome:
-				var o cluster.SwitchoverOutcome
-				if json.Unmarshal(kv.Value, &o) == nil && o.ID == a.id {
-					a.enter("")
-					return &o
-				}
-			}
-		}
+// follow prints the phases and reports whether the switchover has ended.
+func (a *account) follow(p store.Progress) bool {
+	if p.Phase != "" {
+		a.enter(p.Phase)
 	}
+	if a.result = p.Result; a.result != nil {
+		a.enter("")
+	}
+	return a.result != nil
 }
 
 // awaitCommits waits until the new master can acknowledge commits, or ctx ends. It returns the
@@ -233,20 +209,17 @@ func (a *account) awaitCommits(ctx context.Context) (master *cluster.DB) {
 
 // givenUp returns the outcome of a switchover whose request was withdrawn. If clients are still
 // connected, the switchover ends. Otherwise it continues, and givenUp waits for its end.
-func (a *account) givenUp(why, withdrawn error) (*cluster.SwitchoverOutcome, error) {
+func (a *account) givenUp(op cluster.Operation, why *store.WithdrawnError) error {
 	if errors.Is(why, context.Canceled) {
-		why = errors.New("interrupted")
-	}
-	if withdrawn != nil {
-		why = fmt.Errorf("%w; the request could not be withdrawn, but expires within seconds: %w", why, withdrawn)
+		why.Cause = errors.New("interrupted")
 	}
 	if a.phase == asking {
-		return nil, fmt.Errorf("not switched over: %w", why)
+		return fmt.Errorf("not switched over: %w", why)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawnLimit)
 	defer cancel()
-	if outcome := a.follow(ctx); outcome != nil {
-		return outcome, nil
+	if a.st.Observe(ctx, op, a.follow) != nil {
+		return fmt.Errorf(`the outcome of the switchover is unknown: %w; see "stolonctl status"`, why)
 	}
-	return nil, fmt.Errorf(`the outcome of the switchover is unknown: %w; see "stolonctl status"`, why)
+	return nil
 }

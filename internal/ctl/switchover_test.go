@@ -44,7 +44,7 @@ func TestASwitchoverThatWasDoneIsASuccess(t *testing.T) {
 		go func() { ended <- b.run("", "switchover", "--yes") }()
 		synctest.Wait()
 		away.Store(true)
-		b.put(b.store.ExtKey(cluster.ExtSwitchoverOutcome), `{"id":"0badcafe","done":true}`)
+		b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
 		if r := <-ended; r.code != 0 || !strings.Contains(r.out, "switched over from keeper keeper1") {
 			t.Errorf("stolonctl switchover ended with %+v, want a success", r)
 		}
@@ -77,7 +77,7 @@ func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
 
 				time.Sleep(100 * time.Second) // far longer than the lease of the request
 				asked := func() bool {
-					kv, err := b.store.Get(t.Context(), b.store.ExtKey(cluster.ExtSwitchoverRequest))
+					kv, err := b.store.Get(t.Context(), b.store.OperationKey(cluster.OpSwitchover))
 					return err == nil && kv != nil
 				}
 				if !asked() {
@@ -97,7 +97,7 @@ func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
 					t.Error("the request outlives the end of the waiting")
 				}
 				if tt.taken {
-					b.put(b.store.ExtKey(cluster.ExtSwitchoverOutcome), `{"id":"0badcafe","why":"the request was withdrawn"}`)
+					b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"failed","reason":"the request was withdrawn"}`)
 				}
 				if r := <-ended; r.code != 1 || !strings.Contains(r.errout, tt.why) {
 					t.Errorf("stolonctl switchover ended with %+v, want %q", r, tt.why)
@@ -137,7 +137,7 @@ func TestASwitchoverLastsUntilCommitsAreAcknowledged(t *testing.T) {
 				go func() { ended <- b.run("", "switchover", "--yes") }()
 				synctest.Wait()
 				setCommitsWait(true)
-				b.put(b.store.ExtKey(cluster.ExtSwitchoverOutcome), `{"id":"0badcafe","done":true}`)
+				b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
 				time.Sleep(tt.commitsWait)
 				setCommitsWait(false)
 				if r := <-ended; r.code != 0 || !strings.Contains(r.out, tt.want) {

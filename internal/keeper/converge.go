@@ -382,8 +382,8 @@ func (c *converger) slots(ctx context.Context) []reconcile.Slot {
 func (c *converger) withPresent(in reconcile.Input) reconcile.Input {
 	s := c.snapshot()
 	in.Data, in.Switchover, in.Paused = s.Data, s.Switchover, s.PauseID() != ""
-	in.RestartAsked, in.ReloadAsked = s.asksRestart(), s.asksReload()
-	in.CrashAsked, in.StaysDown = s.asksCrash(c.opts.BootUUID), s.staysDown(c.opts.Clock())
+	in.RestartAsked, in.ReloadAsked = s.isPending(cluster.OpRestart), s.isPending(cluster.OpReload)
+	in.CrashAsked, in.StaysDown = s.isPending(cluster.OpCrash), s.staysDown(c.opts.Clock())
 	in.Own = reconcile.LocalState{
 		Handover: s.handover, ShutsDown: c.applied.shutsDown, TookDown: c.applied.tookDown, Leaving: s.leaving,
 		KeeperUID: c.uid, BootUUID: c.opts.BootUUID, BootSeen: s.BootSeen, State: s.local.DB,

@@ -51,10 +51,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 		b.resume()
 		last("stopped by an operator", "PostgreSQL started again: it had been shut down, but not by the keeper. Clients had no master for 1m0s")
 
-		_, withdraw, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "r", ClusterUID: "cluster1", DB: "db1"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		withdraw := b.submit(operationOn(cluster.OpRestart, "r", "db1"))
 		last("a restart", "PostgreSQL restarted: an operator asked for a restart. Clients had no master for 0s")
 		_ = withdraw()
 

@@ -17,36 +17,9 @@ const (
 	unpreparedInventoryTimeout = time.Second
 )
 
-// inventoryLoop answers each cluster.InventoryRequest, also while a step is under way.
-func (k *Keeper) inventoryLoop(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-k.wakeInventory:
-		}
-		req := k.reader.View().Requests.Inventory
-		if req.ID == "" {
-			continue // withdrawn
-		}
-		inv := k.takeInventory(ctx, req.Timeout, maxRequestedNames)
-		inv.ID = req.ID
-		k.updateShared(func(s *shared) { s.inventory = inv })
-		k.news.Notify()
-	}
-}
-
 func (p *parts) takeInventory(ctx context.Context, timeout time.Duration, maxNames int) *cluster.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	inv := p.opts.Client.Inventory(ctx, maxNames)
 	return &inv
-}
-
-// requestedInventory returns the answer to the present request; nil for none.
-func (s shared) requestedInventory() *cluster.Inventory {
-	if s.inventory == nil || s.inventory.ID != s.Requests.Inventory.ID {
-		return nil
-	}
-	return s.inventory
 }

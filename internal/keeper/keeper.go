@@ -45,10 +45,9 @@ type Keeper struct {
 	dataDirectory string
 	// unclaimed reports that the data directory is new, and that its uid may be another
 	// keeper's. It is read and changed before any goroutine is started.
-	unclaimed     bool
-	quit          func() // ends Run; it is set there
-	wakeCheck     mono.Signal
-	wakeInventory mono.Signal
+	unclaimed bool
+	quit      func() // ends Run; it is set there
+	workers   []operationWorker
 }
 
 // New checks the options and loads the local state.
@@ -72,8 +71,7 @@ func New(o Options) (*Keeper, error) {
 			Transitions: log.NewTransitions(o.Log, o.Clock), log: o.Log,
 			opts: o, uid: cmp.Or(l.Keeper.UID, o.UID), saved: saved, vitals: newVitals(o.Health), wakeConverge: mono.NewSignal(), news: mono.NewSignal(),
 		},
-		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "", wakeCheck: mono.NewSignal(),
-		wakeInventory: mono.NewSignal(),
+		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "",
 	}
 	if k.uid == "" {
 		k.uid = o.NewUID()
@@ -103,7 +101,7 @@ func (k *Keeper) makeParts(l state.State) error {
 	o, saved, published := k.opts, k.saved, mono.NewSignal()
 	k.reader = clusterview.New(clusterview.Options{
 		Transitions: k.Transitions, Store: o.Store, KeeperUID: k.uid, ClusterUID: l.Keeper.ClusterUID, BootUUID: o.BootUUID, Timeout: o.StoreTimeout, Seen: k.clusterSeen,
-		ToldToQuit: func() { k.quit() }, CheckAsked: k.wakeCheck.Notify, InventoryAsked: k.wakeInventory.Notify,
+		OperationChanged: k.operationChanged,
 	})
 	k.publisher = publish.New(publish.Options{
 		Transitions: k.Transitions, Cluster: k.reader, Store: o.Store, Timeout: o.StoreTimeout, UID: k.uid, BootUUID: o.BootUUID, NewUID: o.NewUID,
@@ -131,6 +129,7 @@ func (k *Keeper) makeParts(l state.State) error {
 	})
 	k.disks = monitor.NewDisks(k.Transitions, k.reader, o.Disks, k.news)
 	k.archiver = newArchiver(k.parts)
+	k.workers = k.newOperationWorkers()
 	k.converger = newConverger(k.parts, l)
 	return err
 }
@@ -173,8 +172,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	})()
 	g, gctx := errgroup.WithContext(work)
 	g.Go(func() error { k.reader.Run(gctx); return nil })
-	g.Go(func() error { k.checkLoop(gctx); return nil })
-	g.Go(func() error { k.inventoryLoop(gctx); return nil })
+	for _, w := range k.workers {
+		g.Go(func() error { k.runWorker(gctx, w); return nil })
+	}
 	g.Go(func() error { k.converger.loop(gctx); return nil })
 	g.Go(func() error { k.observer.Run(gctx); return nil })
 	g.Go(func() error { k.publisher.Run(gctx); return nil })

@@ -72,10 +72,7 @@ func TestAStandbyThatIsWaitedForLeavesBeforeItRestarts(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := listed(t, true)
 				defer b.stop()
-				_, withdraw, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "r", ClusterUID: "cluster1", DB: "db1"})
-				if err != nil {
-					t.Fatal(err)
-				}
+				withdraw := b.submit(operationOn(cluster.OpRestart, "r", "db1"))
 				settle(time.Second)
 				if !b.info().Draining {
 					t.Error("it does not ask to leave")
@@ -101,10 +98,7 @@ func TestAStandbyThatIsReplacedWhileItRestartsMayBeListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := listed(t, true)
 		defer b.stop()
-		_, withdraw, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "r", ClusterUID: "cluster1", DB: "db1"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		withdraw := b.submit(operationOn(cluster.OpRestart, "r", "db1"))
 		settle(time.Second)
 		_ = withdraw()
 		b.pg.set(func() { b.pg.fails["look"] = errors.New("busy") })
@@ -195,7 +189,7 @@ func TestAMasterThatCanNotBeHandedOverStopsAllTheSame(t *testing.T) {
 				if tt.away {
 					return // the request goes with its lease
 				}
-				if kv, err := b.client.Get(t.Context(), b.client.ExtKey(cluster.ExtSwitchoverRequest)); kv != nil || err != nil {
+				if kv, err := b.client.Get(t.Context(), b.client.OperationKey(cluster.OpSwitchover)); kv != nil || err != nil {
 					t.Errorf("it leaves a request behind: %v, %v", kv, err)
 				}
 			})
@@ -221,10 +215,7 @@ func TestAMasterThatStopsDuringASwitchoverIsHandedOver(t *testing.T) {
 				}
 				b.start()
 				settle(5 * time.Second)
-				_, withdraw, err := b.client.RequestSwitchover(t.Context(), cluster.SwitchoverRequest{ID: "other"})
-				if err != nil {
-					t.Fatal(err)
-				}
+				withdraw := b.submit(cluster.Operation{ID: "other", Kind: cluster.OpSwitchover})
 				b.pg.took()
 				stopped := make(chan struct{})
 				go func() { b.stop(); close(stopped) }()
@@ -240,7 +231,7 @@ func TestAMasterThatStopsDuringASwitchoverIsHandedOver(t *testing.T) {
 					t.Fatal(err)
 				}
 				settle(time.Second)
-				kv, err := b.client.Get(t.Context(), b.client.ExtKey(cluster.ExtSwitchoverRequest))
+				kv, err := b.client.Get(t.Context(), b.client.OperationKey(cluster.OpSwitchover))
 				if err != nil || (kv != nil) == moves {
 					t.Errorf("after that its own request is %v, %v; the master has moved: %t", kv, err, moves)
 				}

@@ -70,19 +70,15 @@ type shared struct {
 	restarting   bool             // the same for a restart of the instance
 	handover     cluster.Handover // what was done for the last switchover
 	heeded       string           // ID of the pause that the keeper heeds; "" for none
-	restartedFor string           // ID of the last restart that was asked for, and begun
-	crashedFor   string           // ID of the last crash that was asked for, and done
+	results      cluster.Results  // of the operations that this process has executed
 	killedAt     time.Duration    // when a drill has killed the instance, which was not started since; 0: it was
-	reloadedFor  string           // ID of the last reload that was asked for, and done
 	toldLines    []oldLine        // of 0.17, that were true when they were last told
 	waiting      string           // what keeps the instance from being what it shall be, for health.go
 	waitingSince time.Time        // or since it last went on
 	copying      *cluster.BaseBackupProgress
-	events       []cluster.HistoryEntry    // the last ones; never changed, only replaced
-	checkup      *cluster.Checkup          // the last one; nil before the first
-	checked      *cluster.ParametersAnswer // the last one; nil before the first
-	inventory    *cluster.Inventory        // the last one that was requested; nil before the first
-	syncedSlots  []string                  // see cluster.KeeperInfo; never changed, only replaced
+	events       []cluster.HistoryEntry // the last ones; never changed, only replaced
+	checkup      *cluster.Checkup       // the last one; nil before the first
+	syncedSlots  []string               // see cluster.KeeperInfo; never changed, only replaced
 	// cancelStep ends a long step that the cluster data no longer wants: when
 	// it isn't stepFor any more.
 	cancelStep context.CancelFunc

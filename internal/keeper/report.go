@@ -33,9 +33,9 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 		CanBeMaster:           &canMaster, CanBeSynchronousReplica: &canSync, Zone: k.opts.Zone, Priority: k.opts.Priority,
 		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory},
 		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Draining: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: problems, ProblemCodes: problemCodes, DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
-		Suspect: s.Suspect, Handover: handover, Activity: s.doing(), ActivitySince: s.waitingSince, BaseBackup: s.copying, Paused: s.heeded, Restarted: s.restartedFor, Reloaded: s.reloadedFor, Crashed: s.crashedFor,
-		Program: k.opts.Program, Checkup: s.checkup, Checked: s.answerToAsked(), Events: s.events, Lifeline: k.opts.Lifeline,
-		Archive: k.archiver.Status(), Inventory: s.requestedInventory(), SyncedSlots: s.syncedSlots,
+		Suspect: s.Suspect, Handover: handover, Activity: s.doing(), ActivitySince: s.waitingSince, BaseBackup: s.copying, Paused: s.heeded, Results: s.results.For(s.Requests.Operations),
+		Program: k.opts.Program, Checkup: s.checkup, Events: s.events, Lifeline: k.opts.Lifeline,
+		Archive: k.archiver.Status(), SyncedSlots: s.syncedSlots,
 	}, s.Report.Began
 }
 

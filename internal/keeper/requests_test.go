@@ -196,6 +196,21 @@ func TestAnotherClustersPauseIsVoid(t *testing.T) {
 	})
 }
 
+// operationOn returns an operation on a DB of the test's cluster.
+func operationOn(kind cluster.OperationKind, id, db string) cluster.Operation {
+	return cluster.Operation{ID: id, Kind: kind, Target: cluster.OperationTarget{ClusterUID: "cluster1", DBUID: db}}
+}
+
+// submit submits the operation as stolonctl would.
+func (b *bench) submit(op cluster.Operation) (withdraw func() error) {
+	b.t.Helper()
+	submission, err := b.client.Submit(b.t.Context(), op)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return submission.Withdraw
+}
+
 func TestAKeeperRestartsOnceWhenAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := running(t, nil)
@@ -203,22 +218,20 @@ func TestAKeeperRestartsOnceWhenAsked(t *testing.T) {
 		settle(time.Second)
 		b.pg.took()
 		ask := func(db string) (withdraw func() error) {
-			_, withdraw, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "r-" + db, ClusterUID: "cluster1", DB: db})
-			if err != nil {
-				t.Fatal(err)
-			}
+			withdraw = b.submit(operationOn(cluster.OpRestart, "r-"+db, db))
 			settle(time.Second)
 			return withdraw
 		}
 		withdraw := ask("db9")
 		b.wantCalls("another db is asked for")
-		if _, _, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "second"}); err != store.ErrRestart {
+		second := operationOn(cluster.OpRestart, "second", "db1")
+		if _, err := b.client.Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
 			t.Errorf("a second request: %v", err)
 		}
 		_ = withdraw()
 		withdraw = ask("db1")
 		b.wantCalls("asked for", "checkpoint", "stop fast", "start", "reload")
-		if i := b.info(); i.Restarted != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
+		if i := b.info(); i.Results[cluster.OpRestart].ID != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
 			t.Errorf("reported %+v", i)
 		}
 		settle(time.Minute)
@@ -237,16 +250,13 @@ func TestAKeeperReloadsOnceWhenAsked(t *testing.T) {
 			db   string
 			want []string
 		}{{"db9", nil}, {"db1", []string{"reload"}}} {
-			_, withdraw, err := b.client.RequestReload(t.Context(), cluster.InstanceRequest{ID: "r-" + tt.db, ClusterUID: "cluster1", DB: tt.db})
-			if err != nil {
-				t.Fatal(err)
-			}
+			withdraw := b.submit(operationOn(cluster.OpReload, "r-"+tt.db, tt.db))
 			settle(time.Minute)
 			b.wantCalls(tt.db+" is asked for", tt.want...)
+			if i := b.info(); (i.Results[cluster.OpReload].ID == "r-db1") != (tt.db == "db1") {
+				t.Errorf("reported %+v", i)
+			}
 			_ = withdraw()
-		}
-		if i := b.info(); i.Reloaded != "r-db1" {
-			t.Errorf("reported %+v", i)
 		}
 	})
 }
@@ -257,10 +267,9 @@ func (b *bench) askCrash(boot string) (withdraw func() error) {
 	if _, err := b.client.Commit(b.t.Context(), nil, []store.Op{{Key: b.client.SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})}}); err != nil {
 		b.t.Fatal(err)
 	}
-	_, withdraw, err := b.client.RequestCrash(b.t.Context(), cluster.InstanceRequest{ID: "r", ClusterUID: "cluster1", DB: "db1", BootUUID: boot})
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	op := operationOn(cluster.OpCrash, "r", "db1")
+	op.Target.BootUUID = boot
+	withdraw = b.submit(op)
 	return withdraw
 }
 
@@ -302,7 +311,7 @@ func TestADrillKeepsTheMasterDownForAnother(t *testing.T) {
 				settle(20 * time.Second)
 				b.wantCalls("asked for", tt.before...)
 				down := len(tt.before) > 0
-				if i := b.info(); (i.Crashed == "r") != down || i.PostgresState.Killed != down || i.PostgresState.Healthy == down || (i.PostgresState.StartFailures >= cluster.MaxStartFailures) != down {
+				if i := b.info(); (i.Results[cluster.OpCrash].ID == "r") != down || i.PostgresState.Killed != down || i.PostgresState.Healthy == down || (i.PostgresState.StartFailures >= cluster.MaxStartFailures) != down {
 					t.Errorf("reported %+v, %+v", i, i.PostgresState)
 				}
 				if tt.then != nil {
@@ -357,18 +366,15 @@ func TestARestartThatCannotBeAnnouncedIsTriedAgain(t *testing.T) {
 		defer b.stop()
 		settle(3 * time.Second)
 		b.pg.took()
-		_, withdraw, err := b.client.RequestRestart(t.Context(), cluster.InstanceRequest{ID: "r", ClusterUID: "cluster1", DB: "db1"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		withdraw := b.submit(operationOn(cluster.OpRestart, "r", "db1"))
 		defer func() { _ = withdraw() }()
 		settle(time.Second)
-		if i := b.info(); i.Restarted != "" {
+		if i := b.info(); i.Results[cluster.OpRestart].ID != "" {
 			t.Errorf("it is reported as restarted after %v", b.pg.took())
 		}
 		away.Store(false)
 		settle(3 * time.Second) // the request ends by itself, as no sentinel runs
-		if calls := b.pg.took(); !slices.Contains(calls, "stop fast") || b.info().Restarted != "r" {
+		if calls := b.pg.took(); !slices.Contains(calls, "stop fast") || b.info().Results[cluster.OpRestart].ID != "r" {
 			t.Errorf("once the store takes it: %v, reported %+v", calls, b.info())
 		}
 	})
@@ -446,10 +452,7 @@ func TestAKeeperStopsWhenItIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := running(t, nil)
 		for _, boot := range []string{"boot0", "boot1"} {
-			_, withdraw, err := b.client.RequestQuit(t.Context(), cluster.QuitRequest{BootUUID: boot})
-			if err != nil {
-				t.Fatal(err)
-			}
+			withdraw := b.submit(cluster.Operation{ID: "r", Kind: cluster.OpQuit, Target: cluster.OperationTarget{BootUUID: boot}})
 			settle(time.Second)
 			if stopped := b.info().Stopping; stopped != (boot == "boot1") {
 				t.Errorf("asked to stop as %s, the keeper says %v", boot, stopped)
@@ -468,23 +471,28 @@ func TestAKeeperAsksAboutParameters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := running(t, nil)
 		defer b.stop()
-		req := cluster.ParametersRequest{ID: "r", PGParameters: map[string]string{"wrong": "1", "Fixed": "2", "work_mem": "3"}, Removed: []string{"fixed", "jit"}}
-		_, withdraw, err := b.client.RequestParameters(t.Context(), req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		withdraw := b.submit(cluster.Operation{ID: "r", Kind: cluster.OpCheckParameters, Args: cluster.OperationArgs{
+			SetParameters:     map[string]string{"wrong": "1", "Fixed": "2", "work_mem": "3"},
+			RemovedParameters: []string{"fixed", "jit"},
+		}})
 		settle(time.Second)
-		want := &cluster.ParametersAnswer{ID: "r", Refused: map[string]string{"wrong": `unrecognized configuration parameter "wrong"; it is left out, as if it were not set`}, Restart: []string{"Fixed", "fixed"}}
-		if got := b.info().Checked; !reflect.DeepEqual(got, want) {
+		check := cluster.ParameterCheck{
+			Rejected: map[string]string{
+				"wrong": `unrecognized configuration parameter "wrong"; it is left out, as if it were not set`,
+			},
+			NeedsRestart: []string{"Fixed", "fixed"},
+		}
+		want := cluster.Results{cluster.OpCheckParameters: {ID: "r", State: cluster.OperationSucceeded, Parameters: check}}
+		if got := b.info().Results; !reflect.DeepEqual(got, want) {
 			t.Errorf("it answers %+v, want %+v", got, want)
 		}
 		_ = withdraw()
 		settle(10 * time.Second)
-		if got := b.info().Checked; got != nil {
+		if got := b.info().Results; got != nil {
 			t.Errorf("nobody asks any more, and it answers %+v", got)
 		}
 		b.wantCalls("asked about parameters")
-		if got := (shared{checked: &cluster.ParametersAnswer{}}).answerToAsked(); got != nil {
+		if got := (cluster.Results{cluster.OpCheckParameters: {}}).For(nil); got != nil {
 			t.Errorf("asked and withdrawn before PostgreSQL was asked, it answers %+v", got)
 		}
 	})

@@ -124,12 +124,13 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 		c.leaveFirst(ctx, func(s *shared) { s.restarting = true })
 		return cmp.Or(c.reader.ReadClusterData(ctx), ctx.Err()) // it may have been elected meanwhile
 	})
-	before := c.snapshot().restartedFor
+	var started cluster.Operation
 	if err == nil {
 		c.updateShared(func(s *shared) {
 			s.downtime = step.String()
-			if s.asksRestart() {
-				s.restartedFor = s.Requests.Restart.ID
+			if op, ok := s.pendingOperation(cluster.OpRestart); ok {
+				started = op
+				s.results = s.results.With(op, cluster.Result{State: cluster.OperationStarted})
 			}
 		})
 		if err = c.publisher.Publish(ctx); err != nil {
@@ -137,7 +138,10 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 		}
 	}
 	if err != nil {
-		c.updateShared(func(s *shared) { s.downtime, s.restarting, s.restartedFor = "", false, before })
+		c.updateShared(func(s *shared) {
+			s.downtime, s.restarting = "", false
+			s.results = s.results.Without(started)
+		})
 		c.news.Notify()
 		return fmt.Errorf("not restarting: %w", err)
 	}
@@ -149,7 +153,7 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 
 // crash ends the instance as a crash would. It stays down for a while: see staysDown.
 func (c *converger) crash(ctx context.Context, step reconcile.Crash) error {
-	asked := c.snapshot().Requests.Crash.ID
+	op := c.snapshot().Requests.Operations[cluster.OpCrash]
 	c.log.Warn("ending postgres as a crash would", zap.Stringer("why", step.Reason))
 	c.applied.tookDown = true // it is started again also if a pause begins now
 	c.noteOutage(outage{what: cluster.PostgresStartedAgain, why: step.String(), since: time.Now()})
@@ -157,7 +161,10 @@ func (c *converger) crash(ctx context.Context, step reconcile.Crash) error {
 		return err
 	}
 	c.observer.RecordStopped() // before it is told that it was killed
-	c.updateShared(func(s *shared) { s.crashedFor, s.killedAt = asked, c.opts.Clock() })
+	c.updateShared(func(s *shared) {
+		s.results = s.results.With(op, cluster.Result{State: cluster.OperationSucceeded})
+		s.killedAt = c.opts.Clock()
+	})
 	return nil
 }
 

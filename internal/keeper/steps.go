@@ -63,10 +63,12 @@ func (c *converger) carryOut(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Promote:
 		return long(func(ctx context.Context) error { return c.promote(ctx, in, step) })
 	case reconcile.Reload:
-		asked := c.snapshot().Requests.Reload.ID
+		op, requested := c.snapshot().pendingOperation(cluster.OpReload)
 		err := c.reload(ctx, in.Seen.Answers, step)
-		if err == nil {
-			c.updateShared(func(s *shared) { s.reloadedFor = asked })
+		if err == nil && requested {
+			c.updateShared(func(s *shared) {
+				s.results = s.results.With(op, cluster.Result{State: cluster.OperationSucceeded})
+			})
 		}
 		return err
 	case reconcile.ChangeSlots:
@@ -188,7 +190,7 @@ func (c *converger) electedEarly(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(c.opts.StoreTimeout, time.Second))
 	defer cancel()
-	return errors.Is(c.opts.Store.LeaderHandsOver(ctx), store.ErrOldLeader)
+	return errors.Is(c.opts.Store.CheckLeader(ctx), store.ErrOldLeader)
 }
 
 // awaitLastWAL waits until the old master has sent all its WAL. Its keeper, if it is of

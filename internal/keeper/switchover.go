@@ -3,7 +3,6 @@ package keeper
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -104,34 +103,35 @@ func (k *Keeper) switchOverFirst(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, stopPatience)
 	defer cancel()
-	req := cluster.SwitchoverRequest{ID: k.opts.NewUID(), ClusterUID: s.Data.Cluster.UID, Master: db.UID, Timeout: stopPatience / 2, By: "keeper " + k.uid + ", which was being stopped"}
+	op := cluster.Operation{
+		ID: k.opts.NewUID(), Kind: cluster.OpSwitchover, Target: s.Data.TargetOf(db),
+		Args: cluster.OperationArgs{Timeout: stopPatience / 2, By: "keeper " + k.uid + ", which was being stopped"},
+	}
+	var result *cluster.Result
+	finished := func(p store.Progress) bool {
+		result = p.Result
+		return result != nil
+	}
+
 	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
-	kept, withdraw, err := k.opts.Store.RequestSwitchover(ctx, req)
-	for errors.Is(err, store.ErrSwitchover) && mono.Sleep(ctx, otherSwitchoverPause) {
+	err := k.opts.Store.Execute(ctx, op, finished)
+	for errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, otherSwitchoverPause) {
 		if cd := k.snapshot().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
 			k.log.Info("another switchover has moved the master, stopping")
 			return
 		}
-		kept, withdraw, err = k.opts.Store.RequestSwitchover(ctx, req)
+		err = k.opts.Store.Execute(ctx, op, finished)
 	}
-	if err != nil {
+
+	_, withdrawn := errors.AsType[*store.WithdrawnError](err)
+	switch {
+	case withdrawn:
+		k.log.Warn("the master was not handed over in time, stopping without", zap.Error(err))
+	case err != nil:
 		k.log.Warn("cannot ask for a switchover, stopping without", zap.Error(err))
-		return
+	case result.State == cluster.OperationSucceeded:
+		k.log.Info("the master is handed over, stopping")
+	default:
+		k.log.Warn("the master could not be handed over, stopping without", zap.String("why", result.Reason))
 	}
-	defer func() { _ = withdraw() }() // it ends by itself, too
-	for ch := range k.opts.Store.Watch(kept, k.opts.Store.ExtKey(cluster.ExtSwitchoverOutcome)) {
-		for _, kv := range ch.Puts {
-			var o cluster.SwitchoverOutcome
-			if json.Unmarshal(kv.Value, &o) != nil || o.ID != req.ID {
-				continue
-			}
-			if o.Done {
-				k.log.Info("the master is handed over, stopping")
-			} else {
-				k.log.Warn("the master could not be handed over, stopping without", zap.String("why", o.Why))
-			}
-			return
-		}
-	}
-	k.log.Warn("the master was not handed over in time, stopping without", zap.Error(context.Cause(kept)))
 }

@@ -468,6 +468,10 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 func (s *Sentinel) extOps(writes []plan.ExtWrite) []store.Op {
 	var ops []store.Op
 	for _, w := range writes {
+		if op, ok := operationWrite(s.opts.Store, w); ok {
+			ops = append(ops, op)
+			continue
+		}
 		op := store.Op{Key: s.opts.Store.ExtKey(w.Name), Delete: w.Value == nil}
 		if w.Value != nil {
 			op.Value = store.Encode(w.Value)

@@ -12,5 +12,6 @@ func View(st *store.State) plan.View {
 	for _, name := range cluster.SortedKeys(st.Ext) {
 		v.AddRecord(name, st.Ext[name].Value)
 	}
+	addOperations(&v, st.Operations())
 	return v
 }

@@ -167,16 +167,16 @@ func TestARequestWithoutAnAnswerIsWithdrawn(t *testing.T) {
 		}
 		return nil
 	})
-	if _, _, err := c.RequestSwitchover(t.Context(), cluster.SwitchoverRequest{ID: "1"}); !errors.Is(err, store.ErrNoSentinel) {
+	if _, err := c.Submit(t.Context(), cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}); !errors.Is(err, store.ErrNoSentinel) {
 		t.Errorf("error %v, want %v", err, store.ErrNoSentinel)
 	}
 	if _, err := c.Commit(t.Context(), nil, []store.Op{{Key: c.SentinelKey("s"), Value: []byte("{}")}}); !errors.Is(err, lost) {
 		t.Fatal(err)
 	}
-	if _, _, err := c.RequestSwitchover(t.Context(), cluster.SwitchoverRequest{ID: "1"}); !errors.Is(err, lost) {
+	if _, err := c.Submit(t.Context(), cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}); !errors.Is(err, lost) {
 		t.Errorf("error %v, want %v", err, lost)
 	}
-	if kv, err := c.Get(t.Context(), c.ExtKey(cluster.ExtSwitchoverRequest)); kv != nil || err != nil {
+	if kv, err := c.Get(t.Context(), c.OperationKey(cluster.OpSwitchover)); kv != nil || err != nil {
 		t.Errorf("the request is still there: %v, %v", kv, err)
 	}
 }

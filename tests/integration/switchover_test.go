@@ -106,7 +106,7 @@ func TestASwitchoverIsRefused(t *testing.T) {
 		ctl := c.StartCtl("switchover", "--yes")
 		asked := func(yes bool) func() (string, bool) {
 			return func() (string, bool) {
-				kv, err := c.Store.Get(t.Context(), c.Store.ExtKey(cluster.ExtSwitchoverRequest))
+				kv, err := c.Store.Get(t.Context(), c.Store.OperationKey(cluster.OpSwitchover))
 				return fmt.Sprint(kv, err), err == nil && (kv != nil) == yes
 			}
 		}

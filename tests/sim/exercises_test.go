@@ -111,20 +111,20 @@ func (s *sim) restart(keeper string) {
 	if db == nil {
 		return
 	}
-	req := cluster.InstanceRequest{ID: fmt.Sprintf("%08x", uint32(s.dice.of("restart").at(uint64(time.Since(s.start))))), ClusterUID: cd.Cluster.UID, DB: db.UID}
+	req := cluster.Operation{ID: fmt.Sprintf("%08x", uint32(s.dice.of("restart").at(uint64(time.Since(s.start))))), Kind: cluster.OpRestart, Target: cd.TargetOf(db)}
 	s.trace("operator: restart %s of %s", req.ID, keeper)
 	c := s.server.Client("operator", nil)
 	defer c.Close()
-	_, withdraw, err := store.NewClient(c, "sim", "c").RequestRestart(s.over, req)
+	submission, err := store.NewClient(c, "sim", "c").Submit(s.over, req)
 	if err != nil {
 		s.truth.fail("operator: restart: %v", err)
 		return
 	}
 	if !s.await(s.plan.heal, func() bool {
 		info := s.keys.Decode(s.server.Dump()).Keepers[keeper]
-		return info.Restarted == req.ID && info.Downtime == "" && info.PostgresState != nil && info.PostgresState.Healthy
+		return info.Results.Has(req) && info.Downtime == "" && info.PostgresState != nil && info.PostgresState.Healthy
 	}) {
 		s.truth.fail("I13: %s did not restart its postgres within %s of being asked", keeper, s.plan.heal)
 	}
-	_ = withdraw()
+	_ = submission.Withdraw()
 }

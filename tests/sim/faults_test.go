@@ -538,14 +538,14 @@ func (s *sim) switchover(d dice) {
 	if cd == nil || cd.Master() == nil {
 		return
 	}
-	req := cluster.SwitchoverRequest{
-		ID: fmt.Sprintf("%08x", uint32(d.of("switchover").at(uint64(time.Since(s.start))))), ClusterUID: cd.Cluster.UID, Master: cd.Master().UID,
-		Timeout: time.Duration(1+d.of("timeout").at(uint64(time.Since(s.start)))%10) * time.Second, Force: d.of("force").at(uint64(time.Since(s.start)))%4 == 0,
+	req := cluster.Operation{
+		ID: fmt.Sprintf("%08x", uint32(d.of("switchover").at(uint64(time.Since(s.start))))), Kind: cluster.OpSwitchover, Target: cd.TargetOf(cd.Master()),
+		Args: cluster.OperationArgs{Timeout: time.Duration(1+d.of("timeout").at(uint64(time.Since(s.start)))%10) * time.Second, Force: d.of("force").at(uint64(time.Since(s.start)))%4 == 0},
 	}
 	if names := s.names("keeper"); d.of("to").at(uint64(time.Since(s.start)))%2 == 0 {
-		req.Target = names[d.of("whom").at(uint64(time.Since(s.start)))%uint64(len(names))]
+		req.Args.To = names[d.of("whom").at(uint64(time.Since(s.start)))%uint64(len(names))]
 	}
-	stays := req.Timeout + 10*time.Second
+	stays := req.Args.Timeout + 10*time.Second
 	if early := d.of("interrupted").at(uint64(time.Since(s.start))); early%4 == 0 {
 		stays = between(mix(early), time.Millisecond, 500*time.Millisecond)
 	}
@@ -558,27 +558,27 @@ func (s *sim) switchoverTo(target string) {
 	if cd == nil || cd.Master() == nil {
 		return
 	}
-	s.ask(cluster.SwitchoverRequest{
-		ID: fmt.Sprintf("%08x", uint32(s.dice.of("switchover to").at(uint64(time.Since(s.start))))), ClusterUID: cd.Cluster.UID, Master: cd.Master().UID,
-		Target: target, Timeout: 5 * time.Second,
+	s.ask(cluster.Operation{
+		ID: fmt.Sprintf("%08x", uint32(s.dice.of("switchover to").at(uint64(time.Since(s.start))))), Kind: cluster.OpSwitchover, Target: cd.TargetOf(cd.Master()),
+		Args: cluster.OperationArgs{To: target, Timeout: 5 * time.Second},
 	}, 15*time.Second)
 }
 
 // ask asks for a switchover and withdraws that after a while.
-func (s *sim) ask(req cluster.SwitchoverRequest, stays time.Duration) {
-	s.trace("operator: switchover %s to %q for %s", req.ID, req.Target, stays)
+func (s *sim) ask(req cluster.Operation, stays time.Duration) {
+	s.trace("operator: switchover %s to %q for %s", req.ID, req.Args.To, stays)
 	c := s.server.Client("operator", nil)
-	_, withdraw, err := store.NewClient(c, "sim", "c").RequestSwitchover(s.over, req)
+	submission, err := store.NewClient(c, "sim", "c").Submit(s.over, req)
 	if err != nil {
 		_ = c.Close()
-		if !errors.Is(err, store.ErrSwitchover) && !errors.Is(err, store.ErrOldLeader) && !errors.Is(err, store.ErrNoSentinel) {
+		if !errors.Is(err, store.ErrInProgress) && !errors.Is(err, store.ErrOldLeader) && !errors.Is(err, store.ErrNoSentinel) {
 			s.truth.fail("operator: switchover: %v", err)
 		}
 		return
 	}
 	s.wg.Go(func() {
 		s.sleep(stays)
-		_ = withdraw()
+		_ = submission.Withdraw()
 		_ = c.Close()
 	})
 }

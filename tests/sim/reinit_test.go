@@ -24,22 +24,22 @@ func (n *nemesis) reinit() (func(), time.Duration) {
 		return nil, 0
 	}
 	db := cd.DBOf(keeper)
-	req := cluster.ReinitRequest{ID: fmt.Sprintf("%08x", uint32(n.dice.next())), ClusterUID: cd.Cluster.UID, Keeper: keeper, DB: db.UID, Generation: db.Generation, Last: stays < 5*time.Second}
+	req := cluster.Operation{ID: fmt.Sprintf("%08x", uint32(n.dice.next())), Kind: cluster.OpReinit, Target: cd.TargetOf(db), Args: cluster.OperationArgs{LastStandby: stays < 5*time.Second}}
 	c := s.server.Client("operator", nil)
-	_, withdraw, err := store.NewClient(c, "sim", "c").RequestReinit(s.over, req)
-	if req.Last {
+	submission, err := store.NewClient(c, "sim", "c").Submit(s.over, req)
+	if req.Args.LastStandby {
 		s.truth.giveUp(db.UID)
 	}
 	s.trace("operator: reinit %s of %s (%s) for %s: %v", req.ID, keeper, db.UID, stays, err)
 	if err != nil {
 		_ = c.Close()
-		if !errors.Is(err, store.ErrReinit) {
+		if !errors.Is(err, store.ErrInProgress) {
 			s.truth.fail("operator: reinit: %v", err)
 		}
 		return nil, 0
 	}
 	return func() {
-		_ = withdraw()
+		_ = submission.Withdraw()
 		_ = c.Close()
 	}, stays
 }

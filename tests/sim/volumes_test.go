@@ -51,9 +51,9 @@ func init() {
 		caught: []string{"S19"},
 		plan:   among("crashes", reinits),
 		store: ofSentinels(func(kv store.KV) store.KV {
-			var req cluster.ReinitRequest
-			if strings.HasSuffix(kv.Key, "/ext/"+cluster.ExtReinitRequest) && json.Unmarshal(kv.Value, &req) == nil {
-				req.Last = true
+			var req cluster.Operation
+			if strings.HasSuffix(kv.Key, "/ext/requests/reinit") && json.Unmarshal(kv.Value, &req) == nil {
+				req.Args.LastStandby = true
 				kv.Value = store.Encode(req)
 			}
 			return kv

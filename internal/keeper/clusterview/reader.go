@@ -21,6 +21,7 @@ import (
 // View is what was last seen of the cluster. What its pointers lead to is never changed.
 type View struct {
 	KeeperUID string
+	BootUUID  string               // of this process
 	Data      *cluster.ClusterData // nil: none, or not usable
 	// dataSettings are those of Data; nil without it. See Settings.
 	dataSettings *cluster.Settings
@@ -30,7 +31,7 @@ type View struct {
 	BootSeen     bool                // it has named this process
 	CutAt        time.Duration       // when the route was last seen cut
 	Switchover   *cluster.Switchover // that is under way; nil for none
-	Requests     Requests
+	Requests     store.Requests
 }
 
 // Settings returns the settings of the cluster.
@@ -114,18 +115,15 @@ type Options struct {
 	Timeout               time.Duration // of each read with its repetitions
 	// Seen is called after each look at the cluster data or the switchover.
 	Seen func(changed, cut bool)
-	// ToldToQuit is called when an operator wants this process to end, and CheckAsked when
-	// one asks about parameters.
-	ToldToQuit, CheckAsked func()
-	// InventoryAsked is called when there is a new cluster.InventoryRequest.
-	InventoryAsked func()
+	// OperationChanged is called when an operation for keepers has been submitted or withdrawn.
+	OperationChanged func(cluster.OperationKind)
 }
 
 // New returns a Reader that has seen nothing yet.
 func New(o Options) *Reader {
 	return &Reader{
 		Transitions: o.Transitions, store: o.Store, opts: o,
-		reads: store.Retrier{Timeout: o.Timeout}, readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, ClusterUID: o.ClusterUID},
+		reads: store.Retrier{Timeout: o.Timeout}, readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, BootUUID: o.BootUUID, ClusterUID: o.ClusterUID},
 	}
 }
 

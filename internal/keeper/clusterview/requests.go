@@ -2,7 +2,6 @@ package clusterview
 
 import (
 	"context"
-	"encoding/json"
 
 	"go.uber.org/zap"
 
@@ -10,107 +9,74 @@ import (
 	"stolon/internal/store"
 )
 
-// Requests is what operators ask of keepers, as last seen.
-type Requests struct {
-	revision  int64 // of the store when it held them
-	pause     cluster.Pause
-	Restart   cluster.InstanceRequest
-	Reload    cluster.InstanceRequest
-	Crash     cluster.InstanceRequest
-	quit      cluster.QuitRequest
-	Check     cluster.ParametersRequest
-	Inventory cluster.InventoryRequest
-}
-
-// PauseID returns the ID of the pause of this keeper's cluster, "" for none.
+// PauseID returns the ID of the pause of this keeper's cluster, or "" if it is not paused.
 func (v View) PauseID() string {
-	if p := v.Requests.pause; p.ClusterUID == v.ClusterUID {
+	if p := v.Requests.Pause; p.ClusterUID == v.ClusterUID {
 		return p.ID
 	}
 	return ""
 }
 
-// watchRequests follows what operators ask of keepers. An event takes permission away at
-// once; whatever it lets a keeper do is decided on a linearizable read (doc/protocol.md C6).
+// watchRequests follows the pause and the operations. A watch event revokes a permission at once, but every action
+// is decided on a linearizable read (doc/protocol.md C6).
 func (r *Reader) watchRequests(ctx context.Context) {
-	var there store.Mirror
-	for ch := range r.store.Watch(ctx, r.store.ExtKey(cluster.ExtRequests)) {
-		there.Apply(ch)
-		r.takeRequests(there.Snapshot(), ch.Reset)
+	for requests, reset := range r.store.WatchRequests(ctx) {
+		r.setRequests(requests, reset)
 	}
 }
 
-// ReadRequests reads the same linearizably.
+// ReadRequests reads the pause and the operations linearizably.
 func (r *Reader) ReadRequests(ctx context.Context) error {
-	var snap store.Snapshot
+	var requests store.Requests
 	err := r.reads.Do(ctx, r.View().Settings().SleepInterval.Duration, func(ctx context.Context) (err error) {
-		snap, err = r.store.List(ctx, r.store.ExtKey(cluster.ExtRequests))
+		requests, err = r.store.Requests(ctx)
 		return err
 	})
-	if err == nil {
-		r.takeRequests(snap, false)
+	if err != nil {
+		return err
 	}
-	return err
+	r.setRequests(requests, false)
+	return nil
 }
 
-// takeRequests takes in what the store held. What is older than what is known is dropped,
-// unless the store was restored, as a reset may tell.
-func (r *Reader) takeRequests(snap store.Snapshot, reset bool) {
-	next := Requests{revision: snap.Revision}
-	for _, kv := range snap.KVs {
-		switch kv.Key { // what can't be read is none, as for sentinels
-		case r.store.ExtKey(cluster.ExtPause):
-			_ = json.Unmarshal(kv.Value, &next.pause)
-		case r.store.ExtKey(cluster.ExtRestart):
-			_ = json.Unmarshal(kv.Value, &next.Restart)
-		case r.store.ExtKey(cluster.ExtReload):
-			_ = json.Unmarshal(kv.Value, &next.Reload)
-		case r.store.ExtKey(cluster.ExtCrash):
-			_ = json.Unmarshal(kv.Value, &next.Crash)
-		case r.store.ExtKey(cluster.ExtQuit):
-			_ = json.Unmarshal(kv.Value, &next.quit)
-		case r.store.ExtKey(cluster.ExtParameters):
-			_ = json.Unmarshal(kv.Value, &next.Check)
-		case r.store.ExtKey(cluster.ExtInventory):
-			_ = json.Unmarshal(kv.Value, &next.Inventory)
-		}
-	}
+// setRequests records next and reports what has changed. It ignores requests that are older than the known ones,
+// except after a reset of the watch, because the store may have been restored.
+func (r *Reader) setRequests(next store.Requests, reset bool) {
 	r.mu.Lock()
 	before := r.last
-	if next.revision < before.Requests.revision && !reset {
+	if next.Revision < before.Requests.Revision && !reset {
 		r.mu.Unlock()
 		return
 	}
 	r.last.Requests = next
-	now := r.last
+	after := r.last
 	r.mu.Unlock()
-	if next.quit.BootUUID == r.opts.BootUUID {
-		r.opts.ToldToQuit()
+
+	// Only changes are reported: the reconciler calls ReadRequests itself, so waking it each time would busy-loop.
+	for _, kind := range cluster.OperationKinds() {
+		was, is := before.Requests.Operations[kind], next.Operations[kind]
+		changed := was.ID != is.ID || was.Target != is.Target
+		if changed && kind.Traits().Executor != cluster.LeadingSentinel {
+			r.opts.OperationChanged(kind)
+		}
 	}
-	if next.Check.ID != "" && next.Check.ID != before.Requests.Check.ID {
-		r.opts.CheckAsked()
-	}
-	if next.Inventory.ID != "" && next.Inventory.ID != before.Requests.Inventory.ID {
-		r.opts.InventoryAsked()
-	}
-	switch {
-	case now.PauseID() == before.PauseID() && next.Restart == before.Requests.Restart && next.Reload == before.Requests.Reload && next.Crash == before.Requests.Crash:
-		return // converge reads, too, and would find no rest
-	case now.PauseID() == before.PauseID():
-	case now.PauseID() != "":
-		r.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.pause.By))
-	default:
+
+	switch after.PauseID() {
+	case before.PauseID():
+		return
+	case "":
 		r.Logger.Info("the cluster is no longer paused")
+	default:
+		r.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.Pause.By))
 	}
 	r.opts.Seen(true, false)
 }
 
-// IsPaused asks the store whether the cluster is paused, so that PostgreSQL is to outlive
-// this keeper: the next one adopts it (doc/protocol.md K3, K15). A keeper that gets no
-// answer goes by what it knew.
+// IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the next one
+// adopts it (doc/protocol.md K3, K15). If the store is unreachable, it returns the last known state.
 func (r *Reader) IsPaused(ctx context.Context) bool {
 	if err := r.ReadRequests(ctx); err != nil {
-		r.Logger.Debug("cannot ask whether the cluster is paused", zap.Error(err))
+		r.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))
 	}
 	return r.View().PauseID() != ""
 }

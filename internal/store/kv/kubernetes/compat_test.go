@@ -77,8 +77,8 @@ func readsLegacyObjects(t *testing.T, n *namespace) {
 	if !slices.Equal(got, want) {
 		t.Errorf("processes = %q, want %q", got, want)
 	}
-	if err := store.NewClient(n.open(), "", "t").LeaderHandsOver(t.Context()); !errors.Is(err, store.ErrOldLeader) {
-		t.Errorf("LeaderHandsOver() = %v, want %v", err, store.ErrOldLeader)
+	if err := store.NewClient(n.open(), "", "t").CheckLeader(t.Context()); !errors.Is(err, store.ErrOldLeader) {
+		t.Errorf("CheckLeader() = %v, want %v", err, store.ErrOldLeader)
 	}
 
 	if _, err := c.PutClusterData(t.Context(), st.Data, st.DataRevision, nil); err != nil {

@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// An Operation asks the leading sentinel or keepers to do something once. It is stored under a lease of the process
+// that submitted it, so it never outlives that process by more than seconds. At most one operation of each kind
+// exists at a time. Its executor answers with a Result.
+type Operation struct {
+	ID     string          `json:"id"`
+	Kind   OperationKind   `json:"kind"`
+	Target OperationTarget `json:"target,omitzero"`
+	Args   OperationArgs   `json:"args,omitzero"`
+}
+
+// OperationKind says what an Operation asks for. The table operationKinds describes each kind.
+type OperationKind string
+
+// The kinds of operations.
+const (
+	// OpSwitchover moves the master, Target.DBUID, to another keeper (doc/protocol.md, the switchover).
+	OpSwitchover OperationKind = "switchover"
+	// OpReinit replaces a standby's data with a new base backup (doc/protocol.md S19).
+	OpReinit OperationKind = "reinit"
+	// OpRestart restarts PostgreSQL. Its result is OperationStarted from just before the shutdown.
+	OpRestart OperationKind = "restart"
+	// OpReload makes PostgreSQL reload its configuration.
+	OpReload OperationKind = "reload"
+	// OpCrash stops PostgreSQL in immediate mode, for a drill. While the operation exists, the keeper leaves it
+	// down for a limited time, so that another DB is elected.
+	OpCrash OperationKind = "crash"
+	// OpQuit shuts a keeper process down, as its service manager would. Its result is OperationStarted.
+	OpQuit OperationKind = "quit"
+	// OpCheckParameters validates a change of pgParameters without applying it.
+	OpCheckParameters OperationKind = "parameters"
+	// OpInventory lists what PostgreSQL doesn't replicate.
+	OpInventory OperationKind = "inventory"
+)
+
+// Executor says which processes execute a kind of operation.
+type Executor int
+
+// The executors. Each keeper executor names the fields of OperationTarget that must match.
+const (
+	UnknownExecutor Executor = iota // of a kind that this version doesn't know
+	LeadingSentinel
+	AllKeepers
+	KeeperOfDB        // ClusterUID and DBUID; a restarted keeper executes the operation again
+	KeeperProcess     // BootUUID
+	KeeperProcessOfDB // ClusterUID, DBUID and BootUUID
+)
+
+// OperationTraits describes a kind of operation.
+type OperationTraits struct {
+	// Name is what messages call it.
+	Name     string
+	Executor Executor
+	// Feature is announced by the keepers that support it.
+	Feature Feature
+	// NeedsLeader reports that it fails unless a sentinel of this version leads, or is about to.
+	NeedsLeader bool
+	// Alternative is a command that has a similar effect under a leader of 0.17; "" if there is none.
+	Alternative string
+}
+
+var operationKinds = map[OperationKind]OperationTraits{
+	OpSwitchover: {
+		Name: "switchover", Executor: LeadingSentinel, Feature: SwitchoverSupport, NeedsLeader: true,
+		Alternative: "stolonctl failkeeper",
+	},
+	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, Feature: Copying, NeedsLeader: true},
+	OpRestart:         {Name: "restart", Executor: KeeperOfDB, Feature: Restarting},
+	OpReload:          {Name: "reload", Executor: KeeperOfDB, Feature: Reloading},
+	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, Feature: Crashing, NeedsLeader: true},
+	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess, Feature: Quitting},
+	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers, Feature: Checking},
+	OpInventory:       {Name: "inventory", Executor: AllKeepers, Feature: TakingInventory},
+}
+
+// Traits returns the description of the kind, or the zero value if the kind is unknown.
+func (k OperationKind) Traits() OperationTraits { return operationKinds[k] }
+
+// OperationKinds returns all kinds, sorted.
+func OperationKinds() []OperationKind {
+	return slices.Sorted(maps.Keys(operationKinds))
+}
+
+// OperationTarget identifies the object of an Operation as its submitter saw it. An operation whose target has been
+// replaced since then is never applied to the replacement.
+type OperationTarget struct {
+	ClusterUID string `json:"clusterUID,omitempty"`
+	KeeperUID  string `json:"keeperUID,omitempty"`
+	BootUUID   string `json:"bootUUID,omitempty"` // of the keeper's process
+	DBUID      string `json:"dbUID,omitempty"`
+	Generation int64  `json:"generation,omitempty"` // of the DB; only OpReinit checks it
+}
+
+// TargetOf returns the target that identifies db and its keeper. The caller adds a BootUUID if it needs one.
+func (c *ClusterData) TargetOf(db *DB) OperationTarget {
+	return OperationTarget{
+		ClusterUID: c.Cluster.UID, KeeperUID: db.Spec.KeeperUID, DBUID: db.UID, Generation: db.Generation,
+	}
+}
+
+// OperationArgs holds the arguments of all kinds. Each field names the kinds that use it.
+type OperationArgs struct {
+	// Timeout limits the preparation of an OpSwitchover, during which clients are served. For OpInventory it is when
+	// a keeper answers with what it has found so far. It is in nanoseconds in JSON.
+	Timeout time.Duration `json:"timeout,omitempty"`
+	// To is the UID of the keeper that takes over in an OpSwitchover; "" selects the best standby.
+	To string `json:"to,omitempty"`
+	// Force lets an OpSwitchover proceed although a proxy is silent or runs 0.17. Its clients see the change late.
+	Force bool `json:"force,omitempty"`
+	// By is who submitted an OpSwitchover, for the history.
+	By string `json:"by,omitempty"`
+	// LastStandby lets an OpReinit proceed although no other standby could take over from the master.
+	LastStandby bool `json:"lastStandby,omitempty"`
+	// SetParameters and RemovedParameters are the change that an OpCheckParameters validates.
+	SetParameters     map[string]string `json:"setParameters,omitempty"`
+	RemovedParameters []string          `json:"removedParameters,omitempty"`
+}
+
+// IsFor reports whether the keeper that self identifies must execute the operation.
+func (op Operation) IsFor(self OperationTarget) bool {
+	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
+	sameProcess := op.Target.BootUUID == self.BootUUID
+
+	switch op.Kind.Traits().Executor {
+	case AllKeepers:
+		return true
+	case KeeperOfDB:
+		return sameDB
+	case KeeperProcess:
+		return sameProcess
+	case KeeperProcessOfDB:
+		return sameDB && sameProcess
+	default:
+		return false
+	}
+}
+
+// Operations holds the existing operations by kind. It is never modified, only replaced.
+type Operations map[OperationKind]Operation
+
+// OperationState says how far an executor has got with an Operation. An operation without a Result is pending.
+type OperationState string
+
+// The states of a Result.
+const (
+	// OperationStarted is the last state of an operation whose end shows in the executor's status instead.
+	OperationStarted   OperationState = "started"
+	OperationSucceeded OperationState = "succeeded"
+	OperationFailed    OperationState = "failed" // or refused; Result.Reason says why
+)
+
+// A Result is an executor's answer to an Operation. The leading sentinel stores it, in the transaction that deletes
+// the operation. A keeper publishes it in KeeperInfo.Results for as long as the operation exists.
+type Result struct {
+	ID     string         `json:"id"` // of the operation
+	State  OperationState `json:"state"`
+	Reason string         `json:"reason,omitempty"`
+
+	// DBUID is the DB that replaces the target of an OpReinit.
+	DBUID string `json:"dbUID,omitempty"`
+	// Parameters is the output of an OpCheckParameters. It may be incomplete if the operation failed.
+	Parameters ParameterCheck `json:"parameters,omitzero"`
+	// Inventory is the output of an OpInventory.
+	Inventory Inventory `json:"inventory,omitzero"`
+}
+
+// ParameterCheck is what one PostgreSQL instance reports about a change of its parameters.
+type ParameterCheck struct {
+	Rejected     map[string]string `json:"rejected,omitempty"` // by parameter: why, and what is used instead
+	NeedsRestart []string          `json:"needsRestart,omitempty"`
+}
+
+// Results holds a keeper's last result of each kind. It is never modified, only replaced.
+type Results map[OperationKind]Result
+
+// Of returns the result of op, if there is one.
+func (r Results) Of(op Operation) (Result, bool) {
+	result, ok := r[op.Kind]
+	if !ok || result.ID != op.ID {
+		return Result{}, false
+	}
+	return result, true
+}
+
+// Has reports whether op has a result.
+func (r Results) Has(op Operation) bool {
+	_, ok := r.Of(op)
+	return ok
+}
+
+// With returns a copy of r in which result is that of op. It sets the result's ID.
+func (r Results) With(op Operation, result Result) Results {
+	result.ID = op.ID
+	next := make(Results, len(r)+1)
+	maps.Copy(next, r)
+	next[op.Kind] = result
+	return next
+}
+
+// Without returns a copy of r in which op has no result.
+func (r Results) Without(op Operation) Results {
+	next := maps.Clone(r)
+	if r.Has(op) {
+		delete(next, op.Kind)
+	}
+	return next
+}
+
+// For returns the results of the operations in ops, or nil if there are none.
+func (r Results) For(ops Operations) Results {
+	var current Results
+	for _, op := range ops {
+		if result, ok := r.Of(op); ok {
+			current = current.With(op, result)
+		}
+	}
+	return current
+}

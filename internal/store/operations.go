@@ -1,0 +1,317 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+)
+
+// operationTTL is how long an operation outlives a submitter that was killed. With Consul it may be 20 s.
+const operationTTL = 5 * time.Second
+
+// resultsPrefix is followed by a kind: the name below ext/ of the leading sentinel's last result of that kind.
+const resultsPrefix = "results/"
+
+var (
+	// ErrInProgress reports that another operation of the same kind exists.
+	ErrInProgress = errors.New("in progress; try again when it has finished")
+	// ErrOldLeader reports that the leading sentinel runs 0.17, which ignores all operations.
+	ErrOldLeader = errors.New("it is of stolon 0.17, which doesn't support this; " +
+		"stop it, so that a sentinel of this version leads (within 20 s)")
+	// ErrNoSentinel reports that no sentinel is running.
+	ErrNoSentinel = errors.New("no sentinel runs; start one")
+)
+
+// OperationKey returns the key of the operation of that kind. Operations share their prefix with the pause, so that
+// a keeper gets all of them with one read.
+func (c *Client) OperationKey(kind cluster.OperationKind) string {
+	return c.ExtKey(cluster.ExtRequests + string(kind))
+}
+
+// ResultKey returns the key of the leading sentinel's last result of that kind.
+func (c *Client) ResultKey(kind cluster.OperationKind) string {
+	return c.ExtKey(resultsPrefix + string(kind))
+}
+
+// Operations returns the existing operations. It ignores unreadable ones.
+func (st *State) Operations() cluster.Operations {
+	ops := cluster.Operations{}
+	for _, kind := range cluster.OperationKinds() {
+		var op cluster.Operation
+		err := json.Unmarshal(st.Ext[cluster.ExtRequests+string(kind)].Value, &op)
+		// The key decides the kind: a keeper may write the key of a switchover, but no other.
+		if err == nil && op.ID != "" && op.Kind == kind {
+			ops[kind] = op
+		}
+	}
+	return ops
+}
+
+// Requests is the part of the store that keepers follow: the operations and the pause.
+type Requests struct {
+	Operations cluster.Operations
+	// Pause is the zero value if there is none. It may be that of another cluster.
+	Pause cluster.Pause
+	// Revision is that of the store when it held them.
+	Revision int64
+}
+
+// Requests reads the operations and the pause linearizably.
+func (c *Client) Requests(ctx context.Context) (Requests, error) {
+	snap, err := c.List(ctx, c.ExtKey(cluster.ExtRequests))
+	if err != nil {
+		return Requests{}, err
+	}
+	return c.decodeRequests(snap), nil
+}
+
+// WatchRequests yields the operations and the pause whenever they change, until ctx ends. The second value reports a
+// reset of the watch, after which the revision may be lower than before.
+func (c *Client) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
+	return func(yield func(Requests, bool) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+
+		var mirror Mirror
+		for change := range c.Watch(ctx, c.ExtKey(cluster.ExtRequests)) {
+			mirror.Apply(change)
+			if !yield(c.decodeRequests(mirror.Snapshot()), change.Reset) {
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) decodeRequests(snap Snapshot) Requests {
+	st := State{Ext: map[string]KV{}}
+	for _, kv := range snap.KVs {
+		st.Ext[strings.TrimPrefix(kv.Key, c.ExtKey(""))] = kv
+	}
+	requests := Requests{Operations: st.Operations(), Revision: snap.Revision}
+	_ = json.Unmarshal(st.Ext[cluster.ExtPause].Value, &requests.Pause) // sentinels ignore an unreadable pause too
+	return requests
+}
+
+// Progress is what the store holds about one operation.
+type Progress struct {
+	// Result is that of the leading sentinel or the target keeper; nil while the operation is pending.
+	Result *cluster.Result
+	// Phase is that of a switchover in progress; "" otherwise.
+	Phase cluster.SwitchoverPhase
+	// Keepers has the reports of the keepers that execute the operation, by UID.
+	Keepers map[string]cluster.KeeperInfo
+}
+
+// Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
+// returns nil once done reports true, an error of Submit, or a *WithdrawnError.
+func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	// The watch starts first, so that it sees the first phase of a switchover.
+	changes := c.Watch(ctx, c.progressPrefix(op))
+	submission, err := c.submit(ctx, op, cancel)
+	if err != nil {
+		return err
+	}
+
+	finished := c.follow(changes, op, done)
+	cause := context.Cause(ctx)
+	err = submission.Withdraw()
+	if finished {
+		return nil // the operation expires even if it could not be withdrawn
+	}
+	return &WithdrawnError{Cause: cause, Failure: err}
+}
+
+// Observe is Execute for an operation that was submitted earlier, and may have been withdrawn. It returns the cause
+// of ctx if that ends before done reports true.
+func (c *Client) Observe(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	if c.follow(c.Watch(ctx, c.progressPrefix(op)), op, done) {
+		return nil
+	}
+	return context.Cause(ctx)
+}
+
+// WithdrawnError reports that an operation was submitted, and withdrawn before it was seen to finish. Its executor
+// may have started it, and may still complete it.
+type WithdrawnError struct {
+	// Cause is that of the caller's context, or why the operation could no longer be kept or executed.
+	Cause error
+	// Failure is not nil if the operation could not be deleted, and is left to expire.
+	Failure error
+}
+
+func (e *WithdrawnError) Error() string {
+	if e.Failure != nil {
+		return fmt.Sprintf("%v; the request could not be withdrawn, but expires within seconds: %v", e.Cause, e.Failure)
+	}
+	return e.Cause.Error()
+}
+
+func (e *WithdrawnError) Unwrap() error { return e.Cause }
+
+// progressPrefix returns the prefix of the keys that the executors of op write.
+func (c *Client) progressPrefix(op cluster.Operation) string {
+	if op.Kind.Traits().Executor == cluster.LeadingSentinel {
+		return c.ExtKey("")
+	}
+	return c.KeeperKey(op.Target.KeeperUID)
+}
+
+// follow calls done after each change, and reports whether it returned true before the watch ended.
+func (c *Client) follow(changes <-chan Change, op cluster.Operation, done func(Progress) bool) bool {
+	var mirror Mirror
+	for change := range changes {
+		mirror.Apply(change)
+		if done(c.Decode(mirror.Snapshot()).progress(op)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (st *State) progress(op cluster.Operation) Progress {
+	progress := Progress{Keepers: st.Keepers}
+	if result, ok := st.Keepers[op.Target.KeeperUID].Results.Of(op); ok {
+		progress.Result = &result
+	}
+
+	var result cluster.Result
+	if json.Unmarshal(st.Ext[resultsPrefix+string(op.Kind)].Value, &result) == nil && result.ID == op.ID {
+		progress.Result = &result
+	}
+
+	var switchover cluster.Switchover
+	if json.Unmarshal(st.Ext[cluster.ExtSwitchover].Value, &switchover) == nil && switchover.ID == op.ID {
+		progress.Phase = switchover.Phase
+	}
+	return progress
+}
+
+// A Submission keeps an operation in the store by renewing its lease.
+type Submission struct {
+	withdraw func() error
+}
+
+// Withdraw deletes the operation, if it still exists. If that fails, it expires within seconds.
+func (s *Submission) Withdraw() error { return s.withdraw() }
+
+// Submit stores op, and keeps it until ctx ends, the store is unreachable for seconds, or CheckExecutor fails. The
+// caller must call Withdraw in any case. Submit returns the errors of CheckExecutor, and ErrInProgress.
+func (c *Client) Submit(ctx context.Context, op cluster.Operation) (*Submission, error) {
+	return c.submit(ctx, op, func(error) {})
+}
+
+// submit is Submit. It calls abandoned with the reason if it stops keeping the operation before ctx ends.
+func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (*Submission, error) {
+	if err := c.CheckExecutor(ctx, op.Kind); err != nil {
+		return nil, err
+	}
+	lease, err := c.Grant(ctx, operationTTL)
+	if err != nil {
+		return nil, err
+	}
+	revoke := func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTTL)
+		defer cancel()
+		return lease.Revoke(ctx)
+	}
+
+	key := c.OperationKey(op.Kind)
+	if _, err := c.Commit(ctx, []Condition{{Key: key}}, []Op{{Key: key, Value: Encode(op), Lease: lease}}); err != nil {
+		_ = revoke() // the write may have succeeded
+		if errors.Is(err, ErrConflict) {
+			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
+		}
+		return nil, err
+	}
+
+	renewCtx, stop := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		if err := c.renewOperation(renewCtx, lease, op.Kind); err != nil {
+			abandoned(err)
+		}
+	}()
+	return &Submission{withdraw: func() error {
+		stop()
+		<-stopped
+		return revoke()
+	}}, nil
+}
+
+// renewOperation renews the lease until ctx ends. It returns an error if the operation can no longer succeed.
+func (c *Client) renewOperation(ctx context.Context, lease Lease, kind cluster.OperationKind) error {
+	ticker := time.NewTicker(operationTTL / 5)
+	defer ticker.Stop()
+
+	renewed := time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+
+		switch err := lease.Renew(ctx); {
+		case err == nil:
+			renewed = time.Now()
+		case errors.Is(err, ErrLeaseLost), time.Since(renewed) > operationTTL:
+			return fmt.Errorf("the store was unreachable: %w", err)
+		}
+		if err := c.CheckExecutor(ctx, kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
+			return err
+		}
+	}
+}
+
+// CheckExecutor returns the error of CheckLeader if operations of that kind need a leader, and nil otherwise.
+func (c *Client) CheckExecutor(ctx context.Context, kind cluster.OperationKind) error {
+	traits := kind.Traits()
+	if !traits.NeedsLeader {
+		return nil
+	}
+	err := c.CheckLeader(ctx)
+	if errors.Is(err, ErrOldLeader) && traits.Alternative != "" {
+		return fmt.Errorf("%w, or use %q", err, traits.Alternative)
+	}
+	return err
+}
+
+// CheckLeader returns ErrOldLeader, with the sentinel's UID, if a sentinel of 0.17 leads, and ErrNoSentinel if no
+// sentinel leads and none is running that could.
+func (c *Client) CheckLeader(ctx context.Context) error {
+	uid, err := c.Leader(ctx, c.ElectionKey())
+	if err != nil {
+		return err
+	}
+	if uid == "" {
+		// A sentinel that shuts down gracefully deletes its info.
+		infos, err := c.List(ctx, c.SentinelKey(""))
+		if err == nil && len(infos.KVs) == 0 {
+			return ErrNoSentinel
+		}
+		return err
+	}
+
+	kv, err := c.Get(ctx, c.SentinelKey(uid))
+	if err != nil || kv == nil {
+		return err
+	}
+	var info cluster.SentinelInfo
+	if json.Unmarshal(kv.Value, &info) == nil && info.InfoUID == "" { // 0.17 publishes no infoUID
+		return fmt.Errorf("sentinel %s leads: %w", cluster.Printable(uid), ErrOldLeader)
+	}
+	return nil
+}
