@@ -39,7 +39,7 @@ func (f Finding) String() string { return f.Where + ": " + f.What }
 
 // pure packages decide or are words: values in, values out.
 var pure = []string{
-	"internal/cluster", "internal/postgresql/wal", "internal/postgresql/conf",
+	"internal/event", "internal/cluster", "internal/postgresql/wal", "internal/postgresql/conf",
 	"internal/sentinel/plan", "internal/keeper/reconcile", "internal/proxy/decide", "internal/report", "internal/doctor", "internal/redact",
 	"internal/keeper/archive/decide",
 }

@@ -2,9 +2,10 @@ package cluster
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
+
+	"stolon/internal/event"
 )
 
 // ExtHistory is the name below ext/ of the cluster's History. What sentinels and stolonctl do is
@@ -18,35 +19,33 @@ const maxHistory, maxHistorySize = 200, 32 << 10
 
 // HistoryEntry is something that was done to the cluster, or that a decision went by.
 type HistoryEntry struct {
-	Time   time.Time `json:"time"` // by the clock of the process that wrote it
-	What   string    `json:"what"`
-	Keeper string    `json:"keeper,omitempty"`
-	DB     string    `json:"db,omitempty"`
-	Why    string    `json:"why,omitempty"`
-	By     string    `json:"by"` // "sentinel UID", "keeper UID", or who ran stolonctl and where
-	// Account is what a change of master was decided on; nil for anything else.
-	Account *Account `json:"account,omitempty"`
+	Time   time.Time  `json:"time"` // by the clock of the process that wrote it
+	What   event.Code `json:"what"`
+	Keeper string     `json:"keeper,omitempty"`
+	DB     string     `json:"db,omitempty"`
+	Why    string     `json:"why,omitempty"`
+	By     string     `json:"by"` // "sentinel UID", "keeper UID", or who ran stolonctl and where
+	// Evidence is what a change of master was decided on; nil for anything else.
+	Evidence *event.Evidence `json:"account,omitempty"`
 }
 
-// What the events of keepers say. Programs read it in the history, so it never changes.
-const (
-	// StoreUnreached is that a proxy has disconnected its clients because it did not reach the
-	// store; the proxy publishes it once it does again.
-	StoreUnreached = "clients disconnected"
-	// PostgresStartedAgain is that PostgreSQL had ended, and was started by the same keeper
-	// process.
-	PostgresStartedAgain = "PostgreSQL started again"
-	// PostgresStarted is that a new keeper process has started PostgreSQL, as after a reboot.
-	PostgresStarted = "PostgreSQL started by a new keeper process"
-	// PostgresRestarted is that the keeper has restarted PostgreSQL.
-	PostgresRestarted = "PostgreSQL restarted"
-	// FetchedWAL is that an elected standby has fetched WAL from a standby that was ahead of it.
-	FetchedWAL = "fetched WAL before its promotion"
-	// How a standby got its data.
-	StandbyKeptData = "became a standby with the data it had"
-	StandbyRewound  = "became a standby after pg_rewind"
-	StandbyCopied   = "became a standby by a copy"
-)
+// entryFields is HistoryEntry without its methods.
+type entryFields HistoryEntry
+
+// MarshalJSON writes the entry with the stored name of its code.
+func (e HistoryEntry) MarshalJSON() ([]byte, error) {
+	e.What = event.Code(e.What.StoredName())
+	return json.Marshal(entryFields(e))
+}
+
+// UnmarshalJSON is the inverse of MarshalJSON.
+func (e *HistoryEntry) UnmarshalJSON(data []byte) error {
+	if err := json.Unmarshal(data, (*entryFields)(e)); err != nil {
+		return err
+	}
+	e.What = event.ParseStoredName(string(e.What))
+	return nil
+}
 
 // MostEvents is how many events a keeper publishes.
 const MostEvents = 3
@@ -55,54 +54,14 @@ const MostEvents = 3
 const mostOfKeeper = 20
 
 func (e HistoryEntry) size() int {
-	n := len(e.What) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By) + 120 // for names and the time
-	if e.Account != nil {
+	n := len(e.What.StoredName()) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By) + 120 // for names and the time
+	if e.Evidence != nil {
 		n += 100
-		for _, f := range e.Account.Facts {
+		for _, f := range e.Evidence.Facts {
 			n += len(f) + 3
 		}
 	}
 	return n
-}
-
-// Account is what was seen when a master failed, or who was compared when one was
-// elected. It is for people to read.
-type Account struct {
-	// Facts are sentences without a full stop, about the master or the candidates.
-	Facts []string `json:"facts"`
-	// Heard is when the failed master was last known to be well: when its keeper gave its last
-	// sign of life, or first said that PostgreSQL isn't well. It is by the sentinel's wall clock.
-	Heard time.Time `json:"heard,omitzero"`
-	// Stopped reports that the failed master's keeper had been stopped in the normal way: Heard
-	// is when it said so for the last time.
-	Stopped bool `json:"stopped,omitempty"`
-	// Lost is when another process first said that the failed master had broken off and refuses
-	// connections, by the same clock; zero when none did.
-	Lost time.Time `json:"lost,omitzero"`
-	// Synchronous reports that commits had waited for the elected one, and Behind how much of the
-	// old master's WAL it lacked by the last reports, in bytes.
-	Synchronous bool   `json:"synchronous,omitempty"`
-	Behind      uint64 `json:"behind,omitempty"`
-	// Complete reports that the old master had been shut down, and the elected one had all that
-	// was written there.
-	Complete bool `json:"complete,omitempty"`
-	// CommitsWait reports that clients were routed to a master that could not acknowledge commits
-	// yet. A later entry records the end of the outage.
-	CommitsWait bool `json:"commitsWait,omitempty"`
-}
-
-// CommitsStillWait returns CommitsWait, or false for a nil Account.
-func (a *Account) CommitsStillWait() bool { return a != nil && a.CommitsWait }
-
-// mostFacts bounds an Account.
-const mostFacts = 12
-
-// Bounded returns the account without the facts that are too many.
-func (a *Account) Bounded() *Account {
-	if more := len(a.Facts) - mostFacts; more > 0 {
-		a.Facts = append(a.Facts[:mostFacts:mostFacts], fmt.Sprintf("%d more", more))
-	}
-	return a
 }
 
 // ExtDecisions is the name below ext/ of the cluster's RecordedDecisions.
@@ -171,8 +130,9 @@ func (h History) With(entries ...HistoryEntry) History {
 
 // eventID tells events of keepers apart.
 type eventID struct {
-	keeper, what string
-	time         int64
+	keeper string
+	what   event.Code
+	time   int64
 }
 
 func (e HistoryEntry) id() eventID { return eventID{e.Keeper, e.What, e.Time.UnixNano()} }

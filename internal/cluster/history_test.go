@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"stolon/internal/event"
 )
 
 func TestAHistoryIsBounded(t *testing.T) {
@@ -52,7 +54,7 @@ func TestEventsAreMergedOnce(t *testing.T) {
 	}
 	full := func(what string, first int) (h History) {
 		for n := range maxHistory {
-			h = append(h, HistoryEntry{Time: at(first + n), What: what})
+			h = append(h, HistoryEntry{Time: at(first + n), What: event.Code(what)})
 		}
 		return h
 	}
@@ -113,10 +115,10 @@ func TestMoreEventsThanAHistoryHoldsComeToRest(t *testing.T) {
 // A standby that is killed again and again would else replace what tells of the last failover.
 func TestAKeepersEventsReplaceNoDecisions(t *testing.T) {
 	at := func(n int) time.Time { return time.Unix(int64(n), 0) }
-	h := History{{Time: at(1), What: "master elected", Keeper: "k", By: "sentinel s"}}
+	h := History{{Time: at(1), What: event.MasterElected, Keeper: "k", By: "sentinel s"}}
 	for n := range 2 * maxHistory {
 		var more bool
-		if h, more = h.Merge([]HistoryEntry{{Time: at(2 + n), What: PostgresStartedAgain, Keeper: "k", By: "keeper k"}}); !more {
+		if h, more = h.Merge([]HistoryEntry{{Time: at(2 + n), What: event.PostgresStartedAgain, Keeper: "k", By: "keeper k"}}); !more {
 			t.Fatalf("event %d is missing", n)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -100,13 +101,10 @@ type KeeperInfo struct {
 	// Downtime is why the keeper is about to take its healthy instance down
 	// on purpose (doc/protocol.md K11); "" when it isn't.
 	Downtime string `json:"downtime,omitempty"`
-	// Refuses is why the keeper does not do what the cluster data asks, and
-	// what an operator can do about it; "" when it does.
-	Refuses string `json:"refuses,omitempty"`
-	// Problems are what the keeper goes on without, and why: what an operator
-	// should mend, in words. ProblemCodes has the code of each.
-	Problems     []string      `json:"problems,omitempty"`
-	ProblemCodes []ProblemCode `json:"problemCodes,omitempty"`
+	// Refuses is why the keeper does not apply the cluster data; nil if it does.
+	Refuses *event.Problem `json:"refuses,omitempty"`
+	// Problems are the conditions that an operator should fix.
+	Problems []event.Problem `json:"problems,omitempty"`
 	// Events are the last things that happened to the instance and that only the keeper knows of,
 	// MostEvents at most. The leading sentinel adds them to the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
@@ -276,18 +274,6 @@ func (s *PostgresState) SegmentSize() uint64 {
 	return s.WALSegmentSize
 }
 
-// ProblemCode names a kind of problem that a process publishes, for programs.
-type ProblemCode string
-
-// Problems of keepers. Those of sentinels are named after the events that they log.
-const (
-	StepFails       ProblemCode = "step-fails"       // a db doesn't get its data
-	NoLogin         ProblemCode = "no-login"         // the keeper can't log in to its PostgreSQL
-	NoReplication   ProblemCode = "no-replication"   // the master refuses the replication role of the standby here
-	BadCertificates ProblemCode = "bad-certificates" // renewed certificates can't be used
-	RefusedSetting  ProblemCode = "refused-setting"  // PostgreSQL refuses a part of pgParameters or pgHBA
-)
-
 // SentinelInfo is what a sentinel says of itself.
 type SentinelInfo struct {
 	UID string `json:"UID"`
@@ -300,11 +286,9 @@ type SentinelInfo struct {
 	// LeadingSince is when it began to lead, by its wall clock; zero when it didn't lead at
 	// the time of this publication.
 	LeadingSince time.Time `json:"leadingSince,omitzero"`
-	// Problems is what keeps the leading sentinel from doing its work, and what
-	// an operator can do about it. ProblemCodes has the code of each.
-	Problems     []string      `json:"problems,omitempty"`
-	ProblemCodes []ProblemCode `json:"problemCodes,omitempty"`
-	Features     Features      `json:"features,omitempty"`
+	// Problems are the conditions that an operator should fix.
+	Problems []event.Problem `json:"problems,omitempty"`
+	Features Features        `json:"features,omitempty"`
 	// Lifeline, unless nil, tells who holds it that this sentinel has exited.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`
 	// UnheldLifelines are the proxies and other sentinels whose lifelines it can't hold.

@@ -63,9 +63,3 @@ func NewInitRecord(clusterUID string, old *ClusterData, before *InitRecord, keep
 	}
 	return r
 }
-
-// AdoptCommand returns the command that initialises the cluster from a keeper's existing data. The
-// command keeps the other settings of the current cluster.
-func AdoptCommand(keeperUID string) string {
-	return `stolonctl init --patch '{"initMode":"existing","existingConfig":{"keeperUID":"` + keeperUID + `"}}'`
-}

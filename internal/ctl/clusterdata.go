@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -98,7 +99,7 @@ func (c *ctl) clusterdataWrite() *cobra.Command {
 			// "stolonctl init" may have given up data for a new cluster. That doesn't apply to
 			// the cluster that is restored here.
 			kept := func(*store.State) store.Op { return store.Op{Key: st.ExtKey(cluster.ExtInit), Delete: true} }
-			if err := c.replace(st, old, cd, "cluster data written", kept); err != nil {
+			if err := c.replace(st, old, cd, event.ClusterDataWritten, kept); err != nil {
 				return fmt.Errorf("failed to write cluster data into new store: %w", err)
 			}
 			fmt.Fprintln(c.stdout, "successfully wrote cluster data into the new store")

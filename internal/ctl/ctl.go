@@ -17,6 +17,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
+	"stolon/internal/event"
 	"stolon/internal/flagutil"
 	"stolon/internal/store"
 )
@@ -268,7 +269,7 @@ func (c *ctl) change(st *store.Client, edit func(*cluster.ClusterData) error, di
 
 // recordAct adds a request to a keeper to the history. The request itself changes no cluster
 // data.
-func (c *ctl) recordAct(st *store.Client, what, keeper string) error {
+func (c *ctl) recordAct(st *store.Client, what event.Code, keeper string) error {
 	return c.change(st, func(*cluster.ClusterData) error { return nil }, func() cluster.HistoryEntry {
 		return cluster.HistoryEntry{What: what, Keeper: keeper}
 	})

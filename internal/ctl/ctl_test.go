@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/flagutil"
 	"stolon/internal/flagutil/flagtest"
 	"stolon/internal/store"
@@ -534,7 +535,7 @@ func TestUpdateTellsWhatIsNotInForce(t *testing.T) {
 			info := cluster.KeeperInfo{UID: db.Spec.KeeperUID, Features: []cluster.Feature{cluster.FailClosedPromotion},
 				PostgresState: &cluster.PostgresState{UID: db.UID, Generation: db.Generation}}
 			if db.Spec.PGParameters["wrok_mem"] != "" {
-				info.Problems, info.ProblemCodes = []string{"pgParameters: PostgreSQL refuses wrok_mem"}, []cluster.ProblemCode{cluster.RefusedSetting}
+				info.Problems = []event.Problem{{Code: event.RefusedSetting, Text: "pgParameters: PostgreSQL refuses wrok_mem"}}
 			}
 			b.put(b.store.KeeperKey(info.UID), string(store.Encode(info)))
 		}

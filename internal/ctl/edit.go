@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -176,7 +177,7 @@ func specChanged(before, after cluster.Settings) cluster.HistoryEntry {
 	if len(changes) == 0 {
 		return cluster.HistoryEntry{} // only unknown fields or unchanged values were given
 	}
-	return cluster.HistoryEntry{What: "cluster spec changed", Why: strings.Join(changes, ", ")}
+	return cluster.HistoryEntry{What: event.SpecChanged, Why: strings.Join(changes, ", ")}
 }
 
 // openEditor opens the file in the user's editor and waits until that has ended.

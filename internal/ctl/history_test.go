@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -33,9 +33,9 @@ func TestTheHistoryTellsWhoDidWhat(t *testing.T) {
 		t.Fatalf("%d entries as JSON, %v", len(stored), err)
 	}
 	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(stored.With(
-		cluster.HistoryEntry{Time: at, What: "master failed, cutting the proxies off", Keeper: "db1", Why: "dead", By: "sentinel s"},
-		cluster.HistoryEntry{Time: at.Add(300 * time.Millisecond), What: "master elected", Keeper: "db2", By: "sentinel s"},
-		cluster.HistoryEntry{Time: at.Add(812 * time.Millisecond), What: "leading proxies to the master", Keeper: "db2", By: "sentinel s"},
+		cluster.HistoryEntry{Time: at, What: event.MasterFailed, Keeper: "db1", Why: "dead", By: "sentinel s"},
+		cluster.HistoryEntry{Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "db2", By: "sentinel s"},
+		cluster.HistoryEntry{Time: at.Add(812 * time.Millisecond), What: event.ProxiesRouted, Keeper: "db2", By: "sentinel s"},
 	))))
 	want = `2026-01-02 03:05:00.300  db2: master elected.
 2026-01-02 03:05:00.812  db2: clients forwarded to the master. Clients had no
@@ -81,8 +81,8 @@ func TestADecisionIsExported(t *testing.T) {
 	b.put(b.store.ExtKey(cluster.ExtDecisions), string(store.Encode(stored)))
 	var h cluster.History
 	for _, from := range []time.Time{at.Add(-time.Hour), at} {
-		h = h.With(cluster.HistoryEntry{Time: from, What: plan.MasterFailed, Keeper: "db1", By: "sentinel s"},
-			cluster.HistoryEntry{Time: from.Add(time.Second), What: plan.MasterElected, Keeper: "db2", By: "sentinel s"})
+		h = h.With(cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
+			cluster.HistoryEntry{Time: from.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"})
 	}
 	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(h)))
 

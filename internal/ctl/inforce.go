@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -74,9 +75,9 @@ func inForce(st *store.State, set cluster.Settings) (said settled) {
 		if s.RestartDue {
 			said.restartDue = append(said.restartDue, uid)
 		}
-		for i, p := range info.Problems {
-			if i < len(info.ProblemCodes) && info.ProblemCodes[i] == cluster.RefusedSetting && !slices.Contains(said.problems, p) {
-				said.problems = append(said.problems, p)
+		for _, p := range info.Problems {
+			if p.Code == event.RefusedSetting && !slices.Contains(said.problems, p.String()) {
+				said.problems = append(said.problems, p.String())
 			}
 		}
 	}

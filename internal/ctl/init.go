@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
@@ -37,7 +38,7 @@ func (c *ctl) init() *cobra.Command {
 				}
 			}
 			next := cluster.New(c.newUID(), spec, c.now())
-			if err := c.replace(st, old, next, "new cluster asked for", func(now *store.State) store.Op { return giveUp(st, next.Cluster.UID, now) }); err != nil {
+			if err := c.replace(st, old, next, event.InitRequested, func(now *store.State) store.Op { return giveUp(st, next.Cluster.UID, now) }); err != nil {
 				return fmt.Errorf("cannot update cluster data: %w", err)
 			}
 			return nil
@@ -99,7 +100,7 @@ func giveUp(st *store.Client, clusterUID string, now *store.State) store.Op {
 // in the meantime. It refuses to replace what the operator has not seen: data that was created,
 // replaced or repaired since old was read. what is the entry in the history, and also returns a
 // further write.
-func (c *ctl) replace(st *store.Client, old present, next *cluster.ClusterData, what string, also func(now *store.State) store.Op) error {
+func (c *ctl) replace(st *store.Client, old present, next *cluster.ClusterData, what event.Code, also func(now *store.State) store.Op) error {
 	ctx, cancel := c.request()
 	defer cancel()
 	for lost := false; ; {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
@@ -17,7 +18,7 @@ import (
 // onKeeper returns a command that edits the cluster data for one keeper. It calls may first,
 // which can refuse. The function after, which may returns, returns what to print after the edit
 // ("" for nothing).
-func (c *ctl) onKeeper(use, short string, may func(st *store.Client, uid string) (after func() string, ok bool, err error), edit func(cd *cluster.ClusterData, uid string) error) *cobra.Command {
+func (c *ctl) onKeeper(what event.Code, use, short string, may func(st *store.Client, uid string) (after func() string, ok bool, err error), edit func(cd *cluster.ClusterData, uid string) error) *cobra.Command {
 	return &cobra.Command{
 		Use:   use + " <keeper uid>",
 		Short: short,
@@ -34,7 +35,7 @@ func (c *ctl) onKeeper(use, short string, may func(st *store.Client, uid string)
 					return fmt.Errorf(`keeper doesn't exist: %q; "stolonctl status" lists the keepers`, args[0])
 				}
 				return edit(cd, args[0])
-			}, func() cluster.HistoryEntry { return cluster.HistoryEntry{What: use + " asked for", Keeper: args[0]} })
+			}, func() cluster.HistoryEntry { return cluster.HistoryEntry{What: what, Keeper: args[0]} })
 			if errors.As(err, new(*unusableError)) {
 				return fmt.Errorf("cannot get cluster data: %w", err) // 0.17's words
 			}
@@ -102,7 +103,7 @@ func (c *ctl) withoutSentinel(st *store.Client) string {
 
 func (c *ctl) failkeeper() *cobra.Command {
 	var yes, dryRun bool
-	cmd := c.onKeeper("failkeeper", "treat a keeper as failed once, so that another keeper becomes the master", func(st *store.Client, uid string) (func() string, bool, error) {
+	cmd := c.onKeeper(event.FailkeeperRequested, "failkeeper", "treat a keeper as failed once, so that another keeper becomes the master", func(st *store.Client, uid string) (func() string, bool, error) {
 		after := func() string { return c.withoutSentinel(st) }
 		if err := c.refuseIfPaused(st); err != nil {
 			return nil, false, err

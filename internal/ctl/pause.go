@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/report"
 	"stolon/internal/sentinel"
 	"stolon/internal/sentinel/plan"
@@ -56,7 +57,7 @@ func (c *ctl) pause() *cobra.Command {
 					return errors.New("not paused: " + cluster.Printable(why))
 				}
 				return nil
-			}, c.signed(cluster.HistoryEntry{What: "paused", Why: until}))
+			}, c.signed(cluster.HistoryEntry{What: event.Paused, Why: until}))
 			if err != nil {
 				return err
 			}
@@ -129,7 +130,7 @@ func (c *ctl) resume() *cobra.Command {
 			}
 			ctx, cancel := c.request()
 			defer cancel()
-			was, err := st.Resume(ctx, c.signed(cluster.HistoryEntry{What: plan.Resumed}))
+			was, err := st.Resume(ctx, c.signed(cluster.HistoryEntry{What: event.Resumed}))
 			switch {
 			case err != nil:
 				return fmt.Errorf("cannot resume: %w", err)

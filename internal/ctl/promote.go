@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -32,7 +33,7 @@ func (c *ctl) promote() *cobra.Command {
 				role := cluster.RoleMaster
 				next.Role = &role
 				return c.updateSpec(cd, &next)
-			}, func() cluster.HistoryEntry { return cluster.HistoryEntry{What: "promote asked for"} })
+			}, func() cluster.HistoryEntry { return cluster.HistoryEntry{What: event.PromoteRequested} })
 			if already {
 				fmt.Fprintln(c.stderr, "cluster spec role already set to master")
 			} else if waits := c.withoutSentinel(st); err == nil && waits != "" {

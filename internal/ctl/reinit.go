@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
@@ -111,7 +112,7 @@ func withoutStandby(p picture, uid string) string {
 // runReinit requests the copy and returns when the standby streams.
 func (c *ctl) runReinit(st *store.Client, cd *cluster.ClusterData, uid string, last bool) error {
 	began := c.now()
-	if err := c.recordAct(st, "reinit asked for", uid); err != nil {
+	if err := c.recordAct(st, event.ReinitRequested, uid); err != nil {
 		return err
 	}
 	ctx, restore := c.signals()

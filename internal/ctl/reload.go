@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -50,7 +51,7 @@ func (c *ctl) reload() *cobra.Command {
 				}
 				fmt.Fprintf(c.stdout, "%s: reloaded\n", uid)
 				for _, problem := range problems {
-					fmt.Fprintf(c.stderr, "%s: %s\n", uid, cluster.Printable(problem))
+					fmt.Fprintf(c.stderr, "%s: %s\n", uid, cluster.Printable(problem.String()))
 				}
 			}
 			return nil
@@ -74,7 +75,7 @@ func keepersWithDB(cd *cluster.ClusterData) []string {
 
 // reloadOne asks the keeper for a reload and returns when it is done. problems has what doesn't
 // apply, such as a parameter that PostgreSQL refuses.
-func (c *ctl) reloadOne(st *store.Client, cd *cluster.ClusterData, uid string) (problems []string, err error) {
+func (c *ctl) reloadOne(st *store.Client, cd *cluster.ClusterData, uid string) (problems []event.Problem, err error) {
 	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpReload, Target: cd.TargetOf(cd.DBOf(uid))}
 	err = c.askKeeper(st, op, keeperLimit, func(info cluster.KeeperInfo) bool {
 		problems = info.Problems

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -36,7 +37,7 @@ func (b *bench) answerReload(keeper string) {
 			if err := json.Unmarshal(kv.Value, &req); err != nil || b.data().DBs[req.Target.DBUID].Spec.KeeperUID != keeper {
 				b.t.Errorf("asked for %+v, %v", req, err)
 			}
-			b.put(b.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}}, Problems: []string{"work_mem is refused"}})))
+			b.put(b.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}}, Problems: []event.Problem{{Text: "work_mem is refused"}}})))
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/report"
 	"stolon/internal/store"
@@ -14,7 +15,7 @@ import (
 
 func (c *ctl) removekeeper() *cobra.Command {
 	var yes, stop bool
-	cmd := c.onKeeper("removekeeper", "remove a keeper and its DB from the cluster, unless it has the master", func(st *store.Client, uid string) (func() string, bool, error) {
+	cmd := c.onKeeper(event.RemovekeeperRequested, "removekeeper", "remove a keeper and its DB from the cluster, unless it has the master", func(st *store.Client, uid string) (func() string, bool, error) {
 		nothing := func() string { return "" }
 		k, _ := c.keeperNow(st, uid)
 		switch {

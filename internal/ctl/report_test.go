@@ -19,6 +19,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -91,7 +92,7 @@ INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + planted + `new\" fetc
 	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	b.put(b.store.KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
-		UID: "keeper0", Published: now, Refuses: "the backup command failed: " + planted + "data is wrong", Problems: []string{"pgParameters: " + planted + " is refused"},
+		UID: "keeper0", Published: now, Refuses: &event.Problem{Text: "the backup command failed: " + planted + "data is wrong"}, Problems: []event.Problem{{Text: "pgParameters: " + planted + " is refused"}},
 		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: daemonOf,
 	})))
 	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(cluster.History{{Time: now, What: "failed", Why: "postgres://me:" + planted + "x@db/x and PGPASSWORD=" + planted + "y", By: "s"}})))

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
@@ -109,7 +110,7 @@ func (c *ctl) restartOne(st *store.Client, step report.Restart, timeout time.Dur
 		}
 		return c.runSwitchover(st, req, from)
 	}
-	if err := c.recordAct(st, "restart asked for", step.Keeper); err != nil {
+	if err := c.recordAct(st, event.RestartRequested, step.Keeper); err != nil {
 		return err
 	}
 	ctx, restore := c.signals()

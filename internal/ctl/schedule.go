@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
@@ -43,7 +44,7 @@ func (c *ctl) schedule(st *store.Client, at, to string, yes, dryRun bool) error 
 	ctx, cancel := c.request()
 	defer cancel()
 	s := cluster.ScheduledSwitchover{ClusterUID: req.Target.ClusterUID, Master: req.Target.DBUID, Target: to, At: when, By: c.user()}
-	if err := st.Schedule(ctx, s, c.signed(cluster.HistoryEntry{What: "switchover scheduled", Why: what})); err != nil {
+	if err := st.Schedule(ctx, s, c.signed(cluster.HistoryEntry{What: event.SwitchoverScheduled, Why: what})); err != nil {
 		return fmt.Errorf("not scheduled: %w", err)
 	}
 	fmt.Fprintf(c.stdout, "scheduled: %s\n", what)
@@ -54,7 +55,7 @@ func (c *ctl) schedule(st *store.Client, at, to string, yes, dryRun bool) error 
 func (c *ctl) unschedule(st *store.Client) error {
 	ctx, cancel := c.request()
 	defer cancel()
-	was, err := st.Unschedule(ctx, c.signed(cluster.HistoryEntry{What: "scheduled switchover cancelled"}))
+	was, err := st.Unschedule(ctx, c.signed(cluster.HistoryEntry{What: event.SwitchoverUnscheduled}))
 	switch {
 	case err != nil:
 		return fmt.Errorf("not cancelled: %w", err)

@@ -99,7 +99,7 @@ func Examine(f Facts) []Finding {
 
 // find returns a list with one finding, as checks do.
 func find(s Severity, code report.Code, text string, next ...report.Step) []Finding {
-	return []Finding{{s, report.Problem{Code: code, Text: text, Next: next}}}
+	return []Finding{{s, report.Problem{Code: code, Text: text, Remedy: next}}}
 }
 
 // settings returns the settings of the cluster specification.

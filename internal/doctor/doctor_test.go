@@ -245,7 +245,7 @@ func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 func TestTheSlotOfAStandbyNamesItsKeeper(t *testing.T) {
 	f := healthy()
 	f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "stolon_db2", Retained: 5e9}}
-	if found := Examine(f); len(found) != 1 || found[0].Next[0].Command != "stolonctl removekeeper keeper2" {
+	if found := Examine(f); len(found) != 1 || found[0].Remedy[0].Command != "stolonctl removekeeper keeper2" {
 		t.Errorf("found %+v", found)
 	}
 }

@@ -20,7 +20,7 @@ func Text(name string, findings []Finding, s report.Style) string {
 			if n++; n == 1 {
 				b.WriteString("\n" + title(severity) + ":\n")
 			}
-			b.WriteString(f.ListItem(s))
+			b.WriteString(report.ListItem(f.Problem, s))
 		}
 		if n > 0 {
 			fmt.Fprintf(&counts, ", %d %s", n, severity)

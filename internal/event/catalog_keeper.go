@@ -111,6 +111,7 @@ const (
 	InitOverForeignData      Code = "init-over-foreign-data"
 	ResyncOverForeignData    Code = "resync-over-foreign-data"
 	NoExistingData           Code = "no-existing-data"
+	NoSpaceForBaseBackup     Code = "no-space-for-base-backup"
 	NoPITRConfig             Code = "no-pitr-config"
 	InitModeTooNew           Code = "init-mode-too-new"
 	NothingToCopy            Code = "nothing-to-copy"
@@ -447,6 +448,7 @@ var keeperEvents = []Definition{
 			{Do: "initialize the cluster with another spec", Command: "stolonctl init"},
 		},
 	},
+	{Code: NoSpaceForBaseBackup, Class: ClassReason, Severity: Error, Text: "not enough disk space for a base backup"},
 	{Code: NoPITRConfig, Class: ClassReason, Severity: Error, Text: "the db to restore has no pitrConfig"},
 	{
 		Code: InitModeTooNew, Class: ClassReason, Severity: Error,

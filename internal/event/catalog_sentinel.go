@@ -24,6 +24,7 @@ const (
 	StoreContradictsData    Code = "store-and-data-contradict-each-other"
 	ForeignData             Code = "keepers-hold-data-of-another-cluster"
 	InconsistentClusterData Code = "cluster-data-contradicts-itself"
+	InvalidRoleChange       Code = "a-cluster-with-a-master-can-t-become-a-standby-cluster"
 	UnknownPhase            Code = "unknown-cluster-phase"
 	MasterNotFound          Code = "master-db-not-found"
 	InvalidDecision         Code = "decided-on-cluster-data-that-can-t-be-used"
@@ -201,6 +202,10 @@ var sentinelEvents = []Definition{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
 			{Do: "initialize the cluster again", Command: "stolonctl init"},
 		},
+	},
+	{
+		Code: InvalidRoleChange, Class: ClassProblem, Severity: Error,
+		Text: "a cluster with a master can't become a standby cluster",
 	},
 	{Code: UnknownPhase, Class: ClassProblem, Severity: Error, Text: "unknown cluster phase"},
 	{

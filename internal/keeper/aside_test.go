@@ -84,7 +84,7 @@ func TestTheNextCopyKeepsWhatMayBeTheOnlyOne(t *testing.T) {
 		settle(20 * time.Second)
 		b.wantCalls("no room", "dropaside")
 		b.wantAsides("no room", "postgres.aside.b", "postgres.aside.x")
-		if got := b.info().Refuses; !strings.Contains(got, "postgres.aside.b (0.0 MB), postgres.aside.x (0.0 MB)") {
+		if got := b.info().Refuses; got == nil || !strings.Contains(got.Text, "postgres.aside.b (0.0 MB), postgres.aside.x (0.0 MB)") {
 			t.Errorf("published that it refuses: %q", got)
 		}
 		b.pg.set(func() { b.pg.free = 10 })

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 
-	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
@@ -44,7 +44,7 @@ func (c *converger) catchUp(ctx context.Context, in reconcile.Input, step reconc
 		Log:        c.log,
 	}
 	for _, f := range standby.CatchUp(ctx, in.Seen.Position, peers) {
-		c.noteEvent(cluster.FetchedWAL, fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To))
+		c.noteEvent(event.FetchedWAL, fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To))
 	}
 	return reconfigured
 }

@@ -187,7 +187,7 @@ func (c *converger) converge(ctx context.Context) time.Duration {
 
 // stepFailed tells of a step that failed, and returns when to try again.
 func (c *converger) stepFailed(step reconcile.Step, words stepWords, err error) time.Duration {
-	c.LogTransition("step", words.name+err.Error(), zap.ErrorLevel, words.failure,
+	c.LogTransition("step", words.name+err.Error(), zap.ErrorLevel, words.failure.Text(),
 		zap.String("step", words.name), zap.Stringer("why", step.Why()), zap.Error(err))
 	failing := ""
 	if words.failing != "" {
@@ -195,7 +195,7 @@ func (c *converger) stepFailed(step reconcile.Step, words stepWords, err error) 
 	}
 	c.updateShared(func(s *shared) { s.failingStep = failing })
 	if words.underWay != "" {
-		c.SetWaiting(cmp.Or(failing, words.failure+", trying again: "+err.Error()))
+		c.SetWaiting(cmp.Or(failing, words.failure.Text()+", trying again: "+err.Error()))
 	}
 	c.news.Notify()
 	if _, ok := step.(reconcile.Restore); ok {
@@ -474,12 +474,13 @@ func (c *converger) finishIdle(ctx context.Context, in reconcile.Input, step rec
 			s.heeded = s.PauseID()
 		}
 		s.forgetFailedStarts()
-		s.forked, s.startRefused = "", ""
+		s.forked, s.startRefused = "", nil
 		if refuse.Forked {
 			s.forked = in.Own.State.UID
 		}
 		if again {
-			s.startRefused = refuse.String()
+			problem := refuse.Problem()
+			s.startRefused = &problem
 		}
 	})
 	why := step.Why().String()

@@ -30,7 +30,7 @@ func TestFailingCopiesBackOff(t *testing.T) {
 				t.Errorf("%d base backups in 10 minutes, want 10 to 20", n)
 			}
 		})
-		if p := strings.Join(b.info().Problems, "\n"); !strings.Contains(p, "no room in the archive") {
+		if p := problemTexts(b.info().Problems); !strings.Contains(p, "no room in the archive") {
 			t.Errorf("the cluster is told %q", p)
 		}
 		b.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.ListenAddress = "host9" })

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
@@ -12,7 +13,7 @@ import (
 
 // noteEvent publishes something that happened to the instance, so that it gets into the cluster's
 // history.
-func (c *converger) noteEvent(what, why string) {
+func (c *converger) noteEvent(what event.Code, why string) {
 	e := cluster.HistoryEntry{Time: cluster.Published(time.Now()), What: what, Keeper: c.uid, Why: why, By: "keeper " + c.uid}
 	c.updateShared(func(s *shared) {
 		e.DB = s.local.DB.UID
@@ -25,22 +26,23 @@ func (c *converger) noteEvent(what, why string) {
 // An outage is why and since when the instance is down. The zero value stands for an instance that
 // runs, or that is down for a reason which the history has already, such as a switchover.
 type outage struct {
-	what, why string // of the event that tells of its end
-	since     time.Time
-	rough     bool // since is only known to the second
+	what  event.Code
+	why   string // of the event that tells of its end
+	since time.Time
+	rough bool // since is only known to the second
 }
 
 // outageBefore returns the outage that a new keeper process finds.
 func outageBefore(l postgresql.DataDirStatus) outage {
 	if l.State == postgresql.ShutDown || l.State == postgresql.ShutDownInRecovery {
-		return outage{cluster.PostgresStarted, "it had been shut down normally", l.StateTime, true}
+		return outage{event.PostgresStarted, "it had been shut down normally", l.StateTime, true}
 	}
-	return outage{what: cluster.PostgresStarted, why: "it had not been shut down normally"}
+	return outage{what: event.PostgresStarted, why: "it had not been shut down normally"}
 }
 
 // unexpectedOutage returns the outage of an instance that the keeper has not stopped.
 func unexpectedOutage(l postgresql.DataDirStatus, now time.Time) outage {
-	o := outage{what: cluster.PostgresStartedAgain, why: "it had ended unexpectedly", since: now}
+	o := outage{what: event.PostgresStartedAgain, why: "it had ended unexpectedly", since: now}
 	switch {
 	case l.State == postgresql.ShutDown, l.State == postgresql.ShutDownInRecovery:
 		o.why = "it had been shut down, but not by the keeper"
@@ -107,14 +109,14 @@ func (c *converger) RecordResync(a provision.Attempt) {
 	took := a.Duration.Round(10 * time.Millisecond)
 	switch a.Way {
 	case reconcile.Follow:
-		c.noteEvent(cluster.StandbyKeptData, "it follows "+a.From)
+		c.noteEvent(event.StandbyKeptData, "it follows "+a.From)
 	case reconcile.Rewind:
-		c.noteEvent(cluster.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", a.From, took))
+		c.noteEvent(event.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", a.From, took))
 	case reconcile.Copy:
 		of := a.From
 		if a.Size != "" {
 			of += ", " + a.Size
 		}
-		c.noteEvent(cluster.StandbyCopied, fmt.Sprintf("of %s in %s", of, took))
+		c.noteEvent(event.StandbyCopied, fmt.Sprintf("of %s in %s", of, took))
 	}
 }

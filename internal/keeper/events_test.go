@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql"
 )
 
@@ -18,7 +19,7 @@ func (b *bench) events() (out []string) {
 		if e.Keeper != "keeper1" || e.By != "keeper keeper1" || e.Time.IsZero() {
 			b.t.Errorf("an event without its keeper or time: %+v", e)
 		}
-		out = append(out, e.What+": "+e.Why)
+		out = append(out, string(e.What)+": "+e.Why)
 	}
 	return out
 }
@@ -42,22 +43,22 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 
 		b.pg.set(func() { b.pg.look.ExitStatus = "signal: killed" })
 		b.pg.kill()
-		last("killed", "PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for 0s")
+		last("killed", "postgres-started-again: it had ended unexpectedly (signal: killed). Clients had no master for 0s")
 
 		b.pause()
 		settle(time.Second)
 		_ = b.pg.Stop(t.Context(), postgresql.Fast)
 		settle(time.Minute)
 		b.resume()
-		last("stopped by an operator", "PostgreSQL started again: it had been shut down, but not by the keeper. Clients had no master for 1m0s")
+		last("stopped by an operator", "postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s")
 
 		withdraw := b.submit(operationOn(cluster.OpRestart, "r", "db1"))
-		last("a restart", "PostgreSQL restarted: an operator asked for a restart. Clients had no master for 0s")
+		last("a restart", "postgres-restarted: an operator requested a restart. Clients had no master for 0s")
 		_ = withdraw()
 
 		b.pg.kill()
 		settle(time.Second)
-		if got := b.events(); len(got) != cluster.MostEvents || got[0] != "PostgreSQL started again: it had been shut down, but not by the keeper. Clients had no master for 1m0s" {
+		if got := b.events(); len(got) != cluster.MostEvents || got[0] != "postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s" {
 			t.Errorf("published are %q, want the last %d events", got, cluster.MostEvents)
 		}
 
@@ -69,13 +70,13 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 		b.start()
 		settle(time.Second)
 		record("boot2")
-		last("the keeper was stopped", "PostgreSQL started by a new keeper process: it had been shut down normally. Clients had no master for about 30s")
+		last("the keeper was stopped", "postgres-started: it had been shut down normally. Clients had no master for about 30s")
 
 		b.crash()
 		b.pg.kill()
 		b.start()
 		record("boot3")
-		last("the host crashed", "PostgreSQL started by a new keeper process: it had not been shut down normally")
+		last("the host crashed", "postgres-started: it had not been shut down normally")
 
 		b.crash()
 		b.start()
@@ -89,7 +90,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 
 // A primary that commits don't get through yet is no master for clients.
 func TestAnOutageLastsUntilUsersMayConnect(t *testing.T) {
-	c := &converger{applied: appliedState{usersKeptOut: true, outage: outage{what: cluster.PostgresStartedAgain}}}
+	c := &converger{applied: appliedState{usersKeptOut: true, outage: outage{what: event.PostgresStartedAgain}}}
 	c.noteServing(true) // would publish, which it has nothing for
 	if c.applied.outage.what == "" {
 		t.Error("the outage is over while users are kept out")

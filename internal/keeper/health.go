@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/health"
 	"stolon/internal/keeper/reconcile"
 )
@@ -73,7 +74,11 @@ func (c *converger) SetTransferProgress(p *cluster.BaseBackupProgress) {
 
 // Refuse records why a step can't be taken, "" when it can. "stolonctl status" shows it.
 func (c *converger) Refuse(why string) {
-	c.updateShared(func(s *shared) { s.startRefused = why })
+	var refusal *event.Problem
+	if why != "" {
+		refusal = &event.Problem{Code: event.NoSpaceForBaseBackup, Text: why}
+	}
+	c.updateShared(func(s *shared) { s.startRefused = refusal })
 	if why != "" {
 		c.news.Notify()
 	}

@@ -20,6 +20,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/cluster/clustertest"
+	"stolon/internal/event"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
@@ -964,14 +965,14 @@ func TestHowAnOldMasterRejoins(t *testing.T) {
 					t.Errorf("calls %s, want %s", got, tt.want)
 				}
 				copied, dropped := slices.Contains(calls, backup), slices.Contains(calls, drop)
-				event := cluster.StandbyKeptData + ": it follows keeper2"
+				want := string(event.StandbyKeptData) + ": it follows keeper2"
 				if copied {
-					event = cluster.StandbyCopied + ": of keeper2, 0.0 MB in 0s"
+					want = string(event.StandbyCopied) + ": of keeper2, 0.0 MB in 0s"
 				} else if slices.Contains(calls, "rewind") {
-					event = cluster.StandbyRewound + ": it follows keeper2. That took 0s"
+					want = string(event.StandbyRewound) + ": it follows keeper2. That took 0s"
 				}
-				if !slices.Contains(b.events(), event) {
-					t.Errorf("published for the history are %q, want %q", b.events(), event)
+				if !slices.Contains(b.events(), want) {
+					t.Errorf("published for the history are %q, want %q", b.events(), want)
 				}
 				var kept int
 				b.pg.set(func() { kept = len(b.pg.asides) })
@@ -1016,13 +1017,13 @@ func TestACopyWithoutRoomIsRefused(t *testing.T) {
 		defer b.stop()
 		settle(20 * time.Second)
 		b.wantCalls("no room", "stop fast")
-		if got := b.info().Refuses; !strings.Contains(got, "--resync-without-aside") {
+		if got := b.info().Refuses; got == nil || !strings.Contains(got.Text, "--resync-without-aside") {
 			t.Errorf("published that it refuses: %q", got)
 		}
 		b.pg.set(func() { b.pg.free = 10 })
 		settle(20 * time.Second)
 		b.wantCalls("room", "basebackup host2", "start")
-		if got := b.info().Refuses; got != "" {
+		if got := b.info().Refuses; got != nil {
 			t.Errorf("published that it refuses: %q", got)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql"
 )
 
@@ -19,14 +19,14 @@ func TestARefusedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := running(t, nil)
 		defer b.stop()
-		told := func() []cluster.ProblemCode { return b.info().ProblemCodes }
+		told := func() []event.Code { return problemCodes(b.info().Problems) }
 		if settle(10 * time.Second); len(told()) != 0 {
 			t.Fatalf("without a cause it reports %s", b.info().Problems)
 		}
 		refused := fmt.Errorf("connect: %w: %w", postgresql.ErrLoginRejected, errors.New(`pq: password authentication failed for user "postgres"`))
 		b.pg.set(func() { b.pg.fails["log in"] = refused })
 		settle(loginEvery + 10*time.Second)
-		if i := b.info(); !slices.Equal(told(), []cluster.ProblemCode{cluster.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
+		if i := b.info(); !slices.Equal(told(), []event.Code{event.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
 			t.Errorf("after a minute it reports %s, %+v", i.Problems, i.PostgresState)
 		}
 		b.pg.set(func() { delete(b.pg.fails, "log in") })
@@ -47,7 +47,7 @@ func TestAStandbySaysWhyItsMasterRefusesIt(t *testing.T) {
 			b.pg.fails["serves WAL"] = fmt.Errorf("connect: %w: %w", postgresql.ErrLoginRejected, errors.New("pq: password authentication failed"))
 		})
 		settle(15 * time.Second)
-		if i := b.info(); !slices.Equal(i.ProblemCodes, []cluster.ProblemCode{cluster.NoReplication}) || !strings.Contains(i.Problems[0], "password authentication failed") {
+		if i := b.info(); !slices.Equal(problemCodes(i.Problems), []event.Code{event.NoReplication}) || !strings.Contains(i.Problems[0].Text, "password authentication failed") {
 			t.Errorf("15 s later it reports %s", i.Problems)
 		}
 		b.pg.set(func() { delete(b.pg.fails, "serves WAL") })

@@ -5,54 +5,53 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
 	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/log"
 )
 
 // An oldLine is a line by which 0.17 told the state of a keeper. Scripts look for
 // them, such as for the keeper whose db is asked to be master.
 type oldLine struct {
-	text  string
-	value string // with the text, what tells one state from another
-	field string // that has the value
+	code  event.Code
+	value string // the argument of the event, if it has one
 }
 
 // oldLines returns the lines that 0.17 would log of the state, in its order.
 func (s shared) oldLines(boot string) []oldLine {
 	if s.Data == nil {
 		if s.Absent {
-			return []oldLine{{text: "no cluster data available, waiting for it to appear"}}
+			return []oldLine{{code: event.NoClusterData}}
 		}
 		return nil
 	}
 	me, db := s.Data.Keepers[s.KeeperUID], s.DB()
 	switch {
 	case me == nil:
-		return []oldLine{{text: "our keeper data is not available, waiting for it to appear"}}
+		return []oldLine{{code: event.KeeperNotRegistered}}
 	case db == nil:
-		return []oldLine{{text: "no db assigned"}}
+		return []oldLine{{code: event.NoDB}}
 	case me.Status.BootUUID != boot:
-		return []oldLine{{text: "our db boot UID is different than the cluster data one, waiting for it to be updated", field: "bootUUID", value: boot}}
+		return []oldLine{{code: event.BootUIDDiffers, value: boot}}
 	}
 	var lines []oldLine
 	if db.UID != s.local.DB.UID {
-		lines = append(lines, oldLine{text: "current db UID different than cluster data db UID", field: "cdDB", value: db.UID})
+		lines = append(lines, oldLine{code: event.DBUIDDiffers, value: db.UID})
 	}
 	// A replaced master keeps its role in the cluster data until its db is removed.
 	// It is run as a standby, and must not be found beside the real master.
 	master := db.Spec.Role == cluster.RoleMaster && s.Data.Cluster.Status.Master == db.UID
 	if master {
-		lines = append(lines, oldLine{text: "our db requested role is master"})
+		lines = append(lines, oldLine{code: event.MasterRoleRequested})
 	} else {
-		line := oldLine{text: "our db requested role is standby", field: "followedDB"}
+		line := oldLine{code: event.StandbyRoleRequested}
 		if f := db.Spec.FollowConfig; f != nil {
 			line.value = f.DBUID
 		}
 		lines = append(lines, line)
 	}
 	if r := s.Report; r.Sample != nil && r.DBUID == db.UID && r.Sample.Primary == master {
-		lines = append(lines, oldLine{text: map[bool]string{true: "already master", false: "already standby"}[master]})
+		lines = append(lines, oldLine{code: map[bool]event.Code{true: event.AlreadyMaster, false: event.AlreadyStandby}[master]})
 	}
 	return lines
 }
@@ -68,9 +67,9 @@ func (p *parts) tellOldLines(all bool) {
 		switch {
 		case !all && slices.Contains(before, l):
 		case l.value != "":
-			p.log.Info(l.text, zap.String(l.field, l.value))
+			log.Event(p.log, event.Event{Code: l.code, Args: []any{l.value}})
 		default:
-			p.log.Info(l.text)
+			log.Event(p.log, event.Event{Code: l.code})
 		}
 	}
 }
@@ -85,8 +84,8 @@ func (k *Keeper) repeatOldLines(ctx context.Context) {
 		}
 		k.tellOldLines(true)
 		if s := k.snapshot(); s.DB() != nil && s.DB().UID == s.local.DB.UID && s.DB().Generation == s.local.DB.Generation {
-			k.log.Info("postgres parameters not changed")
-			k.log.Info("postgres hba entries not changed")
+			log.Event(k.log, event.Event{Code: event.ParametersUnchanged})
+			log.Event(k.log, event.Event{Code: event.HBAUnchanged})
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
@@ -58,7 +59,7 @@ type shared struct {
 	startError   string // of the last one
 	restarted    bool   // the instance that runs was restarted for its parameters
 	forked       string // db whose data can't follow the master; "" for none
-	startRefused string
+	startRefused *event.Problem
 	failingStep  string            // the step that gives a db its data fails, and why
 	refused      reconcile.Refused // never changed, only replaced
 	logins       refusedLogins

@@ -67,7 +67,7 @@ func TestAMasterThatLostWALIsNotStarted(t *testing.T) {
 				}
 				settle(50 * time.Second)
 				b.wantCalls(name, tt.want...)
-				if why := b.info().Refuses; (why != "") != (tt.want == nil) {
+				if why := b.info().Refuses; (why != nil) != (tt.want == nil) {
 					t.Errorf("refused because of %q, want a refusal: %t", why, tt.want == nil)
 				}
 			})

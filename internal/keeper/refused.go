@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -188,35 +188,34 @@ var hbaSecret = regexp.MustCompile(`(?i)(\w*(?:passwd|secrets?))=("[^"]*"|\S+)`)
 
 // problems returns what keeps a db from getting its data, and what PostgreSQL refuses
 // of what the cluster spec asks now.
-func (s shared) problems() (texts []string, codes []cluster.ProblemCode) {
+func (s shared) problems() (problems []event.Problem) {
 	db := s.DB()
 	if db == nil {
-		return nil, nil
+		return nil
 	}
-	add := func(code cluster.ProblemCode, text string) { texts, codes = append(texts, text), append(codes, code) }
+	add := func(code event.Code, text string) { problems = append(problems, event.NewProblem(code, text)) }
 	if s.failingStep != "" {
-		add(cluster.StepFails, s.failingStep)
+		add(event.StepFails, s.failingStep)
 	}
-	const restore = "If its password was changed in PostgreSQL, write the new one into the keepers' password files (%s). If it was changed only there, set it in PostgreSQL too (alter role). Otherwise give the role its login back"
 	if s.Report.LoginError != "" && s.Report.DataDir.Running {
-		add(cluster.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+refusalIn(s.Report.LoginError)+". "+fmt.Sprintf(restore, "--pg-su-passwordfile")+", or a database postgres or template1 that it may connect to")
+		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+refusalIn(s.Report.LoginError)+". It needs a database postgres or template1 that it may connect to")
 	} else if s.logins.superuser != "" {
-		add(cluster.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+s.logins.superuser+". After its next start the keeper can't control PostgreSQL. "+fmt.Sprintf(restore, "--pg-su-passwordfile"))
+		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+s.logins.superuser+". After its next start the keeper can't control PostgreSQL")
 	}
 	if s.logins.replication != "" {
-		add(cluster.NoReplication, "the master refuses new connections of the replication role, so a standby that has to connect again receives no WAL: "+s.logins.replication+". "+fmt.Sprintf(restore, "--pg-repl-passwordfile"))
+		add(event.NoReplication, "the master refuses new connections of the replication role, so a standby that has to connect again receives no WAL: "+s.logins.replication)
 	}
 	if s.certificates != "" {
-		add(cluster.BadCertificates, s.certificates)
+		add(event.BadCertificates, s.certificates)
 	}
 	for _, name := range cluster.SortedKeys(s.refused.Parameters) {
 		r := s.refused.Parameters[name]
 		if value, ok := db.Spec.PGParameters[name]; ok && value == r.Value {
-			add(cluster.RefusedSetting, "pgParameters: PostgreSQL refuses "+name+": "+r.Reason+"; "+s.insteadOf(name))
+			add(event.RefusedSetting, "pgParameters: PostgreSQL refuses "+name+": "+r.Reason+"; "+s.insteadOf(name))
 		}
 	}
 	if before := s.refused.Before(db); len(before) > 0 {
-		add(cluster.RefusedSetting, "pgParameters: PostgreSQL did not start with the change of "+strings.Join(cluster.SortedKeys(before), ", ")+
+		add(event.RefusedSetting, "pgParameters: PostgreSQL did not start with the change of "+strings.Join(cluster.SortedKeys(before), ", ")+
 			" (its log tells why), so it runs with what was before; correct it by \"stolonctl update\", or restart this keeper to try again")
 	}
 	if r := s.refused.HBA; r != nil && slices.Equal(r.Lines, db.Spec.PGHBA) {
@@ -225,7 +224,7 @@ func (s shared) problems() (texts []string, codes []cluster.ProblemCode) {
 		if s.local.HBA.Known {
 			instead = "the pgHBA of before stays in force"
 		}
-		add(cluster.RefusedSetting, "pgHBA: PostgreSQL refuses \""+line+"\": "+r.Reason+"; "+instead)
+		add(event.RefusedSetting, "pgHBA: PostgreSQL refuses \""+line+"\": "+r.Reason+"; "+instead)
 	}
-	return texts, codes
+	return problems
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // What PostgreSQL refuses never reaches a file that the next start would fail
@@ -44,7 +45,7 @@ func TestWhatPostgresRefusesIsLeftOutAndTold(t *testing.T) {
 				}
 			})
 			i := b.info()
-			said := strings.Join(i.Problems, "\n")
+			said := problemTexts(i.Problems)
 			if len(i.Problems) != 2 || !strings.Contains(said, "refuses wrong: unrecognized configuration parameter") || !strings.Contains(said, `refuses "wrong line ldapbindpasswd=..."`) {
 				t.Errorf("crash %t: told %q", crash, i.Problems)
 			}
@@ -81,7 +82,7 @@ func TestTheAcceptedValueStaysInPlaceOfARefusedOne(t *testing.T) {
 					t.Errorf("%s: running: %t, with work_mem %q, want %q", when, b.pg.look.Running, got, value)
 				}
 			})
-			if told := strings.Join(b.info().Problems, "\n"); instead == "" && told != "" || !strings.Contains(told, instead) {
+			if told := problemTexts(b.info().Problems); instead == "" && told != "" || !strings.Contains(told, instead) {
 				t.Errorf("%s: told %q, want %q", when, told, instead)
 			}
 		}
@@ -141,7 +142,7 @@ func TestAWrongFirstPgHBALeavesTheUsualLines(t *testing.T) {
 					t.Errorf("keeper restarted %t: pg_hba.conf has %q, want %q", restarted, b.pg.config.HBA, usual)
 				}
 			})
-			if p := b.info().Problems; len(p) != 1 || !strings.Contains(p[0], "the pgHBA of before stays in force") {
+			if p := b.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, "the pgHBA of before stays in force") {
 				t.Errorf("keeper restarted %t: told %q", restarted, p)
 			}
 		}
@@ -206,7 +207,7 @@ func TestAStartGoesBackToTheValuesOfBefore(t *testing.T) {
 				}
 			})
 			i := b.info()
-			if len(i.Problems) != 1 || !strings.Contains(i.Problems[0], "did not start with the change of shared_buffers") || !i.PostgresState.Reverted {
+			if len(i.Problems) != 1 || !strings.Contains(i.Problems[0].Text, "did not start with the change of shared_buffers") || !i.PostgresState.Reverted {
 				t.Errorf("told %q, reverted: %t", i.Problems, i.PostgresState.Reverted)
 			}
 		}
@@ -226,4 +227,21 @@ func TestAStartGoesBackToTheValuesOfBefore(t *testing.T) {
 			t.Errorf("with another value: told %q, configured with %v", i.Problems, b.pg.config.Parameters)
 		}
 	})
+}
+
+// problemTexts returns the texts of the problems, one per line.
+func problemTexts(problems []event.Problem) string {
+	var texts []string
+	for _, p := range problems {
+		texts = append(texts, p.Text)
+	}
+	return strings.Join(texts, "\n")
+}
+
+func problemCodes(problems []event.Problem) []event.Code {
+	var codes []event.Code
+	for _, p := range problems {
+		codes = append(codes, p.Code)
+	}
+	return codes
 }

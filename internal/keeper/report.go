@@ -19,7 +19,6 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 	if err != nil {
 		major, minor = 0, 0
 	}
-	problems, problemCodes := s.problems()
 	canMaster, canSync := k.opts.CanBeMaster, k.opts.CanBeSynchronousReplica
 	var handover *cluster.Handover
 	if s.handover.Attempt != "" {
@@ -32,7 +31,7 @@ func (k *Keeper) keeperInfo() (info cluster.KeeperInfo, looked time.Duration) {
 		PostgresState:         k.postgresState(s),
 		CanBeMaster:           &canMaster, CanBeSynchronousReplica: &canSync, Zone: k.opts.Zone, Priority: k.opts.Priority,
 		Features:      []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory},
-		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Draining: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: problems, ProblemCodes: problemCodes, DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
+		DataDirectory: k.dataDirectory, Stopping: s.stopping, ShutDownAt: s.shutDownAt, Draining: s.leaving || s.restarting, Downtime: s.downtime, Refuses: s.startRefused, Problems: s.problems(), DegradedDisks: k.disks.Degraded(), Foreign: s.foreign(),
 		Suspect: s.Suspect, Handover: handover, Activity: s.doing(), ActivitySince: s.waitingSince, BaseBackup: s.copying, Paused: s.heeded, Results: s.results.For(s.Requests.Operations),
 		Program: k.opts.Program, Checkup: s.checkup, Events: s.events, Lifeline: k.opts.Lifeline,
 		Archive: k.archiver.Status(), SyncedSlots: s.syncedSlots,

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -147,7 +148,7 @@ func (c *converger) restart(ctx context.Context, step reconcile.Restart) error {
 	}
 	c.log.Info("Restarting postgres", zap.Stringer("why", step.Reason))
 	c.applied.restarted, c.applied.tookDown = true, true
-	c.noteOutage(outage{what: cluster.PostgresRestarted, why: step.String(), since: time.Now()})
+	c.noteOutage(outage{what: event.PostgresRestarted, why: step.String(), since: time.Now()})
 	return errors.Join(c.Stop(ctx), c.forgotten())
 }
 
@@ -156,7 +157,7 @@ func (c *converger) crash(ctx context.Context, step reconcile.Crash) error {
 	op := c.snapshot().Requests.Operations[cluster.OpCrash]
 	c.log.Warn("ending postgres as a crash would", zap.Stringer("why", step.Reason))
 	c.applied.tookDown = true // it is started again also if a pause begins now
-	c.noteOutage(outage{what: cluster.PostgresStartedAgain, why: step.String(), since: time.Now()})
+	c.noteOutage(outage{what: event.PostgresStartedAgain, why: step.String(), since: time.Now()})
 	if err := errors.Join(c.opts.Postmaster.Stop(ctx, postgresql.Immediate), c.forgotten()); err != nil {
 		return err
 	}

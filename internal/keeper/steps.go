@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
@@ -321,7 +322,7 @@ func (c *converger) tellReload(step reconcile.Reload) {
 	switch {
 	case c.applied.usersKeptOut && !step.UsersKeptOut:
 		c.log.Info("letting users in")
-	case c.applied.config == nil || step.Reason.Code == reconcile.ReloadAsked:
+	case c.applied.config == nil || step.Reason.Code == event.OperatorReload:
 		c.log.Info("reloading postgres instance", zap.Stringer("why", step.Reason))
 	case slices.Equal(c.applied.config.HBA, step.Config.HBA):
 		c.log.Info("postgres parameters changed, reloading postgres instance", zap.Stringer("changed", step.Reason))

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql/conf"
 )
@@ -85,9 +86,8 @@ func (m *metrics) setCopied(p *cluster.BaseBackupProgress) {
 
 // noteInSync records that no step is left. What PostgreSQL refused has not taken effect.
 func (m *metrics) noteInSync(s shared) {
-	problems, _ := s.problems()
 	m.lastSync.SetToCurrentTime()
-	m.needsReload.Set(boolFloat(len(problems) > 0))
+	m.needsReload.Set(boolFloat(event.Contains(s.problems(), event.RefusedSetting)))
 }
 
 // noteState records what a run of the state machine begins with.

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -67,7 +68,7 @@ func (p *Proxy) endCheck(ctx context.Context, address string, sent, until time.D
 		return false, nil
 	}
 	if p.expired && !p.expiredAt.IsZero() {
-		p.events = []cluster.HistoryEntry{{Time: cluster.Published(p.expiredAt), What: cluster.StoreUnreached, By: "proxy " + p.opts.UID, Why: fmt.Sprintf(
+		p.events = []cluster.HistoryEntry{{Time: cluster.Published(p.expiredAt), What: event.ProxyTimedOut, By: "proxy " + p.opts.UID, Why: fmt.Sprintf(
 			"proxy %s had not reached the store for %s, and reached it again %s later. Other proxies may have done the same", p.opts.UID, p.timeout, time.Since(p.expiredAt).Round(time.Second))}}
 	}
 	p.expired = false

@@ -22,6 +22,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/cluster/clustertest"
+	"stolon/internal/event"
 	"stolon/internal/health"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
@@ -662,7 +663,7 @@ func TestNothingFlowsPastTheDeadline(t *testing.T) {
 				w.pass(w.now() + 10*time.Second) // PRX-4
 				w.wantLed(m1)
 				w.wantLogged("proxying to master address", "Starting proxying", "check function succeeds again")
-				if e := w.info().Events; len(e) != 1 || e[0].What != cluster.StoreUnreached || !strings.Contains(e[0].Why, "had not reached the store for 15s, and reached it again 4m") {
+				if e := w.info().Events; len(e) != 1 || e[0].What != event.ProxyTimedOut || !strings.Contains(e[0].Why, "had not reached the store for 15s, and reached it again 4m") {
 					t.Errorf("for the history it publishes %+v", e)
 				}
 			})

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 // MasterChange is one change of master as recorded in the history. Missing entries are nil.
@@ -41,24 +41,24 @@ func MasterChanges(h cluster.History) []MasterChange {
 	var now MasterChange
 	for i := range h {
 		switch e := &h[i]; {
-		case plan.Cuts(e.What):
+		case e.What.Fences():
 			if now.Cut == nil {
-				now.Cut, now.Planned = e, e.What == plan.CuttingForSwitchover
+				now.Cut, now.Planned = e, e.What == event.SwitchoverFenced
 			}
-			if e.What == plan.MasterFailed {
+			if e.What == event.MasterFailed {
 				now.Failed, now.Planned = e, false
 			}
-		case e.What == plan.SwitchoverBegins:
+		case e.What == event.SwitchoverStarted:
 			now.Begun = e
-		case e.What == plan.FailkeeperAsked:
+		case e.What == event.FailkeeperRequested:
 			now.Asked = e
-		case e.What == plan.UnreplicatedLost:
+		case e.What == event.UnreplicatedDataLost:
 			now.Unreplicated = e
-		case e.What == plan.NotShutDown:
+		case e.What == event.UncleanMasterShutdown:
 			now.NotShutDown = e
-		case e.What == plan.SwitchoverNotDone:
+		case e.What == event.SwitchoverFailed:
 			now.Planned, now.GivenUp = false, e // the target may still be elected, but then in a failover
-		case e.What == plan.MasterElected:
+		case e.What == event.MasterElected:
 			if n := len(out); n > 0 && now.Cut == nil && out[n-1].Routed == nil {
 				now.Cut = out[n-1].Cut // the previous one failed before clients were forwarded to it
 			}
@@ -68,11 +68,11 @@ func MasterChanges(h cluster.History) []MasterChange {
 			}
 			out = append(out, now)
 			now = MasterChange{}
-		case e.What == cluster.FetchedWAL:
+		case e.What == event.FetchedWAL:
 			if n := len(out); n > 0 && out[n-1].Elected.DB == e.DB {
 				out[n-1].Fetched = e
 			}
-		case e.What == plan.LeadingProxies:
+		case e.What == event.ProxiesRouted:
 			if n := len(out); n > 0 && out[n-1].Routed == nil && now.Cut == nil {
 				out[n-1].Routed = e
 			}
@@ -90,13 +90,13 @@ func MasterChanges(h cluster.History) []MasterChange {
 
 // endsOutage reports whether commits could be acknowledged from this entry on.
 func endsOutage(e *cluster.HistoryEntry) bool {
-	return e.What == plan.CommitsAcknowledged || e.What == plan.LeadingProxies && !e.Account.CommitsStillWait()
+	return e.What == event.CommitsAcknowledged || e.What == event.ProxiesRouted && !e.Evidence.CommitsStillWait()
 }
 
 // CommitsWaited reports whether commits waited for a synchronous standby after clients were routed
 // to the new master, or still do.
 func (c MasterChange) CommitsWaited() bool {
-	return c.Routed != nil && c.Routed.Account.CommitsStillWait()
+	return c.Routed != nil && c.Routed.Evidence.CommitsStillWait()
 }
 
 // From returns the keeper of the replaced master, "" if it is unknown.

@@ -6,26 +6,26 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 func TestMasterChangesOfAHistory(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	entry := func(s int, what, keeper, why string) cluster.HistoryEntry {
+	entry := func(s int, what event.Code, keeper, why string) cluster.HistoryEntry {
 		return cluster.HistoryEntry{Time: at(s), What: what, Keeper: keeper, Why: why}
 	}
-	const planned = plan.CuttingForSwitchover
+	const planned = event.SwitchoverFenced
 	h := cluster.History{
-		entry(0, plan.MasterElected, "k9", "its beginning is no longer recorded"),
-		entry(1, plan.LeadingProxies, "k9", ""),
-		entry(2, plan.CuttingProxies, "k9", ""),
-		entry(3, plan.LeadingProxies, "k9", "the same master again"),
+		entry(0, event.MasterElected, "k9", "its beginning is no longer recorded"),
+		entry(1, event.ProxiesRouted, "k9", ""),
+		entry(2, event.ProxiesFenced, "k9", ""),
+		entry(3, event.ProxiesRouted, "k9", "the same master again"),
 		entry(10, planned, "k1", ""),
-		entry(11, plan.MasterElected, "k2", ""),
-		entry(13, plan.LeadingProxies, "k2", ""),
+		entry(11, event.MasterElected, "k2", ""),
+		entry(13, event.ProxiesRouted, "k2", ""),
 		entry(20, planned, "k2", ""),
-		entry(21, plan.MasterFailed, "k2", "the master is dead"),
-		entry(22, plan.MasterElected, "k3", ""),
+		entry(21, event.MasterFailed, "k2", "the master is dead"),
+		entry(22, event.MasterElected, "k3", ""),
 	}
 	got := MasterChanges(h)
 	if len(got) != 3 || got[2].Cut != nil || got[2].From() != "" || got[2].Elected.Keeper != "k9" {
@@ -55,7 +55,7 @@ func TestMasterChangesOfAHistory(t *testing.T) {
 		}
 	}
 
-	h = append(h, entry(24, plan.MasterElected, "k4", ""), entry(25, plan.LeadingProxies, "k4", ""))
+	h = append(h, entry(24, event.MasterElected, "k4", ""), entry(25, event.ProxiesRouted, "k4", ""))
 	if last := MasterChanges(h)[0]; last.Elected.Keeper != "k4" || last.From() != "k2" || !when(last.Cut).Equal(at(20)) {
 		t.Errorf("after an elected one that failed before clients were led to it: %+v", last)
 	}
@@ -69,9 +69,9 @@ func TestMasterChangesOfAHistory(t *testing.T) {
 // says anew that they are.
 func TestASwitchoverThatEndsAsAFailoverIsNone(t *testing.T) {
 	h := cluster.History{
-		{Time: time.Unix(1, 0), What: plan.CuttingForSwitchover, Keeper: "k1"},
-		{Time: time.Unix(2, 0), What: plan.SwitchoverNotDone, Why: "the old master died in the meantime"},
-		{Time: time.Unix(3, 0), What: plan.MasterElected, Keeper: "k2"},
+		{Time: time.Unix(1, 0), What: event.SwitchoverFenced, Keeper: "k1"},
+		{Time: time.Unix(2, 0), What: event.SwitchoverFailed, Why: "the old master died in the meantime"},
+		{Time: time.Unix(3, 0), What: event.MasterElected, Keeper: "k2"},
 	}
 	if got := MasterChanges(h); len(got) != 1 || got[0].Planned || got[0].From() != "k1" {
 		t.Errorf("MasterChanges = %+v, want a failover of k1", got)

@@ -21,7 +21,7 @@ func diskProblems(in In) []Problem {
 	fsync, free := set.MaxFsyncLatency.Duration, set.MinFreeDiskSpace
 	for _, uid := range cluster.SortedKeys(in.Keepers) {
 		for _, d := range in.Keepers[uid].DegradedDisks {
-			p := Problem{Next: []Step{{"see the kernel's messages about it on its machine", "dmesg"}}}
+			p := Problem{Remedy: []Step{{"see the kernel's messages about it on its machine", "dmesg"}}}
 			switch d.State {
 			case cluster.DiskStalled:
 				p.Code, p.Text = DiskHangs, "hangs: writes never return"
@@ -30,16 +30,16 @@ func diskProblems(in In) []Problem {
 			case cluster.DiskFull:
 				p.Code, p.Text = DiskFull, fmt.Sprintf("has less than %d %% free. PostgreSQL stops when it is full", free)
 				keeper := supervisorsOf(in).resolve(KeeperKind, uid, "")
-				p.Next = []Step{keeper.Exec("see what uses the space", "du -xh --max-depth=2 "+d.Path)}
+				p.Remedy = []Step{keeper.Exec("see what uses the space", "du -xh --max-depth=2 "+d.Path)}
 			case cluster.DiskSlow:
 				p.Code, p.Text = DiskSlow, fmt.Sprintf("is slow: it takes longer than %s to store a block", fsync)
-				p.Next = []Step{{"see what is using it on its machine", "iostat -x 5"}}
+				p.Remedy = []Step{{"see what is using it on its machine", "iostat -x 5"}}
 			default:
 				continue // a state that a later version has added
 			}
 			p.Text = fmt.Sprintf("The disk of keeper %s at %s %s.", uid, d.Path, p.Text)
 			if master := in.Data.Master(); master != nil && master.Spec.KeeperUID == uid {
-				p.Next = append(p.Next, moveAway(uid, d.State))
+				p.Remedy = append(p.Remedy, moveAway(uid, d.State))
 			}
 			out = append(out, p)
 		}

@@ -32,8 +32,8 @@ func Explain(h cluster.History, n int, location *time.Location, s Style) (string
 	switch {
 	case c.Planned:
 		why = " in a switchover"
-		if c.Begun != nil && c.Begun.Account != nil {
-			why += ". Reason: " + strings.Join(c.Begun.Account.Facts, "; ")
+		if c.Begun != nil && c.Begun.Evidence != nil {
+			why += ". Reason: " + strings.Join(c.Begun.Evidence.Facts, "; ")
 		}
 		why += "."
 	case c.Failed != nil:
@@ -46,11 +46,11 @@ func Explain(h cluster.History, n int, location *time.Location, s Style) (string
 		why = ". Reason: a switchover was under way, and failed: " + strings.TrimSuffix(c.GivenUp.Why, ".") + "."
 	}
 	paragraph("%s: %s took over from %s%s Decided by %s.", c.Elected.Time.In(location).Format("2006-01-02 15:04:05.000"), c.Elected.Keeper, old, why, c.Elected.By)
-	if c.Failed != nil && c.Failed.Account != nil {
-		list("What was known about "+cluster.Printable(old), c.Failed.Account.Facts)
+	if c.Failed != nil && c.Failed.Evidence != nil {
+		list("What was known about "+cluster.Printable(old), c.Failed.Evidence.Facts)
 	}
-	if c.Elected.Account != nil {
-		list("Which keepers could take over", c.Elected.Account.Facts)
+	if c.Elected.Evidence != nil {
+		list("Which keepers could take over", c.Elected.Evidence.Facts)
 	}
 	list("How long it took", c.phases(old))
 	b.WriteString("\nWhat may be lost:\n")
@@ -63,14 +63,14 @@ func (c MasterChange) phases(old string) []string {
 	var out []string
 	lost, before := c.lost(), time.Duration(0) // before: for how long clients may have failed without anybody noticing
 	switch {
-	case c.Failed == nil || c.Failed.Account == nil:
-	case c.Failed.Account.Stopped:
+	case c.Failed == nil || c.Failed.Evidence == nil:
+	case c.Failed.Evidence.Stopped:
 		out = append(out, fmt.Sprintf("%s from when %s was stopped until the sentinel gave it up", lost.Round(time.Millisecond), old))
-	case c.Elected.Account != nil && c.Elected.Account.Complete: // it was alive until an operator failed it
+	case c.Elected.Evidence != nil && c.Elected.Evidence.Complete: // it was alive until an operator failed it
 	case lost > 0:
 		out = append(out, fmt.Sprintf("%s from when other processes lost %s until the sentinel gave it up", lost.Round(time.Millisecond), old))
-	case !c.Failed.Account.Heard.IsZero():
-		before = c.Failed.Time.Sub(c.Failed.Account.Heard)
+	case !c.Failed.Evidence.Heard.IsZero():
+		before = c.Failed.Time.Sub(c.Failed.Evidence.Heard)
 		out = append(out, fmt.Sprintf("%s from when %s was last known to be healthy until the sentinel gave it up", before.Round(time.Millisecond), old))
 	}
 	if c.NotShutDown != nil {
@@ -107,14 +107,14 @@ func (c MasterChange) phases(old string) []string {
 // lost returns how long before the sentinel gave up the old master other processes had lost
 // it, or its keeper had stopped it; 0 if that isn't known, or if it was alive.
 func (c MasterChange) lost() time.Duration {
-	if c.Failed == nil || c.Failed.Account == nil {
+	if c.Failed == nil || c.Failed.Evidence == nil {
 		return 0
 	}
-	a := c.Failed.Account
+	a := c.Failed.Evidence
 	switch {
 	case a.Stopped:
 		return max(0, c.Failed.Time.Sub(a.Heard))
-	case a.Lost.IsZero() || c.Elected.Account != nil && c.Elected.Account.Complete:
+	case a.Lost.IsZero() || c.Elected.Evidence != nil && c.Elected.Evidence.Complete:
 		return 0
 	}
 	return max(0, c.Failed.Time.Sub(a.Lost))
@@ -129,7 +129,7 @@ func took(d time.Duration, known bool) string {
 
 // loss says which commits the elected master may lack.
 func (c MasterChange) loss(old string) string {
-	a := c.Elected.Account
+	a := c.Elected.Evidence
 	switch {
 	case c.Unreplicated != nil:
 		return fmt.Sprintf("Only what PostgreSQL doesn't replicate, because %s was shut down normally: %s.",
@@ -148,8 +148,8 @@ func (c MasterChange) loss(old string) string {
 		return fmt.Sprintf("Commits that %s had not received. According to the last reports it lacked %s of WAL; anything written after those reports may be missing too. The old data of %s has these commits. If it diverges from the new master's, it is kept there.", c.Elected.Keeper, Bytes(a.Behind), old)
 	}
 	since := "made just after those reports"
-	if f := c.Failed; f != nil && f.Account != nil && !f.Account.Heard.IsZero() && !f.Account.Stopped {
-		unknown := f.Time.Add(-c.lost()).Sub(f.Account.Heard).Round(100 * time.Millisecond).String()
+	if f := c.Failed; f != nil && f.Evidence != nil && !f.Evidence.Heard.IsZero() && !f.Evidence.Stopped {
+		unknown := f.Time.Add(-c.lost()).Sub(f.Evidence.Heard).Round(100 * time.Millisecond).String()
 		since = "made in the " + unknown + " between when " + old + " was last known to be healthy and its end"
 		if c.lost() == 0 { // nobody knows when it failed
 			since = "made in the last " + unknown + " before the sentinel gave " + old + " up"

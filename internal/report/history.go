@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 // History returns the last entries of a history as text, the oldest one first, with times in
@@ -20,7 +20,7 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 	var b strings.Builder
 	var cut *cluster.HistoryEntry // the entry with which the outage began; nil if there is none
 	for i, e := range h {
-		text := plan.KindText(e.What)
+		text := e.What.Text()
 		if e.Keeper != "" {
 			text = e.Keeper + ": " + text
 		}
@@ -32,11 +32,11 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 		}
 		text = strings.TrimSuffix(text, ".") + "."
 		switch {
-		case plan.Cuts(e.What) && cut == nil:
+		case e.What.Fences() && cut == nil:
 			cut = &h[i]
 		case endsOutage(&h[i]):
 			if outage, known := between(cut, &h[i]); known {
-				effect := outageText(e.What == plan.CommitsAcknowledged)
+				effect := outageText(e.What == event.CommitsAcknowledged)
 				text += " Clients " + effect + " for " + outage.Round(10*time.Millisecond).String() + "."
 			}
 			cut = nil

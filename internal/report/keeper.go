@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -133,8 +134,8 @@ func (r *reader) keeper(uid string) Keeper {
 			since := Seconds(max(0, r.Now.Sub(info.ActivitySince)))
 			k.Since = &since
 		}
-		if k.State, k.Detail = r.instance(k, db, info); info.Refuses != "" && !k.serves() {
-			k.State, k.Detail = Parked, info.Refuses
+		if k.State, k.Detail = r.instance(k, db, info); info.Refuses != nil && !k.serves() {
+			k.State, k.Detail = Parked, info.Refuses.String()
 		}
 	}
 	if state := r.end(uid, &k); state != "" {
@@ -150,8 +151,8 @@ func (r *reader) keeper(uid string) Keeper {
 func (r *reader) tellsDetail(k Keeper) bool {
 	info := r.Keepers[k.UID]
 	down := k.lacksPostgres()
-	return k.Detail == info.Refuses || down && len(r.down(k)) > 0 ||
-		slices.Contains(info.ProblemCodes, cluster.StepFails) || slices.Contains(info.ProblemCodes, cluster.NoLogin)
+	return k.Detail == "" || k.State == Parked || down && len(r.down(k)) > 0 ||
+		event.Contains(info.Problems, event.StepFails) || event.Contains(info.Problems, event.NoLogin)
 }
 
 // end returns the state of a keeper that no longer reports, and "" for one that does.

@@ -35,7 +35,7 @@ func TestAdviceFitsTheSupervisorOfTheKeeper(t *testing.T) {
 		if i < 0 {
 			t.Fatalf("the silent keeper is no problem: %+v", problems)
 		}
-		if got := problems[i].Next[0].Command; got != test.want {
+		if got := problems[i].Remedy[0].Command; got != test.want {
 			t.Errorf("%+v: command = %q, want %q", test.supervisor, got, test.want)
 		}
 	}
@@ -82,7 +82,7 @@ func TestAdviceForPodsWithoutWritesAssumesNoEtcd(t *testing.T) {
 		t.Fatalf("problems = %+v, want %s", problems, NoWrites)
 	}
 	want := "kubectl -n shop logs -l component=stolon-keeper --tail 200"
-	if got := problems[0].Next[0].Command; got != want {
+	if got := problems[0].Remedy[0].Command; got != want {
 		t.Errorf("command = %q, want %q", got, want)
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
-	entry := func(second int, what string, account *cluster.Account) cluster.HistoryEntry {
+	entry := func(second int, what event.Code, account *event.Evidence) cluster.HistoryEntry {
 		at := time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC)
-		return cluster.HistoryEntry{Time: at, What: what, Keeper: "k", By: "sentinel s", Account: account}
+		return cluster.HistoryEntry{Time: at, What: what, Keeper: "k", By: "sentinel s", Evidence: account}
 	}
 	waiting := cluster.History{
-		entry(0, plan.MasterFailed, nil),
-		entry(1, plan.MasterElected, nil),
-		entry(2, plan.LeadingProxies, &cluster.Account{CommitsWait: true}),
+		entry(0, event.MasterFailed, nil),
+		entry(1, event.MasterElected, nil),
+		entry(2, event.ProxiesRouted, &event.Evidence{CommitsWait: true}),
 	}
 	for name, tt := range map[string]struct {
 		history                  cluster.History
@@ -25,12 +25,12 @@ func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	}{
 		"commits still wait": {waiting, "", "- commits wait for a synchronous standby"},
 		"a standby confirms them": {
-			waiting.With(entry(30, plan.CommitsAcknowledged, nil)),
+			waiting.With(entry(30, event.CommitsAcknowledged, nil)),
 			"Clients could not commit for 30s.",
 			"- 28s until its synchronous standbys confirmed commits\n- in total, clients could not commit for 30s\n",
 		},
 		"the master is restarted in between": {
-			waiting.With(entry(10, plan.CuttingProxies, nil), entry(12, plan.LeadingProxies, nil)),
+			waiting.With(entry(10, event.ProxiesFenced, nil), entry(12, event.ProxiesRouted, nil)),
 			"Clients had no master for 12s.",
 			"- in total, clients could not commit for 12s\n",
 		},

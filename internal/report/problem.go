@@ -1,35 +1,21 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
-// Problem is something that an operator should know or fix.
-type Problem struct {
-	// Code identifies the kind of problem for programs. For problems that a sentinel reports, it
-	// is made of the first words: "no eligible masters" becomes no-eligible-masters.
-	Code Code   `json:"code"`
-	Text string `json:"text"`
-	// Next says what to do; empty if Text says so, or if there is nothing to do.
-	Next []Step `json:"next,omitempty"`
-}
-
-// Step is one way to deal with a problem.
-type Step struct {
-	// Do is the purpose of the command, such as "replace it now". Without a command, it is a
-	// sentence.
-	Do      string `json:"do"`
-	Command string `json:"command,omitempty"`
-}
-
-// Code identifies a kind of problem.
-type Code string
+type (
+	Problem = event.Problem
+	Step    = event.Action
+	Code    = event.Code
+)
 
 const (
 	Paused           Code = "paused"
@@ -54,43 +40,6 @@ const (
 	ClusterDataWrong Code = "cluster-data-unusable"
 )
 
-// String returns the step as a sentence without a full stop, which would be copied with the command.
-func (s Step) String() string {
-	if s.Command == "" {
-		return strings.TrimSuffix(sentence(s.Do), ".")
-	}
-	return "To " + s.Do + ": " + s.Command
-}
-
-// String returns the problem in one line.
-func (p Problem) String() string {
-	text := strings.TrimSuffix(p.Text, ".")
-	for _, s := range p.Next {
-		text += ". " + s.String()
-	}
-	if text+"." == p.Text {
-		return p.Text
-	}
-	return text
-}
-
-// published returns the problem that a process has published as one string, as String returns it:
-// each command gets a line of its own, from which it can be copied.
-func published(code Code, text string) Problem {
-	p := Problem{Code: code}
-	parts := strings.Split(text, ". To ")
-	for len(parts) > 1 {
-		do, command, found := strings.Cut(parts[len(parts)-1], ": stolonctl ")
-		if !found {
-			break
-		}
-		p.Next = append([]Step{{do, "stolonctl " + command}}, p.Next...)
-		parts = parts[:len(parts)-1]
-	}
-	p.Text = strings.Join(parts, ". To ")
-	return p
-}
-
 // problems returns all problems, the most serious first.
 func (r *reader) problems(rep Report) []Problem {
 	out := r.stalledCopies(rep)
@@ -99,11 +48,8 @@ func (r *reader) problems(rep Report) []Problem {
 		out = append(out, r.archiveProblems(rep)...)
 	}
 	leader := r.Sentinels[r.Leader]
-	for i, text := range leader.Problems {
-		p := published(SentinelProblem, text)
-		if i < len(leader.ProblemCodes) {
-			p.Code = Code(leader.ProblemCodes[i])
-		}
+	for _, p := range leader.Problems {
+		p.Code = cmp.Or(p.Code, SentinelProblem)
 		if (p.Code != WritesWait || !r.writesContinue()) && (p.Code == SentinelProblem || !slices.ContainsFunc(out, func(q Problem) bool { return q.Code == p.Code })) {
 			out = append(out, p)
 		}
@@ -176,9 +122,9 @@ func (r *reader) masterProblems(rep Report) []Problem {
 func (r *reader) mayGetThrough(p Proxy) bool {
 	for _, e := range slices.Backward(r.History) {
 		switch ago := r.Now.Sub(e.Time); e.What {
-		case plan.LeadingProxies:
+		case event.ProxiesRouted:
 			return p.State == Holding && !late(ago, r.set.ProxyCheckInterval.Duration)
-		case plan.Resumed, plan.PauseOver:
+		case event.Resumed, event.PauseExpired:
 			return !late(ago, startTime+r.set.ProxyCheckInterval.Duration)
 		}
 	}
@@ -189,7 +135,7 @@ func (r *reader) mayGetThrough(p Proxy) bool {
 // ago, so that its standbys may still be connecting to it.
 func (r *reader) isMasterNew() bool {
 	for _, e := range slices.Backward(r.History) {
-		if e.What == plan.LeadingProxies {
+		if e.What == event.ProxiesRouted {
 			return r.Now.Sub(e.Time) < startTime
 		}
 	}
@@ -332,7 +278,7 @@ func (r *reader) standbyProblems(rep Report) []Problem {
 // refused returns the keepers whose standbys the master refuses. They report why, and what to do.
 func (r *reader) refused() []string {
 	return slices.DeleteFunc(cluster.SortedKeys(r.Keepers), func(uid string) bool {
-		return !slices.Contains(r.Keepers[uid].ProblemCodes, cluster.NoReplication)
+		return !event.Contains(r.Keepers[uid].Problems, event.NoReplication)
 	})
 }
 
@@ -385,8 +331,8 @@ func Recorded(in In) []Problem {
 		out = append(out, Problem{Code: code, Text: fmt.Sprintf(format, args...)})
 	}
 	for _, uid := range cluster.SortedKeys(in.Keepers) {
-		if why := in.Keepers[uid].Refuses; why != "" {
-			out = append(out, published(KeeperRefuses, "keeper "+uid+": "+why))
+		if why := in.Keepers[uid].Refuses; why != nil {
+			out = append(out, Problem{Code: KeeperRefuses, Text: "keeper " + uid + ": " + why.Text, Remedy: why.Remedy})
 		}
 	}
 	for _, key := range in.Strays {
@@ -408,19 +354,19 @@ func Recorded(in In) []Problem {
 // keeperProblems returns the problems that keepers have published, each once with all keepers that
 // have it.
 func keeperProblems(infos map[string]cluster.KeeperInfo) []Problem {
-	var order []string
+	var order []Problem
 	have := map[string][]string{}
 	for _, uid := range cluster.SortedKeys(infos) {
 		for _, p := range infos[uid].Problems {
-			if have[p] == nil {
+			if have[p.Text] == nil {
 				order = append(order, p)
 			}
-			have[p] = append(have[p], uid)
+			have[p.Text] = append(have[p.Text], uid)
 		}
 	}
 	var out []Problem
 	for _, p := range order {
-		out = append(out, published(KeeperProblem, plural(len(have[p]), "keeper", "keepers")+" "+strings.Join(have[p], ", ")+": "+p))
+		out = append(out, Problem{Code: KeeperProblem, Text: plural(len(have[p.Text]), "keeper", "keepers") + " " + strings.Join(have[p.Text], ", ") + ": " + p.Text, Remedy: p.Remedy})
 	}
 	return out
 }

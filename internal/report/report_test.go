@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/plan"
 )
@@ -117,7 +118,7 @@ func (s *scene) fullFor(age time.Duration) {
 // leaderSays is a problem that the leading sentinel told before the keepers reported.
 func (s *scene) leaderSays(code Code, problem string) {
 	info := s.Sentinels[s.Leader]
-	info.Problems, info.ProblemCodes = []string{problem}, []cluster.ProblemCode{cluster.ProblemCode(code)}
+	info.Problems = []event.Problem{{Code: event.Code(code), Text: problem}}
 	s.Sentinels[s.Leader] = info
 }
 
@@ -209,7 +210,7 @@ var scenes = []struct {
 			db.Generation, db.Spec.InitMode, db.Status = 1, cluster.InitResync, cluster.DBStatus{}
 			s.info(db.Spec.KeeperUID, func(k *cluster.KeeperInfo) { k.PostgresState = nil })
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// Both were killed, and the other standby was not in sync yet.
 	{"master_and_sync_standby_killed", Down, func(s *scene) {
@@ -227,7 +228,7 @@ var scenes = []struct {
 		st := s.says("keeper0")
 		st.Healthy, st.LoginError = false, "password authentication failed"
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
-			k.Problems, k.ProblemCodes = []string{"PostgreSQL runs, but the keeper can't log in"}, []cluster.ProblemCode{cluster.NoLogin}
+			k.Problems = []event.Problem{{Code: event.NoLogin, Text: "PostgreSQL runs, but the keeper can't log in"}}
 		})
 	}},
 	// The replication role's password was changed.
@@ -236,7 +237,7 @@ var scenes = []struct {
 		for _, standby := range []string{"keeper1", "keeper2"} {
 			s.says(standby).ReceiverUp = false
 			s.info(standby, func(k *cluster.KeeperInfo) {
-				k.Problems, k.ProblemCodes = []string{"the master refuses new connections of the replication role"}, []cluster.ProblemCode{cluster.NoReplication}
+				k.Problems = []event.Problem{{Code: event.NoReplication, Text: "the master refuses new connections of the replication role"}}
 			})
 		}
 	}},
@@ -289,14 +290,14 @@ var scenes = []struct {
 		p := s.Proxies["db2-d81b6a33"]
 		p.Clients, p.Waiting = 0, 1
 		s.Proxies["db2-d81b6a33"] = p
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// A switchover has just ended, and the standbys haven't connected to the new master yet.
 	{"standbys_connect", Healthy, func(s *scene) {
 		for _, standby := range []string{"keeper1", "keeper2"} {
 			s.says(standby).ReceiverUp = false
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Second), What: plan.LeadingProxies, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"}}
 	}},
 	// Its processes were killed a moment ago, and nobody but the standbys has noticed.
 	{"master_just_killed", Impaired, func(s *scene) {
@@ -325,7 +326,7 @@ var scenes = []struct {
 		s.restoring()
 		s.info("keeper0", func(k *cluster.KeeperInfo) {
 			k.Activity = "the backup can't be restored, trying again: data restore command: exit status 3"
-			k.Problems, k.ProblemCodes = []string{k.Activity}, []cluster.ProblemCode{cluster.StepFails}
+			k.Problems = []event.Problem{{Code: event.StepFails, Text: k.Activity}}
 		})
 	}},
 	{"restore_hangs", Interrupted, func(s *scene) {
@@ -353,7 +354,8 @@ var scenes = []struct {
 	{"keeper_refuses", Impaired, func(s *scene) {
 		s.info("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2"}
-			k.Refuses = "the data directory of db db2 is gone or not complete: mount its disk; or, once another db is master, run \"stolonctl reinit keeper2\" for a new copy"
+			refusal := event.Event{Code: event.DataMissing, Args: []any{"db2", "keeper2"}}.Problem()
+			k.Refuses = &refusal
 		})
 	}},
 	// One of two proxies is frozen.
@@ -379,7 +381,7 @@ var scenes = []struct {
 			p.Suspect, p.Clients, p.Waiting = "db0", 0, 12
 			s.Proxies[uid] = p
 		}
-		s.History = cluster.History{{Time: noon.Add(-time.Hour), What: plan.LeadingProxies}, {Time: noon.Add(-8 * time.Second), What: plan.Resumed, By: "ann@db1"}}
+		s.History = cluster.History{{Time: noon.Add(-time.Hour), What: event.ProxiesRouted}, {Time: noon.Add(-8 * time.Second), What: event.Resumed, By: "ann@db1"}}
 	}},
 	// What it has may do, and it may have to copy the master's.
 	{"keeper_joins", Healthy, func(s *scene) {
@@ -436,7 +438,7 @@ var scenes = []struct {
 	{"postgresql_does_not_start", Impaired, func(s *scene) {
 		s.info("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4}
-			k.Problems = []string{"PostgreSQL does not start (its log tells why), trying again: exit status 1"}
+			k.Problems = []event.Problem{{Text: "PostgreSQL does not start (its log tells why), trying again: exit status 1"}}
 		})
 	}},
 }
@@ -620,22 +622,5 @@ func TestTheDocumentationShowsReports(t *testing.T) {
 				t.Errorf("%s does not show testdata/%s.txt as it is", page, name)
 			}
 		}
-	}
-}
-
-// Processes publish a problem as one string. The command in it can be copied from a terminal, whose
-// lines are short.
-func TestPublishedCommandsHaveTheirOwnLine(t *testing.T) {
-	for _, text := range []string{
-		"no eligible masters. To go on with this data, if the master is gone for good: " + cluster.AdoptCommand("keeper2"),
-		"it may lack commits. To go on without them: " + cluster.AdoptCommand("keeper0") + ". To go on with other data: " + cluster.AdoptCommand("keeper1"),
-	} {
-		p := published(SentinelProblem, text)
-		if len(p.Next) != strings.Count(text, "stolonctl init") || strings.Contains(p.Text, "stolonctl") || p.String() != text {
-			t.Errorf("%+v, want the steps of %q", p, text)
-		}
-	}
-	if p := published(SentinelProblem, "it differs. To mend it, move it away"); p.Next != nil || p.Text != "it differs. To mend it, move it away" {
-		t.Errorf("%+v has a step without a command", p)
 	}
 }

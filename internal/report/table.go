@@ -51,23 +51,23 @@ func (rep Report) Text(s Style) string {
 	}
 	b.WriteString(s.paint(bad, "Problems:") + "\n")
 	for _, p := range rep.Problems {
-		b.WriteString(p.ListItem(s))
+		b.WriteString(ListItem(p, s))
 	}
 	return b.String()
 }
 
 // ListItem returns the problem and its next steps as an item of a list.
-func (p Problem) ListItem(s Style) string {
+func ListItem(p Problem, s Style) string {
 	var b strings.Builder
 	b.WriteString(wrap("- "+cluster.Printable(sentence(p.Text)), s.Width, "  ") + "\n")
-	for _, step := range p.Next {
-		b.WriteString(step.lines(s))
+	for _, step := range p.Remedy {
+		b.WriteString(stepLines(step, s))
 	}
 	return b.String()
 }
 
 // lines keeps a command on one line, so that it can be copied.
-func (step Step) lines(s Style) string {
+func stepLines(step Step, s Style) string {
 	do, command := cluster.Printable(step.Do), cluster.Printable(step.Command)
 	if line := "  To " + do + ": " + command; command != "" && utf8.RuneCountInString(line) <= s.Width {
 		return line + "\n"

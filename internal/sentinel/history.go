@@ -3,25 +3,24 @@ package sentinel
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
 // historyOps returns the write that adds the events of a decision, and those of keepers that are
 // missing, to the cluster's history; none if there is nothing to add. st must be the state on which
 // the decision is based.
-func (s *Sentinel) historyOps(st *store.State, at time.Time, events []plan.Event) []store.Op {
+func (s *Sentinel) historyOps(st *store.State, at time.Time, events []event.Event) []store.Op {
 	var entries []cluster.HistoryEntry
 	for _, e := range events {
-		if e.Kind != plan.EnabledProxies { // every restart of a proxy causes this event
+		if e.Code.Class() == event.ClassHistory {
 			entries = append(entries, cluster.HistoryEntry{
-				Time: at, What: e.Kind, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: reason(st.Data, e), By: "sentinel " + s.opts.UID, Account: e.Account,
+				Time: at, What: e.Code, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID, Evidence: e.Evidence,
 			})
 		}
 	}
@@ -86,41 +85,29 @@ func (s *Sentinel) saveKeeperEvents(ctx context.Context, st *store.State) {
 
 // recordMasterChanges publishes the events of a change of master, if the store has events. cd is
 // the cluster data that was written with them.
-func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []plan.Event) {
+func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []event.Event) {
 	recorder, ok := b.(store.EventRecorder)
 	if !ok {
 		return
 	}
 	for _, e := range events {
-		message := e.Kind + ": keeper " + keeperOf(cd, e)
+		message := e.Code.Text() + ": keeper " + keeperOf(cd, e)
 		if e.Why != "" {
 			message += ": " + e.Why
 		}
 		switch {
-		case e.Kind == plan.MasterElected:
+		case e.Code == event.MasterElected:
 			recorder.RecordEvent("MasterElected", message)
-		case plan.Cuts(e.Kind):
+		case e.Code.Fences():
 			recorder.RecordEvent("MasterFenced", message)
 		}
 	}
 }
 
 // keeperOf returns the keeper that an event is about.
-func keeperOf(cd *cluster.ClusterData, e plan.Event) string {
+func keeperOf(cd *cluster.ClusterData, e event.Event) string {
 	if db := cd.DBs[e.DB]; e.Keeper == "" && db != nil {
 		return db.Spec.KeeperUID
 	}
 	return e.Keeper
-}
-
-// reason returns the event's reason. In a list of DBs it replaces their UIDs by keepers, because
-// "stolonctl status" shows only keepers.
-func reason(cd *cluster.ClusterData, e plan.Event) string {
-	why := e.Why
-	if e.Kind == plan.SynchronousStandbysChanged {
-		for uid, db := range cd.DBs {
-			why = strings.ReplaceAll(why, uid, db.Spec.KeeperUID)
-		}
-	}
-	return why
 }

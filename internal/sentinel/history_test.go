@@ -8,19 +8,15 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
-// "stolonctl status" shows no DB's UID, so that an operator can't look one up.
-func TestTheHistoryNamesSynchronousStandbysByTheirKeepers(t *testing.T) {
-	cd := &cluster.ClusterData{DBs: map[string]*cluster.DB{}}
-	for db, keeper := range map[string]string{"96615e99": "keeper0", "b6d58912": "keeper2"} {
-		cd.DBs[db] = &cluster.DB{UID: db, Spec: &cluster.DBSpec{KeeperUID: keeper}}
-	}
-	e := plan.Event{Kind: plan.SynchronousStandbysChanged, DB: "96615e99", Why: "[] -> [b6d58912]"}
-	if got := keeperOf(cd, e) + " " + reason(cd, e); got != "keeper0 [] -> [keeper2]" {
-		t.Errorf("the history says %q", got)
+// "stolonctl status" shows no DB UIDs, so an operator can't look one up.
+func TestHistoryNamesTheKeeperOfADB(t *testing.T) {
+	cd := &cluster.ClusterData{DBs: map[string]*cluster.DB{"db1": {Spec: &cluster.DBSpec{KeeperUID: "keeper0"}}}}
+	if got := keeperOf(cd, event.Event{Code: event.SyncStandbysChanged, DB: "db1"}); got != "keeper0" {
+		t.Errorf("keeperOf = %q, want keeper0", got)
 	}
 }
 
@@ -28,7 +24,7 @@ func TestTheHistoryNamesSynchronousStandbysByTheirKeepers(t *testing.T) {
 func TestAnOutageOfTheStoreIsInTheHistoryOnce(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	event := func(at time.Time) []cluster.HistoryEntry {
-		return []cluster.HistoryEntry{{Time: at, What: cluster.StoreUnreached}}
+		return []cluster.HistoryEntry{{Time: at, What: event.ProxyTimedOut}}
 	}
 	st := &store.State{View: cluster.View{Proxies: map[string]cluster.ProxyInfo{"a": {Events: event(at)}, "b": {Events: event(at.Add(3 * time.Second))}, "c": {Events: event(at.Add(time.Hour))}}}}
 	if got := proxyEvents(st, nil); len(got) != 2 || got[0].Time != at {
@@ -43,7 +39,7 @@ func TestAnOutageOfTheStoreIsInTheHistoryOnce(t *testing.T) {
 func (r *room) report(infoUID, why string) {
 	r.t.Helper()
 	info := cluster.KeeperInfo{UID: "k", ClusterUID: "c", InfoUID: infoUID, Features: []cluster.Feature{cluster.FailClosedPromotion},
-		Events: []cluster.HistoryEntry{{Time: cluster.Published(time.Now()), What: cluster.PostgresStarted, Keeper: "k", Why: why, By: "keeper k"}}}
+		Events: []cluster.HistoryEntry{{Time: cluster.Published(time.Now()), What: event.PostgresStarted, Keeper: "k", Why: why, By: "keeper k"}}}
 	if _, err := r.client().Commit(r.t.Context(), nil, []store.Op{{Key: r.client().KeeperKey("k"), Value: store.Encode(info)}}); err != nil {
 		r.t.Fatal(err)
 	}

@@ -7,13 +7,13 @@ import (
 	"net"
 	"reflect"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
@@ -220,7 +220,7 @@ func TestWhatEveryProcessWouldRefuseIsNotWritten(t *testing.T) {
 		if err != nil || cd.Validate() != nil || len(cd.DBs) != 0 {
 			t.Errorf("cluster data with %d dbs: %v, %v", len(cd.DBs), err, cd.Validate())
 		}
-		if !slices.ContainsFunc(s.problems, func(p string) bool { return strings.HasPrefix(p, plan.Unusable) }) {
+		if !event.Contains(s.problems, event.InvalidDecision) {
 			t.Errorf("stolonctl status would tell %q", s.problems)
 		}
 	})
@@ -325,7 +325,7 @@ func TestWhatIsDoneIsInTheHistory(t *testing.T) {
 				return nil
 			}
 			for _, e := range cluster.ParseHistory(kv.Value) {
-				what = append(what, e.By+": "+e.What+" "+e.Keeper)
+				what = append(what, e.By+": "+e.What.StoredName()+" "+e.Keeper)
 			}
 			return what
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 // metrics has the metrics of doc/metrics.md. The gauges have the names of 0.17.
@@ -69,35 +69,35 @@ func (m *metrics) pausedIs(paused bool) {
 }
 
 // note updates the current change of master with the events that were written at now.
-func (m *metrics) note(events []plan.Event, now time.Duration) {
+func (m *metrics) note(events []event.Event, now time.Duration) {
 	for _, e := range events {
 		c := &m.change
 		switch {
-		case plan.Cuts(e.Kind):
+		case e.Code.Fences():
 			if c.routed != 0 { // the outage continues as part of the next change
 				m.endChange(now)
 			}
 			if c.cause == "" { // otherwise the first cut counts
 				*c = masterChange{cause: "switchover", cut: now}
 			}
-			if e.Kind == plan.MasterFailed {
+			if e.Code == event.MasterFailed {
 				c.cause = "failover"
 			}
-		case e.Kind == plan.SwitchoverNotDone && c.cause != "" && c.routed == 0:
+		case e.Code == event.SwitchoverFailed && c.cause != "" && c.routed == 0:
 			c.cause = "failover" // if another master is elected later
-		case e.Kind == plan.MasterElected && c.cause != "":
+		case e.Code == event.MasterElected && c.cause != "":
 			c.election = now
-		case e.Kind == plan.LeadingProxies:
+		case e.Code == event.ProxiesRouted:
 			if c.election != 0 { // otherwise clients got the same master again
 				m.changes.WithLabelValues(c.cause).Inc()
 				m.seconds.WithLabelValues(c.cause, "election").Observe((c.election - c.cut).Seconds())
 				m.seconds.WithLabelValues(c.cause, "promotion").Observe((now - c.election).Seconds())
 				c.routed = now
 			}
-			if c.routed == 0 || !e.Account.CommitsStillWait() {
+			if c.routed == 0 || !e.Evidence.CommitsStillWait() {
 				m.endChange(now)
 			}
-		case e.Kind == plan.CommitsAcknowledged:
+		case e.Code == event.CommitsAcknowledged:
 			m.endChange(now)
 		}
 	}

@@ -7,29 +7,28 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 func TestChangesOfMasterAreMeasured(t *testing.T) {
 	type step struct {
 		at    time.Duration
-		kinds []string
+		kinds []event.Code
 	}
-	again := plan.CuttingProxies + " again for a switchover"
+	again := event.SwitchoverFencedAgain
 	for name, tt := range map[string]struct {
 		steps                 []step
 		failovers, switchover float64
 		seconds               int // kinds of phases that were measured
 	}{
-		"a failover":   {steps: []step{{1, []string{"db unhealthy", plan.MasterFailed}}, {2, []string{plan.MasterElected}}, {3, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"a switchover": {steps: []step{{1, []string{plan.CuttingProxies + " for a switchover"}}, {2, []string{again}}, {3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, switchover: 1, seconds: 3},
-		"a switchover that becomes a failover": {steps: []step{{1, []string{plan.CuttingProxies + " for a switchover"}}, {2, []string{plan.MasterFailed}},
-			{3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []string{plan.CuttingForSwitchover}}, {2, []string{plan.SwitchoverNotDone}},
-			{3, []string{plan.MasterElected}}, {4, []string{plan.LeadingProxies}}}, failovers: 1, seconds: 3},
-		"the same master again":              {steps: []step{{1, []string{plan.CuttingProxies}}, {2, []string{plan.LeadingProxies}}}},
-		"the end of another sentinel's work": {steps: []step{{1, []string{plan.MasterElected}}, {2, []string{plan.LeadingProxies}}}},
+		"a failover":   {steps: []step{{1, []event.Code{event.DBUnhealthy, event.MasterFailed}}, {2, []event.Code{event.MasterElected}}, {3, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
+		"a switchover": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{again}}, {3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, switchover: 1, seconds: 3},
+		"a switchover that becomes a failover": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{event.MasterFailed}},
+			{3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
+		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{event.SwitchoverFailed}},
+			{3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
+		"the same master again":              {steps: []step{{1, []event.Code{event.ProxiesFenced}}, {2, []event.Code{event.ProxiesRouted}}}},
+		"the end of another sentinel's work": {steps: []step{{1, []event.Code{event.MasterElected}}, {2, []event.Code{event.ProxiesRouted}}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var m metrics
@@ -38,9 +37,9 @@ func TestChangesOfMasterAreMeasured(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, s := range tt.steps {
-				var events []plan.Event
+				var events []event.Event
 				for _, kind := range s.kinds {
-					events = append(events, plan.Event{Kind: kind})
+					events = append(events, event.Event{Code: kind})
 				}
 				m.note(events, s.at*time.Second)
 			}
@@ -74,10 +73,10 @@ func TestTheSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	if err := m.register(registry); err != nil {
 		t.Fatal(err)
 	}
-	m.note([]plan.Event{{Kind: plan.CuttingForSwitchover}}, 1*time.Second)
-	m.note([]plan.Event{{Kind: plan.MasterElected}}, 2*time.Second)
-	m.note([]plan.Event{{Kind: plan.LeadingProxies, Account: &cluster.Account{CommitsWait: true}}}, 3*time.Second)
-	m.note([]plan.Event{{Kind: plan.CommitsAcknowledged}}, 31*time.Second)
+	m.note([]event.Event{{Code: event.SwitchoverFenced}}, 1*time.Second)
+	m.note([]event.Event{{Code: event.MasterElected}}, 2*time.Second)
+	m.note([]event.Event{{Code: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}}}, 3*time.Second)
+	m.note([]event.Event{{Code: event.CommitsAcknowledged}}, 31*time.Second)
 
 	families, err := registry.Gather()
 	if err != nil {

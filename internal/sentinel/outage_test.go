@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 )
 
 // A store without space answers reads. That is one outage, and its effect on failure detection is
@@ -21,7 +21,7 @@ func TestRefusedWritesAreOneOutage(t *testing.T) {
 		r.refuseWrites(errors.New("database space exceeded"))
 		r.beat("1") // the leader wants to record that this keeper is healthy
 		time.Sleep(25 * time.Second)
-		if n := r.logs.FilterMessage(plan.WritesRefused).Len(); n == 0 {
+		if n := r.logs.FilterMessage(event.StoreRejectsWrites.Text()).Len(); n == 0 {
 			t.Error("it was not logged that the store refuses writes")
 		}
 		if n := r.logs.FilterMessage("store answers again").Len(); n != 0 {

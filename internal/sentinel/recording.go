@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/redact"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
@@ -22,9 +23,9 @@ const mostUnsaved = 10
 
 // keepRecording keeps the recording of a decision that disconnected the clients or elected a
 // master. It is stored later, so that the failover doesn't wait for it.
-func (s *Sentinel) keepRecording(r *plan.Recording, events []plan.Event) {
-	if slices.ContainsFunc(events, func(e plan.Event) bool {
-		return e.Kind == plan.MasterElected || plan.Cuts(e.Kind)
+func (s *Sentinel) keepRecording(r *plan.Recording, events []event.Event) {
+	if slices.ContainsFunc(events, func(e event.Event) bool {
+		return e.Code == event.MasterElected || e.Code.Fences()
 	}) {
 		s.recordings = append(s.recordings, r)
 		s.recordings = s.recordings[max(0, len(s.recordings)-mostUnsaved):]

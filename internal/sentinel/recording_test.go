@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -40,8 +41,8 @@ func TestWhatAChangeOfMasterWentByIsStored(t *testing.T) {
 		if len(d.Events) == 0 {
 			t.Fatal("nothing was decided")
 		}
-		for _, kind := range []string{plan.KeeperUnhealthy, plan.MasterFailed, plan.MasterElected, plan.CuttingForSwitchover} {
-			s.keepRecording(recording, []plan.Event{{Kind: plan.EnabledProxies}, {Kind: kind}})
+		for _, kind := range []event.Code{event.KeeperUnhealthy, event.MasterFailed, event.MasterElected, event.SwitchoverFenced} {
+			s.keepRecording(recording, []event.Event{{Code: event.EnabledProxiesChanged}, {Code: kind}})
 		}
 		s.saveRecordings(t.Context(), st)
 		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 0 {

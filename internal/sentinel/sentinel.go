@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
 	"stolon/internal/sentinel/plan"
@@ -68,14 +69,13 @@ type Sentinel struct {
 	// One retry per kind of call, because reads may succeed while writes fail.
 	renewing, beating, passing, pinging retry
 
-	lastWaiting  map[string]*log.Throttle // what the last pass was waiting for
-	problems     []string                 // the part of it that an operator must fix
-	problemCodes []cluster.ProblemCode    // of problems
-	storeDown    *log.Throttle            // nil while the store answers
-	badData      log.Condition
-	strays       log.Condition
-	metrics      metrics
-	recordings   []*plan.Recording // waiting to be stored
+	lastWaiting map[string]*log.Throttle // what the last pass was waiting for
+	problems    []event.Problem          // the part of it that an operator must fix
+	storeDown   *log.Throttle            // nil while the store answers
+	badData     log.Condition
+	strays      log.Condition
+	metrics     metrics
+	recordings  []*plan.Recording // waiting to be stored
 }
 
 // New returns a Sentinel, or an error if the options are incomplete.
@@ -221,7 +221,7 @@ func (s *Sentinel) campaignOrRenew(ctx context.Context) {
 			s.log.Warn("sentinel leadership lost")
 			s.metrics.lost()
 		}
-		s.candidacy, s.leading, s.leadingSince, s.problems, s.problemCodes = nil, false, time.Time{}, nil, nil
+		s.candidacy, s.leading, s.leadingSince, s.problems = nil, false, time.Time{}, nil
 		s.renewAt = s.opts.Clock()
 	case err != nil:
 		s.logStoreError("renew the session", err)
@@ -292,13 +292,13 @@ func (s *Sentinel) publish(ctx context.Context) (written bool, err error) {
 	key := s.opts.Store.SentinelKey(s.opts.UID)
 	kv, there := s.mirror.Get(key)
 	unheld := s.unheldLifelines()
-	hasNews := s.leadingSince != s.published.leadingSince || !slices.Equal(s.problems, s.published.problems) || !slices.Equal(unheld, s.published.unheld)
+	hasNews := s.leadingSince != s.published.leadingSince || !slices.EqualFunc(s.problems, s.published.problems, event.Problem.Equal) || !slices.Equal(unheld, s.published.unheld)
 	upToDate := there && kv.Revision == s.published.revision && lease == s.published.lease && !hasNews
 	writeFailed := s.beating.failing() || s.pinging.failing() // only a write shows that the store has recovered
 	if s.leading && s.opts.Clock() < s.writeDue() && upToDate && !writeFailed {
 		return false, nil
 	}
-	info := cluster.SentinelInfo{UID: s.opts.UID, InfoUID: s.opts.NewUID(), Published: cluster.Published(s.opts.Wall()), LeadingSince: s.leadingSince, Problems: s.problems, ProblemCodes: s.problemCodes, Features: cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling}, Lifeline: s.opts.Lifeline, UnheldLifelines: unheld, Program: s.opts.Program}
+	info := cluster.SentinelInfo{UID: s.opts.UID, InfoUID: s.opts.NewUID(), Published: cluster.Published(s.opts.Wall()), LeadingSince: s.leadingSince, Problems: s.problems, Features: cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling}, Lifeline: s.opts.Lifeline, UnheldLifelines: unheld, Program: s.opts.Program}
 	revision, err := s.opts.Store.Commit(ctx, nil, []store.Op{{Key: key, Value: store.Encode(info), Lease: lease}})
 	if errors.Is(err, store.ErrLeaseLost) {
 		s.info.Lost()
@@ -324,7 +324,7 @@ type published struct {
 	revision     int64
 	lease        store.Lease
 	leadingSince time.Time
-	problems     []string
+	problems     []event.Problem
 	unheld       []string
 }
 
@@ -450,7 +450,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 // createCluster creates the cluster of the initial spec.
 func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	if s.opts.InitialSpec == nil {
-		s.logWaiting([]plan.Event{{Level: plan.Info, Kind: "no cluster data", Why: `run "stolonctl init" to make a cluster`}})
+		s.logWaiting([]event.Event{{Code: event.NoClusterData, Remedy: []event.Action{{Do: "create a cluster", Command: "stolonctl init"}}}})
 		return nil
 	}
 	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())

@@ -16,8 +16,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/health"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/log"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -275,8 +276,8 @@ func TestQuietClusterWritesHeartbeatsOnly(t *testing.T) {
 func TestAFailoverIsToldInTheWordsOf017(t *testing.T) {
 	r := newRoom(t)
 	s := &Sentinel{log: r.log}
-	for _, kind := range []string{plan.MasterFailed, plan.MasterElected, "synchronous standbys changed"} {
-		s.logEvent(plan.Event{Level: plan.Warn, Kind: kind, DB: "db1", Keeper: "keeper1", Why: "it is dead"})
+	for _, kind := range []event.Code{event.MasterFailed, event.MasterElected, event.SyncStandbysChanged} {
+		log.Event(s.log, event.Event{Code: kind, DB: "db1", Keeper: "keeper1", Why: "it is dead"})
 	}
 	var got []string
 	for _, e := range r.logs.All() {

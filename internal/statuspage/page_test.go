@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/event"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -58,12 +58,12 @@ func recorded(t *testing.T) map[string][]byte {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	before := at.Add(-time.Hour)
 	out["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
-		{Time: before, What: plan.CuttingForSwitchover, Keeper: "keeper0"},
-		{Time: before.Add(150 * time.Millisecond), What: plan.MasterElected, Keeper: "keeper1"},
-		{Time: before.Add(220 * time.Millisecond), What: plan.LeadingProxies, Keeper: "keeper1"},
-		{Time: at, What: plan.MasterFailed, Keeper: "keeper1", Why: "master <script>dead</script>"},
-		{Time: at.Add(300 * time.Millisecond), What: plan.MasterElected, Keeper: "keeper0"},
-		{Time: at.Add(900 * time.Millisecond), What: plan.LeadingProxies, Keeper: "keeper0"},
+		{Time: before, What: event.SwitchoverFenced, Keeper: "keeper0"},
+		{Time: before.Add(150 * time.Millisecond), What: event.MasterElected, Keeper: "keeper1"},
+		{Time: before.Add(220 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper1"},
+		{Time: at, What: event.MasterFailed, Keeper: "keeper1", Why: "master <script>dead</script>"},
+		{Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "keeper0"},
+		{Time: at.Add(900 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper0"},
 	})
 	return out
 }
@@ -177,10 +177,10 @@ func TestThePageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keys := recorded(t)
 	keys["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
-		{Time: at, What: plan.MasterFailed, Keeper: "keeper1"},
-		{Time: at.Add(time.Second), What: plan.MasterElected, Keeper: "keeper0"},
-		{Time: at.Add(2 * time.Second), What: plan.LeadingProxies, Account: &cluster.Account{CommitsWait: true}},
-		{Time: at.Add(8 * time.Second), What: plan.CommitsAcknowledged},
+		{Time: at, What: event.MasterFailed, Keeper: "keeper1"},
+		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "keeper0"},
+		{Time: at.Add(2 * time.Second), What: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}},
+		{Time: at.Add(8 * time.Second), What: event.CommitsAcknowledged},
 	})
 	url, _ := serve(t, keys)
 	text, _ := get(t, url)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 	"stolon/tests/harness"
 )
@@ -120,7 +121,7 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 	pid := second.Postmaster()
 
 	write(t, c, old)
-	awaitProblem(t, c, "store and data contradict each other", `"stolonctl clusterdata write"`, cluster.AdoptCommand(second.UID),
+	awaitProblem(t, c, "store and data contradict each other", "stolonctl clusterdata write", event.AdoptCommand(second.UID),
 		"keeper "+second.UID+": the primary here, on timeline 2, is newer", "keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; or the store was restored")
 	c.Sentinels[0].WantLog("store and data contradict each other")
 	harness.Holds(t, 12*time.Second, "the newer master runs untouched and nobody else is elected", func() (string, bool) {
@@ -159,7 +160,7 @@ func TestAWipedStore(t *testing.T) {
 			c, _ := contradicted(t)
 			data := c.Ctl("clusterdata", "read")
 			wipe(t, c)
-			awaitProblem(t, c, "keepers hold data of another cluster", `run "stolonctl init"`, "stolonctl init --patch '{", `"stolonctl clusterdata write"`)
+			awaitProblem(t, c, "keepers hold data of another cluster", "an empty database: stolonctl init", "stolonctl init --patch '{", "stolonctl clusterdata write")
 			harness.Holds(t, 10*time.Second, "nothing is made", func() (string, bool) {
 				cd := c.Data()
 				return harness.Summary(cd), cd.Cluster.Status.Phase == cluster.Initializing && len(cd.DBs) == 0
@@ -245,7 +246,7 @@ func TestAStoreOfAnotherCluster(t *testing.T) {
 	}
 	write(t, c, other)
 	for _, k := range c.Keepers {
-		awaitProblem(t, c, "keeper "+k.UID+": the data directory belongs to db", "was the store swapped?", cluster.AdoptCommand(k.UID))
+		awaitProblem(t, c, "keeper "+k.UID+": the data directory belongs to db", "was the store swapped?", event.AdoptCommand(k.UID))
 	}
 	harness.Holds(t, 12*time.Second, "nobody is elected or added", func() (string, bool) {
 		cd := c.Data()

@@ -34,7 +34,7 @@ func TestClusterDataOfTheFirstMomentsIsWrittenBack(t *testing.T) {
 	for range 2 {
 		write(t, c, string(text))
 		// A keeper that has not reported since may be chosen; then it refuses.
-		awaitProblem(t, c, "the store wiped or swapped?", `"stolonctl clusterdata write"`)
+		awaitProblem(t, c, "the store wiped or swapped?", "stolonctl clusterdata write")
 		harness.Holds(t, 5*time.Second, "nothing is made or set aside", func() (string, bool) {
 			cd, now := c.Data(), kept(t, c)
 			return harness.Summary(cd) + now, cd.Cluster.Status.Phase == cluster.Initializing && now == keptBefore

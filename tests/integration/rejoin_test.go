@@ -26,11 +26,11 @@ func TestHowAKilledMasterRejoins(t *testing.T) {
 		aside    bool
 		history  string
 	}{
-		{"as it is", false, `{}`, false, []string{"rejoined without a copy"}, false, "became a standby with the data it had: it follows "},
+		{"as it is", false, `{}`, false, []string{"rejoined without a copy"}, false, "became a standby with its existing data: it follows "},
 		{"by a rewind", true, `{}`, true, []string{"pg_rewind succeeded"}, false, "became a standby after pg_rewind: it follows "},
-		{"by a copy", true, `{}`, false, []string{"pg_basebackup", "keeping the old data directory"}, true, "became a standby by a copy: of "},
+		{"by a copy", true, `{}`, false, []string{"pg_basebackup", "keeping the old data directory"}, true, "became a standby from a base backup: of "},
 		{"by a copy, as it wrote no hints", true, `{"usePgrewind":true}`, false,
-			[]string{"pg_rewind can't be used", "neither data checksums nor wal_log_hints", "pg_basebackup", "keeping the old data directory"}, true, "became a standby by a copy: of "},
+			[]string{"pg_rewind can't be used", "neither data checksums nor wal_log_hints", "pg_basebackup", "keeping the old data directory"}, true, "became a standby from a base backup: of "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -95,7 +95,7 @@ func TestStandbysChangeOverBesideAHungPromotion(t *testing.T) {
 	c.Ctl("switchover", "--yes", "--to="+next.UID)
 	next.SQL().Query(insert(1))
 	other.SQL().AwaitQuery(2*soon, "select n from rows", "1")
-	other.AwaitLog(soon, mark, "may create a timeline of the same number")
+	other.AwaitLog(soon, mark, "may create a timeline with the same ID")
 	c.AwaitHealthy(2*soon, 3)
 	// Nor does the next change of master, over a timeline of two possible creators.
 	marks := map[*harness.Keeper]int{old: old.Mark(), next: next.Mark(), other: mark}

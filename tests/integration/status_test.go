@@ -197,7 +197,7 @@ func TestStatusTellsOfAPasswordThatOnlyKeepersHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.Start()
-	awaitProblem(t, c, "can't log in as superuser", "set it in PostgreSQL too")
+	awaitProblem(t, c, "can't log in as superuser", "ALTER ROLE")
 	k.SQL().Query("alter role " + harness.Superuser + " password 'another'")
 	awaitStatus(t, c, soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }

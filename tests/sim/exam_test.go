@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -177,7 +178,7 @@ func (s *sim) unsettled() string {
 		return who + " says that the master refuses connections"
 	}
 	if problems := s.problems(); len(problems) > 0 {
-		return "the leading sentinel has a problem: " + strings.Join(problems, "; ")
+		return fmt.Sprint("the leading sentinel has a problem: ", problems)
 	}
 	return ""
 }
@@ -238,7 +239,7 @@ func (s *sim) suspects(db string) string {
 }
 
 // problems are those that the leading sentinel tells of.
-func (s *sim) problems() []string {
+func (s *sim) problems() []event.Problem {
 	infos, snap := map[string]cluster.SentinelInfo{}, s.server.Dump()
 	for _, kv := range snap.KVs {
 		var info cluster.SentinelInfo

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -62,7 +63,7 @@ func (s *sim) moveAway() {
 	reports := s.keeperReports()
 	for _, uid := range cluster.SortedKeys(reports) {
 		info := reports[uid]
-		if !strings.Contains(info.Refuses, "is ahead of db") {
+		if info.Refuses == nil || info.Refuses.Code != event.DataAhead {
 			continue
 		}
 		p := s.proc(info.UID)
@@ -73,7 +74,7 @@ func (s *sim) moveAway() {
 		p.stop()
 		<-p.done
 		// Meanwhile the keeper may have found a way to use the data.
-		if last, ok := s.keeperReports()[info.UID]; ok && last.Refuses == "" {
+		if last, ok := s.keeperReports()[info.UID]; ok && last.Refuses == nil {
 			s.trace("operator: %s has taken its data, which stays", p.id)
 		} else if _, err := s.instances[p.n-1].DataDir().SetAside(s.over, ""); err != nil {
 			s.truth.fail("operator: move data away: %v", err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel"
 	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
@@ -104,7 +105,7 @@ func (n *nemesis) pauseCluster() (func(), time.Duration) {
 			return fmt.Errorf("%w: %s", refused, why)
 		}
 		return nil
-	}, cluster.HistoryEntry{What: "paused"})
+	}, cluster.HistoryEntry{What: event.Paused})
 	s.trace("operator: pause %s until %s: %v", p.ID, p.Until.Format(time.TimeOnly), err)
 	if errors.Is(err, refused) {
 		return nil, 0
@@ -115,7 +116,7 @@ func (n *nemesis) pauseCluster() (func(), time.Duration) {
 	return func() {
 		st, done := s.operatorStore()
 		defer done()
-		was, err := st.Resume(context.Background(), cluster.HistoryEntry{What: "resumed"})
+		was, err := st.Resume(context.Background(), cluster.HistoryEntry{What: event.Resumed})
 		s.trace("operator: resume %s: %t", p.ID, was != nil)
 		if err != nil {
 			s.truth.fail("operator: resume: %v", err)

@@ -218,7 +218,7 @@ func (b oldKeeper) Commit(ctx context.Context, conds []store.Condition, ops []st
 		if !strings.Contains(op.Key, "/keepers/info/") || json.Unmarshal(op.Value, &info) != nil {
 			continue
 		}
-		info.Features, info.Stopping, info.Downtime, info.Refuses = nil, false, "", ""
+		info.Features, info.Stopping, info.Downtime, info.Refuses = nil, false, "", nil
 		info.Foreign, info.Pong, info.Suspect, info.Handover = nil, "", "", nil
 		if st := info.PostgresState; st != nil {
 			st.SyncGeneration, st.Primary, st.ReceiverUp, st.ReplayPos = 0, false, false, 0

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/pgtest"
-	sentinelplan "stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -339,7 +339,7 @@ func (t *truth) changed(ch store.Change) {
 			var info cluster.SentinelInfo
 			if json.Unmarshal(kv.Value, &info) == nil {
 				for _, problem := range info.Problems {
-					if strings.HasPrefix(problem, sentinelplan.Unusable) {
+					if problem.Code == event.InvalidDecision {
 						t.fail("cluster data would not be valid: %s", problem)
 					}
 				}

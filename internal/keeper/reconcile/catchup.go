@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -34,7 +35,7 @@ func (in Input) FetchFrom(db, peer *cluster.DB) Reload {
 	if _, delayed := config.Parameters[applyDelay]; delayed {
 		config.Parameters[applyDelay] = "0" // the promotion ignores it too
 	}
-	return Reload{Reason: Because(FetchesWAL, peer.UID), Run: Run{DB: db, Mode: Parked, Config: config}}
+	return Reload{Reason: Because(event.FetchesWAL, peer.UID), Run: Run{DB: db, Mode: Parked, Config: config}}
 }
 
 // upstream returns how the instance connects to another DB to stream from it.

@@ -1,6 +1,9 @@
 package reconcile
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
 
 // Foreign reports whether the data here is not the present cluster's, as far as
 // its keeper knows: it was made for another one, or for an unknown one; or it
@@ -32,12 +35,12 @@ func (in Input) whose() string {
 // here.
 func (in Input) whyNotItsData(db *cluster.DB) Reason {
 	if in.Own.State.UID == db.UID { // its copy was never complete: the disk is of before that
-		return Because(DataGone, db.UID, in.Own.KeeperUID)
+		return Because(event.DataMissing, db.UID, in.Own.KeeperUID)
 	}
 	if in.Foreign() && in.Own.Origin != "" {
-		return Because(StoreSwapped, in.Own.State.UID, db.UID, in.whose(), in.Data.Cluster.UID, cluster.AdoptCommand(in.Own.KeeperUID))
+		return Because(event.StoreSwapped, in.Own.State.UID, db.UID, in.whose(), in.Data.Cluster.UID, in.Own.KeeperUID)
 	}
-	return Because(DataSwapped, in.Own.State.UID, db.UID, in.Own.KeeperUID)
+	return Because(event.DataSwapped, in.Own.State.UID, db.UID, in.Own.KeeperUID)
 }
 
 // whyForeign returns why the data here must not be replaced for the db, no reason when it
@@ -54,13 +57,13 @@ func (in Input) whyForeign(db *cluster.DB) Reason {
 		}
 		fallthrough
 	case cluster.InitNew:
-		return Because(NotOverOtherData, in.whose(), in.Data.Cluster.UID, cluster.AdoptCommand(in.Own.KeeperUID), in.Own.DataDir)
+		return Because(event.InitOverForeignData, in.whose(), in.Data.Cluster.UID, in.Own.KeeperUID, in.Own.DataDir)
 	case cluster.InitResync:
 		f := db.Spec.FollowConfig
 		if f == nil || in.Data.DBs[f.DBUID] == nil || in.Data.DBs[f.DBUID].Status.SystemID == in.Seen.SystemID {
 			return Reason{}
 		}
-		return Because(NotCopiedOverOtherData, in.whose(), in.Data.Cluster.UID, f.DBUID, in.Own.DataDir)
+		return Because(event.ResyncOverForeignData, in.whose(), in.Data.Cluster.UID, f.DBUID, in.Own.DataDir)
 	}
 	return Reason{}
 }
@@ -80,5 +83,5 @@ func (in Input) newerPrimary() Reason {
 	if stored != nil && in.Own.State.Generation <= stored.Generation || stored == nil && in.Seen.Timeline <= master.Status.TimelineID {
 		return Reason{}
 	}
-	return Because(PrimaryNewer, in.Seen.Timeline, master.UID, master.Status.TimelineID, cluster.AdoptCommand(in.Own.KeeperUID))
+	return Because(event.PrimaryNewer, in.Seen.Timeline, master.UID, master.Status.TimelineID, in.Own.KeeperUID)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -33,7 +34,7 @@ func (in Input) dropsMasterSlotsInPlace(db *cluster.DB, mode Mode) bool {
 // dropMasterSlots returns the next step towards data without a master's slots. An instance that
 // has none is not stopped for that.
 func (in Input) dropMasterSlots() Step {
-	why := Because(FormerMasterSlots)
+	why := Because(event.FormerMasterSlots)
 	if in.Seen.Running && slices.ContainsFunc(in.Seen.Slots, Slot.isUserCreated) {
 		return Stop{why}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -198,35 +199,35 @@ func Next(in Input) Step {
 // nextUnpaused decides the next step of a cluster that isn't paused.
 func (in Input) nextUnpaused() Step {
 	if in.Data == nil {
-		return Idle{Because(NoClusterData)}
+		return Idle{Because(event.NoClusterData)}
 	}
 	if why := in.newerPrimary(); why.Code != "" {
 		return Refuse{Reason: why}
 	}
 	keeper := in.Data.Keepers[in.Own.KeeperUID]
 	if keeper == nil {
-		return Idle{Because(KeeperUnknown)}
+		return Idle{Because(event.KeeperNotRegistered)}
 	}
 	db := in.Data.DBOf(in.Own.KeeperUID)
 	if db == nil {
-		return in.stopIfRunning(Because(NoDB), Idle{Because(NoDB)})
+		return in.stopIfRunning(Because(event.NoDB), Idle{Because(event.NoDB)})
 	}
 	if keeper.Status.BootUUID != in.Own.BootUUID {
 		return in.isHeldByBoot(db)
 	}
 	if db.UID == in.Own.State.UID && db.Generation < in.Own.State.Generation { // doc/protocol.md K1
-		return Refuse{Reason: Because(StoreOlder, db.Generation, db.UID, in.Own.State.Generation)}
+		return Refuse{Reason: Because(event.StoreOlder, db.Generation, db.UID, in.Own.State.Generation)}
 	}
 	if in.Seen.Lingers {
 		// A start would fail, and count as one that fails; one to find out where
 		// the data ends would have it copied.
-		return Wait{Because(PostmasterLingers)}
+		return Wait{Because(event.PostmasterNotReaped)}
 	}
 	if db.UID != in.Own.State.UID || in.Own.State.Initializing {
 		return in.initialise(db)
 	}
 	if !in.Seen.Initialized {
-		return Refuse{Reason: Because(DataGone, db.UID, in.Own.KeeperUID)}
+		return Refuse{Reason: Because(event.DataMissing, db.UID, in.Own.KeeperUID)}
 	}
 	switch mode := in.mode(db); mode {
 	case Primary:
@@ -249,12 +250,12 @@ func (in Input) stopIfRunning(why Reason, stopped Step) Step {
 // the cluster has replaced (doc/protocol.md K3).
 func (in Input) isHeldByBoot(db *cluster.DB) Step {
 	if in.Own.BootSeen {
-		return in.stopIfRunning(Because(ProcessReplaced), Refuse{Reason: Because(UIDUsedTwice)})
+		return in.stopIfRunning(Because(event.ProcessReplaced), Refuse{Reason: Because(event.DuplicateUID)})
 	}
 	if in.Seen.Running && in.isPrimary() && in.mode(db) != Primary {
-		return Stop{Because(MasterReplaced)}
+		return Stop{Because(event.MasterReplaced)}
 	}
-	return Idle{Because(ProcessNotRecorded)}
+	return Idle{Because(event.ProcessNotRecorded)}
 }
 
 // isPrimary reports whether a primary runs; without an answer it goes by the files.
@@ -278,11 +279,11 @@ func (in Input) mode(db *cluster.DB) Mode {
 // initialise gives the db its data.
 func (in Input) initialise(db *cluster.DB) Step {
 	if why := in.whyForeign(db); why.Code != "" {
-		return in.stopIfRunning(Because(OtherClustersData), Refuse{Reason: why})
+		return in.stopIfRunning(Because(event.OtherClustersData), Refuse{Reason: why})
 	}
 	switch db.Spec.InitMode {
 	case cluster.InitNew:
-		return InitNew{Because(NewDB, db.UID), Run{DB: db, Mode: Primary, Config: in.firstConfig(db)}}
+		return InitNew{Because(event.NewDB, db.UID), Run{DB: db, Mode: Primary, Config: in.firstConfig(db)}}
 	case cluster.InitExisting:
 		return in.adopt(db)
 	case cluster.InitPITR:
@@ -290,9 +291,9 @@ func (in Input) initialise(db *cluster.DB) Step {
 	case cluster.InitResync:
 		return in.resync(db)
 	case cluster.InitNone:
-		return in.stopIfRunning(Because(OtherDBsData), Refuse{Reason: in.whyNotItsData(db)})
+		return in.stopIfRunning(Because(event.OtherDBsData), Refuse{Reason: in.whyNotItsData(db)})
 	}
-	return in.stopIfRunning(Because(UnknownInitMode), Refuse{Reason: Because(InitModeTooNew, db.Spec.InitMode)})
+	return in.stopIfRunning(Because(event.UnknownInitMode), Refuse{Reason: Because(event.InitModeTooNew, db.Spec.InitMode)})
 }
 
 // FollowedAt returns where the followed db was last seen.
@@ -309,26 +310,26 @@ func (in Input) primary(db *cluster.DB) Step {
 		return in.stopForSwitchover(st)
 	}
 	if in.Own.ShutsDown && in.Seen.Running {
-		return Stop{Because(HandoverGivenUp)}
+		return Stop{Because(event.HandoverAborted)}
 	}
 	if !in.Seen.Running {
 		if in.StaysDown {
-			return Idle{Because(KilledForDrill)}
+			return Idle{Because(event.KilledForDrill)}
 		}
 		if in.Own.DataBehindReport == db.UID {
-			return Refuse{Reason: Because(DataBehind, db.UID, in.Own.KeeperUID)}
+			return Refuse{Reason: Because(event.DataBehind, db.UID, in.Own.KeeperUID)}
 		}
 		if in.Seen.StandbySignal {
 			// A standby's data becomes a primary's by promotion only.
-			return Start{Because(ElectedAndDown), Run{DB: db, Mode: Parked, Config: in.Config(db, Parked, false)}}
+			return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: Parked, Config: in.Config(db, Parked, false)}}
 		}
-		return Start{Because(IsMaster), Run{DB: db, Mode: Primary, Config: in.Config(db, Primary, true), UsersKeptOut: true}}
+		return Start{Because(event.IsMaster), Run{DB: db, Mode: Primary, Config: in.Config(db, Primary, true), UsersKeptOut: true}}
 	}
 	if in.listensElsewhere() {
-		return Restart{Because(ListensElsewhere, in.Seen.Address, in.Seen.Port)}
+		return Restart{Because(event.ListenAddressChanged, in.Seen.Address, in.Seen.Port)}
 	}
 	if !in.Seen.Answers {
-		return Wait{Because(NotAnswering)}
+		return Wait{Because(event.NotAcceptingConnections)}
 	}
 	if !in.Seen.Primary {
 		return in.promote(db)
@@ -343,25 +344,25 @@ func (in Input) primary(db *cluster.DB) Step {
 	// Before a standby can be told to follow: the recorded generation is what makes the
 	// sentinel do that. A keeper of 0.17 that promoted it has recorded nothing.
 	if in.Seen.Timeline > 1 && in.Own.NotedTimeline != in.Seen.Timeline {
-		return Note{Because(CreatedTimeline, in.Seen.Timeline)}
+		return Note{Because(event.CreatedTimeline, in.Seen.Timeline)}
 	}
 	if in.CrashAsked {
-		return Crash{Because(CrashAsked)}
+		return Crash{Because(event.OperatorDrill)}
 	}
 	if step := in.restartOrRecord(db); step != nil {
 		return step
 	}
 	if in.Own.UsersKeptOut {
-		return Wait{Because(StandbysBehind)}
+		return Wait{Because(event.SyncStandbysBehind)}
 	}
 	if step := in.prepare(db); step != nil {
 		return step
 	}
 	if in.asksRestart() {
-		return Refuse{Reason: Because(AskedNeedsSyncing, strings.Join(in.outOfSync(db), ", "))}
+		return Refuse{Reason: Because(event.RequestNeedsSyncStandbys, strings.Join(in.outOfSync(db), ", "))}
 	}
 	if in.wantsRestart(db) {
-		return Refuse{Reason: Because(RestartNeedsSyncing, strings.Join(in.outOfSync(db), ", "))}
+		return Refuse{Reason: Because(event.RestartNeedsSyncStandbys, strings.Join(in.outOfSync(db), ", "))}
 	}
 	return Done{}
 }
@@ -372,12 +373,12 @@ func (in Input) primary(db *cluster.DB) Step {
 func (in Input) promote(db *cluster.DB) Step {
 	if !in.Own.Applied.HasList(in.standbySyncNames()) {
 		config := in.withoutNeedlessRestart(in.Config(db, Parked, false))
-		return Reload{Because(BeforePromotion), Run{DB: db, Mode: Parked, Config: config}, in.needsCheckpoint(config)}
+		return Reload{Because(event.BeforePromotion), Run{DB: db, Mode: Parked, Config: config}, in.needsCheckpoint(config)}
 	}
 	// The other standbys come at once; without their slots they would have to
 	// come again.
 	slots, _ := in.slots(db)
-	return Promote{Because(Elected), db, slots, in.peers(db)}
+	return Promote{Because(event.Elected), db, slots, in.peers(db)}
 }
 
 // wantsRestart reports whether changed parameters are to be brought into force
@@ -403,11 +404,11 @@ func (in Input) standby(db *cluster.DB, mode Mode) Step {
 	f := db.Spec.FollowConfig
 	switch {
 	case in.Seen.Running && in.isPrimary():
-		return Stop{Because(MasterReplaced)}
+		return Stop{Because(event.MasterReplaced)}
 	case !in.Seen.StandbySignal && in.Own.State.Generation > 0 && mode == Standby || in.promotedByHand():
-		return Refuse{Because(WasMaster), in.promotedByHand()}
+		return Refuse{Because(event.WasMaster), in.promotedByHand()}
 	case mode == Standby && config.Recovery.PrimaryConninfo == "" && in.Seen.Running && !external(db):
-		return Refuse{Reason: Because(NothingToFollow)}
+		return Refuse{Reason: Because(event.NothingToFollow)}
 	case in.dropsMasterSlotsInPlace(db, mode):
 		return in.dropMasterSlots()
 	case mode == Standby && f != nil && !external(db) && in.Own.Followed != "" && in.Own.Followed != f.DBUID && in.AmbiguousTimeline:
@@ -415,17 +416,17 @@ func (in Input) standby(db *cluster.DB, mode Mode) Step {
 	case !in.Seen.Running && mode == Parked && in.Own.Leaving:
 		// A former master would start during its successor's promotion, and the standbys would
 		// reconnect to it just before they have to follow the successor.
-		return Idle{Because(KeeperStops)}
+		return Idle{Because(event.KeeperStopping)}
 	case !in.Seen.Running:
-		return Start{Because(IsNoMaster, mode), Run{DB: db, Mode: mode, Config: config}}
+		return Start{Because(event.IsNotMaster, mode), Run{DB: db, Mode: mode, Config: config}}
 	case in.listensElsewhere():
-		return Restart{Because(ListensElsewhere, in.Seen.Address, in.Seen.Port)}
+		return Restart{Because(event.ListenAddressChanged, in.Seen.Address, in.Seen.Port)}
 	}
 	if step := in.reload(db, mode, false); step != nil {
 		return step
 	}
 	if !in.Seen.Answers {
-		return Wait{Because(NotAnswering)}
+		return Wait{Because(event.NotAcceptingConnections)}
 	}
 	if step, changes := in.slots(db); changes {
 		return step
@@ -435,7 +436,7 @@ func (in Input) standby(db *cluster.DB, mode Mode) Step {
 	}
 	// Its master may fail before the copy is begun: then this one may be elected.
 	if mode == Standby && in.Own.NoWALForLong && in.Data.DBs[f.DBUID] != nil && in.Data.DBs[f.DBUID].Status.Healthy {
-		return Refuse{Because(NoWAL), true}
+		return Refuse{Because(event.WALStarved), true}
 	}
 	return Done{}
 }
@@ -451,18 +452,18 @@ func (in Input) reload(db *cluster.DB, mode Mode, usersKeptOut bool) Step {
 		}
 	} else if a != nil && equalConfig(a.known(), want) && in.Own.UsersKeptOut == usersKeptOut {
 		if in.ReloadAsked && in.Seen.Answers {
-			return Reload{Reason: Because(ReloadAsked), Run: Run{DB: db, Mode: mode, Config: want, UsersKeptOut: usersKeptOut}}
+			return Reload{Reason: Because(event.OperatorReload), Run: Run{DB: db, Mode: mode, Config: want, UsersKeptOut: usersKeptOut}}
 		}
 		return nil
 	}
-	why := Because(ConfigNotKnown)
+	why := Because(event.ConfigUnknown)
 	if a != nil {
 		// The list that it was promoted with is in force until one of its standbys has come.
 		justPromoted := mode == Primary && in.Own.Promoted == db.UID && (in.Own.State.Generation != db.Generation || len(db.Spec.SynchronousStandbys) > 0)
 		if justPromoted && !in.ReloadAsked && in.Own.UsersKeptOut == usersKeptOut && equalConfig(forPrimary(a.known()), forPrimary(want)) {
 			return nil // clients need not wait for it, nor the list that their commits wait for
 		}
-		why = Because(ConfigDiffers, whatDiffers(a.known(), want))
+		why = Because(event.ConfigDiffers, whatDiffers(a.known(), want))
 	}
 	return Reload{why, Run{DB: db, Mode: mode, Config: want, UsersKeptOut: usersKeptOut}, in.needsCheckpoint(want)}
 }
@@ -503,13 +504,13 @@ func (in Input) restartOrRecord(db *cluster.DB) Step {
 	if !in.Seen.Primary || in.standbysCaughtUp(db) {
 		switch {
 		case in.asksRestart():
-			return Restart{Because(RestartAsked)}
+			return Restart{Because(event.OperatorRestart)}
 		case in.wantsRestart(db):
-			return Restart{Because(ParametersPending)}
+			return Restart{Because(event.ParametersPending)}
 		}
 	}
 	if in.waitsForTurn(db) {
-		return Wait{Because(OtherRestartsFirst)}
+		return Wait{Because(event.RestartQueued)}
 	}
 	if in.Own.State.Generation != db.Generation {
 		return Record{Generation: db.Generation}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -332,7 +333,7 @@ func TestNext(t *testing.T) {
 			return strings.Contains(s.Config.Recovery.PrimaryConninfo, "host9") && s.String() == "primary_conninfo"
 		})},
 		{"new lines of pg_hba.conf are one", s(func(in *Input) { in.Data.DBs["db2"].Spec.PGHBA = []string{"host a"} }), is(func(s Reload) bool { return s.String() == "pg_hba" })},
-		{"an operator's reload is done though nothing has changed", s(func(in *Input) { in.ReloadAsked = true }), is(func(s Reload) bool { return s.Code == ReloadAsked })},
+		{"an operator's reload is done though nothing has changed", s(func(in *Input) { in.ReloadAsked = true }), is(func(s Reload) bool { return s.Code == event.OperatorReload })},
 		{"but not before the instance can show that it has the settings", s(func(in *Input) { in.ReloadAsked, in.Seen.Answers = true, false }), is[Wait]()},
 		{"a standby that can't answer for a moment is waited for", s(func(in *Input) { in.Seen.Answers = false }), is[Wait]()},
 		{"also of one that was a master before", s(func(in *Input) {
@@ -835,7 +836,7 @@ func TestAStoppingKeeperDoesNotStartAReplacedMaster(t *testing.T) {
 	}
 
 	in.Data.Cluster.Status.Master = "db2"
-	if step := Next(in); step.Why().Code != KeeperStops {
+	if step := Next(in); step.Why().Code != event.KeeperStopping {
 		t.Errorf("after another master was elected the step is %T (%s), want Idle", step, step.Why())
 	}
 }

@@ -1,5 +1,7 @@
 package reconcile
 
+import "stolon/internal/event"
+
 // whilePaused returns what is left of a step while an operator has the cluster paused:
 // PostgreSQL is neither started nor stopped, restarted or copied. Its configuration goes
 // on following the cluster data, or commits would wait for a synchronous standby that is
@@ -13,12 +15,12 @@ func (in Input) whilePaused(step Step) Step {
 		if in.Own.TookDown {
 			return step
 		}
-		return Idle{Because(PausedAndDown)}
+		return Idle{Because(event.StartPaused)}
 	case Stop:
 		if in.Own.ShutsDown { // the first one hangs, and it is to be started again
 			return step
 		}
-		return Idle{Because(PausedAndUp, step.Why().String())}
+		return Idle{Because(event.StopPaused, step.Why().String())}
 	}
-	return Idle{Because(PausedStep, step.Why().String())}
+	return Idle{Because(event.StepPaused, step.Why().String())}
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -35,15 +36,15 @@ const (
 func (in Input) resync(db *cluster.DB) Step {
 	f := db.Spec.FollowConfig
 	if f == nil || f.Type != cluster.FollowInternal || in.Data.DBs[f.DBUID] == nil || in.Data.DBs[f.DBUID].Status.ListenAddress == "" {
-		return Refuse{Reason: Because(NothingToCopy)}
+		return Refuse{Reason: Because(event.NothingToCopy)}
 	}
 	followed := in.Data.DBs[f.DBUID]
-	step := Resync{Reason: Because(CopyOfFollowed, db.UID, f.DBUID), Run: Run{DB: db, Mode: Standby, Config: in.Config(db, Standby, false)}, FollowedDB: f.DBUID}
+	step := Resync{Reason: Because(event.CopyOfFollowed, db.UID, f.DBUID), Run: Run{DB: db, Mode: Standby, Config: in.Config(db, Standby, false)}, FollowedDB: f.DBUID}
 	if in.Own.Copied {
 		return step
 	}
 	if in.Seen.Running {
-		return Stop{Because(ToBeCopied, db.UID)}
+		return Stop{Because(event.ResyncPending, db.UID)}
 	}
 	if in.promotedByHand() {
 		step.WentBack, step.Ways = true, []Way{Copy}
@@ -108,7 +109,7 @@ func (in Input) comparable(followed *cluster.DB) bool {
 func (in Input) findEnd(db *cluster.DB) Step {
 	config := in.Config(db, Parked, true)
 	config.Parameters["wal_keep_size"] = mostWAL
-	return FindEnd{Because(EndNotKnown, db.UID), Run{DB: db, Mode: Parked, Config: config}}
+	return FindEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: Parked, Config: config}}
 }
 
 // leaveFollowed takes a standby off the db that it has followed before it follows
@@ -124,14 +125,14 @@ func (in Input) leaveFollowed(db *cluster.DB, config conf.Config) Step {
 		alone := *config.Recovery
 		alone.PrimaryConninfo = ""
 		config.Recovery = &alone
-		return Start{Because(TimelineNotKnown, followed), Run{DB: db, Mode: Standby, Config: config}}
+		return Start{Because(event.TimelineUnknown, followed), Run{DB: db, Mode: Standby, Config: config}}
 	case applied == nil || applied.Recovery == nil || applied.Recovery.PrimaryConninfo != "":
-		return Stop{Because(MayMixTimelines, in.Own.Followed, followed)}
+		return Stop{Because(event.TimelinesMayCollide, in.Own.Followed, followed)}
 	case in.Own.End.State == EndNotSought:
-		return Wait{Because(RecoveringAlone)}
+		return Wait{Because(event.RecoveringLocally)}
 	}
 	timeline, _ := in.dataEnd()
-	return Refuse{Because(TimelineAmbiguous, followed, timeline), true}
+	return Refuse{Because(event.TimelineAmbiguous, followed, timeline), true}
 }
 
 // canFollowAsIs reports whether the data here is a beginning of the followed db's, so
@@ -214,5 +215,5 @@ func (in Input) whyAhead(followed *cluster.DB) Reason {
 	if timeline > own || timeline == own && position >= reached {
 		return Reason{}
 	}
-	return Because(DataAhead, own, reached, followed.UID, in.Own.DataDir)
+	return Because(event.DataAhead, own, reached, followed.UID, in.Own.DataDir)
 }

@@ -5,14 +5,15 @@ import (
 	"maps"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
 // adopt takes the data that is here as the db's. Nothing of it is replaced.
 func (in Input) adopt(db *cluster.DB) Step {
-	why := Because(ExistingData, db.UID)
+	why := Because(event.ExistingData, db.UID)
 	if !in.Seen.Initialized {
-		return in.stopIfRunning(why, Refuse{Reason: Because(NoExistingData, in.Own.DataDir)})
+		return in.stopIfRunning(why, Refuse{Reason: Because(event.NoExistingData, in.Own.DataDir)})
 	}
 	if in.Seen.Running {
 		return Stop{why}
@@ -30,9 +31,9 @@ func (in Input) adopt(db *cluster.DB) Step {
 
 // restore makes the db's data from a backup and lets it recover to the target.
 func (in Input) restore(db *cluster.DB) Step {
-	why := Because(FromBackup, db.UID)
+	why := Because(event.FromBackup, db.UID)
 	if db.Spec.PITRConfig == nil {
-		return in.stopIfRunning(why, Refuse{Reason: Because(NoPITRConfig)})
+		return in.stopIfRunning(why, Refuse{Reason: Because(event.NoPITRConfig)})
 	}
 	if in.Seen.Running {
 		return Stop{why}

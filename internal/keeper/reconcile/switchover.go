@@ -1,6 +1,9 @@
 package reconcile
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
 
 // switchoverOf returns the switchover that the db, which is the elected master, takes
 // part in; nil when there is none.
@@ -19,9 +22,9 @@ func (in Input) switchoverOf(db *cluster.DB) *cluster.Switchover {
 func (in Input) stopForSwitchover(st *cluster.Switchover) Step {
 	h := in.Own.Handover
 	if h.Attempt == st.Attempt && (h.Stopped || h.Failed != "") || !in.Seen.Running || st.Phase != cluster.Stopping {
-		return Idle{Because(ToBeHandedOver)}
+		return Idle{Because(event.HandoverPending)}
 	}
-	return StopForSwitchover{Because(SwitchoverTo, st.Target), st}
+	return StopForSwitchover{Because(event.SwitchoverTo, st.Target), st}
 }
 
 // prepare has the master do before what would make its stop take long.
@@ -30,5 +33,5 @@ func (in Input) prepare(db *cluster.DB) Step {
 	if st == nil || st.Phase != cluster.Preparing || in.Own.Handover.Attempt == st.Attempt {
 		return nil
 	}
-	return Prepare{Because(SwitchoverTo, st.Target), st}
+	return Prepare{Because(event.SwitchoverTo, st.Target), st}
 }

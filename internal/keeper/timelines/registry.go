@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -183,7 +184,7 @@ func (t *Registry) apartFrom(ctx context.Context, in reconcile.Input, followed *
 		}
 		// It was elected before it heard of this timeline, and creates another one
 		// of the same number: then both are on the list.
-		return false, NotPromotedError{reconcile.Because(reconcile.FollowedBehind, followed.UID, theirs, own)}
+		return false, NotPromotedError{reconcile.Because(event.FollowedTimelineBehind, followed.UID, theirs, own)}
 	}
 	if in.Own.End.State != reconcile.EndFound {
 		// What comes from the db that it has followed may already be of a later
@@ -225,7 +226,7 @@ func (t *Registry) unknownOrigin(ctx context.Context, in reconcile.Input, follow
 		}
 	}
 	if in.Data.Proxy.Spec.MasterDBUID != followed.UID {
-		return false, NotPromotedError{reconcile.Because(reconcile.FollowedNotKnown, followed.UID, own)}
+		return false, NotPromotedError{reconcile.Because(event.FollowedTimelineUnknown, followed.UID, own)}
 	}
 	return true, nil
 }

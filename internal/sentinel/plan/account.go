@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -13,7 +14,7 @@ import (
 // were compared. An operator can understand it later. Nothing is decided here.
 
 // accountOfFailure returns what each process last reported about the master.
-func (p *pass) accountOfFailure(master *cluster.DB) *cluster.Account {
+func (p *pass) accountOfFailure(master *cluster.DB) *event.Evidence {
 	f := failure{pass: p, master: master}
 	f.addKeeper()
 	f.addProxies()
@@ -28,7 +29,7 @@ func (p *pass) accountOfFailure(master *cluster.DB) *cluster.Account {
 type failure struct {
 	*pass
 	master  *cluster.DB
-	account cluster.Account
+	account event.Evidence
 	lost    []time.Duration // when others began to say that they had lost it
 }
 
@@ -128,8 +129,8 @@ func (f *failure) addStandbys() {
 
 // accountOfElection returns the state of all DBs at the election. Call it before the cluster data
 // is changed for the election.
-func (p *pass) accountOfElection(elected, master *cluster.DB) *cluster.Account {
-	out := &cluster.Account{
+func (p *pass) accountOfElection(elected, master *cluster.DB) *event.Evidence {
+	out := &event.Evidence{
 		Synchronous: master.Spec.SynchronousReplication,
 		Behind:      uint64(max(master.Status.XLogPos, elected.Status.XLogPos) - elected.Status.XLogPos),
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // While a synchronous standby is gone, every write waits. The master's keeper sees at once that
@@ -85,8 +86,6 @@ func (p *pass) streamingBeside(db, master *cluster.DB) int {
 	return n
 }
 
-const writesWait = "writes wait for a synchronous standby"
-
 // tellWhoIsAwaited reports that writes wait, and for which keeper.
 func (p *pass) tellWhoIsAwaited(master *cluster.DB) {
 	var keepers []string
@@ -104,5 +103,5 @@ func (p *pass) tellWhoIsAwaited(master *cluster.DB) {
 	default:
 		return
 	}
-	p.addWaiting(Error, writesWait, Event{DB: master.UID, Why: why})
+	p.addWaiting(event.WritesBlocked, event.Event{DB: master.UID, Why: why})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // After a crash the machine still answers: its ports refuse connections. So the death of a master
@@ -159,7 +160,7 @@ func (p *pass) confirmMasterDeath(master *cluster.DB) bool {
 		p.wakeAt(p.mem.nextDeathProbe)
 		return false
 	}
-	p.addWaiting(Warn, "master suspected dead", Event{DB: master.UID, Keeper: k.UID, Why: suspicion + "; asking its keeper"})
+	p.addWaiting(event.MasterSuspected, event.Event{DB: master.UID, Keeper: k.UID, Why: suspicion + "; asking its keeper"})
 	if q.db != master.UID || q.boot != s.info.BootUUID {
 		p.out.Probe = &Probe{Keeper: k.UID, Ping: &cluster.PingRequest{ClusterUID: p.cd.Cluster.UID, DB: master.UID, BootUUID: s.info.BootUUID}}
 		return false
@@ -175,7 +176,7 @@ func (p *pass) confirmMasterDeath(master *cluster.DB) bool {
 	}
 	if why, until := p.lastSignOfMaster(master, q.began); why != "" {
 		p.wakeAt(until)
-		p.addWaiting(Warn, "master suspected dead, but", Event{DB: master.UID, Keeper: k.UID, Why: why})
+		p.addWaiting(event.MasterDeathUnconfirmed, event.Event{DB: master.UID, Keeper: k.UID, Why: why})
 		return false
 	}
 	if end := q.began + pingTimeout; p.Now <= end {

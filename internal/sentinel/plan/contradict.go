@@ -5,10 +5,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
-	"unicode"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // keepersJustHeard iterates over the keepers that have reported within the last moment.
@@ -39,10 +38,10 @@ func (p *pass) contradicted() bool {
 		if stored != nil && st.Generation <= stored.Generation || stored == nil && st.TimelineID <= master.Status.TimelineID {
 			continue
 		}
-		p.addWaiting(Error, "store and data contradict each other", Event{DB: st.UID, Keeper: info.UID, Why: fmt.Sprintf(
+		p.addWaiting(event.StoreContradictsData, event.Event{DB: st.UID, Keeper: info.UID, Why: fmt.Sprintf(
 			"keeper %s runs a primary on timeline %d at %s, but the store names db %s of keeper %s on timeline %d as master: was the store restored or swapped? "+
-				"The sentinel changes nothing until this is resolved. Restore the newer cluster data with \"stolonctl clusterdata write\", or make a cluster of that keeper's data. To do that: %s",
-			info.UID, st.TimelineID, st.XLogPos, master.UID, master.Spec.KeeperUID, master.Status.TimelineID, cluster.AdoptCommand(info.UID))})
+				"The sentinel changes nothing until this is resolved",
+			info.UID, st.TimelineID, st.XLogPos, master.UID, master.Spec.KeeperUID, master.Status.TimelineID)})
 		return true
 	}
 	return false
@@ -56,7 +55,7 @@ func (p *pass) freeze() Decision {
 	if p.routeBefore() != "" {
 		p.cd = p.old.Clone()
 		p.cutProxies()
-		p.addEvent(Error, CuttingProxies, Event{Why: "store and data contradict each other"})
+		p.addEvent(event.ProxiesFenced, event.Event{Why: "store and data contradict each other"})
 		p.setChangeTimes()
 		out.Data, out.Events = p.cd, p.out.Events
 	}
@@ -90,52 +89,17 @@ func (p *pass) foreignData(mode cluster.InitMode) bool {
 	for _, info := range found {
 		names += " " + info.UID
 	}
-	p.addWaiting(Error, "keepers hold data of another cluster", Event{Keeper: best.UID, Why: fmt.Sprintf(
-		"so no new database is created. Was the store wiped or swapped? Keepers with data:%s; that of keeper %s looks newest, on timeline %d. "+
-			"To continue with it, restore the cluster data with \"stolonctl clusterdata write\", or run %s. To start with an empty database, run \"stolonctl init\"",
-		names, best.UID, best.Foreign.TimelineID, cluster.AdoptCommand(best.UID))})
+	p.addWaiting(event.ForeignData, event.Event{Keeper: best.UID, Why: fmt.Sprintf(
+		"so no new database is created. Was the store wiped or swapped? Keepers with data:%s; that of keeper %s looks newest, on timeline %d",
+		names, best.UID, best.Foreign.TimelineID)})
 	return true
 }
 
 // refusals reports the keepers that refuse what the cluster data says.
 func (p *pass) refusals() {
 	for info := range p.keepersJustHeard() {
-		if info.Refuses != "" {
-			p.addWaiting(Error, keeperRefuses, Event{Keeper: info.UID, Why: info.Refuses})
+		if info.Refuses != nil {
+			p.addWaiting(event.RefusalReported, event.Event{Keeper: info.UID, Why: info.Refuses.String()})
 		}
 	}
-}
-
-const keeperRefuses = "keeper refuses what the cluster data asks"
-
-// Problems returns what only an operator can resolve, as texts and their codes. It leaves out what keepers
-// refuse, because they publish that themselves.
-func Problems(waiting []Event) (texts []string, codes []cluster.ProblemCode) {
-	for _, e := range waiting {
-		if e.Level != Error && e.Kind != silentProxy || e.Kind == keeperRefuses {
-			continue
-		}
-		text := e.Kind
-		if e.Keeper != "" {
-			text += " (" + e.Keeper + ")"
-		}
-		if e.Proxy != "" {
-			text += " (" + e.Proxy + ")"
-		}
-		if e.Why != "" {
-			text += ": " + e.Why
-		}
-		texts, codes = append(texts, text), append(codes, problemCode(e.Kind))
-	}
-	return texts, codes
-}
-
-// problemCode returns the code for a kind of event: "no eligible masters" is no-eligible-masters.
-func problemCode(kind string) cluster.ProblemCode {
-	return cluster.ProblemCode(strings.Map(func(c rune) rune {
-		if unicode.IsLetter(c) {
-			return unicode.ToLower(c)
-		}
-		return '-'
-	}, strings.ReplaceAll(kind, ",", "")))
 }

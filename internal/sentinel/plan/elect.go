@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -33,8 +34,7 @@ func (p *pass) masterFailed(master *cluster.DB) string {
 	// cause an outage.
 	if p.convergenceFailed(master) {
 		if p.cd.Proxy.Spec.MasterDBUID == master.UID && master.Status.CurrentGeneration > 0 {
-			p.addWaiting(Error, "master has not applied its configuration in time", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
-				Why: "see the log of its keeper"})
+			p.addWaiting(event.MasterNotConverged, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
 			return ""
 		}
 		return "the master has not become a primary in time"
@@ -67,22 +67,24 @@ func (p *pass) whyUnhealthy(master *cluster.DB) string {
 // proxy has cut, elect. The order is the same for every reason, because even a backend of a dead
 // master may still finish and acknowledge a write (doc/protocol.md S2).
 func (p *pass) replaceMaster(master *cluster.DB, why string) {
-	at := Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why}
+	at := event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why}
 	cands := p.candidates(master)
 	if len(cands) == 0 && p.mayCatchUp(master) {
-		p.addWaiting(Info, "waiting for a standby that is close enough to the failed master", at)
+		p.addWaiting(event.WaitingForCatchUp, at)
 		return
 	}
 	if len(cands) == 0 {
 		p.out.WhyNotReplaced = p.whyNoCandidates(master)
-		at.Why += "; " + p.out.WhyNotReplaced + p.lastResort(master)
-		p.addWaiting(Error, NoEligibleMasters, at)
+		loss, remedy := p.lastResort(master)
+		at.Why += "; " + p.out.WhyNotReplaced + loss
+		at.Remedy = remedy
+		p.addWaiting(event.NoEligibleMasters, at)
 		return
 	}
 	if p.cd.Proxy.Spec.MasterDBUID != "" {
 		p.cutProxies()
-		at.Account = p.accountOfFailure(master)
-		p.addEvent(Warn, MasterFailed, at)
+		at.Evidence = p.accountOfFailure(master)
+		p.addEvent(event.MasterFailed, at)
 		return
 	}
 	if !p.cutDone(master) {
@@ -110,7 +112,7 @@ func (p *pass) stillSends(master, db *cluster.DB) bool {
 	if p.report(master).Healthy && db.Status.XLogPos >= master.Status.XLogPos {
 		return false
 	}
-	p.addWaiting(Info, "waiting for the last WAL of the failed master", Event{DB: db.UID})
+	p.addWaiting(event.WaitingForLastWAL, event.Event{DB: db.UID})
 	p.wakeAt(until)
 	return true
 }
@@ -288,7 +290,7 @@ func (p *pass) whyNoCandidates(master *cluster.DB) string {
 		return "no other healthy standby is close enough to it"
 	}
 	if p.lacksWAL(master.UID) {
-		return p.whyNothingIsReplaced(master)
+		return "it may lack acknowledged commits, so its data replaces no other data"
 	}
 	var need []string
 	who, hold := "its synchronous standbys hold", append(slices.Clone(master.Spec.SynchronousStandbys), master.UID)
@@ -317,12 +319,12 @@ func (p *pass) whyNoCandidates(master *cluster.DB) string {
 // lastResort returns the command that continues with the most advanced running DB, and what that
 // would lose. It returns "" if there is none, if the master is running, or for a standby cluster,
 // whose data exists elsewhere.
-func (p *pass) lastResort(master *cluster.DB) string {
+func (p *pass) lastResort(master *cluster.DB) (loss string, remedy []event.Action) {
 	if master.Spec.SynchronousReplication && p.lacksWAL(master.UID) {
-		return "" // see whyNothingIsReplaced
+		return "", p.lostWALRemedy(master)
 	}
 	if master.Status.Healthy || p.forced[master.Spec.KeeperUID] || p.settings.Role != cluster.RoleMaster {
-		return ""
+		return "", nil
 	}
 	var alive []*cluster.DB
 	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
@@ -332,7 +334,7 @@ func (p *pass) lastResort(master *cluster.DB) string {
 		}
 	}
 	if len(alive) == 0 {
-		return ""
+		return "", nil
 	}
 	p.byProgress(alive)
 	db := alive[0]
@@ -340,8 +342,12 @@ func (p *pass) lastResort(master *cluster.DB) string {
 	if master.Spec.SynchronousReplication {
 		gone = "if none of these keepers can return"
 	}
-	return fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s. To go on with this data and lose all later commits, %s: %s",
-		db.Spec.KeeperUID, db.Status.XLogPos, master.Status.XLogPos, gone, cluster.AdoptCommand(db.Spec.KeeperUID))
+	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
+		db.Spec.KeeperUID, db.Status.XLogPos, master.Status.XLogPos)
+	return loss, []event.Action{{
+		Do:      "continue with this data and lose all later commits, " + gone,
+		Command: event.AdoptCommand(db.Spec.KeeperUID),
+	}}
 }
 
 // reportedSinceCut reports whether the DB's keeper has reported since the route was cut, and
@@ -395,7 +401,7 @@ func (p *pass) comparableCandidates(cands []*cluster.DB, sync bool) []*cluster.D
 	}
 	p.wakeAt(soon)
 	p.wakeAt(late)
-	p.addWaiting(Debug, "waiting for the standbys' last positions", Event{})
+	p.addWaiting(event.WaitingForPositions, event.Event{})
 	return nil
 }
 
@@ -408,7 +414,7 @@ func (p *pass) hasReplayedAll(db *cluster.DB) bool {
 
 // elect makes db the master.
 func (p *pass) elect(db, master *cluster.DB, why string) {
-	p.addEvent(Warn, MasterElected, Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Account: p.accountOfElection(db, master),
+	p.addEvent(event.MasterElected, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Evidence: p.accountOfElection(db, master),
 		Why: fmt.Sprintf("replaces keeper %s (%s); position %s, the old master's last known position %s", master.Spec.KeeperUID, why,
 			db.Status.XLogPos, master.Status.XLogPos)})
 	p.markForked(master, db)

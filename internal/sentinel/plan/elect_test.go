@@ -265,7 +265,7 @@ func TestWhenAMasterIsReplaced(t *testing.T) {
 				{"commits wait for none", func(s *stage) { s.settings.SynchronousReplication = false }},
 				{"there are enough others", func(s *stage) { s.settings.MaxSynchronousStandbys = 0 }},
 			}},
-		{name: "the last resort is told", ready: func(s *stage) { s.m.Status.Healthy = false }, ask: func(s *stage) bool { return s.lastResort(s.m) != "" }, want: true, turns: []turn{
+		{name: "the last resort is told", ready: func(s *stage) { s.m.Status.Healthy = false }, ask: func(s *stage) bool { loss, _ := s.lastResort(s.m); return loss != "" }, want: true, turns: []turn{
 			{"while the master lives", func(s *stage) { s.m.Status.Healthy = true }},
 			{"when an operator failed it", func(s *stage) { s.forced["km"] = true }},
 			{"in a standby cluster", func(s *stage) { s.settings.Role = cluster.RoleStandby }},

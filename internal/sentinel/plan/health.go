@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // silenceLimit returns how long a keeper may be silent before it is unhealthy
@@ -31,7 +32,7 @@ func (p *pass) isAvailable(k *cluster.Keeper) bool {
 // recordKeepers registers new keepers and records the health of all keepers.
 func (p *pass) recordKeepers() {
 	if p.mem.writesFailed(p.settings, p.Now) {
-		p.addWaiting(Warn, WritesRefused, Event{})
+		p.addWaiting(event.StoreRejectsWrites, event.Event{})
 	}
 	for _, uid := range cluster.SortedKeys(p.mem.keepers) {
 		s := p.mem.keepers[uid]
@@ -44,7 +45,7 @@ func (p *pass) recordKeepers() {
 				Spec:       &cluster.KeeperSpec{},
 				Status:     cluster.KeeperStatus{Healthy: true, LastHealthyTime: p.Wall},
 			}
-			p.addEvent(Info, "keeper registered", Event{Keeper: uid})
+			p.addEvent(event.KeeperRegistered, event.Event{Keeper: uid})
 		}
 	}
 	for _, uid := range cluster.SortedKeys(p.cd.Keepers) {
@@ -79,10 +80,10 @@ func (p *pass) recordKeeper(k *cluster.Keeper) {
 	switch {
 	case k.Status.Healthy && !healthy:
 		k.Status.LastHeartbeat = p.Wall.Add(s.since - p.Now)
-		p.addEvent(Warn, KeeperUnhealthy, Event{Keeper: k.UID, Why: fmt.Sprintf("no report for %s", (p.Now - s.since).Round(time.Millisecond))})
+		p.addEvent(event.KeeperUnhealthy, event.Event{Keeper: k.UID, Why: fmt.Sprintf("no report for %s", (p.Now - s.since).Round(time.Millisecond))})
 	case !k.Status.Healthy && healthy:
 		k.Status.LastHeartbeat = time.Time{}
-		p.addEvent(Info, "keeper healthy", Event{Keeper: k.UID})
+		p.addEvent(event.KeeperHealthy, event.Event{Keeper: k.UID})
 	}
 	switch {
 	case s.dead:
@@ -182,10 +183,10 @@ func (p *pass) recordDB(db *cluster.DB) {
 		case keeper.Status.Healthy:
 			why = fmt.Sprintf("not reported as healthy for %s", (p.Now - sight.failingSince).Round(time.Millisecond))
 		}
-		p.addEvent(Warn, "db unhealthy", Event{DB: db.UID, Keeper: keeper.UID, Why: why})
+		p.addEvent(event.DBUnhealthy, event.Event{DB: db.UID, Keeper: keeper.UID, Why: why})
 	}
 	if !was && healthy && !sight.failing {
-		p.addEvent(Info, "db healthy", Event{DB: db.UID, Keeper: keeper.UID})
+		p.addEvent(event.DBHealthy, event.Event{DB: db.UID, Keeper: keeper.UID})
 	}
 	if !converged(db) {
 		p.wakeAt(sight.unappliedSince + p.convergenceLimit(db))
@@ -223,7 +224,7 @@ func recordPosition(st *cluster.DBStatus, rep *cluster.PostgresState) {
 func (p *pass) recordReport(db *cluster.DB, rep *cluster.PostgresState) {
 	st := &db.Status
 	if rep.Generation > db.Generation {
-		p.addEvent(Error, "keeper has applied a later generation than the store holds", Event{DB: db.UID, Keeper: db.Spec.KeeperUID,
+		p.addEvent(event.GenerationAheadOfStore, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID,
 			Why: fmt.Sprintf("generation %d reported, %d stored: was the store restored from a backup?", rep.Generation, db.Generation)})
 		db.Generation = rep.Generation + 1
 		if p.Election != nil && p.Election.DB == db.UID {
@@ -235,7 +236,7 @@ func (p *pass) recordReport(db *cluster.DB, rep *cluster.PostgresState) {
 	}
 	if known := cluster.Intersect(st.SynchronousStandbys, rep.UnverifiedStandbys); len(known) > 0 {
 		st.SynchronousStandbys = slices.DeleteFunc(slices.Clone(st.SynchronousStandbys), func(uid string) bool { return slices.Contains(known, uid) })
-		p.addEvent(Error, "synchronous standbys are in doubt", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Details: map[string]any{"standbys": known},
+		p.addEvent(event.SyncStandbysInDoubt, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Args: []any{known},
 			Why: "another WAL client has confirmed commits in their names"})
 	}
 	st.ListenAddress, st.Port = rep.ListenAddress, rep.Port

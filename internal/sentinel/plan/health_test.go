@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 func TestWhichKeepersTakePart(t *testing.T) {
@@ -186,7 +187,7 @@ func TestAFailedKeeperIsReplacedOnce(t *testing.T) {
 		}, want: true, turns: []turn{
 			{"not after the election", func(s *stage) { s.cd.Cluster.Status.Master = "a" }},
 			{"not where nobody can be elected", func(s *stage) { s.out.WhyNotReplaced = "no other standby" }},
-		}, same: []turn{{"whatever else is waited for", func(s *stage) { s.addWaiting(Info, "something", Event{}) }}}},
+		}, same: []turn{{"whatever else is waited for", func(s *stage) { s.addWaiting(event.DBHealthy, event.Event{}) }}}},
 		{name: "that of a standby's keeper goes", ready: func(s *stage) { s.forced["ka"], s.cd.Keepers["ka"].Status.ForceFail = true, true }, ask: func(s *stage) bool {
 			s.consumeForced(s.m)
 			return s.cd.Keepers["ka"].Status.ForceFail

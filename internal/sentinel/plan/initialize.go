@@ -1,6 +1,9 @@
 package plan
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
 
 // initialize creates the first master.
 func (p *pass) initialize() {
@@ -12,7 +15,7 @@ func (p *pass) initialize() {
 	}
 	db := p.cd.Master()
 	if db == nil || p.convergenceFailed(db) {
-		p.addEvent(Error, "first master failed to initialise in time, choosing again", Event{DB: cl.Status.Master})
+		p.addEvent(event.InitTimedOut, event.Event{DB: cl.Status.Master})
 		p.cd.DBs = map[string]*cluster.DB{}
 		cl.Status.Master = ""
 		if p.cd.Proxy.Spec.MasterDBUID != "" { // an operator has edited it
@@ -23,13 +26,13 @@ func (p *pass) initialize() {
 	rep := p.report(db)
 	if !converged(db) || !db.Status.Healthy || rep == nil || !rep.Healthy {
 		if db.Spec.InitMode != cluster.InitNew && !p.keeperOf(db).Status.Healthy {
-			p.addWaiting(Error, "keeper of the first master does not answer", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: "no other keeper can take its place; start it, or run \"stolonctl init\""})
+			p.addWaiting(event.InitialKeeperUnreachable, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
 			return
 		}
-		p.addWaiting(Debug, "waiting for the first master to initialise", Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
+		p.addWaiting(event.WaitingForInitialMaster, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
 		return
 	}
-	p.addEvent(Info, Initialised, Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
+	p.addEvent(event.ClusterInitialized, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
 	db.Spec.InitMode = cluster.InitNone
 	db.Spec.IncludePreviousConfig = false
 	if p.settings.MergePgParameters {
@@ -44,8 +47,7 @@ func (p *pass) chooseFirstMaster() {
 	if len(p.cd.DBs) > 0 {
 		// There are no DBs before the first master. If there are some, an initdb could destroy
 		// their data.
-		p.addWaiting(Error, "cluster data contradicts itself", Event{Why: "its phase is \"initializing\" without a master, but it holds dbs: was it edited? " +
-			"Restore the newest cluster data with \"stolonctl clusterdata write\", or run \"stolonctl init\""})
+		p.addWaiting(event.InconsistentClusterData, event.Event{})
 		return
 	}
 	mode := *p.settings.InitMode
@@ -76,7 +78,7 @@ func (p *pass) chooseFirstMaster() {
 	p.assignMasterRole(db, p.settings.Role)
 	p.cd.DBs[db.UID] = db
 	p.cd.Cluster.Status.Master = db.UID
-	p.addEvent(Info, Initialising, Event{DB: db.UID, Keeper: keeperUID})
+	p.addEvent(event.ClusterInitializing, event.Event{DB: db.UID, Keeper: keeperUID})
 }
 
 // firstKeeper returns the keeper that creates the first data: the one that the spec names, or any
@@ -86,13 +88,13 @@ func (p *pass) firstKeeper(mode cluster.InitMode) string {
 	if mode == cluster.InitExisting {
 		uid := p.settings.ExistingConfig.KeeperUID
 		if k := p.cd.Keepers[uid]; k == nil || !k.Status.Healthy {
-			p.addWaiting(Error, "cannot choose initial master: the keeper that existingConfig names does not answer", Event{Keeper: uid, Why: "start it, or run \"stolonctl init\" with another spec"})
+			p.addWaiting(event.ExistingKeeperUnreachable, event.Event{Keeper: uid})
 			return ""
 		}
 		return uid
 	}
 	if len(p.cd.Keepers) == 0 {
-		p.addWaiting(Error, "cannot choose initial master: no keepers registered", Event{})
+		p.addWaiting(event.NoKeepersRegistered, event.Event{})
 		return ""
 	}
 	var able []string
@@ -102,7 +104,7 @@ func (p *pass) firstKeeper(mode cluster.InitMode) string {
 		}
 	}
 	if len(able) == 0 {
-		p.addWaiting(Error, "cannot choose initial master: no keeper is healthy and can be master", Event{})
+		p.addWaiting(event.NoEligibleInitialMaster, event.Event{})
 		return ""
 	}
 	return able[p.Pick(len(able))]

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -90,7 +91,7 @@ func (p *pass) noteLostWAL(master *cluster.DB) {
 		if master.Spec.SynchronousReplication && uid != master.UID {
 			why += "; it can't be elected until it is known to be in sync again"
 		}
-		p.addEvent(Error, "db has lost WAL", Event{DB: uid, Keeper: p.cd.DBs[uid].Spec.KeeperUID, Why: why})
+		p.addEvent(event.DBLostWAL, event.Event{DB: uid, Keeper: p.cd.DBs[uid].Spec.KeeperUID, Why: why})
 		if slices.Contains(master.Spec.SynchronousStandbys, uid) {
 			master.Status.SynchronousStandbys = slices.DeleteFunc(slices.Clone(master.Status.SynchronousStandbys), func(known string) bool { return known == uid })
 			p.proveAgain = true
@@ -171,10 +172,10 @@ func (p *pass) isPositionUnknown(db *cluster.DB) bool {
 	return p.runsOurKeeper(db) && rep != nil && rep.ReplayPos == 0
 }
 
-// whyNothingIsReplaced returns what an operator can do if the master lacks acknowledged commits
+// lostWALRemedy returns what an operator can do if the master lacks acknowledged commits
 // and no other DB may replace it. Until then no data is replaced by a copy of the master's,
 // because it may be the only data with these commits.
-func (p *pass) whyNothingIsReplaced(master *cluster.DB) string {
+func (p *pass) lostWALRemedy(master *cluster.DB) []event.Action {
 	var others []*cluster.DB
 	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
 		if db := p.cd.DBs[uid]; !p.lacksWAL(uid) { // the master itself lacks WAL
@@ -182,14 +183,16 @@ func (p *pass) whyNothingIsReplaced(master *cluster.DB) string {
 		}
 	}
 	p.byProgress(others)
-	why := fmt.Sprintf("it may lack acknowledged commits, so its data replaces no other data. To go on without these commits: %s",
-		cluster.AdoptCommand(master.Spec.KeeperUID))
+	remedy := []event.Action{{Do: "continue without these commits", Command: event.AdoptCommand(master.Spec.KeeperUID)}}
 	if len(others) > 0 {
 		newest := others[0]
-		why += fmt.Sprintf(". To go on with the data of keeper %s, which ends at %s: %s",
-			newest.Spec.KeeperUID, newest.Status.XLogPos, cluster.AdoptCommand(newest.Spec.KeeperUID))
+		remedy = append(remedy, event.Action{
+			Do: fmt.Sprintf("continue with the data of keeper %s, which ends at %s",
+				newest.Spec.KeeperUID, newest.Status.XLogPos),
+			Command: event.AdoptCommand(newest.Spec.KeeperUID),
+		})
 	}
-	return why
+	return remedy
 }
 
 // keepReplayed adds the DBs' positions to a write.

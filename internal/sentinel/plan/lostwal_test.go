@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -242,7 +243,7 @@ func TestALossOfWALIsWrittenAndEndsWhatWasKnown(t *testing.T) {
 			{"or something is to be written at once", func(s *stage) { s.lossNoted = true }},
 		}},
 		{name: "who has what the master lacks is told", ready: func(s *stage) { s.progress["m"] = cluster.Replayed{LostFrom: 1} }, ask: func(s *stage) bool {
-			return strings.Contains(s.whyNothingIsReplaced(s.m), "the data of keeper ka,")
+			return strings.Contains(event.WithRemedy("", s.lostWALRemedy(s.m)), "the data of keeper ka,")
 		}, want: true, turns: []turn{
 			{"not one that lacks some too", func(s *stage) { s.progress["a"] = cluster.Replayed{LostFrom: 1} }},
 			{"nobody where all do", func(s *stage) {

@@ -4,13 +4,14 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // keepNewFields restores the fields of the cluster spec that a program of 0.17 has removed from
 // the cluster data, and records the present ones.
 func (p *pass) keepNewFields() {
 	if restored := p.cd.Cluster.RestoreNewFields(p.NewFields); len(restored) > 0 {
-		p.addEvent(Warn, "fields of the cluster spec restored", Event{Why: "a program of 0.17 had left them out: " + strings.Join(restored, ", ")})
+		p.addEvent(event.SpecFieldsRestored, event.Event{Why: "a program of 0.17 had left them out: " + strings.Join(restored, ", ")})
 	}
 	next := p.cd.Cluster.NewFields()
 	if kept := p.NewFields; kept != nil && kept.ClusterUID == next.ClusterUID {

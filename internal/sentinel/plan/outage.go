@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // An outage lasts until commits can be acknowledged again. With synchronous replication that may be
@@ -26,13 +27,13 @@ func commitsWait(master *cluster.DB, rep *cluster.PostgresState) bool {
 
 // recordRouted records that clients are routed to the master, and whether the outage continues.
 func (p *pass) recordRouted(master *cluster.DB) {
-	event := Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
+	routed := event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
 	master.Status.CommitsWait = commitsWait(master, p.report(master))
 	if master.Status.CommitsWait {
-		event.Why = "commits wait for a synchronous standby"
-		event.Account = &cluster.Account{Facts: []string{}, CommitsWait: true}
+		routed.Why = "commits wait for a synchronous standby"
+		routed.Evidence = &event.Evidence{Facts: []string{}, CommitsWait: true}
 	}
-	p.addEvent(Info, LeadingProxies, event)
+	p.addEvent(event.ProxiesRouted, routed)
 }
 
 // recordOutageEnd records the end of an outage that continued after clients were routed.
@@ -43,6 +44,6 @@ func (p *pass) recordOutageEnd() {
 	}
 	if !commitsWait(master, p.report(master)) {
 		master.Status.CommitsWait = false
-		p.addEvent(Info, CommitsAcknowledged, Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
+		p.addEvent(event.CommitsAcknowledged, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
 	}
 }

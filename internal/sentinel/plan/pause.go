@@ -5,15 +5,13 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // While the cluster is paused, no DB is elected, added or removed, and none changes its role.
 // Protection of commits and clients continues: a route to another DB than the master is cut, the
 // list of synchronous standbys is kept up to date, and losses of WAL are recorded
 // (doc/protocol.md S18).
-
-// PauseOver is the kind of the event that a pause has ended because its time was over.
-const PauseOver = "the pause is over"
 
 // WhyNotPaused returns why the cluster can't be paused now; "" if it can. Each process that could
 // elect a master, or start and stop PostgreSQL, must support pauses.
@@ -46,7 +44,7 @@ func (p *pass) refuseForced() {
 	for _, uid := range cluster.SortedKeys(p.cd.Keepers) {
 		if k := p.cd.Keepers[uid]; k.Status.ForceFail {
 			k.Status.ForceFail = false
-			p.addEvent(Warn, "failkeeper refused", Event{Keeper: uid, Why: cluster.PausedBy(p.Pause.By)})
+			p.addEvent(event.FailkeeperRefused, event.Event{Keeper: uid, Why: cluster.PausedBy(p.Pause.By)})
 		}
 	}
 }
@@ -57,14 +55,14 @@ func (p *pass) stepPaused() {
 		// The pass ends here, because silence counts only from the end of the pause.
 		p.cd.ResetMasterHealth()
 		p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtPause})
-		p.addEvent(Info, PauseOver, Event{Why: "it was set to end at " + p.Pause.Until.UTC().Format(time.DateTime) + " UTC"})
+		p.addEvent(event.PauseExpired, event.Event{Why: "it was set to end at " + p.Pause.Until.UTC().Format(time.DateTime) + " UTC"})
 		return
 	}
 	if !p.Pause.Until.IsZero() {
 		p.wakeAt(p.Now + p.Pause.Until.Sub(p.Wall))
 	}
 	if p.Request != nil {
-		p.addEvent(Warn, "switchover refused", Event{Why: cluster.PausedBy(p.Pause.By)})
+		p.addEvent(event.SwitchoverRefused, event.Event{Why: cluster.PausedBy(p.Pause.By)})
 		p.endSwitchover(p.Request.ID, false, cluster.PausedBy(p.Pause.By))
 	}
 	if p.Reinit != nil {
@@ -79,7 +77,7 @@ func (p *pass) stepPaused() {
 	p.tellUnanswered(master)
 	p.tellSilentProxies()
 	if why := p.masterFailed(master); why != "" {
-		p.addWaiting(Warn, "the master is not replaced while the cluster is paused", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
+		p.addWaiting(event.FailoverPaused, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
 			Why: why + "; after \"stolonctl resume\" its keeper starts it, or another master is elected"})
 	}
 	if p.routeProxies(master) || !p.isServing(master) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // View is the content of the store at one moment.
@@ -84,9 +85,9 @@ type Decision struct {
 	// Ext is written in the same transaction as Data.
 	Ext []ExtWrite
 	// Events describe the effect of the write. They are true only if it succeeds.
-	Events []Event
+	Events []event.Event
 	// Waiting says what is not done yet, and why.
-	Waiting []Event
+	Waiting []event.Event
 	// WhyNotReplaced says why a failed master can't be replaced; "" if it can, or if there is no
 	// need.
 	WhyNotReplaced string
@@ -98,9 +99,6 @@ type Decision struct {
 	Wake time.Duration
 }
 
-// Unusable is the kind of event for a decision that every process would have refused.
-const Unusable = "decided on cluster data that can't be used"
-
 // Usable returns d if the cluster data in it is valid. Otherwise it returns a decision that
 // writes nothing and reports this, because no sentinel could repair invalid data in the store.
 func (d Decision) Usable() Decision {
@@ -111,8 +109,8 @@ func (d Decision) Usable() Decision {
 	if err == nil {
 		return d
 	}
-	return Decision{Wake: d.Wake, Waiting: append(slices.Clone(d.Waiting), Event{Level: Error, Kind: Unusable,
-		Why: fmt.Sprintf("%v. Nothing was written; this is a bug of stolon: please report it with the output of \"stolonctl clusterdata read\" and this sentinel's log", err)})}
+	invalid := event.Event{Code: event.InvalidDecision, Why: err.Error()}
+	return Decision{Wake: d.Wake, Waiting: append(slices.Clone(d.Waiting), invalid)}
 }
 
 // ExtWrite is a write to a key below ext/. A nil Value deletes the key.
@@ -161,29 +159,6 @@ type ForkedRecord struct {
 	ReplacedBy string `json:"replacedBy"`
 }
 
-// Level is the log level of an event.
-type Level int
-
-const (
-	Debug Level = iota
-	Info
-	Warn
-	Error
-)
-
-// Event is something to log.
-type Event struct {
-	Level   Level
-	Kind    string // constant, lower case
-	DB      string
-	Keeper  string
-	Proxy   string
-	Why     string
-	Details map[string]any
-	// Account is for the history only; nil for most events.
-	Account *cluster.Account
-}
-
 // pass is the state of one call of Next. cd is the next cluster data, old the present one.
 type pass struct {
 	Input
@@ -211,7 +186,7 @@ func Next(in Input, mem Memory) Decision {
 	p.recordKeepers()
 	p.recordDBs()
 	if replaced := p.cd.Cluster.Spec.Overrides(); len(replaced) > 0 {
-		p.addWaiting(Warn, "the cluster spec has values that can't work", Event{Why: strings.Join(replaced, "; ")})
+		p.addWaiting(event.InvalidSpecValues, event.Event{Why: strings.Join(replaced, "; ")})
 	}
 	p.refusals()
 	if p.contradicted() {
@@ -229,7 +204,7 @@ func Next(in Input, mem Memory) Decision {
 			p.stepCluster()
 		}
 	default:
-		p.addWaiting(Error, "unknown cluster phase", Event{Why: string(p.cd.Cluster.Status.Phase)})
+		p.addWaiting(event.UnknownPhase, event.Event{Why: string(p.cd.Cluster.Status.Phase)})
 	}
 
 	p.copySpec()
@@ -246,8 +221,7 @@ func (p *pass) stepCluster() {
 	p.removeDeadKeepers()
 	master := p.cd.Master()
 	if master == nil {
-		p.addWaiting(Error, "master db not found", Event{DB: p.cd.Cluster.Status.Master,
-			Why: "cluster data names a master that it doesn't hold; restore it or run stolonctl init"})
+		p.addWaiting(event.MasterNotFound, event.Event{DB: p.cd.Cluster.Status.Master})
 		return
 	}
 	p.recordFlushed(master)
@@ -272,7 +246,7 @@ func (p *pass) stepCluster() {
 		if s.container == ContainerEnded {
 			sign = "its container has ended"
 		}
-		p.addEvent(Warn, "master's death confirmed", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
+		p.addEvent(event.MasterDeathConfirmed, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
 			Why: fmt.Sprintf("its keeper did not answer for %s and %s", pingTimeout, sign)})
 		p.replaceMaster(master, "the master is dead")
 		return
@@ -301,14 +275,14 @@ func (p *pass) stepCluster() {
 }
 
 // addEvent adds an event that the write causes.
-func (p *pass) addEvent(l Level, kind string, e Event) {
-	e.Level, e.Kind = l, kind
+func (p *pass) addEvent(code event.Code, e event.Event) {
+	e.Code = code
 	p.out.Events = append(p.out.Events, e)
 }
 
 // addWaiting adds a reason why the pass did not do something.
-func (p *pass) addWaiting(l Level, kind string, e Event) {
-	e.Level, e.Kind = l, kind
+func (p *pass) addWaiting(code event.Code, e event.Event) {
+	e.Code = code
 	p.out.Waiting = append(p.out.Waiting, e)
 }
 
@@ -340,7 +314,7 @@ func (p *pass) normalize() {
 	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
 		db := p.cd.DBs[uid]
 		if db == nil || db.Spec == nil || p.cd.Keepers[db.Spec.KeeperUID] == nil {
-			p.addEvent(Warn, "removing db without a keeper", Event{DB: uid})
+			p.addEvent(event.OrphanedDBRemoved, event.Event{DB: uid})
 			delete(p.cd.DBs, uid)
 		}
 	}

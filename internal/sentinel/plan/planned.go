@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // The leading sentinel begins some switchovers by itself: to move the master off a degraded disk,
@@ -97,7 +98,7 @@ func (p *pass) leaveDisk(master *cluster.DB, state cluster.DiskState, rests bool
 	target := p.successorFor(master, refusesWrites)
 	switch {
 	case target == nil:
-		p.addWaiting(Warn, "no other keeper can take over from one whose disk is degraded", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why + ", and " + p.whyNoSuccessor(master)})
+		p.addWaiting(event.DiskSwitchoverBlocked, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why + ", and " + p.whyNoSuccessor(master)})
 		return false
 	case refusesWrites:
 		p.failForDisk(master, why)
@@ -133,7 +134,7 @@ func (p *pass) returnToPreferred(master *cluster.DB) bool {
 	}
 	req := cluster.SwitchoverRequest{ClusterUID: p.cd.Cluster.UID, Master: master.UID, Target: db.Spec.KeeperUID}
 	if target, why, _ := p.mayHandOver(master, &req); target == nil {
-		p.addWaiting(Info, "the master does not return to the preferred keeper yet", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why})
+		p.addWaiting(event.FailbackDelayed, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why})
 		return false
 	}
 	p.beginPlanned(master, db, cluster.CauseFailback, fmt.Sprintf("%s is preferred (priority %d, not %d)", db.Spec.KeeperUID, p.priority(db), p.priority(master)))
@@ -377,7 +378,7 @@ func (p *pass) beginUnasked(master, target *cluster.DB, cause cluster.Switchover
 // this loses nothing if the successor has all its WAL, because no more WAL can be written.
 func (p *pass) failForDisk(master *cluster.DB, why string) {
 	p.keeperOf(master).Status.ForceFail = true
-	p.addEvent(Warn, "replacing a master whose disk takes no writes", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
+	p.addEvent(event.MasterDiskFailed, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
 	p.putPlanned(cluster.PlannedSwitchover{ID: p.NewUID(), ClusterUID: p.cd.Cluster.UID, Cause: cluster.CauseDegradedDisk, Keeper: master.Spec.KeeperUID, Disconnected: true, Failed: true})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // serving has clients forwarded to m, which a and b follow closely.
@@ -159,7 +160,9 @@ func TestOnlyOneSwitchoverBeginsAtATime(t *testing.T) {
 	dropped := func(why string) func(*stage) bool {
 		return func(s *stage) bool {
 			s.planSwitchover(s.m)
-			return slices.ContainsFunc(s.out.Events, func(e Event) bool { return e.Kind == "scheduled switchover dropped" && strings.Contains(e.Why, why) })
+			return slices.ContainsFunc(s.out.Events, func(e event.Event) bool {
+				return e.Code == event.ScheduledSwitchoverDropped && strings.Contains(e.Why, why)
+			})
 		}
 	}
 	ask(t, []question{

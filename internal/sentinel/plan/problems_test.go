@@ -2,11 +2,11 @@ package plan
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -87,39 +87,20 @@ func TestTheNewestOfForeignDataIsNamed(t *testing.T) {
 	}, same: []turn{{"a master's beside a standby's", data(b, standby)}}}})
 }
 
-func TestWhatAnOperatorMustEndIsAProblem(t *testing.T) {
-	for _, tt := range []struct {
-		event Event
-		want  string // "" for none
-		code  cluster.ProblemCode
-	}{
-		{Event{Level: Error, Kind: NoEligibleMasters, Keeper: "k1", Why: "all are dead"}, "no eligible masters (k1): all are dead", "no-eligible-masters"},
-		{Event{Level: Error, Kind: "waiting for proxies to cut", Proxy: "p1"}, "waiting for proxies to cut (p1)", "waiting-for-proxies-to-cut"},
-		{Event{Level: Warn, Kind: "master suspected dead"}, "", ""},
-		{Event{Level: Debug, Kind: silentProxy, Proxy: "p1"}, silentProxy + " (p1)", "a-proxy-is-silent"},
-		{Event{Level: Error, Kind: keeperRefuses, Keeper: "k1"}, "", ""}, // which that tells itself
-	} {
-		texts, codes := Problems([]Event{tt.event})
-		if got := strings.Join(texts, "; "); got != tt.want || len(codes) != len(texts) || len(codes) > 0 && codes[0] != tt.code {
-			t.Errorf("%+v: %q with the codes %q, want %q with %q", tt.event, got, codes, tt.want, tt.code)
-		}
-	}
-}
-
 func TestWhatIsWrongIsTold(t *testing.T) {
-	told := func(kind string) func(*stage) bool {
+	told := func(kind event.Code) func(*stage) bool {
 		return func(s *stage) bool {
 			s.old = s.cd.Clone()
 			in := s.Input
 			in.Data = s.cd
-			return slices.ContainsFunc(Next(in, s.mem).Waiting, func(e Event) bool { return e.Kind == kind })
+			return slices.ContainsFunc(Next(in, s.mem).Waiting, func(e event.Event) bool { return e.Code == kind })
 		}
 	}
 	ask(t, []question{
-		{name: "nothing", ask: told(keeperRefuses), want: false, turns: []turn{
-			{"a keeper refuses what it is asked", func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Refuses = "no" }) }},
+		{name: "nothing", ask: told(event.RefusalReported), want: false, turns: []turn{
+			{"a keeper refuses what it is asked", func(s *stage) { s.keeper(s.a, func(k *keeperSight) { k.info.Refuses = &event.Problem{Text: "no"} }) }},
 		}},
-		{name: "no value", ask: told("the cluster spec has values that can't work"), want: false, turns: []turn{
+		{name: "no value", ask: told(event.InvalidSpecValues), want: false, turns: []turn{
 			{"one that can't work", func(s *stage) { s.cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: -1} }},
 		}},
 	})
@@ -136,7 +117,7 @@ func TestWhatEveryProcessWouldRefuseIsNotWritten(t *testing.T) {
 		writes, unable bool
 	}{{"nothing", nil, false, false}, {"good data", w.cd, true, false}, {"a master that it does not hold", bad, false, true}} {
 		d := Decision{Data: tt.data}.Usable()
-		if told := len(d.Waiting) == 1 && d.Waiting[0].Kind == Unusable; (d.Data != nil) != tt.writes || told != tt.unable {
+		if told := len(d.Waiting) == 1 && d.Waiting[0].Code == event.InvalidDecision; (d.Data != nil) != tt.writes || told != tt.unable {
 			t.Errorf("%s: writes %t, told %t, want %t and %t", tt.name, d.Data != nil, told, tt.writes, tt.unable)
 		}
 	}
@@ -231,7 +212,7 @@ func TestTheFirstMaster(t *testing.T) {
 		{name: "an operator is told when nobody else can make it", ready: func(s *stage) {
 			initializing(s)
 			s.m.Spec.InitMode, s.cd.Keepers["km"].Status.Healthy, s.m.Status.Healthy = cluster.InitPITR, false, false
-		}, ask: func(s *stage) bool { s.initialize(); texts, _ := Problems(s.out.Waiting); return len(texts) == 1 }, want: true, turns: []turn{
+		}, ask: func(s *stage) bool { s.initialize(); return len(event.Problems(s.out.Waiting)) == 1 }, want: true, turns: []turn{
 			{"not of a new database", func(s *stage) { s.m.Spec.InitMode = cluster.InitNew }},
 			{"not while it is at work", func(s *stage) { s.cd.Keepers["km"].Status.Healthy = true }},
 		}},

@@ -69,7 +69,7 @@ func (r *Recording) Again() Outcome {
 func outcomeOf(d Decision) Outcome {
 	o := Outcome{Data: d.Data, Ext: d.Ext}
 	for _, e := range d.Events {
-		did := e.Kind
+		did := e.Code.StoredName()
 		for _, about := range []string{e.DB, e.Keeper, e.Proxy} {
 			if about != "" {
 				did += " " + about

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // mustDecideAgain fails if a stored recording leads to another outcome. Every script asks it
@@ -51,18 +52,18 @@ func TestADecisionIsRepeatedAsFarAsItIsRecorded(t *testing.T) {
 	in.Pick = func(n int) int { return n - 1 }
 	_, r := NextRecorded(in, Observe(w.mem, in.View, w.now, true))
 	began := func(o Outcome) string {
-		i := slices.IndexFunc(o.Did, func(did string) bool { return strings.HasPrefix(did, Initialising) })
+		i := slices.IndexFunc(o.Did, func(did string) bool { return strings.HasPrefix(did, event.ClusterInitializing.StoredName()) })
 		if i < 0 {
 			return ""
 		}
 		return o.Did[i]
 	}
-	if len(r.UIDs) != 1 || began(r.Outcome) != Initialising+" "+r.UIDs[0]+" k3" || began(r.Again()) != began(r.Outcome) {
+	if len(r.UIDs) != 1 || began(r.Outcome) != event.ClusterInitializing.StoredName()+" "+r.UIDs[0]+" k3" || began(r.Again()) != began(r.Outcome) {
 		t.Errorf("with the new uids %q the sentinel did %q, and again %q; want the last keeper both times", r.UIDs, r.Outcome.Did, r.Again().Did)
 	}
 	// Another version may need a uid or a choice that the recorded decision did not.
 	r.UIDs, r.Picks = nil, nil
-	if got := began(r.Again()); got != Initialising+" new0 k1" {
+	if got := began(r.Again()); got != event.ClusterInitializing.StoredName()+" new0 k1" {
 		t.Errorf("without uids and choices it does %q, want the first keeper", got)
 	}
 }

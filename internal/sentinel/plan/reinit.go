@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // reinit replaces a standby's data with a new copy, as requested by an operator. A new DB
@@ -24,17 +25,17 @@ func (p *pass) reinit(master *cluster.DB) {
 		return
 	}
 	if why := p.reinitWaitsFor(db, master); why != "" && (!req.Last || p.isSpareable(db, master)) {
-		p.addWaiting(Info, "a standby is to be copied anew", Event{DB: db.UID, Keeper: req.Keeper, Why: why})
+		p.addWaiting(event.ReinitPending, event.Event{DB: db.UID, Keeper: req.Keeper, Why: why})
 		return
 	}
-	p.removeDB(db, Info, "removing db to have its data copied anew", "an operator asked for it")
+	p.removeDB(db, event.ReinitStarted, "an operator asked for it")
 	next := p.addStandby(req.Keeper, master)
 	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtForceResync + next.UID, Value: cluster.ForceResync{ClusterUID: p.cd.Cluster.UID, DB: next.UID, Replaces: db.UID}})
 	p.endReinit(cluster.ReinitOutcome{ID: req.ID, DB: next.UID})
 }
 
 func (p *pass) refuseReinit(why string) {
-	p.addEvent(Warn, "reinit refused", Event{Keeper: p.Reinit.Keeper, Why: why})
+	p.addEvent(event.ReinitRefused, event.Event{Keeper: p.Reinit.Keeper, Why: why})
 	p.endReinit(cluster.ReinitOutcome{ID: p.Reinit.ID, Why: why})
 }
 

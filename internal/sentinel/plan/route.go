@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // margin returns by how much two clocks may differ over t, with a reserve (doc/protocol.md C3).
@@ -49,11 +50,11 @@ func (p *pass) cutDone(master *cluster.DB) bool {
 	uncut := p.proxiesNotCut(master)
 	for _, uid := range uncut {
 		p.wakeAt(p.expiry(p.mem.proxies[uid]))
-		level := Info
+		code := event.WaitingForFence
 		if p.Now-p.mem.route.since > oldProxyGrace(p.settings.ProxyTimeout.Duration) {
-			level = Error
+			code = event.FenceOverdue
 		}
-		p.addWaiting(level, "waiting for proxies to cut", Event{Proxy: uid, Why: "it has not confirmed the current generation, and may still forward clients to the old master"})
+		p.addWaiting(code, event.Event{Proxy: uid})
 	}
 	return len(uncut) == 0
 }
@@ -79,7 +80,7 @@ func (p *pass) renewRoute() {
 // whether it has changed the route.
 func (p *pass) routeProxies(master *cluster.DB) bool {
 	px := p.cd.Proxy
-	at := Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
+	at := event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
 	switch px.Spec.MasterDBUID {
 	case master.UID:
 		if p.mem.writesFailed(p.settings, p.Now) {
@@ -91,11 +92,11 @@ func (p *pass) routeProxies(master *cluster.DB) bool {
 		}
 		px.Spec.EnabledProxies = enabled
 		p.renewRoute()
-		p.addEvent(Info, EnabledProxies, Event{Details: map[string]any{"proxies": enabled}})
+		p.addEvent(event.EnabledProxiesChanged, event.Event{Args: []any{enabled}})
 		return true
 	case "":
 		if !p.isServing(master) {
-			p.addWaiting(Info, "waiting for the master to be ready before clients are forwarded to it", at)
+			p.addWaiting(event.WaitingForMasterReady, at)
 			return false
 		}
 		if !p.restoresSameMaster(master) && !p.previousDown(master) && !p.cutDone(master) {
@@ -108,7 +109,7 @@ func (p *pass) routeProxies(master *cluster.DB) bool {
 	}
 	p.cutProxies()
 	at.Why = "they forward clients to another db than the elected master"
-	p.addEvent(Warn, CuttingProxies, at)
+	p.addEvent(event.ProxiesFenced, at)
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // proxy adds p, which leads by a route of before and published that at the cut.
@@ -66,7 +67,7 @@ func TestWhichProxiesMayStillLead(t *testing.T) {
 		{name: "it is told aloud when that takes long", ready: ready, ask: func(s *stage) bool {
 			s.proxy(func(p *proxySight) { p.since = s.Now }) // it lives, and doesn't cut
 			s.cutDone(s.m)
-			return s.out.Waiting[0].Level == Error
+			return s.out.Waiting[0].Code == event.FenceOverdue
 		}, want: false, turns: []turn{{"later", at(30*time.Second + 1)}}, same: []turn{{"soon", at(30 * time.Second)}}},
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // beginScheduled begins the scheduled switchover when its time has come. It waits for up to
@@ -25,12 +26,12 @@ func (p *pass) beginScheduled(master *cluster.DB) bool {
 	target, why, _ := p.mayHandOver(master, &req)
 	switch {
 	case since > cluster.MaxScheduleDelay || s.Master != master.UID:
-		p.addEvent(Warn, "scheduled switchover dropped", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
+		p.addEvent(event.ScheduledSwitchoverDropped, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
 			Why: cmp.Or(why, fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay))})
 		p.dropScheduled()
 		return false
 	case target == nil:
-		p.addWaiting(Warn, "a scheduled switchover can't begin", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
+		p.addWaiting(event.ScheduledSwitchoverBlocked, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
 		p.wakeAt(p.Now + cluster.MaxScheduleDelay - since)
 		return false
 	}

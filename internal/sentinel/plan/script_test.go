@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -557,9 +558,10 @@ func (w *world) command(f []string, rest string) {
 		w.cd.Proxy.Spec.MasterDBUID = w.cd.DBOf(args[0]).UID
 		w.cd.Proxy.Generation++
 	case "problems":
-		texts, _ := Problems(Next(w.in(), w.mem).Waiting)
-		for _, line := range texts {
-			fmt.Fprintf(&w.out, "      status: %s\n", line)
+		for _, e := range Next(w.in(), w.mem).Waiting {
+			if e.Code.Class() == event.ClassProblem {
+				fmt.Fprintf(&w.out, "      status: %s\n", describe(e))
+			}
 		}
 	case "show":
 		w.show()
@@ -779,14 +781,14 @@ func (w *world) decide() {
 		for _, e := range d.Events {
 			w.say(e)
 		}
-		if w.looks && (len(d.Events) > 0 || d.Probe != nil || slices.ContainsFunc(d.Waiting, func(e Event) bool { return !w.told[e.Kind+e.DB+e.Proxy] })) {
+		if w.looks && (len(d.Events) > 0 || d.Probe != nil || slices.ContainsFunc(d.Waiting, func(e event.Event) bool { return !w.told[string(e.Code)+e.DB+e.Proxy] })) {
 			w.onStep(in, w.mem)
 		}
 		waiting := map[string]bool{}
 		for _, e := range d.Waiting {
-			key := e.Kind + e.DB + e.Proxy
+			key := string(e.Code) + e.DB + e.Proxy
 			waiting[key] = true
-			if !w.told[key] && e.Level > Debug {
+			if !w.told[key] && e.Code.Severity() > event.Debug {
 				w.say(e)
 			}
 		}
@@ -953,20 +955,25 @@ func checkSteps(t testing.TB, old, next *cluster.ClusterData) {
 	}
 }
 
-func (w *world) say(e Event) {
-	fmt.Fprintf(&w.out, "%4ds %s", int((w.now-time.Hour)/time.Second), e.Kind)
-	for _, s := range []string{e.DB, e.Keeper, e.Proxy} {
-		if s != "" {
-			fmt.Fprintf(&w.out, " %s", s)
+func (w *world) say(e event.Event) {
+	fmt.Fprintf(&w.out, "%4ds %s\n", int((w.now-time.Hour)/time.Second), describe(e))
+}
+
+// describe prints what the decision put into the event, without the texts of the catalog.
+func describe(e event.Event) string {
+	text := string(e.Code)
+	for _, subject := range []string{e.DB, e.Keeper, e.Proxy} {
+		if subject != "" {
+			text += " " + subject
 		}
 	}
-	if e.Why != "" {
-		fmt.Fprintf(&w.out, ": %s", e.Why)
+	if why := event.WithRemedy(e.Why, e.Remedy); why != "" {
+		text += ": " + why
 	}
-	if p, ok := e.Details["proxies"]; ok {
-		fmt.Fprintf(&w.out, ": %v", p)
+	if e.Code == event.EnabledProxiesChanged {
+		text += fmt.Sprintf(": %v", e.Args[0])
 	}
-	w.out.WriteByte('\n')
+	return text
 }
 
 func (w *world) show() {

@@ -5,9 +5,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
-
-const silentProxy = "a proxy is silent"
 
 // tellSilentProxies reports the silent proxies that may still forward clients, and for how long.
 // Until then a failover waits for them, and a switchover is refused. Proxies of 0.17 also fall
@@ -23,7 +22,7 @@ func (p *pass) tellSilentProxies() {
 			continue
 		}
 		left := (end - p.Now + time.Second).Truncate(time.Second)
-		p.addWaiting(Debug, silentProxy, Event{Proxy: uid, Why: fmt.Sprintf(
+		p.addWaiting(event.ProxySilent, event.Event{Proxy: uid, Why: fmt.Sprintf(
 			"for another %s, a failover waits for it and a switchover is refused; if it was stopped on purpose, there is nothing to do", left)})
 	}
 }

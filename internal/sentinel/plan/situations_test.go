@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -506,8 +507,8 @@ var general = []difference{
 // decided is a decision in words.
 func decided(d Decision) []string {
 	var out []string
-	tell := func(prefix string, e Event) {
-		words := []string{prefix + e.Kind}
+	tell := func(prefix string, e event.Event) {
+		words := []string{prefix + string(e.Code)}
 		for _, w := range []string{e.DB, e.Keeper, e.Proxy} {
 			if w != "" {
 				words = append(words, w)

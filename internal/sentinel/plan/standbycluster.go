@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // assignMasterRole makes the DB a primary or, in a standby cluster, the standby that follows the
@@ -29,14 +30,14 @@ func (p *pass) followSpec(master *cluster.DB) {
 		p.assignMasterRole(master, p.settings.Role)
 		return
 	}
-	at := Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
+	at := event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID}
 	if p.settings.Role != cluster.RoleMaster {
 		at.Why = "its master accepts writes; create a new standby cluster with \"stolonctl init\""
-		p.addWaiting(Error, "a cluster with a master can't become a standby cluster", at)
+		p.addWaiting(event.InvalidRoleChange, at)
 		return
 	}
 	p.assignMasterRole(master, p.settings.Role)
-	p.addEvent(Info, "promoting the standby cluster", at)
+	p.addEvent(event.StandbyClusterPromoted, at)
 	followers := slices.DeleteFunc(p.standbys(master)[good], func(db *cluster.DB) bool { return db.Status.XLogPos > master.Status.XLogPos })
 	p.firstSyncStandbys(master, followers)
 	p.elected = &ElectionRecord{

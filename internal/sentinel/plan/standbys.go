@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -16,7 +17,7 @@ func (p *pass) removeDeadKeepers() {
 		k := p.cd.Keepers[uid]
 		if !assigned[uid] && !k.Status.Healthy && p.Wall.After(k.Status.LastHealthyTime.Add(p.settings.DeadKeeperRemovalInterval.Duration)) {
 			delete(p.cd.Keepers, uid)
-			p.addEvent(Info, DeadKeeperRemoved, Event{Keeper: uid, Why: "not healthy since " + k.Status.LastHealthyTime.String()})
+			p.addEvent(event.DeadKeeperRemoved, event.Event{Keeper: uid, Why: "not healthy since " + k.Status.LastHealthyTime.String()})
 		}
 	}
 }
@@ -33,9 +34,9 @@ func (p *pass) assigned() map[string]bool {
 	return keepers
 }
 
-func (p *pass) removeDB(db *cluster.DB, l Level, kind, why string) {
+func (p *pass) removeDB(db *cluster.DB, code event.Code, why string) {
 	delete(p.cd.DBs, db.UID)
-	p.addEvent(l, kind, Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why})
+	p.addEvent(code, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why})
 }
 
 // removeOldMasters removes the DBs of former masters, so that their keepers can become standbys
@@ -53,11 +54,11 @@ func (p *pass) removeOldMasters(master *cluster.DB) {
 		if db.Spec.Role == cluster.RoleStandby {
 			// In a standby cluster it never wrote WAL of its own, so it can simply follow, and
 			// may be elected again.
-			p.addEvent(Info, "old master of the standby cluster becomes a standby", Event{DB: uid, Keeper: db.Spec.KeeperUID})
+			p.addEvent(event.OldMasterDemoted, event.Event{DB: uid, Keeper: db.Spec.KeeperUID})
 			db.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: master.UID}
 			db.Spec.Followers = []string{}
 		} else {
-			p.removeDB(db, Info, "removing old master db", "")
+			p.removeDB(db, event.OldMasterRemoved, "")
 		}
 	}
 }
@@ -78,7 +79,7 @@ func (p *pass) awaitsFirstStandby(master *cluster.DB) bool {
 // removeInvalid removes standbys whose data has diverged from the master's. They need a new copy.
 func (p *pass) removeInvalid(master *cluster.DB) {
 	for _, db := range p.standbys(master)[invalid] {
-		p.removeDB(db, Warn, "removing db with diverged data", fmt.Sprintf("system %s, timeline %d, position %s",
+		p.removeDB(db, event.DivergedDBRemoved, fmt.Sprintf("system %s, timeline %d, position %s",
 			db.Status.SystemID, db.Status.TimelineID, db.Status.XLogPos))
 	}
 }
@@ -92,7 +93,7 @@ func (p *pass) removeUnprovisioned(master *cluster.DB) {
 		unprovisioned := db.Spec.InitMode == cluster.InitResync && db.Status.CurrentGeneration == 0
 		needed := slices.Contains(master.Spec.SynchronousStandbys, uid) || slices.Contains(p.CopyAnew, uid)
 		if unprovisioned && !needed && p.keeperOf(db).Status.Ended == cluster.Stopped {
-			p.removeDB(db, Info, "removing standby db", "its keeper stopped before the standby was created")
+			p.removeDB(db, event.StandbyRemoved, "its keeper stopped before the standby was created")
 		}
 	}
 }
@@ -120,7 +121,7 @@ func (p *pass) removeStuck(master *cluster.DB) {
 			p.wakeAt(still)
 			continue
 		}
-		p.removeDB(db, Warn, "removing db that can't sync", "the master no longer has the WAL that it needs")
+		p.removeDB(db, event.StuckDBRemoved, "the master no longer has the WAL that it needs")
 	}
 }
 
@@ -143,7 +144,7 @@ func (p *pass) countStandbys(master *cluster.DB) {
 		for _, st := range []standing{failed, converging, initialising} {
 			for _, db := range by[st] {
 				if !waitedFor(db) {
-					p.removeDB(db, Info, "removing standby db", "there are enough other standbys")
+					p.removeDB(db, event.StandbyRemoved, "there are enough other standbys")
 				}
 			}
 		}
@@ -151,7 +152,7 @@ func (p *pass) countStandbys(master *cluster.DB) {
 		p.byProgress(surplus)
 		slices.Reverse(surplus)
 		for i := 0; i < len(by[good])-want && i < len(surplus); i++ {
-			p.removeDB(surplus[i], Info, "removing standby db", "more than maxStandbysPerSender")
+			p.removeDB(surplus[i], event.StandbyRemoved, "more than maxStandbysPerSender")
 		}
 		return
 	}
@@ -181,7 +182,7 @@ func (p *pass) addStandby(keeperUID string, master *cluster.DB) *cluster.DB {
 		},
 	}
 	p.cd.DBs[db.UID] = db
-	p.addEvent(Info, "adding standby db", Event{DB: db.UID, Keeper: keeperUID})
+	p.addEvent(event.StandbyAdded, event.Event{DB: db.UID, Keeper: keeperUID})
 	return db
 }
 

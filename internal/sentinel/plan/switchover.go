@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // A switchover is a planned change of master that loses no acknowledged commit, even with
@@ -88,7 +89,7 @@ func (p *pass) switchover(master *cluster.DB) bool {
 	// is set (doc/protocol.md S2).
 	if p.cd.Proxy.Spec.MasterDBUID != "" && (st.Phase == cluster.Cutting || st.Stops()) {
 		p.cutProxies()
-		p.addEvent(Warn, cuttingAgain, Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: "another writer routed them to the old master again"})
+		p.addEvent(event.SwitchoverFencedAgain, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: "another writer routed them to the old master again"})
 		return true
 	}
 	switch st.Phase {
@@ -126,12 +127,12 @@ func (p *pass) beginSwitchover(master *cluster.DB) bool {
 	// The last reports of the two instances are from different moments. A standby that seems to
 	// lag may not.
 	if soon := p.mem.handover.since + 2*p.settings.SleepInterval.Duration; lags && p.Now <= soon {
-		p.addWaiting(Info, "waiting for the target of a switchover", Event{DB: master.UID, Why: why})
+		p.addWaiting(event.WaitingForTarget, event.Event{DB: master.UID, Why: why})
 		p.wakeAt(soon)
 		return false
 	}
 	if why != "" {
-		p.addEvent(Warn, "switchover refused", Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
+		p.addEvent(event.SwitchoverRefused, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
 		p.endSwitchover(req.ID, false, why)
 		return false
 	}
@@ -145,8 +146,8 @@ func (p *pass) beginSwitchover(master *cluster.DB) bool {
 // addBegun adds the event that a switchover from master to target begins. why is a part of a
 // sentence.
 func (p *pass) addBegun(master, target *cluster.DB, why string) {
-	p.addEvent(Info, SwitchoverBegins, Event{DB: target.UID, Keeper: target.Spec.KeeperUID,
-		Why: "to replace keeper " + master.Spec.KeeperUID + "; " + why, Account: &cluster.Account{Facts: []string{why}}})
+	p.addEvent(event.SwitchoverStarted, event.Event{DB: target.UID, Keeper: target.Spec.KeeperUID,
+		Why: "to replace keeper " + master.Spec.KeeperUID + "; " + why, Evidence: &event.Evidence{Facts: []string{why}}})
 }
 
 // beginFailed begins a switchover for a master that an operator failed, if its keeper still
@@ -161,7 +162,7 @@ func (p *pass) beginFailed(master *cluster.DB) bool {
 	p.cutProxies()
 	account := p.accountOfFailure(master)
 	account.Facts = append(account.Facts, "its keeper answers, so it was asked to shut PostgreSQL down normally")
-	p.addEvent(Warn, MasterFailed, Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Account: account, Why: p.failedBy(master.Spec.KeeperUID)})
+	p.addEvent(event.MasterFailed, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Evidence: account, Why: p.failedBy(master.Spec.KeeperUID)})
 	uid := p.NewUID()
 	p.putSwitchover(cluster.Switchover{
 		ID: uid, Attempt: uid, ClusterUID: p.cd.Cluster.UID, Master: master.UID, Target: cands[0].UID, Phase: cluster.Cutting, Failed: true,
@@ -210,7 +211,8 @@ func (p *pass) mayHandOver(master *cluster.DB, req *cluster.SwitchoverRequest) (
 		if p.allOthersStop(master) {
 			return nil, "the keepers of all standbys have stopped or are stopping", false
 		}
-		return nil, "no standby can take over; " + p.whyNoCandidates(master) + p.lastResort(master), true
+		loss, remedy := p.lastResort(master)
+		return nil, event.WithRemedy("no standby can take over; "+p.whyNoCandidates(master)+loss, remedy), true
 	}
 	k, db := p.cd.Keepers[req.Target], p.cd.DBOf(req.Target)
 	switch {
@@ -300,7 +302,7 @@ func (p *pass) preparing(master, target *cluster.DB, st *cluster.Switchover, too
 	case st.Cause == cluster.CauseDegradedDisk && p.refusesWrites(master) && p.diskToLeave(master) != "":
 		why = "the disk accepts no more writes"
 	case targetLost != "" && st.Cause == "" && p.Request.Target == "":
-		p.addEvent(Info, "choosing another target for a switchover", Event{DB: target.UID, Keeper: target.Spec.KeeperUID, Why: targetLost})
+		p.addEvent(event.SwitchoverRetargeted, event.Event{DB: target.UID, Keeper: target.Spec.KeeperUID, Why: targetLost})
 		p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtSwitchover}) // the request stays
 		return false
 	default:
@@ -320,14 +322,14 @@ func (p *pass) preparing(master, target *cluster.DB, st *cluster.Switchover, too
 	// it must replay the checkpoint before clients are disconnected.
 	if h == nil || !h.Prepared || rep == nil || rep.ReplayPos < h.Position || m == nil || m.XLogPos > rep.ReplayPos && m.XLogPos-rep.ReplayPos > nearlyThere ||
 		!slices.Contains(p.candidates(master), target) {
-		p.addWaiting(Debug, "waiting for the switchover's preparation", Event{DB: target.UID})
+		p.addWaiting(event.WaitingForPreparation, event.Event{DB: target.UID})
 		return false
 	}
 	if p.cd.Proxy.Spec.MasterDBUID != master.UID {
 		return false
 	}
 	p.cutProxies()
-	p.addEvent(Info, CuttingForSwitchover, Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
+	p.addEvent(event.SwitchoverFenced, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID})
 	p.nextPhase(st, cluster.Cutting)
 	if st.Cause == cluster.CauseScheduled {
 		p.dropScheduled()
@@ -404,7 +406,7 @@ func (p *pass) takeOver(master, target *cluster.DB, st *cluster.Switchover) bool
 	if h.Inventory != nil {
 		if losses := h.Inventory.Losses(p.mem.keepers[target.Spec.KeeperUID].info.SyncedSlots); len(losses) > 0 {
 			why := strings.Join(losses, "; ")
-			p.addEvent(Warn, UnreplicatedLost, Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
+			p.addEvent(event.UnreplicatedDataLost, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID, Why: why})
 		}
 	}
 	p.elect(target, master, fmt.Sprintf("the old master was shut down at %s", st.Position))
@@ -431,7 +433,7 @@ func (p *pass) rollBack(st *cluster.Switchover, why string) bool {
 		p.endSwitchover(st.ID, false, why)
 		return false
 	}
-	p.addEvent(Warn, "switchover given up", Event{DB: st.Target, Why: why})
+	p.addEvent(event.SwitchoverAborted, event.Event{DB: st.Target, Why: why})
 	next := *st
 	next.Why = why
 	p.nextPhase(&next, cluster.RollingBack)
@@ -458,14 +460,14 @@ func (p *pass) endSwitchover(id string, done bool, why string) {
 	}
 	if p.Switchover != nil && p.Switchover.Failed { // no command waits for the outcome
 		if !done {
-			p.addEvent(Warn, NotShutDown, Event{Why: why})
+			p.addEvent(event.UncleanMasterShutdown, event.Event{Why: why})
 		}
 		return
 	}
 	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtSwitchoverOutcome, Value: cluster.SwitchoverOutcome{ID: id, Done: done, Why: why}})
-	level, what := Info, "switchover done"
+	code := event.SwitchoverDone
 	if !done {
-		level, what = Warn, SwitchoverNotDone
+		code = event.SwitchoverFailed
 	}
-	p.addEvent(level, what, Event{Why: why})
+	p.addEvent(code, event.Event{Why: why})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 func TestWhatEndsThePreparationOfASwitchover(t *testing.T) {
@@ -25,7 +26,7 @@ func TestWhatEndsThePreparationOfASwitchover(t *testing.T) {
 	cuts := func(s *stage) bool { return s.preparing(s.m, s.a, s.Switchover, 0) }
 	ends := func(s *stage) bool {
 		cuts(s)
-		return slices.ContainsFunc(s.out.Events, func(e Event) bool { return e.Kind == SwitchoverNotDone })
+		return slices.ContainsFunc(s.out.Events, func(e event.Event) bool { return e.Code == event.SwitchoverFailed })
 	}
 	disconnected := func(s *stage) bool {
 		cuts(s)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -31,18 +32,33 @@ func (p *pass) syncStandbys(master *cluster.DB) {
 		master.Status.SynchronousStandbys = known
 		p.tellDoubted(master)
 		if !cluster.SameSet(known, spec) {
-			p.addWaiting(Info, "waiting for new defined synchronous standbys to be in sync", Event{DB: master.UID, Details: map[string]any{"wanted": spec, "inSync": known}})
+			p.addWaiting(event.WaitingForSyncStandbys, event.Event{DB: master.UID, Args: []any{spec, known}})
 			return
 		}
 	}
 	next := p.chooseSync(master, spec)
 	if !cluster.SameSet(next, master.Spec.SynchronousStandbys) {
-		p.addEvent(Info, SynchronousStandbysChanged, Event{DB: master.UID, Why: fmt.Sprintf("%v -> %v", master.Spec.SynchronousStandbys, next)})
+		p.addEvent(event.SyncStandbysChanged, event.Event{
+			DB:   master.UID,
+			Why:  fmt.Sprintf("%v -> %v", p.keepersOf(master.Spec.SynchronousStandbys), p.keepersOf(next)),
+			Args: []any{master.Spec.SynchronousStandbys, next},
+		})
 	}
 	p.setSynchronousStandbys(master, next)
 	known = cluster.Intersect(known, next)
 	slices.Sort(known)
 	master.Status.SynchronousStandbys = known
+}
+
+// keepersOf maps DB UIDs to keeper UIDs, which are what operators see. A removed DB keeps its UID.
+func (p *pass) keepersOf(dbUIDs []string) []string {
+	names := slices.Clone(dbUIDs)
+	for i, uid := range dbUIDs {
+		if db := p.cd.DBs[uid]; db != nil {
+			names[i] = db.Spec.KeeperUID
+		}
+	}
+	return names
 }
 
 // wellAndLost returns which of the standbys are well, so that commits don't wait for them, and
@@ -107,7 +123,7 @@ func (p *pass) isImpersonated(db *cluster.DB) bool {
 		return false
 	}
 	if p.Now > p.reportDeadline() { // until then it may still be replaying
-		p.addWaiting(Error, "synchronous standby can't be elected", Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: fmt.Sprintf(
+		p.addWaiting(event.SyncStandbyIneligible, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID, Why: fmt.Sprintf(
 			"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? Only the master and that copy have the commits in between",
 			p.replayed(db), rep.Replayed[db.UID])})
 	}
@@ -118,7 +134,7 @@ func (p *pass) isImpersonated(db *cluster.DB) bool {
 func (p *pass) tellDoubted(master *cluster.DB) {
 	for _, uid := range master.Spec.SynchronousStandbys {
 		if db := p.cd.DBs[uid]; db != nil && p.isDoubted(uid, master) {
-			p.addWaiting(Error, "synchronous standby can't be elected", Event{DB: uid, Keeper: db.Spec.KeeperUID, Why: fmt.Sprintf(
+			p.addWaiting(event.SyncStandbyIneligible, event.Event{DB: uid, Keeper: db.Spec.KeeperUID, Why: fmt.Sprintf(
 				"another WAL client uses its application_name %s and may have confirmed commits that the standby lacks: give that client another name",
 				conf.ApplicationName(uid))})
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // tellUnanswered reports the proxies whose connections to the master are accepted, but not
@@ -18,7 +19,7 @@ func (p *pass) tellUnanswered(master *cluster.DB) {
 		}
 	}
 	if len(proxies) > 0 {
-		p.addWaiting(Error, "master accepts connections, but does not answer new clients", Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
+		p.addWaiting(event.MasterUnresponsive, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
 			Why: "reported by proxies " + strings.Join(proxies, ", ")})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 func TestASwitchoverRecordsWhatItLoses(t *testing.T) {
@@ -22,7 +23,7 @@ func TestASwitchoverRecordsWhatItLoses(t *testing.T) {
 			if !s.takeOver(s.m, s.a, s.Switchover) {
 				t.Fatal("the target was not elected")
 			}
-			return slices.ContainsFunc(s.out.Events, func(e Event) bool { return e.Kind == UnreplicatedLost })
+			return slices.ContainsFunc(s.out.Events, func(e event.Event) bool { return e.Code == event.UnreplicatedDataLost })
 		},
 		want: true,
 		turns: []turn{

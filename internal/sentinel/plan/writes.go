@@ -11,9 +11,6 @@ import (
 // Any write by any process shows that the store accepts writes. If there is none, the leading
 // sentinel writes something itself.
 
-// WritesRefused is the kind of event for a store that has accepted no write lately.
-const WritesRefused = "the store takes no writes, so silence does not count"
-
 // WriteDue returns when the leading sentinel must write something, unless it sees a write of
 // another process before. In a healthy cluster it always does.
 func (m Memory) WriteDue(set cluster.Settings) time.Duration {
