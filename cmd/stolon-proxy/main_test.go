@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -12,9 +11,9 @@ import (
 	"stolon/internal/flagutil/flagtest"
 )
 
-func TestFlagsAreThoseOf017(t *testing.T) { flagtest.Check(t, command(io.Discard), "STPROXY") }
+func TestFlagsMatch017(t *testing.T) { flagtest.Check(t, command(), "STPROXY") }
 
-func TestBadCommandLines(t *testing.T) {
+func TestInvalidCommandLines(t *testing.T) {
 	cluster := []string{"--cluster-name", "c", "--store-backend", "etcdv3"}
 	tests := []struct {
 		args []string
@@ -41,7 +40,7 @@ func TestBadCommandLines(t *testing.T) {
 		{[]string{"--healthcheck=ready", "--metrics-listen-address=127.0.0.1:1"}, "--healthcheck at --metrics-listen-address 127.0.0.1:1: "},
 	}
 	for _, tt := range tests {
-		flagtest.Run(run).Refuses(t, tt.want, tt.args...)
+		flagtest.Run(run).ExpectFatal(t, tt.want, tt.args...)
 	}
 }
 
@@ -51,7 +50,7 @@ func TestKeepAlive(t *testing.T) {
 		want net.KeepAliveConfig
 	}{
 		{options{}, net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}},
-		{options{idle: 1, count: 2, interval: 3}, net.KeepAliveConfig{Enable: true, Idle: time.Second, Count: 2, Interval: 3 * time.Second}},
+		{options{keepAliveIdle: 1, keepAliveCount: 2, keepAliveInterval: 3}, net.KeepAliveConfig{Enable: true, Idle: time.Second, Count: 2, Interval: 3 * time.Second}},
 	}
 	for _, tt := range tests {
 		if got := tt.o.keepAlive(); got != tt.want {
@@ -60,13 +59,13 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-func TestWithoutAStoreAProxyWaits(t *testing.T) {
+func TestProxyWaitsForUnreachableStore(t *testing.T) {
 	password := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(password, []byte("topsecret"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	log := flagtest.Run(run).WithoutStore(t, "proxy uid", "--port", "0", "--store-username", "u", "--store-password-file", password)
 	if !strings.Contains(log, "chmod 0640 or 0600") || strings.Contains(log, "topsecret") {
-		t.Errorf("the log does not warn of a password that all can read, or has it: %s", log)
+		t.Errorf("want a warning about the world-readable password file, without the password; got %s", log)
 	}
 }

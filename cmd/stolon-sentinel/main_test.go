@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,7 +9,7 @@ import (
 	"stolon/internal/flagutil/flagtest"
 )
 
-func TestFlagsAreThoseOf017(t *testing.T) { flagtest.Check(t, command(io.Discard), "STSENTINEL") }
+func TestFlagsMatch017(t *testing.T) { flagtest.Check(t, command(), "STSENTINEL") }
 
 func specFile(t *testing.T, content string) string {
 	t.Helper()
@@ -21,7 +20,7 @@ func specFile(t *testing.T, content string) string {
 	return name
 }
 
-func TestBadCommandLines(t *testing.T) {
+func TestInvalidCommandLines(t *testing.T) {
 	cluster := []string{"--cluster-name", "c", "--store-backend", "etcdv3"}
 	spec := func(content string) []string {
 		return append(cluster, "--initial-cluster-spec", specFile(t, content))
@@ -44,18 +43,18 @@ func TestBadCommandLines(t *testing.T) {
 		{spec("{}"), "cannot create sentinel: invalid initial cluster: initMode undefined"},
 	}
 	for _, tt := range tests {
-		flagtest.Run(run).Refuses(t, tt.want, tt.args...)
+		flagtest.Run(run).ExpectFatal(t, tt.want, tt.args...)
 	}
 }
 
-// Those of 0.17 start with such a file, and may have run for years with it.
-func TestAnInitialSpecOf017Serves(t *testing.T) {
+// A sentinel of 0.17 starts with such a file, so an upgraded one must too.
+func TestInitialSpecOf017IsAccepted(t *testing.T) {
 	log := flagtest.Run(run).WithoutStore(t, "\tERROR\t", "--initial-cluster-spec", specFile(t, `{"initMode":"new","deadKeeperRemovalInterval":"0s"}`))
 	if !strings.Contains(log, "deadKeeperRemovalInterval must be between") {
-		t.Errorf("nothing is said of the value:\n%s", log)
+		t.Errorf("no warning about the value:\n%s", log)
 	}
 }
 
-func TestWithoutAStoreASentinelWaits(t *testing.T) {
+func TestSentinelWaitsForUnreachableStore(t *testing.T) {
 	flagtest.Run(run).WithoutStore(t, "\tERROR\t", "--initial-cluster-spec", specFile(t, `{"initMode":"new"}`), "--metrics-listen-address", "127.0.0.1:0")
 }

@@ -20,6 +20,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/flagutil"
 	"stolon/internal/store"
+	"stolon/internal/version"
 )
 
 // Main runs stolonctl with the arguments args and returns its exit code.
@@ -280,7 +281,7 @@ func (c *ctl) version() *cobra.Command {
 		Use:   "version",
 		Short: "print the version",
 		Run: func(*cobra.Command, []string) {
-			fmt.Fprintf(c.stdout, "stolonctl version %s\n", daemon.Version)
+			fmt.Fprintf(c.stdout, "stolonctl version %s\n", version.String())
 		},
 	}
 }

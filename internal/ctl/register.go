@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
 	"stolon/internal/register"
 	"stolon/internal/register/consul"
@@ -30,8 +31,10 @@ func (c *ctl) register() *cobra.Command {
 		Use:   "register",
 		Short: "register the healthy instances as services in Consul, and keep that up to date",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c.Debug = c.Debug || r.debug
-			return c.Main(cmd, "register", c.stderr, func(ctx context.Context, d flagutil.Daemon) error { return c.keepRegistered(ctx, d, r) })
+			flags := daemon.Flags{Common: c.Common, Debug: r.debug}
+			return flags.Main(cmd, "register", func(ctx context.Context, d *daemon.Daemon) error {
+				return c.keepRegistered(ctx, d, r)
+			})
 		},
 	}
 	flagutil.AddVersion(cmd)
@@ -66,7 +69,7 @@ func (r registration) check(common *flagutil.Common) (*consul.Agent, error) {
 }
 
 // keepRegistered keeps the services in Consul up to date until ctx ends.
-func (c *ctl) keepRegistered(ctx context.Context, d flagutil.Daemon, r registration) error {
+func (c *ctl) keepRegistered(ctx context.Context, d *daemon.Daemon, r registration) error {
 	agent, err := r.check(&c.Common)
 	if err != nil {
 		return err
@@ -84,7 +87,7 @@ func (c *ctl) keepRegistered(ctx context.Context, d flagutil.Daemon, r registrat
 	}
 	register.Run(ctx, register.Options{
 		ClusterName: c.ClusterName, Master: r.master, MasterTags: register.Tags(r.masterTags), SlaveTags: register.Tags(r.slaveTags),
-		Pause: time.Duration(max(r.interval, 1)) * time.Second, Log: d.Log(), Catalog: agent, Read: read,
+		Pause: time.Duration(max(r.interval, 1)) * time.Second, Log: d.Log, Catalog: agent, Read: read,
 	})
 	return nil
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/daemon"
 	"stolon/internal/doctor"
 	"stolon/internal/redact"
 	"stolon/internal/report"
 	"stolon/internal/store"
+	"stolon/internal/version"
 )
 
 func (c *ctl) report() *cobra.Command {
@@ -130,7 +130,7 @@ func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
 	plain := report.Style{Width: 120}
 	state := st.Decode(snap)
 	b.add("history.txt", scrub.Text(report.History(state.History(), 0, time.UTC, plain)), nil)
-	b.add("stolonctl.version", daemon.Version+"\n", nil)
+	b.add("stolonctl.version", version.String()+"\n", nil)
 	daemons := servers(state)
 	for _, page := range []string{"metrics", "logs"} {
 		for i, a := range client.fetchAll(daemons, page) {

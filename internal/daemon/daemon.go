@@ -1,88 +1,148 @@
-// Package daemon is what the three daemons share around their loops: version,
-// signals, identifiers and the server of metrics and health.
+// Package daemon starts and stops the process around the main loop of a keeper, sentinel or proxy.
+//
+// A start has three stages. Execute parses the command line. Flags.Main sets up logging and signal
+// handling, after which the command validates its own flags. Daemon.Run opens the store and the
+// HTTP port, and runs the main loop.
+//
+// "stolonctl register" uses this package too, so it must not depend on Linux. What does is in pid1.
 package daemon
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
+	"net/http"
 	"os"
-	"os/signal"
-	"syscall"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
-	"stolon/internal/cluster"
-	"stolon/internal/lifeline"
+	"stolon/internal/daemon/systemd"
+	"stolon/internal/flagutil"
+	"stolon/internal/health"
+	"stolon/internal/store"
 )
 
-// Version is set when the program is built, by ./build.
-var Version = "No version defined at build time"
+// Daemon is a process whose logging and signal handling are set up.
+type Daemon struct {
+	// Log is the daemon's logger.
+	Log *zap.Logger
 
-// Program returns what a daemon publishes of itself; metrics is where it serves them.
-func Program(metrics string) cluster.Program {
-	return cluster.Program{
-		Version:    Version,
-		Machine:    lifeline.Machine(),
-		Host:       lifeline.Host(),
-		Metrics:    metrics,
-		Supervisor: currentProcess().supervisor(),
+	component string
+	flags     *Flags
+	logBuffer *logBuffer // nil unless the log is served
+	notifier  systemd.Notifier
+}
+
+// Services is what Daemon.Run provides to a main loop.
+type Services struct {
+	Store   *store.Client
+	Log     *zap.Logger
+	Metrics prometheus.Registerer
+	Health  *health.Health // the loops report their progress here
+	Mux     *http.ServeMux // for further handlers on the HTTP port
+}
+
+// Main sets up logging and calls run with a context that the first SIGINT or SIGTERM cancels.
+// A second signal exits the process. With --healthcheck, Main only queries the running daemon.
+func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Context, *Daemon) error) error {
+	if f.healthCheck != "" {
+		return f.checkHealth(cmd)
 	}
-}
-
-// Context ends with the first SIGINT or SIGTERM. The second one calls force,
-// which ends the process: its sender has no more patience. stop ends the
-// context and gives the signals back.
-func Context(force func()) (ctx context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	over, ended := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(ended)
-		select {
-		case <-signals:
-			cancel()
-		case <-over:
-			return
-		}
-		select {
-		case <-signals:
-			force()
-		case <-over:
-		}
-	}()
-	return ctx, func() {
-		signal.Stop(signals)
-		close(over)
-		<-ended
-		cancel()
+	level, err := f.logLevel(cmd)
+	if err != nil {
+		return err
 	}
-}
 
-// NewUID returns a random identifier of 8 hexadecimal digits.
-func NewUID() string {
-	u := uuid.New()
-	return hex.EncodeToString(u[:4])
-}
+	ctx, stop := Context(func() { os.Exit(1) })
+	defer stop()
 
-// NewBootUUID returns the identifier of a keeper process.
-func NewBootUUID() string { return uuid.NewString() }
+	d := &Daemon{
+		Log:       newLogger(cmd, cmd.ErrOrStderr(), level, f.useColor(cmd)),
+		component: component,
+		flags:     f,
+		notifier:  systemd.FromEnv(),
+	}
+	if f.serveLog && f.MetricsAddress != "" {
+		d.logBuffer = new(logBuffer)
+		// The buffer comes first, so that it has a line even if the write to stderr blocks.
+		d.Log = tee(newLogger(cmd, d.logBuffer, level, false), d.Log)
+	}
+	flagutil.WarnAboutPositionalArgs(d.Log, cmd)
 
-// Metrics returns a registry with the metrics that every component exposes.
-func Metrics(clusterName, component string) (*prometheus.Registry, error) {
-	r := prometheus.NewRegistry()
-	id := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "stolon_cluster_identifier", Help: "Always 1; its labels name the cluster and the component.",
-		ConstLabels: prometheus.Labels{"cluster_name": clusterName, "component": component},
+	restoreSIGHUP := handleSIGHUP(func() {
+		d.Log.Info("SIGHUP ignored: passwords and certificates are reloaded automatically, other settings need a restart")
 	})
-	id.Set(1)
-	for _, c := range []prometheus.Collector{id, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})} {
-		if err := r.Register(c); err != nil {
-			return nil, fmt.Errorf("metrics: %w", err)
+	defer restoreSIGHUP()
+
+	return run(ctx, d)
+}
+
+// Run opens the store, serves metrics and health checks, and runs loop until it returns.
+// If the HTTP server fails, the context of loop is cancelled.
+func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) error) error {
+	registry := newRegistry(d.flags.ClusterName, d.component)
+	st, err := d.openStore(registry)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	services := Services{Store: st, Log: d.Log, Metrics: registry, Health: health.New(), Mux: http.NewServeMux()}
+	if d.logBuffer != nil {
+		services.Mux.Handle("GET /logs", d.logBuffer)
+	}
+	options := httpOptions{Address: d.flags.MetricsAddress, WebConfigFile: d.flags.webConfigFile, Log: d.Log}
+	serve, err := listenHTTP(ctx, options, services.Mux, registry, services.Health)
+	if err != nil {
+		return err
+	}
+
+	var g errgroup.Group
+	g.Go(func() error {
+		d.notifier.Run(ctx, services.Health, d.Log)
+		return nil
+	})
+	g.Go(func() error {
+		defer cancel()
+		return serve()
+	})
+	g.Go(func() error {
+		defer cancel()
+		return loop(ctx, services)
+	})
+	return g.Wait()
+}
+
+func (d *Daemon) openStore(metrics prometheus.Registerer) (*store.Client, error) {
+	config := d.flags.StoreConfig()
+	config.Component = d.component
+	config.Pod = os.Getenv("POD_NAME")
+	config.Log = d.Log
+
+	st, err := d.flags.OpenMeasured(config, metrics)
+	if err != nil {
+		what := d.component
+		if what == "proxy" {
+			what = "cluster checker" // 0.17's wording
+		}
+		return nil, fmt.Errorf("cannot create %s: %w", what, err)
+	}
+	warnIfTooOpen(d.Log, d.flags.StorePassword.File, d.flags.StoreTokenFile)
+	return st, nil
+}
+
+// warnIfTooOpen logs a warning for each secret file that other users can access or its group can write.
+// The group may read it, so that it can belong to root.
+func warnIfTooOpen(log *zap.Logger, files ...string) {
+	for _, file := range files {
+		if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o027 != 0 {
+			log.Warn("password file permissions are too open: chmod 0640 or 0600 it",
+				zap.String("file", file), zap.Stringer("mode", info.Mode().Perm()))
 		}
 	}
-	return r, nil
 }

@@ -40,8 +40,8 @@ func (p process) supervisor() cluster.Supervisor {
 		return cluster.Supervisor{Kind: cluster.Systemd, Name: unit}
 	}
 
-	// Process 1 may also be RunFirst, an init or a shell, with the program in its arguments.
-	isMain := p.pid == 1 || p.ppid == 1 && strings.Contains(p.read("proc/1/cmdline"), p.program)
+	// Process 1 may also be pid1.Run, an init or a shell, with the program in its arguments.
+	isMain := p.pid == 1 || (p.ppid == 1 && strings.Contains(p.read("proc/1/cmdline"), p.program))
 	podName := p.getenv("POD_NAME")
 	if p.getenv("KUBERNETES_SERVICE_HOST") != "" && (isMain || podName != "") {
 		return cluster.Supervisor{
@@ -68,8 +68,9 @@ func (p process) systemdUnit() string {
 
 	for line := range strings.Lines(p.read("proc/self/cgroup")) {
 		unit, isService := strings.CutSuffix(path.Base(strings.TrimSpace(line)), ".service")
-		ofUser := strings.Contains(line, "/user@")
-		if isService && !ofUser && (executed || strings.Contains(unit, "stolon")) {
+		isUserService := strings.Contains(line, "/user@")
+		runsProcess := executed || strings.Contains(unit, "stolon")
+		if isService && !isUserService && runsProcess {
 			return unit
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"stolon/internal/store/open"
 )
 
-// Common are the flags of every program.
+// Common holds the flags that every program has.
 type Common struct {
 	ClusterName     string
 	StoreBackend    string
@@ -31,19 +31,11 @@ type Common struct {
 	MetricsAddress  string
 	LogLevel        string
 
-	// Of the kubernetes backend. Only stolonctl has flags for the last three.
+	// For the kubernetes backend. Only stolonctl has flags for the last three.
 	KubeResourceKind string
 	Kubeconfig       string
 	KubeContext      string
 	KubeNamespace    string
-
-	// Of the daemons.
-	LogColor      bool
-	LogFormat     string
-	Debug         bool
-	ServeLog      bool
-	WebConfigFile string
-	HealthCheck   healthCheck
 }
 
 // Add adds the flags that every program has.
@@ -66,25 +58,7 @@ func (c *Common) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&c.LogLevel, "log-level", "info", "debug, info, warn or error")
 }
 
-// AddDaemon adds the flags that only daemons have.
-func (c *Common) AddDaemon(fs *pflag.FlagSet) {
-	fs.BoolVar(&c.LogColor, "log-color", false, "colour the log levels (default: only on a terminal)")
-	fs.StringVar(&c.LogFormat, logFormat, "text", "text, or json for one object per line")
-	fs.BoolVar(&c.Debug, "debug", false, "the same as --log-level=debug")
-	_ = fs.MarkDeprecated("debug", "use --log-level=debug instead") // the flag exists
-	fs.BoolVar(&c.ServeLog, "serve-log", false,
-		`serve the latest lines of this process's log at /logs of --metrics-listen-address, for "stolonctl report"`)
-	fs.StringVar(&c.WebConfigFile, "web-config-file", "",
-		"file that enables TLS and authentication at --metrics-listen-address, in the format of Prometheus exporters")
-	c.HealthCheck.addFlag(fs)
-}
-
-// AddLogCompat adds the flag of the daemons whose log scripts read.
-func AddLogCompat(fs *pflag.FlagSet, on *bool) {
-	fs.BoolVar(on, "log-compat", false, "log state messages as often as 0.17 did, once per sleepInterval, for tools that search for them; by default they are logged only when they change")
-}
-
-// AddCtl adds the flags that only stolonctl has, after Add.
+// AddCtl adds the flags that only stolonctl has. Call it after Add.
 func (c *Common) AddCtl(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Kubeconfig, "kubeconfig", "",
 		"kubeconfig file (default: KUBECONFIG, ~/.kube/config, or the service account of this pod)")
@@ -95,7 +69,7 @@ func (c *Common) AddCtl(fs *pflag.FlagSet) {
 	fs.Lookup("log-level").Usage = `debug, info, warn or error, for "stolonctl register"; other commands ignore it`
 }
 
-// Check reports the first thing wrong with what finds the cluster.
+// Check validates the flags that identify the cluster and its store.
 func (c *Common) Check() error {
 	if c.ClusterName == "" {
 		return errors.New("cluster name required (--cluster-name)")
@@ -103,7 +77,7 @@ func (c *Common) Check() error {
 	if err := cluster.ValidateName(c.ClusterName); err != nil {
 		return fmt.Errorf("%w (--cluster-name)", err)
 	}
-	if err := c.store().Check(); err != nil {
+	if err := c.StoreConfig().Check(); err != nil {
 		return err
 	}
 	if c.StoreTimeout <= 0 {
@@ -112,23 +86,33 @@ func (c *Common) Check() error {
 	return nil
 }
 
-func (c *Common) store() open.Config {
+// StoreConfig returns the configuration of the store backend.
+func (c *Common) StoreConfig() open.Config {
 	return open.Config{
-		Backend: c.StoreBackend, Endpoints: c.StoreEndpoints, Timeout: c.StoreTimeout,
-		CertFile: c.StoreCertFile, KeyFile: c.StoreKey, CAFile: c.StoreCAFile, SkipTLSVerify: c.StoreSkipVerify,
-		TokenFile: c.StoreTokenFile,
-		Username:  c.StoreUsername, Password: c.StorePassword.password(),
-		ResourceKind: c.KubeResourceKind, Kubeconfig: c.Kubeconfig, KubeContext: c.KubeContext, Namespace: c.KubeNamespace,
-		ClusterName: c.ClusterName,
+		ClusterName:   c.ClusterName,
+		Backend:       c.StoreBackend,
+		Endpoints:     c.StoreEndpoints,
+		Timeout:       c.StoreTimeout,
+		CertFile:      c.StoreCertFile,
+		KeyFile:       c.StoreKey,
+		CAFile:        c.StoreCAFile,
+		SkipTLSVerify: c.StoreSkipVerify,
+		TokenFile:     c.StoreTokenFile,
+		Username:      c.StoreUsername,
+		Password:      c.StorePassword.password(),
+		ResourceKind:  c.KubeResourceKind,
+		Kubeconfig:    c.Kubeconfig,
+		KubeContext:   c.KubeContext,
+		Namespace:     c.KubeNamespace,
 	}
 }
 
 // Open opens the store of the cluster.
-func (c *Common) Open() (*store.Client, error) { return c.openMeasured(c.store(), nil) }
+func (c *Common) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreConfig(), nil) }
 
-// openMeasured opens the store of the cluster. Its requests are measured by metrics that
-// are registered with r; nil for none.
-func (c *Common) openMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
+// OpenMeasured opens the store with the given configuration, and registers metrics of its
+// requests with r, unless that is nil.
+func (c *Common) OpenMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
 	b, err := open.Backend(config)
 	if err == nil && r != nil {
 		b, err = measured.New(b, r)

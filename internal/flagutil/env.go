@@ -1,5 +1,3 @@
-// Package flagutil is what the command lines of all programs share: flags from
-// the environment, and the flags that find a cluster.
 package flagutil
 
 import (
@@ -9,47 +7,59 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const healthCheckFlag = "healthcheck"
+// HealthCheckFlag is the name of the daemons' flag that queries a running daemon instead of starting one.
+const HealthCheckFlag = "healthcheck"
 
-// InEnv reports whether the flag can be set in the environment. What makes a
-// program do something else than its work can't: the environment of a container
-// is that of each program in it.
-func InEnv(flag string) bool { return flag != "help" && flag != "version" && flag != healthCheckFlag }
+// sharedPrefix is the prefix of the environment variables that all programs read.
+const sharedPrefix = "STOLON"
 
-// FromEnv sets flags from the environment: flag "pg-port" with prefix STKEEPER
-// from STKEEPER_PG_PORT. What finds the cluster can be set for all programs at
-// once, as by STOLON_CLUSTER_NAME; a program's own variable wins. An empty
-// variable is as good as none. It is to be called before the command line is
-// parsed, which wins over both.
+// InEnv reports whether the flag can be set in the environment. Flags that replace the
+// program's normal work can't, because all programs in a container share its environment.
+func InEnv(flag string) bool { return flag != "help" && flag != "version" && flag != HealthCheckFlag }
+
+// FromEnv sets flags from the environment: with prefix STKEEPER, --pg-port from STKEEPER_PG_PORT.
+// The flags that identify the cluster can also be set for all programs at once, as in
+// STOLON_CLUSTER_NAME; a program's own variable takes precedence. Empty variables are ignored.
+//
+// Call it before parsing the command line, which overrides both.
 func FromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) error {
-	var bad error
+	var lastErr error
 	fs.VisitAll(func(f *pflag.Flag) {
 		if !InEnv(f.Name) {
 			return
 		}
-		name := EnvName(prefix, f.Name)
-		secret, isSecret := f.Value.(*secretFile)
-		given := func(name string) bool {
-			return getenv(name) != "" || isSecret && getenv(secretVariable(name)) != ""
-		}
-		if all := EnvName("STOLON", f.Name); ofAll(f.Name) && !given(name) && given(all) {
-			name = all
-		}
-		if isSecret {
+		name := variableFor(f, prefix, getenv)
+		if secret, ok := f.Value.(*secretFile); ok {
 			secret.setFromEnv(name, getenv)
 		}
 		value := getenv(name)
 		if value == "" {
 			return
 		}
+
+		// The deprecation notice is printed only for the command line.
 		notice := f.Deprecated
-		f.Deprecated = "" // a deprecated flag by environment isn't told of
+		f.Deprecated = ""
 		if err := fs.Set(f.Name, value); err != nil {
-			bad = fmt.Errorf("invalid value %q for %s: %w", value, name, err)
+			lastErr = fmt.Errorf("invalid value %q for %s: %w", value, name, err)
 		}
 		f.Deprecated = notice
 	})
-	return bad
+	return lastErr
+}
+
+// variableFor returns the variable to read for a flag: the program's own, unless only the shared one is set.
+func variableFor(f *pflag.Flag, prefix string, getenv func(string) string) string {
+	_, isSecret := f.Value.(*secretFile)
+	isSet := func(name string) bool {
+		return getenv(name) != "" || (isSecret && getenv(secretVariable(name)) != "")
+	}
+
+	own, shared := EnvName(prefix, f.Name), EnvName(sharedPrefix, f.Name)
+	if isShared(f.Name) && !isSet(own) && isSet(shared) {
+		return shared
+	}
+	return own
 }
 
 // EnvName returns the environment variable that sets a flag.
@@ -57,6 +67,6 @@ func EnvName(prefix, flag string) string {
 	return prefix + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// ofAll reports whether the flag can be set for all programs at once. No others:
-// Kubernetes sets STOLON_PORT in every container beside a service "stolon".
-func ofAll(flag string) bool { return flag == "cluster-name" || strings.HasPrefix(flag, "store-") }
+// isShared reports whether the flag can be set for all programs at once. Few can, because
+// Kubernetes sets variables such as STOLON_PORT in every pod if there is a service "stolon".
+func isShared(flag string) bool { return flag == "cluster-name" || strings.HasPrefix(flag, "store-") }

@@ -9,19 +9,19 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
 )
 
 func env(m map[string]string) func(string) string { return func(k string) string { return m[k] } }
 
 func TestFlagsFromTheEnvironment(t *testing.T) {
-	parse := func(vars map[string]string, args ...string) (flagutil.Common, *pflag.FlagSet, string, error) {
-		var c flagutil.Common
+	parse := func(vars map[string]string, args ...string) (daemon.Flags, *pflag.FlagSet, string, error) {
+		var c daemon.Flags
 		var out bytes.Buffer
 		fs := pflag.NewFlagSet("x", pflag.ContinueOnError)
 		fs.SetOutput(&out)
 		c.Add(fs)
-		c.AddDaemon(fs)
 		err := flagutil.FromEnv(fs, "STKEEPER", env(vars))
 		if err == nil {
 			err = fs.Parse(args)

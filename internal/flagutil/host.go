@@ -6,16 +6,14 @@ import (
 	"regexp"
 )
 
-// hostname is what may name a host. Names of containers have underscores.
+// hostname matches a host name. It allows underscores, which container names have.
 var hostname = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_.])?$`)
 
-// CheckHost reports that the flag's address can't be one.
+// CheckHost returns an error that names the flag unless address is an IP address or a host name.
 func CheckHost(flag, address string) error {
-	if _, err := netip.ParseAddr(address); err == nil {
+	if _, err := netip.ParseAddr(address); err == nil || hostname.MatchString(address) {
 		return nil
 	}
-	if !hostname.MatchString(address) {
-		return fmt.Errorf("%s %q is neither an IP address nor a hostname; write it without a port and without brackets", flag, address)
-	}
-	return nil
+	return fmt.Errorf("%s %q is neither an IP address nor a hostname; write it without a port and without brackets",
+		flag, address)
 }

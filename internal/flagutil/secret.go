@@ -7,14 +7,13 @@ import (
 	"stolon/internal/store/kv/connconfig"
 )
 
-// A secretFile is the value of a flag that ends with -file and names a file
-// with a secret. The secret itself can be given in the environment, in the
-// variable of the flag without _FILE; there is no flag for it because every user
-// on a machine sees arguments.
+// secretFile is the value of a flag that ends with -file and names a file with a secret.
+// The secret itself can be given in the flag's environment variable without _FILE. There is no
+// flag for it, because every user of a machine can see a process's arguments.
 type secretFile struct {
 	File     string
-	Secret   log.Secret // not hidden by package fmt in a field that is not exported
-	Variable string     // that the secret may be in
+	Secret   log.Secret // exported, because package fmt would print an unexported field in clear text
+	Variable string     // the environment variable that may hold Secret
 }
 
 // String, Set and Type implement pflag.Value.
@@ -28,8 +27,7 @@ func (s *secretFile) setFromEnv(name string, getenv func(string) string) {
 	s.Secret = log.Secret(getenv(s.Variable))
 }
 
-// secretVariable returns the variable that holds the secret itself, given the one for
-// its file.
+// secretVariable returns the variable that holds the secret itself, given the variable of its file.
 func secretVariable(name string) string { return strings.TrimSuffix(name, "_FILE") }
 
 func (s *secretFile) password() connconfig.Password {

@@ -27,12 +27,13 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/connlimit"
 )
 
 const (
 	greeting = "stolon-lifeline "
-	// most is how many lifelines a process holds: each sentinel has one.
-	most = 64
+	// maxConnections bounds the accepted lifelines. Each sentinel needs one.
+	maxConnections = 64
 	// acceptPause lies between two tries when there are too many open files.
 	acceptPause = 100 * time.Millisecond
 	// lookup bounds the look for this machine's address.
@@ -57,7 +58,7 @@ func ServeUntilExit(l net.Listener, uid string) {
 }
 
 func accept(ctx context.Context, l net.Listener, uid string, g *sync.WaitGroup) {
-	var here guests
+	conns := connlimit.New(maxConnections, reset)
 	for {
 		conn, err := l.Accept()
 		switch {
@@ -67,9 +68,9 @@ func accept(ctx context.Context, l net.Listener, uid string, g *sync.WaitGroup) 
 			time.Sleep(acceptPause)
 			continue
 		}
-		here.add(conn)
+		conns.Add(conn)
 		g.Go(func() {
-			defer here.remove(conn)
+			defer conns.Remove(conn)
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			if _, err := io.WriteString(conn, greeting+uid+"\n"); err == nil {
@@ -78,6 +79,15 @@ func accept(ctx context.Context, l net.Listener, uid string, g *sync.WaitGroup) 
 			}
 		})
 	}
+}
+
+// reset closes an evicted connection with a RST, because a FIN would mean that the process has exited.
+// A sentinel whose lifeline is reset reconnects.
+func reset(conn net.Conn) {
+	if c, ok := conn.(interface{ SetLinger(int) error }); ok {
+		_ = c.SetLinger(0) // fails only if the connection is closed already
+	}
+	_ = conn.Close()
 }
 
 // Listen opens the port for Serve. Multipath TCP stays off: a FIN then is one

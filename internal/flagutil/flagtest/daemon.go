@@ -24,7 +24,7 @@ func (run Run) Stderr(t *testing.T, args ...string) (code int, stderr string) {
 
 // Refuses wants a command to end with exit code 1 and one fatal line, whose
 // message begins with the given words: people look for those of 0.17.
-func (run Run) Refuses(t *testing.T, message string, args ...string) {
+func (run Run) ExpectFatal(t *testing.T, message string, args ...string) {
 	t.Helper()
 	code, stderr := run.Stderr(t, args...)
 	if f := strings.SplitN(stderr, "\t", 4); code != 1 || strings.Count(stderr, "\n") != 1 || len(f) != 4 || f[1] != "FATAL" || !strings.HasPrefix(f[3], message) {

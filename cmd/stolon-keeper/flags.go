@@ -1,0 +1,90 @@
+package main
+
+import (
+	"github.com/spf13/pflag"
+
+	"stolon/internal/cluster"
+	"stolon/internal/daemon"
+	"stolon/internal/keeper/preflight"
+	"stolon/internal/postgresql/conf"
+)
+
+// options holds the values of all flags.
+type options struct {
+	daemon.Flags
+	config   preflight.Config
+	lifeline daemon.LifelineFlag
+
+	uid                string
+	canBeMaster        bool
+	canBeSyncReplica   bool
+	switchoverOnStop   bool
+	resyncWithoutAside bool
+	logCompat          bool
+}
+
+func (o *options) addFlags(fs *pflag.FlagSet) {
+	o.Add(fs)
+	o.lifeline.Add(fs, "this container has ended, if the keeper is its first process")
+	daemon.AddLogCompat(fs, &o.logCompat)
+
+	fs.StringVar(&o.uid, "uid", "",
+		"keeper uid: lower-case letters, digits and underscores (default: the uid in the data directory, or a random one)")
+	fs.StringVar(&o.uid, "id", "", "the same as --uid")
+	_ = fs.MarkDeprecated("id", "please use --uid") // the flag exists
+
+	c := &o.config
+	fs.StringVar(&c.DataDir, "data-dir", "", "directory for the keeper's state and PostgreSQL's data (required)")
+	fs.StringVar(&c.WALDir, "wal-dir", "", "directory for WAL on a separate disk; "+
+		"used for data directories that are created from now on (default: in the data directory)")
+	fs.BoolVar(&c.DisableLocking, "disable-data-dir-locking", false,
+		"do not lock the data directory; only for file systems without locks")
+	fs.StringVar(&c.BinDir, "pg-bin-path", "", "directory with PostgreSQL's programs (default: found in $PATH)")
+
+	fs.StringVar(&c.ListenAddress, "pg-listen-address", "", "address that PostgreSQL listens on (required)")
+	fs.StringVar(&c.Port, "pg-port", "5432", "port that PostgreSQL listens on")
+	fs.StringVar(&c.AdvertiseAddress, "pg-advertise-address", "",
+		"address for connections to PostgreSQL from other machines (default: --pg-listen-address)")
+	fs.StringVar(&c.AdvertisePort, "pg-advertise-port", "",
+		"port for connections to PostgreSQL from other machines (default: --pg-port)")
+	fs.StringVar(&c.SocketDirs, "pg-socket-dir", conf.DefaultSocketDir, "directories with PostgreSQL's socket for local "+
+		"clients, separated by commas, or none; the keeper has a private socket in --data-dir")
+
+	addLoginFlags(fs, &c.Replication, "required")
+	addLoginFlags(fs, &c.Superuser, "default the user that runs the keeper")
+	fs.StringVar(&c.TLS.Mode, "pg-sslmode", "prefer",
+		"sslmode of this keeper's connections to other instances, as in libpq: "+preflight.SSLModes+
+			"; with require or stricter, pg_hba.conf accepts the superuser and the replication user only over TLS")
+	fs.StringVar(&c.TLS.RootCert, "pg-sslrootcert", "",
+		"file with CA certificates, PEM, to verify the certificates of other instances")
+
+	fs.BoolVar(&o.canBeMaster, "can-be-master", true, "this keeper's db may become master")
+	fs.BoolVar(&o.canBeSyncReplica, "can-be-synchronous-replica", true,
+		"this keeper's db may become a synchronous standby")
+	fs.StringVar(&c.Zone, "zone", "", "name of the data centre, rack or host whose failure affects this machine; "+
+		"synchronous standbys are spread over zones if possible")
+	fs.IntVar(&c.Priority, "priority", cluster.DefaultPriority,
+		"among keepers with the same data, the one with the highest priority becomes master; 0 means never")
+
+	fs.BoolVar(&o.switchoverOnStop, "switchover-on-stop", false,
+		"before a normal stop, move the master to a standby; takes up to 30s")
+	fs.BoolVar(&o.resyncWithoutAside, "resync-without-aside", false,
+		"if there is no space for a base backup beside the old data, delete the old data first; "+
+			"until the base backup is complete, this keeper then has no data")
+}
+
+// addLoginFlags adds the flags of one role. userDefault completes the help text of its user name.
+func addLoginFlags(fs *pflag.FlagSet, l *preflight.Login, userDefault string) {
+	flag, role := l.Role.FlagName, l.Role.String()
+
+	fs.StringVar(&l.User, flag("username"), "", "name of the "+role+" ("+userDefault+"); the same on all keepers")
+	fs.StringVar(&l.Method, flag("auth-method"), "md5", "how PostgreSQL authenticates the "+role+
+		": scram-sha-256 (recommended), md5, cert (see --"+flag("sslcert")+") or trust")
+	fs.StringVar(&l.Password, flag("password"), "",
+		"password of the "+role+"; other users of this machine can see it, so use the file instead")
+	fs.StringVar(&l.PasswordFile, flag("passwordfile"), "",
+		"file with the password of the "+role+"; a changed password is applied automatically")
+	fs.StringVar(&l.Cert, flag("sslcert"), "", "file with the certificate, PEM, with which this keeper logs in "+
+		"to other instances as the "+role+"; its common name must be the user name")
+	fs.StringVar(&l.Key, flag("sslkey"), "", "file with the key of --"+flag("sslcert")+", PEM, mode 0600")
+}

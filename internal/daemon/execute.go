@@ -1,0 +1,52 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"stolon/internal/flagutil"
+)
+
+// ExitStatus is an error that makes Execute return this status without logging anything.
+type ExitStatus int
+
+// Error implements error.
+func (s ExitStatus) Error() string { return "exit status " + strconv.Itoa(int(s)) }
+
+// Execute runs a daemon's root command with flags from the environment and from args, and returns
+// the exit status. An error is logged as one fatal line.
+func Execute(
+	cmd *cobra.Command, envPrefix string, args []string, getenv func(string) string, stdout, stderr io.Writer,
+) int {
+	cmd.Args = cobra.ArbitraryArgs // ignored with a warning; 0.17 ignores them too
+	flagutil.Prepare(cmd, envPrefix, args, stdout, stderr)
+	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		fmt.Fprintf(stderr, "Error: %v\n%s\n", err, c.UsageString())
+		return err
+	})
+
+	err := flagutil.FromEnv(cmd.PersistentFlags(), envPrefix, getenv)
+	if err == nil {
+		err = cmd.Execute()
+	}
+	if err == nil {
+		return 0
+	}
+	if status, ok := errors.AsType[ExitStatus](err); ok {
+		return int(status)
+	}
+
+	newLogger(cmd, stderr, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(err.Error())
+	return 1
+}
+
+// noExit keeps zap from exiting after a fatal line.
+type noExit struct{}
+
+func (noExit) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}

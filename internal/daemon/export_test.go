@@ -1,4 +1,0 @@
-package daemon
-
-// RunFirstOf is RunFirst of another program.
-var RunFirstOf = superviseProgram

@@ -1,0 +1,77 @@
+// Package flagutil holds what the command lines of all four programs share: the flags that
+// identify a cluster and its store (Common), and flag values from the environment (FromEnv).
+// The flags that only daemons have are in package daemon.
+package flagutil
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+
+	"stolon/internal/version"
+)
+
+// argsKey is the context key of a command's unparsed arguments.
+type argsKey struct{}
+
+// Prepare configures a root command to behave like those of 0.17. prefix is that of its
+// environment variables.
+func Prepare(cmd *cobra.Command, prefix string, args []string, stdout, stderr io.Writer) {
+	cmd.Long = fmt.Sprintf("%s\n\nEach flag can be set in the environment too: --store-backend by %s.",
+		cmd.Short, EnvName(prefix, "store-backend"))
+	cmd.SilenceUsage = true
+	cmd.SilenceErrors = true
+	cmd.CompletionOptions.DisableDefaultCmd = true
+
+	cmd.SetArgs(args)
+	cmd.SetContext(context.WithValue(context.Background(), argsKey{}, args))
+	cmd.SetOut(stdout)
+	cmd.SetErr(stderr)
+	cmd.Flags().SetOutput(stderr) // for deprecation notices
+	AddVersion(cmd)
+}
+
+// AddVersion adds --version to a command, without cobra's shorthand -v.
+func AddVersion(cmd *cobra.Command) {
+	cmd.Version = version.String()
+	cmd.Flags().Bool("version", false, "print the version")
+}
+
+// WarnAboutPositionalArgs logs each argument that belongs to no flag. The daemons ignore them, as
+// in 0.17, but "--register-master false" then means the opposite of what the user intended.
+func WarnAboutPositionalArgs(log *zap.Logger, cmd *cobra.Command) {
+	unparsed, _ := cmd.Context().Value(argsKey{}).([]string)
+	for _, arg := range cmd.Flags().Args() {
+		// As in "--pg-su-password= secret".
+		fields := []zap.Field{zap.String("argument", "not shown, it may be a secret")}
+
+		if _, err := strconv.ParseBool(arg); err == nil {
+			fields = []zap.Field{zap.String("argument", arg)}
+			var flag string
+			if flag, unparsed = boolFlagBefore(cmd, unparsed, arg); flag != "" {
+				fields = append(fields, zap.String("writeInstead", flag+"="+arg))
+			}
+		}
+		log.Warn("argument ignored, it belongs to no flag", fields...)
+	}
+}
+
+// boolFlagBefore returns the first boolean flag in args that is directly followed by value, and
+// the arguments after the two. If there is none, it returns "" and args.
+func boolFlagBefore(cmd *cobra.Command, args []string, value string) (flag string, rest []string) {
+	for i := 1; i < len(args); i++ {
+		name, isLong := strings.CutPrefix(args[i-1], "--")
+		if !isLong || args[i] != value {
+			continue
+		}
+		if f := cmd.Flag(name); f != nil && f.Value.Type() == "bool" {
+			return args[i-1], args[i+1:]
+		}
+	}
+	return "", args
+}

@@ -1,0 +1,248 @@
+package preflight
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"strings"
+	"unicode/utf8"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/credentials"
+)
+
+// maxIdentifierLength is the number of bytes at which PostgreSQL truncates a name.
+const maxIdentifierLength = 63
+
+// Role is one of the two database roles that a keeper manages. Its value is the infix of its flags.
+type Role string
+
+// The roles.
+const (
+	Superuser   Role = "su"
+	Replication Role = "repl"
+)
+
+// String returns the name of the role in messages.
+func (r Role) String() string {
+	if r == Superuser {
+		return "superuser"
+	}
+	return "replication user"
+}
+
+// FlagName returns the name of one of the role's flags: "pg-su-password" for "password".
+func (r Role) FlagName(suffix string) string { return "pg-" + string(r) + "-" + suffix }
+
+// Login holds the values of one role's flags.
+type Login struct {
+	Role         Role
+	User         string
+	Method       string
+	Password     string // after Config.Run also if it came from PasswordFile
+	PasswordFile string
+	Cert         string
+	Key          string
+}
+
+// Credentials returns the login in the form that the keeper uses.
+func (l *Login) Credentials() credentials.Login {
+	return credentials.Login{User: l.User, Password: l.Password, Method: l.method(), Cert: l.Cert, Key: l.Key}
+}
+
+// ReadPasswords reads the password files again and returns the current passwords.
+func (c *Config) ReadPasswords() (superuser, replication string, err error) {
+	su, repl := c.Superuser, c.Replication
+	silent := zap.NewNop()
+	for _, l := range []*Login{&su, &repl} {
+		if err := errors.Join(l.readPasswordFile(silent), l.trimPassword(silent), l.checkValues()); err != nil {
+			return "", "", err
+		}
+	}
+
+	if su.User == repl.User && su.Password != repl.Password {
+		return "", "", errors.New("superuser and replication user are the same, but their new passwords are not")
+	}
+	return su.Password, repl.Password, nil
+}
+
+// checkLogins validates the flags of both roles and reads their password files.
+func (c *Config) checkLogins(log *zap.Logger) error {
+	su, repl := &c.Superuser, &c.Replication
+	for _, check := range []func() error{
+		repl.checkMethod,
+		repl.checkUserGiven,
+		func() error { return repl.checkTrust(log) },
+		func() error { return su.checkTrust(log) },
+		repl.checkPasswordGiven,
+		su.checkMethod,
+		su.checkPasswordGiven,
+		func() error { return cmp.Or(repl.checkCert(c.TLS), su.checkCert(c.TLS)) },
+		su.checkPeerLogin,
+		func() error { return repl.readPasswordFile(log) },
+		func() error { return su.readPasswordFile(log) },
+		func() error { return su.trimPassword(log) },
+		func() error { return repl.trimPassword(log) },
+		repl.checkValues,
+		su.checkValues,
+	} {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+
+	if su.User != repl.User {
+		return nil
+	}
+	log.Warn("superuser name and replication user name are the same. Different users are suggested.")
+	if su.Method != repl.Method {
+		//nolint:revive,staticcheck // 0.17's message ends with a period.
+		return errors.New("do not support different auth methods when utilizing superuser for replication.")
+	}
+	if su.Password != repl.Password {
+		return errors.New("provided superuser name and replication user name are the same " +
+			"but provided passwords are different")
+	}
+	return nil
+}
+
+func (l *Login) flag(suffix string) string { return "--" + l.Role.FlagName(suffix) }
+
+func (l *Login) method() credentials.AuthMethod { return credentials.AuthMethod(l.Method) }
+
+func (l *Login) hasPassword() bool { return l.Password != "" || l.PasswordFile != "" }
+
+// defaultToCurrentUser names the role after the operating system user, unless it has a name.
+func (l *Login) defaultToCurrentUser() error {
+	if l.User != "" {
+		return nil
+	}
+	current, err := user.Current()
+	if err == nil {
+		l.User = current.Username
+		return nil
+	}
+	if l.User = os.Getenv("USER"); l.User == "" {
+		return fmt.Errorf("cannot get current user: %w; name the %s with %s", err, l.Role, l.flag("username"))
+	}
+	return nil
+}
+
+func (l *Login) checkMethod() error {
+	switch l.method() {
+	case credentials.MD5, credentials.ScramSHA256, credentials.Cert, credentials.Trust:
+		return nil
+	}
+	return fmt.Errorf("%s must be one of: md5, scram-sha-256, cert, trust", l.flag("auth-method"))
+}
+
+func (l *Login) checkUserGiven() error {
+	if l.User == "" {
+		return fmt.Errorf("%s is required", l.flag("username"))
+	}
+	return nil
+}
+
+func (l *Login) checkTrust(log *zap.Logger) error {
+	if l.method() != credentials.Trust {
+		return nil
+	}
+	log.Warn("not utilizing a password for the "+l.Role.String()+": anybody who can reach PostgreSQL can log in as it",
+		zap.String("flag", l.flag("auth-method")))
+	if l.hasPassword() {
+		return fmt.Errorf("can not utilize %s trust together with %s or %s",
+			l.flag("auth-method"), l.flag("password"), l.flag("passwordfile"))
+	}
+	return nil
+}
+
+func (l *Login) checkPasswordGiven() error {
+	switch {
+	case l.method() == credentials.Trust:
+		return nil
+	case !l.hasPassword() && l.method() != credentials.Cert:
+		return fmt.Errorf("one of %s or %s is required", l.flag("password"), l.flag("passwordfile"))
+	case l.Password != "" && l.PasswordFile != "":
+		return fmt.Errorf("only one of %s or %s must be provided", l.flag("password"), l.flag("passwordfile"))
+	}
+	return nil
+}
+
+// checkPeerLogin verifies that a superuser with a certificate and no password can log in at the Unix
+// socket. That uses peer authentication, so it must have the name of the operating system user.
+func (l *Login) checkPeerLogin() error {
+	if l.method() != credentials.Cert || l.hasPassword() {
+		return nil
+	}
+	if current, err := user.Current(); err != nil || current.Username != l.User {
+		return errors.New("--pg-su-auth-method cert without a password needs a superuser (--pg-su-username) " +
+			"with the name of the user who runs the keeper; give --pg-su-passwordfile")
+	}
+	return nil
+}
+
+func (l *Login) readPasswordFile(log *zap.Logger) error {
+	if l.PasswordFile == "" {
+		return nil
+	}
+	info, err := os.Stat(l.PasswordFile)
+	if err != nil {
+		return fmt.Errorf("cannot read pg %s password: %w", l.Role, err)
+	}
+	if secretTooOpen(ownerOf(info), info.Mode()) {
+		log.Warn("password file permissions are too open: chmod 0600 it",
+			zap.String("file", l.PasswordFile), zap.Stringer("mode", info.Mode().Perm()))
+	}
+
+	content, err := os.ReadFile(l.PasswordFile)
+	if err != nil {
+		return fmt.Errorf("cannot read pg %s password: %w", l.Role, err)
+	}
+	l.Password = string(content)
+	if l.Password == "" {
+		return fmt.Errorf("cannot read pg %s password: %s %s is empty", l.Role, l.flag("passwordfile"), l.PasswordFile)
+	}
+	return nil
+}
+
+func (l *Login) trimPassword(log *zap.Logger) error {
+	trimmed := strings.TrimRight(l.Password, "\r\n")
+	if l.method() == credentials.Trust || trimmed == l.Password {
+		return nil
+	}
+
+	log.Warn(l.Role.String() + " password contain trailing new line, removing")
+	l.Password = trimmed
+	if trimmed == "" {
+		return fmt.Errorf("%s password is empty after removing trailing new line", l.Role)
+	}
+	return nil
+}
+
+// checkValues rejects a name or password that PostgreSQL would reject or truncate during initialization.
+func (l *Login) checkValues() error {
+	userFlag, passwordFlag := l.flag("username"), l.flag("password")
+	if l.PasswordFile != "" {
+		passwordFlag = l.flag("passwordfile")
+	}
+
+	switch {
+	case l.User == "none" || l.User == "public" || strings.HasPrefix(l.User, "pg_"):
+		return fmt.Errorf("%s %s: PostgreSQL reserves this name for itself; choose another one", userFlag, l.User)
+	case len(l.User) > maxIdentifierLength:
+		return fmt.Errorf("%s %s has %d bytes, PostgreSQL allows %d", userFlag, l.User, len(l.User), maxIdentifierLength)
+	case !isSingleLineText(l.User):
+		return fmt.Errorf("%s %q contains a line break or invalid UTF-8", userFlag, l.User)
+	case !isSingleLineText(l.Password):
+		return fmt.Errorf("the password of %s contains a line break, a zero byte or invalid UTF-8; choose another one",
+			passwordFlag)
+	}
+	return nil
+}
+
+func isSingleLineText(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsAny(s, "\x00\r\n")
+}

@@ -1,0 +1,131 @@
+// Package preflight validates a keeper's configuration and prepares its host before the keeper starts,
+// so that a mistake is reported at once and not in the middle of a failover.
+//
+// Start with Config.Run. The checks that 0.17 has run in its order, and their errors begin with its words.
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
+)
+
+const (
+	// diskTimeout is how long the checks may take before the disk is reported as unresponsive.
+	diskTimeout = 10 * time.Second
+
+	maxPriority   = 1000
+	maxZoneLength = 63
+)
+
+// Config holds the values of the keeper's flags that need checking.
+// Run fills in defaults, makes paths absolute and reads the password files.
+type Config struct {
+	DataDir        string
+	DisableLocking bool
+	WALDir         string
+	BinDir         string
+	SocketDirs     string // separated by commas
+
+	ListenAddress    string
+	Port             string
+	AdvertiseAddress string
+	AdvertisePort    string
+
+	Superuser   Login
+	Replication Login
+	TLS         TLS
+
+	Zone     string
+	Priority int
+}
+
+// NewConfig returns an empty Config.
+func NewConfig() Config {
+	return Config{Superuser: Login{Role: Superuser}, Replication: Login{Role: Replication}}
+}
+
+// PostgresDir returns PostgreSQL's data directory.
+func (c *Config) PostgresDir() string { return filepath.Join(c.DataDir, "postgres") }
+
+// CheckRequired runs the checks that 0.17 runs before it validates the store's flags.
+func (c *Config) CheckRequired() error {
+	if err := c.Superuser.defaultToCurrentUser(); err != nil {
+		return err
+	}
+	if c.DataDir == "" {
+		return errors.New("data dir required (--data-dir)")
+	}
+	return nil
+}
+
+// Run runs the remaining checks, creates the directories and locks the data directory.
+// The caller must call unlock when the keeper has stopped.
+func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err error) {
+	defer logIfDiskHangs(log, c.DataDir, diskTimeout)()
+
+	for _, check := range []func() error{
+		checkNotRoot,
+		c.checkPlacement,
+		func() error { return c.makeDataDir(log) },
+		func() error { return c.checkWALDir(log) },
+		c.makeSocketDirs,
+		func() error { return c.checkAddresses(ctx, log) },
+		c.TLS.check,
+		func() error { return c.checkLogins(log) },
+		func() error { return c.checkPrograms(ctx, log) },
+	} {
+		if err := check(); err != nil {
+			return nil, err
+		}
+	}
+
+	if c.DisableLocking {
+		return func() {}, nil
+	}
+	lock, err := state.LockDataDir(c.DataDir)
+	if err != nil {
+		return nil, fmt.Errorf("%w (--data-dir)", err)
+	}
+	log.Info("exclusive lock on data dir taken")
+	return func() { _ = lock.Close() }, nil
+}
+
+// logIfDiskHangs logs an error unless cancel is called within timeout. A system call on an
+// unresponsive disk never returns, so the keeper would otherwise hang without any message.
+func logIfDiskHangs(log *zap.Logger, dir string, timeout time.Duration) (cancel func()) {
+	t := time.AfterFunc(timeout, func() {
+		log.Error("waiting for the data directory, its disk is unresponsive", zap.String("dataDir", dir))
+	})
+	return func() { t.Stop() }
+}
+
+// checkNotRoot rejects root. PostgreSQL does too, but later and with a less helpful message.
+func checkNotRoot() error {
+	if os.Geteuid() == 0 {
+		return errors.New("the keeper must not run as root, PostgreSQL refuses that: " +
+			"start it as an ordinary user, such as postgres")
+	}
+	return nil
+}
+
+// checkPlacement validates --priority and --zone.
+func (c *Config) checkPlacement() error {
+	if c.Priority < 0 || c.Priority > maxPriority {
+		return fmt.Errorf("--priority %d is not from 0 (never master) to %d", c.Priority, maxPriority)
+	}
+	if len(c.Zone) > maxZoneLength || c.Zone != cluster.Printable(c.Zone) {
+		return fmt.Errorf("--zone %s is not a name of at most %d printable characters",
+			strconv.QuoteToASCII(c.Zone), maxZoneLength)
+	}
+	return nil
+}

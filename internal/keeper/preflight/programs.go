@@ -1,0 +1,71 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// requiredPrograms are the PostgreSQL programs that a keeper runs.
+var requiredPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
+
+// PostgresOptions returns the options of the keeper's PostgreSQL instance.
+func (c *Config) PostgresOptions(log *zap.Logger) postgresql.Options {
+	return postgresql.Options{
+		DataDir:           c.PostgresDir(),
+		BinDir:            c.BinDir,
+		WALDir:            c.WALDir,
+		SocketDir:         c.SocketDirs,
+		ListenAddress:     c.ListenAddress,
+		Port:              c.Port,
+		Superuser:         c.Superuser.User,
+		SuperuserPassword: c.Superuser.Password,
+		Log:               log,
+	}
+}
+
+// checkPrograms verifies that PostgreSQL's programs exist and have a supported version.
+func (c *Config) checkPrograms(ctx context.Context, log *zap.Logger) error {
+	where := cmp.Or(c.BinDir, "$PATH")
+	for _, name := range requiredPrograms {
+		if !hasProgram(c.BinDir, name) {
+			return fmt.Errorf("PostgreSQL's program %s is not in %s; "+
+				"--pg-bin-path must name the directory with the programs of PostgreSQL 13 to 19", name, where)
+		}
+	}
+
+	instance, err := postgresql.New(c.PostgresOptions(log))
+	if err != nil {
+		return err
+	}
+	defer instance.Close()
+
+	major, _, err := instance.Version(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w", where, err)
+	}
+	if err := conf.CheckVersion(major); err != nil {
+		return fmt.Errorf("%w (--pg-bin-path)", err)
+	}
+	return nil
+}
+
+// hasProgram reports whether an executable file is in binDir, or in $PATH if binDir is "".
+func hasProgram(binDir, name string) bool {
+	dirs := filepath.SplitList(os.Getenv("PATH"))
+	if binDir != "" {
+		dirs = []string{binDir}
+	}
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		info, err := os.Stat(filepath.Join(dir, name))
+		return err == nil && !info.IsDir() && info.Mode()&0o111 != 0
+	})
+}

@@ -1,0 +1,50 @@
+package preflight
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// makeSocketDirs creates the directories of --pg-socket-dir and makes their paths absolute.
+// "none" becomes the empty list.
+func (c *Config) makeSocketDirs() error {
+	switch c.SocketDirs {
+	case "", "none":
+		c.SocketDirs = ""
+		return nil
+	case conf.DefaultSocketDir:
+		return nil // PostgreSQL is started without it if it is missing
+	}
+
+	var dirs []string
+	for name := range strings.SplitSeq(c.SocketDirs, ",") {
+		dir, err := makeSocketDir(strings.TrimSpace(name))
+		if err != nil {
+			return fmt.Errorf("--pg-socket-dir: %w", err)
+		}
+		dirs = append(dirs, dir)
+	}
+	c.SocketDirs = strings.Join(dirs, ",")
+	return nil
+}
+
+// makeSocketDir creates a directory for sockets, unless it exists, and returns its absolute path.
+func makeSocketDir(name string) (string, error) {
+	if name == "" {
+		return "", errors.New("the list has an empty element; remove the comma")
+	}
+	dir, err := filepath.Abs(name)
+	if err != nil {
+		return "", err
+	}
+	if err := postgresql.CheckSocketDir(dir); err != nil {
+		return "", err
+	}
+	return dir, os.MkdirAll(dir, 0o700)
+}

@@ -1,0 +1,93 @@
+package preflight
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/credentials"
+	"stolon/internal/postgresql/conf"
+)
+
+// SSLModes lists the values of --pg-sslmode, for help and error messages.
+const SSLModes = "disable, allow, prefer, require, verify-ca, verify-full"
+
+// TLS holds the flags that secure the connections to other instances.
+type TLS struct {
+	Mode     string
+	RootCert string
+}
+
+func (t *TLS) verifiesServer() bool { return strings.HasPrefix(t.Mode, "verify-") }
+
+func (t *TLS) check() error {
+	if !slices.Contains(strings.Split(SSLModes, ", "), t.Mode) {
+		return fmt.Errorf("--pg-sslmode must be one of: %s", SSLModes)
+	}
+	if t.verifiesServer() && t.RootCert == "" {
+		return fmt.Errorf("--pg-sslmode %s needs --pg-sslrootcert", t.Mode)
+	}
+	return resolveFile("--pg-sslrootcert", &t.RootCert)
+}
+
+// checkCert validates the role's client certificate and key.
+func (l *Login) checkCert(t TLS) error {
+	certFlag, keyFlag := l.flag("sslcert"), l.flag("sslkey")
+	if err := cmp.Or(resolveFile(certFlag, &l.Cert), resolveFile(keyFlag, &l.Key)); err != nil {
+		return err
+	}
+
+	switch {
+	case (l.Cert == "") != (l.Key == ""):
+		return fmt.Errorf("%s and %s must be given together", certFlag, keyFlag)
+	case l.method() == credentials.Cert && l.Cert == "":
+		return fmt.Errorf("%s cert needs %s and %s", l.flag("auth-method"), certFlag, keyFlag)
+	case l.Cert == "":
+		return nil
+	case !(conf.TLS{Mode: t.Mode}).Required():
+		return fmt.Errorf("%s needs --pg-sslmode require, verify-ca or verify-full", certFlag)
+	}
+
+	info, err := os.Stat(l.Key)
+	if err != nil {
+		return fmt.Errorf("%s: %w", keyFlag, err)
+	}
+	if secretTooOpen(ownerOf(info), info.Mode()) {
+		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", keyFlag, l.Key, info.Mode().Perm())
+	}
+	return nil
+}
+
+// resolveFile verifies that the file is readable, and makes its path absolute because PostgreSQL
+// opens it too. An empty path is left as it is.
+func resolveFile(flag string, path *string) error {
+	if *path == "" {
+		return nil
+	}
+	abs, err := filepath.Abs(*path)
+	if err != nil {
+		return fmt.Errorf("%s: %w", flag, err)
+	}
+	f, err := os.Open(abs)
+	if err != nil {
+		return fmt.Errorf("%s: %w", flag, err)
+	}
+	*path = abs
+	return f.Close()
+}
+
+// WarnIfPasswordExposed logs a warning if the WAL receiver can't authenticate the master before it
+// sends the replication password.
+func (c *Config) WarnIfPasswordExposed(libpq conf.Libpq, log *zap.Logger) {
+	bindsChannel := conf.ChannelBinding(c.Replication.Method, conf.TLS{Mode: c.TLS.Mode}) != ""
+	protected := libpq.HasRequireAuth || c.TLS.verifiesServer() || bindsChannel
+	if c.Replication.Password != "" && !protected {
+		log.Warn("libpq is older than 16, so the WAL receiver would send the replication password to any program " +
+			"that listens on the master's port; install a newer libpq, or use --pg-sslmode verify-full")
+	}
+}
