@@ -85,33 +85,30 @@ func (p *Proxy) endCheckWithoutRoute(ctx context.Context, sent time.Duration) er
 
 // readClusterData reads the cluster data and applies it.
 func (p *Proxy) readClusterData(ctx context.Context) error {
-	var kv *store.KV
+	var data storedData
 	err := p.reads.Do(ctx, p.interval, func(ctx context.Context) (err error) {
-		kv, err = p.opts.Store.Get(ctx, p.opts.Store.ClusterDataKey())
+		data, err = p.opts.Store.DataRecord().Get(ctx)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("cannot get cluster data: %w", err)
 	}
-	if kv != nil && kv.Revision < p.revision && p.fwd.InTime() {
+	if data.Exists() && data.Revision < p.revision && p.fwd.InTime() {
 		// A restored store is followed only once nothing depends on the old one:
 		// the generation published must not go back before.
-		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?", p.revision, kv.Revision)
+		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?", p.revision, data.Revision)
 	}
-	p.applyClusterData(kv)
+	p.applyClusterData(data)
 	p.fence.noteRead(p.revision)
 	return nil
 }
 
-// applyClusterData applies the stored cluster data; kv is nil when there is none. Clients
+// applyClusterData applies the stored cluster data, which may be absent. Clients
 // that it no longer allows are cut off when applyClusterData returns. Clients that it newly
 // allows are forwarded only after the check.
-func (p *Proxy) applyClusterData(kv *store.KV) {
-	p.known, p.revision = true, 0
-	if kv != nil {
-		p.revision = kv.Revision
-	}
-	v := evaluate(p.opts.Store, kv, p.opts.UID)
+func (p *Proxy) applyClusterData(data storedData) {
+	p.known, p.revision = true, data.Revision
+	v := evaluate(data, p.opts.UID)
 	if v.unusable != nil && p.result.Publish {
 		// No process decides anything with unusable data, so the route stays valid. The
 		// ProxyInfo is published on condition that the data is still the same, and with
@@ -134,8 +131,7 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 	timeout := p.result.Promise(p.timeout)
 	ttl := max(2*timeout, store.MinTTL)
 	renewed := p.opts.Clock()
-	lease, err := p.renewLease(ctx, ttl)
-	if err != nil {
+	if err := p.renewLease(ctx, ttl); err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
 	var sent, until time.Duration
@@ -151,14 +147,11 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 		// The write may be done and its answer lost. Then this is what the sentinel
 		// counts on, although an earlier promise may have been for longer.
 		p.fwd.Shorten(until)
-		return p.publishInfo(ctx, info, lease)
+		return p.heartbeat.PublishProxy(ctx, info, p.revision)
 	})
 	switch {
 	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcome):
 		return false, nil
-	case errors.Is(err, store.ErrLeaseLost):
-		p.lease.Lost()
-		fallthrough
 	case err != nil:
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
@@ -189,21 +182,8 @@ func (p *Proxy) proxyInfo(timeout time.Duration) cluster.ProxyInfo {
 	return info
 }
 
-// publishInfo writes info if the cluster data is still the applied one.
-func (p *Proxy) publishInfo(ctx context.Context, info cluster.ProxyInfo, lease store.Lease) error {
-	_, err := p.opts.Store.Commit(ctx,
-		[]store.Condition{{Key: p.opts.Store.ClusterDataKey(), Revision: p.revision}},
-		[]store.Op{{Key: p.opts.Store.ProxyKey(p.opts.UID), Value: store.Encode(info), Lease: lease}})
-	return err
-}
-
 // renewLease makes the lease last for ttl from now. Nothing renews it in the
 // background, as a stuck proxy must fall silent (doc/protocol.md P6).
-func (p *Proxy) renewLease(ctx context.Context, ttl time.Duration) (store.Lease, error) {
-	var lease store.Lease
-	err := p.reads.Do(ctx, p.interval, func(ctx context.Context) (err error) {
-		lease, err = p.lease.Renew(ctx, p.opts.Store, ttl)
-		return err
-	})
-	return lease, err
+func (p *Proxy) renewLease(ctx context.Context, ttl time.Duration) error {
+	return p.reads.Do(ctx, p.interval, func(ctx context.Context) error { return p.heartbeat.Renew(ctx, ttl) })
 }

@@ -3,7 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
-	"slices"
+	"iter"
 	"time"
 
 	"stolon/internal/cluster"
@@ -11,6 +11,9 @@ import (
 	"stolon/internal/proxy/forward"
 	"stolon/internal/store"
 )
+
+// storedData is one version of the cluster data.
+type storedData = store.Versioned[*cluster.ClusterData]
 
 // errOutdated ends a check whose cluster data is out of date.
 var errOutdated = errors.New("the cluster data has changed")
@@ -20,9 +23,8 @@ var errOutdated = errors.New("the cluster data has changed")
 // answer from the store. That answer can't bring back the old route, because its check
 // used older cluster data.
 type fence struct {
-	fwd   *forward.Forwarder
-	uid   string
-	store *store.Client
+	fwd *forward.Forwarder
+	uid string
 
 	// sem is held by the goroutine that uses the fields below. It is a channel rather than
 	// a mutex because the forwarder reads the clock meanwhile, which in the simulator takes
@@ -33,23 +35,26 @@ type fence struct {
 	cancelCheck func(cause error) // ends the check under way; nil: none is
 }
 
-func newFence(fwd *forward.Forwarder, uid string, st *store.Client) *fence {
-	return &fence{fwd: fwd, uid: uid, store: st, sem: make(chan struct{}, 1)}
+func newFence(fwd *forward.Forwarder, uid string) *fence {
+	return &fence{fwd: fwd, uid: uid, sem: make(chan struct{}, 1)}
 }
 
 func (f *fence) lock()   { f.sem <- struct{}{} }
 func (f *fence) unlock() { <-f.sem }
 
-// cutOnChange passes the changes on, without waiting for their reader, after it has cut
-// off the clients that they concern. The channel that it returns is closed after
-// changes.
-func (f *fence) cutOnChange(changes <-chan store.Change) <-chan store.Change {
-	out := make(chan store.Change, 1)
+// cutOnChange passes each version on after it has cut off the clients that it concerns. It doesn't wait for
+// the reader: a version that is still unread is replaced. The channel is closed when the watch ends.
+func (f *fence) cutOnChange(events iter.Seq[store.Event[*cluster.ClusterData]]) <-chan storedData {
+	out := make(chan storedData, 1)
 	go func() {
 		defer close(out)
-		for ch := range changes {
-			f.cutIfOutdated(ch)
-			store.SendMerged(out, ch)
+		for event := range events {
+			f.cutIfOutdated(event.Versioned)
+			select {
+			case <-out:
+			default:
+			}
+			out <- event.Versioned
 		}
 	}()
 	return out
@@ -58,18 +63,17 @@ func (f *fence) cutOnChange(changes <-chan store.Change) <-chan store.Change {
 // cutIfOutdated cuts clients off if the change is newer cluster data with
 // another route. Cluster data that is gone is left to the proxy's loop, which reads first:
 // without it no other master can be elected.
-func (f *fence) cutIfOutdated(ch store.Change) {
-	i := slices.IndexFunc(ch.Puts, func(kv store.KV) bool { return kv.Key == f.store.ClusterDataKey() })
-	if i < 0 {
+func (f *fence) cutIfOutdated(data storedData) {
+	if !data.Exists() {
 		return
 	}
-	v := evaluate(f.store, &ch.Puts[i], f.uid)
+	v := evaluate(data, f.uid)
 	f.lock()
 	defer f.unlock()
-	if ch.Puts[i].Revision <= f.newest {
+	if data.Revision <= f.newest {
 		return
 	}
-	f.newest = ch.Puts[i].Revision
+	f.newest = data.Revision
 	if v.unusable != nil || v.Route == f.route {
 		return // unusable data changes no route
 	}
@@ -117,16 +121,9 @@ func (f *fence) whileCurrent(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// evaluate returns what the stored cluster data, nil when there is none, means for the
-// proxy with the uid.
-func evaluate(st *store.Client, kv *store.KV, uid string) evaluation {
-	var v evaluation
-	var cd *cluster.ClusterData
-	if kv != nil {
-		cd, v.unusable = st.Usable(kv.Value)
-	}
-	v.Result = decide.Evaluate(cd, v.unusable, uid)
-	return v
+// evaluate returns what the stored cluster data means for the proxy with the uid.
+func evaluate(data storedData, uid string) evaluation {
+	return evaluation{Result: decide.Evaluate(data.Value, data.Unusable, uid), unusable: data.Unusable}
 }
 
 // evaluation is what the cluster data means, and why it can't be used.

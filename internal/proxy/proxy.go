@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,10 +43,6 @@ const (
 	noticePause = 100 * time.Millisecond
 	// withdrawTimeout bounds the last publication, at the end of Run.
 	withdrawTimeout = 2 * time.Second
-	// withdrawnTTL is how long the store holds that this proxy has stopped. The
-	// leading sentinel takes it from the list of enabled proxies at once; a later
-	// one that still finds it there waits for it, as for any that is silent.
-	withdrawnTTL = 10 * time.Minute
 	// never is before the first good check.
 	never = math.MinInt64
 )
@@ -79,7 +74,7 @@ type Proxy struct {
 	unreachable         chan struct{} // holds a token when the master could not be dialled
 
 	interval, timeout time.Duration // in force: those of the last good check
-	lease             store.InfoLease
+	heartbeat         *store.Heartbeat
 	reads, writes     store.Retrier // what a write takes says nothing of reads
 	waiting           int           // clients that waited for the master by the last publication
 	checkAt           time.Duration // when the next check is due
@@ -142,7 +137,8 @@ func New(o Options) (*Proxy, error) {
 		Clock: o.Clock, Dial: p.dialMaster, MaxClients: maxClients(), KeepAlive: o.KeepAlive, HoldTimeout: o.HoldTimeout, Log: o.Log,
 		Noticed: token(noticed), Unreachable: token(unreachable),
 	})
-	p.fence = newFence(p.fwd, o.UID, o.Store)
+	p.fence = newFence(p.fwd, o.UID)
+	p.heartbeat = o.Store.NewHeartbeat()
 	p.reads.Timeout, p.writes.Timeout = o.StoreTimeout, o.StoreTimeout
 	p.lastCheck.Store(never)
 	if err := p.registerMetrics(o.Metrics); err != nil {
@@ -156,7 +152,7 @@ func New(o Options) (*Proxy, error) {
 func (p *Proxy) Run(ctx context.Context) error {
 	p.log.Info("proxy uid", zap.String("uid", p.opts.UID))
 	ctx, stop := context.WithCancel(ctx)
-	changes := p.fence.cutOnChange(p.opts.Store.Watch(ctx, p.opts.Store.ClusterDataKey()))
+	changes := p.fence.cutOnChange(p.opts.Store.DataRecord().Watch(ctx))
 	defer p.shutDown()
 	defer func() {
 		stop()
@@ -203,7 +199,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 // receiveNotifications takes what has arrived on the proxy's channels. It reports false
 // when the watch has ended, which means that the store was closed.
-func (p *Proxy) receiveNotifications(changes <-chan store.Change) bool {
+func (p *Proxy) receiveNotifications(changes <-chan storedData) bool {
 	for {
 		select {
 		case ch, ok := <-changes:
@@ -237,14 +233,12 @@ func (p *Proxy) publishSoon() {
 // applyWatched applies a change that the watch showed, and has it checked at once. By
 // itself it can only take permission away: before the check's transaction has compared
 // the revision, no client gets a new route and no deadline moves.
-func (p *Proxy) applyWatched(ch store.Change) {
-	key := p.opts.Store.ClusterDataKey()
-	i := slices.IndexFunc(ch.Puts, func(kv store.KV) bool { return kv.Key == key })
+func (p *Proxy) applyWatched(data storedData) {
 	switch {
-	case i >= 0 && ch.Puts[i].Revision > p.revision:
-		p.applyClusterData(&ch.Puts[i])
+	case data.Revision > p.revision:
+		p.applyClusterData(data)
 		p.checkAt = p.opts.Clock()
-	case i < 0 && p.revision > 0 && (ch.Reset || slices.Contains(ch.Deletes, key)):
+	case !data.Exists() && p.revision > 0:
 		p.known = false
 		p.checkAt = p.opts.Clock()
 	}
@@ -337,14 +331,10 @@ func (p *Proxy) shutDown() {
 func (p *Proxy) withdraw() {
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
 	defer cancel()
-	lease, err := p.opts.Store.Grant(ctx, withdrawnTTL)
-	if err == nil {
-		_, err = p.opts.Store.Commit(ctx, nil, []store.Op{{Key: p.opts.Store.ExtKey(cluster.ExtWithdrawn + p.opts.UID), Value: []byte("{}"), Lease: lease}})
-	}
-	if err != nil {
+	if err := p.opts.Store.WithdrawProxy(ctx, p.opts.UID); err != nil {
 		p.log.Warn("could not tell the sentinels that this proxy stops, they wait for its deadline", zap.Error(err))
 	}
-	if err := p.lease.Revoke(ctx); err != nil {
+	if err := p.heartbeat.Revoke(ctx); err != nil {
 		p.log.Debug("could not withdraw the proxy info, it expires", zap.Error(err))
 	}
 }

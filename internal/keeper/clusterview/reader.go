@@ -6,7 +6,6 @@ package clusterview
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"sync"
 	"time"
@@ -97,7 +96,6 @@ type Reader struct {
 	store *store.Client
 	opts  Options
 
-	reads store.Retrier
 	// readSem is held while the cluster data is read, so that of two readings the later
 	// one wins.
 	readSem chan struct{}
@@ -121,10 +119,12 @@ type Options struct {
 
 // New returns a Reader that has seen nothing yet.
 func New(o Options) *Reader {
-	return &Reader{
-		Transitions: o.Transitions, store: o.Store, opts: o,
-		reads: store.Retrier{Timeout: o.Timeout}, readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, BootUUID: o.BootUUID, ClusterUID: o.ClusterUID},
+	r := &Reader{
+		Transitions: o.Transitions, opts: o,
+		readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, ClusterUID: o.ClusterUID},
 	}
+	r.store = o.Store.WithReadRetries(o.Timeout, func() time.Duration { return r.View().Settings().SleepInterval.Duration })
+	return r
 }
 
 // View returns what was last seen.
@@ -137,7 +137,7 @@ func (r *Reader) View() View {
 // Turn returns the longest time that one turn of a loop may take: each asks the
 // instance and the store a few times, and waits for another loop that does.
 func (r *Reader) Turn() time.Duration {
-	return 3*r.View().Settings().RequestTimeout.Duration + 3*r.reads.Timeout
+	return 3*r.View().Settings().RequestTimeout.Duration + 3*r.opts.Timeout
 }
 
 // Run follows what the store holds until ctx ends.
@@ -151,15 +151,10 @@ func (r *Reader) Run(ctx context.Context) {
 
 // watch follows the cluster data.
 func (r *Reader) watch(ctx context.Context) {
-	for ch := range r.store.Watch(ctx, r.store.ClusterDataKey()) {
-		there := false
-		for i := range ch.Puts {
-			if ch.Puts[i].Key == r.store.ClusterDataKey() {
-				there = true
-				r.useClusterData(&ch.Puts[i], false)
-			}
-		}
-		if ch.Reset && !there {
+	for event := range r.store.DataRecord().Watch(ctx) {
+		if event.Exists() {
+			r.useClusterData(event.Versioned, false)
+		} else if event.Reset {
 			r.mu.Lock()
 			r.last.Absent = true
 			r.mu.Unlock()
@@ -176,33 +171,26 @@ func (r *Reader) ReadClusterData(ctx context.Context) error {
 		return ctx.Err()
 	}
 	defer func() { <-r.readSem }()
-	kv, err := r.ReadKey(ctx, r.store.ClusterDataKey())
+	data, err := r.store.DataRecord().Get(ctx)
 	if err != nil {
 		return err
 	}
-	r.useClusterData(kv, true)
+	r.useClusterData(data, true)
 	return nil
 }
 
-// ReadKey reads a key linearizably. A read that hangs must not keep a heartbeat waiting for
-// longer than its interval.
+// Store returns a client that repeats a read that hangs, so that it delays a heartbeat by less than its interval.
+func (r *Reader) Store() *store.Client { return r.store }
+
+// ReadKey is deprecated: use Store.
 func (r *Reader) ReadKey(ctx context.Context, key string) (kv *store.KV, err error) {
-	err = r.reads.Do(ctx, r.View().Settings().SleepInterval.Duration, func(ctx context.Context) (err error) {
-		kv, err = r.store.Get(ctx, key)
-		return err
-	})
-	return kv, err
+	return r.store.Get(ctx, key)
 }
 
-// useClusterData takes in the stored cluster data, nil when there is none.
-func (r *Reader) useClusterData(kv *store.KV, linearizable bool) {
-	var cd *cluster.ClusterData
-	var err error
-	revision := int64(0)
-	if kv != nil {
-		revision = kv.Revision
-		cd, err = r.store.Usable(kv.Value)
-	}
+// useClusterData takes in the stored cluster data.
+func (r *Reader) useClusterData(data store.Versioned[*cluster.ClusterData], linearizable bool) {
+	cd, revision := data.Value, data.Revision
+	err := data.Unusable
 	if err != nil {
 		r.LogTransition("cluster data", err.Error(), zap.ErrorLevel, "cluster data can't be used, leaving the instance as it is", zap.Error(err), zap.String("repair", cluster.Repair(err)))
 	} else if cd != nil {
@@ -221,7 +209,7 @@ func (r *Reader) useClusterData(kv *store.KV, linearizable bool) {
 	}
 	changed := revision != before.Revision
 	cut := changed && cd != nil && RouteCut(cd) && (before.Data == nil || before.Data.Proxy == nil || before.Data.Proxy.Generation != cd.Proxy.Generation)
-	r.last.Revision, r.last.Data, r.last.dataSettings, r.last.Absent = revision, cd, settings, kv == nil
+	r.last.Revision, r.last.Data, r.last.dataSettings, r.last.Absent = revision, cd, settings, !data.Exists()
 	if cut {
 		r.last.CutAt = r.Clock()
 	}
@@ -237,40 +225,19 @@ func (r *Reader) useClusterData(kv *store.KV, linearizable bool) {
 
 // watchSwitchover follows the switchover under way.
 func (r *Reader) watchSwitchover(ctx context.Context) {
-	key := r.store.ExtKey(cluster.ExtSwitchover)
-	for ch := range r.store.Watch(ctx, key) {
-		var kv *store.KV
-		touched := ch.Reset || len(ch.Deletes) > 0
-		for i := range ch.Puts {
-			if ch.Puts[i].Key == key {
-				kv, touched = &ch.Puts[i], true
-			}
-		}
-		if touched {
-			r.mu.Lock()
-			r.last.Switchover = decodeSwitchover(kv)
-			r.mu.Unlock()
-			r.opts.Seen(true, true)
-		}
+	for event := range r.store.SwitchoverRecord().Watch(ctx) {
+		r.mu.Lock()
+		r.last.Switchover = event.Value
+		r.mu.Unlock()
+		r.opts.Seen(true, true)
 	}
-}
-
-func decodeSwitchover(kv *store.KV) *cluster.Switchover {
-	var st cluster.Switchover
-	if kv == nil || json.Unmarshal(kv.Value, &st) != nil || st.ID == "" {
-		return nil
-	}
-	return &st
 }
 
 // ReadSwitchover reads the switchover under way linearizably. That its record is gone, read
 // before the cluster data, means that it can't change these any more (doc/protocol.md W1).
 func (r *Reader) ReadSwitchover(ctx context.Context) (*cluster.Switchover, error) {
-	kv, err := r.ReadKey(ctx, r.store.ExtKey(cluster.ExtSwitchover))
-	if err != nil {
-		return nil, err
-	}
-	return decodeSwitchover(kv), nil
+	switchover, err := r.store.SwitchoverRecord().Get(ctx)
+	return switchover.Value, err
 }
 
 // RouteCut reports whether the proxies forward no client, in a cluster that has been

@@ -27,11 +27,7 @@ func (r *Reader) watchRequests(ctx context.Context) {
 
 // ReadRequests reads the pause and the operations linearizably.
 func (r *Reader) ReadRequests(ctx context.Context) error {
-	var requests store.Requests
-	err := r.reads.Do(ctx, r.View().Settings().SleepInterval.Duration, func(ctx context.Context) (err error) {
-		requests, err = r.store.Requests(ctx)
-		return err
-	})
+	requests, err := r.store.Requests(ctx)
 	if err != nil {
 		return err
 	}

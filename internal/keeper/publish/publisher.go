@@ -5,7 +5,6 @@ package publish
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -26,12 +25,11 @@ import (
 type Publisher struct {
 	opts Options
 	*log.Transitions
-	key string // of the info
 
 	// sem is held by who publishes, and has the lease of the info key.
-	sem    chan struct{}
-	lease  store.InfoLease
-	writes store.Retrier // what a write takes says nothing of reads
+	sem       chan struct{}
+	heartbeat *store.Heartbeat
+	writes    store.Retrier // what a write takes says nothing of reads
 
 	mu        sync.Mutex
 	published Publication
@@ -59,7 +57,7 @@ type Options struct {
 // New returns a publisher that has published nothing yet.
 func New(o Options) *Publisher {
 	return &Publisher{
-		opts: o, Transitions: o.Transitions, key: o.Store.KeeperKey(o.UID),
+		opts: o, Transitions: o.Transitions, heartbeat: o.Store.NewHeartbeat(),
 		sem: make(chan struct{}, 1), writes: store.Retrier{Timeout: o.Timeout},
 	}
 }
@@ -76,7 +74,6 @@ func (p *Publisher) Run(ctx context.Context) {
 type Publication struct {
 	Info     cluster.KeeperInfo
 	Revision int64 // of the key
-	lease    store.Lease
 }
 
 // Last returns what was last published.
@@ -175,14 +172,12 @@ func (p *Publisher) Publish(ctx context.Context) error {
 				return err
 			}
 		}
-		kv, err := p.opts.Cluster.ReadKey(ctx, p.key)
+		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
 		if err != nil {
 			return err
 		}
 		p.mu.Lock()
-		if p.revision = 0; kv != nil {
-			p.revision = kv.Revision
-		}
+		p.revision = stored.Revision
 		p.mu.Unlock()
 	}
 	return errors.New("cluster data changes faster than it can be read")
@@ -193,7 +188,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 // and then it must not take the place of a later report (doc/protocol.md C7).
 func (p *Publisher) put(ctx context.Context) error {
 	v := p.opts.Cluster.View() // before the info, which may know of later cluster data
-	lease, err := p.lease.RenewIfOld(ctx, p.opts.Store, max(v.Settings().SleepInterval.Duration, store.MinTTL), p.Clock())
+	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, store.MinTTL), mono.Time(p.Clock()))
 	if err != nil {
 		return fmt.Errorf("keep the lease of the keeper info: %w", err)
 	}
@@ -202,12 +197,7 @@ func (p *Publisher) put(ctx context.Context) error {
 	p.mu.Lock()
 	known := p.revision
 	p.mu.Unlock()
-	revision, err := p.opts.Store.Commit(ctx,
-		[]store.Condition{{Key: p.opts.Store.ClusterDataKey(), Revision: v.Revision}, {Key: p.key, Revision: known}},
-		[]store.Op{{Key: p.key, Value: store.Encode(info), Lease: lease}})
-	if errors.Is(err, store.ErrLeaseLost) {
-		p.lease.Lost()
-	}
+	revision, err := p.heartbeat.PublishKeeper(ctx, info, v.Revision, known)
 	if err != nil {
 		return fmt.Errorf("publish keeper info: %w", err)
 	}
@@ -216,7 +206,7 @@ func (p *Publisher) put(ctx context.Context) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.published, p.revision = Publication{Info: info, Revision: revision, lease: lease}, revision
+	p.published, p.revision = Publication{Info: info, Revision: revision}, revision
 	return nil
 }
 
@@ -224,42 +214,35 @@ func (p *Publisher) put(ctx context.Context) error {
 // (doc/protocol.md K12). It waits for nothing that has to do with PostgreSQL, nor
 // for a publication that hangs: it publishes once more what was published last.
 func (p *Publisher) answerPings(ctx context.Context) {
-	key := p.opts.Store.ExtKey(cluster.ExtPings + p.opts.UID)
-	for ch := range p.opts.Store.Watch(ctx, key) {
-		for _, kv := range ch.Puts {
-			var ping cluster.PingRequest
-			if kv.Key != key || json.Unmarshal(kv.Value, &ping) != nil || ping.BootUUID != p.opts.BootUUID {
-				continue
-			}
-			if err := p.pong(ctx, ping); err != nil && ctx.Err() == nil {
-				p.Logger.Warn("cannot answer a ping", zap.Error(err))
-			}
+	for event := range p.opts.Store.PingRecord(p.opts.UID).Watch(ctx) {
+		if event.Value == nil || event.Value.BootUUID != p.opts.BootUUID {
+			continue
+		}
+		if err := p.pong(ctx, *event.Value); err != nil && ctx.Err() == nil {
+			p.Logger.Warn("cannot answer a ping", zap.Error(err))
 		}
 	}
 }
 
 func (p *Publisher) pong(ctx context.Context, ping cluster.PingRequest) error {
 	last := p.Last()
-	if last.lease == nil || last.Info.Pong == ping.Nonce || last.Info.ClusterUID != ping.ClusterUID {
+	if last.Revision == 0 || last.Info.Pong == ping.Nonce || last.Info.ClusterUID != ping.ClusterUID {
 		return nil
 	}
 	last.Info.Pong, last.Info.InfoUID, last.Info.Published = ping.Nonce, p.opts.NewUID(), cluster.Published(time.Now())
 	var revision int64
 	err := p.writes.Do(ctx, p.opts.Cluster.View().Settings().SleepInterval.Duration, func(ctx context.Context) (err error) {
-		revision, err = p.opts.Store.Commit(ctx,
-			[]store.Condition{{Key: p.key, Revision: last.Revision}},
-			[]store.Op{{Key: p.key, Value: store.Encode(last.Info), Lease: last.lease}})
+		revision, err = p.heartbeat.RepublishKeeper(ctx, last.Info, last.Revision)
 		return err
 	})
 	if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcome) {
 		// Something newer was published meanwhile, which is as good a sign of
 		// life, or this answer was given by a call that then hung.
-		kv, err := p.opts.Cluster.ReadKey(ctx, p.key)
-		var there cluster.KeeperInfo
-		if err != nil || kv == nil || json.Unmarshal(kv.Value, &there) != nil || there.InfoUID != last.Info.InfoUID {
+		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
+		if err != nil || stored.Value == nil || stored.Value.InfoUID != last.Info.InfoUID {
 			return err
 		}
-		revision = kv.Revision
+		revision = stored.Revision
 	} else if err != nil {
 		return err
 	}
