@@ -122,7 +122,7 @@ func TestAKeepersEventsReplaceNoDecisions(t *testing.T) {
 			t.Fatalf("event %d is missing", n)
 		}
 	}
-	if len(h) != 1+mostOfKeeper || h[0].What != "master elected" || !h[mostOfKeeper].Time.Equal(at(1+2*maxHistory)) {
+	if len(h) != 1+mostOfKeeper || h[0].What != event.MasterElected || !h[mostOfKeeper].Time.Equal(at(1+2*maxHistory)) {
 		t.Errorf("%d entries are left, the first one is %+v", len(h), h[0])
 	}
 }

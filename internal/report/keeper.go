@@ -151,7 +151,7 @@ func (r *reader) keeper(uid string) Keeper {
 func (r *reader) tellsDetail(k Keeper) bool {
 	info := r.Keepers[k.UID]
 	down := k.lacksPostgres()
-	return k.Detail == "" || k.State == Parked || down && len(r.down(k)) > 0 ||
+	return k.Detail == "" || info.Refuses != nil && k.State == Parked || down && len(r.down(k)) > 0 ||
 		event.Contains(info.Problems, event.StepFails) || event.Contains(info.Problems, event.NoLogin)
 }
 

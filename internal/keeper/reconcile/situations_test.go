@@ -282,7 +282,7 @@ var names = map[string]string{"Done": "none", "Idle": "none", "InitNew": "initdb
 
 // told is a step in words: what is done, how, and why.
 func told(step Step) string {
-	name := strings.TrimPrefix(kind(step), "decide.")
+	name := strings.TrimPrefix(kind(step), "reconcile.")
 	out := []string{cmp.Or(names[name], strings.ToLower(name))}
 	add := func(is bool, format string, args ...any) {
 		if is {
