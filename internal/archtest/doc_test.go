@@ -4,138 +4,116 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestLinksOfTheDocumentationLeadSomewhere(t *testing.T) {
-	pages, err := filepath.Glob("../../doc/*.md")
-	if err != nil || len(pages) < 10 {
-		t.Fatalf("only %d pages: %v", len(pages), err)
+// markdownPages returns the paths of all pages of documentation.
+func markdownPages(t *testing.T) []string {
+	t.Helper()
+	pages := slices.Concat(
+		[]string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"},
+		findFiles(t, "doc", ".md"),
+		findFiles(t, "examples", "README.md"),
+	)
+	if len(pages) < 20 {
+		t.Fatalf("found only %d pages", len(pages))
 	}
-	commands, err := filepath.Glob("../../doc/commands/*.md")
-	if err != nil || len(commands) < 10 {
-		t.Fatalf("only %d pages of commands: %v", len(commands), err)
-	}
-	pages = append(pages, commands...)
+	return pages
+}
+
+func TestDocumentationLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#]*)(#[^)]*)?\)`)
-	for _, page := range append(pages, "../../README.md", "../../CONTRIBUTING.md", "../../CHANGELOG.md") {
-		b, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range link.FindAllStringSubmatch(string(b), -1) {
-			if strings.Contains(m[1], "://") {
+	for _, page := range markdownPages(t) {
+		for _, m := range link.FindAllStringSubmatch(readFile(t, page), -1) {
+			file, anchor := m[1], m[2]
+			if strings.Contains(file, "://") {
 				continue
 			}
 			target := page
-			if m[1] != "" {
-				target = filepath.Join(filepath.Dir(page), m[1])
+			if file != "" {
+				target = filepath.Join(filepath.Dir(page), file)
 			}
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s links to %s: %v", page, m[1], err)
-			} else if m[2] != "" && !anchors(t, target)[m[2]] {
-				t.Errorf("%s links to %s, which is no heading there", page, m[0])
+
+			if _, err := os.Stat(filepath.Join(repoRoot, target)); err != nil {
+				t.Errorf("%s links to %s: %v", page, file, err)
+			} else if anchor != "" && !anchors(t, target)[anchor] {
+				t.Errorf("%s links to %s%s, but there is no such heading", page, file, anchor)
 			}
 		}
 	}
 }
 
-// anchors returns what links to the headings of a page end with, as GitHub makes it.
+// anchors returns the URL fragments that GitHub generates for the headings of a page.
 func anchors(t *testing.T, page string) map[string]bool {
 	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
 	found := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(string(text), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(readFile(t, page), -1) {
 		heading := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
 		found["#"+strings.ReplaceAll(heading, " ", "-")] = true
 	}
 	return found
 }
 
-// A line that begins with a fence and goes on closes no block: what follows it would be
-// shown as part of the commands.
-func TestEachBlockOfTheDocumentationIsClosed(t *testing.T) {
-	for _, pattern := range []string{"*.md", "doc/*.md", "doc/commands/*.md", "examples/*/*.md"} {
-		pages, err := filepath.Glob("../../" + pattern)
-		if err != nil || len(pages) == 0 {
-			t.Fatalf("no page is %s: %v", pattern, err)
+// A fence with text after it doesn't close a code block, so the following prose would be rendered as code.
+func TestCodeBlocksAreClosed(t *testing.T) {
+	for _, page := range markdownPages(t) {
+		inside := false
+		for n, line := range strings.Split(readFile(t, page), "\n") {
+			if !strings.HasPrefix(line, "```") {
+				continue
+			}
+			if inside && line != "```" {
+				t.Errorf("%s:%d: %q doesn't close the code block", page, n+1, line)
+			}
+			inside = !inside
 		}
-		for _, page := range pages {
-			text, err := os.ReadFile(page)
-			if err != nil {
-				t.Fatal(err)
-			}
-			inside := false
-			for n, line := range strings.Split(string(text), "\n") {
-				if !strings.HasPrefix(line, "```") {
-					continue
-				}
-				if inside && line != "```" {
-					t.Errorf("%s:%d: %q closes no block", page, n+1, line)
-				}
-				inside = !inside
-			}
-			if inside {
-				t.Errorf("%s ends inside a block", page)
-			}
+		if inside {
+			t.Errorf("%s ends inside a code block", page)
 		}
 	}
 }
 
-// Tests in tests/integration run the steps that these pages tell.
-func TestStepsInPagesAreThoseTested(t *testing.T) {
+// The integration tests run these scripts, so the pages must show exactly the same ones.
+func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
-		"adopt.sh": "initialization.md", "backup.sh": "pitr.md", "restore.sh": "pitr.md", "by_hand.sh": "manual_switchover.md",
-		"upgrade.sh": "major_upgrade.md", "take.sh": "major_upgrade.md", "replicate.sh": "major_upgrade.md",
-		"sequences.sh": "major_upgrade.md", "settle.sh": "major_upgrade.md", "return.sh": "major_upgrade.md",
+		"adopt.sh":       "initialization.md",
+		"backup.sh":      "pitr.md",
+		"restore.sh":     "pitr.md",
+		"by_hand.sh":     "manual_switchover.md",
+		"upgrade.sh":     "major_upgrade.md",
+		"take.sh":        "major_upgrade.md",
+		"replicate.sh":   "major_upgrade.md",
+		"sequences.sh":   "major_upgrade.md",
+		"settle.sh":      "major_upgrade.md",
+		"return.sh":      "major_upgrade.md",
 		"archive-wal.sh": "pitr.md",
 	} {
-		text, err := os.ReadFile("../../doc/" + page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		script, err := os.ReadFile("../../tests/integration/testdata/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.Contains(string(text), "\n```sh\n"+string(script)+"```\n") {
-			t.Errorf("no script in doc/%s is tests/integration/testdata/%s", page, name)
+		script := readFile(t, "tests/integration/testdata/"+name)
+		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
+			t.Errorf("no script in doc/%s equals tests/integration/testdata/%s", page, name)
 		}
 	}
 }
 
-// TestTroubleshootingQuotesTheProgram looks up each heading of the page that
-// quotes a message in the source code.
-func TestTroubleshootingQuotesTheProgram(t *testing.T) {
-	page, err := os.ReadFile("../../doc/troubleshooting.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestTroubleshootingHeadingsQuoteRealMessages(t *testing.T) {
 	var source strings.Builder
-	for _, root := range []string{"../../cmd", "../../internal"} {
-		err := filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
-			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-				return err
-			}
-			text, err := os.ReadFile(path)
-			source.Write(text)
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
+	for _, f := range repository(t) {
+		if !f.Test && !strings.HasPrefix(f.Package, "tests/") {
+			source.WriteString(readFile(t, f.Path))
 		}
 	}
-	headings := regexp.MustCompile("(?m)^### `([^`]+)`$").FindAllStringSubmatch(string(page), -1)
+	// Long messages are concatenated from several literals.
+	messages := regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(source.String(), "")
+
+	headings := regexp.MustCompile("(?m)^### `([^`]+)`$").FindAllStringSubmatch(readFile(t, "doc/troubleshooting.md"), -1)
 	if len(headings) < 10 {
 		t.Fatalf("only %d headings quote a message", len(headings))
 	}
 	for _, m := range headings {
-		if !strings.Contains(source.String(), m[1]) {
-			t.Errorf("no message of the program says %q", m[1])
+		if !strings.Contains(messages, m[1]) {
+			t.Errorf("doc/troubleshooting.md quotes %q, which is not in the code", m[1])
 		}
 	}
 }

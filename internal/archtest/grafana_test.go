@@ -19,15 +19,12 @@ import (
 	"testing"
 )
 
-// TestGrafanaKnowsAllOfTheDashboard compares examples/monitoring/dashboard.json with Grafana's own
-// definition of dashboards. Then it makes mistakes in the dashboard, and each must be found.
-func TestGrafanaKnowsAllOfTheDashboard(t *testing.T) {
-	text, err := os.ReadFile("../../examples/monitoring/dashboard.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+// The dashboard is validated against Grafana's own types. Then mistakes are injected, to show that
+// the validation finds them.
+func TestDashboardMatchesGrafanaSchema(t *testing.T) {
+	text := readFile(t, "examples/monitoring/dashboard.json")
 	g := readGrafana(t)
-	for _, problem := range g.problems(t, string(text)) {
+	for _, problem := range g.problems(t, text) {
 		t.Error(problem)
 	}
 	for _, mistake := range []struct{ old, new, found string }{
@@ -45,7 +42,7 @@ func TestGrafanaKnowsAllOfTheDashboard(t *testing.T) {
 		{`"w": 24,`, `"w": 25,`, `beyond the right edge`},
 		{`"name": "datasource"`, `"name": "source"`, `no variable "datasource"`},
 	} {
-		edited := strings.Replace(string(text), mistake.old, mistake.new, 1)
+		edited := strings.Replace(text, mistake.old, mistake.new, 1)
 		if problems := strings.Join(g.problems(t, edited), "\n"); !strings.Contains(problems, mistake.found) {
 			t.Errorf("with %s for %s it finds %q, want %q", mistake.new, mistake.old, problems, mistake.found)
 		}
@@ -68,7 +65,7 @@ func readGrafana(t *testing.T) *grafana {
 	var module struct{ Dir, Error string }
 	if json.Unmarshal(out, &module) != nil || err != nil {
 		if os.Getenv("CI") == "" {
-			t.Skipf("Grafana's types can't be had: %v %s", err, module.Error)
+			t.Skipf("Grafana's types are unavailable: %v %s", err, module.Error)
 		}
 		t.Fatalf("go mod download: %v %s", err, module.Error)
 	}
@@ -85,7 +82,7 @@ func (g *grafana) Import(name string) (*types.Package, error) {
 		set := token.NewFileSet()
 		file, err := parser.ParseFile(set, filepath.Join(g.dir, inside, "types_gen.go"), nil, parser.SkipObjectResolution)
 		if err == nil {
-			ignore := func(error) {} // what the unknown types lead to
+			ignore := func(error) {} // errors caused by the unknown types
 			p, _ = (&types.Config{Importer: g, IgnoreFuncBodies: true, Error: ignore}).Check(name, set, []*ast.File{file}, nil)
 		}
 	}
@@ -122,13 +119,14 @@ func (g *grafana) problems(t *testing.T, text string) []string {
 	return out
 }
 
-// checkGrid finds panels that lie one above the other.
+// checkGrid finds panels that overlap or exceed the grid.
 func checkGrid(panels []any) (out []string) {
 	taken := map[[2]float64]any{}
 	for _, p := range panels {
 		title := p.(map[string]any)["title"]
 		pos := p.(map[string]any)["gridPos"].(map[string]any)
-		x, y, w, h := pos["x"].(float64), pos["y"].(float64), pos["w"].(float64), pos["h"].(float64)
+		x, y := pos["x"].(float64), pos["y"].(float64)
+		w, h := pos["w"].(float64), pos["h"].(float64)
 		if x+w > 24 {
 			out = append(out, fmt.Sprintf("%q goes beyond the right edge", title))
 		}
@@ -144,7 +142,7 @@ func checkGrid(panels []any) (out []string) {
 	return out
 }
 
-// check compares a value with its type. A panel has the options of the plugin that draws it.
+// check validates a value against its type. A panel has the options of the plugin that draws it.
 func (g *grafana) check(at string, value any, want types.Type, plugin string) (out []string) {
 	wrong := []string{fmt.Sprintf("%s: %#v is not a %s", at, value, want)}
 	switch u := want.Underlying().(type) {
@@ -173,43 +171,57 @@ func (g *grafana) check(at string, value any, want types.Type, plugin string) (o
 			out = append(out, g.check(at+"."+key, v, u.Elem(), plugin)...)
 		}
 	case *types.Struct:
-		if name, _ := field(u, 0); token.IsExported(name) { // the value has one of these types
-			for i := range u.NumFields() {
-				_, alternative := field(u, i)
-				if found := g.check(at, value, alternative, plugin); i == 0 || len(found) < len(out) {
-					out = found
-				}
-			}
-			return out
+		if name, _ := field(u, 0); token.IsExported(name) {
+			return g.checkUnion(at, value, u, plugin)
 		}
 		object, ok := value.(map[string]any)
 		if !ok {
 			return wrong
 		}
-		fields := map[string]types.Type{}
-		for i := range u.NumFields() {
-			name, declared := field(u, i)
-			fields[name] = declared
+		return g.checkObject(at, object, want, plugin)
+	}
+	return out
+}
+
+// checkUnion validates a value that must have the type of one of the fields of u.
+// It returns the problems of the closest match.
+func (g *grafana) checkUnion(at string, value any, u *types.Struct, plugin string) (out []string) {
+	for i := range u.NumFields() {
+		_, alternative := field(u, i)
+		if found := g.check(at, value, alternative, plugin); i == 0 || len(found) < len(out) {
+			out = found
 		}
-		switch want {
-		case g.lookup("dashboard", "Panel"):
-			plugin = strings.ReplaceAll(fmt.Sprint(object["type"]), "-", "")
-			source, _ := os.ReadFile(filepath.Join(g.dir, plugin, "types_gen.go"))
-			if !bytes.Contains(source, fmt.Appendf(nil, "Identifier: %q", object["type"])) {
-				return []string{fmt.Sprintf("%s: no panels of type %q", at, object["type"])}
-			}
-			fields["options"] = g.lookup(plugin, "Options")
-			fields["targets"] = types.NewSlice(g.lookup("prometheus", "Dataquery"))
-		case g.lookup("dashboard", "FieldConfig"):
-			fields["custom"] = g.lookup(plugin, "FieldConfig")
-			fields["unit"] = g.lookup("units", "Short")
+	}
+	return out
+}
+
+func (g *grafana) checkObject(at string, object map[string]any, want types.Type, plugin string) (out []string) {
+	u := want.Underlying().(*types.Struct)
+	fields := map[string]types.Type{}
+	for i := range u.NumFields() {
+		name, declared := field(u, i)
+		fields[name] = declared
+	}
+
+	switch want {
+	case g.lookup("dashboard", "Panel"):
+		plugin = strings.ReplaceAll(fmt.Sprint(object["type"]), "-", "")
+		source, _ := os.ReadFile(filepath.Join(g.dir, plugin, "types_gen.go"))
+		if !bytes.Contains(source, fmt.Appendf(nil, "Identifier: %q", object["type"])) {
+			return []string{fmt.Sprintf("%s: no panels of type %q", at, object["type"])}
 		}
-		for key, v := range object {
-			if fields[key] == nil {
-				out = append(out, fmt.Sprintf("%s: no field %q", at, key))
-			} else {
-				out = append(out, g.check(at+"."+key, v, fields[key], plugin)...)
-			}
+		fields["options"] = g.lookup(plugin, "Options")
+		fields["targets"] = types.NewSlice(g.lookup("prometheus", "Dataquery"))
+	case g.lookup("dashboard", "FieldConfig"):
+		fields["custom"] = g.lookup(plugin, "FieldConfig")
+		fields["unit"] = g.lookup("units", "Short")
+	}
+
+	for key, v := range object {
+		if fields[key] == nil {
+			out = append(out, fmt.Sprintf("%s: no field %q", at, key))
+		} else {
+			out = append(out, g.check(at+"."+key, v, fields[key], plugin)...)
 		}
 	}
 	return out

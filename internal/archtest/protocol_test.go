@@ -1,8 +1,11 @@
 package archtest
 
 import (
+	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -15,85 +18,89 @@ var (
 	// ruleCitation matches "doc/protocol.md K5, K6 and K8".
 	ruleCitation = regexp.MustCompile(`doc/protocol\.md ((?:(?:, | and | to )?[CPKSWVI][0-9]+)+)`)
 	ruleNumber   = regexp.MustCompile(`[CPKSWVI][0-9]+`)
+	backquoted   = regexp.MustCompile("`([^`]+)`")
+	doubleQuoted = regexp.MustCompile(`"([^"]+)"`)
 )
 
-// TestTheRulesOfTheProtocolAreKeptAndShown reads doc/protocol.md: each rule
-// names code and tests that exist, each rule that the code cites is there, and
-// the code cites each rule.
-func TestTheRulesOfTheProtocolAreKeptAndShown(t *testing.T) {
-	b, err := os.ReadFile("../../" + protocolPage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(b)
-	files := repository(t)
-	rules := map[string]bool{}
-	for _, m := range invariantRow.FindAllStringSubmatch(page, -1) {
-		rules[m[1]] = true
-	}
-	starts := ruleHeading.FindAllStringSubmatchIndex(page, -1)
-	if len(starts) < 40 {
-		t.Fatalf("only %d rules are read", len(starts))
-	}
-	plants, err := os.ReadFile("../../tests/sim/planted_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	tests := testNames(files)
-	for _, at := range starts {
-		rule := page[at[2]:at[3]]
-		if rules[rule] {
-			t.Errorf("%s stands there twice", rule)
+// protocolRules returns the text of each rule of doc/protocol.md, by its number.
+func protocolRules(t *testing.T) map[string]string {
+	t.Helper()
+	page := readFile(t, protocolPage)
+	rules := map[string]string{}
+	for _, at := range ruleHeading.FindAllStringSubmatchIndex(page, -1) {
+		number := page[at[2]:at[3]]
+		if _, duplicate := rules[number]; duplicate {
+			t.Errorf("%s is defined twice", number)
 		}
-		rules[rule] = true
-		text, _, _ := strings.Cut(page[at[1]:], "\n#")
-		checkRule(t, rule, text, tests, string(plants))
+		rules[number], _, _ = strings.Cut(page[at[1]:], "\n#")
 	}
-	cited := map[string]bool{}
-	for _, f := range files {
-		for _, group := range f.AST.Comments {
-			for _, m := range ruleCitation.FindAllStringSubmatch(strings.Join(strings.Fields(group.Text()), " "), -1) {
-				for _, number := range ruleNumber.FindAllString(m[1], -1) {
-					if !rules[number] {
-						t.Errorf("%s cites %s, which %s does not have", f.finding(group.Pos(), "").Where, number, protocolPage)
-					}
-					cited[number] = cited[number] || !f.Test
-				}
+	if len(rules) < 40 {
+		t.Fatalf("found only %d rules", len(rules))
+	}
+	return rules
+}
+
+// Each rule ends with "*Kept in* `path`, ... *Shown by* `Test`, "injected bug", ...".
+func TestProtocolRulesNameExistingCodeAndTests(t *testing.T) {
+	tests := testNames(t)
+	simulator := readSource(t, "tests/sim")
+
+	for number, text := range protocolRules(t) {
+		text, shownBy, _ := strings.Cut(text, "*Shown by*")
+		_, keptIn, _ := strings.Cut(text, "*Kept in*")
+
+		if strings.TrimSpace(shownBy) == "" {
+			t.Errorf("%s names no test", number)
+		}
+		for _, m := range backquoted.FindAllStringSubmatch(shownBy, -1) {
+			if !tests[m[1]] {
+				t.Errorf("%s: there is no test %s", number, m[1])
 			}
 		}
-	}
-	for _, at := range starts {
-		if rule := page[at[2]:at[3]]; !cited[rule] {
-			t.Errorf("no comment in the code cites %s %s", protocolPage, rule)
+		for _, quoted := range doubleQuoted.FindAllString(shownBy, -1) {
+			if !strings.Contains(simulator, quoted) {
+				t.Errorf("%s: the simulator has no injected bug %s", number, quoted)
+			}
+		}
+		for _, m := range backquoted.FindAllStringSubmatch(keptIn, -1) {
+			if _, err := os.Stat(filepath.Join(repoRoot, m[1])); err != nil && strings.HasPrefix(m[1], "internal/") {
+				t.Errorf("%s: %v", number, err)
+			}
 		}
 	}
 }
 
-// checkRule checks the end of a rule: "*Kept in* `path`, … *Shown by* …".
-func checkRule(t *testing.T, rule, text string, tests map[string]bool, plants string) {
-	_, last, _ := strings.Cut(text, "*Shown by*")
-	if strings.TrimSpace(last) == "" {
-		t.Errorf("%s: no test shows it", rule)
+func TestCodeCitesEveryProtocolRuleAndNoOther(t *testing.T) {
+	rules := protocolRules(t)
+	defined := slices.Collect(maps.Keys(rules))
+	for _, m := range invariantRow.FindAllStringSubmatch(readFile(t, protocolPage), -1) {
+		defined = append(defined, m[1])
 	}
-	quoted := regexp.MustCompile("`([^`]+)`")
-	for _, m := range quoted.FindAllStringSubmatch(last, -1) {
-		if err := shownBy(tests, m[1]); err != nil {
-			t.Errorf("%s: %v", rule, err)
+
+	cited := map[string]bool{} // outside of test files
+	for _, f := range repository(t) {
+		for _, comment := range f.AST.Comments {
+			for _, number := range citedRules(comment.Text()) {
+				if !slices.Contains(defined, number) {
+					t.Error(f.finding(comment.Pos(), "cites %s, which is not in %s", number, protocolPage))
+				}
+				cited[number] = cited[number] || !f.Test
+			}
 		}
 	}
-	for _, m := range regexp.MustCompile(`"([^"]+)"`).FindAllStringSubmatch(last, -1) {
-		if !strings.Contains(plants, "\t\""+m[1]+"\": ") {
-			t.Errorf("%s: the simulator has no plant %q", rule, m[1])
+
+	for number := range rules {
+		if !cited[number] {
+			t.Errorf("no comment in the code cites %s %s", protocolPage, number)
 		}
 	}
-	_, kept, _ := strings.Cut(text, "*Kept in*")
-	kept, _, _ = strings.Cut(kept, "*Shown by*")
-	for _, m := range quoted.FindAllStringSubmatch(kept, -1) {
-		if !strings.HasPrefix(m[1], "internal/") {
-			continue
-		}
-		if _, err := os.Stat("../../" + m[1]); err != nil {
-			t.Errorf("%s: %v", rule, err)
-		}
+}
+
+// citedRules returns the numbers of the rules and invariants that a comment cites.
+func citedRules(comment string) []string {
+	var numbers []string
+	for _, m := range ruleCitation.FindAllStringSubmatch(strings.Join(strings.Fields(comment), " "), -1) {
+		numbers = append(numbers, ruleNumber.FindAllString(m[1], -1)...)
 	}
+	return numbers
 }

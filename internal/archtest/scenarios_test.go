@@ -1,97 +1,75 @@
 package archtest
 
 import (
-	"fmt"
 	"go/ast"
-	"os"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// TestScenariosAreShownByTestsThatExist reads the table tests/SCENARIOS.md.
-func TestScenariosAreShownByTestsThatExist(t *testing.T) {
-	text, err := os.ReadFile("../../tests/SCENARIOS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := repository(t)
-	tests := testNames(files)
+func TestScenariosNameExistingTests(t *testing.T) {
+	tests := testNames(t)
 	row := regexp.MustCompile(`(?m)^\| ([A-Z][A-Za-z0-9., -]*) \| .* \| (.*) \|$`)
-	name := regexp.MustCompile("`([^`]+)`")
-	rows := row.FindAllStringSubmatch(string(text), -1)
+	rows := row.FindAllStringSubmatch(readFile(t, "tests/SCENARIOS.md"), -1)
 	if len(rows) < 90 {
-		t.Fatalf("only %d rows are read", len(rows))
+		t.Fatalf("found only %d rows in tests/SCENARIOS.md", len(rows))
 	}
+
 	for _, r := range rows {
-		if r[1] == "Id" {
+		id, shownBy := r[1], r[2]
+		if id == "Id" {
 			continue
 		}
-		names := name.FindAllStringSubmatch(r[2], -1)
+		names := backquoted.FindAllStringSubmatch(shownBy, -1)
 		if len(names) == 0 {
-			t.Errorf("%s: no test", r[1])
+			t.Errorf("%s names no test", id)
 		}
 		for _, m := range names {
-			if err := shownBy(tests, m[1]); err != nil {
-				t.Errorf("%s: %v", r[1], err)
+			if !tests[m[1]] {
+				t.Errorf("%s: there is no test %s", id, m[1])
 			}
 		}
 	}
 }
 
-// TestEachRowOfOperationsIsShown compares the table of doc/operations.md with that of
-// tests/SCENARIOS.md, which names the tests.
-func TestEachRowOfOperationsIsShown(t *testing.T) {
-	page, err := os.ReadFile("../../doc/operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	scenarios, err := os.ReadFile("../../tests/SCENARIOS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	script, err := os.ReadFile("../../tests/integration/operations_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := regexp.MustCompile(`(?m)^\| \*\*(.*?)\*\*.*\| (.*) \|$`).FindAllStringSubmatch(string(page), -1)
+// Each row of the table in doc/operations.md must be in tests/SCENARIOS.md, which names its tests.
+func TestEveryOperationIsTested(t *testing.T) {
+	scenarios := readFile(t, "tests/SCENARIOS.md")
+	integrationTests := readSource(t, "tests/integration")
+	row := regexp.MustCompile(`(?m)^\| \*\*(.*?)\*\*.*\| (.*) \|$`)
+	rows := row.FindAllStringSubmatch(readFile(t, "doc/operations.md"), -1)
 	if len(rows) < 20 {
-		t.Fatalf("only %d rows are read", len(rows))
+		t.Fatalf("found only %d rows in doc/operations.md", len(rows))
 	}
+
 	command := regexp.MustCompile("`(stolonctl (?:update|removekeeper)[^`]*)`")
 	for _, r := range rows {
-		if !strings.Contains(string(scenarios), " | "+r[1]+" | ") {
-			t.Errorf("no test is named for %q", r[1])
+		operation, steps := r[1], r[2]
+		if !strings.Contains(scenarios, " | "+operation+" | ") {
+			t.Errorf("tests/SCENARIOS.md has no row for %q", operation)
 		}
-		for _, m := range command.FindAllStringSubmatch(r[2], -1) {
-			if m[1] != "stolonctl update" && !strings.Contains(string(script), "`"+m[1]) {
-				t.Errorf("%q tells to type %q, which no test does", r[1], m[1])
+		for _, m := range command.FindAllStringSubmatch(steps, -1) {
+			if m[1] != "stolonctl update" && !strings.Contains(integrationTests, "`"+m[1]) {
+				t.Errorf("%q says to run %q, which no test does", operation, m[1])
 			}
 		}
 	}
 }
 
-// testNames returns the names of all test functions.
-func testNames(files []File) map[string]bool {
+// testNames returns the names of all test functions, and of the sentinel's decision scripts.
+func testNames(t *testing.T) map[string]bool {
+	t.Helper()
 	tests := map[string]bool{}
-	for _, f := range files {
+	for _, f := range repository(t) {
 		for _, d := range f.AST.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && f.Test {
 				tests[fn.Name.Name] = true
 			}
 		}
 	}
+	for _, script := range findFiles(t, "internal/sentinel", ".txt") {
+		tests[path.Base(script)] = true
+	}
 	return tests
-}
-
-// shownBy returns an error unless name is a test function or a decide script.
-func shownBy(tests map[string]bool, name string) error {
-	if strings.HasSuffix(name, ".txt") {
-		_, err := os.Stat("../sentinel/plan/testdata/" + name)
-		return err
-	}
-	if !tests[name] {
-		return fmt.Errorf("there is no %s", name)
-	}
-	return nil
 }

@@ -3,43 +3,47 @@ package archtest
 import (
 	"go/ast"
 	"go/token"
+	"go/types"
 	"slices"
+	"strings"
 )
 
-// stateful are package variables whose state no cluster can see in another.
-var stateful = map[string]string{
+// allowedVariables are mutable package variables that can't carry state from one cluster to another.
+var allowedVariables = map[string]string{
 	"internal/proxy/forward buffers": "a pool of buffers; each user writes one before reading it",
 }
 
-// checkVariables finds variables of one package that can change: two clusters
-// run in one test, and would meet there.
+// checkVariables returns the mutable variables of one package. The simulator runs many daemons
+// in one process, and they would share them.
 func checkVariables(files []File) []Finding {
-	vars := map[string]bool{} // whether it holds state, by name
-	var out []Finding
+	var findings []Finding
+	declared := map[string]bool{}
 	for _, f := range files {
 		for _, spec := range variables(f.AST) {
+			mutable := holdsState(spec) && !embedded(f.AST, spec)
 			for _, name := range spec.Names {
 				if name.Name == "_" {
 					continue
 				}
-				vars[name.Name] = true
-				if stateful[f.Package+" "+name.Name] == "" && holdsState(spec) && !embedded(f.AST, spec) {
-					out = append(out, f.finding(name.Pos(), "the package variable "+name.Name+" can change; two clusters run in one test"))
+				declared[name.Name] = true
+				if mutable && allowedVariables[f.Package+" "+name.Name] == "" {
+					findings = append(findings, f.finding(name.Pos(), "the package variable %s is mutable", name.Name))
 				}
 			}
 		}
 	}
+
 	for _, f := range files {
 		for _, target := range written(f.AST) {
-			if vars[target.Name] && global(f.AST, target) {
-				out = append(out, f.finding(target.Pos(), "the package variable "+target.Name+" is written; two clusters run in one test"))
+			if declared[target.Name] && global(f.AST, target) {
+				findings = append(findings, f.finding(target.Pos(), "the package variable %s is written", target.Name))
 			}
 		}
 	}
-	return out
+	return findings
 }
 
-// variables are the declarations of package variables.
+// variables returns the declarations of package variables.
 func variables(file *ast.File) []*ast.ValueSpec {
 	var out []*ast.ValueSpec
 	for _, decl := range file.Decls {
@@ -52,35 +56,31 @@ func variables(file *ast.File) []*ast.ValueSpec {
 	return out
 }
 
-// holdsState reports whether the variable is made to change: it has no first
-// value, or is of package sync.
+// holdsState reports whether the variable is meant to change: it has no initializer, or
+// involves a type of package sync or atomic.
 func holdsState(spec *ast.ValueSpec) bool {
 	if len(spec.Values) == 0 {
 		return true
 	}
-	state := false
-	look := func(n ast.Node) bool {
-		if sel, ok := n.(*ast.SelectorExpr); ok {
-			x, ok := sel.X.(*ast.Ident)
-			once := sel.Sel.Name == "OnceFunc" || sel.Sel.Name == "OnceValue" || sel.Sel.Name == "OnceValues"
-			state = state || ok && (x.Name == "sync" && !once || x.Name == "atomic")
+	for n := range ast.Preorder(spec) {
+		sel, ok := n.(*ast.SelectorExpr)
+		if !ok {
+			continue
 		}
-		return !state
+		pkg := types.ExprString(sel.X)
+		runsOnce := slices.Contains([]string{"OnceFunc", "OnceValue", "OnceValues"}, sel.Sel.Name)
+		if pkg == "atomic" || (pkg == "sync" && !runsOnce) {
+			return true
+		}
 	}
-	if spec.Type != nil {
-		ast.Inspect(spec.Type, look)
-	}
-	for _, v := range spec.Values {
-		ast.Inspect(v, look)
-	}
-	return state
+	return false
 }
 
 // embedded reports whether the variable is filled by go:embed.
 func embedded(file *ast.File, spec *ast.ValueSpec) bool {
 	for _, group := range file.Comments {
 		for _, c := range group.List {
-			if len(c.Text) > 10 && c.Text[:10] == "//go:embed" && c.Pos() < spec.Pos() && spec.Pos()-c.End() < 10 {
+			if strings.HasPrefix(c.Text, "//go:embed") && c.Pos() < spec.Pos() && spec.Pos()-c.End() < 10 {
 				return true
 			}
 		}
@@ -88,8 +88,8 @@ func embedded(file *ast.File, spec *ast.ValueSpec) bool {
 	return false
 }
 
-// written are the names of what statements change: x = 1, x.f++, x[i] = 1, &x,
-// delete(x, k), clear(x).
+// written returns the variables that the file may modify, as in x = 1, x.f++, x[i] = 1, &x,
+// delete(x, k) and clear(x).
 func written(file *ast.File) []*ast.Ident {
 	var out []*ast.Ident
 	add := func(e ast.Expr) {
@@ -112,7 +112,7 @@ func written(file *ast.File) []*ast.Ident {
 				add(n.X)
 			}
 		case *ast.CallExpr:
-			if f, ok := n.Fun.(*ast.Ident); ok && slices.Contains([]string{"delete", "clear", "copy"}, f.Name) && len(n.Args) > 0 {
+			if slices.Contains([]string{"delete", "clear", "copy"}, types.ExprString(n.Fun)) && len(n.Args) > 0 {
 				add(n.Args[0])
 			}
 		}
@@ -121,7 +121,7 @@ func written(file *ast.File) []*ast.Ident {
 	return out
 }
 
-// root is the variable that e is a part of.
+// root returns the variable that e is a part of.
 func root(e ast.Expr) *ast.Ident {
 	for {
 		switch x := e.(type) {
@@ -143,8 +143,8 @@ func root(e ast.Expr) *ast.Ident {
 	}
 }
 
-// global reports whether name is no local variable of file. What the parser
-// can't resolve in the file was declared in another one of the package.
+// global reports whether name refers to a package-level declaration. A name that the parser
+// can't resolve is declared in another file of the package.
 func global(file *ast.File, name *ast.Ident) bool {
 	return name.Obj == nil || file.Scope.Lookup(name.Name) == name.Obj
 }

@@ -1,4 +1,4 @@
-// Package atomicfile replaces files such that a crash leaves the old or the new content, whole.
+// Package atomicfile replaces files atomically: after a crash a file has either its old or its new content.
 package atomicfile
 
 import (
@@ -7,18 +7,19 @@ import (
 	"path/filepath"
 )
 
-// Replace gives dir/name this content and mode 0600. After a crash it has the old or the
-// new content, whole; the new one is certain to be there once SyncDir has followed.
-func Replace(dir, name string, content string) (err error) {
+// Replace atomically replaces or creates dir/name, with mode 0600.
+// The change is durable only after SyncDir(dir).
+func Replace(dir, name, content string) (err error) {
 	f, err := os.CreateTemp(dir, name+".tmp") // mode 0600
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			os.Remove(f.Name())
+			_ = os.Remove(f.Name())
 		}
 	}()
+
 	_, err = f.WriteString(content)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
@@ -26,7 +27,7 @@ func Replace(dir, name string, content string) (err error) {
 	return os.Rename(f.Name(), filepath.Join(dir, name))
 }
 
-// SyncDir makes what was created, renamed and removed in dir durable.
+// SyncDir makes the creation, renaming and removal of entries in dir durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

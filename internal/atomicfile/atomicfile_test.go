@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestReplaceLeavesOneWholeFile(t *testing.T) {
+func TestReplaceLeavesOneCompleteFile(t *testing.T) {
 	dir := t.TempDir()
 	for _, content := range []string{"old and longer", "new"} {
 		if err := Replace(dir, "a", content); err != nil {
@@ -23,7 +23,7 @@ func TestReplaceLeavesOneWholeFile(t *testing.T) {
 	if i, err := os.Stat(filepath.Join(dir, "a")); err != nil || i.Mode().Perm() != 0o600 {
 		t.Errorf("mode %v, %v", i.Mode(), err)
 	}
-	// A directory can't be replaced: what is there stays, and nothing is left beside it.
+	// A directory can't be replaced: it stays, and the temporary file is removed.
 	if err := os.Mkdir(filepath.Join(dir, "d"), 0o700); err != nil {
 		t.Fatal(err)
 	}

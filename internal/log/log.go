@@ -1,5 +1,5 @@
-// Package log makes the logger of the daemons: lines for a terminal or a
-// journal, in the form that 0.17 has.
+// Package log creates the daemons' loggers, in 0.17's format or as JSON, and limits how often
+// a persistent condition is logged (Throttle, Condition, Transitions).
 package log
 
 import (
@@ -10,22 +10,22 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-const stars = "********"
+const mask = "********"
 
-// Secret is a password or whatever else must not be read in a log. However it
-// is printed or encoded, stars come out; string(s) is what it holds.
+// Secret is a value that must not appear in a log, such as a password. It is printed and
+// encoded as asterisks; string(s) returns the value.
 type Secret string
 
 // String hides the secret.
-func (Secret) String() string { return stars }
+func (Secret) String() string { return mask }
 
 // Format hides the secret from every verb of package fmt.
-func (Secret) Format(f fmt.State, _ rune) { io.WriteString(f, stars) }
+func (Secret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, mask) }
 
 // MarshalText hides the secret from encoders.
-func (Secret) MarshalText() ([]byte, error) { return []byte(stars), nil }
+func (Secret) MarshalText() ([]byte, error) { return []byte(mask), nil }
 
-// ParseLevel reads debug, info, warn or error.
+// ParseLevel parses debug, info, warn or error.
 func ParseLevel(s string) (zapcore.Level, error) {
 	switch s {
 	case "debug":
@@ -40,9 +40,9 @@ func ParseLevel(s string) (zapcore.Level, error) {
 	return 0, fmt.Errorf("invalid log level: %s; one of debug, info, warn, error", s)
 }
 
-// New returns a logger that writes to w: time in the local zone, level, place,
+// New returns a logger that writes to w: time in the local zone, level, caller,
 // message and a JSON object of the fields, separated by tabs.
-func New(w io.Writer, level zapcore.Level, colour bool) *zap.Logger {
+func New(w io.Writer, level zapcore.Level, color bool) *zap.Logger {
 	c := zapcore.EncoderConfig{
 		TimeKey: "ts", LevelKey: "level", CallerKey: "caller", MessageKey: "msg",
 		LineEnding:     zapcore.DefaultLineEnding,
@@ -51,16 +51,16 @@ func New(w io.Writer, level zapcore.Level, colour bool) *zap.Logger {
 		EncodeCaller:   zapcore.ShortCallerEncoder,
 		EncodeDuration: zapcore.StringDurationEncoder,
 	}
-	if colour {
+	if color {
 		c.EncodeLevel = zapcore.CapitalColorLevelEncoder
 	}
-	return logger(w, level, zapcore.NewConsoleEncoder(c))
+	return newLogger(w, level, zapcore.NewConsoleEncoder(c))
 }
 
-// NewJSON returns a logger that writes one JSON object a line to w, with ts, level, caller,
-// msg, and the fields beside them.
+// NewJSON returns a logger that writes one JSON object per line to w, with ts, level, caller,
+// msg, and the fields at the same level.
 func NewJSON(w io.Writer, level zapcore.Level) *zap.Logger {
-	return logger(w, level, zapcore.NewJSONEncoder(zapcore.EncoderConfig{
+	return newLogger(w, level, zapcore.NewJSONEncoder(zapcore.EncoderConfig{
 		TimeKey: "ts", LevelKey: "level", CallerKey: "caller", MessageKey: "msg",
 		LineEnding:     zapcore.DefaultLineEnding,
 		EncodeTime:     zapcore.TimeEncoderOfLayout("2006-01-02T15:04:05.000Z07:00"),
@@ -70,6 +70,6 @@ func NewJSON(w io.Writer, level zapcore.Level) *zap.Logger {
 	}))
 }
 
-func logger(w io.Writer, level zapcore.Level, as zapcore.Encoder) *zap.Logger {
-	return zap.New(zapcore.NewCore(as, zapcore.Lock(zapcore.AddSync(w)), level), zap.AddCaller())
+func newLogger(w io.Writer, level zapcore.Level, encoder zapcore.Encoder) *zap.Logger {
+	return zap.New(zapcore.NewCore(encoder, zapcore.Lock(zapcore.AddSync(w)), level), zap.AddCaller())
 }

@@ -1,44 +1,52 @@
 package log
 
-import "time"
+import (
+	"time"
 
-const (
-	firstReminder   = time.Minute
-	longestReminder = 6 * time.Hour
+	"stolon/internal/mono"
 )
 
-// Throttle decides when a condition that goes on is told again: at once, after a
-// minute, and then after pauses that double up to six hours, so that a log that
-// begins in the middle has it too, and none is filled with it. The zero value is
-// for a condition that has not been told yet.
+const (
+	minReminderInterval = time.Minute
+	maxReminderInterval = 6 * time.Hour
+)
+
+// Throttle limits how often a persistent condition is logged: immediately, after a minute, and then
+// at intervals that double up to six hours. So the condition appears in any long excerpt of the log
+// without flooding it. The zero value is ready for use.
 type Throttle struct {
-	// Every, unless 0, is the pause instead.
+	// Every, unless 0, replaces the growing intervals with a fixed one.
 	Every time.Duration
 
-	told, pause time.Duration // by the clock of Due
+	count int // of the times that Due returned true
+	next  mono.Time
 }
 
-// Due reports whether to tell the condition now, and takes it for told.
-func (l *Throttle) Due(now time.Duration) bool {
-	if l.pause != 0 && now-l.told < l.pause {
+// Due reports whether to log the condition now. If so, it assumes that the caller does.
+func (t *Throttle) Due(now mono.Time) bool {
+	if t.count > 0 && now < t.next {
 		return false
 	}
-	l.told, l.pause = now, min(max(2*l.pause, firstReminder), longestReminder)
-	if l.Every != 0 {
-		l.pause = l.Every
+
+	t.count++
+	interval := t.Every
+	if interval == 0 {
+		interval = mono.Backoff{Min: minReminderInterval, Max: maxReminderInterval}.Delay(t.count)
 	}
+	t.next = now.Add(interval)
 	return true
 }
 
-// A Condition is one of which more than one thing can be told, one at a time.
+// Condition is a Throttle for a condition with several states. Each change of state resets it.
+// The zero value is in the healthy state "".
 type Condition struct {
-	state string
-	Throttle
+	state    string
+	throttle Throttle
 }
 
-// Due reports whether to tell the state now: it is a new one, or has lasted for
-// long enough to be told again. State "" is that all is well, which is told once.
-func (c *Condition) Due(state string, now time.Duration) bool {
+// Due reports whether to log the state now: because it has changed, or as a reminder.
+// There are no reminders of the healthy state "".
+func (c *Condition) Due(state string, now mono.Time) bool {
 	changed := state != c.state
 	if changed {
 		*c = Condition{state: state}
@@ -46,5 +54,5 @@ func (c *Condition) Due(state string, now time.Duration) bool {
 	if state == "" {
 		return changed
 	}
-	return c.Throttle.Due(now)
+	return c.throttle.Due(now)
 }

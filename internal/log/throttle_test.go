@@ -6,31 +6,40 @@ import (
 	"time"
 
 	"stolon/internal/log"
+	"stolon/internal/mono"
 )
 
-func TestALastingConditionIsToldAtGrowingIntervals(t *testing.T) {
-	var l log.Throttle
-	var told []time.Duration
-	for now := time.Hour; now < 25*time.Hour; now += time.Second {
-		if l.Due(now) {
-			told = append(told, now-time.Hour)
+func TestThrottleIntervalsGrow(t *testing.T) {
+	var throttle log.Throttle
+	start := mono.Time(time.Hour)
+	var got []float64
+	for elapsed := time.Duration(0); elapsed < 24*time.Hour; elapsed += time.Second {
+		if throttle.Due(start.Add(elapsed)) {
+			got = append(got, elapsed.Minutes())
 		}
 	}
-	minutes := func(n int) time.Duration { return time.Duration(n) * time.Minute }
-	want := []time.Duration{0, minutes(1), minutes(3), minutes(7), minutes(15), minutes(31), minutes(63), minutes(127), minutes(255), minutes(511), minutes(871), minutes(1231)}
-	if !slices.Equal(told, want) {
-		t.Errorf("told after %v, want %v", told, want)
+	if want := []float64{0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 871, 1231}; !slices.Equal(got, want) {
+		t.Errorf("due after %v minutes, want %v", got, want)
 	}
 }
 
-func TestAConditionIsToldWhenItChanges(t *testing.T) {
+func TestConditionIsDueWhenItChanges(t *testing.T) {
+	const minute = mono.Time(time.Minute)
 	var c log.Condition
 	for i, tt := range []struct {
 		state string
-		now   time.Duration
+		now   mono.Time
 		due   bool
 	}{
-		{"", 0, false}, {"a", 1, true}, {"a", 2, false}, {"b", 3, true}, {"b", 4, false}, {"a", 5, true}, {"a", 5 + time.Minute, true}, {"", 6 + time.Minute, true}, {"", time.Hour, false},
+		{"", 0, false},
+		{"a", 1, true},
+		{"a", 2, false},
+		{"b", 3, true},
+		{"b", 4, false},
+		{"a", 5, true},
+		{"a", 5 + minute, true},
+		{"", 6 + minute, true},
+		{"", 60 * minute, false},
 	} {
 		if got := c.Due(tt.state, tt.now); got != tt.due {
 			t.Errorf("step %d: Due(%q, %s) = %t, want %t", i, tt.state, tt.now, got, tt.due)

@@ -6,35 +6,34 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"stolon/internal/mono"
 )
 
-// Transitions logs the states of topics. Several goroutines may use it.
+// Transitions logs changes of state, with one Condition per topic. It is safe for concurrent use.
 type Transitions struct {
 	Logger *zap.Logger
 	Clock  func() time.Duration
 
-	mu   sync.Mutex
-	last map[string]Condition // by topic
+	mu     sync.Mutex
+	topics map[string]Condition
 }
 
-// NewTransitions returns one that measures by the clock for how long a state lasts.
+// NewTransitions returns a Transitions in which every topic is in the healthy state "".
 func NewTransitions(log *zap.Logger, clock func() time.Duration) *Transitions {
-	return &Transitions{Logger: log, Clock: clock, last: map[string]Condition{}}
+	return &Transitions{Logger: log, Clock: clock, topics: map[string]Condition{}}
 }
 
-// LogTransition logs the state of a topic when it changes, and one that lasts at
-// growing intervals. State "" means that all is well: that is logged only after it
-// wasn't, and with a message.
+// LogTransition logs msg if the topic's state has changed, and repeats it at growing intervals while
+// the state persists. The healthy state "" is logged only on recovery. An empty msg is never logged.
 func (t *Transitions) LogTransition(topic, state string, level zapcore.Level, msg string, fields ...zap.Field) {
 	t.mu.Lock()
-	c := t.last[topic]
-	due := c.Due(state, t.Clock())
-	t.last[topic] = c
+	c := t.topics[topic]
+	due := c.Due(state, mono.Time(t.Clock()))
+	t.topics[topic] = c
 	t.mu.Unlock()
-	if !due || msg == "" {
-		return
-	}
-	if ce := t.Logger.Check(level, msg); ce != nil {
-		ce.Write(fields...)
+
+	if due && msg != "" {
+		t.Logger.Log(level, msg, fields...)
 	}
 }

@@ -26,6 +26,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/proxy/decide"
 	"stolon/internal/proxy/forward"
 	"stolon/internal/store"
@@ -299,7 +300,7 @@ func (p *Proxy) checkOnce(ctx context.Context) {
 	if p.expired || p.stopServing == nil {
 		p.opts.Health.SetWaiting(err.Error())
 	}
-	if ctx.Err() == nil && p.failing.Due(start) {
+	if ctx.Err() == nil && p.failing.Due(mono.Time(start)) {
 		p.log.Error("check function error", zap.Error(err))
 	}
 	p.checkAt = min(p.checkAt, p.opts.Clock()+retryAfter)

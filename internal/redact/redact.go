@@ -1,5 +1,5 @@
-// Package redact removes secrets from what leaves the cluster, or from what others than its
-// operators can read: bug reports, recorded decisions and the output of programs.
+// Package redact removes secrets from data that people other than the cluster's operators
+// may read: bug reports, recorded decisions and the output of programs.
 package redact
 
 import (
@@ -15,7 +15,7 @@ import (
 )
 
 // Redactor removes secrets from data that leaves the cluster. It also removes each secret that it
-// has found from all later texts, such as an error that quotes a command. So scrub the values
+// has found from all later texts, such as an error that quotes a command. So redact the values
 // before the texts.
 type Redactor struct {
 	secrets []string
@@ -32,14 +32,22 @@ const Placeholder = "***"
 // suggests are in fields with the name command.
 var secretNames = regexp.MustCompile(`(?i).command|conninfo|passw|secret|token|passphrase|credential`)
 
-// inText matches secrets in texts: assignments, options, HTTP headers and URLs. Log lines have
+// secretPatterns match secrets in texts: assignments, options, HTTP headers and URLs. Log lines have
 // backslashes before quotes.
-var inText = []struct {
-	form *regexp.Regexp
-	to   string
+var secretPatterns = []struct {
+	pattern     *regexp.Regexp
+	replacement string
 }{
-	{regexp.MustCompile(`(?i)((?:passw|secret|token|passphrase|apikey|api_key|access_key)[a-z0-9_-]*\\*["']?\s*[=:]\s*)(\\*"[^"]*"|'[^']*'|[^\s,;]+)`), "${1}" + Placeholder},
-	{regexp.MustCompile(`(?i)((?:--[a-z0-9-]*(?:passw|secret|token|passphrase|api-key|access-key)[a-z0-9-]*|authorization: *[a-z]+)\s+)[^\s"]+`), "${1}" + Placeholder},
+	{
+		regexp.MustCompile(`(?i)((?:passw|secret|token|passphrase|apikey|api_key|access_key)[a-z0-9_-]*` +
+			`\\*["']?\s*[=:]\s*)(\\*"[^"]*"|'[^']*'|[^\s,;]+)`),
+		"${1}" + Placeholder,
+	},
+	{
+		regexp.MustCompile(`(?i)((?:--[a-z0-9-]*(?:passw|secret|token|passphrase|api-key|access-key)[a-z0-9-]*` +
+			`|authorization: *[a-z]+)\s+)[^\s"]+`),
+		"${1}" + Placeholder,
+	},
 	{regexp.MustCompile(`(://[^/\s:@]*:)[^/\s@]+@`), "${1}" + Placeholder + "@"},
 }
 
@@ -47,88 +55,88 @@ var inText = []struct {
 var hbaOption = regexp.MustCompile(`([a-z_]+)=("[^"]*"|\S+)`)
 
 // JSON returns a value of the store without its secrets, even if the value isn't JSON.
-func (s *Redactor) JSON(value []byte) json.RawMessage {
+func (r *Redactor) JSON(value []byte) json.RawMessage {
 	var tree any
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber() // positions have more digits than a float
 	if d.Decode(&tree) != nil || d.More() {
 		tree = string(value)
 	}
-	out, err := json.Marshal(s.walk("", tree))
+	out, err := json.Marshal(r.walk("", tree))
 	if err != nil {
-		panic("secrets: encode: " + err.Error())
+		panic("redact: encode: " + err.Error())
 	}
 	return out
 }
 
-func (s *Redactor) walk(name string, v any) any {
+func (r *Redactor) walk(name string, v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, key := range cluster.SortedKeys(v) {
 			// Parameters of extensions may contain anything.
-			if text, is := v[key].(string); is && name == "pgParameters" && strings.Contains(key, ".") {
-				v[key] = s.hide(text)
+			if text, ok := v[key].(string); ok && name == "pgParameters" && strings.Contains(key, ".") {
+				v[key] = r.hide(text)
 				continue
 			}
-			v[key] = s.walk(key, v[key])
+			v[key] = r.walk(key, v[key])
 		}
 	case []any:
 		for i := range v {
-			v[i] = s.walk(name, v[i])
+			v[i] = r.walk(name, v[i])
 		}
 	case string:
 		switch {
 		case name == "pgHBA":
 			return hbaOption.ReplaceAllStringFunc(v, func(option string) string {
 				key, value, _ := strings.Cut(option, "=")
-				return key + "=" + s.hide(strings.Trim(value, `"`))
+				return key + "=" + r.hide(strings.Trim(value, `"`))
 			})
 		case secretNames.MatchString(name) && name != "password_encryption":
-			return s.hide(v)
+			return r.hide(v)
 		}
-		if s.KeepSingleWords && !strings.Contains(v, " ") {
+		if r.KeepSingleWords && !strings.Contains(v, " ") {
 			return v
 		}
-		return s.Text(v)
+		return r.Text(v)
 	}
 	return v
 }
 
 // hide remembers a secret and its longer words, and returns the replacement.
-func (s *Redactor) hide(secret string) string {
+func (r *Redactor) hide(secret string) string {
 	if secret == "" {
-		return "" // an empty value is no secret, and worth knowing
+		return "" // an empty value is not a secret, and useful for diagnosis
 	}
-	words := strings.FieldsFunc(secret, func(r rune) bool { return strings.ContainsRune(" \t\n\"';|&", r) })
+	words := strings.FieldsFunc(secret, func(c rune) bool { return strings.ContainsRune(" \t\n\"';|&", c) })
 	for i, word := range words {
 		if _, value, _ := strings.Cut(word, "="); strings.Trim(value, "=") != "" {
-			words[i] = value // of an option, whose name is no secret
+			words[i] = value // an option's name is not a secret
 		}
 	}
 	for _, word := range append(words, secret) {
-		if len(word) < shortestSecret || strings.HasPrefix(word, "/") {
+		if len(word) < minSecretLength || strings.HasPrefix(word, "/") {
 			continue
 		}
 		for range 3 { // log lines double each backslash, and again if the text was quoted before
-			if !slices.Contains(s.secrets, word) {
-				s.secrets = append(s.secrets, word)
+			if !slices.Contains(r.secrets, word) {
+				r.secrets = append(r.secrets, word)
 			}
 			word = strings.ReplaceAll(word, `\`, `\\`)
 		}
 	}
 	// The longest first, so that no part of a secret is left.
-	slices.SortStableFunc(s.secrets, func(a, b string) int { return len(b) - len(a) })
+	slices.SortStableFunc(r.secrets, func(a, b string) int { return len(b) - len(a) })
 	return Placeholder
 }
 
-// shortestSecret is the length from which a word of a secret is also removed from other texts.
+// minSecretLength is the length from which a word of a secret is also removed from other texts.
 // Shorter words are too likely to mean something else there.
-const shortestSecret = 4
+const minSecretLength = 4
 
-// withoutWord replaces word in text, but only where it isn't part of a longer word.
-func withoutWord(text, word string) string {
+// replaceWord replaces word in text, but only where it isn't part of a longer word.
+func replaceWord(text, word string) string {
 	var b strings.Builder
-	within := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	isWordChar := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 	for {
 		i := strings.Index(text, word)
 		if i < 0 {
@@ -137,7 +145,7 @@ func withoutWord(text, word string) string {
 		before, _ := utf8.DecodeLastRuneInString(text[:i])
 		after, _ := utf8.DecodeRuneInString(text[i+len(word):])
 		b.WriteString(text[:i])
-		if within(before) || within(after) {
+		if isWordChar(before) || isWordChar(after) {
 			b.WriteString(word)
 		} else {
 			b.WriteString(Placeholder)
@@ -147,12 +155,12 @@ func withoutWord(text, word string) string {
 }
 
 // Text returns a text without its secrets.
-func (s *Redactor) Text(text string) string {
-	for _, secret := range s.secrets {
-		text = withoutWord(text, secret)
+func (r *Redactor) Text(text string) string {
+	for _, secret := range r.secrets {
+		text = replaceWord(text, secret)
 	}
-	for _, t := range inText {
-		text = t.form.ReplaceAllString(text, t.to)
+	for _, p := range secretPatterns {
+		text = p.pattern.ReplaceAllString(text, p.replacement)
 	}
 	return text
 }

@@ -18,6 +18,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 )
 
 // A Service is one db as clients find it.
@@ -150,7 +151,7 @@ func (m *mirror) tell(of *log.Condition, err error) {
 	if err != nil {
 		text = err.Error()
 	}
-	if of.Due(text, time.Since(m.began)) && err != nil {
+	if of.Due(text, mono.Time(time.Since(m.began))) && err != nil {
 		m.Log.Error(text)
 	}
 }

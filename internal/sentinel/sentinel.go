@@ -21,6 +21,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -501,12 +502,12 @@ func (s *Sentinel) next(v plan.View, now, took time.Duration) (plan.Decision, *p
 // cluster data is invalid.
 func (s *Sentinel) usableView(st *store.State) (plan.View, bool) {
 	if err := st.Unusable; err != nil {
-		if s.badData.Due(err.Error(), s.opts.Clock()) {
+		if s.badData.Due(err.Error(), mono.Time(s.opts.Clock())) {
 			s.log.Error("cluster data can't be used, doing nothing", zap.Error(err), zap.String("repair", cluster.Repair(err)))
 		}
 		return plan.View{}, false
 	}
-	s.badData.Due("", s.opts.Clock())
+	s.badData.Due("", mono.Time(s.opts.Clock()))
 	if st.Data == nil {
 		return plan.View{}, false
 	}

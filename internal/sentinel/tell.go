@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/event"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
 )
 
@@ -40,7 +41,7 @@ func (s *Sentinel) logWaiting(events []event.Event) {
 				last[key].Every = s.settings().SleepInterval.Duration * 9 / 10 // passes may be slightly early
 			}
 		}
-		if last[key].Due(s.opts.Clock()) {
+		if last[key].Due(mono.Time(s.opts.Clock())) {
 			log.Event(s.log, e)
 		}
 	}
@@ -63,7 +64,7 @@ func (s *Sentinel) logStoreError(doing string, err error) {
 	if s.storeDown == nil {
 		s.storeDown = &log.Throttle{}
 	}
-	if s.storeDown.Due(s.opts.Clock()) {
+	if s.storeDown.Due(mono.Time(s.opts.Clock())) {
 		s.log.Error("store does not answer, trying on", zap.String("doing", doing), zap.Error(err))
 	}
 }
@@ -89,7 +90,7 @@ func (s *Sentinel) logWritesRefused(waiting []event.Event) {
 
 // logStrayKeys logs keys among the election's candidates that belong to no candidate.
 func (s *Sentinel) logStrayKeys(keys []string) {
-	if s.strays.Due(strings.Join(keys, " "), s.opts.Clock()) && len(keys) > 0 {
+	if s.strays.Due(strings.Join(keys, " "), mono.Time(s.opts.Clock())) && len(keys) > 0 {
 		s.log.Warn("keys without a lease among the candidates of the sentinels' election are ignored, but sentinels of 0.17 wait for them: delete them",
 			zap.Strings("keys", keys))
 	}

@@ -107,9 +107,9 @@ need_tool() {
 	stamp=$(cksum <"$root/tests/tools/$1/go.sum")
 	begin_fetch
 	if [ ! -x "$bin" ] || [ "$(cat "$bin.stamp" 2>/dev/null)" != "$stamp" ]; then
-		say "building $1 into .test/bin (once, a minute or two)"
+		say "building $1 into .test/bin (once, a few minutes)"
 		mkdir -p "$root/.test/bin"
-		(cd "$root/tests/tools/$1" && CGO_ENABLED=0 go build -buildvcs=false -o "$bin" "$2")
+		(cd "$root/tests/tools/$1" && CGO_ENABLED=0 GOOS='' GOARCH='' go build -trimpath -buildvcs=false -o "$bin" "$2")
 		echo "$stamp" >"$bin.stamp"
 	fi
 	end_fetch
@@ -178,19 +178,19 @@ need_consul() {
 	end_fetch
 }
 
-# need_promtool puts Prometheus' promtool into PATH: the one that is installed, or that of
-# Debian bookworm, unpacked into .test/prometheus. It fails where there is neither, and in
-# CI, which must not skip anything, it exits.
-need_promtool() {
-	! command -v promtool >/dev/null || return 0
-	PATH=$PATH:$root/.test/prometheus/usr/bin
+# need_debian_program puts program $1 into PATH: the installed one, or that of Debian bookworm's
+# package $2, unpacked into .test/$2. It fails if there is neither. CI must not skip a check, so
+# there it ends the script.
+need_debian_program() {
+	! command -v "$1" >/dev/null || return 0
+	PATH=$PATH:$root/.test/$2/usr/bin
 	begin_fetch
-	if ! command -v promtool >/dev/null; then
-		say "fetching promtool of Debian bookworm into .test/prometheus (once, 19 MB)"
-		unpack_program prometheus bookworm prometheus || [ -z "${CI:-}" ] || die "promtool could not be fetched; the log is $root/.test/prometheus.log"
+	if ! command -v "$1" >/dev/null; then
+		say "fetching $1 from Debian bookworm into .test/$2 (once)"
+		unpack_program "$2" bookworm "$2" || [ -z "${CI:-}" ] || die "cannot fetch $1; the log is $root/.test/$2.log"
 	fi
 	end_fetch
-	command -v promtool >/dev/null
+	command -v "$1" >/dev/null
 }
 
 # need_etcd34 sets ETCD_BIN to the etcd 3.4 of Debian bookworm, unpacked into

@@ -1,25 +1,59 @@
 # Static checks. Sourced by ./test.
 # shellcheck shell=bash
-
-scripts=(build test .ci/run packages/deb.sh tests/install/run tests/install/steps tests/setup/lib.sh tests/setup/postgres.sh tests/setup/kubernetes.sh tests/kubecluster/node.sh tests/setup/images tests/setup/install-postgres examples/etcd/certificates examples/etcd/roles examples/kubernetes/chart/files/create-passwords.sh tests/integration/testdata/archive-wal.sh examples/simplecluster/run examples/docker-compose/run)
+# shellcheck disable=SC2154 # ./test sets root
 
 lint() {
-	local bad f
-	say "format and scripts"
-	bad=$(gofmt -l cmd internal tests)
-	[ -z "$bad" ] || die "not formatted by gofmt: $bad"
-	for f in "${scripts[@]}"; do
-		bash -n "$f"
-	done
-	if command -v shellcheck >/dev/null; then shellcheck -x "${scripts[@]}"; fi
-	say "alert rules"
-	if need_promtool; then
-		quiet promtool check config examples/monitoring/prometheus.yaml
-		quiet promtool test rules examples/monitoring/alerts_test.yaml
-	else
-		say "alert rules: skipped: there is no promtool, which comes with Prometheus"
-	fi
+	lint_go
+	lint_scripts
+	lint_workflows
+	lint_alert_rules
+}
+
+lint_go() {
 	say "modules"
 	quiet go mod verify
 	quiet go mod tidy -diff
+
+	say "golangci-lint, including gofmt"
+	need_tool golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	"$root/.test/bin/golangci-lint" run
+
+	say "stolonctl for macOS"
+	GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/stolonctl
+}
+
+# shell_scripts prints the paths of all shell scripts, except the excerpts that the documentation shows.
+shell_scripts() {
+	grep -rlE '^#!.*\b(ba)?sh$|^# shellcheck shell=' build test .ci examples tests \
+		--exclude='*.go' --exclude='*.md' --exclude='*.yaml' --exclude-dir=data
+}
+
+lint_scripts() {
+	local scripts script
+	mapfile -t scripts < <(shell_scripts)
+	say "${#scripts[@]} shell scripts"
+	for script in "${scripts[@]}"; do
+		bash -n "$script"
+	done
+	if need_debian_program shellcheck shellcheck; then
+		shellcheck -x "${scripts[@]}"
+	else
+		say "shellcheck: skipped: it is not installed"
+	fi
+}
+
+lint_workflows() {
+	say "workflows"
+	need_tool actionlint github.com/rhysd/actionlint/cmd/actionlint
+	"$root/.test/bin/actionlint" .github/workflows/*.yml
+}
+
+lint_alert_rules() {
+	say "alert rules"
+	if need_debian_program promtool prometheus; then
+		quiet promtool check config examples/monitoring/prometheus.yaml
+		quiet promtool test rules examples/monitoring/alerts_test.yaml
+	else
+		say "alert rules: skipped: promtool is not installed"
+	fi
 }

@@ -120,7 +120,7 @@ func (c *candidate) wait(ctx context.Context) {
 			_, _, err = c.b.update(ctx, c.acquire)
 		}
 		if err != nil && ctx.Err() == nil {
-			if failure.Due("failed", c.b.cache.clock()) {
+			if failure.Due("failed", mono.Time(c.b.cache.clock())) {
 				c.b.log.Warn("cannot take the leader lock, retrying", zap.Error(err))
 			}
 			mono.Sleep(ctx, backgroundPause)

@@ -36,7 +36,7 @@ func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	return b.work.Watch(ctx, backgroundPause, func(ctx context.Context, out chan kv.Change) {
 		last, err := b.readPrefix(ctx, prefix)
 		if err != nil {
-			if hasStatus(err, http.StatusForbidden) && refusal.Due(err.Error(), b.cache.clock()) {
+			if hasStatus(err, http.StatusForbidden) && refusal.Due(err.Error(), mono.Time(b.cache.clock())) {
 				b.log.Error("cannot read the store, retrying", zap.Error(err))
 			}
 			return
@@ -94,7 +94,7 @@ func (b *Backend) startStream() {
 				pause := backgroundPause
 				if err := b.stream(ctx); err != nil {
 					pause = time.Second
-					if refusal.Due(err.Error(), b.cache.clock()) {
+					if refusal.Due(err.Error(), mono.Time(b.cache.clock())) {
 						b.log.Error("cannot watch the store, polling instead", zap.Error(err))
 					}
 				}

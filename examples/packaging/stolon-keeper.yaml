@@ -1,4 +1,4 @@
-# See deb.sh for what is in capitals.
+# Configuration of nfpm. deb.sh sets the variables.
 name: stolon-keeper
 arch: ${ARCH}
 platform: linux
@@ -12,7 +12,7 @@ description: |
   runs one PostgreSQL instance of a highly available cluster
   The keeper makes its instance a master or a standby, as the sentinels of the
   cluster decide. It needs the programs of PostgreSQL 13 to 19, such as those of the
-  package postgresql-15, and keeps Debian from making a cluster of its own when that
+  package postgresql-15, and keeps Debian from creating a cluster of its own when that
   is installed later.
 depends:
   - stolonctl (>= ${DEB_VERSION})
@@ -31,7 +31,7 @@ contents:
     type: config|noreplace
     # systemd reads it as root. Passwords can be set there.
     file_info: {mode: 0600}
-  - src: packages/createcluster.conf
+  - src: examples/packaging/createcluster.conf
     dst: /etc/postgresql-common/createcluster.d/stolon-keeper.conf
     type: config|noreplace
     file_info: {mode: 0644}
@@ -58,6 +58,6 @@ contents:
     expand: true
     file_info: {mode: 0644}
 scripts:
-  postinstall: packages/scripts/stolon-keeper.postinst
-  preremove: packages/scripts/stolon-keeper.prerm
-  postremove: packages/scripts/daemon.postrm
+  postinstall: examples/packaging/scripts/stolon-keeper.postinst
+  preremove: examples/packaging/scripts/stolon-keeper.prerm
+  postremove: examples/packaging/scripts/daemon.postrm

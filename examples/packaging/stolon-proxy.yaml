@@ -1,4 +1,4 @@
-# See deb.sh for what is in capitals.
+# Configuration of nfpm. deb.sh sets the variables.
 name: stolon-proxy
 arch: ${ARCH}
 platform: linux
@@ -10,7 +10,7 @@ maintainer: The stolon authors <root@localhost>
 license: Apache-2.0
 description: |
   forwards clients to the master of a highly available PostgreSQL cluster
-  Clients connect to a proxy, which leads them to the elected master and to no other
+  Clients connect to a proxy, which routes them to the elected master and to no other
   instance.
 depends:
   - passwd
@@ -50,6 +50,6 @@ contents:
     expand: true
     file_info: {mode: 0644}
 scripts:
-  postinstall: packages/scripts/stolon-proxy.postinst
-  preremove: packages/scripts/stolon-proxy.prerm
-  postremove: packages/scripts/daemon.postrm
+  postinstall: examples/packaging/scripts/stolon-proxy.postinst
+  preremove: examples/packaging/scripts/stolon-proxy.prerm
+  postremove: examples/packaging/scripts/daemon.postrm

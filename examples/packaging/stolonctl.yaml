@@ -1,4 +1,4 @@
-# See deb.sh for what is in capitals.
+# Configuration of nfpm. deb.sh sets the variables.
 name: stolonctl
 arch: ${ARCH}
 platform: linux
@@ -27,7 +27,7 @@ contents:
   - src: examples/etcd/roles
     dst: /usr/share/stolon/etcd-roles
     file_info: {mode: 0755}
-  - src: packages/profile.sh
+  - src: examples/packaging/profile.sh
     dst: /etc/profile.d/stolon.sh
     type: config|noreplace
     file_info: {mode: 0644}

@@ -1,4 +1,4 @@
-# See deb.sh for what is in capitals.
+# Configuration of nfpm. deb.sh sets the variables.
 name: stolon-sentinel
 arch: ${ARCH}
 platform: linux
@@ -10,7 +10,7 @@ maintainer: The stolon authors <root@localhost>
 license: Apache-2.0
 description: |
   decides the master of a highly available PostgreSQL cluster
-  Sentinels watch the instances of a stolon cluster. The one that leads replaces a
+  Sentinels monitor the instances of a stolon cluster. Their leader replaces a
   master that has failed.
 depends:
   - passwd
@@ -50,6 +50,6 @@ contents:
     expand: true
     file_info: {mode: 0644}
 scripts:
-  postinstall: packages/scripts/stolon-sentinel.postinst
-  preremove: packages/scripts/stolon-sentinel.prerm
-  postremove: packages/scripts/daemon.postrm
+  postinstall: examples/packaging/scripts/stolon-sentinel.postinst
+  preremove: examples/packaging/scripts/stolon-sentinel.prerm
+  postremove: examples/packaging/scripts/daemon.postrm

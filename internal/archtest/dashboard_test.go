@@ -11,17 +11,9 @@ import (
 	"testing"
 )
 
-// TestTheDashboardCanBeRead checks examples/monitoring/dashboard.json: that doc/metrics.md has each
-// metric that it asks for, and, where there is a promtool, that Prometheus can read each query.
-func TestTheDashboardCanBeRead(t *testing.T) {
-	text, err := os.ReadFile("../../examples/monitoring/dashboard.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented, err := os.ReadFile("../../doc/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// The dashboard's queries may use only documented metrics. If promtool is installed, it parses them too.
+func TestDashboardQueriesAreValid(t *testing.T) {
+	text, documented := readFile(t, "examples/monitoring/dashboard.json"), readFile(t, "doc/metrics.md")
 	type query struct{ Expr string }
 	var d struct {
 		Panels []struct {
@@ -30,7 +22,7 @@ func TestTheDashboardCanBeRead(t *testing.T) {
 		}
 		Annotations struct{ List []query }
 	}
-	if err := json.Unmarshal(text, &d); err != nil {
+	if err := json.Unmarshal([]byte(text), &d); err != nil {
 		t.Fatal(err)
 	}
 	queries := d.Annotations.List
@@ -44,8 +36,8 @@ func TestTheDashboardCanBeRead(t *testing.T) {
 	rules := "groups:\n- name: dashboard\n  rules:\n"
 	for i, q := range queries {
 		for _, name := range regexp.MustCompile(`\bstolon_\w+`).FindAllString(q.Expr, -1) {
-			name = regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(name, "") // of a histogram
-			if !regexp.MustCompile("`" + name + "[`{]").Match(documented) {
+			name = regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(name, "") // histogram suffixes
+			if !regexp.MustCompile("`" + name + "[`{]").MatchString(documented) {
 				t.Errorf("doc/metrics.md has no metric %s, as in %s", name, q.Expr)
 			}
 		}

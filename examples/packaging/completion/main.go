@@ -1,6 +1,5 @@
-// Command completion writes the shell completions of a program into a directory:
-// completion stolonctl dir. The scripts ask the program itself, so
-// they hold nothing but its name.
+// Command completion writes the shell completions of a program into a directory.
+// Cobra's scripts query the program at run time, so only its name is needed here.
 package main
 
 import (

@@ -1,11 +1,8 @@
-module stolon/packages/tools
+module stolon/tests/tools/nfpm
 
 go 1.26.4
 
-tool (
-	github.com/cpuguy83/go-md2man/v2
-	github.com/goreleaser/nfpm/v2/cmd/nfpm
-)
+tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 
 require (
 	charm.land/lipgloss/v2 v2.0.4 // indirect

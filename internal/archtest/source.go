@@ -1,0 +1,97 @@
+// Package archtest holds the architecture tests, which check what a linter can't:
+//
+//   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
+//   - no package variable is mutable (variables.go);
+//   - integration tests wait for conditions instead of sleeping (sleeps.go);
+//   - the documentation agrees with the code, and each rule of doc/protocol.md has a test.
+//
+// Which package may import which is checked by depguard, see .golangci.yml.
+package archtest
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// File is a parsed source file.
+type File struct {
+	Path    string // relative to the repository
+	Package string // its directory, such as internal/cluster
+	Test    bool
+	AST     *ast.File
+	Fset    *token.FileSet
+}
+
+// Finding is a violation of a rule.
+type Finding struct {
+	Where string
+	What  string
+}
+
+// String returns the finding in the format of compiler errors.
+func (f Finding) String() string { return f.Where + ": " + f.What }
+
+func (f File) finding(pos token.Pos, format string, args ...any) Finding {
+	return Finding{fmt.Sprintf("%s:%d", f.Path, f.Fset.Position(pos).Line), fmt.Sprintf(format, args...)}
+}
+
+// Load parses the Go files in the repository's cmd, internal and tests.
+func Load(root string) ([]File, error) {
+	var files []File
+	fset := token.NewFileSet()
+	load := func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") {
+			return err
+		}
+		rel, err := filepath.Rel(root, path)
+		if err != nil {
+			return err
+		}
+		parsed, err := parser.ParseFile(fset, path, nil, parser.ParseComments)
+		if err != nil {
+			return err
+		}
+		files = append(files, File{
+			Path:    rel,
+			Package: filepath.ToSlash(filepath.Dir(rel)),
+			Test:    strings.HasSuffix(path, "_test.go"),
+			AST:     parsed,
+			Fset:    fset,
+		})
+		return nil
+	}
+
+	for _, top := range []string{"cmd", "internal", "tests"} {
+		if err := filepath.WalkDir(filepath.Join(root, top), load); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+// Check returns the violations in the files.
+func Check(files []File) []Finding {
+	var findings []Finding
+	shipped := map[string][]File{} // by package
+	for _, f := range files {
+		switch {
+		case strings.HasPrefix(f.Package, "tests/"):
+			findings = append(findings, checkSleeps(f)...)
+		case !f.Test:
+			findings = append(findings, checkPurity(f)...)
+			shipped[f.Package] = append(shipped[f.Package], f)
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(shipped)) {
+		findings = append(findings, checkVariables(shipped[name])...)
+	}
+	return findings
+}

@@ -1,6 +1,0 @@
-# Where the cluster is, so that "stolonctl status" works in a login shell.
-if [ -r /etc/stolon/cluster.env ]; then
-	set -a
-	. /etc/stolon/cluster.env
-	set +a
-fi
