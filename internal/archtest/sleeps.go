@@ -10,10 +10,10 @@ var realTimePackages = []string{"tests/integration", "tests/harness", "tests/ser
 
 // allowedSleeps are the functions that must let time pass, with the reason.
 var allowedSleeps = map[string]string{
-	"TestAClusterAtRestIsSilent":              "asserts that nothing happens",
-	"TestAnotherFormatVersionIsLeftAlone":     "asserts that nothing happens",
-	"TestAFrozenProxyComesBackWithoutClients": "how long the proxy is frozen",
-	"TestAnotherSentinelLeads":                "lets the follower enter the election",
+	"TestIdleClusterIsQuiet":              "asserts that nothing happens",
+	"TestUnknownFormatVersionIsNotModified":     "asserts that nothing happens",
+	"TestFrozenProxyFencesOnResume": "how long the proxy is frozen",
+	"TestSentinelLeaderFailover":                "lets the follower enter the election",
 	"TestEtcdWatchSurvivesCompaction":         "how long etcd is frozen",
 	"rest":                                    "see its comment",
 }

@@ -1,5 +1,4 @@
-// Package certs makes certificates for tests: an authority of their own and
-// what it signs.
+// Package certs creates certificate authorities and certificates for tests.
 package certs
 
 import (
@@ -28,7 +27,7 @@ type Authority struct {
 	n    int64
 }
 
-// New makes an authority with its file in dir.
+// New creates an authority and writes its certificate to dir.
 func New(t testing.TB, dir, name string) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: dir, n: 1, File: filepath.Join(dir, name+".pem")}
@@ -42,14 +41,14 @@ func New(t testing.TB, dir, name string) *Authority {
 	return a
 }
 
-// Sign makes a certificate for the common name, good for clients and for
-// servers at localhost, and returns its file and the file of its key.
+// Sign issues a certificate for the common name, valid for clients and for servers on localhost. It
+// returns the paths of the certificate and its key.
 func (a *Authority) Sign(commonName string) (cert, key string) {
 	a.t.Helper()
 	return a.SignUntil(commonName, time.Now().Add(24*time.Hour))
 }
 
-// SignUntil is Sign for a certificate that is valid until then.
+// SignUntil is like Sign, with the given expiry.
 func (a *Authority) SignUntil(commonName string, end time.Time) (cert, key string) {
 	a.t.Helper()
 	a.n++

@@ -1,17 +1,15 @@
-// Command chaos harms a cluster with synchronous replication of two standbys,
-// again and again, and counts acknowledged rows that are lost. It ends with an
-// error when there is one, or when the cluster does not become whole again.
+// Command chaos repeatedly injects faults into a cluster with two synchronous standbys. It fails if an
+// acknowledged row is lost, or if the cluster does not recover.
 //
 //	go run ./tests/chaos -n 50
 //
-// It starts an etcd, 3 keepers, 3 sentinels and 2 proxies on loopback and
-// clients that write through the proxies all the time. Each round harms one
-// process or two, drawn anew from the seed, lets up to -away pass, undoes it,
-// awaits that all three instances are well and in sync, and reads back every
-// row that was ever acknowledged.
+// It starts an etcd, 3 keepers, 3 sentinels and 2 proxies on loopback, and clients that write through
+// the proxies continuously. Each round injects a fault into one or two processes that the seed
+// selects, waits up to -away, repairs it, waits until all three instances are healthy and in sync, and
+// reads back every acknowledged row.
 //
-// As root it runs itself again as an ordinary user; package tests/harness tells
-// how, and which variables name other binaries.
+// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// variables that select other binaries.
 package main
 
 import (
@@ -35,29 +33,29 @@ var (
 	away    = flag.Duration("away", 12*time.Second, "how long a fault lasts at most")
 )
 
-// long is more than anything takes.
-const long = 3 * time.Minute
+// timeout bounds every wait.
+const timeout = 3 * time.Minute
 
-// block is how many row numbers a writer has.
+// block is the size of each writer's range of row numbers.
 const block = 10_000_000
 
-// A fault is a harm and how to undo it.
+// A fault is a failure and its repair.
 type fault struct {
 	name string
 	do   func()
 	undo func()
 }
 
-// A victim is a process that can be harmed in some ways.
-type victim struct {
+// A target is a process and the faults that apply to it.
+type target struct {
 	name   string
 	faults []fault
 }
 
-// A harmed is what a round does.
-type harmed struct {
+// An injection is one fault applied to one target.
+type injection struct {
 	fault
-	victim string
+	target string
 }
 
 func main() {
@@ -66,16 +64,16 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	os.Exit(harness.Ordinary(func() int { return harness.Run(harm) }))
+	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(inject) }))
 }
 
-func harm(t *harness.Script) {
+func inject(t *harness.Script) {
 	fmt.Printf("seed %d\n", *seed)
 	draw := rand.New(rand.NewPCG(*seed, 1))
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": true, "minSynchronousStandbys": *least, "maxSynchronousStandbys": 2,
 	})})
-	awaitWhole(c)
+	awaitHealthy(c)
 	var clients []*harness.Writer
 	for n := range *writers {
 		a, b := c.Proxies[n%2].SQL(), c.Proxies[1-n%2].SQL()
@@ -85,12 +83,12 @@ func harm(t *harness.Script) {
 	for n := range *rounds {
 		at := time.Now()
 		for _, w := range clients {
-			w.AwaitRows(t, long, 10)
+			w.AwaitRows(t, timeout, 10)
 		}
 		chosen := pick(c, draw)
 		var names []string
 		for _, f := range chosen {
-			names = append(names, f.name+" of "+f.victim)
+			names = append(names, f.name+" of "+f.target)
 			harms[f.name]++
 			f.do()
 		}
@@ -98,10 +96,10 @@ func harm(t *harness.Script) {
 		for _, f := range chosen {
 			f.undo()
 		}
-		awaitWhole(c)
+		awaitHealthy(c)
 		acked, lost := 0, []int(nil)
 		for _, w := range clients {
-			w.AwaitRows(t, long, 1)
+			w.AwaitRows(t, timeout, 1)
 			acked += w.Acked()
 			lost = append(lost, w.Lost(c.Proxies[draw.IntN(2)].SQL())...)
 		}
@@ -115,39 +113,38 @@ func harm(t *harness.Script) {
 	fmt.Printf("%d rounds with %v: no acknowledged row is lost\n", *rounds, harms)
 }
 
-// awaitWhole waits until all three instances are well and both standbys are
-// waited for by each commit.
-func awaitWhole(c *harness.Cluster) {
-	c.AwaitHealthy(long, 3)
-	c.AwaitData(long, "both standbys are known in sync", func(cd *cluster.ClusterData) bool {
+// awaitHealthy waits until all three instances are healthy and both standbys are synchronous.
+func awaitHealthy(c *harness.Cluster) {
+	c.AwaitHealthy(timeout, 3)
+	c.AwaitData(timeout, "both standbys are known in sync", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
 		return m != nil && len(m.Spec.SynchronousStandbys) == 2 && slices.Equal(m.Spec.SynchronousStandbys, m.Status.SynchronousStandbys)
 	})
 }
 
-// pick draws one fault, or two of different victims.
-func pick(c *harness.Cluster, draw *rand.Rand) []harmed {
-	all := victims(c)
+// pick selects one fault, or two with different targets.
+func pick(c *harness.Cluster, draw *rand.Rand) []injection {
+	all := targets(c)
 	draw.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	n := 1 + draw.IntN(2)
-	var out []harmed
+	var out []injection
 	for _, v := range all {
-		if len(out) < n && !slices.ContainsFunc(out, func(h harmed) bool { return h.victim == v.name }) {
-			out = append(out, harmed{v.faults[draw.IntN(len(v.faults))], v.name})
+		if len(out) < n && !slices.ContainsFunc(out, func(h injection) bool { return h.target == v.name }) {
+			out = append(out, injection{v.faults[draw.IntN(len(v.faults))], v.name})
 		}
 	}
 	return out
 }
 
-func victims(c *harness.Cluster) []victim {
+func targets(c *harness.Cluster) []target {
 	master, standbys := c.Roles()
 	leader := c.Leader()
-	out := []victim{{"the store", []fault{
+	out := []target{{"the store", []fault{
 		{"kill", c.Server.Kill, c.Server.Restart},
 		{"freeze", c.Server.Freeze, c.Server.Resume},
 	}}}
 	for _, k := range append(standbys, master) {
-		v := victim{"standby " + k.UID, []fault{
+		v := target{"standby " + k.UID, []fault{
 			{"kill", k.KillBoth, k.Start},
 			{"kill of PostgreSQL", k.KillPostgres, func() {}},
 			{"kill of the keeper alone", k.Kill, k.Start},
@@ -158,20 +155,20 @@ func victims(c *harness.Cluster) []victim {
 		if k == master {
 			v.name = "master " + k.UID
 			v.faults = append(v.faults, fault{"failkeeper", func() { c.RunCtl("", "failkeeper", k.UID) }, func() {}}) // it fails without a store
-			// Three of ten victims, or most rounds would not touch the master.
+			// Keepers are only three of ten targets. Without this, most rounds would not affect the master.
 			out = append(out, v, v)
 		}
 		out = append(out, v)
 	}
 	for _, s := range c.Sentinels {
-		v := victim{"sentinel " + s.Name, []fault{{"kill", s.Kill, s.Start}, {"freeze", s.Freeze, s.Resume}}}
+		v := target{"sentinel " + s.Name, []fault{{"kill", s.Kill, s.Start}, {"freeze", s.Freeze, s.Resume}}}
 		if s == leader {
 			v.name = "leading " + v.name
 			out = append(out, v)
 		}
 	}
 	for _, p := range c.Proxies {
-		out = append(out, victim{"proxy " + p.Name, []fault{{"kill", p.Kill, p.Start}, {"freeze", p.Freeze, p.Resume}}})
+		out = append(out, target{"proxy " + p.Name, []fault{{"kill", p.Kill, p.Start}, {"freeze", p.Freeze, p.Resume}}})
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 //go:build integration
 
-// Package chart checks what Helm makes of examples/kubernetes/chart. It needs no cluster.
+// Package chart checks the manifests that Helm renders from examples/kubernetes/chart. It needs no
+// cluster.
 package chart
 
 import (

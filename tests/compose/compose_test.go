@@ -1,8 +1,7 @@
 //go:build integration
 
-// Package compose runs examples/docker-compose with real containers, does to it
-// what its README does, and looks whether acknowledged rows are there and how long
-// writes paused. ./test compose calls it.
+// Package compose runs examples/docker-compose with real containers and follows its README. It checks
+// that no acknowledged row is lost, and measures how long writes pause. "./test compose" runs it.
 package compose
 
 import (
@@ -24,10 +23,10 @@ import (
 )
 
 const (
-	// soon is how long what takes seconds may take on a busy machine.
-	soon = 2 * time.Minute
-	// patience is the same for one command of the example, which may build images.
-	patience = 30 * time.Minute
+	// waitTimeout bounds operations that take seconds on an idle machine.
+	waitTimeout = 2 * time.Minute
+	// commandTimeout bounds one command of the example, which may build images.
+	commandTimeout = 30 * time.Minute
 )
 
 // example is one cluster of examples/docker-compose.
@@ -52,7 +51,7 @@ func (e *example) run(args ...string) string {
 }
 
 func (e *example) try(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "../../examples/docker-compose/run", args...)
 	cmd.Env = append(os.Environ(), e.env...)
@@ -62,7 +61,7 @@ func (e *example) try(args ...string) (string, error) {
 	return out.String(), err
 }
 
-// docker calls the engine's command.
+// docker runs the docker command.
 func (e *example) docker(args ...string) string {
 	e.t.Helper()
 	out, err := exec.Command("docker", args...).CombinedOutput()
@@ -72,7 +71,7 @@ func (e *example) docker(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// container is one of a service.
+// container returns a container of the service.
 func (e *example) container(service string) string {
 	e.t.Helper()
 	ids := e.docker("ps", "-q", "--filter", "label=com.docker.compose.project="+e.project, "--filter", "label=com.docker.compose.service="+service)
@@ -98,8 +97,8 @@ func (e *example) master() string {
 	return ""
 }
 
-// images is the tag of those that the test runs: $STOLON_TAG, built if there are none,
-// or "test", built of the sources as they are.
+// images returns the tag of the images under test: $STOLON_TAG, which is built if missing, or "test",
+// which is built from the working tree.
 func images(t *testing.T) string {
 	t.Helper()
 	if tag := os.Getenv("STOLON_TAG"); tag != "" {
@@ -107,13 +106,13 @@ func images(t *testing.T) string {
 	}
 	const tag = "test"
 	for _, image := range []string{"stolon:" + tag, "stolon-keeper:" + tag} {
-		// Only the name goes: the build takes what it can from the old layers.
+		// Remove only the tag, so that the build can reuse the layers.
 		_ = exec.Command("docker", "rmi", "--no-prune", image).Run()
 	}
 	return tag
 }
 
-// nextImages gives the images another tag, so that there are some to upgrade to.
+// nextImages adds a second tag to the images, as the target of an upgrade.
 func (e *example) nextImages() string {
 	e.t.Helper()
 	next := e.tag + "-next"
@@ -163,24 +162,22 @@ func (e *example) logs() {
 	}
 }
 
-// TestTheComposeExample goes through the example's README. One cluster serves all steps:
-// to start one takes longer than each of them. With -short it
-// leaves out what tests/integration does without containers.
-func TestTheComposeExample(t *testing.T) {
+// TestComposeExample follows the example's README. All steps share one cluster, because starting one
+// takes longer than any step. With -short it omits what tests/integration covers without containers.
+func TestComposeExample(t *testing.T) {
 	e := start(t)
 	if os.Getenv("STOLON_TAG") == "" {
 		e.wantVersion(sources(t))
 	}
 	e.wantStoreClosedToHost()
-	// As low as it can be: two sleepIntervals and the sentinels' patience with the store.
+	// The minimum: twice sleepInterval plus the sentinels' store timeout.
 	e.ctl("update", "--patch", `{"sleepInterval": "1s", "failInterval": "7s"}`)
 	w := harness.StartWriter(e.proxies...)
 	steps := []struct {
 		name  string
 		short bool
 		do    func()
-		// What writes may pause on a machine that has other work; the figure that is
-		// measured is logged.
+		// A generous bound for a loaded machine. The measured pause is logged.
 		pause time.Duration
 	}{
 		{"a switchover", false, func() { e.run("switchover") }, 20 * time.Second},
@@ -190,8 +187,8 @@ func TestTheComposeExample(t *testing.T) {
 			e.docker("stop", "-t", "120", id)
 			e.docker("start", id)
 		}, 20 * time.Second},
-		{"the master is frozen", false, func() { e.run("pause-master") }, soon},
-		{"the master is cut off", true, func() { e.run("cut-master") }, soon},
+		{"the master is frozen", false, func() { e.run("pause-master") }, waitTimeout},
+		{"the master is cut off", true, func() { e.run("cut-master") }, waitTimeout},
 		{"an upgrade of each container", false, func() { e.run("upgrade", e.nextImages()) }, 20 * time.Second},
 	}
 	for _, s := range steps {
@@ -199,10 +196,10 @@ func TestTheComposeExample(t *testing.T) {
 			continue
 		}
 		e.awaitStandbys()
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		began := time.Now()
 		s.do()
-		w.AwaitRowsSince(t, soon, time.Now(), 20)
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 		gap := w.Gap(began)
 		t.Logf("%s: writes paused for %s", s.name, gap.Round(time.Millisecond))
 		if gap > s.pause {
@@ -247,7 +244,7 @@ func (e *example) settings() map[string]any {
 	return spec
 }
 
-// wantVersion checks what the images and the programs in them say that they are.
+// wantVersion checks the version that the images and their programs report.
 func (e *example) wantVersion(want string) {
 	e.t.Helper()
 	for _, image := range []string{"stolon:" + e.tag, "stolon-keeper:" + e.tag} {
@@ -261,11 +258,11 @@ func (e *example) wantVersion(want string) {
 // awaitStandbys waits until both stream from the master.
 func (e *example) awaitStandbys() {
 	e.t.Helper()
-	e.proxies[0].AwaitQuery(soon, "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'stolon_%'", "2")
+	e.proxies[0].AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'stolon_%'", "2")
 }
 
-// Nothing is started or written then.
-func TestBadInputIsToldInOneLine(t *testing.T) {
+// Invalid input starts nothing and writes nothing.
+func TestInvalidInputIsReportedInOneLine(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -276,7 +273,7 @@ func TestBadInputIsToldInOneLine(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(old, "docker"), []byte("#!/bin/sh\necho 19.03.15\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// A cluster that was made before, and what has become of it.
+	// The state of a cluster that was created earlier.
 	const made = "umask 077; mkdir -p $DATA/secrets; echo x >$DATA/secrets/superuser; echo x >$DATA/secrets/replication; chmod 444 $DATA/secrets/*; " +
 		"printf 'COMPOSE_PROJECT_NAME=stolontestnone\nSTOLON_PORT1=%s\nSTOLON_PORT2=1\nSTOLON_TAG=none\n' $USED >$DATA/.env; "
 	for _, tt := range []struct{ before, env, arg, want string }{
@@ -314,8 +311,8 @@ func TestBadInputIsToldInOneLine(t *testing.T) {
 	}
 }
 
-// TestTheComposeFileAloneSaysWhatIsMissing, to who starts it without the script.
-func TestTheComposeFileAloneSaysWhatIsMissing(t *testing.T) {
+// Started without the script, the Compose file reports what is missing.
+func TestComposeFileReportsMissingSetup(t *testing.T) {
 	tool := []string{"docker-compose"}
 	if exec.Command("docker", "compose", "version").Run() == nil {
 		tool = []string{"docker", "compose"}

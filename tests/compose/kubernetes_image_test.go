@@ -39,7 +39,7 @@ func TestKubernetesImageKeepsDataAcrossRestarts(t *testing.T) {
 
 		// The volumes of 0.17 belong to user 1000.
 		c.restartKeeper(keeper, "chown -R 1000:1000 /stolon-data")
-		c.client.AwaitQuery(soon, "select datcollate from pg_database where datname = 'postgres'", "en_US.utf8")
+		c.client.AwaitQuery(waitTimeout, "select datcollate from pg_database where datname = 'postgres'", "en_US.utf8")
 	})
 
 	t.Run("restricted pod with any user id", func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestKubernetesImageKeepsDataAcrossRestarts(t *testing.T) {
 			"--cap-drop=ALL", "--security-opt=no-new-privileges", kubernetesImage, "stolon-keeper", "--uid=keeper0")
 
 		c.restartKeeper(keeper, applyFSGroup)
-		c.client.AwaitQuery(soon, "show ssl", "on")
+		c.client.AwaitQuery(waitTimeout, "show ssl", "on")
 		if log := c.docker("logs", keeper); strings.Contains(log, "too open") {
 			t.Errorf("the keeper warns of the permissions of a mounted Secret:\n%s", log)
 		}
@@ -120,16 +120,16 @@ func (c *imageCluster) asRoot(script string) {
 // restartKeeper writes a row, stops the keeper, runs script on its volume, starts it, and reads the row.
 func (c *imageCluster) restartKeeper(id, script string) {
 	c.t.Helper()
-	c.client.AwaitQuery(soon, "select 1", "1")
+	c.client.AwaitQuery(waitTimeout, "select 1", "1")
 	c.client.Query("create table written as select 1 as n")
 
 	c.docker("stop", "-t", "120", id)
-	harness.Await(c.t, soon, "the status says how to start the container", func() (string, bool) {
+	harness.Await(c.t, waitTimeout, "the status says how to start the container", func() (string, bool) {
 		status := c.docker("exec", c.sentinel, "stolonctl", "status", "-f", "json-v2")
 		return status, strings.Contains(status, "docker start "+id[:12])
 	})
 	c.asRoot(script)
 
 	c.docker("start", id)
-	c.client.AwaitQuery(soon, "select n from written", "1")
+	c.client.AwaitQuery(waitTimeout, "select n from written", "1")
 }

@@ -14,9 +14,9 @@ import (
 	"stolon/tests/servers"
 )
 
-// TestTheSwarmExample deploys examples/swarm on a swarm of this machine alone, with
+// TestSwarmExample deploys examples/swarm on a swarm of this machine alone, with
 // the images that the test of docker-compose has left, and leaves the swarm again.
-func TestTheSwarmExample(t *testing.T) {
+func TestSwarmExample(t *testing.T) {
 	if testing.Short() {
 		t.Skip("not with -short")
 	}
@@ -38,7 +38,7 @@ func TestTheSwarmExample(t *testing.T) {
 		_ = exec.Command("docker", "stack", "rm", stack).Run()
 		_ = exec.Command("docker", "swarm", "leave", "--force").Run()
 		// The engine removes the containers when it has left.
-		harness.Await(t, soon, "its volumes can be removed", func() (string, bool) {
+		harness.Await(t, waitTimeout, "its volumes can be removed", func() (string, bool) {
 			volumes, _ := exec.Command("docker", "volume", "ls", "-q", "--filter", "label=com.docker.stack.namespace="+stack).Output()
 			if len(volumes) == 0 {
 				return "", true
@@ -79,7 +79,7 @@ func TestTheSwarmExample(t *testing.T) {
 		t.Fatalf("docker stack deploy: %v\n%s", err, out)
 	}
 	p := harness.ServerAt(t, port, "postgres").As("postgres", "secret of stolon_superuser")
-	p.AwaitQuery(5*soon, "select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
+	p.AwaitQuery(5*waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
 
 	etcd := e.docker("ps", "-q", "--no-trunc", "--filter", "name="+stack+"_etcd1")
 	roles := exec.Command("../../examples/etcd/roles", "stolon/cluster/main", "docker", "exec", etcd, "etcdctl")
@@ -93,7 +93,7 @@ func TestTheSwarmExample(t *testing.T) {
 	e.wantProxyReadOnly(e.docker("ps", "-q", "--filter", "name="+stack+"_proxy"))
 
 	// Acknowledged by a synchronous standby, which may only just have been listed.
-	if _, err := p.Try(soon, "create table t ()"); err != nil {
+	if _, err := p.Try(waitTimeout, "create table t ()"); err != nil {
 		t.Errorf("create table: %v", err)
 	}
 }

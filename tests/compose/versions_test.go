@@ -15,11 +15,10 @@ import (
 	"stolon/tests/servers"
 )
 
-// TestTheKeeperImageOfEachPostgreSQL builds the keeper's image with each version in
-// $PGVERSIONS, which takes minutes each, and has it serve a cluster of one keeper. The
-// release of Debian below it is $DEBIAN, or the Dockerfile's own. A version that no
-// reachable mirror has is skipped.
-func TestTheKeeperImageOfEachPostgreSQL(t *testing.T) {
+// TestKeeperImageForEachPostgreSQLVersion builds the keeper's image for each version in $PGVERSIONS,
+// which takes minutes each, and runs a cluster of one keeper with it. $DEBIAN overrides the Debian
+// release. Versions that no reachable mirror has are skipped.
+func TestKeeperImageForEachPostgreSQLVersion(t *testing.T) {
 	versions := strings.Fields(os.Getenv("PGVERSIONS"))
 	if len(versions) == 0 {
 		t.Skip("PGVERSIONS names no version, such as \"13 17\"")
@@ -35,7 +34,7 @@ func TestTheKeeperImageOfEachPostgreSQL(t *testing.T) {
 	}
 }
 
-// sources returns the version of the sources as they are.
+// sources returns the version of the working tree.
 func sources(t *testing.T) string {
 	t.Helper()
 	out, err := exec.Command("../../build", "version").Output()
@@ -52,7 +51,7 @@ func build(t *testing.T, target, image, version string) {
 	if network == "" {
 		network = "default"
 	}
-	// With the same arguments as examples/docker-compose/run, whose layers serve then.
+	// Use the arguments of examples/docker-compose/run, to reuse its layers.
 	args := []string{"build", "--network", network, "--target", target, "--build-arg", "PGVERSION=" + version, "--build-arg", "VERSION=" + sources(t), "-t", image}
 	if release := os.Getenv("DEBIAN"); release != "" {
 		args = append(args, "--build-arg", "DEBIAN="+release)
@@ -98,16 +97,16 @@ func (e *example) serve(tag, version string) {
 		"--pg-su-username=postgres", "--pg-su-auth-method=scram-sha-256", "--pg-su-password="+password,
 		"--pg-repl-username=replication", "--pg-repl-auth-method=scram-sha-256", "--pg-repl-password="+password)
 	p := harness.ServerAt(e.t, port, "postgres").As("postgres", password)
-	p.AwaitQuery(soon, "select current_setting('server_version_num')::int / 10000", version)
+	p.AwaitQuery(waitTimeout, "select current_setting('server_version_num')::int / 10000", version)
 	p.Query("create table written as select 1 as n")
-	p.AwaitQuery(soon, "select n from written", "1")
+	p.AwaitQuery(waitTimeout, "select n from written", "1")
 
-	// The kernel ends the backend that takes more memory than there is, and neither the
-	// keeper nor the postmaster, with which the container would end.
+	// The OOM killer must kill the backend that exceeds the limit, not the keeper or the postmaster, which
+	// would stop the container.
 	const since = "select pg_postmaster_start_time()"
 	started := p.Query(since)
-	if _, err := p.Try(soon, "select length(repeat('x', 1000000000))"); err == nil {
+	if _, err := p.Try(waitTimeout, "select length(repeat('x', 1000000000))"); err == nil {
 		e.t.Error("a backend took more memory than there is")
 	}
-	p.AwaitQuery(soon, since, started)
+	p.AwaitQuery(waitTimeout, since, started)
 }

@@ -18,16 +18,16 @@ import (
 	"stolon/tests/network"
 )
 
-// roomy is room for a small database and for a copy of it.
-const roomy = "size=400m,mode=0700"
+// diskSize fits a small database and a base backup of it.
+const diskSize = "size=400m,mode=0700"
 
-// ownDisk mounts a file system of its own on the directory, until the test ends.
-func ownDisk(t *testing.T, dir string) {
+// mountDisk mounts a new file system on the directory until the test ends.
+func mountDisk(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, roomy); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, diskSize); err != nil {
 		t.Fatalf("mount a file system on %s: %v", dir, err)
 	}
 	t.Cleanup(func() {
@@ -37,7 +37,7 @@ func ownDisk(t *testing.T, dir string) {
 	})
 }
 
-// zeros never end.
+// zeros is an endless reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) {
@@ -45,7 +45,7 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// fill writes a file until there is no room left on its file system.
+// fill writes a file until its file system is full.
 func fill(t *testing.T, file string) {
 	t.Helper()
 	f, err := os.Create(file)
@@ -58,15 +58,14 @@ func fill(t *testing.T, file string) {
 	}
 }
 
-// PostgreSQL dies, killed or of a full disk, and there is no room for it to
-// start in: another is elected at once, long before failInterval, nothing is
-// lost with synchronous replication, and once there is room the old master
-// returns.
-func TestAMasterWithoutRoomToStartIsReplacedAtOnce(t *testing.T) {
+// PostgreSQL is killed, or crashes on a full disk, and has no space to restart. The failover happens
+// long before failInterval and loses nothing with synchronous replication. The old master rejoins when
+// space is available.
+func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 	for name, end := range map[string]func(*testing.T, *harness.Keeper){
 		"killed": func(_ *testing.T, k *harness.Keeper) { k.KillPostgres() },
 		"ended by itself": func(t *testing.T, k *harness.Keeper) {
-			harness.Await(t, soon, "no WAL can be written", func() (string, bool) {
+			harness.Await(t, waitTimeout, "no WAL can be written", func() (string, bool) {
 				lsn, err := k.SQL().Try(time.Second, "select pg_switch_wal()")
 				return lsn, err != nil
 			})
@@ -74,54 +73,54 @@ func TestAMasterWithoutRoomToStartIsReplacedAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			network.Need(t)
+			network.Require(t)
 			c := harness.Start(t, harness.Options{
 				Keepers: 3, Proxies: 1,
-				Spec: harness.Quick(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
-				Early: func(c *harness.Cluster) {
+				Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+				BeforeStart: func(c *harness.Cluster) {
 					for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
-						ownDisk(t, filepath.Join(c.Dir, uid))
+						mountDisk(t, filepath.Join(c.Dir, uid))
 					}
 				},
 			})
-			c.AwaitSynchronous(soon)
+			c.AwaitSynchronous(waitTimeout)
 			master, _ := c.Roles()
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			ballast := filepath.Join(master.DataDir, "ballast")
 			fill(t, ballast)
 			at := time.Now()
 			end(t, master)
-			now := c.AwaitAnother(soon, master)
-			w.AwaitRowsSince(t, soon, at, 20)
+			now := c.AwaitNewMaster(waitTimeout, master)
+			w.AwaitRowsSince(t, waitTimeout, at, 20)
 			c.WantExplained(t, w, at, master, now, "the master's PostgreSQL does not start", "PostgreSQL had failed to start 2 times", "no space left on device", "No acknowledged commit.")
 			w.WantAll(t, c.Proxies[0].SQL())
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
 			}
-			c.AwaitHealthy(2*soon, 3)
+			c.AwaitHealthy(2*waitTimeout, 3)
 		})
 	}
 }
 
-// A master whose disk fills up moves away before PostgreSQL fails of it, without
-// synchronous replication, and nothing is lost.
-func TestAMasterLeavesADiskThatFillsUp(t *testing.T) {
+// A master whose disk is filling up is switched over before PostgreSQL fails. Nothing is lost, even
+// with asynchronous replication.
+func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	t.Parallel()
-	network.Need(t)
+	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1,
-		Spec: harness.Quick(harness.Spec{"switchoverOnDegraded": true}),
-		Early: func(c *harness.Cluster) {
+		Spec: harness.FastSpec(harness.Spec{"switchoverOnDegraded": true}),
+		BeforeStart: func(c *harness.Cluster) {
 			for _, uid := range []string{"keeper0", "keeper1"} {
-				ownDisk(t, filepath.Join(c.Dir, uid))
+				mountDisk(t, filepath.Join(c.Dir, uid))
 			}
 		},
 	})
-	c.AwaitHealthy(soon, 2)
+	c.AwaitHealthy(waitTimeout, 2)
 	master, _ := c.Roles()
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	ballast := filepath.Join(master.DataDir, "ballast")
 	fill(t, ballast)
 	const free = 18 << 20 // of 400 MB: less than minFreeDiskSpace, and more than a WAL file
@@ -129,49 +128,49 @@ func TestAMasterLeavesADiskThatFillsUp(t *testing.T) {
 		t.Fatalf("make some room: %v", err)
 	}
 	at := time.Now()
-	now := c.AwaitAnother(soon, master)
-	w.AwaitRowsSince(t, soon, at, 20)
+	now := c.AwaitNewMaster(waitTimeout, master)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	c.WantExplained(t, w, at, master, now, "a disk of keeper "+master.UID+" is nearly full", "in a switchover.", "Nothing.")
 	w.WantAll(t, c.Proxies[0].SQL())
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 }
 
-// The disk of the standby that commits wait for is full: another one takes its place,
-// and once there is room it returns by itself.
-func TestAStandbyWithoutRoomHoldsUpNobodyForLong(t *testing.T) {
+// A synchronous standby with a full disk is replaced, and rejoins automatically when space is
+// available.
+func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 	t.Parallel()
-	network.Need(t)
+	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 3, Proxies: 1,
-		Spec: harness.Quick(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
-		Early: func(c *harness.Cluster) {
+		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+		BeforeStart: func(c *harness.Cluster) {
 			for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
-				ownDisk(t, filepath.Join(c.Dir, uid))
+				mountDisk(t, filepath.Join(c.Dir, uid))
 			}
 		},
 	})
-	c.AwaitSynchronous(soon)
+	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	listed := c.DB(master).Spec.SynchronousStandbys[0]
 	full := standbys[slices.IndexFunc(standbys, func(k *harness.Keeper) bool { return c.DB(k).UID == listed })]
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	ballast := filepath.Join(full.DataDir, "ballast")
 	fill(t, ballast)
 	at := time.Now()
-	harness.Await(t, soon, "the standby can't write WAL", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the standby can't write WAL", func() (string, bool) {
 		lsn, _ := master.SQL().Try(time.Second, "select pg_switch_wal()")
 		return lsn, strings.Contains(full.Log(), "No space left on device")
 	})
-	w.AwaitRowsSince(t, soon, time.Now(), 20)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
-	harness.SameMaster(t, c, time.Second)
+	harness.WantSameMaster(t, c, time.Second)
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	w.WantAll(t, c.Proxies[0].SQL())
 }

@@ -1,8 +1,7 @@
 //go:build integration
 
-// Package faults tests the programs, as package integration does, under faults
-// that only a kernel can make: networks that are cut (package network), and
-// file systems that are full.
+// Package faults tests the programs under faults that require the kernel: network partitions (package
+// network) and full file systems.
 //
 // It runs in namespaces of its own; "./test integration" runs it too.
 package faults
@@ -16,10 +15,10 @@ import (
 	"stolon/tests/harness"
 )
 
-// soon is how long a change may take.
-const soon = 45 * time.Second
+// waitTimeout bounds the wait for a change.
+const waitTimeout = 45 * time.Second
 
 func TestMain(m *testing.M) {
 	flag.Int("archive-changes", 0, `ignored; "./test integration" passes the flags of package integration here too`)
-	os.Exit(harness.Apart(m.Run))
+	os.Exit(harness.RunIsolated(m.Run))
 }

@@ -17,13 +17,13 @@ import (
 	"stolon/internal/store"
 )
 
-// Patch changes the spec by stolonctl.
+// Patch updates the spec with stolonctl.
 func (c *Cluster) Patch(patch string) {
 	c.t.Helper()
 	c.Ctl("update", "--patch", patch)
 }
 
-// TryData reads the cluster data: nil and nil when there is none.
+// TryData reads the cluster data. It returns nil, nil if there is none.
 func (c *Cluster) TryData() (*cluster.ClusterData, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
@@ -31,7 +31,7 @@ func (c *Cluster) TryData() (*cluster.ClusterData, error) {
 	return cd, err
 }
 
-// Data is the cluster data, which must be there.
+// Data returns the cluster data, which must exist.
 func (c *Cluster) Data() *cluster.ClusterData {
 	c.t.Helper()
 	cd, err := c.TryData()
@@ -44,17 +44,17 @@ func (c *Cluster) Data() *cluster.ClusterData {
 	return cd
 }
 
-// AwaitData waits until the cluster data is as ok wants it.
+// AwaitData waits until the cluster data satisfies ok.
 func (c *Cluster) AwaitData(timeout time.Duration, what string, ok func(*cluster.ClusterData) bool) {
 	c.t.Helper()
 	Await(c.t, timeout, what, func() (string, bool) {
-		_, saw, is := c.lookAtData(ok)
-		return saw, is
+		_, observed, is := c.checkData(ok)
+		return observed, is
 	})
 }
 
-// lookAtData reads the cluster data once and tells what it saw.
-func (c *Cluster) lookAtData(ok func(*cluster.ClusterData) bool) (cd *cluster.ClusterData, saw string, is bool) {
+// checkData reads the cluster data once, and returns it with a summary and the result of ok.
+func (c *Cluster) checkData(ok func(*cluster.ClusterData) bool) (cd *cluster.ClusterData, observed string, is bool) {
 	cd, err := c.TryData()
 	if err != nil {
 		return nil, err.Error(), false
@@ -65,7 +65,7 @@ func (c *Cluster) lookAtData(ok func(*cluster.ClusterData) bool) (cd *cluster.Cl
 	return cd, Summary(cd), ok(cd)
 }
 
-// Summary is the cluster data in one line.
+// Summary formats the cluster data on one line.
 func Summary(cd *cluster.ClusterData) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "phase %s, master %s, route %q to %d proxies, generation %d", cd.Cluster.Status.Phase, cd.Cluster.Status.Master,
@@ -121,7 +121,7 @@ func (c *Cluster) Roles() (master *Keeper, standbys []*Keeper) {
 	return master, standbys
 }
 
-// DB returns the keeper's db; "" is its UID when it has none.
+// DB returns the keeper's DB, or one with an empty UID if it has none.
 func (c *Cluster) DB(k *Keeper) *cluster.DB {
 	c.t.Helper()
 	if db := c.Data().DBOf(k.UID); db != nil {
@@ -130,39 +130,39 @@ func (c *Cluster) DB(k *Keeper) *cluster.DB {
 	return &cluster.DB{Spec: &cluster.DBSpec{}}
 }
 
-// AwaitHealthy waits until n dbs are healthy and have applied what they shall,
-// the standbys follow the master, and all proxies that run lead to it.
-// It looks at all of that at once: the master may be replaced while it waits.
+// AwaitHealthy waits until n DBs are healthy and have applied their specs, the standbys follow the
+// master, and all running proxies route to it. Each poll checks all of that, because the master may
+// change meanwhile.
 func (c *Cluster) AwaitHealthy(timeout time.Duration, n int) {
 	c.t.Helper()
 	Await(c.t, timeout, fmt.Sprintf("%d dbs are healthy and the route is open", n), func() (string, bool) {
-		cd, saw, ok := c.lookAtData(func(cd *cluster.ClusterData) bool { return whole(cd, n) })
+		cd, observed, ok := c.checkData(func(cd *cluster.ClusterData) bool { return isHealthy(cd, n) })
 		if !ok {
-			return saw, false
+			return observed, false
 		}
 		i := slices.IndexFunc(c.Keepers, func(k *Keeper) bool { return k.UID == cd.Master().Spec.KeeperUID })
 		if i < 0 {
-			return "the master's keeper is none of ours: " + saw, false
+			return "the master's keeper is none of ours: " + observed, false
 		}
 		master := c.Keepers[i]
 		const senders = "select count(*) from pg_stat_replication where state = 'streaming'"
-		if saw, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
-			return saw, false
+		if observed, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
+			return observed, false
 		}
 		for _, p := range c.Proxies {
 			if !p.Running() {
 				continue
 			}
-			if saw, ok := p.SQL().answers(serverPort, master.Port); !ok {
-				return saw, false
+			if observed, ok := p.SQL().answers(serverPort, master.Port); !ok {
+				return observed, false
 			}
 		}
 		return "", true
 	})
 }
 
-// whole reports whether the cluster data has n dbs, all well, and a route.
-func whole(cd *cluster.ClusterData, n int) bool {
+// isHealthy reports whether the cluster data has n healthy DBs and a route.
+func isHealthy(cd *cluster.ClusterData, n int) bool {
 	master := cd.Master()
 	if master == nil || cd.Proxy.Spec.MasterDBUID != master.UID || len(cd.DBs) != n {
 		return false
@@ -178,7 +178,7 @@ func whole(cd *cluster.ClusterData, n int) bool {
 	return len(master.Spec.Followers) == n-1
 }
 
-// serverPort asks which instance a connection leads to.
+// serverPort identifies the instance behind a connection.
 const serverPort = "select inet_server_port()"
 
 // AwaitMaster waits until the keeper's db is the elected master and serves as one.
@@ -191,9 +191,8 @@ func (c *Cluster) AwaitMaster(timeout time.Duration, k *Keeper) {
 	k.SQL().AwaitQuery(timeout, "select pg_is_in_recovery()", "false")
 }
 
-// AwaitAnother waits until another keeper's db is master and routed, and
-// returns that keeper.
-func (c *Cluster) AwaitAnother(timeout time.Duration, than *Keeper) *Keeper {
+// AwaitNewMaster waits until the DB of another keeper is the routed master, and returns that keeper.
+func (c *Cluster) AwaitNewMaster(timeout time.Duration, than *Keeper) *Keeper {
 	c.t.Helper()
 	c.AwaitData(timeout, "another is master", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
@@ -203,17 +202,17 @@ func (c *Cluster) AwaitAnother(timeout time.Duration, than *Keeper) *Keeper {
 	return master
 }
 
-// SameMaster fails the test unless the master is routed and the same for d.
-func SameMaster(t testing.TB, c *Cluster, d time.Duration) {
+// WantSameMaster fails the test if the master or its route changes within d.
+func WantSameMaster(t testing.TB, c *Cluster, d time.Duration) {
 	t.Helper()
 	was := c.Data().Cluster.Status.Master
-	Holds(t, d, "the master stays", func() (string, bool) {
+	Consistently(t, d, "the master stays", func() (string, bool) {
 		cd := c.Data()
 		return Summary(cd), cd.Cluster.Status.Master == was && cd.Proxy.Spec.MasterDBUID == was
 	})
 }
 
-// AwaitRoute waits until every proxy that runs leads to the keeper's instance.
+// AwaitRoute waits until every running proxy routes to the keeper's instance.
 func (c *Cluster) AwaitRoute(timeout time.Duration, k *Keeper) {
 	c.t.Helper()
 	for _, p := range c.Proxies {
@@ -223,9 +222,9 @@ func (c *Cluster) AwaitRoute(timeout time.Duration, k *Keeper) {
 	}
 }
 
-// AwaitCaughtUp waits until the standbys have replayed all that the master has
-// and their keepers have reported so, so that a failover has them to choose
-// from. The cluster data may show that late, as positions alone aren't written.
+// AwaitCaughtUp waits until the standbys have replayed all of the master's WAL and their keepers have
+// reported it, so that they are eligible. The cluster data may lag, because a change of positions
+// alone isn't written at once.
 func (c *Cluster) AwaitCaughtUp(timeout time.Duration, master *Keeper, standbys ...*Keeper) {
 	c.t.Helper()
 	want := master.SQL().Query("select pg_current_wal_lsn()")
@@ -264,8 +263,8 @@ func (c *Cluster) AwaitSynchronous(timeout time.Duration) {
 	})
 }
 
-// Leader is the sentinel that leads, once it is one that runs: a dead one's
-// leadership outlives it for a while.
+// Leader waits for a running sentinel to be the leader, and returns it. A dead leader's session takes
+// some time to expire.
 func (c *Cluster) Leader() *Sentinel {
 	c.t.Helper()
 	var leader *Sentinel

@@ -1,12 +1,11 @@
-// Package harness runs whole clusters for tests, from the binaries and as a
-// user would: etcd, keepers with their PostgreSQL, sentinels, proxies, and
-// stolonctl. It starts, stops, kills and freezes them, asks them by SQL and by
-// the store, and waits for conditions. What it starts ends with the test.
+// Package harness runs complete clusters from the binaries: a store, keepers with PostgreSQL,
+// sentinels, proxies and stolonctl. It starts, stops, kills and freezes them, queries them through SQL
+// and the store, and waits for conditions. All processes are stopped when the test ends.
 //
-// The logs of a failed test are shown; STOLON_TEST_LOGS names a directory that
-// gets those of every test.
+// The logs of a failed test are printed. If STOLON_TEST_LOGS names a directory, the logs of every test
+// are saved there.
 //
-// Start with Start, which returns a Cluster that serves.
+// Begin with Start, which returns a healthy Cluster.
 package harness
 
 import (
@@ -29,12 +28,11 @@ import (
 	"stolon/tests/servers"
 )
 
-// Spec is a cluster spec, as JSON has it.
+// Spec is a cluster spec in its JSON form.
 type Spec map[string]any
 
-// Quick is the spec that most tests use: short intervals, and a PostgreSQL
-// that does not care for a crash of the machine.
-func Quick(more Spec) Spec {
+// FastSpec returns the spec that most tests use, with short intervals and fsync off, merged with more.
+func FastSpec(more Spec) Spec {
 	s := Spec{
 		"initMode":           "new",
 		"sleepInterval":      "2s",
@@ -49,53 +47,53 @@ func Quick(more Spec) Spec {
 	return s
 }
 
-// Parameters are the pgParameters of Quick, with more.
+// Parameters returns the pgParameters of FastSpec, merged with more.
 func Parameters(more map[string]string) map[string]string {
 	p := map[string]string{
 		"log_destination":   "stderr",
 		"logging_collector": "false",
 		"fsync":             "off",
-		"autovacuum":        "off", // it would write WAL when it likes
+		"autovacuum":        "off", // it would write WAL at unpredictable times
 		"shared_buffers":    "16MB",
 	}
 	maps.Copy(p, more)
 	return p
 }
 
-// Options is the size of a cluster.
+// Options configures a cluster.
 type Options struct {
 	Keepers   int
-	Sentinels int // 0 is 1
+	Sentinels int // default 1
 	Proxies   int
-	Spec      Spec // nil is Quick(nil)
-	Members   int  // of the store; 0 is 1
-	// Kubernetes makes that the store: the real API server if $STOLON_TEST_STORE_BACKEND names
-	// it, and else the stand-in.
+	Spec      Spec // default FastSpec(nil)
+	Members   int  // of the store; default 1
+	// Kubernetes selects that store: the real API server if $STOLON_TEST_STORE_BACKEND names it, otherwise
+	// the fake.
 	Kubernetes bool
-	// TLS names another store, and the files that everybody needs for it.
+	// TLS selects an existing store that requires client certificates.
 	TLS *TLS
-	// Early is called before the first process but the store's starts.
-	Early func(*Cluster)
+	// BeforeStart is called when the store is running, before any other process starts.
+	BeforeStart func(*Cluster)
 	// Keeper is called for each keeper before it starts.
 	Keeper func(*Keeper)
 	// Flags that every process gets; by default --store-timeout=1s.
 	Flags []string
-	// Relays puts one between each process and the store.
+	// Relays puts a relay between each process and the store.
 	Relays bool
-	// Hurry doesn't wait: Start returns when all processes are started.
-	Hurry bool
+	// NoWait makes Start return as soon as all processes are started.
+	NoWait bool
 	// Place is where the process of this name runs: "store", "keeper0",
 	// "sentinel0", "proxy0" and so on. By default all run in servers.Here.
 	Place func(name string) servers.Place
 }
 
-// TLS is a store that demands certificates and what satisfies it.
+// TLS is a store that requires client certificates, and the clients' files.
 type TLS struct {
 	Server                    *servers.Store
 	CAFile, CertFile, KeyFile string
 }
 
-// A Cluster is everything that belongs to one.
+// A Cluster is a store and the processes of one stolon cluster.
 type Cluster struct {
 	Name      string
 	Dir       string
@@ -134,7 +132,7 @@ func (s *Sentinel) Start() {
 	s.start(override(args, s.Flags)...)
 }
 
-// UID of the last run, from its log.
+// UID returns the uid of the latest run, from its log.
 func (s *Sentinel) UID() string { return uidIn(s.Process, "sentinel uid") }
 
 // A Proxy is a proxy process.
@@ -151,10 +149,10 @@ func (p *Proxy) Start() {
 	p.start(override(append(p.c.storeFlags(p.Relay), "--listen-address="+p.place.Address, "--port="+p.Port), p.Flags)...)
 }
 
-// UID of the last run, from its log.
+// UID returns the uid of the latest run, from its log.
 func (p *Proxy) UID() string { return uidIn(p.Process, "proxy uid") }
 
-// SQL is whoever the proxy leads to, as the superuser.
+// SQL returns a superuser client that connects through the proxy.
 func (p *Proxy) SQL() Server {
 	return Server{Host: p.place.Address, Port: p.Port, User: Superuser, Password: p.c.Password, t: p.t}
 }
@@ -224,18 +222,17 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 	return c
 }
 
-// Start starts a cluster and waits until it serves: every keeper has a healthy
-// instance that follows the master, as far as maxStandbysPerSender lets them,
-// and every proxy leads to the master.
+// Start starts a cluster and waits until it is healthy: as many standbys as maxStandbysPerSender
+// allows follow the master, and every proxy routes to it.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := o.cluster(t)
 	if o.Spec == nil {
-		o.Spec = Quick(nil)
+		o.Spec = FastSpec(nil)
 	}
 	c.spec, c.relays = c.WriteSpec(o.Spec), o.Relays
-	if o.Early != nil {
-		o.Early(c)
+	if o.BeforeStart != nil {
+		o.BeforeStart(c)
 	}
 	for range max(o.Sentinels, 1) {
 		c.AddSentinel(c.spec).Start()
@@ -250,7 +247,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	for range o.Proxies {
 		c.AddProxy().Start()
 	}
-	if o.Hurry {
+	if o.NoWait {
 		return c
 	}
 	standbys := o.Keepers - 1
@@ -261,7 +258,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// cluster has the store that the options name and no process yet.
+// cluster returns a cluster with the selected store and no processes.
 func (o Options) cluster(t testing.TB) *Cluster {
 	t.Helper()
 	var c *Cluster
@@ -337,7 +334,7 @@ func (c *Cluster) AddProxy() *Proxy {
 	return p
 }
 
-// relay is what a new process gets.
+// relay returns the relay for a new process, or nil.
 func (c *Cluster) relay() *servers.Relay {
 	if !c.relays {
 		return nil
@@ -358,7 +355,7 @@ func (c *Cluster) storeFlags(by *servers.Relay) []string {
 	return append(flags, c.flags...)
 }
 
-// Environment is by which a stolonctl in a script finds the cluster.
+// Environment returns the variables that point stolonctl in a script to the cluster.
 func (c *Cluster) Environment() []string {
 	env := []string{"STOLONCTL_CLUSTER_NAME=" + c.Name, "STOLONCTL_STORE_BACKEND=" + c.Server.Backend, "STOLONCTL_STORE_ENDPOINTS=" + servers.Endpoints(c.Members)}
 	if c.Server.Backend == servers.Kubernetes {

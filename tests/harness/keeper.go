@@ -20,7 +20,7 @@ const (
 	ReplicationPassword = "replpassword"
 )
 
-// A Keeper is a keeper process and the PostgreSQL instance that it keeps.
+// A Keeper is a keeper process and its PostgreSQL instance.
 type Keeper struct {
 	*Process
 	UID     string
@@ -49,8 +49,8 @@ func (k *Keeper) args() []string {
 	return override(usual, k.Flags)
 }
 
-// override returns flags with those replaced that more has too. An entry
-// "--name" without a value removes the flag.
+// override merges more into flags, replacing flags of the same name. An entry "--name" without a value
+// removes the flag.
 func override(flags, more []string) []string {
 	out := slices.DeleteFunc(slices.Clone(flags), func(f string) bool {
 		name, _, _ := strings.Cut(f, "=")
@@ -69,7 +69,7 @@ func (k *Keeper) Restart() {
 	k.Start()
 }
 
-// SQL is the instance, as the superuser.
+// SQL returns a superuser client of the instance.
 func (k *Keeper) SQL() Server {
 	return Server{Host: k.place.Address, Port: k.Port, User: Superuser, Password: k.c.Password, t: k.t}
 }
@@ -91,7 +91,7 @@ func postmaster(dir string) int {
 		return 0
 	}
 	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
-		return 0 // a leftover
+		return 0 // a stale file
 	}
 	return pid
 }
@@ -121,8 +121,8 @@ func (k *Keeper) SignalServer(kind string, s unix.Signal) (pids []int) {
 	return pids
 }
 
-// EndPostgres ends the instance of a keeper that doesn't run.
-func (k *Keeper) EndPostgres() { endPostgres(k.PGDir()) }
+// StopPostgres stops the instance of a keeper that isn't running.
+func (k *Keeper) StopPostgres() { stopPostgres(k.PGDir()) }
 
 // KillBoth kills the keeper and then the postmaster.
 func (k *Keeper) KillBoth() {
@@ -131,8 +131,8 @@ func (k *Keeper) KillBoth() {
 	k.KillPostgres()
 }
 
-// Freeze stops the execution of the keeper and of every PostgreSQL process, as
-// a machine looks that is cut off.
+// Freeze sends SIGSTOP to the keeper and every PostgreSQL process, which resembles a network
+// partition.
 func (k *Keeper) Freeze() {
 	k.t.Helper()
 	pid := k.Postmaster()
@@ -140,7 +140,7 @@ func (k *Keeper) Freeze() {
 	if pid == 0 {
 		return
 	}
-	// The postmaster first: then there are no new children.
+	// Stop the postmaster first, so that it forks no more children.
 	k.stopped = []int{pid}
 	_ = unix.Kill(pid, unix.SIGSTOP) // it may have ended
 	k.awaitStopped(pid)
@@ -182,24 +182,24 @@ func children(pid int) []int {
 	return out
 }
 
-// destroy ends the keeper and its instance, however they are.
+// destroy kills the keeper and its instance, whatever their state.
 func (k *Keeper) destroy() {
 	programs := k.programs()
 	k.Kill()
-	endPostgres(k.PGDir())
+	stopPostgres(k.PGDir())
 	for _, pid := range programs {
 		_ = unix.Kill(-pid, unix.SIGKILL) // a group each
 	}
 	Await(k.t, 5*time.Second, "what "+k.Name+" had started has ended", func() (string, bool) {
-		return fmt.Sprint(programs), !slices.ContainsFunc(programs, living)
+		return fmt.Sprint(programs), !slices.ContainsFunc(programs, isAlive)
 	})
 	for _, f := range append(k.shared, "/tmp/.s.PGSQL."+k.Port, "/tmp/.s.PGSQL."+k.Port+".lock") {
 		_ = os.Remove(f) // unless PostgreSQL did, at its next start
 	}
 }
 
-// programs stops the keeper's execution and lists what it has started. That may
-// be a PostgreSQL that has not yet written its pid file.
+// programs freezes the keeper and lists its children, which may include a postmaster that has not yet
+// written its pid file.
 func (k *Keeper) programs() []int {
 	if !k.Running() {
 		return nil
@@ -209,14 +209,14 @@ func (k *Keeper) programs() []int {
 	return children(k.PID())
 }
 
-// living reports whether the process has not ended.
-func living(pid int) bool {
+// isAlive reports whether the process exists and is not a zombie.
+func isAlive(pid int) bool {
 	state, _ := stat(fmt.Sprintf("/proc/%d/stat", pid))
 	return state != "" && state != "Z"
 }
 
-// sharedMemory lists the POSIX shared memory that the process has mapped, and
-// that nobody removes when it is killed.
+// sharedMemory lists the POSIX shared memory that the process has mapped. It leaks if the process is
+// killed.
 func sharedMemory(pid int) []string {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
@@ -231,10 +231,9 @@ func sharedMemory(pid int) []string {
 	return out
 }
 
-// endPostgres ends the instance in dir by an immediate shutdown, or by force.
-// What a killed one leaves of System V shared memory is removed: PostgreSQL
-// does that only at the next start in the same directory.
-func endPostgres(dir string) {
+// stopPostgres stops the instance in dir by an immediate shutdown, or kills it. It removes leaked
+// System V shared memory, which PostgreSQL does only at the next start in the same directory.
+func stopPostgres(dir string) {
 	segment := segmentOf(dir)
 	if pid := postmaster(dir); pid != 0 {
 		all := append([]int{pid}, children(pid)...)

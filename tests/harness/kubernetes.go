@@ -4,10 +4,11 @@ import (
 	"stolon/tests/servers"
 )
 
-// Namespace is that of the cluster if its store is Kubernetes.
+// Namespace is the cluster's namespace if its store is Kubernetes.
 const Namespace = "stolon"
 
-// kubeconfig returns a kubeconfig file for the cluster's API server, by the relay unless that is nil.
+// kubeconfig returns a kubeconfig file for the cluster's API server, through the relay unless that is
+// nil.
 func (c *Cluster) kubeconfig(by *servers.Relay) string {
 	endpoint := c.Server.Endpoint
 	if by != nil {

@@ -16,14 +16,13 @@ import (
 	"stolon/tests/servers"
 )
 
-// stopTime is how long a process may take to stop in order.
-const stopTime = 40 * time.Second
+// stopTimeout bounds a graceful shutdown.
+const stopTimeout = 40 * time.Second
 
-// A Process is one program that can be started again and again. All its runs
-// write to one log.
+// A Process is a program that can be started repeatedly. All its runs write to one log.
 type Process struct {
 	Name string
-	// Relay lies between it and the store; nil: nothing does.
+	// Relay is between the process and the store; nil for none.
 	Relay *servers.Relay
 	// Env is added to its environment at the next start.
 	Env []string
@@ -40,7 +39,7 @@ type Process struct {
 func newProcess(t testing.TB, dir string, place servers.Place, name, bin string) *Process {
 	p := &Process{Name: name, t: t, place: place, bin: bin, log: filepath.Join(dir, name+".log")}
 	t.Cleanup(func() {
-		p.end(unix.SIGKILL)
+		p.terminate(unix.SIGKILL)
 		if t.Failed() || os.Getenv("STOLON_TEST_LOGS") != "" {
 			p.showLog()
 		}
@@ -72,7 +71,7 @@ func (p *Process) start(args ...string) {
 	p.done = done
 	go func() {
 		defer close(done)
-		_ = cmd.Wait() // its state tells
+		_ = cmd.Wait() // the exit status is in ProcessState
 	}()
 }
 
@@ -89,21 +88,21 @@ func (p *Process) Running() bool {
 	}
 }
 
-// PID of the last run.
+// PID returns the pid of the latest run.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Stop ends it in order and waits for that.
+// Stop shuts the process down gracefully and waits for it to exit.
 func (p *Process) Stop() {
 	p.t.Helper()
-	if !p.end(unix.SIGTERM) {
-		p.t.Errorf("%s had to be killed, it did not stop within %s", p.Name, stopTime)
+	if !p.terminate(unix.SIGTERM) {
+		p.t.Errorf("%s had to be killed, it did not stop within %s", p.Name, stopTimeout)
 	}
 }
 
-// Kill ends it at once, also when it is frozen.
-func (p *Process) Kill() { p.end(unix.SIGKILL) }
+// Kill kills the process, even if it is frozen.
+func (p *Process) Kill() { p.terminate(unix.SIGKILL) }
 
-// Freeze stops its execution. All of it stands still when Freeze returns.
+// Freeze sends SIGSTOP, and returns when all threads have stopped.
 func (p *Process) Freeze() {
 	p.t.Helper()
 	p.signal(unix.SIGSTOP)
@@ -139,7 +138,7 @@ func stat(path string) (state, parent string) {
 // Resume undoes Freeze.
 func (p *Process) Resume() { p.signal(unix.SIGCONT) }
 
-// AwaitExit waits until it ends by itself and returns its exit status.
+// AwaitExit waits until the process exits, and returns its exit status.
 func (p *Process) AwaitExit(timeout time.Duration) int {
 	p.t.Helper()
 	select {
@@ -157,8 +156,8 @@ func (p *Process) signal(sig syscall.Signal) {
 	}
 }
 
-// end reports whether the signal did.
-func (p *Process) end(sig syscall.Signal) bool {
+// terminate sends a signal and reports whether the process exited.
+func (p *Process) terminate(sig syscall.Signal) bool {
 	if !p.Running() {
 		return true
 	}
@@ -166,14 +165,14 @@ func (p *Process) end(sig syscall.Signal) bool {
 	select {
 	case <-p.done:
 		return true
-	case <-time.After(stopTime):
+	case <-time.After(stopTimeout):
 		_ = p.cmd.Process.Kill()
 		<-p.done
 		return false
 	}
 }
 
-// Log is all that it has logged.
+// Log returns the process's complete log.
 func (p *Process) Log() string {
 	b, err := os.ReadFile(p.log)
 	if err != nil && !os.IsNotExist(err) {
@@ -182,7 +181,7 @@ func (p *Process) Log() string {
 	return string(b)
 }
 
-// Mark is a place in the log: its end.
+// Mark returns the current end of the log.
 func (p *Process) Mark() int { return len(p.Log()) }
 
 // Logged reports whether text was logged after mark.

@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// A Script is a test outside of "go test", for programs that use this package.
+// A Script implements testing.TB for programs that use this package outside of "go test".
 type Script struct {
-	testing.TB // nil: what isn't below is not for scripts
+	testing.TB // nil: the methods that aren't defined below are unsupported
 
 	mu       sync.Mutex
 	failed   bool
 	cleanups []func()
 }
 
-// Run runs f and then what it left to clean up. It returns an exit status.
+// Run runs f and then the cleanup functions. It returns an exit status.
 func Run(f func(*Script)) int {
 	s := &Script{}
 	done := make(chan struct{})
@@ -43,13 +43,13 @@ func (s *Script) cleanUp() {
 // Helper does nothing.
 func (s *Script) Helper() {}
 
-// Name of the script.
+// Name returns the script's name.
 func (s *Script) Name() string { return "script" }
 
-// Cleanup calls f at the end, last one first.
+// Cleanup registers f to be called at the end, in reverse order of registration.
 func (s *Script) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
 
-// TempDir is a directory that goes at the end.
+// TempDir returns a directory that is removed at the end.
 func (s *Script) TempDir() string {
 	dir, err := os.MkdirTemp("", "script-")
 	if err != nil {
@@ -59,45 +59,45 @@ func (s *Script) TempDir() string {
 	return dir
 }
 
-// Failed reports whether an error was told.
+// Failed reports whether the script has failed.
 func (s *Script) Failed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.failed
 }
 
-// Fail notes a failure.
+// Fail marks the script as failed.
 func (s *Script) Fail() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failed = true
 }
 
-// Logf tells something.
+// Logf prints a formatted message.
 func (s *Script) Logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
-// Log tells something.
+// Log prints a message.
 func (s *Script) Log(args ...any) { fmt.Fprintln(os.Stderr, args...) }
 
-// Errorf tells a failure.
+// Errorf is Logf followed by Fail.
 func (s *Script) Errorf(format string, args ...any) {
 	s.Logf(format, args...)
 	s.Fail()
 }
 
-// Error tells a failure.
+// Error is Log followed by Fail.
 func (s *Script) Error(args ...any) {
 	s.Log(args...)
 	s.Fail()
 }
 
-// Fatalf tells a failure and ends the script.
+// Fatalf is like Errorf, and ends the script.
 func (s *Script) Fatalf(format string, args ...any) {
 	s.Errorf(format, args...)
 	runtime.Goexit()
 }
 
-// Fatal tells a failure and ends the script.
+// Fatal is like Error, and ends the script.
 func (s *Script) Fatal(args ...any) {
 	s.Error(args...)
 	runtime.Goexit()

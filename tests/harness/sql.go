@@ -19,10 +19,10 @@ import (
 	"stolon/internal/mono"
 )
 
-// queryTime is how long a statement may take where nothing else is said.
-const queryTime = 10 * time.Second
+// queryTimeout is the default timeout of a statement.
+const queryTimeout = 10 * time.Second
 
-// A Server is where SQL goes: an instance or a proxy, as some user.
+// A Server is an instance or a proxy, with the credentials to connect to it.
 type Server struct {
 	Host     string
 	Port     string
@@ -33,24 +33,24 @@ type Server struct {
 	t    testing.TB
 }
 
-// ServerAt is a server on a port of loopback that isn't one of a Cluster.
+// ServerAt returns a server on a loopback port that doesn't belong to a Cluster.
 func ServerAt(t testing.TB, port int, user string) Server {
 	return Server{Host: "127.0.0.1", Port: strconv.Itoa(port), User: user, t: t}
 }
 
-// As is the server as another user.
+// As returns a copy that connects as another user.
 func (s Server) As(user, password string) Server {
 	s.User, s.Password = user, password
 	return s
 }
 
-// TLS is the server over TLS.
+// TLS returns a copy that connects with TLS.
 func (s Server) TLS() Server {
 	s.mode = "require"
 	return s
 }
 
-// ConnInfo is how clients of libpq connect to the server.
+// ConnInfo returns a libpq connection string.
 func (s Server) ConnInfo() string { return s.dsn() }
 
 func (s Server) dsn() string {
@@ -74,7 +74,7 @@ func (s Server) Try(timeout time.Duration, statement string) (string, error) {
 	return out, err
 }
 
-// Connect begins a session and ends it.
+// Connect opens a session and closes it.
 func (s Server) Connect(timeout time.Duration) error {
 	return s.connect(timeout, func(*sql.Conn) error { return nil })
 }
@@ -111,9 +111,9 @@ func (s Server) Hold(statements string) {
 	}
 }
 
-// UseUp opens connections until the server takes no more, and returns a function
-// that closes them.
-func (s Server) UseUp() (free func()) {
+// ExhaustConnections opens connections until the server rejects one, and returns a function that
+// closes them.
+func (s Server) ExhaustConnections() (free func()) {
 	s.t.Helper()
 	var all []*sql.DB
 	free = func() {
@@ -163,10 +163,10 @@ func text(rows *sql.Rows) (string, error) {
 	return strings.Join(lines, "\n"), rows.Err()
 }
 
-// Query is Try that must succeed.
+// Query is like Try, but fails the test on an error.
 func (s Server) Query(statement string) string {
 	s.t.Helper()
-	got, err := s.Try(queryTime, statement)
+	got, err := s.Try(queryTimeout, statement)
 	if err != nil {
 		s.t.Fatalf("port %s: %s: %v", s.Port, statement, err)
 	}
@@ -181,16 +181,16 @@ func (s Server) AwaitQuery(timeout time.Duration, statement, want string) {
 	})
 }
 
-// answers asks once, and tells what it saw.
-func (s Server) answers(statement, want string) (saw string, ok bool) {
-	got, err := s.Try(queryTime, statement)
+// answers runs the query once, and returns its result and whether that is want.
+func (s Server) answers(statement, want string) (observed string, ok bool) {
+	got, err := s.Try(queryTimeout, statement)
 	if err != nil {
 		return fmt.Sprintf("port %s: %v", s.Port, err), false
 	}
 	return fmt.Sprintf("port %s answers %q with %q", s.Port, statement, got), got == want
 }
 
-// deadlineDialer makes connections that end by themselves.
+// deadlineDialer opens connections with a fixed deadline.
 type deadlineDialer struct {
 	timeout time.Duration // from the dial; 0 is none
 }
@@ -225,21 +225,21 @@ type Writer struct {
 	mu    sync.Mutex
 	acked []int       // numbers
 	times []time.Time // of the acknowledgements
-	conns int         // connections that have ended
-	fails int         // of those, the ones that never were
+	conns int         // closed connections
+	fails int         // of those, failed connection attempts
 	fail  error       // of the last of these
 	last  error
 }
 
-// writePause lies between two connections.
-const writePause = 10 * time.Millisecond
+// reconnectInterval is the delay before a Writer reconnects.
+const reconnectInterval = 10 * time.Millisecond
 
-// StartWriter makes table written and writes through the servers, one after
-// the other when one fails, until the test ends or Stop is called.
+// StartWriter creates the table "written" and writes to it until Stop is called or the test ends. When
+// a server fails, it tries the next one.
 func StartWriter(servers ...Server) *Writer { return StartWriterFrom(0, servers...) }
 
-// StartWriterFrom is StartWriter for one of several: its rows have the numbers
-// after first.
+// StartWriterFrom is like StartWriter, with row numbers that start after first, for concurrent
+// writers.
 func StartWriterFrom(first int, servers ...Server) *Writer {
 	t := servers[0].t
 	t.Helper()
@@ -251,7 +251,7 @@ func StartWriterFrom(first int, servers ...Server) *Writer {
 	return w
 }
 
-// Stop ends the writing.
+// Stop stops the writer.
 func (w *Writer) Stop() {
 	w.stop()
 	<-w.done
@@ -271,33 +271,32 @@ func (w *Writer) run(ctx context.Context, n int) {
 			w.fails, w.fail = w.fails+1, err
 		}
 		w.mu.Unlock()
-		mono.Sleep(ctx, writePause)
+		mono.Sleep(ctx, reconnectInterval)
 	}
 }
 
-// Acked is how many rows were acknowledged.
+// Acked returns the number of acknowledged rows.
 func (w *Writer) Acked() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.acked)
 }
 
-// Connections is how many connections have ended.
+// Connections returns the number of connections that have closed.
 func (w *Writer) Connections() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.conns
 }
 
-// FailedConnects is how many connections could not be made, and why not the
-// last of them.
+// FailedConnects returns the number of failed connection attempts, and the last error.
 func (w *Writer) FailedConnects() (n int, last error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.fails, w.fail
 }
 
-// FirstSince is when the first row after then was acknowledged, or zero.
+// FirstSince returns when the first row after then was acknowledged, or the zero time.
 func (w *Writer) FirstSince(then time.Time) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -334,7 +333,7 @@ func (w *Writer) AwaitRowsSince(t testing.TB, timeout time.Duration, then time.T
 	})
 }
 
-// Gap is the longest time without an acknowledgement since then.
+// Gap returns the longest time without an acknowledgement since then.
 func (w *Writer) Gap(since time.Time) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -349,7 +348,7 @@ func (w *Writer) Gap(since time.Time) time.Duration {
 	return max(gap, time.Since(last))
 }
 
-// Lost returns the acknowledged rows that the server hasn't got.
+// Lost returns the acknowledged rows that the server lacks.
 func (w *Writer) Lost(s Server) []int {
 	s.t.Helper()
 	w.mu.Lock()

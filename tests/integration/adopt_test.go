@@ -14,22 +14,20 @@ import (
 	"stolon/tests/harness"
 )
 
-// adoptScript is what doc/initialization.md tells to do; internal/archtest
-// compares the two.
+// adoptScript is the procedure in doc/initialization.md; internal/archtest compares the two.
 //
 //go:embed testdata/adopt.sh
 var adoptScript string
 
-// A Debian cluster comes under stolon by the steps of doc/initialization.md and
-// keeps what it had: settings of all kinds, a prepared transaction, and those who
-// connect by the socket as the user that they are.
-func TestADebianClusterIsAdopted(t *testing.T) {
+// A Debian cluster that is adopted as in doc/initialization.md keeps its settings, a prepared
+// transaction, and peer authentication on the socket.
+func TestDebianClusterIsAdopted(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	c.AddSentinel("").Start()
 	k, other := c.AddKeeper(), c.AddKeeper()
 	old := newDebian(t, c.Dir, k.Port)
-	k.Flags = []string{"--pg-socket-dir=" + old.sockets} // where local programs look
+	k.Flags = []string{"--pg-socket-dir=" + old.sockets} // the default socket directory
 	old.put("conf.d/ours.conf", "work_mem = '7MB'\nwal_keep_size = '32MB'\n")
 	old.put("pg_ident.conf", "ours /^(.*)$ \\1\n")
 	old.ctl("start")
@@ -70,7 +68,7 @@ func TestADebianClusterIsAdopted(t *testing.T) {
 	}
 }
 
-// debian is a PostgreSQL cluster by Debian's tools, in directories of the test's.
+// debian is a PostgreSQL cluster created by Debian's tools in the test's directories.
 type debian struct {
 	t                     *testing.T
 	dir                   string
@@ -78,8 +76,8 @@ type debian struct {
 	env                   []string
 }
 
-// newDebian makes a cluster that isn't started. Where Debian's tools don't know
-// this PostgreSQL, the test lays out the same by itself.
+// newDebian creates a cluster without starting it. If Debian's tools don't support this PostgreSQL, it
+// creates the same layout itself.
 func newDebian(t *testing.T, dir, port string) *debian {
 	t.Helper()
 	out, err := exec.Command(filepath.Join(programs.pgbin, "postgres"), "-V").Output()
@@ -113,12 +111,12 @@ func newDebian(t *testing.T, dir, port string) *debian {
 		return d
 	}
 	t.Logf("pg_createcluster doesn't know %s, its layout is made by hand", programs.pgbin)
-	d.run("data="+d.data, "config="+d.config, "own="+own, "bash", "-euc", byHand)
+	d.run("data="+d.data, "config="+d.config, "own="+own, "bash", "-euc", createManually)
 	return d
 }
 
-// byHand does what pg_createcluster and pg_ctlcluster do.
-const byHand = `
+// createManually emulates pg_createcluster and pg_ctlcluster.
+const createManually = `
 mkdir -p "$config/conf.d" "$PGHOST"
 initdb -D "$data" --auth-local peer --auth-host scram-sha-256 --no-sync >/dev/null
 mv "$data"/{postgresql,pg_hba,pg_ident}.conf "$config"
@@ -151,13 +149,13 @@ func (d *debian) ctl(what string) {
 	d.run("bash", "-c", `pg_ctlcluster "$version" "$cluster" `+what)
 }
 
-// psql is a local user's, who connects by the socket without a password.
+// psql runs psql as a local user, who connects through the socket without a password.
 func (d *debian) psql(statement string) string {
 	d.t.Helper()
 	return strings.TrimSpace(d.run("psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", "postgres", "-c", statement))
 }
 
-// run is env: variables, a program and its arguments.
+// run passes its arguments to env: variables, a program and its arguments.
 func (d *debian) run(args ...string) string {
 	d.t.Helper()
 	cmd := exec.Command("env", args...)

@@ -95,11 +95,11 @@ func (a walArchive) pgBackRest() string {
 // restoreToEnd restores a backup with all archived WAL into a new cluster.
 func restoreToEnd(t *testing.T, pitr harness.Spec) harness.Server {
 	c := harness.New(t)
-	c.AddSentinel(c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": pitr}))).Start()
+	c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": pitr}))).Start()
 	k := c.AddKeeper()
 	k.Start()
 	awaitNormal(c, "")
-	k.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
+	k.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	return k.SQL()
 }
 
@@ -161,7 +161,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 				command = a.pgBackRest() + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
 			}
 			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.path("slow"), command)
-			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.Quick(harness.Spec{
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"synchronousReplication": true,
 				"usePgrewind":            true,
 				"pgParameters": harness.Parameters(map[string]string{
@@ -188,12 +188,12 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			a.must(os.WriteFile(a.path("slow"), nil, 0o600))
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			for i := range *archiveChanges {
-				c.AwaitSynchronous(soon)
-				w.AwaitRowsSince(t, soon, time.Now(), 20)
+				c.AwaitSynchronous(waitTimeout)
+				w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 				changeMasterWithBacklog(t, c, i)
 			}
 			w.Stop()
-			awaitArchived(t, c, 4*soon)
+			awaitArchived(t, c, 4*waitTimeout)
 
 			master, _ = c.Roles()
 			want := master.SQL().Query(countSegments)
@@ -219,7 +219,7 @@ func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
 		c.Ctl("switchover", "--yes")
 	} else {
 		old.KillBoth()
-		c.AwaitAnother(2*soon, old)
+		c.AwaitNewMaster(2*waitTimeout, old)
 		if i%8 == 3 { // with an empty disk
 			if err := os.RemoveAll(old.PGDir()); err != nil {
 				t.Fatal(err)
@@ -230,10 +230,10 @@ func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
 		}
 		old.Start()
 	}
-	c.AwaitHealthy(4*soon, 3)
+	c.AwaitHealthy(4*waitTimeout, 3)
 }
 
-// The master is lost for good with a backlog of which the standby has recycled a part.
+// The master is lost permanently with an archive backlog, part of which the standby has recycled.
 func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"archive_command", "archive_library"} {
@@ -255,7 +255,7 @@ func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 				parameters[name] = fmt.Sprintf("test ! -f %[1]s && cp %%p %[1]s", a.path("wal/%f"))
 			}
 			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1,
-				Spec: harness.Quick(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
+				Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
 			master, standby := pair(c)
 			pitr := a.backUp(master)
 
@@ -263,24 +263,24 @@ func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 			fillSegments(master, 1)
 			first := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
 			fillSegments(master, 11) // more than wal_keep_size
-			harness.Await(t, soon, "the standby has recycled "+first, func() (string, bool) {
+			harness.Await(t, waitTimeout, "the standby has recycled "+first, func() (string, bool) {
 				master.SQL().Query("checkpoint")
-				c.AwaitCaughtUp(soon, master, standby)
+				c.AwaitCaughtUp(waitTimeout, master, standby)
 				standby.SQL().Query("checkpoint")
 				_, err := os.Stat(filepath.Join(standby.PGDir(), "pg_wal", first))
 				return fmt.Sprint(err), err != nil
 			})
 			master.KillBoth()
-			c.AwaitAnother(2*soon, master)
-			awaitArchiveProblem(t, c, soon, "archive-backlog")
+			c.AwaitNewMaster(2*waitTimeout, master)
+			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
 
 			standby.Kill() // the spool outlives its keeper
 			mark := standby.Mark()
 			standby.Start()
-			standby.AwaitLog(soon, mark, "already master")
-			awaitArchiveProblem(t, c, soon, "archive-backlog")
+			standby.AwaitLog(waitTimeout, mark, "already master")
+			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
 			a.setWritable(true)
-			awaitArchived(t, c, 3*soon)
+			awaitArchived(t, c, 3*waitTimeout)
 			if got := restoreToEnd(t, pitr).Query(countSegments); got != "13" {
 				t.Errorf("rows of %s segments are restored, want 13", got)
 			}
@@ -296,7 +296,7 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			t.Parallel()
 			a := newWALArchive(t)
 			t.Cleanup(func() { a.setWritable(true) })
-			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.Quick(harness.Spec{
+			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"usePgrewind":   mode == "on",
 				"maxStandbyLag": 1 << 30,
 				"pgParameters": harness.Parameters(map[string]string{
@@ -310,23 +310,23 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			fillSegments(old, 2)
 			standby := c.AddKeeper()
 			standby.Start()
-			c.AwaitHealthy(4*soon, 2)
+			c.AwaitHealthy(4*waitTimeout, 2)
 			old.SQL().Query("checkpoint")
-			c.AwaitCaughtUp(soon, old, standby)
+			c.AwaitCaughtUp(waitTimeout, old, standby)
 			senders := old.SignalServer("walsender", unix.SIGSTOP)
 			fillSegments(old, 2)
 			old.KillBoth()
 			for _, pid := range senders {
 				a.must(unix.Kill(pid, unix.SIGKILL))
 			}
-			c.AwaitAnother(2*soon, old)
-			awaitArchiveProblem(t, c, 2*soon, "archive-gap")
+			c.AwaitNewMaster(2*waitTimeout, old)
+			awaitArchiveProblem(t, c, 2*waitTimeout, "archive-gap")
 
 			a.setWritable(true)
 			old.Start()
-			c.AwaitHealthy(4*soon, 2)
-			old.AwaitLog(soon, 0, rejoin)
-			awaitArchived(t, c, 3*soon)
+			c.AwaitHealthy(4*waitTimeout, 2)
+			old.AwaitLog(waitTimeout, 0, rejoin)
+			awaitArchived(t, c, 3*waitTimeout)
 			if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
 				t.Errorf("rows of %s segments are restored, want 3", got)
 			}
@@ -342,21 +342,21 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	// A file "block" in the data directory makes the next command last until the shutdown has begun.
 	command := "if rm block 2>/dev/null; then until grep -q stopping postmaster.pid; do sleep 0.05; done; touch " +
 		a.path("finished") + "; fi; " + a.command()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": command}),
 	})})
 	old, standby := pair(c)
 	a.must(os.WriteFile(filepath.Join(old.PGDir(), "block"), nil, 0o600))
 	fillSegments(old, 1)
 	old.SQL().Query("insert into segments default values")
-	c.AwaitCaughtUp(soon, old, standby)
+	c.AwaitCaughtUp(waitTimeout, old, standby)
 
 	old.Process.Freeze() // PostgreSQL keeps running
-	c.AwaitAnother(2*soon, old)
+	c.AwaitNewMaster(2*waitTimeout, old)
 	old.SQL().Query("insert into segments default values")
 	old.Process.Resume()
-	c.AwaitHealthy(4*soon, 2)
-	awaitArchived(t, c, 2*soon)
+	c.AwaitHealthy(4*waitTimeout, 2)
+	awaitArchived(t, c, 2*waitTimeout)
 	wantNothingPastTheFork(t, a)
 	if _, err := os.Stat(a.path("finished")); err != nil {
 		t.Errorf("the archive_command that was running at the shutdown has not finished: %v", err)
@@ -367,7 +367,7 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 func TestInitArchivesTheLastWALOfThePreviousCluster(t *testing.T) {
 	t.Parallel()
 	a := newWALArchive(t)
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
 	})})
 	k := c.Keepers[0]
@@ -376,10 +376,10 @@ func TestInitArchivesTheLastWALOfThePreviousCluster(t *testing.T) {
 	k.SQL().Query("insert into segments default values")
 
 	old := c.Data().Cluster.UID
-	c.Ctl("init", "--yes", "--file", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": pitr})))
+	c.Ctl("init", "--yes", "--file", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": pitr})))
 	awaitNormal(c, old)
 
-	k.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
+	k.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	if got := k.SQL().Query(countSegments); got != "2" {
 		t.Errorf("got %s rows after the restore, want 2", got)
 	}
@@ -410,37 +410,37 @@ func wantNothingPastTheFork(t *testing.T, a walArchive) {
 func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	t.Parallel()
 	a := newWALArchive(t)
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
 	})})
 	old, standby := pair(c)
 	pitr := a.backUp(old)
 	fillSegments(old, 1)
 	old.SQL().Query("insert into segments default values")
-	c.AwaitCaughtUp(soon, old, standby)
+	c.AwaitCaughtUp(waitTimeout, old, standby)
 
 	// The promotion ends only after its keeper is dead, so the sentinel never routes clients to it.
 	standby.SignalServer("startup", unix.SIGSTOP)
 	old.Stop()
-	harness.Await(t, 2*soon, "the standby is told to promote", func() (string, bool) {
+	harness.Await(t, 2*waitTimeout, "the standby is told to promote", func() (string, bool) {
 		_, err := os.Stat(filepath.Join(standby.PGDir(), "promote"))
 		return fmt.Sprint(err), err == nil
 	})
 	standby.Kill()
 	a.must(unix.Kill(standby.Postmaster(), unix.SIGUSR1)) // the keeper may not have sent it yet
 	standby.SignalServer("startup", unix.SIGCONT)
-	standby.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "false")
-	harness.Holds(t, time.Second, "the new timeline is not archived", func() (string, bool) {
+	standby.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	harness.Consistently(t, time.Second, "the new timeline is not archived", func() (string, bool) {
 		_, err := os.Stat(a.path("wal/" + wal.HistoryFileName(2)))
 		return fmt.Sprint(err), err != nil
 	})
 
 	standby.KillPostgres()
 	old.Start()
-	c.AwaitMaster(2*soon, old)
+	c.AwaitMaster(2*waitTimeout, old)
 	standby.Start()
-	c.AwaitHealthy(4*soon, 2)
-	awaitArchived(t, c, 2*soon)
+	c.AwaitHealthy(4*waitTimeout, 2)
+	awaitArchived(t, c, 2*waitTimeout)
 	if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
 		t.Errorf("%s rows are restored, want 3", got)
 	}
@@ -452,7 +452,7 @@ func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	a := newWALArchive(t)
 	t.Cleanup(func() { a.setWritable(true) })
 	a.setWritable(false)
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 1, streaming(primary), harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "always", "archive_command": a.command()}),
 	})
@@ -460,23 +460,23 @@ func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	fillSegments(primary, 1)
 	backlog := primary.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
 	primary.SQL().Query("checkpoint")
-	c.AwaitCaughtUp(soon, primary, old)
+	c.AwaitCaughtUp(waitTimeout, primary, old)
 	old.SQL().Query("checkpoint")
 
 	successor := c.AddKeeper()
 	successor.Start()
-	c.AwaitHealthy(4*soon, 2)
+	c.AwaitHealthy(4*waitTimeout, 2)
 	if _, err := os.Stat(filepath.Join(successor.PGDir(), "pg_wal", backlog)); err == nil {
 		t.Fatalf("the successor has %s too", backlog)
 	}
 	old.KillBoth()
-	awaitLead(c, successor)
+	awaitStandbyLeader(c, successor)
 	old.Start()
-	c.AwaitHealthy(4*soon, 2)
+	c.AwaitHealthy(4*waitTimeout, 2)
 	c.Ctl("reinit", old.UID, "--yes", "--last-standby")
 
 	a.setWritable(true)
-	harness.Await(t, soon, backlog+" is archived", func() (string, bool) {
+	harness.Await(t, waitTimeout, backlog+" is archived", func() (string, bool) {
 		_, err := os.Stat(a.path("wal/" + backlog))
 		return fmt.Sprint(err), err == nil
 	})

@@ -33,7 +33,7 @@ type aheadCluster struct {
 func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluster)) aheadCluster {
 	t.Helper()
 	c := aheadCluster{Cluster: harness.Start(t, harness.Options{
-		Keepers: 3, Proxies: 1, Spec: harness.Quick(spec),
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(spec),
 		Keeper: func(k *harness.Keeper) {
 			if k.UID == "keeper2" {
 				k.Flags = []string{"--can-be-master=false"}
@@ -48,7 +48,7 @@ func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluste
 	c.aheadDB = c.DB(c.ahead).UID
 	electedDB := c.DB(c.elected).UID
 	if spec["synchronousReplication"] == true {
-		harness.Await(t, soon, "only the electable standby is synchronous", func() (string, bool) {
+		harness.Await(t, waitTimeout, "only the electable standby is synchronous", func() (string, bool) {
 			db := c.DB(c.old)
 			want := []string{electedDB}
 			return harness.Summary(c.Data()),
@@ -57,7 +57,7 @@ func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluste
 	}
 	c.old.SQL().Query("create table rows (n int)")
 	c.old.SQL().Query(insert(1))
-	c.AwaitCaughtUp(soon, c.old, standbys...)
+	c.AwaitCaughtUp(waitTimeout, c.old, standbys...)
 	prepare(c)
 
 	pid := c.old.SQL().Query("select pid from pg_stat_replication where application_name = '" +
@@ -71,7 +71,7 @@ func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluste
 	}
 	c.old.SQL().Query("set synchronous_commit = local; " + insert(2))
 	written := c.old.SQL().Query("select pg_current_wal_flush_lsn()")
-	c.ahead.SQL().AwaitQuery(soon, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
+	c.ahead.SQL().AwaitQuery(waitTimeout, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
 	return c
 }
 
@@ -80,26 +80,26 @@ func (c aheadCluster) killMaster() {
 	_ = unix.Kill(c.stoppedSender, unix.SIGKILL) // it would send the row before it noticed the postmaster's death
 }
 
-// wantKept checks that the new master acknowledges commits while the old one is still away, and
-// that the standby that was ahead follows it with the data that it had.
+// wantKept checks that the new master acknowledges commits while the old one is down, and that the
+// standby that was ahead follows it without a resync.
 func (c aheadCluster) wantKept(t *testing.T) {
 	t.Helper()
-	c.AwaitMaster(2*soon, c.elected)
-	c.AwaitRoute(soon, c.elected)
+	c.AwaitMaster(2*waitTimeout, c.elected)
+	c.AwaitRoute(waitTimeout, c.elected)
 	c.ahead.SQL().Query("select pg_wal_replay_resume()")
 	c.elected.SQL().Query(insert(3))
-	c.ahead.SQL().AwaitQuery(soon, "select string_agg(n::text, ',' order by n) from rows", "1,2,3")
+	c.ahead.SQL().AwaitQuery(waitTimeout, "select string_agg(n::text, ',' order by n) from rows", "1,2,3")
 	if db := c.DB(c.ahead).UID; db != c.aheadDB {
 		t.Errorf("the standby that was ahead has db %s, want its db %s", db, c.aheadDB)
 	}
-	from := c.AwaitHistory(soon, c.elected.UID+": fetched WAL before its promotion: ")
+	from := c.AwaitHistory(waitTimeout, c.elected.UID+": fetched WAL before its promotion: ")
 	if !strings.Contains(from, c.ahead.UID) {
 		t.Errorf("the WAL was fetched from %q, want %s", from, c.ahead.UID)
 	}
 }
 
 // doc/protocol.md K17.
-func TestTheElectedStandbyFetchesWALFromOneThatIsAhead(t *testing.T) {
+func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 	t.Parallel()
 	t.Run("synchronous, strict access", func(t *testing.T) {
 		t.Parallel()
@@ -117,7 +117,7 @@ func TestTheElectedStandbyFetchesWALFromOneThatIsAhead(t *testing.T) {
 		c.old.SQL().Query("select pg_switch_wal()")
 		c.old.SQL().Query("create table next_segment ()")
 		written := c.old.SQL().Query("select pg_current_wal_flush_lsn()")
-		c.ahead.SQL().AwaitQuery(soon, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
+		c.ahead.SQL().AwaitQuery(waitTimeout, "select pg_last_wal_receive_lsn() >= '"+written+"'", "true")
 		c.killMaster()
 		c.wantKept(t)
 	})
@@ -126,8 +126,8 @@ func TestTheElectedStandbyFetchesWALFromOneThatIsAhead(t *testing.T) {
 		c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(c aheadCluster) {
 			c.ahead.SQL().Query("select pg_wal_replay_pause()")
 		})
-		c.old.Kill() // PostgreSQL runs on, as if its machine had lost the store
-		harness.Await(t, 2*soon, "the elected standby is promoted", func() (string, bool) {
+		c.old.Kill() // PostgreSQL keeps running, as if its machine had lost the store
+		harness.Await(t, 2*waitTimeout, "the elected standby is promoted", func() (string, bool) {
 			c.old.SQL().Query("set synchronous_commit = local; select pg_logical_emit_message(true, 'load', '')")
 			recovering := c.elected.SQL().Query("select pg_is_in_recovery()")
 			return recovering, recovering == "false"
@@ -137,23 +137,23 @@ func TestTheElectedStandbyFetchesWALFromOneThatIsAhead(t *testing.T) {
 	})
 }
 
-// If the standby that is ahead doesn't answer, the promotion goes on without it. Commits then wait
-// until it has been copied, and the history counts that time as part of the outage.
-func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
+// If the standby that is ahead doesn't respond, the promotion proceeds without it. Commits then wait
+// for its base backup, and the history counts that time as part of the outage.
+func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	t.Parallel()
 	c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(aheadCluster) {})
 	c.ahead.Freeze()
 	c.killMaster()
-	c.AwaitRoute(2*soon, c.elected)
+	c.AwaitRoute(2*waitTimeout, c.elected)
 	routed := time.Now()
-	harness.Holds(t, time.Second, "the explanation says that commits wait", func() (string, bool) {
+	harness.Consistently(t, time.Second, "the explanation says that commits wait", func() (string, bool) {
 		text := c.Ctl("history", "--explain", "1")
 		return text, strings.Contains(text, "commits wait for a synchronous standby")
 	})
 	blocked := time.Since(routed)
 
 	c.ahead.Resume()
-	c.AwaitHistory(3*soon, c.elected.UID+": commits are acknowledged again. Clients could not commit for ")
+	c.AwaitHistory(3*waitTimeout, c.elected.UID+": commits are acknowledged again. Clients could not commit for ")
 	c.elected.SQL().Query(insert(3))
 	text := c.Ctl("history", "--explain", "1")
 	t.Log(text)
@@ -205,7 +205,7 @@ func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
 		t.Errorf("InspectPeer = %+v, %v, want a standby that is ahead and streams from the master", state, err)
 	}
 
-	// The other standby goes on as a primary without a new timeline, as after a loss of WAL.
+	// The other standby continues as a primary without a new timeline, as after a loss of WAL.
 	other.must(other.Stop(ctx, postgresql.Fast))
 	other.must(os.Remove(filepath.Join(other.options.DataDir, "standby.signal")))
 	other.start(nil)

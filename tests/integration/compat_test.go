@@ -11,13 +11,13 @@ import (
 	"stolon/tests/harness"
 )
 
-// A sentinel of 0.17 elects while clients still write to the old master, as after
-// "stolonctl failkeeper". Keepers of ours lose and copy nothing for that.
-func TestAnElectionBy017LosesAndCopiesNothing(t *testing.T) {
+// A sentinel of 0.17 elects while clients still write to the old master, as after "stolonctl
+// failkeeper". Our keepers lose no commit and need no base backup.
+func TestElectionBy017LosesNothingAndNeedsNoResync(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()
 	elected, other := standbys[0], standbys[1]
 	c.Sentinels[0].Stop()
@@ -37,10 +37,10 @@ func TestAnElectionBy017LosesAndCopiesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	elected.AwaitLog(soon, mark, "promoted")
+	elected.AwaitLog(waitTimeout, mark, "promoted")
 	resign()
 	c.Sentinels[0].Start()
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	if uid := c.DB(other).UID; uid != was {
 		t.Errorf("the db %s of %s, which was a standby before and after, was replaced by %s", was, other.UID, uid)
 	}
@@ -49,8 +49,8 @@ func TestAnElectionBy017LosesAndCopiesNothing(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// Keepers serve restarts and reloads by themselves, so these work under a leader of 0.17. A command
-// that needs the leader is refused before it changes anything.
+// Keepers execute restarts and reloads themselves, so these work under a leader of 0.17. A command
+// that needs the leader is rejected before it changes anything.
 func TestCommandsUnderALeaderOf017(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(nil)})
@@ -63,9 +63,9 @@ func TestCommandsUnderALeaderOf017(t *testing.T) {
 		// The request has to outlast the renewal of its lease.
 		standby.Process.Freeze()
 		ctl := c.StartCtl(args...)
-		harness.Holds(t, 2*time.Second, args[0]+" waits", func() (string, bool) { return ctl.Log(), ctl.Running() })
+		harness.Consistently(t, 2*time.Second, args[0]+" waits", func() (string, bool) { return ctl.Log(), ctl.Running() })
 		standby.Process.Resume()
-		if code := ctl.AwaitExit(soon); code != 0 {
+		if code := ctl.AwaitExit(waitTimeout); code != 0 {
 			t.Errorf("%s: exit code %d: %s", args[0], code, ctl.Log())
 		}
 	}

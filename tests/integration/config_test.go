@@ -16,31 +16,30 @@ import (
 	"stolon/tests/servers"
 )
 
-// soon is how long a change may take that the scenarios give 20 or 30 s.
-const soon = 45 * time.Second
+// waitTimeout bounds the wait for a change, for which the scenarios allow 20 or 30 s.
+const waitTimeout = 45 * time.Second
 
-// CFG-1, and more than 0.17 does: what PostgreSQL refuses of pgParameters and
-// pgHBA is told by update and by status, everything else comes into force, and
-// PostgreSQL starts again after a crash, also with a value that only that start shows
-// to be none.
-func TestWhatPostgresRefusesIsToldAndCostsNoStart(t *testing.T) {
+// Invalid entries of pgParameters and pgHBA are reported by update and status, the valid ones take
+// effect, and PostgreSQL restarts after a crash, even with a value that is only rejected at start-up
+// (CFG-1, extended).
+func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2})
-	if _, told, code := c.RunCtl("", "update", "-p", `{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 || !strings.Contains(told, "no parameter's name") {
-		t.Errorf("update takes a name that is none: exit status %d, %s", code, told)
+	if _, output, code := c.RunCtl("", "update", "-p", `{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 || !strings.Contains(output, "no parameter's name") {
+		t.Errorf("update takes a name that is none: exit status %d, %s", code, output)
 	}
-	harness.Await(t, soon, "PostgreSQL says before what it refuses", func() (string, bool) { // each may be late
-		out, told, _ := c.RunCtl("", "update", "--dry-run", "-p", `{"pgParameters":{"wrok_mem":"1MB","max_locks_per_transaction":"many","work_mem":"5MB"}}`)
-		return out + told, strings.Count(told, "PostgreSQL refuses ") == 2 && !strings.Contains(told, "not asked") && !strings.Contains(out, "must be restarted")
+	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
+		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p", `{"pgParameters":{"wrok_mem":"1MB","max_locks_per_transaction":"many","work_mem":"5MB"}}`)
+		return out + output, strings.Count(output, "PostgreSQL refuses ") == 2 && !strings.Contains(output, "not asked") && !strings.Contains(out, "must be restarted")
 	})
-	// What PostgreSQL says of it update tells in time only where the machine isn't busy.
+	// update reports PostgreSQL's verdict only if it arrives in time, which it may not under load.
 	c.Patch(`{"pgParameters":{"wrok_mem":"1MB","max_connections":"many","work_mem":"5MB"},"pgHBA":["host all all 127.0.0.1/32 md5","host all all myhost.example.com/32 md5"]}`)
 	problems := []string{"refuses wrok_mem: ", "refuses max_connections: ", "refuses \"host all all myhost"}
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "show work_mem", "5MB")
+		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
 	}
 	for _, want := range problems {
-		harness.Await(t, soon, "status tells once of "+want, func() (string, bool) {
+		harness.Await(t, waitTimeout, "status tells once of "+want, func() (string, bool) {
 			status := c.Ctl("status")
 			return status, strings.Count(status, want) == 1
 		})
@@ -48,17 +47,17 @@ func TestWhatPostgresRefusesIsToldAndCostsNoStart(t *testing.T) {
 	for _, k := range c.Keepers {
 		mark := k.Mark()
 		k.KillPostgres()
-		k.SQL().AwaitQuery(soon, "show work_mem", "5MB")
+		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
 		if k.Logged(mark, "failed to start postgres") {
 			t.Errorf("%s: PostgreSQL was started with what it refuses", k.UID)
 		}
 	}
-	if _, told, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`); strings.Contains(told, "WARNING") {
-		t.Errorf("update still complains when all is taken back: %s", told)
+	if _, output, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`); strings.Contains(output, "WARNING") {
+		t.Errorf("update still complains when all is taken back: %s", output)
 	}
 	noProblems := func() {
 		t.Helper()
-		harness.Await(t, soon, "status has no problems", func() (string, bool) {
+		harness.Await(t, waitTimeout, "status has no problems", func() (string, bool) {
 			status := c.Ctl("status")
 			return status, !strings.Contains(status, "Problems")
 		})
@@ -68,15 +67,15 @@ func TestWhatPostgresRefusesIsToldAndCostsNoStart(t *testing.T) {
 	master, _ := pair(c)
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library","work_mem":"6MB"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "select pending_restart, current_setting('work_mem') from pg_settings where name = 'shared_preload_libraries'", "true|6MB")
+		k.SQL().AwaitQuery(waitTimeout, "select pending_restart, current_setting('work_mem') from pg_settings where name = 'shared_preload_libraries'", "true|6MB")
 	}
 	for _, k := range c.Keepers {
 		k.KillPostgres()
-		k.SQL().AwaitQuery(soon, "select current_setting('shared_preload_libraries'), current_setting('work_mem'), now() - pg_postmaster_start_time() < '1min'", "|6MB|true")
-		told := regexp.MustCompile("keepers? .*" + k.UID + ".*: pgParameters: PostgreSQL did not start with the change of .*shared_preload_libraries")
-		harness.Await(t, soon, "status tells what "+k.UID+" did not start with", func() (string, bool) {
+		k.SQL().AwaitQuery(waitTimeout, "select current_setting('shared_preload_libraries'), current_setting('work_mem'), now() - pg_postmaster_start_time() < '1min'", "|6MB|true")
+		output := regexp.MustCompile("keepers? .*" + k.UID + ".*: pgParameters: PostgreSQL did not start with the change of .*shared_preload_libraries")
+		harness.Await(t, waitTimeout, "status tells what "+k.UID+" did not start with", func() (string, bool) {
 			status := c.Ctl("status")
-			return status, told.MatchString(status)
+			return status, output.MatchString(status)
 		})
 	}
 	if now, _ := pair(c); now != master {
@@ -86,63 +85,63 @@ func TestWhatPostgresRefusesIsToldAndCostsNoStart(t *testing.T) {
 	noProblems()
 }
 
-// A value that PostgreSQL refuses leaves the last one that it accepted in place, also over
-// restarts of PostgreSQL and of the keeper. A standby that never had one uses the default.
-func TestARefusedValueLeavesTheAcceptedOneInPlace(t *testing.T) {
+// If PostgreSQL rejects a value, the last accepted one stays in effect, across restarts of PostgreSQL
+// and of the keeper. A standby that never had one uses the default.
+func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "24MB", "max_connections": "120"})})})
 	const show = "select current_setting('shared_buffers'), current_setting('max_connections')"
-	told := func(who, name, instead string) {
+	wantReported := func(who, name, instead string) {
 		t.Helper()
 		want := regexp.MustCompile(who + ": pgParameters: PostgreSQL refuses " + name + ": .*; " + instead)
-		harness.Await(t, soon, "status has "+want.String(), func() (string, bool) {
+		harness.Await(t, waitTimeout, "status has "+want.String(), func() (string, bool) {
 			status := c.Ctl("status")
 			return status, want.MatchString(status)
 		})
 	}
 	const all, stays = "keepers keeper0, keeper1", "its last accepted value stays in use: "
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, show, "24MB|120")
+		k.SQL().AwaitQuery(waitTimeout, show, "24MB|120")
 	}
 	typo := `{"pgParameters":{"shared_buffers":"9GBB"}}`
-	harness.Await(t, soon, "PostgreSQL says before what it refuses", func() (string, bool) { // each may be late
-		out, told, _ := c.RunCtl("", "update", "--dry-run", "-p", typo)
-		return out + told, strings.Contains(told, "PostgreSQL refuses shared_buffers: ") && strings.Contains(told, "; its last accepted value stays in use: 24MB") && !strings.Contains(told, "not asked") && !strings.Contains(out, "must be restarted")
+	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
+		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p", typo)
+		return out + output, strings.Contains(output, "PostgreSQL refuses shared_buffers: ") && strings.Contains(output, "; its last accepted value stays in use: 24MB") && !strings.Contains(output, "not asked") && !strings.Contains(out, "must be restarted")
 	})
 	c.Patch(typo)
-	told(all, "shared_buffers", stays+"24MB")
-	// A parameter that waits for a restart is refused no less.
+	wantReported(all, "shared_buffers", stays+"24MB")
+	// The same applies to a parameter that requires a restart.
 	c.Patch(`{"pgParameters":{"max_connections":"130"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "select pending_restart from pg_settings where name = 'max_connections'", "true")
+		k.SQL().AwaitQuery(waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
 	}
 	c.Patch(`{"pgParameters":{"max_connections":"14O"}}`)
-	told(all, "max_connections", stays+"130")
+	wantReported(all, "max_connections", stays+"130")
 	master, standby := pair(c)
 	standby.KillPostgres()
-	standby.SQL().AwaitQuery(soon, show, "24MB|130")
+	standby.SQL().AwaitQuery(waitTimeout, show, "24MB|130")
 	for _, k := range []*harness.Keeper{standby, master} {
 		k.Restart()
-		k.SQL().AwaitQuery(soon, show, "24MB|130")
+		k.SQL().AwaitQuery(waitTimeout, show, "24MB|130")
 	}
-	told(all, "shared_buffers", stays+"24MB")
-	c.AwaitHealthy(2*soon, 2)
+	wantReported(all, "shared_buffers", stays+"24MB")
+	c.AwaitHealthy(2*waitTimeout, 2)
 	added := c.AddKeeper()
 	added.Start()
-	c.AwaitHealthy(2*soon, 3)
-	added.SQL().AwaitQuery(soon, show, "128MB|130") // max_connections as its master has it
-	told("keeper "+added.UID, "shared_buffers", "it is left out, as if it were not set")
+	c.AwaitHealthy(2*waitTimeout, 3)
+	added.SQL().AwaitQuery(waitTimeout, show, "128MB|130") // max_connections as its master has it
+	wantReported("keeper "+added.UID, "shared_buffers", "it is left out, as if it were not set")
 }
 
-// Of the values for wal_level only logical counts (CFG-2).
+// Of the values for wal_level, only logical has an effect (CFG-2).
 func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{"failInterval": "20s"})})
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
 	k := c.Keepers[0]
 	mark := k.Mark()
 	c.Patch(`{"pgParameters":{"wal_level":"archive"}}`)
-	c.AwaitData(soon, "the change is applied", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(waitTimeout, "the change is applied", func(cd *cluster.ClusterData) bool {
 		db := cd.Master()
 		return db.Spec.PGParameters["wal_level"] == "archive" && db.Status.CurrentGeneration == db.Generation
 	})
@@ -150,21 +149,21 @@ func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 		t.Error("wal_level archive counts as a change")
 	}
 	k.Restart()
-	k.SQL().AwaitQuery(soon, "show wal_level", "replica")
+	k.SQL().AwaitQuery(waitTimeout, "show wal_level", "replica")
 	c.Patch(`{"pgParameters":{"wal_level":"logical"}}`)
-	k.SQL().AwaitQuery(soon, "select setting, pending_restart from pg_settings where name = 'wal_level'", "replica|true")
+	k.SQL().AwaitQuery(waitTimeout, "select setting, pending_restart from pg_settings where name = 'wal_level'", "replica|true")
 	k.Restart()
-	k.SQL().AwaitQuery(soon, "show wal_level", "logical")
+	k.SQL().AwaitQuery(waitTimeout, "show wal_level", "logical")
 }
 
 // ALTER SYSTEM fails and has no effect (CFG-4).
 func TestAlterSystemFails(t *testing.T) {
 	t.Parallel()
-	spec := harness.Quick(harness.Spec{"failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"fsync": "on"})})
+	spec := harness.FastSpec(harness.Spec{"failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"fsync": "on"})})
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: spec})
 	k := c.Keepers[0]
 	before := k.SQL().Query("show work_mem")
-	_, err := k.SQL().Try(soon, "alter system set work_mem = '123MB'")
+	_, err := k.SQL().Try(waitTimeout, "alter system set work_mem = '123MB'")
 	want := `could not fsync file "postgresql.auto.conf": Invalid argument`
 	if k.SQL().Query("select current_setting('server_version_num')::int >= 170000") == "true" {
 		want = "ALTER SYSTEM is not allowed in this environment"
@@ -173,11 +172,11 @@ func TestAlterSystemFails(t *testing.T) {
 		t.Errorf("alter system: %v, want %s", err, want)
 	}
 	k.Restart()
-	k.SQL().AwaitQuery(soon, "show work_mem", before)
+	k.SQL().AwaitQuery(waitTimeout, "show work_mem", before)
 }
 
-// The master has the additional replication slots; slots that nobody
-// asked for go if their name is one of ours (CFG-5).
+// The master has the additional replication slots. Other slots with stolon's prefix are dropped
+// (CFG-5).
 func TestAdditionalReplicationSlots(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2})
@@ -185,7 +184,7 @@ func TestAdditionalReplicationSlots(t *testing.T) {
 	wantSlots := func(k *harness.Keeper, names ...string) {
 		t.Helper()
 		slices.Sort(names)
-		k.SQL().AwaitQuery(soon, "select slot_name from pg_replication_slots order by slot_name collate \"C\"", strings.Join(names, "\n"))
+		k.SQL().AwaitQuery(waitTimeout, "select slot_name from pg_replication_slots order by slot_name collate \"C\"", strings.Join(names, "\n"))
 	}
 	own := "stolon_" + c.DB(standby).UID
 	wantSlots(master, own)
@@ -201,10 +200,10 @@ func TestAdditionalReplicationSlots(t *testing.T) {
 	wantSlots(master, own, "manualreplslot")
 	c.Patch(`{"additionalMasterReplicationSlots":["replslot01","replslot02"]}`)
 	wantSlots(master, own, "stolon_replslot01", "stolon_replslot02", "manualreplslot")
-	c.AwaitCaughtUp(soon, master, standby)
+	c.AwaitCaughtUp(waitTimeout, master, standby)
 	master.Stop()
-	c.AwaitMaster(soon, standby)
-	// The old master's db is given up only once it returns.
+	c.AwaitMaster(waitTimeout, standby)
+	// The old master's DB is removed only when its keeper returns.
 	wantSlots(standby, "stolon_replslot01", "stolon_replslot02")
 }
 
@@ -217,27 +216,26 @@ func pair(c *harness.Cluster) (master, standby *harness.Keeper) {
 // The setting automaticPgRestart decides whether a parameter that needs a restart gets one (CFG-6).
 func TestAutomaticRestart(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"automaticPgRestart": true, "pgParameters": harness.Parameters(map[string]string{"max_connections": "100"})})})
 	k := c.Keepers[0]
-	k.SQL().AwaitQuery(soon, "show max_connections", "100")
+	k.SQL().AwaitQuery(waitTimeout, "show max_connections", "100")
 	c.Patch(`{"pgParameters":{"max_connections":"150"}}`)
 	k.SQL().AwaitQuery(20*time.Second, "show max_connections", "150")
 	c.Patch(`{"automaticPgRestart":false}`)
 	c.Patch(`{"pgParameters":{"max_connections":"200"}}`)
-	k.SQL().AwaitQuery(soon, "select pending_restart from pg_settings where name = 'max_connections'", "true")
-	harness.Holds(t, 10*time.Second, "max_connections is 150", func() (string, bool) {
+	k.SQL().AwaitQuery(waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
+	harness.Consistently(t, 10*time.Second, "max_connections is 150", func() (string, bool) {
 		got, err := k.SQL().Try(5*time.Second, "show max_connections")
 		return fmt.Sprint(got, err), got == "150"
 	})
 }
 
-// CFG-6, defect 94: a standby refuses to go on with fewer connections than its
-// master has. So a higher value is in force on standbys first, a lower one on
-// the master, without any of them ever stopping for it.
-func TestRestartsKeepAnOrder(t *testing.T) {
+// A standby can't run with a lower max_connections than its master. So a higher value is applied to
+// the standbys first and a lower one to the master first, and no standby stops (CFG-6, defect 94).
+func TestRollingRestartOrder(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"automaticPgRestart": true, "failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"max_connections": "100"})})})
 	master, _ := c.Roles()
 	started := func(k *harness.Keeper) string {
@@ -249,9 +247,9 @@ func TestRestartsKeepAnOrder(t *testing.T) {
 	}{{"150", "8", false}, {"120", "8", true}, {"100", "12", true}} {
 		c.Patch(fmt.Sprintf(`{"pgParameters":{"max_connections":%q,"max_worker_processes":%q}}`, step.connections, step.workers))
 		for _, k := range c.Keepers {
-			k.SQL().AwaitQuery(4*soon, "select current_setting('max_connections'), current_setting('max_worker_processes')", step.connections+"|"+step.workers)
+			k.SQL().AwaitQuery(4*waitTimeout, "select current_setting('max_connections'), current_setting('max_worker_processes')", step.connections+"|"+step.workers)
 		}
-		c.AwaitHealthy(2*soon, 3)
+		c.AwaitHealthy(2*waitTimeout, 3)
 		for _, k := range c.Keepers {
 			if k != master && (started(master) < started(k)) != step.masterFirst {
 				t.Errorf("max_connections %s: master started at %s, %s at %s", step.connections, started(master), k.UID, started(k))
@@ -263,15 +261,15 @@ func TestRestartsKeepAnOrder(t *testing.T) {
 			t.Errorf("%s was kept from starting by its settings", k.UID)
 		}
 	}
-	c.AwaitMaster(soon, master)
+	c.AwaitMaster(waitTimeout, master)
 
-	// Restarts that were due when automaticPgRestart is switched on roll too.
+	// Restarts that were pending when automaticPgRestart is enabled are rolled out too.
 	c.Patch(`{"automaticPgRestart":false}`)
 	c.Patch(`{"pgParameters":{"max_connections":"130"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(2*soon, "select pending_restart from pg_settings where name = 'max_connections'", "true")
+		k.SQL().AwaitQuery(2*waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
 	}
-	c.AwaitData(2*soon, "it is known who has to restart", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(2*waitTimeout, "it is known who has to restart", func(cd *cluster.ClusterData) bool {
 		for _, db := range cd.DBs {
 			if !db.Status.RestartDue || db.Status.CurrentGeneration != db.Generation {
 				return false
@@ -281,39 +279,39 @@ func TestRestartsKeepAnOrder(t *testing.T) {
 	})
 	c.Patch(`{"automaticPgRestart":true}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(4*soon, "show max_connections", "130")
+		k.SQL().AwaitQuery(4*waitTimeout, "show max_connections", "130")
 	}
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	_, standbys := c.Roles()
 	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(c.DB(a).UID, c.DB(b).UID) })
 	if a, b, last := started(standbys[0]), started(standbys[1]), started(master); a >= b || b >= last {
 		t.Errorf("the standbys started at %s and %s, the master at %s", a, b, last)
 	}
 
-	// What PostgreSQL can't start with takes down the first one only.
+	// Parameters that prevent PostgreSQL from starting take down only the first instance.
 	before := []string{started(standbys[1]), started(master)}
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library"}}`)
-	harness.Await(t, 2*soon, "status tells that a standby does not start", func() (string, bool) {
+	harness.Await(t, 2*waitTimeout, "status tells that a standby does not start", func() (string, bool) {
 		status := c.Ctl("status")
 		return status, strings.Contains(status, "keeper "+standbys[0].UID+": pgParameters: PostgreSQL did not start with the change of shared_preload_libraries")
 	})
-	c.AwaitHealthy(2*soon, 3) // it is back, without them
-	c.AwaitData(soon, "the others have taken what needs no restart", func(cd *cluster.ClusterData) bool {
+	c.AwaitHealthy(2*waitTimeout, 3) // it is back, without them
+	c.AwaitData(waitTimeout, "the others have taken what needs no restart", func(cd *cluster.ClusterData) bool {
 		return cd.Master().Status.CurrentGeneration == cd.Master().Generation
 	})
 	if now := []string{started(standbys[1]), started(master)}; !slices.Equal(now, before) {
 		t.Errorf("the others started at %v, and again at %v", before, now)
 	}
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":null}}`)
-	c.AwaitHealthy(2*soon, 3)
-	c.AwaitMaster(soon, master)
+	c.AwaitHealthy(2*waitTimeout, 3)
+	c.AwaitMaster(waitTimeout, master)
 }
 
-// What is advertised is published; what is listened on is another thing (CFG-7).
+// The advertised address is published, and may differ from the listen address (CFG-7).
 func TestAdvertisedAddress(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
-	c.AddSentinel(c.WriteSpec(harness.Quick(nil))).Start()
+	c.AddSentinel(c.WriteSpec(harness.FastSpec(nil))).Start()
 	k := c.AddKeeper()
 	k.Flags = []string{"--pg-advertise-address=6.6.6.6", "--pg-advertise-port=6666"}
 	k.Start()
@@ -321,7 +319,7 @@ func TestAdvertisedAddress(t *testing.T) {
 		m := cd.Master()
 		return m != nil && m.Status.ListenAddress == "6.6.6.6" && m.Status.Port == "6666"
 	})
-	k.SQL().AwaitQuery(soon, "select inet_server_addr(), inet_server_port()", "127.0.0.1|"+k.Port)
+	k.SQL().AwaitQuery(waitTimeout, "select inet_server_addr(), inet_server_port()", "127.0.0.1|"+k.Port)
 }
 
 // Parameters and pg_hba lines reach standby and master, also after they have
@@ -332,26 +330,26 @@ func TestParametersReachEveryInstance(t *testing.T) {
 	master, standby := pair(c)
 	c.Patch(`{"pgParameters":{"work_mem":"5MB"},"pgHBA":["host all all 127.0.0.1/32 md5"]}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "show work_mem", "5MB")
-		k.SQL().AwaitQuery(soon, "select count(*) from pg_hba_file_rules where address = '127.0.0.1' and user_name = '{all}'", "1")
+		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+		k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_hba_file_rules where address = '127.0.0.1' and user_name = '{all}'", "1")
 	}
-	c.AwaitHealthy(soon, 2) // who has not applied everything can't be elected
-	c.AwaitCaughtUp(soon, master, standby)
+	c.AwaitHealthy(waitTimeout, 2) // a standby that has not applied its spec is ineligible
+	c.AwaitCaughtUp(waitTimeout, master, standby)
 	c.Ctl("failkeeper", master.UID)
-	c.AwaitMaster(soon, standby)
+	c.AwaitMaster(waitTimeout, standby)
 	c.Patch(`{"pgParameters":{"work_mem":"6MB"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(2*soon, "show work_mem", "6MB")
+		k.SQL().AwaitQuery(2*waitTimeout, "show work_mem", "6MB")
 	}
 }
 
 // HA-8 for a proxy's client: the route moves with the master's address.
-func TestTheRouteFollowsAChangedPort(t *testing.T) {
+func TestRouteFollowsChangedPort(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.Quick(harness.Spec{"failInterval": "20s"})})
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
 	k := c.Keepers[0]
 	k.Stop()
 	k.Port = strconv.Itoa(servers.Port(t))
 	k.Start()
-	c.AwaitRoute(soon, k)
+	c.AwaitRoute(waitTimeout, k)
 }

@@ -26,8 +26,8 @@ func examine(t *testing.T, b store.Backend) []store.Member {
 	return members
 }
 
-// Of three members one client knows the first one only, and one has ended.
-func TestEtcdTellsOfItsMembers(t *testing.T) {
+// The client is configured with only the first of three members, and one member is down.
+func TestEtcdReportsMembers(t *testing.T) {
 	t.Parallel()
 	etcds := servers.StartEtcdCluster(t, 3)
 	b := openOwn(t, etcds[0].Endpoint, 5*time.Second)
@@ -45,7 +45,7 @@ func TestEtcdTellsOfItsMembers(t *testing.T) {
 	t.Logf("%+v", members)
 }
 
-func TestConsulTellsOfItsMembers(t *testing.T) {
+func TestConsulReportsMembers(t *testing.T) {
 	t.Parallel()
 	members := examine(t, closing(t, openConsul(t, open.Config{Endpoints: servers.StartConsul(t, nil).Endpoint})))
 	if len(members) != 1 || members[0].Silence != "" || members[0].Version == "" {
@@ -53,7 +53,7 @@ func TestConsulTellsOfItsMembers(t *testing.T) {
 	}
 }
 
-// Every supported version of PostgreSQL answers what "stolonctl doctor" wants to know.
+// The queries of "stolonctl doctor" work with every supported version of PostgreSQL.
 func TestCheckup(t *testing.T) {
 	if !asPostgres(t) {
 		return

@@ -9,34 +9,34 @@ import (
 	"stolon/tests/harness"
 )
 
-// A drill without a failover leaves nothing down, and says how long writes waited: the only
-// sentinel is suspended here. PostgreSQL is started again also if the command is killed.
-func TestADrillWithoutAFailoverEndsWithTheSameMaster(t *testing.T) {
+// If a drill causes no failover, here because the only sentinel is frozen, it restarts the master and
+// reports how long writes paused. PostgreSQL is restarted even if the command is killed.
+func TestDrillWithoutFailoverRestartsMaster(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
 	master, _ := c.Roles()
 	db := c.Proxies[0].SQL()
 	for _, killed := range []bool{false, true} {
-		c.AwaitSynchronous(soon)
+		c.AwaitSynchronous(waitTimeout)
 		pid := master.Postmaster()
 		c.Sentinels[0].Freeze()
 		drill := c.StartCtl("drill", "--kill", "--connect", db.ConnInfo())
-		harness.Await(t, soon, "PostgreSQL is killed", func() (string, bool) { return drill.Log(), master.Postmaster() == 0 })
+		harness.Await(t, waitTimeout, "PostgreSQL is killed", func() (string, bool) { return drill.Log(), master.Postmaster() == 0 })
 		if killed {
 			drill.Kill()
 		}
-		harness.Await(t, soon, "PostgreSQL is started again", func() (string, bool) {
+		harness.Await(t, waitTimeout, "PostgreSQL is started again", func() (string, bool) {
 			now := master.Postmaster()
 			return drill.Log(), now != 0 && now != pid
 		})
 		c.Sentinels[0].Resume()
-		db.AwaitQuery(soon, "select 1", "1")
+		db.AwaitQuery(waitTimeout, "select 1", "1")
 		if killed {
 			continue
 		}
-		code, told := drill.AwaitExit(soon), drill.Log()
-		if code != 1 || !strings.Contains(told, "no failover was seen: ") || !strings.Contains(told, "no acknowledged row is missing") || strings.Contains(told, "the longest pause was 0.") {
-			t.Errorf("stolonctl drill ends with %d: %s", code, told)
+		code, output := drill.AwaitExit(waitTimeout), drill.Log()
+		if code != 1 || !strings.Contains(output, "no failover was seen: ") || !strings.Contains(output, "no acknowledged row is missing") || strings.Contains(output, "the longest pause was 0.") {
+			t.Errorf("stolonctl drill ends with %d: %s", code, output)
 		}
 	}
 	if now, _ := c.Roles(); now != master {

@@ -17,7 +17,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// variant is a way to run a scenario.
+// variant is a configuration in which a scenario runs.
 type variant struct {
 	name string
 	spec harness.Spec
@@ -25,12 +25,12 @@ type variant struct {
 
 func (v variant) sync() bool { return v.spec["synchronousReplication"] == true }
 
-// mayWriteAlone reports whether the master takes writes without any standby.
+// mayWriteAlone reports whether the master accepts writes without any standby.
 func (v variant) mayWriteAlone() bool { return !v.sync() || v.spec["minSynchronousStandbys"] == 0 }
 
-// with returns the variant's spec with more in it, over that of most tests.
+// with returns the default test spec, merged with the variant's and with more.
 func (v variant) with(more harness.Spec) harness.Spec {
-	s := harness.Quick(v.spec)
+	s := harness.FastSpec(v.spec)
 	for name, value := range more {
 		s[name] = value
 	}
@@ -54,8 +54,8 @@ type scenario struct {
 	t *testing.T
 }
 
-// each plays a scenario in its variants, with as many keepers and one proxy.
-func each(t *testing.T, variants []variant, keepers int, more harness.Spec, f func(c scenario, v variant)) {
+// forEachVariant runs a scenario in each variant, with the given number of keepers and one proxy.
+func forEachVariant(t *testing.T, variants []variant, keepers int, more harness.Spec, f func(c scenario, v variant)) {
 	t.Parallel()
 	for _, v := range variants {
 		t.Run(v.name, func(t *testing.T) {
@@ -67,13 +67,13 @@ func each(t *testing.T, variants []variant, keepers int, more harness.Spec, f fu
 	}
 }
 
-// sql runs a statement through the proxy, once that leads to a master.
+// sql runs a statement through the proxy, once that routes to a master.
 func (c scenario) sql(statement string) string {
 	c.t.Helper()
 	var out string
-	harness.Await(c.t, 2*soon, "the proxy's clients can run "+statement, func() (string, bool) {
+	harness.Await(c.t, 2*waitTimeout, "the proxy's clients can run "+statement, func() (string, bool) {
 		var err error
-		out, err = c.Proxies[0].SQL().Try(soon, statement)
+		out, err = c.Proxies[0].SQL().Try(waitTimeout, statement)
 		return fmt.Sprint(err), err == nil
 	})
 	return out
@@ -93,18 +93,18 @@ func insert(n int) string { return fmt.Sprintf("insert into rows values (%d)", n
 // awaitRows waits until the keeper's instance has these rows.
 func (c scenario) awaitRows(k *harness.Keeper, want string) {
 	c.t.Helper()
-	k.SQL().AwaitQuery(2*soon, selectRows, want)
+	k.SQL().AwaitQuery(2*waitTimeout, selectRows, want)
 }
 
-// neverElected wants a keeper not to become master, although it is there to be elected:
-// its db is in health, and the sentinel has had time for several passes since.
+// neverElected checks that a keeper does not become master, although its DB is healthy and the
+// sentinel has had time for several decisions.
 func (c scenario) neverElected(k *harness.Keeper) {
 	c.t.Helper()
-	c.AwaitData(soon, "the db of "+k.UID+" is in health", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(waitTimeout, "the db of "+k.UID+" is in health", func(cd *cluster.ClusterData) bool {
 		db := cd.DBOf(k.UID)
 		return db != nil && db.Status.Healthy && cd.Keepers[k.UID].Status.Healthy
 	})
-	harness.Holds(c.t, 4*sleepInterval, k.UID+" is not elected", func() (string, bool) {
+	harness.Consistently(c.t, 4*sleepInterval, k.UID+" is not elected", func() (string, bool) {
 		cd := c.Data()
 		m := cd.Master()
 		return harness.Summary(cd), m == nil || m.Spec.KeeperUID != k.UID
@@ -114,67 +114,67 @@ func (c scenario) neverElected(k *harness.Keeper) {
 // A row written on the master appears on the standby, which is synchronous where
 // that is asked for (HA-1).
 func TestStandbyReplicates(t *testing.T) {
-	each(t, both, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, both, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.awaitRows(standbys[0], "1")
 		if v.sync() {
-			master.SQL().AwaitQuery(soon, "select sync_state from pg_stat_replication", "sync")
+			master.SQL().AwaitQuery(waitTimeout, "select sync_state from pg_stat_replication", "sync")
 		}
 	})
 }
 
 // The master's keeper stops; the standby takes over and has all rows (HA-2).
 func TestFailover(t *testing.T) {
-	each(t, both, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		master.Stop()
 		if master.Postmaster() != 0 {
 			c.t.Error("PostgreSQL runs on after its keeper stopped")
 		}
-		c.AwaitMaster(soon, standbys[0])
+		c.AwaitMaster(waitTimeout, standbys[0])
 		c.awaitRows(standbys[0], "1")
 	})
 }
 
-// The elected standby goes before it is promoted. Without synchronous replication
-// the old master is elected again; with it, it must not be (HA-3).
+// The elected standby fails before its promotion. With asynchronous replication the old master is
+// elected again; with synchronous replication it must not be (HA-3).
 func TestFailedFailover(t *testing.T) {
-	each(t, both, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, both, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
-		c.AwaitCaughtUp(soon, master, standby)
+		c.AwaitCaughtUp(waitTimeout, master, standby)
 		// It can be elected, but its recovery never ends, so it is never promoted.
 		if pids := standby.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
 			c.t.Fatalf("%d startup processes instead of 1", len(pids))
 		}
 		master.KillBoth()
-		c.AwaitData(soon, "the standby is elected", func(cd *cluster.ClusterData) bool {
+		c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
 			return cd.Master() != nil && cd.Master().Spec.KeeperUID == standby.UID
 		})
 		standby.Kill()
-		standby.EndPostgres()
+		standby.StopPostgres()
 		master.Start()
 		if v.sync() {
 			c.neverElected(master)
 			return
 		}
-		c.AwaitMaster(2*soon, master)
+		c.AwaitMaster(2*waitTimeout, master)
 	})
 }
 
-// The elected standby goes before clients are forwarded to it. With another standby that commits
-// could have waited for, the master before it returns (doc/protocol.md S11).
-func TestTheMasterBeforeReturnsForOneThatNeverServed(t *testing.T) {
+// The elected standby fails before clients are routed to it. If another standby could have been
+// synchronous, the previous master is elected again (doc/protocol.md S11).
+func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.Quick(harness.Spec{"synchronousReplication": true})})
-	c.AwaitSynchronous(soon)
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c.AwaitSynchronous(waitTimeout)
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
 	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
-	c.AwaitCaughtUp(soon, first, standbys...)
+	c.AwaitCaughtUp(waitTimeout, first, standbys...)
 	for _, k := range standbys { // whichever is elected is never promoted, because its recovery never ends
 		if pids := k.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
 			t.Fatalf("%d startup processes instead of 1", len(pids))
@@ -182,7 +182,7 @@ func TestTheMasterBeforeReturnsForOneThatNeverServed(t *testing.T) {
 	}
 	first.KillBoth()
 	elected := ""
-	c.AwaitData(soon, "a standby is elected", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(waitTimeout, "a standby is elected", func(cd *cluster.ClusterData) bool {
 		if m := cd.Master(); m != nil {
 			elected = m.Spec.KeeperUID
 		}
@@ -191,52 +191,52 @@ func TestTheMasterBeforeReturnsForOneThatNeverServed(t *testing.T) {
 	for _, k := range standbys {
 		if k.UID == elected {
 			k.Kill()
-			k.EndPostgres()
+			k.StopPostgres()
 		} else {
 			k.SignalServer("startup", unix.SIGCONT)
 		}
 	}
 	first.Start()
-	c.AwaitMaster(2*soon, first)
-	c.AwaitRoute(soon, first)
-	c.Proxies[0].SQL().AwaitQuery(soon, "insert into rows values (2) returning id", "2")
-	first.SQL().AwaitQuery(soon, userSlots, "backup")
+	c.AwaitMaster(2*waitTimeout, first)
+	c.AwaitRoute(waitTimeout, first)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "insert into rows values (2) returning id", "2")
+	first.SQL().AwaitQuery(waitTimeout, userSlots, "backup")
 }
 
 // Both of two keepers die, one after the other, and the first one returns. Its data lacks what
 // the second has committed, so an operator has to choose it (doc/troubleshooting.md).
-func TestTheFirstOfTwoDeadMastersIsChosen(t *testing.T) {
+func TestOperatorChoosesOlderOfTwoDeadMasters(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(nil)})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(nil)})
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
-	c.AwaitCaughtUp(soon, first, standbys...)
+	c.AwaitCaughtUp(waitTimeout, first, standbys...)
 	first.KillBoth()
-	c.AwaitRoute(soon, c.AwaitAnother(soon, first))
-	c.Proxies[0].SQL().AwaitQuery(soon, "insert into rows values (2) returning id", "2")
+	c.AwaitRoute(waitTimeout, c.AwaitNewMaster(waitTimeout, first))
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "insert into rows values (2) returning id", "2")
 	standbys[0].KillBoth()
 	first.Start()
 
-	spec := harness.Quick(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": first.UID}})
-	c.Leader().AwaitLog(soon, 0, "no eligible masters")
+	spec := harness.FastSpec(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": first.UID}})
+	c.Leader().AwaitLog(waitTimeout, 0, "no eligible masters")
 	c.Ctl("init", "-y", "-f", c.WriteSpec(spec))
-	c.AwaitMaster(2*soon, first)
-	c.AwaitRoute(soon, first)
-	c.Proxies[0].SQL().AwaitQuery(soon, "select string_agg(id::text, ',') from rows", "1")
+	c.AwaitMaster(2*waitTimeout, first)
+	c.AwaitRoute(waitTimeout, first)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select string_agg(id::text, ',') from rows", "1")
 }
 
 // A standby that lags more than maxStandbyLag is not elected (HA-4).
 func TestTooMuchLag(t *testing.T) {
-	each(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		standbys[0].Stop()
 		c.sql("insert into rows select generate_series(1, 10000)")
 		wrote, err := strconv.ParseUint(c.sql("select pg_current_wal_lsn() - '0/0'"), 10, 64)
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		harness.Await(c.t, soon, "the master's position is known", func() (string, bool) {
+		harness.Await(c.t, waitTimeout, "the master's position is known", func() (string, bool) {
 			st, err := c.Store.State(c.t.Context())
 			if err != nil {
 				return err.Error(), false
@@ -252,59 +252,59 @@ func TestTooMuchLag(t *testing.T) {
 
 // The old master returns after a failover and becomes a standby with all rows (HA-5).
 func TestOldMasterReturns(t *testing.T) {
-	each(t, rejoining, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, rejoining, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		master.KillBoth()
-		c.AwaitMaster(soon, standbys[0])
+		c.AwaitMaster(waitTimeout, standbys[0])
 		want := "1 3"
 		if v.mayWriteAlone() {
 			c.insert(2)
 			want = "1 2 3"
 		}
 		master.Start()
-		c.AwaitHealthy(2*soon, 2)
+		c.AwaitHealthy(2*waitTimeout, 2)
 		c.insert(3)
 		c.awaitRows(master, want)
-		master.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "true")
+		master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "true")
 	})
 }
 
-// Keeper and PostgreSQL of the master are frozen, as if cut off; another takes
-// over; when it goes on it becomes a standby (HA-6).
+// The master's keeper and PostgreSQL are frozen, as in a partition. A standby takes over, and the old
+// master becomes a standby when it resumes (HA-6).
 func TestPartition(t *testing.T) {
-	each(t, rejoining, 3, nil, func(c scenario, _ variant) {
+	forEachVariant(t, rejoining, 3, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		master.Freeze()
-		other := c.AwaitAnother(2*soon, master)
+		other := c.AwaitNewMaster(2*waitTimeout, master)
 		c.insert(2)
 		master.Resume()
 		c.awaitRows(master, "1 2")
-		master.SQL().AwaitQuery(soon, "select pg_is_in_recovery()", "true")
+		master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "true")
 		if now, _ := c.Roles(); now != other {
 			c.t.Errorf("the master changed back to %s", now.UID)
 		}
 	})
 }
 
-// Master and the better standby are gone, the one behind returns alone. Without
-// synchronous replication it takes over; the better one then takes on its history. With
-// it, it must not take over (HA-7).
+// The master and the most advanced standby are down, and the lagging standby returns. With
+// asynchronous replication it takes over, and the other standby later follows its timeline. With
+// synchronous replication it must not take over (HA-7).
 func TestTimelineFork(t *testing.T) {
-	each(t, []variant{asyncOnly, asyncRewind, syncOnly}, 3, harness.Spec{"maxStandbyLag": 100 << 20}, func(c scenario, v variant) {
+	forEachVariant(t, []variant{asyncOnly, asyncRewind, syncOnly}, 3, harness.Spec{"maxStandbyLag": 100 << 20}, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		behind, ahead := standbys[0], standbys[1]
 		if v.sync() && c.DB(behind).UID == c.DB(master).Spec.SynchronousStandbys[0] {
 			behind, ahead = ahead, behind
 		}
 		c.insert(1)
-		c.AwaitCaughtUp(soon, master, behind)
+		c.AwaitCaughtUp(waitTimeout, master, behind)
 		behind.KillBoth()
 		c.insert(2)
-		c.AwaitCaughtUp(soon, master, ahead)
+		c.AwaitCaughtUp(waitTimeout, master, ahead)
 		// At once, so that the better one is not elected meanwhile.
 		master.Freeze()
 		ahead.KillBoth()
@@ -315,7 +315,7 @@ func TestTimelineFork(t *testing.T) {
 			c.neverElected(behind)
 			return
 		}
-		c.AwaitMaster(2*soon, behind)
+		c.AwaitMaster(2*waitTimeout, behind)
 		c.insert(3)
 		ahead.Start()
 		c.awaitRows(ahead, "1 3")
@@ -324,32 +324,32 @@ func TestTimelineFork(t *testing.T) {
 	})
 }
 
-// The master's keeper restarts with another port before it is given up: it stays
-// master and the standby follows it there (HA-8).
+// The master's keeper restarts with another port within failInterval. It stays master, and the standby
+// follows it (HA-8).
 func TestChangedAddress(t *testing.T) {
-	each(t, []variant{asyncOnly}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{asyncOnly}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		master.Stop()
 		master.Port = strconv.Itoa(servers.Port(c.t))
 		master.Start()
-		c.AwaitMaster(2*soon, master)
+		c.AwaitMaster(2*waitTimeout, master)
 		c.insert(1)
 		c.awaitRows(standbys[0], "1")
-		c.AwaitHistory(soon, master.UID+": PostgreSQL started by a new keeper process: it had been shut down normally. ")
+		c.AwaitHistory(waitTimeout, master.UID+": PostgreSQL started by a new keeper process: it had been shut down normally. ")
 	})
 }
 
-// oneStandby starts three keepers of which one has nothing to do.
+// oneStandby starts three keepers, one of which has no DB.
 func oneStandby(t *testing.T, more harness.Spec) (c *harness.Cluster, standby, spare *harness.Keeper) {
 	t.Helper()
 	t.Parallel()
-	spec := harness.Quick(harness.Spec{"maxStandbysPerSender": 1})
+	spec := harness.FastSpec(harness.Spec{"maxStandbysPerSender": 1})
 	for name, value := range more {
 		spec[name] = value
 	}
-	c = harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec, Hurry: true})
-	c.AwaitHealthy(2*soon, 2)
-	c.AwaitData(soon, "three keepers are known", func(cd *cluster.ClusterData) bool { return len(cd.Keepers) == 3 })
+	c = harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec, NoWait: true})
+	c.AwaitHealthy(2*waitTimeout, 2)
+	c.AwaitData(waitTimeout, "three keepers are known", func(cd *cluster.ClusterData) bool { return len(cd.Keepers) == 3 })
 	_, standbys := c.Roles()
 	for _, k := range c.Keepers {
 		if c.DB(k).UID == "" {
@@ -361,36 +361,35 @@ func oneStandby(t *testing.T, more harness.Spec) (c *harness.Cluster, standby, s
 
 // awaitStandby waits until the keeper is the master's only standby.
 func awaitStandby(c *harness.Cluster, k *harness.Keeper) {
-	c.AwaitData(2*soon, k.UID+" is the only standby", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(2*waitTimeout, k.UID+" is the only standby", func(cd *cluster.ClusterData) bool {
 		db := cd.DBOf(k.UID)
 		return db != nil && len(cd.DBs) == 2 && db.UID != cd.Cluster.Status.Master
 	})
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 }
 
-// HA-9, HA-10: a failed standby is replaced by another keeper, then its db removed;
-// fewer standbys wanted, fewer dbs left.
+// A failed standby is replaced by another keeper, and its DB is removed. Lowering the number of
+// standbys removes DBs (HA-9, HA-10).
 func TestFailedStandbyIsReplaced(t *testing.T) {
 	c, first, spare := oneStandby(t, nil)
 	first.Stop()
 	awaitStandby(c, spare)
 	c.Patch(`{"maxStandbysPerSender":2}`)
 	first.Start()
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	c.Patch(`{"maxStandbysPerSender":1}`)
-	c.AwaitData(soon, "one standby has gone", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 2 })
+	c.AwaitData(waitTimeout, "one standby has gone", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 2 })
 }
 
-// A keeper without a db is forgotten when it was dead for
-// deadKeeperRemovalInterval; one with a db is not (HA-11).
-func TestDeadKeeperIsForgotten(t *testing.T) {
+// A keeper without a DB is removed after deadKeeperRemovalInterval; one with a DB is not (HA-11).
+func TestDeadKeeperIsRemoved(t *testing.T) {
 	c, standby, spare := oneStandby(t, harness.Spec{"deadKeeperRemovalInterval": "10s"})
 	spare.Stop()
-	c.AwaitData(2*soon, "the spare keeper is forgotten", func(cd *cluster.ClusterData) bool { return cd.Keepers[spare.UID] == nil })
+	c.AwaitData(2*waitTimeout, "the spare keeper is forgotten", func(cd *cluster.ClusterData) bool { return cd.Keepers[spare.UID] == nil })
 	standby.Stop()
-	c.AwaitData(soon, "the standby's keeper is known to be gone", func(cd *cluster.ClusterData) bool { return !cd.Keepers[standby.UID].Status.Healthy })
-	// The spare one was forgotten after 10 s.
-	harness.Holds(t, 10*time.Second+2*sleepInterval, "a keeper with a db is not forgotten", func() (string, bool) {
+	c.AwaitData(waitTimeout, "the standby's keeper is known to be gone", func(cd *cluster.ClusterData) bool { return !cd.Keepers[standby.UID].Status.Healthy })
+	// The spare keeper was removed after 10 s.
+	harness.Consistently(t, 10*time.Second+2*sleepInterval, "a keeper with a db is not forgotten", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Keepers[standby.UID] != nil
 	})
@@ -401,7 +400,7 @@ func TestDeadKeeperIsForgotten(t *testing.T) {
 // "stolonctl removekeeper" refuses the master and a keeper that runs, unless it is to stop that; a
 // removed standby comes back with a new db (HA-12).
 func TestRemoveKeeper(t *testing.T) {
-	each(t, both, 3, nil, func(c scenario, v variant) {
+	forEachVariant(t, both, 3, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
 		for _, k := range []*harness.Keeper{master, standby} {
@@ -412,7 +411,7 @@ func TestRemoveKeeper(t *testing.T) {
 		old := c.DB(standby).UID
 		if v.sync() {
 			c.Ctl("removekeeper", "--stop", standby.UID)
-			if status := standby.AwaitExit(soon); status != 3 || standby.Postmaster() != 0 {
+			if status := standby.AwaitExit(waitTimeout); status != 3 || standby.Postmaster() != 0 {
 				c.t.Errorf("the keeper has ended with status %d, and its PostgreSQL is process %d", status, standby.Postmaster())
 			}
 		} else {
@@ -431,25 +430,24 @@ func TestRemoveKeeper(t *testing.T) {
 	})
 }
 
-// A standby whose WAL is gone everywhere is copied anew under another db (HA-13).
+// A standby whose required WAL no longer exists is resynced as a new DB (HA-13).
 func TestStandbyThatCannotSync(t *testing.T) {
 	wal := harness.Parameters(map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "wal_keep_size": "0"})
-	each(t, []variant{asyncOnly}, 3, harness.Spec{"sleepInterval": "1s", "pgParameters": wal}, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{asyncOnly}, 3, harness.Spec{"sleepInterval": "1s", "pgParameters": wal}, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		behind, other := standbys[0], standbys[1]
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		old := c.DB(behind).UID
 		behind.KillBoth()
 		master.KillBoth()
-		c.AwaitMaster(2*soon, other)
-		// The new master has made no slot for it yet, or drops none of its WAL: its slot
-		// is made to go.
-		harness.Await(c.t, 2*soon, "the WAL is recycled", func() (string, bool) {
+		c.AwaitMaster(2*waitTimeout, other)
+		// The new master retains WAL for it through its slot, so drop the slot.
+		harness.Await(c.t, 2*waitTimeout, "the WAL is recycled", func() (string, bool) {
 			for _, q := range []string{
 				"select pg_drop_replication_slot(slot_name) from pg_replication_slots where not active",
 				"select pg_switch_wal()", "checkpoint", "insert into rows select coalesce(max(n),0)+1 from rows",
 			} {
-				if _, err := other.SQL().Try(soon, q); err != nil {
+				if _, err := other.SQL().Try(waitTimeout, q); err != nil {
 					return err.Error(), false
 				}
 			}
@@ -457,7 +455,7 @@ func TestStandbyThatCannotSync(t *testing.T) {
 			return left + " old files", left == "0"
 		})
 		behind.Start()
-		c.AwaitData(2*soon, "the standby is copied anew", func(cd *cluster.ClusterData) bool {
+		c.AwaitData(2*waitTimeout, "the standby is resynced", func(cd *cluster.ClusterData) bool {
 			db := cd.DBOf(behind.UID)
 			return db != nil && db.UID != old
 		})
@@ -467,74 +465,74 @@ func TestStandbyThatCannotSync(t *testing.T) {
 
 // The master's data directory is gone: it must not serve; the standby does (HA-14).
 func TestLostData(t *testing.T) {
-	each(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
-		c.AwaitCaughtUp(soon, master, standbys...)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
 		master.Stop()
 		if err := os.RemoveAll(master.DataDir); err != nil {
 			c.t.Fatal(err)
 		}
 		master.Start()
-		c.AwaitMaster(2*soon, standbys[0])
+		c.AwaitMaster(2*waitTimeout, standbys[0])
 		c.awaitRows(standbys[0], "1")
-		c.AwaitHealthy(2*soon, 2)
+		c.AwaitHealthy(2*waitTimeout, 2)
 		c.awaitRows(master, "1")
 	})
 }
 
-// "stolonctl failkeeper" moves the master away although it is well (HA-15).
+// "stolonctl failkeeper" replaces a healthy master (HA-15).
 func TestFailKeeper(t *testing.T) {
-	each(t, both, 3, nil, func(c scenario, _ variant) {
+	forEachVariant(t, both, 3, nil, func(c scenario, _ variant) {
 		master, _ := c.Roles()
 		c.Ctl("failkeeper", master.UID)
-		c.AwaitAnother(soon, master)
+		c.AwaitNewMaster(waitTimeout, master)
 		c.insert(1)
 		c.awaitRows(master, "1")
 	})
 }
 
-// A synchronous master that restarts alone lets nobody in but stolon's own roles
-// until its standby has caught up (HA-16).
+// A synchronous master that restarts alone admits only stolon's roles until its standby has caught up
+// (HA-16).
 func TestInternalOnly(t *testing.T) {
-	each(t, []variant{syncOnly, syncMin0}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, v variant) {
+	forEachVariant(t, []variant{syncOnly, syncMin0}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.sql("create role app login password 'app'")
 		app := master.SQL().As("app", "app")
-		app.AwaitQuery(soon, "select 1", "1")
+		app.AwaitQuery(waitTimeout, "select 1", "1")
 		standbys[0].Stop()
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			_, _ = master.SQL().Try(2*soon, "insert into rows values (2)") // it is interrupted
+			_, _ = master.SQL().Try(2*waitTimeout, "insert into rows values (2)") // it is interrupted
 		}()
-		master.SQL().AwaitQuery(soon, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
+		master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
 		master.Stop()
 		<-ended
 		master.Start()
 		c.awaitRows(master, "1 2")
 		if v.mayWriteAlone() {
-			master.SQL().AwaitQuery(2*soon, "show synchronous_standby_names", "")
-			app.AwaitQuery(soon, "select 1", "1")
+			master.SQL().AwaitQuery(2*waitTimeout, "show synchronous_standby_names", "")
+			app.AwaitQuery(waitTimeout, "select 1", "1")
 			return
 		}
-		if _, err := app.Try(soon, "select 1"); err == nil || !strings.Contains(err.Error(), "no pg_hba.conf entry") {
+		if _, err := app.Try(waitTimeout, "select 1"); err == nil || !strings.Contains(err.Error(), "no pg_hba.conf entry") {
 			c.t.Errorf("an ordinary user got %v, want: no pg_hba.conf entry", err)
 		}
 		standbys[0].Start()
-		app.AwaitQuery(2*soon, "select 1", "1")
+		app.AwaitQuery(2*waitTimeout, "select 1", "1")
 		c.awaitRows(standbys[0], "1 2")
 	})
 }
 
 // Of three standbys at different positions the most advanced is elected.
 func TestMostAdvancedIsElected(t *testing.T) {
-	each(t, []variant{asyncOnly}, 4, harness.Spec{"maxStandbyLag": 100 << 20}, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{asyncOnly}, 4, harness.Spec{"maxStandbyLag": 100 << 20}, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		for i, s := range standbys[:2] {
 			c.insert(i)
-			c.AwaitCaughtUp(soon, master, s)
+			c.AwaitCaughtUp(waitTimeout, master, s)
 			// Its receiver is stopped, and can't come back: it stays where it is.
 			s.SignalServer("walreceiver", unix.SIGSTOP)
 		}
@@ -544,7 +542,7 @@ func TestMostAdvancedIsElected(t *testing.T) {
 		for _, s := range standbys[:2] {
 			s.SignalServer("walreceiver", unix.SIGKILL)
 		}
-		c.AwaitMaster(2*soon, standbys[2])
+		c.AwaitMaster(2*waitTimeout, standbys[2])
 		c.sql("select 1")
 	})
 }
@@ -552,14 +550,14 @@ func TestMostAdvancedIsElected(t *testing.T) {
 // A keeper that is killed and started again adopts its PostgreSQL: no restart, and
 // clients stay connected.
 func TestKeeperAdoptsPostgres(t *testing.T) {
-	each(t, both, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
 		master, _ := c.Roles()
 		postmaster := master.Postmaster()
 		master.Kill()
 		c.sql("select 1")
 		master.Start()
 		from := master.Mark()
-		harness.Await(c.t, soon, "the new process is recorded", func() (string, bool) {
+		harness.Await(c.t, waitTimeout, "the new process is recorded", func() (string, bool) {
 			st, err := c.Store.State(c.t.Context())
 			if err != nil {
 				return err.Error(), false
@@ -567,7 +565,7 @@ func TestKeeperAdoptsPostgres(t *testing.T) {
 			boot := st.Keepers[master.UID].BootUUID
 			return boot, st.Data.Keepers[master.UID].Status.BootUUID == boot
 		})
-		c.AwaitHealthy(soon, 2)
+		c.AwaitHealthy(waitTimeout, 2)
 		if got := master.Postmaster(); got != postmaster {
 			c.t.Errorf("postmaster %d, was %d; log:\n%s", got, postmaster, master.Log()[from:])
 		}
@@ -576,18 +574,18 @@ func TestKeeperAdoptsPostgres(t *testing.T) {
 
 // With synchronous replication no acknowledged row is lost over failovers in a row.
 func TestSynchronousFailoversLoseNothing(t *testing.T) {
-	each(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
 		client := c.Proxies[0].SQL()
 		w := harness.StartWriter(client)
 		for range 3 {
-			w.AwaitRows(c.t, soon, 10)
+			w.AwaitRows(c.t, waitTimeout, 10)
 			master, _ := c.Roles()
 			master.KillBoth()
-			c.AwaitAnother(2*soon, master)
+			c.AwaitNewMaster(2*waitTimeout, master)
 			master.Start()
-			c.AwaitHealthy(2*soon, 3)
+			c.AwaitHealthy(2*waitTimeout, 3)
 		}
-		w.AwaitRows(c.t, soon, 10)
+		w.AwaitRows(c.t, waitTimeout, 10)
 		w.WantAll(c.t, client)
 	})
 }

@@ -18,31 +18,31 @@ import (
 	"stolon/tests/servers"
 )
 
-// checked is a daemon whose health is asked for by its own program.
+// checked is a daemon that is probed with its own --healthcheck flag.
 type checked struct{ name, program, address string }
 
 func (c checked) flag() string { return "--metrics-listen-address=" + c.address }
 
-// says runs --healthcheck, or --healthcheck=ready.
-func (c checked) says(flag string) (string, bool) {
+// healthcheck runs --healthcheck, or --healthcheck=ready.
+func (c checked) healthcheck(flag string) (string, bool) {
 	out, err := exec.Command(c.program, flag, c.flag()).CombinedOutput()
 	return string(out), err == nil
 }
 
-// await waits until the daemon is ready, or with a reason is not for that one. No
-// loop of it may stand still meanwhile.
+// await waits until the daemon is ready or, if a reason is given, unready for that reason. It must
+// stay live meanwhile.
 func (c checked) await(t *testing.T, why string) {
 	t.Helper()
-	harness.Await(t, 2*soon, fmt.Sprintf("%s is ready, or %q", c.name, why), func() (string, bool) {
-		if out, _ := c.says("--healthcheck"); strings.Contains(out, "stands still") {
+	harness.Await(t, 2*waitTimeout, fmt.Sprintf("%s is ready, or %q", c.name, why), func() (string, bool) {
+		if out, _ := c.healthcheck("--healthcheck"); strings.Contains(out, "stands still") {
 			t.Fatalf("%s is not alive: %s", c.name, out)
 		}
-		out, ready := c.says("--healthcheck=ready")
+		out, ready := c.healthcheck("--healthcheck=ready")
 		return out, ready == (why == "") && strings.Contains(out, why)
 	})
 }
 
-// startChecked starts a cluster of two keepers, whose daemons all tell how they are.
+// startChecked starts a cluster of two keepers whose daemons all serve health endpoints.
 func startChecked(t *testing.T, spec harness.Spec) (c *harness.Cluster, keepers []checked, sentinel, proxy checked) {
 	t.Helper()
 	daemon := func(name, program string) checked {
@@ -65,7 +65,7 @@ func startChecked(t *testing.T, spec harness.Spec) (c *harness.Cluster, keepers 
 // These are the variables with the texts of examples/monitoring/alerts.yaml and dashboard.json.
 const alertRules, dashboard = "STOLON_TEST_ALERTS", "STOLON_TEST_DASHBOARD"
 
-func TestAlertsAndDashboardAskForMetricsThatExist(t *testing.T) {
+func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	t.Parallel()
 	var names []string
 	for _, variable := range []string{alertRules, dashboard} {
@@ -75,10 +75,10 @@ func TestAlertsAndDashboardAskForMetricsThatExist(t *testing.T) {
 		}
 		names = append(names, some...)
 	}
-	_, keepers, sentinel, proxy := startChecked(t, harness.Quick(harness.Spec{
+	_, keepers, sentinel, proxy := startChecked(t, harness.FastSpec(harness.Spec{
 		"synchronousReplication": true, "pgParameters": map[string]string{"archive_mode": "on", "archive_command": "true"},
 	}))
-	harness.Await(t, soon, "the daemons have each metric of the alert rules and the dashboard", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the daemons have each metric of the alert rules and the dashboard", func() (string, bool) {
 		var all strings.Builder
 		for _, d := range append([]checked{sentinel, proxy}, keepers...) {
 			resp, err := http.Get("http://" + d.address + "/metrics")
@@ -93,7 +93,7 @@ func TestAlertsAndDashboardAskForMetricsThatExist(t *testing.T) {
 		}
 		var missing []string
 		for _, name := range names {
-			// That one is there only while a disk is degraded.
+			// This metric exists only while a disk is degraded.
 			if name != "stolon_keeper_disk_degraded" && !strings.Contains(all.String(), "\n"+name+"{") && !strings.Contains(all.String(), "\n"+name+" ") {
 				missing = append(missing, name)
 			}
@@ -102,7 +102,7 @@ func TestAlertsAndDashboardAskForMetricsThatExist(t *testing.T) {
 	})
 }
 
-func TestDaemonsTellWhetherTheyAreReady(t *testing.T) {
+func TestDaemonsReportReadiness(t *testing.T) {
 	t.Parallel()
 	c, keepers, sentinel, proxy := startChecked(t, nil)
 	for _, d := range append([]checked{sentinel, proxy}, keepers...) {
@@ -126,7 +126,7 @@ func TestDaemonsTellWhetherTheyAreReady(t *testing.T) {
 	}
 	at.await(t, "")
 
-	// What can be known without the store is: PostgreSQL is as it was asked for.
+	// The keeper stays ready without the store, because PostgreSQL is in its desired state.
 	c.Server.Kill()
 	sentinel.await(t, "the store does not answer")
 	proxy.await(t, "failed to update proxyInfo")
@@ -138,9 +138,8 @@ func TestDaemonsTellWhetherTheyAreReady(t *testing.T) {
 	proxy.await(t, "")
 }
 
-// A process whose log is not taken off it stands still at its next line, and
-// looks alive to whoever asks only whether it runs.
-func TestALoopThatStandsStillIsNotAlive(t *testing.T) {
+// A process whose log pipe isn't drained blocks on its next line, although it is still running.
+func TestStalledLoopFailsLiveness(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	d := checked{"sentinel", os.Getenv("STSENTINEL_BIN"), fmt.Sprintf("127.0.0.1:%d", servers.Port(t))}
@@ -161,8 +160,8 @@ func TestALoopThatStandsStillIsNotAlive(t *testing.T) {
 	d.await(t, "")
 	fill(t, write)
 	c.Server.Kill()
-	harness.Await(t, 3*soon, "the loop is seen to stand still", func() (string, bool) {
-		out, alive := d.says("--healthcheck")
+	harness.Await(t, 3*waitTimeout, "the loop is seen to stand still", func() (string, bool) {
+		out, alive := d.healthcheck("--healthcheck")
 		return out, !alive && strings.Contains(out, "stands still: watch and decide")
 	})
 	// Its log can be read all the same.
@@ -176,7 +175,7 @@ func TestALoopThatStandsStillIsNotAlive(t *testing.T) {
 	}
 }
 
-// fill fills a pipe, by a way of its own into it that never waits.
+// fill fills a pipe through a separate non-blocking descriptor.
 func fill(t *testing.T, pipe *os.File) {
 	t.Helper()
 	fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", pipe.Fd()), unix.O_WRONLY|unix.O_NONBLOCK, 0)

@@ -16,21 +16,19 @@ import (
 	"stolon/tests/harness"
 )
 
-// Clients that connect while the master is replaced wait for the next one: none
-// of them gets an error, whether the old master was sent away or has crashed
-// and refuses connections until that is noticed.
-func TestClientsWaitOutAFailover(t *testing.T) {
+// Clients that connect during a change of master wait for the new one. None gets an error, whether the
+// old master was switched over or has crashed.
+func TestClientsAreHeldDuringFailover(t *testing.T) {
 	for name, fail := range map[string]func(*testing.T, *harness.Cluster, *harness.Keeper){
 		"failkeeper": func(_ *testing.T, c *harness.Cluster, k *harness.Keeper) {
 			mark := c.Proxies[0].Mark()
 			c.Ctl("failkeeper", k.UID)
-			// Who connects before the cut is led to the old master, and is cut.
-			c.Proxies[0].AwaitLog(soon, mark, "no db object available, closing connections to master")
+			// A client that connects before the fence is routed to the old master, and is disconnected.
+			c.Proxies[0].AwaitLog(waitTimeout, mark, "no db object available, closing connections to master")
 		},
 		"crash": func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {
 			k.KillBoth()
-			// Who is accepted by a dying postmaster is led there already, and
-			// hears of its end.
+			// A client that a dying postmaster has accepted is already forwarded, and sees the connection close.
 			harness.Await(t, 5*time.Second, "the old master refuses connections", func() (string, bool) {
 				_, err := k.SQL().Try(time.Second, "select 1")
 				return fmt.Sprint(err), errors.Is(err, syscall.ECONNREFUSED)
@@ -64,21 +62,20 @@ func TestClientsWaitOutAFailover(t *testing.T) {
 	}
 }
 
-// PostgreSQL that is killed under a living keeper is started again: meanwhile it
-// refuses connections, then takes them and tells everybody to come again, then
-// lets in stolon's own roles only. Whoever connects notices a pause.
-func TestClientsWaitOutARestartInPlace(t *testing.T) {
+// The keeper restarts a killed PostgreSQL. Meanwhile the instance refuses connections, then reports
+// that it is starting up, then admits only stolon's roles. Clients notice only a delay.
+func TestClientsAreHeldDuringRestart(t *testing.T) {
 	t.Parallel()
 	ca := certs.New(t, t.TempDir(), "authority")
 	cert, key := ca.Sign("server")
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": true, "failInterval": "2m", // however long it takes
 		"pgParameters": harness.Parameters(map[string]string{"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key}),
 	})})
-	c.AwaitHealthy(2*soon, 2)
-	c.AwaitSynchronous(soon)
+	c.AwaitHealthy(2*waitTimeout, 2)
+	c.AwaitSynchronous(waitTimeout)
 	master, _ := c.Roles()
-	c.AwaitRoute(soon, master)
+	c.AwaitRoute(waitTimeout, master)
 	proxy := c.Proxies[0]
 	su := proxy.SQL()
 	su.Query("create role app login password 'app'")
@@ -86,13 +83,13 @@ func TestClientsWaitOutARestartInPlace(t *testing.T) {
 	app := su.As("app", "app")
 	kinds := map[string]harness.Server{"plain": app, "TLS": app.TLS(), "superuser": su, "superuser, TLS": su.TLS()}
 	for _, s := range kinds {
-		s.AwaitQuery(soon, "select 1", "1")
+		s.AwaitQuery(waitTimeout, "select 1", "1")
 	}
 
 	mark := proxy.Mark()
 	pid := master.Postmaster()
 	master.KillPostgres()
-	// Whom a dying postmaster still accepts and begins to answer hears of its end.
+	// A client that a dying postmaster has begun to answer sees the connection close.
 	harness.Await(t, 5*time.Second, "the postmaster has ended", func() (string, bool) {
 		now := master.Postmaster()
 		return fmt.Sprint(now), now != pid
@@ -118,9 +115,9 @@ func TestClientsWaitOutARestartInPlace(t *testing.T) {
 			})
 		}
 	}
-	proxy.AwaitLog(soon, mark, "the master accepts no connections, clients wait")
-	proxy.AwaitLog(2*soon, mark, "the master accepts connections again")
-	app.TLS().AwaitQuery(soon, "select 1", "1")
+	proxy.AwaitLog(waitTimeout, mark, "the master accepts no connections, clients wait")
+	proxy.AwaitLog(2*waitTimeout, mark, "the master accepts connections again")
+	app.TLS().AwaitQuery(waitTimeout, "select 1", "1")
 	close(over)
 	clients.Wait()
 	t.Logf("%d connects", connects.Load())
@@ -129,15 +126,15 @@ func TestClientsWaitOutARestartInPlace(t *testing.T) {
 	}
 }
 
-// Past --hold-timeout a client gets an error that PostgreSQL's clients know.
-func TestAClientThatWaitedTooLongIsTold(t *testing.T) {
+// After --hold-timeout a client gets a PostgreSQL error message.
+func TestHoldTimeoutReturnsError(t *testing.T) {
 	t.Parallel()
-	c, p, data := leadingProxy(t, "--hold-timeout=2s")
+	c, p, data := routingProxy(t, "--hold-timeout=2s")
 	none := data.Clone()
 	none.Proxy.Generation, none.Proxy.Spec.MasterDBUID = 2, ""
 	client := connect(t, p, "db1")
 	putData(t, c, none)
-	client.awaitCut(2 * time.Second)
+	client.awaitDisconnect(2 * time.Second)
 	for _, s := range []harness.Server{p.SQL(), p.SQL().TLS()} {
 		then := time.Now()
 		_, err := s.Try(10*time.Second, "select 1")

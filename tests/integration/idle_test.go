@@ -21,18 +21,18 @@ var ourLine = regexp.MustCompile(`(?m)^\S+\t(INFO|WARN|ERROR)\t.*$`)
 // and its text.
 var postgresLine = regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\d .* \[\d+\] (LOG|WARNING|ERROR|FATAL|PANIC):  (.*)$`)
 
-// cutShort is what PostgreSQL says of a question of the keeper's on a busy machine: one
-// that takes long is given up by the keeper, a stop doesn't wait for its answer, and the
-// connection for it may arrive just after the stop began.
-var cutShort = regexp.MustCompile(`^(connection to client lost|terminating connection due to administrator command|the database system is shutting down)$`)
+// canceledQuery matches what PostgreSQL logs about the keeper's queries on a loaded machine: the
+// keeper cancels a slow one, a shutdown interrupts one, or its connection arrives just after the
+// shutdown began.
+var canceledQuery = regexp.MustCompile(`^(connection to client lost|terminating connection due to administrator command|the database system is shutting down)$`)
 
-// wantQuietPostgres looks at what an instance has logged since its first start, and
-// since mark, when the cluster was at rest.
+// wantQuietPostgres checks what an instance has logged since its first start, and since mark, when the
+// cluster became idle.
 func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 	t.Helper()
 	for _, line := range postgresLine.FindAllStringSubmatch(k.Log(), -1) {
-		// Before PostgreSQL 17 a copy meets the link that ALTER SYSTEM fails for.
-		if line[1] != "LOG" && !strings.Contains(line[2], `skipping special file "./postgresql.auto.conf"`) && !cutShort.MatchString(line[2]) {
+		// Before PostgreSQL 17 a base backup warns about the symbolic link that disables ALTER SYSTEM.
+		if line[1] != "LOG" && !strings.Contains(line[2], `skipping special file "./postgresql.auto.conf"`) && !canceledQuery.MatchString(line[2]) {
 			t.Errorf("%s: PostgreSQL has logged %s", k.UID, line[0])
 		}
 	}
@@ -43,19 +43,18 @@ func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 	}
 }
 
-// A healthy cluster at rest logs nothing, writes nothing but signs of life, of
-// which a leading sentinel needs none, and costs its store at most a tenth of
-// the reads of 0.17's, and no more writes than that.
-func TestAClusterAtRestIsSilent(t *testing.T) {
+// A healthy idle cluster logs nothing and writes only heartbeats, which the leading sentinel omits. It
+// makes at most a tenth of 0.17's store reads, and no more writes than 0.17.
+func TestIdleClusterIsQuiet(t *testing.T) {
 	t.Parallel()
-	each := map[string]bool{"async": false, "sync": true}
-	for name, sync := range each {
+	forEachVariant := map[string]bool{"async": false, "sync": true}
+	for name, sync := range forEachVariant {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: harness.Quick(harness.Spec{"synchronousReplication": sync})})
-			c.AwaitData(soon, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": sync})})
+			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
 			if sync {
-				c.AwaitData(soon, "a standby is known in sync", func(cd *cluster.ClusterData) bool { return len(cd.Master().Status.SynchronousStandbys) == 1 })
+				c.AwaitData(waitTimeout, "a standby is known in sync", func(cd *cluster.ClusterData) bool { return len(cd.Master().Status.SynchronousStandbys) == 1 })
 			}
 			// The background writer logs one more WAL record after the last change: within 15 s, plus up
 			// to 10 s of hibernation. Reporting and recording that position take a sleepInterval each,
@@ -125,8 +124,8 @@ func TestAClusterAtRestIsSilent(t *testing.T) {
 	}
 }
 
-// counter returns a function that tells how often the store was read and written
-// since, by the store's own count. Of Consul, which has none, it tells nothing.
+// counter returns a function that reports the store's own counts of reads and writes since this call.
+// Consul has no such counters.
 func counter(t *testing.T, c *harness.Cluster) func() (reads, writes int) {
 	t.Helper()
 	if c.Server.Backend != servers.Etcd {

@@ -22,7 +22,7 @@ const socketsInForce = "select setting || ' ' || pending_restart from pg_setting
 // While the master's PostgreSQL is down, impostors take its port and its socket in /tmp.
 func TestImpostorsGetNoPassword(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.Quick(nil), Keeper: func(k *harness.Keeper) {
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(nil), Keeper: func(k *harness.Keeper) {
 		k.Flags = []string{"--pg-su-auth-method=scram-sha-256", "--pg-repl-auth-method=scram-sha-256"}
 	}})
 	master, standbys := c.Roles()
@@ -32,7 +32,7 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 	}
 
 	c.Ctl("pause") // so that the instance stays down, and the standby goes on connecting to it
-	master.EndPostgres()
+	master.StopPostgres()
 	socket := "/tmp/.s.PGSQL." + master.Port
 	_ = os.Remove(socket) // unless PostgreSQL did
 	onSocket := impostor.Listen(t, "unix", socket, impostor.Cleartext(), nil)
@@ -40,7 +40,7 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 	if err := os.WriteFile(socket+".lock", fmt.Appendf(nil, "%d\n/elsewhere\n", os.Getpid()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	harness.Await(t, soon, "the standby's keeper and WAL receiver have reached the impostor", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the standby's keeper and WAL receiver have reached the impostor", func() (string, bool) {
 		all := strings.Join(onPort.Startups(), "\n")
 		return all, strings.Contains(all, "stolon keeper") && strings.Contains(all, "stolon_"+c.DB(standbys[0]).UID)
 	})
@@ -61,7 +61,7 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 	// The lock file doesn't keep PostgreSQL from starting.
 	onPort.Close()
 	c.Ctl("resume")
-	master.SQL().AwaitQuery(soon, "select count(*) from pg_stat_replication", "1")
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication", "1")
 	if got := master.SQL().Query(socketsInForce); !strings.HasSuffix(got, "/sockets false") {
 		t.Errorf("sockets and pending restart: got %q, want only the private socket", got)
 	}
@@ -109,7 +109,7 @@ func TestAdoptedInstanceKeepsItsSocketsUntilItRestarts(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{
 		Keepers: 1,
-		Spec:    harness.Quick(harness.Spec{"automaticPgRestart": true}),
+		Spec:    harness.FastSpec(harness.Spec{"automaticPgRestart": true}),
 		Keeper:  func(k *harness.Keeper) { k.Flags = []string{"--pg-su-auth-method=trust", "--pg-su-passwordfile"} },
 	})
 	k := c.Keepers[0]
@@ -123,9 +123,9 @@ func TestAdoptedInstanceKeepsItsSocketsUntilItRestarts(t *testing.T) {
 	k.Start()
 	c.Patch(`{"pgParameters": {"work_mem": "5MB"}}`)
 
-	k.SQL().AwaitQuery(soon, "show work_mem", "5MB")
-	k.SQL().AwaitQuery(soon, "select count(*) from pg_hba_file_rules where auth_method = 'trust'", "0")
-	c.AwaitHealthy(soon, 1)
+	k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+	k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_hba_file_rules where auth_method = 'trust'", "0")
+	c.AwaitHealthy(waitTimeout, 1)
 	if got := k.SQL().Query(socketsInForce); got != "/tmp false" || k.Postmaster() != pid {
 		t.Errorf("sockets and pending restart: %q; postmaster %d, want %d", got, k.Postmaster(), pid)
 	}
@@ -135,7 +135,7 @@ func TestAdoptedInstanceKeepsItsSocketsUntilItRestarts(t *testing.T) {
 // connections within the cluster, whose password is another one.
 func TestStandbyClusterFollowsWithPGPASSWORD(t *testing.T) {
 	t.Parallel()
-	external := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+	external := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgHBA": []string{"host replication external 127.0.0.1/32 md5"},
 	})})
 	primary := external.Keepers[0]
@@ -146,7 +146,7 @@ func TestStandbyClusterFollowsWithPGPASSWORD(t *testing.T) {
 
 	c := harness.Start(t, harness.Options{
 		Keepers: 2,
-		Spec: harness.Quick(harness.Spec{
+		Spec: harness.FastSpec(harness.Spec{
 			"initMode": "pitr", "role": "standby", "pitrConfig": harness.Spec{"dataRestoreCommand": restore},
 			"standbyConfig": harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": conninfo}},
 		}),
@@ -157,7 +157,7 @@ func TestStandbyClusterFollowsWithPGPASSWORD(t *testing.T) {
 
 	primary.SQL().Query("insert into rows values (2)")
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, allRows, "1,2")
+		k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
 		if !k.Logged(0, "PGPASSWORD") || k.Logged(0, "from-the-environment") {
 			t.Errorf("%s must log the name of the variable, and not its value", k.UID)
 		}

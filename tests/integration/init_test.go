@@ -13,8 +13,8 @@ import (
 	"stolon/tests/harness"
 )
 
-// A sentinel with an initial spec and one keeper make a database (INIT-1).
-func TestOneKeeperMakesADatabase(t *testing.T) {
+// A sentinel with an initial spec and one keeper create a database (INIT-1).
+func TestInitWithOneKeeper(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1})
 	if got := c.Keepers[0].SQL().Query("select 1"); got != "1" {
@@ -22,9 +22,9 @@ func TestOneKeeperMakesADatabase(t *testing.T) {
 	}
 }
 
-// A keeper that is given the uid of one that runs, and another data directory,
-// ends, and the other one's PostgreSQL runs on.
-func TestALivingKeepersUIDIsRefused(t *testing.T) {
+// A keeper that starts with the uid of a running keeper and another data directory exits. The running
+// keeper's PostgreSQL is unaffected.
+func TestDuplicateKeeperUIDIsRejected(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1})
 	first := c.Keepers[0]
@@ -32,7 +32,7 @@ func TestALivingKeepersUIDIsRefused(t *testing.T) {
 	second := c.AddKeeper()
 	second.Flags = []string{"--uid=" + first.UID}
 	second.Start()
-	if code := second.AwaitExit(soon); code != 1 {
+	if code := second.AwaitExit(waitTimeout); code != 1 {
 		t.Errorf("exit status %d, want 1", code)
 	}
 	second.WantLog("belongs to a keeper that runs with another data directory")
@@ -42,12 +42,12 @@ func TestALivingKeepersUIDIsRefused(t *testing.T) {
 }
 
 // What initdb chose is merged into the stored parameters, or isn't (INIT-2).
-func TestInitdbsParametersAreMerged(t *testing.T) {
+func TestInitdbParametersAreMerged(t *testing.T) {
 	t.Parallel()
 	for name, merge := range map[string]bool{"merge": true, "no merge": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{"mergePgParameters": merge})})
+			c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"mergePgParameters": merge})})
 			params := c.Data().Cluster.Spec.PGParameters
 			if _, merged := params["max_connections"]; merged != merge {
 				t.Errorf("max_connections in the stored parameters: %t, want %t", merged, merge)
@@ -63,7 +63,7 @@ func TestInitdbsParametersAreMerged(t *testing.T) {
 func rolesSet(t *testing.T, flags ...string) *harness.Keeper {
 	t.Helper()
 	c := harness.New(t)
-	c.AddSentinel(c.WriteSpec(harness.Quick(nil))).Start()
+	c.AddSentinel(c.WriteSpec(harness.FastSpec(nil))).Start()
 	k := c.AddKeeper()
 	k.Flags = flags
 	k.Start()
@@ -97,7 +97,7 @@ func TestOneUserIsSuperuserAndReplicates(t *testing.T) {
 }
 
 // Superuser and replication user are two (INIT-4c).
-func TestReplicationUserIsMade(t *testing.T) {
+func TestReplicationUserIsCreated(t *testing.T) {
 	t.Parallel()
 	k := rolesSet(t, "--pg-repl-username=user02")
 	k.WantLog("superuser password set")
@@ -107,11 +107,11 @@ func TestReplicationUserIsMade(t *testing.T) {
 	}
 }
 
-// A sentinel alone makes the cluster data of its initial spec (INIT-5).
-func TestASentinelAloneMakesTheClusterData(t *testing.T) {
+// A sentinel without keepers creates the cluster data from its initial spec (INIT-5).
+func TestSentinelCreatesClusterData(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
-	c.AddSentinel(c.WriteSpec(harness.Quick(harness.Spec{"synchronousReplication": true, "maxStandbys": 7}))).Start()
+	c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"synchronousReplication": true, "maxStandbys": 7}))).Start()
 	c.AwaitData(20*time.Second, "there is cluster data", func(cd *cluster.ClusterData) bool { return true })
 	cl := c.Data().Cluster
 	set := cl.Spec.Settings()
@@ -120,8 +120,8 @@ func TestASentinelAloneMakesTheClusterData(t *testing.T) {
 	}
 }
 
-// The data directory of a keeper is its own (INIT-6).
-func TestASecondKeeperOnADataDirIsRefused(t *testing.T) {
+// A keeper locks its data directory (INIT-6).
+func TestDataDirectoryIsLocked(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	first, second := c.AddKeeper(), c.AddKeeper()
@@ -139,7 +139,7 @@ func TestASecondKeeperOnADataDirIsRefused(t *testing.T) {
 }
 
 // A newline at the end of a password file isn't part of the password (INIT-7).
-func TestANewlineAfterAPasswordIsRemoved(t *testing.T) {
+func TestTrailingNewlineOfPasswordIsRemoved(t *testing.T) {
 	t.Parallel()
 	su, repl := passwordFile(t, harness.SuperuserPassword+"\n"), passwordFile(t, harness.ReplicationPassword+"\r\n")
 	k := rolesSet(t, "--pg-su-passwordfile="+su, "--pg-repl-passwordfile="+repl)
@@ -148,8 +148,8 @@ func TestANewlineAfterAPasswordIsRemoved(t *testing.T) {
 	k.SQL().Query("select 1")
 }
 
-// A password of nothing but a newline is none (INIT-7).
-func TestAPasswordOfANewlineIsRefused(t *testing.T) {
+// A password that is only a newline counts as empty (INIT-7).
+func TestEmptyPasswordIsRejected(t *testing.T) {
 	t.Parallel()
 	for flag, want := range map[string]string{
 		"--pg-su-passwordfile":   "superuser password is empty after removing trailing new line",
@@ -178,8 +178,8 @@ func passwordFile(t *testing.T, content string) string {
 	return path
 }
 
-// Three keepers and two sentinels at once make one master (INIT-8).
-func TestManyAtOnceMakeOneMaster(t *testing.T) {
+// Three keepers and two sentinels that start concurrently create one master (INIT-8).
+func TestConcurrentInitCreatesOneMaster(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 1})
 	primaries := 0

@@ -17,9 +17,8 @@ import (
 	"stolon/tests/harness"
 )
 
-// A wrong command line ends with status 1 and one line that names the flag at
-// fault, and nothing is changed.
-func TestAWrongCommandLineIsRefused(t *testing.T) {
+// An invalid command line exits with status 1 and one line that names the flag. Nothing is changed.
+func TestInvalidCommandLineIsRejected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	spec := func(name, json string) string {
@@ -97,7 +96,7 @@ func TestAWrongCommandLineIsRefused(t *testing.T) {
 	}
 }
 
-// run runs a program that shall end by itself.
+// run runs a program that is expected to exit.
 func run(t *testing.T, env string, args ...string) (output string, code int) {
 	t.Helper()
 	cmd := exec.Command(os.Getenv(env), args...)
@@ -108,7 +107,7 @@ func run(t *testing.T, env string, args ...string) (output string, code int) {
 	}
 	timer := time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() })
 	defer timer.Stop()
-	_ = cmd.Wait() // the state tells
+	_ = cmd.Wait() // the exit status is in ProcessState
 	return out.String(), cmd.ProcessState.ExitCode()
 }
 
@@ -125,16 +124,16 @@ func fakePostgres(t *testing.T, version string) string {
 	return dir
 }
 
-// A daemon whose store is away waits for it, saying so once.
-func TestADaemonWaitsForTheStore(t *testing.T) {
+// A daemon waits for an unreachable store, and logs that once.
+func TestDaemonWaitsForStore(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	c.Server.Stop()
-	s, k, p := c.AddSentinel(c.WriteSpec(harness.Quick(nil))), c.AddKeeper(), c.AddProxy()
+	s, k, p := c.AddSentinel(c.WriteSpec(harness.FastSpec(nil))), c.AddKeeper(), c.AddProxy()
 	s.Start()
 	k.Start()
 	p.Start()
-	harness.Holds(t, 8*time.Second, "the daemons run", func() (string, bool) {
+	harness.Consistently(t, 8*time.Second, "the daemons run", func() (string, bool) {
 		return fmt.Sprint(s.Running(), k.Running(), p.Running()), s.Running() && k.Running() && p.Running()
 	})
 	for _, d := range []*harness.Process{s.Process, k.Process, p.Process} {
@@ -146,8 +145,8 @@ func TestADaemonWaitsForTheStore(t *testing.T) {
 	c.AwaitHealthy(60*time.Second, 1)
 }
 
-// What stolonctl is asked wrongly changes nothing.
-func TestStolonctlRefuses(t *testing.T) {
+// An invalid stolonctl command changes nothing.
+func TestStolonctlRejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1})
 	before := store.Encode(c.Data().Cluster)
@@ -183,7 +182,7 @@ func TestStolonctlRefuses(t *testing.T) {
 			t.Errorf("stolonctl %q: exit status %d, stdout %q, stderr %q; want 1 and %q", tt.args, code, stdout, stderr, tt.want)
 		}
 	}
-	// The sentinel records what it sees in Status and elsewhere; the wish and the master are the same.
+	// The sentinel updates the status meanwhile, so compare only the spec and the master.
 	if after := store.Encode(c.Data().Cluster); !bytes.Equal(after, before) {
 		t.Errorf("the cluster has changed from\n%s to\n%s", before, after)
 	}
@@ -204,7 +203,7 @@ func TestAnotherClusterNameIsAnotherCluster(t *testing.T) {
 }
 
 // Cluster data of another format is left alone, as is the instance.
-func TestAnotherFormatVersionIsLeftAlone(t *testing.T) {
+func TestUnknownFormatVersionIsNotModified(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	good := c.Data()
@@ -214,7 +213,7 @@ func TestAnotherFormatVersionIsLeftAlone(t *testing.T) {
 	s := c.Sentinels[0]
 	mark := s.Mark()
 	putData(t, c, other)
-	s.AwaitLog(soon, mark, "unsupported cluster data format version")
+	s.AwaitLog(waitTimeout, mark, "unsupported cluster data format version")
 	if _, stderr, code := c.RunCtl("", "status"); code != 1 || !strings.Contains(stderr, "unsupported cluster data format version 2; a newer version of stolon has written it: upgrade this program") {
 		t.Errorf("status: exit status %d, %q", code, stderr)
 	}
@@ -223,6 +222,6 @@ func TestAnotherFormatVersionIsLeftAlone(t *testing.T) {
 		t.Errorf("the postmaster is %d, no longer %d", got, pid)
 	}
 	putData(t, c, good)
-	c.AwaitData(soon, "the format is ours again", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID != "" })
-	c.AwaitHealthy(soon, 1)
+	c.AwaitData(waitTimeout, "the format is ours again", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID != "" })
+	c.AwaitHealthy(waitTimeout, 1)
 }

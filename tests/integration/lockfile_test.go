@@ -18,7 +18,7 @@ import (
 // After a crash the number in postmaster.pid and in the socket's lock file may be
 // a thread's, or any program's: PostgreSQL itself would take that for a running
 // postmaster and never start.
-func TestPostgresStartsBesideAStrangerWithItsNumber(t *testing.T) {
+func TestPostgresStartsDespiteReusedPID(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}

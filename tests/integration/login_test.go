@@ -12,9 +12,9 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// The keeper gets in without its socket's file and without database postgres.
-// That it may not log in is told apart from a PostgreSQL that doesn't answer.
-func TestTheKeeperFindsAWayIn(t *testing.T) {
+// The keeper can log in without its socket file and without the database postgres. It distinguishes a
+// rejected login from an unresponsive PostgreSQL.
+func TestKeeperLoginFallbacks(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}

@@ -1,28 +1,37 @@
 //go:build integration
 
-// Package integration tests the programs with real PostgreSQL and real etcd,
-// from outside: by their flags, the store, SQL and what they log. Each test
-// is listed in tests/SCENARIOS.md with the scenarios that it covers.
-//
-// ./test integration builds everything and runs this package as an ordinary
-// user, because PostgreSQL refuses to run as root. Start with ha_test.go; what it
-// starts clusters with is package harness.
 package integration
 
 import (
+	"flag"
 	"os"
-	"path/filepath"
+	"testing"
+
+	"stolon/tests/harness"
 )
 
-// programs under test, by environment so that others can be tried.
-var programs = struct{ ctl, pgbin string }{
-	ctl:   program("STCTL_BIN", "stolonctl"),
-	pgbin: os.Getenv("PGBIN"),
-}
+// defaultParallelism is the default of -parallel. It exceeds the number of cores because the tests
+// mostly wait.
+const defaultParallelism = "6"
 
-func program(env, name string) string {
-	if p := os.Getenv(env); p != "" {
-		return p
+// TestMain re-executes the tests as an ordinary user if "go test" runs as root.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	given := false
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
+	if !given {
+		if err := flag.Set("test.parallel", defaultParallelism); err != nil {
+			panic("integration: " + err.Error())
+		}
 	}
-	return filepath.Join("..", "..", "bin", name)
+	for variable, file := range map[string]string{
+		alertRules: "examples/monitoring/alerts.yaml",
+		dashboard:  "examples/monitoring/dashboard.json",
+		storePage:  "doc/store.md",
+	} {
+		if text, err := os.ReadFile("../../" + file); err == nil {
+			os.Setenv(variable, string(text)) // the tests run elsewhere
+		}
+	}
+	os.Exit(harness.RunUnprivileged(m.Run))
 }

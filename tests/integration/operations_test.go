@@ -14,27 +14,26 @@ import (
 	"stolon/tests/harness"
 )
 
-// An operation is a row of doc/operations.md: something that happens, and what one does.
+// An operation is a row of doc/operations.md: an incident and its procedure.
 type operation struct {
-	row string // how the page calls it
+	row string // as named on the page
 	do  func()
-	// moves tells that another keeper has the master in the end.
+	// moves reports that another keeper is the master afterwards.
 	moves bool
-	// pause is how long writes may wait on a machine that has other work; 0: until do is over.
+	// pause bounds the write pause on a loaded machine. 0 means until do returns.
 	pause time.Duration
 }
 
-// TestWhatOperationsTellsToDo does to one cluster what takes seconds of what
-// doc/operations.md lists, and then what that page says, with the commands that are
-// there. No acknowledged row may be lost, and all must be well after each. What shows
-// the other rows is in tests/SCENARIOS.md.
-func TestWhatOperationsTellsToDo(t *testing.T) {
+// TestOperationsRunbook causes the incidents of doc/operations.md that take only seconds, and runs the
+// documented commands for each. No acknowledged row may be lost, and the cluster must be healthy after
+// each. tests/SCENARIOS.md names the tests for the other rows.
+func TestOperationsRunbook(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true}), Keeper: func(k *harness.Keeper) {
 		k.Flags = append(k.Flags, "--switchover-on-stop=true")
 	}})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-	told := func(command string) { // as typed by whom the page tells it
+	runCommand := func(command string) { // as an operator would type it
 		t.Helper()
 		cmd := exec.Command("bash", "-c", command)
 		cmd.Env = append(append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+os.Getenv("PATH")), c.Environment()...)
@@ -57,7 +56,7 @@ func TestWhatOperationsTellsToDo(t *testing.T) {
 		{"PostgreSQL of the master died", func() {
 			master, _ := c.Roles()
 			master.KillPostgres()
-		}, false, soon},
+		}, false, waitTimeout},
 		{"The master's keeper died", func() {
 			master, _ := c.Roles()
 			master.Kill()
@@ -66,32 +65,32 @@ func TestWhatOperationsTellsToDo(t *testing.T) {
 		{"Both died", func() {
 			master, _ := c.Roles()
 			master.KillBoth()
-			c.AwaitAnother(soon, master)
+			c.AwaitNewMaster(waitTimeout, master)
 			master.Start()
-		}, true, soon},
+		}, true, waitTimeout},
 		{"The master's machine was shut down or rebooted", func() {
 			master, _ := c.Roles()
 			master.Restart()
-		}, true, soon},
+		}, true, waitTimeout},
 		{"A synchronous standby died", func() {
 			k := synchronous()
 			k.KillBoth()
 			k.Start()
-		}, false, soon},
+		}, false, waitTimeout},
 		{"PostgreSQL was stopped or changed by hand", func() {
 			k := synchronous()
 			was := c.DB(k).UID
 			k.SQL().Query("select pg_promote()")
-			c.AwaitData(soon, "another copy for "+k.UID, func(cd *cluster.ClusterData) bool {
+			c.AwaitData(waitTimeout, "another copy for "+k.UID, func(cd *cluster.ClusterData) bool {
 				db := cd.DBOf(k.UID)
 				return db != nil && db.UID != was
 			})
-		}, false, soon},
+		}, false, waitTimeout},
 		{"Both standbys are gone", func() {
 			_, standbys := c.Roles()
 			stopAll(standbys...)
-			told(`stolonctl update --patch '{"minSynchronousStandbys": 0}'`)
-			w.AwaitRowsSince(t, soon, time.Now(), 20)
+			runCommand(`stolonctl update --patch '{"minSynchronousStandbys": 0}'`)
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			c.Patch(`{"minSynchronousStandbys": null}`)
 			for _, k := range standbys {
 				k.Start()
@@ -108,7 +107,7 @@ func TestWhatOperationsTellsToDo(t *testing.T) {
 		{"A proxy died", func() {
 			c.Proxies[0].Kill()
 			c.Proxies[0].Start()
-		}, false, soon},
+		}, false, waitTimeout},
 		{"A sentinel died", func() {
 			leader := c.Leader()
 			leader.Kill()
@@ -120,24 +119,24 @@ func TestWhatOperationsTellsToDo(t *testing.T) {
 			if err := os.RemoveAll(k.DataDir); err != nil {
 				t.Fatal(err)
 			}
-			told(`stolonctl removekeeper ` + k.UID)
+			runCommand(`stolonctl removekeeper ` + k.UID)
 			k.Start()
-		}, false, soon},
+		}, false, waitTimeout},
 		{"A bad parameter or `pgHBA`", func() {
 			_, stderr, _ := c.RunCtl("", "update", "--patch", `{"pgParameters": {"work_mem": "much"}}`)
 			if !strings.Contains(stderr, "work_mem") {
-				t.Errorf("stolonctl update says %q of a bad parameter", stderr)
+				t.Errorf("stolonctl update printed %q of a bad parameter", stderr)
 			}
 			c.Patch(`{"pgParameters": {"work_mem": null}}`)
 		}, false, 2 * time.Second},
 	} {
-		c.AwaitHealthy(2*soon, 3)
-		c.AwaitSynchronous(soon)
-		w.AwaitRowsSince(t, soon, time.Now(), 20)
+		c.AwaitHealthy(2*waitTimeout, 3)
+		c.AwaitSynchronous(waitTimeout)
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 		was, _ := c.Roles()
 		at := time.Now()
 		o.do()
-		w.AwaitRowsSince(t, 2*soon, time.Now(), 20)
+		w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
 		gap := w.Gap(at)
 		t.Logf("%s: writes waited for %s", o.row, gap.Round(time.Millisecond))
 		if o.pause != 0 && gap > o.pause {

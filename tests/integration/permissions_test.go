@@ -43,7 +43,7 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) stor
 	conf := c[user]
 	conf.Backend = server.Backend
 	conf.Endpoints = server.Endpoint
-	conf.Timeout = soon
+	conf.Timeout = waitTimeout
 	b, err := open.Backend(conf)
 	if err != nil {
 		t.Fatal(err)
@@ -55,9 +55,9 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) stor
 func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	t.Helper()
 	server := servers.StartEtcd(t)
-	admitUsersOnly(t, server.Endpoint, "unused/")
+	enableAuth(t, server.Endpoint, "unused/")
 	root := asRoot(t, server.Endpoint)
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	must := func(_ any, err error) {
 		t.Helper()
@@ -94,8 +94,8 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 			"enabled": true, "default_policy": "deny", "tokens": map[string]any{"master": root, "agent": root},
 		},
 	})
-	client := libraryOf(t, server, root)
-	harness.Await(t, soon, "Consul accepts its management token", func() (string, bool) {
+	client := rawConsul(t, server, root)
+	harness.Await(t, waitTimeout, "Consul accepts its management token", func() (string, bool) {
 		_, err := client.KV().Put(&api.KVPair{Key: "x", Value: []byte("v")}, nil)
 		return fmt.Sprint(err), err == nil
 	})
@@ -141,11 +141,11 @@ func TestDocumentedStorePermissions(t *testing.T) {
 func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentials) {
 	c := harness.Start(t, harness.Options{
 		Sentinels: 2,
-		Spec:      harness.Quick(harness.Spec{"synchronousReplication": true}),
+		Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true}),
 		TLS:       &harness.TLS{Server: server},
 		Flags:     append(users.flags("stolon-sentinel"), "--store-timeout=2s"),
-		Hurry:     true,
-		Early: func(c *harness.Cluster) {
+		NoWait:    true,
+		BeforeStart: func(c *harness.Cluster) {
 			c.Store = store.NewClient(users.open(t, server, "stolonctl"), "stolon/cluster", c.Name)
 		},
 	})
@@ -161,7 +161,7 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 	proxy := c.AddProxy()
 	proxy.Flags = users.flags("stolon-proxy")
 	proxy.Start()
-	c.AwaitHealthy(4*soon, 3)
+	c.AwaitHealthy(4*waitTimeout, 3)
 	writer := harness.StartWriter(proxy.SQL())
 
 	for _, change := range []func(master *harness.Keeper){
@@ -172,17 +172,17 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 			master.KillBoth()
 		},
 	} {
-		c.AwaitSynchronous(2 * soon)
-		writer.AwaitRows(t, soon, 20)
+		c.AwaitSynchronous(2 * waitTimeout)
+		writer.AwaitRows(t, waitTimeout, 20)
 		master, _ := c.Roles()
 		change(master)
-		c.AwaitRoute(soon, c.AwaitAnother(2*soon, master))
+		c.AwaitRoute(waitTimeout, c.AwaitNewMaster(2*waitTimeout, master))
 		if !master.Running() {
 			master.Start()
 		}
-		c.AwaitHealthy(4*soon, 3)
+		c.AwaitHealthy(4*waitTimeout, 3)
 	}
-	writer.AwaitRows(t, soon, 20)
+	writer.AwaitRows(t, waitTimeout, 20)
 	writer.WantAll(t, proxy.SQL())
 
 	ctl("update", "--patch", `{"pgParameters": {"work_mem": "5MB"}}`)

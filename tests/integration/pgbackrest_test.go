@@ -13,7 +13,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// What doc/pitr.md tells to do; internal/archtest compares them.
+// The procedure in doc/pitr.md; internal/archtest compares them.
 var (
 	//go:embed testdata/backup.sh
 	backupScript string
@@ -21,22 +21,22 @@ var (
 	restoreScript string
 )
 
-// The walk-through of doc/pitr.md: a cluster archives by pgBackRest; a second one
-// beside it is made of its backup as of a time, without touching its archive; and a new
-// keeper of the first begins with the backup instead of a copy of the master.
+// The walk-through of doc/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
+// from it to a point in time without touching its archive, and a new keeper of the first is seeded
+// from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("pgbackrest"); err != nil {
 		t.Skip("pgBackRest is neither installed nor could ./test fetch it")
 	}
-	// By default places that one user has to himself. No other test's business.
+	// The default directories are per user, so keep them apart from those of other tests.
 	for _, name := range []string{"PGBACKREST_LOCK_PATH", "PGBACKREST_LOG_PATH"} {
 		if err := os.Setenv(name, t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	const hba = "host all all 127.0.0.1/32 md5"
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.Quick(harness.Spec{"pgHBA": []string{hba}})})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"pgHBA": []string{hba}})})
 	master, standby := pair(c)
 	master.SQL().Query("create table rows as select 1 as n")
 	repo, config := filepath.Join(c.Dir, "repo"), filepath.Join(c.Dir, "pgbackrest.conf")
@@ -66,9 +66,9 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	run(env(c, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
 		"su_passwordfile="+filepath.Join(c.Dir, "su.password")), "bash", "-c", backupScript)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(4*soon, "show archive_mode", "on")
+		k.SQL().AwaitQuery(4*waitTimeout, "show archive_mode", "on")
 	}
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 	pgbackrest("check")
 	pgbackrest("backup")
 	onStandby := exec.Command("pgbackrest", "--config="+config, "--stanza=main", "--pg1-path="+standby.PGDir(), "--pg1-port="+standby.Port, "backup")
@@ -77,13 +77,12 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 		t.Errorf("backup on a standby's host: %v\n%s", err, out)
 	}
 
-	// pgBackRest notes the end of a backup in whole seconds, and restores only as of a
-	// later one.
+	// pgBackRest records the end of a backup in whole seconds, and restores only to a later time.
 	done := master.SQL().Query("select (date_trunc('second', clock_timestamp()) + interval '2 s')::text")
-	master.SQL().AwaitQuery(soon, "select clock_timestamp() > '"+done+"'::timestamptz", "true")
+	master.SQL().AwaitQuery(waitTimeout, "select clock_timestamp() > '"+done+"'::timestamptz", "true")
 	master.SQL().Query("insert into rows values (2)")
 	then := master.SQL().Query("select (clock_timestamp() + interval '100 ms')::text")
-	master.SQL().AwaitQuery(soon, "select clock_timestamp() > '"+then+"'::timestamptz", "true")
+	master.SQL().AwaitQuery(waitTimeout, "select clock_timestamp() > '"+then+"'::timestamptz", "true")
 	master.SQL().Query("insert into rows values (3)")
 	archiveAll(master)
 
@@ -94,7 +93,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	trial.AddSentinel("").Start()
 	k.Start()
 	awaitNormal(trial, "")
-	k.SQL().AwaitQuery(soon, allRows, "1,2")
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
 	if got := trial.Data().Cluster.Spec.PGHBA; len(got) != 1 || got[0] != hba {
 		t.Errorf("pgHBA of the restored cluster is %q, want production's %q", got, hba)
 	}
@@ -112,7 +111,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	seeded := c.AddKeeper()
 	pgbackrest("--pg1-path="+seeded.PGDir(), "--type=none", "restore")
 	seeded.Start()
-	c.AwaitHealthy(4*soon, 3)
-	seeded.SQL().AwaitQuery(soon, allRows, "1,2,3")
+	c.AwaitHealthy(4*waitTimeout, 3)
+	seeded.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 	seeded.WantLog("rejoined without a copy")
 }

@@ -33,9 +33,8 @@ import (
 	"stolon/tests/harness"
 )
 
-// asPostgres reports whether the test shall go on in this process. PostgreSQL
-// refuses to run as root: then the test runs again in a process of the user
-// postgres, and this one passes on its outcome.
+// asPostgres reports whether the test should continue in this process. As root it reruns the test as
+// the user postgres, adopts the outcome, and returns false.
 func asPostgres(t *testing.T) bool {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -91,7 +90,7 @@ func copyProgram(t *testing.T, to string) {
 	}
 }
 
-// node is an instance under test and what it is to be started with.
+// node is an instance under test and its configuration.
 type node struct {
 	*postgresql.Instance
 	t       *testing.T
@@ -141,7 +140,7 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 	return n
 }
 
-// another is a second view of the same instance, as a restarted keeper has.
+// another returns a second handle to the same instance, as a restarted keeper has.
 func (n *node) another() *postgresql.Instance {
 	n.t.Helper()
 	i, err := postgresql.New(n.options)
@@ -164,7 +163,7 @@ func (n *node) config(r *conf.Recovery) conf.Config {
 	})}
 }
 
-// behind is the recovery of a standby of n that is called name.
+// behind returns the recovery configuration for a standby of n with the given name.
 func (n *node) behind(name string) *conf.Recovery {
 	return &conf.Recovery{
 		Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(name),
@@ -217,7 +216,7 @@ func (n *node) start(r *conf.Recovery) {
 	n.must(n.WaitReady(short(n.t)))
 }
 
-// initialise makes a primary as a keeper does: first start, roles, restart.
+// initialise creates a primary as a keeper does: first start, roles, restart.
 func (n *node) initialise(c cluster.NewConfig) {
 	n.t.Helper()
 	ctx := short(n.t)
@@ -229,7 +228,7 @@ func (n *node) initialise(c cluster.NewConfig) {
 	n.start(nil)
 }
 
-// query asks as the superuser by TCP, as a client would.
+// query runs a query as the superuser over TCP.
 func (n *node) query(query string) string {
 	n.t.Helper()
 	var v sql.NullString
@@ -239,7 +238,7 @@ func (n *node) query(query string) string {
 	return v.String
 }
 
-// try is query that may fail. Without into it only runs the statement.
+// try is like query but returns the error. Without into it only executes the statement.
 func (n *node) try(ctx context.Context, query string, into ...any) error {
 	db := n.open()
 	defer db.Close()
@@ -274,9 +273,9 @@ func (n *node) caughtUp(with *node) {
 	n.await("caught up", func() bool { return n.sample().Replayed >= with.sample().Position })
 }
 
-var awkward = `p w'o"r\d:é%`
+var specialCharacters = `p w'o"r\d:é%`
 
-func TestAnInstanceLives(t *testing.T) {
+func TestInstanceLifecycle(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -288,8 +287,8 @@ func TestAnInstanceLives(t *testing.T) {
 func live(t *testing.T, method string) {
 	roles := postgresql.Roles{Superuser: `su per`, Replication: `re pl'1`, Scram: method == "scram-sha-256"}
 	if method != "trust" {
-		roles.SuperuserPassword = awkward + "1"
-		roles.ReplicationPassword = awkward + "²" // which SASLprep changes
+		roles.SuperuserPassword = specialCharacters + "1"
+		roles.ReplicationPassword = specialCharacters + "²" // which SASLprep changes
 	}
 	ctx := short(t)
 	a := newNode(t, "a", roles, method)
@@ -480,10 +479,9 @@ func live(t *testing.T, method string) {
 	timelineWithoutReceiver(t, a, b)
 }
 
-// A standby that went further on the old timeline than the new primary seems to confirm what
-// this writes in the same place. Up to where it was sent WAL tells the two apart
-// (doc/protocol.md K5).
-func TestAStandbyAheadOfTheForkIsSentNothingBehindIt(t *testing.T) {
+// A standby that went past the switch point on the old timeline appears to confirm what the new
+// primary writes at the same position. The sent position distinguishes the two (doc/protocol.md K5).
+func TestDivergedStandbyIsSentNoWAL(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -531,8 +529,8 @@ func TestAStandbyAheadOfTheForkIsSentNothingBehindIt(t *testing.T) {
 	t.Logf("a commit for which it is listed: %v after %v", err, time.Since(began))
 }
 
-// timelineWithoutReceiver wants a standby that has passed a switch to know its timeline
-// also while no server sends it anything.
+// timelineWithoutReceiver checks that a standby past a timeline switch knows its timeline without a
+// WAL receiver.
 func timelineWithoutReceiver(t *testing.T, a, b *node) {
 	ctx := short(t)
 	b.must(b.Stop(ctx, postgresql.Fast))
@@ -576,9 +574,9 @@ func wantUnloggedTablesWritten(t *testing.T, n *node) {
 
 func wantRoles(t *testing.T, n *node, method string) {
 	t.Helper()
-	var told []string
+	var output []string
 	for _, e := range n.logs.All() {
-		told = append(told, e.Message)
+		output = append(output, e.Message)
 		if e.Message == "replication role created" && e.ContextMap()["role"] != n.roles.Replication {
 			t.Errorf("role in the log = %v", e.ContextMap())
 		}
@@ -587,8 +585,8 @@ func wantRoles(t *testing.T, n *node, method string) {
 	if method == "trust" {
 		want = []string{"setting roles", "replication role created"}
 	}
-	if !slices.Equal(told, want) {
-		t.Errorf("told %q, want %q", told, want)
+	if !slices.Equal(output, want) {
+		t.Errorf("told %q, want %q", output, want)
 	}
 }
 
@@ -599,7 +597,7 @@ func controlData(t *testing.T, n *node, l postgresql.DataDirStatus) {
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	out, err := cmd.Output()
 	n.must(err)
-	// PostgreSQL 19 fills positions up with zeros.
+	// PostgreSQL 19 pads positions with zeros.
 	said := regexp.MustCompile(`/0+([0-9A-F])`).ReplaceAllString(strings.Join(strings.Fields(string(out)), " "), "/$1")
 	for _, want := range []string{
 		"Database system identifier: " + l.SystemID,
@@ -613,7 +611,7 @@ func controlData(t *testing.T, n *node, l postgresql.DataDirStatus) {
 	}
 }
 
-func TestAStartThatFailsSaysSoAtOnce(t *testing.T) {
+func TestFailedStartIsReportedImmediately(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -633,7 +631,7 @@ func TestAStartThatFailsSaysSoAtOnce(t *testing.T) {
 	if n.look().Running {
 		t.Error("it runs")
 	}
-	// A port in use is no start either.
+	// A port that is in use also fails the start.
 	n.user = nil
 	port, err := net.Listen("tcp", "127.0.0.1:"+n.options.Port)
 	n.must(err)
@@ -644,9 +642,9 @@ func TestAStartThatFailsSaysSoAtOnce(t *testing.T) {
 	n.start(nil)
 }
 
-// A killed postmaster leaves its backends to themselves; one in the middle of
-// a statement goes on and holds the shared memory.
-func TestARestartAfterTheDeathOfThePostmasterEndsItsBackends(t *testing.T) {
+// Backends outlive a killed postmaster. One that is executing a statement keeps the shared memory
+// attached.
+func TestRestartTerminatesOrphanedBackends(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -675,8 +673,8 @@ func TestARestartAfterTheDeathOfThePostmasterEndsItsBackends(t *testing.T) {
 	<-done
 }
 
-// A server that is stopped keeps nobody longer than he wants to wait.
-func TestAStoppedServerHoldsNobody(t *testing.T) {
+// Calls to a frozen server return at their deadline.
+func TestFrozenServerBlocksNoCall(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -728,9 +726,8 @@ func (n *node) serverProcesses() []int {
 	return pids
 }
 
-// A copy that fails leaves the old data where it was; one that succeeds keeps
-// it aside.
-func TestABaseBackupKeepsTheOldData(t *testing.T) {
+// A failed base backup leaves the old data in place; a successful one sets it aside.
+func TestBaseBackupKeepsOldData(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}

@@ -18,11 +18,11 @@ import (
 	"stolon/tests/harness"
 )
 
-// listening reports whether somebody accepts connections there.
+// listening reports whether the address accepts connections.
 func listening(p *harness.Proxy) bool {
 	conn, err := net.DialTimeout("tcp", "127.0.0.1:"+p.Port, time.Second)
 	if err != nil {
-		return errors.Is(err, unix.ECONNRESET) // it was accepted, and then cut
+		return errors.Is(err, unix.ECONNRESET) // accepted, then reset
 	}
 	conn.Close()
 	return true
@@ -36,10 +36,10 @@ func awaitListening(t *testing.T, d time.Duration, p *harness.Proxy, want bool) 
 
 func keepsListening(t *testing.T, d time.Duration, p *harness.Proxy) {
 	t.Helper()
-	harness.Holds(t, d, p.Name+" listens", func() (string, bool) { return "", listening(p) })
+	harness.Consistently(t, d, p.Name+" listens", func() (string, bool) { return "", listening(p) })
 }
 
-// echo accepts connections and sends back what comes, after its own name.
+// echo accepts connections, sends its name, and then echoes its input.
 func echo(t *testing.T, name string) (host, port string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -60,11 +60,11 @@ func echo(t *testing.T, name string) (host, port string) {
 			}()
 		}
 	}()
-	host, port, _ = net.SplitHostPort(l.Addr().String()) // it is one
+	host, port, _ = net.SplitHostPort(l.Addr().String()) // a TCP listener
 	return host, port
 }
 
-// routed is cluster data whose proxies lead to a db at that address.
+// routed returns cluster data that routes to a DB at the address.
 func routed(spec *cluster.Spec, host, port string) *cluster.ClusterData {
 	mode := cluster.InitNew
 	spec.InitMode = &mode
@@ -78,14 +78,14 @@ func routed(spec *cluster.Spec, host, port string) *cluster.ClusterData {
 	return cd
 }
 
-// quickProxies is a spec with a proxyTimeout that tests can wait for.
-func quickProxies() *cluster.Spec {
+// shortProxyTimeout is a spec with a proxyTimeout that tests can wait for.
+func shortProxyTimeout() *cluster.Spec {
 	return &cluster.Spec{ProxyCheckInterval: &cluster.Duration{Duration: time.Second}, ProxyTimeout: &cluster.Duration{Duration: proxyTimeout}}
 }
 
 const proxyTimeout = 4 * time.Second
 
-// putData writes the cluster data over whatever is there.
+// putData overwrites the cluster data.
 func putData(t *testing.T, c *harness.Cluster, cd *cluster.ClusterData) {
 	t.Helper()
 	value := []byte("null")
@@ -101,7 +101,7 @@ func putData(t *testing.T, c *harness.Cluster, cd *cluster.ClusterData) {
 
 // PRX-1, PRX-2: a proxy listens once the store answers, also without timeouts
 // in the spec and without being an enabled proxy.
-func TestAProxyListensWhenTheStoreAnswers(t *testing.T) {
+func TestProxyListensOnceStoreIsReachable(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	host, port := echo(t, "db1")
@@ -109,18 +109,18 @@ func TestAProxyListensWhenTheStoreAnswers(t *testing.T) {
 	c.Server.Stop()
 	p := c.AddProxy()
 	p.Start()
-	harness.Holds(t, 5*time.Second, "the proxy doesn't listen", func() (string, bool) { return "", p.Running() && !listening(p) })
+	harness.Consistently(t, 5*time.Second, "the proxy doesn't listen", func() (string, bool) { return "", p.Running() && !listening(p) })
 	c.Server.Restart()
 	awaitListening(t, 10*time.Second, p, true)
 }
 
-// PRX-3 to PRX-5: a proxy stops listening when the store is away for its
-// timeout, not before, and listens again when it is back.
-func TestAProxyOutlivesTheStore(t *testing.T) {
+// A proxy stops listening when the store has been unreachable for its timeout, not earlier, and
+// listens again when the store returns (PRX-3 to PRX-5).
+func TestProxySurvivesStoreOutage(t *testing.T) {
 	t.Parallel()
 	c := harness.New(t)
 	host, port := echo(t, "db1")
-	putData(t, c, routed(quickProxies(), host, port))
+	putData(t, c, routed(shortProxyTimeout(), host, port))
 	p := c.AddProxy()
 	p.Start()
 	awaitListening(t, 10*time.Second, p, true)
@@ -136,40 +136,40 @@ func TestAProxyOutlivesTheStore(t *testing.T) {
 	awaitListening(t, 10*time.Second, p, true)
 }
 
-// With --stop-listening=false a proxy listens whatever happens, and leads nowhere.
-func TestAProxyMayListenWithoutTheStore(t *testing.T) {
+// With --stop-listening=false a proxy always listens, but forwards nothing without the store.
+func TestProxyListensWithoutStoreIfConfigured(t *testing.T) {
 	t.Parallel()
-	c, p, _ := leadingProxy(t, "--stop-listening=false")
+	c, p, _ := routingProxy(t, "--stop-listening=false")
 	client := connect(t, p, "db1")
 	c.Server.Stop()
-	client.awaitCut(2 * proxyTimeout)
+	client.awaitDisconnect(2 * proxyTimeout)
 	keepsListening(t, proxyTimeout, p)
 }
 
-// A store that is there and doesn't answer is away. Clients are cut
-// within the proxy's timeout (PRX-8).
-func TestAProxyOutlivesAFrozenStore(t *testing.T) {
+// An unresponsive store counts as unreachable. Clients are disconnected within the proxy's timeout
+// (PRX-8).
+func TestProxySurvivesFrozenStore(t *testing.T) {
 	t.Parallel()
-	c, p, _ := leadingProxy(t)
+	c, p, _ := routingProxy(t)
 	client := connect(t, p, "db1")
 	c.Server.Freeze()
-	client.awaitCut(proxyTimeout + time.Second)
+	client.awaitDisconnect(proxyTimeout + time.Second)
 	awaitListening(t, 2*proxyTimeout, p, false)
 	c.Server.Resume()
 	awaitListening(t, 10*time.Second, p, true)
 	connect(t, p, "db1")
 }
 
-// PRX-6, PRX-7: a proxy without a master, or without cluster data, listens.
-// Clients of the master before are cut.
-func TestAProxyWithoutAMasterListens(t *testing.T) {
+// A proxy listens without a master and without cluster data. Clients of the previous master are
+// disconnected (PRX-6, PRX-7).
+func TestProxyListensWithoutMaster(t *testing.T) {
 	t.Parallel()
-	c, p, data := leadingProxy(t)
+	c, p, data := routingProxy(t)
 	client := connect(t, p, "db1")
 	none := data.Clone()
 	none.Proxy.Generation, none.Proxy.Spec.MasterDBUID = 2, ""
 	putData(t, c, none)
-	client.awaitCut(2 * time.Second)
+	client.awaitDisconnect(2 * time.Second)
 	keepsListening(t, 2*proxyTimeout, p)
 	data.Proxy.Generation = 3
 	putData(t, c, data)
@@ -181,11 +181,11 @@ func TestAProxyWithoutAMasterListens(t *testing.T) {
 	connect(t, p, "db1")
 }
 
-// A frozen proxy that comes back has cut its clients: nothing of what they
-// sent meanwhile, or of what was sent to them, arrives.
-func TestAFrozenProxyComesBackWithoutClients(t *testing.T) {
+// A frozen proxy fences when it resumes: no data that was sent meanwhile, in either direction, is
+// forwarded.
+func TestFrozenProxyFencesOnResume(t *testing.T) {
 	t.Parallel()
-	_, p, _ := leadingProxy(t)
+	_, p, _ := routingProxy(t)
 	client := connect(t, p, "db1")
 	p.Freeze()
 	if _, err := io.WriteString(client.conn, "late\n"); err != nil {
@@ -202,20 +202,20 @@ func TestAFrozenProxyComesBackWithoutClients(t *testing.T) {
 	connect(t, p, "db1")
 }
 
-// leadingProxy starts etcd and an enabled proxy that leads to an echo named db1.
-func leadingProxy(t *testing.T, flags ...string) (*harness.Cluster, *harness.Proxy, *cluster.ClusterData) {
+// routingProxy starts etcd and an enabled proxy that routes to an echo server named db1.
+func routingProxy(t *testing.T, flags ...string) (*harness.Cluster, *harness.Proxy, *cluster.ClusterData) {
 	t.Helper()
 	c := harness.New(t)
 	p := c.AddProxy()
 	p.Flags = flags
 	p.Start()
 	host, port := echo(t, "db1")
-	data := routed(quickProxies(), host, port)
+	data := routed(shortProxyTimeout(), host, port)
 	uid := p.UID()
 	data.Proxy.Spec.EnabledProxies = []string{uid}
 	putData(t, c, data)
 	awaitListening(t, 10*time.Second, p, true)
-	// Until its second check it goes by the longer timeout of before.
+	// Until its second check it uses the previous, longer timeout.
 	harness.Await(t, 10*time.Second, "the proxy goes by its timeout", func() (string, bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
@@ -236,8 +236,7 @@ type client struct {
 	read *bufio.Reader
 }
 
-// connect waits until the proxy leads to the named server, and bytes go there
-// and back.
+// connect waits until the proxy routes to the named server and data is echoed.
 func connect(t *testing.T, p *harness.Proxy, name string) *client {
 	t.Helper()
 	var c *client
@@ -258,12 +257,12 @@ func connect(t *testing.T, p *harness.Proxy, name string) *client {
 		return "", true
 	})
 	t.Cleanup(func() { c.conn.Close() })
-	c.say("hello")
+	c.send("hello")
 	return c
 }
 
-// say sends a line, which must come back.
-func (c *client) say(text string) {
+// send sends a line and expects its echo.
+func (c *client) send(text string) {
 	c.t.Helper()
 	if err := c.conn.SetDeadline(time.Now().Add(2 * time.Second)); err != nil {
 		c.t.Fatal(err)
@@ -276,8 +275,8 @@ func (c *client) say(text string) {
 	}
 }
 
-// awaitCut waits until the proxy ends the connection.
-func (c *client) awaitCut(d time.Duration) {
+// awaitDisconnect waits until the proxy closes the connection.
+func (c *client) awaitDisconnect(d time.Duration) {
 	c.t.Helper()
 	if err := c.conn.SetDeadline(time.Now().Add(d)); err != nil {
 		c.t.Fatal(err)

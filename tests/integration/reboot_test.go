@@ -10,17 +10,16 @@ import (
 	"stolon/tests/harness"
 )
 
-// An orderly reboot of the master's host hands the master over, in whatever
-// order its daemons are told to stop: the proxy that stops with them keeps
-// nobody waiting, and neither does the leading sentinel. Proxies that were
-// restarted one after the other before don't either.
-func TestAHostIsRebootedInOrder(t *testing.T) {
+// A graceful reboot of the master's host switches the master over, in whatever order its daemons are
+// stopped. Neither the proxy nor the leading sentinel on that host delays it, and neither do proxies
+// that were restarted earlier.
+func TestGracefulHostReboot(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
 		k.Flags = append(k.Flags, "--switchover-on-stop=true")
 	}})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	type daemon interface {
 		Stop()
 		Start()
@@ -41,12 +40,12 @@ func TestAHostIsRebootedInOrder(t *testing.T) {
 		if !master.Logged(mark, "the master is handed over, stopping") {
 			t.Errorf("%s: the master was not handed over", name)
 		}
-		w.AwaitRowsSince(t, 2*soon, at, 20)
+		w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
 		t.Logf("%s: %s without an acknowledgement", name, w.Gap(at).Round(time.Millisecond))
 		for _, d := range host {
 			d.Start()
 		}
-		c.AwaitHealthy(2*soon, 3)
+		c.AwaitHealthy(2*waitTimeout, 3)
 	}
 	w.Stop()
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {

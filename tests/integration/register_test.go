@@ -24,7 +24,7 @@ func TestDBsAreRegistered(t *testing.T) {
 	await := func(what string, want ...string) {
 		t.Helper()
 		slices.Sort(want)
-		harness.Await(t, 2*soon, what, func() (string, bool) {
+		harness.Await(t, 2*waitTimeout, what, func() (string, bool) {
 			got, err := registered(consul.Endpoint, c.Name)
 			return fmt.Sprint(got, err), err == nil && slices.Equal(got, want)
 		})
@@ -35,13 +35,13 @@ func TestDBsAreRegistered(t *testing.T) {
 	master, standbys := c.Roles()
 	await("both are registered", line(master, "master"), line(standbys[0], "reads,old"))
 	master.KillBoth()
-	next := c.AwaitAnother(2*soon, master)
+	next := c.AwaitNewMaster(2*waitTimeout, master)
 	await("only the new master is registered", line(next, "master"))
 	master.Start()
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 	await("the old one is back", line(next, "master"), line(master, "reads,old"))
 	r.Stop()
-	if code := r.AwaitExit(soon); code != 0 {
+	if code := r.AwaitExit(waitTimeout); code != 0 {
 		t.Errorf("stolonctl register ended with %d on SIGTERM", code)
 	}
 	await("what is registered stays", line(next, "master"), line(master, "reads,old"))

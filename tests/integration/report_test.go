@@ -17,14 +17,14 @@ import (
 // The log of a keeper has what a restore command printed, because operators need it. What is
 // recognised as a secret is removed there, and in a report also what the command itself contains.
 // PostgreSQL's log is in neither.
-func TestAReportHasLogsWithoutSecrets(t *testing.T) {
+func TestReportHasLogsWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	address := fmt.Sprintf("127.0.0.1:%d", servers.Port(t))
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: func(k *harness.Keeper) {
 		k.Flags = append(k.Flags, "--metrics-listen-address="+address, "--serve-log=true")
 	}})
 	k := c.Keepers[0]
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": `PGPASSWORD=planted-$((1+1)); set -x; PGPASSWORD=$PGPASSWORD true; : get backup with planted-key; exit 3`}})))
 	k.AwaitLog(30*time.Second, 0, "exit status 3: ")
 	k.WantLog("get backup with planted-key")

@@ -24,26 +24,26 @@ func awaitNormal(c *harness.Cluster, old string) {
 	})
 }
 
-// A cluster is made of a keeper's data; its parameters are merged, or
-// aren't. Then what a prepared transaction needs is missing, and status says so (INIT-3).
-func TestAClusterIsMadeOfExistingData(t *testing.T) {
+// A cluster is initialised from a keeper's data, with or without merging its parameters. Without, a
+// prepared transaction lacks its setting, which status reports (INIT-3).
+func TestInitFromExistingData(t *testing.T) {
 	t.Parallel()
 	for name, merge := range map[string]bool{"merge": true, "no merge": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.Quick(harness.Spec{
+			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": "/bin/true", "max_prepared_transactions": "2"})})})
 			k := c.Keepers[0]
 			k.SQL().Query("create table rows (n int)")
 			k.SQL().Query("begin; insert into rows values (1); prepare transaction 'kept'")
 			old := c.Data().Cluster.UID
 			adopt := func(parameters map[string]string) {
-				c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"pgParameters": harness.Parameters(parameters),
+				c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters),
 					"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": k.UID}, "mergePgParameters": merge})))
 			}
 			adopt(nil)
 			if !merge {
-				harness.Await(t, soon, "status says why the data can't be adopted", func() (string, bool) {
+				harness.Await(t, waitTimeout, "status says why the data can't be adopted", func() (string, bool) {
 					status := c.Ctl("status")
 					return status, strings.Contains(status, "prepared transactions in the data: 1, but max_prepared_transactions would be 0")
 				})
@@ -80,7 +80,7 @@ func archived(t *testing.T) (c *harness.Cluster, backup, archive string) {
 			t.Fatal(err)
 		}
 	}
-	s := c.AddSentinel(c.WriteSpec(harness.Quick(harness.Spec{"pgParameters": harness.Parameters(map[string]string{
+	s := c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(map[string]string{
 		"archive_mode": "on", "archive_command": "cp %p " + archive + "/%f"})})))
 	s.Start()
 	k := c.AddKeeper()
@@ -97,7 +97,7 @@ func archived(t *testing.T) (c *harness.Cluster, backup, archive string) {
 	return c, backup, archive
 }
 
-// restoreInto deletes the cluster data and has it made anew with a restore.
+// restoreInto deletes the cluster data and initialises the cluster from a backup.
 func restoreInto(t *testing.T, c *harness.Cluster, backup, archive string, more harness.Spec) {
 	old := c.Data().Cluster.UID
 	c.Sentinels[0].Stop()
@@ -109,7 +109,7 @@ func restoreInto(t *testing.T, c *harness.Cluster, backup, archive string, more 
 	for name, v := range more {
 		pitr[name] = v
 	}
-	s := c.AddSentinel(c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": pitr,
+	s := c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": pitr,
 		"pgParameters": harness.Parameters(map[string]string{"max_prepared_transactions": "100"})})))
 	s.Start()
 	awaitNormal(c, old)
@@ -125,7 +125,7 @@ func archiveAll(k *harness.Keeper) {
 }
 
 // A backup is restored and recovers all that the archive has (PITR-1).
-func TestABackupIsRestored(t *testing.T) {
+func TestRestoreFromBackup(t *testing.T) {
 	t.Parallel()
 	c, backup, archive := archived(t)
 	k := c.Keepers[0]
@@ -143,7 +143,7 @@ func TestABackupIsRestored(t *testing.T) {
 }
 
 // Recovery ends at the given time (PITR-2).
-func TestABackupIsRestoredAsOfATime(t *testing.T) {
+func TestRestoreToPointInTime(t *testing.T) {
 	t.Parallel()
 	c, backup, archive := archived(t)
 	k := c.Keepers[0]
@@ -156,41 +156,42 @@ func TestABackupIsRestoredAsOfATime(t *testing.T) {
 	k.SQL().Query("insert into rows values (4)")
 }
 
-// A restore command that fails is tried again after a pause, and what was there
-// is kept; other cluster data ends one that hangs.
-func TestAFailingRestoreKeepsTheDataAside(t *testing.T) {
+// A failing restore command is retried after a delay, and the previous data is kept. New cluster data
+// cancels one that hangs.
+func TestFailedRestoreKeepsOldData(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1})
 	k := c.Keepers[0]
 	k.SQL().Query("create table rows as select 1 as n")
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "echo no such backup; exit 3"}})))
 	k.AwaitLog(30*time.Second, 0, "no such backup")
 	if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
 		t.Errorf("the data of before was not kept: %v", err)
 	}
 	mark := k.Mark()
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "sleep 600"}})))
 	k.AwaitLog(30*time.Second, mark, "restoring the database cluster")
 	if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
 		t.Errorf("a second restore lost the data of before: %v", err)
 	}
 	old := c.Data().Cluster.UID
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "rmdir %d && cp -a %d.aside %d"}})))
 	awaitNormal(c, old)
 	k.SQL().AwaitQuery(30*time.Second, "select n from rows", "1")
 }
 
-// What a restore command has started doesn't write into the data that the next keeper restores.
-func TestARestoreOfAKilledKeeperEnds(t *testing.T) {
+// The children of a killed keeper's restore command don't write into the data that the next keeper
+// restores.
+func TestRestoreStopsWithItsKeeper(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1})
 	k := c.Keepers[0]
 	k.SQL().Query("create table rows as select 1 as n")
 	begun, old := filepath.Join(t.TempDir(), "begun"), c.Data().Cluster.UID
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "if [ -e " + begun + " ]; then rmdir %d && exec cp -a %d.aside %d; fi; " +
 			"while sleep 0.1; do echo damaged >%d/global/pg_control; done 2>/dev/null & touch " + begun + "; echo it has begun; wait"}})))
 	k.AwaitLog(30*time.Second, 0, "it has begun")
@@ -204,7 +205,7 @@ func TestARestoreOfAKilledKeeperEnds(t *testing.T) {
 // The spec's locale, encoding and checksums reach initdb.
 func TestNewConfigReachesInitdb(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1", "dataChecksums": true}})})
 	got := c.Keepers[0].SQL().Query("select current_setting('data_checksums'), current_setting('server_encoding'), datcollate from pg_database where datname = 'template1'")
 	if got != "on|LATIN1|C" {
@@ -214,9 +215,9 @@ func TestNewConfigReachesInitdb(t *testing.T) {
 
 // A backup in tar format has the paths of its tablespaces. On the same machine PostgreSQL would
 // write into those of the running original.
-func TestARestoreLeavesTheTablespacesOfARunningServerAlone(t *testing.T) {
+func TestRestoreSparesTablespacesOfRunningServer(t *testing.T) {
 	t.Parallel()
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup takes no link of more than 99 bytes
+	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +232,7 @@ func TestARestoreLeavesTheTablespacesOfARunningServerAlone(t *testing.T) {
 		t.Fatalf("pg_basebackup: %v: %s", err, out)
 	}
 	k := trial.Keepers[0]
-	trial.Ctl("init", "-y", "-f", trial.WriteSpec(harness.Quick(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+	trial.Ctl("init", "-y", "-f", trial.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "tar -C %d -xf " + backup + "/base.tar"}})))
 	k.AwaitLog(30*time.Second, 0, "which another PostgreSQL uses, with data directory "+original.PGDir())
 	original.KillPostgres()

@@ -17,9 +17,9 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// The keeper's sessions work whatever a user sets for the superuser: each
-// parameter that a session may have is tried with values that nobody expects.
-func TestUserSettingsDoNotBindTheKeeper(t *testing.T) {
+// The keeper's sessions work with any settings of the superuser role. Each session parameter is tried
+// with unusual values.
+func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -34,7 +34,7 @@ func TestUserSettingsDoNotBindTheKeeper(t *testing.T) {
 	b.caughtUp(n)
 	n.query("create role nobody; create schema shadow; create function shadow.pg_is_in_recovery() returns bool language sql as 'select null::bool'")
 
-	// Who changes the settings is not bound by them either.
+	// The session that changes the settings must not be affected by them.
 	db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port))
 	n.must(err)
 	defer db.Close()
@@ -42,7 +42,7 @@ func TestUserSettingsDoNotBindTheKeeper(t *testing.T) {
 	rows, err := db.Query(`select name, vartype, coalesce(min_val, ''), coalesce(max_val, ''), coalesce(array_to_string(enumvals, ','), ''), boot_val
 		from pg_settings where context in ('user', 'superuser', 'superuser-backend', 'backend') order by name`)
 	n.must(err)
-	odd := map[string][]string{ // values that the view doesn't tell of
+	odd := map[string][]string{ // values that pg_settings doesn't list
 		"role": {"nobody"}, "search_path": {"shadow, pg_catalog"}, "DateStyle": {"German"},
 		"IntervalStyle": {"iso_8601"}, "TimeZone": {"Asia/Kolkata"}, "client_encoding": {"LATIN1"},
 	}
@@ -102,7 +102,7 @@ func TestUserSettingsDoNotBindTheKeeper(t *testing.T) {
 	}
 }
 
-// ask asks as another superuser, whom the settings don't bind.
+// ask runs a query as another superuser, whom the settings don't affect.
 func (n *node) ask(query string) string {
 	n.t.Helper()
 	db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port))

@@ -14,10 +14,9 @@ import (
 	"stolon/tests/harness"
 )
 
-// With syncLogicalSlots a consumer of a logical slot for failover goes on at the
-// new master where it was, without a gap, also while no standby lives, and the
-// old master copies the slot in its turn. PostgreSQL before 17 can't, which is
-// said and changes nothing.
+// With syncLogicalSlots the consumer of a failover slot resumes on the new master without a gap, even
+// while no standby is running, and the old master synchronises the slot in turn. Before PostgreSQL 17
+// the setting is logged and ignored.
 func TestLogicalSlotsSurviveAFailover(t *testing.T) {
 	t.Parallel()
 	for _, v := range both {
@@ -31,9 +30,9 @@ func testLogicalSlots(t *testing.T, v variant) {
 	if v.sync() {
 		keepers = 3 // one to wait for after the failover
 	}
-	spec := harness.Quick(harness.Spec{"syncLogicalSlots": true, "synchronousReplication": v.sync(),
+	spec := harness.FastSpec(harness.Spec{"syncLogicalSlots": true, "synchronousReplication": v.sync(),
 		"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"}),
-		// Others are kept out: the replication user's own line has to do.
+		// Reject everybody else, so that the replication user's own line must suffice.
 		"pgHBA": []string{}})
 	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec})
 	master, standbys := c.Roles()
@@ -43,12 +42,12 @@ func testLogicalSlots(t *testing.T, v variant) {
 	}
 	if major < 17 {
 		for _, k := range c.Keepers {
-			k.AwaitLog(soon, 0, `"parameter": "syncLogicalSlots"`)
+			k.AwaitLog(waitTimeout, 0, `"parameter": "syncLogicalSlots"`)
 		}
 		return
 	}
 	if v.sync() {
-		c.AwaitSynchronous(soon)
+		c.AwaitSynchronous(waitTimeout)
 	}
 	master.SQL().Query("create table t (n int)")
 	master.SQL().Query("select pg_create_logical_replication_slot('app', 'test_decoding', false, false, true)")
@@ -64,8 +63,8 @@ func testLogicalSlots(t *testing.T, v variant) {
 			t.Errorf("%s gives %q, want %q", k.UID, got, numbers)
 		}
 	}
-	// copied waits until k has a copy that survives. For that the consumer has to
-	// get on, past a snapshot of the running transactions.
+	// copied waits until k has a persistent copy of the slot. That requires the consumer to advance past a
+	// snapshot of running transactions.
 	copied := func(k, from *harness.Keeper) {
 		t.Helper()
 		harness.Await(t, time.Minute, k.UID+" has copied the slot", func() (string, bool) {
@@ -87,10 +86,10 @@ func testLogicalSlots(t *testing.T, v variant) {
 
 	master.SQL().Query("insert into t values (2)")
 	for _, k := range standbys {
-		k.SQL().AwaitQuery(soon, "select count(*) from t", "2")
+		k.SQL().AwaitQuery(waitTimeout, "select count(*) from t", "2")
 	}
 	master.KillBoth()
-	harness.Await(t, soon, "another master serves", func() (string, bool) {
+	harness.Await(t, waitTimeout, "another master serves", func() (string, bool) {
 		m := c.Data().Master()
 		return harness.Summary(c.Data()), m != nil && c.Data().Proxy.Spec.MasterDBUID == m.UID && m.Spec.KeeperUID != master.UID
 	})
@@ -118,7 +117,7 @@ func testLogicalSlots(t *testing.T, v variant) {
 
 // A master's keeper that was stopped normally gets no standby, so the new master retains no WAL
 // for it.
-func TestAStoppedKeeperGetsNoSlot(t *testing.T) {
+func TestStoppedKeeperGetsNoSlot(t *testing.T) {
 	t.Parallel()
 	for _, switchover := range []string{"false", "true"} {
 		t.Run("switchover-on-stop="+switchover, func(t *testing.T) {
@@ -129,8 +128,8 @@ func TestAStoppedKeeperGetsNoSlot(t *testing.T) {
 			old, _ := c.Roles()
 			mark := c.Leader().Mark()
 			old.Stop()
-			next := c.AwaitAnother(soon, old)
-			c.AwaitData(soon, "the stopped keeper is unhealthy and has no DB", func(cd *cluster.ClusterData) bool {
+			next := c.AwaitNewMaster(waitTimeout, old)
+			c.AwaitData(waitTimeout, "the stopped keeper is unhealthy and has no DB", func(cd *cluster.ClusterData) bool {
 				return !cd.Keepers[old.UID].Status.Healthy && cd.DBOf(old.UID) == nil
 			})
 			if c.Leader().Logged(mark, "adding standby db") {
@@ -140,7 +139,7 @@ func TestAStoppedKeeperGetsNoSlot(t *testing.T) {
 				t.Errorf("the new master has %s replication slots, want 0", got)
 			}
 			old.Start()
-			c.AwaitHealthy(2*soon, 2)
+			c.AwaitHealthy(2*waitTimeout, 2)
 		})
 	}
 }
@@ -150,9 +149,9 @@ const userSlots = `select coalesce(string_agg(slot_name, ',' order by slot_name)
 
 // The slots that users created on a master are gone when it has become a standby, however it was
 // replaced. Those that they create on a standby stay, also under a name that a master's slot had.
-func TestAFormerMasterDropsItsSlots(t *testing.T) {
+func TestFormerMasterDropsItsSlots(t *testing.T) {
 	t.Parallel()
-	spec := harness.Quick(harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"})})
+	spec := harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"})})
 	c := harness.Start(t, harness.Options{Keepers: 3, Spec: spec})
 	first, standbys := c.Roles()
 	second, bystander := standbys[0], standbys[1]
@@ -170,25 +169,25 @@ func TestAFormerMasterDropsItsSlots(t *testing.T) {
 	bystander.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 
 	c.Ctl("switchover", "--yes", "--to", second.UID)
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	first.WantLog("rejoined without a copy")
 	wantSlots(first, "")
 
 	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	first.Stop()
 	first.Start()
-	first.SQL().AwaitQuery(soon, "select status from pg_stat_wal_receiver", "streaming")
-	c.AwaitHealthy(2*soon, 3)
+	first.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
+	c.AwaitHealthy(2*waitTimeout, 3)
 	wantSlots(first, "backup")
 
 	// The killed master's keeper has recorded nothing about its slots, like one of 0.17.
 	createSlots(second)
 	second.SQL().Query("create table flushed (n int)")
-	c.AwaitCaughtUp(soon, second, first, bystander)
+	c.AwaitCaughtUp(waitTimeout, second, first, bystander)
 	second.KillBoth()
-	c.AwaitAnother(soon, second)
+	c.AwaitNewMaster(waitTimeout, second)
 	second.Start()
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	wantSlots(second, "")
 	wantSlots(first, "backup")
 	wantSlots(bystander, "backup")
@@ -224,8 +223,8 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 			t.Errorf("stolonctl %v: exit code %d, want 0 and the slot %s and one table:\n%s", args, code, slot, out)
 		}
 	}
-	c.AwaitCaughtUp(soon, master, standbys...)
-	awaitStatus(t, c, soon, "a successor", func(s status) bool { return s.Failover.Successor != "" })
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	wantLosses("backup", "switchover", "--dry-run")
 	wantLosses("backup", "switchover", "--dry-run", "--at", "03:00")
 	wantLosses("backup", "failkeeper", "--dry-run", master.UID)
@@ -237,10 +236,10 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	wantLosses("backup", "switchover", "--yes")
 	wantLosses("backup", "history", "--explain", "1")
 
-	c.AwaitHealthy(2*soon, 2)
-	awaitStatus(t, c, soon, "a successor", func(s status) bool { return s.Failover.Successor != "" })
+	c.AwaitHealthy(2*waitTimeout, 2)
+	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	standbys[0].SQL().Query("select pg_create_physical_replication_slot('archive', true)")
 	c.Ctl("failkeeper", standbys[0].UID)
-	c.AwaitMaster(soon, master)
-	c.AwaitHistory(soon, "replication slots: archive")
+	c.AwaitMaster(waitTimeout, master)
+	c.AwaitHistory(waitTimeout, "replication slots: archive")
 }

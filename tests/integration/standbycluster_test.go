@@ -18,9 +18,9 @@ import (
 
 const allRows = "select string_agg(n::text, ',' order by n) from rows"
 
-// outside is a primary of a cluster of its own, with one row.
-func outside(t *testing.T, parameters map[string]string) *harness.Keeper {
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
+// externalPrimary starts a primary in a separate cluster, with one row.
+func externalPrimary(t *testing.T, parameters map[string]string) *harness.Keeper {
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
 	k := c.Keepers[0]
 	k.SQL().Query("create table rows (n int)")
 	k.SQL().Query("insert into rows values (1)")
@@ -30,7 +30,7 @@ func outside(t *testing.T, parameters map[string]string) *harness.Keeper {
 // standbyCluster is a cluster that was restored from the primary and follows it
 // as config says.
 func standbyCluster(t *testing.T, primary *harness.Keeper, keepers int, config harness.Spec, more harness.Spec) *harness.Cluster {
-	spec := harness.Quick(harness.Spec{
+	spec := harness.FastSpec(harness.Spec{
 		"initMode": "pitr", "role": "standby", "standbyConfig": config,
 		"pitrConfig": harness.Spec{"dataRestoreCommand": fmt.Sprintf("PGPASSWORD=%s %s -D %%d -c fast -h 127.0.0.1 -p %s -U %s",
 			harness.ReplicationPassword, filepath.Join(harness.PGBin(), "pg_basebackup"), primary.Port, harness.Replication)},
@@ -46,9 +46,9 @@ func streaming(primary *harness.Keeper) harness.Spec {
 		primary.Port, harness.Replication, harness.ReplicationPassword)}}
 }
 
-// awaitLead waits until the keeper's instance is the one that follows the
-// primary outside, and proxies lead to it.
-func awaitLead(c *harness.Cluster, k *harness.Keeper) {
+// awaitStandbyLeader waits until the keeper's instance follows the external primary and the proxies
+// route to it.
+func awaitStandbyLeader(c *harness.Cluster, k *harness.Keeper) {
 	c.AwaitData(60*time.Second, k.UID+" leads the standby cluster", func(cd *cluster.ClusterData) bool {
 		db := cd.DBOf(k.UID)
 		return db != nil && cd.Cluster.Status.Master == db.UID && cd.Proxy.Spec.MasterDBUID == db.UID && db.Status.CurrentGeneration == db.Generation
@@ -70,9 +70,9 @@ func promoted(t *testing.T, c *harness.Cluster) {
 
 // STBY-1, STBY-2: rows reach a standby cluster and its cascade; promoted, it is a
 // cluster like any other, with the synchronous replication that its spec asks for.
-func TestAStandbyClusterFollowsAndIsPromoted(t *testing.T) {
+func TestStandbyClusterFollowsAndIsPromoted(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), harness.Spec{"synchronousReplication": true})
 	master, standbys := c.Roles()
 	primary.SQL().Query("insert into rows values (2)")
@@ -94,14 +94,14 @@ func TestAStandbyClusterFollowsAndIsPromoted(t *testing.T) {
 	standbys[0].SQL().AwaitQuery(30*time.Second, allRows, "1,2,100")
 }
 
-// A standby cluster lives on the primary's archive alone (STBY-3).
-func TestAStandbyClusterFollowsAnArchive(t *testing.T) {
+// A standby cluster can follow the primary through its archive alone (STBY-3).
+func TestStandbyClusterFollowsArchive(t *testing.T) {
 	t.Parallel()
 	archive := t.TempDir()
 	if err := os.Chmod(archive, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	primary := outside(t, map[string]string{"archive_mode": "on", "archive_command": "cp %p " + archive + "/%f"})
+	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": "cp %p " + archive + "/%f"})
 	c := standbyCluster(t, primary, 1, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"}},
 		harness.Spec{"mergePgParameters": false})
 	primary.SQL().Query("insert into rows values (2)")
@@ -113,18 +113,18 @@ func TestAStandbyClusterFollowsAnArchive(t *testing.T) {
 	promoted(t, c)
 }
 
-// HA-2, HA-5 and HA-15 in a standby cluster: another keeper follows the primary
-// outside, clients are led to it, and the old one returns as its standby.
-func TestAStandbyClusterFailsOver(t *testing.T) {
+// HA-2, HA-5 and HA-15 in a standby cluster: another keeper follows the external primary, clients are
+// routed to it, and the old one rejoins as its standby.
+func TestStandbyClusterFailover(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), harness.Spec{"synchronousReplication": true, "usePgrewind": true})
 	old, standbys := c.Roles()
 	next := standbys[0]
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1")
 	old.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	old.Stop()
-	awaitLead(c, next)
+	awaitStandbyLeader(c, next)
 	primary.SQL().Query("insert into rows values (2)")
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1,2")
 	old.Start()
@@ -136,20 +136,20 @@ func TestAStandbyClusterFailsOver(t *testing.T) {
 	old.SQL().AwaitQuery(30*time.Second, userSlots, "")
 	next.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	c.Ctl("failkeeper", next.UID)
-	awaitLead(c, old)
+	awaitStandbyLeader(c, old)
 	next.SQL().AwaitQuery(30*time.Second, userSlots, "")
 	primary.SQL().Query("insert into rows values (4)")
 	old.SQL().AwaitQuery(30*time.Second, allRows, "1,2,3,4")
 	promoted(t, c)
 }
 
-// INIT-3 with role standby: existing data goes on following the primary outside.
-func TestAStandbyClusterIsMadeOfExistingData(t *testing.T) {
+// INIT-3 with role standby: existing data keeps following the external primary.
+func TestStandbyClusterFromExistingData(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 1, streaming(primary), nil)
 	k, old := c.Keepers[0], c.Data().Cluster.UID
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "existing", "role": "standby",
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "existing", "role": "standby",
 		"existingConfig": harness.Spec{"keeperUID": k.UID}, "standbyConfig": streaming(primary)})))
 	awaitNormal(c, old)
 	if role := c.Data().Master().Spec.Role; role != cluster.RoleStandby {
@@ -161,9 +161,9 @@ func TestAStandbyClusterIsMadeOfExistingData(t *testing.T) {
 
 // HA-3 in a standby cluster: it has no synchronous standbys to wait for, so the
 // old master is elected again.
-func TestAStandbyClusterReturnsToItsOldMaster(t *testing.T) {
+func TestStandbyClusterReelectsOldMaster(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), harness.Spec{"synchronousReplication": true})
 	old, standbys := c.Roles()
 	next := standbys[0]
@@ -173,15 +173,15 @@ func TestAStandbyClusterReturnsToItsOldMaster(t *testing.T) {
 	c.AwaitData(60*time.Second, "the standby is elected", func(cd *cluster.ClusterData) bool { return cd.Cluster.Status.Master == uid })
 	next.KillBoth()
 	old.Start()
-	awaitLead(c, old)
+	awaitStandbyLeader(c, old)
 	primary.SQL().Query("insert into rows values (2)")
 	old.SQL().AwaitQuery(30*time.Second, allRows, "1,2")
 }
 
-// HA-4 in a standby cluster: whoever lags too much is not elected.
-func TestALaggingStandbyOfAStandbyClusterIsNotElected(t *testing.T) {
+// HA-4 in a standby cluster: a standby that lags too much is not elected.
+func TestStandbyClusterSkipsLaggingStandby(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), nil)
 	master, standbys := c.Roles()
 	next := standbys[0]
@@ -197,35 +197,34 @@ func TestALaggingStandbyOfAStandbyClusterIsNotElected(t *testing.T) {
 	master.KillBoth()
 	next.Start()
 	c.AwaitData(30*time.Second, "nobody is eligible", func(cd *cluster.ClusterData) bool { return c.Leader().Logged(0, "no eligible masters") })
-	harness.Holds(t, 10*time.Second, "the lagging standby is not elected", func() (string, bool) {
+	harness.Consistently(t, 10*time.Second, "the lagging standby is not elected", func() (string, bool) {
 		uid := c.Data().Cluster.Status.Master
 		return uid, uid == c.DB(master).UID
 	})
 }
 
-// HA-6 in a standby cluster: a frozen master is replaced, and becomes a standby
-// when it thaws.
-func TestAFrozenMasterOfAStandbyClusterIsReplaced(t *testing.T) {
+// HA-6 in a standby cluster: a frozen master is replaced, and becomes a standby when it resumes.
+func TestStandbyClusterReplacesFrozenMaster(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), nil)
 	old, standbys := c.Roles()
 	next := standbys[0]
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1")
 	old.Freeze()
-	awaitLead(c, next)
+	awaitStandbyLeader(c, next)
 	primary.SQL().Query("insert into rows values (2)")
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1,2")
 	old.Resume()
 	c.AwaitHealthy(90*time.Second, 2)
-	awaitLead(c, next)
+	awaitStandbyLeader(c, next)
 	old.SQL().AwaitQuery(60*time.Second, allRows, "1,2")
 }
 
 // HA-8 in a standby cluster: the standbys follow the master to another port.
-func TestAMasterOfAStandbyClusterMayMove(t *testing.T) {
+func TestStandbyClusterFollowsChangedAddress(t *testing.T) {
 	t.Parallel()
-	primary := outside(t, nil)
+	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 2, streaming(primary), harness.Spec{"failInterval": "20s"})
 	master, standbys := c.Roles()
 	standbys[0].SQL().AwaitQuery(30*time.Second, allRows, "1")
@@ -237,5 +236,5 @@ func TestAMasterOfAStandbyClusterMayMove(t *testing.T) {
 	})
 	primary.SQL().Query("insert into rows values (2)")
 	standbys[0].SQL().AwaitQuery(60*time.Second, allRows, "1,2")
-	awaitLead(c, master)
+	awaitStandbyLeader(c, master)
 }

@@ -16,7 +16,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// status is what this test looks at of "stolonctl status -f json-v2".
+// status has the fields of "stolonctl status -f json-v2" that these tests use.
 type status struct {
 	Condition string
 	Master    string
@@ -49,7 +49,7 @@ func (s status) has(code string) bool {
 	return slices.ContainsFunc(s.Problems, func(p struct{ Code, Text string }) bool { return p.Code == code })
 }
 
-// awaitStatus waits until status says something, and logs all that it says then.
+// awaitStatus waits until the status satisfies a condition, and logs it.
 func awaitStatus(t *testing.T, c *harness.Cluster, limit time.Duration, what string, ok func(status) bool) {
 	t.Helper()
 	began := time.Now()
@@ -60,14 +60,13 @@ func awaitStatus(t *testing.T, c *harness.Cluster, limit time.Duration, what str
 	t.Logf("%s, after %s:\n%s", what, time.Since(began).Round(100*time.Millisecond), c.Ctl("status", "-f", "table"))
 }
 
-// Whoever is gone is shown so as soon as its interval is over, who would take over
-// is who does, and what keeps writes waiting is named.
-func TestStatusTellsWhoIsGone(t *testing.T) {
+// status shows a failed process as soon as its interval has passed, predicts the right successor, and
+// names what blocks writes.
+func TestStatusReportsFailedProcesses(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true})})
-	c.AwaitSynchronous(soon)
-	awaitStatus(t, c, soon, "healthy", func(s status) bool { return s.Condition == "healthy" && s.Failover.Successor != "" })
-	// It shall take less than 100 ms, which a machine that does something else as well
-	// needs for "stolonctl version" already.
+	c.AwaitSynchronous(waitTimeout)
+	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" && s.Failover.Successor != "" })
+	// The target is 100 ms, but on a loaded machine "stolonctl version" alone takes that long.
 	best := map[string]time.Duration{"status": time.Hour, "version": time.Hour}
 	for range 20 {
 		for command, least := range best {
@@ -84,22 +83,22 @@ func TestStatusTellsWhoIsGone(t *testing.T) {
 		return s.state(master) == "silent" && s.has("master-gone") && s.Failover.Successor != ""
 	})
 	master.Start()
-	awaitStatus(t, c, soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
+	awaitStatus(t, c, waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 
-	heir := readStatus(t, c).Failover.Successor
+	successor := readStatus(t, c).Failover.Successor
 	watch := c.StartCtl("status", "--watch", "-f", "table")
-	watch.AwaitLog(soon, 0, "Clients are served by "+master.UID)
+	watch.AwaitLog(waitTimeout, 0, "Clients are served by "+master.UID)
 	master.KillBoth()
-	next := c.AwaitAnother(15*time.Second, master)
-	if next.UID != heir {
-		t.Errorf("%s took over, status had named %s", next.UID, heir)
+	next := c.AwaitNewMaster(15*time.Second, master)
+	if next.UID != successor {
+		t.Errorf("%s took over, status had named %s", next.UID, successor)
 	}
 	awaitStatus(t, c, 2*time.Second, "the old master is dead", func(s status) bool { return s.state(master) == "dead" })
-	awaitStatus(t, c, soon, "the new one serves", func(s status) bool {
+	awaitStatus(t, c, waitTimeout, "the new one serves", func(s status) bool {
 		return s.Master == next.UID && s.state(next) == "running" && s.Condition == "impaired"
 	})
 
-	watch.AwaitLog(soon, 0, "Clients are served by "+next.UID)
+	watch.AwaitLog(waitTimeout, 0, "Clients are served by "+next.UID)
 	watch.Stop()
 	for line := range strings.Lines(watch.Log()) {
 		if strings.HasPrefix(line, "Cluster ") {
@@ -116,60 +115,59 @@ func TestStatusTellsWhoIsGone(t *testing.T) {
 	awaitStatus(t, c, 10*time.Second, "writes wait", func(s status) bool {
 		return s.has("writes-wait-for-a-synchronous-standby") && s.Failover.Successor == ""
 	})
-	harness.Holds(t, 25*time.Second, "dead remains dead", func() (string, bool) {
+	harness.Consistently(t, 25*time.Second, "dead remains dead", func() (string, bool) {
 		s := readStatus(t, c)
 		return fmt.Sprintf("%+v", s), s.state(master) == "dead"
 	})
 	t.Logf("later:\n%s", c.Ctl("status", "-f", "table"))
 }
 
-// A keeper that was stopped in order is neither silent nor dead.
-func TestStatusTellsWhoWasStopped(t *testing.T) {
+// A keeper that shut down gracefully is shown as stopped, not as silent or dead.
+func TestStatusReportsStoppedKeeper(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	_, standbys := c.Roles()
 	standbys[0].Stop()
-	harness.Holds(t, 30*time.Second, "it is stopped", func() (string, bool) {
+	harness.Consistently(t, 30*time.Second, "it is stopped", func() (string, bool) {
 		s := readStatus(t, c)
 		return fmt.Sprintf("%+v", s), s.state(standbys[0]) == "stopped" && s.has("keeper-gone")
 	})
 }
 
-// A master whose keeper was stopped in order, and not started again, took nothing with it.
+// The history reports no loss for a master whose keeper shut down gracefully.
 func TestHistoryExplainsAStop(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, _ := c.Roles()
 	at := time.Now()
 	master.Stop()
-	now := c.AwaitAnother(soon, master)
-	w.AwaitRowsSince(t, soon, at, 20)
+	now := c.AwaitNewMaster(waitTimeout, master)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	c.WantExplained(t, w, at, master, now, "the master's keeper was stopped", "its keeper was stopped normally ", "from when "+master.UID+" was stopped until", "Nothing. "+master.UID+" was shut down normally")
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// A master that is cut off, here together with its PostgreSQL, is silent and not dead,
-// and who takes over is known before it does.
-func TestStatusTellsWhoIsCutOff(t *testing.T) {
+// A partitioned master is shown as silent, not dead, and its successor is predicted.
+func TestStatusReportsSilentMaster(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()
 	at := time.Now()
 	master.Freeze()
 	awaitStatus(t, c, 15*time.Second, "the master is silent", func(s status) bool {
 		return s.state(master) == "silent" && s.has("master-gone") && s.Failover.Successor == standbys[0].UID
 	})
-	c.AwaitAnother(2*soon, master)
-	w.AwaitRowsSince(t, soon, time.Now(), 20)
+	c.AwaitNewMaster(2*waitTimeout, master)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	c.WantExplained(t, w, at, master, standbys[0], "the master's keeper is silent", "its connection to the master was open")
-	awaitStatus(t, c, soon, "it is silent after the failover too", func(s status) bool { return s.state(master) == "silent" && s.Condition == "impaired" })
+	awaitStatus(t, c, waitTimeout, "it is silent after the failover too", func(s status) bool { return s.state(master) == "silent" && s.Condition == "impaired" })
 	master.Resume()
-	awaitStatus(t, c, 2*soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
+	awaitStatus(t, c, 2*waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
 
-// A standby whose PostgreSQL does not start is no healthy one.
-func TestStatusTellsWhoDoesNotStart(t *testing.T) {
+// A standby whose PostgreSQL does not start is shown as unhealthy.
+func TestStatusReportsFailedStart(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	_, standbys := c.Roles()
 	k := standbys[0]
@@ -180,16 +178,16 @@ func TestStatusTellsWhoDoesNotStart(t *testing.T) {
 	}
 	defer other.Close()
 	k.Start()
-	awaitStatus(t, c, soon, "PostgreSQL does not start", func(s status) bool {
+	awaitStatus(t, c, waitTimeout, "PostgreSQL does not start", func(s status) bool {
 		return s.state(k) == "can't start" && s.Condition == "impaired" && s.has("keeper-problem")
 	})
 	other.Close()
-	awaitStatus(t, c, soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
+	awaitStatus(t, c, waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
 
-// A keeper that is started with another password than PostgreSQL has can't change that. The
-// operator does, as status says.
-func TestStatusTellsOfAPasswordThatOnlyKeepersHave(t *testing.T) {
+// A keeper that starts with a password that PostgreSQL doesn't have can't change it. status gives the
+// operator the remedy.
+func TestStatusReportsWrongKeeperPassword(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	k := c.Keepers[0]
 	k.Kill()
@@ -199,12 +197,12 @@ func TestStatusTellsOfAPasswordThatOnlyKeepersHave(t *testing.T) {
 	k.Start()
 	awaitProblem(t, c, "can't log in as superuser", "ALTER ROLE")
 	k.SQL().Query("alter role " + harness.Superuser + " password 'another'")
-	awaitStatus(t, c, soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
+	awaitStatus(t, c, waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
 
-// A standby that connects again needs the replication role's present password. The operator writes
-// it into the keepers' file, as status says.
-func TestStatusTellsOfAChangedPassword(t *testing.T) {
+// A standby that reconnects needs the replication role's current password. status tells the operator
+// to update the keepers' password file.
+func TestStatusReportsChangedPassword(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	master, standbys := c.Roles()
 	master.SQL().Query("alter role " + harness.Replication + " password 'another'")
@@ -213,5 +211,5 @@ func TestStatusTellsOfAChangedPassword(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(c.Dir, "repl.password"), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	awaitStatus(t, c, 3*soon, "healthy again", func(s status) bool { return s.Condition == "healthy" })
+	awaitStatus(t, c, 3*waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }

@@ -35,7 +35,7 @@ const (
 	rootPassword = "the root's secret"
 )
 
-// asRoot is a client of an etcd that lets in users only.
+// asRoot returns a root client of an etcd with authentication enabled.
 func asRoot(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Username: "root", Password: rootPassword, Logger: zap.NewNop()})
@@ -46,16 +46,15 @@ func asRoot(t *testing.T, endpoint string) *clientv3.Client {
 	return c
 }
 
-// admitUsersOnly makes etcd let in users only, of which ours may do what it
-// likes below prefix and nothing else.
-func admitUsersOnly(t *testing.T, endpoint, prefix string) {
+// enableAuth enables authentication, with a user that has full access below prefix and no other.
+func enableAuth(t *testing.T, endpoint, prefix string) {
 	t.Helper()
 	admitUsersBy(t, rawEtcd(t, endpoint), prefix)
 }
 
 func admitUsersBy(t *testing.T, c *clientv3.Client, prefix string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for _, do := range []func() error{
 		func() error { _, err := c.UserAdd(ctx, "root", rootPassword); return err },
@@ -108,7 +107,7 @@ func TestEtcdConformanceAsAUser(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
 			members := servers.StartEtcdCluster(t, n)
-			admitUsersOnly(t, members[0].Endpoint, t.Name())
+			enableAuth(t, members[0].Endpoint, t.Name())
 			file := secretFile(t, etcdPassword)
 			kvtest.Run(t, func(t *testing.T) store.Backend {
 				return within{asUser(t, servers.Endpoints(members), file, 10*time.Second), t.Name() + ": "}
@@ -148,7 +147,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	}
 }
 
-// jwt is the argument for tokens that end after ttl however much they are used.
+// jwt returns the argument for tokens that expire after ttl, even if they are used.
 func jwt(t *testing.T, ttl time.Duration) string {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -170,12 +169,12 @@ func jwt(t *testing.T, ttl time.Duration) string {
 	return fmt.Sprintf("--auth-token=jwt,pub-key=%s/public,priv-key=%s/key,sign-method=RS256,ttl=%s", dir, dir, ttl)
 }
 
-// rest lets tokens end: looking whether they have would make some last.
-func rest(d time.Duration) { time.Sleep(d) }
+// awaitTokenExpiry sleeps until tokens expire. Polling would renew some of them.
+func awaitTokenExpiry(d time.Duration) { time.Sleep(d) }
 
-// Tokens that end, of silence or of age, and that a member forgets when it
-// restarts, are asked for anew: for requests, leases, candidacies and watches.
-func TestEtcdTokensEnd(t *testing.T) {
+// Tokens that expire, or that a member loses in a restart, are requested again: for requests, leases,
+// campaigns and watches.
+func TestEtcdTokensExpire(t *testing.T) {
 	t.Parallel()
 	const ttl = 2 * time.Second
 	for name, args := range map[string][]string{
@@ -185,7 +184,7 @@ func TestEtcdTokensEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := servers.StartEtcd(t, args...)
-			admitUsersOnly(t, e.Endpoint, "p/")
+			enableAuth(t, e.Endpoint, "p/")
 			b := closing(t, asUser(t, e.Endpoint, secretFile(t, etcdPassword), 5*time.Second))
 			lease, err := b.Grant(t.Context(), time.Minute)
 			if err != nil {
@@ -200,12 +199,12 @@ func TestEtcdTokensEnd(t *testing.T) {
 			mustPut(t, b, "p/k/a", "1")
 			awaitKey(t, w, &m, "p/k/a", "1")
 			for i, change := range []func(){
-				func() { rest(2 * ttl) },
+				func() { awaitTokenExpiry(2 * ttl) },
 				func() { e.Restart() },
-				func() { rest(2 * ttl) },
+				func() { awaitTokenExpiry(2 * ttl) },
 			} {
 				change()
-				// Whatever comes first has to find out.
+				// Whichever call comes first must detect the expiry.
 				calls := []func() error{
 					func() error { return lease.Renew(t.Context()) },
 					func() error { _, err := b.List(t.Context(), "p/k/"); return err },
@@ -232,7 +231,7 @@ func TestEtcdTokensEnd(t *testing.T) {
 func eventuallyNil(t *testing.T, what string, call func() error) {
 	t.Helper()
 	var err error
-	for deadline := time.Now().Add(soon); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if err = call(); err == nil {
 			return
 		}
@@ -240,12 +239,12 @@ func eventuallyNil(t *testing.T, what string, call func() error) {
 	t.Errorf("%s: %v", what, err)
 }
 
-// A password is changed while a process runs: with the file before etcd no
-// request fails; with etcd before the file the requests go on with the file.
+// The password is rotated while a process runs. If the file changes first, no request fails. If etcd
+// changes first, requests resume when the file does.
 func TestEtcdPasswordChanges(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
-	admitUsersOnly(t, e.Endpoint, "p/")
+	enableAuth(t, e.Endpoint, "p/")
 	root, file := asRoot(t, e.Endpoint), secretFile(t, etcdPassword)
 	b := closing(t, asUser(t, e.Endpoint, file, 5*time.Second))
 	get := func() error { _, err := b.Get(t.Context(), "p/k"); return err }
@@ -292,10 +291,10 @@ func TestEtcdPasswordChanges(t *testing.T) {
 	eventuallyNil(t, "etcd was changed, then the file", get)
 }
 
-func TestEtcdRefusesUsers(t *testing.T) {
+func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
-	admitUsersOnly(t, e.Endpoint, "p/")
+	enableAuth(t, e.Endpoint, "p/")
 	file := secretFile(t, etcdPassword)
 	tests := []struct {
 		name string
@@ -322,9 +321,8 @@ func TestEtcdRefusesUsers(t *testing.T) {
 	}
 }
 
-// A process that is given a user starts while etcd is away, and before etcd
-// asks for users.
-func TestEtcdMayComeAfterTheUser(t *testing.T) {
+// A process with credentials starts while etcd is down, and before authentication is enabled.
+func TestEtcdAuthEnabledAfterStart(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
 	e.Stop()
@@ -335,7 +333,7 @@ func TestEtcdMayComeAfterTheUser(t *testing.T) {
 	}
 	e.Restart()
 	eventuallyNil(t, "etcd is there and asks for no user", get)
-	admitUsersOnly(t, e.Endpoint, "p/")
+	enableAuth(t, e.Endpoint, "p/")
 	eventuallyNil(t, "etcd asks for users", get)
 	if _, err := asRoot(t, e.Endpoint).AuthDisable(t.Context()); err != nil {
 		t.Fatal(err)
@@ -343,27 +341,26 @@ func TestEtcdMayComeAfterTheUser(t *testing.T) {
 	eventuallyNil(t, "etcd asks no more", get)
 }
 
-// A cluster whose etcd lets in users only: etcd forgets all tokens, the
-// password is changed, and nobody notices; then the master dies. No log and no
-// message tells the password.
-func TestAClusterWhoseEtcdHasUsers(t *testing.T) {
+// A cluster on etcd with authentication: etcd loses all tokens and the password is rotated, without
+// effect on clients; then the master dies. No log or message contains the password.
+func TestClusterWithEtcdAuth(t *testing.T) {
 	t.Parallel()
 	file := secretFile(t, etcdPassword)
 	flags := []string{"--store-timeout=2s", "--store-username=" + etcdUser}
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Sentinels: 2, Proxies: 1,
 		Flags: append(flags, "--store-password-file="+file),
-		Early: func(c *harness.Cluster) {
+		BeforeStart: func(c *harness.Cluster) {
 			if c.Server.Backend != servers.Etcd {
 				t.Skip("this is about etcd")
 			}
-			admitUsersOnly(t, c.Server.Endpoint, "stolon/cluster/"+c.Name+"/")
+			enableAuth(t, c.Server.Endpoint, "stolon/cluster/"+c.Name+"/")
 			c.Store = store.NewClient(closing(t, asUser(t, c.Server.Endpoint, file, 10*time.Second)), "stolon/cluster", c.Name)
 		},
 	})
 	before := c.Data()
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	const changed = "a second: secret"
 	for _, change := range []func(){
 		func() { c.Server.Restart() },
@@ -378,7 +375,7 @@ func TestAClusterWhoseEtcdHasUsers(t *testing.T) {
 		},
 	} {
 		change()
-		harness.Holds(t, 7*time.Second, "the master and the route stay", func() (string, bool) {
+		harness.Consistently(t, 7*time.Second, "the master and the route stay", func() (string, bool) {
 			cd, err := c.TryData()
 			if err != nil {
 				return err.Error(), false
@@ -389,14 +386,14 @@ func TestAClusterWhoseEtcdHasUsers(t *testing.T) {
 	if n := w.Connections(); n > 0 {
 		t.Errorf("%d connections have ended", n)
 	}
-	unmoved(t, c, before, w)
+	wantNoFailover(t, c, before, w)
 
 	master, standbys := c.Roles()
 	position := master.SQL().Query("select pg_current_wal_lsn()")
-	standbys[0].SQL().AwaitQuery(soon, "select pg_last_wal_replay_lsn() >= '"+position+"'", "true")
+	standbys[0].SQL().AwaitQuery(waitTimeout, "select pg_last_wal_replay_lsn() >= '"+position+"'", "true")
 	master.KillBoth()
-	c.AwaitMaster(2*soon, standbys[0])
-	c.AwaitRoute(soon, standbys[0])
+	c.AwaitMaster(2*waitTimeout, standbys[0])
+	c.AwaitRoute(waitTimeout, standbys[0])
 
 	args := append([]string{"status", "--cluster-name=" + c.Name, "--store-backend=etcdv3", "--store-endpoints=" + c.Server.Endpoint}, flags...)
 	for password, want := range map[string]string{changed: "Master Keeper: " + standbys[0].UID, "a wrong: secret": "check --store-username and STOLONCTL_STORE_PASSWORD"} {

@@ -22,8 +22,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// shortSessions lets a test wait for the end of a session: the least TTL that
-// Consul grants is 10 s otherwise, and it ends a session after twice its TTL.
+// shortSessions lowers Consul's minimum session TTL from 10 s. A session expires after twice its TTL.
 var shortSessions = map[string]any{"session_ttl_min": "1s"}
 
 func openConsul(t *testing.T, conf open.Config) store.Backend {
@@ -44,14 +43,14 @@ func TestConsulConformance(t *testing.T) {
 	})
 }
 
-func TestConsulALostAnswerIsNoConflict(t *testing.T) {
+func TestConsulLostResponseIsNoConflict(t *testing.T) {
 	t.Parallel()
 	relay := servers.StartRelay(t, servers.StartConsul(t, shortSessions))
-	aLostAnswerIsNoConflict(t, relay, openConsul(t, open.Config{Endpoints: relay.Endpoint}))
+	lostResponseIsNoConflict(t, relay, openConsul(t, open.Config{Endpoints: relay.Endpoint}))
 }
 
-// libraryOf is a client of Consul that isn't ours.
-func libraryOf(t *testing.T, consul *servers.Store, token string) *api.Client {
+// rawConsul returns a plain client of Consul's library.
+func rawConsul(t *testing.T, consul *servers.Store, token string) *api.Client {
 	t.Helper()
 	c, err := api.NewClient(&api.Config{Address: consul.Endpoint, Token: token})
 	if err != nil {
@@ -73,12 +72,12 @@ func closing(t *testing.T, b store.Backend) store.Backend {
 
 // The election excludes a sentinel of 0.17, which uses the lock of Consul's
 // library, and hands over to it.
-func TestConsulElectionTogetherWithTheLibrarysLock(t *testing.T) {
+func TestConsulElectionInteroperatesWithLock(t *testing.T) {
 	t.Parallel()
 	const key = "c/sentinel-leader"
 	consul := servers.StartConsul(t, nil)
 	b := closing(t, openConsul(t, open.Config{Endpoints: consul.Endpoint}))
-	theirs, err := libraryOf(t, consul, "").LockOpts(&api.LockOptions{
+	theirs, err := rawConsul(t, consul, "").LockOpts(&api.LockOptions{
 		Key: key, Value: []byte("old"), SessionTTL: "10s", LockDelay: time.Millisecond, LockWaitTime: 15 * time.Second,
 	})
 	if err != nil {
@@ -130,12 +129,12 @@ func TestConsulElectionTogetherWithTheLibrarysLock(t *testing.T) {
 	}
 }
 
-// A process of 0.17 and one of ours take turns at one info key: 0.17 writes
-// over the value and leaves the key with the session that it finds.
+// A process of 0.17 and one of ours alternately write one info key. 0.17 overwrites the value and
+// keeps the key's session.
 func TestConsulKeysOf017(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, shortSessions)
-	b, raw := closing(t, openConsul(t, open.Config{Endpoints: consul.Endpoint})), libraryOf(t, consul, "")
+	b, raw := closing(t, openConsul(t, open.Config{Endpoints: consul.Endpoint})), rawConsul(t, consul, "")
 	write017 := func(value string) {
 		t.Helper()
 		pair, _, err := raw.KV().Get("c/keepers/info/k", nil)
@@ -217,10 +216,10 @@ func TestConsulWatchSurvives(t *testing.T) {
 	awaitKey(t, w, &m, "p/a", "3")
 }
 
-// putSoon puts as soon as the store takes it.
+// putSoon retries a put until the store accepts it.
 func putSoon(t *testing.T, b store.Backend, key, value string) {
 	t.Helper()
-	harness.Await(t, soon, "the store takes a write", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the store takes a write", func() (string, bool) {
 		_, err := b.Commit(t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}})
 		return fmt.Sprint(err), err == nil
 	})
@@ -252,14 +251,14 @@ func TestConsulNoCallHangs(t *testing.T) {
 	eventuallyGet(t, frozen)
 }
 
-func TestConsulDemandsAToken(t *testing.T) {
+func TestConsulWithACLToken(t *testing.T) {
 	t.Parallel()
 	const root = "c9a1d2ab-1111-4222-8333-444455556666"
 	consul := servers.StartConsul(t, map[string]any{
 		"acl": map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"master": root, "agent": root}},
 	})
-	harness.Await(t, soon, "Consul knows its token", func() (string, bool) {
-		_, err := libraryOf(t, consul, root).KV().Put(&api.KVPair{Key: "x", Value: []byte("v")}, nil)
+	harness.Await(t, waitTimeout, "Consul knows its token", func() (string, bool) {
+		_, err := rawConsul(t, consul, root).KV().Put(&api.KVPair{Key: "x", Value: []byte("v")}, nil)
 		return fmt.Sprint(err), err == nil
 	})
 	file := filepath.Join(t.TempDir(), "token")
@@ -287,7 +286,7 @@ func TestConsulDemandsAToken(t *testing.T) {
 		}
 	}
 	// A token for the keys of one cluster.
-	acl := libraryOf(t, consul, root).ACL()
+	acl := rawConsul(t, consul, root).ACL()
 	policy, _, err := acl.PolicyCreate(&api.ACLPolicy{
 		Name: "stolon", Rules: `key_prefix "stolon/cluster/c" { policy = "write" } session_prefix "" { policy = "write" }`,
 	}, nil)
@@ -322,10 +321,10 @@ func TestConsulDemandsAToken(t *testing.T) {
 	}
 }
 
-func TestConsulThatDemandsCertificates(t *testing.T) {
+func TestConsulWithMutualTLS(t *testing.T) {
 	t.Parallel()
 	ours := certs.New(t, t.TempDir(), "ours")
 	cert, key := ours.Sign("server")
 	consul := servers.StartConsulTLS(t, cert, key, ours.File)
-	demandsCertificates(t, consul, ours)
+	requiresCertificates(t, consul, ours)
 }

@@ -43,7 +43,7 @@ func openOwn(t *testing.T, endpoints string, timeout time.Duration) store.Backen
 	return b
 }
 
-// rawEtcd is a client of etcd that isn't ours.
+// rawEtcd returns a plain client of etcd's library.
 func rawEtcd(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
@@ -222,21 +222,21 @@ func TestEtcdWatchSurvivesCompaction(t *testing.T) {
 	}
 }
 
-func TestEtcdAFrozenMemberCostsOneAttempt(t *testing.T) {
+func TestEtcdFrozenMemberCostsOneAttempt(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
-	aFrozenMemberCostsOneAttempt(t, members, openOwn(t, servers.Endpoints(members), 5*time.Second))
+	frozenMemberCostsOneAttempt(t, members, openOwn(t, servers.Endpoints(members), 5*time.Second))
 }
 
-// A user's token of one member is not the others'.
-func TestEtcdAFrozenMemberCostsAUserOneAttempt(t *testing.T) {
+// A token issued by one member is not valid on the others.
+func TestEtcdFrozenMemberCostsOneAttemptWithAuth(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
-	admitUsersOnly(t, members[0].Endpoint, "p/")
-	aFrozenMemberCostsOneAttempt(t, members, closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)))
+	enableAuth(t, members[0].Endpoint, "p/")
+	frozenMemberCostsOneAttempt(t, members, closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)))
 }
 
-func aFrozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b store.Backend) {
+func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b store.Backend) {
 	t.Helper()
 	var m store.Mirror
 	w := b.Watch(t.Context(), "p/")
@@ -273,7 +273,7 @@ func aFrozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b stor
 	}
 }
 
-func TestEtcdAWriteToAFrozenMemberHappensOnce(t *testing.T) {
+func TestEtcdWriteToFrozenMemberIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
 	b := openOwn(t, servers.Endpoints(members), 6*time.Second)
@@ -284,7 +284,7 @@ func TestEtcdAWriteToAFrozenMemberHappensOnce(t *testing.T) {
 		t.Fatalf("Commit = %v", err)
 	}
 	members[0].Resume()
-	// What still lies in the frozen member's socket must change nothing.
+	// Requests that are still queued in the frozen member's socket must have no effect.
 	for deadline := time.Now().Add(3 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		kv, err := b.Get(t.Context(), "p/a")
 		if err != nil {
@@ -296,20 +296,19 @@ func TestEtcdAWriteToAFrozenMemberHappensOnce(t *testing.T) {
 	}
 }
 
-func TestEtcdALostAnswerIsNoConflict(t *testing.T) {
+func TestEtcdLostResponseIsNoConflict(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
 	relay := servers.StartRelay(t, e)
-	aLostAnswerIsNoConflict(t, relay, openOwn(t, relay.Endpoint+","+e.Endpoint, 10*time.Second))
+	lostResponseIsNoConflict(t, relay, openOwn(t, relay.Endpoint+","+e.Endpoint, 10*time.Second))
 }
 
-// aLostAnswerIsNoConflict has the answer of a write lost, so that it is made again and
-// finds its own traces. Who takes that for a conflict would think that nothing was
-// written.
-func aLostAnswerIsNoConflict(t *testing.T, relay *servers.Relay, b store.Backend) {
+// lostResponseIsNoConflict drops the response to a write, so that the retry finds its own result.
+// Reporting that as a conflict would imply that nothing was written.
+func lostResponseIsNoConflict(t *testing.T, relay *servers.Relay, b store.Backend) {
 	t.Helper()
 	rev := mustPut(t, b, "p/a", "1")
-	relay.Mute()
+	relay.DropResponses()
 	_, err := b.Commit(t.Context(), []store.Condition{{Key: "p/a", Revision: rev}}, []store.Op{{Key: "p/a", Value: []byte("2")}})
 	if !errors.Is(err, store.ErrOutcome) || errors.Is(err, store.ErrConflict) {
 		t.Errorf("Commit = %v, want %v", err, store.ErrOutcome)
@@ -340,7 +339,7 @@ func TestEtcdNoCallHangs(t *testing.T) {
 	eventuallyGet(t, frozen)
 }
 
-// An unanswered backend, of a timeout of 1 s, is one whose store doesn't answer.
+// unanswered is a backend with a timeout of 1 s whose store doesn't respond.
 type unanswered struct {
 	b     store.Backend
 	lease store.Lease // nil, or one to renew and revoke
@@ -348,7 +347,7 @@ type unanswered struct {
 	why   string
 }
 
-// noCallHangs calls everything and wants each call to end at its timeout.
+// noCallHangs checks that every call returns at its timeout.
 func noCallHangs(t *testing.T, backends map[string]unanswered) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -398,7 +397,7 @@ func eventuallyGet(t *testing.T, b store.Backend) {
 	t.Errorf("Get after the outage = %v", err)
 }
 
-func TestEtcdThatIsNoneIsNamed(t *testing.T) {
+func TestEtcdErrorNamesWrongEndpoint(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -422,7 +421,7 @@ func TestEtcdThatIsNoneIsNamed(t *testing.T) {
 }
 
 // The election excludes a sentinel of 0.17, which uses etcd's recipe.
-func TestEtcdElectionTogetherWithTheRecipe(t *testing.T) {
+func TestEtcdElectionInteroperatesWithRecipe(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
 	b, raw := openOwn(t, e.Endpoint, 5*time.Second), rawEtcd(t, e.Endpoint)

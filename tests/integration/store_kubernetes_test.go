@@ -21,8 +21,8 @@ import (
 	"stolon/tests/servers"
 )
 
-// The tests of this file use the real API server if $STOLON_TEST_STORE_BACKEND is "kubernetes",
-// and else the stand-in.
+// These tests use the real API server if $STOLON_TEST_STORE_BACKEND is "kubernetes", otherwise the
+// fake.
 
 const (
 	kubeNamespace = "/api/v1/namespaces/" + harness.Namespace
@@ -33,10 +33,10 @@ func startOnKubernetes(t *testing.T, keepers int, synchronous bool) *harness.Clu
 	t.Helper()
 	c := harness.Start(t, harness.Options{
 		Kubernetes: true, Keepers: keepers, Proxies: 1,
-		Spec: harness.Quick(harness.Spec{"synchronousReplication": synchronous}),
+		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": synchronous}),
 	})
 	if synchronous {
-		c.AwaitSynchronous(soon)
+		c.AwaitSynchronous(waitTimeout)
 	}
 	return c
 }
@@ -187,26 +187,26 @@ func TestKubernetesFailoverUnderALeaderOf017(t *testing.T) {
 	old := &legacySentinel{legacyClient{c.Server}, map[string]string{}, map[string]time.Time{}}
 	stop := repeatedly(t, old.check)
 	c.Sentinels[0].Stop()
-	harness.Await(t, soon, "0.17 leads", func() (string, bool) {
+	harness.Await(t, waitTimeout, "0.17 leads", func() (string, bool) {
 		lock := old.annotation(legacyLock)
 		return lock, strings.Contains(lock, "01701701")
 	})
 	c.Sentinels[0].Start()
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	defer w.Stop()
-	w.AwaitRows(t, soon, 10)
+	w.AwaitRows(t, waitTimeout, 10)
 
 	master.KillBoth()
-	c.AwaitRoute(2*soon, standbys[0])
-	w.AwaitRows(t, soon, 10)
+	c.AwaitRoute(2*waitTimeout, standbys[0])
+	w.AwaitRows(t, waitTimeout, 10)
 	if lock := old.annotation(legacyLock); !strings.Contains(lock, "01701701") {
 		t.Errorf("the lock was taken from a living leader: %s", lock)
 	}
 
 	stop()
 	master.Start()
-	c.AwaitHealthy(3*soon, 2)
-	c.AwaitRoute(soon, standbys[0])
+	c.AwaitHealthy(3*waitTimeout, 2)
+	c.AwaitRoute(waitTimeout, standbys[0])
 }
 
 func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
@@ -221,33 +221,33 @@ func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
 			old.publish("old-proxy", fmt.Sprintf(info, uint32(time.Now().UnixMilli()), cd.Proxy.Generation, time.Hour))
 		}
 	})
-	c.AwaitData(soon, "the proxy of 0.17 is enabled", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(waitTimeout, "the proxy of 0.17 is enabled", func(cd *cluster.ClusterData) bool {
 		return slices.Contains(cd.Proxy.Spec.EnabledProxies, "01701701")
 	})
 	client := c.Proxies[0].SQL()
 	w := harness.StartWriter(client)
-	w.AwaitRows(t, soon, 10)
+	w.AwaitRows(t, waitTimeout, 10)
 
 	master, _ := c.Roles()
 	frozen.Store(true)
 	master.KillBoth()
-	c.AwaitData(soon, "the route is cut", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID == "" })
-	harness.Holds(t, 3*time.Second, "no master is elected", func() (string, bool) {
+	c.AwaitData(waitTimeout, "the route is cut", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID == "" })
+	harness.Consistently(t, 3*time.Second, "no master is elected", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Master().Spec.KeeperUID == master.UID
 	})
 	frozen.Store(false)
-	successor := c.AwaitAnother(soon, master)
-	w.AwaitRows(t, soon, 10)
+	successor := c.AwaitNewMaster(waitTimeout, master)
+	w.AwaitRows(t, waitTimeout, 10)
 	w.WantAll(t, client)
 
-	harness.Await(t, soon, "an Event names the new master", func() (string, bool) {
+	harness.Await(t, waitTimeout, "an Event names the new master", func() (string, bool) {
 		events := string(c.Server.Admin(http.MethodGet, kubeNamespace+"/events", nil))
 		return events, strings.Contains(events, "master elected: keeper "+successor.UID)
 	})
 	master.Start()
-	c.AwaitHealthy(2*soon, 3)
-	harness.Await(t, soon, "the decision can be exported", func() (string, bool) {
+	c.AwaitHealthy(2*waitTimeout, 3)
+	harness.Await(t, waitTimeout, "the decision can be exported", func() (string, bool) {
 		_, stderr, code := c.RunCtl("", "history", "--export", "1", "--output", t.TempDir()+"/decision")
 		return stderr, code == 0
 	})
@@ -263,7 +263,7 @@ func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 	master, _ := c.Roles()
 	client := c.Proxies[0].SQL()
 	w := harness.StartWriter(client)
-	w.AwaitRows(t, soon, 10)
+	w.AwaitRows(t, waitTimeout, 10)
 	var backup kubeObject
 	if !(legacyClient{c.Server}).do(http.MethodGet, kubeConfigMap, nil, &backup) {
 		t.Fatal("cannot read the ConfigMap")
@@ -271,15 +271,15 @@ func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 	uid := c.Data().Cluster.UID
 
 	c.Server.Admin(http.MethodDelete, kubeConfigMap, nil)
-	c.AwaitData(soon, "there is another cluster", func(cd *cluster.ClusterData) bool { return cd.Cluster.UID != uid })
-	harness.Holds(t, 6*time.Second, "it gets no master", func() (string, bool) {
+	c.AwaitData(waitTimeout, "there is another cluster", func(cd *cluster.ClusterData) bool { return cd.Cluster.UID != uid })
+	harness.Consistently(t, 6*time.Second, "it gets no master", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Cluster.Status.Master == ""
 	})
 
 	backup.Metadata.ResourceVersion = ""
 	c.Server.Admin(http.MethodPut, kubeConfigMap, backup)
-	c.AwaitRoute(2*soon, master)
-	w.AwaitRows(t, soon, 10)
+	c.AwaitRoute(2*waitTimeout, master)
+	w.AwaitRows(t, waitTimeout, 10)
 	w.WantAll(t, client)
 }

@@ -28,16 +28,15 @@ func getOver(t *testing.T, conf open.Config) error {
 	return err
 }
 
-func TestEtcdThatDemandsCertificates(t *testing.T) {
+func TestEtcdWithMutualTLS(t *testing.T) {
 	t.Parallel()
 	ours := certs.New(t, t.TempDir(), "ours")
 	cert, key := ours.Sign("server")
-	demandsCertificates(t, servers.StartEtcdTLS(t, cert, key, ours.File), ours)
+	requiresCertificates(t, servers.StartEtcdTLS(t, cert, key, ours.File), ours)
 }
 
-// demandsCertificates tries what a client may say to a server that demands a
-// certificate of ours and has one itself.
-func demandsCertificates(t *testing.T, server *servers.Store, ours *certs.Authority) {
+// requiresCertificates tries each client configuration against a server that requires mutual TLS.
+func requiresCertificates(t *testing.T, server *servers.Store, ours *certs.Authority) {
 	t.Helper()
 	theirs := certs.New(t, t.TempDir(), "theirs")
 	cert, key := ours.Sign("client")
@@ -68,8 +67,8 @@ func demandsCertificates(t *testing.T, server *servers.Store, ours *certs.Author
 	}
 }
 
-// A client whose certificate etcd refuses, or that doesn't trust etcd, goes on
-// once its files hold what they should.
+// A client whose certificate etcd rejects, or that doesn't trust etcd, recovers once its files are
+// corrected.
 func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range []string{"--store-cert-file", "--store-ca-file"} {
@@ -104,10 +103,10 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 	}
 }
 
-// A whole cluster, stolonctl included, on a store that demands certificates.
-// While it runs the clients' certificate is renewed by another authority, and
-// the store, restarted, takes no other: nobody needs a restart.
-func TestAClusterOverTLS(t *testing.T) {
+// A whole cluster, including stolonctl, runs on a store that requires client certificates. The
+// certificate is reissued by another authority and the store is restarted to accept only that one. No
+// daemon needs a restart.
+func TestClusterWithStoreTLS(t *testing.T) {
 	t.Parallel()
 	for backend, start := range map[string]func(testing.TB, string, string, string) *servers.Store{"etcd": servers.StartEtcdTLS, "consul": servers.StartConsulTLS} {
 		t.Run(backend, func(t *testing.T) {
@@ -128,24 +127,24 @@ func TestAClusterOverTLS(t *testing.T) {
 			if out := c.Ctl("status"); !strings.Contains(out, "keeper1") {
 				t.Errorf("stolonctl status with the renewed certificate:\n%s", out)
 			}
-			c.AwaitHealthy(soon, 2)
+			c.AwaitHealthy(waitTimeout, 2)
 			if after := c.Data(); after.Cluster.Status.Master != before.Cluster.Status.Master {
 				t.Errorf("the renewal cost a failover: %s, then %s", harness.Summary(before), harness.Summary(after))
 			}
 			db.Query("insert into rows values (2)")
 
 			master, standbys := c.Roles()
-			c.AwaitCaughtUp(soon, master, standbys...)
+			c.AwaitCaughtUp(waitTimeout, master, standbys...)
 			master.KillBoth()
-			c.AwaitAnother(soon, master)
-			db.AwaitQuery(soon, "insert into rows values (3) on conflict (n) do update set n = 3 returning n", "3")
-			db.AwaitQuery(soon, "select string_agg(n::text, ',' order by n) from rows", "1,2,3")
+			c.AwaitNewMaster(waitTimeout, master)
+			db.AwaitQuery(waitTimeout, "insert into rows values (3) on conflict (n) do update set n = 3 returning n", "3")
+			db.AwaitQuery(waitTimeout, "select string_agg(n::text, ',' order by n) from rows", "1,2,3")
 		})
 	}
 }
 
-// renewClients puts a certificate of another authority in the place of the
-// clients' and restarts the server so that it takes only such.
+// renewClients replaces the clients' certificate by one from another authority, and restarts the
+// server to trust only that.
 func renewClients(t *testing.T, server *servers.Store, old *certs.Authority, cert, key, serverCA string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -15,16 +15,16 @@ import (
 
 // A switchover loses nothing, with and without synchronous replication: no
 // connection fails to be made, and the old master follows as it is.
-func TestASwitchoverLosesNothing(t *testing.T) {
+func TestSwitchoverLosesNothing(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})})
 			if sync {
-				c.AwaitSynchronous(soon)
+				c.AwaitSynchronous(waitTimeout)
 			}
 			w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			for range 3 {
 				master, standbys := c.Roles()
 				at := time.Now()
@@ -32,26 +32,26 @@ func TestASwitchoverLosesNothing(t *testing.T) {
 				if !sync { // else it may be one that isn't in sync
 					args = append(args, "--to="+standbys[0].UID)
 				}
-				told := c.Ctl(args...)
-				if !strings.Contains(told, "switched over from keeper "+master.UID+" to keeper ") {
-					t.Errorf("stolonctl says %q", told)
+				output := c.Ctl(args...)
+				if !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper ") {
+					t.Errorf("stolonctl printed %q", output)
 				}
 				now, _ := c.Roles()
 				if now == master || !sync && now != standbys[0] {
 					t.Errorf("%s is master after a switchover from %s", now.UID, master.UID)
 				}
-				w.AwaitRowsSince(t, soon, at, 20)
-				t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // alone on the machine 0.25 s
-				c.AwaitHealthy(2*soon, 3)
+				w.AwaitRowsSince(t, waitTimeout, at, 20)
+				t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 0.25 s on an idle machine
+				c.AwaitHealthy(2*waitTimeout, 3)
 				master.WantLog("rejoined without a copy")
 				if sync {
-					c.AwaitSynchronous(soon)
+					c.AwaitSynchronous(waitTimeout)
 				}
 			}
 			master, _ := c.Roles()
 			at := time.Now()
 			c.Ctl("switchover", "--yes")
-			w.AwaitRowsSince(t, soon, at, 20)
+			w.AwaitRowsSince(t, waitTimeout, at, 20)
 			now, _ := c.Roles()
 			c.WantExplained(t, w, at, master, now, "requested by ", "in a switchover.", "Nothing. "+master.UID+" was shut down normally")
 			if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
@@ -61,8 +61,8 @@ func TestASwitchoverLosesNothing(t *testing.T) {
 	}
 }
 
-// What can't be switched over is refused with the reason, and nothing happens.
-func TestASwitchoverIsRefused(t *testing.T) {
+// An impossible switchover is rejected with the reason, and changes nothing.
+func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
 		if k.UID == "keeper2" {
@@ -70,7 +70,7 @@ func TestASwitchoverIsRefused(t *testing.T) {
 		}
 	}})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()
 	var other *harness.Keeper
 	for _, k := range standbys {
@@ -90,12 +90,12 @@ func TestASwitchoverIsRefused(t *testing.T) {
 	refuse("can't be master", "--to=keeper2")
 	refuse("--timeout must be positive", "--timeout=0s")
 	other.Freeze()
-	harness.Await(t, 2*soon, "the standby is unhealthy", func() (string, bool) { return "", !c.DB(other).Status.Healthy })
+	harness.Await(t, 2*waitTimeout, "the standby is unhealthy", func() (string, bool) { return "", !c.DB(other).Status.Healthy })
 	refuse("is unhealthy", "--to="+other.UID)
 	refuse("no standby can take over")
 	other.Resume()
 
-	// What was asked for before any sentinel leads ends with its stolonctl.
+	// A request that was submitted without a leader expires with its stolonctl.
 	c.Sentinels[0].Stop()
 	refuse("no sentinel runs")
 	starting := store.Op{Key: c.Store.SentinelKey("starting"), Value: store.Encode(cluster.SentinelInfo{UID: "starting", InfoUID: "1"})}
@@ -110,9 +110,9 @@ func TestASwitchoverIsRefused(t *testing.T) {
 				return fmt.Sprint(kv, err), err == nil && (kv != nil) == yes
 			}
 		}
-		harness.Await(t, soon, "a switchover is asked for", asked(true))
+		harness.Await(t, waitTimeout, "a switchover is asked for", asked(true))
 		end(ctl)
-		harness.Await(t, soon, "the request is gone", asked(false))
+		harness.Await(t, waitTimeout, "the request is gone", asked(false))
 	}
 	if _, err := c.Store.Commit(t.Context(), nil, []store.Op{{Key: starting.Key, Delete: true}}); err != nil {
 		t.Fatal(err)
@@ -122,15 +122,14 @@ func TestASwitchoverIsRefused(t *testing.T) {
 	resign()
 	c.Sentinels[0].Start()
 	c.Leader()
-	harness.SameMaster(t, c, time.Second)
+	harness.WantSameMaster(t, c, time.Second)
 	if n := w.Connections(); n > 0 {
 		t.Errorf("%d connections have ended", n)
 	}
 }
 
-// Whoever dies while a switchover is under way, an acknowledged row doesn't, and
-// the cluster serves again.
-func TestASwitchoverSurvivesDeaths(t *testing.T) {
+// Whichever process dies during a switchover, no acknowledged row is lost and the cluster recovers.
+func TestSwitchoverSurvivesCrashes(t *testing.T) {
 	deaths := map[string]struct {
 		after string // what the master's keeper says just before
 		kill  func(c *harness.Cluster, master, target *harness.Keeper)
@@ -143,14 +142,14 @@ func TestASwitchoverSurvivesDeaths(t *testing.T) {
 	for name, death := range deaths {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 1, Spec: harness.Quick(nil)})
+			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 1, Spec: harness.FastSpec(nil)})
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			master, standbys := c.Roles()
 			ctl := c.StartCtl("switchover", "--yes", "--to="+standbys[0].UID)
-			harness.Await(t, soon, "it has begun", func() (string, bool) { return "", master.Logged(0, death.after) })
+			harness.Await(t, waitTimeout, "it has begun", func() (string, bool) { return "", master.Logged(0, death.after) })
 			death.kill(c, master, standbys[0])
-			w.AwaitRowsSince(t, 2*soon, time.Now(), 20)
+			w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
 			code := ctl.AwaitExit(2 * time.Minute)
 			t.Logf("stolonctl ended with %d: %s", code, ctl.Log())
 			for _, k := range c.Keepers {
@@ -158,7 +157,7 @@ func TestASwitchoverSurvivesDeaths(t *testing.T) {
 					k.Start()
 				}
 			}
-			c.AwaitHealthy(3*soon, 3)
+			c.AwaitHealthy(3*waitTimeout, 3)
 			w.Stop()
 			if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 				t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
@@ -167,36 +166,36 @@ func TestASwitchoverSurvivesDeaths(t *testing.T) {
 	}
 }
 
-// A standby that is frozen when the master shuts down holds nobody up.
-func TestAFrozenStandbyDoesNotHoldUpASwitchover(t *testing.T) {
+// A standby that is frozen when the master shuts down does not delay the switchover.
+func TestFrozenStandbyDoesNotDelaySwitchover(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	_, standbys := c.Roles()
 	standbys[1].Freeze()
 	at := time.Now()
 	c.Ctl("switchover", "--yes", "--to="+standbys[0].UID)
-	w.AwaitRowsSince(t, soon, at, 20)
-	if gap := w.Gap(at); gap > 5*time.Second { // alone on the machine 0.3 s
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
+	if gap := w.Gap(at); gap > 5*time.Second { // 0.3 s on an idle machine
 		t.Errorf("%s without an acknowledgement", gap)
 	}
 	standbys[1].Resume()
-	c.AwaitHealthy(3*soon, 3)
+	c.AwaitHealthy(3*waitTimeout, 3)
 	w.Stop()
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
 }
 
-// A target that freezes once it was chosen holds up the old master's end. The old
-// master serves again within seconds, though its failInterval is shorter than
-// that, and stolonctl says that nothing was switched over.
-func TestASwitchoverToAFrozenStandbyIsTakenBack(t *testing.T) {
+// A target that freezes after it was chosen blocks the old master's shutdown. The old master serves
+// again within seconds, although failInterval is shorter than that, and stolonctl reports the
+// rollback.
+func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 2, Spec: defaults(harness.Spec{"sleepInterval": "1s", "failInterval": "3s"})})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()
 
 	// One that has frozen before doesn't replay the master's checkpoint.
@@ -210,30 +209,30 @@ func TestASwitchoverToAFrozenStandbyIsTakenBack(t *testing.T) {
 		t.Errorf("clients were cut off for a frozen standby: generation %d, then %d", before, now)
 	}
 	standbys[0].Resume()
-	c.AwaitHealthy(soon, 3)
-	c.AwaitCaughtUp(soon, master, standbys...)
+	c.AwaitHealthy(waitTimeout, 3)
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 
 	leader := c.Leader()
 	mark, masters := leader.Mark(), master.Mark()
-	c.Proxies[1].Freeze() // the cut waits for it for a second
+	c.Proxies[1].Freeze() // the fence waits a second for it
 	at := time.Now()
 	ctl := c.StartCtl("switchover", "--yes", "--to="+standbys[0].UID)
-	leader.AwaitLog(soon, mark, "clients disconnected for a switchover")
+	leader.AwaitLog(waitTimeout, mark, "clients disconnected for a switchover")
 	standbys[0].Freeze()
-	if code := ctl.AwaitExit(soon); code == 0 || !ctl.Logged(0, "not switched over") {
+	if code := ctl.AwaitExit(waitTimeout); code == 0 || !ctl.Logged(0, "not switched over") {
 		t.Errorf("stolonctl switchover to a standby that freezes: exit status %d, %q", code, ctl.Log())
 	}
 	c.Proxies[1].Resume()
-	w.AwaitRowsSince(t, soon, at, 20)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	if now, _ := c.Roles(); now != master {
 		t.Errorf("%s is master after a switchover from %s that was given up", now.UID, master.UID)
 	}
-	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // alone on the machine 7 s, of which 6 s are limits
+	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 7 s on an idle machine, 6 s of them timeouts
 	if master.SQL().Query("select current_setting('server_version_num')::int >= 190000") == "true" {
 		if !master.Logged(masters, "terminating walsender process due to replication shutdown timeout") || master.Logged(masters, "postgres did not stop in time") {
 			t.Error("PostgreSQL 19 did not end by itself for a standby that is frozen")
 		}
-		master.SQL().AwaitQuery(soon, "show wal_sender_shutdown_timeout", "-1") // later stops wait as ever
+		master.SQL().AwaitQuery(waitTimeout, "show wal_sender_shutdown_timeout", "-1") // later shutdowns wait as usual
 	}
 	standbys[0].Resume()
 	w.Stop()
@@ -242,23 +241,23 @@ func TestASwitchoverToAFrozenStandbyIsTakenBack(t *testing.T) {
 	}
 }
 
-// failkeeper of a master that answers shuts it down in order: nothing is lost
-// without synchronous replication either.
+// failkeeper shuts a responsive master down cleanly, so nothing is lost even with asynchronous
+// replication.
 func TestFailKeeperLosesNothing(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	var old, now *harness.Keeper
 	var at time.Time
 	for range 3 {
 		old, _ = c.Roles()
 		at = time.Now()
 		c.Ctl("failkeeper", old.UID)
-		now = c.AwaitAnother(soon, old)
-		w.AwaitRowsSince(t, soon, at, 20)
-		c.AwaitData(2*soon, "all are well again", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 3 })
-		c.AwaitHealthy(2*soon, 3)
+		now = c.AwaitNewMaster(waitTimeout, old)
+		w.AwaitRowsSince(t, waitTimeout, at, 20)
+		c.AwaitData(2*waitTimeout, "all are well again", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 3 })
+		c.AwaitHealthy(2*waitTimeout, 3)
 	}
 	c.WantExplained(t, w, at, old, now, "the master was failed by an operator (", "Nothing. "+old.UID+" was shut down normally")
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
@@ -266,24 +265,24 @@ func TestFailKeeperLosesNothing(t *testing.T) {
 	}
 }
 
-// With --switchover-on-stop a keeper that is told to stop hands its master over first:
-// nobody waits for failInterval, and nothing is lost.
-func TestAKeeperThatStopsHandsItsMasterOver(t *testing.T) {
+// With --switchover-on-stop a keeper switches its master over before it shuts down. Clients don't wait
+// for failInterval, and nothing is lost.
+func TestSwitchoverOnStop(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
 		k.Flags = append(k.Flags, "--switchover-on-stop=true")
 	}})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, _ := c.Roles()
 	at := time.Now()
 	master.Stop()
 	master.WantLog("the master is handed over, stopping")
-	w.AwaitRowsSince(t, soon, at, 20)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	now, _ := c.Roles()
-	c.WantExplained(t, w, at, master, now, "requested by keeper "+master.UID+", which was being stopped", "in a switchover.", "Nothing.") // alone on the machine 0.3 s
+	c.WantExplained(t, w, at, master, now, "requested by keeper "+master.UID+", which was being stopped", "in a switchover.", "Nothing.") // 0.3 s on an idle machine
 	master.Start()
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}

@@ -25,7 +25,7 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	suCert, suKey := ca.Sign(harness.Superuser)
 	replCert, replKey := ca.Sign(harness.Replication)
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1,
-		Spec: harness.Quick(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": harness.Parameters(map[string]string{
+		Spec: harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": harness.Parameters(map[string]string{
 			"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key, "ssl_ca_file": ca.File,
 		})}),
 		Keeper: func(k *harness.Keeper) {
@@ -39,69 +39,69 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	})
 	const certified = "select count(*) from pg_stat_replication r join pg_stat_ssl s using (pid) where s.ssl and s.client_dn = '/CN=" + harness.Replication + "'"
 	master, standbys := c.Roles()
-	master.SQL().AwaitQuery(soon, certified, "2")
+	master.SQL().AwaitQuery(waitTimeout, certified, "2")
 	master.SQL().Query("create table t (n int)")
 	master.SQL().Query("insert into t values (1)")
-	c.AwaitCaughtUp(soon, master, standbys...)
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 
-	// What the old master wrote alone is undone, which needs the superuser's
-	// certificate on its way to the new one.
+	// The old master's diverged WAL is rewound, which requires the superuser's certificate to connect to
+	// the new master.
 	for _, k := range standbys {
 		k.Freeze()
 	}
-	if _, err := master.SQL().Try(soon, "insert into t select generate_series(100, 500000)"); err != nil {
+	if _, err := master.SQL().Try(waitTimeout, "insert into t select generate_series(100, 500000)"); err != nil {
 		t.Fatal(err)
 	}
 	master.KillBoth()
 	for _, k := range standbys {
 		k.Resume()
 	}
-	next := c.AwaitAnother(2*soon, master)
+	next := c.AwaitNewMaster(2*waitTimeout, master)
 	next.SQL().Query("insert into t values (2)")
 	mark := master.Mark()
 	master.Start()
-	c.AwaitHealthy(2*soon, 3)
-	master.AwaitLog(soon, mark, "pg_rewind succeeded")
-	next.SQL().AwaitQuery(soon, certified, "2")
-	master.SQL().AwaitQuery(soon, "select string_agg(n::text, ',' order by n) from t", "1,2")
+	c.AwaitHealthy(2*waitTimeout, 3)
+	master.AwaitLog(waitTimeout, mark, "pg_rewind succeeded")
+	next.SQL().AwaitQuery(waitTimeout, certified, "2")
+	master.SQL().AwaitQuery(waitTimeout, "select string_agg(n::text, ',' order by n) from t", "1,2")
 
 	next.SQL().Query("create role app login password 'app'")
 	c.Patch(`{"pgHBA":["hostssl all all 127.0.0.1/32 md5"]}`)
 	app := next.SQL().As("app", "app")
-	harness.Await(t, soon, "nobody comes in without TLS", func() (string, bool) {
-		out, err := app.Try(soon, "select 1")
+	harness.Await(t, waitTimeout, "nobody comes in without TLS", func() (string, bool) {
+		out, err := app.Try(waitTimeout, "select 1")
 		return fmt.Sprint(out, err), err != nil && strings.Contains(err.Error(), "no pg_hba.conf entry")
 	})
-	app.TLS().AwaitQuery(soon, "select 1", "1")
+	app.TLS().AwaitQuery(waitTimeout, "select 1", "1")
 
-	c.Proxies[0].SQL().As("app", "app").TLS().AwaitQuery(soon, "select 1", "1")
+	c.Proxies[0].SQL().As("app", "app").TLS().AwaitQuery(waitTimeout, "select 1", "1")
 	for _, k := range c.Keepers {
 		if k.Logged(0, "stolon-proxy") {
 			t.Errorf("the log of %s tells of the proxy's own sessions", k.UID)
 		}
 	}
 
-	before := served(t, master)
+	before := servedSerial(t, master)
 	ca.Sign("server")
 	for _, k := range c.Keepers {
-		harness.Await(t, soon, k.UID+" has the renewed certificate", func() (string, bool) {
-			now := served(t, k)
+		harness.Await(t, waitTimeout, k.UID+" has the renewed certificate", func() (string, bool) {
+			now := servedSerial(t, k)
 			return now, now != before
 		})
 	}
 	if err := os.Chmod(key, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	harness.Await(t, soon, "status tells of a key that PostgreSQL would not start with", func() (string, bool) {
+	harness.Await(t, waitTimeout, "status tells of a key that PostgreSQL would not start with", func() (string, bool) {
 		status := c.Ctl("status")
 		return status, strings.Contains(status, "PostgreSQL would not start again with the present ssl_cert_file and ssl_key_file")
 	})
 }
 
-// served is the serial number of the certificate that the instance shows.
-func served(t *testing.T, k *harness.Keeper) string {
+// servedSerial returns the serial number of the instance's certificate.
+func servedSerial(t *testing.T, k *harness.Keeper) string {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", "localhost:"+k.Port, soon)
+	conn, err := net.DialTimeout("tcp", "localhost:"+k.Port, waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,19 +120,19 @@ func served(t *testing.T, k *harness.Keeper) string {
 	return secure.ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-// A certificate of somebody else's authority is refused: nothing is copied.
-func TestAForeignServerIsNotCopied(t *testing.T) {
+// A certificate of an unknown authority is rejected, and no base backup is taken.
+func TestBaseBackupRejectsUntrustedServer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cert, key := certs.New(t, dir, "authority").Sign("server")
 	other := certs.New(t, dir, "other")
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key}),
 	})})
 	k := c.AddKeeper()
 	k.Flags = []string{"--pg-sslmode=verify-ca", "--pg-sslrootcert=" + other.File}
 	k.Start()
-	k.AwaitLog(soon, 0, "certificate signed by unknown authority")
+	k.AwaitLog(waitTimeout, 0, "certificate signed by unknown authority")
 	if _, err := os.Stat(filepath.Join(k.PGDir(), "PG_VERSION")); err == nil {
 		t.Error("the data of a server with a foreign certificate was copied")
 	}
@@ -151,7 +151,7 @@ func TestPasswordsAreChangedWhileRunning(t *testing.T) {
 		}
 	}
 	// Whatever PostgreSQL is told to log, no password is in it.
-	logEverything := harness.Quick(harness.Spec{"pgParameters": map[string]string{"log_statement": "all", "log_min_duration_sample": "0", "log_statement_sample_rate": "1"}})
+	logEverything := harness.FastSpec(harness.Spec{"pgParameters": map[string]string{"log_statement": "all", "log_min_duration_sample": "0", "log_statement_sample_rate": "1"}})
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: logEverything, Keeper: func(k *harness.Keeper) {
 		write(k, harness.SuperuserPassword, harness.ReplicationPassword)
 		k.Flags = []string{
@@ -165,25 +165,25 @@ func TestPasswordsAreChangedWhileRunning(t *testing.T) {
 		pids[k] = k.Postmaster()
 	}
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "select count(*) from pg_hba_file_rules where auth_method = 'md5'", "0")
+		k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_hba_file_rules where auth_method = 'md5'", "0")
 	}
 	reconnect := func(su harness.Server) {
 		t.Helper()
 		const sender = "select count(*) from pg_stat_replication where state = 'streaming'"
-		su.AwaitQuery(soon, sender, "2")
+		su.AwaitQuery(waitTimeout, sender, "2")
 		su.Query("select pg_terminate_backend(pid) from pg_stat_replication")
-		su.AwaitQuery(soon, sender, "2")
+		su.AwaitQuery(waitTimeout, sender, "2")
 	}
 	for _, k := range standbys {
 		mark := k.Mark()
 		write(k, newSU, newRepl)
-		k.AwaitLog(soon, mark, "passwords have changed")
+		k.AwaitLog(waitTimeout, mark, "passwords have changed")
 	}
 	reconnect(master.SQL()) // the master's are still the old ones
 	mark := master.Mark()
 	write(master, newSU, newRepl)
-	master.AwaitLog(soon, mark, "replication role updated")
-	if out, err := master.SQL().Try(soon, "select 1"); err == nil {
+	master.AwaitLog(waitTimeout, mark, "replication role updated")
+	if out, err := master.SQL().Try(waitTimeout, "select 1"); err == nil {
 		t.Errorf("the old password is still taken: %s", out)
 	}
 	c.Password = newSU
@@ -199,10 +199,10 @@ func TestPasswordsAreChangedWhileRunning(t *testing.T) {
 		}
 	}
 
-	// A keeper that did not hear of it in time finds its way too.
+	// A keeper that missed the rotation recovers too.
 	master.KillBoth()
-	next := c.AwaitAnother(2*soon, master)
+	next := c.AwaitNewMaster(2*waitTimeout, master)
 	master.Start()
-	c.AwaitHealthy(2*soon, 3)
+	c.AwaitHealthy(2*waitTimeout, 3)
 	reconnect(next.SQL())
 }

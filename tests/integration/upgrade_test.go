@@ -15,7 +15,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// What doc/major_upgrade.md tells to do; internal/archtest compares them.
+// The procedure in doc/major_upgrade.md; internal/archtest compares them.
 var (
 	//go:embed testdata/upgrade.sh
 	upgradeScript string
@@ -72,10 +72,10 @@ func TestMajorUpgradeByPgUpgrade(t *testing.T) {
 	p.Flags = []string{"--hold-timeout=10m"}
 	p.Start()
 	master, standby := pair(c)
-	c.AwaitRoute(soon, master)
+	c.AwaitRoute(waitTimeout, master)
 	before := p.SQL().Query(majorVersion)
 	w := harness.StartWriter(p.SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 
 	down := func() {
 		c.Sentinels[0].Stop()
@@ -96,12 +96,12 @@ func TestMajorUpgradeByPgUpgrade(t *testing.T) {
 	steps(t, c, master, takeScript)
 	rename(t, standby.DataDir, "postgres", "before-upgrade")
 	up(master, standby, newer)
-	w.AwaitRowsSince(t, 4*soon, at, 20)
+	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
 	t.Logf("by pg_upgrade clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
 	if now := p.SQL().Query(majorVersion); now == before {
 		t.Errorf("PostgreSQL is %s, as before", now)
 	}
-	c.AwaitHealthy(4*soon, 2)
+	c.AwaitHealthy(4*waitTimeout, 2)
 	w.Stop()
 	w.WantAll(t, p.SQL())
 	upgraded := p.SQL().Query("select count(*) from written")
@@ -112,7 +112,7 @@ func TestMajorUpgradeByPgUpgrade(t *testing.T) {
 	rename(t, standby.DataDir, "before-upgrade", "postgres")
 	steps(t, c, standby, takeScript)
 	up(standby, master, harness.PGBin())
-	c.AwaitHealthy(4*soon, 2)
+	c.AwaitHealthy(4*waitTimeout, 2)
 	t.Logf("back in %s", time.Since(at).Round(100*time.Millisecond))
 	if now := p.SQL().Query(majorVersion); now != before {
 		t.Errorf("back again PostgreSQL is %s, not %s", now, before)
@@ -132,12 +132,12 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	p.Flags = []string{"--hold-timeout=10m"}
 	p.Start()
 	older := c.Keepers[0]
-	c.AwaitRoute(soon, older)
+	c.AwaitRoute(waitTimeout, older)
 	before := p.SQL().Query(majorVersion)
 	p.SQL().Query("create table numbered (n serial primary key, at text)")
 	p.SQL().Query("insert into numbered (at) values ('before')")
 	w := harness.StartWriter(p.SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 
 	next := harness.New(t)
 	next.AddSentinel(next.WriteSpec(defaults(harness.Spec{"pgParameters": logical}))).Start()
@@ -147,7 +147,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 		k.Flags = []string{"--pg-bin-path=" + newer}
 		k.Start()
 	}
-	next.AwaitHealthy(4*soon, 2)
+	next.AwaitHealthy(4*waitTimeout, 2)
 	if m, _ := next.Roles(); m != newMaster {
 		newMaster, newStandby = newStandby, newMaster
 	}
@@ -162,7 +162,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	}
 	from, to := "from="+conninfo(older), "to="+conninfo(newMaster)
 	steps(t, c, newMaster, replicateScript, from, to)
-	newMaster.SQL().AwaitQuery(4*soon, "select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
+	newMaster.SQL().AwaitQuery(4*waitTimeout, "select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
 
 	// move has the keepers, which are another cluster's, serve this one.
 	move := func(to *harness.Cluster, bin string, keepers ...*harness.Keeper) {
@@ -182,7 +182,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newMaster.Stop()
 	move(c, newer, newMaster, newStandby)
 	c.Sentinels[0].Start()
-	w.AwaitRowsSince(t, 4*soon, at, 20)
+	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
 	t.Logf("by logical replication clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
 	if now := p.SQL().Query(majorVersion); now == before {
 		t.Errorf("PostgreSQL is %s, as before", now)
@@ -191,14 +191,14 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
 	p.SQL().Query("insert into numbered (at) values ('after')")
-	newStandby.AwaitLog(4*soon, 0, "rejoined without a copy")
+	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined without a copy")
 
 	// The old one follows as a cluster of its own, and takes over again.
 	move(next, harness.PGBin(), older)
 	next.Sentinels[0].Start()
 	awaitNormal(next, "")
 	steps(t, next, older, returnScript, from, to)
-	older.SQL().AwaitQuery(4*soon, "select string_agg(at, ',' order by n) from numbered", "before,after")
+	older.SQL().AwaitQuery(4*waitTimeout, "select string_agg(at, ',' order by n) from numbered", "before,after")
 	there := strings.NewReplacer("there", "back", "back", "there")
 	steps(t, next, older, sequencesScript, "from="+conninfo(newMaster), "to="+conninfo(older))
 	at = time.Now()
@@ -210,7 +210,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	older.Stop()
 	move(c, harness.PGBin(), older)
 	c.Sentinels[0].Start()
-	w.AwaitRowsSince(t, 4*soon, at, 20)
+	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
 	t.Logf("on the way back clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
 	if now := p.SQL().Query(majorVersion); now != before {
 		t.Errorf("back again PostgreSQL is %s, not %s", now, before)

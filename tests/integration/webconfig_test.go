@@ -57,17 +57,17 @@ basic_auth: {username: monitor, password: secret}`)
 	keeper := c.AddKeeper()
 	keeper.Flags = append(keeper.Flags, flags("keeper", "STKEEPER_BIN")...)
 	keeper.Start()
-	sentinel := c.AddSentinel(c.WriteSpec(harness.Quick(nil)))
+	sentinel := c.AddSentinel(c.WriteSpec(harness.FastSpec(nil)))
 	sentinel.Flags = flags("sentinel", "STSENTINEL_BIN")
 	sentinel.Start()
 	proxy := c.AddProxy()
 	proxy.Flags = flags("proxy", "STPROXY_BIN")
 	proxy.Start()
-	c.AwaitHealthy(3*soon, 1)
+	c.AwaitHealthy(3*waitTimeout, 1)
 
 	awaitReady := func(d checked) {
 		t.Helper()
-		harness.Await(t, soon, d.name+" is ready", func() (string, bool) {
+		harness.Await(t, waitTimeout, d.name+" is ready", func() (string, bool) {
 			out, err := exec.Command(d.program, "--healthcheck=ready", d.flag(), webConfig).CombinedOutput()
 			return string(out), err == nil
 		})
@@ -81,9 +81,9 @@ basic_auth: {username: monitor, password: secret}`)
 	if pem, err := os.ReadFile(ca.File); err != nil || !roots.AppendCertsFromPEM(pem) {
 		t.Fatalf("read %s: %v", ca.File, err)
 	}
-	served := func(url string, certificates ...tls.Certificate) bool {
+	servedSerial := func(url string, certificates ...tls.Certificate) bool {
 		conf := &tls.Config{RootCAs: roots, Certificates: certificates}
-		client := &http.Client{Timeout: soon, Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
+		client := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
 		resp, err := client.Get(url)
 		if err != nil {
 			return false
@@ -94,7 +94,7 @@ basic_auth: {username: monitor, password: secret}`)
 	for _, d := range daemons {
 		awaitReady(d)
 		// As the health check of a sentinel's image, which has only the address.
-		if out, ok := d.says("--healthcheck"); !ok {
+		if out, ok := d.healthcheck("--healthcheck"); !ok {
 			t.Errorf("%s --healthcheck without --web-config-file fails: %s", d.name, out)
 		}
 		paths := []string{"/metrics", "/logs", "/healthz", "/readyz"}
@@ -103,14 +103,14 @@ basic_auth: {username: monitor, password: secret}`)
 		}
 		for _, path := range paths {
 			target := d.address + path
-			if !served("https://monitor:secret@"+target, pair) {
+			if !servedSerial("https://monitor:secret@"+target, pair) {
 				t.Errorf("%s doesn't serve %s with all credentials", d.name, path)
 			}
 			for lacking, got := range map[string]bool{
-				"TLS":                  served("http://monitor:secret@" + target),
-				"a client certificate": served("https://monitor:secret@" + target),
-				"a password":           served("https://"+target, pair),
-				"the right password":   served("https://monitor:wrong@"+target, pair),
+				"TLS":                  servedSerial("http://monitor:secret@" + target),
+				"a client certificate": servedSerial("https://monitor:secret@" + target),
+				"a password":           servedSerial("https://"+target, pair),
+				"the right password":   servedSerial("https://monitor:wrong@"+target, pair),
 			} {
 				if got {
 					t.Errorf("%s serves %s without %s", d.name, path, lacking)
@@ -140,7 +140,7 @@ basic_auth: {username: monitor, password: secret}`)
 	// An invalid file closes the port, and must not get the daemons restarted.
 	write("web.yaml", "basic_auth_user: {}")
 	for _, d := range daemons {
-		if served("https://monitor:secret@"+d.address+"/metrics", pair) {
+		if servedSerial("https://monitor:secret@"+d.address+"/metrics", pair) {
 			t.Errorf("%s serves /metrics with an invalid web configuration", d.name)
 		}
 		awaitReady(d)

@@ -74,7 +74,7 @@ type outcome struct {
 
 // withServers are the tests of the stores that need real servers, which ./test mutants
 // makes ready.
-const withServers = "^(TestEtcdConformance|TestEtcdALostAnswerIsNoConflict|TestConsulConformance|TestConsulALostAnswerIsNoConflict)$"
+const withServers = "^(TestEtcdConformance|TestEtcdLostResponseIsNoConflict|TestConsulConformance|TestConsulLostResponseIsNoConflict)$"
 
 // play runs the tests in which the mutant makes a difference until one fails.
 func (t *tests) play(ctx context.Context, m mutant) outcome {

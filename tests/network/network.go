@@ -1,11 +1,9 @@
-// Package network gives tests machines: network namespaces, each with an
-// address of its own, on a switch to which the test is connected too. Machines
-// can be cut off from each other, by silence, by refusal, or by their cable.
+// Package network simulates hosts for tests: network namespaces with their own addresses, on a bridge
+// to which the test is connected too. It can drop or reject packets between hosts, and take links
+// down.
 //
-// The namespaces belong to a user namespace of the test process's own
-// (apart.go). So it needs no root, root's tests, which run as an ordinary user
-// too, need nothing else, nothing of the system's network is seen or touched,
-// and whatever is left over goes with the last process in it.
+// The namespaces belong to a user namespace of the test process (isolate.go). So it needs no root,
+// doesn't touch the system's network, and leaves nothing behind when the last process exits.
 //
 // Start with New.
 package network
@@ -26,10 +24,10 @@ import (
 	"stolon/tests/servers"
 )
 
-// made counts the networks of this process; each has addresses of its own.
-var made atomic.Int32
+// networkCount counts the networks of this process. Each has its own subnet.
+var networkCount atomic.Int32
 
-// A Network is a switch and the machines on it.
+// A Network is a bridge and the hosts on it.
 type Network struct {
 	t      testing.TB
 	number int
@@ -43,14 +41,14 @@ type Host struct {
 
 	net  *Network
 	hold *exec.Cmd // keeps its namespace
-	port string    // of the switch
+	port string    // on the bridge
 }
 
-// New makes a network, which ends with the test. Make it before what runs in it.
+// New creates a network that is removed when the test ends. Call it before starting processes in it.
 func New(t testing.TB) *Network {
 	t.Helper()
-	Need(t)
-	n := &Network{t: t, number: int(made.Add(1))}
+	Require(t)
+	n := &Network{t: t, number: int(networkCount.Add(1))}
 	n.run("ip", "link", "add", n.bridge(), "type", "bridge")
 	t.Cleanup(func() { n.run("ip", "link", "delete", n.bridge()) })
 	n.run("ip", "address", "add", n.address(1)+"/24", "dev", n.bridge())
@@ -62,7 +60,7 @@ func (n *Network) bridge() string { return fmt.Sprintf("switch%d", n.number) }
 
 func (n *Network) address(i int) string { return fmt.Sprintf("10.77.%d.%d", n.number, i) }
 
-// Host is the machine of this name; it is made when it is asked for first.
+// Host returns the host with this name, and creates it on first use.
 func (n *Network) Host(name string) *Host {
 	n.t.Helper()
 	for _, h := range n.hosts {
@@ -83,12 +81,10 @@ func (n *Network) Host(name string) *Host {
 	return h
 }
 
-// Place is where on the network a process of this name runs: on a machine of
-// its own.
+// Place returns a separate host for the process with this name.
 func (n *Network) Place(name string) servers.Place { return n.Host(name).Place() }
 
-// Place is the machine, for processes to start there. They have none of the
-// privileges that the test has in its namespaces.
+// Place returns the host as a place to start processes. They don't inherit the test's capabilities.
 func (h *Host) Place() servers.Place {
 	return servers.Place{Address: h.Address, Enter: append(h.enter(), "setpriv", "--ambient-caps=-all", "--inh-caps=-all")}
 }
@@ -127,23 +123,21 @@ func (h *Host) start() {
 	}
 }
 
-// Cut lets nothing pass between two machines, without a word to either: what
-// they send each other is lost.
-func (n *Network) Cut(a, b *Host) {
+// Partition silently drops all packets between two hosts.
+func (n *Network) Partition(a, b *Host) {
 	n.t.Helper()
 	a.rule("ip saddr %s drop", b.Address)
 	b.rule("ip saddr %s drop", a.Address)
 }
 
-// The ways of Reject, as nftables calls them. Either is "connection refused"
-// to who connects.
+// The reject types of nftables. Both cause "connection refused".
 const (
 	Reset       = "tcp reset"
 	Unreachable = "icmp port-unreachable"
 )
 
-// Reject refuses new connections from other machines to a port, as a firewall
-// may. Established ones live.
+// Reject rejects new connections from other hosts to a port, like a firewall. Established connections
+// continue.
 func (h *Host) Reject(port, way string) {
 	h.net.t.Helper()
 	h.rule("iifname eth0 tcp dport %s tcp flags & (syn|ack) == syn reject with %s", port, way)
@@ -157,7 +151,7 @@ func (n *Network) Heal() {
 	}
 }
 
-// Unplug pulls the machine's cable out of the switch.
+// Unplug takes the host's link down.
 func (h *Host) Unplug() {
 	h.net.t.Helper()
 	h.net.run("ip", "link", "set", h.port, "down")
@@ -180,7 +174,7 @@ func (h *Host) run(args ...string) {
 	h.net.run(append(h.enter(), args...)...)
 }
 
-// run runs a command at the test's place on the network.
+// run runs a command in the test's own namespace.
 func (n *Network) run(args ...string) {
 	n.t.Helper()
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {

@@ -9,10 +9,9 @@ import (
 	"testing"
 )
 
-// StartConsul starts the Consul that $CONSUL_BIN names, a server that is an
-// agent too, and waits until it leads. It ends with the test, and its log is
-// shown if the test fails. Settings are added to its configuration; nil adds
-// none.
+// StartConsul starts $CONSUL_BIN as a single server and waits until it is the leader. It is stopped
+// when the test ends, and its log is printed if the test fails. settings, which may be nil, are added
+// to its configuration.
 func StartConsul(t testing.TB, settings map[string]any) *Store {
 	t.Helper()
 	return startConsul(t, Here, nil, settings)
@@ -41,7 +40,7 @@ func startConsul(t testing.TB, at Place, more map[string]int, settings map[strin
 	ports := map[string]int{"http": port, "server": Port(t), "serf_lan": Port(t), "serf_wan": Port(t), "dns": -1, "grpc": -1}
 	maps.Copy(ports, more)
 	conf := map[string]any{
-		// As Consul's documentation wants it for production; 5 is for tiny machines.
+		// Consul's recommendation for production; the default of 5 is for small machines.
 		"performance": map[string]any{"raft_multiplier": 1},
 		"ports":       ports,
 	}

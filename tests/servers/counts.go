@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Counts are etcd's own, since its start.
+// Counts holds etcd's own counters since its start.
 type Counts struct {
 	// Requests by the name of the method. Of lease renewals, each of which has a
 	// stream of its own, the streams.
@@ -17,7 +17,7 @@ type Counts struct {
 	Read, Written float64 // bytes that came from and went to clients
 }
 
-// Counts asks etcd.
+// Counts reads the counters from etcd.
 func (s *Store) Counts() (Counts, error) {
 	resp, err := http.Get(s.Endpoint + "/metrics")
 	if err != nil {
@@ -58,7 +58,7 @@ func readCounts(metrics io.Reader) (Counts, error) {
 	return c, lines.Err()
 }
 
-// Since is what was counted after before.
+// Since returns the difference from an earlier reading.
 func (c Counts) Since(before Counts) Counts {
 	d := Counts{Requests: map[string]float64{}, Read: c.Read - before.Read, Written: c.Written - before.Written}
 	for method, n := range c.Requests {
@@ -69,8 +69,7 @@ func (c Counts) Since(before Counts) Counts {
 	return d
 }
 
-// Reads and Writes are the requests that cost a quorum, a write the members'
-// disks too.
+// Reads counts the requests that read through a quorum.
 func (c Counts) Reads() float64 { return c.Requests["Range"] }
 func (c Counts) Writes() float64 {
 	sum := 0.0

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// StartEtcd starts an etcd, with these arguments more, and waits until it
-// serves. It ends with the test, and its log is shown if the test fails.
+// StartEtcd starts an etcd with additional arguments and waits until it serves. It is stopped when the
+// test ends, and its log is printed if the test fails.
 func StartEtcd(t testing.TB, args ...string) *Store {
 	t.Helper()
 	return StartEtcdCluster(t, 1, args...)[0]
@@ -26,7 +26,7 @@ func StartEtcd(t testing.TB, args ...string) *Store {
 func StartEtcdTLS(t testing.TB, cert, key, clientCA string) *Store {
 	t.Helper()
 	e := &Store{Backend: Etcd, Endpoint: fmt.Sprintf("https://127.0.0.1:%d", Port(t))}
-	// Without a certificate only this can be asked whether it serves.
+	// The only endpoint that can be probed without a certificate.
 	metrics := fmt.Sprintf("http://127.0.0.1:%d", Port(t))
 	peer := fmt.Sprintf("http://127.0.0.1:%d", Port(t))
 	bin, err := EtcdBinary()
@@ -54,8 +54,8 @@ func StartEtcdCluster(t testing.TB, n int, args ...string) []*Store {
 	return startEtcdCluster(t, Here, n, args...)
 }
 
-// startEtcdCluster is StartEtcdCluster at some place. What lies between the
-// members is here, so elsewhere there can be one only.
+// startEtcdCluster is StartEtcdCluster at a given place. The peer proxy runs locally, so any other
+// place supports only one member.
 func startEtcdCluster(t testing.TB, at Place, n int, args ...string) []*Store {
 	t.Helper()
 	bin, err := EtcdBinary()
@@ -65,14 +65,14 @@ func startEtcdCluster(t testing.TB, at Place, n int, args ...string) []*Store {
 	dir := t.TempDir()
 	var members []*Store
 	var advertised, cluster []string
-	between := newJunction(t)
+	between := newPeerProxy(t)
 	for i := range n {
 		e := &Store{
 			Backend: Etcd, Endpoint: fmt.Sprintf("http://%s:%d", at.Address, Port(t)),
 			peer: fmt.Sprintf("http://127.0.0.1:%d", Port(t)), between: between,
 		}
 		members = append(members, e)
-		advertised = append(advertised, between.lead(t, e))
+		advertised = append(advertised, between.serve(t, e))
 		cluster = append(cluster, fmt.Sprintf("etcd%d=%s", i, advertised[i]))
 	}
 	for i, e := range members {
@@ -85,7 +85,7 @@ func startEtcdCluster(t testing.TB, at Place, n int, args ...string) []*Store {
 			"--listen-peer-urls", e.peer, "--initial-advertise-peer-urls", advertised[i],
 			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new",
 			"--initial-cluster-token", t.Name(), "--log-level", "warn",
-			"--bcrypt-cost", "4", // a login of all at once takes seconds of a busy machine otherwise
+			"--bcrypt-cost", "4", // concurrent logins take seconds on a loaded machine otherwise
 		}
 		e.args = append(e.args, args...)
 		e.run()
@@ -145,7 +145,7 @@ func EtcdBinary() (string, error) {
 		return "", err
 	}
 	defer lock.Close()
-	// Several test processes may want it at once.
+	// Several test processes may build it concurrently.
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return "", err
 	}

@@ -171,7 +171,7 @@ func (s *Store) CreateNamespace(name string, role Role) {
 	s.Admin(http.MethodPost, rbac+"/rolebindings", fmt.Sprintf(`{"metadata": {"name": %[1]q},
 		"roleRef": {"kind": "Role", "name": %[1]q}, "subjects": [{"kind": "User", "name": %[1]q}]}`, StolonUser))
 
-	for deadline := time.Now().Add(startTime); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(startTimeout); ; time.Sleep(10 * time.Millisecond) {
 		status, answer := s.Request(StolonUser, http.MethodGet, "/api/v1/namespaces/"+name+"/limitranges", nil)
 		if status == http.StatusOK {
 			return

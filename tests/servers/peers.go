@@ -12,21 +12,20 @@ import (
 	"testing"
 )
 
-// A junction lies between the members of an etcd cluster: what they tell each
-// other goes through it, and one of them can be cut off from the others, with
-// its clients still there. What is under way then is held up, as in a network
-// that loses packets, and arrives when the member is back.
-type junction struct {
+// A peerProxy forwards the traffic between the members of an etcd cluster. It can partition one member
+// from the others while its clients still reach it. Data in flight is delayed until the partition
+// heals, as with packet loss.
+type peerProxy struct {
 	mu     sync.Mutex
 	change *sync.Cond
-	cut    *Store // nil when all is well
-	cutID  string // the name that it calls itself by to others
+	cut    *Store // nil without a partition
+	cutID  string // its advertised peer URL
 	conns  []net.Conn
 	closed bool
 }
 
-func newJunction(t testing.TB) *junction {
-	j := &junction{}
+func newPeerProxy(t testing.TB) *peerProxy {
+	j := &peerProxy{}
 	j.change = sync.NewCond(&j.mu)
 	t.Cleanup(func() {
 		j.mu.Lock()
@@ -40,8 +39,8 @@ func newJunction(t testing.TB) *junction {
 	return j
 }
 
-// CutOff keeps the member from the others of its cluster. Clients reach it.
-func (s *Store) CutOff() {
+// Partition separates the member from its peers. Clients still reach it.
+func (s *Store) Partition() {
 	s.t.Helper()
 	resp, err := http.Get(s.peer + "/members")
 	if err != nil {
@@ -71,15 +70,15 @@ func (s *Store) Rejoin() {
 	s.awaitReady()
 }
 
-func (j *junction) set(cut *Store, id string) {
+func (j *peerProxy) set(cut *Store, id string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.cut, j.cutID = cut, id
 	j.change.Broadcast()
 }
 
-// pass waits until nothing keeps the member called from and the member to apart.
-func (j *junction) pass(from string, to *Store) {
+// awaitConnected waits until no partition separates the members from and to.
+func (j *peerProxy) awaitConnected(from string, to *Store) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for j.cut != nil && (j.cut == to || j.cutID == from) {
@@ -87,8 +86,8 @@ func (j *junction) pass(from string, to *Store) {
 	}
 }
 
-// lead leads connections to a URL of its own, which it returns, to the member.
-func (j *junction) lead(t testing.TB, to *Store) (url string) {
+// serve forwards connections to the member, and returns the URL on which it listens.
+func (j *peerProxy) serve(t testing.TB, to *Store) (url string) {
 	t.Helper()
 	l := listen(t, Port(t))
 	t.Cleanup(func() { l.Close() })
@@ -104,8 +103,8 @@ func (j *junction) lead(t testing.TB, to *Store) (url string) {
 	return "http://" + l.Addr().String()
 }
 
-// forward moves the bytes of one connection. Its first request says whose it is.
-func (j *junction) forward(c net.Conn, to *Store) {
+// forward copies the data of one connection. Its first request identifies the sender.
+func (j *peerProxy) forward(c net.Conn, to *Store) {
 	defer c.Close()
 	var head bytes.Buffer
 	req, err := http.ReadRequest(bufio.NewReader(io.TeeReader(c, &head)))
@@ -113,7 +112,7 @@ func (j *junction) forward(c net.Conn, to *Store) {
 		return
 	}
 	from := req.Header.Get("X-Server-From")
-	j.pass(from, to)
+	j.awaitConnected(from, to)
 	server, err := net.Dial("tcp", to.peer[len("http://"):])
 	if err != nil {
 		return
@@ -127,8 +126,8 @@ func (j *junction) forward(c net.Conn, to *Store) {
 		return
 	}
 	var ends sync.WaitGroup
-	pass := func() bool { j.pass(from, to); return true }
-	ends.Go(func() { move(server, io.MultiReader(&head, c), pass) })
-	ends.Go(func() { move(c, server, pass) })
+	pass := func() bool { j.awaitConnected(from, to); return true }
+	ends.Go(func() { copyData(server, io.MultiReader(&head, c), pass) })
+	ends.Go(func() { copyData(c, server, pass) })
 	ends.Wait()
 }

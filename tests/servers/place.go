@@ -10,10 +10,10 @@ type Place struct {
 	Enter []string
 }
 
-// Here is the test's own place, of whose addresses loopback is used.
+// Here is the test's own network namespace, with the loopback address.
 var Here = Place{Address: "127.0.0.1"}
 
-// Command is a command that runs at the place, as the process that it starts.
+// Command returns a command that executes the program at the place, with the same pid.
 func (p Place) Command(program string, args ...string) *exec.Cmd {
 	if len(p.Enter) == 0 {
 		return exec.Command(program, args...)

@@ -27,11 +27,11 @@ var reserved struct {
 	files []*os.File
 }
 
-// Port returns a TCP port of 127.0.0.1 that nobody listens on, and which no
-// other test process that asks here gets while this one runs.
+// Port returns a free TCP port on 127.0.0.1, and reserves it against other test processes until this
+// one exits.
 func Port(t testing.TB) int {
 	t.Helper()
-	dir := "/tmp/stolon-test-ports" // whatever TMPDIR is: all test processes meet here
+	dir := "/tmp/stolon-test-ports" // independent of TMPDIR, so that all test processes share it
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +55,8 @@ func Port(t testing.TB) int {
 	return 0
 }
 
-// listen listens on a port of Port's. That one was tried a moment ago: a process
-// that another goroutine has just forked holds what tried it until it becomes
-// another program.
+// listen listens on a port from Port. It retries, because a child that another goroutine has just
+// forked holds Port's probe socket until it calls exec.
 func listen(t testing.TB, port int) net.Listener {
 	t.Helper()
 	for n := 0; ; n++ {

@@ -20,10 +20,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startTime is how long a server may take to serve.
-const startTime = 60 * time.Second
+// startTimeout bounds the start-up of a server.
+const startTimeout = 60 * time.Second
 
-// process is a server's.
+// process is a server process.
 type process struct {
 	t    testing.TB
 	at   Place
@@ -35,14 +35,14 @@ type process struct {
 	done chan struct{} // closed when the process has ended
 }
 
-// Stop ends it in order.
+// Stop shuts the server down gracefully.
 func (p *process) Stop() { p.end(unix.SIGTERM) }
 
-// Kill ends it at once, also when it is frozen.
+// Kill kills the server, even if it is frozen.
 func (p *process) Kill() { p.end(unix.SIGKILL) }
 
-// Freeze stops its execution: connections stay and nothing answers. The signal
-// takes a moment to reach every thread; it has when Freeze returns.
+// Freeze sends SIGSTOP, and returns when all threads have stopped. Connections stay open but get no
+// response.
 func (p *process) Freeze() {
 	p.t.Helper()
 	p.signal(unix.SIGSTOP)
@@ -93,7 +93,7 @@ func (p *process) start() {
 	p.cmd = p.at.Command(p.args[0], p.args[1:]...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
-	// Should this process die without cleaning up, the server goes with it.
+	// Kill the server if this process dies without cleaning up.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatalf("start %s: %v", p.name, err)
@@ -138,7 +138,7 @@ func (p *process) showLog() {
 // awaitOK waits until the URL answers with 200.
 func (p *process) awaitOK(url string) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), startTime)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	for !ok(ctx, cmp.Or(p.http, http.DefaultClient), url) {
 		select {
@@ -147,7 +147,7 @@ func (p *process) awaitOK(url string) {
 			p.t.Fatalf("%s ended at its start", p.name)
 		case <-ctx.Done():
 			p.showLog()
-			p.t.Fatalf("%s does not serve after %s", p.name, startTime)
+			p.t.Fatalf("%s does not serve after %s", p.name, startTimeout)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A Relay lies between clients and a store, as a load balancer does.
+// A Relay forwards connections to a store, like a load balancer.
 type Relay struct {
 	Endpoint string // for --store-endpoints
 
@@ -17,14 +17,14 @@ type Relay struct {
 	pairs map[*pair]bool
 }
 
-// A pair is a connection of a client and the one to the store for it.
+// A pair is a client's connection and the corresponding connection to the store.
 type pair struct {
 	client, server net.Conn
 	swallows       bool
 	mute           bool
 }
 
-// StartRelay starts one that ends with the test.
+// StartRelay starts a relay that stops when the test ends.
 func StartRelay(t testing.TB, to *Store) *Relay {
 	t.Helper()
 	u, err := url.Parse(to.Endpoint)
@@ -51,9 +51,9 @@ func StartRelay(t testing.TB, to *Store) *Relay {
 	return r
 }
 
-// Swallow lets nothing more through of the connections that exist, either way,
-// and doesn't close them. It returns how many there are.
-func (r *Relay) Swallow() int {
+// Blackhole discards all further data on the existing connections, in both directions, without closing
+// them. It returns their number.
+func (r *Relay) Blackhole() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for p := range r.pairs {
@@ -62,9 +62,9 @@ func (r *Relay) Swallow() int {
 	return len(r.pairs)
 }
 
-// Mute lets no answer through any more on the connections that exist; requests go
-// on to the store.
-func (r *Relay) Mute() {
+// DropResponses discards all further responses on the existing connections. Requests still reach the
+// store.
+func (r *Relay) DropResponses() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for p := range r.pairs {
@@ -101,17 +101,16 @@ func (r *Relay) forward(client net.Conn) {
 			return !p.swallows && !(answer && p.mute)
 		}
 	}
-	ends.Go(func() { move(server, client, pass(false)) })
-	ends.Go(func() { move(client, server, pass(true)) })
+	ends.Go(func() { copyData(server, client, pass(false)) })
+	ends.Go(func() { copyData(client, server, pass(true)) })
 	ends.Wait()
 	r.mu.Lock()
 	delete(r.pairs, p)
 	r.mu.Unlock()
 }
 
-// move moves the bytes that pass lets through until one side ends, and then
-// ends both.
-func move(dst net.Conn, src io.Reader, pass func() bool) {
+// copyData copies the data that pass allows until one side closes, and then closes both.
+func copyData(dst net.Conn, src io.Reader, pass func() bool) {
 	defer dst.Close()
 	buf := make([]byte, 32<<10)
 	for {

@@ -20,23 +20,21 @@ type Store struct {
 	Endpoint string
 
 	health string // the URL that answers with 200 when it serves
-	// Of a member of an etcd cluster of several: its URL for the other
-	// members, and what lies between it and them.
+	// For a member of an etcd cluster with several: its peer URL, and the proxy between it and its peers.
 	peer    string
-	between *junction
+	between *peerProxy
 	process
 }
 
-// StartStore starts the store that $STOLON_TEST_STORE_BACKEND names, etcd if
-// nothing, with so many members. Of Consul and Kubernetes there is one: a test that
-// needs more is skipped. "kubernetes-fake" is the stand-in for the API server.
+// StartStore starts the store that $STOLON_TEST_STORE_BACKEND names (default etcd) with the given
+// number of members. Consul and Kubernetes have only one, so a test that needs more is skipped.
+// "kubernetes-fake" selects the fake API server.
 func StartStore(t testing.TB, members int) []*Store {
 	t.Helper()
 	return StartStoreAt(t, Here, members)
 }
 
-// StartStoreAt is StartStore at some place. Elsewhere than here there is one
-// member.
+// StartStoreAt is StartStore at a given place. Any place but Here supports only one member.
 func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 	t.Helper()
 	switch backend := os.Getenv("STOLON_TEST_STORE_BACKEND"); backend {
@@ -71,8 +69,8 @@ func Endpoints(members []*Store) string {
 	return strings.Join(urls, ",")
 }
 
-// Restart ends it if it runs and starts it with the same data and ports. It
-// waits until it serves.
+// Restart stops the server if it is running, starts it with the same data and ports, and waits until
+// it serves.
 func (s *Store) Restart() {
 	s.t.Helper()
 	s.Kill()

@@ -1,6 +1,5 @@
-// Command decide measures one decision of the leading sentinel: what a pass
-// over a cluster at rest takes, with 3, 30 and 300 keepers. It observes a new
-// heartbeat of each keeper and proxy and finds nothing to do.
+// Command decide measures one decision of the leading sentinel for an idle cluster with 3, 30 and 300
+// keepers. Each decision observes a new heartbeat of every keeper and proxy, and changes nothing.
 //
 //	go run ./tests/bench/decide
 //

@@ -15,11 +15,11 @@ import (
 	"stolon/tests/servers"
 )
 
-// A fault does harm and returns what undoes it.
+// A fault injects a failure and returns a function that repairs it.
 type fault struct {
 	do func(*harness.Script, *harness.Cluster) (undo func())
-	// watch is how long clients are watched after they write again: for the
-	// consequences that come when a session runs out.
+	// watch is how long clients are observed after writes resume, to catch the effects of a session that
+	// expires later.
 	watch       time.Duration
 	keeperFlags []string
 }
@@ -33,13 +33,13 @@ var faults = map[string]fault{
 	}},
 	// kill -9 of the keeper and postmaster of a standby, with -sync a listed one.
 	"standby-kill": {do: func(t *harness.Script, c *harness.Cluster) func() {
-		s := awaited(t, c)
+		s := syncStandby(t, c)
 		s.KillBoth()
 		return s.Start
 	}},
 	// SIGTERM to its keeper.
 	"standby-stop": {do: func(t *harness.Script, c *harness.Cluster) func() {
-		s := awaited(t, c)
+		s := syncStandby(t, c)
 		s.Stop()
 		return s.Start
 	}},
@@ -62,7 +62,7 @@ var faults = map[string]fault{
 	"stop": {do: stop},
 	// The same with --switchover-on-stop.
 	"handover": {do: stop, keeperFlags: []string{"--switchover-on-stop=true"}},
-	// SIGSTOP of the master's keeper and PostgreSQL, until another leads.
+	// SIGSTOP of the master's keeper and PostgreSQL, until the failover.
 	"freeze": {do: func(_ *harness.Script, c *harness.Cluster) func() {
 		m, _ := c.Roles()
 		m.Freeze()
@@ -92,8 +92,7 @@ var faults = map[string]fault{
 		all.Wait()
 		return func() { p.Start(); s.Start(); m.Start() }
 	}},
-	// The same with the etcd member that leads, as where each of three machines
-	// runs one of everything.
+	// The same with the etcd leader, as when each of three machines runs one process of each kind.
 	"machine-store": {do: func(t *harness.Script, c *harness.Cluster) func() {
 		m, _ := c.Roles()
 		s, p, member := c.Leader(), c.Proxies[0], storeLeader(t, c.Members)
@@ -105,8 +104,8 @@ var faults = map[string]fault{
 		all.Wait()
 		return func() { member.Restart(); p.Start(); s.Start(); m.Start() }
 	}},
-	// As "machine", but they stand still, as if their machine were cut off: no port refuses, no
-	// connection ends.
+	// Like "machine", but the processes are frozen, as in a network partition: no connection is refused or
+	// reset.
 	"machine-silent": {do: func(_ *harness.Script, c *harness.Cluster) func() {
 		m, _ := c.Roles()
 		s, p := c.Leader(), c.Proxies[0]
@@ -119,9 +118,9 @@ var faults = map[string]fault{
 
 func names() []string { return slices.Sorted(maps.Keys(faults)) }
 
-// awaited is the keeper of a standby that commits wait for, or of any without
-// synchronous replication.
-func awaited(t *harness.Script, c *harness.Cluster) *harness.Keeper {
+// syncStandby returns the keeper of a synchronous standby, or of any standby with asynchronous
+// replication.
+func syncStandby(t *harness.Script, c *harness.Cluster) *harness.Keeper {
 	t.Helper()
 	master, standbys := c.Roles()
 	listed := c.DB(master).Spec.SynchronousStandbys
@@ -140,7 +139,7 @@ func stop(_ *harness.Script, c *harness.Cluster) func() {
 	return m.Start
 }
 
-// storeLeader asks the members which of them leads.
+// storeLeader returns the etcd member that is the leader.
 func storeLeader(t *harness.Script, members []*servers.Store) *servers.Store {
 	t.Helper()
 	for _, m := range members {

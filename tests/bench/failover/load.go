@@ -13,7 +13,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// loads are what clients write beside the numbered rows.
+// loads are the background write loads.
 var loads = map[string]func(*harness.Script, []harness.Server){
 	"rows":    func(*harness.Script, []harness.Server) {},
 	"bulk":    bulk,
@@ -27,9 +27,8 @@ const (
 	bulkRounds = 50
 )
 
-// bulk has clients insert wide rows, a thousand at a time, as fast as they can,
-// until the test ends. A master that is killed then dies in the middle of a
-// record nearly always.
+// bulk inserts wide rows in batches of a thousand, unthrottled, until the test ends. A master that is
+// killed under this load almost always leaves an incomplete WAL record.
 func bulk(t *harness.Script, servers []harness.Server) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup

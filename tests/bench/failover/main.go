@@ -4,19 +4,18 @@
 //
 //	go run ./tests/bench/failover -n 10 -sync -fault kill,killpg
 //
-// It starts 3 etcds, keepers and sentinels and 2 proxies on loopback, with the
-// default spec, and a client that commits a numbered row every 10 ms through
-// the proxies and reconnects at once. With -load bulk others insert as much as
-// they can meanwhile. faults.go lists the faults, phases.go tells where the time
-// goes.
+// It starts 3 etcd members, keepers and sentinels and 2 proxies on loopback, with the default spec. A
+// client commits a numbered row through the proxies every 10 ms, and reconnects immediately. With
+// -load bulk, other clients insert unthrottled. faults.go lists the faults; phases.go breaks a
+// failover down into phases.
 //
 // It also counts the faults after which the elected standby had to fetch WAL from
 // another one, and fails if a surviving standby was rewound or copied:
 //
 //	go run ./tests/bench/failover -n 100 -sync -load inserts -rewind -pause 0 -members 1 -sentinels 1 -proxies 1
 //
-// As root it runs itself again as an ordinary user; package tests/harness tells
-// how, and which variables name other binaries.
+// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// variables that select other binaries.
 package main
 
 import (
@@ -47,8 +46,8 @@ var (
 	fsync     = flag.Bool("fsync", true, "let PostgreSQL write through to the disk")
 )
 
-// long is more than anything takes.
-const long = 3 * time.Minute
+// timeout bounds every wait.
+const timeout = 3 * time.Minute
 
 func main() {
 	flag.Parse()
@@ -61,7 +60,7 @@ func main() {
 		os.Exit(2)
 	}
 	status := 0
-	os.Exit(harness.Ordinary(func() int {
+	os.Exit(harness.RunUnprivileged(func() int {
 		for _, kind := range wanted {
 			status = max(status, harness.Run(func(t *harness.Script) { measure(t, kind) }))
 		}
@@ -88,23 +87,23 @@ func measure(t *harness.Script, kind string) {
 	}
 	w := harness.StartWriter(servers...)
 	loads[*load](t, servers)
-	w.AwaitRows(t, long, 100)
+	w.AwaitRows(t, timeout, 100)
 	h := record(t, c)
 	var gaps []time.Duration
 	var phases [][]time.Duration
 	before, _ := w.FailedConnects()
 	var standbys survivors
 	for i := range *runs {
-		// At any moment between two heartbeats.
+		// Randomize the phase relative to the heartbeats.
 		time.Sleep(time.Second + rand.N(*pause+1))
 		master := c.Data().Cluster.Status.Master
 		standbys.beforeFault(c)
 		start := time.Now()
 		undo := fault.do(t, c)
-		w.AwaitRowsSince(t, long, start, 50)
+		w.AwaitRowsSince(t, timeout, start, 50)
 		time.Sleep(fault.watch)
 		undo()
-		settle(t, c) // a client notices nothing of that
+		settle(t, c) // invisible to clients
 		gap, parts := w.Gap(start), h.phases(start, master, w)
 		gaps, phases = append(gaps, gap), append(phases, parts)
 		outcome := standbys.afterFault(c)
@@ -130,17 +129,17 @@ func measure(t *harness.Script, kind string) {
 	}
 }
 
-// settle waits until the cluster is whole again.
+// settle waits until the cluster is healthy again.
 func settle(t *harness.Script, c *harness.Cluster) {
 	t.Helper()
-	c.AwaitHealthy(long, *keepers)
+	c.AwaitHealthy(timeout, *keepers)
 	if *inSync {
-		c.AwaitSynchronous(long)
+		c.AwaitSynchronous(timeout)
 	}
 	c.Leader()
-	// A proxy that died counts until its last promise is over, also for sentinels
-	// that were started after its death.
-	c.AwaitData(long, "only the proxies that run are enabled", func(cd *cluster.ClusterData) bool {
+	// A dead proxy is awaited until its last lease expires, even by sentinels that started after its
+	// death.
+	c.AwaitData(timeout, "only the proxies that run are enabled", func(cd *cluster.ClusterData) bool {
 		return len(cd.Proxy.Spec.EnabledProxies) == *proxies
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// The parts of a failover, as a watch of the store sees their ends:
+// The phases of a failover, each ending with a change in the store:
 //
 //	suspect  somebody says that the master refuses
 //	confirm  the route is cut
@@ -22,18 +22,18 @@ import (
 //	route    a client has committed a row
 var parts = []string{"suspect", "confirm", "elect", "promote", "route"}
 
-// A moment is what the store said from then on.
-type moment struct {
+// A sample is the state of the store from a given time on.
+type sample struct {
 	at       time.Time
 	suspects map[string]bool // dbs
 	elected  string
 	routed   string
 }
 
-// A history is what the store said, when.
+// A history is a sequence of samples.
 type history struct {
 	mu      sync.Mutex
-	moments []moment
+	moments []sample
 }
 
 // record watches the store until the test ends.
@@ -58,7 +58,7 @@ func (h *history) add(st *store.State) {
 	if st.Data == nil || st.Data.Cluster == nil {
 		return
 	}
-	m := moment{at: time.Now(), suspects: map[string]bool{}, elected: st.Data.Cluster.Status.Master, routed: st.Data.Proxy.Spec.MasterDBUID}
+	m := sample{at: time.Now(), suspects: map[string]bool{}, elected: st.Data.Cluster.Status.Master, routed: st.Data.Proxy.Spec.MasterDBUID}
 	for _, k := range st.Keepers {
 		m.suspects[k.Suspect] = true
 	}
@@ -70,8 +70,8 @@ func (h *history) add(st *store.State) {
 	h.moments = append(h.moments, m)
 }
 
-// phases are the times of the parts since the fault. What did not happen is
-// part of the next one, and negative here.
+// phases returns the duration of each phase after the fault. A phase that did not occur is negative,
+// and counts towards the next one.
 func (h *history) phases(fault time.Time, master string, w *harness.Writer) []time.Duration {
 	ends := make([]time.Time, len(parts))
 	h.mu.Lock()
@@ -105,7 +105,7 @@ func (h *history) phases(fault time.Time, master string, w *harness.Writer) []ti
 	return out
 }
 
-// medians are those of each part, where it happened.
+// medians returns the median of each phase, over the runs in which it occurred.
 func medians(all [][]time.Duration) []time.Duration {
 	out := make([]time.Duration, len(parts))
 	for i := range parts {

@@ -1,5 +1,5 @@
-// Command idle counts what a cluster at rest costs its store and its machines:
-// 3 keepers, 3 sentinels and 2 proxies with the default spec.
+// Command idle measures the load of an idle cluster on its store and its machines: 3 keepers, 3
+// sentinels and 2 proxies with the default spec.
 //
 //	go run ./tests/bench/idle -for 60s
 //
@@ -9,8 +9,8 @@
 // background work too. With STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the
 // ConfigMap and their size instead.
 //
-// As root it runs itself again as an ordinary user; package tests/harness tells
-// how, and which variables name other binaries.
+// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// variables that select other binaries.
 package main
 
 import (
@@ -32,14 +32,14 @@ var rest = flag.Duration("for", time.Minute, "how long to count")
 
 func main() {
 	flag.Parse()
-	os.Exit(harness.Ordinary(func() int { return harness.Run(measure) }))
+	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(measure) }))
 }
 
 func measure(t *harness.Script) {
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Flags: []string{"--store-timeout=5s"},
 		Spec: harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}})
 	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
-	time.Sleep(20 * time.Second) // what the last changes caused is done
+	time.Sleep(20 * time.Second) // let the last changes settle
 	if c.Server.Backend == servers.Kubernetes {
 		measureConfigMap(t, c)
 		return
@@ -55,7 +55,7 @@ func measure(t *harness.Script) {
 	fmt.Printf("%-30s %9.2f/s\n", "writes", at.Writes()/seconds)
 	fmt.Printf("%-30s %9.0f/s\n", "bytes to the store", at.Read/seconds)
 	fmt.Printf("%-30s %9.0f/s\n", "bytes from the store", at.Written/seconds)
-	// One reading's own, of each PostgreSQL.
+	// Subtract the session that the measurement itself opens on each instance.
 	connections := after.connections - before.connections - float64(len(c.Keepers))
 	fmt.Printf("%-30s %9.2f/s\n", "connections to PostgreSQL", connections/seconds)
 	fmt.Printf("%-30s %9.2f/s\n", "forks on the machine", (after.forks-before.forks)/seconds)
@@ -75,7 +75,7 @@ func measureConfigMap(t *harness.Script, c *harness.Cluster) {
 	for range 3 {
 		master, _ := c.Roles()
 		master.KillBoth()
-		c.AwaitAnother(time.Minute, master)
+		c.AwaitNewMaster(time.Minute, master)
 		master.Start()
 		c.AwaitHealthy(2*time.Minute, len(c.Keepers))
 	}

@@ -9,8 +9,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// autoFailover is pg_auto_failover with one monitor. Its clients know all
-// instances.
+// autoFailover is pg_auto_failover with one monitor. Its clients list all instances as hosts.
 type autoFailover struct {
 	t       testing.TB
 	monitor string // its data directory
@@ -27,14 +26,14 @@ type autoNode struct {
 func startAutoFailover(t testing.TB) system {
 	dir := t.TempDir()
 	a := &autoFailover{t: t, monitor: dir + "/monitor/data", nodes: map[string]*autoNode{}}
-	// It keeps its own files below these.
+	// It stores its own files in these directories.
 	a.env = []string{"XDG_CONFIG_HOME=" + mkdir(t, dir, "config"), "XDG_DATA_HOME=" + mkdir(t, dir, "share"), "XDG_RUNTIME_DIR=" + mkdir(t, dir, "run"), "PATH=" + harness.PGBin() + ":/usr/bin:/bin", "PG_CONFIG=" + harness.PGBin() + "/pg_config"}
 	port := servers.Port(t)
 	launch(t, mkdir(t, dir, "monitor"), a.env, "pg_autoctl", "create", "monitor", "--pgdata", a.monitor, "--pgport", fmt.Sprint(port),
 		"--hostname", "127.0.0.1", "--auth", "trust", "--no-ssl", "--run")
 	monitor := harness.ServerAt(t, port, "autoctl_node")
-	harness.Await(t, long, "the monitor serves", func() (string, bool) {
-		_, err := monitor.Try(long, "select 1")
+	harness.Await(t, timeout, "the monitor serves", func() (string, bool) {
+		_, err := monitor.Try(timeout, "select 1")
 		return fmt.Sprint(err), err == nil
 	})
 	for i := range instances {
@@ -47,8 +46,8 @@ func startAutoFailover(t testing.TB) system {
 		a.nodes[name] = node
 		a.all = append(a.all, harness.ServerAt(t, pg, "postgres"))
 		if i == 0 {
-			harness.Await(t, long, "the first instance serves", func() (string, bool) {
-				_, err := a.all[0].Try(long, "select 1")
+			harness.Await(t, timeout, "the first instance serves", func() (string, bool) {
+				_, err := a.all[0].Try(timeout, "select 1")
 				return fmt.Sprint(err), err == nil
 			})
 		}
@@ -69,7 +68,7 @@ func (a *autoFailover) states() (states []struct {
 	return states
 }
 
-func (a *autoFailover) whole() (string, bool) {
+func (a *autoFailover) healthy() (string, bool) {
 	saw := fmt.Sprint(a.states())
 	for _, s := range a.states() {
 		if s.Current != s.Assigned || s.Current != "primary" && s.Current != "secondary" {

@@ -33,23 +33,22 @@ var (
 	kinds = flag.String("fault", "kill,switchover", "faults, separated by commas: kill (the master's manager and PostgreSQL), switchover")
 )
 
-// instances is how many PostgreSQL instances a system keeps.
+// instances is the number of PostgreSQL instances of a system.
 const instances = 3
 
-// long is more than anything takes.
-const long = 5 * time.Minute
+// timeout bounds every wait.
+const timeout = 5 * time.Minute
 
 // A system is one HA manager with its cluster.
 type system interface {
-	// servers is where clients connect, one after the other.
+	// servers returns the addresses that clients try, in order.
 	servers() []harness.Server
-	// whole reports whether all instances are there and follow the master, and
-	// what it saw.
-	whole() (saw string, ok bool)
-	// kill ends the master's manager and its PostgreSQL at once, and returns what
-	// an operator does for the instance afterwards.
+	// healthy reports whether all instances run and follow the master, with a description of the state.
+	healthy() (saw string, ok bool)
+	// kill kills the master's manager and its PostgreSQL, and returns a function that repairs the
+	// instance.
 	kill() (repair func())
-	// switchover moves the master in the system's own way.
+	// switchover performs the system's own switchover.
 	switchover()
 }
 
@@ -67,7 +66,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	os.Exit(harness.Ordinary(func() int {
+	os.Exit(harness.RunUnprivileged(func() int {
 		status := 0
 		for _, kind := range wanted {
 			status = max(status, harness.Run(func(t *harness.Script) { measure(t, start(t), kind) }))
@@ -78,13 +77,13 @@ func main() {
 
 // measure prints one line for each run and a summary.
 func measure(t *harness.Script, s system, kind string) {
-	harness.Await(t, long, "all instances follow", s.whole)
+	harness.Await(t, timeout, "all instances follow", s.healthy)
 	w := harness.StartWriter(s.servers()...)
-	w.AwaitRows(t, long, 100)
+	w.AwaitRows(t, timeout, 100)
 	var gaps []time.Duration
 	for i := range *runs {
-		harness.Await(t, long, "all instances follow", s.whole)
-		time.Sleep(5 * time.Second) // so that each looks as at rest
+		harness.Await(t, timeout, "all instances follow", s.healthy)
+		time.Sleep(5 * time.Second) // so that each run starts from an idle cluster
 		start, repair := time.Now(), func() {}
 		if kind == "kill" {
 			repair = s.kill()
@@ -92,20 +91,20 @@ func measure(t *harness.Script, s system, kind string) {
 			s.switchover()
 		}
 		// A backend may outlive its postmaster for a moment.
-		w.AwaitRowsSince(t, long, time.Now().Add(time.Second), 50)
+		w.AwaitRowsSince(t, timeout, time.Now().Add(time.Second), 50)
 		gap := w.Gap(start)
 		gaps = append(gaps, gap)
 		fmt.Printf("%s %s %d: %s without a commit\n", *which, kind, i+1, gap.Round(time.Millisecond))
 		repair()
 	}
 	w.Stop()
-	harness.Await(t, long, "all instances follow", s.whole)
+	harness.Await(t, timeout, "all instances follow", s.healthy)
 	slices.Sort(gaps)
 	fmt.Printf("%s %s: n %d, median %s, longest %s, %d of %d acknowledged rows lost\n", *which, kind, *runs,
 		gaps[len(gaps)/2].Round(time.Millisecond), gaps[len(gaps)-1].Round(time.Millisecond), len(lost(w, s)), w.Acked())
 }
 
-// lost asks whichever server is the master.
+// lost counts the acknowledged rows that the current master lacks.
 func lost(w *harness.Writer, s system) []int {
 	for _, server := range s.servers() {
 		if in, err := server.Try(10*time.Second, "select pg_is_in_recovery()"); err == nil && in == "false" {
@@ -123,8 +122,7 @@ type process struct {
 	cmd *exec.Cmd
 }
 
-// launch starts a program in dir, which ends with the measurement. Its log is in
-// a file beside dir.
+// launch starts a program in dir and stops it after the measurement. Its log is a file next to dir.
 func launch(t testing.TB, dir string, env []string, program string, args ...string) *process {
 	t.Helper()
 	p := &process{t: t, log: dir + ".log", env: env}
@@ -155,7 +153,7 @@ func (p *process) start(dir, program string, args ...string) {
 	}
 }
 
-// kill ends it and its process group at once.
+// kill kills the process and its process group.
 func (p *process) kill() {
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // it may have ended
 	_ = p.cmd.Wait()                                      // it was killed
@@ -173,7 +171,7 @@ func killPostmaster(data string) {
 	}
 }
 
-// run is a command that must succeed.
+// run runs a command that must succeed.
 func run(t testing.TB, env []string, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(program, args...)
@@ -202,7 +200,7 @@ func mkdir(t testing.TB, elements ...string) string {
 	return dir
 }
 
-// following reports whether the master has as many streaming standbys as it shall.
+// following reports whether the master has the expected number of streaming standbys.
 func following(servers []harness.Server) (string, bool) {
 	var saw string
 	for _, s := range servers {

@@ -95,7 +95,7 @@ listen postgres
 
 func (p *patroni) servers() []harness.Server { return []harness.Server{p.front} }
 
-func (p *patroni) whole() (string, bool) { return following(p.servers()) }
+func (p *patroni) healthy() (string, bool) { return following(p.servers()) }
 
 // members lists the nodes and finds the master.
 func (p *patroni) master() (name string) {

@@ -11,7 +11,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// repmgr is repmgr with its daemon on each node. Its clients know all instances.
+// repmgr is repmgr with its daemon on each node. Its clients list all instances as hosts.
 type repmgr struct {
 	t     testing.TB
 	nodes []*repmgrNode
@@ -53,8 +53,7 @@ func startRepmgr(t testing.TB) system {
 	return r
 }
 
-// What is not there are defaults: a primary that is unreachable is tried 6 times,
-// 10 s apart.
+// All other settings are defaults: an unreachable primary is retried 6 times, 10 s apart.
 const repmgrConfig = `
 node_id=%[1]d
 node_name='node%[1]d'
@@ -86,9 +85,9 @@ func (r *repmgr) servers() []harness.Server {
 	return all
 }
 
-func (r *repmgr) whole() (string, bool) { return following(r.servers()) }
+func (r *repmgr) healthy() (string, bool) { return following(r.servers()) }
 
-// master is the node that is no standby.
+// master returns the node that is not in recovery.
 func (r *repmgr) master() *repmgrNode {
 	for _, n := range r.nodes {
 		if in, err := n.server.Try(10*time.Second, "select pg_is_in_recovery()"); err == nil && in == "false" {
@@ -99,8 +98,7 @@ func (r *repmgr) master() *repmgrNode {
 	return nil
 }
 
-// kill returns what repmgr leaves to the operator: the old primary has to be
-// told to follow.
+// kill returns the step that repmgr leaves to the operator: rejoining the old primary.
 func (r *repmgr) kill() func() {
 	old := r.master()
 	old.daemon.kill()
@@ -108,7 +106,7 @@ func (r *repmgr) kill() func() {
 	return func() {
 		port := r.master().server.Port
 		// It is refused until the new primary has been registered as such.
-		harness.Await(r.t, long, "the old primary follows the new one", func() (string, bool) {
+		harness.Await(r.t, timeout, "the old primary follows the new one", func() (string, bool) {
 			out, err := exec.Command(harness.PGBin()+"/repmgr", "-f", old.config, "-h", "127.0.0.1", "-p", port, "-U", "repmgr", "-d", "postgres",
 				"node", "rejoin", "--force-rewind").CombinedOutput()
 			return string(out), err == nil || strings.Contains(string(out), "on a running node") // by the attempt before

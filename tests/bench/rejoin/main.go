@@ -1,20 +1,19 @@
-// Command rejoin counts how old masters come back: as they are, by a rewind, or
-// by a full copy. It ends with an error when one needed a copy.
+// Command rejoin counts how old masters rejoin: unchanged, by pg_rewind, or by a base backup. It fails
+// if any needed a base backup.
 //
 //	go run ./tests/bench/rejoin -n 30
 //
-// It starts an etcd, 3 keepers, 2 sentinels and 2 proxies on loopback, with
-// usePgrewind, and clients that write all the time; then it does harm to the
-// master, waits for another one to be elected, and lets the old one return
-// after up to -away. The harm is drawn anew each time, from the seed:
+// It starts an etcd, 3 keepers, 2 sentinels and 2 proxies on loopback, with usePgrewind and continuous
+// writes. It then injects a fault into the master, waits for the failover, and restarts the old master
+// after up to -away. The seed selects the fault of each round:
 //
 //	kill    kill -9 of the keeper and its postmaster
 //	killpg  kill -9 of the postmaster, with the keeper frozen, so that another is elected
 //	freeze  SIGSTOP of the keeper and PostgreSQL, SIGCONT once another is elected
 //	stop    SIGTERM to the keeper
 //
-// As root it runs itself again as an ordinary user; package tests/harness tells
-// how, and which variables name other binaries.
+// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// variables that select other binaries.
 package main
 
 import (
@@ -37,17 +36,17 @@ var (
 	away  = flag.Duration("away", 10*time.Second, "how long an old master stays away at most after another is elected")
 )
 
-// long is more than anything takes.
-const long = 3 * time.Minute
+// timeout bounds every wait.
+const timeout = 3 * time.Minute
 
-// ways that an old master can rejoin, by what its keeper logs.
-var ways = []struct{ name, log string }{
+// methods are the ways to rejoin, identified by the keeper's log.
+var methods = []struct{ name, log string }{
 	{"as it is", "rejoined without a copy"},
 	{"by a rewind", "pg_rewind succeeded"},
 	{"by a full copy", "pg_basebackup"},
 }
 
-const copied = 2 // of ways
+const copied = 2 // by index in methods
 
 var faults = []struct {
 	name string
@@ -78,39 +77,39 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	os.Exit(harness.Ordinary(func() int { return harness.Run(measure) }))
+	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(measure) }))
 }
 
 func measure(t *harness.Script) {
 	draw := rand.New(rand.NewPCG(*seed, 1))
 	fmt.Printf("seed %d\n", *seed)
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2,
-		Spec: harness.Quick(harness.Spec{"usePgrewind": !*plain, "pgParameters": harness.Parameters(map[string]string{"max_wal_size": "64MB"}), "synchronousReplication": *sync})})
+		Spec: harness.FastSpec(harness.Spec{"usePgrewind": !*plain, "pgParameters": harness.Parameters(map[string]string{"max_wal_size": "64MB"}), "synchronousReplication": *sync})})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-	stop := pour(c)
+	stop := startLoad(c)
 	defer stop()
 	count := map[int]int{}
 	for n := range *runs {
-		w.AwaitRows(t, long, 50)
+		w.AwaitRows(t, timeout, 50)
 		fault := faults[draw.IntN(len(faults))]
 		master, _ := c.Roles()
 		mark, at := master.Mark(), time.Now()
 		undo := fault.do(master)
-		w.AwaitRowsSince(t, long, at, 20)
+		w.AwaitRowsSince(t, timeout, at, 20)
 		time.Sleep(time.Duration(draw.Int64N(int64(*away) + 1)))
 		back := time.Now()
 		undo()
-		c.AwaitHealthy(long, 3)
+		c.AwaitHealthy(timeout, 3)
 		if *sync {
-			c.AwaitSynchronous(long)
+			c.AwaitSynchronous(timeout)
 		}
-		way := wayOf(master, mark)
+		way := rejoinMethod(master, mark)
 		count[way]++
 		fmt.Printf("run %d: %s of %s: it rejoined %s, whole again after %s\n", n+1, fault.name, master.UID, name(way), time.Since(back).Round(time.Millisecond))
 	}
 	w.Stop()
 	fmt.Printf("of %d old masters rejoined", *runs)
-	for way := range ways {
+	for way := range methods {
 		fmt.Printf(" %s %d,", name(way), count[way])
 	}
 	fmt.Printf(" %s %d\n", name(-1), count[-1])
@@ -124,8 +123,8 @@ func measure(t *harness.Script) {
 	}
 }
 
-// pour writes a lot, whoever is master, until the returned function is called.
-func pour(c *harness.Cluster) (stop func()) {
+// startLoad writes heavily to the current master until the returned function is called.
+func startLoad(c *harness.Cluster) (stop func()) {
 	end, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -143,11 +142,11 @@ func pour(c *harness.Cluster) (stop func()) {
 	return func() { close(end); <-done }
 }
 
-// wayOf tells how the keeper rejoined by its log since mark; -1: it didn't,
-// its db was never replaced.
-func wayOf(k *harness.Keeper, mark int) int {
+// rejoinMethod returns the index of the method that the keeper logged after mark, or -1 if its DB was
+// not replaced.
+func rejoinMethod(k *harness.Keeper, mark int) int {
 	way := -1
-	for n, w := range ways {
+	for n, w := range methods {
 		if strings.Contains(k.Log()[mark:], w.log) {
 			way = n
 		}
@@ -159,5 +158,5 @@ func name(way int) string {
 	if way < 0 {
 		return "as the same db"
 	}
-	return ways[way].name
+	return methods[way].name
 }

@@ -73,7 +73,7 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	if written.Flushed[slot] <= start {
 		t.Errorf("the primary knows that the standby has flushed %s, want more than %s", written.Flushed[slot], start)
 	}
-	// The last that the standby can have told the primary, be it inside of a record.
+	// The highest position that the standby can have reported to the primary, possibly inside a record.
 	flushed, err := wal.ParseLSN(b.query("select pg_last_wal_receive_lsn()"))
 	b.must(err)
 	if replayed.Replayed < received.Replayed {
@@ -107,10 +107,10 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	}
 }
 
-// The primary dies in the middle of a record that spans segments. Its standby b is promoted where
-// that record began, and c, which had flushed as much of it, removes these segments. So b must not
-// say that c had come further than b itself: c would seem to have lost WAL after its next start.
-func TestAPrimaryAttestsOnlyWALThatItHas(t *testing.T) {
+// The primary dies in the middle of a record that spans segments. Its standby b is promoted at the
+// start of that record, and c, which had flushed as much of it, removes those segments. So b must not
+// attest a position for c beyond its own: c would appear to have lost WAL after its next start.
+func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -180,9 +180,9 @@ func (n *node) reaches(what string, position wal.LSN, want bool) {
 	}
 }
 
-// A primary whose disk has lost writes learns from nobody but its standby how far it had come. So
-// it says who streams from it, also where that is beyond its own end.
-func TestAPrimaryThatLostWALTellsOfItsStandby(t *testing.T) {
+// A primary whose disk has lost writes can learn its former position only from its standby. So it
+// reports its standbys even if they are beyond its own end of WAL.
+func TestPrimaryThatLostWALReportsItsStandby(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}

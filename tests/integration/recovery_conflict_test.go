@@ -20,43 +20,42 @@ type conflict struct {
 	wait  string // what PostgreSQL's recovery says that it waits for
 }
 
-// vacuumed is a conflict with a vacuum, which removes nothing while any transaction on
-// the master is in the way.
+// vacuumed returns a conflict with VACUUM, which removes no rows while an older transaction runs on
+// the master.
 var vacuumed = conflict{read: "select count(*), pg_sleep(600) from old", deed: "delete from old", again: "vacuum old", wait: "RecoveryConflictSnapshot"}
 
-// conflicting starts a cluster of two whose standby's replay waits for a
-// transaction, for as long as that takes.
+// conflicting starts a cluster of two whose standby's replay waits indefinitely for a transaction.
 func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Writer, master, standby *harness.Keeper) {
 	t.Helper()
 	var reading sync.WaitGroup
 	t.Cleanup(reading.Wait) // at the latest when the instance ends, which is before
-	c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1"}),
 	})})
 	master, standbys := c.Roles()
 	standby = standbys[0]
 	master.SQL().Query("create table old (n int)")
 	master.SQL().Query("insert into old select generate_series(1, 1000)")
-	c.AwaitCaughtUp(soon, master, standby)
+	c.AwaitCaughtUp(waitTimeout, master, standby)
 	if x.idle {
 		standby.SQL().Hold(x.read)
 	} else {
 		reading.Go(func() { _, _ = standby.SQL().Try(5*time.Minute, x.read) }) // it is ended
-		standby.SQL().AwaitQuery(soon, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
+		standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
 	}
 	master.SQL().Query(x.deed)
-	harness.Await(t, soon, "replay waits for "+x.wait, func() (string, bool) {
+	harness.Await(t, waitTimeout, "replay waits for "+x.wait, func() (string, bool) {
 		master.SQL().Query(x.again)
-		saw := standby.SQL().Query("select wait_event from pg_stat_activity where backend_type = 'startup'")
-		return saw, saw == x.wait
+		observed := standby.SQL().Query("select wait_event from pg_stat_activity where backend_type = 'startup'")
+		return observed, observed == x.wait
 	})
 	w = harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	return c, w, master, standby
 }
 
-// The target of a switchover whose replay waits for a transaction ends that.
-func TestASwitchoverEndsWhatHoldsUpReplay(t *testing.T) {
+// A switchover terminates a transaction that blocks replay on the target.
+func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 	for name, x := range map[string]conflict{
 		"a query of removed rows": vacuumed,
 		"an idle transaction": {
@@ -69,31 +68,31 @@ func TestASwitchoverEndsWhatHoldsUpReplay(t *testing.T) {
 			t.Parallel()
 			c, w, master, standby := conflicting(t, x)
 			at := time.Now()
-			told := c.Ctl("switchover", "--yes", "--to="+standby.UID)
-			if !strings.Contains(told, "switched over from keeper "+master.UID+" to keeper "+standby.UID) {
-				t.Errorf("stolonctl says %q", told)
+			output := c.Ctl("switchover", "--yes", "--to="+standby.UID)
+			if !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper "+standby.UID) {
+				t.Errorf("stolonctl printed %q", output)
 			}
-			w.AwaitRowsSince(t, soon, time.Now(), 20)
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
-			c.AwaitHealthy(2*soon, 2)
+			c.AwaitHealthy(2*waitTimeout, 2)
 			w.WantAll(t, c.Proxies[0].SQL())
 		})
 	}
 }
 
-// So does a standby that is promoted because the master is dead.
-func TestAPromotionEndsWhatHoldsUpReplay(t *testing.T) {
+// A failover terminates a transaction that blocks replay on the elected standby.
+func TestPromotionCancelsRecoveryConflicts(t *testing.T) {
 	t.Parallel()
 	c, w, master, standby := conflicting(t, vacuumed)
 	at := time.Now()
 	master.KillBoth()
-	c.AwaitMaster(2*soon, standby)
-	w.AwaitRowsSince(t, soon, at, 20)
+	c.AwaitMaster(2*waitTimeout, standby)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
 }
 
 // A delayed standby would take its delay to become the master.
-func TestASwitchoverToADelayedStandbyIsRefused(t *testing.T) {
+func TestSwitchoverToDelayedStandbyIsRejected(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	_, standbys := c.Roles()
@@ -101,8 +100,8 @@ func TestASwitchoverToADelayedStandbyIsRefused(t *testing.T) {
 	delay := func(value, shown string) {
 		t.Helper()
 		c.Patch(`{"pgParameters":{"recovery_min_apply_delay":` + value + `}}`)
-		target.SQL().AwaitQuery(soon, "show recovery_min_apply_delay", shown)
-		c.AwaitHealthy(soon, 2)
+		target.SQL().AwaitQuery(waitTimeout, "show recovery_min_apply_delay", shown)
+		c.AwaitHealthy(waitTimeout, 2)
 	}
 	delay(`"30s"`, "30s")
 	for _, args := range [][]string{{}, {"--to=" + target.UID}} {
@@ -111,8 +110,8 @@ func TestASwitchoverToADelayedStandbyIsRefused(t *testing.T) {
 			t.Errorf("switchover %v: exit status %d, %q, want the parameter named", args, code, stderr)
 		}
 	}
-	harness.SameMaster(t, c, time.Second)
+	harness.WantSameMaster(t, c, time.Second)
 	delay("null", "0")
 	c.Ctl("switchover", "--yes", "--to="+target.UID)
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 }

@@ -9,14 +9,14 @@ import (
 	"stolon/tests/harness"
 )
 
-// What doc/operations.md tells to do after a "stolonctl init" that nobody wanted.
-func TestAnInitByMistakeIsUndone(t *testing.T) {
+// The procedure in doc/operations.md for undoing an accidental "stolonctl init".
+func TestAccidentalInitIsUndone(t *testing.T) {
 	t.Parallel()
 	c, master := contradicted(t)
 	newest := c.Ctl("clusterdata", "read")
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(nil)))
-	c.Proxies[0].SQL().AwaitQuery(4*soon, "select to_regclass('rows') is null", "true")
-	c.AwaitHealthy(2*soon, 2)
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
+	c.Proxies[0].SQL().AwaitQuery(4*waitTimeout, "select to_regclass('rows') is null", "true")
+	c.AwaitHealthy(2*waitTimeout, 2)
 
 	for _, k := range c.Keepers {
 		k.Stop()
@@ -39,5 +39,5 @@ func TestAnInitByMistakeIsUndone(t *testing.T) {
 	for _, k := range c.Keepers {
 		k.Start()
 	}
-	whole(t, c, "1")
+	awaitRecovered(t, c, "1")
 }

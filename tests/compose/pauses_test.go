@@ -13,10 +13,10 @@ import (
 	"stolon/tests/harness"
 )
 
-// TestHowLongWritesPause measures what the README of the example tells, $TIMES times each:
-// the longest time without an acknowledged row of a client that writes all the
-// time. $FAULTS chooses some of them. With -v it logs what happened meanwhile, too.
-func TestHowLongWritesPause(t *testing.T) {
+// TestMeasureWritePauses produces the figures in the example's README: the longest time without an
+// acknowledged row under continuous writes, $TIMES times for each fault. $FAULTS selects faults. With
+// -v it also logs the events in between.
+func TestMeasureWritePauses(t *testing.T) {
 	times, _ := strconv.Atoi(os.Getenv("TIMES"))
 	if times == 0 {
 		t.Skip("TIMES is not how often")
@@ -40,10 +40,10 @@ func TestHowLongWritesPause(t *testing.T) {
 		var gaps []time.Duration
 		for range times {
 			e.awaitStandbys()
-			w.AwaitRows(t, soon, 200)
+			w.AwaitRows(t, waitTimeout, 200)
 			master, began := e.master(), time.Now()
 			fault.do(master)
-			w.AwaitRowsSince(t, soon, time.Now(), 50)
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 50)
 			gaps = append(gaps, w.Gap(began).Round(time.Millisecond))
 			t.Logf("%s at %s: %s\n%s", fault.name, began.UTC().Format("05.000"), gaps[len(gaps)-1], e.ctl("history", "--last", "12"))
 			e.docker("start", master)

@@ -14,10 +14,9 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// A commit that waits for a standby that is gone is released as soon as one
-// that has everything takes its place, not when that one next tells how far it
-// is, up to 10 s later.
-func TestAWaitingCommitIsReleasedByANewList(t *testing.T) {
+// A commit that waits for a failed standby is released as soon as a standby that has it becomes
+// synchronous, not at that standby's next status update, up to 10 s later.
+func TestNewSyncStandbyReleasesWaitingCommit(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
@@ -56,9 +55,9 @@ func TestAWaitingCommitIsReleasedByANewList(t *testing.T) {
 	}
 }
 
-// lookingForPrimaryEvery returns a primary, and a node for its standby b, which looks for a lost
-// primary that often by itself.
-func lookingForPrimaryEvery(t *testing.T, interval string) (a, b *node) {
+// pairWithRetryInterval returns a primary, and a node for its standby b with the given
+// wal_retrieve_retry_interval.
+func pairWithRetryInterval(t *testing.T, interval string) (a, b *node) {
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a = newNode(t, "a", roles, "trust")
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
@@ -68,14 +67,13 @@ func lookingForPrimaryEvery(t *testing.T, interval string) (a, b *node) {
 	return a, b
 }
 
-// A standby returns to its primary when its keeper says so, not only when it looks for that
-// by itself.
-func TestAStandbyLooksForItsPrimaryWhenTold(t *testing.T) {
+// A standby reconnects when its keeper wakes it, without waiting for wal_retrieve_retry_interval.
+func TestStandbyReconnectsWhenWoken(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
 	ctx := short(t)
-	a, b := lookingForPrimaryEvery(t, "10min")
+	a, b := pairWithRetryInterval(t, "10min")
 	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
@@ -90,15 +88,15 @@ func TestAStandbyLooksForItsPrimaryWhenTold(t *testing.T) {
 	b.await("streaming again", func() bool { return b.sample().ReceiverUp })
 }
 
-// A standby that has just lost its primary is promoted at once, also when users
-// have it look for that only every 5 s, PostgreSQL's default: recovery that
-// takes the order just before it begins to wait would wait on.
-func TestAPromotionDoesNotWaitForTheLostPrimary(t *testing.T) {
+// A standby that has just lost its primary is promoted immediately, even with PostgreSQL's default
+// retry interval of 5 s. Recovery that gets the signal just before it begins to wait would otherwise
+// wait the whole interval.
+func TestPromotionDoesNotWaitForLostPrimary(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
 	ctx := short(t)
-	a, b := lookingForPrimaryEvery(t, "5s")
+	a, b := pairWithRetryInterval(t, "5s")
 	for range 8 {
 		b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 		b.start(a.behind("b"))
@@ -118,13 +116,13 @@ func TestAPromotionDoesNotWaitForTheLostPrimary(t *testing.T) {
 	}
 }
 
-// While a promotion takes its time, no other process than the one that recovers is disturbed.
-func TestAPromotionReloadsNothing(t *testing.T) {
+// During a slow promotion only the startup process is signalled.
+func TestPromotionReloadsNothing(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
 	ctx := short(t)
-	a, b := lookingForPrimaryEvery(t, "5s")
+	a, b := pairWithRetryInterval(t, "5s")
 	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	recovery, err := strconv.Atoi(b.query("select pid from pg_stat_activity where backend_type = 'startup'"))

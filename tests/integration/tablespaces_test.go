@@ -15,11 +15,11 @@ import (
 	"stolon/tests/harness"
 )
 
-// WAL on a disk of its own and tablespaces come along with a copy, beside those
-// of the data that is replaced.
-func TestWALAndTablespacesElsewhereAreCopied(t *testing.T) {
+// A base backup includes a separate WAL directory and tablespaces, and places them next to those of
+// the replaced data.
+func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 	t.Parallel()
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup takes no link of more than 99 bytes
+	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestWALAndTablespacesElsewhereAreCopied(t *testing.T) {
 		}
 		k.Flags = []string{"--wal-dir=" + walDir(k)}
 	}
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: prepare, Spec: harness.Quick(harness.Spec{"maxStandbyLag": 1 << 30})})
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: prepare, Spec: harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30})})
 	old, _ := c.Roles()
 	old.SQL().Query("create tablespace apart location '" + space + "'")
 	old.SQL().Query("create table t (n int) tablespace apart")
@@ -39,27 +39,26 @@ func TestWALAndTablespacesElsewhereAreCopied(t *testing.T) {
 	k := c.AddKeeper()
 	prepare(k)
 	k.Start()
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 	const where = "select pg_tablespace_location(oid) from pg_tablespace where spcname = 'apart'"
-	k.SQL().AwaitQuery(soon, where, filepath.Join(space, "stolon_1"))
-	k.SQL().AwaitQuery(soon, "select n from t", "1")
+	k.SQL().AwaitQuery(waitTimeout, where, filepath.Join(space, "stolon_1"))
+	k.SQL().AwaitQuery(waitTimeout, "select n from t", "1")
 
-	// The old master wrote on alone: it needs a copy.
+	// The old master has diverged, so it needs a base backup.
 	k.Freeze()
 	old.SQL().Query("insert into t select generate_series(100, 500000)")
 	old.KillBoth()
 	k.Resume()
-	c.AwaitAnother(2*soon, old)
+	c.AwaitNewMaster(2*waitTimeout, old)
 	k.SQL().Query("insert into t values (2)")
 	mark := old.Mark()
 	old.Start()
-	c.AwaitHealthy(2*soon, 2)
-	old.AwaitLog(soon, mark, "pg_basebackup")
-	old.SQL().AwaitQuery(soon, "select max(n) from t where n < 100", "2")
-	old.SQL().AwaitQuery(soon, where, filepath.Join(space, "stolon_2"))
+	c.AwaitHealthy(2*waitTimeout, 2)
+	old.AwaitLog(waitTimeout, mark, "pg_basebackup")
+	old.SQL().AwaitQuery(waitTimeout, "select max(n) from t where n < 100", "2")
+	old.SQL().AwaitQuery(waitTimeout, where, filepath.Join(space, "stolon_2"))
 
-	// The old data holds rows that nobody else has: it is kept, with what belongs
-	// to it elsewhere.
+	// The old data has rows that no other instance has. It is kept, with its external directories.
 	for dir, wal := range map[string]string{old.PGDir() + ".aside": "stolon_1", old.PGDir(): "stolon_2"} {
 		link, err := os.Readlink(filepath.Join(dir, "pg_wal"))
 		if err != nil || link != filepath.Join(walDir(old), wal) {
@@ -69,19 +68,19 @@ func TestWALAndTablespacesElsewhereAreCopied(t *testing.T) {
 	if left, err := filepath.Glob(filepath.Join(space, "PG_*")); err != nil || len(left) != 1 {
 		t.Errorf("the old tablespace is %v: %v", left, err)
 	}
-	k.SQL().AwaitQuery(soon, "select max(n) from t where n < 100", "2")
-	c.AwaitHealthy(soon, 2)
+	k.SQL().AwaitQuery(waitTimeout, "select max(n) from t where n < 100", "2")
+	c.AwaitHealthy(waitTimeout, 2)
 }
 
-// What old data has elsewhere goes with it, but never what belongs to the source.
-func TestRemovedDataLeavesNothingElsewhere(t *testing.T) {
+// Removing old data removes its external directories, but never those of the source.
+func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")
-	disk, err := os.MkdirTemp("/tmp", "ts") // a base backup takes no link of more than 99 bytes
+	disk, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
 	if err != nil {
 		t.Fatal(err)
 	}

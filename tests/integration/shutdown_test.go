@@ -10,10 +10,10 @@ import (
 	"stolon/tests/harness"
 )
 
-// When everything is shut down, the keeper of the last master does not wait for a
-// standby to take over: all others have stopped, or are about to.
-func TestTheLastKeeperWaitsForNoHandover(t *testing.T) {
-	const atMost = 8 * time.Second // alone on the machine it takes 1 s
+// When the whole cluster shuts down, the master's keeper does not wait for a switchover, because all
+// other keepers have stopped or are stopping.
+func TestLastKeeperStopsWithoutSwitchover(t *testing.T) {
+	const atMost = 8 * time.Second // 1 s on an idle machine
 	for name, stop := range map[string]func(c *harness.Cluster) (lastOne time.Duration){
 		"standbys first": func(c *harness.Cluster) time.Duration {
 			master, standbys := c.Roles()
@@ -46,7 +46,7 @@ func TestTheLastKeeperWaitsForNoHandover(t *testing.T) {
 			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true}), Keeper: func(k *harness.Keeper) {
 				k.Flags = append(k.Flags, "--switchover-on-stop=true")
 			}})
-			c.AwaitSynchronous(soon)
+			c.AwaitSynchronous(waitTimeout)
 			if took := stop(c); took > atMost {
 				t.Errorf("stopped after %s, want at most %s", took.Round(time.Millisecond), atMost)
 			} else {

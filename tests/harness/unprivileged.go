@@ -21,8 +21,8 @@ import (
 	"stolon/tests/servers"
 )
 
-// roomy is what the scratch directory should have free to be in memory.
-const roomy = 8 << 30
+// minTmpfsSpace is the free space that /dev/shm needs to hold the scratch directory.
+const minTmpfsSpace = 8 << 30
 
 // programs are the binaries under test, by the variable that names each.
 var programs = []struct{ env, name string }{
@@ -32,22 +32,21 @@ var programs = []struct{ env, name string }{
 	{"STCTL_BIN", "stolonctl"},
 }
 
-// Ordinary calls run as a user that PostgreSQL is willing to run as, with the
-// environment that Start needs, and returns its result.
+// RunUnprivileged calls run as a non-root user, as PostgreSQL requires, with the environment that
+// Start needs. It returns run's result.
 //
-// As root it runs this very program again as user $STOLON_TEST_USER (default
-// postgres), with copies of the binaries in a place that this user can read.
-// Binaries that no STKEEPER_BIN, STSENTINEL_BIN, STPROXY_BIN, STCTL_BIN names
-// are made by ./build; etcd is $ETCD_BIN or .test/bin/etcd. What all write goes
-// to a scratch directory that is removed afterwards, in memory where there is room.
-func Ordinary(run func() int) int { return ordinarily(run, false) }
+// As root it re-executes this program as $STOLON_TEST_USER (default postgres), with copies of the
+// binaries that this user can read. Binaries that STKEEPER_BIN, STSENTINEL_BIN, STPROXY_BIN and
+// STCTL_BIN don't name are built by ./build; etcd is $ETCD_BIN or .test/bin/etcd. All files go to a
+// scratch directory, on tmpfs if there is enough space, which is removed afterwards.
+func RunUnprivileged(run func() int) int { return runUnprivileged(run, false) }
 
-// Apart is Ordinary in namespaces of its own, so that tests can make networks
-// and file systems. See package network.
-func Apart(run func() int) int { return ordinarily(run, true) }
+// RunIsolated is like RunUnprivileged but uses new namespaces, in which tests can create networks and
+// file systems. See package network.
+func RunIsolated(run func() int) int { return runUnprivileged(run, true) }
 
-func ordinarily(run func() int, apart bool) int {
-	code, err := ordinary(run, apart)
+func runUnprivileged(run func() int, apart bool) int {
+	code, err := unprivilegedUser(run, apart)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "harness:", err)
 		return 2
@@ -55,7 +54,7 @@ func ordinarily(run func() int, apart bool) int {
 	return code
 }
 
-func ordinary(run func() int, apart bool) (int, error) {
+func unprivilegedUser(run func() int, apart bool) (int, error) {
 	if err := findBinaries(); err != nil {
 		return 0, err
 	}
@@ -65,21 +64,21 @@ func ordinary(run func() int, apart bool) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(scratch)
-	defer sweep(scratch)
+	defer killLeftovers(scratch)
 	if os.Geteuid() == 0 {
-		return again(scratch, apart)
+		return reexec(scratch, apart)
 	}
 	os.Setenv("TMPDIR", scratch)
-	if !apart || network.Settled() {
+	if !apart || network.IsIsolated() {
 		return run(), nil
 	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	network.Isolate(cmd, os.Geteuid(), os.Getegid())
-	return follow(cmd)
+	return runChild(cmd)
 }
 
-// again runs this program as an ordinary user.
-func again(scratch string, apart bool) (int, error) {
+// reexec runs this program as an ordinary user.
+func reexec(scratch string, apart bool) (int, error) {
 	name := os.Getenv("STOLON_TEST_USER")
 	if name == "" {
 		name = "postgres"
@@ -129,11 +128,11 @@ func again(scratch string, apart bool) (int, error) {
 	if apart {
 		network.Isolate(cmd, uid, gid)
 	}
-	return follow(cmd)
+	return runChild(cmd)
 }
 
-// follow runs this program's other self and returns its exit status.
-func follow(cmd *exec.Cmd) (int, error) {
+// runChild runs the re-executed program and returns its exit status.
+func runChild(cmd *exec.Cmd) (int, error) {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -160,7 +159,7 @@ func follow(cmd *exec.Cmd) (int, error) {
 	return code, nil
 }
 
-// findBinaries names in the environment every binary under test.
+// findBinaries sets the environment variable of every binary under test.
 func findBinaries() error {
 	built := false
 	for _, p := range programs {
@@ -202,7 +201,7 @@ func scratchParent() string {
 	}
 	const memory = "/dev/shm"
 	var st unix.Statfs_t
-	if err := unix.Statfs(memory, &st); err == nil && st.Bavail*uint64(st.Bsize) > roomy && unix.Access(memory, unix.W_OK) == nil {
+	if err := unix.Statfs(memory, &st); err == nil && st.Bavail*uint64(st.Bsize) > minTmpfsSpace && unix.Access(memory, unix.W_OK) == nil {
 		return memory
 	}
 	return "" // TMPDIR or /tmp
@@ -225,9 +224,9 @@ func copyProgram(from, to string) error {
 	return out.Close()
 }
 
-// sweep kills what still runs with its working directory below dir, which is
-// PostgreSQL when the tests were ended before they could clean up.
-func sweep(dir string) {
+// killLeftovers kills processes whose working directory is below dir: PostgreSQL instances of tests
+// that were interrupted before their cleanup.
+func killLeftovers(dir string) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return

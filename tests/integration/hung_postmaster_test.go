@@ -11,35 +11,34 @@ import (
 	"stolon/tests/harness"
 )
 
-// A master whose postmaster alone hangs serves the connections it has and takes
-// no new ones: it is replaced like any that has failed, and rejoins though it
-// doesn't react to a stop. Connections that are used up are no such failure.
-func TestAMasterThatTakesNoNewConnectionsIsReplaced(t *testing.T) {
+// A master whose postmaster hangs serves existing connections but accepts no new ones. It is replaced,
+// and rejoins although it ignores shutdown requests. Exhausted connection slots cause no failover.
+func TestHungPostmasterIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"max_connections": "20"}),
 	})})
 	master, _ := c.Roles()
-	free := master.SQL().UseUp()
-	harness.SameMaster(t, c, 8*time.Second) // failInterval is 5 s
+	free := master.SQL().ExhaustConnections()
+	harness.WantSameMaster(t, c, 8*time.Second) // failInterval is 5 s
 	if cd := c.Data(); !cd.Master().Status.Healthy || cd.Proxy.Spec.MasterDBUID != cd.Master().UID {
 		t.Errorf("with all connections in use: %s", harness.Summary(cd))
 	}
 	free()
 
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	at := time.Now()
 	if err := unix.Kill(master.Postmaster(), unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	other := c.AwaitAnother(2*soon, master)
+	other := c.AwaitNewMaster(2*waitTimeout, master)
 	if other == master {
 		t.Errorf("%s is still master", master.UID)
 	}
-	w.AwaitRowsSince(t, soon, time.Now(), 20)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("replaced after %s", time.Since(at).Round(time.Millisecond))
 	master.WantLog("postgres does not answer new connections")
 	c.WantExplained(t, w, at, master, other, "the master's PostgreSQL answers no new connections", "its keeper reported that PostgreSQL had answered no new connections for ")
-	c.AwaitHealthy(3*soon, 2)
+	c.AwaitHealthy(3*waitTimeout, 2)
 }

@@ -11,17 +11,16 @@ import (
 	"stolon/tests/harness"
 )
 
-// Cluster data of the first moments of a cluster that was made by "stolonctl
-// init" is written back, twice: the data of the cluster is neither set aside nor
-// copied over, and goes on being served once the newest cluster data is back.
-func TestClusterDataOfTheFirstMomentsIsWrittenBack(t *testing.T) {
+// Cluster data from just after "stolonctl init" is restored, twice. The cluster's data is neither set
+// aside nor overwritten, and is served again when the newest cluster data is restored.
+func TestInitialClusterDataIsRestored(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	old := c.Data().Cluster.UID
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(nil)))
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
 	awaitNormal(c, old)
-	c.AwaitHealthy(2*soon, 2)
-	c.Proxies[0].SQL().AwaitQuery(soon, "select 1", "1")
+	c.AwaitHealthy(2*waitTimeout, 2)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	c.Proxies[0].SQL().Query("create table rows (n int)")
 	c.Proxies[0].SQL().Query(insert(1))
 	keptBefore := kept(t, c)
@@ -35,11 +34,11 @@ func TestClusterDataOfTheFirstMomentsIsWrittenBack(t *testing.T) {
 		write(t, c, string(text))
 		// A keeper that has not reported since may be chosen; then it refuses.
 		awaitProblem(t, c, "the store wiped or swapped?", "stolonctl clusterdata write")
-		harness.Holds(t, 5*time.Second, "nothing is made or set aside", func() (string, bool) {
+		harness.Consistently(t, 5*time.Second, "nothing is made or set aside", func() (string, bool) {
 			cd, now := c.Data(), kept(t, c)
 			return harness.Summary(cd) + now, cd.Cluster.Status.Phase == cluster.Initializing && now == keptBefore
 		})
 	}
 	write(t, c, newest)
-	whole(t, c, "1")
+	awaitRecovered(t, c, "1")
 }

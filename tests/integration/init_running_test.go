@@ -11,10 +11,9 @@ import (
 	"stolon/tests/harness"
 )
 
-// "stolonctl init" on a cluster that lives, by which an operator asks for
-// another one: clients are cut off, all keepers take the new cluster, and the
-// old data is set aside or, with initMode existing, goes on being served.
-func TestInitOnALivingCluster(t *testing.T) {
+// "stolonctl init" on a running cluster disconnects clients and moves all keepers to the new cluster.
+// The old data is set aside or, with initMode existing, adopted.
+func TestInitOnRunningCluster(t *testing.T) {
 	t.Parallel()
 	for name, keeps := range map[string]bool{"new": false, "existing": true} {
 		t.Run(name, func(t *testing.T) {
@@ -22,14 +21,14 @@ func TestInitOnALivingCluster(t *testing.T) {
 			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2})
 			master, _ := c.Roles()
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			old := c.Data()
 
 			spec := harness.Spec{"initMode": name, "maxStandbys": 5}
 			if keeps {
 				spec["existingConfig"] = harness.Spec{"keeperUID": master.UID}
 			}
-			file := c.WriteSpec(harness.Quick(spec))
+			file := c.WriteSpec(harness.FastSpec(spec))
 			if out, _, code := c.RunCtl("no\n", "init", "-f", file); code != 0 || !strings.Contains(out, "exiting") || c.Data().Cluster.UID != old.Cluster.UID {
 				t.Fatalf("init that is answered by no: status %d, cluster %s: %s", code, c.Data().Cluster.UID, out)
 			}
@@ -38,8 +37,8 @@ func TestInitOnALivingCluster(t *testing.T) {
 				t.Fatalf("init: status %d: %s", code, out)
 			}
 			awaitNormal(c, old.Cluster.UID)
-			c.AwaitHealthy(2*soon, 3)
-			harness.Await(t, soon, "the clients of before are cut off", func() (string, bool) { return "", w.Connections() > 0 })
+			c.AwaitHealthy(2*waitTimeout, 3)
+			harness.Await(t, waitTimeout, "the clients of before are cut off", func() (string, bool) { return "", w.Connections() > 0 })
 			w.Stop()
 
 			cd := c.Data()
@@ -62,7 +61,7 @@ func TestInitOnALivingCluster(t *testing.T) {
 				}
 				return
 			}
-			c.Proxies[1].SQL().AwaitQuery(soon, "select to_regclass('written') is null", "true")
+			c.Proxies[1].SQL().AwaitQuery(waitTimeout, "select to_regclass('written') is null", "true")
 			for _, k := range c.Keepers {
 				if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
 					t.Errorf("the old data is not kept: %v", err)

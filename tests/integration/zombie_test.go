@@ -11,14 +11,13 @@ import (
 	"stolon/tests/harness"
 )
 
-// lingering is what a keeper says that waits for a postmaster to be reaped.
+// lingering is the status of a keeper that waits for a postmaster to be reaped.
 const lingering = "waiting until the end of the postmaster is noticed by its parent process"
 
-// ourPostmaster gives the keeper, which has been killed, a PostgreSQL that is
-// this process's child; reap takes notice of its end.
+// ourPostmaster starts the killed keeper's PostgreSQL as a child of this process. reap waits for it.
 func ourPostmaster(t *testing.T, k *harness.Keeper) (reap func()) {
 	t.Helper()
-	k.EndPostgres()
+	k.StopPostgres()
 	cmd := exec.Command(programs.pgbin+"/postgres", "-D", k.PGDir(), "-c", "unix_socket_directories=/tmp")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -35,57 +34,57 @@ func ourPostmaster(t *testing.T, k *harness.Keeper) (reap func()) {
 		_ = cmd.Process.Kill() // unless that was the test
 		reap()
 	})
-	k.SQL().AwaitQuery(soon, "select 1", "1")
+	k.SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	return reap
 }
 
 // A postmaster that was killed and is not reaped keeps PostgreSQL from starting
 // beside it: "lock file already exists". The keeper waits, and then starts it in
 // place, without a failover.
-func TestAPostmasterThatIsNotReapedIsWaitedFor(t *testing.T) {
+func TestKeeperWaitsForZombiePostmaster(t *testing.T) {
 	t.Parallel()
-	spec := harness.Quick(harness.Spec{"failInterval": "120s", "fastFailover": false})
+	spec := harness.FastSpec(harness.Spec{"failInterval": "120s", "fastFailover": false})
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 	master, _ := c.Roles()
 	master.Kill()
 	reap := ourPostmaster(t, master)
 	master.Start()
-	c.AwaitHealthy(soon, 2)
+	c.AwaitHealthy(waitTimeout, 2)
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	mark := master.Mark()
 	master.KillPostgres()
-	master.AwaitLog(soon, mark, lingering)
-	harness.SameMaster(t, c, 3*time.Second) // two starts that fail take less
+	master.AwaitLog(waitTimeout, mark, lingering)
+	harness.WantSameMaster(t, c, 3*time.Second) // two starts that fail take less
 	reap()
-	w.AwaitRowsSince(t, soon, time.Now(), 20)
-	harness.SameMaster(t, c, time.Second)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	harness.WantSameMaster(t, c, time.Second)
 	if master.Logged(mark, "lock file") {
 		t.Error("PostgreSQL was started beside its last postmaster")
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// So does a keeper that is to find out how its killed master's data can rejoin:
-// it isn't copied for want of a look at it.
-func TestAMasterThatIsNotReapedRejoinsWithoutACopy(t *testing.T) {
+// The same applies before a keeper determines how a killed master can rejoin: it must not fall back to
+// a base backup because it couldn't start the instance.
+func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{"fastFailover": false})})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"fastFailover": false})})
 	old, standbys := c.Roles()
 	old.Kill()
 	reap := ourPostmaster(t, old)
-	c.AwaitCaughtUp(soon, old, standbys...)
+	c.AwaitCaughtUp(waitTimeout, old, standbys...)
 	old.KillPostgres()
-	c.AwaitMaster(2*soon, standbys[0])
+	c.AwaitMaster(2*waitTimeout, standbys[0])
 	mark := old.Mark()
 	old.Start()
-	old.AwaitLog(soon, mark, lingering)
-	harness.Holds(t, 2*time.Second, "nothing is done with its data", func() (string, bool) {
+	old.AwaitLog(waitTimeout, mark, lingering)
+	harness.Consistently(t, 2*time.Second, "nothing is done with its data", func() (string, bool) {
 		return "", !old.Logged(mark, "looking how far the data here goes")
 	})
 	reap()
-	old.AwaitLog(soon, mark, "rejoined without a copy")
-	c.AwaitHealthy(2*soon, 2)
+	old.AwaitLog(waitTimeout, mark, "rejoined without a copy")
+	c.AwaitHealthy(2*waitTimeout, 2)
 	if old.Logged(mark, "pg_basebackup") {
 		t.Error("its data was copied")
 	}

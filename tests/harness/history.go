@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// AwaitHistory waits until "stolonctl history" has the text, whatever its line breaks. It returns
-// what follows the text.
+// AwaitHistory waits until the output of "stolonctl history" contains text, ignoring line breaks. It
+// returns what follows the text.
 func (c *Cluster) AwaitHistory(timeout time.Duration, text string) (rest string) {
 	c.t.Helper()
 	Await(c.t, timeout, "the history has "+text, func() (history string, found bool) {
@@ -19,24 +19,22 @@ func (c *Cluster) AwaitHistory(timeout time.Duration, text string) (rest string)
 	return rest
 }
 
-// outages finds how long clients had no master, according to an explanation: the time, or the
-// shortest and the longest one.
-var outages = regexp.MustCompile(`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`)
+// outagePattern matches the duration of the outage in an explanation: one value, or a range.
+var outagePattern = regexp.MustCompile(`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`)
 
-// busy is how much longer than explained clients may have waited: until they were connected, on a
-// machine that does much else.
-const busy = 5 * time.Second
+// reconnectMargin is how much longer than reported clients may take to reconnect on a loaded machine.
+const reconnectMargin = 5 * time.Second
 
-// WantExplained compares "stolonctl history --explain 1" with what happened: since that time the
-// master was replaced, which w noticed, by now, and why is the reason. The parts must be in the
-// text too. It stops w, because only then is known what it lost.
+// WantExplained checks "stolonctl history --explain 1" against the failover that w observed after
+// since: from old to now, for the reason why. The text must also contain parts. It stops w, to
+// determine which rows were lost.
 func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, now *Keeper, why string, parts ...string) {
 	t.Helper()
 	gap := w.Gap(since)
 	w.Stop()
 	lost := w.Lost(now.SQL())
 	var text string
-	Await(t, busy, "the history has the end of the outage", func() (string, bool) {
+	Await(t, reconnectMargin, "the history has the end of the outage", func() (string, bool) {
 		text = c.Ctl("history", "--explain", "1")
 		return text, !strings.Contains(text, "commits wait for a synchronous standby")
 	})
@@ -47,7 +45,7 @@ func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, n
 			t.Errorf("the explanation doesn't say %q", part)
 		}
 	}
-	found := outages.FindStringSubmatch(flat)
+	found := outagePattern.FindStringSubmatch(flat)
 	if found == nil {
 		t.Error("the explanation doesn't say for how long clients had no master")
 		return
@@ -57,7 +55,7 @@ func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, n
 	if err == nil && found[2] != "" {
 		most, err = time.ParseDuration(found[2])
 	}
-	if err != nil || gap < least-time.Second || gap > most+busy {
+	if err != nil || gap < least-time.Second || gap > most+reconnectMargin {
 		t.Errorf("clients had no master for %s, and the explanation says %q (%v)", gap, found[0], err)
 	}
 	if _, loss, _ := strings.Cut(flat, "What may be lost: "); len(lost) > 0 && (strings.HasPrefix(loss, "Nothing") || strings.HasPrefix(loss, "No ")) {

@@ -13,39 +13,38 @@ import (
 	"stolon/tests/harness"
 )
 
-// mutations are how many keys are broken, one after the other.
+// mutations is the number of keys that are corrupted, one at a time.
 const mutations = 200
 
-// Keys of a running cluster are broken, each for a moment, by changes that leave
-// valid JSON which no process can work with: no process ends, no instance is
-// stopped, promoted or replaced, and a client keeps its connection.
-func TestBrokenKeysChangeNothing(t *testing.T) {
+// Keys of a running cluster are briefly replaced by well-formed but invalid JSON. No process exits, no
+// instance is stopped, promoted or replaced, and a client keeps its connection.
+func TestCorruptKeysChangeNothing(t *testing.T) {
 	t.Parallel()
-	// Who publishes does so on condition that the cluster data is still the same. It
-	// changes all the time here, so on a slow machine reports and promises are late.
-	spec := harness.Quick(harness.Spec{"failInterval": "1h", "proxyTimeout": "1h"})
+	// Heartbeats are conditional on unchanged cluster data. It changes constantly here, so they are late
+	// on a slow machine.
+	spec := harness.FastSpec(harness.Spec{"failInterval": "1h", "proxyTimeout": "1h"})
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 	c.Proxies[0].SQL().Hold("set application_name = 'held'")
-	before := lives(c)
+	before := identities(c)
 	broken := 0
 	for n := 0; broken < mutations; n++ {
 		if n == 100*mutations {
 			t.Fatalf("only %d of %d changes break something", broken, n)
 		}
-		if breakKey(t, c, n) {
+		if corruptKey(t, c, n) {
 			broken++
 		}
 	}
-	c.AwaitHealthy(3*soon, 2)
-	if after := lives(c); after != before {
+	c.AwaitHealthy(3*waitTimeout, 2)
+	if after := identities(c); after != before {
 		t.Errorf("after %d broken keys the cluster is\n%s\nand was\n%s", broken, after, before)
 	}
 	c.Keepers[0].WantLog("cluster data can't be used")
 }
 
-// lives tells which processes run and what they run as: postmasters by their
-// number, instances by their dbs, timelines and clients.
-func lives(c *harness.Cluster) string {
+// identities describes what must not change: the processes, the postmasters' pids, and the instances'
+// DBs, timelines and clients.
+func identities(c *harness.Cluster) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "master %s, sentinel %t, proxy %t", c.Data().Cluster.Status.Master, c.Sentinels[0].Running(), c.Proxies[0].Running())
 	for _, k := range c.Keepers {
@@ -55,9 +54,9 @@ func lives(c *harness.Cluster) string {
 	return out.String()
 }
 
-// breakKey makes the n-th change and undoes it. It reports false when the result
-// would be something that can be meant, or the key was written meanwhile.
-func breakKey(t *testing.T, c *harness.Cluster, n int) bool {
+// corruptKey applies the n-th change and reverts it. It returns false if the result would be valid, or
+// if the key was written meanwhile.
+func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 	t.Helper()
 	snap, err := c.Store.List(t.Context(), c.Store.Base())
 	if err != nil {

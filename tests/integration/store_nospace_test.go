@@ -13,8 +13,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// alarm raises or ends etcd's NOSPACE alarm, under which it answers reads and
-// refuses writes.
+// alarm raises or clears etcd's NOSPACE alarm, under which etcd serves reads and rejects writes.
 func alarm(t *testing.T, m *servers.Store, action etcdserverpb.AlarmRequest_AlarmAction) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -30,10 +29,10 @@ func alarm(t *testing.T, m *servers.Store, action etcdserverpb.AlarmRequest_Alar
 	}
 }
 
-// No keeper can report while the store refuses writes, so their silence says
-// nothing. The first one that reports again must not find the master taken for dead:
-// its keeper stands still until then.
-func TestAStoreThatRefusesWritesCausesNoFailover(t *testing.T) {
+// Keepers can't publish while the store rejects writes, so their silence is no evidence of failure.
+// The master's keeper stays frozen until another keeper has published again, and must not be failed
+// over.
+func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 1, Proxies: 1})
 	if c.Server.Backend != servers.Etcd {
@@ -51,23 +50,23 @@ func TestAStoreThatRefusesWritesCausesNoFailover(t *testing.T) {
 	}
 	// Positions keep moving until the alarm, so the leader usually has a decision that it can't write.
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_ACTIVATE)
 	w.Stop()
-	leader.AwaitLog(soon, mark, "the store takes no writes")
+	leader.AwaitLog(waitTimeout, mark, "the store takes no writes")
 	// Longer than any silence that counts: 2 sleepIntervals and the store's timeout.
-	harness.SameMaster(t, c, 12*time.Second)
+	harness.WantSameMaster(t, c, 12*time.Second)
 	if leader.Logged(mark, "store answers again") {
 		t.Errorf("the sentinel logged a recovery while the store refused writes:\n%s", leader.Log()[mark:])
 	}
 	old := infoUID()
 	master.Process.Freeze()
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_DEACTIVATE)
-	harness.Await(t, soon, "the standby's keeper reports", func() (string, bool) { now := infoUID(); return now, now != old })
-	harness.SameMaster(t, c, 2*time.Second) // the leading sentinel has looked at that
+	harness.Await(t, waitTimeout, "the standby's keeper reports", func() (string, bool) { now := infoUID(); return now, now != old })
+	harness.WantSameMaster(t, c, 2*time.Second) // the leading sentinel has observed it
 	master.Process.Resume()
-	c.Proxies[0].SQL().AwaitQuery(soon, "select 1", "1")
-	leader.AwaitLog(soon, mark, "store answers again")
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
+	leader.AwaitLog(waitTimeout, mark, "store answers again")
 	if now := c.Data().Cluster.Status.Master; now != before || leader.Logged(mark, "master db is failed") {
 		t.Errorf("the master was %s and is %s; log of the leading sentinel since the alarm:\n%s", before, now, leader.Log()[mark:])
 	}

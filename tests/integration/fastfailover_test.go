@@ -26,28 +26,28 @@ func defaults(more harness.Spec) harness.Spec {
 	return s
 }
 
-// A master that is killed with its keeper is replaced long before failInterval
-// is over: its death is confirmed. With synchronous replication nothing is lost.
-func TestAKilledMasterIsReplacedInAMoment(t *testing.T) {
+// A master that is killed together with its keeper is replaced long before failInterval, because its
+// death is confirmed. With synchronous replication nothing is lost.
+func TestFastFailoverOfKilledMaster(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})})
 			if sync {
-				c.AwaitSynchronous(soon)
+				c.AwaitSynchronous(waitTimeout)
 			}
 			w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			master, _ := c.Roles()
 			leader := c.Leader()
 			at := time.Now()
 			master.KillBoth()
-			w.AwaitRowsSince(t, 15*time.Second, at, 20) // alone on the machine it takes 0.7 s
+			w.AwaitRowsSince(t, 15*time.Second, at, 20) // 0.7 s on an idle machine
 			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
 			leader.WantLog("master's death confirmed")
 			master.Start()
-			c.AwaitHealthy(2*soon, 3)
-			mustDecideAgain(t, c)
+			c.AwaitHealthy(2*waitTimeout, 3)
+			mustReplayDecision(t, c)
 			now, _ := c.Roles()
 			loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[sync]
 			c.WantExplained(t, w, at, master, now, "the master is dead", "its keeper did not answer a ping", "from when other processes lost "+master.UID, loss)
@@ -58,11 +58,11 @@ func TestAKilledMasterIsReplacedInAMoment(t *testing.T) {
 	}
 }
 
-// mustDecideAgain exports what the last change of master was decided on, and decides again.
-func mustDecideAgain(t *testing.T, c *harness.Cluster) {
+// mustReplayDecision exports the input of the last change of master, and replays the decision.
+func mustReplayDecision(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	var recordings []*plan.Recording
-	harness.Await(t, soon, "the decisions are stored", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the decisions are stored", func() (string, bool) {
 		out, refused, code := c.RunCtl("", "history", "--export", "1", "-o", "-")
 		return refused, code == 0 && json.Unmarshal([]byte(out), &recordings) == nil
 	})
@@ -76,90 +76,90 @@ func mustDecideAgain(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// A standby notices the death too: no client has to.
-func TestADeathIsNoticedWithoutClients(t *testing.T) {
+// A standby detects the master's death even if there are no clients.
+func TestFastFailoverWithoutClients(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	master, _ := c.Roles()
 	at := time.Now()
 	master.KillBoth()
-	c.AwaitAnother(15*time.Second, master)
+	c.AwaitNewMaster(15*time.Second, master)
 	t.Logf("another is routed after %s", time.Since(at).Round(time.Millisecond))
 }
 
-// written starts a cluster with a client that writes.
-func written(t *testing.T, spec harness.Spec) (*harness.Cluster, *harness.Writer, *harness.Keeper) {
+// startWithWriter starts a cluster and a client that writes.
+func startWithWriter(t *testing.T, spec harness.Spec) (*harness.Cluster, *harness.Writer, *harness.Keeper) {
 	t.Helper()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(spec)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	master, _ := c.Roles()
 	return c, w, master
 }
 
-// Nobody is taken for dead who may live.
-func TestWhoMayLiveIsNotConfirmedDead(t *testing.T) {
+// A master that may be alive is never confirmed dead.
+func TestLiveMasterIsNotConfirmedDead(t *testing.T) {
 	const long = 8 * time.Second // many times what it takes to confirm a death
 	t.Run("a frozen machine", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := written(t, nil)
+		c, w, master := startWithWriter(t, nil)
 		master.Freeze()
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 		master.Resume()
-		w.AwaitRowsSince(t, soon, time.Now(), 20)
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	})
 	t.Run("PostgreSQL frozen under a living keeper", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := written(t, nil)
+		c, w, master := startWithWriter(t, nil)
 		master.Freeze()
 		master.Process.Resume()
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 		master.Resume()
-		w.AwaitRowsSince(t, soon, time.Now(), 20)
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	})
 	t.Run("an operator restarts the keeper", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := written(t, nil)
+		c, w, master := startWithWriter(t, nil)
 		master.Stop()
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 		master.Start()
-		w.AwaitRowsSince(t, soon, time.Now(), 20)
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	})
 	t.Run("fastFailover is off", func(t *testing.T) {
 		t.Parallel()
-		c, _, master := written(t, harness.Spec{"fastFailover": false})
+		c, _, master := startWithWriter(t, harness.Spec{"fastFailover": false})
 		master.KillBoth()
-		harness.SameMaster(t, c, long)
-		c.AwaitAnother(2*soon, master)
+		harness.WantSameMaster(t, c, long)
+		c.AwaitNewMaster(2*waitTimeout, master)
 	})
 	t.Run("the store is away", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := written(t, nil)
+		c, w, master := startWithWriter(t, nil)
 		was := c.Data().Cluster.Status.Master
 		c.Server.Freeze()
 		master.KillPostgres()
-		harness.Await(t, soon, "a proxy is refused", func() (string, bool) {
+		harness.Await(t, waitTimeout, "a proxy is refused", func() (string, bool) {
 			_, err := master.SQL().Try(time.Second, "select 1")
 			return "", err != nil
 		})
-		harness.Await(t, soon, "the keeper has missed the store", func() (string, bool) { return "", master.Logged(0, "does not answer within") })
+		harness.Await(t, waitTimeout, "the keeper has missed the store", func() (string, bool) { return "", master.Logged(0, "does not answer within") })
 		c.Server.Resume()
-		w.AwaitRowsSince(t, soon, time.Now(), 20) // restarted in place
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20) // restarted in place
 		if now := c.Data().Cluster.Status.Master; now != was {
 			t.Errorf("%s was replaced by %s", was, now)
 		}
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 	})
 	t.Run("new connections are rejected, established ones live", func(t *testing.T) {
 		t.Parallel()
 		c, front := rejectable(t)
 		w := harness.StartWriter(c.Proxies[0].SQL())
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		front.reject()
 		if _, err := c.Proxies[0].SQL().Try(time.Second, "select 1"); err == nil {
 			t.Fatal("a new connection was made")
 		}
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 		if n := w.Connections(); n > 0 {
 			t.Errorf("%d connections have ended", n)
 		}
@@ -168,14 +168,14 @@ func TestWhoMayLiveIsNotConfirmedDead(t *testing.T) {
 		t.Parallel()
 		c, front := rejectable(t)
 		w := harness.StartWriter(c.Proxies[0].SQL())
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		master, _ := c.Roles()
-		master.Process.Freeze() // its PostgreSQL goes on
+		master.Process.Freeze() // its PostgreSQL keeps running
 		front.reject()
 		if _, err := c.Proxies[0].SQL().Try(time.Second, "select 1"); err == nil {
 			t.Fatal("a new connection was made")
 		}
-		harness.SameMaster(t, c, long)
+		harness.WantSameMaster(t, c, long)
 		if n := w.Connections(); n > 0 {
 			t.Errorf("%d connections have ended", n)
 		}
@@ -183,7 +183,7 @@ func TestWhoMayLiveIsNotConfirmedDead(t *testing.T) {
 	})
 }
 
-// gate is a way to an instance that can be closed to newcomers.
+// gate forwards connections to an instance, and can be told to reject new ones.
 type gate struct {
 	listener net.Listener
 }
@@ -224,18 +224,18 @@ func (g *gate) reject() { g.listener.Close() }
 func rejectable(t *testing.T) (*harness.Cluster, *gate) {
 	t.Helper()
 	gates := map[string]*gate{}
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), Hurry: true, Keeper: func(k *harness.Keeper) {
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), NoWait: true, Keeper: func(k *harness.Keeper) {
 		gates[k.UID] = newGate(t, k.Port)
-		_, port, _ := net.SplitHostPort(gates[k.UID].listener.Addr().String()) // it is one
+		_, port, _ := net.SplitHostPort(gates[k.UID].listener.Addr().String()) // a TCP listener
 		k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+port)
 	}})
-	c.AwaitData(2*soon, "two dbs are healthy and one is routed", func(cd *cluster.ClusterData) bool {
+	c.AwaitData(2*waitTimeout, "two dbs are healthy and one is routed", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
 		return m != nil && cd.Proxy.Spec.MasterDBUID == m.UID && len(cd.DBs) == 2 && len(m.Spec.Followers) == 1 &&
 			cd.DBs[m.Spec.Followers[0]].Status.Healthy && cd.DBs[m.Spec.Followers[0]].Status.CurrentGeneration > 0
 	})
 	master, _ := c.Roles()
-	master.SQL().AwaitQuery(soon, "select count(*) from pg_stat_replication where state = 'streaming'", "1")
-	c.Proxies[0].SQL().AwaitQuery(soon, "select 1", "1")
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming'", "1")
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	return c, gates[master.UID]
 }

@@ -14,7 +14,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// storeFaults are what may befall a member of the store, and how it ends.
+// storeFaults are the faults of a store member, each with its repair.
 var storeFaults = map[string]storeFault{
 	"killed":  {(*servers.Store).Kill, (*servers.Store).Restart},
 	"stopped": {(*servers.Store).Freeze, (*servers.Store).Resume},
@@ -22,7 +22,7 @@ var storeFaults = map[string]storeFault{
 
 type storeFault struct{ do, undo func(*servers.Store) }
 
-// leadingMember is the member of the store that leads it.
+// leadingMember returns the store's leader.
 func leadingMember(t *testing.T, c *harness.Cluster) *servers.Store {
 	t.Helper()
 	for _, m := range c.Members {
@@ -37,8 +37,8 @@ func leadingMember(t *testing.T, c *harness.Cluster) *servers.Store {
 	return nil
 }
 
-// unmoved checks that what happened since cost no failover and no row.
-func unmoved(t *testing.T, c *harness.Cluster, before *cluster.ClusterData, w *harness.Writer) {
+// wantNoFailover checks that no failover happened and no row was lost.
+func wantNoFailover(t *testing.T, c *harness.Cluster, before *cluster.ClusterData, w *harness.Writer) {
 	t.Helper()
 	cd := c.Data()
 	if cd.Cluster.Status.Master != before.Cluster.Status.Master {
@@ -50,25 +50,24 @@ func unmoved(t *testing.T, c *harness.Cluster, before *cluster.ClusterData, w *h
 	}
 }
 
-// A member of a store of three that is killed, stopped or cut off from the
-// others but not from its clients, also the one that leads, costs no
-// connection, no failover and no route: with the default --store-timeout,
-// which is as long as failInterval and proxyTimeout here.
-func TestALostStoreMemberCostsNoConnection(t *testing.T) {
+// One of three store members, also the leader, is killed, frozen, or partitioned from its peers but
+// not from its clients. That closes no connection and causes no failover or fence, with the default
+// --store-timeout, which equals failInterval and proxyTimeout here.
+func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 	t.Parallel()
 	faults := maps.Clone(storeFaults)
-	faults["cut off"] = storeFault{(*servers.Store).CutOff, (*servers.Store).Rejoin}
+	faults["cut off"] = storeFault{(*servers.Store).Partition, (*servers.Store).Rejoin}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{Members: 3, Keepers: 2, Sentinels: 2, Proxies: 2, Flags: []string{"--store-timeout=5s"}})
-			c.AwaitData(soon, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
 			before := c.Data()
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			other := harness.StartWriterFrom(1_000_000, c.Proxies[1].SQL())
-			w.AwaitRows(t, soon, 20)
-			other.AwaitRows(t, soon, 20)
-			// The endpoint in use, then whoever leads.
+			w.AwaitRows(t, waitTimeout, 20)
+			other.AwaitRows(t, waitTimeout, 20)
+			// First the endpoint in use, then the leader.
 			led := ""
 			for _, pick := range []func() *servers.Store{
 				func() *servers.Store { return c.Members[0] },
@@ -77,7 +76,7 @@ func TestALostStoreMemberCostsNoConnection(t *testing.T) {
 				at, m := time.Now(), pick()
 				led = m.Endpoint
 				fault.do(m)
-				harness.Holds(t, 12*time.Second, "the master and the route stay", func() (string, bool) {
+				harness.Consistently(t, 12*time.Second, "the master and the route stay", func() (string, bool) {
 					cd, err := c.TryData()
 					if err != nil {
 						return err.Error(), true // the store elects
@@ -89,7 +88,7 @@ func TestALostStoreMemberCostsNoConnection(t *testing.T) {
 				fault.undo(m)
 				gap := max(w.Gap(at), other.Gap(at))
 				t.Logf("%s %s: %s without an acknowledgement", m.Endpoint, name, gap)
-				if gap > 5*time.Second { // proxyTimeout: it had cut; alone on the machine it is below 0.2 s
+				if gap > 5*time.Second { // proxyTimeout, after which it fences; below 0.2 s on an idle machine
 					t.Errorf("%s without an acknowledgement", gap)
 				}
 			}
@@ -100,15 +99,14 @@ func TestALostStoreMemberCostsNoConnection(t *testing.T) {
 				t.Errorf("%d and %d connections have ended", n, m)
 			}
 			other.Stop()
-			unmoved(t, c, before, w)
+			wantNoFailover(t, c, before, w)
 		})
 	}
 }
 
-// The whole store is away for longer than proxyTimeout, killed or stopped:
-// proxies cut, PostgreSQL goes on as it was, nobody is promoted. When the store
-// is back so is the traffic, and nothing is lost.
-func TestAStoreOutageEndsWithTheStore(t *testing.T) {
+// The whole store is killed or frozen for longer than proxyTimeout. Proxies fence, PostgreSQL keeps
+// running, and nothing is promoted. When the store returns, traffic resumes and nothing is lost.
+func TestClusterRecoversFromStoreOutage(t *testing.T) {
 	t.Parallel()
 	for name, fault := range storeFaults {
 		t.Run(name, func(t *testing.T) {
@@ -121,10 +119,10 @@ func TestAStoreOutageEndsWithTheStore(t *testing.T) {
 				pids = append(pids, k.Postmaster())
 			}
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			fault.do(c.Server)
-			harness.Await(t, soon, "the proxy has cut", func() (string, bool) { return "", w.Connections() > 0 })
-			harness.Holds(t, 10*time.Second, "PostgreSQL goes on in its roles", func() (string, bool) {
+			harness.Await(t, waitTimeout, "the proxy has cut", func() (string, bool) { return "", w.Connections() > 0 })
+			harness.Consistently(t, 10*time.Second, "PostgreSQL goes on in its roles", func() (string, bool) {
 				for i, k := range c.Keepers {
 					if k.Postmaster() != pids[i] {
 						return k.UID + " restarted or ended PostgreSQL", false
@@ -139,18 +137,18 @@ func TestAStoreOutageEndsWithTheStore(t *testing.T) {
 				return "", true
 			})
 			fault.undo(c.Server)
-			harness.Await(t, soon, "the store answers", func() (string, bool) {
+			harness.Await(t, waitTimeout, "the store answers", func() (string, bool) {
 				_, err := c.TryData()
 				return "", err == nil
 			})
 			back := time.Now()
-			w.AwaitRowsSince(t, soon, back, 1)
+			w.AwaitRowsSince(t, waitTimeout, back, 1)
 			t.Logf("traffic %s after the store was read", time.Since(back))
-			harness.Holds(t, 12*time.Second, "the master stays", func() (string, bool) {
+			harness.Consistently(t, 12*time.Second, "the master stays", func() (string, bool) {
 				cd := c.Data()
 				return harness.Summary(cd), cd.Cluster.Status.Master == before.Cluster.Status.Master && cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
 			})
-			unmoved(t, c, before, w)
+			wantNoFailover(t, c, before, w)
 		})
 	}
 }

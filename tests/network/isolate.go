@@ -11,25 +11,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mark is the variable by which a process knows that it has namespaces of its
-// own ("yes"), or why it could not get them.
-const mark = "STOLON_TEST_APART"
+// isolationVariable is "yes" in a process that has its own namespaces, or the reason why it could not
+// get them.
+const isolationVariable = "STOLON_TEST_APART"
 
 const advice = `these tests make networks and mount file systems of their own, in namespaces. ` +
 	`Run ./test as root, or let users have them: sysctl -w user.max_user_namespaces=10000 and, where there are such settings, ` +
 	`kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0. A container has to be run with --privileged`
 
-// Settled reports whether Isolate was called for this process.
-func Settled() bool { return os.Getenv(mark) != "" }
+// IsIsolated reports whether Isolate was called for this process.
+func IsIsolated() bool { return os.Getenv(isolationVariable) != "" }
 
 // Isolate lets a command that has not started yet run as this user in a user, a
 // network and a mount namespace of its own, with the privilege to make more of
 // these. Where the system does not allow that, the command runs without and
 // New fails.
 //
-// The user keeps its number: PostgreSQL refuses to run as what looks like root.
+// The user keeps its uid, because PostgreSQL refuses to run as uid 0.
 func Isolate(cmd *exec.Cmd, uid, gid int) {
-	// Tried before: a command can be started once only.
+	// Probe with another command, because a command can be started only once.
 	trial := exec.Command("unshare", "--net", "true")
 	isolate(trial, uid, gid)
 	why := "yes"
@@ -41,8 +41,8 @@ func Isolate(cmd *exec.Cmd, uid, gid int) {
 	if cmd.Env == nil {
 		cmd.Env = os.Environ()
 	}
-	// ip and nft are where an ordinary user does not look.
-	cmd.Env = append(cmd.Env, mark+"="+why, "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	// An ordinary user's PATH lacks the directories of ip and nft.
+	cmd.Env = append(cmd.Env, isolationVariable+"="+why, "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
 }
 
 func isolate(cmd *exec.Cmd, uid, gid int) {
@@ -60,10 +60,10 @@ func isolate(cmd *exec.Cmd, uid, gid int) {
 	}
 }
 
-// Need makes the namespaces ready for a test, or fails it where there are none.
-func Need(t testing.TB) {
+// Require prepares the namespaces for a test, or fails the test if there are none.
+func Require(t testing.TB) {
 	t.Helper()
-	if err := apart(); err != nil {
+	if err := isolationError(); err != nil {
 		t.Fatal(err)
 	}
 	// It is down in a new namespace.
@@ -72,9 +72,9 @@ func Need(t testing.TB) {
 	}
 }
 
-// apart tells why this process is not in namespaces of its own.
-func apart() error {
-	switch why := os.Getenv(mark); why {
+// isolationError returns why this process doesn't have its own namespaces.
+func isolationError() error {
+	switch why := os.Getenv(isolationVariable); why {
 	case "yes":
 		return nil
 	case "":

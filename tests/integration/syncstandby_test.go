@@ -13,16 +13,16 @@ import (
 	"stolon/tests/harness"
 )
 
-// PostgreSQL counts whoever has a synchronous standby's application_name. What
-// such a client confirms, the standby may miss: it must not be elected with that.
-func TestAStandbyIsNotElectedForWhatAnotherClientConfirmed(t *testing.T) {
+// PostgreSQL accepts any client with a synchronous standby's application_name as that standby. The
+// real standby may lack the commits that such a client confirmed, so it must not be elected.
+func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{"synchronousReplication": true})})
-	c.AwaitSynchronous(soon)
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	standby, leader := standbys[0], c.Leader()
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 
 	name := conf.ApplicationName(c.DB(standby).UID)
 	client := exec.Command(filepath.Join(harness.PGBin(), "pg_receivewal"), "--synchronous", "-D", t.TempDir(), "-d",
@@ -34,33 +34,33 @@ func TestAStandbyIsNotElectedForWhatAnotherClientConfirmed(t *testing.T) {
 
 	at := time.Now()
 	standby.KillBoth()
-	harness.Await(t, soon, "the client confirms commits, or is noticed", func() (string, bool) {
+	harness.Await(t, waitTimeout, "the client confirms commits, or is noticed", func() (string, bool) {
 		return "", !w.FirstSince(at.Add(time.Second)).IsZero() || leader.Logged(0, "in doubt")
 	})
 	mark := leader.Mark()
 	master.KillBoth()
 	standby.Start()
-	harness.Await(t, 2*soon, "it is decided who may be master", func() (string, bool) {
+	harness.Await(t, 2*waitTimeout, "it is decided who may be master", func() (string, bool) {
 		now := c.Data()
 		return harness.Summary(now), now.Cluster.Status.Master == c.DB(standby).UID || leader.Logged(mark, "no eligible masters")
 	})
 	master.Start()
-	w.AwaitRowsSince(t, 2*soon, time.Now(), 20)
+	w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// A synchronous standby that dies, or is stopped, doesn't hold up writes for
-// failInterval, which is 20 s, when there is another one.
-func TestASynchronousStandbyThatIsGoneIsReplaced(t *testing.T) {
+// If there is a spare, a synchronous standby that dies or is stopped doesn't block writes for
+// failInterval (20 s).
+func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true})})
-	c.AwaitSynchronous(soon)
+	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	for _, fault := range []struct {
 		name string
 		do   func(*harness.Keeper)
 	}{{"killed", (*harness.Keeper).KillBoth}, {"stopped", (*harness.Keeper).Stop}} {
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		master, standbys := c.Roles()
 		listed := standbys[0]
 		if c.DB(listed).UID != c.DB(master).Spec.SynchronousStandbys[0] {
@@ -71,8 +71,8 @@ func TestASynchronousStandbyThatIsGoneIsReplaced(t *testing.T) {
 		w.AwaitRowsSince(t, 15*time.Second, at, 20)
 		t.Logf("%s: %s without an acknowledgement", fault.name, w.Gap(at).Round(time.Millisecond))
 		listed.Start()
-		c.AwaitHealthy(2*soon, 3)
-		c.AwaitSynchronous(soon)
+		c.AwaitHealthy(2*waitTimeout, 3)
+		c.AwaitSynchronous(waitTimeout)
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
 }

@@ -12,28 +12,27 @@ import (
 	"stolon/tests/harness"
 )
 
-// What doc/manual_switchover.md tells to do; internal/archtest compares them.
+// The procedure in doc/manual_switchover.md; internal/archtest compares them.
 //
 //go:embed testdata/by_hand.sh
-var byHandScript string
+var manualSwitchoverScript string
 
-// The recipe moves the master and loses nothing, although replication is asynchronous
-// before it.
-func TestASwitchoverByHandLosesNothing(t *testing.T) {
+// The procedure moves the master and loses nothing, although replication is asynchronous beforehand.
+func TestManualSwitchoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
 	master, _ := c.Roles()
 	p := c.Proxies[0].SQL()
 	w := harness.StartWriter(p)
-	w.AwaitRows(t, soon, 20)
-	cmd := exec.Command("bash", "-c", byHandScript)
+	w.AwaitRows(t, waitTimeout, 20)
+	cmd := exec.Command("bash", "-c", manualSwitchoverScript)
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+harness.PGBin()+":"+os.Getenv("PATH"), "master="+master.UID,
 		"PGHOST="+p.Host, "PGPORT="+p.Port, "PGUSER="+p.User, "PGPASSWORD="+p.Password, "PGDATABASE=postgres")
 	cmd.Env = append(cmd.Env, c.Environment()...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	c.AwaitAnother(soon, master)
-	w.AwaitRows(t, soon, 20)
+	c.AwaitNewMaster(waitTimeout, master)
+	w.AwaitRows(t, waitTimeout, 20)
 	w.WantAll(t, p)
 }

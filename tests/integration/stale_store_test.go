@@ -25,10 +25,10 @@ func contradicted(t *testing.T) (c *harness.Cluster, master *harness.Keeper) {
 	return c, master
 }
 
-// awaitProblem waits until "stolonctl status" tells of it.
+// awaitProblem waits until "stolonctl status" reports the problem.
 func awaitProblem(t *testing.T, c *harness.Cluster, texts ...string) {
 	t.Helper()
-	harness.Await(t, soon, "status tells: "+strings.Join(texts, ", "), func() (string, bool) {
+	harness.Await(t, waitTimeout, "status tells: "+strings.Join(texts, ", "), func() (string, bool) {
 		out, stderr, _ := c.RunCtl("", "status")
 		_, problems, _ := strings.Cut(out, "=== Problems ===")
 		for _, text := range texts {
@@ -40,7 +40,7 @@ func awaitProblem(t *testing.T, c *harness.Cluster, texts ...string) {
 	})
 }
 
-// write writes cluster data over what the store holds.
+// write overwrites the cluster data.
 func write(t *testing.T, c *harness.Cluster, data string) {
 	t.Helper()
 	if _, stderr, code := c.RunCtl(data, "clusterdata", "write", "--yes"); code != 0 {
@@ -75,26 +75,26 @@ func kept(t *testing.T, c *harness.Cluster) string {
 	return strings.Join(out, " ")
 }
 
-// whole waits until the cluster serves the rows, without a complaint.
-func whole(t *testing.T, c *harness.Cluster, rows string) {
+// awaitRecovered waits until the cluster serves the rows and reports no problem.
+func awaitRecovered(t *testing.T, c *harness.Cluster, rows string) {
 	t.Helper()
-	c.AwaitHealthy(2*soon, 2)
-	c.Proxies[0].SQL().AwaitQuery(soon, "select string_agg(n::text, ',' order by n) from rows", rows)
-	harness.Await(t, soon, "status tells of no problem", func() (string, bool) {
+	c.AwaitHealthy(2*waitTimeout, 2)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select string_agg(n::text, ',' order by n) from rows", rows)
+	harness.Await(t, waitTimeout, "status tells of no problem", func() (string, bool) {
 		out := c.Ctl("status")
 		return out, !strings.Contains(out, "Problems")
 	})
 }
 
-// Cluster data of before a failover is written back: the master that was
-// elected since is left alone, nobody is led anywhere else, and the newest
-// cluster data makes all well again; so does a new cluster of that master's data.
-func TestClusterDataOfBeforeAFailover(t *testing.T) {
+// Cluster data from before a failover is restored. The current master is untouched and clients are not
+// routed to another instance. Restoring the newest cluster data, or initialising from that master's
+// data, recovers the cluster.
+func TestStaleClusterDataIsRestored(t *testing.T) {
 	t.Parallel()
 	for name, goOn := range map[string]func(c *harness.Cluster, newest string, master *harness.Keeper){
 		"restored": func(c *harness.Cluster, newest string, _ *harness.Keeper) { write(t, c, newest) },
 		"adopted": func(c *harness.Cluster, _ string, master *harness.Keeper) {
-			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": master.UID}})))
+			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": master.UID}})))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,11 +112,11 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 	if second == first {
 		second = c.Keepers[1]
 	}
-	c.AwaitMaster(soon, second)
-	second.SQL().AwaitQuery(soon, "select count(*) from rows", "1")
+	c.AwaitMaster(waitTimeout, second)
+	second.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "1")
 	second.SQL().Query(insert(2))
 	first.Start()
-	c.AwaitHealthy(2*soon, 2)
+	c.AwaitHealthy(2*waitTimeout, 2)
 	newest := c.Ctl("clusterdata", "read")
 	pid := second.Postmaster()
 
@@ -124,30 +124,30 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 	awaitProblem(t, c, "store and data contradict each other", "stolonctl clusterdata write", event.AdoptCommand(second.UID),
 		"keeper "+second.UID+": the primary here, on timeline 2, is newer", "keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; or the store was restored")
 	c.Sentinels[0].WantLog("store and data contradict each other")
-	harness.Holds(t, 12*time.Second, "the newer master runs untouched and nobody else is elected", func() (string, bool) {
+	harness.Consistently(t, 12*time.Second, "the newer master runs untouched and nobody else is elected", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), second.Postmaster() == pid && cd.Proxy.Spec.MasterDBUID == "" && cd.DBOf(first.UID).UID == cd.Cluster.Status.Master
 	})
-	second.SQL().AwaitQuery(soon, "select pg_is_in_recovery(), count(*) from rows", "false|2")
+	second.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "false|2")
 	untouched(t, c)
 
 	goOn(c, newest, second)
-	whole(t, c, "1,2")
+	awaitRecovered(t, c, "1,2")
 }
 
-// The store loses everything and a sentinel makes a cluster anew: no database
-// is made beside the data that the keepers hold.
-func TestAWipedStore(t *testing.T) {
+// The store is wiped and a sentinel initialises a new cluster. No database is created while keepers
+// have data.
+func TestWipedStore(t *testing.T) {
 	t.Parallel()
 	for name, goOn := range map[string]func(t *testing.T, c *harness.Cluster, data string){
 		"restored": func(t *testing.T, c *harness.Cluster, data string) {
 			write(t, c, data)
-			whole(t, c, "1")
+			awaitRecovered(t, c, "1")
 		},
 		"given up": func(t *testing.T, c *harness.Cluster, _ string) {
-			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.Quick(nil)))
-			c.AwaitHealthy(2*soon, 2)
-			c.Proxies[0].SQL().AwaitQuery(soon, "select to_regclass('rows') is null", "true")
+			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
+			c.AwaitHealthy(2*waitTimeout, 2)
+			c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select to_regclass('rows') is null", "true")
 			for _, k := range c.Keepers {
 				if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
 					t.Errorf("the old data is not kept: %v", err)
@@ -161,7 +161,7 @@ func TestAWipedStore(t *testing.T) {
 			data := c.Ctl("clusterdata", "read")
 			wipe(t, c)
 			awaitProblem(t, c, "keepers hold data of another cluster", "an empty database: stolonctl init", "stolonctl init --patch '{", "stolonctl clusterdata write")
-			harness.Holds(t, 10*time.Second, "nothing is made", func() (string, bool) {
+			harness.Consistently(t, 10*time.Second, "nothing is made", func() (string, bool) {
 				cd := c.Data()
 				return harness.Summary(cd), cd.Cluster.Status.Phase == cluster.Initializing && len(cd.DBs) == 0
 			})
@@ -171,10 +171,9 @@ func TestAWipedStore(t *testing.T) {
 	}
 }
 
-// The store loses everything and nobody makes a cluster anew: clients are cut
-// off, PostgreSQL runs on as it was, and all is well once the cluster data is
-// written back.
-func TestAWipedStoreWithoutASpec(t *testing.T) {
+// The store is wiped and no cluster is initialised. Clients are disconnected, PostgreSQL keeps
+// running, and restoring the cluster data recovers the cluster.
+func TestWipedStoreWithoutInitialSpec(t *testing.T) {
 	t.Parallel()
 	c, master := contradicted(t)
 	c.Sentinels[0].Stop()
@@ -187,8 +186,8 @@ func TestAWipedStoreWithoutASpec(t *testing.T) {
 		pids[k] = k.Postmaster()
 	}
 	wipe(t, c)
-	c.Sentinels[0].AwaitLog(soon, 0, "no cluster data")
-	harness.Await(t, soon, "the proxy leads nowhere", func() (string, bool) {
+	c.Sentinels[0].AwaitLog(waitTimeout, 0, "no cluster data")
+	harness.Await(t, waitTimeout, "the proxy leads nowhere", func() (string, bool) {
 		got, err := c.Proxies[0].SQL().Try(time.Second, "select 1")
 		return got, err != nil
 	})
@@ -196,7 +195,7 @@ func TestAWipedStoreWithoutASpec(t *testing.T) {
 	if code == 0 || !strings.Contains(stderr, "has no cluster data in this store") {
 		t.Errorf("status: %d: %s", code, stderr)
 	}
-	harness.Holds(t, 10*time.Second, "PostgreSQL runs on", func() (string, bool) {
+	harness.Consistently(t, 10*time.Second, "PostgreSQL runs on", func() (string, bool) {
 		for k, pid := range pids {
 			if k.Postmaster() != pid {
 				return k.UID, false
@@ -207,7 +206,7 @@ func TestAWipedStoreWithoutASpec(t *testing.T) {
 	})
 	untouched(t, c)
 	write(t, c, data)
-	whole(t, c, "1")
+	awaitRecovered(t, c, "1")
 }
 
 // wipe removes everything from the store.
@@ -231,9 +230,9 @@ func wipe(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// The store of another cluster, with keepers of the same names, is put in the
-// place of the own one: nothing is run, copied or removed.
-func TestAStoreOfAnotherCluster(t *testing.T) {
+// The store is replaced by that of another cluster with the same keeper uids. No instance is started,
+// resynced or removed.
+func TestStoreOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	c, _ := contradicted(t)
 	own := c.Ctl("clusterdata", "read")
@@ -248,11 +247,11 @@ func TestAStoreOfAnotherCluster(t *testing.T) {
 	for _, k := range c.Keepers {
 		awaitProblem(t, c, "keeper "+k.UID+": the data directory belongs to db", "was the store swapped?", event.AdoptCommand(k.UID))
 	}
-	harness.Holds(t, 12*time.Second, "nobody is elected or added", func() (string, bool) {
+	harness.Consistently(t, 12*time.Second, "nobody is elected or added", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), len(cd.DBs) == 2 && !strings.Contains(own, cd.Cluster.Status.Master)
 	})
 	untouched(t, c)
 	write(t, c, own)
-	whole(t, c, "1")
+	awaitRecovered(t, c, "1")
 }

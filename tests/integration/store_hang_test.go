@@ -19,28 +19,26 @@ import (
 	"stolon/tests/servers"
 )
 
-// The one connection to the store over which a process gets no answer any more,
-// as through a load balancer whose member has died, costs nothing at tight intervals:
-// no failover when it is the master's keeper's, no client when it is
-// the proxy's, no lead when it is the sentinel's. --store-timeout is longer than
-// any of these times.
-func TestAHungConnectionToTheStoreCostsNothing(t *testing.T) {
+// A process's connection to the store hangs, as behind a load balancer whose backend has died. Even
+// with short intervals and a longer --store-timeout, that causes no failover (keeper), disconnects no
+// client (proxy), and loses no leadership (sentinel).
+func TestHungStoreConnectionHasNoEffect(t *testing.T) {
 	t.Parallel()
 	spec := harness.Spec{"sleepInterval": "1s", "failInterval": "4s", "proxyCheckInterval": "1s", "proxyTimeout": "4s"}
-	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 2, Proxies: 1, Spec: harness.Quick(spec), Relays: true,
+	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 2, Proxies: 1, Spec: harness.FastSpec(spec), Relays: true,
 		Flags: []string{"--store-timeout=5s"}})
-	c.AwaitData(soon, "the proxy is enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 1 })
+	c.AwaitData(waitTimeout, "the proxy is enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 1 })
 	before := c.Data()
 	master, _ := c.Roles()
 	leader := c.Leader()
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	for name, relay := range map[string]*servers.Relay{"the master's keeper": master.Relay, "the proxy": c.Proxies[0].Relay, "the leading sentinel": leader.Relay} {
 		at := time.Now()
-		if relay.Swallow() == 0 {
+		if relay.Blackhole() == 0 {
 			t.Fatalf("%s has no connection", name)
 		}
-		harness.Holds(t, 9*time.Second, "the master, the route and the lead stay", func() (string, bool) {
+		harness.Consistently(t, 9*time.Second, "the master, the route and the lead stay", func() (string, bool) {
 			cd := c.Data()
 			return name + ": " + harness.Summary(cd), cd.Cluster.Status.Master == before.Cluster.Status.Master &&
 				cd.Proxy.Generation == before.Proxy.Generation && cd.Master().Status.Healthy && c.Leader() == leader
@@ -50,7 +48,7 @@ func TestAHungConnectionToTheStoreCostsNothing(t *testing.T) {
 	if n := w.Connections(); n > 0 {
 		t.Errorf("%d connections have ended", n)
 	}
-	unmoved(t, c, before, w)
+	wantNoFailover(t, c, before, w)
 }
 
 // slowEtcd answers each read after a while.
@@ -82,9 +80,8 @@ func (l *counting) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// A slow server is no dead one: it has all the time there is, by the connection
-// that it was asked over.
-func TestEtcdThatIsSlowIsNotHungUpOn(t *testing.T) {
+// A slow server is not treated as dead: the request keeps its connection and its full timeout.
+func TestSlowEtcdKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -112,9 +109,9 @@ func TestEtcdThatIsSlowIsNotHungUpOn(t *testing.T) {
 	}
 }
 
-// A single endpoint's dead connection costs half the time of the call that
-// meets it, and the watch a moment more.
-func TestADeadConnectionToTheStoreIsReplaced(t *testing.T) {
+// With a single endpoint, a dead connection costs the affected call half its timeout, and the watch
+// slightly more.
+func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := servers.StartStore(t, 1)[0]
 	relay := servers.StartRelay(t, server)
@@ -134,7 +131,7 @@ func TestADeadConnectionToTheStoreIsReplaced(t *testing.T) {
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
 	awaitKey(t, w, &m, "p/a", "1")
-	if relay.Swallow() == 0 {
+	if relay.Blackhole() == 0 {
 		t.Fatal("no connection is there")
 	}
 	start := time.Now()

@@ -15,38 +15,36 @@ import (
 	"stolon/tests/servers"
 )
 
-// With synchronous replication no acknowledged row is lost, however often the
-// master is killed under a client that writes all the time.
-// STOLON_TEST_KILLS says how often; the issue asks for 20.
+// With synchronous replication no acknowledged row is lost when the master is repeatedly killed under
+// continuous writes. STOLON_TEST_KILLS sets the number of kills.
 func TestKillsLoseNoAcknowledgedRow(t *testing.T) {
 	t.Parallel()
 	kills := 3
 	if n, err := strconv.Atoi(os.Getenv("STOLON_TEST_KILLS")); err == nil {
 		kills = n
 	}
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.Quick(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
 	for i := range kills {
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		master, _ := c.Roles()
 		at := time.Now()
 		master.KillBoth()
-		w.AwaitRowsSince(t, 2*soon, at, 20)
+		w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
 		if now, _ := c.Roles(); now == master {
 			t.Errorf("%s is still master", master.UID)
 		}
 		master.Start()
-		c.AwaitHealthy(2*soon, 3)
-		c.AwaitSynchronous(soon)
+		c.AwaitHealthy(2*waitTimeout, 3)
+		c.AwaitSynchronous(waitTimeout)
 		t.Logf("kill %d of %s: %s without an acknowledgement", i+1, master.UID, w.Gap(at).Round(time.Millisecond))
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// PostgreSQL is killed under a living keeper: it is started again in place, without
-// a failover and without a lost row. Deaths aren't confirmed here, because a busy
-// machine may give the keeper no processor for the 500 ms in which it has to answer.
-func TestAKilledPostgresIsStartedInPlace(t *testing.T) {
+// The keeper restarts a killed PostgreSQL in place, without a failover or a lost row. Fast failover is
+// off, because on a loaded machine the keeper may miss the 500 ms in which it must answer a ping.
+func TestKilledPostgresIsRestartedInPlace(t *testing.T) {
 	for _, sync := range []bool{false, true} {
 		t.Run(fmt.Sprintf("synchronous %t", sync), func(t *testing.T) { killedPostgresIsStartedInPlace(t, sync) })
 	}
@@ -54,35 +52,35 @@ func TestAKilledPostgresIsStartedInPlace(t *testing.T) {
 
 func killedPostgresIsStartedInPlace(t *testing.T, sync bool) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": sync, "fastFailover": false, "failInterval": "20s"})})
 	if sync {
-		c.AwaitSynchronous(soon)
+		c.AwaitSynchronous(waitTimeout)
 	}
 	master, _ := c.Roles()
 	was := c.Data().Cluster.Status.Master
 	w := harness.StartWriter(c.Proxies[0].SQL())
-	w.AwaitRows(t, soon, 20)
+	w.AwaitRows(t, waitTimeout, 20)
 	at := time.Now()
 	master.KillPostgres()
-	w.AwaitRowsSince(t, soon, at, 20)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	gap := w.Gap(at)
 	t.Logf("%s without an acknowledgement", gap.Round(time.Millisecond))
 	if cd := c.Data(); cd.Cluster.Status.Master != was || cd.Proxy.Spec.MasterDBUID != was {
 		t.Errorf("the master was %s, and now: %s", was, harness.Summary(cd))
 	}
-	told, _, _ := strings.Cut(c.AwaitHistory(soon, master.UID+": PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for "), " ")
+	output, _, _ := strings.Cut(c.AwaitHistory(waitTimeout, master.UID+": PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for "), " ")
 	// The backends of a killed postmaster may serve their clients a little longer.
-	if took, err := time.ParseDuration(strings.TrimSuffix(told, ".")); err != nil || took <= 0 || took > gap+time.Second {
-		t.Errorf("clients waited %s, and the history says %q", gap, told)
+	if took, err := time.ParseDuration(strings.TrimSuffix(output, ".")); err != nil || took <= 0 || took > gap+time.Second {
+		t.Errorf("clients waited %s, and the history printed %q", gap, output)
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
-	c.AwaitHealthy(soon, 2)
+	c.AwaitHealthy(waitTimeout, 2)
 }
 
-// PostgreSQL dies and its data can't be started: another is elected at once,
-// long before failInterval, and nothing is lost with synchronous replication.
-func TestAMasterThatDoesNotStartIsReplacedAtOnce(t *testing.T) {
+// PostgreSQL dies and can't be restarted. The failover happens long before failInterval, and loses
+// nothing with synchronous replication.
+func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 	type deed func(*testing.T, *harness.Cluster, *harness.Keeper)
 	for name, tt := range map[string]struct{ spoil deed }{
 		"WAL": {spoil: func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {
@@ -111,43 +109,43 @@ func TestAMasterThatDoesNotStartIsReplacedAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.Quick(harness.Spec{"synchronousReplication": true, "failInterval": "120s"})})
-			c.AwaitSynchronous(soon)
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"})})
+			c.AwaitSynchronous(waitTimeout)
 			master, _ := c.Roles()
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			w.AwaitRows(t, soon, 20)
+			w.AwaitRows(t, waitTimeout, 20)
 			tt.spoil(t, c, master) // first: it would be started again in a moment
 			at := time.Now()
 			master.KillPostgres()
-			now := c.AwaitAnother(soon, master)
-			w.AwaitRowsSince(t, soon, at, 20)
+			now := c.AwaitNewMaster(waitTimeout, master)
+			w.AwaitRowsSince(t, waitTimeout, at, 20)
 			c.WantExplained(t, w, at, master, now, "the master's PostgreSQL does not start", "its keeper reported that PostgreSQL had failed to start 2 times", "No acknowledged commit.")
 			w.WantAll(t, c.Proxies[0].SQL())
-			c.AwaitHealthy(2*soon, 3)
+			c.AwaitHealthy(2*waitTimeout, 3)
 		})
 	}
 }
 
 // A keeper that is killed and started again adopts its running PostgreSQL:
 // clients keep their connections, changes still arrive, and a stop stops it.
-func TestAClientOutlivesItsKeeper(t *testing.T) {
+func TestClientsSurviveKeeperRestart(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Quick(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": true, "failInterval": "60s", "proxyTimeout": "60s"})}) // however long a start takes
-	c.AwaitSynchronous(soon)
+	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	for _, k := range c.Keepers {
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		pid, boot := k.Postmaster(), c.Data().Keepers[k.UID].Status.BootUUID
 		k.Kill()
-		w.AwaitRows(t, soon, 20)
+		w.AwaitRows(t, waitTimeout, 20)
 		k.Start()
-		harness.Await(t, soon, "the new process is known", func() (string, bool) {
+		harness.Await(t, waitTimeout, "the new process is known", func() (string, bool) {
 			cd := c.Data()
 			return harness.Summary(cd), cd.Keepers[k.UID].Status.BootUUID != boot
 		})
-		c.AwaitHealthy(soon, 2)
-		w.AwaitRows(t, soon, 100)
+		c.AwaitHealthy(waitTimeout, 2)
+		w.AwaitRows(t, waitTimeout, 100)
 		if got := k.Postmaster(); got != pid {
 			t.Errorf("%s: the postmaster is %d, no longer %d", k.UID, got, pid)
 		}
@@ -157,12 +155,12 @@ func TestAClientOutlivesItsKeeper(t *testing.T) {
 	}
 	c.Patch(`{"pgParameters":{"work_mem":"5MB"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(soon, "show work_mem", "5MB")
+		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
 	}
 	master, _ := c.Roles()
 	at := time.Now()
 	master.KillPostgres() // not its keeper's child
-	w.AwaitRowsSince(t, soon, at, 20)
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	for _, k := range c.Keepers {
 		k.Stop()
 		if pid := k.Postmaster(); pid != 0 {
@@ -171,16 +169,16 @@ func TestAClientOutlivesItsKeeper(t *testing.T) {
 	}
 }
 
-// PostgreSQL outlives its keeper, and the next one is to have it elsewhere.
-func TestAnInstanceMovesToTheAddressOfItsKeeper(t *testing.T) {
+// PostgreSQL outlives its keeper, and the next keeper has another address.
+func TestAdoptedInstanceMovesToNewAddress(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Sentinels: 1, Proxies: 1, Spec: harness.Quick(nil)})
+	c := harness.Start(t, harness.Options{Keepers: 1, Sentinels: 1, Proxies: 1, Spec: harness.FastSpec(nil)})
 	k, client := c.Keepers[0], c.Proxies[0].SQL()
 	for _, at := range []struct{ address, port string }{{"127.0.0.1", strconv.Itoa(servers.Port(t))}, {"127.0.0.2", k.Port}} {
-		client.AwaitQuery(soon, "select 1", "1")
+		client.AwaitQuery(waitTimeout, "select 1", "1")
 		k.Kill()
 		k.Flags = []string{"--pg-listen-address=" + at.address, "--pg-port=" + at.port}
 		k.Start()
-		client.AwaitQuery(soon, "select inet_server_addr(), inet_server_port()", at.address+"|"+at.port)
+		client.AwaitQuery(waitTimeout, "select inet_server_addr(), inet_server_port()", at.address+"|"+at.port)
 	}
 }
