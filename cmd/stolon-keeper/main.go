@@ -17,7 +17,11 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/keeper/state"
-	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/client"
+	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/postmaster"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
 )
 
 // statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
@@ -76,19 +80,25 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		return err
 	}
 
-	instance, err := postgresql.New(c.PostgresOptions(d.Log))
+	pg := c.PostgresOptions(d.Log)
+	tracker := proc.NewTracker(pg.DataDir)
+	programs := program.NewRunner(pg.BinDir)
+	sql, err := client.New(pg, tracker, programs)
 	if err != nil {
 		return fmt.Errorf("cannot create keeper: %w", err)
 	}
-	defer instance.Close()
-	if err := instance.TerminateRestore(ctx); err != nil {
+	defer sql.Close()
+	dir := datadir.New(pg, tracker, programs, sql)
+	server := postmaster.New(pg, tracker, programs, dir, sql)
+
+	if err := dir.TerminateRestore(ctx); err != nil {
 		return err
 	}
-	if err := instance.CheckSockets(); err != nil {
+	if err := server.CheckSockets(); err != nil {
 		return fmt.Errorf("%w; end it, or give this keeper another --pg-port", err)
 	}
-	postgresql.LogEnvironment(d.Log)
-	libpq, err := instance.Libpq(ctx)
+	program.LogEnvironment(d.Log)
+	libpq, err := programs.Libpq(ctx)
 	if err != nil {
 		return fmt.Errorf("%w (--pg-bin-path)", err)
 	}
@@ -122,12 +132,12 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			ResyncWithoutAside:      o.resyncWithoutAside,
 			SwitchoverOnStop:        o.switchoverOnStop,
 
-			Postmaster:    instance,
-			Client:        instance,
-			DataDirectory: instance,
-			Checkup:       instance.Checkup,
-			Disks:         instance.MeasureDisks,
-			WAL:           instance.WALFiles(),
+			Postmaster:    server,
+			Client:        sql,
+			DataDirectory: dir,
+			Checkup:       sql.Checkup,
+			Disks:         dir.MeasureDisks,
+			WAL:           dir.WALFiles(),
 			Files:         state.NewFiles(c.DataDir),
 
 			Store:        s.Store,

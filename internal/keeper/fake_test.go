@@ -194,7 +194,7 @@ func (f *fake) FinishBaseBackup(note string) (bool, error) {
 func (f *fake) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := postgresql.Space{Path: "/data", Needed: 10, Guessed: f.guessed, Free: f.free, Own: 5}
+	s := postgresql.Space{Path: "/data", Needed: 10, Estimated: f.guessed, Free: f.free, Current: 5}
 	for _, a := range f.asides {
 		s.Asides = append(s.Asides, postgresql.AsideSize{Name: a.Name, Bytes: 5})
 	}

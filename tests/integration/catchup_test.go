@@ -179,8 +179,8 @@ func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
 	master.must(master.try(ctx, "create table t (i int)"))
 	newStandby := func(name string) *node {
 		n := newNode(t, name, roles, "trust")
-		master.must(master.CreateSlot(ctx, conf.SlotName(name)))
-		n.must(n.BaseBackup(ctx, master.source(false, ""), postgresql.BackupMetadata{}, nil))
+		master.must(master.client.CreateSlot(ctx, conf.SlotName(name)))
+		n.must(n.dataDir.BaseBackup(ctx, master.source(false, ""), postgresql.BackupMetadata{}, nil))
 		n.start(master.behind(name))
 		return n
 	}
@@ -188,30 +188,30 @@ func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
 	other := newStandby("other")
 	wantPrefix := func(of string, want bool) {
 		t.Helper()
-		if got, err := elected.IsPrefixOf(ctx, other.source(true, ""), elected.sample()); err != nil || got != want {
+		if got, err := elected.client.IsPrefixOf(ctx, other.source(true, ""), elected.sample()); err != nil || got != want {
 			t.Errorf("IsPrefixOf(%s) = %t, %v, want %t", of, got, err, want)
 		}
 	}
 	master.must(master.try(ctx, "insert into t values (1)"))
 	elected.caughtUp(master)
 	other.caughtUp(master)
-	elected.must(elected.Reload(ctx, elected.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
+	elected.must(elected.postmaster.Reload(ctx, elected.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
 	elected.await("the end of its WAL receiver", func() bool { return !elected.sample().ReceiverUp })
 	master.must(master.try(ctx, "insert into t values (2)"))
 	other.caughtUp(master)
 	wantPrefix("a standby that is ahead", true)
-	state, err := elected.InspectPeer(ctx, other.source(true, ""))
+	state, err := elected.client.InspectPeer(ctx, other.source(true, ""))
 	if err != nil || state.Position <= elected.sample().Position || state.Upstream != "127.0.0.1:"+master.options.Port {
 		t.Errorf("InspectPeer = %+v, %v, want a standby that is ahead and streams from the master", state, err)
 	}
 
 	// The other standby continues as a primary without a new timeline, as after a loss of WAL.
-	other.must(other.Stop(ctx, postgresql.Fast))
+	other.must(other.postmaster.Stop(ctx, postgresql.Fast))
 	other.must(os.Remove(filepath.Join(other.options.DataDir, "standby.signal")))
 	other.start(nil)
 	other.must(other.try(ctx, "insert into t select generate_series(1, 1000)"))
 	master.must(master.try(ctx, "insert into t values (3)"))
-	elected.must(elected.Reload(ctx, elected.config(master.behind("elected"))))
+	elected.must(elected.postmaster.Reload(ctx, elected.config(master.behind("elected"))))
 	elected.caughtUp(master)
 	own := elected.sample()
 	theirs := other.sample()

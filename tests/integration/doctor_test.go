@@ -60,15 +60,15 @@ func TestCheckup(t *testing.T) {
 	}
 	n := newNode(t, "checkup", postgresql.Roles{Superuser: "postgres", SuperuserPassword: "s", Replication: "repl", ReplicationPassword: "r", Scram: true}, "scram-sha-256")
 	n.user = map[string]string{"archive_mode": "on", "archive_command": "", "max_connections": "37"}
-	if c, err := n.Checkup(short(t), true); err == nil {
+	if c, err := n.client.Checkup(short(t), true); err == nil {
 		t.Errorf("before there is data: %+v", c)
 	}
-	if disks, err := n.MeasureDisks(func(string) {}); err != nil || len(disks) != 1 || disks[0].Free == 0 || disks[0].Fsync == 0 {
+	if disks, err := n.dataDir.MeasureDisks(func(string) {}); err != nil || len(disks) != 1 || disks[0].Free == 0 || disks[0].Fsync == 0 {
 		t.Errorf("before there is data the disks are %+v, %v", disks, err)
 	}
 	n.initialise(cluster.NewConfig{DataChecksums: true})
 	n.query("set password_encryption = 'md5'; create role old login password 'x'")
-	c, err := n.Checkup(short(t), true)
+	c, err := n.client.Checkup(short(t), true)
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" || len(c.Settings) != len(cluster.CheckupSettings()) ||
 		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 || len(c.InactiveSlots) != 0 || c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
@@ -79,11 +79,11 @@ func TestCheckup(t *testing.T) {
 		}
 	}
 	n.user["archive_command"] = "false"
-	n.must(n.Reload(short(t), n.config(nil)))
+	n.must(n.postmaster.Reload(short(t), n.config(nil)))
 	n.must(n.try(short(t), "select pg_create_physical_replication_slot('forgotten', true)"))
 	n.must(n.try(short(t), "select pg_switch_wal()"))
 	harness.Await(t, 20*time.Second, "a failure to archive is seen", func() (string, bool) {
-		c, err = n.Checkup(short(t), false)
+		c, err = n.client.Checkup(short(t), false)
 		return "", err == nil && c.ArchivingFails && c.Unarchived > 0 && !c.NoArchiving && c.DataSize == 0
 	})
 }

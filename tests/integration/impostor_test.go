@@ -71,14 +71,14 @@ func TestBaseBackupAndRewindSendNoPasswordToAnImpostor(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
-	n.must(n.Stop(short(t), postgresql.Fast))
+	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 	server := impostor.Listen(t, "tcp", "127.0.0.1:"+n.options.Port, impostor.Cleartext(), nil)
 	from := postgresql.Source{Host: "127.0.0.1", Port: n.options.Port, User: "su", Password: "s3cret", Method: "md5"}
 
-	if err := n.Rewind(short(t), from, func(string) {}); err == nil {
+	if err := n.dataDir.Rewind(short(t), from, func(string) {}); err == nil {
 		t.Error("rewound from an impostor")
 	}
-	if err := n.BaseBackup(short(t), from, postgresql.BackupMetadata{}, nil); err == nil {
+	if err := n.dataDir.BaseBackup(short(t), from, postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("took a base backup of an impostor")
 	}
 	if len(server.Startups()) < 2 || len(server.Received()) > 0 {
@@ -91,14 +91,14 @@ func TestPrivateSocketWorksBelowALongPath(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, strings.Repeat("x", 120)+",y", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
-	n.must(n.Stop(short(t), postgresql.Fast))
+	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 	n.options.SocketDir = ""
-	n.Instance = n.another()
+	n.instance = n.another()
 
 	n.start(nil)
-	n.must(n.Reload(short(t), n.config(nil)))
+	n.must(n.postmaster.Reload(short(t), n.config(nil)))
 
-	n.must(n.ProbeConnection(short(t)))
+	n.must(n.client.ProbeConnection(short(t)))
 	if got, want := n.query(socketsInForce), "../sockets false"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

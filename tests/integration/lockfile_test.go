@@ -39,7 +39,7 @@ func TestPostgresStartsDespiteReusedPID(t *testing.T) {
 		_ = stranger.Wait() // it was killed
 	}()
 	for _, text := range []string{thread, fmt.Sprint(stranger.Process.Pid), ""} {
-		exited := n.Exited()
+		exited := n.postmaster.Exited()
 		n.must(unix.Kill(n.look().PID, unix.SIGKILL))
 		<-exited
 		if text != "" {

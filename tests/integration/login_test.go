@@ -22,11 +22,11 @@ func TestKeeperLoginFallbacks(t *testing.T) {
 	n.options.ListenAddress = "127.0.0.1"
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
 	n.query("create role admin superuser login")
-	n.Close()
+	n.client.Close()
 	sample := func() error {
 		i := n.another()
-		defer i.Close()
-		_, err := i.Sample(short(t))
+		defer i.client.Close()
+		_, err := i.client.Sample(short(t))
 		return err
 	}
 	for _, dir := range []string{n.options.SocketDir, filepath.Join(n.options.DataDir, "..", "sockets")} {
@@ -44,7 +44,7 @@ func TestKeeperLoginFallbacks(t *testing.T) {
 		t.Errorf("without the right to log in: %v, want %v", err, postgresql.ErrLoginRejected)
 	}
 	n.as("admin", "alter role su login")
-	n.must(n.Stop(short(t), postgresql.Fast))
+	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 	if err := sample(); err == nil || errors.Is(err, postgresql.ErrLoginRejected) {
 		t.Errorf("while PostgreSQL is down: %v", err)
 	}

@@ -28,7 +28,12 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	pgclient "stolon/internal/postgresql/client"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/postmaster"
+	"stolon/internal/postgresql/proc"
+	pgprogram "stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 )
@@ -92,7 +97,7 @@ func copyProgram(t *testing.T, to string) {
 
 // node is an instance under test and its configuration.
 type node struct {
-	*postgresql.Instance
+	instance
 	t       *testing.T
 	options postgresql.Options
 	roles   postgresql.Roles
@@ -129,11 +134,11 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 		DataDir: filepath.Join(dir, "postgres"), BinDir: harness.PGBin(), SocketDir: socket, Port: freePort(t),
 		Superuser: roles.Superuser, SuperuserPassword: roles.SuperuserPassword, Log: zap.New(core),
 	}}
-	n.Instance = n.another()
+	n.instance = n.another()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		if err := n.Stop(ctx, postgresql.Immediate); err != nil {
+		if err := n.postmaster.Stop(ctx, postgresql.Immediate); err != nil {
 			t.Error(err)
 		}
 	})
@@ -141,14 +146,24 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 }
 
 // another returns a second handle to the same instance, as a restarted keeper has.
-func (n *node) another() *postgresql.Instance {
+func (n *node) another() instance {
 	n.t.Helper()
-	i, err := postgresql.New(n.options)
+	tracker := proc.NewTracker(n.options.DataDir)
+	programs := pgprogram.NewRunner(n.options.BinDir)
+	sql, err := pgclient.New(n.options, tracker, programs)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.t.Cleanup(i.Close)
-	return i
+	n.t.Cleanup(sql.Close)
+	dir := datadir.New(n.options, tracker, programs, sql)
+	return instance{postmaster: postmaster.New(n.options, tracker, programs, dir, sql), client: sql, dataDir: dir}
+}
+
+// instance is one keeper process's access to a node.
+type instance struct {
+	postmaster *postmaster.Postmaster
+	client     *pgclient.Client
+	dataDir    *datadir.Dir
 }
 
 func (n *node) config(r *conf.Recovery) conf.Config {
@@ -198,33 +213,33 @@ func (n *node) must(err error) {
 
 func (n *node) look() postgresql.DataDirStatus {
 	n.t.Helper()
-	l, err := n.Inspect(short(n.t))
+	l, err := n.dataDir.Inspect(short(n.t))
 	n.must(err)
 	return l
 }
 
 func (n *node) sample() postgresql.Sample {
 	n.t.Helper()
-	s, err := n.Sample(short(n.t))
+	s, err := n.client.Sample(short(n.t))
 	n.must(err)
 	return s
 }
 
 func (n *node) start(r *conf.Recovery) {
 	n.t.Helper()
-	n.must(n.Start(short(n.t), n.config(r), false))
-	n.must(n.WaitReady(short(n.t)))
+	n.must(n.postmaster.Start(short(n.t), n.config(r), false))
+	n.must(n.postmaster.WaitReady(short(n.t)))
 }
 
 // initialise creates a primary as a keeper does: first start, roles, restart.
 func (n *node) initialise(c cluster.NewConfig) {
 	n.t.Helper()
 	ctx := short(n.t)
-	n.must(n.InitDB(ctx, postgresql.InitDBOptions{Superuser: n.roles.Superuser, Password: n.roles.SuperuserPassword, Scram: n.roles.Scram, Config: c}))
-	n.must(n.Start(ctx, n.config(nil), true))
-	n.must(n.WaitReady(ctx))
-	n.must(n.SetRoles(ctx, n.roles))
-	n.must(n.Stop(ctx, postgresql.Fast))
+	n.must(n.dataDir.InitDB(ctx, postgresql.InitDBOptions{Superuser: n.roles.Superuser, Password: n.roles.SuperuserPassword, Scram: n.roles.Scram, Config: c}))
+	n.must(n.postmaster.Start(ctx, n.config(nil), true))
+	n.must(n.postmaster.WaitReady(ctx))
+	n.must(n.client.SetRoles(ctx, n.roles))
+	n.must(n.postmaster.Stop(ctx, postgresql.Fast))
 	n.start(nil)
 }
 
@@ -300,19 +315,19 @@ func live(t *testing.T, method string) {
 	if l := a.look(); l != (postgresql.DataDirStatus{}) {
 		t.Errorf("Look at nothing = %+v", l)
 	}
-	if a.Exited() != nil {
+	if a.postmaster.Exited() != nil {
 		t.Error("Exited is not nil when nothing runs")
 	}
-	a.must(a.Stop(ctx, postgresql.Fast))
-	if major, _, err := a.Version(ctx); err != nil || conf.CheckVersion(major) != nil {
+	a.must(a.postmaster.Stop(ctx, postgresql.Fast))
+	if major, _, err := a.postmaster.Version(ctx); err != nil || conf.CheckVersion(major) != nil {
 		t.Errorf("Version = %d, %v", major, err)
 	}
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C", DataChecksums: true})
 	wantRoles(t, a, method)
-	if err := a.InitDB(ctx, postgresql.InitDBOptions{Superuser: "x"}); err == nil {
+	if err := a.dataDir.InitDB(ctx, postgresql.InitDBOptions{Superuser: "x"}); err == nil {
 		t.Error("InitDB over a data directory succeeds")
 	}
-	a.must(a.SetRoles(ctx, roles)) // again: they are updated
+	a.must(a.client.SetRoles(ctx, roles)) // again: they are updated
 
 	l := a.look()
 	if !l.Running || !l.Initialized || l.StandbySignal || l.State != postgresql.InProduction || l.CheckpointTimeline != 1 {
@@ -326,7 +341,7 @@ func live(t *testing.T, method string) {
 	if got := s.FileParameters["log_line_prefix"]; got != a.user["log_line_prefix"] {
 		t.Errorf("log_line_prefix = %q, want %q", got, a.user["log_line_prefix"])
 	}
-	if got, err := a.Show(ctx, "log_line_prefix"); err != nil || got != a.user["log_line_prefix"] {
+	if got, err := a.client.Show(ctx, "log_line_prefix"); err != nil || got != a.user["log_line_prefix"] {
 		t.Errorf("Show(log_line_prefix) = %q, %v", got, err)
 	}
 	if fi, err := os.Stat(filepath.Join(a.options.DataDir, "postgresql.conf")); err != nil || fi.Mode().Perm() != 0o600 {
@@ -334,20 +349,20 @@ func live(t *testing.T, method string) {
 	}
 
 	// Slots.
-	a.must(a.CreateSlot(ctx, conf.SlotName("b")))
-	a.must(a.CreateSlot(ctx, conf.SlotName("c")))
-	a.must(a.DropSlot(ctx, conf.SlotName("c")))
-	slots, err := a.Slots(ctx)
+	a.must(a.client.CreateSlot(ctx, conf.SlotName("b")))
+	a.must(a.client.CreateSlot(ctx, conf.SlotName("c")))
+	a.must(a.client.DropSlot(ctx, conf.SlotName("c")))
+	slots, err := a.client.Slots(ctx)
 	if want := []postgresql.Slot{{Name: "stolon_b", Physical: true}}; err != nil || !slices.Equal(slots, want) {
 		t.Errorf("Slots = %v, %v, want %v", slots, err, want)
 	}
-	a.must(a.CheckReplicationLogin(ctx, a.source(false, "")))
+	a.must(a.client.CheckReplicationLogin(ctx, a.source(false, "")))
 	stranger := a.source(false, "")
 	stranger.User = "stranger"
-	if err := a.CheckReplicationLogin(ctx, stranger); err == nil {
+	if err := a.client.CheckReplicationLogin(ctx, stranger); err == nil {
 		t.Error("CheckReplicationLogin for a role that isn't there succeeds")
 	}
-	if err := a.CreateSlot(ctx, conf.SlotName("b")); err == nil {
+	if err := a.client.CreateSlot(ctx, conf.SlotName("b")); err == nil {
 		t.Error("CreateSlot of one that exists succeeds")
 	}
 
@@ -357,7 +372,7 @@ func live(t *testing.T, method string) {
 	b := newNode(t, "b", roles, method)
 	var progress []string
 	b.must(os.MkdirAll(b.options.DataDir+".new/junk", 0o700)) // of an attempt before
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(s string) { progress = append(progress, s) }))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(s string) { progress = append(progress, s) }))
 	if len(progress) == 0 {
 		t.Error("a base backup tells nothing")
 	}
@@ -370,33 +385,33 @@ func live(t *testing.T, method string) {
 	if s := b.sample(); s.Primary || s.TimelineID != 1 || s.SystemID != l.SystemID || s.OldestWAL == "" {
 		t.Errorf("Sample of a standby = %+v", s)
 	}
-	if err := b.Start(ctx, b.config(nil), false); err == nil {
+	if err := b.postmaster.Start(ctx, b.config(nil), false); err == nil {
 		t.Error("Start of a running instance succeeds")
 	}
 
 	// Synchronous: the list comes into force by a reload.
 	a.sync = conf.SyncNames([]string{"b"}, nil)
-	a.must(a.Reload(ctx, a.config(nil)))
+	a.must(a.postmaster.Reload(ctx, a.config(nil)))
 	a.await("a synchronous standby", func() bool {
 		rows := a.sample().Standbys
 		return len(rows) == 1 && rows[0].ApplicationName == "stolon_b" && rows[0].State == "streaming" &&
 			rows[0].SyncState == "sync" && rows[0].Flush > 0
 	})
 	a.await("list shown", func() bool { return a.sample().SyncNames == "stolon_b" })
-	a.must(a.Checkpoint(ctx, false))
+	a.must(a.client.Checkpoint(ctx, false))
 	wantUnloggedTablesWritten(t, a)
-	a.must(a.Reload(ctx, func() conf.Config { a.user["max_connections"] = "77"; return a.config(nil) }()))
+	a.must(a.postmaster.Reload(ctx, func() conf.Config { a.user["max_connections"] = "77"; return a.config(nil) }()))
 	if !a.sample().PendingRestart {
 		t.Error("a reload is not over when Reload returns")
 	}
-	if got, err := a.StandbyMinimums(ctx); err != nil || got["max_connections"] != 100 || len(got) != 5 {
+	if got, err := a.dataDir.StandbyMinimums(ctx); err != nil || got["max_connections"] != 100 || len(got) != 5 {
 		t.Errorf("Needed = %v, %v", got, err)
 	}
 	delete(a.user, "max_connections")
 
 	// A commit waits for a standby that isn't there.
 	a.sync = conf.SyncNames([]string{"b", "c"}, nil)
-	a.must(a.Reload(ctx, a.config(nil)))
+	a.must(a.postmaster.Reload(ctx, a.config(nil)))
 	a.await("list shown", func() bool { return a.sample().SyncNames == a.sync })
 	if wait := a.sample().CommitWait; wait != 0 {
 		t.Errorf("a commit waits for %s, and there is none", wait)
@@ -407,19 +422,19 @@ func live(t *testing.T, method string) {
 
 	// Adoption, and the notice of a killed postmaster.
 	second := a.another()
-	exited := second.Exited()
+	exited := second.postmaster.Exited()
 	if exited == nil {
 		t.Fatal("a running postmaster isn't adopted")
 	}
-	if s, err := second.Sample(ctx); err != nil || !s.Primary {
+	if s, err := second.client.Sample(ctx); err != nil || !s.Primary {
 		t.Errorf("Sample after adoption = %+v, %v", s, err)
 	}
-	own := a.Exited()
+	own := a.postmaster.Exited()
 	a.sync = ""
-	a.must(a.Reload(ctx, a.config(nil)))
+	a.must(a.postmaster.Reload(ctx, a.config(nil)))
 	a.await("list shown", func() bool { return a.sample().SyncNames == "" })
 	a.must(<-released)
-	b.must(b.Stop(ctx, postgresql.Fast))
+	b.must(b.postmaster.Stop(ctx, postgresql.Fast))
 	a.query("insert into t values (2)") // b doesn't get it: it diverges when b is promoted
 	killed := time.Now()
 	a.must(unix.Kill(a.look().PID, unix.SIGKILL))
@@ -438,13 +453,13 @@ func live(t *testing.T, method string) {
 	// Promotion.
 	b.start(&conf.Recovery{Standby: true, TargetTimeline: "latest"})
 	began := time.Now()
-	b.must(b.Promote(ctx))
+	b.must(b.postmaster.Promote(ctx))
 	t.Logf("promotion took %v", time.Since(began))
-	b.must(b.Promote(ctx)) // again: nothing to do
-	if dropped, err := b.TerminateStaleWALSenders(ctx); dropped || err != nil {
+	b.must(b.postmaster.Promote(ctx)) // again: nothing to do
+	if dropped, err := b.client.TerminateStaleWALSenders(ctx); dropped || err != nil {
 		t.Errorf("TerminateStaleWALSenders after a promotion at the end of a record = %t, %v", dropped, err)
 	}
-	b.must(b.Reload(ctx, b.config(nil)))
+	b.must(b.postmaster.Reload(ctx, b.config(nil)))
 	s = b.sample()
 	if !s.Primary || s.TimelineID != 2 || len(s.History) != 1 || s.History[0].TimelineID != 1 || s.History[0].SwitchPoint == 0 {
 		t.Errorf("Sample after promotion = %+v", s)
@@ -452,18 +467,18 @@ func live(t *testing.T, method string) {
 	b.query("insert into t values (3)")
 
 	// The old master comes back by pg_rewind, after its crash.
-	b.must(b.CreateSlot(ctx, conf.SlotName("a")))
-	a.must(a.PrepareRewind(ctx, b.source(true, "")))
+	b.must(b.client.CreateSlot(ctx, conf.SlotName("a")))
+	a.must(a.dataDir.PrepareRewind(ctx, b.source(true, "")))
 	gone := b.source(true, "")
 	gone.Port = freePort(t)
-	if err := a.Rewind(ctx, gone, nil); err == nil {
+	if err := a.dataDir.Rewind(ctx, gone, nil); err == nil {
 		t.Error("Rewind without a source succeeds")
 	}
 	if left, err := filepath.Glob(a.options.DataDir + ".*"); err != nil || len(left) > 0 {
 		t.Errorf("left behind by a failed rewind: %v, %v", left, err)
 	}
 	rewound := ""
-	a.must(a.Rewind(ctx, b.source(true, ""), func(line string) { rewound = line }))
+	a.must(a.dataDir.Rewind(ctx, b.source(true, ""), func(line string) { rewound = line }))
 	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
 		t.Errorf("the last word on the progress of pg_rewind is %q", rewound)
 	}
@@ -492,25 +507,25 @@ func TestDivergedStandbyIsSentNoWAL(t *testing.T) {
 	a.must(a.try(ctx, "create table t (i int)"))
 	for _, n := range []*node{b, c} {
 		name := map[*node]string{b: "b", c: "c"}[n]
-		a.must(a.CreateSlot(ctx, conf.SlotName(name)))
-		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil))
+		a.must(a.client.CreateSlot(ctx, conf.SlotName(name)))
+		n.must(n.dataDir.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil))
 		n.start(a.behind(name))
 		n.caughtUp(a)
 	}
 	a.must(a.try(ctx, "insert into t values (1)")) // the fork lies inside a segment
 	b.caughtUp(a)
-	b.must(b.Reload(ctx, b.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
+	b.must(b.postmaster.Reload(ctx, b.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
 	b.await("cut off", func() bool { return !b.sample().ReceiverUp })
 	a.must(a.try(ctx, "insert into t select generate_series(1, 5000)"))
 	c.caughtUp(a)
 
 	b.sync = conf.ApplicationName("c")
-	b.must(b.Reload(ctx, b.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
-	b.must(b.Promote(ctx))
-	b.must(b.Reload(ctx, b.config(nil)))
-	b.must(b.Checkpoint(ctx, false))
-	b.must(b.CreateSlot(ctx, conf.SlotName("c")))
-	c.must(c.Reload(ctx, c.config(b.behind("c"))))
+	b.must(b.postmaster.Reload(ctx, b.config(&conf.Recovery{Standby: true, TargetTimeline: "latest"})))
+	b.must(b.postmaster.Promote(ctx))
+	b.must(b.postmaster.Reload(ctx, b.config(nil)))
+	b.must(b.client.Checkpoint(ctx, false))
+	b.must(b.client.CreateSlot(ctx, conf.SlotName("c")))
+	c.must(c.postmaster.Reload(ctx, c.config(b.behind("c"))))
 	seen := 0
 	b.await("asked by the other standby", func() bool {
 		s := b.sample()
@@ -533,20 +548,20 @@ func TestDivergedStandbyIsSentNoWAL(t *testing.T) {
 // WAL receiver.
 func timelineWithoutReceiver(t *testing.T, a, b *node) {
 	ctx := short(t)
-	b.must(b.Stop(ctx, postgresql.Fast))
+	b.must(b.postmaster.Stop(ctx, postgresql.Fast))
 	a.await("receiver lost", func() bool { return !a.sample().ReceiverUp })
 	if s := a.sample(); s.TimelineID != 2 {
 		t.Errorf("Sample without a receiver = %+v", s)
 	}
-	a.must(a.Stop(ctx, postgresql.Fast))
-	if err := a.Start(ctx, a.config(nil), false); err == nil {
+	a.must(a.postmaster.Stop(ctx, postgresql.Fast))
+	if err := a.postmaster.Start(ctx, a.config(nil), false); err == nil {
 		t.Error("a standby's data starts as a primary")
 	}
 	a.start(&conf.Recovery{Standby: true, TargetTimeline: "current", RestoreCommand: new(string)})
 	if s := a.sample(); s.TimelineID != 2 || s.Primary || s.ReceiverUp {
 		t.Errorf("Sample of a standby of nobody = %+v", s)
 	}
-	a.must(a.Promote(ctx))
+	a.must(a.postmaster.Promote(ctx))
 	if s := a.sample(); s.TimelineID != 3 || len(s.History) != 2 {
 		t.Errorf("Sample after the second promotion = %+v", s)
 	}
@@ -565,9 +580,9 @@ func wantUnloggedTablesWritten(t *testing.T, n *node) {
 	}
 	ctx := short(t)
 	n.must(n.try(ctx, "create unlogged table scratch as select repeat('x', 1000) from generate_series(1, 4000)")) // about 500 buffers
-	n.must(n.Checkpoint(ctx, false))
+	n.must(n.client.Checkpoint(ctx, false))
 	before := written()
-	n.must(n.Checkpoint(ctx, true))
+	n.must(n.client.Checkpoint(ctx, true))
 	n.await("an unlogged table written by a checkpoint before a stop", func() bool { return written()-before >= 400 })
 	n.must(n.try(ctx, "drop table scratch"))
 }
@@ -621,10 +636,10 @@ func TestFailedStartIsReportedImmediately(t *testing.T) {
 	if got := n.logs.FilterMessage("replication role added to superuser").Len(); got != 1 {
 		t.Errorf("told %d times of the role", got)
 	}
-	n.must(n.Stop(ctx, postgresql.Immediate))
+	n.must(n.postmaster.Stop(ctx, postgresql.Immediate))
 	n.user = map[string]string{"no_such_parameter": "1"}
 	began := time.Now()
-	err := n.Start(ctx, n.config(nil), false)
+	err := n.postmaster.Start(ctx, n.config(nil), false)
 	if err == nil || !strings.Contains(err.Error(), "postgres exited unexpectedly") || time.Since(began) > 20*time.Second {
 		t.Errorf("Start with an unknown parameter = %v after %v", err, time.Since(began))
 	}
@@ -635,7 +650,7 @@ func TestFailedStartIsReportedImmediately(t *testing.T) {
 	n.user = nil
 	port, err := net.Listen("tcp", "127.0.0.1:"+n.options.Port)
 	n.must(err)
-	if err := n.Start(ctx, n.config(nil), false); err == nil {
+	if err := n.postmaster.Start(ctx, n.config(nil), false); err == nil {
 		t.Error("Start with a port in use succeeds")
 	}
 	port.Close()
@@ -660,7 +675,7 @@ func TestRestartTerminatesOrphanedBackends(t *testing.T) {
 	n.await("busy", func() bool {
 		return n.query("select count(*) from pg_stat_activity where state = 'active' and query like 'do $$%'") == "1"
 	})
-	exited := n.Exited()
+	exited := n.postmaster.Exited()
 	n.must(unix.Kill(n.look().PID, unix.SIGKILL))
 	<-exited
 	began := time.Now()
@@ -691,11 +706,11 @@ func TestFrozenServerBlocksNoCall(t *testing.T) {
 		}
 	}
 	for what, f := range map[string]func(context.Context) error{
-		"Sample":     func(ctx context.Context) error { _, err := n.Sample(ctx); return err },
-		"Slots":      func(ctx context.Context) error { _, err := n.Slots(ctx); return err },
-		"Show":       func(ctx context.Context) error { _, err := n.Show(ctx, "port"); return err },
-		"Checkpoint": func(ctx context.Context) error { return n.Checkpoint(ctx, true) },
-		"Stop":       func(ctx context.Context) error { return n.Instance.Stop(ctx, postgresql.Fast) },
+		"Sample":     func(ctx context.Context) error { _, err := n.client.Sample(ctx); return err },
+		"Slots":      func(ctx context.Context) error { _, err := n.client.Slots(ctx); return err },
+		"Show":       func(ctx context.Context) error { _, err := n.client.Show(ctx, "port"); return err },
+		"Checkpoint": func(ctx context.Context) error { return n.client.Checkpoint(ctx, true) },
+		"Stop":       func(ctx context.Context) error { return n.postmaster.Stop(ctx, postgresql.Fast) },
 	} {
 		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 		began := time.Now()
@@ -708,7 +723,7 @@ func TestFrozenServerBlocksNoCall(t *testing.T) {
 		t.Error("a stopped server doesn't run")
 	}
 	resume()
-	<-n.Exited() // by the order above
+	<-n.postmaster.Exited() // by the order above
 	n.start(nil)
 	n.sample()
 }
@@ -736,12 +751,12 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")
 	a.initialise(cluster.NewConfig{})
 	b.initialise(cluster.NewConfig{})
-	if err := b.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
+	if err := b.dataDir.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("BaseBackup over a running instance succeeds")
 	}
-	b.must(b.Stop(ctx, postgresql.Fast))
+	b.must(b.postmaster.Stop(ctx, postgresql.Fast))
 	old := b.look()
-	if err := b.BaseBackup(ctx, a.source(false, "no_such_slot"), postgresql.BackupMetadata{}, nil); err == nil || !strings.Contains(err.Error(), "no_such_slot") {
+	if err := b.dataDir.BaseBackup(ctx, a.source(false, "no_such_slot"), postgresql.BackupMetadata{}, nil); err == nil || !strings.Contains(err.Error(), "no_such_slot") {
 		t.Errorf("BaseBackup with a slot that isn't there = %v", err)
 	}
 	if l := b.look(); l != old {
@@ -749,17 +764,17 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 	}
 	done, cancel := context.WithCancel(ctx)
 	cancel()
-	if err := b.BaseBackup(done, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
+	if err := b.dataDir.BaseBackup(done, a.source(false, ""), postgresql.BackupMetadata{}, nil); err == nil {
 		t.Error("BaseBackup with a context that ended succeeds")
 	}
-	b.must(b.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{ID: "b-1"}, nil))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{ID: "b-1"}, nil))
 	// As if the keeper had been killed between the two renames.
 	b.must(os.Rename(b.options.DataDir, b.options.DataDir+".new"))
 	for _, tt := range []struct {
 		note string
 		want bool
 	}{{"b-0", false}, {"b-1", true}, {"b-1", false}} {
-		if done, err := b.FinishBaseBackup(tt.note); done != tt.want || err != nil {
+		if done, err := b.dataDir.FinishBaseBackup(tt.note); done != tt.want || err != nil {
 			t.Errorf("FinishBaseBackup(%q) = %t, %v, want %t", tt.note, done, err, tt.want)
 		}
 	}
@@ -767,7 +782,7 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 	if l.BackupID != "b-1" || l.SystemID != a.look().SystemID || !l.HasAsides || !l.StandbySignal {
 		t.Errorf("after the copy: %+v", l)
 	}
-	b.must(b.DropAside(ctx, "postgres.aside"))
+	b.must(b.dataDir.DropAside(ctx, "postgres.aside"))
 	if b.look().HasAsides {
 		t.Error("still there after DropAside")
 	}

@@ -24,14 +24,14 @@ func TestNewSyncStandbyReleasesWaitingCommit(t *testing.T) {
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a := newNode(t, "a", roles, "trust")
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
-	a.must(a.CreateSlot(ctx, conf.SlotName("b")))
+	a.must(a.client.CreateSlot(ctx, conf.SlotName("b")))
 	a.query("create table t (i int)")
 	b := newNode(t, "b", roles, "trust")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	for range 3 {
 		a.sync = conf.SyncNames([]string{"gone"}, nil)
-		a.must(a.Reload(ctx, a.config(nil)))
+		a.must(a.postmaster.Reload(ctx, a.config(nil)))
 		released := make(chan time.Time)
 		go func() {
 			a.query("insert into t values (1)")
@@ -46,9 +46,9 @@ func TestNewSyncStandbyReleasesWaitingCommit(t *testing.T) {
 			return len(rows) == 1 && rows[0].Flush == a.sample().Position
 		})
 		a.sync = conf.SyncNames([]string{"b"}, nil)
-		a.must(a.Reload(ctx, a.config(nil)))
+		a.must(a.postmaster.Reload(ctx, a.config(nil)))
 		began := time.Now()
-		a.must(a.RequestStandbyFeedback(ctx))
+		a.must(a.client.RequestStandbyFeedback(ctx))
 		if took := (<-released).Sub(began); took > 5*time.Second { // wal_receiver_status_interval is 10 s
 			t.Errorf("released %v after the list was in force", took)
 		}
@@ -61,7 +61,7 @@ func pairWithRetryInterval(t *testing.T, interval string) (a, b *node) {
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a = newNode(t, "a", roles, "trust")
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
-	a.must(a.CreateSlot(short(t), conf.SlotName("b")))
+	a.must(a.client.CreateSlot(short(t), conf.SlotName("b")))
 	b = newNode(t, "b", roles, "trust")
 	b.user = map[string]string{"wal_retrieve_retry_interval": interval}
 	return a, b
@@ -74,17 +74,17 @@ func TestStandbyReconnectsWhenWoken(t *testing.T) {
 	}
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "10min")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
-	a.must(a.WakeRecovery(ctx)) // it has none
-	a.must(a.Stop(ctx, postgresql.Fast))
+	a.must(a.postmaster.WakeRecovery(ctx)) // it has none
+	a.must(a.postmaster.Stop(ctx, postgresql.Fast))
 	b.await("lost", func() bool { return !b.sample().ReceiverUp })
 	b.await("waiting for the next look", func() bool {
 		return b.query("select count(*) from pg_stat_activity where wait_event = 'RecoveryRetrieveRetryInterval'") == "1"
 	})
 	a.start(nil)
-	b.must(b.WakeRecovery(ctx))
+	b.must(b.postmaster.WakeRecovery(ctx))
 	b.await("streaming again", func() bool { return b.sample().ReceiverUp })
 }
 
@@ -98,19 +98,19 @@ func TestPromotionDoesNotWaitForLostPrimary(t *testing.T) {
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "5s")
 	for range 8 {
-		b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+		b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 		b.start(a.behind("b"))
 		b.await("streaming", func() bool { return b.sample().ReceiverUp })
-		exited := a.Exited() // of one that has ended there is none to wait for
+		exited := a.postmaster.Exited() // of one that has ended there is none to wait for
 		a.must(unix.Kill(a.look().PID, unix.SIGKILL))
 		<-exited
 		began := time.Now()
-		b.must(b.Promote(ctx))
+		b.must(b.postmaster.Promote(ctx))
 		if took := time.Since(began); took > 4500*time.Millisecond {
 			t.Errorf("the promotion took %v", took)
 		}
-		b.must(b.Stop(ctx, postgresql.Fast))
-		_, err := b.SetAside(ctx, "")
+		b.must(b.postmaster.Stop(ctx, postgresql.Fast))
+		_, err := b.dataDir.SetAside(ctx, "")
 		b.must(err)
 		a.start(nil)
 	}
@@ -123,14 +123,14 @@ func TestPromotionReloadsNothing(t *testing.T) {
 	}
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "5s")
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	recovery, err := strconv.Atoi(b.query("select pid from pg_stat_activity where backend_type = 'startup'"))
 	b.must(err)
 	loaded := b.query("select pg_conf_load_time()")
 	b.must(unix.Kill(recovery, unix.SIGSTOP))
 	time.AfterFunc(time.Second, func() { unix.Kill(recovery, unix.SIGCONT) })
-	b.must(b.Promote(ctx))
+	b.must(b.postmaster.Promote(ctx))
 	if now := b.query("select pg_conf_load_time()"); now != loaded {
 		t.Errorf("the configuration was read at %s, and again at %s", loaded, now)
 	}

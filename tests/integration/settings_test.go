@@ -28,8 +28,8 @@ func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
 	b := newNode(t, "b", roles, "trust")
 	ctx := short(t)
-	n.must(n.CreateSlot(ctx, conf.SlotName("b")))
-	n.must(b.BaseBackup(ctx, n.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, nil))
+	n.must(n.client.CreateSlot(ctx, conf.SlotName("b")))
+	n.must(b.dataDir.BaseBackup(ctx, n.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, nil))
 	b.start(n.behind("b"))
 	b.caughtUp(n)
 	n.query("create role nobody; create schema shadow; create function shadow.pg_is_in_recovery() returns bool language sql as 'select null::bool'")
@@ -152,28 +152,28 @@ func workAsKeeper(primary, standby *node, roles postgresql.Roles) error {
 func asKeeper(n *node, roles postgresql.Roles) error {
 	ctx := short(n.t)
 	i := n.another()
-	defer i.Close()
-	s, err := i.Sample(ctx)
+	defer i.client.Close()
+	s, err := i.client.Sample(ctx)
 	if err != nil {
 		return err
 	}
 	if s.SystemID == "" || s.Position == 0 || len(s.FileParameters) == 0 {
 		return fmt.Errorf("sample %+v", s)
 	}
-	if v, err := i.Show(ctx, "max_connections"); err != nil || v == "" {
+	if v, err := i.client.Show(ctx, "max_connections"); err != nil || v == "" {
 		return fmt.Errorf("show: %q, %w", v, err)
 	}
-	if _, err := i.Slots(ctx); err != nil {
+	if _, err := i.client.Slots(ctx); err != nil {
 		return err
 	}
-	if _, err := i.CancelRecoveryConflicts(ctx); err != nil {
+	if _, err := i.client.CancelRecoveryConflicts(ctx); err != nil {
 		return err
 	}
 	if !s.Primary {
 		return nil
 	}
-	if err := i.RequestStandbyFeedback(ctx); err != nil {
+	if err := i.client.RequestStandbyFeedback(ctx); err != nil {
 		return err
 	}
-	return i.SetRoles(ctx, roles)
+	return i.client.SetRoles(ctx, roles)
 }

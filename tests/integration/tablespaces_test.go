@@ -88,16 +88,16 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 	space, wal := filepath.Join(disk, "space"), filepath.Join(disk, "wal")
 	b.must(errors.Join(os.Mkdir(space, 0o700), os.Mkdir(wal, 0o700)))
 	b.options.WALDir = wal
-	b.Instance = b.another()
+	b.instance = b.another()
 	a.initialise(cluster.NewConfig{})
 	a.query("create tablespace apart location '" + space + "'")
 	b.initialise(cluster.NewConfig{})
-	b.must(b.Stop(ctx, postgresql.Fast))
+	b.must(b.postmaster.Stop(ctx, postgresql.Fast))
 	from := a.source(false, "")
 	from.Tablespaces = []string{space}
 	for _, want := range []string{"space/PG space/stolon_1 wal/stolon_2", "space/PG space/stolon_2 wal/stolon_1"} {
-		b.must(b.BaseBackup(ctx, from, postgresql.BackupMetadata{}, nil))
-		b.must(b.DropAside(ctx, "postgres.aside"))
+		b.must(b.dataDir.BaseBackup(ctx, from, postgresql.BackupMetadata{}, nil))
+		b.must(b.dataDir.DropAside(ctx, "postgres.aside"))
 		there, err := filepath.Glob(disk + "/*/*")
 		for n, path := range there {
 			there[n] = regexp.MustCompile("PG_.*").ReplaceAllString(strings.TrimPrefix(path, disk+"/"), "PG")

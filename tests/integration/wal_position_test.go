@@ -47,8 +47,8 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	a.initialise(cluster.NewConfig{Locale: "C"})
 	a.query("create table bulk (t text)")
 	b := newNode(t, "b", a.roles, "trust")
-	a.must(a.CreateSlot(ctx, conf.SlotName("b")))
-	b.must(b.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+	a.must(a.client.CreateSlot(ctx, conf.SlotName("b")))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
 
@@ -123,8 +123,8 @@ func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
 		name   string
 		follow *node
 	}{{b, "b", a}, {c, "c", b}} {
-		n.must(n.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, func(string) {}))
-		n.must(n.follow.CreateSlot(ctx, conf.SlotName(n.name)))
+		n.must(n.dataDir.BaseBackup(ctx, a.source(false, ""), postgresql.BackupMetadata{}, func(string) {}))
+		n.must(n.follow.client.CreateSlot(ctx, conf.SlotName(n.name)))
 		n.start(n.follow.behind(n.name))
 		n.await("streaming", func() bool { return n.sample().ReceiverUp })
 	}
@@ -155,7 +155,7 @@ func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
 	receiver, err := strconv.Atoi(c.query("select pid from pg_stat_wal_receiver"))
 	c.must(err)
 	c.must(unix.Kill(receiver, unix.SIGSTOP))
-	b.must(b.Promote(ctx))
+	b.must(b.postmaster.Promote(ctx))
 	attested := b.sample().Flushed[conf.SlotName("c")]
 	c.must(unix.Kill(receiver, unix.SIGCONT))
 	c.await("on the new timeline", func() bool { return c.sample().TimelineID == 2 })
@@ -174,7 +174,7 @@ func (n *node) lastSegment(position wal.LSN) string {
 
 func (n *node) reaches(what string, position wal.LSN, want bool) {
 	n.t.Helper()
-	got, err := n.HasWALUpTo(short(n.t), position)
+	got, err := n.dataDir.HasWALUpTo(short(n.t), position)
 	if err != nil || got != want {
 		n.t.Errorf("%s: Reaches(%s) = %t, %v, want %t", what, position, got, err, want)
 	}
@@ -191,8 +191,8 @@ func TestPrimaryThatLostWALReportsItsStandby(t *testing.T) {
 	a.initialise(cluster.NewConfig{Locale: "C"})
 	b := newNode(t, "b", a.roles, "trust")
 	slot := conf.SlotName("b")
-	a.must(a.CreateSlot(ctx, slot))
-	b.must(b.BaseBackup(ctx, a.source(false, slot), postgresql.BackupMetadata{}, func(string) {}))
+	a.must(a.client.CreateSlot(ctx, slot))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, slot), postgresql.BackupMetadata{}, func(string) {}))
 	b.start(a.behind("b"))
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
 	a.query("create table bulk as select 1 n")

@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/program"
 )
 
 // requiredPrograms are the PostgreSQL programs that a keeper runs.
@@ -42,13 +43,7 @@ func (c *Config) checkPrograms(ctx context.Context, log *zap.Logger) error {
 		}
 	}
 
-	instance, err := postgresql.New(c.PostgresOptions(log))
-	if err != nil {
-		return err
-	}
-	defer instance.Close()
-
-	major, _, err := instance.Version(ctx)
+	major, _, err := program.NewRunner(c.BinDir).Version(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w", where, err)
 	}

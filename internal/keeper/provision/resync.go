@@ -99,10 +99,10 @@ func (m *Provisioner) previous(ctx context.Context, run reconcile.Run) (map[stri
 	if why := run.Prepared(e.Prepared, taken); why != "" {
 		return nil, errors.New(why)
 	}
-	if e.Kept == "" {
+	if e.SavedIn == "" {
 		return taken, nil // it was a keeper's before, or is new
 	}
-	m.Logger.Info("the data's configuration files are kept; pg_hba.conf is not used any more: pgHBA in the cluster spec says who may connect", zap.String("directory", e.Kept))
+	m.Logger.Info("the data's configuration files are kept; pg_hba.conf is not used any more: pgHBA in the cluster spec says who may connect", zap.String("directory", e.SavedIn))
 	m.Logger.Info("parameters taken over from the data", zap.Strings("parameters", cluster.SortedKeys(taken)), zap.Bool("mergePgParameters", run.DB.Spec.IncludePreviousConfig))
 	for _, w := range left {
 		m.Logger.Info("parameter not taken over from the data", zap.String("parameter", w.Parameter), zap.String("why", w.Reason))

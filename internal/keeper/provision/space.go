@@ -17,13 +17,13 @@ import (
 // "" if that isn't known.
 func (m *Provisioner) makeRoom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (_ postgresql.Source, size string, _ error) {
 	s, err := m.opts.DataDirectory.EstimateSpace(ctx, m.opts.Credentials.AsSuperuser(from))
-	if err == nil && s.Needed > s.Free && !s.Guessed && len(s.Asides) > 0 {
+	if err == nil && s.Needed > s.Free && !s.Estimated && len(s.Asides) > 0 {
 		s, err = m.clearAsides(ctx, in, step, from)
 	}
 	if err != nil {
 		return from, "", err
 	}
-	if from.Tablespaces = s.Tablespaces; !s.Guessed {
+	if from.Tablespaces = s.Tablespaces; !s.Estimated {
 		size = megabytes(s.Needed)
 	}
 	removeFirst, why := planCopySpace(s, m.opts.WithoutAside && !m.opts.Saved.State().Rejoin.Keeps())
@@ -35,7 +35,7 @@ func (m *Provisioner) makeRoom(ctx context.Context, in reconcile.Input, step rec
 		return from, size, nil
 	}
 	m.Logger.Warn("removing the old data directory before the copy is made, as --resync-without-aside allows",
-		zap.Uint64("needed", s.Needed), zap.Uint64("free", s.Free), zap.Uint64("old", s.Own))
+		zap.Uint64("needed", s.Needed), zap.Uint64("free", s.Free), zap.Uint64("old", s.Current))
 	name, err := m.opts.DataDirectory.SetAside(ctx, "")
 	if err != nil || name == "" {
 		return from, size, err
@@ -76,12 +76,12 @@ func (m *Provisioner) clearAsides(ctx context.Context, in reconcile.Input, step 
 // copy of something, so it makes no room. Nor does the old data for a source that
 // doesn't answer: it may be the last copy.
 func planCopySpace(s postgresql.Space, withoutAside bool) (removeFirst bool, why string) {
-	inPlace := s.Needed <= s.Free+s.Own
+	inPlace := s.Needed <= s.Free+s.Current
 	switch {
 	case s.Needed <= s.Free:
 		return false, ""
-	case s.Guessed:
-		return false, fmt.Sprintf("not copying: the db to copy does not answer the superuser, so nothing is removed for the copy, and %s has %s free, less than the old data takes (%s)", s.Path, megabytes(s.Free), megabytes(s.Own))
+	case s.Estimated:
+		return false, fmt.Sprintf("not copying: the db to copy does not answer the superuser, so nothing is removed for the copy, and %s has %s free, less than the old data takes (%s)", s.Path, megabytes(s.Free), megabytes(s.Current))
 	case withoutAside && inPlace:
 		return true, ""
 	}
@@ -90,7 +90,7 @@ func planCopySpace(s postgresql.Space, withoutAside bool) (removeFirst bool, why
 		why += fmt.Sprintf(", as by removing what was set aside before and may hold transactions that the cluster has not, if they are not needed: %s", names(s.Asides))
 	}
 	if inPlace {
-		why += fmt.Sprintf(", or start the keeper with --resync-without-aside, which removes the old data (%s) before the copy is there", megabytes(s.Own))
+		why += fmt.Sprintf(", or start the keeper with --resync-without-aside, which removes the old data (%s) before the copy is there", megabytes(s.Current))
 	}
 	return false, why
 }

@@ -87,7 +87,7 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	}
 	maps.Copy(out, in.Before)
 
-	out[SocketDirs] = DefaultSocketDir // postgresql.Instance replaces it by the directories that it can use
+	out[SocketDirs] = DefaultSocketDir // Postmaster.Start replaces it with the usable directories
 	if out["wal_level"] != "logical" {
 		out["wal_level"] = "replica"
 	}

@@ -1,0 +1,133 @@
+// Package client runs the keeper's SQL, on the local PostgreSQL server and on its peers.
+//
+// Start with Client. session.go and connect.go manage connections; the other files hold the
+// queries, by subject.
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/socket"
+	"stolon/internal/postgresql/waldir"
+)
+
+// drainTimeout bounds the wait for each session to become idle and close before a shutdown.
+const drainTimeout = 100 * time.Millisecond
+
+// errNotReady is returned instead of connecting to a server that would reject the connection and
+// log a fatal error.
+var errNotReady = errors.New("PostgreSQL is starting up or shutting down")
+
+// Client is the superuser's client of one local instance. Its methods may be called concurrently.
+// Each query is bounded by Options.RequestTimeout, unless the method says otherwise.
+type Client struct {
+	log     *zap.Logger
+	dataDir string
+	local   endpoint
+	server  *localServer
+
+	shared  *session // for everything but Sample
+	sampler *sampler // has its own session, so that no other query delays a sample
+}
+
+// New returns a client of the instance. It connects on first use.
+func New(o postgresql.Options, tracker *proc.Tracker, programs *program.Runner) (*Client, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	o = o.WithDefaults()
+
+	server := &localServer{sockets: socket.NewLayout(o), tracker: tracker, passwords: []string{o.SuperuserPassword}}
+	local, err := localEndpoint(o, server, programs)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{
+		log:     o.Log,
+		dataDir: o.DataDir,
+		local:   local,
+		server:  server,
+		shared:  newSession(local),
+		sampler: &sampler{session: newSession(local), walDir: waldir.Of(o.DataDir)},
+	}, nil
+}
+
+// SetPassword sets the superuser's password for new connections. previous is tried if current is
+// rejected.
+func (c *Client) SetPassword(current, previous string) { c.server.setPasswords(current, previous) }
+
+// Close closes the client's connections. The server keeps running.
+func (c *Client) Close() {
+	for _, s := range []*session{c.sampler.session, c.shared} {
+		_ = s.lock.Acquire(context.Background(), 1) // fails only if the context ends
+		s.disconnect()
+		s.lock.Release(1)
+	}
+}
+
+// Suspend closes the persistent connections gracefully, and keeps them closed until resume is
+// called. Use it around a shutdown request: the server logs a fatal error for each connection that
+// it terminates or rejects. A connection that stays busy is left open.
+func (c *Client) Suspend() (resume func()) {
+	var held []*session
+	for _, s := range []*session{c.sampler.session, c.shared} {
+		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+		if s.lock.Acquire(ctx, 1) == nil {
+			s.closeGracefully()
+			held = append(held, s)
+		}
+		cancel()
+	}
+	return func() {
+		for _, s := range held {
+			s.lock.Release(1)
+		}
+	}
+}
+
+// CheckLogin opens a new connection as the superuser, and closes it. The error wraps
+// postgresql.ErrLoginRejected if the server rejects the login.
+func (c *Client) CheckLogin(ctx context.Context) error { return c.local.once(ctx, noQuery) }
+
+// checkpointFlushesUnlogged is the first major version with CHECKPOINT (FLUSH_UNLOGGED).
+const checkpointFlushesUnlogged = 19
+
+// Checkpoint runs CHECKPOINT and waits for it, without a timeout. If unlogged is set, PostgreSQL 19
+// and later also flush unlogged relations, which the shutdown checkpoint would have to do otherwise.
+func (c *Client) Checkpoint(ctx context.Context, unlogged bool) error {
+	if err := checkpoint(ctx, c.local, unlogged); err != nil {
+		return fmt.Errorf("checkpoint: %w", err)
+	}
+	return nil
+}
+
+// checkpoint uses a dedicated connection, because a checkpoint can take a long time.
+func checkpoint(ctx context.Context, e endpoint, unlogged bool) error {
+	s := newSession(e)
+	defer s.disconnect()
+	return s.runWithoutTimeout(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if _, err := conn.ExecContext(ctx, "set statement_timeout = 0"); err != nil {
+			return err
+		}
+		major, _, err := e.programs.Version(ctx)
+		if err != nil {
+			return err
+		}
+
+		statement := "checkpoint"
+		if unlogged && major >= checkpointFlushesUnlogged {
+			statement = "checkpoint (flush_unlogged)"
+		}
+		_, err = conn.ExecContext(ctx, statement)
+		return err
+	})
+}

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"strings"
+	"testing"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+)
+
+// newClient returns a client that takes process pid for the running postmaster. With pid 0 none is
+// running.
+func newClient(t *testing.T, o postgresql.Options, pid int) *Client {
+	t.Helper()
+	tracker := proc.NewTracker(o.DataDir)
+	if pid != 0 {
+		process, err := proc.Open(pid)
+		testutil.Must(t, err)
+		tracker.Track(process)
+	}
+	c, err := New(o, tracker, program.NewRunner(o.BinDir))
+	testutil.Must(t, err)
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestNewNamesTheInvalidField(t *testing.T) {
+	good := postgresql.Options{DataDir: "/x/postgres", Port: "5432", Superuser: "su"}
+	for field, edit := range map[string]func(*postgresql.Options){
+		"":          func(o *postgresql.Options) {},
+		"DataDir":   func(o *postgresql.Options) { o.DataDir = "postgres" },
+		"port":      func(o *postgresql.Options) { o.Port = "54a" },
+		"Superuser": func(o *postgresql.Options) { o.Superuser = "" },
+	} {
+		o := good
+		edit(&o)
+		_, err := New(o, proc.NewTracker(o.DataDir), program.NewRunner(""))
+		if (err == nil) != (field == "") || err != nil && !strings.Contains(err.Error(), field) {
+			t.Errorf("New(%+v) = %v, want an error about %q", o, err, field)
+		}
+	}
+}

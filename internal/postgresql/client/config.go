@@ -1,0 +1,105 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"stolon/internal/postgresql"
+)
+
+// Show returns the value of a parameter in a new connection.
+func (c *Client) Show(ctx context.Context, name string) (value string, err error) {
+	if err := c.local.once(ctx, selectValue(&value, "select current_setting($1)", name)); err != nil {
+		return "", fmt.Errorf("show %s: %w", name, err)
+	}
+	return value, nil
+}
+
+// ConfigLoadTime returns when the postmaster last loaded its configuration, as an opaque value for
+// comparisons. It uses a new connection, because an existing backend may not have reloaded yet.
+func (c *Client) ConfigLoadTime(ctx context.Context) (loadTime string, err error) {
+	err = c.local.once(ctx, selectValue(&loadTime, "select pg_conf_load_time()::text"))
+	return loadTime, err
+}
+
+// ConfigLoadedBefore reports whether the configuration was last loaded before t.
+func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bool, err error) {
+	err = c.shared.run(ctx, selectValue(&before, "select pg_conf_load_time() < $1", t))
+	return before, err
+}
+
+// RestartOnlyParameters returns the lower-case names of the parameters that can be set only at
+// server start, including those of loaded extensions.
+func (c *Client) RestartOnlyParameters(ctx context.Context) (names []string, err error) {
+	err = c.shared.run(ctx, selectColumn(&names, "select lower(name) from pg_settings where context = 'postmaster'"))
+	if err != nil {
+		return nil, fmt.Errorf("list the parameters that require a restart: %w", err)
+	}
+	return names, nil
+}
+
+// PendingRestart returns the current values of the parameters whose change is waiting for a restart.
+func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
+	err = c.shared.run(ctx, selectMap(&current, "select name, setting from pg_settings where pending_restart"))
+	if err != nil {
+		return nil, fmt.Errorf("list the parameters that are pending a restart: %w", err)
+	}
+	return current, nil
+}
+
+// ConfigFileErrors returns the parameters in the configuration files that the server rejects, with
+// the reasons. If a name is unknown, the server applies no change at all, and reports invalid values
+// only after that name is removed.
+func (c *Client) ConfigFileErrors(ctx context.Context) (reasons map[string]string, err error) {
+	// A parameter that is pending a restart has an error too, although its value is valid.
+	err = c.shared.run(ctx, selectMap(&reasons, `
+		select f.name, f.error
+		from pg_file_settings f left join pg_settings s on lower(s.name) = lower(f.name)
+		where f.name is not null and f.error is not null and not coalesce(s.pending_restart, false)`))
+	if err != nil {
+		return nil, fmt.Errorf("check the parameters: %w", err)
+	}
+	return reasons, nil
+}
+
+// HBAFileError returns the first line of pg_hba.conf that the server rejects, counted from 1, and
+// the reason. line is 0 if the file is valid. While it is invalid, the server keeps its old rules.
+func (c *Client) HBAFileError(ctx context.Context) (line int, reason string, err error) {
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		// A valid line that currently has no effect has both a type and an error.
+		err := conn.QueryRowContext(ctx, `
+			select line_number, error from pg_hba_file_rules
+			where error is not null and type is null order by 1 limit 1`).Scan(&line, &reason)
+		if errors.Is(err, sql.ErrNoRows) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return 0, "", fmt.Errorf("check pg_hba.conf: %w", err)
+	}
+	return line, reason, nil
+}
+
+// ConfigOutside returns the configuration that comes from all files except the one with the base
+// name ownFile. SavedIn is not set.
+func (c *Client) ConfigOutside(ctx context.Context, ownFile string) (config postgresql.ExistingConfig, err error) {
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+		// Rows with an error count too: a setting that the command line overrides has one.
+		config.Parameters, err = queryMap(ctx, conn, `
+			select lower(name), setting from pg_file_settings
+			where name is not null and setting is not null and sourcefile not like $1 order by seqno`, "%/"+ownFile)
+		if err != nil {
+			return err
+		}
+		return conn.QueryRowContext(ctx, "select count(*), current_setting('ident_file') from pg_prepared_xacts").
+			Scan(&config.Prepared, &config.IdentFile)
+	})
+	if err != nil {
+		return postgresql.ExistingConfig{}, fmt.Errorf("read the existing configuration: %w", err)
+	}
+	return config, nil
+}

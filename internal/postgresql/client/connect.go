@@ -1,0 +1,186 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lib/pq"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/pgauth"
+)
+
+// A connection is one established connection to a server.
+type connection struct {
+	db         *sql.DB
+	conn       *sql.Conn
+	raw        net.Conn
+	statements map[string]*sql.Stmt // prepared statements, by their text
+}
+
+// connect logs in at the first host that reaches the server.
+func (e endpoint) connect(ctx context.Context) (*connection, error) {
+	var result error // the first error, unless a later one is a rejected login
+	for _, host := range e.hosts() {
+		for _, database := range e.databases {
+			c, err := e.login(ctx, host, database)
+			if err == nil {
+				return c, nil
+			}
+			if result == nil || (isRejected(err) && !isRejected(result)) {
+				result = err
+			}
+			if ctx.Err() != nil || !isDatabaseUnavailable(err) {
+				break
+			}
+		}
+
+		tryNextHost := isUnreachable(result) || isRejected(result)
+		if ctx.Err() != nil || !tryNextHost {
+			break
+		}
+	}
+	return nil, result
+}
+
+// login connects with the first password that the server accepts.
+func (e endpoint) login(ctx context.Context, host, database string) (c *connection, err error) {
+	// MD5 uses the password as it is. SCRAM uses its normalized form, which lib/pq doesn't compute.
+	var passwords []string
+	for _, password := range e.passwords() {
+		passwords = append(passwords, password, saslPrep(password))
+	}
+
+	config := e.config
+	config.Host = host
+	config.Database = database
+	for _, password := range slices.Compact(passwords) {
+		config.Password = password
+		if c, err = e.open(ctx, config); !isAuthenticationFailure(err) {
+			break
+		}
+	}
+
+	if errors.Is(err, pgauth.ErrMethod) {
+		return nil, &postgresql.LoginError{Cause: fmt.Errorf(
+			"%w; all keepers need the same --pg-su-auth-method and --pg-repl-auth-method, "+
+				"and no other program may listen on PostgreSQL's port", err)}
+	}
+	if isAuthenticationFailure(err) || isDatabaseUnavailable(err) {
+		return nil, &postgresql.LoginError{Cause: err}
+	}
+	return c, err
+}
+
+// open makes one connection attempt.
+func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, error) {
+	major, _, err := e.programs.Version(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// The replication role may not set these parameters, and runs no queries.
+	if isReplication := config.Runtime != nil; !isReplication {
+		config.Options = startupOptions(major, e.timeout)
+	}
+	policy, err := pgauth.ParsePolicy(e.requireAuth)
+	if err != nil {
+		return nil, err
+	}
+
+	// lib/pq's handshake ignores the context, so it is interrupted by closing the socket.
+	var raw atomic.Pointer[net.Conn]
+	closeRaw := func() {
+		if c := raw.Load(); c != nil {
+			_ = (*c).Close()
+		}
+	}
+	defer context.AfterFunc(ctx, closeRaw)()
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		dialCtx, cancel := context.WithTimeout(ctx, e.timeout)
+		defer cancel()
+		c, err := e.dial(dialCtx, config.Host)
+		if err != nil {
+			return nil, err
+		}
+		raw.Store(&c)
+		if ctx.Err() != nil {
+			closeRaw()
+		}
+		return c, nil
+	}
+
+	db := sql.OpenDB(pgauth.Connector{Config: config, Policy: policy, Dial: dial})
+	db.SetMaxOpenConns(1)
+	conn, err := db.Conn(context.WithoutCancel(ctx))
+	if err != nil {
+		_ = db.Close()
+		closeRaw()
+		return nil, errors.Join(ctx.Err(), err)
+	}
+	return &connection{db: db, conn: conn, raw: *raw.Load(), statements: map[string]*sql.Stmt{}}, nil
+}
+
+// QueryContext runs a query as a prepared statement. Planning is most of the cost of a query on the
+// system views, so this pays off for queries that are repeated.
+func (c *connection) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	statement := c.statements[query]
+	if statement == nil {
+		var err error
+		if statement, err = c.conn.PrepareContext(ctx, query); err != nil {
+			return nil, err
+		}
+		c.statements[query] = statement
+	}
+	return statement.QueryContext(ctx, args...)
+}
+
+// terminate sends a Terminate message and waits until the backend has exited, which closes the
+// socket. It does nothing on a TCP connection, which may be encrypted.
+func (c *connection) terminate() {
+	if c.raw.RemoteAddr().Network() != "unix" {
+		return
+	}
+	_ = c.raw.SetDeadline(time.Now().Add(drainTimeout))
+	if _, err := c.raw.Write([]byte{'X', 0, 0, 0, 4}); err == nil {
+		_, _ = io.Copy(io.Discard, c.raw)
+	}
+}
+
+func (c *connection) close() {
+	_ = c.raw.SetReadDeadline(time.Now()) // lib/pq waits for replies when it closes statements
+	_ = c.conn.Close()
+	_ = c.db.Close()
+	_ = c.raw.Close()
+}
+
+func isRejected(err error) bool { return errors.Is(err, postgresql.ErrLoginRejected) }
+
+func isAuthenticationFailure(err error) bool {
+	var reply *pq.Error
+	return errors.As(err, &reply) && reply.Code.Class() == "28"
+}
+
+// isDatabaseUnavailable reports whether the database doesn't exist, doesn't allow connections, or
+// denies the user the CONNECT privilege.
+func isDatabaseUnavailable(err error) bool {
+	var reply *pq.Error
+	if !errors.As(err, &reply) {
+		return false
+	}
+	return reply.Code == "3D000" || reply.Code == "55000" || reply.Code == "42501"
+}
+
+// isUnreachable reports whether no server was listening.
+func isUnreachable(err error) bool {
+	var opErr *net.OpError
+	dialFailed := errors.As(err, &opErr) && opErr.Op == "dial"
+	return dialFailed || errors.Is(err, os.ErrNotExist)
+}

@@ -1,0 +1,152 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/lib/pq"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/socket"
+)
+
+// applicationName identifies the keeper's own sessions.
+const applicationName = "stolon keeper"
+
+// An endpoint describes how to reach a server and log in to it.
+type endpoint struct {
+	config pq.Config // without the password; Host and Database are the preferred ones
+	// hosts, databases and passwords are each tried in order.
+	hosts     func() []string
+	databases []string
+	passwords func() []string
+	dial      func(ctx context.Context, host string) (net.Conn, error)
+	// requireAuth lists the accepted authentication methods, like libpq's require_auth.
+	requireAuth string
+	// isStopping reports whether the server is known to be shutting down.
+	isStopping func() bool
+	// programs provides the server's version. Peers have the same major version as the local server.
+	programs *program.Runner
+	timeout  time.Duration
+}
+
+// newEndpoint returns an endpoint with the fields that all servers have in common.
+func newEndpoint(host, port, user string, programs *program.Runner, timeout time.Duration) (endpoint, error) {
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil {
+		return endpoint{}, fmt.Errorf("port %q is not a number from 0 to 65535", port)
+	}
+	return endpoint{
+		// template1 always exists, whereas postgres may be dropped, renamed or closed to connections.
+		databases: []string{"postgres", "template1"},
+		programs:  programs,
+		timeout:   timeout,
+		config: pq.Config{
+			Host:               host,
+			Port:               uint16(number),
+			Database:           "postgres",
+			User:               user,
+			Passfile:           conf.NoPassfile,
+			SSLSNI:             true,
+			ConnectTimeout:     timeout,
+			ApplicationName:    applicationName,
+			ClientEncoding:     "UTF8",
+			MinProtocolVersion: "3.0",
+			MaxProtocolVersion: "3.0",
+		},
+	}, nil
+}
+
+// localEndpoint reaches the local server through a socket, or else at its TCP address.
+func localEndpoint(o postgresql.Options, server *localServer, programs *program.Runner) (endpoint, error) {
+	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, o.RequestTimeout)
+	if err != nil {
+		return endpoint{}, err
+	}
+	e.config.SSLMode = pq.SSLModePrefer // pg_hba.conf may require TLS at the address
+	e.hosts = server.sockets.Hosts
+	e.passwords = server.currentPasswords
+	e.dial = server.dial
+	// The kernel has identified the server. Its pg_hba.conf may still have the superuser's previous
+	// method, which the keeper must be able to replace.
+	e.requireAuth = conf.AnyButCleartext
+	e.isStopping = func() bool {
+		file, err := proc.ReadPIDFile(o.DataDir)
+		return err == nil && file.Status == proc.StatusStopping
+	}
+	return e, nil
+}
+
+// peerEndpoint reaches another instance as the source's user.
+func (c *Client) peerEndpoint(peer postgresql.Source) (endpoint, error) {
+	e, err := newEndpoint(peer.Host, peer.Port, peer.User, c.local.programs, c.local.timeout)
+	if err != nil {
+		return endpoint{}, err
+	}
+	e.hosts = func() []string { return []string{peer.Host} }
+	e.passwords = func() []string { return []string{peer.Password} }
+	e.dial = func(ctx context.Context, host string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, peer.Port))
+	}
+	e.requireAuth = conf.RequireAuth(peer.Method)
+	e.isStopping = func() bool { return false }
+
+	settings := peer.TLS.Settings()
+	e.config.SSLMode = pq.SSLMode(settings["sslmode"])
+	e.config.SSLRootCert = settings["sslrootcert"]
+	e.config.SSLCert = settings["sslcert"]
+	e.config.SSLKey = settings["sslkey"]
+	return e, nil
+}
+
+// once runs f on a new connection, and closes it.
+func (e endpoint) once(ctx context.Context, f queryFunc) error {
+	s := newSession(e)
+	defer s.disconnect()
+	return s.run(ctx, f)
+}
+
+// localServer holds what changes about the way to the local server.
+type localServer struct {
+	sockets socket.Layout
+	tracker *proc.Tracker
+
+	mu        sync.Mutex
+	passwords []string
+}
+
+func (l *localServer) setPasswords(passwords ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.passwords = passwords
+}
+
+func (l *localServer) currentPasswords() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.passwords
+}
+
+// dial connects to the running postmaster at host. All its errors satisfy isUnreachable.
+func (l *localServer) dial(ctx context.Context, host string) (conn net.Conn, err error) {
+	postmaster, err := l.tracker.Running()
+	switch {
+	case err != nil:
+	case postmaster == nil:
+		err = errors.New("postgres is not running")
+	default:
+		conn, err = l.sockets.Dial(ctx, postmaster.PID, host)
+	}
+	if err != nil && !isUnreachable(err) {
+		err = &net.OpError{Op: "dial", Err: err}
+	}
+	return conn, err
+}

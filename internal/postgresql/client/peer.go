@@ -1,0 +1,138 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/postgresql/waldir"
+)
+
+// maxComparedBytes is the most WAL that IsPrefixOf compares.
+const maxComparedBytes = 16 << 20
+
+// queryPeer runs f on a new connection to another instance.
+func (c *Client) queryPeer(ctx context.Context, peer postgresql.Source, f queryFunc) error {
+	e, err := c.peerEndpoint(peer)
+	if err != nil {
+		return err
+	}
+	return e.once(ctx, f)
+}
+
+// CheckPeerLogin returns nil if another instance accepts an ordinary connection of the source's
+// user, with the configured authentication method.
+func (c *Client) CheckPeerLogin(ctx context.Context, peer postgresql.Source) error {
+	return c.queryPeer(ctx, peer, noQuery)
+}
+
+// CheckReplicationLogin is like CheckPeerLogin for a replication connection, which standbys and
+// base backups use.
+func (c *Client) CheckReplicationLogin(ctx context.Context, peer postgresql.Source) error {
+	e, err := c.peerEndpoint(peer)
+	if err != nil {
+		return err
+	}
+	e.config.Runtime = map[string]string{"replication": "true"}
+	return e.once(ctx, execute("IDENTIFY_SYSTEM"))
+}
+
+// CheckpointPeer runs CHECKPOINT on another instance and waits for it, without a timeout.
+func (c *Client) CheckpointPeer(ctx context.Context, peer postgresql.Source) error {
+	e, err := c.peerEndpoint(peer)
+	if err != nil {
+		return err
+	}
+	if err := checkpoint(ctx, e, false); err != nil {
+		return fmt.Errorf("checkpoint on %s:%s: %w", peer.Host, peer.Port, err)
+	}
+	return nil
+}
+
+// PeerStorage returns the size of another instance's databases in bytes, and the locations of its
+// tablespaces outside of the data directory. It may return the locations together with an error.
+func (c *Client) PeerStorage(ctx context.Context, peer postgresql.Source) (size uint64, locations []string, err error) {
+	err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
+		err := selectColumn(&locations, "select pg_tablespace_location(oid) from pg_tablespace order by oid")(ctx, conn)
+		if err != nil {
+			return err
+		}
+		locations = slices.DeleteFunc(locations, func(location string) bool { return !filepath.IsAbs(location) })
+		return conn.QueryRowContext(ctx, databaseSizeQuery).Scan(&size)
+	})
+	return size, locations, err
+}
+
+// InspectPeer returns the state of another instance, to which it connects as a superuser. The error
+// wraps syscall.ECONNREFUSED if nothing listens there.
+func (c *Client) InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error) {
+	var state postgresql.PeerState
+	var host, port sql.NullString
+	var received, replayed nullLSN
+	var awaitsWAL bool
+	err := c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
+		// The order matters: a position is final if it is read after the receiver has exited.
+		err := conn.QueryRowContext(ctx, `
+			select not pg_is_in_recovery(), max(sender_host), max(sender_port)::text
+			from pg_stat_wal_receiver where status = 'streaming'`).Scan(&state.Primary, &host, &port)
+		if err != nil {
+			return err
+		}
+		return conn.QueryRowContext(ctx, `
+			select exists (select 1 from pg_stat_get_activity(null) where `+startupAwaitsWAL+`),
+				pg_last_wal_receive_lsn()::text, pg_last_wal_replay_lsn()::text`).Scan(&awaitsWAL, &received, &replayed)
+	})
+	if err != nil {
+		return postgresql.PeerState{}, fmt.Errorf("inspect standby: %w", err)
+	}
+	if state.Primary {
+		return state, nil
+	}
+	if !replayed.valid {
+		return postgresql.PeerState{}, errors.New("inspect standby: it reported no replay position")
+	}
+
+	if host.Valid {
+		state.Upstream = net.JoinHostPort(host.String, port.String)
+	}
+	state.Recovering = !received.valid && !awaitsWAL
+	state.Position = replayed.lsn
+	if !awaitsWAL { // otherwise anything received beyond the replayed position is an incomplete record
+		state.Position = max(state.Position, received.lsn)
+	}
+	return state, nil
+}
+
+// IsPrefixOf reports whether the WAL of this standby, up to own.Position, is a prefix of the
+// peer's, and the peer knows no later timeline. It connects as a superuser, and compares the
+// content of the last segment, because two histories can have the same timeline number and
+// positions (doc/protocol.md K7, K14). It reports false if the peer doesn't have that segment.
+func (c *Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
+	segment := wal.SegmentName(own.TimelineID, own.Position-1, own.SegmentSize)
+	end := int64(uint64(own.Position-1)%own.SegmentSize) + 1
+	length := min(end, maxComparedBytes)
+	ours, err := waldir.Of(c.dataDir).Hash(segment, end-length, length)
+	if err != nil {
+		return false, fmt.Errorf("compare WAL: %w", err)
+	}
+
+	var theirs []byte
+	var laterTimeline bool
+	err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
+		return conn.QueryRowContext(ctx, `
+			select sha256(pg_read_binary_file($1, $2, $3, true)),
+				exists (select 1 from pg_ls_dir('pg_wal') name where name like '%.history' and name collate "C" > $4)`,
+			"pg_wal/"+segment, end-length, length, wal.HistoryFileName(own.TimelineID)).Scan(&theirs, &laterTimeline)
+	})
+	if err != nil {
+		return false, fmt.Errorf("compare WAL: %w", err)
+	}
+	return bytes.Equal(ours, theirs) && !laterTimeline, nil
+}

@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+	"fmt"
+)
+
+// InRecovery reports whether the server is in recovery.
+func (c *Client) InRecovery(ctx context.Context) (inRecovery bool, err error) {
+	err = c.shared.run(ctx, selectValue(&inRecovery, "select pg_is_in_recovery()"))
+	return inRecovery, err
+}
+
+// StartupPID returns the process ID of the startup process, which replays WAL, or 0 if there is none.
+func (c *Client) StartupPID(ctx context.Context) (pid int, err error) {
+	err = c.shared.run(ctx,
+		selectValue(&pid, "select coalesce(max(pid), 0) from pg_stat_activity where backend_type = 'startup'"))
+	return pid, err
+}
+
+// ResumeReplay resumes a standby's replay if it is paused.
+func (c *Client) ResumeReplay(ctx context.Context) error {
+	if err := c.shared.run(ctx, execute("select pg_wal_replay_resume()")); err != nil {
+		return fmt.Errorf("resume replay: %w", err)
+	}
+	return nil
+}
+
+// CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does
+// after max_standby_streaming_delay, and returns their number. It cancels running statements and
+// terminates sessions that are idle in a transaction.
+//
+// PostgreSQL doesn't always show which session blocks replay, so all client transactions are
+// aborted. Reloading a shorter delay would not help: replay doesn't read it while it is waiting.
+func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
+	var signaled []bool
+	err := c.shared.run(ctx, selectColumn(&signaled, `
+		select case when state like 'idle in transaction%' then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
+		from pg_stat_activity
+		where backend_type = 'client backend' and xact_start is not null
+			and pid <> pg_backend_pid() and application_name <> '`+applicationName+`'
+			and exists (select from pg_stat_activity where backend_type = 'startup'
+				and (wait_event like 'RecoveryConflict%' or wait_event_type in ('Lock', 'BufferPin')))`))
+	if err != nil {
+		return 0, fmt.Errorf("cancel recovery conflicts: %w", err)
+	}
+	return len(signaled), nil
+}

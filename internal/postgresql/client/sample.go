@@ -1,0 +1,261 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/postgresql/waldir"
+)
+
+// Sample returns the state of the running instance. It needs only a superuser connection, so it
+// also works on a primary that has reached max_wal_senders.
+func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
+	// The server listens before it writes its status, so an empty status also means "starting".
+	file, err := proc.ReadPIDFile(c.dataDir)
+	if err == nil && file.PID != 0 && file.Status != proc.StatusReady {
+		return postgresql.Sample{}, errNotReady
+	}
+
+	var sample postgresql.Sample
+	err = c.sampler.session.run(ctx, func(ctx context.Context, _ *sql.Conn) (err error) {
+		sample, err = c.sampler.take(ctx, c.sampler.session.current)
+		return err
+	})
+	if err != nil {
+		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
+	}
+	return sample, nil
+}
+
+// A sampler holds the state that is carried from one sample to the next. The session's lock guards it.
+type sampler struct {
+	session *session
+	walDir  waldir.Dir
+
+	receiver   receiverWatch
+	senders    senderWatch
+	boundaries recordBoundaries
+}
+
+func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample, error) {
+	state, err := queryState(ctx, conn)
+	if err != nil {
+		return postgresql.Sample{}, err
+	}
+	s := postgresql.Sample{
+		Primary:        !state.inRecovery,
+		SystemID:       state.systemID,
+		ReceiverUp:     state.receiverPID != 0,
+		ReceiverPID:    state.receiverPID,
+		ReceiverExited: m.receiver.exited(state.receiverPID),
+		SyncNames:      state.syncNames,
+		ArchiveMode:    state.archiveMode,
+		PendingRestart: state.pendingRestart,
+		CommitWait:     fromSeconds(state.commitWait),
+		SegmentSize:    state.segmentSize,
+	}
+
+	segments, err := m.walDir.Segments(state.segmentSize)
+	if err != nil {
+		return postgresql.Sample{}, err
+	}
+	s.OldestWAL = segments.Oldest()
+	if s.Primary {
+		err = m.addPrimaryPosition(&s, state, conn)
+	} else {
+		err = m.addStandbyPosition(&s, state, segments)
+	}
+	if err != nil {
+		return postgresql.Sample{}, err
+	}
+	if s.History, err = m.history(s.TimelineID); err != nil {
+		return postgresql.Sample{}, err
+	}
+
+	if s.Standbys, err = queryStandbys(ctx, conn); err != nil {
+		return postgresql.Sample{}, err
+	}
+	if s.Flushed, err = querySlotPositions(ctx, conn); err != nil {
+		return postgresql.Sample{}, err
+	}
+	s.SenderExited = m.senders.anyExited(s.Standbys)
+	s.FileParameters, err = queryMap(ctx, conn, `
+		select name, setting from pg_file_settings
+		where name is not null and setting is not null order by seqno`)
+	return s, err
+}
+
+func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, conn *connection) (err error) {
+	if !state.flushed.valid || !state.inserted.valid {
+		return errors.New("the primary reported no WAL position")
+	}
+	s.Position = state.flushed.lsn
+	s.Replayed = m.boundaries.lastFlushed(conn, state.inserted.lsn, s.Position)
+	if s.Unarchived, err = m.walDir.CountUnarchived(); err != nil {
+		return err
+	}
+	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, state.segmentSize)
+	return err
+}
+
+func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, segments waldir.Segments) error {
+	s.Replayed = state.replayed.lsn
+	s.AwaitsWAL = state.awaitsWAL
+	s.Recovering = !state.received.valid && !state.awaitsWAL
+	s.Position = max(state.received.lsn, s.Replayed)
+	if state.receiverPID == 0 && state.awaitsWAL {
+		s.Position = s.Replayed // anything received beyond that is an incomplete record
+	}
+
+	inFiles, err := m.walDir.TimelineAt(segments, s.Position)
+	if err != nil {
+		return err
+	}
+	s.TimelineID = max(state.receivedTimeline, state.minRecoveryTimeline, state.checkpointTimeline, inFiles)
+	s.AtEnd = state.awaitsWAL && s.Replayed == s.Position && segments.NewestTimeline() <= s.TimelineID
+	return nil
+}
+
+func (m *sampler) history(timeline uint64) ([]cluster.TimelineHistory, error) {
+	entries, err := m.walDir.History(timeline)
+	if err != nil {
+		return nil, err
+	}
+	var history []cluster.TimelineHistory
+	for _, e := range entries {
+		history = append(history,
+			cluster.TimelineHistory{TimelineID: e.Timeline, SwitchPoint: e.SwitchPoint, Reason: e.Reason})
+	}
+	return history, nil
+}
+
+// serverState is the result of the first query of a sample.
+type serverState struct {
+	inRecovery         bool
+	systemID           string
+	segmentSize        uint64
+	checkpointTimeline uint64
+	syncNames          string
+	archiveMode        string
+	pendingRestart     bool
+	commitWait         float64 // seconds
+
+	// On a primary.
+	inserted, flushed nullLSN
+	segment           sql.NullString // name of the current segment
+
+	// On a standby.
+	received, replayed  nullLSN
+	receivedTimeline    uint64 // 0 without a WAL receiver
+	minRecoveryTimeline uint64
+	receiverPID         int // 0 unless the WAL receiver is streaming
+	awaitsWAL           bool
+}
+
+// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL.
+const startupAwaitsWAL = `backend_type = 'startup'
+	and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')`
+
+// queryState relies on the order of its columns: if there is no receiver, and then replay is
+// waiting, the replayed position that is read afterwards is the end of the WAL.
+func queryState(ctx context.Context, q querier) (serverState, error) {
+	rows, err := queryRows(ctx, q, `
+		select pg_is_in_recovery(),
+			(select system_identifier::text from pg_control_system()),
+			(select bytes_per_wal_segment from pg_control_init()),
+			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
+			exists (select 1 from pg_stat_activity where `+startupAwaitsWAL+`),
+			case when not pg_is_in_recovery() then pg_current_wal_insert_lsn()::text end,
+			case when not pg_is_in_recovery() then pg_current_wal_flush_lsn()::text end,
+			case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_flush_lsn()) end,
+			pg_last_wal_receive_lsn()::text,
+			pg_last_wal_replay_lsn()::text,
+			coalesce((select received_tli from pg_stat_wal_receiver), 0),
+			coalesce((select min_recovery_end_timeline from pg_control_recovery()), 0),
+			(select timeline_id from pg_control_checkpoint()),
+			current_setting('synchronous_standby_names'),
+			current_setting('archive_mode'),
+			exists (select 1 from pg_settings where pending_restart),
+			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
+				from pg_stat_activity where wait_event = 'SyncRep'), 0)`,
+		func(rows *sql.Rows) (s serverState, err error) {
+			err = rows.Scan(&s.inRecovery, &s.systemID, &s.segmentSize, &s.receiverPID, &s.awaitsWAL,
+				&s.inserted, &s.flushed, &s.segment, &s.received, &s.replayed,
+				&s.receivedTimeline, &s.minRecoveryTimeline, &s.checkpointTimeline,
+				&s.syncNames, &s.archiveMode, &s.pendingRestart, &s.commitWait)
+			return s, err
+		})
+	if err != nil {
+		return serverState{}, err
+	}
+	return rows[0], nil // the query has no FROM clause
+}
+
+func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow, error) {
+	return queryRows(ctx, q, `
+		select coalesce(application_name, ''), coalesce(state, ''), coalesce(sync_state, ''),
+			sent_lsn::text, flush_lsn::text, replay_lsn::text,
+			coalesce(extract(epoch from flush_lag), 0)::float8, coalesce(extract(epoch from replay_lag), 0)::float8, pid,
+			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), '')
+		from pg_stat_replication order by 1, pid`,
+		func(rows *sql.Rows) (r postgresql.ReplicationRow, err error) {
+			var sent, flush, replay nullLSN
+			var flushLag, replayLag float64
+			err = rows.Scan(&r.ApplicationName, &r.State, &r.SyncState, &sent, &flush, &replay,
+				&flushLag, &replayLag, &r.PID, &r.Slot)
+			r.Sent = sent.lsn
+			r.Flush = flush.lsn
+			r.Replay = replay.lsn
+			r.FlushDelay = fromSeconds(flushLag)
+			r.ReplayDelay = fromSeconds(replayLag)
+			return r, err
+		})
+}
+
+// querySlotPositions returns Sample.Flushed. A slot can be ahead of the primary for two reasons:
+// both instances had received the beginning of a record, which the promotion then discarded, or the
+// primary has lost WAL. The primary's own position is read after the slots.
+func querySlotPositions(ctx context.Context, q querier) (map[string]wal.LSN, error) {
+	slots, err := queryMap(ctx, q, `
+		select slot_name, case when restart_lsn <= pg_current_wal_flush_lsn() then restart_lsn::text else '0/0' end
+		from pg_replication_slots
+		where slot_type = 'physical' and not temporary and restart_lsn is not null and not pg_is_in_recovery()`)
+	if err != nil {
+		return nil, err
+	}
+	positions := map[string]wal.LSN{}
+	for name, text := range slots {
+		if positions[name], err = wal.ParseLSN(text); err != nil {
+			return nil, err
+		}
+	}
+	return positions, nil
+}
+
+// nullLSN scans a nullable pg_lsn that was cast to text. lsn is 0 for NULL.
+type nullLSN struct {
+	lsn   wal.LSN
+	valid bool
+}
+
+// Scan implements sql.Scanner.
+func (n *nullLSN) Scan(value any) (err error) {
+	var text sql.NullString
+	if err := text.Scan(value); err != nil {
+		return err
+	}
+	*n = nullLSN{valid: text.Valid}
+	if text.Valid {
+		n.lsn, err = wal.ParseLSN(text.String)
+	}
+	return err
+}
+
+func fromSeconds(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

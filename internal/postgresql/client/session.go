@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/lib/pq"
+	"golang.org/x/sync/semaphore"
+)
+
+// A queryFunc uses a connection. Its context is never canceled: a timeout closes the socket instead.
+type queryFunc func(context.Context, *sql.Conn) error
+
+// noQuery is the queryFunc of a caller that only wants to log in.
+func noQuery(context.Context, *sql.Conn) error { return nil }
+
+// A session is a connection that is opened on first use and reopened when it breaks. It serializes
+// its users.
+type session struct {
+	endpoint endpoint
+
+	lock    *semaphore.Weighted // guards current
+	current *connection         // nil while disconnected
+}
+
+func newSession(e endpoint) *session { return &session{endpoint: e, lock: semaphore.NewWeighted(1)} }
+
+// run is runWithoutTimeout, bounded by the endpoint's timeout.
+func (s *session) run(ctx context.Context, f queryFunc) error {
+	ctx, cancel := context.WithTimeout(ctx, s.endpoint.timeout)
+	defer cancel()
+	return s.runWithoutTimeout(ctx, f)
+}
+
+// runWithoutTimeout calls f with the connection. When ctx ends the socket is closed, so that even a
+// frozen server can't block the caller. f is called a second time if an existing connection turns
+// out to be broken.
+func (s *session) runWithoutTimeout(ctx context.Context, f queryFunc) error {
+	if err := s.lock.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.lock.Release(1)
+
+	reused := s.current != nil
+	err := s.attempt(ctx, f)
+	wasBroken := reused && s.current == nil
+	// A server that is shutting down would reject a new connection, and log that.
+	if wasBroken && ctx.Err() == nil && !s.endpoint.isStopping() {
+		err = s.attempt(ctx, f)
+	}
+	return err
+}
+
+func (s *session) attempt(ctx context.Context, f queryFunc) error {
+	if s.current == nil {
+		c, err := s.endpoint.connect(ctx)
+		if err != nil {
+			return fmt.Errorf("connect to PostgreSQL at %s port %d: %w", s.endpoint.config.Host, s.endpoint.config.Port, err)
+		}
+		s.current = c
+	}
+
+	raw := s.current.raw
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	err := f(context.WithoutCancel(ctx), s.current.conn)
+	if interrupted := !stop(); interrupted {
+		s.disconnect()
+		if err != nil {
+			return fmt.Errorf("%w (%w)", ctx.Err(), err)
+		}
+		return nil
+	}
+	if breaksConnection(err) {
+		s.disconnect()
+	}
+	return err
+}
+
+// closeGracefully is like disconnect, but waits for the backend to exit.
+func (s *session) closeGracefully() {
+	if s.current != nil {
+		s.current.terminate()
+	}
+	s.disconnect()
+}
+
+// disconnect closes the connection, if there is one. The caller holds the lock or is the only user.
+func (s *session) disconnect() {
+	if s.current != nil {
+		s.current.close()
+		s.current = nil
+	}
+}
+
+// breaksConnection reports whether a connection is unusable after err. It stays usable only after
+// a non-fatal error from the server.
+func breaksConnection(err error) bool {
+	if err == nil {
+		return false
+	}
+	var reply *pq.Error
+	if !errors.As(err, &reply) {
+		return true
+	}
+	return reply.Severity == "FATAL" || reply.Severity == "PANIC" || reply.Code.Class() == "57"
+}

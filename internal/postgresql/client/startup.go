@@ -1,0 +1,88 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// sessionSettings are sent in the startup packet, so that they override postgresql.conf, ALTER ROLE
+// and ALTER DATABASE. Settings that users make for all roles must not change the behavior of the
+// keeper's sessions or prevent them from starting. Every supported version must know all of these
+// names: an unknown one fails the connection.
+var sessionSettings = []string{
+	// The keeper's commits never wait for a standby.
+	"synchronous_commit=local",
+	// No object in another schema can shadow a system function.
+	"search_path=pg_catalog",
+	"role=none",
+	"session_replication_role=origin",
+	// A hot standby rejects serializable transactions.
+	"default_transaction_isolation=read committed",
+	"default_transaction_read_only=off",
+	"default_transaction_deferrable=off",
+	// A missing library would fail the connection.
+	"session_preload_libraries=",
+	"local_preload_libraries=",
+	// Errors and idle time must not end the session.
+	"exit_on_error=off",
+	"lock_timeout=0",
+	"idle_in_transaction_session_timeout=0",
+	"temp_file_limit=-1",
+	// Results are parsed in the default formats.
+	"IntervalStyle=postgres",
+	"TimeZone=UTC",
+	"bytea_output=hex",
+	"extra_float_digits=1",
+	"standard_conforming_strings=on",
+	"transform_null_equals=off",
+	"array_nulls=on",
+	"client_min_messages=error",
+	// The queries are too small for JIT and parallel workers.
+	"jit=off",
+	"max_parallel_workers_per_gather=0",
+	"commit_delay=0",
+	// The keeper's queries stay out of the server log.
+	"log_statement=none",
+	"log_duration=off",
+	"log_min_duration_statement=-1",
+	"log_min_duration_sample=-1",
+	"log_transaction_sample_rate=0",
+	"log_parser_stats=off",
+	"log_planner_stats=off",
+	"log_executor_stats=off",
+	"log_statement_stats=off",
+	"log_temp_files=-1",
+	"log_disconnections=off",
+	"debug_print_parse=off",
+	"debug_print_rewritten=off",
+	"debug_print_plan=off",
+}
+
+// versionedSettings exist only since the given major version.
+var versionedSettings = []struct {
+	major   int
+	setting string
+}{
+	{14, "idle_session_timeout=0"},
+	{17, "transaction_timeout=0"},
+	{17, "event_triggers=off"}, // a login trigger could reject the keeper
+}
+
+// startupOptions returns the "options" parameter of the startup packet for a major version.
+func startupOptions(major int, statementTimeout time.Duration) string {
+	all := append(slices.Clone(sessionSettings), fmt.Sprintf("statement_timeout=%d", statementTimeout.Milliseconds()))
+	for _, s := range versionedSettings {
+		if major >= s.major {
+			all = append(all, s.setting)
+		}
+	}
+	var b strings.Builder
+	for _, s := range all {
+		b.WriteString(" -c " + optionEscaper.Replace(s))
+	}
+	return b.String()[1:]
+}
+
+var optionEscaper = strings.NewReplacer(`\`, `\\`, " ", `\ `)

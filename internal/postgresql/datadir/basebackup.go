@@ -1,0 +1,136 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql"
+)
+
+const (
+	// resyncLabel is the label of the base backups from which keepers create standbys.
+	resyncLabel = "stolon resync"
+	// progressInterval is the minimum time between two progress reports.
+	progressInterval = 5 * time.Second
+)
+
+// BaseBackup takes a base backup of the source into a sibling of the data directory. Only when that
+// is complete does it set the old data aside and install the backup, as a standby's data. progress
+// gets a line of pg_basebackup's output from time to time. The instance must be stopped.
+func (d *Dir) BaseBackup(
+	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string),
+) error {
+	if err := d.requireStopped("base backup"); err != nil {
+		return err
+	}
+	if err := d.external.removeInterrupted(ctx); err != nil {
+		return err
+	}
+	if err := d.runBaseBackup(ctx, from, progress); err != nil {
+		return err
+	}
+
+	backup := d.layout.backupDir()
+	// A snapshot of the disk may be taken before the first start, and restored later.
+	if err := writeFile(filepath.Join(backup, standbySignal), ""); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(backup); err != nil {
+		return err
+	}
+	// The ID is written last: it is the commit point for FinishBaseBackup.
+	if err := errors.Join(writeFile(filepath.Join(backup, backupIDFile), meta.ID), atomicfile.SyncDir(backup)); err != nil {
+		return err
+	}
+
+	if err := discardSavedWAL(ctx, d.layout); err != nil {
+		return err
+	}
+	if _, err := d.SetAside(ctx, meta.AsideNote); err != nil {
+		return err
+	}
+	return installBackup(d.layout)
+}
+
+func (d *Dir) runBaseBackup(ctx context.Context, from postgresql.Source, progress func(string)) error {
+	backup := d.layout.backupDir()
+	c, err := commandFor(from, "pg_basebackup")
+	if err != nil {
+		return err
+	}
+	externalArgs, err := d.external.prepareBackup(ctx, from.Tablespaces)
+	if err != nil {
+		return err
+	}
+	c.OnLine = throttle(progress)
+	c.Args = append([]string{
+		"-v", "-P", "-Xs", "--no-password", "--checkpoint=fast", "-D", backup, "-d", conninfo(from, ""),
+		"--label", resyncLabel,
+	}, externalArgs...)
+	if from.Slot != "" {
+		c.Args = append(c.Args, "--slot", from.Slot)
+	}
+
+	if err := checkAuthMethod(ctx, from, d.client.CheckReplicationLogin); err != nil {
+		return err
+	}
+	if err := d.programs.Run(ctx, c); err != nil {
+		return err
+	}
+
+	complete, err := isComplete(backup)
+	if err != nil {
+		return err
+	}
+	if !complete {
+		return fmt.Errorf("pg_basebackup left an incomplete data directory in %s", backup)
+	}
+	return nil
+}
+
+// FinishBaseBackup installs the base backup with this ID if BaseBackup was interrupted after it had
+// set the old data aside, and reports whether that was the case. The source may be gone by now, and
+// the next BaseBackup would begin by removing this one.
+func (d *Dir) FinishBaseBackup(id string) (bool, error) {
+	if exists(d.Path()) {
+		return false, nil
+	}
+	found, err := os.ReadFile(filepath.Join(d.layout.backupDir(), backupIDFile))
+	if err != nil {
+		return false, ignoreNotExist(err)
+	}
+	if string(found) != id {
+		return false, nil // an incomplete backup has the ID file of its source
+	}
+
+	d.log.Info("installing the base backup that was complete when the keeper was interrupted")
+	return true, installBackup(d.layout)
+}
+
+// installBackup renames the complete base backup to the data directory, which must not exist.
+func installBackup(l layout) error {
+	if err := os.Rename(l.backupDir(), l.dataDir); err != nil {
+		return err
+	}
+	return errors.Join(removeFile(l.externalList()), atomicfile.SyncDir(l.parent()))
+}
+
+// throttle returns a function that passes at most one line per progressInterval to progress, which
+// may be nil.
+func throttle(progress func(string)) func(string) {
+	if progress == nil {
+		return nil
+	}
+	var last time.Time
+	return func(line string) {
+		if time.Since(last) >= progressInterval {
+			last = time.Now()
+			progress(line)
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package datadir
+
+import (
+	"os"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql/conf"
+)
+
+// Config is the configuration files and signal files of a data directory.
+type Config struct{ layout layout }
+
+// Config returns the configuration files of the data directory.
+func (d *Dir) Config() Config { return Config{d.layout} }
+
+// ALTER SYSTEM would make the instances differ. Since PostgreSQL 17 it can be disabled. Earlier
+// versions get a postgresql.auto.conf that is a link to /dev/null, so that the command fails as it
+// does under stolon 0.17. A base backup of such data logs that it skipped a special file.
+const (
+	allowAlterSystemMajor = 17
+	emptyAutoConf         = "# ALTER SYSTEM is refused; use pgParameters in the cluster specification.\n"
+)
+
+// WriteForStart writes the configuration and the signal files for a start of data with the given
+// major version. With firstStart, the data's own configuration is saved and stays in effect, except
+// where c overrides it.
+func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
+	saveOriginal := f.finishAdoption
+	if firstStart {
+		saveOriginal = f.beginAdoption
+	}
+	if err := saveOriginal(); err != nil {
+		return err
+	}
+	if err := f.resetAutoConf(major); err != nil {
+		return err
+	}
+
+	if err := f.setSignal(standbySignal, c.Recovery != nil && c.Recovery.Standby); err != nil {
+		return err
+	}
+	if err := f.setSignal(recoverySignal, c.Recovery != nil && !c.Recovery.Standby); err != nil {
+		return err
+	}
+
+	if !firstStart {
+		return f.Write(c)
+	}
+	includes, err := f.originalIncludes()
+	if err != nil {
+		return err
+	}
+	return f.write(firstStartConf, includes+conf.File(c), firstStartHBA, conf.HBAFile(c))
+}
+
+// Write writes postgresql.conf and pg_hba.conf. It leaves the signal files alone.
+func (f Config) Write(c conf.Config) error {
+	return f.write(mainConf, conf.File(c), hbaConf, conf.HBAFile(c))
+}
+
+func (f Config) write(confName, confText, hbaName, hbaText string) error {
+	if err := writeFile(f.layout.path(confName), confText); err != nil {
+		return err
+	}
+	if err := writeFile(f.layout.path(hbaName), hbaText); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(f.layout.dataDir)
+}
+
+// ServerArgs returns the arguments of postgres that select the files of WriteForStart. They override
+// the files themselves, which at a first start include the user's and may name other locations.
+func (f Config) ServerArgs(firstStart bool, major int) []string {
+	hba := hbaConf
+	if firstStart {
+		hba = firstStartHBA
+	}
+	args := []string{"-c", "data_directory=" + f.layout.dataDir, "-c", "hba_file=" + f.layout.path(hba)}
+	if major >= allowAlterSystemMajor {
+		args = append(args, "-c", "allow_alter_system=off")
+	}
+	if firstStart {
+		args = append(args, "-c", "config_file="+f.layout.path(firstStartConf))
+	}
+	return args
+}
+
+// Lookup returns the value of a parameter in postgresql.conf.
+func (f Config) Lookup(name string) (value string, ok bool) {
+	text, err := os.ReadFile(f.layout.path(mainConf))
+	if err != nil {
+		return "", false
+	}
+	return conf.Lookup(string(text), name)
+}
+
+// HasStandbySignal reports whether standby.signal exists.
+func (f Config) HasStandbySignal() bool { return exists(f.layout.path(standbySignal)) }
+
+// WritePromoteSignal creates the file that makes a standby promote at the next SIGUSR1.
+func (f Config) WritePromoteSignal() error { return f.setSignal("promote", true) }
+
+func (f Config) setSignal(name string, present bool) error {
+	if present {
+		return writeFile(f.layout.path(name), "")
+	}
+	return removeFile(f.layout.path(name))
+}
+
+// resetAutoConf discards the settings of ALTER SYSTEM.
+func (f Config) resetAutoConf(major int) error {
+	if major < allowAlterSystemMajor {
+		return linkToDevNull(f.layout.path(autoConf))
+	}
+	return writeFile(f.layout.path(autoConf), emptyAutoConf)
+}
+
+// isAutoConfReset reports whether postgresql.auto.conf is as resetAutoConf leaves it.
+func (f Config) isAutoConfReset() (bool, error) {
+	path := f.layout.path(autoConf)
+	if isDevNullLink(path) {
+		return true, nil
+	}
+	text, err := readOptional(path)
+	return text == emptyAutoConf, err
+}
+
+func isDevNullLink(path string) bool {
+	target, err := os.Readlink(path)
+	return err == nil && target == os.DevNull
+}
+
+func linkToDevNull(path string) error {
+	if isDevNullLink(path) {
+		return nil
+	}
+	if err := removeFile(path); err != nil {
+		return err
+	}
+	return os.Symlink(os.DevNull, path)
+}

@@ -1,0 +1,59 @@
+package datadir
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/client"
+	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+)
+
+func newDir(t *testing.T, o postgresql.Options) *Dir {
+	t.Helper()
+	tracker := proc.NewTracker(o.DataDir)
+	programs := program.NewRunner(o.BinDir)
+	sql, err := client.New(o, tracker, programs)
+	testutil.Must(t, err)
+	return New(o, tracker, programs, sql)
+}
+
+// awaitNextTick returns when a new file would be newer than path.
+func awaitNextTick(t *testing.T, path string) {
+	t.Helper()
+	then, err := os.Stat(path)
+	testutil.Must(t, err)
+	for now := then; !now.ModTime().After(then.ModTime()); {
+		probe := filepath.Join(t.TempDir(), "probe")
+		testutil.Must(t, os.WriteFile(probe, nil, 0o600))
+		now, err = os.Stat(probe)
+		testutil.Must(t, err)
+	}
+}
+
+func TestInitDBRejectsNonEmptyDirectory(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	testutil.Must(t, os.MkdirAll(filepath.Join(d.Path(), "base"), 0o700))
+	if err := d.InitDB(t.Context(), postgresql.InitDBOptions{Superuser: "su"}); err == nil || !strings.Contains(err.Error(), "not empty") {
+		t.Errorf("InitDB = %v", err)
+	}
+	if !exists(filepath.Join(d.Path(), "base")) {
+		t.Error("InitDB removed what was there")
+	}
+}
+
+func TestSourceCredentials(t *testing.T) {
+	if _, err := commandFor(postgresql.Source{User: "u", Password: "a\nb"}, "p"); err == nil {
+		t.Error("commandFor accepts a password with a line break")
+	}
+	if got, err := commandFor(postgresql.Source{Host: "h", Port: "1", User: "u", Password: `a:\`}, "p"); err != nil || got.Secret != `h:1:*:u:a\:\\`+"\n" {
+		t.Errorf("passfile = %q, %v", got.Secret, err)
+	}
+	if c := conninfo(postgresql.Source{Host: "h", Port: "1", User: "u", Password: "s3cret"}, "postgres"); strings.Contains(c, "s3cret") {
+		t.Errorf("conninfo = %q", c)
+	}
+}

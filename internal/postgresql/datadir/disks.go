@@ -1,0 +1,117 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+)
+
+// MeasureDisks measures the free space of each file system that the instance uses, and the time that
+// it takes to write and fsync a block. begin is called before each one.
+//
+// A hung disk blocks the call indefinitely, so it needs a goroutine of its own. The error is about
+// failures that are not the fault of a disk.
+func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
+	begin(d.Path())
+	var disks []postgresql.Disk
+	var errs []error
+	seen := map[uint64]bool{} // by device
+	for _, dir := range storageDirs(d.layout) {
+		path, err := filepath.EvalSymlinks(dir)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		var file unix.Stat_t
+		var usage unix.Statfs_t
+		if err = errors.Join(err, unix.Stat(path, &file), unix.Statfs(path, &usage)); err != nil {
+			errs = append(errs, fmt.Errorf("free space of %s: %w", dir, err))
+			continue
+		}
+		if seen[file.Dev] {
+			continue
+		}
+		seen[file.Dev] = true
+
+		begin(path)
+		blockSize := uint64(usage.Bsize)
+		disk := postgresql.Disk{
+			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},
+		}
+		disk.Fsync, err = timeFsync(path)
+		if disk.WriteFailure = classifyWriteError(err); disk.WriteFailure != "" {
+			disk.Err = err
+		} else if err != nil {
+			errs = append(errs, fmt.Errorf("write to %s: %w", path, err))
+		}
+		disks = append(disks, disk)
+	}
+	return disks, errors.Join(errs...)
+}
+
+// storageDirs returns the data directory, or its parent if it is missing, pg_wal and the tablespaces.
+func storageDirs(l layout) []string {
+	dirs := []string{l.dataDir, string(l.wal())}
+	if _, err := os.Stat(l.dataDir); err != nil {
+		dirs[0] = l.parent()
+	}
+	tablespaces, _ := filepath.Glob(l.path("pg_tblspc/*")) // fails only for a "[" in the path
+	return append(dirs, tablespaces...)
+}
+
+// timeFsync returns how long it takes to write a new block in dir and fsync it.
+func timeFsync(dir string) (time.Duration, error) {
+	start := time.Now()
+	f, err := createUnnamed(dir)
+	if err != nil {
+		return 0, err
+	}
+	_, err = f.Write(make([]byte, 4096))
+	err = errors.Join(err, f.Sync())
+	elapsed := time.Since(start)
+	return elapsed, errors.Join(err, f.Close())
+}
+
+// createUnnamed creates a file in dir that has no name, and so disappears when it is closed.
+func createUnnamed(dir string) (*os.File, error) {
+	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	if err == nil {
+		return os.NewFile(uintptr(fd), dir), nil
+	}
+	if !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EISDIR) {
+		return nil, err
+	}
+
+	// NFS, for example, has no O_TMPFILE. pg_basebackup and pg_rewind skip files with this prefix.
+	f, err := os.CreateTemp(dir, "pgsql_tmp_stolon_")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// classifyWriteError returns the state of a disk on which a write returned err. It returns "" for nil
+// and for errors that have nothing to do with the disk.
+func classifyWriteError(err error) cluster.DiskState {
+	isAny := func(errnos ...error) bool {
+		return slices.ContainsFunc(errnos, func(errno error) bool { return errors.Is(err, errno) })
+	}
+	switch {
+	case isAny(unix.ENOSPC, unix.EDQUOT):
+		return cluster.DiskFull
+	case isAny(unix.EIO, unix.EROFS, unix.ENXIO, unix.ENODEV, unix.ESTALE, unix.EUCLEAN, unix.EBADMSG, unix.EREMOTEIO):
+		return cluster.DiskFailing
+	}
+	return ""
+}

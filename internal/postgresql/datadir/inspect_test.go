@@ -1,0 +1,129 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/testutil"
+)
+
+func TestInspect(t *testing.T) {
+	ctx := t.Context()
+	d := newDir(t, testutil.Options(t))
+	inspect := func() postgresql.DataDirStatus {
+		t.Helper()
+		l, err := d.Inspect(ctx)
+		testutil.Must(t, err)
+		return l
+	}
+	if got := inspect(); got != (postgresql.DataDirStatus{}) {
+		t.Errorf("Inspect of nothing = %+v", got)
+	}
+	testutil.DataDir(t, d.Path(), 2)
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "standby.signal"), nil, 0o600))
+	want := postgresql.DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109", State: postgresql.ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
+		Checkpoint: 0x2000028, CheckpointTimeline: 1, StandbySignal: true}
+	if got := inspect(); got != want {
+		t.Errorf("Inspect = %+v, want %+v", got, want)
+	}
+	// The number in a postmaster.pid that was left behind may belong to any process.
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.pid"), []byte("1\n"+d.Path()+"\n"), 0o600))
+	if got := inspect(); got.Running {
+		t.Errorf("Inspect with another process under the postmaster's number = %+v", got)
+	}
+	// A zombie keeps PostgreSQL from starting until it is reaped.
+	child := exec.Command("true")
+	testutil.Must(t, child.Start())
+	defer func() { _ = child.Wait() }()
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.pid"), fmt.Appendf(nil, "%d\n%s\n", child.Process.Pid, d.Path()), 0o600))
+	testutil.Must(t, unix.Waitid(unix.P_PID, child.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)) // it has ended
+	if got := inspect(); got.Running || got.ZombiePID != child.Process.Pid {
+		t.Errorf("Inspect with a zombie, %d = %+v", child.Process.Pid, got)
+	}
+	testutil.Must(t, child.Wait())
+	if got := inspect(); got != want {
+		t.Errorf("Inspect after that = %+v, want %+v", got, want)
+	}
+	control := filepath.Join(d.Path(), "global/pg_control")
+	testutil.Must(t, os.Truncate(control, 10))
+	if got := inspect(); got != (postgresql.DataDirStatus{Damaged: control + ": damaged: it is too short"}) {
+		t.Errorf("Inspect of a damaged data directory = %+v", got)
+	}
+	testutil.Must(t, os.Remove(filepath.Join(d.Path(), "pg_xact")))
+	if got := inspect(); got.Initialized {
+		t.Errorf("Inspect of an incomplete data directory = %+v", got)
+	}
+}
+
+// A hung disk must not block callers, and must be read again once it responds.
+func TestInspectTimesOutOnHungDisk(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "postgres")
+	for _, part := range requiredEntries {
+		if err := os.MkdirAll(filepath.Join(dir, part), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	hangs := filepath.Join(dir, "PG_VERSION") // reading a pipe waits until it is written
+	if err := errors.Join(os.Remove(hangs), unix.Mkfifo(hangs, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	o := testutil.Options(t)
+	o.DataDir, o.RequestTimeout = dir, 50*time.Millisecond
+	d := newDir(t, o)
+	for range 3 {
+		if _, err := d.Inspect(t.Context()); err == nil || !strings.Contains(err.Error(), "does not respond") {
+			t.Errorf("Inspect of a hung disk: %v", err)
+		}
+	}
+	canceled, cancel := context.WithCancel(t.Context())
+	time.AfterFunc(10*time.Millisecond, cancel)
+	if _, err := d.Inspect(canceled); !errors.Is(err, context.Canceled) {
+		t.Errorf("canceled Inspect: %v", err)
+	}
+	if err := os.WriteFile(hangs, []byte("none"), 0); err != nil { // which ends the read
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.Remove(hangs), os.WriteFile(hangs, []byte("none"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	d.inspectTimeout = time.Minute
+	if l, err := d.Inspect(t.Context()); err != nil || l.Damaged == "" {
+		t.Errorf("after the disk has recovered: %+v, %v", l, err)
+	}
+}
+
+func TestParseControl(t *testing.T) {
+	for n, want := range map[uint32]postgresql.ControlState{
+		0: postgresql.OtherControlState, 1: postgresql.ShutDown, 2: postgresql.ShutDownInRecovery, 3: postgresql.OtherControlState,
+		4: postgresql.InCrashRecovery, 5: postgresql.InArchiveRecovery, 6: postgresql.InProduction, 7: postgresql.OtherControlState,
+	} {
+		got, err := parseControl(testutil.ControlFile(1300, n, 0x16B374D848, 3))
+		if want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3, 0x16B374D000}); err != nil || got != want {
+			t.Errorf("parseControl of state %d = %+v, %v, want %+v", n, got, err, want)
+		}
+	}
+	for _, version := range []uint32{0, 1201, 2000} {
+		if got, err := parseControl(testutil.ControlFile(version, 1, 0, 1)); err == nil {
+			t.Errorf("parseControl of version %d = %+v, want an error", version, got)
+		}
+	}
+}
+
+func FuzzParseControl(f *testing.F) {
+	f.Add(testutil.ControlFile(1300, 1, 1, 1)[:100])
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if c, err := parseControl(b); err == nil && c.systemID == "" {
+			t.Errorf("parseControl(%x) = %+v", b, c)
+		}
+	})
+}

@@ -1,0 +1,139 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"unicode"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+)
+
+// restoreVariable is set to the data directory in the environment of a restore command. It
+// identifies all processes that the command starts.
+const restoreVariable = "STOLON_RESTORES"
+
+// Restore runs a shell command that restores a backup into the data directory. In the command, %d
+// stands for the data directory and %% for %. progress gets a line of output from time to time.
+//
+// The remains of an interrupted attempt are removed. Any other data was put there by an operator,
+// and is set aside.
+func (d *Dir) Restore(ctx context.Context, command string, progress func(string)) error {
+	name, err := d.SetAside(ctx, "")
+	if err != nil {
+		return err
+	}
+	if name != "" {
+		d.log.Warn("the restore's target directory contained data, which was set aside",
+			zap.String("directory", d.layout.sibling(name)))
+	}
+
+	if err := d.layout.markIncomplete(); err != nil {
+		return err
+	}
+	if err := d.runRestore(ctx, command, progress); err != nil {
+		// The marker is removed too: data that appears later is an operator's.
+		return errors.Join(err, d.external.removeDataDir(ctx, d.Path()), d.layout.markComplete())
+	}
+	return d.layout.markComplete()
+}
+
+func (d *Dir) runRestore(ctx context.Context, command string, progress func(string)) error {
+	c := program.Shell(expandCommand(command, d.Path()))
+	c.Env = []string{restoreEnv(d.Path())}
+	c.OnLine = throttle(progress)
+	if err := d.programs.Run(ctx, c); err != nil {
+		return err
+	}
+
+	// The command line of the server that was backed up doesn't apply here.
+	if err := removeFile(d.layout.path(optsFile)); err != nil {
+		return err
+	}
+	// PostgreSQL refuses a data directory that others can read.
+	if err := os.Chmod(d.Path(), 0o700); err != nil {
+		return err
+	}
+
+	complete, err := isComplete(d.Path())
+	if err != nil {
+		return err
+	}
+	if !complete {
+		return fmt.Errorf("it succeeded, but %s is not a complete data directory", d.Path())
+	}
+	return nil
+}
+
+func restoreEnv(dataDir string) string { return restoreVariable + "=" + dataDir }
+
+// TerminateRestore terminates the processes of a restore command whose keeper was killed. The shell
+// dies with the keeper, but its children would go on to write into the next data directory. Call it
+// before any other method that writes.
+func (d *Dir) TerminateRestore(ctx context.Context) error {
+	if !exists(d.layout.incompleteMarker()) {
+		return nil // no restore was interrupted
+	}
+	restoring := proc.WithEnv(restoreEnv(d.Path()))
+	pids, err := restoring.List()
+	if err != nil || len(pids) == 0 {
+		return err
+	}
+	d.log.Warn("terminating the restore command of a keeper that was killed", zap.Ints("processes", pids))
+	return restoring.Terminate(ctx)
+}
+
+// expandCommand replaces %d in a shell command with dir, and %% with %. The directory stays one
+// word for the shell, whatever its name is and whether or not the command quotes %d.
+func expandCommand(command, dir string) string {
+	var out strings.Builder
+	var quote byte // the open quote, or 0
+	for i := 0; i < len(command); i++ {
+		c, rest := command[i], command[i+1:]
+		isEscape := c == '\\' && quote != '\'' && rest != ""
+		switch {
+		case c == '%' && strings.HasPrefix(rest, "d"):
+			out.WriteString(shellWord(dir, quote))
+			i++
+		case c == '%' && strings.HasPrefix(rest, "%"):
+			out.WriteByte('%')
+			i++
+		case isEscape && rest[0] != '%':
+			out.WriteString(command[i : i+2])
+			i++
+		default:
+			if c == quote {
+				quote = 0
+			} else if quote == 0 && (c == '\'' || c == '"') {
+				quote = c
+			}
+			out.WriteByte(c)
+		}
+	}
+	return out.String()
+}
+
+// shellWord escapes s so that the shell reads it unchanged inside the given quote, or outside of
+// quotes for 0.
+func shellWord(s string, quote byte) string {
+	needsQuoting := func(r rune) bool {
+		return !strings.ContainsRune("/._-+,:@%=", r) && !unicode.IsLetter(r) && !unicode.IsDigit(r)
+	}
+	switch {
+	case quote == '"':
+		return strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(s)
+	case quote == 0 && !strings.ContainsFunc(s, needsQuoting):
+		return s
+	}
+
+	s = strings.ReplaceAll(s, "'", `'\''`)
+	if quote == '\'' {
+		return s
+	}
+	return "'" + s + "'"
+}

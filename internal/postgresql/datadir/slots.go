@@ -1,0 +1,95 @@
+package datadir
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql/conf"
+)
+
+// The layout of pg_replslot/<name>/state: ReplicationSlotOnDisk in PostgreSQL's replication/slot.h.
+const (
+	slotVersionOffset  = 8
+	slotDatabaseOffset = 80  // 0 for a physical slot
+	slotSyncedOffset   = 193 // in slotVersionSynced
+	// slotVersionSynced is the format of PostgreSQL 17 and later, the first with synchronized slots.
+	slotVersionSynced = 5
+	// slotTrashSuffix marks a slot's directory that PostgreSQL removes when it starts.
+	slotTrashSuffix = ".tmp"
+)
+
+// RemoveUserSlots removes the replication slots of the stopped instance, except stolon's own and
+// those that were synchronized from a primary. It returns their names, also with an error. It can
+// be repeated after a crash.
+//
+// SQL would need a running instance, on which a client could hold a slot, or create another one
+// of the same name.
+func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error) {
+	if err := d.requireStopped("remove replication slots"); err != nil {
+		return nil, err
+	}
+	dir := d.layout.path("pg_replslot")
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("list replication slots: %w", err)
+	}
+
+	for _, entry := range entries {
+		name := entry.Name()
+		if !entry.IsDir() || strings.HasSuffix(name, slotTrashSuffix) {
+			continue
+		}
+		path := filepath.Join(dir, name)
+		state, err := os.ReadFile(filepath.Join(path, "state"))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return removed, fmt.Errorf("read replication slot %s: %w", name, err)
+		}
+		if !isUserSlot(name, state) {
+			continue
+		}
+		if err := removeSlotDir(ctx, path); err != nil {
+			return removed, fmt.Errorf("remove replication slot %s: %w", name, err)
+		}
+		removed = append(removed, name)
+	}
+	return removed, atomicfile.SyncDir(dir)
+}
+
+// removeSlotDir renames a slot before it removes it, as PostgreSQL does: a partial one prevents a start.
+func removeSlotDir(ctx context.Context, path string) error {
+	trash := path + slotTrashSuffix
+	if err := removeAll(ctx, trash); err != nil {
+		return err
+	}
+	if err := os.Rename(path, trash); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	return removeAll(ctx, trash)
+}
+
+// isUserSlot reports whether the slot with this state file is known to be neither stolon's nor
+// synchronized.
+func isUserSlot(name string, state []byte) bool {
+	if len(state) < slotDatabaseOffset+4 {
+		return false
+	}
+	if physical := binary.NativeEndian.Uint32(state[slotDatabaseOffset:]) == 0; physical {
+		_, ours := conf.DBUID(name)
+		return !ours
+	}
+	version := binary.NativeEndian.Uint32(state[slotVersionOffset:])
+	if version < slotVersionSynced {
+		return true
+	}
+	return version == slotVersionSynced && len(state) > slotSyncedOffset && state[slotSyncedOffset] == 0
+}

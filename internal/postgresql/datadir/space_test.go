@@ -1,0 +1,66 @@
+package datadir
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/testutil"
+)
+
+func TestSpaceIsEstimatedIfSourceIsDown(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	testutil.DataDir(t, d.Path(), 1)
+	s, err := d.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}) // no socket is there
+	testutil.Must(t, err)
+	if !s.Estimated || s.Needed != s.Current || s.Current == 0 {
+		t.Errorf("EstimateSpace = %+v, want an estimate", s)
+	}
+}
+
+// The remains of an interrupted base backup or removal must not count as used space, or the next base
+// backup would never fit.
+func TestEstimateSpaceRemovesLeftovers(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	d.external.walParent = filepath.Join(t.TempDir(), "wal")
+	testutil.Must(t, os.MkdirAll(d.external.walParent, 0o700))
+	from := postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}
+	_, err := d.external.prepareBackup(t.Context(), nil)
+	testutil.Must(t, err)
+	leftovers := []string{"postgres.new", "postgres.new.removed", "postgres.removed", "postgres.aside.removed", "postgres.aside.3.removed"}
+	kept := []string{"postgres", "postgres.aside", "postgres.mine.removed", "other.removed"}
+	for _, name := range slices.Concat(leftovers, kept) {
+		testutil.Must(t, os.MkdirAll(filepath.Join(d.layout.sibling(name), "base"), 0o700))
+	}
+	if _, err := d.EstimateSpace(t.Context(), from); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range leftovers {
+		if exists(d.layout.sibling(name)) {
+			t.Errorf("%s is still there", name)
+		}
+	}
+	for _, name := range kept {
+		if !exists(d.layout.sibling(name)) {
+			t.Errorf("%s is gone", name)
+		}
+	}
+	if left, _ := os.ReadDir(d.external.walParent); len(left) > 0 || exists(d.layout.externalList()) {
+		t.Errorf("the WAL of the interrupted base backup is still there: %v", left)
+	}
+}
+
+func TestMountPointIsNotMovable(t *testing.T) {
+	dir := t.TempDir()
+	for _, path := range []string{dir, filepath.Join(dir, "missing")} {
+		if err := requireMovable(path); err != nil {
+			t.Errorf("requireMovable(%s) = %v", path, err)
+		}
+	}
+	if err := requireMovable("/proc"); err == nil || !strings.Contains(err.Error(), "mount the file system at /, and move its content to /proc") {
+		t.Errorf("requireMovable(/proc) = %v", err)
+	}
+}

@@ -1,0 +1,100 @@
+package postmaster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/proc"
+)
+
+// wakeInterval is how often Promote wakes the startup process.
+const wakeInterval = 100 * time.Millisecond
+
+// Promote promotes a standby and waits until it is a primary. It needs a connection only to see the
+// result, not to request the promotion.
+func (p *Postmaster) Promote(ctx context.Context) error {
+	process, err := p.requireRunning("promote")
+	if err != nil {
+		return err
+	}
+	if err := p.requestPromotion(process); err != nil {
+		return err
+	}
+
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
+	wake := time.NewTicker(wakeInterval)
+	defer wake.Stop()
+	for {
+		inRecovery, err := p.client.InRecovery(ctx)
+		if err == nil && !inRecovery {
+			return nil
+		}
+
+		select {
+		case <-process.Exited():
+			return errors.New("promote: postgres exited unexpectedly")
+		case <-ctx.Done():
+			return errors.Join(fmt.Errorf("promote: %w", ctx.Err()), err)
+		case <-wake.C:
+			p.unblockPromotion(ctx)
+		case <-poll.C:
+		}
+	}
+}
+
+func (p *Postmaster) requestPromotion(process *proc.Process) error {
+	status, err := p.dir.ReadFiles()
+	if err != nil {
+		return err
+	}
+	if !status.StandbySignal {
+		return nil // it has been promoted already
+	}
+	if err := p.dir.Config().WritePromoteSignal(); err != nil {
+		return err
+	}
+	return process.Signal(unix.SIGUSR1)
+}
+
+// unblockPromotion ends the two waits that can delay a promotion.
+func (p *Postmaster) unblockPromotion(ctx context.Context) {
+	// If the request arrives just before recovery starts to wait for its lost primary, it waits for
+	// the whole wal_retrieve_retry_interval.
+	if err := p.WakeRecovery(ctx); err != nil {
+		p.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
+	}
+
+	// Recovery ends only after it has replayed all WAL.
+	n, err := p.client.CancelRecoveryConflicts(ctx)
+	if err != nil {
+		p.log.Debug("cannot cancel recovery conflicts", zap.Error(err))
+	}
+	if n > 0 {
+		p.log.Warn("canceled queries that blocked replay", zap.Int("transactions", n))
+	}
+}
+
+// WakeRecovery makes a standby that has lost its primary reconnect now, instead of after
+// wal_retrieve_retry_interval.
+//
+// Only the startup process is signaled. If the others reloaded their configuration too, a change that
+// is still being written would appear to be in effect (doc/protocol.md K6).
+func (p *Postmaster) WakeRecovery(ctx context.Context) error {
+	pid, err := p.client.StartupPID(ctx)
+	if err != nil {
+		return fmt.Errorf("wake the startup process: %w", err)
+	}
+	if pid != 0 {
+		p.tracker.SignalChild(pid, unix.SIGHUP)
+	}
+	return nil
+}
+
+// TerminateWALReceiver terminates the WAL receiver with this process ID, if it is still running.
+func (p *Postmaster) TerminateWALReceiver(pid int) { p.tracker.SignalChild(pid, unix.SIGTERM) }

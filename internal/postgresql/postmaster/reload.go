@@ -1,0 +1,67 @@
+package postmaster
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/proc"
+)
+
+// reloadTimeout is how long Reload waits for the server to load the configuration.
+const reloadTimeout = time.Second
+
+// Reload writes the configuration and makes the server load it. It returns when that has happened, so
+// that the next sample shows what needs a restart, or after a short timeout: an invalid file never
+// counts as loaded. The signal files are not changed.
+func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	process, err := p.requireRunning("reload")
+	if err != nil {
+		return err
+	}
+	// Any other value would only leave a restart pending.
+	if dirs, ok := p.currentSocketDirs(process); ok {
+		c = withSocketDirs(c, dirs)
+	}
+
+	before, queryErr := p.client.ConfigLoadTime(ctx)
+	if err := p.dir.Config().Write(c); err != nil {
+		return err
+	}
+	if err := process.Signal(unix.SIGHUP); err != nil || queryErr != nil {
+		return err // a server that can't be queried is only signaled
+	}
+
+	timeout := time.After(reloadTimeout)
+	for {
+		if now, err := p.client.ConfigLoadTime(ctx); err != nil || now != before {
+			return ctx.Err()
+		}
+		select {
+		case <-timeout:
+			return nil
+		case <-process.Exited():
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// currentSocketDirs returns the unix_socket_directories of the running postmaster. Keepers of all
+// versions pass it as an argument; a server that an operator has started got it from postgresql.conf.
+func (p *Postmaster) currentSocketDirs(process *proc.Process) (dirs string, ok bool) {
+	for _, arg := range proc.CommandLine(process.PID) {
+		if dirs, ok := strings.CutPrefix(arg, conf.SocketDirs+"="); ok {
+			return dirs, true
+		}
+	}
+	return p.dir.Config().Lookup(conf.SocketDirs)
+}

@@ -1,0 +1,249 @@
+package postmaster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+)
+
+const (
+	// loginInterval is the minimum time between two login attempts of WaitReady.
+	loginInterval = 50 * time.Millisecond
+	// abortTimeout is how long the postmaster of a failed start has to exit before it is killed.
+	abortTimeout = 5 * time.Second
+)
+
+// Start writes the configuration and starts the postmaster. It returns once that owns the data
+// directory and listens, which is before it accepts connections. If it fails, nothing is left running.
+//
+// With firstStart, the data's own configuration stays in effect except where c overrides it. Unless c
+// asks for recovery, the server's fatal messages are then included in errors.
+func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
+	running, err := p.tracker.Running()
+	if err != nil {
+		return err
+	}
+	if running != nil {
+		return fmt.Errorf("postmaster %d is already running", running.PID)
+	}
+
+	major, err := p.dir.PrepareStart(ctx, c, firstStart)
+	if err != nil {
+		return err
+	}
+	p.sockets.RemoveStaleLockFiles()
+
+	plan := p.sockets.Plan()
+	launch := func(socketDirs []string) error {
+		return p.launch(ctx, withSocketDirs(c, strings.Join(socketDirs, ",")), firstStart, major)
+	}
+	if len(plan.Exclusive) == len(plan.All) {
+		return launch(plan.All)
+	}
+
+	// Another user can take the lock file in a shared directory after the plan was made, and remove it
+	// again before the keeper sees it. So any failure is followed by a start without those directories.
+	if !p.skipSharedSockets.Swap(false) {
+		err := launch(plan.All)
+		if err == nil || ctx.Err() != nil {
+			p.skipSharedSockets.Store(errors.Is(err, context.DeadlineExceeded))
+			return err
+		}
+	}
+	if err := launch(plan.Exclusive); err != nil {
+		return err
+	}
+	p.log.Warn("PostgreSQL started only without its sockets in directories that other users can write to",
+		zap.Strings("tried", plan.All), zap.Strings("directories", plan.Exclusive))
+	return nil
+}
+
+// withSocketDirs returns a copy of c with unix_socket_directories set to dirs.
+func withSocketDirs(c conf.Config, dirs string) conf.Config {
+	parameters := map[string]string{}
+	maps.Copy(parameters, c.Parameters)
+	parameters[conf.SocketDirs] = dirs
+	c.Parameters = parameters
+	return c
+}
+
+// launch makes one attempt to start the postmaster.
+func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool, major int) error {
+	if err := p.dir.Config().WriteForStart(c, firstStart, major); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	process, err := p.spawn(c, firstStart, major)
+	if err != nil {
+		return err
+	}
+	if err := p.waitListening(ctx, process); err != nil {
+		abort(process)
+		return err
+	}
+	return nil
+}
+
+// spawn starts the server as a child in a session of its own. It doesn't get the signals that a
+// terminal sends to the keeper, and it survives if the keeper is killed.
+func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Process, error) {
+	path, err := p.programs.Path("postgres")
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"-D", p.dir.Path(), "-c", conf.SocketDirs + "=" + c.Parameters[conf.SocketDirs]}
+	args = append(args, p.dir.Config().ServerArgs(firstStart, major)...)
+	if firstStart {
+		args = append(args, "-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C")
+	}
+	cmd := exec.Command(path, args...)
+	cmd.Env = program.ServerEnvironment()
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+
+	// If the keeper dies, writes to the pipe fail. The server tolerates that, but a restore_command may
+	// fail, and PostgreSQL would take that for the end of the archive. So recovery is never captured.
+	var tail *stderrTail
+	if firstStart && c.Recovery == nil {
+		reader, writer, err := os.Pipe()
+		if err != nil {
+			return nil, err
+		}
+		defer writer.Close()
+		cmd.Stdout, cmd.Stderr = writer, writer
+		tail = captureStderr(reader)
+	}
+
+	process, err := proc.Start(cmd)
+	if err != nil {
+		return nil, err
+	}
+	if tail != nil {
+		tail.process = process
+		p.stderr.Store(tail)
+	}
+	p.tracker.Track(process)
+	return process, nil
+}
+
+// waitListening waits until a new postmaster has written its status to postmaster.pid. By then it has
+// read its configuration and listens.
+func (p *Postmaster) waitListening(ctx context.Context, process *proc.Process) error {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		file, err := proc.ReadPIDFile(p.dir.Path())
+		if err != nil {
+			return err
+		}
+		if file.PID == process.PID && file.Status != "" && process.Alive() {
+			return nil
+		}
+
+		select {
+		case <-process.Exited():
+			return p.exitError(process)
+		case <-ctx.Done():
+			return fmt.Errorf("instance still starting: %w", ctx.Err())
+		case <-tick.C:
+		}
+	}
+}
+
+// abort terminates the postmaster of a failed start, and waits for it to exit.
+func abort(process *proc.Process) {
+	_ = process.Signal(unix.SIGQUIT)
+	select {
+	case <-process.Exited():
+	case <-time.After(abortTimeout):
+		_ = process.Signal(unix.SIGKILL)
+		<-process.Exited()
+	}
+}
+
+// WaitReady waits until the server accepts connections. It returns postgresql.ErrLoginRejected if a
+// primary rejects the keeper's login, which only an operator can fix. A standby is waited for: it may
+// yet replay a password change that happened while it was down.
+func (p *Postmaster) WaitReady(ctx context.Context) error {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	var loginErr error
+	var lastLogin time.Time
+	for {
+		process, err := p.tracker.Running()
+		if err != nil {
+			return err
+		}
+		if process == nil {
+			return p.notRunningError()
+		}
+		file, err := proc.ReadPIDFile(p.dir.Path())
+		if err != nil {
+			return err
+		}
+
+		// Earlier attempts would only fill the server's log with rejections.
+		if file.Status == proc.StatusReady && time.Since(lastLogin) >= loginInterval {
+			lastLogin = time.Now()
+			if _, loginErr = p.client.InRecovery(ctx); loginErr == nil {
+				return nil
+			}
+			if errors.Is(loginErr, postgresql.ErrLoginRejected) && !p.dir.Config().HasStandbySignal() {
+				return loginErr
+			}
+		}
+
+		select {
+		case <-process.Exited():
+			return p.exitError(process)
+		case <-ctx.Done():
+			return errors.Join(fmt.Errorf("wait until postgres accepts connections: %w", ctx.Err()), loginErr)
+		case <-tick.C:
+		}
+	}
+}
+
+// notRunningError explains why no postmaster is running, as far as that is known.
+func (p *Postmaster) notRunningError() error {
+	if latest := p.tracker.Latest(); latest != nil && !latest.Alive() {
+		return p.exitError(latest)
+	}
+	return errNotRunning
+}
+
+// exitError describes the unexpected exit of a postmaster. It wraps ENOSPC if the data directory's file
+// system is full, because PostgreSQL gives that reason only in its own log.
+func (p *Postmaster) exitError(process *proc.Process) error {
+	message := "postgres exited unexpectedly"
+	if status := process.ExitStatus(); status != "" {
+		message += ": " + status
+	}
+	if tail := p.stderr.Load(); tail != nil && tail.process == process {
+		if fatal := tail.fatalError(); fatal != "" {
+			message += ": " + fatal
+		}
+	}
+
+	const minFreeBytes = 1 << 20
+	var usage unix.Statfs_t
+	if unix.Statfs(p.dir.Path(), &usage) == nil && usage.Blocks > 0 && usage.Bavail*uint64(usage.Bsize) < minFreeBytes {
+		return fmt.Errorf("%s; %s: %w", message, p.dir.Path(), unix.ENOSPC)
+	}
+	return errors.New(message)
+}

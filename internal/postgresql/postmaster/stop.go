@@ -1,0 +1,161 @@
+package postmaster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then
+	// it would have killed its own children, unless it is frozen.
+	killTimeout = 10 * time.Second
+	// slowStopTimeout is how long a shutdown may take before the remaining processes are logged.
+	slowStopTimeout = 3 * time.Second
+	// archiveCommandTimeout is how long FastWithoutArchiver waits for a running archive_command. A
+	// plain cp that is terminated leaves an incomplete file in the archive.
+	archiveCommandTimeout = time.Second
+	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
+	acknowledgeTimeout = 100 * time.Millisecond
+
+	// senderTimeout is how long the shutdown of a switchover may take before the WAL senders of all
+	// standbys but the target are terminated. A server without sessions writes its checkpoint in a
+	// fraction of that. It also bounds the query for lagging senders.
+	senderTimeout = time.Second
+	// controlPollInterval is how often pg_control is read during a switchover.
+	controlPollInterval = 5 * time.Millisecond
+)
+
+// Stop shuts the server down and waits until the postmaster has exited. It is not an error if none is
+// running.
+func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
+	process, err := p.tracker.Running()
+	if err != nil || process == nil {
+		return err
+	}
+
+	var kill <-chan time.Time
+	switch mode {
+	case postgresql.Immediate:
+		err = process.Signal(unix.SIGQUIT)
+		kill = time.After(killTimeout)
+	case postgresql.FastWithoutArchiver:
+		// After SIGTERM an archiver starts no further command.
+		p.signalArchivers() // before the shutdown completes the last segment
+		err = p.requestFastShutdown(process)
+		p.signalArchivers() // the postmaster replaces an archiver that exits before the shutdown
+		defer time.AfterFunc(archiveCommandTimeout, p.terminateArchiveCommand).Stop()
+	default:
+		err = p.requestFastShutdown(process)
+	}
+	if err != nil {
+		return err
+	}
+
+	defer time.AfterFunc(slowStopTimeout, p.logRemainingProcesses).Stop()
+	for {
+		select {
+		case <-process.Exited():
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("stop postmaster %d (%s): %w", process.PID, mode, ctx.Err())
+		case <-kill:
+			p.log.Warn("the postmaster does not respond, killing it", zap.Int("pid", process.PID))
+			if err := process.Signal(unix.SIGKILL); err != nil {
+				return err
+			}
+			if err := p.tracker.TerminateOrphans(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// requestFastShutdown begins a fast shutdown. The keeper's own sessions are suspended until
+// postmaster.pid shows the new status, so that the server need not terminate or reject any of them.
+func (p *Postmaster) requestFastShutdown(process *proc.Process) error {
+	resume := p.client.Suspend()
+	defer resume()
+	if err := process.Signal(unix.SIGINT); err != nil {
+		return err
+	}
+
+	for start := time.Now(); process.Alive() && time.Since(start) < acknowledgeTimeout; time.Sleep(time.Millisecond) {
+		if file, err := proc.ReadPIDFile(p.dir.Path()); err != nil || file.Status == proc.StatusStopping {
+			break
+		}
+	}
+	return nil
+}
+
+// signalArchivers sends SIGTERM to the archiver, but not to its running command.
+func (p *Postmaster) signalArchivers() {
+	for _, pid := range p.tracker.Archivers() {
+		p.tracker.SignalChild(pid, unix.SIGTERM)
+	}
+}
+
+// terminateArchiveCommand terminates the archiver's process group, which includes its running command.
+func (p *Postmaster) terminateArchiveCommand() {
+	for _, pid := range p.tracker.Archivers() {
+		_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited
+	}
+}
+
+// logRemainingProcesses logs the titles of the processes that a shutdown is waiting for.
+func (p *Postmaster) logRemainingProcesses() {
+	titles, err := p.tracker.Children()
+	if err != nil {
+		p.log.Debug("cannot list the server's processes", zap.Error(err))
+	}
+	if len(titles) > 0 {
+		p.log.Warn("postgres is still stopping, waiting for its processes", zap.Strings("processes", titles))
+	}
+}
+
+// StopForSwitchover begins a fast shutdown of a primary, waits until its last record, the shutdown
+// checkpoint, is written, and returns the position at which that begins (doc/protocol.md W3).
+//
+// The postmaster exits later: it waits for every standby, up to wal_sender_timeout, and for the
+// archiver. Standbys that lag are disconnected, except the one with the application name target.
+func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.LSN, error) {
+	process, err := p.requireRunning("stop for the switchover")
+	if err != nil {
+		return 0, err
+	}
+
+	// The checkpoint waits until every WAL sender has noticed the shutdown, and one that is blocked on
+	// a full socket doesn't.
+	queryCtx, cancel := context.WithTimeout(ctx, senderTimeout)
+	others, err := p.client.TerminateLaggingWALSenders(queryCtx, target)
+	cancel()
+	if err != nil {
+		p.log.Warn("cannot terminate the WAL senders of lagging standbys", zap.Error(err))
+	}
+	if err := p.requestFastShutdown(process); err != nil {
+		return 0, fmt.Errorf("stop for the switchover: %w", err)
+	}
+	// A sender that blocks from now on can no longer be terminated with SQL.
+	defer time.AfterFunc(senderTimeout, func() {
+		for _, pid := range others {
+			p.tracker.SignalChild(pid, unix.SIGTERM)
+		}
+	}).Stop()
+
+	for {
+		if status, err := p.dir.ReadFiles(); err == nil && status.State == postgresql.ShutDown {
+			return status.Checkpoint, nil
+		}
+		if !mono.Sleep(ctx, controlPollInterval) {
+			return 0, fmt.Errorf("postmaster %d has not shut down: %w", process.PID, ctx.Err())
+		}
+	}
+}

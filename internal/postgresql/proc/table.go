@@ -1,0 +1,175 @@
+package proc
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/mono"
+)
+
+const (
+	pollInterval = 10 * time.Millisecond
+	// killTimeout is how long Terminate waits after SIGQUIT before it sends SIGKILL.
+	killTimeout = time.Second
+)
+
+// A Filter selects processes. It rejects a process that it can't inspect.
+type Filter func(procfs.Proc) bool
+
+// ServerIn selects the postmaster of a data directory and its children, but no zombies.
+func ServerIn(dataDir string) Filter {
+	return func(p procfs.Proc) bool { return runsPostgres(p) && sameFile(pathOf(p, "cwd"), dataDir) }
+}
+
+// WithEnv selects the processes that were started with a variable, given as NAME=value.
+func WithEnv(assignment string) Filter {
+	return func(p procfs.Proc) bool {
+		env, err := p.Environ()
+		return err == nil && slices.Contains(env, assignment)
+	}
+}
+
+// Matches reports whether the process exists and is selected.
+func (f Filter) Matches(pid int) bool {
+	p, err := procfs.NewProc(pid)
+	return err == nil && f(p)
+}
+
+// List returns the IDs of the selected processes.
+func (f Filter) List() ([]int, error) {
+	all, err := procfs.AllProcs()
+	if err != nil {
+		return nil, err
+	}
+	var pids []int
+	for _, p := range all {
+		if f(p) {
+			pids = append(pids, p.PID)
+		}
+	}
+	return pids, nil
+}
+
+// Signal sends a signal to a process if it is still selected; its ID may have been reused.
+func (f Filter) Signal(pid int, signal unix.Signal) {
+	pidfd, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return // it has exited
+	}
+	defer func() { _ = unix.Close(pidfd) }()
+	if f.Matches(pid) {
+		_ = unix.PidfdSendSignal(pidfd, signal, nil, 0) // fails only if it has exited
+	}
+}
+
+// Terminate terminates the selected processes and returns when none is left.
+func (f Filter) Terminate(ctx context.Context) error {
+	start := time.Now()
+	for {
+		pids, err := f.List()
+		if err != nil || len(pids) == 0 {
+			return err
+		}
+
+		signal := unix.SIGQUIT
+		if time.Since(start) > killTimeout {
+			signal = unix.SIGKILL
+		}
+		for _, pid := range pids {
+			f.Signal(pid, signal)
+		}
+		if !mono.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("terminate orphaned processes %v: %w", pids, ctx.Err())
+		}
+	}
+}
+
+// Title returns the title of a postmaster's child, such as "archiver archiving
+// 000000010000000000000003". It is empty for all other processes.
+func Title(pid int) string {
+	args := CommandLine(pid)
+	if len(args) == 0 {
+		return ""
+	}
+	title, ok := strings.CutPrefix(args[0], "postgres: ")
+	if !ok {
+		return ""
+	}
+	return strings.TrimSpace(title)
+}
+
+// CommandLine returns the arguments of a process, or nil if they are unreadable.
+func CommandLine(pid int) []string {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return nil
+	}
+	args, err := p.CmdLine()
+	if err != nil {
+		return nil
+	}
+	return args
+}
+
+// IsZombie reports whether a process has exited but has not been reaped.
+func IsZombie(pid int) bool {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return false
+	}
+	stat, err := p.Stat()
+	return err == nil && stat.State == "Z"
+}
+
+// A Server is a process of any PostgreSQL server on this host, which may run in a container. The
+// paths are below /proc, so they are valid in this process.
+type Server struct {
+	DataDir string // a symbolic link
+	Root    string // its root directory
+}
+
+// OtherServers returns the server processes that don't belong to dataDir.
+func OtherServers(dataDir string) ([]Server, error) {
+	all, err := procfs.AllProcs()
+	if err != nil {
+		return nil, err
+	}
+	var servers []Server
+	for _, p := range all {
+		if runsPostgres(p) && !sameFile(pathOf(p, "cwd"), dataDir) {
+			servers = append(servers, Server{DataDir: pathOf(p, "cwd"), Root: pathOf(p, "root")})
+		}
+	}
+	return servers, nil
+}
+
+// Resolves reports whether the server's path theirs refers to the same file as our path ours.
+func (s Server) Resolves(theirs, ours string) bool {
+	return sameFile(filepath.Join(s.Root, theirs), ours)
+}
+
+func runsPostgres(p procfs.Proc) bool {
+	executable, err := p.Executable()
+	return err == nil && filepath.Base(strings.TrimSuffix(executable, " (deleted)")) == "postgres"
+}
+
+// pathOf returns the path of a link in /proc/PID. Unlike the link's target, that path is
+// meaningful outside of the process's mount namespace.
+func pathOf(p procfs.Proc, link string) string {
+	return filepath.Join(procfs.DefaultMountPoint, strconv.Itoa(p.PID), link)
+}
+
+func sameFile(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
+}

@@ -1,0 +1,113 @@
+package proc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// Tracker knows the postmaster of one data directory and its children. The postmaster, the client
+// and the data directory of an instance share one Tracker. Its methods may be called concurrently.
+type Tracker struct {
+	dataDir string
+
+	mu         sync.Mutex // never held across I/O or a wait
+	postmaster *Process   // the latest one, which may have exited
+}
+
+// NewTracker returns the tracker of a data directory. It does no I/O.
+func NewTracker(dataDir string) *Tracker { return &Tracker{dataDir: dataDir} }
+
+// Track records that p is the postmaster.
+func (t *Tracker) Track(p *Process) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.postmaster = p
+}
+
+// Latest returns the latest postmaster that was started or found, even if it has exited, or nil.
+func (t *Tracker) Latest() *Process {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.postmaster
+}
+
+// Running returns the running postmaster, or nil. It adopts one that another process has started.
+func (t *Tracker) Running() (*Process, error) {
+	if p := t.Latest(); p != nil && p.Alive() {
+		return p, nil
+	}
+	pid, pidfd, err := findPostmaster(t.dataDir)
+	if err != nil || pid == 0 {
+		return nil, err
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.postmaster != nil && t.postmaster.Alive() { // a concurrent call has found it
+		_ = unix.Close(pidfd)
+		return t.postmaster, nil
+	}
+	t.postmaster = watch(pid, pidfd, nil)
+	return t.postmaster, nil
+}
+
+// findPostmaster returns the postmaster that owns a data directory, or pid 0. It opens the process
+// before it checks its identity, because the ID in postmaster.pid may have been reused.
+func findPostmaster(dataDir string) (pid, pidfd int, err error) {
+	file, err := ReadPIDFile(dataDir)
+	if err != nil || file.PID <= 0 {
+		return 0, 0, err
+	}
+
+	pidfd, err = unix.PidfdOpen(file.PID, 0)
+	isThread := errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
+	if isThread || errors.Is(err, unix.ESRCH) {
+		return 0, 0, nil
+	}
+	if err != nil {
+		return 0, 0, fmt.Errorf("open process %d: %w", file.PID, err)
+	}
+
+	if !ServerIn(dataDir).Matches(file.PID) || Title(file.PID) != "" {
+		_ = unix.Close(pidfd)
+		return 0, 0, nil
+	}
+	return file.PID, pidfd, nil
+}
+
+// SignalChild sends a signal to a process if it belongs to the server.
+func (t *Tracker) SignalChild(pid int, signal unix.Signal) { ServerIn(t.dataDir).Signal(pid, signal) }
+
+// Children returns the titles of the postmaster's children, ordered as in /proc.
+func (t *Tracker) Children() ([]string, error) {
+	pids, err := ServerIn(t.dataDir).List()
+	var titles []string
+	for _, pid := range pids {
+		if title := Title(pid); title != "" {
+			titles = append(titles, title)
+		}
+	}
+	return titles, err
+}
+
+// Archivers returns the process ID of the server's archiver, if it has one.
+func (t *Tracker) Archivers() []int {
+	pids, _ := ServerIn(t.dataDir).List() // without /proc no other process is found either
+	return slices.DeleteFunc(pids, func(pid int) bool {
+		title := Title(pid) // begins with cluster_name, if that is set
+		return !strings.HasPrefix(title, "archiver") && !strings.Contains(title, ": archiver")
+	})
+}
+
+// TerminateOrphans terminates the children of a dead postmaster. They notice its death only between
+// statements. Until then they hold the shared memory, which prevents a new postmaster from
+// starting, and could still acknowledge a commit.
+func (t *Tracker) TerminateOrphans(ctx context.Context) error {
+	return ServerIn(t.dataDir).Terminate(ctx)
+}

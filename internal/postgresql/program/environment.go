@@ -1,0 +1,100 @@
+package program
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/postgresql/conf"
+)
+
+// ServerEnvironment returns the environment of the postmaster and of users' commands: the keeper's,
+// without its secrets. Archive commands and primaryConninfo may rely on any PG* variable.
+func ServerEnvironment() []string {
+	return slices.DeleteFunc(os.Environ(), func(v string) bool { return isSecret(variableName(v)) })
+}
+
+// utilityEnvironment returns the environment of the programs that the keeper runs for itself, such
+// as initdb and pg_basebackup.
+func utilityEnvironment() []string {
+	return slices.DeleteFunc(ServerEnvironment(), func(v string) bool { return redirectsUtilities(variableName(v)) })
+}
+
+func variableName(assignment string) string {
+	name, _, _ := strings.Cut(assignment, "=")
+	return name
+}
+
+// variableNames returns the sorted names of the keeper's environment variables that match.
+func variableNames(match func(name string) bool) []string {
+	var names []string
+	for _, v := range os.Environ() {
+		if name := variableName(v); match(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// redirectsUtilities reports whether a variable could override the server, directory or password
+// that the keeper passes to PostgreSQL's programs.
+func redirectsUtilities(name string) bool {
+	for _, harmless := range []string{"PGSSL", "PGBACKREST_", "PG_OOM_ADJUST_"} {
+		if strings.HasPrefix(name, harmless) {
+			return false
+		}
+	}
+	return strings.HasPrefix(name, "PG")
+}
+
+// isSecret reports whether a variable may hold one of stolon's passwords or tokens. Commands that
+// PostgreSQL runs for its users, such as archive_command, must not inherit it.
+func isSecret(name string) bool {
+	switch name {
+	case "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_AUTH", "ETCDCTL_USER", "ETCDCTL_PASSWORD":
+		return true
+	}
+	ours := strings.HasPrefix(name, "STKEEPER_") || strings.HasPrefix(name, "STOLON_")
+	return ours && (strings.HasSuffix(name, "_PASSWORD") || strings.HasSuffix(name, "_TOKEN"))
+}
+
+// LogEnvironment logs the names, never the values, of the variables that child processes don't
+// inherit.
+func LogEnvironment(log *zap.Logger) {
+	if names := variableNames(isSecret); len(names) > 0 {
+		log.Info("environment variables removed for all child processes", zap.Strings("variables", names))
+	}
+	if names := variableNames(redirectsUtilities); len(names) > 0 {
+		log.Info("environment variables removed for PostgreSQL's utilities; the server and users' commands inherit them",
+			zap.Strings("variables", names))
+	}
+}
+
+// Libpq inspects the client library that PostgreSQL's programs load. It may be newer than they are,
+// and none of them prints its version, so pg_isready is given a connection string to parse. If that
+// can't be run, require_auth counts as unsupported: an unknown keyword would stop replication.
+func (r *Runner) Libpq(ctx context.Context) (conf.Libpq, error) {
+	const (
+		requireAuthMajor = 16
+		noResponse       = 2 // pg_isready's exit status; for an invalid connection string it is 3
+	)
+	major, _, err := r.Version(ctx)
+	if err != nil {
+		return conf.Libpq{}, err
+	}
+	libpq := conf.Libpq{HasRequireAuth: major >= requireAuthMajor, Variables: variableNames(redirectsUtilities)}
+	if libpq.HasRequireAuth {
+		return libpq, nil
+	}
+
+	err = r.Run(ctx, Command{
+		Name: "pg_isready",
+		Args: []string{"-d", "host=/dev/null/none user=none sslmode=disable require_auth=none"},
+	})
+	libpq.HasRequireAuth = HasExitCode(err, noResponse)
+	return libpq, ctx.Err()
+}

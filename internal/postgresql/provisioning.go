@@ -1,0 +1,96 @@
+package postgresql
+
+import (
+	"regexp"
+	"strconv"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+// InitDBOptions configures a new data directory.
+type InitDBOptions struct {
+	Superuser string
+	Password  string // empty for trust
+	Scram     bool   // store the password as SCRAM-SHA-256, regardless of the version's default
+	Config    cluster.NewConfig
+}
+
+// Roles are the database roles that stolon needs. The passwords are empty with trust.
+type Roles struct {
+	Superuser, SuperuserPassword     string
+	Replication, ReplicationPassword string
+	Scram                            bool // store passwords as SCRAM-SHA-256, regardless of password_encryption
+}
+
+// ExistingConfig is the configuration that a data directory had before the keeper first started it.
+type ExistingConfig struct {
+	Parameters map[string]string // from its configuration files and its last command line
+	Prepared   int               // number of prepared transactions
+	IdentFile  string            // path of its pg_ident.conf
+	// SavedIn is the directory with copies of its configuration files. It is empty if the data was
+	// created by a keeper.
+	SavedIn string
+}
+
+// Source is another instance, and the login for it. PostgreSQL's programs get the password in a
+// private file, never in their arguments.
+type Source struct {
+	Host, Port     string
+	User, Password string // Password is empty with trust
+	// Method is the user's authentication method. No weaker one is accepted (conf.RequireAuth).
+	Method          string
+	ApplicationName string
+	Slot            string // replication slot for a base backup, if any
+	TLS             conf.TLS
+	// Tablespaces are the locations of the source's tablespaces, as returned in Space.
+	Tablespaces []string
+}
+
+// BackupMetadata is stored in the two directories that a base backup exchanges.
+type BackupMetadata struct {
+	ID        string // identifies the base backup
+	AsideNote string // describes the old data, see Aside
+}
+
+// Aside is an old data directory that was set aside.
+type Aside struct {
+	Name string // of the directory, which is a sibling of the data directory
+	Note string // the caller's description of its content, if any
+}
+
+// Space is the disk space that a base backup needs and the space that is available, in bytes.
+type Space struct {
+	Path   string // a directory on the file system
+	Needed uint64
+	// Estimated reports whether the source could not be queried, so that Needed is the size of the
+	// old data. The source may be down.
+	Estimated bool
+	Free      uint64
+	Current   uint64 // used by the current data directory
+	// Asides lists the directories that were set aside, but only if Needed exceeds Free.
+	Asides []AsideSize
+	// Tablespaces are the locations of the source's tablespaces outside of its data directory.
+	Tablespaces []string
+}
+
+// AsideSize is the disk usage of a directory that was set aside.
+type AsideSize struct {
+	Name  string
+	Bytes uint64
+}
+
+// progressLine matches a progress report of pg_basebackup or pg_rewind.
+var progressLine = regexp.MustCompile(`^\s*(\d+)/\s*(\d+) kB`)
+
+// ParseProgress returns the transferred and the total bytes if line is a progress report of
+// pg_basebackup or pg_rewind.
+func ParseProgress(line string) (done, total int64, ok bool) {
+	m := progressLine.FindStringSubmatch(line)
+	if m == nil {
+		return 0, 0, false
+	}
+	done, doneErr := strconv.ParseInt(m[1], 10, 53)
+	total, totalErr := strconv.ParseInt(m[2], 10, 53)
+	return done << 10, total << 10, doneErr == nil && totalErr == nil
+}

@@ -1,0 +1,119 @@
+// Package socket knows where the local server listens, and connects to it without trusting whoever
+// else may listen there.
+//
+// The server has a socket in a private directory, for the keeper, and one in each directory of
+// Options.SocketDir, for clients. Start with Layout.
+package socket
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
+)
+
+const (
+	// privateDirName is the name of the private directory, a sibling of the data directory.
+	privateDirName = "sockets"
+	// maxPathLength is the size of sockaddr_un.sun_path, without the terminator.
+	maxPathLength = 107
+	lockSuffix    = ".lock"
+)
+
+// Layout is the configured sockets and address of one instance.
+type Layout struct {
+	dataDir       string
+	privateDir    string
+	clientDirs    []string
+	listenAddress string
+	port          string
+	log           *zap.Logger
+}
+
+// NewLayout returns the layout of an instance. It does no I/O.
+func NewLayout(o postgresql.Options) Layout {
+	l := Layout{
+		dataDir:       o.DataDir,
+		privateDir:    filepath.Join(filepath.Dir(o.DataDir), privateDirName),
+		listenAddress: o.ListenAddress,
+		port:          o.Port,
+		log:           o.WithDefaults().Log,
+	}
+	for dir := range strings.SplitSeq(o.SocketDir, ",") {
+		dir = strings.TrimSpace(dir)
+		if dir != "" && dir != l.privateDir && !slices.Contains(l.clientDirs, dir) {
+			l.clientDirs = append(l.clientDirs, dir)
+		}
+	}
+	return l
+}
+
+// CheckDir returns an error if path can't be an element of unix_socket_directories.
+func CheckDir(path string) error {
+	const maxLength = maxPathLength - len("/.s.PGSQL.65535")
+	switch {
+	case len(path) > maxLength:
+		return fmt.Errorf("%s is longer than the %d bytes that a socket's directory may have", path, maxLength)
+	case strings.ContainsAny(path, `,"`):
+		return fmt.Errorf("PostgreSQL accepts no comma or quote in %s", path)
+	}
+	return nil
+}
+
+// PrivateDir returns the path of the directory with the keeper's socket.
+func (l Layout) PrivateDir() string { return l.privateDir }
+
+// Path returns the path of the instance's socket in a directory.
+func (l Layout) Path(dir string) string { return dir + "/.s.PGSQL." + l.port }
+
+// Hosts returns the socket directories, followed by the TCP address. The address is a fallback for
+// a socket file that was removed, which the server doesn't notice.
+func (l Layout) Hosts() []string {
+	address, _, _ := strings.Cut(l.listenAddress, ",")
+	switch address = strings.TrimSpace(address); address {
+	case "":
+		return l.dirs()
+	case "*", "0.0.0.0":
+		address = "127.0.0.1"
+	case "::":
+		address = "::1"
+	}
+	return append(l.dirs(), address)
+}
+
+// dirs returns the absolute paths of the directories in which the instance may have a socket. The
+// one in postmaster.pid comes first, because another keeper may have started the instance.
+func (l Layout) dirs() []string {
+	dirs := append([]string{l.privateDir}, l.clientDirs...)
+	file, err := proc.ReadPIDFile(l.dataDir)
+	if err != nil || file.SocketDir == "" {
+		return dirs
+	}
+
+	first := file.SocketDir
+	if !filepath.IsAbs(first) {
+		first = l.dataDir + "/" + first // not cleaned: the data directory may be a symbolic link
+	}
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool { return dir == first })
+	return slices.Insert(dirs, 0, first)
+}
+
+// connectAddress returns an address for connect(2) of the socket at path, which may have any
+// length. The address is valid until release is called.
+func connectAddress(path string) (address string, release func(), err error) {
+	if len(path) <= maxPathLength {
+		return path, func() {}, nil
+	}
+	f, err := os.OpenFile(path, unix.O_PATH, 0)
+	if err != nil {
+		return "", nil, err
+	}
+	return fmt.Sprintf("/proc/self/fd/%d", f.Fd()), func() { _ = f.Close() }, nil
+}

@@ -1,0 +1,83 @@
+package postgresql
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+)
+
+// DataDirStatus is the state of a data directory according to its files and the process table.
+type DataDirStatus struct {
+	// Initialized reports whether the data directory is complete and readable.
+	Initialized bool
+	// Damaged is the reason why existing data is unreadable, or empty.
+	Damaged string
+	// MajorVersion is the content of PG_VERSION, or 0 if the directory is not initialized.
+	MajorVersion int
+	SystemID     string
+
+	// State is the cluster state in pg_control.
+	State ControlState
+	// StateTime is when pg_control was written, to the second. After a clean shutdown it is the
+	// time of the shutdown.
+	StateTime time.Time
+	// Checkpoint and CheckpointTimeline locate the latest checkpoint in pg_control.
+	Checkpoint         wal.LSN
+	CheckpointTimeline uint64
+
+	StandbySignal  bool // standby.signal exists
+	RecoverySignal bool // recovery.signal exists
+
+	// Running reports whether a postmaster owns the data directory, and PID is its process ID.
+	Running bool
+	PID     int
+	// Address and Port are the postmaster's first listen address. They are empty until it listens.
+	Address, Port string
+	// ExitStatus tells how the last postmaster that this process started has exited, for example
+	// "signal: killed". It is empty if that is unknown or a postmaster is running.
+	ExitStatus string
+	// ZombiePID is the process ID of a postmaster that has exited but has not been reaped, or 0.
+	// PostgreSQL considers such a process alive and refuses to start.
+	ZombiePID int
+
+	// HasAsides reports whether older data directories are kept beside this one.
+	HasAsides bool
+	// Scram reports whether the data was initialized by a keeper that uses scram-sha-256.
+	Scram bool
+	// BackupID is BackupMetadata.ID of the base backup that created the directory, or empty.
+	BackupID string
+}
+
+// ControlState is PostgreSQL's DBState, as pg_controldata prints it.
+type ControlState string
+
+// The cluster states that stolon distinguishes.
+const (
+	ShutDown           ControlState = "shut down"
+	ShutDownInRecovery ControlState = "shut down in recovery"
+	InCrashRecovery    ControlState = "in crash recovery"
+	InArchiveRecovery  ControlState = "in archive recovery"
+	InProduction       ControlState = "in production"
+	OtherControlState  ControlState = "other"
+)
+
+// Disk is a measurement of a file system that holds the data directory, the WAL or a tablespace.
+type Disk struct {
+	cluster.Volume
+	// WriteFailure is DiskFailing or DiskFull if the test write failed with Err, and empty otherwise.
+	WriteFailure cluster.DiskState
+	Err          error
+}
+
+// WALListing is the content of pg_wal, with the related state of the data directory.
+type WALListing struct {
+	wal.Directory
+	Standby     bool    // standby.signal exists
+	Unrecovered bool    // backup_label exists: the server has not run since a base backup or rewind
+	Redo        wal.LSN // where recovery of the stopped instance begins; 0 if pg_control is unreadable
+	// ReadySince is when the first segment with status Ready got that status; zero if there is none.
+	ReadySince time.Time
+	// Backup is the backup history file of the latest base backup that was not taken for a resync.
+	Backup wal.File
+}

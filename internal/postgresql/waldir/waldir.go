@@ -1,0 +1,199 @@
+// Package waldir reads a pg_wal directory: its segments, timeline histories and archive statuses.
+// It never modifies one.
+package waldir
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/bits"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"stolon/internal/postgresql/wal"
+)
+
+// Dir is the path of a directory with WAL files.
+type Dir string
+
+// Of returns the pg_wal of a data directory.
+func Of(dataDir string) Dir { return Dir(filepath.Join(dataDir, "pg_wal")) }
+
+// Path returns the path of a file in the directory.
+func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
+
+// StatusDir returns the path of archive_status.
+func (d Dir) StatusDir() string { return d.Path("archive_status") }
+
+// Segments lists the segment files. size is their size in bytes, or 0 if the caller needs only the
+// names.
+func (d Dir) Segments(size uint64) (Segments, error) {
+	entries, err := os.ReadDir(string(d))
+	if err != nil {
+		return Segments{}, err
+	}
+	segments := Segments{Size: size}
+	for _, e := range entries {
+		if e.Type().IsRegular() && wal.IsSegmentName(e.Name()) {
+			segments.Names = append(segments.Names, e.Name())
+		}
+	}
+	return segments, nil
+}
+
+// SegmentSize returns the size of the first intact segment among names, or 0 if there is none. An
+// operator may have truncated segments to free space on a full disk.
+func (d Dir) SegmentSize(names ...string) (uint64, error) {
+	const minSize = 1 << 20
+	for _, name := range names {
+		info, err := os.Stat(d.Path(name))
+		if err != nil {
+			return 0, err
+		}
+		if size := uint64(info.Size()); size >= minSize && bits.OnesCount64(size) == 1 {
+			return size, nil
+		}
+	}
+	return 0, nil
+}
+
+// History reads the history file of a timeline. Timeline 1 has an empty history.
+func (d Dir) History(timeline uint64) ([]wal.HistoryEntry, error) {
+	if timeline <= 1 {
+		return nil, nil
+	}
+	path := d.Path(wal.HistoryFileName(timeline))
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the history of timeline %d: %w", timeline, err)
+	}
+	entries, err := wal.ParseHistory(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return entries, nil
+}
+
+// TimelineAt returns the newest timeline that has a segment for position and began before it, or 0.
+//
+// No SQL function returns the timeline of a standby that isn't streaming, and pg_control is updated
+// only at the next restartpoint. By pg_control alone, a standby that has passed a timeline switch
+// would appear to have diverged.
+func (d Dir) TimelineAt(segments Segments, position wal.LSN) (uint64, error) {
+	if position == 0 {
+		return 0, nil
+	}
+	for _, timeline := range segments.TimelinesAt(position - 1) {
+		if timeline == 1 {
+			return 1, nil
+		}
+		history, err := d.History(timeline)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the server doesn't know this timeline
+		}
+		if err != nil {
+			return 0, err
+		}
+		if n := len(history); n > 0 && history[n-1].SwitchPoint < position {
+			return timeline, nil
+		}
+	}
+	return 0, nil
+}
+
+// ArchiveStatuses returns the archive status of each file that has one.
+func (d Dir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
+	entries, err := os.ReadDir(d.StatusDir())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	statuses := map[string]wal.ArchiveStatus{}
+	for _, e := range entries { // .done sorts before .ready, and the archiver obeys the latter
+		for _, status := range []wal.ArchiveStatus{wal.Done, wal.Ready} {
+			if name, ok := strings.CutSuffix(e.Name(), "."+string(status)); ok {
+				statuses[name] = status
+			}
+		}
+	}
+	return statuses, nil
+}
+
+// CountUnarchived returns the number of files that the archiver has yet to archive. This is faster
+// than pg_stat_archiver, which PostgreSQL 13 and 14 first write to a file.
+func (d Dir) CountUnarchived() (int, error) {
+	entries, err := os.ReadDir(d.StatusDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	n := 0
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), "."+string(wal.Ready)) {
+			n++
+		}
+	}
+	return n, err
+}
+
+// Hash returns the SHA-256 of a range of a file.
+func (d Dir) Hash(name string, offset, length int64) ([]byte, error) {
+	file, err := os.Open(d.Path(name))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	hash := sha256.New()
+	if _, err := io.Copy(hash, io.NewSectionReader(file, offset, length)); err != nil {
+		return nil, err
+	}
+	return hash.Sum(nil), nil
+}
+
+// Segments is a listing of segment files.
+type Segments struct {
+	Names []string
+	Size  uint64 // of each, in bytes
+}
+
+// Oldest returns the name of the segment with the lowest position, or "" if there is none.
+func (s Segments) Oldest() string {
+	if len(s.Names) == 0 {
+		return ""
+	}
+	return slices.MinFunc(s.Names, func(a, b string) int {
+		return cmp.Or(cmp.Compare(wal.WithoutTimeline(a), wal.WithoutTimeline(b)), cmp.Compare(a, b))
+	})
+}
+
+// NewestTimeline returns the highest timeline of any segment.
+func (s Segments) NewestTimeline() uint64 {
+	var newest uint64
+	for _, name := range s.Names {
+		if timeline, err := timelineOf(name); err == nil {
+			newest = max(newest, timeline)
+		}
+	}
+	return newest
+}
+
+// TimelinesAt returns the timelines that have a segment for the byte at position, newest first.
+func (s Segments) TimelinesAt(position wal.LSN) []uint64 {
+	want := wal.WithoutTimeline(wal.SegmentName(1, position, s.Size))
+	var timelines []uint64
+	for _, name := range s.Names {
+		if timeline, err := timelineOf(name); err == nil && wal.WithoutTimeline(name) == want {
+			timelines = append(timelines, timeline)
+		}
+	}
+	slices.Sort(timelines)
+	slices.Reverse(timelines)
+	return timelines
+}
+
+func timelineOf(segment string) (uint64, error) { return strconv.ParseUint(segment[:8], 16, 32) }
