@@ -1,4 +1,4 @@
-// Command stolonctl administers a cluster. The commands are in package internal/ctl.
+// Command stolonctl administers a cluster. Its commands are in package internal/ctl.
 package main
 
 import (
@@ -8,5 +8,5 @@ import (
 )
 
 func main() {
-	os.Exit(ctl.Main(os.Args[1:]))
+	os.Exit(ctl.Run(os.Args[1:], ctl.HostSystem()))
 }

@@ -11,12 +11,12 @@ import (
 	"stolon/internal/cluster"
 )
 
-// completionLimit is how long a shell waits for names from the store.
-const completionLimit = time.Second
+// completionTimeout is how long a shell waits for names from the store.
+const completionTimeout = time.Second
 
-// withoutPackage replaces a function of the script for bash, which needs the package
-// bash-completion to split the line into words. Many servers don't have it.
-const withoutPackage = `
+// bashFallback overrides the function of cobra's script that splits the line into words. The original needs the package
+// bash-completion, which many servers don't have.
+const bashFallback = `
 __stolonctl_init_completion()
 {
     COMPREPLY=()
@@ -34,90 +34,92 @@ __stolonctl_init_completion()
 }
 `
 
-func (c *ctl) completion() *cobra.Command {
+func newCompletionCommand(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:       "completion bash|zsh|fish",
-		Short:     "print the completion script for a shell; it also completes the names of keepers",
+		Use:   "completion bash|zsh|fish",
+		Short: "print the completion script for a shell; it also completes the names of keepers",
+		Example: examples(
+			"source <(stolonctl completion bash)",
+			`stolonctl completion zsh >"${fpath[1]}/_stolonctl"`,
+			"stolonctl completion fish >~/.config/fish/completions/stolonctl.fish",
+		),
 		ValidArgs: []string{"bash", "zsh", "fish"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			shell := strings.Join(args, " ")
-			switch root := cmd.Root(); shell {
-			case "bash":
-				err := root.GenBashCompletionV2(c.stdout, true)
-				fmt.Fprint(c.stdout, withoutPackage)
-				return err
-			case "zsh":
-				return root.GenZshCompletion(c.stdout)
-			case "fish":
-				return root.GenFishCompletion(c.stdout, true)
-			}
-			return fmt.Errorf("unknown shell %q; use bash, zsh or fish", shell)
+			return printCompletionScript(e, cmd.Root(), strings.Join(args, " "))
 		},
 	}
 }
 
-// completes registers the completion of flags with fixed values.
-func completes(root *cobra.Command) {
-	values := map[string][]string{
-		"stolonctl --store-backend": {"etcdv3", "consul", "kubernetes"}, "stolonctl --log-level": {"debug", "info", "warn", "error"},
-		"status --format": statusFormats, "history --format": {"text", "json"}, "doctor --format": {"text", "json"},
-	}
-	for _, f := range cluster.SpecFields() {
-		values["spec --explain"] = append(values["spec --explain"], f.Path)
-	}
-	for of, values := range values {
-		command, flag, _ := strings.Cut(of, " --")
-		cmd := root
-		if command != root.Name() {
-			var err error
-			if cmd, _, err = root.Find([]string{command}); err != nil {
-				panic("stolonctl: " + err.Error())
-			}
-		}
-		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-			panic("stolonctl: " + err.Error())
-		}
+func printCompletionScript(e *env, root *cobra.Command, shell string) error {
+	switch shell {
+	case "bash":
+		err := root.GenBashCompletionV2(e.Stdout, true)
+		e.printf("%s", bashFallback)
+		return err
+	case "zsh":
+		return root.GenZshCompletion(e.Stdout)
+	case "fish":
+		return root.GenFishCompletion(e.Stdout, true)
+	default:
+		return fmt.Errorf("unknown shell %q; use bash, zsh or fish", shell)
 	}
 }
 
-// keeperNames returns a function that completes the UIDs of the keepers for which may returns
-// true. If the store doesn't answer, it completes nothing.
-func (c *ctl) keeperNames(may func(k *cluster.Keeper, master bool) bool) cobra.CompletionFunc {
-	return func(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 || c.Check() != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		st, err := c.open(&c.Common)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		defer st.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), completionLimit)
-		defer cancel()
-		cd, _, err := st.ClusterData(ctx)
-		if err != nil || c.usable(cd) != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		var out []cobra.Completion
-		for _, uid := range cluster.SortedKeys(cd.Keepers) {
-			role, db := "standby", cd.DBOf(uid)
-			switch {
-			case db == nil:
-				role = "spare"
-			case db.UID == cd.Cluster.Status.Master:
-				role = "master"
-			}
-			if !cd.Keepers[uid].Status.Healthy {
-				role += ", not healthy"
-			}
-			if may(cd.Keepers[uid], db != nil && db.UID == cd.Cluster.Status.Master) {
-				out = append(out, cobra.CompletionWithDesc(uid, role))
-			}
-		}
-		return out, cobra.ShellCompDirectiveNoFileComp
+// completeFlag registers the completion of a flag, which must have been defined.
+func completeFlag(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
+	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
+		panic("stolonctl: " + err.Error())
 	}
 }
 
-// anyKeeper and standbyKeeper are filters for keeperNames.
-func anyKeeper(*cluster.Keeper, bool) bool              { return true }
-func standbyKeeper(_ *cluster.Keeper, master bool) bool { return !master }
+func fixedValues(values ...string) cobra.CompletionFunc {
+	return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+}
+
+// keeperFilter selects the keepers that keeperNames completes.
+type keeperFilter int
+
+const (
+	allKeepers keeperFilter = iota
+	exceptMaster
+)
+
+// keeperNames completes the UIDs of keepers. If the store doesn't answer, it completes nothing.
+func keeperNames(e *env, filter keeperFilter) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		var completions []cobra.Completion
+		list := func(e *env, _ []string) error {
+			ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
+			defer cancel()
+			cd, _, err := e.store.ClusterData(ctx)
+			if err == nil && e.checkUsable(cd) == nil {
+				completions = keeperCompletions(cd, filter)
+			}
+			return err
+		}
+		_ = e.withStore(0, list)(cmd, args) // a shell can't show an error
+		return completions, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func keeperCompletions(cd *cluster.ClusterData, filter keeperFilter) []cobra.Completion {
+	var completions []cobra.Completion
+	for _, uid := range cluster.SortedKeys(cd.Keepers) {
+		var description string
+		switch db := cd.DBOf(uid); {
+		case db == nil:
+			description = "spare"
+		case db != cd.Master():
+			description = "standby"
+		case filter == exceptMaster:
+			continue
+		default:
+			description = "master"
+		}
+		if !cd.Keepers[uid].Status.Healthy {
+			description += ", not healthy"
+		}
+		completions = append(completions, cobra.CompletionWithDesc(uid, description))
+	}
+	return completions
+}

@@ -17,13 +17,13 @@ func TestEachCommandHasExamples(t *testing.T) {
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {
 		if cmd.Example == "" {
-			t.Errorf("%q has no example in its help; add one to examples.go", cmd.CommandPath())
+			t.Errorf("%q has no example in its help", cmd.CommandPath())
 		}
 		for _, c := range cmd.Commands() {
 			check(c)
 		}
 	}
-	check((&ctl{}).root())
+	check(newRootCommand(&env{}))
 }
 
 // A shell asks "stolonctl __complete ..." with what was typed.

@@ -20,7 +20,7 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-func TestFlagsAreThoseOf017(t *testing.T) { flagtest.Check(t, (&ctl{}).root(), "STOLONCTL") }
+func TestFlagsAreThoseOf017(t *testing.T) { flagtest.Check(t, newRootCommand(&env{}), "STOLONCTL") }
 
 // A bench is stolonctl on a store in memory.
 type bench struct {
@@ -63,27 +63,29 @@ func (b *bench) run(stdin string, args ...string) result {
 	if in == nil {
 		in = strings.NewReader(stdin)
 	}
-	code := run(args, b.world(in, stdout, &errout))
+	code := Run(args, b.system(in, stdout, &errout))
 	return result{code, out.String(), errout.String()}
 }
 
-// world is that of a stolonctl on the bench's store.
-func (b *bench) world(stdin io.Reader, stdout, stderr io.Writer) world {
-	return world{
-		getenv: func(k string) string { return b.env[k] },
-		stdin:  stdin, stdout: stdout, stderr: stderr,
-		newUID: func() string { return "0badcafe" },
-		user:   func() string { return "ann@db1" },
-		now:    func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
-		open: func(c *flagutil.Common) (*store.Client, error) {
+// system returns the System of a stolonctl that uses the bench's store.
+func (b *bench) system(stdin io.Reader, stdout, stderr io.Writer) System {
+	return System{
+		Stdin:    stdin,
+		Stdout:   stdout,
+		Stderr:   stderr,
+		Terminal: func() (int, bool) { return b.columns, b.columns > 0 },
+		Getenv:   func(name string) string { return b.env[name] },
+		Edit:     b.editor,
+		User:     func() string { return "ann@db1" },
+		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
+		NewUID:   func() string { return "0badcafe" },
+		OpenStore: func(c *flagutil.Common) (*store.Client, error) {
 			if b.closed != nil {
 				return nil, b.closed
 			}
 			return store.NewClient(b.server.Client("stolonctl", b.hook), c.StorePrefix, c.ClusterName), nil
 		},
-		signals:  b.signals,
-		editor:   b.editor,
-		terminal: func() (int, bool) { return b.columns, b.columns > 0 },
+		Signals: b.signals,
 	}
 }
 
@@ -181,7 +183,7 @@ func TestStatusOfAClusterThatIsNotThereYet(t *testing.T) {
 	if got := b.ok("", "status"); got != want {
 		t.Errorf("status printed\n%q\nwant\n%q", got, want)
 	}
-	var r statusReport
+	var r legacyStatus
 	out := b.ok("", "status", "-f", "json")
 	if err := json.Unmarshal([]byte(out), &r); err != nil || r.Sentinels == nil || r.Proxies == nil || r.Keepers == nil || !r.Cluster.Available {
 		t.Errorf("status -f json printed %s, %v", out, err)
@@ -239,8 +241,8 @@ func TestTheTreeShowsLevels(t *testing.T) {
 		return &cluster.DB{Spec: &cluster.DBSpec{KeeperUID: keeper, Followers: followers}}
 	}
 	cd := &cluster.ClusterData{DBs: map[string]*cluster.DB{"a": db("ka", "b", "c"), "b": db("kb", "d"), "c": db("kc", "e"), "d": db("kd"), "e": db("ke")}}
-	var out bytes.Buffer
-	printFollowers(&out, cd, "a", "", map[string]bool{})
+	var out strings.Builder
+	writeFollowers(&out, cd, "a", "", map[string]bool{})
 	if want := "├─kb\n│ └─kd\n└─kc\n  └─ke\n"; out.String() != want {
 		t.Errorf("tree\n%s\nwant\n%s", out.String(), want)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,136 +12,179 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/doctor"
-	"stolon/internal/look"
 	"stolon/internal/report"
 	"stolon/internal/store"
 )
 
-func (c *ctl) doctor() *cobra.Command {
-	var format string
+const (
+	// maxClockComparison limits the time for which compareClocks waits for heartbeats.
+	maxClockComparison = 10 * time.Second
+	// writeSamples is the number of writes whose median latency is reported.
+	writeSamples = 5
+	// exitCritical is the exit code for a critical finding, as monitoring plugins use it.
+	exitCritical = 2
+)
+
+type doctorOptions struct {
+	format string
+}
+
+func newDoctorCommand(e *env) *cobra.Command {
+	o := &doctorOptions{}
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "find what to fix before the next failure",
-		RunE: c.with(0, func(st *store.Client, _ []string) error {
-			if format != "text" && format != "json" {
-				return fmt.Errorf("unknown format %q (--format); use text or json", format)
+		Example: examples(
+			"stolonctl doctor",
+			`stolonctl doctor --format json | jq -r '.findings[] | select(.severity == "critical") | .text'`,
+		),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			err := e.withStore(0, o.run)(cmd, args)
+			if _, hasCode := errors.AsType[*exitError](err); err != nil && !hasCode {
+				return &exitError{code: exitCritical, err: err} // for monitoring, an unknown state is critical
 			}
-			facts, err := c.facts(st)
-			if err != nil {
-				return err
-			}
-			found := doctor.Examine(facts)
-			if format == "json" {
-				out, err := json.MarshalIndent(map[string]any{"cluster": c.ClusterName, "time": facts.Report.Time, "findings": found}, "", "  ")
-				if err != nil {
-					return err
-				}
-				fmt.Fprintf(c.stdout, "%s\n", out)
-			} else {
-				fmt.Fprint(c.stdout, doctor.Text(c.ClusterName, found, c.style()))
-			}
-			if code := doctor.ExitCode(found); code != 0 {
-				return &exitError{code: code}
-			}
-			return nil
-		}),
+			return err
+		},
 	}
-	examine := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		err := examine(cmd, args)
-		if err != nil && !errors.As(err, new(*exitError)) {
-			return &exitError{code: 2, error: err} // for monitoring, an unknown state is critical
-		}
-		return err
-	}
-	cmd.Flags().StringVarP(&format, "format", "f", "text", "output format: text or json")
+	cmd.Flags().StringVarP(&o.format, "format", "f", "text", "output format: text or json")
+	completeFlag(cmd, "format", fixedValues("text", "json"))
 	return cmd
 }
 
-// exitError ends the program with this exit code. If error is nil, nothing is printed.
-type exitError struct {
-	code int
-	error
+func (o *doctorOptions) run(e *env, _ []string) error {
+	if err := checkTextOrJSON(o.format); err != nil {
+		return err
+	}
+	facts, err := collectFacts(e)
+	if err != nil {
+		return err
+	}
+	findings := doctor.Examine(facts)
+
+	if o.format == "json" {
+		document := map[string]any{"cluster": e.flags.ClusterName, "time": facts.Report.Time, "findings": findings}
+		out, err := json.MarshalIndent(document, "", "  ")
+		if err != nil {
+			return err
+		}
+		e.printf("%s\n", out)
+	} else {
+		e.printf("%s", doctor.Text(e.flags.ClusterName, findings, e.style()))
+	}
+
+	if code := doctor.ExitCode(findings); code != 0 {
+		return &exitError{code: code}
+	}
+	return nil
 }
 
-func (e *exitError) Unwrap() error { return e.error }
-
-// facts gathers the input of the doctor's checks.
-func (c *ctl) facts(st *store.Client) (doctor.Facts, error) {
-	p, err := c.look(st)
+// collectFacts collects the input of the doctor's checks.
+func collectFacts(e *env) (doctor.Facts, error) {
+	s, err := e.loadVerifiedSnapshot()
 	if err != nil {
 		return doctor.Facts{}, err
 	}
-	if p.Broken != nil {
-		return doctor.Facts{}, fmt.Errorf("the cluster data can't be used: %w", p.Broken)
+	if s.Broken != nil {
+		return doctor.Facts{}, fmt.Errorf("the cluster data can't be used: %w", s.Broken)
 	}
-	set := p.State.Data.Cluster.Spec.Settings()
-	listen := min(max(set.SleepInterval.Duration, set.ProxyCheckInterval.Duration)*6/5, longestListen)
-	if _, terminal := c.screen(); terminal {
-		fmt.Fprintf(c.stderr, "Comparing clocks. This takes up to %s.\n", listen.Round(time.Second))
+
+	settings := s.State.Data.Cluster.Spec.Settings()
+	heartbeatInterval := max(settings.SleepInterval.Duration, settings.ProxyCheckInterval.Duration)
+	timeout := min(heartbeatInterval*6/5, maxClockComparison)
+	if e.isTerminal() {
+		e.notef("Comparing clocks. This takes up to %s.\n", timeout.Round(time.Second))
 	}
 	return doctor.Facts{
-		Report: p.Report, Data: p.State.Data, Keepers: p.State.Keepers, Sentinels: p.State.Sentinels, Proxies: p.State.Proxies,
-		Store: c.examineStore(st), Clocks: c.clocks(st, p.Leader, listen), StoreTimeout: c.StoreTimeout,
+		Report:       s.Report,
+		Data:         s.State.Data,
+		Keepers:      s.State.Keepers,
+		Sentinels:    s.State.Sentinels,
+		Proxies:      s.State.Proxies,
+		Store:        examineStore(e),
+		Clocks:       compareClocks(e, s.Leader, timeout),
+		StoreTimeout: e.flags.StoreTimeout,
 	}, nil
 }
 
-// examineStore asks the store for its members, and measures a few writes, which it removes again.
-func (c *ctl) examineStore(st *store.Client) doctor.Store {
-	ctx, cancel := c.request()
+// examineStore lists the store's members and measures the latency of writes.
+func examineStore(e *env) doctor.Store {
+	ctx, cancel := e.requestContext()
 	defer cancel()
-	out := doctor.Store{Etcd: strings.HasPrefix(c.StoreBackend, "etcd")}
-	if e, ok := st.Backend.(store.Examiner); ok {
-		members, err := e.Examine(ctx)
-		if err != nil {
-			out.Unknown = err.Error()
-		}
-		for _, m := range members {
-			out.Members = append(out.Members, doctor.Member(m))
+
+	facts := doctor.Store{Etcd: strings.HasPrefix(e.flags.StoreBackend, "etcd")}
+	members, err := e.store.Members(ctx)
+	if err != nil {
+		facts.Unknown = err.Error()
+	}
+	for _, m := range members {
+		facts.Members = append(facts.Members, doctor.Member(m))
+	}
+
+	latencies := make([]time.Duration, writeSamples)
+	for i := range latencies {
+		if latencies[i], err = e.store.MeasureWrite(ctx); err != nil {
+			return facts // the status reports a store that accepts no writes
 		}
 	}
-	var took []time.Duration
-	for range 5 {
-		began := time.Now()
-		lease, err := st.Grant(ctx, store.MinTTL)
-		if err != nil {
-			return out // status reports if the store accepts no writes
-		}
-		took = append(took, time.Since(began))
-		_ = lease.Revoke(ctx) // it also expires
-	}
-	slices.Sort(took)
-	out.WriteTime = took[len(took)/2]
-	return out
+	slices.Sort(latencies)
+	facts.WriteTime = latencies[writeSamples/2]
+	return facts
 }
 
-// longestListen is the longest time for which clocks listens to heartbeats.
-const longestListen = 10 * time.Second
-
-// clocks compares the time in each heartbeat with the time of its arrival. It returns when each
-// process has published one, or after limit. The leading sentinel may not publish any.
-func (c *ctl) clocks(st *store.Client, leader string, limit time.Duration) doctor.Clocks {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+// compareClocks compares the time in each heartbeat with the time of its arrival. It returns when every process has
+// published a heartbeat, or after timeout. It doesn't wait for the leading sentinel, which may not publish any.
+func compareClocks(e *env, leader string, timeout time.Duration) doctor.Clocks {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	out := doctor.Clocks{}
+
+	offsets := doctor.Clocks{}
 	awaited := map[report.Process]bool{}
-	for change := range st.Watch(ctx, st.Base()) {
-		for _, kv := range change.Puts {
-			p, is := look.ProcessOf(st, kv.Key)
-			var info struct{ Published time.Time }
-			if !is || json.Unmarshal(kv.Value, &info) != nil || info.Published.IsZero() {
-				continue // not an info, or one of 0.17
+	var previous map[report.Process]heartbeat
+	watcher := e.store.NewWatcher(ctx)
+	for change := range watcher.Changes() {
+		watcher.Apply(change)
+		current := heartbeats(watcher.State())
+		for process, h := range current {
+			switch {
+			case change.Reset && process.UID != leader: // of unknown age
+				awaited[process] = true
+			case !change.Reset && h.revision != previous[process].revision:
+				offsets[process] = h.published.Sub(e.Now())
+				delete(awaited, process)
 			}
-			if change.Reset {
-				awaited[p] = p.UID != leader
-				continue
-			}
-			out[p] = info.Published.Sub(c.now())
-			delete(awaited, p)
 		}
-		if !slices.Contains(slices.Collect(maps.Values(awaited)), true) {
+		previous = current
+		if len(awaited) == 0 {
 			break
 		}
 	}
-	return out
+	return offsets
+}
+
+// A heartbeat is the last publication of a process.
+type heartbeat struct {
+	revision  int64
+	published time.Time // by the clock of the process
+}
+
+// heartbeats returns the heartbeats that have a time. Those of 0.17 have none.
+func heartbeats(st *store.State) map[report.Process]heartbeat {
+	all := map[report.Process]heartbeat{}
+	add := func(kind report.Kind, uid string, revision int64, published time.Time) {
+		if !published.IsZero() {
+			all[report.Process{Kind: kind, UID: uid}] = heartbeat{revision, published}
+		}
+	}
+
+	revisions := st.InfoRevisions()
+	for uid, info := range st.Keepers {
+		add(report.KeeperKind, uid, revisions.Keepers[uid], info.Published)
+	}
+	for uid, info := range st.Sentinels {
+		add(report.SentinelKind, uid, revisions.Sentinels[uid], info.Published)
+	}
+	for uid, info := range st.Proxies {
+		add(report.ProxyKind, uid, revisions.Proxies[uid], info.Published)
+	}
+	return all
 }

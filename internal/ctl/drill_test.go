@@ -43,11 +43,9 @@ func TestACrashEndsWithAnotherMaster(t *testing.T) {
 				b.load("async")
 				b.modern()
 				var out bytes.Buffer
-				c := &ctl{world: b.world(nil, &out, nil), Common: flagutil.Common{StorePrefix: "stolon/cluster", ClusterName: "bench", StoreTimeout: time.Second}}
-				p, err := c.lookNow(b.store)
-				if err != nil {
-					t.Fatal(err)
-				}
+				flags := flagutil.Common{StorePrefix: "stolon/cluster", ClusterName: "bench", StoreTimeout: time.Second}
+				e := &env{System: b.system(nil, &out, nil), flags: flags, store: b.store}
+				target := b.data().TargetOf(b.data().Master())
 				go func() {
 					time.Sleep(time.Second)
 					b.says("keeper1", func(info *cluster.KeeperInfo) {
@@ -58,7 +56,7 @@ func TestACrashEndsWithAnotherMaster(t *testing.T) {
 					tt.then(b)
 				}()
 				began := time.Now()
-				err = c.crash(b.store, p, "keeper1")
+				err := crashMaster(e, target)
 				got := ""
 				if err != nil {
 					got = err.Error()

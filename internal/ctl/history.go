@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
-	"os/user"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,131 +16,161 @@ import (
 	"stolon/internal/store"
 )
 
-func (c *ctl) history() *cobra.Command {
-	var format, output string
-	var last, explain, export int
+type historyOptions struct {
+	format  string
+	last    int
+	explain int
+	export  int
+	output  string
+}
+
+func newHistoryCommand(e *env) *cobra.Command {
+	o := &historyOptions{}
 	cmd := &cobra.Command{
 		Use:   "history",
 		Short: "show what was done to the cluster, when, why and by whom",
-		RunE: c.with(0, func(st *store.Client, _ []string) error {
-			if last < 0 {
-				return fmt.Errorf("--last must not be negative, not %d", last)
-			}
-			if format != "text" && format != "json" {
-				return fmt.Errorf("unknown format %q (--format); use text or json", format)
-			}
-			if explain < 0 {
-				return fmt.Errorf("--explain must not be negative, not %d", explain)
-			}
-			if export < 0 {
-				return fmt.Errorf("--export must not be negative, not %d", export)
-			}
-			ctx, cancel := c.request()
-			defer cancel()
-			h, err := st.History(ctx)
-			if err != nil {
-				return fmt.Errorf("cannot %w", err)
-			}
-			if h == nil {
-				if cd, err := st.Get(ctx, st.ClusterDataKey()); err == nil && cd == nil {
-					return c.noData() // most likely the cluster's name is wrong
-				}
-				h = cluster.History{} // an empty list in JSON
-			}
-			if export > 0 {
-				return c.exportDecisions(st, h, export, output)
-			}
-			if explain > 0 {
-				text, ok := report.Explain(h, explain, c.now().Location(), c.style())
-				if !ok {
-					return noSuchChange("--explain", explain, h)
-				}
-				fmt.Fprint(c.stdout, text)
-				return nil
-			}
-			if format == "text" {
-				fmt.Fprint(c.stdout, report.History(h, last, c.now().Location(), c.style()))
-				return nil
-			}
-			if last > 0 && last < len(h) {
-				h = h[len(h)-last:]
-			}
-			fmt.Fprintf(c.stdout, "%s\n", store.Encode(h))
-			return nil
-		}),
+		Example: examples(
+			"stolonctl history",
+			"stolonctl history --explain 1",
+			"stolonctl history --export 1",
+			"stolonctl history --last 0 --format json",
+		),
+		RunE: e.withStore(0, o.run),
 	}
-	cmd.Flags().StringVarP(&format, "format", "f", "text", "output format: text or json")
-	cmd.Flags().IntVarP(&last, "last", "n", 30, "number of entries to print, counted from the newest; 0 prints all")
-	cmd.Flags().IntVar(&explain, "explain", 0, "explain a change of master: 1 is the last one, 2 the one before it")
-	cmd.Flags().IntVar(&export, "export", 0, "write the data on which a change of master was decided, without secrets, to a file for the developers; numbered as for --explain")
-	cmd.Flags().StringVarP(&output, "output", "o", "", `with --export: file to write, "-" for standard output (default stolon-decision-CLUSTER-TIME.json)`)
+	flags := cmd.Flags()
+	flags.StringVarP(&o.format, "format", "f", "text", "output format: text or json")
+	flags.IntVarP(&o.last, "last", "n", 30, "number of entries to print, counted from the newest; 0 prints all")
+	flags.IntVar(&o.explain, "explain", 0, "explain a change of master: 1 is the last one, 2 the one before it")
+	flags.IntVar(&o.export, "export", 0, "write the data on which a change of master was decided, without secrets, "+
+		"to a file for the developers; numbered as for --explain")
+	flags.StringVarP(&o.output, "output", "o", "",
+		`with --export: file to write, "-" for standard output (default stolon-decision-CLUSTER-TIME.json)`)
+	completeFlag(cmd, "format", fixedValues("text", "json"))
 	return cmd
 }
 
-func noSuchChange(flag string, n int, h cluster.History) error {
-	return fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(report.MasterChanges(h)))
+func (o *historyOptions) validate() error {
+	notNegative := func(flag string, n int) error {
+		if n < 0 {
+			return fmt.Errorf("%s must not be negative, not %d", flag, n)
+		}
+		return nil
+	}
+	return cmp.Or(
+		notNegative("--last", o.last),
+		checkTextOrJSON(o.format),
+		notNegative("--explain", o.explain),
+		notNegative("--export", o.export),
+	)
 }
 
-// exportDecisions writes the recorded decisions of the nth latest change of master to a file.
-func (c *ctl) exportDecisions(st *store.Client, h cluster.History, n int, output string) error {
-	all := report.MasterChanges(h)
-	if n > len(all) {
-		return noSuchChange("--export", n, h)
+func (o *historyOptions) run(e *env, _ []string) error {
+	if err := o.validate(); err != nil {
+		return err
 	}
-	ctx, cancel := c.request()
-	defer cancel()
-	decisions, err := st.Decisions(ctx)
+	history, err := readHistory(e)
 	if err != nil {
-		return fmt.Errorf("cannot read the store: %w", err)
+		return err
 	}
-	var recordings []*plan.Recording
-	for _, d := range decisions {
-		if !all[n-1].Includes(d.Time) {
-			continue
+
+	switch {
+	case o.export > 0:
+		return o.exportDecisions(e, history)
+	case o.explain > 0:
+		text, ok := report.Explain(history, o.explain, e.Now().Location(), e.style())
+		if !ok {
+			return noSuchChangeError("--explain", o.explain, history)
 		}
-		r, err := sentinel.UnpackRecording(d)
-		if err != nil {
-			return err
+		e.printf("%s", text)
+	case o.format == "text":
+		e.printf("%s", report.History(history, o.last, e.Now().Location(), e.style()))
+	default:
+		if o.last > 0 && o.last < len(history) {
+			history = history[len(history)-o.last:]
 		}
-		recordings = append(recordings, r)
+		e.printf("%s\n", store.Encode(history))
 	}
-	at := all[n-1].Elected.Time
+	return nil
+}
+
+// readHistory returns the history, which is not nil, so that JSON has an empty list.
+func readHistory(e *env) (cluster.History, error) {
+	ctx, cancel := e.requestContext()
+	defer cancel()
+	history, err := e.store.History(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot %w", err)
+	}
+	if history != nil {
+		return history, nil
+	}
+
+	if _, revision, err := e.store.ClusterData(ctx); err == nil && revision == 0 {
+		return nil, e.noDataError() // most likely the cluster's name is wrong
+	}
+	return cluster.History{}, nil
+}
+
+func noSuchChangeError(flag string, n int, history cluster.History) error {
+	return fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(report.MasterChanges(history)))
+}
+
+// exportDecisions writes the recorded decisions of one change of master to a file.
+func (o *historyOptions) exportDecisions(e *env, history cluster.History) error {
+	changes := report.MasterChanges(history)
+	if o.export > len(changes) {
+		return noSuchChangeError("--export", o.export, history)
+	}
+	change := changes[o.export-1]
+
+	recordings, err := readRecordings(e, change.Includes)
+	if err != nil {
+		return err
+	}
 	if len(recordings) == 0 {
-		return fmt.Errorf("the data for the change of master at %s is not available: it is stored a few seconds after each change, and only for the last few", at.In(c.now().Location()).Format(time.DateTime))
+		return fmt.Errorf("the data for the change of master at %s is not available: it is stored a few seconds after "+
+			"each change, and only for the last few", change.Elected.Time.In(e.Now().Location()).Format(time.DateTime))
 	}
 	text, err := json.MarshalIndent(recordings, "", " ")
 	if err != nil {
 		return fmt.Errorf("cannot encode the decision: %w", err)
 	}
-	if output == "-" {
-		fmt.Fprintf(c.stdout, "%s\n", text)
+
+	if o.output == "-" {
+		e.printf("%s\n", text)
 		return nil
 	}
-	name := cmp.Or(output, c.fileName("stolon-decision", at)+".json")
-	err = createFile("decision", name, func(w io.Writer) error {
+	name := cmp.Or(o.output, outputName("stolon-decision", e.flags.ClusterName, change.Elected.Time)+".json")
+	err = createOutputFile("decision", name, func(w io.Writer) error {
 		_, err := w.Write(append(text, '\n'))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.stdout, "%s\nTo repeat the decision, run this in a checkout of stolon: go test ./tests/sim -v -replay FILE\n", name)
+	e.printf("%s\nTo repeat the decision, run this in a checkout of stolon: go test ./tests/sim -v -replay FILE\n", name)
 	return nil
 }
 
-// signed returns the entry with the time and the user.
-func (c *ctl) signed(e cluster.HistoryEntry) cluster.HistoryEntry {
-	e.Time, e.By = c.now(), c.user()
-	return e
-}
-
-// userAndHost returns who runs this program and where, such as "ann@db1". With sudo, it is the
-// user who called sudo.
-func userAndHost() string {
-	name := os.Getenv("SUDO_USER")
-	if u, err := user.Current(); name == "" && err == nil {
-		name = u.Username
+// readRecordings returns the recorded decisions for whose time include reports true.
+func readRecordings(e *env, include func(time.Time) bool) ([]*plan.Recording, error) {
+	ctx, cancel := e.requestContext()
+	defer cancel()
+	decisions, err := e.store.Decisions(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the store: %w", err)
 	}
-	host, _ := os.Hostname() // "" if unknown
-	return cmp.Or(name, "?") + "@" + cmp.Or(host, "?")
+
+	var recordings []*plan.Recording
+	for _, decision := range decisions {
+		if !include(decision.Time) {
+			continue
+		}
+		recording, err := sentinel.UnpackRecording(decision)
+		if err != nil {
+			return nil, err
+		}
+		recordings = append(recordings, recording)
+	}
+	return recordings, nil
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -14,76 +14,73 @@ import (
 const (
 	// inventoryTimeout is how long a planned change of master waits for the list of its losses.
 	inventoryTimeout = 4 * time.Second
-	// urgentInventoryTimeout is the same for failkeeper, whose master may hang.
+	// urgentInventoryTimeout is the same for failkeeper, because the master may hang.
 	urgentInventoryTimeout = time.Second
 )
 
-// printLosses prints what will be lost if the master moves to the keeper target ("" for the likely
-// successor), and reports whether there is anything. A list that can't be completed within timeout
-// says so: that never keeps the master from moving.
-func (c *ctl) printLosses(w io.Writer, st *store.Client, target string, timeout time.Duration) (printed bool) {
-	master, successor := c.inventories(st, target, timeout)
-	losses := master.Losses(successor.SyncedSlots)
-	if len(losses) == 0 {
-		return false
-	}
-	fmt.Fprintln(w, "PostgreSQL doesn't replicate these, so they will be lost with the master:")
-	for _, loss := range losses {
-		fmt.Fprintf(w, "- %s\n", cluster.Printable(loss))
-	}
-	return true
-}
-
-// previewLosses is printLosses for --dry-run, which also says if nothing will be lost.
-func (c *ctl) previewLosses(st *store.Client, target string) {
-	if !c.printLosses(c.stdout, st, target, inventoryTimeout) {
-		fmt.Fprintln(c.stdout, "No replication slot or unlogged table will be lost.")
-	}
-}
-
-// inventories asks the keepers of the master and of the target for their inventories. If the
-// master's is missing, its Incomplete says why.
-func (c *ctl) inventories(st *store.Client, target string, timeout time.Duration) (
-	master, successor cluster.Inventory,
-) {
-	p, err := c.lookNow(st)
+// describeLosses returns lines that list what is lost if the master moves to the keeper successor ("" for the likely
+// one), or "" if nothing is lost. A list that is incomplete after timeout says so; it never prevents the change.
+func describeLosses(e *env, successor string, timeout time.Duration) string {
+	ofMaster, ofSuccessor, err := readInventories(e, successor, timeout)
 	if err != nil {
-		return cluster.Inventory{Incomplete: err.Error()}, successor
+		ofMaster.Incomplete = err.Error()
 	}
-	from := p.Report.Master
-	target = cmp.Or(target, p.Report.Failover.Successor)
-	if !answersInventory(p.State.Keepers[from]) {
-		master.Incomplete = fmt.Sprintf("keeper %s is not running, or its version doesn't support this", from)
-		return master, successor
+	losses := ofMaster.Losses(ofSuccessor.SyncedSlots)
+	if len(losses) == 0 {
+		return ""
 	}
 
-	late := fmt.Errorf("keeper %s has not answered within %s", from, timeout)
-	ctx, cancel := context.WithTimeoutCause(context.Background(), timeout, late)
-	defer cancel()
-	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpInventory, Args: cluster.OperationArgs{Timeout: timeout * 3 / 4}}
-	var hasMaster, hasSuccessor bool
-	err = await(ctx, st, op, func(progress store.Progress) bool {
-		if result, ok := progress.Keepers[from].Results.Of(op); ok {
-			master, hasMaster = result.Inventory, true
-		}
-		if result, ok := progress.Keepers[target].Results.Of(op); ok {
-			successor, hasSuccessor = result.Inventory, true
-		}
-		needsSuccessor := len(master.Slots) > 0 && answersInventory(p.State.Keepers[target])
-		return hasMaster && (hasSuccessor || !needsSuccessor)
+	var text strings.Builder
+	text.WriteString("PostgreSQL doesn't replicate these, so they will be lost with the master:\n")
+	for _, loss := range losses {
+		text.WriteString("- " + cluster.Printable(loss) + "\n")
+	}
+	return text.String()
+}
+
+// readInventories asks the keepers for their inventories. It fails only if that of the master is missing.
+func readInventories(e *env, successor string, timeout time.Duration) (ofMaster, ofSuccessor cluster.Inventory, _ error) {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return ofMaster, ofSuccessor, err
+	}
+	master := s.Report.Master
+	successor = cmp.Or(successor, s.Report.Failover.Successor)
+	if !providesInventory(s.State.Keepers[master]) {
+		return ofMaster, ofSuccessor, fmt.Errorf("keeper %s is not running, or its version doesn't support this", master)
+	}
+
+	op := e.newOperation(cluster.OpInventory, cluster.OperationTarget{})
+	op.Args.Timeout = timeout * 3 / 4
+	results := map[string]cluster.Result{}
+	_, err = e.executeContext(context.Background(), execution{
+		op:         op,
+		timeout:    timeout,
+		timeoutErr: fmt.Errorf("keeper %s has not answered within %s", master, timeout),
+		done: func(p store.Progress) bool {
+			collectResults(results, op, p)
+			_, masterDone := results[master]
+			_, successorDone := results[successor]
+			// The successor's inventory only shows which of the master's slots survive.
+			needsSuccessor := len(results[master].Inventory.Slots) > 0 && providesInventory(s.State.Keepers[successor])
+			return masterDone && (successorDone || !needsSuccessor)
+		},
 	})
-	if err != nil && !hasMaster {
-		master.Incomplete = err.Error()
+	if _, ok := results[master]; ok {
+		err = nil
 	}
-	return master, successor
+	return results[master].Inventory, results[successor].Inventory, err
 }
 
-// takesInventory reports whether the keeper would answer a request for its inventory.
-func (c *ctl) takesInventory(st *store.Client, uid string) bool {
-	p, err := c.lookNow(st)
-	return err == nil && answersInventory(p.State.Keepers[uid])
+// collectResults adds the keepers' results of op to results, by keeper UID.
+func collectResults(results map[string]cluster.Result, op cluster.Operation, p store.Progress) {
+	for uid, info := range p.Keepers {
+		if result, ok := info.Results.Of(op); ok {
+			results[uid] = result
+		}
+	}
 }
 
-func answersInventory(info cluster.KeeperInfo) bool {
-	return info.Features.Has(cluster.TakingInventory) && !info.Stopping
+func providesInventory(info cluster.KeeperInfo) bool {
+	return supports(info, cluster.OpInventory) && !info.Stopping
 }

@@ -1,47 +1,53 @@
 package ctl
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/store"
 )
 
-func (c *ctl) promote() *cobra.Command {
-	var yes bool
+type promoteOptions struct {
+	planOptions
+}
+
+func newPromoteCommand(e *env) *cobra.Command {
+	o := &promoteOptions{}
 	cmd := &cobra.Command{
-		Use:   "promote",
-		Short: "turn a standby cluster into a cluster with its own master",
-		RunE: c.with(0, func(st *store.Client, args []string) error {
-			if err := c.refuseIfPaused(st); err != nil {
-				return err
-			}
-			if !yes {
-				if ok, err := c.confirm(); err != nil || !ok {
-					return err
-				}
-			}
-			already := false
-			err := c.change(st, func(cd *cluster.ClusterData) error {
-				if already = cd.Cluster.Spec.Settings().Role == cluster.RoleMaster; already {
-					return nil
-				}
-				next := *cd.Cluster.Spec
-				role := cluster.RoleMaster
-				next.Role = &role
-				return c.updateSpec(cd, &next)
-			}, func() cluster.HistoryEntry { return cluster.HistoryEntry{What: event.PromoteRequested} })
-			if already {
-				fmt.Fprintln(c.stderr, "cluster spec role already set to master")
-			} else if waits := c.withoutSentinel(st); err == nil && waits != "" {
-				fmt.Fprintln(c.stderr, waits)
-			}
-			return err
-		}),
+		Use:     "promote",
+		Short:   "turn a standby cluster into a cluster with its own master",
+		Example: examples("stolonctl promote"),
+		RunE:    e.withStore(0, o.run),
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage)
 	return cmd
+}
+
+func (o *promoteOptions) run(e *env, _ []string) error {
+	if err := e.checkNotPaused(); err != nil {
+		return err
+	}
+	return e.runPlan(actionPlan{prompt: promptAlways, apply: func() error { return promote(e) }}, o.planOptions)
+}
+
+func promote(e *env) error {
+	var alreadyMaster bool
+	err := e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
+		entry := cluster.HistoryEntry{What: event.PromoteRequested}
+		alreadyMaster = cd.Cluster.Spec.Settings().Role == cluster.RoleMaster
+		if alreadyMaster {
+			return entry, nil
+		}
+		role := cluster.RoleMaster
+		next := *cd.Cluster.Spec
+		next.Role = &role
+		return entry, setSpec(cd, &next, e.Now())
+	})
+
+	if alreadyMaster {
+		e.notef("cluster spec role already set to master\n") // as in 0.17
+	} else if err == nil {
+		e.warnIfNoSentinel()
+	}
+	return err
 }

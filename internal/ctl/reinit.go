@@ -1,10 +1,8 @@
 package ctl
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,157 +11,182 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/report"
-	"stolon/internal/store"
 )
 
 const (
-	// reinitLimit is how long "reinit" waits until another standby has taken the place of the one
-	// that will be copied.
-	reinitLimit = 30 * time.Second
-	// progressEvery is how often the progress of a copy is printed.
-	progressEvery = 10 * time.Second
+	// reinitTimeout is how long "reinit" waits until another standby has taken the place of its target.
+	reinitTimeout = 30 * time.Second
+	// progressInterval is how often the progress of a base backup is printed.
+	progressInterval = 10 * time.Second
 )
 
-func (c *ctl) reinit() *cobra.Command {
-	var yes, force, last bool
+type reinitOptions struct {
+	planOptions
+	force       bool
+	lastStandby bool
+}
+
+func newReinitCommand(e *env) *cobra.Command {
+	o := &reinitOptions{}
 	cmd := &cobra.Command{
-		Use:   "reinit <keeper uid>",
-		Short: "replace a standby's data with a new copy of the master's",
-		RunE: c.with(1, func(st *store.Client, args []string) error {
-			if len(args) == 0 {
-				return errors.New(`keeper uid required; "stolonctl status" lists the keepers`)
-			}
-			p, err := c.lookNow(st)
-			if err != nil {
-				return err
-			}
-			what, err := planReinit(p, args[0], force)
-			if err != nil {
-				return fmt.Errorf("not copied: %w", err)
-			}
-			if last {
-				what += withoutStandby(p, args[0])
-			}
-			fmt.Fprintln(c.stdout, what)
-			if !yes && c.interactive() {
-				if ok, err := c.confirm(); err != nil || !ok {
-					return err
-				}
-			}
-			return c.runReinit(st, p.State.Data, args[0], last)
-		}),
+		Use:               "reinit <keeper uid>",
+		Short:             "replace a standby's data with a new copy of the master's",
+		Example:           examples("stolonctl reinit keeper1", "stolonctl reinit --last-standby keeper1"),
+		ValidArgsFunction: keeperNames(e, exceptMaster),
+		RunE:              e.withStore(1, o.run),
 	}
-	cmd.ValidArgsFunction = c.keeperNames(standbyKeeper)
-	cmd.Flags().BoolVar(&force, "force", false, "copy even if there seems to be no space beside the old data, for a keeper with --resync-without-aside")
-	cmd.Flags().BoolVar(&last, "last-standby", false, "copy even if no other standby could take over from the master until the copy is complete")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation (asked only on a terminal)")
+	flags := cmd.Flags()
+	flags.BoolVar(&o.force, "force", false,
+		"copy even if there seems to be no space beside the old data, for a keeper with --resync-without-aside")
+	flags.BoolVar(&o.lastStandby, "last-standby", false,
+		"copy even if no other standby could take over from the master until the copy is complete")
+	flags.BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
 	return cmd
 }
 
-// planReinit describes the copy in a sentence, or returns why it is impossible. Whether another
-// standby could take over in the meantime is up to the leading sentinel.
-func planReinit(p picture, uid string, force bool) (string, error) {
-	db := p.State.Data.DBOf(uid)
-	from := p.Report.Master
-	switch {
-	case p.Broken != nil:
-		return "", p.Broken
-	case p.Report.Paused != nil:
-		return "", errors.New(cluster.PausedBy(p.Report.Paused.By))
-	case p.State.Data.Keepers[uid] == nil:
-		return "", errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
-	case from == "":
-		return "", errors.New("the cluster has no master to copy from; see \"stolonctl status\"")
-	case uid == from:
-		return "", fmt.Errorf(`keeper %s has the master; run "stolonctl switchover" first`, uid)
-	case db == nil:
-		return "", fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
-	case !p.State.Keepers[uid].Features.Has(cluster.Copying):
-		return "", fmt.Errorf("keeper %s is not running, or its version doesn't support this; start or upgrade it", uid)
-	case !p.State.Sentinels[p.Leader].Features.Has(cluster.Copying):
-		return "", errors.New("no sentinel is leading, or its version doesn't support this; start or upgrade the sentinels")
+func (o *reinitOptions) run(e *env, args []string) error {
+	uid, err := keeperArg(args)
+	if err != nil {
+		return err
 	}
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+	if err := o.validate(s, uid); err != nil {
+		return fmt.Errorf("not copied: %w", err)
+	}
+
 	size := "of unknown size"
-	if c := p.State.Keepers[from].Checkup; c != nil && c.DataSize > 0 {
-		size = report.Bytes(uint64(c.DataSize))
-		if own := p.State.Keepers[uid].Checkup; !force && own != nil && len(own.Volumes) > 0 && own.Volumes[0].Free < uint64(c.DataSize) {
-			return "", fmt.Errorf("the copy needs %s beside the old data, but keeper %s has only %s free; free space, or use --force if the keeper runs with --resync-without-aside",
-				size, uid, report.Bytes(own.Volumes[0].Free))
-		}
+	if bytes := masterDataSize(s); bytes > 0 {
+		size = report.Bytes(bytes)
 	}
-	return fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). The old data is kept until the standby streams, or longer if it may have commits that the cluster lacks.", uid, from, size), nil
+	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). The old data is kept until "+
+		"the standby streams, or longer if it may have commits that the cluster lacks.", uid, s.Report.Master, size)
+	if o.lastStandby {
+		summary += lastStandbyWarning(s, uid)
+	}
+
+	op := e.newOperation(cluster.OpReinit, s.State.Data.TargetOf(s.State.Data.DBOf(uid)))
+	op.Args.LastStandby = o.lastStandby
+	return e.runPlan(actionPlan{
+		summary: summary,
+		prompt:  promptOnTerminal,
+		apply:   func() error { return reinit(e, op) },
+	}, o.planOptions)
 }
 
-// withoutStandby returns a warning about the time during the copy in which no standby is left, or
-// "" if another standby is streaming.
-func withoutStandby(p picture, uid string) string {
-	for _, k := range p.Report.Keepers {
-		if k.UID != uid && k.Role == report.Standby && k.State == report.Streaming && k.Priority > 0 {
+// validate returns why the keeper can't get a new base backup. The leading sentinel decides whether another standby
+// could take over in the meantime.
+func (o *reinitOptions) validate(s snapshot, uid string) error {
+	switch {
+	case s.Broken != nil:
+		return s.Broken
+	case s.State.Pause != nil:
+		return pausedError(s.State.Pause)
+	case s.State.Data.Keepers[uid] == nil:
+		return errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
+	case s.Report.Master == "":
+		return errors.New(`the cluster has no master to copy from; see "stolonctl status"`)
+	case s.Report.Master == uid:
+		return hasMasterError(uid)
+	case s.State.Data.DBOf(uid) == nil:
+		return fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
+	case !supports(s.State.Keepers[uid], cluster.OpReinit):
+		return unsupportedKeeperError(uid)
+	case !s.State.Sentinels[s.Leader].Features.Has(cluster.OpReinit.Traits().Feature):
+		return errUnsupportedLeader
+	}
+
+	checkup := s.State.Keepers[uid].Checkup
+	if o.force || checkup == nil || len(checkup.Volumes) == 0 {
+		return nil
+	}
+	if needed, free := masterDataSize(s), checkup.Volumes[0].Free; free < needed {
+		return fmt.Errorf("the copy needs %s beside the old data, but keeper %s has only %s free; free space, or use "+
+			"--force if the keeper runs with --resync-without-aside", report.Bytes(needed), uid, report.Bytes(free))
+	}
+	return nil
+}
+
+// masterDataSize returns the size of a base backup in bytes, or 0 if it is unknown.
+func masterDataSize(s snapshot) uint64 {
+	checkup := s.State.Keepers[s.Report.Master].Checkup
+	if checkup == nil {
+		return 0
+	}
+	return uint64(max(checkup.DataSize, 0))
+}
+
+// lastStandbyWarning describes the time during which no standby is left; "" if another standby is streaming.
+func lastStandbyWarning(s snapshot, uid string) string {
+	for _, k := range s.Report.Keepers {
+		canTakeOver := k.Role == report.Standby && k.State == report.Streaming && k.Priority > 0
+		if k.UID != uid && canTakeOver {
 			return ""
 		}
 	}
-	text := fmt.Sprintf("\nUntil the copy is complete, no keeper can take over from %s.", p.Report.Master)
-	if set := p.State.Data.Cluster.Spec.Settings(); set.Synchronous() && set.MinSynchronousStandbys > 0 {
-		text += " ALL WRITES WAIT FOR THE COPY, because minSynchronousStandbys is " + strconv.Itoa(int(set.MinSynchronousStandbys)) + "."
+
+	text := fmt.Sprintf("\nUntil the copy is complete, no keeper can take over from %s.", s.Report.Master)
+	if settings := s.State.Data.Cluster.Spec.Settings(); settings.Synchronous() && settings.MinSynchronousStandbys > 0 {
+		text += fmt.Sprintf(" ALL WRITES WAIT FOR THE COPY, because minSynchronousStandbys is %d.",
+			settings.MinSynchronousStandbys)
 	}
 	return text
 }
 
-// runReinit requests the copy and returns when the standby streams.
-func (c *ctl) runReinit(st *store.Client, cd *cluster.ClusterData, uid string, last bool) error {
-	began := c.now()
-	if err := c.recordAct(st, event.ReinitRequested, uid); err != nil {
-		return err
-	}
-	ctx, restore := c.signals()
-	defer restore()
-	db := cd.DBOf(uid)
-	outcome, err := c.askReinit(ctx, st, cluster.Operation{ID: c.newUID(), Kind: cluster.OpReinit, Target: cd.TargetOf(db), Args: cluster.OperationArgs{LastStandby: last}})
+// reinit submits the operation and returns when the new standby streams.
+func reinit(e *env, op cluster.Operation) error {
+	start := e.Now()
+	progress, err := e.execute(execution{
+		op:         op,
+		history:    event.ReinitRequested,
+		timeout:    reinitTimeout,
+		timeoutErr: fmt.Errorf(`no other standby has taken its place within %s; see "stolonctl status"`, reinitTimeout),
+	})
 	if err != nil {
 		return fmt.Errorf("not copied: %w", err)
 	}
-	if outcome.State != cluster.OperationSucceeded {
-		return fmt.Errorf("not copied: %s", cluster.Printable(outcome.Reason))
+	result := progress.Result
+	if result.State != cluster.OperationSucceeded {
+		return fmt.Errorf("not copied: %s", cluster.Printable(result.Reason))
 	}
-	if err := c.followCopy(ctx, st, uid, outcome.DBUID); err != nil {
+
+	if err := followBaseBackup(e, op.Target.KeeperUID, result.DBUID); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.stdout, "%s: copied in %.1f s\n", uid, c.now().Sub(began).Seconds())
+	e.printf("%s: copied in %.1f s\n", op.Target.KeeperUID, e.Now().Sub(start).Seconds())
 	return nil
 }
 
-// askReinit sends the request to the leading sentinel and returns its answer.
-func (c *ctl) askReinit(ctx context.Context, st *store.Client, op cluster.Operation) (o *cluster.Result, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, reinitLimit, fmt.Errorf(`no other standby has taken its place within %s; see "stolonctl status"`, reinitLimit))
-	defer cancel()
-	err = await(ctx, st, op, func(p store.Progress) bool {
-		o = p.Result
-		return o != nil
-	})
-	return o, err
-}
+// followBaseBackup prints the keeper's progress until its new DB streams.
+func followBaseBackup(e *env, uid, dbUID string) error {
+	ctx, stop := e.Signals()
+	defer stop()
 
-// followCopy prints the progress of the copy until the DB streams.
-func (c *ctl) followCopy(ctx context.Context, st *store.Client, uid, db string) error {
-	var told report.KeeperState
-	var toldAt time.Time
-	for range st.Watch(ctx, st.KeeperKey(uid)) {
-		p, err := c.lookNow(st)
+	var printedState report.KeeperState
+	var printedAt time.Time
+	for range e.store.WatchKeepers(ctx) {
+		s, err := e.loadSnapshot()
 		if err != nil {
 			continue
 		}
-		if p.State.Data.DBs[db] == nil {
-			return fmt.Errorf(`the copy was given up, because keeper %s was given another task; see "stolonctl status"`, uid)
+		if s.State.Data.DBs[dbUID] == nil {
+			return fmt.Errorf(`the copy was abandoned, because keeper %s was given another task; see "stolonctl status"`,
+				uid)
 		}
-		for _, k := range p.Report.Keepers {
-			switch {
-			case k.UID != uid:
-			case k.State == report.Streaming || k.State == report.Running: // it may have been elected in the meantime
-				return nil
-			case k.State != told || k.Detail != "" && time.Since(toldAt) > progressEvery:
-				told, toldAt = k.State, time.Now()
-				fmt.Fprintln(c.stderr, strings.TrimSpace(fmt.Sprintf("%s: %s %s", uid, k.State, cluster.Printable(k.Detail))))
-			}
+		k := s.keeper(uid)
+		if k == nil {
+			continue
+		}
+		if isServing(k) {
+			return nil
+		}
+
+		detailDue := k.Detail != "" && time.Since(printedAt) > progressInterval
+		if k.State != printedState || detailDue {
+			printedState, printedAt = k.State, time.Now()
+			e.notef("%s\n", strings.TrimSpace(fmt.Sprintf("%s: %s %s", uid, k.State, cluster.Printable(k.Detail))))
 		}
 	}
 	return errors.New(`interrupted; the copy continues, and "stolonctl status" shows its progress`)

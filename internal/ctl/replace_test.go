@@ -33,7 +33,7 @@ func yesAfter(do func()) io.Reader { return &thinker{do: do, text: strings.NewRe
 func TestInitReplacesOnlyTheClusterThatWasThere(t *testing.T) {
 	b := newBench(t)
 	b.load("async")
-	theirs := cluster.New("another", b.data().Cluster.Spec, b.world(nil, nil, nil).now())
+	theirs := cluster.New("another", b.data().Cluster.Spec, b.system(nil, nil, nil).Now())
 	b.stdin = yesAfter(func() { b.put(b.store.ClusterDataKey(), string(store.Encode(theirs))) })
 	if r := b.run("", "init"); r.code != 1 || !strings.Contains(r.errout, "the cluster data was created or replaced in the meantime; nothing was written") {
 		t.Errorf("init when another user has created a cluster before the answer: %+v", r)
@@ -70,14 +70,14 @@ func (r *recorder) Commit(ctx context.Context, conds []store.Condition, ops []st
 // runRecorded runs stolonctl with a recorder.
 func (b *bench) runRecorded(stdin, args string, loses bool) (r result, sent *recorder) {
 	var out, errout bytes.Buffer
-	w := b.world(strings.NewReader(stdin), &out, &errout)
-	open := w.open
-	w.open = func(c *flagutil.Common) (*store.Client, error) {
+	w := b.system(strings.NewReader(stdin), &out, &errout)
+	open := w.OpenStore
+	w.OpenStore = func(c *flagutil.Common) (*store.Client, error) {
 		st, err := open(c)
 		sent = &recorder{Backend: st.Backend, loses: loses}
 		return st.With(sent), err
 	}
-	code := run(strings.Fields(args), w)
+	code := Run(strings.Fields(args), w)
 	return result{code, out.String(), errout.String()}, sent
 }
 

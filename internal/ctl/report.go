@@ -9,8 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,150 +21,167 @@ import (
 	"stolon/internal/version"
 )
 
-func (c *ctl) report() *cobra.Command {
-	var output, httpConfigFile string
+// bundleWidth is the width of the text files in a bundle.
+const bundleWidth = 120
+
+type reportOptions struct {
+	output         string
+	httpConfigFile string
+}
+
+func newReportCommand(e *env) *cobra.Command {
+	o := &reportOptions{}
 	cmd := &cobra.Command{
-		Use:   "report",
-		Short: "write an archive for a bug report, without secrets",
-		RunE: c.with(0, func(st *store.Client, _ []string) error {
-			client, err := newDaemonClient(httpConfigFile)
-			if err != nil {
-				return fmt.Errorf("invalid --http-config-file %s (see doc/metrics.md): %w", httpConfigFile, err)
-			}
-			title := c.fileName("stolon-report", c.now())
-			name := cmp.Or(output, title+".tar.gz")
-			if output == "-" {
-				return c.writeReport(st, client, title, c.stdout)
-			}
-			if err := createFile("report", name, func(w io.Writer) error { return c.writeReport(st, client, title, w) }); err != nil {
-				return err
-			}
-			fmt.Fprintf(c.stdout, "%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the keepers, or where log_directory says.\n", name)
-			return nil
-		}),
+		Use:     "report",
+		Short:   "write an archive for a bug report, without secrets",
+		Example: examples("stolonctl report", "stolonctl report --output - | tar -tz"),
+		RunE:    e.withStore(0, o.run),
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "", `file to write, "-" for standard output (default stolon-report-CLUSTER-TIME.tar.gz)`)
-	cmd.Flags().StringVar(&httpConfigFile, "http-config-file", "",
+	cmd.Flags().StringVarP(&o.output, "output", "o", "",
+		`file to write, "-" for standard output (default stolon-report-CLUSTER-TIME.tar.gz)`)
+	cmd.Flags().StringVar(&o.httpConfigFile, "http-config-file", "",
 		"file with the TLS settings and credentials for daemons that have a --web-config-file, in promtool's format")
 	return cmd
 }
 
-// fileName returns a file name for this cluster and time, without the extension.
-func (c *ctl) fileName(what string, at time.Time) string {
-	return what + "-" + strings.ReplaceAll(c.ClusterName, "/", "-") + "-" + at.UTC().Format("20060102T150405Z")
-}
-
-// createFile creates a new file that only its owner may read. If write fails, it removes the
-// file.
-func createFile(what, name string, write func(io.Writer) error) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+func (o *reportOptions) run(e *env, _ []string) error {
+	client, err := newDaemonClient(o.httpConfigFile)
 	if err != nil {
-		return fmt.Errorf("cannot write the %s: %w; --output names another file", what, err)
+		return fmt.Errorf("invalid --http-config-file %s (see doc/metrics.md): %w", o.httpConfigFile, err)
 	}
-	if err := errors.Join(write(f), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(name))
-	}
-	return nil
-}
 
-// writeReport writes the archive to to. All files are in a directory named title.
-func (c *ctl) writeReport(st *store.Client, client *daemonClient, title string, to io.Writer) error {
-	b, err := c.gather(st, client)
-	if err != nil {
+	dir := outputName("stolon-report", e.flags.ClusterName, e.Now())
+	write := func(w io.Writer) error {
+		b, err := collectBundle(e, client)
+		if err != nil {
+			return err
+		}
+		archive, err := b.archive(dir, e.Now())
+		if err == nil {
+			_, err = w.Write(archive)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot write the report: %w", err)
+		}
+		return nil
+	}
+	if o.output == "-" {
+		return write(e.Stdout)
+	}
+
+	name := cmp.Or(o.output, dir+".tar.gz")
+	if err := createOutputFile("report", name, write); err != nil {
 		return err
 	}
-	archive, err := b.pack(title, c.now())
-	if err == nil {
-		_, err = to.Write(archive)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot write the report: %w", err)
-	}
+	e.printf("%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and "+
+		"log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the "+
+		"keepers, or where log_directory says.\n", name)
 	return nil
 }
 
-// bundle has the files of a report.
-type bundle struct{ files []file }
-
-type file struct {
-	name string
-	text []byte
+// A bundle holds the files of a report. Its redactor removes from each file the secrets that it has seen so far.
+type bundle struct {
+	redactor redact.Redactor
+	files    []bundleFile
 }
 
-// add adds a file, or if err is not nil, a file that says why it is missing.
-func (b *bundle) add(name, text string, err error) {
-	if err != nil {
-		name, text = name+".missing", err.Error()+"\n"
-	}
-	b.files = append(b.files, file{name, []byte(text)})
+type bundleFile struct {
+	name    string
+	content string
 }
 
-// gather collects the files. It fails only if the store doesn't answer.
-func (c *ctl) gather(st *store.Client, client *daemonClient) (*bundle, error) {
-	ctx, cancel := c.request()
+// collectBundle collects the files. It fails only if the store is unreachable or empty.
+func collectBundle(e *env, client *daemonClient) (*bundle, error) {
+	ctx, cancel := e.requestContext()
 	defer cancel()
-	snap, err := st.List(ctx, st.Base())
+	st, err := e.store.State(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the store: %w", err)
 	}
-	if len(snap.KVs) == 0 {
-		return nil, c.noData()
+	if st.Newest == 0 {
+		return nil, e.noDataError()
 	}
-	var scrub redact.Redactor
-	content := map[string]json.RawMessage{}
-	for range 2 { // a key may quote a secret of a later one
-		for _, kv := range snap.KVs {
-			content[strings.TrimPrefix(kv.Key, st.Base())] = scrub.JSON(kv.Value)
-		}
-	}
-	// They are optional, and not every store lists them.
-	if decisions, err := st.Decisions(ctx); err == nil && len(decisions) > 0 {
-		content["ext/"+cluster.ExtDecisions] = scrub.JSON(store.Encode(decisions))
-	}
-	b := &bundle{}
-	all, err := json.MarshalIndent(content, "", "  ")
-	b.add("store.json", string(all)+"\n", err)
 
-	plain := report.Style{Width: 120}
-	state := st.Decode(snap)
-	b.add("history.txt", scrub.Text(report.History(state.History(), 0, time.UTC, plain)), nil)
+	b := &bundle{}
+	b.addStore(e.store.Dump(ctx, st)) // first, so that the redactor knows all secrets
+	b.addText("history.txt", report.History(st.History(), 0, time.UTC, report.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
-	daemons := servers(state)
-	for _, page := range []string{"metrics", "logs"} {
-		for i, a := range client.fetchAll(daemons, page) {
-			b.add(page+"/"+daemons[i].name()+".txt", scrub.Text(a.text), a.err)
-		}
-	}
-	facts, err := c.facts(st)
-	if err != nil {
-		b.add("status.txt", "", errors.New(scrub.Text(err.Error())))
-		return b, nil
-	}
-	status, err := json.MarshalIndent(facts.Report, "", "  ")
-	b.add("status.txt", scrub.Text(facts.Report.Text(plain)), nil)
-	b.add("status.json", string(scrub.JSON(status))+"\n", err)
-	b.add("doctor.txt", scrub.Text(doctor.Text(c.ClusterName, doctor.Examine(facts), plain)), nil)
-	members, err := json.MarshalIndent(facts.Store, "", "  ")
-	b.add("store-members.json", string(scrub.JSON(members))+"\n", err)
-	spec, err := facts.Data.Cluster.Spec.MarshalSettings()
-	b.add("spec-with-defaults.json", string(scrub.JSON(spec))+"\n", err)
+	b.addDaemonPages(client, st)
+	b.addDiagnosis(e)
 	return b, nil
 }
 
-// pack returns the files as a compressed tar archive, in the directory dir.
-func (b *bundle) pack(dir string, now time.Time) ([]byte, error) {
+// add adds a file without redaction or, if err is not nil, a file that says why it is missing.
+func (b *bundle) add(name, content string, err error) {
+	if err != nil {
+		name, content = name+".missing", err.Error()+"\n"
+	}
+	b.files = append(b.files, bundleFile{name, content})
+}
+
+func (b *bundle) addText(name, text string, err error) {
+	b.add(name, b.redactor.Text(text), err)
+}
+
+func (b *bundle) addJSON(name string, document []byte, err error) {
+	b.add(name, string(b.redactor.JSON(document))+"\n", err)
+}
+
+func (b *bundle) addStore(values map[string][]byte) {
+	redacted := map[string]json.RawMessage{}
+	for range 2 { // a value may quote a secret that only a later one defines
+		for _, key := range cluster.SortedKeys(values) {
+			redacted[key] = b.redactor.JSON(values[key])
+		}
+	}
+	document, err := json.MarshalIndent(redacted, "", "  ")
+	b.add("store.json", string(document)+"\n", err)
+}
+
+func (b *bundle) addDaemonPages(client *daemonClient, st *store.State) {
+	endpoints := daemonEndpoints(st)
+	for _, page := range []string{metricsPage, logsPage} {
+		for i, response := range client.fetchAll(endpoints, page) {
+			name := fmt.Sprintf("%s/%s-%s.txt", page, endpoints[i].Kind, endpoints[i].UID)
+			b.addText(name, response.body, response.err)
+		}
+	}
+}
+
+// addDiagnosis adds the output of status and doctor.
+func (b *bundle) addDiagnosis(e *env) {
+	facts, err := collectFacts(e)
+	if err != nil {
+		b.add("status.txt", "", errors.New(b.redactor.Text(err.Error())))
+		return
+	}
+	style := report.Style{Width: bundleWidth}
+
+	b.addText("status.txt", facts.Report.Text(style), nil)
+	document, err := json.MarshalIndent(facts.Report, "", "  ")
+	b.addJSON("status.json", document, err)
+	b.addText("doctor.txt", doctor.Text(e.flags.ClusterName, doctor.Examine(facts), style), nil)
+	document, err = json.MarshalIndent(facts.Store, "", "  ")
+	b.addJSON("store-members.json", document, err)
+	document, err = facts.Data.Cluster.Spec.MarshalSettings()
+	b.addJSON("spec-with-defaults.json", document, err)
+}
+
+// archive returns the files as a compressed tar archive, in the directory dir.
+func (b *bundle) archive(dir string, now time.Time) ([]byte, error) {
 	var out bytes.Buffer
-	z := gzip.NewWriter(&out)
-	t := tar.NewWriter(z)
+	compressor := gzip.NewWriter(&out)
+	archive := tar.NewWriter(compressor)
 	for _, f := range b.files {
-		if err := t.WriteHeader(&tar.Header{Name: dir + "/" + f.name, Mode: 0o600, Size: int64(len(f.text)), ModTime: now}); err != nil {
+		header := &tar.Header{Name: dir + "/" + f.name, Mode: 0o600, Size: int64(len(f.content)), ModTime: now}
+		if err := archive.WriteHeader(header); err != nil {
 			return nil, err
 		}
-		if _, err := t.Write(f.text); err != nil {
+		if _, err := io.WriteString(archive, f.content); err != nil {
 			return nil, err
 		}
 	}
-	if err := errors.Join(t.Close(), z.Close()); err != nil {
+	if err := errors.Join(archive.Close(), compressor.Close()); err != nil {
 		return nil, err
 	}
 	return out.Bytes(), nil

@@ -185,8 +185,8 @@ func TestAReportSaysWhereMissingLogsAre(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	client.fetchAll(slices.Repeat([]server{{address: hangs.Addr().String()}}, 20), "logs")
-	if took := time.Since(start); took > 10*fetchLimit {
+	client.fetchAll(slices.Repeat([]daemonEndpoint{{address: hangs.Addr().String()}}, 20), "logs")
+	if took := time.Since(start); took > 10*fetchTimeout {
 		t.Errorf("twenty daemons that hang took %s", took)
 	}
 }

@@ -1,11 +1,9 @@
 package ctl
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,124 +14,146 @@ import (
 	"stolon/internal/store"
 )
 
-func (c *ctl) restart() *cobra.Command {
-	var all, pending, inPlace, dryRun, yes bool
-	var timeout time.Duration
+type restartOptions struct {
+	planOptions
+	all     bool
+	pending bool
+	inPlace bool
+	timeout time.Duration
+}
+
+func newRestartCommand(e *env) *cobra.Command {
+	o := &restartOptions{}
 	cmd := &cobra.Command{
 		Use:   "restart [keeper uid]",
 		Short: "restart PostgreSQL on one keeper, or on all: one after the other, the master last",
-		RunE: c.with(1, func(st *store.Client, args []string) error {
-			only := ""
-			if len(args) > 0 {
-				only = args[0]
-			}
-			switch {
-			case only != "" && all, only == "" && !all && !pending:
-				return errors.New("name a keeper, or use --all")
-			case timeout <= 0:
-				return fmt.Errorf("--timeout must be positive, not %s", timeout)
-			}
-			p, err := c.lookNow(st)
-			if err != nil {
-				return err
-			}
-			plan, err := p.Report.PlanRestart(only, pending, inPlace)
-			if err != nil {
-				return fmt.Errorf("not restarted: %w", err)
-			}
-			if len(plan) == 0 {
-				fmt.Fprintln(c.stderr, "no PostgreSQL needs a restart")
-				return nil
-			}
-			last := plan[len(plan)-1] // the master, if it is restarted
-			if last.HandOver {
-				if err := c.checkLeader(st); err != nil {
-					return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
-						last.Keeper, err)
-				}
-			}
-			for _, step := range plan {
-				if !step.HandOver && !p.State.Keepers[step.Keeper].Features.Has(cluster.Restarting) {
-					return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; restart the keeper itself instead", step.Keeper)
-				}
-				fmt.Fprintf(c.stdout, "%s: %s\n", step.Keeper, step.Costs)
-			}
-			if dryRun {
-				if last.HandOver {
-					c.previewLosses(st, "")
-				}
-				return nil
-			}
-			if last.HandOver {
-				c.printLosses(c.stdout, st, "", inventoryTimeout)
-			}
-			if !yes && c.interactive() {
-				if ok, err := c.confirm(); err != nil || !ok {
-					return err
-				}
-			}
-			for _, step := range plan {
-				if err := c.restartOne(st, step, timeout); err != nil {
+		Example: examples(
+			"stolonctl restart --all --dry-run",
+			"stolonctl restart --pending",
+			"stolonctl restart keeper1",
+		),
+		ValidArgsFunction: keeperNames(e, allKeepers),
+		RunE:              e.withStore(1, o.run),
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&o.all, "all", false, "restart PostgreSQL on all keepers, one after the other")
+	flags.BoolVar(&o.pending, "pending", false, "restart only where a changed parameter waits for a restart")
+	flags.BoolVar(&o.inPlace, "in-place", false, "restart the master without a switchover")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what would be restarted")
+	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long each restart may take")
+	flags.BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	return cmd
+}
+
+func (o *restartOptions) validate(keeper string) error {
+	switch {
+	case keeper != "" && o.all:
+		return errNoKeeperSelected
+	case keeper == "" && !o.all && !o.pending:
+		return errNoKeeperSelected
+	case o.timeout <= 0:
+		return fmt.Errorf("--timeout must be positive, not %s", o.timeout)
+	default:
+		return nil
+	}
+}
+
+func (o *restartOptions) run(e *env, args []string) error {
+	keeper := ""
+	if len(args) > 0 {
+		keeper = args[0]
+	}
+	if err := o.validate(keeper); err != nil {
+		return err
+	}
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+
+	steps, err := s.Report.PlanRestart(keeper, o.pending, o.inPlace)
+	if err != nil {
+		return fmt.Errorf("not restarted: %w", err)
+	}
+	if len(steps) == 0 {
+		e.notef("no PostgreSQL needs a restart\n")
+		return nil
+	}
+	last := steps[len(steps)-1] // the master, if it is restarted
+	if last.HandOver {
+		if err := e.checkLeader(); err != nil {
+			return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
+				last.Keeper, err)
+		}
+	}
+
+	var summary []string
+	for _, step := range steps {
+		if !step.HandOver && !supports(s.State.Keepers[step.Keeper], cluster.OpRestart) {
+			return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; "+
+				"restart the keeper itself instead", step.Keeper)
+		}
+		summary = append(summary, step.Keeper+": "+step.Costs)
+	}
+
+	return e.runPlan(actionPlan{
+		summary:     strings.Join(summary, "\n"),
+		movesMaster: last.HandOver,
+		prompt:      promptOnTerminal,
+		apply: func() error {
+			for _, step := range steps {
+				if err := o.restart(e, step); err != nil {
 					return fmt.Errorf("%s: %w; the remaining PostgreSQL instances are not restarted", step.Keeper, err)
 				}
 			}
 			return nil
-		}),
-	}
-	cmd.ValidArgsFunction = c.keeperNames(anyKeeper)
-	cmd.Flags().BoolVar(&all, "all", false, "restart PostgreSQL on all keepers, one after the other")
-	cmd.Flags().BoolVar(&pending, "pending", false, "restart only where a changed parameter waits for a restart")
-	cmd.Flags().BoolVar(&inPlace, "in-place", false, "restart the master without a switchover")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would be restarted")
-	cmd.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "how long each restart may take")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation (asked only on a terminal)")
-	return cmd
+		},
+	}, o.planOptions)
 }
 
-// restartOne restarts the PostgreSQL of one keeper and returns when it works again.
-func (c *ctl) restartOne(st *store.Client, step report.Restart, timeout time.Duration) error {
-	began := c.now()
-	cd, _, err := c.read(st)
-	if err := cmp.Or(err, c.usable(cd)); err != nil {
+// restart restarts the PostgreSQL of one keeper and returns when it works again.
+func (o *restartOptions) restart(e *env, step report.Restart) error {
+	start := e.Now()
+	cd, err := e.readData()
+	if err != nil {
 		return err
 	}
 	db := cd.DBOf(step.Keeper)
 	switch {
 	case db == nil:
 		return errors.New("the keeper has no PostgreSQL any more")
-	case step.Master != (db == cd.Master()): // the announced effect would be wrong
+	case step.Master != (db == cd.Master()): // the effect that was confirmed would be wrong
 		return errors.New("not restarted: the master has moved in the meantime; run the command again")
 	case step.HandOver:
-		req, from, err := c.switchoverRequest(st, "", timeout, false)
+		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: o.timeout})
 		if err != nil {
 			return err
 		}
-		return c.runSwitchover(st, req, from)
+		return runSwitchover(e, op)
 	}
-	if err := c.recordAct(st, event.RestartRequested, step.Keeper); err != nil {
+
+	op := e.newOperation(cluster.OpRestart, cd.TargetOf(db))
+	_, err = e.execute(execution{
+		op:         op,
+		history:    event.RestartRequested,
+		timeout:    o.timeout,
+		timeoutErr: fmt.Errorf("PostgreSQL has not returned within %s (--timeout)", o.timeout),
+		done:       func(store.Progress) bool { return hasRestarted(e, op) },
+	})
+	if err != nil {
 		return err
 	}
-	ctx, restore := c.signals()
-	defer restore()
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("PostgreSQL has not returned within %s (--timeout)", timeout))
-	defer cancel()
-	op := cluster.Operation{ID: c.newUID(), Kind: cluster.OpRestart, Target: cd.TargetOf(db)}
-	err = await(ctx, st, op, func(store.Progress) bool {
-		p, err := c.lookNow(st)
-		if err != nil {
-			return false
-		}
-		// The keeper reports the request before it stops the instance, which is still healthy
-		// then.
-		if info := p.State.Keepers[step.Keeper]; !info.Results.Has(op) || info.Downtime != "" {
-			return false
-		}
-		return slices.ContainsFunc(p.Report.Keepers, func(k report.Keeper) bool {
-			return k.UID == step.Keeper && (k.State == report.Running || k.State == report.Streaming)
-		})
-	})
-	if err == nil {
-		fmt.Fprintf(c.stdout, "%s: restarted in %.1f s\n", step.Keeper, c.now().Sub(began).Seconds())
+	e.printf("%s: restarted in %.1f s\n", step.Keeper, e.Now().Sub(start).Seconds())
+	return nil
+}
+
+// hasRestarted reports whether the instance works again after the restart op.
+func hasRestarted(e *env, op cluster.Operation) bool {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return false
 	}
-	return err
+	// The keeper publishes the result, together with Downtime, while the instance is still healthy.
+	info := s.State.Keepers[op.Target.KeeperUID]
+	return info.Results.Has(op) && info.Downtime == "" && isServing(s.keeper(op.Target.KeeperUID))
 }

@@ -41,7 +41,7 @@ func TestSessions(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"stolonctl": func(ts *testscript.TestScript, fails bool, args []string) {
 				s := of(ts)
-				s.editor = func(file string) error { return openEditor(ts.Getenv, file) }
+				s.editor = func(file string) error { return runEditor(ts.Getenv, file) }
 				r := s.run(s.stdin, args...)
 				s.stdin, s.code = "", r.code
 				_, _ = ts.Stdout().Write([]byte(r.out))

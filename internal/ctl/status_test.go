@@ -53,9 +53,9 @@ func TestStatusHasTheFormatThatSuitsItsOutput(t *testing.T) {
 		{name: "0.17's for a script", want: old},
 		{name: "a table on a terminal", columns: 80, want: coloured},
 		{name: "NO_COLOR", columns: 80, env: map[string]string{"NO_COLOR": "1"}, want: table, unwanted: "\x1b"},
-		{name: "the variable", env: map[string]string{formatVariable: "table"}, want: table, unwanted: "\x1b"},
-		{name: "the variable on a terminal", columns: 80, env: map[string]string{formatVariable: "text"}, want: old},
-		{name: "the flag wins", columns: 80, env: map[string]string{formatVariable: "table"}, args: []string{"-f", "text"}, want: old},
+		{name: "the variable", env: map[string]string{statusFormatVariable: "table"}, want: table, unwanted: "\x1b"},
+		{name: "the variable on a terminal", columns: 80, env: map[string]string{statusFormatVariable: "text"}, want: old},
+		{name: "the flag wins", columns: 80, env: map[string]string{statusFormatVariable: "table"}, args: []string{"-f", "text"}, want: old},
 		{name: "yaml", args: []string{"-f", "yaml"}, want: "cluster: \"bench\"\n"},
 	}
 	for _, tt := range tests {
@@ -74,7 +74,7 @@ func TestStatusHasTheFormatThatSuitsItsOutput(t *testing.T) {
 	}
 	b := newBench(t)
 	b.load("async")
-	b.env[formatVariable] = "xml"
+	b.env[statusFormatVariable] = "xml"
 	b.fails("unrecognised output format xml", "", "status")
 	var v map[string]any
 	if out := b.ok("", "status", "-f", "json-v2"); json.Unmarshal([]byte(out), &v) != nil || v["condition"] == nil || v["ifMasterDied"] == nil {
@@ -155,7 +155,7 @@ func TestStatusWatches(t *testing.T) {
 		if r := b.run("", "status", "--watch", "-f", "table"); r.code != 0 || r.errout != "" {
 			t.Errorf("status --watch: %+v", r)
 		}
-		if text := out.String(); strings.Contains(text, clear) != (columns > 0) || strings.Contains(text, "impaired     Clients are served by keeper1.\n") != (columns > 0) || columns == 0 && strings.Count(text, "Cluster bench") != 2 {
+		if text := out.String(); strings.Contains(text, clearScreen) != (columns > 0) || strings.Contains(text, "impaired     Clients are served by keeper1.\n") != (columns > 0) || columns == 0 && strings.Count(text, "Cluster bench") != 2 {
 			t.Errorf("with %d columns status --watch printed %q", columns, text)
 		}
 		cancel()
@@ -163,10 +163,10 @@ func TestStatusWatches(t *testing.T) {
 }
 
 func TestTheChangesBelowAWatchFitTheScreen(t *testing.T) {
-	var s steps
-	s.note(report.Report{Condition: report.Healthy, Summary: "Clients are served by keeper0."})
-	s.note(report.Report{Condition: report.Interrupted, Summary: "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients."})
-	text := s.text("table", report.Style{Width: 80})
+	var s transitionLog
+	s.record(report.Report{Condition: report.Healthy, Summary: "Clients are served by keeper0."})
+	s.record(report.Report{Condition: report.Interrupted, Summary: "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients."})
+	text := s.text(report.Style{Width: 80})
 	if !strings.Contains(text, "\n                           writing a checkpoint, and still serves clients.\n") {
 		t.Errorf("the changes are %q", text)
 	}

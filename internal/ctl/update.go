@@ -1,119 +1,174 @@
 package ctl
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
+	"stolon/internal/event"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
-func (c *ctl) update() *cobra.Command {
-	var file string
-	var patch, noWait, dryRun bool
-	var before, after cluster.Settings
-	var changed *cluster.ClusterData
+// rolloutPollInterval is how often "update" checks whether the keepers have applied a change.
+const rolloutPollInterval = 50 * time.Millisecond
+
+type updateOptions struct {
+	file   string
+	patch  bool
+	noWait bool
+	dryRun bool
+}
+
+func newUpdateCommand(e *env) *cobra.Command {
+	o := &updateOptions{}
 	cmd := &cobra.Command{
 		Use:   "update [cluster spec as JSON]",
 		Short: "replace or patch the cluster spec",
-		RunE: c.with(1, func(st *store.Client, args []string) error {
-			data, err := c.updateInput(args, file)
-			if err != nil {
-				return err
-			}
-			if dryRun {
-				return c.dryRun(st, data, patch)
-			}
-			err = c.change(st, func(cd *cluster.ClusterData) error {
-				next, err := nextSpec(cd.Cluster.Spec, data, patch)
-				if err != nil {
-					return err
-				}
-				before = cd.Cluster.Spec.Settings()
-				err = c.updateSpec(cd, next)
-				after, changed = cd.Cluster.Spec.Settings(), cd
-				return err
-			}, func() cluster.HistoryEntry {
-				return specChanged(before, after)
-			})
-			if err == nil {
-				c.tellUnknown(data)
-				c.tellBlocked(changed, before, after)
-				if before.FailInterval != after.FailInterval || before.SleepInterval != after.SleepInterval {
-					c.tellRaised(after)
-				}
-			}
-			if err == nil && !noWait {
-				c.tellRefused(st, before, after)
-			}
-			return err
-		}),
+		Example: examples(
+			`stolonctl update --patch '{"failInterval": "10s"}'`,
+			`stolonctl update --patch --dry-run '{"pgParameters": {"max_connections": "300"}}'`,
+			"stolonctl update --file spec.json",
+		),
+		RunE: e.withStore(1, o.run),
 	}
-	cmd.Flags().StringVarP(&file, "file", "f", "", `file with the cluster spec or patch, "-" for standard input`)
-	cmd.Flags().BoolVarP(&patch, "patch", "p", false, "merge the given JSON into the spec (RFC 7386) instead of replacing it")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until PostgreSQL has accepted changed pgParameters and pgHBA")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show the changes and the restarts that they require")
+	flags := cmd.Flags()
+	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec or patch, "-" for standard input`)
+	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given JSON into the spec (RFC 7386) instead of replacing it")
+	flags.BoolVar(&o.noWait, "no-wait", false, "do not wait until PostgreSQL has accepted changed pgParameters and pgHBA")
+	flags.BoolVar(&o.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }
 
-// dryRun prints what an update would do, and returns the errors that it would return.
-func (c *ctl) dryRun(st *store.Client, data []byte, patch bool) error {
-	cd, err := c.readSpec(st)
+func (o *updateOptions) run(e *env, args []string) error {
+	input, err := readSpecInput(e, args, o.file)
 	if err != nil {
 		return err
 	}
-	before := cd.Cluster.Spec
-	next, err := nextSpec(before, data, patch)
-	if err == nil {
-		err = c.updateSpec(cd.Clone(), next)
+	if o.dryRun {
+		return o.preview(e, input)
 	}
-	if err != nil {
-		return err
-	}
-	c.tellPlan(st, cd, before, next)
-	c.tellUnknown(data)
-	c.tellRaised(next.Settings())
-	return nil
-}
 
-var errTwoSpecs = errors.New("only one of cluster spec provided as argument or file must provided (--file/-f option)")
-
-func (c *ctl) updateInput(args []string, file string) ([]byte, error) {
-	switch {
-	case len(args) == 0 && file == "":
-		return nil, errors.New("no cluster spec provided as argument and no file provided (--file/-f option)")
-	case len(args) == 1 && file != "":
-		return nil, errTwoSpecs
-	case len(args) == 1:
-		return []byte(args[0]), nil
-	}
-	return c.readInput(file)
-}
-
-func (c *ctl) updateSpec(cd *cluster.ClusterData, next *cluster.Spec) error {
-	before := cd.Cluster.Spec.PGParameters
-	if err := cmp.Or(cd.UpdateSpec(next, c.now()), conf.CheckNames(next.PGParameters, before)); err != nil {
-		return fmt.Errorf("Cannot update cluster spec: %w", err) // 0.17's words
-	}
-	return nil
-}
-
-// nextSpec returns the spec that results from the input.
-func nextSpec(old *cluster.Spec, data []byte, patch bool) (*cluster.Spec, error) {
-	if patch {
-		next, err := old.Patch(data)
-		if err != nil {
-			return nil, fmt.Errorf("failed to patch cluster spec: %w", err)
+	var before, after cluster.Settings
+	var updated *cluster.ClusterData
+	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
+		before = cd.Cluster.Spec.Settings()
+		if err := o.apply(e, cd, input); err != nil {
+			return cluster.HistoryEntry{}, err
 		}
-		return next, nil
-	}
-	next, err := cluster.ParseSpec(data)
+		updated, after = cd, cd.Cluster.Spec.Settings()
+		return specChangeEntry(before, after), nil
+	})
 	if err != nil {
-		return nil, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
+		return err
 	}
-	return next, nil
+
+	warnUnknownFields(e, input)
+	warnBlockedWrites(e, updated, before, after)
+	if before.FailInterval != after.FailInterval || before.SleepInterval != after.SleepInterval {
+		warnShortFailInterval(e, after)
+	}
+	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA) {
+		warnIgnoredParameters(e, before, after)
+		awaitRollout(e, after)
+	}
+	return nil
+}
+
+// apply changes the spec in cd as input says.
+func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) error {
+	next, err := parseSpecInput(input, cd.Cluster.Spec, o.patch)
+	if err != nil {
+		return err
+	}
+	return setSpec(cd, next, e.Now())
+}
+
+// preview prints what the update would do, or returns the error with which it would fail.
+func (o *updateOptions) preview(e *env, input []byte) error {
+	cd, err := e.readDataWithFullSpec()
+	if err != nil {
+		return err
+	}
+	updated := cd.Clone()
+	if err := o.apply(e, updated, input); err != nil {
+		return err
+	}
+
+	previewSpecChange(e, cd, updated.Cluster.Spec)
+	warnUnknownFields(e, input)
+	warnShortFailInterval(e, updated.Cluster.Spec.Settings())
+	return nil
+}
+
+// hasPostgresConfig reports whether settings has exactly these pgParameters and pgHBA.
+func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, hba []string) bool {
+	return maps.Equal(settings.PGParameters, parameters) && slices.Equal(settings.PGHBA, hba)
+}
+
+// awaitRollout waits until the keepers have applied pgParameters and pgHBA, and prints what PostgreSQL rejects or
+// applies only after a restart. It prints nothing if that isn't known within parameterTimeout.
+func awaitRollout(e *env, settings cluster.Settings) {
+	ctx, cancel := context.WithTimeout(context.Background(), parameterTimeout)
+	defer cancel()
+
+	var r rollout
+	for {
+		st, err := e.store.State(ctx)
+		if err != nil || st.Data == nil {
+			return
+		}
+		if r = rolloutOf(st, settings); !r.pending || len(r.problems) > 0 {
+			break
+		}
+		if !mono.Sleep(ctx, rolloutPollInterval) {
+			return
+		}
+	}
+
+	for _, problem := range r.problems {
+		e.warnf("%s", cluster.Printable(problem))
+	}
+	if len(r.needsRestart) > 0 && !settings.AutomaticPgRestart {
+		e.notef("PostgreSQL must be restarted on %s to apply this; run \"stolonctl restart --pending\"\n",
+			strings.Join(r.needsRestart, ", "))
+	}
+}
+
+// rollout is what the keepers have reported about new settings.
+type rollout struct {
+	pending      bool     // some keepers have not applied them yet
+	problems     []string // about settings that PostgreSQL has rejected
+	needsRestart []string // keepers whose PostgreSQL must be restarted
+}
+
+func rolloutOf(st *store.State, settings cluster.Settings) rollout {
+	var r rollout
+	for _, uid := range cluster.SortedKeys(st.Keepers) {
+		info, db := st.Keepers[uid], st.Data.DBOf(uid)
+		if db == nil || !db.Status.Healthy || !info.Features.Has(cluster.FailClosedPromotion) {
+			continue // it has no DB, is down, or runs 0.17, which doesn't report this
+		}
+
+		postgres := info.PostgresState
+		applied := postgres != nil && postgres.UID == db.UID && postgres.Generation == db.Generation
+		if !applied || !hasPostgresConfig(settings, db.Spec.PGParameters, db.Spec.PGHBA) {
+			r.pending = true
+			continue
+		}
+		if postgres.RestartDue {
+			r.needsRestart = append(r.needsRestart, uid)
+		}
+		for _, problem := range info.Problems {
+			if problem.Code == event.RefusedSetting && !slices.Contains(r.problems, problem.String()) {
+				r.problems = append(r.problems, problem.String())
+			}
+		}
+	}
+	return r
 }

@@ -11,10 +11,10 @@ import (
 func TestTheLongestPauseIsBetweenTwoAcknowledgements(t *testing.T) {
 	at := time.Now()
 	times := []time.Time{at, at.Add(time.Second), at.Add(4 * time.Second), at.Add(5 * time.Second)}
-	if got := longest(times); got != 3*time.Second {
+	if got := longestGap(times); got != 3*time.Second {
 		t.Errorf("longest = %s, want 3s", got)
 	}
-	if got := longest(nil); got != 0 {
+	if got := longestGap(nil); got != 0 {
 		t.Errorf("longest without rows = %s", got)
 	}
 }
@@ -52,7 +52,7 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 	}()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	for mode, want := range map[string]string{"": "SP", " sslmode=disable": "P"} {
-		if _, err := Begin("host=127.0.0.1 user=a dbname=b port=" + port + mode); err == nil {
+		if _, err := Start("host=127.0.0.1 user=a dbname=b port=" + port + mode); err == nil {
 			t.Error("connected to a server that closes at once")
 		}
 		for _, b := range []byte(want) {
@@ -72,7 +72,7 @@ func TestPasswordIsSentInCleartextOnlyOnRequest(t *testing.T) {
 	for option, want := range map[string]bool{"": false, " require_auth=md5": false, " require_auth=password": true} {
 		server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.Cleartext(), nil)
 		_, port, _ := net.SplitHostPort(server.Addr().String())
-		_, err := Begin("host=127.0.0.1 user=a password=s3cret port=" + port + option)
+		_, err := Start("host=127.0.0.1 user=a password=s3cret port=" + port + option)
 		if sent := len(server.Received()) > 0; sent != want || len(server.Startups()) == 0 {
 			t.Errorf("with %q the server received %q (%v), want the password: %t", option, server.Received(), err, want)
 		}

@@ -10,6 +10,7 @@ const (
 	RemovekeeperRequested Code = "removekeeper-requested"
 	ReinitRequested       Code = "reinit-requested"
 	RestartRequested      Code = "restart-requested"
+	CrashRequested        Code = "crash-requested"
 	Paused                Code = "cluster-paused"
 	Resumed               Code = "cluster-resumed"
 	SwitchoverScheduled   Code = "switchover-scheduled"
@@ -25,6 +26,7 @@ var operatorEvents = []Definition{
 	{Code: RemovekeeperRequested, Class: ClassHistory, Severity: Info, Text: "removekeeper requested"},
 	{Code: ReinitRequested, Class: ClassHistory, Severity: Info, Text: "reinit requested"},
 	{Code: RestartRequested, Class: ClassHistory, Severity: Info, Text: "restart requested"},
+	{Code: CrashRequested, Class: ClassHistory, Severity: Info, Text: "crash requested, as a drill"},
 	{Code: Paused, Class: ClassHistory, Severity: Info, Text: "paused"},
 	{Code: Resumed, Class: ClassHistory, Severity: Info, Text: "resumed"},
 	{Code: SwitchoverScheduled, Class: ClassHistory, Severity: Info, Text: "switchover scheduled"},

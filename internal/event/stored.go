@@ -56,6 +56,7 @@ var storedNames = map[Code]string{
 	RemovekeeperRequested:      "removekeeper asked for",
 	ReinitRequested:            "reinit asked for",
 	RestartRequested:           "restart asked for",
+	CrashRequested:             "crash asked for, as a drill",
 	Paused:                     "paused",
 	Resumed:                    "resumed",
 	SwitchoverScheduled:        "switchover scheduled",

@@ -30,8 +30,8 @@ type Picture struct {
 // how long it has seen no write, and the store's timeout, and nothing else of in. With an
 // error the picture has the State only: its DataErr, or ErrNoCluster, or why no process can
 // use its Data, or that the store doesn't answer.
-func At(ctx context.Context, c *store.Client, snap store.Snapshot, in report.In) (Picture, error) {
-	p := Picture{State: c.Decode(snap)}
+func At(ctx context.Context, c *store.Client, st *store.State, in report.In) (Picture, error) {
+	p := Picture{State: st}
 	switch {
 	case p.State.DataErr != nil:
 		return p, p.State.DataErr
@@ -47,9 +47,12 @@ func At(ctx context.Context, c *store.Client, snap store.Snapshot, in report.In)
 	}
 	in.View, in.Sentinels, in.Leader, in.Strays, in.History = sentinel.View(p.State), p.State.Sentinels, p.Leader, p.State.Strays, p.State.History()
 	in.Written = map[report.Process]int64{}
-	for _, kv := range snap.KVs {
-		if process, is := ProcessOf(c, kv.Key); is {
-			in.Written[process] = kv.Revision
+	revisions := st.InfoRevisions()
+	for kind, byUID := range map[report.Kind]map[string]int64{
+		report.KeeperKind: revisions.Keepers, report.SentinelKind: revisions.Sentinels, report.ProxyKind: revisions.Proxies,
+	} {
+		for uid, revision := range byUID {
+			in.Written[report.Process{Kind: kind, UID: uid}] = revision
 		}
 	}
 	if p.Broken != nil {

@@ -1,8 +1,7 @@
-// Package register mirrors the healthy dbs of a cluster into a service catalog,
-// for clients that only read. It decides what to register; package consul
-// talks to the catalog. It never writes to the cluster's store.
+// Package register mirrors the healthy DBs of a cluster into a service catalog, for clients that only read. It decides
+// what to register; package consul accesses the catalog. It never writes to the cluster's store.
 //
-// Start with Run; Wanted and Compare are pure.
+// Start with Run. Desired and Compare are pure. Messages are as in stolon 0.17.
 package register
 
 import (
@@ -21,66 +20,63 @@ import (
 	"stolon/internal/mono"
 )
 
-// A Service is one db as clients find it.
+// A Service is one DB as clients discover it.
 type Service struct {
-	ID      string // uid of the db
+	ID      string // UID of the DB
 	Name    string // of the cluster
 	Address string
 	Port    int
 	Tags    []string
 	Master  bool
-	// Foreign tells that another agent has the service, so that only that one can remove
-	// it.
+	// Foreign reports that another agent has registered the service. Only that agent can remove it.
 	Foreign bool
 }
 
-// Equal reports whether clients see the same; the order of tags counts.
+// Equal reports whether the services are the same for clients. The order of tags matters.
 func (s Service) Equal(o Service) bool {
-	return s.ID == o.ID && s.Name == o.Name && s.Address == o.Address && s.Port == o.Port && slices.Equal(s.Tags, o.Tags)
+	sameIdentity := s.ID == o.ID && s.Name == o.Name
+	sameEndpoint := s.Address == o.Address && s.Port == o.Port
+	return sameIdentity && sameEndpoint && slices.Equal(s.Tags, o.Tags)
 }
 
-// Options are what to register.
+// Options configures Run.
 type Options struct {
-	ClusterName           string
-	Master                bool // the master too
-	MasterTags, SlaveTags []string
-	Pause                 time.Duration // between passes
-	Log                   *zap.Logger
-	Catalog               Catalog
-	Read                  func(context.Context) (*cluster.ClusterData, error)
-}
-
-// mirror makes passes, and remembers what it has told.
-type mirror struct {
-	Options
-	skippedMaster, foreign bool
-	began                  time.Time
-	failing, unfit         log.Condition // passes, and dbs that can't be registered
+	ClusterName    string
+	RegisterMaster bool // otherwise only standbys are registered
+	MasterTags     []string
+	StandbyTags    []string
+	Interval       time.Duration // between two synchronizations
+	Log            *zap.Logger
+	Catalog        Catalog
+	// ReadClusterData returns nil if there is no cluster data.
+	ReadClusterData func(context.Context) (*cluster.ClusterData, error)
 }
 
 // A Catalog is where services are registered.
 type Catalog interface {
-	// Services lists those with the name.
+	// Services lists the services that have the name.
 	Services(ctx context.Context, name string) ([]Service, error)
 	Register(ctx context.Context, s Service) error
 	Deregister(ctx context.Context, id string) error
 }
 
-// Tags splits a list at its commas and nowhere else: "" is one empty tag.
+// Tags splits a list at its commas without trimming, as 0.17 does: "" is one empty tag.
 func Tags(list string) []string { return strings.Split(list, ",") }
 
-// NewService returns the db as a service. Its port must be a number.
+// NewService returns the DB as a service. It fails if its port is not a number.
 func NewService(clusterName string, db *cluster.DB, tags []string, master bool) (Service, error) {
 	port, err := strconv.ParseUint(db.Status.Port, 10, 16)
 	if err != nil {
 		return Service{}, fmt.Errorf("invalid database port '%s' for %s with uid %s", db.Status.Port, clusterName, db.UID)
 	}
-	return Service{ID: db.UID, Name: clusterName, Address: db.Status.ListenAddress, Port: int(port), Tags: tags, Master: master}, nil
+	return Service{
+		ID: db.UID, Name: clusterName, Address: db.Status.ListenAddress, Port: int(port), Tags: tags, Master: master,
+	}, nil
 }
 
-// Wanted are the services of the healthy dbs, by uid. A db that can't be one is
-// left out and named in the error.
-func (o Options) Wanted(cd *cluster.ClusterData) ([]Service, error) {
+// Desired returns the services of the healthy DBs, sorted by UID. A DB with an invalid port is left out and named in
+// the error.
+func (o Options) Desired(cd *cluster.ClusterData) ([]Service, error) {
 	var out []Service
 	var errs []error
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
@@ -88,7 +84,7 @@ func (o Options) Wanted(cd *cluster.ClusterData) ([]Service, error) {
 		if db == nil || !db.Status.Healthy {
 			continue
 		}
-		tags, master := o.SlaveTags, uid == cd.Cluster.Status.Master
+		tags, master := o.StandbyTags, uid == cd.Cluster.Status.Master
 		if master {
 			tags = o.MasterTags
 		}
@@ -96,72 +92,75 @@ func (o Options) Wanted(cd *cluster.ClusterData) ([]Service, error) {
 		switch {
 		case err != nil:
 			errs = append(errs, err)
-		case !master || o.Master:
+		case !master || o.RegisterMaster:
 			out = append(out, s)
 		}
 	}
 	return out, errors.Join(errs...)
 }
 
-// Compare returns what to remove and what to add to get from the services that are
-// registered to those wanted. A service that differs is in both; one that another agent
-// registered is left to that agent.
-func Compare(there, wanted []Service) (remove, add []Service) {
-	for _, t := range there {
-		if !t.Foreign && !slices.ContainsFunc(wanted, t.Equal) {
-			remove = append(remove, t)
+// Compare returns what to remove and what to add to get from the registered services to the desired ones. A service
+// that differs is in both lists. One that another agent has registered is left to that agent.
+func Compare(registered, desired []Service) (remove, add []Service) {
+	for _, r := range registered {
+		if !r.Foreign && !slices.ContainsFunc(desired, r.Equal) {
+			remove = append(remove, r)
 		}
 	}
-	for _, w := range wanted {
-		if !slices.ContainsFunc(there, func(t Service) bool { return t.ID == w.ID && (t.Foreign || t.Equal(w)) }) {
-			add = append(add, w)
+	for _, d := range desired {
+		satisfies := func(r Service) bool { return r.ID == d.ID && (r.Foreign || r.Equal(d)) }
+		if !slices.ContainsFunc(registered, satisfies) {
+			add = append(add, d)
 		}
 	}
 	return remove, add
 }
 
-// passLimit is how long a pass may take: an agent that has frozen takes connections and
-// never answers.
-const passLimit = 30 * time.Second
+// syncTimeout limits one synchronization, because a frozen agent accepts connections and never answers.
+const syncTimeout = 30 * time.Second
 
-// Run makes passes until ctx ends.
+// Run keeps the catalog up to date until ctx ends.
 func Run(ctx context.Context, o Options) {
-	m := mirror{Options: o, began: time.Now()}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		limited, cancel := context.WithTimeout(ctx, passLimit)
-		err := m.pass(limited)
+	s := syncer{Options: o, start: time.Now()}
+	for ctx.Err() == nil {
+		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+		err := s.sync(syncCtx)
 		cancel()
 		if ctx.Err() == nil {
-			m.tell(&m.failing, err)
+			s.logThrottled(&s.syncFailure, err)
 		}
-		timer.Reset(o.Pause)
+		mono.Sleep(ctx, o.Interval)
 	}
 }
 
-// tell logs an error, and one that lasts at growing intervals.
-func (m *mirror) tell(of *log.Condition, err error) {
+// A syncer synchronizes the catalog with the cluster data, and remembers what it has logged.
+type syncer struct {
+	Options
+	start time.Time
+
+	loggedSkippedMaster bool
+	loggedForeign       bool
+	syncFailure         log.Condition
+	invalidDBs          log.Condition
+}
+
+// logThrottled logs an error at once, and at growing intervals while it persists.
+func (s *syncer) logThrottled(condition *log.Condition, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if of.Due(text, mono.Time(time.Since(m.began))) && err != nil {
-		m.Log.Error(text)
+	if condition.Due(text, mono.Time(time.Since(s.start))) && err != nil {
+		s.Log.Error(text)
 	}
 }
 
-func (m *mirror) pass(ctx context.Context) error {
-	there, err := m.Catalog.Services(ctx, m.ClusterName)
+func (s *syncer) sync(ctx context.Context) error {
+	registered, err := s.Catalog.Services(ctx, s.ClusterName)
 	if err != nil {
 		return fmt.Errorf("unable to get info about existing services: %w", err)
 	}
-	cd, err := m.Read(ctx)
+	cd, err := s.ReadClusterData(ctx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot get cluster data: %w", err)
@@ -170,30 +169,35 @@ func (m *mirror) pass(ctx context.Context) error {
 	case cd.Cluster == nil:
 		return errors.New("cannot get service infos: cluster data not available skipping")
 	}
-	if !m.Master && !m.skippedMaster {
-		m.skippedMaster = true
-		m.Log.Info("skipping registering master")
+
+	if !s.RegisterMaster && !s.loggedSkippedMaster {
+		s.loggedSkippedMaster = true
+		s.Log.Info("skipping registering master")
 	}
-	wanted, err := m.Wanted(cd)
-	m.tell(&m.unfit, err)
-	if slices.ContainsFunc(there, func(s Service) bool { return s.Foreign }) && !m.foreign {
-		m.foreign = true
-		m.Log.Warn("another agent has services of this cluster, which are left to it: run stolonctl register against one agent", zap.String("service", m.ClusterName))
+	desired, err := s.Desired(cd)
+	s.logThrottled(&s.invalidDBs, err)
+	if !s.loggedForeign && slices.ContainsFunc(registered, func(r Service) bool { return r.Foreign }) {
+		s.loggedForeign = true
+		s.Log.Warn("another agent has services of this cluster, which are left to it: "+
+			"run stolonctl register against one agent", zap.String("service", s.ClusterName))
 	}
-	remove, add := Compare(there, wanted)
-	for _, s := range remove {
-		if err := m.Catalog.Deregister(ctx, s.ID); err != nil {
-			m.Log.Error(fmt.Sprintf("unable to deregister %s with uid %s as %v", s.Name, s.ID, s.Tags), zap.Error(err))
-			continue
-		}
-		m.Log.Info(fmt.Sprintf("successfully deregistered %s with uid %s as %v", s.Name, s.ID, s.Tags))
+
+	remove, add := Compare(registered, desired)
+	for _, service := range remove {
+		s.logChange("deregister", service, s.Catalog.Deregister(ctx, service.ID))
 	}
-	for _, s := range add {
-		if err := m.Catalog.Register(ctx, s); err != nil {
-			m.Log.Error(fmt.Sprintf("unable to register %s with uid %s as %v", s.Name, s.ID, s.Tags), zap.Error(err))
-			continue
-		}
-		m.Log.Info(fmt.Sprintf("successfully registered %s with uid %s as %v", s.Name, s.ID, s.Tags))
+	for _, service := range add {
+		s.logChange("register", service, s.Catalog.Register(ctx, service))
 	}
 	return nil
+}
+
+// logChange logs the result of the action "register" or "deregister".
+func (s *syncer) logChange(action string, service Service, err error) {
+	object := fmt.Sprintf("%s with uid %s as %v", service.Name, service.ID, service.Tags)
+	if err != nil {
+		s.Log.Error("unable to "+action+" "+object, zap.Error(err))
+		return
+	}
+	s.Log.Info("successfully " + action + "ed " + object)
 }

@@ -128,11 +128,11 @@ func TestAPass(t *testing.T) {
 			cd.DBs[d.UID] = d
 		}
 		c := &catalog{there: tt.there}
-		o := mirror{Options: Options{
-			ClusterName: "test", Master: tt.master, MasterTags: []string{"master"}, SlaveTags: []string{"slave"}, Log: zap.NewNop(), Catalog: c,
-			Read: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
+		o := syncer{Options: Options{
+			ClusterName: "test", RegisterMaster: tt.master, MasterTags: []string{"master"}, StandbyTags: []string{"slave"}, Log: zap.NewNop(), Catalog: c,
+			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
 		}}
-		if err := o.pass(context.Background()); err != nil {
+		if err := o.sync(context.Background()); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := strings.Join(c.calls, " "); got != tt.calls {
@@ -162,8 +162,8 @@ func TestACatalogThatDoesNotAnswerIsAskedAgain(t *testing.T) {
 		defer cancel()
 		cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": db("a", "5432", true)}}
 		Run(ctx, Options{
-			ClusterName: "test", SlaveTags: []string{"slave"}, Pause: 40 * time.Minute, Log: zap.NewNop(), Catalog: c,
-			Read: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
+			ClusterName: "test", StandbyTags: []string{"slave"}, Interval: 40 * time.Minute, Log: zap.NewNop(), Catalog: c,
+			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
 		})
 		if got := strings.Join(c.calls, " "); got != "+a slave" {
 			t.Errorf("registered %q within an hour, want the standby", got)
@@ -185,8 +185,8 @@ func TestAPassWithoutACluster(t *testing.T) {
 		"cannot get service infos: cluster data not available skipping": {nil, &cluster.ClusterData{}, nil},
 	} {
 		c := &catalog{there: []Service{{ID: "a"}}, err: tt.catalog}
-		o := mirror{Options: Options{Log: zap.NewNop(), Catalog: c, Read: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read }}}
-		if err := o.pass(context.Background()); err == nil || err.Error() != want {
+		o := syncer{Options: Options{Log: zap.NewNop(), Catalog: c, ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read }}}
+		if err := o.sync(context.Background()); err == nil || err.Error() != want {
 			t.Errorf("pass = %v, want %s", err, want)
 		}
 		if len(c.calls) > 0 {
@@ -198,12 +198,12 @@ func TestAPassWithoutACluster(t *testing.T) {
 func TestWhatIsDoneIsLoggedIn017sWords(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": db("a", "5432", true)}}
-	o := mirror{Options: Options{
-		ClusterName: "test", SlaveTags: []string{"slave"}, Log: zap.New(core), Catalog: &catalog{there: []Service{{ID: "b", Name: "test", Tags: []string{"x"}}}},
-		Read: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
+	o := syncer{Options: Options{
+		ClusterName: "test", StandbyTags: []string{"slave"}, Log: zap.New(core), Catalog: &catalog{there: []Service{{ID: "b", Name: "test", Tags: []string{"x"}}}},
+		ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
 	}}
 	for range 2 {
-		if err := o.pass(context.Background()); err != nil {
+		if err := o.sync(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}

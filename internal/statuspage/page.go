@@ -150,7 +150,7 @@ func (p *Page) look(ctx context.Context) (content, error) {
 	if err != nil {
 		return content{}, fmt.Errorf("the store does not answer: %w", err)
 	}
-	now, err := look.At(ctx, p.store, snap, report.In{Name: p.name, Now: time.Now(), StoreTimeout: p.timeout})
+	now, err := look.At(ctx, p.store, p.store.Decode(snap), report.In{Name: p.name, Now: time.Now(), StoreTimeout: p.timeout})
 	switch {
 	case now.State.DataErr != nil:
 		return content{}, fmt.Errorf("the cluster data can't be read: %w; %s", err, cluster.Repair(err))

@@ -17,7 +17,7 @@ import (
 // CheckInterval is how often Consul tries to connect to a service.
 const CheckInterval = "10s"
 
-// Config finds an agent. The token and other settings of Consul's clients come
+// Config says how to connect to an agent. The token and other settings of Consul's clients come
 // from their own environment, such as CONSUL_HTTP_TOKEN.
 type Config struct {
 	Endpoint              string // one URL, of http or https
@@ -25,14 +25,14 @@ type Config struct {
 	SkipTLSVerify         bool
 }
 
-// client is the configuration of Consul's library.
+// client returns the configuration of Consul's library.
 func (c Config) client() (*api.Config, error) {
 	if strings.Contains(c.Endpoint, ",") {
 		return nil, fmt.Errorf("consul does not support multiple endpoints: %s; name one agent (--register-endpoints)", c.Endpoint)
 	}
 	u, err := url.Parse(c.Endpoint)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-		return nil, fmt.Errorf("--register-endpoints %q is no URL such as http://127.0.0.1:8500", c.Endpoint)
+		return nil, fmt.Errorf("--register-endpoints %q is not a URL such as http://127.0.0.1:8500", c.Endpoint)
 	}
 	out := api.DefaultConfig()
 	out.Scheme, out.Address = u.Scheme, u.Host
@@ -46,7 +46,7 @@ func (c Config) client() (*api.Config, error) {
 // Agent is a Consul agent as a catalog.
 type Agent struct{ c *api.Client }
 
-// New checks the configuration; it opens no connection.
+// New validates the configuration. It opens no connection.
 func New(c Config) (*Agent, error) {
 	config, err := c.client()
 	if err != nil {
@@ -59,7 +59,7 @@ func New(c Config) (*Agent, error) {
 	return &Agent{client}, nil
 }
 
-// Services lists those of the whole datacenter.
+// Services lists the services with that name in the whole datacenter.
 func (a *Agent) Services(ctx context.Context, name string) ([]register.Service, error) {
 	q := (&api.QueryOptions{}).WithContext(ctx)
 	entries, _, err := a.c.Catalog().Service(name, "", q)
@@ -73,7 +73,7 @@ func (a *Agent) Services(ctx context.Context, name string) ([]register.Service, 
 	return servicesOf(entries, node), nil
 }
 
-// node is the agent's own name.
+// node returns the name of the agent's node.
 func (a *Agent) node(ctx context.Context) (string, error) {
 	var self struct{ Config struct{ NodeName string } }
 	if _, err := a.c.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
@@ -86,7 +86,10 @@ func servicesOf(entries []*api.CatalogService, node string) []register.Service {
 	var out []register.Service
 	for _, e := range entries {
 		if e != nil {
-			out = append(out, register.Service{ID: e.ServiceID, Name: e.ServiceName, Address: e.ServiceAddress, Port: e.ServicePort, Tags: e.ServiceTags, Foreign: e.Node != node})
+			out = append(out, register.Service{
+				ID: e.ServiceID, Name: e.ServiceName, Address: e.ServiceAddress, Port: e.ServicePort,
+				Tags: e.ServiceTags, Foreign: e.Node != node,
+			})
 		}
 	}
 	return out

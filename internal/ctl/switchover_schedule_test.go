@@ -78,7 +78,7 @@ func TestATimeToComeIsRead(t *testing.T) {
 		"24:00":                "",
 		"2026-02-30 01:00":     "",
 	} {
-		at, err := parseTime(text, now)
+		at, err := parseFutureTime(text, now)
 		if got := at.Format(time.RFC3339); (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%q is %s, %v; want %q", text, got, err, want)
 		}

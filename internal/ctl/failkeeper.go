@@ -1,0 +1,108 @@
+package ctl
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/report"
+)
+
+type failKeeperOptions struct {
+	planOptions
+}
+
+func newFailKeeperCommand(e *env) *cobra.Command {
+	o := &failKeeperOptions{}
+	cmd := &cobra.Command{
+		Use:               "failkeeper <keeper uid>",
+		Short:             "treat a keeper as failed once, so that another keeper becomes the master",
+		Example:           examples("stolonctl failkeeper --dry-run keeper1", "stolonctl failkeeper keeper1"),
+		ValidArgsFunction: keeperNames(e, allKeepers),
+		RunE:              e.withStore(1, o.run),
+	}
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage+" (asked only on a terminal, and only for the master)")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
+	return cmd
+}
+
+func (o *failKeeperOptions) run(e *env, args []string) error {
+	uid, err := keeperArg(args)
+	if err != nil {
+		return err
+	}
+	if err := e.checkNotPaused(); err != nil {
+		return err
+	}
+
+	s, _ := e.loadSnapshot() // without it the keeper is nil, and the update reports the error as 0.17 did
+	keeper, failover := s.keeper(uid), s.Report.Failover
+	if keeper == nil && o.dryRun {
+		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
+	}
+	if keeper == nil {
+		return failKeeper(e, uid, "")
+	}
+
+	effect := cluster.Printable(failKeeperEffect(*keeper, failover))
+	plan := actionPlan{preview: effect, prompt: promptNever}
+	warning := ""
+	if keeper.Role == report.Master {
+		plan.prompt = promptOnTerminal
+		plan.question = effect
+		if !keeper.Gone() {
+			plan.question += "\nIf the master is healthy, use \"stolonctl switchover\" instead. " +
+				"It first makes sure that the other keeper can take over."
+		}
+
+		switch {
+		case failover.Successor == "":
+			if !e.prompts(plan.prompt, o.planOptions) {
+				warning = effect
+			}
+		case o.dryRun:
+			plan.movesMaster = true
+		case !keeper.Gone() && providesInventory(s.State.Keepers[uid]):
+			// Scripts for 0.17 expect no standard output, and no message at all from a cluster of 0.17.
+			e.notef("%s", describeLosses(e, "", urgentInventoryTimeout))
+		}
+	}
+	plan.apply = func() error { return failKeeper(e, uid, warning) }
+	return e.runPlan(plan, o.planOptions)
+}
+
+// failKeeper marks the keeper as failed. Afterwards it prints the warning, if there is one and a sentinel is running.
+func failKeeper(e *env, uid, warning string) error {
+	err := e.updateKeeper(uid, event.FailkeeperRequested, func(cd *cluster.ClusterData) error {
+		cd.Keepers[uid].Status.ForceFail = true
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if !e.warnIfNoSentinel() && warning != "" {
+		e.warnf("%s", warning)
+	}
+	return nil
+}
+
+// failKeeperEffect describes what happens if the keeper is marked as failed.
+func failKeeperEffect(k report.Keeper, failover report.Failover) string {
+	switch {
+	case k.Role == report.Spare:
+		return fmt.Sprintf("Keeper %s has no PostgreSQL, so nothing will change.", k.UID)
+	case k.Role != report.Master && k.Sync == report.SyncStandby:
+		return fmt.Sprintf("Keeper %s has a synchronous standby. Another standby takes its place, if there is one. "+
+			"The master stays.", k.UID)
+	case k.Role != report.Master:
+		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so no client notices.", k.UID)
+	case failover.Successor == "":
+		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",
+			k.UID, failover.Why)
+	default:
+		return fmt.Sprintf("Keeper %s has the master. %s takes over, and clients are disconnected.",
+			k.UID, failover.Successor)
+	}
+}

@@ -1,0 +1,58 @@
+package ctl
+
+import (
+	"errors"
+	"fmt"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+)
+
+// supports reports whether a running keeper has announced that it executes operations of that kind.
+func supports(info cluster.KeeperInfo, kind cluster.OperationKind) bool {
+	return info.Features.Has(kind.Traits().Feature)
+}
+
+// checkLeader returns store.ErrOldLeader or store.ErrNoSentinel if no sentinel would execute an operation. Commands
+// call it before they change anything.
+func (e *env) checkLeader() error {
+	ctx, cancel := e.requestContext()
+	defer cancel()
+	return e.store.CheckLeader(ctx)
+}
+
+// warnIfNoSentinel warns if no sentinel is running that could act on a change, and reports whether it has.
+func (e *env) warnIfNoSentinel() bool {
+	if !errors.Is(e.checkLeader(), store.ErrNoSentinel) {
+		return false
+	}
+	e.warnf("no sentinel is running, so this takes effect when one is started")
+	return true
+}
+
+// checkNotPaused returns an error if the cluster is paused, because no sentinel would act on a change. If the store
+// can't be read it returns nil, and the command's next request reports the error.
+func (e *env) checkNotPaused() error {
+	if st, err := e.readState(); err == nil && st.Pause != nil {
+		return pausedError(st.Pause)
+	}
+	return nil
+}
+
+func pausedError(pause *cluster.Pause) error {
+	return errors.New(cluster.PausedBy(pause.By))
+}
+
+// errUnsupportedLeader reports that the leading sentinel doesn't announce a feature.
+var errUnsupportedLeader = errors.New("no sentinel is leading, or its version doesn't support this; " +
+	"start or upgrade the sentinels")
+
+// unsupportedKeeperError reports that a keeper doesn't announce a feature.
+func unsupportedKeeperError(uid string) error {
+	return fmt.Errorf("keeper %s is not running, or its version doesn't support this; start or upgrade it", uid)
+}
+
+// hasMasterError reports that a command can't be applied to the master's keeper.
+func hasMasterError(uid string) error {
+	return fmt.Errorf(`keeper %s has the master; run "stolonctl switchover" first`, uid)
+}

@@ -1,0 +1,176 @@
+package ctl
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/store"
+)
+
+// An actionPlan is a change that a command has validated and is about to make. Its texts have no final newline, and
+// all are optional.
+type actionPlan struct {
+	// summary is always printed first.
+	summary string
+	// preview is printed after it, with --dry-run only.
+	preview string
+	// movesMaster makes runPlan list what would be lost if the master moved to the keeper successor; "" is the
+	// likely one.
+	movesMaster bool
+	successor   string
+
+	prompt promptPolicy
+	// question is printed to standard error before a prompt.
+	question string
+
+	apply func() error
+}
+
+// promptPolicy says when the user must confirm an actionPlan. --yes skips any prompt.
+type promptPolicy int
+
+const (
+	promptAlways promptPolicy = iota
+	promptOnTerminal
+	promptNever
+)
+
+// planOptions are the flags that control runPlan. A command defines those that it supports.
+type planOptions struct {
+	yes    bool
+	dryRun bool
+}
+
+// Descriptions of the flag --yes.
+const (
+	yesUsage           = "do not ask for confirmation"
+	yesOnTerminalUsage = yesUsage + " (asked only on a terminal)"
+)
+
+// runPlan prints the plan, asks for confirmation, and applies it. It returns nil if the user declines.
+func (e *env) runPlan(plan actionPlan, opts planOptions) error {
+	if plan.summary != "" {
+		e.printf("%s\n", plan.summary)
+	}
+	if opts.dryRun && plan.preview != "" {
+		e.printf("%s\n", plan.preview)
+	}
+	if plan.movesMaster {
+		losses := describeLosses(e, plan.successor, inventoryTimeout)
+		if opts.dryRun {
+			losses = cmp.Or(losses, "No replication slot or unlogged table will be lost.\n")
+		}
+		e.printf("%s", losses)
+	}
+	if opts.dryRun {
+		return nil
+	}
+
+	if e.prompts(plan.prompt, opts) {
+		if plan.question != "" {
+			e.notef("%s\n", plan.question)
+		}
+		if ok, err := e.confirm(); err != nil || !ok {
+			return err
+		}
+	}
+	return plan.apply()
+}
+
+// prompts reports whether runPlan asks for confirmation.
+func (e *env) prompts(policy promptPolicy, opts planOptions) bool {
+	if opts.yes || policy == promptNever {
+		return false
+	}
+	return policy == promptAlways || e.isInteractive()
+}
+
+// confirm prompts until the answer is yes or no. Its texts are as in 0.17.
+func (e *env) confirm() (bool, error) {
+	in := bufio.NewReader(e.Stdin)
+	for {
+		e.printf("Are you sure you want to continue? [yes/no] ")
+		line, err := in.ReadString('\n')
+		if err != nil {
+			return false, fmt.Errorf("error reading input: %w; --yes continues without asking", err)
+		}
+		switch line {
+		case "yes\n":
+			return true, nil
+		case "no\n":
+			e.printf("exiting\n")
+			return false, nil
+		}
+		e.printf("Please enter 'yes' or 'no'\n")
+	}
+}
+
+// keeperTimeout is how long a keeper may take to execute an operation. A keeper that is busy, for example with a base
+// backup, finishes that first.
+const keeperTimeout = 30 * time.Second
+
+// errInterrupted reports that a signal has ended the wait for an operation.
+var errInterrupted = errors.New(`interrupted; the operation may still be executed, see "stolonctl status"`)
+
+// An execution says how to submit an operation and how long to wait for it.
+type execution struct {
+	op cluster.Operation
+	// history is the entry that records the submission; "" for none.
+	history event.Code
+
+	timeout time.Duration
+	// timeoutErr is the error after timeout. The default says that the keeper has not answered.
+	timeoutErr error
+	// done reports whether the wait is over. The default waits for a result.
+	done func(store.Progress) bool
+}
+
+// newOperation returns an operation with a new ID.
+func (e *env) newOperation(kind cluster.OperationKind, target cluster.OperationTarget) cluster.Operation {
+	return cluster.Operation{ID: e.NewUID(), Kind: kind, Target: target}
+}
+
+// execute submits an operation, waits for it, and withdraws it. It returns the last progress that it has seen, even
+// with an error. Its errors are those of store.Client.Execute, or errInterrupted.
+func (e *env) execute(x execution) (store.Progress, error) {
+	if x.history != "" {
+		entry := cluster.HistoryEntry{What: x.history, Keeper: x.op.Target.KeeperUID}
+		if err := e.updateData(func(*cluster.ClusterData) (cluster.HistoryEntry, error) { return entry, nil }); err != nil {
+			return store.Progress{}, err
+		}
+	}
+
+	ctx, stop := e.Signals()
+	defer stop()
+	progress, err := e.executeContext(ctx, x)
+	if err != nil && ctx.Err() != nil {
+		return progress, errInterrupted
+	}
+	return progress, err
+}
+
+// executeContext is execute for a caller that handles signals itself, or lets them end the process. It records no
+// history.
+func (e *env) executeContext(ctx context.Context, x execution) (last store.Progress, err error) {
+	if x.timeoutErr == nil {
+		x.timeoutErr = fmt.Errorf(`its keeper has not answered within %s; "stolonctl status" shows what it is doing`,
+			x.timeout)
+	}
+	if x.done == nil {
+		x.done = func(p store.Progress) bool { return p.Result != nil }
+	}
+
+	ctx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
+	defer cancel()
+	err = e.store.Execute(ctx, x.op, func(p store.Progress) bool {
+		last = p
+		return x.done(p)
+	})
+	return last, err
+}

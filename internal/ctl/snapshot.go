@@ -1,0 +1,100 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"stolon/internal/look"
+	"stolon/internal/report"
+	"stolon/internal/store"
+)
+
+// writePollInterval is how often loadVerifiedSnapshot checks whether a process has written.
+const writePollInterval = 250 * time.Millisecond
+
+// A snapshot is the state of the cluster at one revision, with its status. After an error it has at most the State.
+type snapshot struct {
+	look.Picture
+	sinceLastWrite time.Duration // for how long no write to the store has been observed
+}
+
+// keeper returns the status of a keeper, or nil if it doesn't exist.
+func (s snapshot) keeper(uid string) *report.Keeper {
+	for i, k := range s.Report.Keepers {
+		if k.UID == uid {
+			return &s.Report.Keepers[i]
+		}
+	}
+	return nil
+}
+
+// loadSnapshot reads the cluster once.
+func (e *env) loadSnapshot() (snapshot, error) {
+	st, err := e.readState()
+	if err != nil {
+		return snapshot{}, err
+	}
+	return e.snapshotOf(context.Background(), st, report.In{})
+}
+
+// loadVerifiedSnapshot is loadSnapshot for display. If every heartbeat seems to be late, either this machine's clock is
+// ahead or the store accepts no writes. To distinguish these, it reads again until a process has written or should
+// have.
+func (e *env) loadVerifiedSnapshot() (snapshot, error) {
+	start := time.Now()
+	var firstRevision int64
+	for {
+		st, err := e.readState()
+		if err != nil {
+			return snapshot{}, storeDownError(err)
+		}
+		firstRevision = cmp.Or(firstRevision, st.Newest)
+		if st.Newest != firstRevision {
+			return e.snapshotOf(context.Background(), st, report.In{})
+		}
+
+		s, err := e.snapshotOf(context.Background(), st, report.In{Quiet: time.Since(start)})
+		if err != nil || s.Report.ClockOffset <= 0 {
+			return s, err
+		}
+		time.Sleep(writePollInterval)
+	}
+}
+
+// storeDownError describes a failed read, with advice if the store has not answered at all.
+func storeDownError(err error) error {
+	if _, ok := errors.AsType[*store.NoAnswerError](err); ok {
+		return fmt.Errorf("cannot get cluster data: %w\nIf the store is down, the proxies disconnect all clients after "+
+			"proxyTimeout (15s by default) until it is back. PostgreSQL keeps running: repair the store, and leave "+
+			"PostgreSQL alone", err)
+	}
+	return fmt.Errorf("cannot get cluster data: %w", err)
+}
+
+// snapshotOf computes the status of a state. The caller sets what it has observed of writes in in.
+func (e *env) snapshotOf(ctx context.Context, st *store.State, in report.In) (snapshot, error) {
+	in.Name = e.flags.ClusterName
+	in.Now = e.Now()
+	in.StoreTimeout = e.flags.StoreTimeout
+
+	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
+	defer cancel()
+	picture, err := look.At(ctx, e.store, st, in)
+	s := snapshot{Picture: picture, sinceLastWrite: in.Quiet}
+	switch {
+	case err == nil:
+		return s, nil
+	case st.DataErr != nil:
+		return s, readError(err)
+	default:
+		return s, cmp.Or(e.checkUsable(st.Data), err)
+	}
+}
+
+// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master. k may be nil.
+func isServing(k *report.Keeper) bool {
+	return k != nil && (k.State == report.Streaming || k.State == report.Running)
+}

@@ -1,0 +1,84 @@
+package ctl
+
+import (
+	"context"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+// Phases that only stolonctl distinguishes, before and after those of the sentinel.
+const (
+	phaseSubmitted     cluster.SwitchoverPhase = "submitted"     // no sentinel has accepted the operation yet
+	phaseSynchronizing cluster.SwitchoverPhase = "synchronizing" // commits wait for a synchronous standby
+	phaseEnded         cluster.SwitchoverPhase = "ended"
+)
+
+// phaseNames has the names of the phases in the output.
+var phaseNames = map[cluster.SwitchoverPhase]string{
+	phaseSubmitted:      "ask",
+	cluster.Preparing:   "prepare",
+	cluster.Cutting:     "cut",
+	cluster.Stopping:    "stop",
+	cluster.Shipping:    "ship",
+	cluster.Electing:    "promote",
+	cluster.RollingBack: "roll back",
+	phaseSynchronizing:  "sync",
+}
+
+// A phaseLog prints the duration of each phase of a switchover when it ends.
+type phaseLog struct {
+	env     *env
+	start   time.Time
+	current cluster.SwitchoverPhase
+	since   time.Time       // when current began
+	result  *cluster.Result // nil until the sentinel has reported it
+}
+
+func newPhaseLog(e *env) *phaseLog {
+	now := e.Now()
+	return &phaseLog{env: e, start: now, current: phaseSubmitted, since: now}
+}
+
+// observe records the progress, and reports whether the switchover has ended.
+func (l *phaseLog) observe(p store.Progress) bool {
+	if p.Result != nil {
+		l.result = p.Result
+		l.enter(phaseEnded)
+	} else if p.Phase != "" {
+		l.enter(p.Phase)
+	}
+	return l.result != nil
+}
+
+func (l *phaseLog) enter(next cluster.SwitchoverPhase) {
+	if next == l.current {
+		return
+	}
+	now := l.env.Now()
+	l.env.printf("%-10s %6.3f s\n", phaseNames[l.current], now.Sub(l.since).Seconds())
+	l.current, l.since = next, now
+}
+
+// total returns the duration of the phases that have ended.
+func (l *phaseLog) total() time.Duration { return l.since.Sub(l.start) }
+
+// awaitCommits waits until the new master can acknowledge commits, or ctx ends. It returns the master as it was last
+// read, or nil if it could not be read.
+func awaitCommits(ctx context.Context, e *env, phases *phaseLog) (master *cluster.DB) {
+	defer phases.enter(phaseEnded)
+
+	// The interval grows slowly, because it limits the precision of the printed duration.
+	for interval := 20 * time.Millisecond; ; interval = min(interval*5/4, time.Second) {
+		if cd, err := e.readRawData(); err == nil && cd != nil {
+			master = cd.Master()
+		}
+		if master == nil || !master.Status.CommitsWait || ctx.Err() != nil {
+			return master
+		}
+		phases.current = phaseSynchronizing
+		mono.Sleep(ctx, interval)
+	}
+}

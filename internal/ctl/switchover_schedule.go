@@ -1,0 +1,103 @@
+package ctl
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/report"
+)
+
+// schedule stores a switchover for a later time. The sentinels execute it without this command.
+func (o *switchoverOptions) schedule(e *env) error {
+	at, err := parseFutureTime(o.at, e.Now())
+	if err != nil {
+		return err
+	}
+	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to})
+	if err != nil {
+		return err
+	}
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+	if !s.State.Sentinels[s.Leader].Features.Has(cluster.Scheduling) {
+		return fmt.Errorf("not scheduled: %w", errUnsupportedLeader)
+	}
+
+	scheduled := cluster.ScheduledSwitchover{
+		ClusterUID: op.Target.ClusterUID, Master: op.Target.DBUID, Target: o.to, At: at, By: e.User(),
+	}
+	effect := fmt.Sprintf("the master moves from keeper %s to %s at %s",
+		op.Target.KeeperUID, describeSuccessor(o.to), at.Format(minuteLayout))
+	return e.runPlan(actionPlan{
+		preview:     "would be scheduled: " + effect,
+		movesMaster: true,
+		successor:   o.to,
+		prompt:      promptAlways,
+		question: fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
+			report.Ago(at.Sub(e.Now())), effect),
+		apply: func() error {
+			ctx, cancel := e.requestContext()
+			defer cancel()
+			entry := e.signed(cluster.HistoryEntry{What: event.SwitchoverScheduled, Why: effect})
+			if err := e.store.Schedule(ctx, scheduled, entry); err != nil {
+				return fmt.Errorf("not scheduled: %w", err)
+			}
+			e.printf("scheduled: %s\n", effect)
+			return nil
+		},
+	}, o.planOptions)
+}
+
+func cancelScheduledSwitchover(e *env) error {
+	ctx, cancel := e.requestContext()
+	defer cancel()
+	found, err := e.store.Unschedule(ctx, e.signed(cluster.HistoryEntry{What: event.SwitchoverUnscheduled}))
+	if err != nil {
+		return fmt.Errorf("not cancelled: %w", err)
+	}
+	if !found {
+		return errors.New("no switchover is scheduled (--cancel)")
+	}
+	e.printf("cancelled\n")
+	return nil
+}
+
+// parseFutureTime parses the value of --at.
+func parseFutureTime(text string, now time.Time) (time.Time, error) {
+	at, ok := parseTime(text, now)
+	if !ok {
+		return time.Time{}, fmt.Errorf(
+			`--at must be a time such as 03:00, "2026-12-24 03:00" or 2026-12-24T03:00:00Z, not %q`, text)
+	}
+	if !at.After(now) {
+		return time.Time{}, fmt.Errorf("--at must be in the future, but %s has passed", at.Format(minuteLayout))
+	}
+	return at, nil
+}
+
+// parseTime parses a time. Without a zone it is local, and without a date it is the next such time of day.
+func parseTime(text string, now time.Time) (time.Time, bool) {
+	if at, err := time.Parse(time.RFC3339, text); err == nil {
+		return at, true
+	}
+	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04"} {
+		if at, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return at, true
+		}
+	}
+
+	clock, err := time.Parse("15:04", text)
+	if err != nil {
+		return time.Time{}, false
+	}
+	at := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), 0, 0, now.Location())
+	if !at.After(now) {
+		at = at.AddDate(0, 0, 1)
+	}
+	return at, true
+}

@@ -1,0 +1,18 @@
+package ctl
+
+import (
+	"github.com/spf13/cobra"
+
+	"stolon/internal/version"
+)
+
+func newVersionCommand(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:     "version",
+		Short:   "print the version",
+		Example: examples("stolonctl version"),
+		Run: func(*cobra.Command, []string) {
+			e.printf("stolonctl version %s\n", version.String())
+		},
+	}
+}
