@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/store"
 )
 
@@ -37,7 +38,7 @@ func TestASwitchoverIsScheduled(t *testing.T) {
 			t.Errorf("cancelled, and status printed %s", out)
 		}
 		h, err := b.store.History(t.Context())
-		if err != nil || len(h) != 2 || h[0].What != "switchover scheduled" || h[1].What != "scheduled switchover cancelled" {
+		if err != nil || len(h) != 2 || h[0].What != event.SwitchoverScheduled || h[1].What != event.SwitchoverUnscheduled {
 			t.Errorf("the history is %+v, %v", h, err)
 		}
 	})
