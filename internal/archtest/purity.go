@@ -20,7 +20,7 @@ var purePackages = regexp.MustCompile(`(?m)^internal/\S+`).FindAllString(pureLis
 var pureImports = []string{
 	"bytes", "cmp", "encoding/json", "errors", "fmt", "iter", "maps", "math", "math/bits", "net/netip", "reflect",
 	"regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"github.com/evanphx/json-patch/v5",
+	"github.com/evanphx/json-patch/v5", "go.yaml.in/yaml/v3",
 }
 
 // impureMembers are the members of pureImports that use the clock or do I/O, by package name.

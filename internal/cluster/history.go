@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"stolon/internal/event"
@@ -27,6 +28,15 @@ type HistoryEntry struct {
 	By     string     `json:"by"` // "sentinel UID", "keeper UID", or who ran stolonctl and where
 	// Evidence is what a change of master was decided on; nil for anything else.
 	Evidence *event.Evidence `json:"account,omitempty"`
+}
+
+// IsByOperator reports whether an operator caused the entry, rather than a daemon.
+func (e HistoryEntry) IsByOperator() bool {
+	daemon, uid, _ := strings.Cut(e.By, " ")
+	if daemon == "keeper" {
+		return uid != e.Keeper
+	}
+	return daemon != "sentinel" && daemon != "proxy"
 }
 
 // entryFields is HistoryEntry without its methods.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/doctor"
-	"stolon/internal/report"
+	"stolon/internal/status"
+	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
 
@@ -59,7 +59,7 @@ func (o *doctorOptions) run(e *env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	findings := doctor.Examine(facts)
+	findings := status.Examine(facts)
 
 	if o.format == "json" {
 		document := map[string]any{"cluster": e.flags.ClusterName, "time": facts.Report.Time, "findings": findings}
@@ -69,23 +69,23 @@ func (o *doctorOptions) run(e *env, _ []string) error {
 		}
 		e.printf("%s\n", out)
 	} else {
-		e.printf("%s", doctor.Text(e.flags.ClusterName, findings, e.style()))
+		e.printf("%s", statustext.Findings(e.flags.ClusterName, findings, e.style()))
 	}
 
-	if code := doctor.ExitCode(findings); code != 0 {
+	if code := status.ExitCode(findings); code != 0 {
 		return &exitError{code: code}
 	}
 	return nil
 }
 
 // collectFacts collects the input of the doctor's checks.
-func collectFacts(e *env) (doctor.Facts, error) {
+func collectFacts(e *env) (status.Facts, error) {
 	s, err := e.loadVerifiedSnapshot()
 	if err != nil {
-		return doctor.Facts{}, err
+		return status.Facts{}, err
 	}
-	if s.Broken != nil {
-		return doctor.Facts{}, fmt.Errorf("the cluster data can't be used: %w", s.Broken)
+	if s.Invalid != nil {
+		return status.Facts{}, fmt.Errorf("the cluster data can't be used: %w", s.Invalid)
 	}
 
 	settings := s.State.Data.Cluster.Spec.Settings()
@@ -94,7 +94,7 @@ func collectFacts(e *env) (doctor.Facts, error) {
 	if e.isTerminal() {
 		e.notef("Comparing clocks. This takes up to %s.\n", timeout.Round(time.Second))
 	}
-	return doctor.Facts{
+	return status.Facts{
 		Report:       s.Report,
 		Data:         s.State.Data,
 		Keepers:      s.State.Keepers,
@@ -107,17 +107,17 @@ func collectFacts(e *env) (doctor.Facts, error) {
 }
 
 // examineStore lists the store's members and measures the latency of writes.
-func examineStore(e *env) doctor.Store {
+func examineStore(e *env) status.Store {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 
-	facts := doctor.Store{Etcd: strings.HasPrefix(e.flags.StoreBackend, "etcd")}
+	facts := status.Store{Etcd: strings.HasPrefix(e.flags.StoreBackend, "etcd")}
 	members, err := e.store.Members(ctx)
 	if err != nil {
 		facts.Unknown = err.Error()
 	}
 	for _, m := range members {
-		facts.Members = append(facts.Members, doctor.Member(m))
+		facts.Members = append(facts.Members, status.Member{Name: m.Name, Error: m.Silence, Version: m.Version, Learner: m.Learner, Alarms: m.Alarms, Size: m.Size, Quota: m.Quota})
 	}
 
 	latencies := make([]time.Duration, writeSamples)
@@ -133,13 +133,13 @@ func examineStore(e *env) doctor.Store {
 
 // compareClocks compares the time in each heartbeat with the time of its arrival. It returns when every process has
 // published a heartbeat, or after timeout. It doesn't wait for the leading sentinel, which may not publish any.
-func compareClocks(e *env, leader string, timeout time.Duration) doctor.Clocks {
+func compareClocks(e *env, leader string, timeout time.Duration) status.Clocks {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
-	offsets := doctor.Clocks{}
-	awaited := map[report.Process]bool{}
-	var previous map[report.Process]heartbeat
+	offsets := status.Clocks{}
+	awaited := map[status.Process]bool{}
+	var previous map[status.Process]heartbeat
 	watcher := e.store.NewWatcher(ctx)
 	for change := range watcher.Changes() {
 		watcher.Apply(change)
@@ -168,23 +168,23 @@ type heartbeat struct {
 }
 
 // heartbeats returns the heartbeats that have a time. Those of 0.17 have none.
-func heartbeats(st *store.State) map[report.Process]heartbeat {
-	all := map[report.Process]heartbeat{}
-	add := func(kind report.Kind, uid string, revision int64, published time.Time) {
+func heartbeats(st *store.State) map[status.Process]heartbeat {
+	all := map[status.Process]heartbeat{}
+	add := func(kind status.ProcessKind, uid string, revision int64, published time.Time) {
 		if !published.IsZero() {
-			all[report.Process{Kind: kind, UID: uid}] = heartbeat{revision, published}
+			all[status.Process{Kind: kind, UID: uid}] = heartbeat{revision, published}
 		}
 	}
 
 	revisions := st.InfoRevisions()
 	for uid, info := range st.Keepers {
-		add(report.KeeperKind, uid, revisions.Keepers[uid], info.Published)
+		add(status.KindKeeper, uid, revisions.Keepers[uid], info.Published)
 	}
 	for uid, info := range st.Sentinels {
-		add(report.SentinelKind, uid, revisions.Sentinels[uid], info.Published)
+		add(status.KindSentinel, uid, revisions.Sentinels[uid], info.Published)
 	}
 	for uid, info := range st.Proxies {
-		add(report.ProxyKind, uid, revisions.Proxies[uid], info.Published)
+		add(status.KindProxy, uid, revisions.Proxies[uid], info.Published)
 	}
 	return all
 }

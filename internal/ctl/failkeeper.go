@@ -7,7 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/report"
+	"stolon/internal/status"
 )
 
 type failKeeperOptions struct {
@@ -49,10 +49,10 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 	effect := cluster.Printable(failKeeperEffect(*keeper, failover))
 	plan := actionPlan{preview: effect, prompt: promptNever}
 	warning := ""
-	if keeper.Role == report.Master {
+	if keeper.Role == status.Master {
 		plan.prompt = promptOnTerminal
 		plan.question = effect
-		if !keeper.Gone() {
+		if !keeper.IsAbsent() {
 			plan.question += "\nIf the master is healthy, use \"stolonctl switchover\" instead. " +
 				"It first makes sure that the other keeper can take over."
 		}
@@ -64,7 +64,7 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 			}
 		case o.dryRun:
 			plan.movesMaster = true
-		case !keeper.Gone() && providesInventory(s.State.Keepers[uid]):
+		case !keeper.IsAbsent() && providesInventory(s.State.Keepers[uid]):
 			// Scripts for 0.17 expect no standard output, and no message at all from a cluster of 0.17.
 			e.notef("%s", describeLosses(e, "", urgentInventoryTimeout))
 		}
@@ -89,14 +89,14 @@ func failKeeper(e *env, uid, warning string) error {
 }
 
 // failKeeperEffect describes what happens if the keeper is marked as failed.
-func failKeeperEffect(k report.Keeper, failover report.Failover) string {
+func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 	switch {
-	case k.Role == report.Spare:
+	case k.Role == status.Spare:
 		return fmt.Sprintf("Keeper %s has no PostgreSQL, so nothing will change.", k.UID)
-	case k.Role != report.Master && k.Sync == report.SyncStandby:
+	case k.Role != status.Master && k.Sync == status.SyncStandby:
 		return fmt.Sprintf("Keeper %s has a synchronous standby. Another standby takes its place, if there is one. "+
 			"The master stays.", k.UID)
-	case k.Role != report.Master:
+	case k.Role != status.Master:
 		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so no client notices.", k.UID)
 	case failover.Successor == "":
 		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",

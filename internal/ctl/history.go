@@ -10,9 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/report"
 	"stolon/internal/sentinel"
 	"stolon/internal/sentinel/plan"
+	"stolon/internal/status"
+	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
 
@@ -77,13 +78,13 @@ func (o *historyOptions) run(e *env, _ []string) error {
 	case o.export > 0:
 		return o.exportDecisions(e, history)
 	case o.explain > 0:
-		text, ok := report.Explain(history, o.explain, e.Now().Location(), e.style())
+		text, ok := statustext.Explain(history, o.explain, e.Now().Location(), e.style())
 		if !ok {
 			return noSuchChangeError("--explain", o.explain, history)
 		}
 		e.printf("%s", text)
 	case o.format == "text":
-		e.printf("%s", report.History(history, o.last, e.Now().Location(), e.style()))
+		e.printf("%s", statustext.History(history, o.last, e.Now().Location(), e.style()))
 	default:
 		if o.last > 0 && o.last < len(history) {
 			history = history[len(history)-o.last:]
@@ -112,12 +113,12 @@ func readHistory(e *env) (cluster.History, error) {
 }
 
 func noSuchChangeError(flag string, n int, history cluster.History) error {
-	return fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(report.MasterChanges(history)))
+	return fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(status.MasterChanges(history)))
 }
 
 // exportDecisions writes the recorded decisions of one change of master to a file.
 func (o *historyOptions) exportDecisions(e *env, history cluster.History) error {
-	changes := report.MasterChanges(history)
+	changes := status.MasterChanges(history)
 	if o.export > len(changes) {
 		return noSuchChangeError("--export", o.export, history)
 	}

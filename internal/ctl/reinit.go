@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/report"
+	"stolon/internal/status"
 )
 
 const (
@@ -59,7 +59,7 @@ func (o *reinitOptions) run(e *env, args []string) error {
 
 	size := "of unknown size"
 	if bytes := masterDataSize(s); bytes > 0 {
-		size = report.Bytes(bytes)
+		size = status.FormatBytes(bytes)
 	}
 	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). The old data is kept until "+
 		"the standby streams, or longer if it may have commits that the cluster lacks.", uid, s.Report.Master, size)
@@ -80,8 +80,8 @@ func (o *reinitOptions) run(e *env, args []string) error {
 // could take over in the meantime.
 func (o *reinitOptions) validate(s snapshot, uid string) error {
 	switch {
-	case s.Broken != nil:
-		return s.Broken
+	case s.Invalid != nil:
+		return s.Invalid
 	case s.State.Pause != nil:
 		return pausedError(s.State.Pause)
 	case s.State.Data.Keepers[uid] == nil:
@@ -104,7 +104,7 @@ func (o *reinitOptions) validate(s snapshot, uid string) error {
 	}
 	if needed, free := masterDataSize(s), checkup.Volumes[0].Free; free < needed {
 		return fmt.Errorf("the copy needs %s beside the old data, but keeper %s has only %s free; free space, or use "+
-			"--force if the keeper runs with --resync-without-aside", report.Bytes(needed), uid, report.Bytes(free))
+			"--force if the keeper runs with --resync-without-aside", status.FormatBytes(needed), uid, status.FormatBytes(free))
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func masterDataSize(s snapshot) uint64 {
 // lastStandbyWarning describes the time during which no standby is left; "" if another standby is streaming.
 func lastStandbyWarning(s snapshot, uid string) string {
 	for _, k := range s.Report.Keepers {
-		canTakeOver := k.Role == report.Standby && k.State == report.Streaming && k.Priority > 0
+		canTakeOver := k.Role == status.Standby && k.State == status.Streaming && k.Priority > 0
 		if k.UID != uid && canTakeOver {
 			return ""
 		}
@@ -164,7 +164,7 @@ func followBaseBackup(e *env, uid, dbUID string) error {
 	ctx, stop := e.Signals()
 	defer stop()
 
-	var printedState report.KeeperState
+	var printedState status.KeeperState
 	var printedAt time.Time
 	for range e.store.WatchKeepers(ctx) {
 		s, err := e.loadSnapshot()

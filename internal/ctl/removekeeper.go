@@ -9,7 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/report"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -40,11 +40,11 @@ func (o *removeKeeperOptions) run(e *env, args []string) error {
 
 	s, _ := e.loadSnapshot() // without it the keeper is nil, and the update reports the error as 0.17 did
 	switch k := s.keeper(uid); {
-	case k == nil || k.Gone() || k.Role == report.Master: // removeKeeper rejects the master
+	case k == nil || k.IsAbsent() || k.Role == status.Master: // removeKeeper rejects the master
 		return removeKeeper(e, uid, "")
 	case o.stop:
 		return o.stopAndRemove(e, s, k)
-	case k.State == report.Parked:
+	case k.State == status.Parked:
 		return removeKeeper(e, uid, fmt.Sprintf(
 			"keeper %s is running, so it registers again within seconds and gets a new copy of the master's data", uid))
 	default:
@@ -54,7 +54,7 @@ func (o *removeKeeperOptions) run(e *env, args []string) error {
 	}
 }
 
-func (o *removeKeeperOptions) stopAndRemove(e *env, s snapshot, k *report.Keeper) error {
+func (o *removeKeeperOptions) stopAndRemove(e *env, s snapshot, k *status.Keeper) error {
 	if err := checkStoppable(s, k.UID); err != nil {
 		return fmt.Errorf("not stopped: %w", err)
 	}
@@ -83,7 +83,7 @@ func checkStoppable(s snapshot, uid string) error {
 		return hasMasterError(uid)
 	case !supports(s.State.Keepers[uid], cluster.OpQuit):
 		return fmt.Errorf("keeper %s runs a version that doesn't support this. %s",
-			uid, s.Report.Locate(report.KeeperKind, uid).Disable())
+			uid, s.Report.Locate(status.KindKeeper, uid).Disable())
 	case db != nil && reconcile.Awaited(cd, db.UID) && !reconcile.Replaceable(cd, db.UID):
 		return fmt.Errorf("commits wait for the standby of keeper %s, and no other standby can take its place, "+
 			"so all writes would wait; start another keeper first", uid)

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/doctor"
 	"stolon/internal/redact"
-	"stolon/internal/report"
+	"stolon/internal/status"
+	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 	"stolon/internal/version"
 )
@@ -104,7 +104,7 @@ func collectBundle(e *env, client *daemonClient) (*bundle, error) {
 
 	b := &bundle{}
 	b.addStore(e.store.Dump(ctx, st)) // first, so that the redactor knows all secrets
-	b.addText("history.txt", report.History(st.History(), 0, time.UTC, report.Style{Width: bundleWidth}), nil)
+	b.addText("history.txt", statustext.History(st.History(), 0, time.UTC, statustext.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
 	b.addDaemonPages(client, st)
 	b.addDiagnosis(e)
@@ -155,12 +155,12 @@ func (b *bundle) addDiagnosis(e *env) {
 		b.add("status.txt", "", errors.New(b.redactor.Text(err.Error())))
 		return
 	}
-	style := report.Style{Width: bundleWidth}
+	style := statustext.Style{Width: bundleWidth}
 
-	b.addText("status.txt", facts.Report.Text(style), nil)
+	b.addText("status.txt", statustext.Report(facts.Report, style), nil)
 	document, err := json.MarshalIndent(facts.Report, "", "  ")
 	b.addJSON("status.json", document, err)
-	b.addText("doctor.txt", doctor.Text(e.flags.ClusterName, doctor.Examine(facts), style), nil)
+	b.addText("doctor.txt", statustext.Findings(e.flags.ClusterName, status.Examine(facts), style), nil)
 	document, err = json.MarshalIndent(facts.Store, "", "  ")
 	b.addJSON("store-members.json", document, err)
 	document, err = facts.Data.Cluster.Spec.MarshalSettings()

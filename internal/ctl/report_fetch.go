@@ -17,7 +17,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/lifeline"
-	"stolon/internal/report"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -31,7 +31,7 @@ const (
 
 // A daemonEndpoint is the address at which a daemon serves its metrics and its log.
 type daemonEndpoint struct {
-	report.Process
+	status.Process
 	address string
 	err     error // why it has no address that can be reached from here
 }
@@ -39,9 +39,9 @@ type daemonEndpoint struct {
 // daemonEndpoints returns the endpoints of all daemons that the store knows, including keepers whose info has expired.
 func daemonEndpoints(st *store.State) []daemonEndpoint {
 	var endpoints []daemonEndpoint
-	add := func(kind report.Kind, uid string, program cluster.Program, publishedHost string) {
+	add := func(kind status.ProcessKind, uid string, program cluster.Program, publishedHost string) {
 		address, err := metricsAddress(program, publishedHost)
-		endpoints = append(endpoints, daemonEndpoint{report.Process{Kind: kind, UID: uid}, address, err})
+		endpoints = append(endpoints, daemonEndpoint{status.Process{Kind: kind, UID: uid}, address, err})
 	}
 
 	keepers := cluster.SortedKeys(st.Keepers)
@@ -54,13 +54,13 @@ func daemonEndpoints(st *store.State) []daemonEndpoint {
 		if info.PostgresState != nil {
 			host = info.PostgresState.ListenAddress
 		}
-		add(report.KeeperKind, uid, info.Program, host)
+		add(status.KindKeeper, uid, info.Program, host)
 	}
 	for _, uid := range cluster.SortedKeys(st.Sentinels) {
-		add(report.SentinelKind, uid, st.Sentinels[uid].Program, lifelineHost(st.Sentinels[uid].Lifeline))
+		add(status.KindSentinel, uid, st.Sentinels[uid].Program, lifelineHost(st.Sentinels[uid].Lifeline))
 	}
 	for _, uid := range cluster.SortedKeys(st.Proxies) {
-		add(report.ProxyKind, uid, st.Proxies[uid].Program, lifelineHost(st.Proxies[uid].Lifeline))
+		add(status.KindProxy, uid, st.Proxies[uid].Program, lifelineHost(st.Proxies[uid].Lifeline))
 	}
 	return endpoints
 }

@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/report"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -80,7 +80,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 		return nil
 	}
 	last := steps[len(steps)-1] // the master, if it is restarted
-	if last.HandOver {
+	if last.Switchover {
 		if err := e.checkLeader(); err != nil {
 			return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
 				last.Keeper, err)
@@ -89,16 +89,16 @@ func (o *restartOptions) run(e *env, args []string) error {
 
 	var summary []string
 	for _, step := range steps {
-		if !step.HandOver && !supports(s.State.Keepers[step.Keeper], cluster.OpRestart) {
+		if !step.Switchover && !supports(s.State.Keepers[step.Keeper], cluster.OpRestart) {
 			return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; "+
 				"restart the keeper itself instead", step.Keeper)
 		}
-		summary = append(summary, step.Keeper+": "+step.Costs)
+		summary = append(summary, step.Keeper+": "+step.Impact)
 	}
 
 	return e.runPlan(actionPlan{
 		summary:     strings.Join(summary, "\n"),
-		movesMaster: last.HandOver,
+		movesMaster: last.Switchover,
 		prompt:      promptOnTerminal,
 		apply: func() error {
 			for _, step := range steps {
@@ -112,7 +112,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 }
 
 // restart restarts the PostgreSQL of one keeper and returns when it works again.
-func (o *restartOptions) restart(e *env, step report.Restart) error {
+func (o *restartOptions) restart(e *env, step status.RestartStep) error {
 	start := e.Now()
 	cd, err := e.readData()
 	if err != nil {
@@ -124,7 +124,7 @@ func (o *restartOptions) restart(e *env, step report.Restart) error {
 		return errors.New("the keeper has no PostgreSQL any more")
 	case step.Master != (db == cd.Master()): // the effect that was confirmed would be wrong
 		return errors.New("not restarted: the master has moved in the meantime; run the command again")
-	case step.HandOver:
+	case step.Switchover:
 		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: o.timeout})
 		if err != nil {
 			return err

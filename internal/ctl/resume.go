@@ -9,7 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/report"
+	"stolon/internal/status"
 )
 
 type resumeOptions struct {
@@ -48,7 +48,7 @@ func failoverRisk(e *env) string {
 		return "" // resume reports both
 	}
 	for _, k := range s.Report.Keepers {
-		if k.Role == report.Master && k.Gone() {
+		if k.Role == status.Master && k.IsAbsent() {
 			return fmt.Sprintf("the master's keeper, %s, is not running (%s): if it isn't started within failInterval, "+
 				"another keeper takes over", k.UID, k.State)
 		}

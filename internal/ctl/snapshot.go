@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"stolon/internal/look"
-	"stolon/internal/report"
+	"stolon/internal/status"
+	"stolon/internal/status/loader"
 	"stolon/internal/store"
 )
 
@@ -17,12 +17,12 @@ const writePollInterval = 250 * time.Millisecond
 
 // A snapshot is the state of the cluster at one revision, with its status. After an error it has at most the State.
 type snapshot struct {
-	look.Picture
+	loader.Snapshot
 	sinceLastWrite time.Duration // for how long no write to the store has been observed
 }
 
 // keeper returns the status of a keeper, or nil if it doesn't exist.
-func (s snapshot) keeper(uid string) *report.Keeper {
+func (s snapshot) keeper(uid string) *status.Keeper {
 	for i, k := range s.Report.Keepers {
 		if k.UID == uid {
 			return &s.Report.Keepers[i]
@@ -37,7 +37,7 @@ func (e *env) loadSnapshot() (snapshot, error) {
 	if err != nil {
 		return snapshot{}, err
 	}
-	return e.snapshotOf(context.Background(), st, report.In{})
+	return e.snapshotOf(context.Background(), st, loader.Options{})
 }
 
 // loadVerifiedSnapshot is loadSnapshot for display. If every heartbeat seems to be late, either this machine's clock is
@@ -53,10 +53,10 @@ func (e *env) loadVerifiedSnapshot() (snapshot, error) {
 		}
 		firstRevision = cmp.Or(firstRevision, st.Newest)
 		if st.Newest != firstRevision {
-			return e.snapshotOf(context.Background(), st, report.In{})
+			return e.snapshotOf(context.Background(), st, loader.Options{})
 		}
 
-		s, err := e.snapshotOf(context.Background(), st, report.In{Quiet: time.Since(start)})
+		s, err := e.snapshotOf(context.Background(), st, loader.Options{SinceLastWrite: time.Since(start)})
 		if err != nil || s.Report.ClockOffset <= 0 {
 			return s, err
 		}
@@ -75,15 +75,15 @@ func storeDownError(err error) error {
 }
 
 // snapshotOf computes the status of a state. The caller sets what it has observed of writes in in.
-func (e *env) snapshotOf(ctx context.Context, st *store.State, in report.In) (snapshot, error) {
-	in.Name = e.flags.ClusterName
+func (e *env) snapshotOf(ctx context.Context, st *store.State, in loader.Options) (snapshot, error) {
+	in.ClusterName = e.flags.ClusterName
 	in.Now = e.Now()
 	in.StoreTimeout = e.flags.StoreTimeout
 
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
-	picture, err := look.At(ctx, e.store, st, in)
-	s := snapshot{Picture: picture, sinceLastWrite: in.Quiet}
+	loaded, err := loader.Load(ctx, e.store, st, in)
+	s := snapshot{Snapshot: loaded, sinceLastWrite: in.SinceLastWrite}
 	switch {
 	case err == nil:
 		return s, nil
@@ -95,6 +95,6 @@ func (e *env) snapshotOf(ctx context.Context, st *store.State, in report.In) (sn
 }
 
 // isServing reports whether the keeper's PostgreSQL works, as a standby or as the master. k may be nil.
-func isServing(k *report.Keeper) bool {
-	return k != nil && (k.State == report.Streaming || k.State == report.Running)
+func isServing(k *status.Keeper) bool {
+	return k != nil && (k.State == status.Streaming || k.State == status.Running)
 }

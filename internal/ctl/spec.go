@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/report"
+	statustext "stolon/internal/status/text"
 )
 
 type specOptions struct {
@@ -78,7 +78,7 @@ func explainField(e *env, name string) error {
 			if field.Default != "" {
 				heading += "; default " + field.Default
 			}
-			body := report.Paragraph(field.Description+" "+field.Effect, e.style(), "  ")
+			body := statustext.Paragraph(field.Description+" "+field.Effect, e.style(), "  ")
 			descriptions = append(descriptions, heading+"\n"+body)
 		case strings.Contains(path, query):
 			similar = append(similar, field.Path)

@@ -57,7 +57,7 @@ func printSpecDiff(e *env, before, after *cluster.Spec) bool {
 	printLines := func(color, sign, path string, values []string) {
 		for _, value := range values {
 			line := cluster.Printable(sign + " " + path + ": " + value)
-			if e.style().Colour {
+			if e.style().Color {
 				line = color + line + colorReset
 			}
 			e.printf("%s\n", line)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/report"
+	statustext "stolon/internal/status/text"
 )
 
 // statusFormats are the values of "status --format". The first two are those of 0.17, and never change.
@@ -72,7 +72,7 @@ func (o *statusOptions) run(e *env, _ []string) error {
 }
 
 // renderStatus returns the status in one of statusFormats.
-func renderStatus(s snapshot, format string, style report.Style) (string, error) {
+func renderStatus(s snapshot, format string, style statustext.Style) (string, error) {
 	switch {
 	case format == "json":
 		out, err := json.MarshalIndent(newLegacyStatus(s), "", "\t")
@@ -81,9 +81,9 @@ func renderStatus(s snapshot, format string, style report.Style) (string, error)
 		out, err := json.MarshalIndent(s.Report, "", "  ")
 		return string(out) + "\n", err
 	case format == "yaml":
-		return report.YAML(s.Report)
-	case format == "table" && s.Broken == nil: // only the text format can show invalid cluster data
-		return s.Report.Text(style), nil
+		return statustext.YAML(s.Report)
+	case format == "table" && s.Invalid == nil: // only the text format can show invalid cluster data
+		return statustext.Report(s.Report, style), nil
 	default:
 		return newLegacyStatus(s).text(s.State.Data), nil
 	}

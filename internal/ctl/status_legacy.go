@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 
 	"stolon/internal/cluster"
-	"stolon/internal/report"
+	"stolon/internal/event"
 )
 
 // legacyStatus is the status in the formats of 0.17, "json" and "text". Scripts parse both, so they must not change.
@@ -59,7 +59,7 @@ func newLegacyStatus(s snapshot) legacyStatus {
 	}
 	for _, problem := range s.Report.Problems {
 		// Some clusters have no proxies on purpose. Monitoring should not alert on that forever.
-		if problem.Code != report.NoProxy || len(st.Proxies) > 0 {
+		if problem.Code != event.NoProxy || len(st.Proxies) > 0 {
 			out.Problems = append(out.Problems, problem.String())
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/report"
+	"stolon/internal/status"
+	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -164,9 +165,9 @@ func TestStatusWatches(t *testing.T) {
 
 func TestTheChangesBelowAWatchFitTheScreen(t *testing.T) {
 	var s transitionLog
-	s.record(report.Report{Condition: report.Healthy, Summary: "Clients are served by keeper0."})
-	s.record(report.Report{Condition: report.Interrupted, Summary: "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients."})
-	text := s.text(report.Style{Width: 80})
+	s.record(status.Report{Condition: status.Healthy, Summary: "Clients are served by keeper0."})
+	s.record(status.Report{Condition: status.Interrupted, Summary: "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients."})
+	text := s.text(statustext.Style{Width: 80})
 	if !strings.Contains(text, "\n                           writing a checkpoint, and still serves clients.\n") {
 		t.Errorf("the changes are %q", text)
 	}

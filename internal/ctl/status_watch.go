@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/mono"
-	"stolon/internal/report"
+	"stolon/internal/status"
+	"stolon/internal/status/loader"
+	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
 
@@ -26,7 +29,7 @@ const (
 
 // A statusDisplay shows the consecutive results of "status --watch".
 type statusDisplay interface {
-	showStatus(text string, r report.Report)
+	showStatus(text string, r status.Report)
 	showError(err error)
 }
 
@@ -122,16 +125,16 @@ func (a *storeActivity) snapshotOf(ctx context.Context, e *env, st *store.State)
 		s, err = e.snapshotOf(ctx, st, a.input())
 	}
 	a.failed = err != nil
-	a.rejectsWrites = slices.ContainsFunc(s.Report.Problems, func(p report.Problem) bool {
-		return p.Code == report.NoWrites
+	a.rejectsWrites = slices.ContainsFunc(s.Report.Problems, func(p event.Problem) bool {
+		return p.Code == event.NoStoreWrites
 	})
 	return s, err
 }
 
-func (a *storeActivity) input() report.In {
-	in := report.In{Quiet: time.Since(a.lastWrite)}
+func (a *storeActivity) input() loader.Options {
+	in := loader.Options{SinceLastWrite: time.Since(a.lastWrite)}
 	if !a.recoveredAt.IsZero() {
-		in.Back = max(1, time.Since(a.recoveredAt))
+		in.SinceRecovery = max(1, time.Since(a.recoveredAt))
 	}
 	return in
 }
@@ -145,7 +148,7 @@ type streamDisplay struct {
 // numberPattern matches numbers, such as local ports, by which equal errors may differ.
 var numberPattern = regexp.MustCompile(`\d+`)
 
-func (d *streamDisplay) showStatus(text string, r report.Report) {
+func (d *streamDisplay) showStatus(text string, r status.Report) {
 	if current := fingerprint(r); current != d.last {
 		d.last = current
 		d.env.printf("%s\n", text)
@@ -160,7 +163,7 @@ func (d *streamDisplay) showError(err error) {
 }
 
 // fingerprint returns the parts of a status that change only with an event, and not with time.
-func fingerprint(r report.Report) string {
+func fingerprint(r status.Report) string {
 	parts := []string{string(r.Condition), r.Master, r.Failover.Successor}
 	for _, k := range r.Keepers {
 		parts = append(parts, k.UID, string(k.Role), string(k.State), string(k.Sync))
@@ -186,7 +189,7 @@ type terminalDisplay struct {
 	lastTime        time.Time
 }
 
-func (d *terminalDisplay) showStatus(text string, r report.Report) {
+func (d *terminalDisplay) showStatus(text string, r status.Report) {
 	d.lastText, d.lastTime = text, d.env.Now()
 	if d.showTransitions {
 		d.transitions.record(r)
@@ -205,13 +208,13 @@ func (d *terminalDisplay) showError(err error) {
 // transitionLog keeps the last states of the cluster, because those of a failover pass too fast to be read in place.
 type transitionLog struct {
 	last    string
-	reports []report.Report
+	reports []status.Report
 }
 
 // durationPattern matches the durations in a summary, which change all the time.
 var durationPattern = regexp.MustCompile(`\d+[smhd]\b`)
 
-func (l *transitionLog) record(r report.Report) {
+func (l *transitionLog) record(r status.Report) {
 	if current := string(r.Condition) + durationPattern.ReplaceAllString(r.Summary, ""); current != l.last {
 		l.last = current
 		l.reports = append(l.reports, r)
@@ -220,7 +223,7 @@ func (l *transitionLog) record(r report.Report) {
 }
 
 // text lists the states; "" until there has been a transition.
-func (l *transitionLog) text(style report.Style) string {
+func (l *transitionLog) text(style statustext.Style) string {
 	if len(l.reports) < 2 {
 		return ""
 	}
@@ -228,7 +231,7 @@ func (l *transitionLog) text(style report.Style) string {
 	b.WriteString("\nLast changes:\n")
 	for _, r := range l.reports {
 		prefix := fmt.Sprintf("%s  %-11s  ", r.Time.Local().Format("15:04:05.000"), r.Condition)
-		indented := report.Paragraph(cluster.Printable(r.Summary), style, strings.Repeat(" ", len(prefix)))
+		indented := statustext.Paragraph(cluster.Printable(r.Summary), style, strings.Repeat(" ", len(prefix)))
 		b.WriteString(prefix + indented[len(prefix):])
 	}
 	return b.String()

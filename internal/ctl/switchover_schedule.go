@@ -7,7 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/report"
+	"stolon/internal/status"
 )
 
 // schedule stores a switchover for a later time. The sentinels execute it without this command.
@@ -39,7 +39,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 		successor:   o.to,
 		prompt:      promptAlways,
 		question: fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
-			report.Ago(at.Sub(e.Now())), effect),
+			status.FormatDuration(at.Sub(e.Now())), effect),
 		apply: func() error {
 			ctx, cancel := e.requestContext()
 			defer cancel()

@@ -27,26 +27,10 @@ const (
 	ClassReason Class = "reason"
 )
 
-// Severity says how serious an event is. It determines the log level.
-type Severity int
-
-// The severities, in ascending order.
-const (
-	Debug Severity = iota
-	Info
-	Warning
-	Error
-)
-
-// String returns the name of the corresponding log level.
-func (s Severity) String() string {
-	return [...]string{"debug", "info", "warning", "error"}[s]
-}
-
 // Definition is an entry of the catalog.
 //
-// Text, Detail and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the subject
-// of the event, and {name} for each name in Params.
+// Text, Detail, Message and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the
+// subject of the event, and {name} for each name in Params.
 type Definition struct {
 	Code     Code
 	Class    Class
@@ -58,6 +42,8 @@ type Definition struct {
 	Text string
 	// Detail is the part of the explanation that is the same for every occurrence.
 	Detail string
+	// Message is the text of a Problem, if it is not made of Text and the explanation.
+	Message string
 	// Params names the elements of Event.Args. Those that no template uses are logged as fields.
 	Params []string
 	// Remedy lists what an operator can do. Actions that lose data come last.
@@ -79,7 +65,7 @@ var definitions = indexByCode(Catalog())
 
 // Catalog returns all definitions. The caller must not modify the slices in them.
 func Catalog() []Definition {
-	return slices.Concat(sentinelEvents, keeperEvents, proxyEvents, operatorEvents)
+	return slices.Concat(sentinelEvents, keeperEvents, proxyEvents, operatorEvents, statusProblems, doctorProblems)
 }
 
 func indexByCode(all []Definition) map[Code]Definition {

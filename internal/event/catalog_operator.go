@@ -11,8 +11,8 @@ const (
 	ReinitRequested       Code = "reinit-requested"
 	RestartRequested      Code = "restart-requested"
 	CrashRequested        Code = "crash-requested"
-	Paused                Code = "cluster-paused"
-	Resumed               Code = "cluster-resumed"
+	Paused                Code = "pause-started"
+	Resumed               Code = "pause-ended"
 	SwitchoverScheduled   Code = "switchover-scheduled"
 	SwitchoverUnscheduled Code = "switchover-unscheduled"
 )

@@ -295,7 +295,7 @@ var sentinelEvents = []Definition{
 		Detail: proxyNotFenced,
 	},
 	{
-		Code: NoEligibleMasters, Class: ClassProblem, Severity: Error,
+		Code: NoEligibleMasters, Class: ClassProblem, Severity: Critical,
 		Text:      "no eligible masters",
 		LegacyLog: []string{legacyMasterFailed, legacyFindingMaster, "no eligible masters"},
 	},
@@ -325,7 +325,7 @@ var sentinelEvents = []Definition{
 		Params: []string{"wanted", "inSync"},
 	},
 	{Code: SyncStandbyIneligible, Class: ClassProblem, Severity: Error, Text: "synchronous standby can't be elected"},
-	{Code: WritesBlocked, Class: ClassProblem, Severity: Error, Text: "writes wait for a synchronous standby"},
+	{Code: WritesBlocked, Class: ClassProblem, Severity: Critical, Text: "writes wait for a synchronous standby"},
 
 	{Code: SwitchoverStarted, Class: ClassHistory, Severity: Info, Text: "switchover started"},
 	{Code: SwitchoverRetargeted, Class: ClassHistory, Severity: Info, Text: "choosing another target for a switchover"},

@@ -59,8 +59,17 @@ func (e Event) Fields() iter.Seq2[string, any] {
 	}
 }
 
-// Problem renders the event as "text (subject): explanation" with its remedy.
+// Problem renders the event with its remedy.
 func (e Event) Problem() Problem {
+	return Problem{Severity: e.Code.Severity().forProblem(), Code: e.Code, Text: e.message(), Remedy: e.Actions()}
+}
+
+// message returns the catalog's Message, or else "text (subject): explanation".
+func (e Event) message() string {
+	if message := e.Code.Definition().Message; message != "" {
+		return e.expand(message)
+	}
+
 	text := e.Text()
 	for _, subject := range []string{e.Keeper, e.Proxy} {
 		if subject != "" {
@@ -70,7 +79,7 @@ func (e Event) Problem() Problem {
 	if explanation := e.Explanation(); explanation != "" {
 		text += ": " + explanation
 	}
-	return Problem{Code: e.Code, Text: text, Remedy: e.Actions()}
+	return text
 }
 
 // expand replaces the placeholders in a template. Values are not expanded again.
@@ -93,7 +102,7 @@ func placeholder(name string) string { return "{" + name + "}" }
 
 // templates returns all texts of d that may contain placeholders.
 func (d Definition) templates() []string {
-	templates := []string{d.Text, d.Detail}
+	templates := []string{d.Text, d.Detail, d.Message}
 	for _, a := range d.Remedy {
 		templates = append(templates, a.Do, a.Command)
 	}

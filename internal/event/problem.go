@@ -11,9 +11,10 @@ import (
 // Problem is a condition that an operator should know about or fix. Processes publish problems with
 // their text and remedy, so that a reader can display a code that its own catalog lacks.
 type Problem struct {
-	Code   Code     `json:"code"`
-	Text   string   `json:"text"`
-	Remedy []Action `json:"next,omitempty"`
+	Severity Severity `json:"severity,omitempty"`
+	Code     Code     `json:"code"`
+	Text     string   `json:"text"`
+	Remedy   []Action `json:"next,omitempty"`
 }
 
 // Action is one way to resolve a problem.
@@ -26,7 +27,18 @@ type Action struct {
 // NewProblem returns a problem whose text describes the case at hand, instead of the catalog's general
 // text. Its remedy consists of the given actions, followed by those of the catalog.
 func NewProblem(code Code, text string, remedy ...Action) Problem {
-	return Problem{Code: code, Text: text, Remedy: Event{Code: code, Remedy: remedy}.Actions()}
+	p := code.Problem().With(remedy...)
+	p.Text = text
+	return p
+}
+
+// Problem returns the problem with the catalog's text and remedy. args are the values of its Params.
+func (c Code) Problem(args ...any) Problem { return Event{Code: c, Args: args}.Problem() }
+
+// With returns the problem with the actions at the start of its remedy.
+func (p Problem) With(actions ...Action) Problem {
+	p.Remedy = slices.Concat(actions, p.Remedy)
+	return p
 }
 
 // Problems returns those of the events that are problems.

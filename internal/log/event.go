@@ -44,7 +44,7 @@ func EventLevel(code event.Code) zapcore.Level {
 	switch code.Severity() {
 	case event.Debug:
 		return zap.DebugLevel
-	case event.Info:
+	case event.Info, event.Note:
 		return zap.InfoLevel
 	case event.Warning:
 		return zap.WarnLevel

@@ -27,8 +27,6 @@ import (
 )
 
 const (
-	// sessionTTL is how long other sentinels wait after the leader has died.
-	sessionTTL = 5 * time.Second
 	// gatherPause is how long changes are collected before the next decision.
 	gatherPause = 5 * time.Millisecond
 	// shutDownTimeout limits giving up the lead at the end of Run.
@@ -193,12 +191,12 @@ func (s *Sentinel) write(ctx context.Context, do func(context.Context) error) er
 // interval returns how long one step of the loop may take. If a store call hangs for longer, the
 // lease or a heartbeat would be late.
 func (s *Sentinel) interval() time.Duration {
-	return min(s.settings().SleepInterval.Duration, sessionTTL/3)
+	return min(s.settings().SleepInterval.Duration, cluster.LeaderSessionTTL/3)
 }
 
 // campaignOrRenew enters the leader election, or renews the lease.
 func (s *Sentinel) campaignOrRenew(ctx context.Context) {
-	s.renewAt = s.opts.Clock() + sessionTTL/3
+	s.renewAt = s.opts.Clock() + cluster.LeaderSessionTTL/3
 	if s.candidacy == nil {
 		// The candidacy lasts as long as Run; only entering the election has a time limit.
 		c, err := s.campaign(ctx)
@@ -227,7 +225,7 @@ func (s *Sentinel) campaignOrRenew(ctx context.Context) {
 	case err != nil:
 		s.logStoreError("renew the session", err)
 		s.renewAt = s.opts.Clock() + s.renewing.nextPause()
-		if s.opts.Clock() > s.renewedAt+sessionTTL {
+		if s.opts.Clock() > s.renewedAt+cluster.LeaderSessionTTL {
 			s.metrics.isLeader.Set(0) // another sentinel may lead by now
 		}
 	default:
@@ -240,7 +238,7 @@ func (s *Sentinel) campaignOrRenew(ctx context.Context) {
 }
 
 func (s *Sentinel) campaign(ctx context.Context) (store.Candidacy, error) {
-	return s.opts.Store.Campaign(ctx, s.opts.Store.ElectionKey(), s.opts.UID, sessionTTL)
+	return s.opts.Store.Campaign(ctx, s.opts.Store.ElectionKey(), s.opts.UID, cluster.LeaderSessionTTL)
 }
 
 func (s *Sentinel) noteElected() {

@@ -213,11 +213,11 @@ func TestLeaderThatIsCutOffLosesTheLead(t *testing.T) {
 		stop2 := r.sentinel("s2")
 		time.Sleep(time.Second)
 		r.cutOff("s1")
-		time.Sleep(sessionTTL + time.Second)
+		time.Sleep(cluster.LeaderSessionTTL + time.Second)
 		if got := r.leader(); got != "s2" {
-			t.Errorf("leader %q %s after s1 was cut off, want s2", got, sessionTTL+time.Second)
+			t.Errorf("leader %q %s after s1 was cut off, want s2", got, cluster.LeaderSessionTTL+time.Second)
 		}
-		time.Sleep(sessionTTL)
+		time.Sleep(cluster.LeaderSessionTTL)
 		if got := r.leadersByMetrics(); !slices.Equal(got, []string{"s2"}) {
 			t.Errorf("by their metrics %v lead, want only s2", got)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // MinTTL is the shortest TTL of an info, as in 0.17.
-const MinTTL = kv.MinInfoTTL
+const MinTTL = cluster.MinInfoTTL
 
 // withdrawnTTL is how long the store holds that a proxy has shut down. The leading sentinel removes the proxy from the
 // enabled ones at once. A later leader that still finds it there waits for its deadline, as for any silent proxy.

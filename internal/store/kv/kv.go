@@ -11,9 +11,6 @@ import (
 	"time"
 )
 
-// MinInfoTTL is the shortest TTL of the lease of a process's info, as in 0.17.
-const MinInfoTTL = 20 * time.Second
-
 // ErrConflict reports that a condition of Commit did not hold: another process wrote
 // in between. The caller reads again and decides again; it never writes over
 // the change.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
@@ -29,7 +30,7 @@ func (b *Backend) newLease(ttl time.Duration) (*lease, error) {
 		return nil, fmt.Errorf("kubernetes: grant a lease: ttl %s is not positive", ttl)
 	}
 	l := &lease{b: b}
-	if ttl >= kv.MinInfoTTL {
+	if ttl >= cluster.MinInfoTTL {
 		l.reserve = ttl / 2 // so heartbeats renew the leases of infos
 	}
 	seconds := (ttl + l.reserve + time.Second - 1) / time.Second
@@ -42,7 +43,7 @@ func lifetime(id string) time.Duration {
 	prefix, _, _ := strings.Cut(id, "-")
 	seconds, err := strconv.ParseUint(prefix, 10, 31)
 	if err != nil {
-		return kv.MinInfoTTL // it was made by hand
+		return cluster.MinInfoTTL // it was made by hand
 	}
 	return time.Duration(seconds) * time.Second
 }
@@ -55,7 +56,7 @@ func leaseOf(l kv.Lease) *lease {
 	panic("kubernetes: a lease of another backend")
 }
 
-// Grant implements kv.Backend. A lease of kv.MinInfoTTL or more lasts half as long again.
+// Grant implements kv.Backend. A lease of cluster.MinInfoTTL or more lasts half as long again.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	l, err := b.newLease(ttl)
 	if err != nil {

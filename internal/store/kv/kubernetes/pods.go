@@ -133,7 +133,7 @@ func (l *podLister) unexpired(infos map[string][]byte) map[string][]byte {
 		seen[name] = l.seen[name].next(string(value), now)
 		var info infoFields
 		expires := strings.HasPrefix(name, infoDirectory("proxy")) && json.Unmarshal(value, &info) == nil
-		if !expires || now-seen[name].since <= max(2*info.ProxyTimeout, kv.MinInfoTTL) {
+		if !expires || now-seen[name].since <= max(2*info.ProxyTimeout, cluster.MinInfoTTL) {
 			current[name] = value
 		}
 	}

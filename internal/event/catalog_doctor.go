@@ -1,0 +1,306 @@
+package event
+
+// Problems that only "stolonctl doctor" finds: failover.
+const (
+	NoSuccessor        Code = "no-successor"
+	NoSpareSyncStandby Code = "no-spare-synchronous-standby"
+	StandbysLag        Code = "standbys-lag"
+	Asynchronous       Code = "asynchronous"
+	SpecConflict       Code = "spec-contradicts-itself"
+)
+
+// Problems that only "stolonctl doctor" finds: the store.
+const (
+	StoreUnknown       Code = "store-unknown"
+	StoreMemberSilent  Code = "store-member-silent"
+	StoreHasOneMember  Code = "store-has-one-member"
+	StoreHasTwoMembers Code = "store-has-two-members"
+	StoreVersion       Code = "store-version"
+	StoreAlarm         Code = "store-alarm"
+	StoreFillsUp       Code = "store-fills-up"
+	StoreSlow          Code = "store-slow"
+)
+
+// Problems that only "stolonctl doctor" finds: PostgreSQL.
+const (
+	DiskFillsUp           Code = "disk-fills-up"
+	NoRoomForCopy         Code = "no-room-for-a-copy"
+	NoArchiveCommand      Code = "no-archive-command"
+	ArchivingFails        Code = "archiving-fails"
+	SlotHoldsWAL          Code = "slot-holds-wal"
+	UnsafeParameter       Code = "unsafe-parameter"
+	StandbyHasLowerLimits Code = "standby-has-lower-limits"
+	RestartPending        Code = "restart-pending"
+	RewindImpossible      Code = "rewind-impossible"
+	NoDataChecksums       Code = "no-data-checksums"
+	MD5Passwords          Code = "md5-passwords"
+)
+
+// Problems that only "stolonctl doctor" finds: processes and machines.
+const (
+	SameMachine            Code = "same-machine"
+	OneSentinel            Code = "one-sentinel"
+	OneProxy               Code = "one-proxy"
+	LifelineNotHeld        Code = "lifeline-not-held"
+	ProxyNotEnabled        Code = "proxy-not-enabled"
+	ClocksDiffer           Code = "clocks-differ"
+	OwnClockDiffers        Code = "own-clock-differs"
+	VersionsDiffer         Code = "versions-differ"
+	PostgresVersionsDiffer Code = "postgresql-versions-differ"
+)
+
+var doctorProblems = []Definition{
+	{
+		Code: NoSuccessor, Class: ClassProblem, Severity: Critical,
+		Text:    "no keeper could take over from the master",
+		Message: "If the master {keeper} died now, no keeper would take over: {reason}.",
+		Params:  []string{"keeper", "reason"},
+	},
+	{
+		Code: NoSpareSyncStandby, Class: ClassProblem, Severity: Warning,
+		Text: "writes block if one more standby fails",
+		Message: "If one more standby failed, every write would wait (minSynchronousStandbys: {required}, " +
+			"available standbys: {available}).",
+		Params: []string{"required", "available"},
+	},
+	{
+		Code: StandbysLag, Class: ClassProblem, Severity: Warning,
+		Text:    "a failover would lose 16 MB of WAL or more",
+		Message: "If the master died now, {size} of WAL would be lost, because {keeper} is that far behind.",
+		Params:  []string{"size", "keeper"},
+		Remedy:  []Action{{Do: "check the network between them, and the standby's disk"}},
+	},
+	{
+		Code: Asynchronous, Class: ClassProblem, Severity: Note,
+		Text:    "a failover may lose commits",
+		Message: "Replication is asynchronous. A failover loses the commits that the new master has not received.",
+		Remedy: []Action{
+			{Do: "make commits wait for a standby, if you have three or more keepers", Command: `stolonctl update --patch '{"synchronousReplication": true}'`},
+		},
+	},
+	{
+		Code: SpecConflict, Class: ClassProblem, Severity: Warning,
+		Text:    "settings of the cluster spec conflict; a note if that is harmless",
+		Message: "Cluster spec: {conflict}",
+		Params:  []string{"conflict"},
+	},
+
+	{
+		Code: StoreUnknown, Class: ClassProblem, Severity: Note,
+		Text:    "the store doesn't list its members",
+		Message: "The members of the store can't be checked: {error}.",
+		Params:  []string{"error"},
+	},
+	{
+		Code: StoreMemberSilent, Class: ClassProblem, Severity: Warning,
+		Text:    "a member of the store is unreachable; critical if no other may fail",
+		Message: "{count} of {total} members of the store don't answer: {members}. {consequence}.",
+		Params:  []string{"count", "total", "members", "consequence"},
+		Remedy:  []Action{{Do: "start them, or replace them if they are gone for good"}},
+	},
+	{
+		Code: StoreHasOneMember, Class: ClassProblem, Severity: Warning,
+		Text: "the store has only one member",
+		Message: "The store has only one member. While it is down, all clients are disconnected, and a failed " +
+			"master is not replaced.",
+		Remedy: []Action{{Do: "run three members on three machines"}},
+	},
+	{
+		Code: StoreHasTwoMembers, Class: ClassProblem, Severity: Warning,
+		Text:    "the store has two members, and needs both",
+		Message: "The store has two members and needs both, so it fails more often than with one.",
+		Remedy:  []Action{{Do: "add a third member"}},
+	},
+	{
+		Code: StoreVersion, Class: ClassProblem, Severity: Warning,
+		Text:    "this release of etcd has a known bug; a note if it only affects permissions",
+		Message: "etcd has a known bug: {bug} ({members}).",
+		Params:  []string{"bug", "members"},
+		Remedy:  []Action{{Do: "upgrade etcd, one member after the other, to 3.6.9 or 3.5.30, or later"}},
+	},
+	{
+		Code: StoreAlarm, Class: ClassProblem, Severity: Critical,
+		Text:    "etcd has raised an alarm",
+		Message: "Member {member} of the store has raised the alarm {alarm}.",
+		Params:  []string{"member", "alarm"},
+	},
+	{
+		Code: StoreFillsUp, Class: ClassProblem, Severity: Warning,
+		Text: "a member of etcd has used 80 % of its quota",
+		Message: "Member {member} of the store uses {size} of its quota of {quota}. When that is used up, the " +
+			"store accepts no writes.",
+		Params: []string{"member", "size", "quota"},
+		Remedy: []Action{
+			{Do: "start etcd with --auto-compaction-retention 1h, then defragment one member after the other", Command: "etcdctl defrag"},
+		},
+	},
+	{
+		Code: StoreSlow, Class: ClassProblem, Severity: Warning,
+		Text: "a write to the store takes 100 ms or more; critical from 1 s",
+		Message: "A write to the store takes {latency}. This makes each failover slower. Under load the proxies' " +
+			"checks may time out, and the proxies then disconnect their clients.",
+		Params: []string{"latency"},
+		Remedy: []Action{{Do: "give the store a disk of its own that flushes in a few milliseconds"}},
+	},
+
+	{
+		Code: DiskFillsUp, Class: ClassProblem, Severity: Warning,
+		Text:    "a disk has under 10 % free, or will be full within a day; critical under 3 %, or within 2 hours",
+		Message: "Keeper {keeper} has only {free} of {total} free at {path}. PostgreSQL stops when it is full{estimate}.",
+		Params:  []string{"keeper", "free", "total", "path", "estimate"},
+		Remedy: []Action{
+			{Do: "see what uses the space, such as WAL that can't be archived or that a replication slot retains", Command: "du -xh --max-depth=2 {path}"},
+		},
+	},
+	{
+		Code: NoRoomForCopy, Class: ClassProblem, Severity: Warning,
+		Text: "a keeper has no space for a base backup next to its own data",
+		Message: "These keepers have no space for a copy of the master's data ({size}) beside their own: " +
+			"{keepers}. If they need a copy after a failover, they can't rejoin.",
+		Params: []string{"size", "keepers"},
+		Remedy: []Action{
+			{Do: "free space, or start them with --resync-without-aside, which deletes the old data first"},
+		},
+	},
+	{
+		Code: NoArchiveCommand, Class: ClassProblem, Severity: Warning,
+		Text:    "archive_mode is on, but archive_command is empty",
+		Message: "archive_mode is on, but archive_command is empty. The master keeps all its WAL until its disk is full.",
+		Remedy:  []Action{{Do: "set archive_command in pgParameters, or archive_mode to off"}},
+	},
+	{
+		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
+		Text: "archive_command fails on the master",
+		Message: "archive_command fails on the master {keeper}, and {count} WAL files wait to be archived. They " +
+			"are missing from backups, and fill the disk.",
+		Params: []string{"keeper", "count"},
+	},
+	{
+		Code: SlotHoldsWAL, Class: ClassProblem, Severity: Warning,
+		Text:    "an inactive replication slot retains 256 MB of WAL or more",
+		Message: "Replication slot {slot} on keeper {keeper} is unused, but retains {size} of WAL. It can fill the disk.",
+		Params:  []string{"slot", "keeper", "size"},
+	},
+	{
+		Code: UnsafeParameter, Class: ClassProblem, Severity: Critical,
+		Text:    "fsync or full_page_writes is off",
+		Message: "{parameter} is off ({keepers}): {consequence}.",
+		Params:  []string{"parameter", "keepers", "consequence"},
+		Remedy: []Action{
+			{Do: "turn it on", Command: `stolonctl update --patch '{"pgParameters": {"{parameter}": null}}'`},
+		},
+	},
+	{
+		Code: StandbyHasLowerLimits, Class: ClassProblem, Severity: Warning,
+		Text: "a limit such as max_connections is lower on a standby than on the master",
+		Message: "Keeper {keeper} has lower limits than the master: {limits}. It may stop replaying WAL, and as " +
+			"the master it would refuse clients.",
+		Params: []string{"keeper", "limits"},
+	},
+	{
+		Code: RestartPending, Class: ClassProblem, Severity: Note,
+		Text: "a changed parameter waits for a restart",
+		Message: "A changed parameter waits for a restart of PostgreSQL ({keepers}). It will take effect at the " +
+			"next restart, such as after a crash.",
+		Params: []string{"keepers"},
+		Remedy: []Action{
+			{Do: "let keepers restart PostgreSQL when a parameter requires it", Command: `stolonctl update --patch '{"automaticPgRestart": true}'`},
+		},
+	},
+	{
+		Code: RewindImpossible, Class: ClassProblem, Severity: Warning,
+		Text: "usePgrewind is set, but the data has neither checksums nor wal_log_hints",
+		Message: "usePgrewind is set, but pg_rewind can't work ({keepers}), because the data has no checksums and " +
+			"wal_log_hints is off. After a failover all data may have to be copied.",
+		Params: []string{"keepers"},
+		Remedy: []Action{{Do: "restart PostgreSQL there, which turns wal_log_hints on"}},
+	},
+	{
+		Code: NoDataChecksums, Class: ClassProblem, Severity: Note,
+		Text:    "the data has no checksums",
+		Message: "The data has no checksums ({keepers}). Corruption by a disk goes unnoticed and gets into backups.",
+		Params:  []string{"keepers"},
+		Remedy: []Action{
+			{Do: "enable them for the next new cluster, such as at a major upgrade (newConfig.dataChecksums)"},
+		},
+	},
+	{
+		Code: MD5Passwords, Class: ClassProblem, Severity: Note,
+		Text:    "passwords are stored as MD5",
+		Message: "{passwordsAre} stored as MD5, which is insecure. PostgreSQL will drop support for it.",
+		Params:  []string{"passwordsAre"},
+		Remedy: []Action{
+			{Do: "set these passwords again. For stolon's own roles, start the keepers with --pg-su-auth-method " +
+				"and --pg-repl-auth-method scram-sha-256"},
+		},
+	},
+
+	{
+		Code: SameMachine, Class: ClassProblem, Severity: Warning,
+		Text:    "two keepers, all sentinels or all proxies run on one machine",
+		Message: "{processes} run on the same machine ({uids}). If it fails, {consequence}.",
+		Params:  []string{"processes", "uids", "consequence"},
+		Remedy:  []Action{{Do: "run them on different machines"}},
+	},
+	{
+		Code: OneSentinel, Class: ClassProblem, Severity: Warning,
+		Text:    "there is only one sentinel",
+		Message: "There is only one sentinel, {sentinel}. While it is down, a failed master is not replaced.",
+		Params:  []string{"sentinel"},
+	},
+	{
+		Code: OneProxy, Class: ClassProblem, Severity: Warning,
+		Text:    "there is only one proxy",
+		Message: "There is only one proxy, {proxy}. While it is down, clients can't connect.",
+		Params:  []string{"proxy"},
+	},
+	{
+		Code: LifelineNotHeld, Class: ClassProblem, Severity: Warning,
+		Text: "a sentinel can't connect to the lifeline of a process, so it would notice its death late",
+		Message: "Some sentinels ({sentinels}) can't connect to these processes: {processes}. If one of them dies, " +
+			"a failover may wait until its lease, its proxyTimeout or, for the container of a keeper, " +
+			"failInterval is over, by default up to 20 s.",
+		Params: []string{"sentinels", "processes"},
+		Remedy: []Action{
+			{Do: "open the port of --lifeline-address in the firewall, or set that flag to an address that the " +
+				"sentinels can reach"},
+		},
+	},
+	{
+		Code: ProxyNotEnabled, Class: ClassProblem, Severity: Warning,
+		Text:    "a proxy is running, but no sentinel has enabled it",
+		Message: "Proxy {proxy} is running, but no sentinel has enabled it yet, so its clients can't connect.",
+		Params:  []string{"proxy"},
+	},
+	{
+		Code: ClocksDiffer, Class: ClassProblem, Severity: Warning,
+		Text: "the clock of a process is off by 1 s or more",
+		Message: "Clocks differ: {offsets}. stolon doesn't depend on them, but after a failover now() jumps, and " +
+			"certificates may be rejected.",
+		Params: []string{"offsets"},
+		Remedy: []Action{{Do: "check on these machines whether the time is synchronized", Command: "timedatectl"}},
+	},
+	{
+		Code: OwnClockDiffers, Class: ClassProblem, Severity: Note,
+		Text:    "the clock of the machine that runs stolonctl is off by 1 s or more",
+		Message: "This machine's clock differs from the cluster's by {offset}.",
+		Params:  []string{"offset"},
+		Remedy:  []Action{{Do: "check whether its time is synchronized", Command: "timedatectl"}},
+	},
+	{
+		Code: VersionsDiffer, Class: ClassProblem, Severity: Note,
+		Text: "processes run different versions of stolon",
+		Message: "Processes run different versions: {versions}. Features that some of them lack are not used, so a " +
+			"failover may take longer.",
+		Params: []string{"versions"},
+		Remedy: []Action{{Do: "finish the upgrade"}},
+	},
+	{
+		Code: PostgresVersionsDiffer, Class: ClassProblem, Severity: Note,
+		Text: "keepers run different releases of PostgreSQL",
+		Message: "Keepers run different releases of PostgreSQL: {versions}. A failover changes the release that " +
+			"clients use.",
+		Params: []string{"versions"},
+		Remedy: []Action{{Do: "upgrade the remaining keepers, standbys first"}},
+	},
+}

@@ -1,0 +1,192 @@
+package event
+
+// Problems that "stolonctl status" derives from the store.
+const (
+	ClusterPaused      Code = "paused"
+	PauseIgnored       Code = "pause-ignored"
+	MasterGone         Code = "master-gone"
+	KeeperGone         Code = "keeper-gone"
+	PostgresDown       Code = "postgresql-down"
+	StandbyWithoutWAL  Code = "standby-without-wal"
+	NoProgress         Code = "no-progress"
+	MasterUnreachable  Code = "proxies-cannot-reach-master"
+	NoProxy            Code = "no-proxy"
+	ProxyGone          Code = "proxy-gone"
+	NoLeader           Code = "no-leading-sentinel"
+	NoStoreWrites      Code = "no-writes-to-the-store"
+	StrayKey           Code = "stray-key"
+	ClusterDataInvalid Code = "cluster-data-unusable"
+	SpecProblem        Code = "cluster-spec"
+	NotArchiving       Code = "not-archiving"
+	ArchiveBacklog     Code = "archive-backlog"
+	ArchiveGap         Code = "archive-gap"
+	DiskHangs          Code = "disk-hangs"
+	DiskFails          Code = "disk-fails"
+	DiskNearlyFull     Code = "disk-nearly-full"
+	DiskSlow           Code = "disk-slow"
+)
+
+// Codes under which "stolonctl status" lists what processes have published.
+const (
+	KeeperRefuses   Code = "keeper-refuses"
+	KeeperProblem   Code = "keeper-problem"
+	SentinelProblem Code = "sentinel-problem"
+)
+
+var statusProblems = []Definition{
+	{
+		Code: ClusterPaused, Class: ClassProblem, Severity: Warning,
+		Text: "the cluster is paused",
+		Message: "The cluster was paused {age} ago by {by}{remaining}: no master is replaced, and keepers neither " +
+			"start nor stop PostgreSQL.",
+		Params: []string{"age", "by", "remaining"},
+		Remedy: []Action{{Do: "end the pause", Command: "stolonctl resume"}},
+	},
+	{
+		Code: PauseIgnored, Class: ClassProblem, Severity: Warning,
+		Text:    "a process of an older version ignores the pause",
+		Message: "The pause has no effect on {processes}, which {run} a version without pauses.",
+		Params:  []string{"processes", "run"},
+	},
+	{
+		Code: MasterGone, Class: ClassProblem, Severity: Critical,
+		Text:    "the master's keeper is stopped, dead or silent",
+		Message: "The master's keeper, {keeper}, {absence}.",
+		Params:  []string{"keeper", "absence"},
+	},
+	{
+		Code: KeeperGone, Class: ClassProblem, Severity: Warning,
+		Text:    "another keeper is stopped, dead or silent",
+		Message: "Keeper {keeper} {absence}.",
+		Params:  []string{"keeper", "absence"},
+	},
+	{
+		Code: PostgresDown, Class: ClassProblem, Severity: Critical,
+		Text:    "a keeper is running, but its PostgreSQL is not ready",
+		Message: "PostgreSQL on keeper {keeper} {state}.",
+		Params:  []string{"keeper", "state"},
+	},
+	{
+		Code: StandbyWithoutWAL, Class: ClassProblem, Severity: Warning,
+		Text:    "a standby receives no WAL from the master",
+		Message: "Standby {keeper} receives no WAL from the master.",
+		Params:  []string{"keeper"},
+	},
+	{
+		Code: NoProgress, Class: ClassProblem, Severity: Warning,
+		Text:    "a resync or a restore makes no progress",
+		Message: "Keeper {keeper} is {activity}, but has shown no progress for {duration}. It may hang, or just be slow.",
+		Params:  []string{"keeper", "activity", "duration"},
+	},
+	{
+		Code: MasterUnreachable, Class: ClassProblem, Severity: Critical,
+		Text:    "proxies can't reach the master",
+		Message: "{proxies} can't reach the master {keeper} at {address}, so clients fail.",
+		Params:  []string{"proxies", "keeper", "address"},
+		Remedy: []Action{
+			{Do: "check the network between them, such as firewalls, and whether max_connections is reached"},
+			{Do: "replace the master now, if its machine is unreachable", Command: "stolonctl failkeeper {keeper}"},
+		},
+	},
+	{
+		Code: NoProxy, Class: ClassProblem, Severity: Warning,
+		Text:    "no proxy reports; critical if there are silent proxies",
+		Message: "No proxy reports, so clients can't connect.",
+	},
+	{
+		Code: ProxyGone, Class: ClassProblem, Severity: Warning,
+		Text: "a proxy is silent",
+		Message: "Proxy {proxy} has been silent for {duration}. Its clients may fail, and a change of master may " +
+			"have to wait for it.",
+		Params: []string{"proxy", "duration"},
+	},
+	{
+		Code: NoLeader, Class: ClassProblem, Severity: Critical,
+		Text:    "no sentinel is leading",
+		Message: "No sentinel is leading, so a master that fails now is not replaced.",
+	},
+	{
+		Code: NoStoreWrites, Class: ClassProblem, Severity: Critical,
+		Text: "no process writes to the store",
+		Message: "No process has written to the store for {duration}. Either the store accepts no writes, or all " +
+			"processes are down or can't reach it.",
+		Params: []string{"duration"},
+	},
+	{
+		Code: StrayKey, Class: ClassProblem, Severity: Warning,
+		Text: "a key in the sentinels' election has no lease",
+		Message: "key {key} has no lease and belongs to no candidate in the sentinels' election. Sentinels of 0.17 " +
+			"wait for it forever. Delete it",
+		Params: []string{"key"},
+	},
+	{Code: ClusterDataInvalid, Class: ClassProblem, Severity: Critical, Text: "the cluster data is invalid"},
+	{
+		Code: SpecProblem, Class: ClassProblem, Severity: Warning,
+		Text:    "a value of the cluster spec is not in effect",
+		Message: "cluster spec: {reason}",
+		Params:  []string{"reason"},
+	},
+	{
+		Code: NotArchiving, Class: ClassProblem, Severity: Warning,
+		Text: "WAL is not archived, although the cluster spec has an archive_command",
+	},
+	{
+		Code: ArchiveBacklog, Class: ClassProblem, Severity: Warning,
+		Text: "WAL is not archived yet, but a running keeper has it",
+	},
+	{
+		Code: ArchiveGap, Class: ClassProblem, Severity: Critical,
+		Text: "WAL is not archived, and no running keeper has it",
+		Message: "The archive lacks {files} of a former master, beginning with {first}. No running keeper has " +
+			"{lost} of them, so a restore ends early.",
+		Params: []string{"files", "first", "lost"},
+		Remedy: []Action{
+			{Do: "start the former master's keeper, if its disk still exists"},
+			{Do: "otherwise take a new base backup of the master"},
+		},
+	},
+	{
+		Code: DiskHangs, Class: ClassProblem, Severity: Critical,
+		Text:    "writes to a keeper's disk never return",
+		Message: "The disk of keeper {keeper} at {path} hangs: writes never return.",
+		Params:  []string{"keeper", "path"},
+		Remedy:  []Action{{Do: "see the kernel's messages about it on its machine", Command: "dmesg"}},
+	},
+	{
+		Code: DiskFails, Class: ClassProblem, Severity: Critical,
+		Text:    "a keeper's disk rejects writes",
+		Message: "The disk of keeper {keeper} at {path} fails: it refuses writes.",
+		Params:  []string{"keeper", "path"},
+		Remedy:  []Action{{Do: "see the kernel's messages about it on its machine", Command: "dmesg"}},
+	},
+	{
+		Code: DiskNearlyFull, Class: ClassProblem, Severity: Critical,
+		Text:    "a keeper's disk has less free space than minFreeDiskSpace",
+		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL stops when it is full.",
+		Params:  []string{"keeper", "path", "percent"},
+	},
+	{
+		Code: DiskSlow, Class: ClassProblem, Severity: Warning,
+		Text:    "a keeper's disk is slower than maxFsyncLatency",
+		Message: "The disk of keeper {keeper} at {path} is slow: it takes longer than {latency} to store a block.",
+		Params:  []string{"keeper", "path", "latency"},
+		Remedy:  []Action{{Do: "see what is using it on its machine", Command: "iostat -x 5"}},
+	},
+
+	{
+		Code: KeeperRefuses, Class: ClassProblem, Severity: Warning,
+		Text:    "a keeper refuses to apply the cluster data",
+		Message: "keeper {keeper}: {reason}",
+		Params:  []string{"keeper", "reason"},
+	},
+	{
+		Code: KeeperProblem, Class: ClassProblem, Severity: Warning,
+		Text:    "a keeper has published a problem",
+		Message: "{keepers}: {problem}",
+		Params:  []string{"keepers", "problem"},
+	},
+	{
+		Code: SentinelProblem, Class: ClassProblem, Severity: Warning,
+		Text: "the leading sentinel has published a problem without a code",
+	},
+}

@@ -1,0 +1,133 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// Facts are the input of Examine. A check whose facts are unknown finds nothing.
+type Facts struct {
+	Report    Report
+	Data      *cluster.ClusterData // must have passed ClusterData.Validate
+	Keepers   map[string]cluster.KeeperInfo
+	Sentinels map[string]cluster.SentinelInfo
+	Proxies   map[string]cluster.ProxyInfo
+	Store     Store
+	Clocks    Clocks
+	// StoreTimeout is the caller's --store-timeout, and most likely that of the sentinels.
+	StoreTimeout time.Duration
+}
+
+// Clocks says how far the clock of each process is ahead of the caller's.
+type Clocks map[Process]time.Duration
+
+// Store describes the store.
+type Store struct {
+	Etcd    bool
+	Members []Member // empty if unknown
+	// Unknown is the error that prevented listing the members.
+	Unknown string
+	// WriteTime is the median latency of a few small writes; 0 if unknown.
+	WriteTime time.Duration
+}
+
+// Member is one server of the store.
+type Member struct {
+	Name    string
+	Error   string // why it is unreachable; "" if it answered
+	Version string // "" if unknown
+	Learner bool   // it has no vote
+	Alarms  []string
+	Size    int64 // of its database in bytes; 0 if unknown
+	Quota   int64 // for Size; 0 if unknown
+}
+
+// doctorChecks are the checks of Examine. Problems of equal severity are listed in this order.
+var doctorChecks = []func(Facts) []event.Problem{
+	checkSuccessor,
+	checkSpareSyncStandby,
+	checkStoreQuorum,
+	checkEtcdVersions,
+	checkStoreSpace,
+	checkStoreLatency,
+	checkDiskSpace,
+	checkBaseBackupSpace,
+	checkArchiving,
+	checkInactiveSlots,
+	checkUnsafeParameters,
+	checkStandbyLimits,
+	checkPendingRestarts,
+	checkRewind,
+	checkSharedMachines,
+	checkRedundancy,
+	checkLifelines,
+	checkProxiesEnabled,
+	checkClocks,
+	checkVersions,
+	checkPostgresVersions,
+	checkSpec,
+	checkDataLoss,
+	checkChecksums,
+	checkPasswords,
+}
+
+// Examine returns the problems of the report, and those that would only do harm at the next failure of
+// the master, a machine or the store. The most serious come first.
+func Examine(f Facts) []event.Problem {
+	problems := append([]event.Problem{}, f.Report.Problems...)
+	for _, check := range doctorChecks {
+		problems = append(problems, check(f)...)
+	}
+	slices.SortStableFunc(problems, func(a, b event.Problem) int { return cmp.Compare(b.Severity, a.Severity) })
+	return problems
+}
+
+// ExitCode returns 2 if a problem is critical, 1 if one is a warning, and 0 otherwise.
+func ExitCode(problems []event.Problem) int {
+	code := 0
+	for _, p := range problems {
+		switch p.Severity {
+		case event.Critical:
+			return 2
+		case event.Warning:
+			code = 1
+		}
+	}
+	return code
+}
+
+func (f Facts) settings() cluster.Settings { return f.Data.Cluster.Spec.Settings() }
+
+// checkup returns the result of a keeper's last self-check. It is empty if the keeper has reported none.
+func (f Facts) checkup(keeper string) cluster.Checkup { return valueOrZero(f.Keepers[keeper].Checkup) }
+
+// keepersWhere returns the UIDs of the present keepers that satisfy match.
+func (f Facts) keepersWhere(match func(Keeper) bool) []string {
+	var uids []string
+	for _, k := range f.Report.presentKeepers() {
+		if match(k) {
+			uids = append(uids, k.UID)
+		}
+	}
+	return uids
+}
+
+// keepersWithOff returns the UIDs of the present keepers whose instance has all the parameters set to off.
+func (f Facts) keepersWithOff(parameters ...string) []string {
+	return f.keepersWhere(func(k Keeper) bool {
+		settings := f.checkup(k.UID).Settings
+		return !slices.ContainsFunc(parameters, func(name string) bool { return settings[name] != "off" })
+	})
+}
+
+// problemOfAll returns one problem whose argument lists the items, or none if there are no items.
+func problemOfAll(code event.Code, items []string) []event.Problem {
+	if len(items) == 0 {
+		return nil
+	}
+	return []event.Problem{code.Problem(commaList(items))}
+}

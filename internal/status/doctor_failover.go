@@ -1,0 +1,66 @@
+package status
+
+import (
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// maxAcceptableLoss is the WAL, in bytes, that an asynchronous failover may lose without a warning.
+const maxAcceptableLoss = 16 << 20
+
+// isMasterAbsent reports whether the master's keeper has stopped reporting. The forecast then says what
+// will happen, not what would.
+func (f Facts) isMasterAbsent() bool {
+	master, ok := f.Report.masterKeeper()
+	return ok && master.IsAbsent()
+}
+
+// checkSuccessor reports that no keeper could take over from the master.
+func checkSuccessor(f Facts) []event.Problem {
+	failover := f.Report.Failover
+	switch {
+	case f.Report.Paused != nil: // the pause is reported already
+		return nil
+	case f.Report.Master == "", failover.Successor != "", failover.Why == "":
+		return nil
+	case f.isMasterAbsent():
+		return []event.Problem{event.NewProblem(event.NoSuccessor, failover.Text)}
+	}
+
+	addKeeper := event.Action{Do: "add a keeper on another machine; it can take over once it streams from the master"}
+	why := strings.TrimSuffix(failover.Why, ".")
+	return []event.Problem{event.NoSuccessor.Problem(f.Report.Master, why).With(addKeeper)}
+}
+
+// checkSpareSyncStandby reports that writes would block if one more standby failed.
+func checkSpareSyncStandby(f Facts) []event.Problem {
+	settings := f.settings()
+	if !settings.Synchronous() || f.Report.Master == "" || f.isMasterAbsent() {
+		return nil
+	}
+
+	required := int(settings.MinSynchronousStandbys)
+	available := len(f.keepersWhere(func(k Keeper) bool { return k.Sync != "" && k.Sync != Async }))
+	if available == 0 || available > required {
+		return nil // without any, blocked writes are reported already
+	}
+	addKeeper := event.Action{Do: "add a keeper on another machine"}
+	problem := event.NoSpareSyncStandby.Problem(required, available)
+	return []event.Problem{problem.With(addKeeper, allowWritesWithoutStandby)}
+}
+
+// checkDataLoss reports that a failover would lose commits.
+func checkDataLoss(f Facts) []event.Problem {
+	failover := f.Report.Failover
+	switch {
+	case failover.Successor == "", failover.Synchronous:
+		return nil
+	case f.isMasterAbsent(), f.settings().Role != cluster.RoleMaster:
+		return nil
+	case failover.LossBytes >= maxAcceptableLoss:
+		return []event.Problem{event.StandbysLag.Problem(FormatBytes(failover.LossBytes), failover.Successor)}
+	}
+	return []event.Problem{event.Asynchronous.Problem()}
+}

@@ -1,0 +1,180 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// A disk is reported if its free fraction, or the time until it is full, is below these thresholds.
+const (
+	warningFreeFraction  = 0.1
+	criticalFreeFraction = 0.03
+	warningTimeToFull    = 24 * time.Hour
+	criticalTimeToFull   = 2 * time.Hour
+)
+
+// checkDiskSpace finds disks that will soon be full.
+func checkDiskSpace(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, k := range f.Report.presentKeepers() {
+		for _, v := range f.checkup(k.UID).Volumes {
+			free := float64(v.Free) / float64(max(v.Total, 1))
+			fillsUp := v.FullIn != 0 && v.FullIn < warningTimeToFull
+			full := cluster.DegradedDisk{Path: v.Path, State: cluster.DiskFull}
+			reported := slices.Contains(f.Keepers[k.UID].DegradedDisks, full)
+			if reported || (free >= warningFreeFraction && !fillsUp) {
+				continue
+			}
+
+			estimate := ""
+			if fillsUp {
+				estimate = ", in about " + FormatDuration(v.FullIn) + " if it fills up as fast as in the last hour"
+			}
+			p := event.DiskFillsUp.Problem(k.UID, FormatBytes(v.Free), FormatBytes(v.Total), v.Path, estimate)
+			if free < criticalFreeFraction || (fillsUp && v.FullIn < criticalTimeToFull) {
+				p.Severity = event.Critical
+			}
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}
+
+// checkBaseBackupSpace finds keepers without space for a base backup next to their old data, which is
+// kept until the backup is complete.
+func checkBaseBackupSpace(f Facts) []event.Problem {
+	needed := uint64(f.checkup(f.Report.Master).DataSize)
+	var keepers []string
+	for _, k := range f.Report.presentKeepers() {
+		if volumes := f.checkup(k.UID).Volumes; len(volumes) > 0 && volumes[0].Free < needed {
+			keepers = append(keepers, fmt.Sprintf("%s (%s free)", k.UID, FormatBytes(volumes[0].Free)))
+		}
+	}
+	if len(keepers) == 0 {
+		return nil
+	}
+	return []event.Problem{event.NoRoomForCopy.Problem(FormatBytes(needed), commaList(keepers))}
+}
+
+// checkArchiving reports that the master doesn't archive its WAL, although it should.
+func checkArchiving(f Facts) []event.Problem {
+	master := f.Report.Master
+	switch c := f.checkup(master); {
+	case c.NoArchiving:
+		return []event.Problem{event.NoArchiveCommand.Problem()}
+	case c.ArchivingFails && c.Unarchived > 0:
+		readLog := f.Report.Locate(KindKeeper, master).showLog("find the cause in PostgreSQL's log")
+		return []event.Problem{event.ArchivingFails.Problem(master, c.Unarchived).With(readLog)}
+	}
+	return nil
+}
+
+// checkInactiveSlots finds unused replication slots that retain WAL.
+func checkInactiveSlots(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, k := range f.Report.presentKeepers() {
+		for _, slot := range f.checkup(k.UID).InactiveSlots {
+			retained := FormatBytes(uint64(max(slot.Retained, 0)))
+			p := event.SlotHoldsWAL.Problem(slot.Name, k.UID, retained)
+			problems = append(problems, p.With(dropSlot(f.Data, slot.Name)))
+		}
+	}
+	return problems
+}
+
+// dropSlot returns how to get rid of a slot. That of a standby is dropped when its keeper is removed.
+func dropSlot(cd *cluster.ClusterData, slot string) event.Action {
+	if db := cd.DBs[strings.TrimPrefix(slot, "stolon_")]; db != nil {
+		return event.Action{
+			Do:      "remove keeper " + db.Spec.KeeperUID + ", which uses the slot, if it is gone for good",
+			Command: "stolonctl removekeeper " + db.Spec.KeeperUID,
+		}
+	}
+	return event.Action{
+		Do:      "drop the slot on that instance, if its client is gone for good",
+		Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(slot, "'", "''") + "')",
+	}
+}
+
+var unsafeParameters = []struct{ name, consequence string }{
+	{"fsync", "a crash of the machine can destroy data and lose acknowledged commits"},
+	{"full_page_writes", "a crash of the machine can destroy data, and pg_rewind can't work"},
+}
+
+// checkUnsafeParameters finds settings with which a crash can destroy data.
+func checkUnsafeParameters(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, p := range unsafeParameters {
+		if keepers := f.keepersWithOff(p.name); len(keepers) > 0 {
+			problems = append(problems, event.UnsafeParameter.Problem(p.name, commaList(keepers), p.consequence))
+		}
+	}
+	return problems
+}
+
+// checkStandbyLimits finds standbys with a lower limit than the master, such as max_connections.
+func checkStandbyLimits(f Facts) []event.Problem {
+	var problems []event.Problem
+	master := f.checkup(f.Report.Master).Settings
+	for _, k := range f.Report.presentKeepers() {
+		standby := f.checkup(k.UID).Settings
+		var lower []string
+		for _, name := range cluster.StandbyMinimums() {
+			if isLower(standby[name], master[name]) {
+				lower = append(lower, fmt.Sprintf("%s %s instead of %s", name, standby[name], master[name]))
+			}
+		}
+		if len(lower) > 0 {
+			action := k.Location.showLog("restart its PostgreSQL if the parameter waits for a restart; otherwise read its log")
+			problems = append(problems, event.StandbyHasLowerLimits.Problem(k.UID, commaList(lower)).With(action))
+		}
+	}
+	return problems
+}
+
+// checkPendingRestarts finds changed parameters that take effect at the next restart.
+func checkPendingRestarts(f Facts) []event.Problem {
+	return problemOfAll(event.RestartPending, f.keepersWhere(func(k Keeper) bool { return k.RestartPending }))
+}
+
+// checkRewind finds keepers on which pg_rewind can't work, although the cluster spec enables it.
+func checkRewind(f Facts) []event.Problem {
+	if !f.settings().UsePgrewind {
+		return nil
+	}
+	return problemOfAll(event.RewindImpossible, f.keepersWithOff("wal_log_hints", "data_checksums"))
+}
+
+// checkChecksums finds data without checksums.
+func checkChecksums(f Facts) []event.Problem {
+	return problemOfAll(event.NoDataChecksums, f.keepersWithOff("data_checksums"))
+}
+
+// checkPasswords finds passwords that are stored as MD5. All supported versions have SCRAM.
+func checkPasswords(f Facts) []event.Problem {
+	c := f.checkup(f.Report.Master)
+	md5IsDefault := c.Settings["password_encryption"] == "md5"
+
+	var subject string
+	switch {
+	case c.MD5Passwords == 1:
+		subject = "The password of 1 role is"
+	case c.MD5Passwords > 1:
+		subject = fmt.Sprintf("The passwords of %d roles are", c.MD5Passwords)
+	case md5IsDefault:
+		subject = "New passwords are"
+	default:
+		return nil
+	}
+
+	p := event.MD5Passwords.Problem(subject)
+	if md5IsDefault {
+		p = p.With(patchSpec("store new passwords as SCRAM", `{"pgParameters": {"password_encryption": "scram-sha-256"}}`))
+	}
+	return []event.Problem{p}
+}

@@ -1,0 +1,218 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// liveProcess is a process that reports, with what it publishes about its program.
+type liveProcess struct {
+	Process
+	cluster.Program
+}
+
+// liveProcesses returns the processes that report, ordered by kind and UID.
+func (f Facts) liveProcesses() []liveProcess {
+	var all []liveProcess
+	for _, k := range f.Report.presentKeepers() {
+		if info, ok := f.Keepers[k.UID]; ok {
+			all = append(all, liveProcess{Process{KindKeeper, k.UID}, info.Program})
+		}
+	}
+	for _, s := range f.Report.Sentinels {
+		if !s.State.IsAbsent() {
+			all = append(all, liveProcess{Process{KindSentinel, s.UID}, f.Sentinels[s.UID].Program})
+		}
+	}
+	for _, p := range f.Report.Proxies {
+		if !p.State.IsAbsent() {
+			all = append(all, liveProcess{Process{KindProxy, p.UID}, f.Proxies[p.UID].Program})
+		}
+	}
+	return all
+}
+
+func (f Facts) liveProcessesOf(kind ProcessKind) []liveProcess {
+	return slices.DeleteFunc(f.liveProcesses(), func(p liveProcess) bool { return p.Kind != kind })
+}
+
+// processGroup has the UIDs of the processes that share a key.
+type processGroup struct {
+	key  string
+	uids []string
+}
+
+func (g processGroup) String() string { return g.key + " (" + commaList(g.uids) + ")" }
+
+// groupProcesses returns the largest group first. It leaves out processes whose key is "".
+func groupProcesses(all []liveProcess, keyOf func(liveProcess) string) []processGroup {
+	byKey := map[string][]string{}
+	for _, p := range all {
+		if key := keyOf(p); key != "" {
+			byKey[key] = append(byKey[key], p.UID)
+		}
+	}
+
+	groups := sortedGroups(byKey)
+	slices.SortStableFunc(groups, func(a, b processGroup) int { return len(b.uids) - len(a.uids) })
+	return groups
+}
+
+func sortedGroups(uidsByKey map[string][]string) []processGroup {
+	var groups []processGroup
+	for _, key := range cluster.SortedKeys(uidsByKey) {
+		groups = append(groups, processGroup{key, uidsByKey[key]})
+	}
+	return groups
+}
+
+// checkSharedMachines finds processes that would fail together, because they share a machine. Two
+// keepers on one machine are a problem; sentinels and proxies only if all of them are.
+func checkSharedMachines(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, c := range []struct {
+		kind                 ProcessKind
+		subject, consequence string
+	}{
+		{KindKeeper, "Keepers", "no keeper can take over"},
+		{KindSentinel, "All sentinels", "no sentinel can replace a failed master"},
+		{KindProxy, "All proxies", "clients can't connect"},
+	} {
+		all := f.liveProcessesOf(c.kind)
+		for _, group := range groupProcesses(all, func(p liveProcess) string { return p.Machine }) {
+			switch {
+			case len(group.uids) < 2:
+			case len(group.uids) == len(all):
+				problems = append(problems, event.SameMachine.Problem(c.subject, commaList(group.uids), c.consequence))
+			case c.kind == KindKeeper:
+				problems = append(problems, event.SameMachine.Problem(c.subject, commaList(group.uids), "they all fail"))
+			}
+		}
+	}
+	return problems
+}
+
+// checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
+func checkRedundancy(f Facts) []event.Problem {
+	var problems []event.Problem
+	check := func(kind ProcessKind, code event.Code) {
+		if all := f.liveProcessesOf(kind); len(all) == 1 {
+			uid := all[0].UID
+			problems = append(problems, code.Problem(uid).With(f.Report.Locate(kind, uid).addReplica()))
+		}
+	}
+	check(KindSentinel, event.OneSentinel)
+	check(KindProxy, event.OneProxy)
+	return problems
+}
+
+// checkLifelines finds processes whose death a sentinel would not notice immediately.
+func checkLifelines(f Facts) []event.Problem {
+	var sentinels, unreachable []string
+	all := f.liveProcesses()
+	for _, s := range f.liveProcessesOf(KindSentinel) {
+		for _, uid := range f.Sentinels[s.UID].UnheldLifelines {
+			if i := slices.IndexFunc(all, func(p liveProcess) bool { return p.UID == uid }); i >= 0 {
+				sentinels = append(sentinels, s.UID)
+				unreachable = append(unreachable, string(all[i].Kind)+" "+uid)
+			}
+		}
+	}
+	if len(unreachable) == 0 {
+		return nil
+	}
+
+	slices.Sort(unreachable)
+	sentinels = slices.Compact(sentinels)
+	unreachable = slices.Compact(unreachable)
+	return []event.Problem{event.LifelineNotHeld.Problem(commaList(sentinels), commaList(unreachable))}
+}
+
+// checkProxiesEnabled finds proxies that are running, but may not forward clients yet.
+func checkProxiesEnabled(f Facts) []event.Problem {
+	leader := ""
+	for _, s := range f.Report.Sentinels {
+		if s.State == Leading {
+			leader = s.UID
+		}
+	}
+	readLog := f.Report.Locate(KindSentinel, leader).showLog("find the cause, if this lasts, in the leading sentinel's log")
+
+	var problems []event.Problem
+	for _, p := range f.Report.Proxies {
+		if p.State == NotEnabled {
+			problems = append(problems, event.ProxyNotEnabled.Problem(p.UID).With(readLog))
+		}
+	}
+	return problems
+}
+
+// maxClockSkew is generous, because the measurement includes the latency of the store.
+const maxClockSkew = time.Second
+
+var kindOrder = []ProcessKind{KindKeeper, KindSentinel, KindProxy}
+
+// checkClocks finds clocks that differ from the median.
+func checkClocks(f Facts) []event.Problem {
+	if len(f.Clocks) == 0 {
+		return nil
+	}
+	const precision = 100 * time.Millisecond
+	offsets := slices.Sorted(maps.Values(f.Clocks))
+	median := offsets[len(offsets)/2]
+
+	processes := slices.SortedFunc(maps.Keys(f.Clocks), func(a, b Process) int {
+		return cmp.Or(slices.Index(kindOrder, a.Kind)-slices.Index(kindOrder, b.Kind), cmp.Compare(a.UID, b.UID))
+	})
+	var skewed []string
+	for _, p := range processes {
+		switch skew := f.Clocks[p] - median; {
+		case skew >= maxClockSkew:
+			skewed = append(skewed, fmt.Sprintf("%s %s is %s ahead", p.Kind, p.UID, skew.Round(precision)))
+		case skew <= -maxClockSkew:
+			skewed = append(skewed, fmt.Sprintf("%s %s is %s behind", p.Kind, p.UID, -skew.Round(precision)))
+		}
+	}
+
+	problems := problemOfAll(event.ClocksDiffer, skewed)
+	if median.Abs() >= maxClockSkew {
+		problems = append(problems, event.OwnClockDiffers.Problem(median.Abs().Round(precision)))
+	}
+	return problems
+}
+
+// checkVersions reports that processes run different versions of stolon.
+func checkVersions(f Facts) []event.Problem {
+	versionOf := func(p liveProcess) string { return cmp.Or(p.Version, "an earlier version") }
+	return problemIfMixed(event.VersionsDiffer, groupProcesses(f.liveProcesses(), versionOf))
+}
+
+// checkPostgresVersions reports that keepers run different releases of PostgreSQL.
+func checkPostgresVersions(f Facts) []event.Problem {
+	byVersion := map[string][]string{}
+	for _, k := range f.Report.presentKeepers() {
+		if k.PostgreSQL != "" {
+			byVersion[k.PostgreSQL] = append(byVersion[k.PostgreSQL], k.UID)
+		}
+	}
+	return problemIfMixed(event.PostgresVersionsDiffer, sortedGroups(byVersion))
+}
+
+// problemIfMixed returns a problem that lists the groups, if there is more than one.
+func problemIfMixed(code event.Code, groups []processGroup) []event.Problem {
+	if len(groups) < 2 {
+		return nil
+	}
+	var parts []string
+	for _, g := range groups {
+		parts = append(parts, g.String())
+	}
+	return []event.Problem{code.Problem(strings.Join(parts, "; "))}
+}

@@ -1,0 +1,113 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// checkSpec finds settings of the cluster spec that conflict with each other or with the cluster.
+func checkSpec(f Facts) []event.Problem {
+	return slices.Concat(replicationConflicts(f), timingConflicts(f), capacityConflicts(f), versionConflicts(f))
+}
+
+func specConflict(severity event.Severity, text string, remedy event.Action) event.Problem {
+	p := event.SpecConflict.Problem(text).With(remedy)
+	p.Severity = severity
+	return p
+}
+
+func patchSpec(purpose, patch string) event.Action {
+	return event.Action{Do: purpose, Command: "stolonctl update --patch '" + patch + "'"}
+}
+
+func replicationConflicts(f Facts) []event.Problem {
+	var problems []event.Problem
+	settings := f.settings()
+
+	commit := strings.ToLower(settings.PGParameters["synchronous_commit"])
+	if settings.Synchronous() && slices.Contains([]string{"off", "local", "false", "no", "0"}, commit) {
+		problems = append(problems, specConflict(event.Warning,
+			"synchronousReplication is set, but with synchronous_commit "+commit+" no commit waits for a standby. "+
+				"A failover may lose acknowledged commits.",
+			patchSpec("make commits wait for a standby", `{"pgParameters": {"synchronous_commit": null}}`)))
+	}
+
+	if settings.SynchronousReplication && settings.Role == cluster.RoleStandby {
+		problems = append(problems, specConflict(event.Note,
+			"synchronousReplication is ignored in a standby cluster.",
+			event.Action{Do: "nothing needs to be done: it takes effect when the cluster is promoted"}))
+	}
+	return problems
+}
+
+func timingConflicts(f Facts) []event.Problem {
+	var problems []event.Problem
+	settings := f.settings()
+
+	checkInterval := settings.ProxyCheckInterval.Duration
+	if timeout := settings.ProxyTimeout.Duration; timeout < 2*checkInterval {
+		problems = append(problems, specConflict(event.Warning,
+			fmt.Sprintf("proxies disconnect their clients after %s without a successful check (proxyTimeout), "+
+				"and check every %s (proxyCheckInterval), so a single failed check is enough.", timeout, checkInterval),
+			patchSpec("allow time for a second check", fmt.Sprintf(`{"proxyTimeout": "%s"}`, 3*checkInterval))))
+	}
+
+	failInterval := settings.FailInterval.Duration
+	if minimum := 2*settings.SleepInterval.Duration + f.StoreTimeout; failInterval < minimum {
+		problems = append(problems, specConflict(event.Note,
+			fmt.Sprintf("failInterval is %s, but %s applies, which is twice sleepInterval plus --store-timeout.",
+				failInterval, minimum),
+			patchSpec("set it to the value that applies", fmt.Sprintf(`{"failInterval": "%s"}`, minimum))))
+	}
+
+	if removal := settings.DeadKeeperRemovalInterval.Duration; removal <= failInterval {
+		problems = append(problems, specConflict(event.Warning,
+			fmt.Sprintf("a dead keeper without a DB is removed after %s (deadKeeperRemovalInterval), "+
+				"which is not longer than failInterval (%s).", removal, failInterval),
+			patchSpec("allow time to repair it", `{"deadKeeperRemovalInterval": null}`)))
+	}
+	return problems
+}
+
+func capacityConflicts(f Facts) []event.Problem {
+	var problems []event.Problem
+	settings := f.settings()
+	standbys := len(f.Data.Keepers) - 1
+
+	if slots := standbys + len(settings.AdditionalMasterReplicationSlots); slots > int(settings.MaxStandbys) {
+		problems = append(problems, specConflict(event.Warning,
+			fmt.Sprintf("the standbys and additionalMasterReplicationSlots need %d replication slots, "+
+				"but maxStandbys allows only %d.", slots, settings.MaxStandbys),
+			patchSpec("raise the limit, which requires a restart", fmt.Sprintf(`{"maxStandbys": %d}`, slots+5))))
+	}
+
+	if limit := int(settings.MaxStandbysPerSender); limit > 0 && standbys > limit {
+		problems = append(problems, specConflict(event.Note,
+			fmt.Sprintf("%d keepers could be standbys, but maxStandbysPerSender allows only %d. The others hold no data.",
+				standbys, limit),
+			patchSpec("use them all", fmt.Sprintf(`{"maxStandbysPerSender": %d}`, standbys))))
+	}
+	return problems
+}
+
+func versionConflicts(f Facts) []event.Problem {
+	const firstWithSlotSync = 17
+	tooOld := f.keepersWhere(func(k Keeper) bool {
+		major, _, _ := strings.Cut(k.PostgreSQL, ".")
+		n, err := strconv.Atoi(major)
+		return err == nil && n < firstWithSlotSync
+	})
+	if !f.settings().SyncLogicalSlots || len(tooOld) == 0 {
+		return nil
+	}
+
+	return []event.Problem{specConflict(event.Warning,
+		fmt.Sprintf("syncLogicalSlots is ignored before PostgreSQL %d (%s). "+
+			"Subscribers of logical replication lose their slots at a failover.", firstWithSlotSync, commaList(tooOld)),
+		event.Action{Do: "upgrade PostgreSQL, or create the slots again after each failover"})}
+}

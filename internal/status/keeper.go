@@ -1,0 +1,402 @@
+package status
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+)
+
+// Keeper describes a keeper and its PostgreSQL instance.
+type Keeper struct {
+	UID    string      `json:"uid"`
+	Role   Role        `json:"role"`
+	State  KeeperState `json:"state"`
+	Detail string      `json:"detail,omitempty"` // the reason, size or percentage that belongs to State
+	Sync   Sync        `json:"sync,omitempty"`   // only for standbys
+	// Timeline is that of its data; 0 if unknown.
+	Timeline uint64 `json:"timeline,omitempty"`
+	// ReceiveLag and ReplayLag are the bytes of WAL that a standby had not received and not replayed at
+	// the master's last report.
+	ReceiveLag *uint64 `json:"receiveLagBytes,omitempty"`
+	ReplayLag  *uint64 `json:"replayLagBytes,omitempty"`
+	// ReceiveDelay and ReplayDelay are how long after the master a standby flushes and replays WAL.
+	// They are nil if the delay is negligible.
+	ReceiveDelay *Seconds `json:"receiveDelaySeconds,omitempty"`
+	ReplayDelay  *Seconds `json:"replayDelaySeconds,omitempty"`
+	// Since is the duration of the activity in Detail. For a base backup or a restore, it is the time
+	// since the last progress.
+	Since *Seconds `json:"sinceSeconds,omitempty"`
+	// LastSeen is how long ago the keeper last reported.
+	LastSeen       *Seconds `json:"lastSeenSeconds,omitempty"`
+	PostgreSQL     string   `json:"postgresql,omitempty"` // version of the installed binaries
+	RestartPending bool     `json:"restartPending,omitempty"`
+	Address        string   `json:"address,omitempty"`
+	Zone           string   `json:"zone,omitempty"`
+	// Priority is the keeper's --priority, or 0 if it can't be master.
+	Priority int `json:"priority"`
+
+	// Location is where the keeper runs.
+	Location Location `json:"-"`
+	// DetailInProblem is true if one of the report's problems repeats Detail.
+	DetailInProblem bool `json:"-"`
+
+	mustRestartFirst bool // see lowersStandbyLimit
+}
+
+// Role is the role of a keeper's DB.
+type Role string
+
+// The roles.
+const (
+	Master  Role = "master"
+	Standby Role = "standby"
+	Spare   Role = "spare" // the keeper has no DB
+)
+
+// Sync is the part that a standby has in synchronous replication.
+type Sync string
+
+// The values of Sync.
+const (
+	SyncStandby Sync = "sync"      // commits wait for it, and it may be elected
+	Awaited     Sync = "awaited"   // commits wait for it, but it may lack earlier ones
+	Potential   Sync = "potential" // it can replace a synchronous standby
+	Async       Sync = "async"     // no commit waits for it
+)
+
+// KeeperState is the state of a keeper's PostgreSQL instance, or of the keeper if that has stopped
+// reporting.
+type KeeperState string
+
+// States of a keeper that reports.
+const (
+	Running       KeeperState = "running"     // a primary
+	Streaming     KeeperState = "streaming"   // a standby with little lag
+	CatchingUp    KeeperState = "catching up" // a standby with much WAL to receive
+	Replaying     KeeperState = "replaying"   // a standby with much WAL to replay
+	NotStreaming  KeeperState = "no WAL"      // a standby that receives nothing from the master
+	Joining       KeeperState = "joining"     // it is being resynchronized as a standby
+	Copying       KeeperState = "copying"     // it is taking a base backup
+	Restoring     KeeperState = "restoring"
+	Initializing  KeeperState = "initializing"
+	Promoting     KeeperState = "promoting"
+	StartFailing  KeeperState = "can't start"
+	NotReady      KeeperState = "not ready" // PostgreSQL is starting or unresponsive
+	LoginRejected KeeperState = "no login"  // PostgreSQL answers, but its keeper can't log in
+	Parked        KeeperState = "parked"    // the keeper leaves it as it is
+	Idle          KeeperState = "idle"      // a spare
+)
+
+// States of a keeper that has stopped reporting.
+const (
+	KeeperStopped KeeperState = "stopped" // it was shut down gracefully
+	KeeperDead    KeeperState = "dead"    // a sentinel has confirmed its death
+	KeeperSilent  KeeperState = "silent"  // it has missed a heartbeat
+)
+
+// Health rates the state.
+func (s KeeperState) Health() Health {
+	switch s {
+	case Running, Streaming:
+		return Good
+	case StartFailing, NotReady, Parked, KeeperStopped, KeeperDead, KeeperSilent:
+		return Bad
+	}
+	return Degraded
+}
+
+// maxStreamingLag is the lag, in bytes, from which a standby counts as catching up.
+const maxStreamingLag = 16 << 20
+
+// IsAbsent reports whether the keeper has stopped reporting, for whatever reason.
+func (k Keeper) IsAbsent() bool {
+	return k.State == KeeperStopped || k.State == KeeperDead || k.State == KeeperSilent
+}
+
+// isPostgresDown reports whether the keeper is running, but its PostgreSQL isn't ready.
+func (k Keeper) isPostgresDown() bool { return k.State == StartFailing || k.State == NotReady }
+
+// isServing reports whether the keeper's PostgreSQL works as intended.
+func (k Keeper) isServing() bool {
+	return slices.Contains([]KeeperState{Running, Streaming, CatchingUp, Replaying}, k.State)
+}
+
+// absence describes how and when an absent keeper stopped reporting, as the predicate of a sentence.
+func (k Keeper) absence() string {
+	age := FormatDuration(k.LastSeen.Duration())
+	known := k.LastSeen != nil
+	switch {
+	case k.State == KeeperStopped && known:
+		return "was stopped " + age + " ago"
+	case k.State == KeeperStopped:
+		return "was stopped"
+	case k.State == KeeperDead && known:
+		return "is dead (last seen " + age + " ago)"
+	case k.State == KeeperDead:
+		return "is dead"
+	case known:
+		return "has been silent for " + age
+	}
+	return "is silent"
+}
+
+func (b *builder) keeper(uid string) Keeper {
+	info := b.Keepers[uid]
+	recorded := b.Data.Keepers[uid].Status
+	k := Keeper{
+		UID:        uid,
+		Role:       Spare,
+		State:      Idle,
+		PostgreSQL: formatVersion(recorded.PostgresBinaryVersion),
+		Zone:       info.Zone,
+		Priority:   info.EffectivePriority(),
+	}
+	if recorded.CanBeMaster != nil && !*recorded.CanBeMaster {
+		k.Priority = 0
+	}
+
+	var absence KeeperState
+	absence, k.LastSeen = b.keeperLiveness(uid)
+
+	db := b.Data.DBOf(uid)
+	if db != nil {
+		b.describeDB(&k, db)
+	} else if st := info.PostgresState; st != nil {
+		k.Address = formatAddress(st.ListenAddress, st.Port)
+	}
+
+	switch {
+	case absence != "":
+		k.State = absence // its last report is outdated
+	case db != nil:
+		b.describeInstance(&k, db, info)
+	}
+
+	k.Location = b.report.supervisors.resolve(KindKeeper, uid, k.Address)
+	k.DetailInProblem = b.isDetailInProblem(k)
+	return k
+}
+
+// keeperLiveness returns the state of a keeper that has stopped reporting, or "" if it reports, and
+// the age of its last report.
+func (b *builder) keeperLiveness(uid string) (KeeperState, *Seconds) {
+	recorded := b.Data.Keepers[uid].Status
+	info, present := b.Keepers[uid]
+
+	var lastSeen *Seconds
+	switch age, known := b.ages[Process{KindKeeper, uid}]; {
+	case known:
+		lastSeen = seconds(age)
+	case present: // it runs 0.17, which publishes no time
+	case recorded.Healthy: // no sentinel has recorded the expiry of its info yet
+		lastSeen = seconds(minAgeOfExpiredInfo)
+	case recorded.LastHeartbeat.IsZero(): // recorded by a sentinel of 0.17
+		lastSeen = seconds(max(0, b.Now.Sub(recorded.LastHealthyTime)))
+	default:
+		lastSeen = seconds(max(0, b.Now.Sub(recorded.LastHeartbeat)))
+	}
+
+	reporting := present && !isOverdue(lastSeen.Duration(), b.settings.SleepInterval.Duration)
+	switch {
+	case reporting && !info.Stopping && info.BootUUID != recorded.BootUUID:
+		return "", lastSeen // a new process, which no sentinel has recorded yet
+	case recorded.Ended == cluster.Died:
+		return KeeperDead, lastSeen
+	case info.Stopping, !present && recorded.Ended == cluster.Stopped:
+		return KeeperStopped, lastSeen
+	case !reporting:
+		return KeeperSilent, lastSeen
+	}
+	return "", lastSeen
+}
+
+// describeDB fills in what the cluster data says about the keeper's DB.
+func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
+	k.Role = Standby
+	switch {
+	case b.master == nil:
+	case db.UID == b.master.UID:
+		k.Role = Master
+	default:
+		k.Sync = b.syncOf(db)
+	}
+	k.Timeline = db.Status.TimelineID
+	k.Address = formatAddress(db.Status.ListenAddress, db.Status.Port)
+	k.RestartPending = db.Status.RestartDue
+	k.mustRestartFirst = lowersStandbyLimit(b.settings, b.Keepers[k.UID].Checkup)
+}
+
+func (b *builder) syncOf(db *cluster.DB) Sync {
+	listed := slices.Contains(b.master.Spec.SynchronousStandbys, db.UID)
+	allowed := b.Data.Keepers[db.Spec.KeeperUID].Status.CanBeSynchronousReplica
+	switch {
+	case !b.master.Spec.SynchronousReplication:
+		return Async
+	case listed && slices.Contains(b.master.Status.SynchronousStandbys, db.UID):
+		return SyncStandby
+	case listed:
+		return Awaited
+	case allowed != nil && !*allowed:
+		return Async
+	}
+	return Potential
+}
+
+// describeInstance fills in what a running keeper reports about its instance.
+func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.KeeperInfo) {
+	if k.Role == Standby {
+		b.describeLag(k, db)
+	}
+	if !info.ActivitySince.IsZero() {
+		k.Since = seconds(max(0, b.Now.Sub(info.ActivitySince)))
+	}
+
+	k.State, k.Detail = b.instanceState(*k, db, info)
+	if info.Refuses != nil && !k.isServing() {
+		k.State = Parked
+		k.Detail = info.Refuses.String()
+	}
+}
+
+// describeLag sets how far a standby is behind the master. It prefers the master's view of its
+// standbys, which is from one moment, to a comparison of two reports.
+func (b *builder) describeLag(k *Keeper, db *cluster.DB) {
+	standby := b.healthyState(db)
+	master := b.healthyState(b.master)
+	if standby == nil || master == nil || db.Status.CurrentGeneration == 0 {
+		return
+	}
+
+	lagOf := func(reached wal.LSN) *uint64 {
+		lag := uint64(master.XLogPos - min(reached, master.XLogPos))
+		return &lag
+	}
+	k.ReceiveLag = lagOf(max(standby.XLogPos, master.Flushed[db.UID]))
+	if standby.ReplayPos != 0 {
+		k.ReplayLag = lagOf(max(standby.ReplayPos, master.Replayed[db.UID]))
+	}
+	if delay, ok := master.Delays[db.UID]; ok {
+		k.ReceiveDelay = seconds(delay.Flush)
+		k.ReplayDelay = seconds(delay.Replay)
+	}
+}
+
+// provisioningStates has the state of a DB that has no data yet, by its init mode.
+var provisioningStates = map[cluster.InitMode]KeeperState{
+	cluster.InitResync:   Joining,
+	cluster.InitPITR:     Restoring,
+	cluster.InitNew:      Initializing,
+	cluster.InitExisting: Initializing,
+	cluster.InitNone:     NotReady,
+}
+
+// instanceState returns the state of a running keeper's instance, and its detail.
+func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
+	st := b.postgresState(db)
+	switch backup := info.BaseBackup; {
+	case backup != nil && backup.Total > 0:
+		return Copying, fmt.Sprintf("%d %%", min(99, 100*backup.Done/backup.Total))
+	case st != nil && st.Healthy:
+		return b.replicationState(k, db, info)
+	case st != nil && st.StartFailures > 0 && !st.Killed:
+		return StartFailing, st.StartError
+	case st == nil || db.Status.CurrentGeneration == 0:
+		return provisioningStates[db.Spec.InitMode], info.Activity
+	case st.LoginError != "":
+		return LoginRejected, st.LoginError
+	}
+	return NotReady, info.Activity
+}
+
+// replicationState returns the state of a healthy instance, and its detail.
+func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
+	// Keepers of 0.17 report neither Primary nor ReceiverUp.
+	detailed := info.Features.Has(cluster.FailClosedPromotion)
+	inRecovery := detailed && !info.PostgresState.Primary
+	receiverDown := detailed && !info.PostgresState.ReceiverUp
+	lag := max(valueOrZero(k.ReceiveLag), valueOrZero(k.ReplayLag))
+
+	switch {
+	case k.Role == Master && db.Spec.Role == cluster.RoleMaster && inRecovery:
+		return Promoting, ""
+	case k.Role == Master:
+		return Running, ""
+	case db.Spec.Role == cluster.RoleMaster:
+		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
+	case receiverDown || b.isDisconnectedFromMaster(db):
+		return NotStreaming, info.Activity
+	case valueOrZero(k.ReceiveLag) >= maxStreamingLag:
+		return CatchingUp, FormatBytes(lag)
+	case lag >= maxStreamingLag:
+		return Replaying, FormatBytes(lag)
+	}
+	return Streaming, ""
+}
+
+// isDetailInProblem reports whether a problem will repeat the detail of the keeper's state.
+func (b *builder) isDetailInProblem(k Keeper) bool {
+	info := b.Keepers[k.UID]
+	switch {
+	case k.State == Parked && info.Refuses != nil:
+		return true
+	case k.isPostgresDown() && len(postgresDownProblems(b, k)) > 0:
+		return true
+	}
+	return event.Contains(info.Problems, event.StepFails) || event.Contains(info.Problems, event.NoLogin)
+}
+
+// postgresState returns the keeper's last report about the DB, or nil.
+func (b *builder) postgresState(db *cluster.DB) *cluster.PostgresState {
+	if st := b.Keepers[db.Spec.KeeperUID].PostgresState; st != nil && st.UID == db.UID {
+		return st
+	}
+	return nil
+}
+
+// healthyState is like postgresState, but also returns nil if db is nil or unhealthy.
+func (b *builder) healthyState(db *cluster.DB) *cluster.PostgresState {
+	if db == nil {
+		return nil
+	}
+	if st := b.postgresState(db); st != nil && st.Healthy {
+		return st
+	}
+	return nil
+}
+
+// isDisconnectedFromMaster reports whether the master has reported, after the standby's last report,
+// that it has no WAL sender for the standby. The standby may have died in between.
+func (b *builder) isDisconnectedFromMaster(standby *cluster.DB) bool {
+	master := b.healthyState(b.master)
+	if master == nil || !slices.Contains(master.Missing, standby.UID) {
+		return false
+	}
+	return b.masterReportedAfter(Process{KindKeeper, standby.Spec.KeeperUID})
+}
+
+// masterReportedAfter reports whether the info of the master's keeper is newer than that of p.
+func (b *builder) masterReportedAfter(p Process) bool {
+	return b.Revisions[Process{KindKeeper, b.master.Spec.KeeperUID}] > b.Revisions[p]
+}
+
+func formatAddress(host, port string) string {
+	if host == "" {
+		return ""
+	}
+	return net.JoinHostPort(host, port)
+}
+
+func formatVersion(v cluster.BinaryVersion) string {
+	switch {
+	case v.Maj == 0:
+		return ""
+	case v.Maj < 10:
+		return strconv.Itoa(v.Maj)
+	}
+	return fmt.Sprintf("%d.%d", v.Maj, v.Min)
+}

@@ -1,0 +1,45 @@
+package status
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// Pause says who has paused the cluster, since when, and until when.
+type Pause struct {
+	Since time.Time `json:"since"`
+	Until time.Time `json:"until,omitzero"` // zero: until "stolonctl resume"
+	By    string    `json:"by"`
+}
+
+// pauseProblems reports a pause, and the processes that ignore it because of their version.
+func pauseProblems(b *builder) []event.Problem {
+	if b.Pause == nil {
+		return nil
+	}
+
+	remaining := ""
+	if !b.Pause.Until.IsZero() {
+		remaining = " and stays so for another " + FormatDuration(max(0, b.Pause.Until.Sub(b.Now)))
+	}
+	age := FormatDuration(max(0, b.Now.Sub(b.Pause.Since)))
+	problems := []event.Problem{event.ClusterPaused.Problem(age, b.Pause.By, remaining)}
+
+	var ignoring []string
+	for _, uid := range cluster.SortedKeys(b.Sentinels) {
+		if !b.Sentinels[uid].Features.Has(cluster.Pausing) {
+			ignoring = append(ignoring, "sentinel "+uid)
+		}
+	}
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		if info := b.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.Pausing) {
+			ignoring = append(ignoring, "keeper "+uid)
+		}
+	}
+	if len(ignoring) > 0 {
+		problems = append(problems, event.PauseIgnored.Problem(commaList(ignoring), plural(len(ignoring), "runs", "run")))
+	}
+	return problems
+}

@@ -1,0 +1,257 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+const (
+	// startGracePeriod is how long PostgreSQL may take to start or to connect before that is a problem.
+	startGracePeriod = 10 * time.Second
+	// progressTimeout is how long a resync or a restore may make no progress before that is a problem.
+	progressTimeout = 5 * time.Minute
+)
+
+// statusChecks find the problems of an initialized cluster, the most serious first.
+var statusChecks = []func(*builder) []event.Problem{
+	pauseProblems,
+	masterProblems,
+	blockedWrites,
+	standbyProblems,
+	proxyProblems,
+	leaderProblems,
+	stalledProvisioning,
+	archiveProblems,
+}
+
+// findProblems returns all problems of the cluster.
+func findProblems(b *builder) []event.Problem {
+	var problems []event.Problem
+	if b.isInitialized() {
+		for _, check := range statusChecks {
+			problems = append(problems, check(b)...)
+		}
+	} else {
+		problems = stalledProvisioning(b)
+	}
+
+	for _, p := range b.Sentinels[b.Leader].Problems {
+		duplicate := p.Code != "" && event.Contains(problems, p.Code)
+		outdated := p.Code == event.WritesBlocked && writesHaveResumed(b)
+		if !duplicate && !outdated {
+			p.Code = cmp.Or(p.Code, event.SentinelProblem)
+			p.Severity = max(p.Severity, event.Warning)
+			problems = append(problems, p)
+		}
+	}
+	return append(problems, recordedProblems(b.Input)...)
+}
+
+func masterProblems(b *builder) []event.Problem {
+	master, ok := b.report.masterKeeper()
+	switch {
+	case !ok:
+		return nil
+	case master.IsAbsent():
+		remedy := []event.Action{master.recoveryAction()}
+		if b.report.Failover.Successor != "" && master.State != KeeperDead {
+			remedy = append(remedy, event.Action{Do: "replace it now", Command: "stolonctl failkeeper " + master.UID})
+		}
+		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
+	case master.isPostgresDown():
+		return postgresDownProblems(b, master)
+	case master.State != Running:
+		return nil
+	}
+
+	var failing []string
+	for _, p := range b.report.Proxies {
+		holdsRoutedClients := p.State == Holding && !b.Data.IsFenced()
+		if (p.State == Unreachable || holdsRoutedClients) && !mayBeTransient(b, p) {
+			failing = append(failing, p.UID)
+		}
+	}
+	if len(failing) == 0 {
+		return nil
+	}
+	proxies := plural(len(failing), "Proxy ", "Proxies ") + commaList(failing)
+	return []event.Problem{event.MasterUnreachable.Problem(proxies, master.UID, master.Address)}
+}
+
+// mayBeTransient reports whether a proxy may have failed to reach the master only because that was not
+// ready yet: just after clients were routed to it, or just after a pause, when it may have been started.
+func mayBeTransient(b *builder, p Proxy) bool {
+	interval := b.settings.ProxyCheckInterval.Duration
+	for _, e := range slices.Backward(b.History) {
+		switch age := b.Now.Sub(e.Time); e.What {
+		case event.ProxiesRouted:
+			return p.State == Holding && !isOverdue(age, interval)
+		case event.Resumed, event.PauseExpired:
+			return !isOverdue(age, startGracePeriod+interval)
+		}
+	}
+	return false
+}
+
+// isMasterNew reports whether clients were routed to the master so recently that its standbys may
+// still be connecting.
+func isMasterNew(b *builder) bool {
+	for _, e := range slices.Backward(b.History) {
+		if e.What == event.ProxiesRouted {
+			return b.Now.Sub(e.Time) < startGracePeriod
+		}
+	}
+	return false
+}
+
+// recoveryAction returns the first thing to do about an absent keeper.
+func (k Keeper) recoveryAction() event.Action {
+	if k.State == KeeperSilent {
+		return k.Location.inspect()
+	}
+	return k.Location.start()
+}
+
+func (k Keeper) readLog() event.Action { return k.Location.showLog("read its log") }
+
+// postgresDownProblems reports that a keeper's PostgreSQL isn't running, unless the keeper publishes
+// a problem itself.
+func postgresDownProblems(b *builder, k Keeper) []event.Problem {
+	starting := k.State == NotReady && k.Since != nil && k.Since.Duration() < startGracePeriod
+	if starting || len(b.Keepers[k.UID].Problems) > 0 {
+		return nil
+	}
+
+	state := "is not ready"
+	if k.State == StartFailing {
+		state = "does not start"
+	}
+	if k.Detail != "" {
+		state += ": " + k.Detail
+	}
+
+	remedy := []event.Action{k.readLog()}
+	if k.Role == Standby && k.State == StartFailing {
+		remedy = append(remedy, event.Action{
+			Do:      "replace its data by a new copy of the master's, if it is damaged",
+			Command: "stolonctl reinit " + k.UID,
+		})
+	}
+	return []event.Problem{event.PostgresDown.Problem(k.UID, state).With(remedy...)}
+}
+
+func standbyProblems(b *builder) []event.Problem {
+	master, _ := b.report.masterKeeper()
+	expectStreaming := master.State == Running && !b.Data.IsFenced() && !isMasterNew(b)
+
+	var problems []event.Problem
+	if expectStreaming && allStandbysDisconnected(b) {
+		expectStreaming = false // one problem stands for all of them
+		text := fmt.Sprintf("No standby receives WAL from the master %s any more. The master may just have failed.",
+			master.UID)
+		wait := event.Action{Do: "look again in a few seconds; if this has not changed, " +
+			"check the network between the machines, such as firewalls"}
+		problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, wait, master.readLog()))
+	}
+
+	for _, k := range b.report.Keepers {
+		switch {
+		case k.Role == Master:
+		case k.IsAbsent():
+			remedy := []event.Action{k.recoveryAction()}
+			// Without a master or a successor, it may be the only keeper that has every commit.
+			if !master.IsAbsent() || b.report.Failover.Successor != "" {
+				remedy = append(remedy, event.Action{
+					Do:      "remove it, if it is gone for good",
+					Command: "stolonctl removekeeper " + k.UID,
+				})
+			}
+			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...))
+		case k.isPostgresDown():
+			problems = append(problems, postgresDownProblems(b, k)...)
+		case k.State == NotStreaming && expectStreaming && !isReplicationRejected(b.Keepers[k.UID]):
+			checkNetwork := event.Action{Do: "check the network between the two machines, such as firewalls"}
+			problems = append(problems, event.StandbyWithoutWAL.Problem(k.UID).With(k.readLog(), checkNetwork))
+		}
+	}
+	return problems
+}
+
+// isReplicationRejected reports whether the master rejects the login of the keeper's standby. The keeper
+// then publishes the reason and the remedy itself.
+func isReplicationRejected(info cluster.KeeperInfo) bool {
+	return event.Contains(info.Problems, event.NoReplication)
+}
+
+// allStandbysDisconnected reports whether several standbys have lost the master for no known reason,
+// and none streams. The master is then the likely cause: it may have died since its last report.
+func allStandbysDisconnected(b *builder) bool {
+	for _, info := range b.Keepers {
+		if isReplicationRejected(info) {
+			return false
+		}
+	}
+
+	disconnected := 0
+	for _, k := range b.report.Keepers {
+		switch {
+		case k.Role == Master:
+		case k.State == NotStreaming:
+			disconnected++
+		case k.isServing():
+			return false
+		}
+	}
+	return disconnected >= 2
+}
+
+func proxyProblems(b *builder) []event.Problem {
+	rep := b.report
+	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return !p.State.IsAbsent() }) {
+		problem := event.NoProxy.Problem().With(rep.Locate(KindProxy, "").restartAny())
+		if len(rep.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
+			problem.Severity = event.Critical
+		}
+		return []event.Problem{problem}
+	}
+
+	var problems []event.Problem
+	for _, p := range rep.Proxies {
+		if p.State == ProcessSilent {
+			problem := event.ProxyGone.Problem(p.UID, FormatDuration(p.LastSeen.Duration()))
+			problems = append(problems, problem.With(rep.Locate(KindProxy, p.UID).inspect()))
+		}
+	}
+	return problems
+}
+
+func leaderProblems(b *builder) []event.Problem {
+	if b.Leader != "" {
+		return nil
+	}
+	return []event.Problem{event.NoLeader.Problem().With(b.report.Locate(KindSentinel, "").restartAny())}
+}
+
+var provisioningActivities = map[KeeperState]string{
+	Restoring: "restoring a backup",
+	Copying:   "copying the master's data",
+	Joining:   "becoming a standby",
+}
+
+// stalledProvisioning reports resyncs and restores that may hang.
+func stalledProvisioning(b *builder) []event.Problem {
+	var problems []event.Problem
+	for _, k := range b.report.Keepers {
+		activity, provisioning := provisioningActivities[k.State]
+		if provisioning && k.Since.Duration() >= progressTimeout {
+			problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))
+			problems = append(problems, problem.With(k.Location.listChildren(), k.readLog()))
+		}
+	}
+	return problems
+}

@@ -1,0 +1,72 @@
+package status
+
+import (
+	"slices"
+	"strconv"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// recordedProblems returns the problems that keepers have published, and those of the stored data.
+// They hold whether or not the processes are alive.
+func recordedProblems(in Input) []event.Problem {
+	return slices.Concat(keeperRefusals(in), strayKeys(in), specProblems(in), diskProblems(in), keeperProblems(in))
+}
+
+func keeperRefusals(in Input) []event.Problem {
+	var problems []event.Problem
+	for _, uid := range cluster.SortedKeys(in.Keepers) {
+		if refusal := in.Keepers[uid].Refuses; refusal != nil {
+			problems = append(problems, event.KeeperRefuses.Problem(uid, refusal.Text).With(refusal.Remedy...))
+		}
+	}
+	return problems
+}
+
+func strayKeys(in Input) []event.Problem {
+	var problems []event.Problem
+	for _, key := range in.StrayKeys {
+		problems = append(problems, event.StrayKey.Problem(strconv.Quote(key)))
+	}
+	return problems
+}
+
+func specProblems(in Input) []event.Problem {
+	var problems []event.Problem
+	spec := in.Data.Cluster.Spec
+	for _, override := range spec.Overrides() {
+		problems = append(problems, event.SpecProblem.Problem(override+`; set another value with "stolonctl update --patch"`))
+	}
+	if why := spec.Settings().ArchiveOff(); why != "" {
+		problems = append(problems, event.NewProblem(event.NotArchiving, why))
+	}
+	if dropped := in.Data.Clone().Cluster.RestoreNewFields(in.NewFields); len(dropped) > 0 {
+		why := "a program of 0.17 has removed " + commaList(dropped) +
+			". It applies again once a sentinel of this version leads"
+		problems = append(problems, event.SpecProblem.Problem(why))
+	}
+	return problems
+}
+
+// keeperProblems returns each problem that keepers have published once, with all keepers that have it.
+func keeperProblems(in Input) []event.Problem {
+	var distinct []event.Problem
+	keepersByText := map[string][]string{}
+	for _, uid := range cluster.SortedKeys(in.Keepers) {
+		for _, p := range in.Keepers[uid].Problems {
+			if keepersByText[p.Text] == nil {
+				distinct = append(distinct, p)
+			}
+			keepersByText[p.Text] = append(keepersByText[p.Text], uid)
+		}
+	}
+
+	var problems []event.Problem
+	for _, p := range distinct {
+		uids := keepersByText[p.Text]
+		keepers := plural(len(uids), "keeper ", "keepers ") + commaList(uids)
+		problems = append(problems, event.KeeperProblem.Problem(keepers, p.Text).With(p.Remedy...))
+	}
+	return problems
+}

@@ -1,0 +1,90 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+
+	"stolon/internal/event"
+)
+
+// allowWritesWithoutStandby gives up durability, so it is always the last action of a remedy.
+var allowWritesWithoutStandby = event.Action{
+	Do:      "accept writes without a standby, at the risk of losing commits",
+	Command: `stolonctl update --patch '{"minSynchronousStandbys": 0}'`,
+}
+
+// blockedWrites reports that commits wait for a standby that is not connected to the master, or for the
+// placeholder in synchronous_standby_names, which never confirms a commit.
+func blockedWrites(b *builder) []event.Problem {
+	spec := b.master.Spec
+	state := b.healthyState(b.master)
+	master, _ := b.report.masterKeeper()
+	if state == nil || !spec.SynchronousReplication || !b.postgresMayRun(master) {
+		return nil
+	}
+
+	// A master that was just elected has no clients yet, and its standbys are about to connect.
+	justElected := b.Data.IsFenced()
+	waitsForPlaceholder := len(spec.ExternalSynchronousStandbys) > 0 && !justElected
+
+	var causes []string
+	action := "writes continue when a standby streams from the master; the other problems say what prevents that"
+	required := int(b.settings.MinSynchronousStandbys)
+	if standbys := len(b.Data.DBs) - 1; waitsForPlaceholder && standbys < required {
+		causes = append(causes,
+			fmt.Sprintf("minSynchronousStandbys is %d, and the number of standbys is %d", required, standbys))
+		action = "start another keeper"
+	}
+
+	for _, k := range b.report.Keepers {
+		if k.Role != Standby {
+			continue
+		}
+		db := b.Data.DBOf(k.UID).UID
+		missing := slices.Contains(spec.SynchronousStandbys, db) && slices.Contains(state.Missing, db)
+		switch {
+		case !missing && !waitsForPlaceholder:
+		case k.IsAbsent():
+			causes = append(causes, k.UID+" "+k.absence())
+			action = "start that keeper, or another one"
+		case !justElected:
+			causes = append(causes, k.UID+" "+k.whyNotConfirming())
+		}
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+
+	remedy := []event.Action{{Do: action}}
+	if !isMasterNew(b) { // otherwise a standby will connect shortly
+		remedy = append(remedy, allowWritesWithoutStandby)
+	}
+	text := event.WritesBlocked.Text() + ": " + commaList(causes) + "."
+	return []event.Problem{event.NewProblem(event.WritesBlocked, text, remedy...)}
+}
+
+// whyNotConfirming says why the standby of a running keeper confirms no commits.
+func (k Keeper) whyNotConfirming() string {
+	switch k.State {
+	case StartFailing, NotReady:
+		return "has no PostgreSQL that is ready"
+	case Joining, Copying:
+		return "is " + string(k.State)
+	case Streaming:
+		return "is not in sync yet"
+	}
+	return "receives no WAL from the master"
+}
+
+// writesHaveResumed reports whether the leader's report of blocked writes is outdated: no clients are
+// routed to the master, or it has since reported that all synchronous standbys are connected.
+func writesHaveResumed(b *builder) bool {
+	if b.master == nil || b.Data.IsFenced() {
+		return true
+	}
+	state := b.healthyState(b.master)
+	if state == nil || len(state.Missing) > 0 || len(b.master.Spec.SynchronousStandbys) == 0 {
+		return false
+	}
+	return b.masterReportedAfter(Process{KindSentinel, b.Leader})
+}

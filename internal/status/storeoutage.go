@@ -1,0 +1,90 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// storeSilence reports whether every process is overdue, and the time since the last write. The leader
+// writes if no other process does, so either the store rejects writes or all processes are down. In
+// both cases the state of each process is unknown, and an operator should not act on a single one.
+func (b *builder) storeSilence() (time.Duration, bool) {
+	age, known := b.ages[Process{KindSentinel, b.Leader}]
+	if known && !isOverdue(age, b.settings.SleepInterval.Duration) {
+		return 0, false
+	}
+
+	silent := len(b.report.Keepers) > 0
+	silence := maxAge
+	add := func(overdue bool, lastSeen *Seconds) {
+		silent = silent && overdue
+		if lastSeen != nil {
+			silence = min(silence, lastSeen.Duration())
+		}
+	}
+	for _, k := range b.report.Keepers {
+		add(k.State == KeeperSilent, k.LastSeen)
+	}
+	for _, s := range b.report.Sentinels {
+		add(s.State == Leading || s.State.IsAbsent(), s.LastSeen)
+	}
+	for _, p := range b.report.Proxies {
+		add(p.State.IsAbsent(), p.LastSeen)
+	}
+	return silence, silent && silence != maxAge
+}
+
+// describeStoreSilence completes the report of a cluster in which no process writes to the store.
+func (b *builder) describeStoreSilence(silence time.Duration) {
+	rep := &b.report
+	const why = "no process writes to the store"
+	rep.Failover = Failover{Why: why, Text: "No keeper can take over while " + why + "."}
+
+	rep.Summary = "No process has written to the store for " + FormatDuration(silence)
+	if silence < b.settings.ProxyTimeout.Duration {
+		rep.Condition = Impaired
+		rep.Summary += ". The proxies will soon disconnect all clients."
+	} else {
+		rep.Condition = Down
+		rep.Summary += ", so the proxies have disconnected all clients."
+	}
+
+	keepers := rep.Locate(KindKeeper, "")
+	findCause := event.Action{Do: "see whether etcd is out of space", Command: "etcdctl alarm list"}
+	if keepers.supervisor.Kind == cluster.Pod { // the store is probably a ConfigMap
+		findCause = keepers.showLog("see whether the store refuses their writes, and why")
+	}
+	problem := event.NoStoreWrites.Problem(FormatDuration(silence)).With(findCause, keepers.inspectAll())
+	rep.Problems = append([]event.Problem{problem}, recordedProblems(b.Input)...)
+}
+
+// storeJustRecovered reports whether a store outage ended so recently that processes may look absent
+// only because they have not published yet.
+func (b *builder) storeJustRecovered() bool {
+	if b.SinceRecovery == 0 || isOverdue(b.SinceRecovery, b.settings.SleepInterval.Duration) {
+		return false
+	}
+
+	rep := b.report
+	if b.Leader == "" || len(rep.Proxies) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.State == KeeperSilent }) ||
+		slices.ContainsFunc(rep.Sentinels, func(s Sentinel) bool { return s.State.IsAbsent() }) ||
+		slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State.IsAbsent() })
+}
+
+// describeStoreRecovery completes the report while storeJustRecovered is true.
+func (b *builder) describeStoreRecovery() {
+	rep := &b.report
+	const why = "not every process has written to the store since it came back"
+	rep.Failover = Failover{Why: why, Text: "It isn't known yet which keeper could take over: " + why + "."}
+	rep.Condition = Interrupted
+	rep.Summary = fmt.Sprintf("The store is back. The state of all processes will be known within %s.",
+		b.settings.SleepInterval.Duration)
+	rep.Problems = append(rep.Problems, recordedProblems(b.Input)...)
+}

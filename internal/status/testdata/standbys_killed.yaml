@@ -1,0 +1,80 @@
+cluster: "prod"
+time: "2026-12-24T03:00:00Z"
+condition: "impaired"
+summary: "Clients of keeper0 can read, but every write waits."
+master: "keeper0"
+keepers:
+  - uid: "keeper0"
+    role: "master"
+    state: "running"
+    timeline: 3
+    lastSeenSeconds: 4.2
+    postgresql: "17.2"
+    address: "10.0.0.1:5432"
+    priority: 100
+  - uid: "keeper1"
+    role: "standby"
+    state: "silent"
+    sync: "sync"
+    timeline: 3
+    lastSeenSeconds: 12
+    postgresql: "17.2"
+    address: "10.0.0.2:5432"
+    priority: 100
+  - uid: "keeper2"
+    role: "standby"
+    state: "silent"
+    sync: "potential"
+    timeline: 3
+    lastSeenSeconds: 9
+    postgresql: "17.2"
+    address: "10.0.0.3:5432"
+    priority: 100
+sentinels:
+  - uid: "db1-5a1c07de"
+    state: "leading"
+  - uid: "db2-97f3ab21"
+    state: "standing by"
+    lastSeenSeconds: 1
+proxies:
+  - uid: "db1-0c2e9b1f"
+    state: "forwarding"
+    generation: 4
+    clients: 41
+    waitingClients: 0
+    lastSeenSeconds: 0.9
+  - uid: "db2-d81b6a33"
+    state: "forwarding"
+    generation: 4
+    clients: 38
+    waitingClients: 0
+    lastSeenSeconds: 0.9
+ifMasterDied:
+  lossBytes: 0
+  synchronous: true
+  why: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
+  text: "If the master died now, no keeper would take over. Only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0."
+problems:
+  - severity: "critical"
+    code: "writes-wait-for-a-synchronous-standby"
+    text: "writes wait for a synchronous standby: keeper1 has been silent for 12s."
+    next:
+      - do: "start that keeper, or another one"
+      - do: "accept writes without a standby, at the risk of losing commits"
+        command: "stolonctl update --patch '{\"minSynchronousStandbys\": 0}'"
+  - severity: "warning"
+    code: "keeper-gone"
+    text: "Keeper keeper1 has been silent for 12s."
+    next:
+      - do: "see whether it is running on 10.0.0.2"
+        command: "systemctl status stolon-keeper"
+      - do: "remove it, if it is gone for good"
+        command: "stolonctl removekeeper keeper1"
+  - severity: "warning"
+    code: "keeper-gone"
+    text: "Keeper keeper2 has been silent for 9s."
+    next:
+      - do: "see whether it is running on 10.0.0.3"
+        command: "systemctl status stolon-keeper"
+      - do: "remove it, if it is gone for good"
+        command: "stolonctl removekeeper keeper2"

@@ -1,0 +1,30 @@
+package text
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+)
+
+// doc/status.md shows the history of a real failover, which is in testdata/history.json, as
+// "stolonctl history" prints it.
+func TestThePageShowsTheHistoryAsItIsPrinted(t *testing.T) {
+	page, err := os.ReadFile("../../../doc/status.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded, err := os.ReadFile("testdata/history.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, style := cluster.ParseHistory(recorded), Style{Width: 80}
+	explained, _ := Explain(h, 1, time.UTC, style)
+	for _, text := range []string{History(h, 6, time.UTC, style), explained} {
+		if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
+			t.Errorf("doc/status.md doesn't show this:\n%s", text)
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package text
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/status"
+)
+
+// Report returns the output of "stolonctl status".
+func Report(rep status.Report, s Style) string {
+	var b strings.Builder
+	b.WriteString(headline(rep, s) + "\n")
+	b.WriteString(renderTable(keeperColumns(rep.Keepers), rep.Keepers, s))
+	for _, note := range notes(rep) {
+		b.WriteString(s.lines(note, "  "))
+	}
+	b.WriteString("\n" + renderTable(sentinelColumns, rep.Sentinels, s))
+	b.WriteString("\n" + renderTable(proxyColumns, rep.Proxies, s))
+	b.WriteString("\n" + s.lines(rep.Failover.Text, "") + "\n")
+
+	if len(rep.Problems) == 0 {
+		return b.String() + "No problems.\n"
+	}
+	b.WriteString(s.colorize(status.Bad, "Problems:") + "\n")
+	for _, p := range rep.Problems {
+		b.WriteString(problemItem(p, s))
+	}
+	return b.String()
+}
+
+func headline(rep status.Report, s Style) string {
+	name := "Cluster " + rep.Cluster + ":"
+	condition := string(rep.Condition)
+	text := s.lines(name+" "+condition+". "+rep.Summary, "")
+
+	// Escape sequences take no columns, so the color is added after wrapping.
+	start := len(s.lines(name, ""))
+	return text[:start] + s.colorize(rep.Condition.Health(), condition) + text[start+len(condition):]
+}
+
+// notes returns what the table of keepers has no room for.
+func notes(rep status.Report) []string {
+	var all []string
+	if offset := rep.ClockOffset.Duration(); offset != 0 {
+		direction := "behind"
+		if offset > 0 {
+			direction = "ahead of"
+		}
+		all = append(all, fmt.Sprintf(
+			"This machine's clock is about %s %s the cluster's. All times shown are corrected for that.",
+			status.FormatDuration(offset.Abs()), direction))
+	}
+	if rep.Scheduled != nil {
+		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
+	}
+	if slices.ContainsFunc(rep.Keepers, func(k status.Keeper) bool { return k.RestartPending }) {
+		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
+	}
+	for _, k := range rep.Keepers {
+		if k.Detail != "" && !k.DetailInProblem && !hasQuantity(k) {
+			all = append(all, fmt.Sprintf("%s, %s: %s", k.UID, k.State, status.Sentence(k.Detail)))
+		}
+	}
+	return all
+}
+
+func scheduledNote(s status.Scheduled, now time.Time) string {
+	when := "in " + status.FormatDuration(s.At.Sub(now))
+	if now.After(s.At) {
+		deadline := s.At.Add(cluster.MaxScheduleDelay).UTC().Format("15:04 MST")
+		when = "due; it begins as soon as nothing prevents it, by " + deadline + " at the latest"
+	}
+	return fmt.Sprintf("A switchover to %s is scheduled for %s (%s), by %s. To cancel it: stolonctl switchover --cancel",
+		cmp.Or(s.To, "the best standby"), s.At.UTC().Format("2006-01-02 15:04 MST"), when, s.By)
+}
+
+// hasQuantity reports whether the keeper's Detail is a size or a percentage, which fits in the table.
+func hasQuantity(k status.Keeper) bool {
+	return k.State == status.CatchingUp || k.State == status.Replaying || k.State == status.Copying
+}
+
+// keeperColumns includes zones and priorities only if the cluster uses them.
+func keeperColumns(keepers []status.Keeper) []column[status.Keeper] {
+	type keeper = status.Keeper
+	columns := []column[keeper]{
+		{title: "KEEPER", value: func(k keeper) string { return k.UID }},
+		{title: "ROLE", value: func(k keeper) string { return strings.TrimSpace(string(k.Sync) + " " + string(k.Role)) }},
+		{title: "STATE", value: keeperState, health: func(k keeper) status.Health { return k.State.Health() }},
+		{title: "TL", alignRight: true, value: timeline},
+		{title: "LAG", alignRight: true, value: func(k keeper) string { return lag(k.ReceiveLag, k.ReceiveDelay) }},
+		{title: "REPLAY", alignRight: true, value: func(k keeper) string { return lag(k.ReplayLag, k.ReplayDelay) }},
+		{title: "SEEN", value: func(k keeper) string { return age(k.LastSeen) }},
+		{title: "PG", value: postgresVersion},
+		{title: "ADDRESS", value: func(k keeper) string { return strings.TrimSuffix(k.Address, ":5432") }},
+	}
+
+	if slices.ContainsFunc(keepers, func(k keeper) bool { return k.Zone != "" }) {
+		columns = append(columns, column[keeper]{title: "ZONE", value: func(k keeper) string { return k.Zone }})
+	}
+	if slices.ContainsFunc(keepers, func(k keeper) bool { return k.Priority != cluster.DefaultPriority }) {
+		priority := func(k keeper) string { return strconv.Itoa(k.Priority) }
+		columns = append(columns, column[keeper]{title: "PRIORITY", alignRight: true, value: priority})
+	}
+	return columns
+}
+
+var sentinelColumns = []column[status.Sentinel]{
+	{title: "SENTINEL", value: func(s status.Sentinel) string { return s.UID }},
+	{
+		title:  "STATE",
+		value:  func(s status.Sentinel) string { return string(s.State) },
+		health: func(s status.Sentinel) status.Health { return s.State.Health() },
+	},
+	{title: "SEEN", value: func(s status.Sentinel) string { return age(s.LastSeen) }},
+}
+
+var proxyColumns = []column[status.Proxy]{
+	{title: "PROXY", value: func(p status.Proxy) string { return p.UID }},
+	{
+		title:  "STATE",
+		value:  func(p status.Proxy) string { return string(p.State) },
+		health: func(p status.Proxy) status.Health { return p.State.Health() },
+	},
+	{title: "CLIENTS", alignRight: true, value: func(p status.Proxy) string { return strconv.Itoa(p.Clients) }},
+	{title: "WAITING", alignRight: true, value: func(p status.Proxy) string { return strconv.Itoa(p.Waiting) }},
+	{title: "SEEN", value: func(p status.Proxy) string { return age(p.LastSeen) }},
+	{title: "GENERATION", alignRight: true, value: func(p status.Proxy) string { return fmt.Sprint(p.Generation) }},
+}
+
+func keeperState(k status.Keeper) string {
+	state := string(k.State)
+	switch {
+	case hasQuantity(k):
+		return state + " " + k.Detail
+	case k.State == status.Restoring && k.Since.Duration() >= time.Minute:
+		return state + " " + age(k.Since)
+	case k.State == status.KeeperSilent && k.LastSeen != nil:
+		return state + " " + age(k.LastSeen)
+	}
+	return state
+}
+
+func timeline(k status.Keeper) string {
+	if k.Timeline == 0 {
+		return ""
+	}
+	return fmt.Sprint(k.Timeline)
+}
+
+func postgresVersion(k status.Keeper) string {
+	if k.RestartPending {
+		return k.PostgreSQL + "*"
+	}
+	return k.PostgreSQL
+}
+
+// lag returns the size, followed by the delay if that is a second or more.
+func lag(bytes *uint64, delay *status.Seconds) string {
+	switch {
+	case bytes == nil:
+		return ""
+	case delay.Duration() < time.Second:
+		return status.FormatBytes(*bytes)
+	}
+	return status.FormatBytes(*bytes) + " " + age(delay)
+}
+
+func age(s *status.Seconds) string {
+	if s == nil {
+		return ""
+	}
+	return status.FormatDuration(s.Duration())
+}

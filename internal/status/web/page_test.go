@@ -1,0 +1,195 @@
+package web
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// serve serves the page of a cluster that the store holds by these keys and values.
+func serve(t *testing.T, values map[string][]byte) (string, *store.Client) {
+	t.Helper()
+	st := store.NewClient(memory.New().Client("page", nil), "stolon/cluster", "bench")
+	for key, value := range values {
+		if _, err := st.Commit(t.Context(), nil, []store.Op{{Key: key, Value: value}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p, err := New(st, "bench", time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mux := http.NewServeMux()
+	p.Serve(mux)
+	srv := httptest.NewServer(mux)
+	t.Cleanup(srv.Close)
+	return srv.URL, st
+}
+
+// recorded are the keys of a cluster of 0.17 with three keepers, and a history.
+func recorded(t *testing.T) map[string][]byte {
+	t.Helper()
+	b, err := os.ReadFile("../../store/testdata/sync.store.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var raw map[string]json.RawMessage
+	if err := json.Unmarshal(b, &raw); err != nil {
+		t.Fatal(err)
+	}
+	out := map[string][]byte{}
+	for key, value := range raw {
+		if !strings.Contains(key, "sentinel-leader") {
+			out[key] = value
+		}
+	}
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	before := at.Add(-time.Hour)
+	out["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
+		{Time: before, What: event.SwitchoverFenced, Keeper: "keeper0"},
+		{Time: before.Add(150 * time.Millisecond), What: event.MasterElected, Keeper: "keeper1"},
+		{Time: before.Add(220 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper1"},
+		{Time: at, What: event.MasterFailed, Keeper: "keeper1", Why: "master <script>dead</script>"},
+		{Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "keeper0"},
+		{Time: at.Add(900 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper0"},
+	})
+	return out
+}
+
+func get(t *testing.T, url string) (string, http.Header) {
+	t.Helper()
+	resp, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s, %v", url, resp.Status, err)
+	}
+	return string(b), resp.Header
+}
+
+func TestThePageShowsTheCluster(t *testing.T) {
+	url, _ := serve(t, recorded(t))
+	text, header := get(t, url)
+	for _, want := range []string{
+		"<title>bench · stolon</title>", "<h3>keeper0</h3>", "<h3>7ea486eb</h3>", "If the master died now", "keeper1 → keeper0, failover: master &lt;script&gt;dead&lt;/script&gt;",
+		"clients had no master for 900ms", `<rect class="promotion" width="100"`, `<rect class="election" width="33.3`, "promotion 600ms",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	if strings.Contains(text, "<script>dead") {
+		t.Error("text of the store is not escaped")
+	}
+	if csp := header.Get("Content-Security-Policy"); !strings.Contains(csp, "default-src 'none'") {
+		t.Errorf("the page may load from anywhere: %q", csp)
+	}
+	for _, name := range []string{"page.css", "page.js"} {
+		if text, _ := get(t, url+"/status/"+name); text == "" {
+			t.Errorf("%s is empty", name)
+		}
+	}
+}
+
+func TestThePageShowsZonesAndPriorities(t *testing.T) {
+	values := recorded(t)
+	const key = "stolon/cluster/bench/keepers/info/keeper0"
+	values[key] = []byte(strings.Replace(string(values[key]), "{", `{"zone":"west","priority":200,`, 1))
+	url, _ := serve(t, values)
+	if text, _ := get(t, url); !strings.Contains(text, " · zone west · priority 200 · ") || strings.Count(text, "priority") != 1 {
+		t.Errorf("the page shows other zones and priorities:\n%s", text)
+	}
+}
+
+func TestThePageSaysWhatIsMissing(t *testing.T) {
+	for name, tt := range map[string]struct {
+		value []byte
+		want  string
+	}{
+		"no cluster":     {nil, "there is no cluster yet"},
+		"unreadable":     {[]byte("{"), "the cluster data can&#39;t be read"},
+		"another format": {[]byte(`{"formatVersion":9}`), "the cluster data can&#39;t be"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			values := map[string][]byte{}
+			if tt.value != nil {
+				values["stolon/cluster/bench/clusterdata"] = tt.value
+			}
+			url, _ := serve(t, values)
+			if text, _ := get(t, url); !strings.Contains(text, tt.want) {
+				t.Errorf("the page lacks %q:\n%s", tt.want, text)
+			}
+		})
+	}
+}
+
+func TestThePageFollowsTheCluster(t *testing.T) {
+	url, st := serve(t, recorded(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/status/events", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	lines := bufio.NewScanner(resp.Body)
+	seen := func(text string) bool {
+		for lines.Scan() {
+			if line := lines.Text(); line != "" && !strings.HasPrefix(line, "data: ") {
+				t.Fatalf("not part of an event: %q", line)
+			} else if strings.Contains(line, text) {
+				return true
+			}
+		}
+		return false
+	}
+	if !seen("<h3>7ea486eb</h3>") {
+		t.Fatalf("the proxy is not shown: %v", lines.Err())
+	}
+	if _, err := st.Commit(t.Context(), nil, []store.Op{{Key: st.ProxyKey("7ea486eb"), Delete: true}}); err != nil {
+		t.Fatal(err)
+	}
+	if !seen("No proxy is known") {
+		t.Errorf("the proxy went, and the page did not follow: %v", lines.Err())
+	}
+}
+
+func TestThePageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	keys := recorded(t)
+	keys["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
+		{Time: at, What: event.MasterFailed, Keeper: "keeper1"},
+		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "keeper0"},
+		{Time: at.Add(2 * time.Second), What: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}},
+		{Time: at.Add(8 * time.Second), What: event.CommitsAcknowledged},
+	})
+	url, _ := serve(t, keys)
+	text, _ := get(t, url)
+	for _, want := range []string{
+		"clients could not commit for 8s", "synchronization 6s",
+		`<rect class="synchronization" width="100"`, `<rect class="promotion" width="25"`,
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+}
