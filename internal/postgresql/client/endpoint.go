@@ -114,7 +114,7 @@ func (e endpoint) once(ctx context.Context, f queryFunc) error {
 	return s.run(ctx, f)
 }
 
-// localServer holds what changes about the way to the local server.
+// localServer connects to the local postmaster, and holds the superuser's current passwords.
 type localServer struct {
 	sockets socket.Layout
 	tracker *proc.Tracker

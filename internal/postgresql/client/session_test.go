@@ -28,7 +28,8 @@ func TestSampleDoesNotConnectDuringStartupOrShutdown(t *testing.T) {
 	defer server.Close()
 	c := newClient(t, o, os.Getpid())
 	for _, status := range []string{"", "1 1\n", "1 1\nstarting\n", "1 1\nstandby \n", "1 1\nstopping\n"} {
-		if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n"+status), 0o600); err != nil {
+		err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n"+status), 0o600)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Sample(t.Context()); !errors.Is(err, errNotReady) {
@@ -68,7 +69,8 @@ func TestSessionDoesNotReconnectDuringShutdown(t *testing.T) {
 		}()
 		s := c.shared
 		testutil.Must(t, s.run(t.Context(), noQuery))
-		testutil.Must(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n1 1\n"+status+"\n"), 0o600))
+		testutil.Must(t,
+			os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n1 1\n"+status+"\n"), 0o600))
 		if err := s.run(t.Context(), func(context.Context, *sql.Conn) error { return io.EOF }); err == nil {
 			t.Errorf("%s: the broken connection returned no error", status)
 		}

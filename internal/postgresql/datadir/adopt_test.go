@@ -50,13 +50,15 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 		if got := read(firstStartConf); got != want {
 			t.Errorf("%s: configuration = %q, want %q", when, got, want)
 		}
-		if got, want := read("stolon-adopting/alters.conf"), "max_prepared_transactions = '5'\nwork_mem = '8MB'\n"; got != want {
+		got, want := read("stolon-adopting/alters.conf"), "max_prepared_transactions = '5'\nwork_mem = '8MB'\n"
+		if got != want {
 			t.Errorf("%s: alters.conf = %q, want %q", when, got, want)
 		}
 		if got := read("pg_hba.conf"); got != hba {
 			t.Errorf("%s: pg_hba.conf is %q already", when, got)
 		}
-		put("postmaster.opts", `postgres "-c" "config_file=`+filepath.Join(d.Path(), firstStartConf)+`"`+"\n") // as PostgreSQL does
+		// as PostgreSQL does
+		put("postmaster.opts", `postgres "-c" "config_file=`+filepath.Join(d.Path(), firstStartConf)+`"`+"\n")
 	}
 	first("first start")
 	first("after an interruption")
@@ -67,7 +69,8 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 	first("after a failure")
 
 	testutil.Must(t, d.Config().WriteForStart(c, false, major))
-	if got := read("stolon-original-config/postgresql.auto.conf") + read("stolon-original-config/pg_hba.conf"); got != altered+hba {
+	got := read("stolon-original-config/postgresql.auto.conf") + read("stolon-original-config/pg_hba.conf")
+	if got != altered+hba {
 		t.Errorf("kept: %q", got)
 	}
 	// Adopted again, it is data of our own.
@@ -116,9 +119,11 @@ func TestAdoptionSkipsBackupOfKeeperData(t *testing.T) {
 func TestAdoptionNamesMissingConfigFile(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
-	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.opts"), []byte(`postgres "-c" "config_file=/none/postgresql.conf"`), 0o600))
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.opts"),
+		[]byte(`postgres "-c" "config_file=/none/postgresql.conf"`), 0o600))
 	err := d.Config().WriteForStart(conf.Config{}, true, 15)
-	if err == nil || !strings.Contains(err.Error(), "/none/postgresql.conf") || !strings.Contains(err.Error(), "put a copy in "+d.Path()) {
+	if err == nil || !strings.Contains(err.Error(), "/none/postgresql.conf") ||
+		!strings.Contains(err.Error(), "put a copy in "+d.Path()) {
 		t.Errorf("WriteForStart = %v", err)
 	}
 }

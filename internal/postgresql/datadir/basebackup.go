@@ -44,7 +44,8 @@ func (d *Dir) BaseBackup(
 		return err
 	}
 	// The ID is written last: it is the commit point for FinishBaseBackup.
-	if err := errors.Join(writeFile(filepath.Join(backup, backupIDFile), meta.ID), atomicfile.SyncDir(backup)); err != nil {
+	err := errors.Join(writeFile(filepath.Join(backup, backupIDFile), meta.ID), atomicfile.SyncDir(backup))
+	if err != nil {
 		return err
 	}
 

@@ -38,7 +38,8 @@ func awaitNextTick(t *testing.T, path string) {
 func TestInitDBRejectsNonEmptyDirectory(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.Must(t, os.MkdirAll(filepath.Join(d.Path(), "base"), 0o700))
-	if err := d.InitDB(t.Context(), postgresql.InitDBOptions{Superuser: "su"}); err == nil || !strings.Contains(err.Error(), "not empty") {
+	err := d.InitDB(t.Context(), postgresql.InitDBOptions{Superuser: "su"})
+	if err == nil || !strings.Contains(err.Error(), "not empty") {
 		t.Errorf("InitDB = %v", err)
 	}
 	if !exists(filepath.Join(d.Path(), "base")) {
@@ -50,10 +51,12 @@ func TestSourceCredentials(t *testing.T) {
 	if _, err := commandFor(postgresql.Source{User: "u", Password: "a\nb"}, "p"); err == nil {
 		t.Error("commandFor accepts a password with a line break")
 	}
-	if got, err := commandFor(postgresql.Source{Host: "h", Port: "1", User: "u", Password: `a:\`}, "p"); err != nil || got.Secret != `h:1:*:u:a\:\\`+"\n" {
+	got, err := commandFor(postgresql.Source{Host: "h", Port: "1", User: "u", Password: `a:\`}, "p")
+	if err != nil || got.Secret != `h:1:*:u:a\:\\`+"\n" {
 		t.Errorf("passfile = %q, %v", got.Secret, err)
 	}
-	if c := conninfo(postgresql.Source{Host: "h", Port: "1", User: "u", Password: "s3cret"}, "postgres"); strings.Contains(c, "s3cret") {
+	c := conninfo(postgresql.Source{Host: "h", Port: "1", User: "u", Password: "s3cret"}, "postgres")
+	if strings.Contains(c, "s3cret") {
 		t.Errorf("conninfo = %q", c)
 	}
 }

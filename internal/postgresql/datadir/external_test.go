@@ -16,23 +16,33 @@ func TestBaseBackupGetsItsOwnExternalDirectories(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	d.external.walParent = filepath.Join(disk, "wal")
 	full, empty := filepath.Join(disk, "full"), filepath.Join(disk, "a=b")
-	for _, dir := range []string{d.external.walParent, filepath.Join(full, "PG_15_1"), filepath.Join(full, "stolon_1"), empty} {
+	for _, dir := range []string{
+		d.external.walParent, filepath.Join(full, "PG_15_1"), filepath.Join(full, "stolon_1"), empty,
+	} {
 		testutil.Must(t, os.MkdirAll(dir, 0o700))
 	}
 	args, err := d.external.prepareBackup(ctx, []string{filepath.Join(full, "stolon_1"), empty})
 	testutil.Must(t, err)
-	want := []string{"--waldir", filepath.Join(d.external.walParent, "stolon_1"), "--tablespace-mapping", filepath.Join(full, "stolon_1") + "=" + filepath.Join(full, "stolon_2")}
+	want := []string{
+		"--waldir", filepath.Join(d.external.walParent, "stolon_1"), "--tablespace-mapping",
+		filepath.Join(full, "stolon_1") + "=" + filepath.Join(full, "stolon_2"),
+	}
 	if !slices.Equal(args, want) {
 		t.Errorf("prepareBackup = %q, want %q", args, want)
 	}
 
 	// The remains of an interrupted base backup are removed; other files are kept.
-	for _, dir := range []string{"wal/stolon_1/archive_status", "full/stolon_2/PG_15_1/5", "a=b/PG_15_1", "a=b/PG_14_1", "a=b/PG_150_1"} {
+	for _, dir := range []string{
+		"wal/stolon_1/archive_status", "full/stolon_2/PG_15_1/5", "a=b/PG_15_1", "a=b/PG_14_1", "a=b/PG_150_1",
+	} {
 		testutil.Must(t, os.MkdirAll(filepath.Join(disk, dir), 0o700))
 	}
 	testutil.Must(t, os.WriteFile(filepath.Join(empty, "theirs"), nil, 0o600))
 	testutil.Must(t, d.external.removeListed(ctx))
-	for name, want := range map[string]bool{"wal/stolon_1": false, "full/stolon_2": false, "a=b/PG_15_1": false, "a=b/PG_14_1": true, "a=b/PG_150_1": true, "a=b/theirs": true, "full/stolon_1": true, "full/PG_15_1": true} {
+	for name, want := range map[string]bool{
+		"wal/stolon_1": false, "full/stolon_2": false, "a=b/PG_15_1": false, "a=b/PG_14_1": true, "a=b/PG_150_1": true,
+		"a=b/theirs": true, "full/stolon_1": true, "full/PG_15_1": true,
+	} {
 		if got := exists(filepath.Join(disk, name)); got != want {
 			t.Errorf("%s exists: %t, want %t", name, got, want)
 		}
@@ -108,7 +118,10 @@ func TestDropAsideRemovesExternalDirectories(t *testing.T) {
 	testutil.Must(t, d.DropAside(ctx, old))
 	link(d.layout.sibling(old), "pg_wal", "admins")
 	testutil.Must(t, d.DropAside(ctx, old))
-	for name, want := range map[string]bool{"wal/stolon_1": false, "own/PG_15_1": false, "own/stolon_1": true, "both/stolon_1": true, "kept/stolon_1": true, "admins": true} {
+	for name, want := range map[string]bool{
+		"wal/stolon_1": false, "own/PG_15_1": false, "own/stolon_1": true, "both/stolon_1": true, "kept/stolon_1": true,
+		"admins": true,
+	} {
 		if got := exists(filepath.Join(disk, name)); got != want {
 			t.Errorf("%s exists: %t, want %t", name, got, want)
 		}
@@ -122,7 +135,8 @@ func TestExternalDirectoryIsKeptIfLinksAreUnreadable(t *testing.T) {
 	space := filepath.Join(disk, "stolon_1")
 	testutil.Must(t, os.Mkdir(space, 0o700))
 	testutil.Must(t, os.MkdirAll(d.Path(), 0o700))
-	testutil.Must(t, os.WriteFile(d.layout.externalList(), []byte(space), 0o600)) // the keeper was killed before it removed the list
+	// the keeper was killed before it removed the list
+	testutil.Must(t, os.WriteFile(d.layout.externalList(), []byte(space), 0o600))
 	unreadable := filepath.Join(d.Path(), "pg_tblspc")
 	testutil.Must(t, os.Symlink(unreadable, unreadable))
 	if err := d.external.removeListed(ctx); err != nil || !exists(space) {
@@ -135,12 +149,15 @@ func TestFailedRestoreRemovesOnlyWhatItCreated(t *testing.T) {
 	ctx, disk := t.Context(), t.TempDir()
 	d := newDir(t, testutil.Options(t))
 	d.external.walParent = filepath.Join(disk, "wal")
-	for _, dir := range []string{"backup/PG_15_1", "stolon_1/PG_15_1", "wal/stolon_1/archive_status", "restored/lost+found"} {
+	for _, dir := range []string{
+		"backup/PG_15_1", "stolon_1/PG_15_1", "wal/stolon_1/archive_status", "restored/lost+found",
+	} {
 		testutil.Must(t, os.MkdirAll(filepath.Join(disk, dir), 0o700))
 	}
 	awaitNextTick(t, filepath.Join(disk, "restored/lost+found"))
 	err := d.Restore(ctx, "mkdir %d/pg_tblspc "+disk+"/restored/PG_15_1 && ln -s "+disk+"/wal/stolon_1 %d/pg_wal && "+
-		"ln -s "+disk+"/backup %d/pg_tblspc/1 && ln -s "+disk+"/stolon_1 %d/pg_tblspc/2 && ln -s "+disk+"/restored %d/pg_tblspc/3; exit 1", nil)
+		"ln -s "+disk+"/backup %d/pg_tblspc/1 && ln -s "+disk+"/stolon_1 %d/pg_tblspc/2 && ln -s "+disk+"/restored "+
+		"%d/pg_tblspc/3; exit 1", nil)
 	if err == nil {
 		t.Error("Restore succeeds")
 	}
@@ -151,7 +168,10 @@ func TestFailedRestoreRemovesOnlyWhatItCreated(t *testing.T) {
 		testutil.Must(t, os.Symlink(filepath.Join(disk, to), link))
 	}
 	testutil.Must(t, d.DropAside(ctx, "postgres.aside"))
-	for name, want := range map[string]bool{"backup/PG_15_1": true, "stolon_1/PG_15_1": true, "wal/stolon_1/archive_status": true, "restored/lost+found": true, "restored/PG_15_1": false} {
+	for name, want := range map[string]bool{
+		"backup/PG_15_1": true, "stolon_1/PG_15_1": true, "wal/stolon_1/archive_status": true, "restored/lost+found": true,
+		"restored/PG_15_1": false,
+	} {
 		if got := exists(filepath.Join(disk, name)); got != want {
 			t.Errorf("%s exists: %t, want %t", name, got, want)
 		}
@@ -185,7 +205,8 @@ func TestTablespacesOfAnotherServerAreProtected(t *testing.T) {
 				testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "tablespace_map"), []byte(tt.mapped), 0o600))
 			}
 			testutil.RunServer(t, other.DataDir, "postgres", "60")
-			if err := d.external.checkNotShared(); (err != nil) != tt.rejected || (err != nil && !strings.Contains(err.Error(), other.DataDir)) {
+			err := d.external.checkNotShared()
+			if (err != nil) != tt.rejected || (err != nil && !strings.Contains(err.Error(), other.DataDir)) {
 				t.Errorf("checkNotShared = %v, want an error: %t", err, tt.rejected)
 			}
 			// Nor is it removed with data that has such a link.

@@ -31,7 +31,8 @@ func TestInspect(t *testing.T) {
 	}
 	testutil.DataDir(t, d.Path(), 2)
 	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "standby.signal"), nil, 0o600))
-	want := postgresql.DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109", State: postgresql.ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
+	want := postgresql.DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109",
+		State: postgresql.ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
 		Checkpoint: 0x2000028, CheckpointTimeline: 1, StandbySignal: true}
 	if got := inspect(); got != want {
 		t.Errorf("Inspect = %+v, want %+v", got, want)
@@ -45,7 +46,8 @@ func TestInspect(t *testing.T) {
 	child := exec.Command("true")
 	testutil.Must(t, child.Start())
 	defer func() { _ = child.Wait() }()
-	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.pid"), fmt.Appendf(nil, "%d\n%s\n", child.Process.Pid, d.Path()), 0o600))
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.pid"),
+		fmt.Appendf(nil, "%d\n%s\n", child.Process.Pid, d.Path()), 0o600))
 	testutil.Must(t, unix.Waitid(unix.P_PID, child.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)) // it has ended
 	if got := inspect(); got.Running || got.ZombiePID != child.Process.Pid {
 		t.Errorf("Inspect with a zombie, %d = %+v", child.Process.Pid, got)
@@ -104,11 +106,14 @@ func TestInspectTimesOutOnHungDisk(t *testing.T) {
 
 func TestParseControl(t *testing.T) {
 	for n, want := range map[uint32]postgresql.ControlState{
-		0: postgresql.OtherControlState, 1: postgresql.ShutDown, 2: postgresql.ShutDownInRecovery, 3: postgresql.OtherControlState,
-		4: postgresql.InCrashRecovery, 5: postgresql.InArchiveRecovery, 6: postgresql.InProduction, 7: postgresql.OtherControlState,
+		0: postgresql.OtherControlState, 1: postgresql.ShutDown, 2: postgresql.ShutDownInRecovery,
+		3: postgresql.OtherControlState,
+		4: postgresql.InCrashRecovery, 5: postgresql.InArchiveRecovery, 6: postgresql.InProduction,
+		7: postgresql.OtherControlState,
 	} {
 		got, err := parseControl(testutil.ControlFile(1300, n, 0x16B374D848, 3))
-		if want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3, 0x16B374D000}); err != nil || got != want {
+		want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3, 0x16B374D000})
+		if err != nil || got != want {
 			t.Errorf("parseControl of state %d = %+v, %v, want %+v", n, got, err, want)
 		}
 	}

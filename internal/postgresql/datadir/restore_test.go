@@ -134,7 +134,9 @@ func TestRestoreCommandsAreExpanded(t *testing.T) {
 
 func TestExpandCommandQuotesDataDirectory(t *testing.T) {
 	for _, dir := range []string{"/data", "/a b/$(id)", `/it's "here"`, "/back\\slash`id`", "/ümlaut/*"} {
-		for _, command := range []string{"printf %%s %d", `printf %%s "%d"`, "printf %%s '%d'", `printf %%s \''%d'`, `printf %%s "\"%d"`} {
+		for _, command := range []string{
+			"printf %%s %d", `printf %%s "%d"`, "printf %%s '%d'", `printf %%s \''%d'`, `printf %%s "\"%d"`,
+		} {
 			out, err := exec.Command("/bin/sh", "-c", expandCommand(command, dir)).Output()
 			want := dir
 			if strings.Contains(command, `\`) {

@@ -14,7 +14,8 @@ import (
 func TestSpaceIsEstimatedIfSourceIsDown(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
-	s, err := d.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}) // no socket is there
+	// no socket is there
+	s, err := d.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"})
 	testutil.Must(t, err)
 	if !s.Estimated || s.Needed != s.Current || s.Current == 0 {
 		t.Errorf("EstimateSpace = %+v, want an estimate", s)
@@ -30,7 +31,9 @@ func TestEstimateSpaceRemovesLeftovers(t *testing.T) {
 	from := postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}
 	_, err := d.external.prepareBackup(t.Context(), nil)
 	testutil.Must(t, err)
-	leftovers := []string{"postgres.new", "postgres.new.removed", "postgres.removed", "postgres.aside.removed", "postgres.aside.3.removed"}
+	leftovers := []string{
+		"postgres.new", "postgres.new.removed", "postgres.removed", "postgres.aside.removed", "postgres.aside.3.removed",
+	}
 	kept := []string{"postgres", "postgres.aside", "postgres.mine.removed", "other.removed"}
 	for _, name := range slices.Concat(leftovers, kept) {
 		testutil.Must(t, os.MkdirAll(filepath.Join(d.layout.sibling(name), "base"), 0o700))
@@ -60,7 +63,8 @@ func TestMountPointIsNotMovable(t *testing.T) {
 			t.Errorf("requireMovable(%s) = %v", path, err)
 		}
 	}
-	if err := requireMovable("/proc"); err == nil || !strings.Contains(err.Error(), "mount the file system at /, and move its content to /proc") {
+	err := requireMovable("/proc")
+	if err == nil || !strings.Contains(err.Error(), "mount the file system at /, and move its content to /proc") {
 		t.Errorf("requireMovable(/proc) = %v", err)
 	}
 }

@@ -14,7 +14,8 @@ import (
 func TestHasWALUpToReportsOnlyGaps(t *testing.T) {
 	const (
 		empty = "echo 'pg_waldump: error: could not find a valid record after 0/5000000' >&2; exit 1"
-		gap   = "echo 'pg_waldump: error: error in WAL record at 0/4000028: invalid record length at 0/4000060: wanted 24, got 0' >&2; exit 1"
+		gap   = "echo 'pg_waldump: error: error in WAL record at 0/4000028: invalid record length at 0/4000060: wanted " +
+			"24, got 0' >&2; exit 1"
 	)
 	for name, tt := range map[string]struct {
 		script    string
@@ -23,12 +24,14 @@ func TestHasWALUpToReportsOnlyGaps(t *testing.T) {
 		complete  bool
 		fails     bool
 	}{
-		"complete":                                   {script: "exit 0", complete: true},
-		"a gap":                                      {script: gap},
-		"a segment of zeros":                         {script: "exit 0", unused: true},
-		"killed for memory":                          {script: "kill -9 $$", fails: true},
-		"a library is missing":                       {script: "echo 'error while loading shared libraries: liblz4.so.1' >&2; exit 127", fails: true},
-		"a file can't be read":                       {script: "echo 'pg_waldump: error: could not open file: Permission denied' >&2; exit 1", fails: true},
+		"complete":           {script: "exit 0", complete: true},
+		"a gap":              {script: gap},
+		"a segment of zeros": {script: "exit 0", unused: true},
+		"killed for memory":  {script: "kill -9 $$", fails: true},
+		"a library is missing": {script: "echo 'error while loading shared libraries: " +
+			"liblz4.so.1' >&2; exit 127", fails: true},
+		"a file can't be read": {script: "echo 'pg_waldump: error: could not open file: " +
+			"Permission denied' >&2; exit 1", fails: true},
 		"a record that spans several segments":       {script: "case $4 in *3) exit 0;; esac; " + empty, complete: true},
 		"old content instead of the end":             {script: "case $4 in *5) " + empty + ";; esac; " + gap},
 		"no record since the checkpoint can be read": {script: empty},

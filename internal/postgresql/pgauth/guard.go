@@ -28,7 +28,7 @@ const (
 
 const (
 	headerSize     = 5       // bytes: type and length
-	longestMessage = 1 << 20 // bytes, during start-up
+	maxMessageSize = 1 << 20 // bytes, during start-up
 
 	// The server chooses SCRAM's iteration count. A low one makes the password cheap to guess from the
 	// client's proof, and a high one occupies the client. PostgreSQL's default is 4096.
@@ -88,7 +88,7 @@ func readMessage(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	length := binary.BigEndian.Uint32(header[1:])
-	if length < 4 || length > longestMessage {
+	if length < 4 || length > maxMessageSize {
 		// A postmaster that can't fork sends text without a length.
 		rest, _ := io.ReadAll(io.LimitReader(r, 200)) // whatever arrived
 		return nil, fmt.Errorf("unexpected response from the server: %q", append(header, rest...))

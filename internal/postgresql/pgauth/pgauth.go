@@ -55,7 +55,7 @@ func (c Connector) login(ctx context.Context) (_ driver.Conn, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			if d.last != nil {
-				d.last.Close()
+				_ = d.last.Close()
 			}
 			err = fmt.Errorf("malformed message from the server: %v", p)
 		}

@@ -52,7 +52,7 @@ func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
 			t.Errorf("%s: got error %v, want a connection: %t", tt.options, err, tt.connects)
 		}
 		if err == nil {
-			conn.Close()
+			_ = conn.Close()
 		}
 	}
 }

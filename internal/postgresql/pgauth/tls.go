@@ -26,7 +26,7 @@ func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Co
 		return raw, err
 	}
 
-	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	conn, err := c.startTLS(raw, address)
 	if !stop() {
 		return nil, ctx.Err()
@@ -37,7 +37,7 @@ func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Co
 	case mode == pq.SSLModePrefer && errors.Is(err, pq.ErrSSLNotSupported):
 		return raw, nil
 	}
-	raw.Close()
+	_ = raw.Close()
 	if mode == pq.SSLModePrefer {
 		return c.Dial(ctx, network, address)
 	}

@@ -12,27 +12,27 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// The client protocol: a start-up as PostgreSQL's without a password, and then
-// one line asks, one line answers.
+// The client protocol is PostgreSQL's startup without a password, followed by one-line requests and
+// replies:
 //
 //	I <row>   A                       committed and acknowledged
 //	R         V <host> <index> <serial>   the last row that is visible; index -1: none
-//	          E <why>                 not done
+//	          E <why>                 failed
 //
-// A connection that ends without an answer leaves it open.
+// If the connection closes without a reply, the outcome is unknown.
 
 // A backend serves one client. Guarded by World.mu.
 type backend struct {
-	i      *Instance
-	name   string
-	conn   net.Conn
-	n      uint64
-	busy   bool          // in the middle of a statement
-	killed chan struct{} // closed by end
+	instance *Instance
+	name     string
+	conn     net.Conn
+	n        uint64
+	busy     bool          // in the middle of a statement
+	killed   chan struct{} // closed by kill
 }
 
-// die kills the process.
-func (b *backend) die() {
+// kill kills the process.
+func (b *backend) kill() {
 	select {
 	case <-b.killed:
 	default:
@@ -43,60 +43,60 @@ func (b *backend) die() {
 
 func (b *backend) delay(lo, hi time.Duration) time.Duration {
 	b.n++
-	return between(draw(b.i.w.o.Seed, b.n, b.name), lo, hi)
+	return durationIn(hashSeed(b.instance.world.opts.Seed, b.n, b.name), lo, hi)
 }
 
 // Serve serves a client that has connected; name seeds its delays. It returns
 // at once.
 func (i *Instance) Serve(conn net.Conn, name string) {
-	b := &backend{i: i, name: name, conn: conn, killed: make(chan struct{})}
-	i.w.mu.Lock()
-	pm := i.pm
-	if pm == nil {
-		i.w.mu.Unlock()
+	b := &backend{instance: i, name: name, conn: conn, killed: make(chan struct{})}
+	i.world.mu.Lock()
+	srv := i.srv
+	if srv == nil {
+		i.world.mu.Unlock()
 		conn.Close()
 		return
 	}
-	pm.backends = append(pm.backends, b)
-	i.w.mu.Unlock()
-	i.w.wg.Go(func() {
-		b.run(pm)
+	srv.backends = append(srv.backends, b)
+	i.world.mu.Unlock()
+	i.world.wg.Go(func() {
+		b.run(srv)
 		conn.Close()
-		i.w.mu.Lock()
-		defer i.w.mu.Unlock()
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
 		is := func(x *backend) bool { return x == b }
-		pm.backends = slices.DeleteFunc(pm.backends, is)
+		srv.backends = slices.DeleteFunc(srv.backends, is)
 		i.orphans = slices.DeleteFunc(i.orphans, is)
 	})
 }
 
-// pause lets d pass in the process; false when it was killed.
-func (b *backend) pause(d time.Duration) bool {
-	return b.i.w.sleep(d, b.killed) && b.i.thawed(b.killed)
+// sleep blocks the process for d. It returns false if the process was killed.
+func (b *backend) sleep(d time.Duration) bool {
+	return b.instance.world.sleep(d, b.killed) && b.instance.waitUnfrozen(b.killed)
 }
 
-func (b *backend) run(pm *postmaster) {
-	if !b.i.answers(b.killed) || !b.pause(b.delay(300*time.Microsecond, 3*time.Millisecond)) {
+func (b *backend) run(srv *server) {
+	if !b.instance.waitPostmasterResponsive(b.killed) || !b.sleep(b.delay(300*time.Microsecond, 3*time.Millisecond)) {
 		return
 	}
-	b.i.w.mu.Lock()
+	b.instance.world.mu.Lock()
 	code, refusal := "57P03", ""
 	switch {
-	case pm.over():
+	case srv.hasExited():
 		refusal = "terminated"
-	case !pm.ready || pm.stopping:
+	case !srv.ready || srv.stopping:
 		refusal = "the database system is starting up or shutting down"
-	case !letsUsersIn(pm.config.HBA):
+	case !admitsUsers(srv.config.HBA):
 		code, refusal = "28000", "no pg_hba.conf entry"
 	}
-	b.i.w.mu.Unlock()
-	if !b.begin(code, refusal) {
+	b.instance.world.mu.Unlock()
+	if !b.handshake(code, refusal) {
 		return
 	}
 	var buf [64]byte
 	for {
 		n, err := b.conn.Read(buf[:])
-		if err != nil || !b.pause(b.delay(50*time.Microsecond, 500*time.Microsecond)) {
+		if err != nil || !b.sleep(b.delay(50*time.Microsecond, 500*time.Microsecond)) {
 			return
 		}
 		words := strings.Fields(string(buf[:n]))
@@ -108,9 +108,9 @@ func (b *backend) run(pm *postmaster) {
 		case "I":
 			var row int64
 			fmt.Sscan(words[1], &row)
-			answer = b.runInsert(pm, row)
+			answer = b.runInsert(srv, row)
 		case "R":
-			answer = b.read(pm)
+			answer = b.read(srv)
 		}
 		if answer == "" {
 			return
@@ -118,19 +118,18 @@ func (b *backend) run(pm *postmaster) {
 		if _, err := b.conn.Write([]byte(answer)); err != nil {
 			return
 		}
-		b.i.w.mu.Lock()
+		b.instance.world.mu.Lock()
 		b.busy = false
-		over := pm.over()
-		b.i.w.mu.Unlock()
+		over := srv.hasExited()
+		b.instance.world.mu.Unlock()
 		if over {
 			return // an orphan ends after its statement
 		}
 	}
 }
 
-// begin answers the client's start-up as PostgreSQL does, and reports whether
-// there is a session.
-func (b *backend) begin(code, refusal string) bool {
+// handshake answers the client's startup packet, and reports whether a session was established.
+func (b *backend) handshake(code, refusal string) bool {
 	var head [8]byte
 	if _, err := io.ReadFull(b.conn, head[:]); err != nil {
 		return false
@@ -138,7 +137,7 @@ func (b *backend) begin(code, refusal string) bool {
 	if _, err := io.CopyN(io.Discard, b.conn, int64(binary.BigEndian.Uint32(head[:]))-int64(len(head))); err != nil {
 		return false
 	}
-	if !b.pause(b.delay(50*time.Microsecond, 500*time.Microsecond)) {
+	if !b.sleep(b.delay(50*time.Microsecond, 500*time.Microsecond)) {
 		return false
 	}
 	kind, body := "R", string([]byte{0, 0, 0, 0})
@@ -150,7 +149,7 @@ func (b *backend) begin(code, refusal string) bool {
 	return err == nil && refusal == ""
 }
 
-// Login begins a session on the connection with an instance, as a client does.
+// Login performs the client's side of the startup on a connection to an instance.
 func Login(conn io.ReadWriter) error {
 	body := "\x00\x03\x00\x00user\x00app\x00\x00"
 	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(body))), body...)); err != nil {
@@ -162,36 +161,36 @@ func Login(conn io.ReadWriter) error {
 		return err
 	}
 	if answer[0] != 'R' {
-		return fmt.Errorf("not let in: %q", answer[:n])
+		return fmt.Errorf("login rejected: %q", answer[:n])
 	}
 	return nil
 }
 
-func (b *backend) read(pm *postmaster) string {
-	b.i.w.mu.Lock()
-	defer b.i.w.mu.Unlock()
-	if pm.over() {
+func (b *backend) read(srv *server) string {
+	b.instance.world.mu.Lock()
+	defer b.instance.world.mu.Unlock()
+	if srv.hasExited() {
 		return ""
 	}
-	d := pm.d
+	d := srv.data
 	for n := d.flushed - 1; n >= 0; n-- {
-		if r := d.wal[n]; r.row != 0 && !pm.hidden[r.serial] {
-			return fmt.Sprintf("V %s %d %d\n", b.i.host, n, r.serial)
+		if r := d.wal[n]; r.row != 0 && !srv.hidden[r.serial] {
+			return fmt.Sprintf("V %s %d %d\n", b.instance.host, n, r.serial)
 		}
 	}
-	return fmt.Sprintf("V %s -1 0\n", b.i.host)
+	return fmt.Sprintf("V %s -1 0\n", b.instance.host)
 }
 
-// runInsert is one statement: its record is written, flushed, shipped; only then
-// others see the row and the client has an answer.
-func (b *backend) runInsert(pm *postmaster, row int64) string {
-	i, w := b.i, b.i.w
+// runInsert executes one statement. Its record is written, flushed and replicated before the row
+// becomes visible and the client gets a reply.
+func (b *backend) runInsert(srv *server, row int64) string {
+	i, w := b.instance, b.instance.world
 	w.mu.Lock()
 	switch {
-	case pm.over():
+	case srv.hasExited():
 		w.mu.Unlock()
 		return ""
-	case !pm.primary:
+	case !srv.primary:
 		w.mu.Unlock()
 		return "E cannot execute INSERT in a read-only transaction\n"
 	}
@@ -201,43 +200,44 @@ func (b *backend) runInsert(pm *postmaster, row int64) string {
 	if b.delay(0, 50) == 0 {
 		long = 2 * time.Second
 	}
-	if !b.pause(b.delay(200*time.Microsecond, long)) {
+	if !b.sleep(b.delay(200*time.Microsecond, long)) {
 		return ""
 	}
 	w.mu.Lock()
-	if i.data != pm.d || i.pm != nil && i.pm != pm {
+	if i.data != srv.data || (i.srv != nil && i.srv != srv) {
 		w.mu.Unlock()
 		return ""
 	}
 	serial := w.nextSerial()
-	n := pm.d.addRecord(serial, row)
-	pm.hidden[serial] = true
-	if w.o.PartialRecords && serial%2 == 0 && i.pm == pm && pm.d.flushPart(n) {
-		pm.tell() // WAL senders ship it
+	n := srv.data.addRecord(serial, row)
+	srv.hidden[serial] = true
+	splitsRecord := w.opts.PartialRecords && serial%2 == 0
+	if splitsRecord && i.srv == srv && srv.data.flushPart(n) {
+		srv.broadcast() // WAL senders ship it
 	}
-	c := Commit{Host: i.host, Row: row, Index: n, Serial: serial, LSN: pm.d.wal[n].end, Time: time.Now()}
+	c := Commit{Host: i.host, Row: row, Index: n, Serial: serial, LSN: srv.data.wal[n].end, Time: time.Now()}
 	w.mu.Unlock()
-	w.o.Watcher.Committed(c)
-	if !b.pause(b.delay(200*time.Microsecond, 2*time.Millisecond)) || !i.stores(b.killed) {
+	w.opts.Watcher.Committed(c)
+	if !b.sleep(b.delay(200*time.Microsecond, 2*time.Millisecond)) || !i.waitDiskWritable(b.killed) {
 		return ""
 	}
 	w.mu.Lock()
-	if i.data != pm.d || n >= len(pm.d.wal) || pm.d.wal[n].serial != serial {
+	if i.data != srv.data || n >= len(srv.data.wal) || srv.data.wal[n].serial != serial {
 		w.mu.Unlock()
 		return "" // lost with a crash
 	}
-	pm.d.flush(n)
+	srv.data.flush(n)
 	lsn := c.LSN
-	orphan := pm.over()
+	orphan := srv.hasExited()
 	if !orphan {
-		pm.tell()
+		srv.broadcast()
 	}
 	w.mu.Unlock()
 	c.Time = time.Now()
-	w.o.Watcher.Committed(c)
-	confirmed := b.awaitStandbys(pm, lsn)
+	w.opts.Watcher.Committed(c)
+	confirmed := b.waitForSyncRep(srv, lsn)
 	w.mu.Lock()
-	delete(pm.hidden, serial)
+	delete(srv.hidden, serial)
 	w.mu.Unlock()
 	if !confirmed {
 		return ""
@@ -245,24 +245,25 @@ func (b *backend) runInsert(pm *postmaster, row int64) string {
 	return "A\n"
 }
 
-// awaitStandbys waits as a commit does; false: interrupted, not acknowledged.
-func (b *backend) awaitStandbys(pm *postmaster, lsn wal.LSN) bool {
-	b.i.w.mu.Lock()
-	if !pm.defined || lsn <= pm.released {
-		b.i.w.mu.Unlock()
+// waitForSyncRep waits for the synchronous standbys. It returns false if the wait was interrupted, so
+// that the commit is not acknowledged.
+func (b *backend) waitForSyncRep(srv *server, lsn wal.LSN) bool {
+	b.instance.world.mu.Lock()
+	if !srv.syncRepDefined || lsn <= srv.released {
+		b.instance.world.mu.Unlock()
 		return true
 	}
-	if pm.over() {
-		b.i.w.mu.Unlock()
+	if srv.hasExited() {
+		b.instance.world.mu.Unlock()
 		return false // no standby is left to confirm: the wait ends with the postmaster's death
 	}
 	x := &waiter{lsn: lsn, done: make(chan bool, 1)}
-	pm.waiters = append(pm.waiters, x)
-	pm.release()
-	b.i.w.mu.Unlock()
+	srv.waiters = append(srv.waiters, x)
+	srv.release()
+	b.instance.world.mu.Unlock()
 	select {
 	case ok := <-x.done:
-		return ok && b.pause(b.delay(50*time.Microsecond, time.Millisecond))
+		return ok && b.sleep(b.delay(50*time.Microsecond, time.Millisecond))
 	case <-b.killed:
 		return false
 	}

@@ -10,28 +10,28 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// A timeline is one history of WAL. Two with the same number are the same only
-// if they are the same value: PostgreSQL sees the number (doc/protocol.md K7).
+// A timeline is one history of WAL. Two with the same number are the same timeline only if they are the
+// same pointer; PostgreSQL sees only the number (doc/protocol.md K7).
 type timeline struct {
-	id      uint64
-	creator string
-	parent  *timeline
-	left    wal.LSN // where the parent was left
+	id          uint64
+	creator     string
+	parent      *timeline
+	switchPoint wal.LSN // where it branched off from its parent
 }
 
-// A record is one piece of WAL. Serials are never used twice, so equal serials
-// at one index mean equal WAL up to there.
+// A record is a WAL record. Serials are unique, so equal serials at an index imply equal WAL up to
+// there.
 type record struct {
 	end      wal.LSN
 	serial   int64
 	timeline *timeline
-	row      int64 // what a client inserted; 0: something else
+	row      int64 // the row that a client inserted; 0 for an internal record
 }
 
 const (
 	firstLSN    = wal.LSN(0x1000000)
 	recordSize  = 0x90
-	bulkSize    = 0x1800 // of a record with much in it
+	bulkSize    = 0x1800 // the size of a large record
 	segmentSize = 16 << 20
 )
 
@@ -41,33 +41,36 @@ type data struct {
 	systemID string
 	wal      []record
 	flushed  int     // records that survive a crash
-	partial  int     // bytes of the record behind them, which no crash keeps
-	written  wal.LSN // up to where bytes were flushed before the last start
+	partial  int     // flushed bytes of the next record, which recovery discards
+	written  wal.LSN // the highest position that was flushed before the last start
 	timeline *timeline
-	newest   uint64 // highest timeline number heard of
+	newest   uint64 // highest known timeline number
 	// pg_control.
 	state              postgresql.ControlState
 	checkpoint         wal.LSN
 	checkpointTimeline *timeline
 
 	standbySignal bool
-	config        conf.Config // the files
+	config        conf.Config // as in the configuration files
 	initParams    map[string]string
 	slots         map[string]bool
-	bulk          bool // rows are long
-	copyNote      string
+	bulk          bool // rows have bulkSize
+	backupID      string
 }
 
-// keptData is a data directory that was set aside.
-type keptData struct {
+// asideData is a data directory that was set aside.
+type asideData struct {
 	postgresql.Aside
 	*data
 }
 
-// received is the position behind all that is flushed, be it a part of a record.
+// isComplete reports whether d exists and is a complete data directory.
+func (d *data) isComplete() bool { return d != nil && d.complete }
+
+// received returns the end of the flushed WAL, which may be inside a record.
 func (d *data) received() wal.LSN { return d.end() + wal.LSN(d.partial) }
 
-// end is the position behind the last flushed record.
+// end returns the end of the last flushed record.
 func (d *data) end() wal.LSN {
 	if d.flushed == 0 {
 		return firstLSN
@@ -75,7 +78,7 @@ func (d *data) end() wal.LSN {
 	return d.wal[d.flushed-1].end
 }
 
-// halfway is a position between the last checkpoint and the end.
+// halfway returns a position between the last checkpoint and the end.
 func (d *data) halfway() wal.LSN {
 	n := slices.IndexFunc(d.wal[:d.flushed], func(r record) bool { return r.end > d.checkpoint })
 	if n < 0 {
@@ -84,7 +87,7 @@ func (d *data) halfway() wal.LSN {
 	return d.wal[(n+d.flushed-1)/2].end
 }
 
-// addRecord writes a record behind all others; it is not flushed.
+// addRecord appends a record without flushing it, and returns its index.
 func (d *data) addRecord(serial, row int64) int {
 	last := firstLSN
 	if n := len(d.wal); n > 0 {
@@ -98,19 +101,19 @@ func (d *data) addRecord(serial, row int64) int {
 	return len(d.wal) - 1
 }
 
-// note writes and flushes a record that is no row.
-func (d *data) note(serial int64) {
+// appendInternal appends and flushes a record that is not a row.
+func (d *data) appendInternal(serial int64) {
 	d.flush(d.addRecord(serial, 0))
 }
 
-// flush flushes all up to a record.
+// flush flushes the WAL up to and including record n.
 func (d *data) flush(n int) {
 	if n >= d.flushed {
 		d.flushed, d.partial = n+1, 0
 	}
 }
 
-// flushPart flushes WAL up to the middle of the record, if it is the next.
+// flushPart flushes the first half of record n, if that is the next one.
 func (d *data) flushPart(n int) bool {
 	if n != d.flushed || d.partial > 0 {
 		return false
@@ -119,8 +122,8 @@ func (d *data) flushPart(n int) bool {
 	return true
 }
 
-// lose drops what was not flushed.
-func (d *data) lose() {
+// discardUnflushed discards what a crash would lose.
+func (d *data) discardUnflushed() {
 	d.written = max(d.written, d.received())
 	d.wal, d.partial = d.wal[:d.flushed], 0
 }
@@ -130,8 +133,8 @@ func (d *data) makeCheckpoint() {
 	d.checkpoint, d.checkpointTimeline = d.end(), d.timeline
 }
 
-// copyOf is what a base backup makes of d.
-func copyOf(d *data) *data {
+// baseBackupOf returns a base backup of d.
+func baseBackupOf(d *data) *data {
 	return &data{
 		complete: true, systemID: d.systemID, wal: d.wal[:d.flushed:d.flushed], flushed: d.flushed,
 		timeline: d.timeline, newest: d.newest, state: postgresql.InProduction,
@@ -142,40 +145,41 @@ func copyOf(d *data) *data {
 
 // hasFlushed reports whether the record is flushed here.
 func (d *data) hasFlushed(index int, serial int64) bool {
-	return d != nil && d.complete && index < d.flushed && d.wal[index].serial == serial
+	return d.isComplete() && index < d.flushed && d.wal[index].serial == serial
 }
 
-// ancestor returns the timeline with the number in t's history, and where it
-// was left; ok is false when there is none.
+// ancestor returns the position at which t's history left the timeline with this number, if it contains
+// that timeline.
 func (t *timeline) ancestor(id uint64) (left wal.LSN, ok bool) {
 	for ; t.parent != nil; t = t.parent {
 		if t.parent.id == id {
-			return t.left, true
+			return t.switchPoint, true
 		}
 	}
 	return 0, false
 }
 
-// history is what the history file says.
+// history returns the content of the timeline's history file.
 func (t *timeline) history() []cluster.TimelineHistory {
 	var out []cluster.TimelineHistory
 	for ; t.parent != nil; t = t.parent {
-		out = append([]cluster.TimelineHistory{{TimelineID: t.parent.id, SwitchPoint: t.left, Reason: "no recovery target specified"}}, out...)
+		out = append([]cluster.TimelineHistory{{TimelineID: t.parent.id, SwitchPoint: t.switchPoint,
+			Reason: "no recovery target specified"}}, out...)
 	}
 	return out
 }
 
-// sameWAL reports whether what d has is the beginning of what source has.
-func sameWAL(d, source *data) bool {
+// isWALPrefix reports whether the flushed WAL of d is a prefix of the source's.
+func isWALPrefix(d, source *data) bool {
 	n := d.flushed
-	return n == 0 || n <= source.flushed && source.wal[n-1].serial == d.wal[n-1].serial
+	return n == 0 || (n <= source.flushed && source.wal[n-1].serial == d.wal[n-1].serial)
 }
 
-const forkedOffBefore = "its timeline forked off before the own position"
+const divergedEarlier = "its timeline forked off before the own position"
 
-// streams reports whether PostgreSQL lets a standby with d stream from source,
-// by the numbers that it knows. Why is for the trace.
-func streams(d, source *data) (ok bool, why string) {
+// canStream reports whether PostgreSQL lets a standby with d stream from source, judging only by
+// timeline numbers and positions. why is for the trace.
+func canStream(d, source *data) (ok bool, why string) {
 	own, theirs := d.timeline, source.timeline
 	switch {
 	case d.systemID != source.systemID:
@@ -193,7 +197,12 @@ func streams(d, source *data) (ok bool, why string) {
 		return false, "own timeline is not in its history"
 	}
 	if left < d.end() {
-		return false, forkedOffBefore
+		return false, divergedEarlier
 	}
 	return true, ""
+}
+
+// isInRecovery reports whether pg_control shows the state of a standby.
+func (d *data) isInRecovery() bool {
+	return d.state == postgresql.ShutDownInRecovery || d.state == postgresql.InArchiveRecovery
 }

@@ -1,29 +1,33 @@
 package pgtest
 
-import "maps"
+import (
+	"maps"
+	"slices"
 
-// HangPostmaster stops the postmaster alone until the returned function is called:
-// the processes that it has started go on, and it starts no others,
-// passes on no signal and ends nothing.
+	"stolon/internal/postgresql/wal"
+)
+
+// HangPostmaster stops only the postmaster until release is called. Its children keep running, but it
+// forks no process and forwards no signal.
 func (i *Instance) HangPostmaster() (release func()) {
-	i.w.mu.Lock()
-	defer i.w.mu.Unlock()
-	if i.hung != nil || i.pm == nil {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.postmasterHung != nil || i.srv == nil {
 		return func() {}
 	}
-	c, pm := make(chan struct{}), i.pm
-	i.hung = c
+	c, srv := make(chan struct{}), i.srv
+	i.postmasterHung = c
 	end := func() {
-		i.w.mu.Lock()
-		defer i.w.mu.Unlock()
-		if i.hung == c {
-			i.hung = nil
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		if i.postmasterHung == c {
+			i.postmasterHung = nil
 			close(c)
 		}
 	}
-	i.w.wg.Go(func() {
+	i.world.wg.Go(func() {
 		select {
-		case <-pm.exited: // killed
+		case <-srv.exited: // killed
 		case <-c:
 		}
 		end()
@@ -31,52 +35,55 @@ func (i *Instance) HangPostmaster() (release func()) {
 	return end
 }
 
-// HangDisk lets no write to the data directory return until the returned function is called.
+// HangDisk blocks all writes to the data directory until release is called.
 func (i *Instance) HangDisk() (release func()) {
-	i.w.mu.Lock()
-	defer i.w.mu.Unlock()
-	if i.stalled != nil {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.diskHung != nil {
 		return func() {}
 	}
 	c := make(chan struct{})
-	i.stalled = c
+	i.diskHung = c
 	return func() {
-		i.w.mu.Lock()
-		defer i.w.mu.Unlock()
-		i.stalled = nil
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		i.diskHung = nil
 		close(c)
 	}
 }
 
-// stores waits until what is written gets stored; false when until is closed first.
-func (i *Instance) stores(until <-chan struct{}) bool { return i.awaitEnd(&i.stalled, until) }
+// waitDiskWritable waits while the disk hangs. It returns false if until is closed first.
+func (i *Instance) waitDiskWritable(until <-chan struct{}) bool {
+	return i.waitFaultCleared(&i.diskHung, until)
+}
 
-// answers waits until the instance's postmaster runs; false when until is
-// closed first.
-func (i *Instance) answers(until <-chan struct{}) bool { return i.awaitEnd(&i.hung, until) }
+// waitPostmasterResponsive waits while the postmaster hangs. It returns false if until is closed first.
+func (i *Instance) waitPostmasterResponsive(until <-chan struct{}) bool {
+	return i.waitFaultCleared(&i.postmasterHung, until)
+}
 
-// awaitEnd waits for the end of a fault; false when until is closed first.
-func (i *Instance) awaitEnd(fault *chan struct{}, until <-chan struct{}) bool {
-	i.w.mu.Lock()
-	lasts := *fault
-	i.w.mu.Unlock()
-	if lasts == nil {
+// waitFaultCleared waits for the end of a fault. It returns false if until is closed first.
+func (i *Instance) waitFaultCleared(fault *chan struct{}, until <-chan struct{}) bool {
+	i.world.mu.Lock()
+	cleared := *fault
+	i.world.mu.Unlock()
+	if cleared == nil {
 		return true
 	}
 	select {
-	case <-lasts:
+	case <-cleared:
 		return true
 	case <-until:
-	case <-i.w.ended:
+	case <-i.world.closed:
 	}
 	return false
 }
 
-// Snapshot returns a function that makes the data directory again what it is
-// now. No postmaster may run then.
+// Snapshot returns a function that restores the data directory to its current state. The server must be
+// stopped when that is called.
 func (i *Instance) Snapshot() (restore func()) {
-	i.w.mu.Lock()
-	defer i.w.mu.Unlock()
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
 	if i.data == nil || !i.data.complete {
 		return func() {}
 	}
@@ -84,10 +91,101 @@ func (i *Instance) Snapshot() (restore func()) {
 	d.wal = d.wal[:d.flushed:d.flushed]
 	d.slots, d.initParams = maps.Clone(d.slots), maps.Clone(d.initParams)
 	return func() {
-		i.w.mu.Lock()
-		defer i.w.mu.Unlock()
-		again := d
-		again.slots = maps.Clone(d.slots)
-		i.data = &again
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		restored := d
+		restored.slots = maps.Clone(d.slots)
+		i.data = &restored
+	}
+}
+
+// Diverge gives a standby the WAL that it would have if it had followed another primary whose
+// timeline has the same number: the records that end at or after from are replaced by other ones,
+// which reach further than before.
+func (i *Instance) Diverge(from wal.LSN) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	d := i.data
+	end := d.end() + 100*recordSize
+	d.wal = slices.DeleteFunc(slices.Clone(d.wal), func(r record) bool { return r.end >= from })
+	d.flushed = len(d.wal)
+	for d.end() < end {
+		d.appendInternal(i.world.nextSerial())
+	}
+}
+
+// WriteWAL makes a running primary write a record that is no commit, as its background processes do.
+func (i *Instance) WriteWAL() {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if srv := i.srv; srv != nil && srv.primary && !srv.stopping {
+		srv.data.appendInternal(i.world.nextSerial())
+		srv.broadcast()
+	}
+}
+
+// Kill sends SIGKILL to all processes, or only to the postmaster.
+func (i *Instance) Kill(all bool) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.srv != nil {
+		i.srv.crash(all)
+	}
+	if all {
+		i.killOrphans()
+	}
+}
+
+// Freeze stops every process until the returned function is called.
+func (i *Instance) Freeze() (thaw func()) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.frozen != nil {
+		return func() {}
+	}
+	c := make(chan struct{})
+	i.frozen = c
+	return func() {
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		if i.frozen == c {
+			i.frozen = nil
+			close(c)
+		}
+	}
+}
+
+// BreakStart makes every start fail while broken is set.
+func (i *Instance) BreakStart(broken bool) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	i.breakStart = broken
+}
+
+// RejectStandbys simulates a firewall that rejects new replication connections but leaves existing ones
+// alone.
+func (i *Instance) RejectStandbys(on bool) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	i.rejectsStandbys = on
+}
+
+// LoseMaster closes a standby's replication connection.
+func (i *Instance) LoseMaster() {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.srv != nil {
+		close(i.srv.upstreamChanged)
+		i.srv.upstreamChanged = make(chan struct{})
+	}
+}
+
+// PromoteByHand promotes a running standby, as "pg_ctl promote" does.
+func (i *Instance) PromoteByHand() {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if srv := i.srv; srv != nil && srv.data.standbySignal && !srv.promoting {
+		srv.promoting = true
+		i.world.wg.Go(func() { srv.promote() })
 	}
 }

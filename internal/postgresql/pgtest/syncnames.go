@@ -10,19 +10,19 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// wanted is a synchronous_standby_names: the first of the names that are
-// there, n of them, have to confirm.
-type wanted struct {
+// syncConfig is a priority-based synchronous_standby_names: the first n connected standbys in names
+// must confirm a commit.
+type syncConfig struct {
 	n     int
 	names []string
 }
 
-func parseWanted(text string) wanted {
+func parseSyncConfig(text string) syncConfig {
 	names, err := conf.ParseSyncNames(text)
 	if err != nil || len(names) == 0 {
-		return wanted{}
+		return syncConfig{}
 	}
-	w := wanted{n: 1, names: names}
+	w := syncConfig{n: 1, names: names}
 	if head, _, ok := strings.Cut(text, "("); ok {
 		words := strings.Fields(head)
 		if n, err := strconv.Atoi(words[len(words)-1]); err == nil {
@@ -32,11 +32,10 @@ func parseWanted(text string) wanted {
 	return w
 }
 
-func (w wanted) priority(name string) int { return slices.Index(w.names, name) + 1 }
+func (w syncConfig) priority(name string) int { return slices.Index(w.names, name) + 1 }
 
-// chosen returns the senders that are synchronous now, the most important
-// first, and those that could be.
-func (w wanted) chosen(senders []*sender) (sync, potential []*sender) {
+// selectSenders returns the synchronous and the potential standbys, by priority.
+func (w syncConfig) selectSenders(senders []*sender) (sync, potential []*sender) {
 	var listed []*sender
 	for _, s := range senders {
 		if w.priority(s.name) > 0 && s.streaming {
@@ -48,9 +47,9 @@ func (w wanted) chosen(senders []*sender) (sync, potential []*sender) {
 	return listed[:n], listed[n:]
 }
 
-// confirmed is the position that everybody who has to has flushed.
-func (w wanted) confirmed(senders []*sender) (wal.LSN, bool) {
-	sync, _ := w.chosen(senders)
+// confirmed returns the position that all synchronous standbys have flushed.
+func (w syncConfig) confirmed(senders []*sender) (wal.LSN, bool) {
+	sync, _ := w.selectSenders(senders)
 	if w.n == 0 || len(sync) < w.n {
 		return 0, false
 	}

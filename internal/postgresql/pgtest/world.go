@@ -1,13 +1,12 @@
-// Package pgtest is PostgreSQL made of variables, for the simulator:
-// instances with data directories, WAL, processes, settings that come into
-// force late, and streaming over a network that may be cut. What it imitates is
-// what stolon depends on; where PostgreSQL has a trap (doc/protocol.md K5 to K10,
-// S2), so has this. It reads time only through package time, so that
-// testing/synctest makes it virtual, and draws its delays from a seed.
+// Package pgtest simulates PostgreSQL in memory, for the simulator and for tests. It models what stolon
+// depends on: data directories, WAL and timelines, processes, settings that take effect with a delay,
+// and streaming replication over a network that can be partitioned. It reproduces PostgreSQL's pitfalls
+// (doc/protocol.md K5 to K10, S2). It uses only package time, so testing/synctest makes it run on
+// virtual time, and it derives all delays from a seed.
 //
-// Start with World, which makes the instances; an Instance is a
-// keeper.Instance (instance.go). postmaster.go is the life of the processes,
-// stream.go replication, backend.go clients, data.go WAL and timelines.
+// Start with World, which creates instances. An Instance has the same three parts as a real one:
+// Postmaster, Client and DataDir. faults.go injects faults. server.go, replication.go and backend.go
+// simulate the server's processes, and data.go its WAL.
 package pgtest
 
 import (
@@ -19,45 +18,44 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Options is what a World needs.
+// Options configures a World.
 type Options struct {
 	Seed uint64
-	// Reachable reports whether packets pass between two hosts now; nil: always.
+	// Reachable reports whether two hosts can currently exchange packets. If nil, they always can.
 	Reachable func(a, b string) bool
-	// Changed returns a channel that is closed when Reachable may answer
-	// otherwise; nil with a nil Reachable.
+	// Changed returns a channel that is closed when the results of Reachable may have changed. It is
+	// required if Reachable is set.
 	Changed func() <-chan struct{}
-	Watcher Watcher // nil: none
-	// Host returns the host that has a name now; nil: hosts have no other names.
+	Watcher Watcher // optional
+	// Host resolves a name to the host that currently has it. If nil, names are hosts.
 	Host func(name string) string
-	// PartialRecords lets WAL be shipped and flushed up to the middle of a record,
-	// as PostgreSQL does at the end of a page, so that a crash leaves a part of it.
+	// PartialRecords lets WAL be sent and flushed up to the middle of a record, as PostgreSQL does at a
+	// page boundary, so that a crash can leave an incomplete record.
 	PartialRecords bool
-	// ForksConfirm has a standby that went on where a new timeline begins confirm what is
-	// written there, as with PostgreSQL. Keepers of 0.17 don't heed that.
+	// ForksConfirm lets a standby that has diverged at a timeline switch confirm the new timeline's WAL, as
+	// PostgreSQL does. Keepers of 0.17 don't guard against that.
 	ForksConfirm bool
 }
 
-// A Watcher is told what truly happens, in the instant that it happens. Event
-// must not call back into the World.
+// A Watcher is notified of events at the instant that they happen. Event must not call the World.
 type Watcher interface {
 	// Committed is called when a client's row is in the WAL of a primary and not
-	// acknowledged yet, and again once it is flushed. In between another commit's flush may
-	// take it along, so that a crash keeps it.
+	// acknowledged yet, and again once it is flushed. In between, the flush of another commit
+	// may make it durable.
 	Committed(Commit)
 	// BecamePrimary is called when an instance begins to run as a primary.
 	BecamePrimary(host string, promoted bool)
 	// Dropped is called when a data directory that was set aside is removed by request.
 	Dropped(host string, rows []Commit)
-	// Mixed is called when different histories under one timeline number have met.
-	// PostgreSQL would not have noticed.
+	// Mixed is called when two different histories with the same timeline number were combined,
+	// which PostgreSQL would not notice.
 	Mixed(host, from, how string)
-	// Event is anything worth a line in a trace.
+	// Event is called with a line for the trace.
 	Event(host, what string)
 }
 
-// A Commit is a row and where its record lies in the WAL. A data directory
-// that has the record has all that was committed before it.
+// A Commit is a row and the position of its record in the WAL. A data directory that has the record
+// also has all earlier commits.
 type Commit struct {
 	Host   string
 	Row    int64
@@ -67,15 +65,15 @@ type Commit struct {
 	Time   time.Time
 }
 
-// A World is instances on one network.
+// A World is a set of instances on one network.
 type World struct {
-	o  Options
-	mu sync.Mutex // guards everything below and in the instances; never held across a wait
+	opts Options
+	mu   sync.Mutex // guards everything below and in the instances; never held across a wait
 
 	instances map[string]*Instance // by host
 	addresses map[string]*Instance // by host:port
 	serial    int64
-	ended     chan struct{}
+	closed    chan struct{}
 	wg        sync.WaitGroup
 }
 
@@ -90,41 +88,43 @@ func NewWorld(o Options) *World {
 		o.Host = func(name string) string { return name }
 	}
 	if o.Watcher == nil {
-		o.Watcher = nobody{}
+		o.Watcher = noWatcher{}
 	}
-	return &World{o: o, instances: map[string]*Instance{}, addresses: map[string]*Instance{}, ended: make(chan struct{})}
+	return &World{
+		opts: o, instances: map[string]*Instance{}, addresses: map[string]*Instance{}, closed: make(chan struct{}),
+	}
 }
 
-// Instance makes the instance of a host, reached at host:port, without data.
+// Instance creates an instance without data that listens on host:port.
 func (w *World) Instance(host, port string) *Instance {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	i := &Instance{w: w, host: host, port: port, counts: map[string]uint64{}}
+	i := &Instance{world: w, host: host, port: port, counts: map[string]uint64{}}
 	w.instances[host] = i
 	w.addresses[net.JoinHostPort(host, port)] = i
 	return i
 }
 
-// At returns the instance that listens on address, nil when none does.
+// At returns the running instance that listens on address, or nil.
 func (w *World) At(address string) *Instance {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	i := w.addresses[address]
-	if i == nil || i.pm == nil {
+	if i == nil || i.srv == nil {
 		return nil
 	}
 	return i
 }
 
-// Close ends everything that runs and waits for it.
+// Close stops all simulated processes and waits for them.
 func (w *World) Close() {
 	w.mu.Lock()
-	close(w.ended)
+	close(w.closed)
 	for _, i := range w.instances {
-		if i.pm != nil {
-			i.crash(i.pm, true)
+		if i.srv != nil {
+			i.srv.crash(true)
 		}
-		i.endOrphans()
+		i.killOrphans()
 		i.frozen = nil
 	}
 	w.mu.Unlock()
@@ -137,7 +137,7 @@ func (w *World) nextSerial() int64 {
 	return w.serial
 }
 
-// sleep waits for d; it reports false when one of the channels is closed first.
+// sleep waits for d. It returns false if the world or one of at most two channels is closed first.
 func (w *World) sleep(d time.Duration, until ...<-chan struct{}) bool {
 	var a, b <-chan struct{}
 	if len(until) > 0 {
@@ -153,14 +153,14 @@ func (w *World) sleep(d time.Duration, until ...<-chan struct{}) bool {
 		return true
 	case <-a:
 	case <-b:
-	case <-w.ended:
+	case <-w.closed:
 	}
 	return false
 }
 
-// draw is a number that depends on the seed and the parts only, so that it
-// doesn't matter in which order the draws of one instant are made.
-func draw(seed uint64, n uint64, parts ...string) uint64 {
+// hashSeed returns a pseudo-random number that depends only on its arguments, so that the order of
+// concurrent calls doesn't affect a run.
+func hashSeed(seed uint64, n uint64, parts ...string) uint64 {
 	h := seed ^ 0x9e3779b97f4a7c15
 	for _, s := range parts {
 		for i := range len(s) {
@@ -174,19 +174,19 @@ func draw(seed uint64, n uint64, parts ...string) uint64 {
 	return h ^ h>>31
 }
 
-// between is a duration from lo up to hi.
-func between(x uint64, lo, hi time.Duration) time.Duration {
+// durationIn maps x to a duration in [lo, hi).
+func durationIn(x uint64, lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(x%uint64(hi-lo))
 }
 
-type nobody struct{}
+type noWatcher struct{}
 
-func (nobody) Committed(Commit)             {}
-func (nobody) BecamePrimary(string, bool)   {}
-func (nobody) Dropped(string, []Commit)     {}
-func (nobody) Mixed(string, string, string) {}
-func (nobody) Event(string, string)         {}
+func (noWatcher) Committed(Commit)             {}
+func (noWatcher) BecamePrimary(string, bool)   {}
+func (noWatcher) Dropped(string, []Commit)     {}
+func (noWatcher) Mixed(string, string, string) {}
+func (noWatcher) Event(string, string)         {}
 
-func (i *Instance) tellEvent(format string, args ...any) {
-	i.w.o.Watcher.Event(i.host, fmt.Sprintf(format, args...))
+func (i *Instance) logEvent(format string, args ...any) {
+	i.world.opts.Watcher.Event(i.host, fmt.Sprintf(format, args...))
 }

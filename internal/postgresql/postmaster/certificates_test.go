@@ -30,7 +30,8 @@ func TestUnusableCertificateIsReported(t *testing.T) {
 		{"no pair", map[string]string{"ssl_cert_file": other}, 0o600, "does not match"},
 		{"a curve that only OpenSSL knows", map[string]string{"ssl_cert_file": brainpool}, 0o600, ""},
 		{"missing", map[string]string{"ssl_key_file": "none"}, 0o600, "no such file"},
-		{"a key that only PostgreSQL can read", map[string]string{"ssl_key_file": "none", "ssl_passphrase_command": "x"}, 0o600, ""},
+		{"a key that only PostgreSQL can read", map[string]string{"ssl_key_file": "none", "ssl_passphrase_command": "x"},
+			0o600, ""},
 	} {
 		testutil.Must(t, os.Chmod(key, tt.mode))
 		err := tlsFiles{dataDir: o.DataDir, parameters: tt.parameters}.check()

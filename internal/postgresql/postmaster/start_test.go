@@ -33,7 +33,9 @@ func newPostmaster(t *testing.T, o postgresql.Options) *Postmaster {
 }
 
 func TestStandbyDataDoesNotStartAsPrimary(t *testing.T) {
-	for state, name := range map[uint32]postgresql.ControlState{2: postgresql.ShutDownInRecovery, 5: postgresql.InArchiveRecovery} {
+	for state, name := range map[uint32]postgresql.ControlState{
+		2: postgresql.ShutDownInRecovery, 5: postgresql.InArchiveRecovery,
+	} {
 		o := testutil.Options(t)
 		testutil.DataDir(t, o.DataDir, state)
 		testutil.Must(t, os.WriteFile(filepath.Join(o.DataDir, "standby.signal"), nil, 0o600))
@@ -59,7 +61,8 @@ func TestRecoveryOutputIsNotCaptured(t *testing.T) {
 		o := testutil.Options(t)
 		testutil.DataDir(t, o.DataDir, 1)
 		o.BinDir = t.TempDir()
-		testutil.Must(t, os.WriteFile(filepath.Join(o.BinDir, "postgres"), []byte("#!/bin/sh\nreadlink /proc/$$/fd/2 >$0.fd\n"), 0o700))
+		testutil.Must(t,
+			os.WriteFile(filepath.Join(o.BinDir, "postgres"), []byte("#!/bin/sh\nreadlink /proc/$$/fd/2 >$0.fd\n"), 0o700))
 		if err := newPostmaster(t, o).Start(t.Context(), conf.Config{Recovery: tt.recovery}, true); err == nil {
 			t.Fatal("Start of a program that ends = nil")
 		}
@@ -78,7 +81,8 @@ func TestWaitReadyWaitsForStandbyThatRejectsLogin(t *testing.T) {
 		dir := testutil.SocketDir(t)
 		o := testutil.Options(t)
 		o.DataDir, o.SocketDir = dir, dir
-		testutil.Must(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n1 1\nready\n"), 0o600))
+		testutil.Must(t,
+			os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("1\n/x\n1\n5432\n/s\n\n1 1\nready\n"), 0o600))
 		if standby {
 			testutil.Must(t, os.WriteFile(filepath.Join(dir, "standby.signal"), nil, 0o600))
 		}
@@ -106,7 +110,8 @@ func TestWaitReadyWaitsForStandbyThatRejectsLogin(t *testing.T) {
 				c.Close()
 			}
 		}()
-		if err := p.WaitReady(ctx); errors.Is(err, context.Canceled) != standby || (!standby && !errors.Is(err, postgresql.ErrLoginRejected)) {
+		err = p.WaitReady(ctx)
+		if errors.Is(err, context.Canceled) != standby || (!standby && !errors.Is(err, postgresql.ErrLoginRejected)) {
 			t.Errorf("standby %t: WaitReady = %v", standby, err)
 		}
 	}
@@ -172,7 +177,8 @@ func TestCheckSocketsNamesTheOtherServer(t *testing.T) {
 	testutil.Must(t, newPostmaster(t, o).CheckSockets()) // a leftover
 	l, err := net.Listen("unix", socket)
 	testutil.Must(t, err)
-	if err := newPostmaster(t, o).CheckSockets(); err == nil || !strings.Contains(err.Error(), socket+": process 4711 with data directory /other/data") {
+	err = newPostmaster(t, o).CheckSockets()
+	if err == nil || !strings.Contains(err.Error(), socket+": process 4711 with data directory /other/data") {
 		t.Errorf("CheckSockets beside another server = %v", err)
 	}
 	l.Close()

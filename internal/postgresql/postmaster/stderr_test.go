@@ -16,7 +16,9 @@ func TestStderrTailKeepsLastFatalError(t *testing.T) {
 	} {
 		w.record(line)
 	}
-	if got, want := w.fatalError(), "maximum number of prepared transactions reached; Increase max_prepared_transactions (currently 0)."; got != want {
+	got, want := w.fatalError(), "maximum number of prepared transactions reached; Increase "+
+		"max_prepared_transactions (currently 0)."
+	if got != want {
 		t.Errorf("fatalError() = %q, want %q", got, want)
 	}
 }
@@ -27,7 +29,8 @@ func TestStderrTailNamesPortInUse(t *testing.T) {
 	close(w.eof)
 	for _, line := range []string{
 		`2026-12-18 04:26:50 UTC [1] LOG:  could not bind IPv4 address "10.0.0.1": Address already in use`,
-		`2026-12-18 04:26:50 UTC [1] HINT:  Is another postmaster already running on port 5433? If not, wait a few seconds and retry.`,
+		`2026-12-18 04:26:50 UTC [1] HINT:  Is another postmaster already running on port 5433? If not, wait a few ` +
+			`seconds and retry.`,
 		`2026-12-18 04:26:50 UTC [1] WARNING:  could not create listen socket for "10.0.0.1"`,
 		`2026-12-18 04:26:50 UTC [1] FATAL:  could not create any TCP/IP sockets`,
 		`2026-12-18 04:26:50 UTC [1] LOG:  database system is shut down`,

@@ -22,7 +22,8 @@ func TestSlowStopLogsRemainingProcesses(t *testing.T) {
 		t.Errorf("logged without a server: %v", logs.All())
 	}
 	testutil.RunServer(t, o.DataDir, "postgres: archiver archiving 000000010000000000000003", "60")
-	for deadline := time.Now().Add(10 * time.Second); logs.Len() == 0 && time.Now().Before(deadline); time.Sleep(pollInterval) {
+	deadline := time.Now().Add(10 * time.Second)
+	for ; logs.Len() == 0 && time.Now().Before(deadline); time.Sleep(pollInterval) {
 		p.logRemainingProcesses() // logs nothing until the process has called exec
 	}
 	if logs.Len() == 0 {

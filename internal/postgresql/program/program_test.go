@@ -30,10 +30,14 @@ func TestEnvironmentOmitsSecretsAndOverrides(t *testing.T) {
 	if slices.Contains(env, "PGHOST=other") || slices.Contains(env, "PGDATA=/other") {
 		t.Errorf("environment has %v", env)
 	}
-	if slices.Contains(env, "STKEEPER_STORE_PASSWORD=topsecret") || slices.Contains(env, "STOLON_STORE_PASSWORD=topsecret") {
+	if slices.Contains(env, "STKEEPER_STORE_PASSWORD=topsecret") ||
+		slices.Contains(env, "STOLON_STORE_PASSWORD=topsecret") {
 		t.Error("environment has the keeper's password")
 	}
-	for _, want := range []string{"PGSSLROOTCERT=/ca", "PGBACKREST_REPO1_PATH=/backup", "STKEEPER_STORE_PASSWORD_FILE=/password", "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj"} {
+	for _, want := range []string{
+		"PGSSLROOTCERT=/ca", "PGBACKREST_REPO1_PATH=/backup", "STKEEPER_STORE_PASSWORD_FILE=/password",
+		"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj",
+	} {
 		if !slices.Contains(env, want) {
 			t.Errorf("environment lacks %s", want)
 		}
@@ -42,7 +46,8 @@ func TestEnvironmentOmitsSecretsAndOverrides(t *testing.T) {
 
 func TestRunPassesSecretInMemory(t *testing.T) {
 	binDir := t.TempDir()
-	testutil.Script(t, binDir, "p", `cat /proc/self/fd/3; cat /proc/self/fd/3; stat -L -c %a:%F /proc/self/fd/3; echo "$0 $@"`)
+	testutil.Script(t, binDir, "p",
+		`cat /proc/self/fd/3; cat /proc/self/fd/3; stat -L -c %a:%F /proc/self/fd/3; echo "$0 $@"`)
 	var lines []string
 	err := NewRunner(binDir).Run(t.Context(), Command{Name: "p", Args: []string{"x"},
 		Secret: "s3cret\n", OnLine: func(l string) { lines = append(lines, l) }})
@@ -54,7 +59,9 @@ func TestRunPassesSecretInMemory(t *testing.T) {
 
 func TestRunErrorHasRedactedOutput(t *testing.T) {
 	binDir := t.TempDir()
-	testutil.Script(t, binDir, "p", `printf 'one\rtwo\n'; echo "STATEMENT:  ALTER USER x PASSWORD 's3cret'"; echo "+ PGPASSWORD=s3cret three" >&2; exit 3`)
+	testutil.Script(t, binDir, "p",
+		`printf 'one\rtwo\n'; echo "STATEMENT:  ALTER USER x PASSWORD 's3cret'"; echo "+ PGPASSWORD=s3cret three" >&2; `+
+			`exit 3`)
 	err := NewRunner(binDir).Run(t.Context(), Command{Name: "p"})
 	if want := "p: exit status 3: one; two; + PGPASSWORD=*** three"; err == nil || err.Error() != want {
 		t.Errorf("Run = %v, want %s", err, want)
@@ -92,7 +99,8 @@ func TestLongLinesAreTruncated(t *testing.T) {
 		}
 	}
 	_, _ = w.Write([]byte("\nnext\n"))
-	if len(w.partial) > maxLineLength || len(got) != 2 || len(got[0]) > maxLineLength || got[1] != "next" {
+	want := []string{strings.Repeat("x", maxLineLength), "next"}
+	if len(w.partial) > maxLineLength || !slices.Equal(got, want) {
 		t.Errorf("%d bytes kept, %d lines emitted", len(w.partial), len(got))
 	}
 }

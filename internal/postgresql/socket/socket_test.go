@@ -13,7 +13,9 @@ import (
 
 func TestPlanOmitsUnusableDirectories(t *testing.T) {
 	o := testutil.Options(t)
-	exclusive, shared, squatted := t.TempDir(), t.TempDir(), t.TempDir()
+	exclusive := t.TempDir()
+	shared := t.TempDir()
+	squatted := t.TempDir()
 	testutil.Must(t, os.Chmod(exclusive, 0o755))
 	testutil.Must(t, os.Chmod(shared, 0o777))
 	testutil.Must(t, os.Mkdir(NewLayout(o).Path(squatted)+".lock", 0o700))

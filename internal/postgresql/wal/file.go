@@ -5,6 +5,7 @@ import "strings"
 // Kind is a kind of file that PostgreSQL archives.
 type Kind int
 
+// The kinds of files.
 const (
 	Segment         Kind = iota + 1 // 000000010000000000000003
 	Partial                         // 000000010000000000000003.partial: the end of a timeline, left by a promotion
@@ -12,7 +13,7 @@ const (
 	TimelineHistory                 // 00000002.history
 )
 
-// File is what the name of an archivable file says about it.
+// File is the parsed name of an archivable file.
 type File struct {
 	Name     string
 	Kind     Kind
@@ -53,6 +54,7 @@ func ParseFile(name string, segmentSize uint64) (File, bool) {
 // ArchiveStatus is the suffix of a file's entry in pg_wal/archive_status, or "" if it has none.
 type ArchiveStatus string
 
+// The archive statuses.
 const (
 	// Ready means that the file waits for the archiver.
 	Ready ArchiveStatus = "ready"

@@ -1,8 +1,7 @@
-// Package wal reads PostgreSQL's notation for write-ahead log positions,
-// segments and timelines, and tells when two instances have gone different
-// ways. It is pure.
+// Package wal parses PostgreSQL's notation for write-ahead log positions, segments and timelines, and
+// detects diverged histories. It is pure.
 //
-// Start with LSN; Diverged (timeline.go) is the one decision here.
+// Start with LSN. Diverged, in timeline.go, is the only decision.
 package wal
 
 import (
@@ -14,7 +13,7 @@ import (
 // An LSN is a byte position in the write-ahead log.
 type LSN uint64
 
-// ParseLSN reads PostgreSQL's form, two hexadecimal halves: "16/B374D848".
+// ParseLSN parses an LSN in PostgreSQL's format, such as "16/B374D848".
 func ParseLSN(s string) (LSN, error) {
 	hi, lo, _ := strings.Cut(s, "/")
 	h, errHi := parseHex32(hi)
@@ -25,11 +24,11 @@ func ParseLSN(s string) (LSN, error) {
 	return LSN(h)<<32 | LSN(l), nil
 }
 
-// String writes PostgreSQL's form.
+// String returns the LSN in PostgreSQL's format.
 func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32(l)) }
 
-// RecordEnd returns where the last record ends when the next one is inserted at
-// l. They differ by the page's header where the last one has filled its page.
+// RecordEnd returns the end of the last record, given the insert position l. The two differ by a page
+// header if that record ends at a page boundary.
 func RecordEnd(l LSN) LSN {
 	const page, header, firstHeader = 8192, 24, 40
 	if at := l % page; at == header || at == firstHeader {
@@ -38,6 +37,5 @@ func RecordEnd(l LSN) LSN {
 	return l
 }
 
-// parseHex32 takes hexadecimal digits and nothing else: no sign, no blank, no
-// underscore.
+// parseHex32 accepts only hexadecimal digits: no sign, space or underscore.
 func parseHex32(s string) (uint64, error) { return strconv.ParseUint(s, 16, 32) }

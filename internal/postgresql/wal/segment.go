@@ -11,8 +11,8 @@ var segmentName = regexp.MustCompile(`^[0-9A-F]{24}$`)
 // upper-case hexadecimal digits.
 func IsSegmentName(name string) bool { return segmentName.MatchString(name) }
 
-// WithoutTimeline returns what a segment's name tells of its position; names
-// of different timelines compare by it. It is "" for any other name.
+// WithoutTimeline returns the position part of a segment's name, by which segments of different
+// timelines can be compared. It returns "" for any other name.
 func WithoutTimeline(name string) string {
 	if !IsSegmentName(name) {
 		return ""
@@ -20,15 +20,15 @@ func WithoutTimeline(name string) string {
 	return name[8:]
 }
 
-// SegmentName names the segment of the timeline that holds the byte at pos.
-// segmentSize is a power of two from 1 MiB to 1 GiB, as initdb demands.
+// SegmentName returns the name of the segment that contains the byte at pos. segmentSize is a power of
+// two from 1 MiB to 1 GiB, as initdb requires.
 func SegmentName(timeline uint64, pos LSN, segmentSize uint64) string {
 	segment := uint64(pos) / segmentSize
 	perID := (uint64(1) << 32) / segmentSize
 	return fmt.Sprintf("%08X%08X%08X", uint32(timeline), uint32(segment/perID), uint32(segment%perID))
 }
 
-// ParseSegmentName reads a segment's timeline and first byte.
+// ParseSegmentName returns a segment's timeline and the position of its first byte.
 func ParseSegmentName(name string, segmentSize uint64) (timeline uint64, start LSN, err error) {
 	if !IsSegmentName(name) {
 		return 0, 0, fmt.Errorf("%q is not the name of a WAL segment", name)

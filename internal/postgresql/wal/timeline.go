@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// A HistoryEntry is where the log left a timeline for its successor.
+// A HistoryEntry is a line of a timeline history file: an ancestor timeline and the position at which
+// its successor branched off.
 type HistoryEntry struct {
 	Timeline    uint64
 	SwitchPoint LSN
 	Reason      string
 }
 
-// HistoryFileName names the history file of a timeline.
+// HistoryFileName returns the name of a timeline's history file.
 func HistoryFileName(timeline uint64) string {
 	return fmt.Sprintf("%08X.history", uint32(timeline))
 }
 
-// ParseHistory reads the text of a history file: a line for each ancestor,
-// oldest first.
+// ParseHistory parses a history file, which has one line per ancestor, oldest first.
 func ParseHistory(text string) ([]HistoryEntry, error) {
 	var out []HistoryEntry
 	for line := range strings.Lines(text) {
@@ -53,16 +53,16 @@ func cutBlank(s string) (word, rest string) {
 	return s[:i], strings.TrimLeft(s[i:], " \t")
 }
 
-// A Branch is where an instance stands and how it came there.
+// A Branch is an instance's position together with its timeline history.
 type Branch struct {
 	Timeline uint64
 	Position LSN
 	History  []HistoryEntry // at least the last entries, oldest first
 }
 
-// Diverged reports whether own holds WAL that followed does not have in its
-// history, as far as numbers tell: two instances may both have created the
-// same timeline at the same position (doc/protocol.md K7), which this can't see.
+// Diverged reports whether own has WAL that is not in the history of followed, judging by numbers
+// alone. It can't detect that two instances have created the same timeline at the same position
+// (doc/protocol.md K7).
 func Diverged(followed, own Branch) bool {
 	if followed.Timeline < own.Timeline {
 		return true
@@ -76,8 +76,8 @@ func Diverged(followed, own Branch) bool {
 	return known && left < own.Position
 }
 
-// Left returns where the branch left a timeline that is older than its own: 0
-// when it was never on it. That is unknown of one before the history's first line.
+// Left returns the position at which the branch left an older timeline, or 0 if it was never on that
+// timeline. known is false for a timeline that precedes the first entry of the history.
 func (b Branch) Left(timeline uint64) (at LSN, known bool) {
 	if timeline >= b.Timeline {
 		return 0, false

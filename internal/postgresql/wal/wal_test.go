@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLSNReadsPostgreSQLsFormOnly(t *testing.T) {
+func TestParseLSNAcceptsOnlyPostgreSQLFormat(t *testing.T) {
 	for s, want := range map[string]LSN{
 		"0/0": 0, "16/B374D848": 0x16B374D848, "FFFFFFFF/ffffffff": 1<<64 - 1, "0/5000090": 83886224,
 	} {
@@ -13,16 +13,19 @@ func TestLSNReadsPostgreSQLsFormOnly(t *testing.T) {
 			t.Errorf("ParseLSN(%q) = %v, %v, want %v", s, got, err, want)
 		}
 	}
-	for _, s := range []string{"", "/", "0", "0/", "/0", "0/0/0", "+1/0", " 0/0", "0/0 ", "0x1/0", "1_0/0", "100000000/0", "g/0"} {
+	for _, s := range []string{
+		"", "/", "0", "0/", "/0", "0/0/0", "+1/0", " 0/0", "0/0 ", "0x1/0", "1_0/0", "100000000/0", "g/0",
+	} {
 		if got, err := ParseLSN(s); err == nil {
 			t.Errorf("ParseLSN(%q) = %v, want an error", s, got)
 		}
 	}
 }
 
-func TestARecordEndsBeforeThePagesHeader(t *testing.T) {
+func TestRecordEndExcludesPageHeader(t *testing.T) {
 	for l, want := range map[LSN]LSN{
-		0x2000 + 24: 0x2000, 0x2000 + 40: 0x2000, 0x2000: 0x2000, 0x2000 + 25: 0x2000 + 25, 0x2000 + 48: 0x2000 + 48, 0x1000000 + 40: 0x1000000,
+		0x2000 + 24: 0x2000, 0x2000 + 40: 0x2000, 0x2000: 0x2000, 0x2000 + 25: 0x2000 + 25, 0x2000 + 48: 0x2000 + 48,
+		0x1000000 + 40: 0x1000000,
 	} {
 		if got := RecordEnd(l); got != want {
 			t.Errorf("RecordEnd(%v) = %v, want %v", l, got, want)
@@ -64,13 +67,14 @@ func TestSegmentNamesFollowTheSegmentSize(t *testing.T) {
 			t.Errorf("SegmentName(%d, %v, %d) = %q, want %q", tt.timeline, tt.pos, tt.size, got, tt.want)
 		}
 		timeline, start, err := ParseSegmentName(got, tt.size)
-		if err != nil || timeline != tt.timeline || start > tt.pos || uint64(tt.pos-start) >= tt.size {
+		containsPos := start <= tt.pos && uint64(tt.pos-start) < tt.size
+		if err != nil || timeline != tt.timeline || !containsPos {
 			t.Errorf("ParseSegmentName(%q, %d) = %d, %v, %v", got, tt.size, timeline, start, err)
 		}
 	}
 	for _, name := range []string{"0000000100000001000000FF", "000000010000000100000040", "00000002.history"} {
 		if _, _, err := ParseSegmentName(name, 64<<20); err == nil {
-			t.Errorf("ParseSegmentName takes %s for a segment of 64 MiB, of which 3F is the last", name)
+			t.Errorf("ParseSegmentName accepts %s as a segment of 64 MiB, of which 3F is the last", name)
 		}
 	}
 }
@@ -106,12 +110,14 @@ func TestParseHistory(t *testing.T) {
 		wantErr    bool
 	}{
 		{"empty", "", nil, false},
-		{"one line", "1\t0/5000090\tno recovery target specified", []HistoryEntry{{1, 83886224, "no recovery target specified"}}, false},
-		{"blank lines and comments", "# c\n\n1\t0/50\tone\n\n3\t0/60\ttwo words\n", []HistoryEntry{{1, 0x50, "one"}, {3, 0x60, "two words"}}, false},
+		{"one line", "1\t0/5000090\tno recovery target specified",
+			[]HistoryEntry{{1, 83886224, "no recovery target specified"}}, false},
+		{"blank lines and comments", "# c\n\n1\t0/50\tone\n\n3\t0/60\ttwo words\n",
+			[]HistoryEntry{{1, 0x50, "one"}, {3, 0x60, "two words"}}, false},
 		{"no reason", "1\t0/50\n", []HistoryEntry{{1, 0x50, ""}}, false},
 		{"broken position", "1\t050\tx", nil, true},
 		{"broken timeline", "a\t0/50\tx", nil, true},
-		{"timelines must rise", "2\t0/50\tx\n2\t0/60\tx\n", nil, true},
+		{"timelines must increase", "2\t0/50\tx\n2\t0/60\tx\n", nil, true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -132,7 +138,7 @@ func FuzzParseHistory(f *testing.F) {
 		}
 		for i := 1; i < len(entries); i++ {
 			if entries[i].Timeline <= entries[i-1].Timeline {
-				t.Errorf("ParseHistory(%q): timelines don't rise: %v", text, entries)
+				t.Errorf("ParseHistory(%q): timelines don't increase: %v", text, entries)
 			}
 		}
 	})
@@ -158,12 +164,16 @@ func TestDiverged(t *testing.T) {
 		{"own is at the fork", at(2, 100, left(1, 40)), at(1, 40), false},
 		{"own is past the fork", at(2, 100, left(1, 40)), at(1, 41), true},
 		{"own is past the fork, two timelines ago", at(3, 100, left(1, 40), left(2, 60)), at(1, 41), true},
-		{"own's timeline was passed over in the followed history", at(3, 100, left(1, 40)), at(2, 70, left(1, 40)), true},
-		{"own's timeline was passed over between two others", at(4, 100, left(1, 40), left(3, 60)), at(2, 70, left(1, 40)), true},
-		{"own's timeline is older than the followed history tells", at(7, 100, left(5, 40), left(6, 60)), at(2, 70, left(1, 10)), false},
-		{"own is past the fork, six timelines ago", at(7, 100, left(1, 10), left(2, 20), left(3, 30), left(4, 40), left(5, 50), left(6, 60)), at(1, 11), true},
-		{"an earlier timeline was left at different points", at(4, 100, left(1, 40), left(2, 50), left(3, 60)), at(3, 55, left(1, 41), left(2, 50)), true},
-		{"same timeline, reached by different ones", at(4, 100, left(1, 40), left(2, 50)), at(4, 100, left(1, 40), left(3, 60)), true},
+		{"own's timeline was skipped in the followed history", at(3, 100, left(1, 40)), at(2, 70, left(1, 40)), true},
+		{"own's timeline was skipped between two others", at(4, 100, left(1, 40), left(3, 60)), at(2, 70, left(1, 40)), true},
+		{"own's timeline is older than the known history", at(7, 100, left(5, 40), left(6, 60)), at(2, 70, left(1, 10)),
+			false},
+		{"own is past the fork, six timelines ago",
+			at(7, 100, left(1, 10), left(2, 20), left(3, 30), left(4, 40), left(5, 50), left(6, 60)), at(1, 11), true},
+		{"an earlier timeline was left at different points", at(4, 100, left(1, 40), left(2, 50), left(3, 60)),
+			at(3, 55, left(1, 41), left(2, 50)), true},
+		{"same timeline, reached by different ones", at(4, 100, left(1, 40), left(2, 50)),
+			at(4, 100, left(1, 40), left(3, 60)), true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

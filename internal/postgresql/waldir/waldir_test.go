@@ -2,6 +2,7 @@ package waldir
 
 import (
 	"os"
+	"slices"
 	"testing"
 
 	"stolon/internal/postgresql/internal/testutil"
@@ -53,7 +54,12 @@ func TestTimelineAt(t *testing.T) {
 func TestHistory(t *testing.T) {
 	dir, _ := newDir(t, map[string]string{"00000004.history": "1\t0/10\ta\n2\t0/20\tb\n3\t0/30\tc\n"})
 	got, err := dir.History(4)
-	if err != nil || len(got) != 3 || got[0].Timeline != 1 || got[2].SwitchPoint != 0x30 || got[2].Reason != "c" {
+	want := []wal.HistoryEntry{
+		{Timeline: 1, SwitchPoint: 0x10, Reason: "a"},
+		{Timeline: 2, SwitchPoint: 0x20, Reason: "b"},
+		{Timeline: 3, SwitchPoint: 0x30, Reason: "c"},
+	}
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("history(4) = %+v, %v", got, err)
 	}
 	if got, err := dir.History(1); got != nil || err != nil {

@@ -1,0 +1,404 @@
+package pgtest
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+const syncNames = "synchronous_standby_names"
+
+// restartOnly lists the parameters that a reload can't change. None is a recovery setting.
+var restartOnly = []string{
+	"max_connections", "max_wal_senders", "max_replication_slots", "wal_level", "port", "listen_addresses",
+}
+
+// A server is a running postmaster with its children. World.mu guards all its fields.
+type server struct {
+	instance *Instance
+	data     *data
+	pid      int
+	exited   chan struct{} // closed when it exits
+	halt     chan struct{} // closed when its WAL receiver must stop for good
+
+	ready, primary, promoting, stopping bool
+	changed                             chan struct{} // closed and replaced by broadcast
+	upstreamChanged                     chan struct{} // closed and replaced when primary_conninfo may have changed
+	receiverExited                      chan struct{} // of the current or latest WAL receiver
+	senderExited                        chan struct{} // closed and replaced when a WAL sender exits
+	receiverUp                          bool
+	upstream                            string // host and port from which the receiver streams
+	received                            bool   // WAL was received since the start
+	replaying                           bool   // it is replaying WAL from before the start
+
+	// A setting takes effect at different times in different processes.
+	config             conf.Config // in new backends
+	started            map[string]string
+	senderNames        syncConfig // in WAL senders: whose confirmation ends a wait
+	syncRepDefined     bool       // in the checkpointer: whether commits wait at all
+	checkpointStarting bool       // the checkpointer has checked for signals and is about to start
+
+	senders  []*sender
+	flushed  map[string]wal.LSN // the last reported flush position, by slot
+	waiters  []*waiter
+	released wal.LSN
+	hidden   map[int64]bool // serials of rows that are not visible yet
+	backends []*backend
+}
+
+// A waiter is a commit that waits for standbys.
+type waiter struct {
+	lsn  wal.LSN
+	done chan bool // true: confirmed
+}
+
+// broadcast wakes all goroutines that wait for a change of the server.
+func (srv *server) broadcast() {
+	close(srv.changed)
+	srv.changed = make(chan struct{})
+}
+
+func (srv *server) hasExited() bool {
+	select {
+	case <-srv.exited:
+		return true
+	default:
+		return false
+	}
+}
+
+// haltReceiver stops the WAL receiver and prevents its restart.
+func (srv *server) haltReceiver() {
+	select {
+	case <-srv.halt:
+	default:
+		close(srv.halt)
+	}
+	srv.stopReceiver()
+}
+
+// release wakes the commits that the standbys have confirmed.
+func (srv *server) release() {
+	if lsn, ok := srv.senderNames.confirmed(srv.senders); ok && lsn > srv.released {
+		srv.released = lsn
+		srv.waiters = slices.DeleteFunc(srv.waiters, func(w *waiter) bool {
+			if w.lsn <= lsn {
+				w.done <- true
+			}
+			return w.lsn <= lsn
+		})
+	}
+}
+
+// cancelWaits wakes all waiting commits without a confirmation.
+func (srv *server) cancelWaits() {
+	for _, w := range srv.waiters {
+		w.done <- false
+	}
+	srv.waiters = nil
+}
+
+// updateSyncRepDefined simulates the checkpointer loading synchronous_standby_names. If that is empty,
+// it releases all waiting commits, and no new ones wait.
+func (srv *server) updateSyncRepDefined() {
+	srv.syncRepDefined = srv.data.config.Parameters[syncNames] != ""
+	if !srv.syncRepDefined {
+		for _, w := range srv.waiters {
+			w.done <- true
+		}
+		srv.waiters = nil
+	}
+}
+
+// settings returns the parameters in the configuration files.
+func settings(c conf.Config) map[string]string {
+	out := maps.Clone(c.Parameters)
+	if out == nil {
+		out = map[string]string{}
+	}
+	if c.Recovery != nil {
+		maps.Copy(out, c.Recovery.Parameters())
+	}
+	return out
+}
+
+func (srv *server) pendingRestart() bool {
+	return slices.ContainsFunc(restartOnly,
+		func(name string) bool { return srv.config.Parameters[name] != srv.started[name] })
+}
+
+// admitsUsers reports whether pg_hba.conf has an entry for all users and databases.
+func admitsUsers(hba []string) bool {
+	return slices.ContainsFunc(hba, func(line string) bool {
+		f := strings.Fields(line)
+		return len(f) > 2 && slices.Equal(f[:3], []string{"host", "all", "all"})
+	})
+}
+
+// launch starts a server in the data directory. World.mu must be held.
+func (i *Instance) launch() *server {
+	d := i.data
+	i.pids++
+	d.discardUnflushed()
+	srv := &server{
+		instance: i, data: d, pid: i.pids,
+		exited: make(chan struct{}), halt: make(chan struct{}), changed: make(chan struct{}),
+		upstreamChanged: make(chan struct{}), senderExited: make(chan struct{}),
+		config: d.config, started: settings(d.config), senderNames: parseSyncConfig(d.config.Parameters[syncNames]),
+		syncRepDefined: d.config.Parameters[syncNames] != "", hidden: map[int64]bool{}, flushed: map[string]wal.LSN{},
+	}
+	i.srv = srv
+	i.world.wg.Go(func() { srv.boot() })
+	return srv
+}
+
+// boot performs recovery and then accepts connections.
+func (srv *server) boot() {
+	i := srv.instance
+	if !srv.sleep(i.delay("recover", 20*time.Millisecond, 400*time.Millisecond)) {
+		return
+	}
+	i.world.mu.Lock()
+	if srv.hasExited() || srv.stopping {
+		i.world.mu.Unlock()
+		return
+	}
+	d := srv.data
+	if d.standbySignal {
+		// It accepts connections once its data is consistent, which is before it has
+		// replayed all the WAL that it has.
+		srv.replaying = d.state != postgresql.ShutDown && d.end() > d.checkpoint
+		d.state = postgresql.InArchiveRecovery
+		srv.ready = true
+		srv.broadcast()
+		if srv.replaying {
+			i.world.wg.Go(func() { srv.replay() })
+		}
+		i.world.mu.Unlock()
+		i.logEvent("standby ready at %s on timeline %d", d.end(), d.timeline.id)
+		srv.receive()
+		return
+	}
+	if d.state != postgresql.ShutDown {
+		d.appendInternal(i.world.nextSerial())
+	}
+	d.makeCheckpoint()
+	d.state = postgresql.InProduction
+	srv.primary, srv.ready = true, true
+	srv.broadcast()
+	at := d.end()
+	i.world.mu.Unlock()
+	i.logEvent("primary ready at %s on timeline %d", at, d.timeline.id)
+	i.world.opts.Watcher.BecamePrimary(i.host, false)
+}
+
+// replay replays the WAL from before the start.
+func (srv *server) replay() {
+	i := srv.instance
+	if srv.sleep(i.delay("replay", time.Millisecond, 500*time.Millisecond)) {
+		i.world.mu.Lock()
+		srv.replaying = false
+		i.world.mu.Unlock()
+	}
+}
+
+// crash simulates SIGKILL. Backends that are executing a statement finish it, unless all is set
+// (doc/protocol.md S2). World.mu must be held.
+func (srv *server) crash(all bool) {
+	i := srv.instance
+	close(srv.exited)
+	srv.haltReceiver()
+	srv.cancelWaits()
+	srv.broadcast()
+	i.srv = nil
+	for _, b := range srv.backends {
+		if b.busy && !all {
+			i.orphans = append(i.orphans, b)
+			continue
+		}
+		b.kill()
+	}
+	srv.backends = nil
+}
+
+// killOrphans kills the backends of a killed postmaster. World.mu must be held.
+func (i *Instance) killOrphans() {
+	for _, b := range i.orphans {
+		b.kill()
+	}
+	i.orphans = nil
+}
+
+// shutDown performs a fast shutdown. Clients are disconnected at once, and a primary sends all its WAL
+// to the connected standbys before it exits.
+func (srv *server) shutDown() {
+	i := srv.instance
+	if !i.waitPostmasterResponsive(srv.exited) ||
+		!srv.sleep(i.delay("shutdown", 5*time.Millisecond, 100*time.Millisecond)) || !i.waitDiskWritable(srv.exited) {
+		return
+	}
+	i.world.mu.Lock()
+	if srv.hasExited() {
+		i.world.mu.Unlock()
+		return
+	}
+	srv.cancelWaits()
+	for _, b := range srv.backends {
+		b.kill()
+	}
+	srv.backends = nil
+	srv.haltReceiver()
+	d := srv.data
+	if !srv.primary {
+		if d.standbySignal {
+			d.state = postgresql.ShutDownInRecovery
+		}
+		i.logEvent("standby shut down at %s", d.end())
+		srv.exit()
+		i.world.mu.Unlock()
+		return
+	}
+	d.appendInternal(i.world.nextSerial())
+	d.makeCheckpoint()
+	d.state = postgresql.ShutDown
+	end := d.end()
+	limit := time.Now().Add(i.delayLocked("wal_sender_timeout", 60*time.Second, 61*time.Second))
+	for !srv.hasExited() && time.Now().Before(limit) &&
+		slices.ContainsFunc(srv.senders, func(s *sender) bool { return s.flush < end }) {
+		srv.broadcast()
+		changed := srv.changed
+		i.world.mu.Unlock()
+		i.world.sleep(time.Until(limit), changed, srv.exited)
+		i.world.mu.Lock()
+	}
+	if !srv.hasExited() {
+		i.logEvent("primary shut down at %s", end)
+		srv.exit()
+	}
+	i.world.mu.Unlock()
+}
+
+// exit is a clean exit. World.mu must be held.
+func (srv *server) exit() {
+	i := srv.instance
+	close(srv.exited)
+	srv.broadcast()
+	i.srv = nil
+}
+
+// handleSIGHUP makes the processes reload the configuration one after the other.
+func (srv *server) handleSIGHUP() {
+	i := srv.instance
+	if !i.waitPostmasterResponsive(srv.exited) {
+		return
+	}
+	step := func(d time.Duration, do func()) bool {
+		if !srv.sleep(d) {
+			return false
+		}
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		if srv.hasExited() {
+			return false
+		}
+		do()
+		return true
+	}
+	i.world.mu.Lock()
+	checkpointStarting := i.delayLocked("checkpointer begins", 0, 5) == 0
+	srv.checkpointStarting = checkpointStarting
+	i.world.mu.Unlock()
+	ok := step(i.delay("hup backends", time.Millisecond, 8*time.Millisecond), func() {
+		before := srv.config.Recovery
+		if before != nil && srv.data.config.Recovery != nil &&
+			!maps.Equal(before.Parameters(), srv.data.config.Recovery.Parameters()) {
+			close(srv.upstreamChanged)
+			srv.upstreamChanged = make(chan struct{})
+		}
+		srv.config = srv.data.config
+	})
+	ok = ok && step(i.delay("hup senders", time.Millisecond, 30*time.Millisecond), func() {
+		srv.senderNames = parseSyncConfig(srv.data.config.Parameters[syncNames])
+		srv.release()
+	})
+	// A busy checkpointer handles the signal late.
+	longest := 100 * time.Millisecond
+	if i.delay("checkpointer busy", 0, 10) == 0 || checkpointStarting {
+		longest = 3 * time.Second
+	}
+	if ok {
+		step(i.delay("hup checkpointer", time.Millisecond, longest), srv.updateSyncRepDefined)
+	}
+}
+
+// promote ends recovery and starts a new timeline.
+func (srv *server) promote() {
+	i := srv.instance
+	if !i.waitPostmasterResponsive(srv.exited) ||
+		!srv.sleep(i.delay("promote", 10*time.Millisecond, 300*time.Millisecond)) {
+		return
+	}
+	i.world.mu.Lock()
+	if srv.hasExited() || srv.stopping || !srv.ready {
+		srv.promoting = false
+		i.world.mu.Unlock()
+		return
+	}
+	d := srv.data
+	srv.haltReceiver()
+	d.discardUnflushed()
+	d.newest = max(d.newest, d.timeline.id) + 1
+	d.timeline = &timeline{id: d.newest, creator: i.host, parent: d.timeline, switchPoint: d.end()}
+	d.appendInternal(i.world.nextSerial())
+	d.standbySignal = false
+	d.state = postgresql.InProduction
+	srv.primary = true
+	srv.broadcast()
+	at, id := d.end(), d.timeline.id
+	i.world.mu.Unlock()
+	i.logEvent("promoted at %s to timeline %d", at, id)
+	i.world.opts.Watcher.BecamePrimary(i.host, true)
+	// Until then pg_control shows the old timeline.
+	if srv.sleep(i.delay("first checkpoint", 100*time.Millisecond, 2*time.Second)) && i.waitDiskWritable(srv.exited) {
+		srv.writeCheckpoint()
+	}
+}
+
+// writeCheckpoint performs a checkpoint.
+func (srv *server) writeCheckpoint() {
+	i := srv.instance
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if srv.hasExited() {
+		return
+	}
+	if !srv.checkpointStarting {
+		srv.updateSyncRepDefined()
+	}
+	srv.checkpointStarting = false
+	if srv.primary && !srv.stopping {
+		srv.data.appendInternal(i.world.nextSerial())
+		srv.broadcast()
+	}
+	srv.data.makeCheckpoint()
+}
+
+// stopReceiver stops the WAL receiver, if one is running. World.mu must be held.
+func (srv *server) stopReceiver() {
+	if srv.receiverUp {
+		srv.receiverUp = false
+		close(srv.receiverExited)
+	}
+}
+
+// sleep blocks one of the server's processes for d, and for as long as the instance is frozen. It
+// returns false if the server exits meanwhile.
+func (srv *server) sleep(d time.Duration) bool {
+	i := srv.instance
+	return i.world.sleep(d, srv.exited) && i.waitUnfrozen(srv.exited)
+}
