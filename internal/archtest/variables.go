@@ -10,7 +10,7 @@ import (
 
 // allowedVariables are mutable package variables that can't carry state from one cluster to another.
 var allowedVariables = map[string]string{
-	"internal/proxy/forward buffers": "a pool of buffers; each user writes one before reading it",
+	"internal/proxy/relay buffers": "a pool of buffers; each user writes one before reading it",
 }
 
 // checkVariables returns the mutable variables of one package. The simulator runs many daemons

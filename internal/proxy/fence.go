@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/proxy/decide"
-	"stolon/internal/proxy/forward"
+	"stolon/internal/proxy/relay"
+	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
 
@@ -23,7 +23,7 @@ var errOutdated = errors.New("the cluster data has changed")
 // answer from the store. That answer can't bring back the old route, because its check
 // used older cluster data.
 type fence struct {
-	fwd *forward.Forwarder
+	fwd *relay.Forwarder
 	uid string
 
 	// sem is held by the goroutine that uses the fields below. It is a channel rather than
@@ -31,11 +31,11 @@ type fence struct {
 	// as long as the process is stopped.
 	sem         chan struct{}
 	newest      int64             // revision of the last change of the cluster data that the watch has shown
-	route       decide.Route      // that clients may be forwarded on
+	route       routing.Route     // that clients may be forwarded on
 	cancelCheck func(cause error) // ends the check under way; nil: none is
 }
 
-func newFence(fwd *forward.Forwarder, uid string) *fence {
+func newFence(fwd *relay.Forwarder, uid string) *fence {
 	return &fence{fwd: fwd, uid: uid, sem: make(chan struct{}, 1)}
 }
 
@@ -95,7 +95,7 @@ func (f *fence) noteRead(revision int64) {
 
 // forwardIfCurrent forwards clients to address, unless the watch has shown newer cluster data
 // than the revision that the check used. Then it reports false.
-func (f *fence) forwardIfCurrent(revision int64, route decide.Route, address string, until time.Duration) bool {
+func (f *fence) forwardIfCurrent(revision int64, route routing.Route, address string, until time.Duration) bool {
 	f.lock()
 	defer f.unlock()
 	if f.newest > revision {
@@ -123,11 +123,11 @@ func (f *fence) whileCurrent(ctx context.Context) (context.Context, func()) {
 
 // evaluate returns what the stored cluster data means for the proxy with the uid.
 func evaluate(data storedData, uid string) evaluation {
-	return evaluation{Result: decide.Evaluate(data.Value, data.Unusable, uid), unusable: data.Unusable}
+	return evaluation{Result: routing.Evaluate(data.Value, data.Unusable, uid), unusable: data.Unusable}
 }
 
 // evaluation is what the cluster data means, and why it can't be used.
 type evaluation struct {
-	decide.Result
+	routing.Result
 	unusable error
 }

@@ -1,4 +1,4 @@
-// Package proxy is the loop around proxy/decide and proxy/forward: it reads
+// Package proxy is the loop around proxy/routing and proxy/relay: it reads
 // the cluster data, cuts and forwards clients accordingly, and publishes what it
 // did in its ProxyInfo.
 //
@@ -27,8 +27,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/decide"
-	"stolon/internal/proxy/forward"
+	"stolon/internal/proxy/relay"
+	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
 
@@ -52,7 +52,7 @@ const (
 type Proxy struct {
 	opts Options
 	log  *zap.Logger
-	fwd  *forward.Forwarder
+	fwd  *relay.Forwarder
 	// fence cuts when the watch shows another route, in a goroutine of its own.
 	fence *fence
 
@@ -62,7 +62,7 @@ type Proxy struct {
 	// before anything can be held against it.
 	known    bool
 	revision int64
-	result   decide.Result
+	result   routing.Result
 	unusable error  // why it can't be used
 	address  string // result's, resolved; "" not yet
 	reached  bool   // a look-up has found that address to take connections, and no dial has failed since
@@ -117,7 +117,7 @@ func New(o Options) (*Proxy, error) {
 	if o.Resolve == nil {
 		o.Resolve = resolve
 	}
-	defaults := decide.Evaluate(nil, nil, o.UID)
+	defaults := routing.Evaluate(nil, nil, o.UID)
 	noticed := make(chan struct{}, 1)
 	unreachable := make(chan struct{}, 1)
 	token := func(c chan struct{}) func() {
@@ -134,7 +134,7 @@ func New(o Options) (*Proxy, error) {
 		timeout:  defaults.Timeout,
 		expired:  true,
 	}
-	p.fwd = forward.New(forward.Options{
+	p.fwd = relay.New(relay.Options{
 		Clock: o.Clock, Dial: p.dialMaster, MaxClients: maxClients(), KeepAlive: o.KeepAlive, HoldTimeout: o.HoldTimeout, Log: o.Log,
 		Noticed: token(noticed), Unreachable: token(unreachable),
 	})

@@ -7,12 +7,12 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"stolon/internal/proxy/forward"
+	"stolon/internal/proxy/relay"
 )
 
 func TestTheLogHasThePortThatWasFree(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
-	p := &Proxy{opts: Options{ListenAddress: "127.0.0.1", Port: "0", Listen: listen}, log: zap.New(core), fwd: forward.New(forward.Options{Log: zap.NewNop()})}
+	p := &Proxy{opts: Options{ListenAddress: "127.0.0.1", Port: "0", Listen: listen}, log: zap.New(core), fwd: relay.New(relay.Options{Log: zap.NewNop()})}
 	if err := p.startListening(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package decide
+package routing
 
 import (
 	"encoding/json"

@@ -11,7 +11,7 @@
 // gone.go how a client that has left is noticed, open.go what happens until the master
 // has answered, refuse.go how a client is refused, suspect.go what is noticed about the
 // master in the meantime.
-package forward
+package relay
 
 import (
 	"cmp"

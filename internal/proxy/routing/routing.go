@@ -1,6 +1,6 @@
 // Package decide is what a proxy makes of the cluster data: where to
 // forward clients, and what to promise in its ProxyInfo. It is pure.
-package decide
+package routing
 
 import (
 	"net"
