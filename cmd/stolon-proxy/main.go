@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stolon/internal/clock"
 	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
+	"stolon/internal/mono"
 	"stolon/internal/proxy"
 )
 
@@ -108,7 +108,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
-			Clock:        clock.Boot,
+			Clock:        mono.Now,
 			NewUID:       daemon.NewUID,
 			Log:          s.Log,
 			Metrics:      s.Metrics,

@@ -26,18 +26,33 @@ func TestInvalidCommandLines(t *testing.T) {
 		{append(cluster, "--port", "abc"), `--port "abc" is not a number from 0 to 65535`},
 		{append(cluster, "--port=-1"), `--port "-1" is not a number from 0 to 65535`},
 		{append(cluster, "--port", "99999"), `--port "99999" is not a number from 0 to 65535`},
-		{append(cluster, "--listen-address", "127.0.0.1:5432"), `--listen-address "127.0.0.1:5432" is neither an IP address nor a hostname`},
+		{
+			append(cluster, "--listen-address", "127.0.0.1:5432"),
+			`--listen-address "127.0.0.1:5432" is neither an IP address nor a hostname`,
+		},
 		{append(cluster, "--listen-address", "[::1]"), `--listen-address "[::1]" is neither an IP address nor a hostname`},
 		{append(cluster, "--hold-timeout=-1s"), "--hold-timeout must be 0 or more, such as 30s"},
-		{append(cluster, "--lifeline-address", "0.0.0.0:7000"), "--lifeline-address 0.0.0.0:7000: sentinels need a specific address"},
+		{
+			append(cluster, "--lifeline-address", "0.0.0.0:7000"),
+			"--lifeline-address 0.0.0.0:7000: sentinels need a specific address",
+		},
 		{append(cluster, "--lifeline-address", "10.0.0.1:x:y"), "--lifeline-address 10.0.0.1:x:y: "},
 		{append(cluster, "--lifeline-address", "192.0.2.1"), "--lifeline-address 192.0.2.1: listen"},
-		{append(cluster, "--store-endpoints", "ftp://a"), "cannot create cluster checker: cannot create kv store: endpoints scheme must be http or https"},
+		{
+			append(cluster, "--store-endpoints", "ftp://a"),
+			"cannot create cluster checker: cannot create kv store: endpoints scheme must be http or https",
+		},
 		{append(cluster, "--metrics-listen-address", "nonsense"), "cannot serve metrics (--metrics-listen-address nonsense)"},
-		{append(cluster, "--metrics-listen-address=127.0.0.1:0", "--web-config-file=/none"), "invalid --web-config-file /none"},
+		{
+			append(cluster, "--metrics-listen-address=127.0.0.1:0", "--web-config-file=/none"),
+			"invalid --web-config-file /none",
+		},
 		{[]string{"--healthcheck"}, "--healthcheck needs the daemon's --metrics-listen-address"},
 		{[]string{"--healthcheck", "ready"}, `unknown argument "ready"; write --healthcheck=ready`},
-		{[]string{"--healthcheck=ready", "--metrics-listen-address=127.0.0.1:1"}, "--healthcheck at --metrics-listen-address 127.0.0.1:1: "},
+		{
+			[]string{"--healthcheck=ready", "--metrics-listen-address=127.0.0.1:1"},
+			"--healthcheck at --metrics-listen-address 127.0.0.1:1: ",
+		},
 	}
 	for _, tt := range tests {
 		flagtest.Run(run).ExpectFatal(t, tt.want, tt.args...)
@@ -50,7 +65,10 @@ func TestKeepAlive(t *testing.T) {
 		want net.KeepAliveConfig
 	}{
 		{options{}, net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}},
-		{options{keepAliveIdle: 1, keepAliveCount: 2, keepAliveInterval: 3}, net.KeepAliveConfig{Enable: true, Idle: time.Second, Count: 2, Interval: 3 * time.Second}},
+		{
+			options{keepAliveIdle: 1, keepAliveCount: 2, keepAliveInterval: 3},
+			net.KeepAliveConfig{Enable: true, Idle: time.Second, Count: 2, Interval: 3 * time.Second},
+		},
 	}
 	for _, tt := range tests {
 		if got := tt.o.keepAlive(); got != tt.want {
@@ -64,7 +82,8 @@ func TestProxyWaitsForUnreachableStore(t *testing.T) {
 	if err := os.WriteFile(password, []byte("topsecret"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	log := flagtest.Run(run).WithoutStore(t, "proxy uid", "--port", "0", "--store-username", "u", "--store-password-file", password)
+	log := flagtest.Run(run).WithoutStore(t, "proxy uid",
+		"--port", "0", "--store-username", "u", "--store-password-file", password)
 	if !strings.Contains(log, "chmod 0640 or 0600") || strings.Contains(log, "topsecret") {
 		t.Errorf("want a warning about the world-readable password file, without the password; got %s", log)
 	}

@@ -30,16 +30,31 @@ func TestInvalidCommandLines(t *testing.T) {
 		want string
 	}{
 		{nil, "cluster name required (--cluster-name)"},
-		{append(cluster, "--lifeline-address", "0.0.0.0:7000"), "--lifeline-address 0.0.0.0:7000: sentinels need a specific address"},
+		{
+			append(cluster, "--lifeline-address", "0.0.0.0:7000"),
+			"--lifeline-address 0.0.0.0:7000: sentinels need a specific address",
+		},
 		{append(cluster, "--lifeline-address", "10.0.0.1:x:y"), "--lifeline-address 10.0.0.1:x:y: "},
 		{append(cluster, "--lifeline-address", "192.0.2.1"), "--lifeline-address 192.0.2.1: listen"},
-		{append(cluster, "--store-endpoints", "http://a:1,https://b:1"), "cannot create sentinel: cannot create kv store: all the endpoints must have the same scheme"},
+		{
+			append(cluster, "--store-endpoints", "http://a:1,https://b:1"),
+			"cannot create sentinel: cannot create kv store: all the endpoints must have the same scheme",
+		},
 		{append(cluster, "--metrics-listen-address", "nonsense"), "cannot serve metrics (--metrics-listen-address nonsense)"},
-		{append(cluster, "--initial-cluster-spec", "/nowhere/x"), "cannot create sentinel: cannot read provided initial cluster config file: open /nowhere/x"},
+		{
+			append(cluster, "--initial-cluster-spec", "/nowhere/x"),
+			"cannot create sentinel: cannot read provided initial cluster config file: open /nowhere/x",
+		},
 		{spec(""), "cannot create sentinel: cannot parse provided initial cluster config: unexpected end of JSON input"},
 		{spec("null"), "cannot create sentinel: cannot parse provided initial cluster config: "},
-		{spec(`{"sleepInterval":5}`), "cannot create sentinel: cannot parse provided initial cluster config: sleepInterval: "},
-		{spec(`{"initMode":"new","pgParameters":{"work mem":"1"}}`), `cannot create sentinel: invalid initial cluster: pgParameters: "work mem" is no parameter's name`},
+		{
+			spec(`{"sleepInterval":5}`),
+			"cannot create sentinel: cannot parse provided initial cluster config: sleepInterval: ",
+		},
+		{
+			spec(`{"initMode":"new","pgParameters":{"work mem":"1"}}`),
+			`cannot create sentinel: invalid initial cluster: pgParameters: "work mem" is no parameter's name`,
+		},
 		{spec("{}"), "cannot create sentinel: invalid initial cluster: initMode undefined"},
 	}
 	for _, tt := range tests {
@@ -49,12 +64,14 @@ func TestInvalidCommandLines(t *testing.T) {
 
 // A sentinel of 0.17 starts with such a file, so an upgraded one must too.
 func TestInitialSpecOf017IsAccepted(t *testing.T) {
-	log := flagtest.Run(run).WithoutStore(t, "\tERROR\t", "--initial-cluster-spec", specFile(t, `{"initMode":"new","deadKeeperRemovalInterval":"0s"}`))
+	spec := specFile(t, `{"initMode":"new","deadKeeperRemovalInterval":"0s"}`)
+	log := flagtest.Run(run).WithoutStore(t, "\tERROR\t", "--initial-cluster-spec", spec)
 	if !strings.Contains(log, "deadKeeperRemovalInterval must be between") {
 		t.Errorf("no warning about the value:\n%s", log)
 	}
 }
 
 func TestSentinelWaitsForUnreachableStore(t *testing.T) {
-	flagtest.Run(run).WithoutStore(t, "\tERROR\t", "--initial-cluster-spec", specFile(t, `{"initMode":"new"}`), "--metrics-listen-address", "127.0.0.1:0")
+	flagtest.Run(run).WithoutStore(t, "\tERROR\t",
+		"--initial-cluster-spec", specFile(t, `{"initMode":"new"}`), "--metrics-listen-address", "127.0.0.1:0")
 }

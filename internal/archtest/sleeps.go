@@ -10,12 +10,12 @@ var realTimePackages = []string{"tests/integration", "tests/harness", "tests/ser
 
 // allowedSleeps are the functions that must let time pass, with the reason.
 var allowedSleeps = map[string]string{
-	"TestIdleClusterIsQuiet":              "asserts that nothing happens",
-	"TestUnknownFormatVersionIsNotModified":     "asserts that nothing happens",
-	"TestFrozenProxyFencesOnResume": "how long the proxy is frozen",
-	"TestSentinelLeaderFailover":                "lets the follower enter the election",
-	"TestEtcdWatchSurvivesCompaction":         "how long etcd is frozen",
-	"rest":                                    "see its comment",
+	"TestIdleClusterIsQuiet":                "asserts that nothing happens",
+	"TestUnknownFormatVersionIsNotModified": "asserts that nothing happens",
+	"TestFrozenProxyFencesOnResume":         "how long the proxy is frozen",
+	"TestSentinelLeaderFailover":            "lets the follower enter the election",
+	"TestEtcdWatchSurvivesCompaction":       "how long etcd is frozen",
+	"awaitTokenExpiry":                      "waits for a token to expire",
 }
 
 // checkSleeps returns the calls of time.Sleep that are not part of a polling loop.

@@ -10,7 +10,8 @@ import (
 
 func TestSupervisorIsWhatWouldRestartTheProcess(t *testing.T) {
 	type table = map[string]string
-	mounts := "812 790 8:1 /var/lib/docker/containers/0123456789ab" + strings.Repeat("c", 52) + "/hostname /etc/hostname rw"
+	mounts := "812 790 8:1 /var/lib/docker/containers/0123456789ab" + strings.Repeat("c", 52) +
+		"/hostname /etc/hostname rw"
 	none := cluster.Supervisor{Kind: cluster.Unsupervised}
 
 	for _, test := range []struct {

@@ -28,7 +28,7 @@ func Prepare(cmd *cobra.Command, prefix string, args []string, stdout, stderr io
 	cmd.SilenceErrors = true
 	cmd.CompletionOptions.DisableDefaultCmd = true
 
-	cmd.SetArgs(args)
+	cmd.SetArgs(append([]string{}, args...)) // with nil, cobra would use os.Args
 	cmd.SetContext(context.WithValue(context.Background(), argsKey{}, args))
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)

@@ -41,18 +41,28 @@ type Common struct {
 // Add adds the flags that every program has.
 func (c *Common) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&c.ClusterName, "cluster-name", "", "name of the cluster (required)")
-	fs.StringVar(&c.StoreBackend, "store-backend", "", "store that holds the cluster's state: etcdv3, consul or kubernetes (required)")
-	fs.StringVar(&c.StoreEndpoints, "store-endpoints", "", "comma-separated endpoints of the store, as host:port or URL, all http or all https; for Consul a single agent (default http://127.0.0.1:2379, for Consul http://127.0.0.1:8500)")
+	fs.StringVar(&c.StoreBackend, "store-backend", "",
+		"store that holds the cluster's state: etcdv3, consul or kubernetes (required)")
+	fs.StringVar(&c.StoreEndpoints, "store-endpoints", "",
+		"comma-separated endpoints of the store, as host:port or URL, all http or all https; for Consul a single agent "+
+			"(default http://127.0.0.1:2379, for Consul http://127.0.0.1:8500)")
 	fs.DurationVar(&c.StoreTimeout, "store-timeout", 5*time.Second, "how long one request to the store may take")
 	fs.StringVar(&c.StorePrefix, "store-prefix", "stolon/cluster", "path in the store below which clusters live")
 	fs.StringVar(&c.StoreCertFile, "store-cert-file", "", "client certificate for the store, PEM; requires --store-key")
-	fs.StringVar(&c.StoreKey, "store-key", "", "key of the client certificate for the store, PEM; requires --store-cert-file")
-	fs.StringVar(&c.StoreCAFile, "store-ca-file", "", "CA certificates to verify the store's certificate, PEM (default: those of the system)")
+	fs.StringVar(&c.StoreKey, "store-key", "",
+		"key of the client certificate for the store, PEM; requires --store-cert-file")
+	fs.StringVar(&c.StoreCAFile, "store-ca-file", "",
+		"CA certificates to verify the store's certificate, PEM (default: those of the system)")
 	fs.BoolVar(&c.StoreSkipVerify, "store-skip-tls-verify", false, "do not verify the store's certificate (insecure)")
-	fs.StringVar(&c.StoreTokenFile, "store-token-file", "", "file with the ACL token for Consul, read for each request (default: CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE)")
+	fs.StringVar(&c.StoreTokenFile, "store-token-file", "",
+		"file with the ACL token for Consul, read for each request (default: CONSUL_HTTP_TOKEN or "+
+			"CONSUL_HTTP_TOKEN_FILE)")
 	fs.StringVar(&c.StoreUsername, "store-username", "", "user name for etcd; requires a password")
-	fs.Var(&c.StorePassword, "store-password-file", "file with the password of --store-username, read for each login; alternatively the environment variable of this flag without _FILE can contain the password itself")
-	fs.StringVar(&c.MetricsAddress, "metrics-listen-address", "", "host:port on which to serve Prometheus metrics and the daemon's health; empty for neither")
+	fs.Var(&c.StorePassword, "store-password-file",
+		"file with the password of --store-username, read for each login; alternatively the environment variable of "+
+			"this flag without _FILE can contain the password itself")
+	fs.StringVar(&c.MetricsAddress, "metrics-listen-address", "",
+		"host:port on which to serve Prometheus metrics and the daemon's health; empty for neither")
 	fs.StringVar(&c.KubeResourceKind, "kube-resource-kind", "",
 		"kind of the object that holds the cluster's state: configmap (required with --store-backend kubernetes)")
 	fs.StringVar(&c.LogLevel, "log-level", "info", "debug, info, warn or error")

@@ -15,39 +15,91 @@ import (
 
 func env(m map[string]string) func(string) string { return func(k string) string { return m[k] } }
 
-func TestFlagsFromTheEnvironment(t *testing.T) {
-	parse := func(vars map[string]string, args ...string) (daemon.Flags, *pflag.FlagSet, string, error) {
-		var c daemon.Flags
-		var out bytes.Buffer
-		fs := pflag.NewFlagSet("x", pflag.ContinueOnError)
-		fs.SetOutput(&out)
-		c.Add(fs)
-		err := flagutil.FromEnv(fs, "STKEEPER", env(vars))
-		if err == nil {
-			err = fs.Parse(args)
+// errorMatches reports whether err contains want. If that is "", err must be nil.
+func errorMatches(err error, want string) bool {
+	if want == "" {
+		return err == nil
+	}
+	return err != nil && strings.Contains(err.Error(), want)
+}
+
+// parse applies the environment and then the arguments to a daemon's flags. It also returns what was printed.
+func parse(vars map[string]string, args ...string) (*pflag.FlagSet, string, error) {
+	var out bytes.Buffer
+	fs := pflag.NewFlagSet("x", pflag.ContinueOnError)
+	fs.SetOutput(&out)
+	new(daemon.Flags).Add(fs)
+
+	err := flagutil.FromEnv(fs, "STKEEPER", env(vars))
+	if err == nil {
+		err = fs.Parse(args)
+	}
+	return fs, out.String(), err
+}
+
+func wantValues(t *testing.T, fs *pflag.FlagSet, want map[string]string) {
+	t.Helper()
+	for name, value := range want {
+		if got := fs.Lookup(name).Value.String(); got != value {
+			t.Errorf("--%s = %q, want %q", name, got, value)
 		}
-		return c, fs, out.String(), err
 	}
-	c, fs, out, err := parse(map[string]string{"STKEEPER_CLUSTER_NAME": "a", "STKEEPER_STORE_TIMEOUT": "1m", "STKEEPER_STORE_PREFIX": "", "STKEEPER_LOG_COLOR": "false", "STKEEPER_DEBUG": "1", "STPROXY_LOG_LEVEL": "error"}, "--cluster-name=b")
-	if err != nil || c.ClusterName != "b" || c.StoreTimeout != time.Minute || c.StorePrefix != "stolon/cluster" || !c.Debug || c.LogLevel != "info" {
-		t.Errorf("got %+v, %v", c, err)
+}
+
+func TestFromEnvReadsTheProgramsVariables(t *testing.T) {
+	fs, out, err := parse(map[string]string{
+		"STKEEPER_CLUSTER_NAME":  "a",
+		"STKEEPER_STORE_TIMEOUT": "1m",
+		"STKEEPER_STORE_PREFIX":  "",
+		"STKEEPER_LOG_COLOR":     "false",
+		"STKEEPER_DEBUG":         "1",
+		"STPROXY_LOG_LEVEL":      "error",
+	}, "--cluster-name=b")
+	if err != nil {
+		t.Fatal(err)
 	}
-	if !fs.Changed("log-color") || fs.Changed("store-prefix") {
-		t.Errorf("a variable counts as given, an empty one doesn't: log-color %t, store-prefix %t", fs.Changed("log-color"), fs.Changed("store-prefix"))
+
+	wantValues(t, fs, map[string]string{
+		"cluster-name": "b", "store-timeout": "1m0s", "store-prefix": "stolon/cluster", "debug": "true", "log-level": "info",
+	})
+	if !fs.Changed("log-color") {
+		t.Error("a flag from the environment doesn't count as changed")
+	}
+	if fs.Changed("store-prefix") {
+		t.Error("a flag whose variable is empty counts as changed")
 	}
 	if out != "" {
-		t.Errorf("a deprecated flag by environment is told of: %s", out)
+		t.Errorf("a deprecated flag from the environment printed %q, want nothing", out)
 	}
-	c, _, _, err = parse(map[string]string{"STOLON_CLUSTER_NAME": "all", "STOLON_STORE_BACKEND": "consul", "STKEEPER_STORE_BACKEND": "etcdv3", "STOLON_LOG_LEVEL": "error", "STOLON_STORE_KEY": "k"}, "--store-key=mine")
-	if err != nil || c.ClusterName != "all" || c.StoreBackend != "etcdv3" || c.LogLevel != "info" || c.StoreKey != "mine" {
-		t.Errorf("with variables of all programs: %+v, %v", c, err)
+}
+
+func TestFromEnvReadsSharedVariables(t *testing.T) {
+	fs, _, err := parse(map[string]string{
+		"STOLON_CLUSTER_NAME":    "all",
+		"STOLON_STORE_BACKEND":   "consul",
+		"STKEEPER_STORE_BACKEND": "etcdv3",
+		"STOLON_LOG_LEVEL":       "error",
+		"STOLON_STORE_KEY":       "k",
+	}, "--store-key=mine")
+	if err != nil {
+		t.Fatal(err)
 	}
-	if _, _, out, err := parse(nil, "--debug"); err != nil || out != "Flag --debug has been deprecated, use --log-level=debug instead\n" {
-		t.Errorf("--debug: %q, %v", out, err)
+	wantValues(t, fs, map[string]string{
+		"cluster-name": "all", "store-backend": "etcdv3", "log-level": "info", "store-key": "mine",
+	})
+}
+
+func TestDeprecatedFlagPrintsNotice(t *testing.T) {
+	const want = "Flag --debug has been deprecated, use --log-level=debug instead\n"
+	if _, out, err := parse(nil, "--debug"); err != nil || out != want {
+		t.Errorf("--debug printed %q, %v, want %q", out, err, want)
 	}
-	_, _, _, err = parse(map[string]string{"STKEEPER_LOG_COLOR": "x", "STKEEPER_STORE_TIMEOUT": "5"})
-	if err == nil || !strings.HasPrefix(err.Error(), `invalid value "5" for STKEEPER_STORE_TIMEOUT: `) {
-		t.Errorf("of bad values the last by flag name is told: %v", err)
+}
+
+func TestFromEnvReportsTheLastInvalidValue(t *testing.T) {
+	_, _, err := parse(map[string]string{"STKEEPER_LOG_COLOR": "x", "STKEEPER_STORE_TIMEOUT": "5"})
+	if want := `invalid value "5" for STKEEPER_STORE_TIMEOUT: `; err == nil || !strings.HasPrefix(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
@@ -64,7 +116,7 @@ func TestCommonCheck(t *testing.T) {
 	}
 	for _, tt := range tests {
 		c := flagutil.Common{ClusterName: tt.name, StoreBackend: tt.backend, StoreTimeout: time.Second}
-		if err := c.Check(); tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		if err := c.Check(); !errorMatches(err, tt.want) {
 			t.Errorf("Check of cluster %q, backend %q = %v, want %q", tt.name, tt.backend, err, tt.want)
 		}
 	}
@@ -74,23 +126,43 @@ func TestCommonCheck(t *testing.T) {
 	}
 }
 
-func TestThePasswordOfTheStore(t *testing.T) {
+func TestStorePassword(t *testing.T) {
 	const user, file = "--store-username=u", "--store-password-file=/f"
 	tests := []struct {
 		name string
 		vars map[string]string
 		args []string
-		want string // what Check says; "" is nothing
+		want string // the error of Check; "" for none
 	}{
 		{"by file", nil, []string{user, file}, ""},
 		{"by environment", map[string]string{"STPROXY_STORE_PASSWORD": "topsecret"}, []string{user}, ""},
-		{"all by environment", map[string]string{"STPROXY_STORE_USERNAME": "u", "STPROXY_STORE_PASSWORD_FILE": "/f"}, nil, ""},
-		{"by environment of all programs", map[string]string{"STOLON_STORE_PASSWORD": "topsecret"}, []string{user}, ""},
-		{"its own, and a file for all programs", map[string]string{"STPROXY_STORE_PASSWORD": "topsecret", "STOLON_STORE_PASSWORD_FILE": "/f"}, []string{user}, ""},
-		{"of another program", map[string]string{"STKEEPER_STORE_PASSWORD": "topsecret"}, []string{user}, "--store-username is given without a password"},
-		{"both", map[string]string{"STPROXY_STORE_PASSWORD": "topsecret"}, []string{user, file}, "only one of --store-password-file and STPROXY_STORE_PASSWORD"},
+		{
+			"all by environment",
+			map[string]string{"STPROXY_STORE_USERNAME": "u", "STPROXY_STORE_PASSWORD_FILE": "/f"},
+			nil, "",
+		},
+		{"by the shared variable", map[string]string{"STOLON_STORE_PASSWORD": "topsecret"}, []string{user}, ""},
+		{
+			"own variable and shared file",
+			map[string]string{"STPROXY_STORE_PASSWORD": "topsecret", "STOLON_STORE_PASSWORD_FILE": "/f"},
+			[]string{user}, "",
+		},
+		{
+			"of another program",
+			map[string]string{"STKEEPER_STORE_PASSWORD": "topsecret"},
+			[]string{user}, "--store-username is given without a password",
+		},
+		{
+			"both",
+			map[string]string{"STPROXY_STORE_PASSWORD": "topsecret"},
+			[]string{user, file}, "only one of --store-password-file and STPROXY_STORE_PASSWORD",
+		},
 		{"none", nil, []string{user}, "give --store-password-file"},
-		{"without a user", map[string]string{"STPROXY_STORE_PASSWORD": "topsecret"}, nil, "(STPROXY_STORE_PASSWORD) without --store-username"},
+		{
+			"without a user",
+			map[string]string{"STPROXY_STORE_PASSWORD": "topsecret"},
+			nil, "(STPROXY_STORE_PASSWORD) without --store-username",
+		},
 		{"for Consul", nil, []string{"--store-backend=consul", user, file}, "--store-token-file"},
 		{"as an argument", nil, []string{user, "--store-password=topsecret"}, "unknown flag: --store-password"},
 	}
@@ -107,7 +179,7 @@ func TestThePasswordOfTheStore(t *testing.T) {
 			if err == nil {
 				err = c.Check()
 			}
-			if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+			if !errorMatches(err, tt.want) {
 				t.Errorf("Check = %v, want %q", err, tt.want)
 			}
 			if text := fmt.Sprint(err) + fmt.Sprintf("%+v %#v", c, c); strings.Contains(text, "topsecret") {

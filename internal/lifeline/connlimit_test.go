@@ -10,9 +10,7 @@ import (
 	"time"
 )
 
-// Strangers that take every place keep no sentinel from getting hold of the
-// lifeline.
-func TestStrangersKeepNobodyOut(t *testing.T) {
+func TestConnectionFloodDoesNotEvictSentinel(t *testing.T) {
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -48,10 +46,10 @@ func TestStrangersKeepNobodyOut(t *testing.T) {
 	}
 	greeted("127.0.0.4")
 	if _, err := first.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a stranger's lifeline that made room: %v, want a reset, as the process lives", err)
+		t.Errorf("evicted connection: %v, want a reset, because the process is alive", err)
 	}
 	held.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if _, err := sentinel.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the sentinel's lifeline: %v, want that it lasts", err)
+		t.Errorf("the sentinel's lifeline: %v, want that it stays open", err)
 	}
 }

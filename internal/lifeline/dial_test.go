@@ -9,10 +9,14 @@ import (
 	"testing"
 )
 
-// A master that is cut off by IPv4 and whose PostgreSQL doesn't listen on IPv6 must not
-// look dead.
-func TestANameRefusesOnlyIfEachAddressDoes(t *testing.T) {
-	answers := map[string]error{"refuses": syscall.ECONNREFUSED, "silent": context.DeadlineExceeded, "unrouted": syscall.ENETUNREACH, "takes": nil}
+// A master that is partitioned on IPv4, and whose PostgreSQL doesn't listen on IPv6, must not appear dead.
+func TestNameRefusesOnlyIfEveryAddressDoes(t *testing.T) {
+	answers := map[string]error{
+		"refuses":  syscall.ECONNREFUSED,
+		"silent":   context.DeadlineExceeded,
+		"unrouted": syscall.ENETUNREACH,
+		"accepts":  nil,
+	}
 	for hosts, want := range map[string]error{
 		"refuses":          syscall.ECONNREFUSED,
 		"refuses refuses":  syscall.ECONNREFUSED,
@@ -21,16 +25,17 @@ func TestANameRefusesOnlyIfEachAddressDoes(t *testing.T) {
 		"refuses unrouted": syscall.ECONNREFUSED,
 		"unrouted refuses": syscall.ECONNREFUSED,
 		"unrouted":         syscall.ENETUNREACH,
-		"refuses takes":    nil,
+		"refuses accepts":  nil,
 	} {
-		conn, err := dialEach(t.Context(), strings.Fields(hosts), "1", func(_ context.Context, address string) (net.Conn, error) {
+		dial := func(_ context.Context, address string) (net.Conn, error) {
 			host, _, _ := net.SplitHostPort(address)
 			if answers[host] != nil {
 				return nil, &net.OpError{Op: "dial", Err: answers[host]}
 			}
 			near, _ := net.Pipe()
 			return near, nil
-		})
+		}
+		conn, err := dialEach(t.Context(), strings.Fields(hosts), "1", dial)
 		if !errors.Is(err, want) || (conn == nil) != (want != nil) {
 			t.Errorf("%s: %v, %v, want %v", hosts, conn, err, want)
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,65 +20,69 @@ import (
 )
 
 const (
-	// connectTimeout is how long a connection and its greeting may take, and glance
-	// the same for a look whether the process has exited: there may be others.
+	// connectTimeout bounds the dial and the greeting of a lifeline.
 	connectTimeout = time.Second
-	probeTimeout   = 200 * time.Millisecond
-	// probePause lies between the looks whether a process has really exited, of which
-	// two in a row must find it gone (doc/protocol.md S5). There are at most maxProbes of
-	// them, because the kernel may end the connections of a process before its port.
-	probePause = 100 * time.Millisecond
-	maxProbes  = 10
-	// retryPause lies between two tries to get hold of a lifeline.
-	retryPause = 2 * time.Second
-	// unheldAfter is after how many tries in vain a lifeline counts as one that can't be
-	// held. The process may just have died.
-	unheldAfter = 5
+	// reconnectInterval separates the attempts to establish a lifeline.
+	reconnectInterval = 2 * time.Second
+	// maxFailedAttempts is the number of attempts after which a lifeline is reported as unconnected.
+	// Fewer failures may only mean that its process has just died.
+	maxFailedAttempts = 5
+
+	// After a FIN, two consecutive probes must find the port gone (doc/protocol.md S5). Up to maxProbes
+	// are made, because the kernel may close a process's connections before its listener.
+	maxProbes     = 10
+	probeInterval = 100 * time.Millisecond
+	probeTimeout  = 200 * time.Millisecond
 )
 
-// Holder holds lifelines to other processes. Its methods are for one goroutine.
-type Holder struct {
-	dial  func(ctx context.Context, address string) (net.Conn, error)
-	log   *zap.Logger
-	news  chan News
-	group sync.WaitGroup
-	held  map[string]heldLifeline // by uid
-
-	mu    sync.Mutex
-	tries map[string]int // in vain since the lifeline was last held, by uid
-}
-
-// News is what the end of a lifeline has shown of its process.
-type News struct {
-	UID  string
-	Sign Sign
-}
-
-// Sign is a step of the way from the end of a lifeline to a verdict.
-type Sign int
+// State is what the end of a lifeline has shown about its process.
+type State int
 
 const (
-	// Ended is the first sign: the lifeline has ended with a FIN. Exited or Lives follows,
-	// unless the lifeline is no longer to be held.
-	Ended Sign = iota
-	// Exited is the verdict that the process has exited.
+	// Closed means that the lifeline has ended with a FIN. Exited or Alive follows, unless the
+	// lifeline is released first.
+	Closed State = iota
+	// Exited means that the process has certainly exited.
 	Exited
-	// Lives is the verdict that it lives, or that this isn't certain.
-	Lives
+	// Alive means that the process is alive, or that its exit couldn't be confirmed.
+	Alive
 )
+
+// Event reports the State of a process.
+type Event struct {
+	UID   string
+	State State
+}
+
+// Holder maintains lifelines to other processes. Its methods must be called from one goroutine.
+type Holder struct {
+	dial   DialFunc
+	log    *zap.Logger
+	events chan Event
+	group  sync.WaitGroup
+	held   map[string]heldLifeline // by UID
+
+	mu       sync.Mutex
+	attempts map[string]int // since the lifeline was last established, by UID
+}
 
 type heldLifeline struct {
 	address string
 	release context.CancelFunc
 }
 
-// NewHolder returns a Holder of no lifeline.
-func NewHolder(dial func(ctx context.Context, address string) (net.Conn, error), log *zap.Logger) *Holder {
-	return &Holder{dial: dial, log: log, news: make(chan News), held: map[string]heldLifeline{}, tries: map[string]int{}}
+// NewHolder returns a Holder without lifelines.
+func NewHolder(dial DialFunc, log *zap.Logger) *Holder {
+	return &Holder{
+		dial:     dial,
+		log:      log,
+		events:   make(chan Event),
+		held:     map[string]heldLifeline{},
+		attempts: map[string]int{},
+	}
 }
 
-// Hold makes the lifelines held those to the given processes, addresses by uid. It
-// opens and drops what differs, and doesn't wait for it.
+// Hold sets the lifelines to maintain, as addresses by UID. It opens and releases them in the background.
 func (h *Holder) Hold(addresses map[string]string) {
 	for uid, l := range h.held {
 		if addresses[uid] != l.address {
@@ -90,102 +95,101 @@ func (h *Holder) Hold(addresses map[string]string) {
 		if _, ok := h.held[uid]; ok {
 			continue
 		}
-		ctx, drop := context.WithCancel(context.Background())
-		h.held[uid] = heldLifeline{address: address, release: drop}
-		h.group.Go(func() { h.keepHolding(ctx, uid, address) })
+		ctx, release := context.WithCancel(context.Background())
+		h.held[uid] = heldLifeline{address: address, release: release}
+		h.group.Go(func() { h.maintain(ctx, uid, address) })
 	}
 }
 
-// Holds reports whether the lifeline of the process uid is among those to be held.
+// Holds reports whether the lifeline of the process uid is maintained, whether or not it is connected.
 func (h *Holder) Holds(uid string) bool {
 	_, ok := h.held[uid]
 	return ok
 }
 
-// News returns a channel of what has become of the processes whose lifeline was held.
-func (h *Holder) News() <-chan News { return h.news }
+// Events returns the channel on which the ends of established lifelines are reported.
+func (h *Holder) Events() <-chan Event { return h.events }
 
-// Unheld returns the uids of the processes whose lifelines can't be held, in order.
-func (h *Holder) Unheld() []string {
+// Unconnected returns the sorted UIDs of the processes peerUIDse lifelines repeatedly couldn't be established.
+func (h *Holder) Unconnected() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var out []string
-	for _, uid := range cluster.SortedKeys(h.tries) {
-		if h.tries[uid] >= unheldAfter {
+	for _, uid := range cluster.SortedKeys(h.attempts) {
+		if h.attempts[uid] >= maxFailedAttempts {
 			out = append(out, uid)
 		}
 	}
 	return out
 }
 
-func (h *Holder) noteTry(uid string) {
+func (h *Holder) recordAttempt(uid string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.tries[uid]++
+	h.attempts[uid]++
 }
 
-func (h *Holder) noteHeld(uid string) {
+func (h *Holder) resetAttempts(uid string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.tries, uid)
+	delete(h.attempts, uid)
 }
 
-// Close drops all lifelines.
+// Close releases all lifelines.
 func (h *Holder) Close() {
 	h.Hold(nil)
 	h.group.Wait()
 }
 
-// keepHolding holds the lifeline to one process, and opens it again after it ended,
-// until ctx ends.
-func (h *Holder) keepHolding(ctx context.Context, uid, address string) {
-	defer h.noteHeld(uid) // it is no longer to be held
-	told := false
+// maintain keeps the lifeline to one process open until ctx ends.
+func (h *Holder) maintain(ctx context.Context, uid, address string) {
+	defer h.resetAttempts(uid)
+	logged := false
 	for ctx.Err() == nil {
-		h.noteTry(uid)
-		end, err := h.holdOnce(ctx, uid, address)
+		h.recordAttempt(uid)
+		closed, err := h.holdOnce(ctx, uid, address)
 		switch {
-		case end:
-			h.tell(ctx, uid, Ended)
+		case closed:
+			h.send(ctx, uid, Closed)
 			if h.hasExited(ctx, uid, address) {
-				h.tell(ctx, uid, Exited)
+				h.send(ctx, uid, Exited)
 			} else {
-				h.tell(ctx, uid, Lives)
+				h.send(ctx, uid, Alive)
 			}
-		case err != nil && !told && ctx.Err() == nil:
-			told = true
-			h.log.Info("a lifeline can't be held: should that process die, its promises are waited for (--lifeline-address)",
+		case err != nil && !logged && ctx.Err() == nil:
+			logged = true
+			h.log.Info("cannot connect to a lifeline: if that process dies, its leases must expire first (--lifeline-address)",
 				zap.String("uid", uid), zap.String("address", address), zap.Error(err))
 		}
-		mono.Sleep(ctx, retryPause)
+		mono.Sleep(ctx, reconnectInterval)
 	}
 }
 
-func (h *Holder) tell(ctx context.Context, uid string, sign Sign) {
+func (h *Holder) send(ctx context.Context, uid string, state State) {
 	select {
-	case h.news <- News{uid, sign}:
+	case h.events <- Event{uid, state}:
 	case <-ctx.Done():
 	}
 }
 
-// holdOnce opens a lifeline and waits for its end. ended reports that the other side
-// closed it, err why there was none.
-func (h *Holder) holdOnce(ctx context.Context, uid, address string) (ended bool, err error) {
-	conn, r, who, err := h.connect(ctx, address, connectTimeout)
+// holdOnce opens a lifeline and waits for its end. closed reports that the peer
+// sent a FIN, err that the lifeline couldn't be established.
+func (h *Holder) holdOnce(ctx context.Context, uid, address string) (closed bool, err error) {
+	conn, r, peerUID, err := h.connect(ctx, address, connectTimeout)
 	if err != nil {
 		return false, err
 	}
 	defer conn.Close()
-	if who != uid {
+	if peerUID != uid {
 		return false, errGreeting
 	}
-	h.noteHeld(uid)
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	h.resetAttempts(uid)
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	_, err = r.ReadByte()
 	return errors.Is(err, io.EOF), nil
 }
 
-// hasExited reports whether the process, whose lifeline has ended, has exited.
+// hasExited reports whether the process, peerUIDse lifeline has ended, has exited.
 func (h *Holder) hasExited(ctx context.Context, uid, address string) bool {
 	gone := 0
 	for range maxProbes {
@@ -194,52 +198,56 @@ func (h *Holder) hasExited(ctx context.Context, uid, address string) bool {
 		} else if gone++; gone == 2 {
 			return true
 		}
-		if !mono.Sleep(ctx, probePause) {
+		if !mono.Sleep(ctx, probeInterval) {
 			break
 		}
 	}
 	return false
 }
 
-// isPortGone reports whether the process certainly doesn't answer at its port any more:
-// connections are refused or get no answer, or another process answers. No answer is
-// enough, because the address of a container disappears with it. What is accepted
-// without a greeting proves nothing: a box between the two that ends connections in the
-// place of the process also accepts them in its place.
+// isPortGone reports whether the process no longer listens on its port: the dial is refused or times
+// out, or another process greets. A timeout suffices, because a container's address disappears with
+// it. A connection without a greeting proves nothing: a middlebox that closes connections on behalf
+// of the process also accepts them on its behalf.
 func (h *Holder) isPortGone(ctx context.Context, uid, address string) bool {
-	conn, _, who, err := h.connect(ctx, address, probeTimeout)
+	conn, _, peerUID, err := h.connect(ctx, address, probeTimeout)
 	if err != nil {
-		return ctx.Err() == nil && isUnanswered(err)
+		return ctx.Err() == nil && isRemoteFailure(err)
 	}
-	conn.Close()
-	return who != uid
+	_ = conn.Close()
+	return peerUID != uid
 }
 
-// isUnanswered reports whether a dial failed because of the other end, or of the way
-// there, and not for a reason of this process, such as too many open files.
-func isUnanswered(err error) bool {
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ETIMEDOUT) ||
-		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+// isRemoteFailure reports whether a dial failed because of the peer or the network, and not for a
+// local reason such as EMFILE.
+func isRemoteFailure(err error) bool {
+	remote := []error{
+		syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ETIMEDOUT, os.ErrDeadlineExceeded, context.DeadlineExceeded,
+	}
+	return slices.ContainsFunc(remote, func(target error) bool { return errors.Is(err, target) })
 }
 
 var errGreeting = errors.New("not a lifeline")
 
-// connect connects to the address and returns the uid of the process that answers. Its
-// error is errGreeting if a connection was accepted, but no lifeline.
-func (h *Holder) connect(ctx context.Context, address string, limit time.Duration) (net.Conn, *bufio.Reader, string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// connect dials the address and returns the UID in the greeting. The error is errGreeting if the
+// connection was accepted by something other than a lifeline.
+func (h *Holder) connect(
+	ctx context.Context, address string, timeout time.Duration,
+) (net.Conn, *bufio.Reader, string, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := h.dial(ctx, address)
 	if err != nil {
 		return nil, nil, "", err
 	}
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
+
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	r := bufio.NewReaderSize(conn, 128)
 	first, err := r.ReadSlice('\n')
-	who, ok := strings.CutPrefix(strings.TrimSuffix(string(first), "\n"), greeting)
+	peerUID, ok := strings.CutPrefix(strings.TrimSuffix(string(first), "\n"), greeting)
 	if !stop() || err != nil || !ok {
-		conn.Close()
+		_ = conn.Close()
 		return nil, nil, "", errGreeting
 	}
-	return conn, r, who, nil
+	return conn, r, peerUID, nil
 }

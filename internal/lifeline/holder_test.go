@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func TestALifelineThatIsNotHeldIsListed(t *testing.T) {
+func TestUnconnectedListsFailingLifelines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var blocked atomic.Bool
 		blocked.Store(true)
@@ -31,18 +31,18 @@ func TestALifelineThatIsNotHeldIsListed(t *testing.T) {
 		expect := func(when string, want ...string) {
 			t.Helper()
 			synctest.Wait()
-			if got := h.Unheld(); !slices.Equal(got, want) {
-				t.Errorf("%s: unheld are %v, want %v", when, got, want)
+			if got := h.Unconnected(); !slices.Equal(got, want) {
+				t.Errorf("%s: Unconnected() = %v, want %v", when, got, want)
 			}
 		}
 		h.Hold(map[string]string{"proxy1": "10.0.0.1:7432"})
-		expect("at the first try, when the process may just be starting")
-		time.Sleep(unheldAfter * retryPause)
-		expect("after some tries", "proxy1")
+		expect("at the first attempt, when the process may just be starting")
+		time.Sleep(maxFailedAttempts * reconnectInterval)
+		expect("after several attempts", "proxy1")
 		blocked.Store(false)
-		time.Sleep(retryPause)
-		expect("once it is held")
+		time.Sleep(reconnectInterval)
+		expect("once it is connected")
 		h.Hold(nil)
-		expect("when it isn't wanted any more")
+		expect("after its release")
 	})
 }

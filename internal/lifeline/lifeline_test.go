@@ -17,8 +17,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// TestMain is also the process whose lifeline is held: it serves it until it is
-// killed.
+// TestMain lets the test binary act as a process that serves a lifeline until it is killed.
 func TestMain(m *testing.M) {
 	uid := os.Getenv("LIFELINE_TEST_UID")
 	if uid == "" {
@@ -32,7 +31,7 @@ func TestMain(m *testing.M) {
 	Serve(l, uid)
 }
 
-// process runs one that serves the lifeline of uid.
+// process starts a process that serves the lifeline of uid.
 func process(t *testing.T, uid, address string) (*exec.Cmd, string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -52,7 +51,7 @@ func process(t *testing.T, uid, address string) (*exec.Cmd, string) {
 	return cmd, line[:len(line)-1]
 }
 
-// holding returns a Holder with a lifeline in its hands.
+// holding returns a Holder with an established lifeline.
 func holding(t *testing.T, uid, address string) *Holder {
 	t.Helper()
 	connected := make(chan struct{}, 1)
@@ -69,7 +68,7 @@ func holding(t *testing.T, uid, address string) *Holder {
 	return h
 }
 
-// greeted tells when the first bytes were read.
+// greeted signals when the first bytes were read.
 type greeted struct {
 	net.Conn
 	read chan<- struct{}
@@ -86,7 +85,7 @@ func (g greeted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func TestAKilledProcessHasExited(t *testing.T) {
+func TestKilledProcessIsReportedAsExited(t *testing.T) {
 	cmd, address := process(t, "p1", "127.0.0.1:0")
 	h := holding(t, "p1", address)
 	killed := time.Now()
@@ -94,21 +93,21 @@ func TestAKilledProcessHasExited(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantExited(t, h, "p1")
-	if d := time.Since(killed); d < probePause {
-		t.Errorf("noticed after %s, want two looks %s apart", d, probePause)
+	if d := time.Since(killed); d < probeInterval {
+		t.Errorf("noticed after %s, want two probes %s apart", d, probeInterval)
 	}
 }
 
 func wantExited(t *testing.T, h *Holder, uid string) {
 	t.Helper()
-	wantNews(t, h, News{uid, Ended})
-	wantNews(t, h, News{uid, Exited})
+	wantEvent(t, h, Event{uid, Closed})
+	wantEvent(t, h, Event{uid, Exited})
 }
 
-func wantNews(t *testing.T, h *Holder, want News) {
+func wantEvent(t *testing.T, h *Holder, want Event) {
 	t.Helper()
 	select {
-	case got := <-h.News():
+	case got := <-h.Events():
 		if got != want {
 			t.Errorf("%+v was noticed, want %+v", got, want)
 		}
@@ -117,19 +116,19 @@ func wantNews(t *testing.T, h *Holder, want News) {
 	}
 }
 
-// The address of a container disappears with its first process: from then on nothing
-// refuses connections any more. A dial that fails for another reason proves nothing.
-func TestWhatAnEndedLifelineIsFollowedBy(t *testing.T) {
+// A container's address disappears with its first process, so dials time out instead of being refused. A
+// dial that fails for a local reason proves nothing.
+func TestProbeErrorsAfterFIN(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		dial func(context.Context) error
-		want Sign
+		want State
 	}{
 		{"refusals", func(context.Context) error { return syscall.ECONNREFUSED }, Exited},
 		{"no route", func(context.Context) error { return syscall.EHOSTUNREACH }, Exited},
 		{"no answer", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, Exited},
-		{"too many open files here", func(context.Context) error { return syscall.EMFILE }, Lives},
-		{"no network here", func(context.Context) error { return syscall.ENETUNREACH }, Lives},
+		{"too many open files here", func(context.Context) error { return syscall.EMFILE }, Alive},
+		{"no network here", func(context.Context) error { return syscall.ENETUNREACH }, Alive},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -145,15 +144,17 @@ func TestWhatAnEndedLifelineIsFollowedBy(t *testing.T) {
 				}, zap.NewNop())
 				defer h.Close()
 				h.Hold(map[string]string{"keeper1": "172.18.0.2:1"})
-				wantNews(t, h, News{"keeper1", Ended})
-				wantNews(t, h, News{"keeper1", tt.want})
+				wantEvent(t, h, Event{"keeper1", Closed})
+				wantEvent(t, h, Event{"keeper1", tt.want})
 			})
 		})
 	}
 }
 
-func TestAddressIsThatOfTheWayToTheStore(t *testing.T) {
-	for _, endpoints := range [][]string{{"127.0.0.1:2379"}, {"http://127.0.0.1:2379"}, {"127.0.0.1"}, {"nonsense:port", "https://127.0.0.1"}} {
+func TestAddressIsSourceOfStoreConnections(t *testing.T) {
+	for _, endpoints := range [][]string{
+		{"127.0.0.1:2379"}, {"http://127.0.0.1:2379"}, {"127.0.0.1"}, {"nonsense:port", "https://127.0.0.1"},
+	} {
 		if got, err := Address(t.Context(), endpoints); got != "127.0.0.1" || err != nil {
 			t.Errorf("Address(%q) = %q, %v, want 127.0.0.1", endpoints, got, err)
 		}
@@ -178,7 +179,7 @@ func TestReachable(t *testing.T) {
 		{"loopback here, IPv6", &cluster.Lifeline{Address: "[::1]:1", Host: "a"}, true},
 		{"loopback elsewhere", &cluster.Lifeline{Address: "127.0.0.1:1", Host: "b"}, false},
 		{"loopback elsewhere, mapped", &cluster.Lifeline{Address: "[::ffff:127.0.0.1]:1", Host: "b"}, false},
-		{"loopback nobody knows where", &cluster.Lifeline{Address: "127.0.0.1:1"}, false},
+		{"loopback on an unknown host", &cluster.Lifeline{Address: "127.0.0.1:1"}, false},
 		{"no address", &cluster.Lifeline{Address: "nonsense", Host: "a"}, false},
 	}
 	for _, tt := range tests {
@@ -188,17 +189,18 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// Each case ends a lifeline, or refuses one, without an end of the process.
-func TestWhatProvesNothing(t *testing.T) {
+// In each case the lifeline ends although its process is alive.
+func TestInconclusiveEndsAreNotExits(t *testing.T) {
+	sendFIN := func(_ net.Listener, conn *net.TCPConn) { conn.Close() }
 	tests := []struct {
 		name string
 		end  func(l net.Listener, conn *net.TCPConn)
 		then func(l net.Listener)
 	}{
 		{"a reset", func(l net.Listener, conn *net.TCPConn) { l.Close(); conn.SetLinger(0); conn.Close() }, nil},
-		{"a FIN while the port still answers", func(_ net.Listener, conn *net.TCPConn) { conn.Close() }, greet("p1")},
-		{"a FIN while the port accepts and is silent", func(_ net.Listener, conn *net.TCPConn) { conn.Close() }, nil},
-		{"a FIN while the port is somebody's who speaks otherwise", func(_ net.Listener, conn *net.TCPConn) { conn.Close() }, greetWith("SSH-2.0\n")},
+		{"a FIN while the port still answers", sendFIN, greet("p1")},
+		{"a FIN while the port accepts and is silent", sendFIN, nil},
+		{"a FIN while the port speaks another protocol", sendFIN, greetWith("SSH-2.0\n")},
 	}
 	holders := make([]*Holder, len(tests))
 	for i, tt := range tests {
@@ -223,14 +225,14 @@ func TestWhatProvesNothing(t *testing.T) {
 		}
 		holders[i] = h
 	}
-	// All at the same time, as it is about time.
-	enough := time.After(connectTimeout + 2*probePause)
+	// The cases run concurrently, so that they share one timeout.
+	enough := time.After(connectTimeout + 2*probeInterval)
 	for i, h := range holders {
 		for over := false; !over; {
 			select {
-			case n := <-h.News():
-				if n.Sign == Exited {
-					t.Errorf("%s is taken for an exit", tests[i].name)
+			case n := <-h.Events():
+				if n.State == Exited {
+					t.Errorf("%s is reported as an exit", tests[i].name)
 				}
 			case <-enough:
 				enough, over = closed, true
@@ -239,10 +241,10 @@ func TestWhatProvesNothing(t *testing.T) {
 	}
 }
 
-// closed is over.
+// closed is a timeout that has expired.
 var closed = func() <-chan time.Time { c := make(chan time.Time); close(c); return c }()
 
-func TestAnotherProcessAtThePortHasTheFirstOneGone(t *testing.T) {
+func TestAnotherProcessOnThePortProvesExit(t *testing.T) {
 	cmd, address := process(t, "p1", "127.0.0.1:0")
 	h := holding(t, "p1", address)
 	if err := cmd.Process.Kill(); err != nil {

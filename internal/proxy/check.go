@@ -10,77 +10,57 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
+	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
 
-// maxConflicts is how often one check starts over because the cluster data
-// changed under it.
+// maxConflicts is how often one check starts again because the cluster data has changed.
 const maxConflicts = 10
 
-// check brings the proxy in line with the cluster data and renews its promise. Only a
-// check that succeeds lets bytes flow and opens the listening socket.
+// check applies the current cluster data and extends the deadline. Only a successful check enables
+// forwarding and opens the listener.
 func (p *Proxy) check(ctx context.Context) error {
 	for range maxConflicts {
 		sent := p.opts.Clock()
-		if !p.onlyPublish() {
+		if p.mustRead() {
 			if err := p.readClusterData(ctx); err != nil {
 				return err
 			}
 		}
-		if !p.result.Good {
-			p.logRoute(zap.InfoLevel, p.result.Why)
-			return fmt.Errorf("cannot use cluster data: %w", p.unusable)
+
+		switch p.applied.Data {
+		case routing.DataUnusable:
+			p.logRoute(zap.InfoLevel, p.applied.Reason)
+			return fmt.Errorf("cannot use cluster data: %w", p.applied.unusable)
+		case routing.DataAbsent:
+			p.logRoute(zap.InfoLevel, p.applied.Reason)
+			return p.finishWithoutPublishing(ctx, sent)
 		}
-		if !p.result.Publish {
-			p.logRoute(zap.InfoLevel, p.result.Why)
-			return p.endCheckWithoutRoute(ctx, sent)
-		}
+
 		p.useAddressIfIP()
-		if p.address == "" && p.result.Route.Address != "" {
-			// There is nothing to forward to yet and no generation that could be said
-			// to be applied, but the store has answered: no client is at risk.
-			return p.endCheckWithoutRoute(ctx, sent)
+		if p.isResolving() {
+			// The generation doesn't count as applied yet. But the store has responded, and
+			// no client is forwarded.
+			return p.finishWithoutPublishing(ctx, sent)
 		}
-		if p.result.Why != "" {
-			p.logRoute(zap.InfoLevel, p.result.Why)
+		if p.applied.Reason != "" {
+			p.logRoute(zap.InfoLevel, p.applied.Reason)
 		}
+
 		done, err := p.publishAndForward(ctx)
 		if done || err != nil {
 			return err
 		}
-		p.known = false
+		p.applied.current = false
 	}
 	return errors.New("cluster data changes faster than it can be applied")
 }
 
-// onlyPublish reports whether the next thing to do is to publish. Otherwise the store
-// has to be read: a transaction can't compare with cluster data that has no generation,
-// or none that was applied.
-func (p *Proxy) onlyPublish() bool {
-	resolved := p.address != "" || p.result.Route.Address == ""
-	return p.known && p.result.Publish && resolved
-}
-
-// endCheck ends a check that succeeded. It reports false when the cluster data has
-// changed since.
-func (p *Proxy) endCheck(ctx context.Context, address string, sent, until time.Duration) (done bool, err error) {
-	if !p.fence.forwardIfCurrent(p.revision, p.result.Route, address, until) {
-		return false, nil
-	}
-	if p.expired && !p.expiredAt.IsZero() {
-		p.events = []cluster.HistoryEntry{{Time: cluster.Published(p.expiredAt), What: event.ProxyTimedOut, By: "proxy " + p.opts.UID, Why: fmt.Sprintf(
-			"proxy %s had not reached the store for %s, and reached it again %s later. Other proxies may have done the same", p.opts.UID, p.timeout, time.Since(p.expiredAt).Round(time.Second))}}
-	}
-	p.expired = false
-	p.lastCheck.Store(int64(sent))
-	return true, p.startListening(ctx)
-}
-
-// endCheckWithoutRoute ends a check that leaves no master to forward to. If the cluster
-// data has changed since, the watch starts the next check at once.
-func (p *Proxy) endCheckWithoutRoute(ctx context.Context, sent time.Duration) error {
-	_, err := p.endCheck(ctx, "", sent, sent+p.timeout)
-	return err
+// mustRead reports whether a check must read the cluster data. Normally it only publishes, because
+// that transaction compares the revision.
+func (p *Proxy) mustRead() bool {
+	return !p.applied.current || p.applied.Data != routing.DataValid || p.isResolving()
 }
 
 // readClusterData reads the cluster data and applies it.
@@ -93,61 +73,68 @@ func (p *Proxy) readClusterData(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot get cluster data: %w", err)
 	}
-	if data.Exists() && data.Revision < p.revision && p.fwd.InTime() {
-		// A restored store is followed only once nothing depends on the old one:
-		// the generation published must not go back before.
-		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?", p.revision, data.Revision)
+
+	// The published generation must not decrease while anything depends on it. So a restored store
+	// is followed only after the deadline.
+	if data.Exists() && data.Revision < p.applied.revision && p.relay.BeforeDeadline() {
+		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?",
+			p.applied.revision, data.Revision)
 	}
+
 	p.applyClusterData(data)
-	p.fence.noteRead(p.revision)
+	p.fencer.recordRead(p.applied.revision)
 	return nil
 }
 
-// applyClusterData applies the stored cluster data, which may be absent. Clients
-// that it no longer allows are cut off when applyClusterData returns. Clients that it newly
-// allows are forwarded only after the check.
+// applyClusterData applies a version of the cluster data, which may be absent. If the route changes,
+// the old one is fenced when it returns. The new one is enabled only by a check.
 func (p *Proxy) applyClusterData(data storedData) {
-	p.known, p.revision = true, data.Revision
-	v := evaluate(data, p.opts.UID)
-	if v.unusable != nil && p.result.Publish {
-		// No process decides anything with unusable data, so the route stays valid. The
-		// ProxyInfo is published on condition that the data is still the same, and with
-		// the applied generation: a sentinel that elects another master when the data is
-		// repaired waits for this proxy (doc/protocol.md S4).
-		p.log.Error("cluster data can't be used, forwarding clients as before", zap.Error(v.unusable), zap.String("repair", cluster.Repair(v.unusable)))
+	p.applied.current = true
+	p.applied.revision = data.Revision
+
+	decision := routing.Decide(data.Value, data.Unusable, p.opts.UID)
+	if decision.Data == routing.DataUnusable && p.applied.Data == routing.DataValid {
+		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
+		// applied generation, on condition that the data is unchanged. So a sentinel that elects
+		// another master after a repair waits for this proxy (doc/protocol.md S4).
+		p.log.Error("cluster data can't be used, forwarding clients as before",
+			zap.Error(data.Unusable), zap.String("repair", cluster.Repair(data.Unusable)))
 		return
 	}
-	if v.Route != p.result.Route {
-		p.fwd.Cut()
-		p.address = ""
+
+	if decision.Route != p.applied.Route {
+		p.relay.Fence()
+		p.resolver.address = ""
 	}
-	p.result, p.unusable = v.Result, v.unusable
+	p.applied.Decision = decision
+	p.applied.unusable = data.Unusable
 }
 
-// publishAndForward publishes the ProxyInfo if the cluster data is still the applied one,
-// and forwards clients only then. Otherwise it reports false. The published generation is
-// the applied one (doc/protocol.md P7).
+// publishAndForward publishes the ProxyInfo, with the applied generation (doc/protocol.md P7), and then
+// enables the route. It returns false if the cluster data is no longer the applied one.
 func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
-	timeout := p.result.Promise(p.timeout)
+	timeout := p.applied.PublishedTimeout(p.timeout)
 	ttl := max(2*timeout, store.MinTTL)
 	renewed := p.opts.Clock()
 	if err := p.renewLease(ctx, ttl); err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
-	var sent, until time.Duration
+	// A sentinel may assume that a proxy whose key has expired is gone. A tenth allows for clock drift.
+	earliestKeyExpiry := renewed.Add(ttl - ttl/10)
+
+	var sent, deadline mono.Time
 	err = p.writes.Do(ctx, p.interval, func(ctx context.Context) error {
-		// One that is repeated is a promise of its own: the sentinel counts from
-		// when it saw the infoUID, and may have seen that of an abandoned one.
+		// Each attempt has its own InfoUID and deadline: the sentinel counts from when it first
+		// sees an InfoUID, and it may have seen that of an abandoned attempt.
 		info := p.proxyInfo(timeout)
-		p.waiting = info.Waiting
+		p.publishedHeld = info.Waiting
 		sent = p.opts.Clock()
-		// A sentinel that sees the key go may take this proxy for gone: it goes no
-		// sooner than ttl after renewed, less what two clocks may differ by.
-		until = min(sent+timeout, renewed+ttl-ttl/10)
-		// The write may be done and its answer lost. Then this is what the sentinel
-		// counts on, although an earlier promise may have been for longer.
-		p.fwd.Shorten(until)
-		return p.heartbeat.PublishProxy(ctx, info, p.revision)
+		deadline = min(sent.Add(timeout), earliestKeyExpiry)
+
+		// The write may succeed although its response is lost. The sentinel then relies on this
+		// deadline, even if the previous one was later.
+		p.relay.ShortenDeadline(deadline)
+		return p.heartbeat.PublishProxy(ctx, info, p.applied.revision)
 	})
 	switch {
 	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcome):
@@ -155,35 +142,81 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
-	p.interval, p.timeout = p.result.Interval, p.result.Timeout
-	if !p.result.Route.Enabled {
-		return p.endCheck(ctx, "", sent, until)
+
+	p.interval = p.applied.CheckInterval
+	p.timeout = p.applied.Timeout
+	if !p.applied.Route.Enabled {
+		return p.finish(ctx, "", sent, deadline)
 	}
 	p.logRoute(zap.InfoLevel, "proxying to master address")
-	return p.endCheck(ctx, p.address, sent, until)
+	return p.finish(ctx, p.resolver.address, sent, deadline)
 }
 
-// proxyInfo returns what there is to publish now.
+// renewLease extends the lease to ttl from now. Nothing renews it in the background, because the key
+// of a stuck proxy must expire (doc/protocol.md P6).
+func (p *Proxy) renewLease(ctx context.Context, ttl time.Duration) error {
+	return p.reads.Do(ctx, p.interval, func(ctx context.Context) error { return p.heartbeat.Renew(ctx, ttl) })
+}
+
+// proxyInfo returns the ProxyInfo to publish now.
 func (p *Proxy) proxyInfo(timeout time.Duration) cluster.ProxyInfo {
+	stats := p.relay.Stats()
 	info := cluster.ProxyInfo{
-		InfoUID: p.opts.NewUID(), UID: p.opts.UID, Generation: p.result.Generation, ProxyTimeout: timeout,
-		Features: []cluster.Feature{cluster.AtomicCheck}, Lifeline: p.opts.Lifeline, Program: p.opts.Program,
-		Published: cluster.Published(time.Now()), Clients: p.fwd.Open(), Waiting: p.fwd.Held(), Events: p.events,
+		InfoUID:      p.opts.NewUID(),
+		UID:          p.opts.UID,
+		Generation:   p.applied.Generation,
+		ProxyTimeout: timeout,
+		Features:     []cluster.Feature{cluster.AtomicCheck},
+		Lifeline:     p.opts.Lifeline,
+		Program:      p.opts.Program,
+		Published:    cluster.Published(time.Now()),
+		Clients:      stats.Sessions,
+		Waiting:      stats.Held,
+		Events:       p.events,
 	}
-	if refuses, ago := p.fwd.Suspect(); p.result.Route.Enabled {
-		info.MasterSeen = ago
+
+	refuses, sinceAlive := p.relay.TargetStatus()
+	if route := p.applied.Route; route.Enabled {
+		info.MasterSeen = sinceAlive
 		if refuses {
-			info.Suspect = p.result.Route.DB
+			info.Suspect = route.DB
 		}
-		if p.fwd.Mute() {
-			info.Unanswered = p.result.Route.DB
+		if p.relay.Unresponsive() {
+			info.Unanswered = route.DB
 		}
 	}
 	return info
 }
 
-// renewLease makes the lease last for ttl from now. Nothing renews it in the
-// background, as a stuck proxy must fall silent (doc/protocol.md P6).
-func (p *Proxy) renewLease(ctx context.Context, ttl time.Duration) error {
-	return p.reads.Do(ctx, p.interval, func(ctx context.Context) error { return p.heartbeat.Renew(ctx, ttl) })
+// finish completes a successful check: it sets the relay's target and deadline, and opens the
+// listener. It returns false if the watch has delivered newer cluster data meanwhile.
+func (p *Proxy) finish(ctx context.Context, target string, sent, deadline mono.Time) (done bool, err error) {
+	if !p.fencer.setTargetIfCurrent(p.applied.revision, p.applied.Route, target, deadline) {
+		return false, nil
+	}
+
+	if p.expired && !p.expiredAt.IsZero() {
+		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
+	}
+	p.expired = false
+	p.lastSuccess.Store(int64(sent))
+	return true, p.listener.open(ctx, p.relay.Serve)
+}
+
+// finishWithoutPublishing completes a check that has read the store and has no target. If the cluster
+// data has changed meanwhile, the watch triggers the next check immediately.
+func (p *Proxy) finishWithoutPublishing(ctx context.Context, sent mono.Time) error {
+	_, err := p.finish(ctx, "", sent, sent.Add(p.timeout))
+	return err
+}
+
+// timeoutEvent describes the outage that has just ended, for the cluster's history.
+func (p *Proxy) timeoutEvent() cluster.HistoryEntry {
+	return cluster.HistoryEntry{
+		Time: cluster.Published(p.expiredAt),
+		What: event.ProxyTimedOut,
+		By:   "proxy " + p.opts.UID,
+		Why: fmt.Sprintf("proxy %s had not reached the store for %s, and reached it again %s later. "+
+			"Other proxies may have done the same", p.opts.UID, p.timeout, time.Since(p.expiredAt).Round(time.Second)),
+	}
 }

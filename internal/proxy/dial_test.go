@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAConnectionToItselfIsRecognised(t *testing.T) {
+func TestConnectionToOwnListenerIsDetected(t *testing.T) {
 	addr := func(s string) net.Addr {
 		a, err := net.ResolveTCPAddr("tcp", s)
 		if err != nil {
@@ -25,8 +25,8 @@ func TestAConnectionToItselfIsRecognised(t *testing.T) {
 		{"127.0.0.1:5432", "10.0.0.1:40000", "10.0.0.1:5432", false}, // PostgreSQL beside the proxy
 	} {
 		conn := connection{from: addr(tt.from), to: addr(tt.to)}
-		if got := endsAt(conn, addr(tt.own)); got != tt.want {
-			t.Errorf("endsAt(%s to %s, %s) = %t, want %t", tt.from, tt.to, tt.own, got, tt.want)
+		if got := isConnectedTo(conn, addr(tt.own)); got != tt.want {
+			t.Errorf("isConnectedTo(%s to %s, %s) = %t, want %t", tt.from, tt.to, tt.own, got, tt.want)
 		}
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
@@ -15,41 +15,39 @@ import (
 // storedData is one version of the cluster data.
 type storedData = store.Versioned[*cluster.ClusterData]
 
-// errOutdated ends a check whose cluster data is out of date.
+// errOutdated is the cause with which a fence cancels the check in progress.
 var errOutdated = errors.New("the cluster data has changed")
 
-// fence stands between the watch and the clients. A goroutine of its own cuts clients
-// off as soon as the watch shows another route, even while the proxy's loop waits for an
-// answer from the store. That answer can't bring back the old route, because its check
-// used older cluster data.
-type fence struct {
-	fwd *relay.Forwarder
-	uid string
+// fencer fences the relay as soon as the watch delivers another route. It has its own goroutine,
+// because the main loop may be waiting for the store. It also keeps a check that used older cluster
+// data from restoring the old route.
+type fencer struct {
+	relay *relay.Relay
+	uid   string
 
-	// sem is held by the goroutine that uses the fields below. It is a channel rather than
-	// a mutex because the forwarder reads the clock meanwhile, which in the simulator takes
-	// as long as the process is stopped.
-	sem         chan struct{}
-	newest      int64             // revision of the last change of the cluster data that the watch has shown
-	route       routing.Route     // that clients may be forwarded on
-	cancelCheck func(cause error) // ends the check under way; nil: none is
+	// mu guards the fields below. It is a channel because the relay reads the clock while it is held,
+	// and the simulator suspends a process by blocking in its clock.
+	mu          chan struct{}
+	revision    int64                   // of the newest cluster data seen
+	route       routing.Route           // the only one on which clients may be forwarded
+	cancelCheck context.CancelCauseFunc // nil unless a check is in progress
 }
 
-func newFence(fwd *relay.Forwarder, uid string) *fence {
-	return &fence{fwd: fwd, uid: uid, sem: make(chan struct{}, 1)}
+func newFencer(r *relay.Relay, uid string) *fencer {
+	return &fencer{relay: r, uid: uid, mu: make(chan struct{}, 1)}
 }
 
-func (f *fence) lock()   { f.sem <- struct{}{} }
-func (f *fence) unlock() { <-f.sem }
+func (f *fencer) lock()   { f.mu <- struct{}{} }
+func (f *fencer) unlock() { <-f.mu }
 
-// cutOnChange passes each version on after it has cut off the clients that it concerns. It doesn't wait for
-// the reader: a version that is still unread is replaced. The channel is closed when the watch ends.
-func (f *fence) cutOnChange(events iter.Seq[store.Event[*cluster.ClusterData]]) <-chan storedData {
+// watch fences for each event if necessary, and then sends its data on the returned channel. It never
+// waits for the receiver: an unread version is replaced. The channel is closed when the events end.
+func (f *fencer) watch(events iter.Seq[store.Event[*cluster.ClusterData]]) <-chan storedData {
 	out := make(chan storedData, 1)
 	go func() {
 		defer close(out)
 		for event := range events {
-			f.cutIfOutdated(event.Versioned)
+			f.fenceIfRouteChanged(event.Versioned)
 			select {
 			case <-out:
 			default:
@@ -60,74 +58,64 @@ func (f *fence) cutOnChange(events iter.Seq[store.Event[*cluster.ClusterData]]) 
 	return out
 }
 
-// cutIfOutdated cuts clients off if the change is newer cluster data with
-// another route. Cluster data that is gone is left to the proxy's loop, which reads first:
-// without it no other master can be elected.
-func (f *fence) cutIfOutdated(data storedData) {
+// fenceIfRouteChanged fences if data is newer and has another route. Deleted cluster data is left to
+// the main loop, which reads it again: no other master can be elected without it.
+func (f *fencer) fenceIfRouteChanged(data storedData) {
 	if !data.Exists() {
 		return
 	}
-	v := evaluate(data, f.uid)
+	decision := routing.Decide(data.Value, data.Unusable, f.uid)
+
 	f.lock()
 	defer f.unlock()
-	if data.Revision <= f.newest {
+	if data.Revision <= f.revision {
 		return
 	}
-	f.newest = data.Revision
-	if v.unusable != nil || v.Route == f.route {
-		return // unusable data changes no route
+	f.revision = data.Revision
+	if decision.Data == routing.DataUnusable || decision.Route == f.route {
+		return
 	}
-	f.route = v.Route
-	f.fwd.Cut()
+
+	f.route = decision.Route
+	f.relay.Fence()
 	if f.cancelCheck != nil {
 		f.cancelCheck(errOutdated)
 	}
 }
 
-// noteRead records that the cluster data of this revision was read, so that the watch
-// has shown nothing newer that a conditional write would not notice. After a restore of
-// the store the revision may be a lower one.
-func (f *fence) noteRead(revision int64) {
+// recordRead records the revision that the main loop has read. It can be lower than the watched one
+// after the store was restored. If the watch has delivered a newer one, the check's conditional write fails.
+func (f *fencer) recordRead(revision int64) {
 	f.lock()
 	defer f.unlock()
-	f.newest = revision
+	f.revision = revision
 }
 
-// forwardIfCurrent forwards clients to address, unless the watch has shown newer cluster data
-// than the revision that the check used. Then it reports false.
-func (f *fence) forwardIfCurrent(revision int64, route routing.Route, address string, until time.Duration) bool {
+// setTargetIfCurrent sets the relay's target and deadline. It returns false instead if the watch has
+// delivered newer cluster data than the revision that the check used.
+func (f *fencer) setTargetIfCurrent(revision int64, route routing.Route, target string, deadline mono.Time) bool {
 	f.lock()
 	defer f.unlock()
-	if f.newest > revision {
+
+	if f.revision > revision {
 		return false
 	}
 	f.route = route
-	f.fwd.Lead(address, until)
+	f.relay.SetTarget(target, deadline)
 	return true
 }
 
-// whileCurrent returns a context that ends with ctx, or with errOutdated as its cause
-// when the clients are cut off.
-func (f *fence) whileCurrent(ctx context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
+// beginCheck returns the context for one check, which a fence cancels with the cause errOutdated.
+func (f *fencer) beginCheck(ctx context.Context) (checkCtx context.Context, end func()) {
+	checkCtx, cancel := context.WithCancelCause(ctx)
 	f.lock()
 	defer f.unlock()
+
 	f.cancelCheck = cancel
-	return ctx, func() {
+	return checkCtx, func() {
 		f.lock()
 		defer f.unlock()
 		f.cancelCheck = nil
 		cancel(nil)
 	}
-}
-
-// evaluate returns what the stored cluster data means for the proxy with the uid.
-func evaluate(data storedData, uid string) evaluation {
-	return evaluation{Result: routing.Evaluate(data.Value, data.Unusable, uid), unusable: data.Unusable}
-}
-
-// evaluation is what the cluster data means, and why it can't be used.
-type evaluation struct {
-	routing.Result
-	unusable error
 }

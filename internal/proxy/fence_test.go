@@ -9,37 +9,37 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// A cut that the watch has delivered waits for nothing: neither for a store call
-// that hangs nor for a name server. What the call answers later leads nobody back.
-func TestACutWaitsForNothing(t *testing.T) {
+// A fence from the watch waits neither for a store call nor for a DNS lookup, and the late result of that
+// call doesn't restore the route.
+func TestFenceWaitsForNothing(t *testing.T) {
 	for name, hang := range map[string]func(w *world){
-		"a renewal":             func(w *world) { w.hooked(hanging(memory.Renew, memory.Before)) },
-		"a check":               func(w *world) { w.hooked(hanging(memory.Commit, memory.Before)) },
-		"the answer to a check": func(w *world) { w.hooked(hanging(memory.Commit, memory.After)) },
-		"a look-up": func(w *world) {
+		"a renewal":               func(w *world) { w.setHook(hanging(memory.Renew, memory.Before)) },
+		"a check":                 func(w *world) { w.setHook(hanging(memory.Commit, memory.Before)) },
+		"the response to a check": func(w *world) { w.setHook(hanging(memory.Commit, memory.After)) },
+		"a lookup": func(w *world) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.namesHang = true
+			w.dnsHangs = true
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *world) {
-				w.name("pg1", "10.0.0.1")
+				w.setDNS("pg1", "10.0.0.1")
 				w.put(data(1, named))
-				c := w.wantLed(m1)
+				c := w.wantForwardedTo(m1)
 				hang(w)
-				w.pass(w.now() + 5*time.Second + time.Millisecond) // the next check is under way
+				w.advance(5*time.Second + time.Millisecond) // the next check is in progress
 				at := w.now()
-				w.put(data(2, leadingTo("")))
+				w.put(data(2, routedTo("")))
 				w.wantAlive(c, false)
 				if now := w.now(); now != at {
-					t.Errorf("the cut took %s of waiting, want none", now-at)
+					t.Errorf("the fence took %s of waiting, want none", now-at)
 				}
-				w.wantLed("")
-				w.hooked(nil)
-				w.pass(w.now() + 6*time.Second) // the call that hangs was given up
+				w.wantForwardedTo("")
+				w.setHook(nil)
+				w.advance(6 * time.Second) // the hanging call has timed out
 				w.wantPublished(2)
-				w.wantLed("")
+				w.wantForwardedTo("")
 			})
 		})
 	}

@@ -7,37 +7,36 @@ import (
 	"time"
 )
 
-// A proxy is ready while its last good check lets it lead, or hold, clients.
-func TestAProxyIsReadyWhileItsCheckIsGood(t *testing.T) {
+func TestProxyIsReadyUntilItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		want := func(when, waiting string) {
 			t.Helper()
-			if got := w.health.Waiting(); waiting == "" && got != "" || !strings.Contains(got, waiting) {
+			if got := w.health.Waiting(); (waiting == "" && got != "") || !strings.Contains(got, waiting) {
 				t.Errorf("%s: the proxy waits for %q, want %q", when, got, waiting)
 			}
 			if loops := w.health.Stalled(); loops != nil {
-				t.Errorf("%s: %q stand still", when, loops)
+				t.Errorf("%s: loops %q are stalled", when, loops)
 			}
 		}
-		w.hooked(down)
-		w.begin()
-		w.pass(time.Minute)
+		w.setHook(down)
+		w.startProxy()
+		w.advanceTo(time.Minute)
 		want("without a store", "cannot get cluster data")
-		w.hooked(nil)
-		w.pass(w.now() + 2*time.Second)
+		w.setHook(nil)
+		w.advance(2 * time.Second)
 		want("without a master", "")
 		w.put(data(1))
-		w.pass(w.now() + 2*time.Second)
+		w.advance(2 * time.Second)
 		want("with one", "")
-		w.hooked(frozen)
-		w.pass(w.now() + 8*time.Second)
+		w.setHook(frozen)
+		w.advance(8 * time.Second)
 		want("in a short outage", "")
-		w.pass(w.now() + 10*time.Minute)
+		w.advance(10 * time.Minute)
 		want("in a long one", "failed to update proxyInfo")
-		w.hooked(nil)
-		w.pass(w.now() + 10*time.Second)
+		w.setHook(nil)
+		w.advance(10 * time.Second)
 		want("after it", "")
-		w.end()
+		w.stopProxy()
 	})
 }

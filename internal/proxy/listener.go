@@ -3,127 +3,89 @@ package proxy
 import (
 	"context"
 	"fmt"
-	"math"
 	"net"
-	"time"
+	"sync"
+	"sync/atomic"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 )
 
-// startListening opens the listening socket if it isn't open.
-func (p *Proxy) startListening(ctx context.Context) error {
-	if p.stopServing != nil {
+// reservedDescriptors is the number of file descriptors that clients can't use. They are for the
+// store, probes, metrics and lifelines, and for rejecting clients that exceed the limit.
+const reservedDescriptors = 128
+
+// listener is the clients' port. It can be closed and opened again.
+// Except for addr, only the goroutine of Proxy.Run uses it.
+type listener struct {
+	listen     func(ctx context.Context, address string) (net.Listener, error)
+	host, port string
+	log        *zap.Logger
+
+	addr    atomic.Pointer[net.Addr] // the current or latest address; nil before the first open
+	stop    func()                   // nil while closed
+	serving sync.WaitGroup
+}
+
+func (l *listener) isOpen() bool { return l.stop != nil }
+
+// open opens the port, unless it is open, and runs serve on it in a goroutine. The context of serve
+// is cancelled by close, not by ctx.
+func (l *listener) open(ctx context.Context, serve func(context.Context, net.Listener)) error {
+	if l.isOpen() {
 		return nil
 	}
-	address := net.JoinHostPort(p.opts.ListenAddress, p.opts.Port)
-	l, err := p.opts.Listen(ctx, address)
+	address := net.JoinHostPort(l.host, l.port)
+	socket, err := l.listen(ctx, address)
 	if err != nil {
 		return fmt.Errorf("listen on %s (--listen-address, --port): %w", address, err)
 	}
-	at := l.Addr()
-	if _, port, err := net.SplitHostPort(at.String()); err == nil {
-		address = net.JoinHostPort(p.opts.ListenAddress, port) // --port 0 takes any that is free
+
+	addr := socket.Addr()
+	if _, port, err := net.SplitHostPort(addr.String()); err == nil {
+		address = net.JoinHostPort(l.host, port) // with --port 0 the kernel has chosen it
 	}
-	p.log.Info("Starting proxying", zap.String("address", address))
-	p.listening.Store(&at)
+	l.log.Info("Starting proxying", zap.String("address", address))
+	l.addr.Store(&addr)
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	p.stopServing = func() {
+	l.stop = func() {
 		cancel()
-		l.Close()
+		_ = socket.Close()
 	}
-	p.serving.Go(func() { p.fwd.Serve(ctx, l) })
+	l.serving.Go(func() { serve(ctx, socket) })
 	return nil
 }
 
-func (p *Proxy) stopListening() {
-	if p.stopServing == nil {
+// close closes the port, if it is open. Established connections are not affected.
+func (l *listener) close() {
+	if !l.isOpen() {
 		return
 	}
-	p.log.Info("Stopping listening")
-	p.stopServing()
-	p.stopServing = nil
+	l.log.Info("Stopping listening")
+	l.stop()
+	l.stop = nil
 }
 
-// listen, dial and resolve are what Options default to. Multipath TCP stays off:
-// a reset has to end a connection at once and for good.
+// wait waits until every call of serve has returned.
+func (l *listener) wait() { l.serving.Wait() }
 
-func listen(ctx context.Context, address string) (net.Listener, error) {
-	var lc net.ListenConfig
-	lc.SetMultipathTCP(false)
-	return lc.Listen(ctx, "tcp", address)
+// listenTCP is the default of Options.Listen. Multipath TCP is disabled, because a reset must end
+// a connection immediately and completely.
+func listenTCP(ctx context.Context, address string) (net.Listener, error) {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)
+	return config.Listen(ctx, "tcp", address)
 }
 
-func dial(ctx context.Context, address string) (net.Conn, error) {
-	var d net.Dialer
-	d.SetMultipathTCP(false)
-	return d.DialContext(ctx, "tcp", address)
-}
-
-// resolve returns the addresses of a host, IPv4 first, as 0.17 prefers them.
-func resolve(ctx context.Context, host string) ([]string, error) {
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil {
-		return nil, err
+// maxClients returns how many clients the limit of open files allows, or 0 for no limit.
+// Each needs a second file descriptor for its connection to the master.
+func maxClients() int {
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || limit.Cur > 1<<30 {
+		return 0
 	}
-	var four, six []string
-	for _, ip := range ips {
-		if ip = ip.Unmap(); ip.Is4() {
-			four = append(four, ip.String())
-		} else {
-			six = append(six, ip.String())
-		}
-	}
-	return append(four, six...), nil
-}
-
-// registerMetrics registers the proxy's metrics. 0.17 has none of them.
-func (p *Proxy) registerMetrics(r prometheus.Registerer) error {
-	if r == nil {
-		return nil
-	}
-	for _, c := range []prometheus.Collector{
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "stolon_proxy_forwarding",
-			Help: "1 while clients are forwarded to a master.",
-		}, func() float64 {
-			if p.fwd.Target() != "" && p.fwd.InTime() {
-				return 1
-			}
-			return 0
-		}),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "stolon_proxy_connections",
-			Help: "Client connections being served.",
-		}, func() float64 { return float64(p.fwd.Open()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "stolon_proxy_connections_held",
-			Help: "Client connections that wait for a master.",
-		}, func() float64 { return float64(p.fwd.Held()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "stolon_proxy_connections_accepted_total",
-			Help: "Client connections accepted.",
-		}, func() float64 { return float64(p.fwd.Accepted()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "stolon_proxy_connections_cut_total",
-			Help: "Client connections that the proxy closed because the master changed or no check succeeded in time.",
-		}, func() float64 { return float64(p.fwd.CutOff()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "stolon_proxy_last_check_success_age_seconds",
-			Help: "Seconds since the last successful check; infinite before the first.",
-		}, p.checkAge),
-	} {
-		if err := r.Register(c); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (p *Proxy) checkAge() float64 {
-	last := p.lastCheck.Load()
-	if last == never {
-		return math.Inf(1)
-	}
-	return (p.opts.Clock() - time.Duration(last)).Seconds()
+	total := int(limit.Cur)
+	available := total - min(reservedDescriptors, total/2)
+	return max(1, available/2)
 }

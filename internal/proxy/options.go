@@ -2,44 +2,72 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
-// Options is what a Proxy needs; all parsed.
+// Options configure a Proxy.
 type Options struct {
-	UID           string // 8 lower-case hexadecimal digits, random at each start
+	UID      string            // different at each start
+	Program  cluster.Program   // published in the ProxyInfo
+	Lifeline *cluster.Lifeline // nil for none; the caller serves it until the process exits
+
 	ListenAddress string
 	Port          string
-	StopListening bool                // close the listening socket when the deadline has passed
-	KeepAlive     net.KeepAliveConfig // of client connections
-	HoldTimeout   time.Duration       // how long clients wait for a master; 0 not at all
+	StopListening bool                // close the listener when the deadline passes
+	KeepAlive     net.KeepAliveConfig // for client connections
+	HoldTimeout   time.Duration       // how long clients wait for a master; 0 disables holding
 
-	// Lifeline, unless nil, is served for as long as this process runs.
-	Lifeline *cluster.Lifeline
-
-	// Listen, Dial and Resolve default to those of package net. Resolve returns all
-	// addresses of a host, the one to be preferred first.
+	// Listen, Dial and Resolve default to those of package net. Resolve returns all addresses of
+	// a host, the preferred one first.
 	Listen  func(ctx context.Context, address string) (net.Listener, error)
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Resolve func(ctx context.Context, host string) ([]string, error)
 
-	Program cluster.Program // is published
+	Store *store.Client
+	// StoreTimeout bounds each store call, including its retries.
+	StoreTimeout time.Duration
 
-	Store   *store.Client
-	Clock   clock.Clock
+	Clock   mono.Clock
 	NewUID  func() string
 	Log     *zap.Logger
-	Metrics prometheus.Registerer // nil for none
-	Health  *health.Health        // nil: it isn't reported
-	// StoreTimeout bounds each store call with its repetitions.
-	StoreTimeout time.Duration
+	Metrics prometheus.Registerer // optional
+	Health  *health.Health        // optional
+}
+
+func (o *Options) validate() error {
+	switch {
+	case o.UID == "":
+		return errors.New("proxy: UID is required")
+	case o.Store == nil || o.Log == nil:
+		return errors.New("proxy: Store and Log are required")
+	case o.Clock == nil || o.NewUID == nil:
+		return errors.New("proxy: Clock and NewUID are required")
+	case o.StoreTimeout <= 0:
+		return errors.New("proxy: StoreTimeout must be positive")
+	case o.HoldTimeout < 0:
+		return errors.New("proxy: HoldTimeout must not be negative")
+	}
+	return nil
+}
+
+func (o *Options) setDefaults() {
+	if o.Listen == nil {
+		o.Listen = listenTCP
+	}
+	if o.Dial == nil {
+		o.Dial = dialTCP
+	}
+	if o.Resolve == nil {
+		o.Resolve = lookupHost
+	}
 }

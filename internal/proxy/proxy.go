@@ -1,14 +1,12 @@
-// Package proxy is the loop around proxy/routing and proxy/relay: it reads
-// the cluster data, cuts and forwards clients accordingly, and publishes what it
-// did in its ProxyInfo.
+// Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets package routing
+// decide on a route, applies that to the relay, and publishes what it has applied in its ProxyInfo.
 //
-// Its one promise holds the cluster together: past ProxyTimeout after its last
-// successful check it forwards nothing. A successful check is one store
-// transaction that publishes the promise only if the cluster data is still the
-// one applied, and the time counts from when that was sent (doc/protocol.md P1,
-// P2). Everything else here only takes permission away.
+// The cluster's safety rests on one guarantee: a proxy forwards nothing once proxyTimeout has passed
+// since its last successful check. A check is one store transaction that publishes the ProxyInfo only
+// if the cluster data is still the applied one, and the timeout counts from when it was sent
+// (doc/protocol.md P1, P2). Everything else in this package can only revoke that permission.
 //
-// Start with Run. check.go is the check, serve.go the listening socket.
+// Start with Proxy.Run, then read check.go and fence.go.
 package proxy
 
 import (
@@ -16,8 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,309 +29,306 @@ import (
 )
 
 const (
-	// retryAfter is the longest pause after a failed check, and shortest the
-	// shortest between any two, whatever the spec says.
-	retryAfter    = time.Second
-	shortestPause = 10 * time.Millisecond
-	// waitingAgain is when to publish again after clients were reported as waiting: when a
-	// check has found a new master, they wait no longer.
-	waitingAgain = time.Second
-	// noticePause is the shortest time between two publications of what was noticed about the master.
-	noticePause = 100 * time.Millisecond
-	// withdrawTimeout bounds the last publication, at the end of Run.
+	// minCheckInterval prevents a busy loop, whatever the spec says.
+	minCheckInterval = 10 * time.Millisecond
+	// maxRetryInterval bounds the delay after a failed check.
+	maxRetryInterval = time.Second
+	// heldRecheckInterval bounds the delay after a check that reported held clients and enabled a
+	// route. The clients are then no longer held, so the report is outdated.
+	heldRecheckInterval = time.Second
+	// minStatusInterval limits how often changes of the master's status are published.
+	minStatusInterval = 100 * time.Millisecond
+	// withdrawTimeout bounds the store calls at shutdown.
 	withdrawTimeout = 2 * time.Second
-	// never is before the first good check.
-	never = math.MinInt64
+
+	// neverChecked is the value of Proxy.lastSuccess before the first successful check.
+	neverChecked = math.MinInt64
 )
 
 // Proxy is one proxy process.
 type Proxy struct {
-	opts Options
-	log  *zap.Logger
-	fwd  *relay.Forwarder
-	// fence cuts when the watch shows another route, in a goroutine of its own.
-	fence *fence
+	opts     Options
+	log      *zap.Logger
+	relay    *relay.Relay
+	fencer   *fencer
+	listener *listener
+	resolver *resolver
 
-	// All below belongs to the goroutine of Run.
+	statusChanged mono.Signal  // the relay has observed something new about the master
+	dialFailed    mono.Signal  // the relay couldn't dial the master
+	lastSuccess   atomic.Int64 // the mono.Time at which the last successful check was sent
 
-	// The cluster data applied. While known is false the store has to be asked
-	// before anything can be held against it.
-	known    bool
-	revision int64
-	result   routing.Result
-	unusable error  // why it can't be used
-	address  string // result's, resolved; "" not yet
-	reached  bool   // a look-up has found that address to take connections, and no dial has failed since
+	// Only the goroutine of Run uses the fields below.
 
-	// Look-ups of the master's name (resolve.go): advertised addresses.
-	lookingUp, lookedUp string
-	lookedUpAt          time.Duration
-	lookupResults       chan lookupResult
-	lookups             sync.WaitGroup
-	unreachable         chan struct{} // holds a token when the master could not be dialled
+	applied appliedData
 
-	interval, timeout time.Duration // in force: those of the last good check
-	heartbeat         *store.Heartbeat
-	reads, writes     store.Retrier // what a write takes says nothing of reads
-	waiting           int           // clients that waited for the master by the last publication
-	checkAt           time.Duration // when the next check is due
-	expired           bool          // no good check within the deadline; nothing flows
-	expiredAt         time.Time     // zero before the first good check
-	events            []cluster.HistoryEntry
-	failing           *log.Throttle // that checks fail; nil: the last one did not
-	lastLoggedRoute   string        // where clients are forwarded, as last logged
+	heartbeat *store.Heartbeat
+	// Reads and writes have separate retriers, because their latencies are unrelated.
+	reads, writes store.Retrier
 
-	noticed   chan struct{} // holds a token when the forwarder noticed something about the master
-	noticedAt time.Duration // when that was last published out of turn, or is to be
+	// interval and timeout are in force: they are those of the last successful check.
+	interval time.Duration
+	timeout  time.Duration
 
-	stopServing func()                   // nil while not listening
-	listening   atomic.Pointer[net.Addr] // where it does, or did last
-	ownAddress  sync.Once                // told that the master's address is this proxy's
-	serving     sync.WaitGroup
-
-	lastCheck atomic.Int64 // when the last good check was sent, for the metrics
+	nextCheck       mono.Time
+	statusCheckAt   mono.Time     // of the last or the scheduled check for a change of the master's status
+	failing         *log.Throttle // nil unless the last check failed
+	expired         bool          // the deadline has passed, or no check has succeeded yet
+	expiredAt       time.Time     // zero until a deadline has passed
+	publishedHeld   int           // the number of held clients in the last ProxyInfo
+	events          []cluster.HistoryEntry
+	lastLoggedRoute string
 }
 
-// New returns a Proxy, or an error if the options are incomplete.
+// appliedData is the version of the cluster data that the proxy acts on.
+type appliedData struct {
+	routing.Decision
+	revision int64
+	unusable error // why the decision is DataUnusable
+	// current is false if the next check must read the cluster data first.
+	current bool
+}
+
+// New returns a Proxy, or an error if the options are invalid.
 func New(o Options) (*Proxy, error) {
-	switch {
-	case o.UID == "":
-		return nil, errors.New("proxy: no UID")
-	case o.Store == nil || o.Clock == nil || o.NewUID == nil || o.Log == nil:
-		return nil, errors.New("proxy: Store, Clock, NewUID and Log are required")
-	case o.StoreTimeout <= 0:
-		return nil, errors.New("proxy: StoreTimeout must be positive")
-	case o.HoldTimeout < 0:
-		return nil, errors.New("proxy: HoldTimeout must not be negative")
+	if err := o.validate(); err != nil {
+		return nil, err
 	}
-	if o.Listen == nil {
-		o.Listen = listen
-	}
-	if o.Dial == nil {
-		o.Dial = dial
-	}
-	if o.Resolve == nil {
-		o.Resolve = resolve
-	}
-	defaults := routing.Evaluate(nil, nil, o.UID)
-	noticed := make(chan struct{}, 1)
-	unreachable := make(chan struct{}, 1)
-	token := func(c chan struct{}) func() {
-		return func() {
-			select {
-			case c <- struct{}{}:
-			default:
-			}
-		}
-	}
+	o.setDefaults()
+
+	defaults := routing.Decide(nil, nil, o.UID)
 	p := &Proxy{
-		opts: o, log: o.Log, noticed: noticed, unreachable: unreachable, lookupResults: make(chan lookupResult),
-		interval: defaults.Interval,
-		timeout:  defaults.Timeout,
-		expired:  true,
+		opts:          o,
+		log:           o.Log,
+		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, log: o.Log},
+		statusChanged: mono.NewSignal(),
+		dialFailed:    mono.NewSignal(),
+		heartbeat:     o.Store.NewHeartbeat(),
+		reads:         store.Retrier{Timeout: o.StoreTimeout},
+		writes:        store.Retrier{Timeout: o.StoreTimeout},
+		interval:      defaults.CheckInterval,
+		timeout:       defaults.Timeout,
+		expired:       true,
 	}
-	p.fwd = relay.New(relay.Options{
-		Clock: o.Clock, Dial: p.dialMaster, MaxClients: maxClients(), KeepAlive: o.KeepAlive, HoldTimeout: o.HoldTimeout, Log: o.Log,
-		Noticed: token(noticed), Unreachable: token(unreachable),
+	p.lastSuccess.Store(neverChecked)
+
+	dialer := &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
+	p.relay = relay.New(relay.Options{
+		Clock:          o.Clock,
+		Dial:           dialer.Dial,
+		KeepAlive:      o.KeepAlive,
+		HoldTimeout:    o.HoldTimeout,
+		MaxClients:     maxClients(),
+		OnStatusChange: p.statusChanged.Notify,
+		OnDialError:    p.dialFailed.Notify,
+		Log:            o.Log,
 	})
-	p.fence = newFence(p.fwd, o.UID)
-	p.heartbeat = o.Store.NewHeartbeat()
-	p.reads.Timeout, p.writes.Timeout = o.StoreTimeout, o.StoreTimeout
-	p.lastCheck.Store(never)
-	if err := p.registerMetrics(o.Metrics); err != nil {
-		return nil, fmt.Errorf("proxy: metrics: %w", err)
+	p.fencer = newFencer(p.relay, o.UID)
+	p.resolver = &resolver{
+		resolve: o.Resolve,
+		dial:    dialer.Dial,
+		clock:   o.Clock,
+		timeout: o.StoreTimeout,
+		results: make(chan lookupResult),
 	}
+	p.registerMetrics(o.Metrics)
 	return p, nil
 }
 
-// Run forwards until ctx ends, and returns nil once every connection is closed
-// and the proxy's key withdrawn.
+// Run forwards clients until ctx ends. It returns nil after it has closed every connection and
+// withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
 	p.log.Info("proxy uid", zap.String("uid", p.opts.UID))
+
 	ctx, stop := context.WithCancel(ctx)
-	changes := p.fence.cutOnChange(p.opts.Store.DataRecord().Watch(ctx))
+	changes := p.fencer.watch(p.opts.Store.DataRecord().Watch(ctx))
 	defer p.shutDown()
 	defer func() {
 		stop()
-		for range changes { // until the watch has ended
+		for open := true; open; {
+			_, open = <-changes
 		}
-		p.lookups.Wait()
+		p.resolver.lookups.Wait()
 	}()
-	p.checkAt = p.opts.Clock()
+
+	p.nextCheck = p.opts.Clock()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	loop := p.opts.Health.Loop("check")
 	defer loop.Suspend()
+
 	for {
 		select {
 		case <-ctx.Done():
-		case ch, ok := <-changes:
+		case data, ok := <-changes:
 			if ok {
-				p.applyWatched(ch)
+				p.applyWatched(data)
 			}
-		case <-p.noticed:
-			p.publishSoon()
-		case <-p.unreachable:
-			p.reached = false
-			p.lookUp(ctx)
-		case a := <-p.lookupResults:
-			p.takeLookup(a)
+		case <-p.statusChanged:
+			p.scheduleStatusCheck()
+		case <-p.dialFailed:
+			p.resolver.verified = false
+			p.resolveMaster(ctx)
+		case result := <-p.resolver.results:
+			p.applyLookup(result)
 		case <-timer.C:
 		}
-		// What else has come is looked at too, so that it doesn't matter which
-		// of several wake-ups was taken first.
-		open := p.receiveNotifications(changes)
-		if !open || ctx.Err() != nil {
+		if watching := p.drainNotifications(changes); !watching || ctx.Err() != nil {
 			return nil
 		}
-		p.closeWhenExpired()
-		if p.opts.Clock() >= p.checkAt {
-			p.checkOnce(ctx)
+
+		p.handleExpiry()
+		if p.opts.Clock() >= p.nextCheck {
+			p.runCheck(ctx)
 		}
-		pause := p.nextWake() - p.opts.Clock()
-		loop.Beat(max(0, pause) + 3*p.opts.StoreTimeout) // a check reads, keeps its lease and writes
-		timer.Reset(pause)
+
+		delay := p.opts.Clock.Until(p.nextWakeUp())
+		loop.Beat(max(0, delay) + 3*p.opts.StoreTimeout) // a check reads, renews its lease and writes
+		timer.Reset(delay)
 	}
 }
 
-// receiveNotifications takes what has arrived on the proxy's channels. It reports false
-// when the watch has ended, which means that the store was closed.
-func (p *Proxy) receiveNotifications(changes <-chan storedData) bool {
+// drainNotifications handles all pending notifications, so that it doesn't matter which one woke the
+// loop. It returns false if the watch has ended, which means that the store was closed.
+func (p *Proxy) drainNotifications(changes <-chan storedData) (watching bool) {
 	for {
 		select {
-		case ch, ok := <-changes:
+		case data, ok := <-changes:
 			if !ok {
 				return false
 			}
-			p.applyWatched(ch)
-		case <-p.noticed:
-			p.publishSoon()
+			p.applyWatched(data)
+		case <-p.statusChanged:
+			p.scheduleStatusCheck()
 		default:
 			return true
 		}
 	}
 }
 
-// publishSoon has what the forwarder noticed of the master published at once, or after
-// a pause if that was done just before. On a busy master there is something new with
-// every chunk of bytes, so a publication that is already due isn't put off by more.
-func (p *Proxy) publishSoon() {
-	switch now := p.opts.Clock(); {
-	case p.noticedAt == 0 || now >= p.noticedAt+noticePause:
-		p.noticedAt = now
-	case now >= p.noticedAt:
-		p.noticedAt += noticePause
+// scheduleStatusCheck schedules a check that publishes the master's status: now, or minStatusInterval
+// after the last such check. A check that is already scheduled is never postponed, because the status
+// of a busy master can change with every packet.
+func (p *Proxy) scheduleStatusCheck() {
+	now := p.opts.Clock()
+	switch earliest := p.statusCheckAt.Add(minStatusInterval); {
+	case p.statusCheckAt.IsZero() || now >= earliest:
+		p.statusCheckAt = now
+	case now >= p.statusCheckAt:
+		p.statusCheckAt = earliest
 	}
-	// Otherwise it is due already: more news in the meantime must not delay the
-	// publication.
-	p.checkAt = min(p.checkAt, p.noticedAt)
+	p.nextCheck = min(p.nextCheck, p.statusCheckAt)
 }
 
-// applyWatched applies a change that the watch showed, and has it checked at once. By
-// itself it can only take permission away: before the check's transaction has compared
-// the revision, no client gets a new route and no deadline moves.
+// applyWatched applies a change from the watch and schedules an immediate check. On its own it can
+// only revoke permission: no route is enabled and no deadline extended before that check succeeds.
 func (p *Proxy) applyWatched(data storedData) {
 	switch {
-	case data.Revision > p.revision:
+	case data.Revision > p.applied.revision:
 		p.applyClusterData(data)
-		p.checkAt = p.opts.Clock()
-	case !data.Exists() && p.revision > 0:
-		p.known = false
-		p.checkAt = p.opts.Clock()
+		p.nextCheck = p.opts.Clock()
+	case !data.Exists() && p.applied.revision > 0:
+		p.applied.current = false
+		p.nextCheck = p.opts.Clock()
 	}
 }
 
-// nextWake returns when the loop has something to do unless it is woken before.
-func (p *Proxy) nextWake() time.Duration {
+// nextWakeUp returns when the loop must run again, even without a notification.
+func (p *Proxy) nextWakeUp() mono.Time {
 	if p.expired {
-		return p.checkAt
+		return p.nextCheck
 	}
-	return min(p.checkAt, p.fwd.Deadline())
+	return min(p.nextCheck, p.relay.Deadline())
 }
 
-// closeWhenExpired closes the listening socket after the deadline has passed, so that
-// load balancers take this proxy out. The forwarder itself ensures that no byte
-// is passed on any more.
-func (p *Proxy) closeWhenExpired() {
-	if p.expired || p.fwd.InTime() {
+// handleExpiry closes the listener once the deadline has passed, so that load balancers stop using
+// this proxy. The relay enforces the deadline by itself.
+func (p *Proxy) handleExpiry() {
+	if p.expired || p.relay.BeforeDeadline() {
 		return
 	}
-	p.expired, p.expiredAt = true, time.Now()
-	p.fwd.Cut()
+	p.expired = true
+	p.expiredAt = time.Now()
+	p.relay.Fence()
+
 	p.lastLoggedRoute = ""
 	p.log.Warn("check timeout timer fired")
 	p.opts.Health.SetWaiting("no check of the cluster data has succeeded within proxyTimeout")
 	if p.opts.StopListening {
-		p.stopListening()
+		p.listener.close()
 	}
 }
 
-// checkOnce does one check and schedules the next.
-func (p *Proxy) checkOnce(ctx context.Context) {
+// runCheck runs one check, reports its result and schedules the next one.
+func (p *Proxy) runCheck(ctx context.Context) {
 	start := p.opts.Clock()
-	within, end := p.fence.whileCurrent(ctx)
-	err := p.check(within)
-	outdated := errors.Is(context.Cause(within), errOutdated)
-	end()
-	p.lookUp(ctx)
-	p.checkAt = start + max(p.interval, shortestPause)
-	if outdated {
-		p.checkAt = p.opts.Clock() // by what the watch has told
-		return
-	}
-	if err == nil {
+	checkCtx, endCheck := p.fencer.beginCheck(ctx)
+	err := p.check(checkCtx)
+	outdated := errors.Is(context.Cause(checkCtx), errOutdated)
+	endCheck()
+
+	p.resolveMaster(ctx)
+	p.nextCheck = start.Add(max(p.interval, minCheckInterval))
+
+	switch {
+	case outdated:
+		p.nextCheck = p.opts.Clock()
+
+	case err == nil:
 		if p.failing != nil {
 			p.log.Info("check function succeeds again")
 		}
 		p.failing = nil
 		p.opts.Health.SetWaiting("")
-		if p.result.Route.Enabled && p.waiting > 0 {
-			p.checkAt = min(p.checkAt, start+waitingAgain)
+		if p.applied.Route.Enabled && p.publishedHeld > 0 {
+			p.nextCheck = min(p.nextCheck, start.Add(heldRecheckInterval))
 		}
-		return
+
+	default:
+		if p.failing == nil {
+			p.failing = &log.Throttle{}
+		}
+		if p.expired || !p.listener.isOpen() {
+			p.opts.Health.SetWaiting(err.Error())
+		}
+		if ctx.Err() == nil && p.failing.Due(start) {
+			p.log.Error("check function error", zap.Error(err))
+		}
+		p.nextCheck = min(p.nextCheck, p.opts.Clock().Add(maxRetryInterval))
 	}
-	if p.failing == nil {
-		p.failing = &log.Throttle{}
-	}
-	if p.expired || p.stopServing == nil {
-		p.opts.Health.SetWaiting(err.Error())
-	}
-	if ctx.Err() == nil && p.failing.Due(mono.Time(start)) {
-		p.log.Error("check function error", zap.Error(err))
-	}
-	p.checkAt = min(p.checkAt, p.opts.Clock()+retryAfter)
 }
 
-// logRoute logs where clients are forwarded now, if that has changed.
-func (p *Proxy) logRoute(level zapcore.Level, what string, fields ...zap.Field) {
-	now := fmt.Sprint(what, p.result.Route)
-	if now == p.lastLoggedRoute {
+// logRoute logs a message about the route, unless it would repeat the previous one.
+func (p *Proxy) logRoute(level zapcore.Level, msg string, fields ...zap.Field) {
+	route := p.applied.Route
+	key := fmt.Sprint(msg, route)
+	if key == p.lastLoggedRoute {
 		return
 	}
-	p.lastLoggedRoute = now
-	fields = append([]zap.Field{zap.String("db", p.result.Route.DB), zap.String("address", p.result.Route.Address)}, fields...)
-	p.log.Log(level, what, fields...)
+	p.lastLoggedRoute = key
+	p.log.With(zap.String("db", route.DB), zap.String("address", route.Address)).Log(level, msg, fields...)
 }
 
-// shutDown closes every connection first, as only then may the sentinel forget this
-// proxy. The clients that wait are refused last, which may take a second.
+// shutDown fences before it withdraws, because the sentinel stops waiting for a withdrawn proxy.
+// The held clients are rejected last, which can take a second.
 func (p *Proxy) shutDown() {
-	p.stopListening()
-	p.fwd.Cut()
+	p.listener.close()
+	p.relay.Fence()
 	p.withdraw()
-	p.serving.Wait()
-	p.fwd.Close()
+	p.listener.wait()
+	p.relay.Close()
 }
 
-// withdraw tells the sentinels that this proxy forwards no client any more. A missing
-// info key would not show that: keys can disappear for other reasons.
+// withdraw records in the store that this proxy no longer forwards clients. A missing ProxyInfo
+// wouldn't prove that, because keys can disappear for other reasons.
 func (p *Proxy) withdraw() {
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
 	defer cancel()
+
 	if err := p.opts.Store.WithdrawProxy(ctx, p.opts.UID); err != nil {
-		p.log.Warn("could not tell the sentinels that this proxy stops, they wait for its deadline", zap.Error(err))
+		p.log.Warn("cannot record that this proxy has stopped; sentinels will wait for its deadline", zap.Error(err))
 	}
 	if err := p.heartbeat.Revoke(ctx); err != nil {
-		p.log.Debug("could not withdraw the proxy info, it expires", zap.Error(err))
+		p.log.Debug("cannot revoke the lease of the proxy info; it will expire", zap.Error(err))
 	}
 }

@@ -7,137 +7,213 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
+
+	"stolon/internal/mono"
 )
 
 const (
-	// lookupPause lies at least between two look-ups of the master's name.
-	lookupPause = 250 * time.Millisecond
-	// reachLimit is how long one of several addresses may take to accept a connection.
-	reachLimit = time.Second
+	// minLookupInterval limits how often the master's name is looked up.
+	minLookupInterval = 250 * time.Millisecond
+	// candidateDialTimeout is how long each of a name's addresses may take to accept a connection.
+	candidateDialTimeout = time.Second
 )
 
-// lookupResult are what a look-up of the master's host has found.
+// resolver holds the master's IP address, and looks up its name in the background.
+// Only the goroutine of Proxy.Run calls its methods.
+type resolver struct {
+	resolve func(ctx context.Context, host string) ([]string, error)
+	dial    func(ctx context.Context, address string) (net.Conn, error)
+	clock   mono.Clock
+	timeout time.Duration
+	results chan lookupResult
+	lookups sync.WaitGroup
+
+	address  string // ip:port of the applied route; "" until it is resolved
+	verified bool   // a lookup has connected to address, and no dial has failed since
+
+	last        string // the advertised address of the latest lookup
+	lastStarted mono.Time
+	lastPending bool
+}
+
+// lookupResult is the result of looking up the master's name.
 type lookupResult struct {
-	advertised string // host:port that was looked up
-	hosts      []string
-	// reached is the first of several hosts that has taken a connection; "" when none has,
-	// or none was tried because the address in use is good.
-	reached string
-	err     error
+	advertised string // the host:port that was looked up
+	ips        []string
+	// reachable is the first of several ips that accepted a connection. It is "" if none did, or if
+	// none was tried because the current address works.
+	reachable string
+	err       error
 }
 
-// useAddressIfIP uses the master's address as it was advertised if it needs no look-up.
-func (p *Proxy) useAddressIfIP() {
-	host, port, err := net.SplitHostPort(p.result.Route.Address)
-	if _, notIP := netip.ParseAddr(host); err == nil && notIP == nil && port != "" && p.address == "" {
-		p.setAddress(host, port)
+// start looks up the host of the advertised address and sends the result to r.results, unless such a
+// lookup is pending or has just started. workingIP is the IP address in use if it is known to work.
+func (r *resolver) start(ctx context.Context, advertised, workingIP string) {
+	if r.last == advertised && (r.lastPending || r.clock.Since(r.lastStarted) < minLookupInterval) {
+		return
 	}
-}
+	r.last = advertised
+	r.lastStarted = r.clock()
+	r.lastPending = true
 
-// lookUp starts a look-up of the master's name, after each check and whenever the
-// master can't be reached: it may have come back under the same name with another
-// address. It doesn't wait; takeLookup gets the result.
-func (p *Proxy) lookUp(ctx context.Context) {
-	advertised := p.result.Route.Address
-	if advertised == "" {
-		return
-	}
-	host, port, err := net.SplitHostPort(advertised)
-	if err == nil && (host == "" || port == "") {
-		err = errors.New("its keeper has not told where it listens")
-	}
-	if err != nil {
-		p.takeLookup(lookupResult{advertised: advertised, err: err})
-		return
-	}
-	if _, err := netip.ParseAddr(host); err == nil {
-		return
-	}
-	if p.lookingUp == advertised || p.lookedUp == advertised && p.opts.Clock() < p.lookedUpAt+lookupPause {
-		return
-	}
-	p.lookingUp, p.lookedUp, p.lookedUpAt = advertised, advertised, p.opts.Clock()
-	inUse := ""
-	if p.isReached() {
-		inUse, _, _ = net.SplitHostPort(p.address)
-	}
-	p.lookups.Go(func() {
-		limited, cancel := context.WithTimeout(ctx, p.opts.StoreTimeout)
-		defer cancel()
-		hosts, err := p.opts.Resolve(limited, host)
-		if err == nil && len(hosts) == 0 {
-			err = errors.New("it has no address")
-		}
-		reached := ""
-		if err == nil && len(hosts) > 1 && !slices.Contains(hosts, inUse) {
-			reached = p.firstReached(ctx, hosts, port)
-		}
+	r.lookups.Go(func() {
 		select {
-		case p.lookupResults <- lookupResult{advertised: advertised, hosts: hosts, reached: reached, err: err}:
+		case r.results <- r.lookup(ctx, advertised, workingIP):
 		case <-ctx.Done():
 		}
 	})
 }
 
-// firstReached returns the first host that takes a connection, "" if none does.
-func (p *Proxy) firstReached(ctx context.Context, hosts []string, port string) string {
-	for _, host := range hosts {
-		limited, cancel := context.WithTimeout(ctx, reachLimit)
-		conn, err := p.dialMaster(limited, net.JoinHostPort(host, port))
+func (r *resolver) lookup(ctx context.Context, advertised, workingIP string) lookupResult {
+	host, port, _ := net.SplitHostPort(advertised) // validated by resolveMaster
+	lookupCtx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+
+	ips, err := r.resolve(lookupCtx, host)
+	if err == nil && len(ips) == 0 {
+		err = errors.New("the name has no address")
+	}
+	result := lookupResult{advertised: advertised, ips: ips, err: err}
+	if err == nil && len(ips) > 1 && !slices.Contains(ips, workingIP) {
+		result.reachable = r.firstReachable(ctx, ips, port)
+	}
+	return result
+}
+
+// firstReachable returns the first of ips that accepts a connection, or "".
+func (r *resolver) firstReachable(ctx context.Context, ips []string, port string) string {
+	for _, ip := range ips {
+		dialCtx, cancel := context.WithTimeout(ctx, candidateDialTimeout)
+		conn, err := r.dial(dialCtx, net.JoinHostPort(ip, port))
 		cancel()
 		if err == nil {
-			conn.Close()
-			return host
+			_ = conn.Close()
+			return ip
 		}
 	}
 	return ""
 }
 
-// isReached reports whether the address in use is good: the forwarder has had a
-// connection to it, others of which may live while it can't be dialled, or it took one
-// when it was chosen.
-func (p *Proxy) isReached() bool {
-	_, ago := p.fwd.Suspect()
-	return p.address != "" && (p.reached || ago != 0)
+// ip returns the host part of the resolved address, or "".
+func (r *resolver) ip() string {
+	ip, _, _ := net.SplitHostPort(r.address)
+	return ip
 }
 
-// takeLookup applies the result of a look-up. The address in use stays as long as the
-// name still has it, unless only another one was ever reached, and while the name can't
-// be looked up. Another address is another route: connections to the old one are cut
-// before a check forwards to the new one (doc/protocol.md P11).
-func (p *Proxy) takeLookup(a lookupResult) {
-	if p.lookingUp == a.advertised {
-		p.lookingUp = ""
+// isResolving reports whether the applied route has an address that isn't resolved yet.
+func (p *Proxy) isResolving() bool {
+	return p.applied.Route.Address != "" && p.resolver.address == ""
+}
+
+// useAddressIfIP resolves the master's address immediately if it is advertised as an IP address.
+func (p *Proxy) useAddressIfIP() {
+	host, port, _ := net.SplitHostPort(p.applied.Route.Address) // both are "" if it is invalid
+	if p.isResolving() && isIP(host) && port != "" {
+		p.setAddress(host, port)
 	}
-	if a.advertised != p.result.Route.Address {
+}
+
+// resolveMaster starts a lookup of the master's name; applyLookup gets the result. It is called after
+// each check and each failed dial, because the master may have restarted with another IP address.
+func (p *Proxy) resolveMaster(ctx context.Context) {
+	advertised := p.applied.Route.Address
+	if advertised == "" {
 		return
 	}
-	if a.err != nil {
-		if p.address == "" {
-			p.logRoute(zapcore.ErrorLevel, "cannot resolve db address", zap.Error(a.err))
+	host, port, err := net.SplitHostPort(advertised)
+	if err == nil && (host == "" || port == "") {
+		err = errors.New("its keeper has not reported its address")
+	}
+	if err != nil {
+		p.applyLookup(lookupResult{advertised: advertised, err: err})
+		return
+	}
+	if isIP(host) {
+		return
+	}
+
+	workingIP := ""
+	if p.addressWorks() {
+		workingIP = p.resolver.ip()
+	}
+	p.resolver.start(ctx, advertised, workingIP)
+}
+
+// addressWorks reports whether the resolved address accepted a connection: when it was chosen, or from
+// the relay. The relay's sessions may still be working even if new dials fail.
+func (p *Proxy) addressWorks() bool {
+	_, sinceAlive := p.relay.TargetStatus()
+	return p.resolver.address != "" && (p.resolver.verified || sinceAlive != 0)
+}
+
+// applyLookup applies the result of a lookup.
+//
+// The current address is kept if the lookup failed. It is also kept while the name still has it,
+// unless it has never worked and another one does. Another address is another route: the old one is
+// fenced before a check enables the new one (doc/protocol.md P11).
+func (p *Proxy) applyLookup(result lookupResult) {
+	r := p.resolver
+	if r.last == result.advertised {
+		r.lastPending = false
+	}
+	if result.advertised != p.applied.Route.Address {
+		return
+	}
+	if result.err != nil {
+		if r.address == "" {
+			p.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
 		}
 		return
 	}
-	host, _, _ := net.SplitHostPort(p.address) // "" without an address
-	if slices.Contains(a.hosts, host) && (a.reached == "" || a.reached == host || p.isReached()) {
-		p.reached = p.reached || a.reached == host
-		return
+
+	current := r.ip()
+	if slices.Contains(result.ips, current) {
+		otherIsReachable := result.reachable != "" && result.reachable != current
+		if !otherIsReachable || p.addressWorks() {
+			r.verified = r.verified || result.reachable == current
+			return
+		}
 	}
-	_, port, _ := net.SplitHostPort(a.advertised) // lookUp has seen that it is one
-	if p.address != "" {
-		p.log.Warn("the master's name has another address now, cutting the connections to the old one", zap.String("address", p.address))
-		p.fwd.Cut()
+
+	if r.address != "" {
+		p.log.Warn("the master's name resolves to another address, closing the connections to the old one",
+			zap.String("address", r.address))
+		p.relay.Fence()
 	}
-	p.setAddress(cmp.Or(a.reached, a.hosts[0]), port)
-	p.reached = a.reached != ""
-	p.checkAt = p.opts.Clock()
+	_, port, _ := net.SplitHostPort(result.advertised) // validated by resolveMaster
+	p.setAddress(cmp.Or(result.reachable, result.ips[0]), port)
+	r.verified = result.reachable != ""
+	p.nextCheck = p.opts.Clock()
 }
 
-func (p *Proxy) setAddress(host, port string) {
-	p.address = net.JoinHostPort(host, port)
-	p.log.Info("master address", zap.String("db", p.result.Route.DB), zap.String("address", p.address))
+func (p *Proxy) setAddress(ip, port string) {
+	p.resolver.address = net.JoinHostPort(ip, port)
+	p.log.Info("master address", zap.String("db", p.applied.Route.DB), zap.String("address", p.resolver.address))
+}
+
+func isIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// lookupHost is the default of Options.Resolve. Like 0.17, it prefers IPv4.
+func lookupHost(ctx context.Context, host string) ([]string, error) {
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+
+	var v4, v6 []string
+	for _, ip := range ips {
+		if ip = ip.Unmap(); ip.Is4() {
+			v4 = append(v4, ip.String())
+		} else {
+			v6 = append(v6, ip.String())
+		}
+	}
+	return append(v4, v6...), nil
 }

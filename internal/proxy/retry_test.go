@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,19 +11,18 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// One store call that hangs, whichever it is and whether or not it is done,
-// costs no check: a connection lives through it although proxyTimeout is
-// shorter than the store timeout, and the sentinel sees a new promise.
-func TestAStoreCallThatHangsCostsNoConnection(t *testing.T) {
+// Any single store call may hang, before or after it takes effect. The check retries it in time, although
+// proxyTimeout is shorter than the store timeout.
+func TestOneHangingStoreCallKeepsConnections(t *testing.T) {
 	for _, kind := range []memory.Kind{memory.Renew, memory.Commit, memory.Get} {
 		for stage, name := range map[memory.Stage]string{memory.Before: "not done", memory.After: "done"} {
 			t.Run(fmt.Sprintf("%s, %s", kind, name), func(t *testing.T) {
 				run(t, func(w *world) {
 					w.put(data(1, timeouts(time.Second, 3*time.Second)))
-					c := w.wantLed(m1)
-					w.pass(10 * time.Second)
+					c := w.wantForwardedTo(m1)
+					w.advanceTo(10 * time.Second)
 					hung := false
-					w.hooked(func(ctx context.Context, r memory.Request) error {
+					w.setHook(func(ctx context.Context, r memory.Request) error {
 						if r.Kind == kind && r.Stage == stage && !hung {
 							hung = true
 							<-ctx.Done()
@@ -31,24 +31,22 @@ func TestAStoreCallThatHangsCostsNoConnection(t *testing.T) {
 						return nil
 					})
 					if kind == memory.Get {
-						// It lost sight of the key, so it has to read.
-						w.backend.told <- store.Change{Reset: true, Revision: w.server.Revision()}
+						// The watch no longer has the key, so the proxy must read it.
+						w.backend.injected <- store.Change{Reset: true, Revision: w.server.Revision()}
 					}
 					before := w.info().InfoUID
-					w.pass(w.now() + 2*time.Second)
+					w.advance(2 * time.Second)
 					if w.info().InfoUID == before {
-						t.Error("no new promise within 2s")
+						t.Error("no new ProxyInfo within 2s")
 					}
-					w.pass(w.now() + 5*time.Second)
+					w.advance(5 * time.Second)
 					w.wantAlive(c, true)
 					w.wantPublished(1)
 					if !hung {
 						t.Errorf("no %s hung", kind)
 					}
-					for _, line := range w.logged() {
-						if line == "check function error" {
-							t.Error("the call that hung was told as an error")
-						}
+					if slices.Contains(w.logged(), "check function error") {
+						t.Error("the call that hung was logged as an error")
 					}
 				})
 			})
@@ -56,14 +54,13 @@ func TestAStoreCallThatHangsCostsNoConnection(t *testing.T) {
 	}
 }
 
-// A repeated transaction's promise counts from when it was sent itself, as
-// the sentinel counts from the infoUID that it sees, and it has another one (doc/protocol.md P2).
-func TestARepeatedPromiseIsItsOwn(t *testing.T) {
+// The sentinel counts from when it first sees an InfoUID, so a retry needs a new one (doc/protocol.md P2).
+func TestRetriedCheckHasItsOwnInfoUIDAndDeadline(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
-		c := w.wantLed(m1)
+		c := w.wantForwardedTo(m1)
 		first := ""
-		w.hooked(func(ctx context.Context, r memory.Request) error {
+		w.setHook(func(ctx context.Context, r memory.Request) error {
 			if r.Kind != memory.Commit || r.Stage != memory.After {
 				return nil
 			}
@@ -72,16 +69,16 @@ func TestARepeatedPromiseIsItsOwn(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			}
-			w.hooked(down) // sent at 7.5s
+			w.setHook(down) // sent at 7.5s
 			return nil
 		})
-		w.pass(10 * time.Second)
+		w.advanceTo(10 * time.Second)
 		if got := w.info().InfoUID; got == first {
-			t.Errorf("the repeated promise has the infoUID %s of the abandoned one", got)
+			t.Errorf("the retry has the InfoUID %s of the abandoned attempt", got)
 		}
-		w.pass(22500*time.Millisecond - 1)
+		w.advanceTo(22500*time.Millisecond - 1)
 		w.wantAlive(c, true)
-		w.pass(22500 * time.Millisecond)
+		w.advanceTo(22500 * time.Millisecond)
 		w.wantAlive(c, false)
 	})
 }

@@ -47,7 +47,7 @@ func (s *Sentinel) updateLifelines(st *store.State) {
 // unheldLifelines returns the processes without a lifeline to this sentinel, sorted. It would
 // notice their death late.
 func (s *Sentinel) unheldLifelines() []string {
-	out := slices.Concat(s.unreachable, s.lifelines.Unheld())
+	out := slices.Concat(s.unreachable, s.lifelines.Unconnected())
 	for i, uid := range out {
 		if keeper := s.containers[uid]; keeper != "" {
 			out[i] = keeper
@@ -60,7 +60,7 @@ func (s *Sentinel) unheldLifelines() []string {
 // noteLifeline records what the end of a lifeline has shown. If a sentinel has exited, its lease is
 // revoked, so that another sentinel can lead at once. A wrong conclusion does no harm, because each
 // write of a leader succeeds only if it still leads (doc/protocol.md S15).
-func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.News) {
+func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.Event) {
 	if !s.lifelines.Holds(n.UID) {
 		return // it was on its way when the lifeline was dropped, and containers may not have it any more
 	}
@@ -69,7 +69,7 @@ func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.News) {
 		s.noteContainer(keeper, n)
 		return
 	}
-	if n.Sign != lifeline.Exited {
+	if n.State != lifeline.Exited {
 		return
 	}
 	var proxy bool
@@ -90,10 +90,10 @@ func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.News) {
 }
 
 // noteContainer records what has become of the container of a keeper.
-func (s *Sentinel) noteContainer(keeper string, n lifeline.News) {
+func (s *Sentinel) noteContainer(keeper string, n lifeline.Event) {
 	state := plan.ContainerRuns
-	switch n.Sign {
-	case lifeline.Ended:
+	switch n.State {
+	case lifeline.Closed:
 		state = plan.ContainerSuspected
 	case lifeline.Exited:
 		state = plan.ContainerEnded

@@ -15,7 +15,7 @@ func TestNewsOfADroppedLifelineAreDropped(t *testing.T) {
 		r := newRoom(t)
 		r.made("")
 		s := r.stepping("s1")
-		s.noteLifeline(t.Context(), lifeline.News{UID: "boot1", Sign: lifeline.Exited})
+		s.noteLifeline(t.Context(), lifeline.Event{UID: "boot1", State: lifeline.Exited})
 		for _, e := range r.logs.All() {
 			if strings.Contains(e.Message, "has exited") {
 				t.Errorf("the sentinel says %q", e.Message)

@@ -123,7 +123,7 @@ func (s *Sentinel) Run(ctx context.Context) error {
 			}
 			s.take(ch)
 		case <-elected:
-		case n := <-s.lifelines.News():
+		case n := <-s.lifelines.Events():
 			s.noteLifeline(ctx, n)
 		case <-timer.C:
 		}

@@ -17,6 +17,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/credentials"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/proxy"
@@ -563,6 +564,7 @@ func (s *sim) bootProxy(p *proc) error {
 		resolve = wrap(resolve)
 	}
 	s.truth.proxy(p, uid)
+	now := p.clockOf()
 	x, err := proxy.New(proxy.Options{
 		UID: uid, Lifeline: p.lifeline(uid), ListenAddress: p.name, Port: proxyPort, StopListening: p.n == 2, HoldTimeout: time.Duration(p.n-1) * 5 * time.Second,
 		Listen: p.listen,
@@ -571,7 +573,7 @@ func (s *sim) bootProxy(p *proc) error {
 			ip, err := resolve(ctx, host)
 			return []string{ip}, err
 		},
-		Store: p.store(), Clock: p.clockOf(), NewUID: p.uid, Log: s.log.Named(p.id), StoreTimeout: storeTimeout,
+		Store: p.store(), Clock: func() mono.Time { return mono.Time(now()) }, NewUID: p.uid, Log: s.log.Named(p.id), StoreTimeout: storeTimeout,
 	})
 	if err != nil {
 		return err

@@ -51,14 +51,30 @@ func TestSupervise(t *testing.T) {
 		output       string         // after it
 		status       int
 	}{
-		{"returns the status", "exit 7", 0, "", 7},
-		{"forwards signals", `trap 'echo hup; exit 3' HUP; echo ready; while :; do sleep 0.1; done`, syscall.SIGHUP, "hup\n", 3},
-		{"restarts a killed child", `[ -e "$FILE" ] && echo again && exit 0; touch "$FILE"; kill -9 $$`, 0, "again\n", 0},
-		{"does not restart after SIGTERM", `echo ready; exec sleep 60`, syscall.SIGTERM, "", 1},
-		// "; true" keeps the outer shell from becoming the inner one.
-		{"stops the orphans of a crashed child", `sh -c 'trap "echo graceful; exit" INT; kill -9 $PPID; echo ready; while :; do sleep 0.1; done'; true`, syscall.SIGTERM, "graceful\n", 1},
-		// The inner shell's child outlives it, and is a zombie until process 1 reaps it.
-		{"reaps orphans", `orphan=$(sh -c 'sleep 0.2 >&2 & echo $!'); while [ -e /proc/$orphan ]; do sleep 0.05; done; echo gone`, 0, "gone\n", 0},
+		{name: "returns the status", script: "exit 7", status: 7},
+		{
+			name:   "forwards signals",
+			script: `trap 'echo hup; exit 3' HUP; echo ready; while :; do sleep 0.1; done`,
+			signal: syscall.SIGHUP, output: "hup\n", status: 3,
+		},
+		{
+			name:   "restarts a killed child",
+			script: `[ -e "$FILE" ] && echo again && exit 0; touch "$FILE"; kill -9 $$`,
+			output: "again\n",
+		},
+		{name: "does not restart after SIGTERM", script: `echo ready; exec sleep 60`, signal: syscall.SIGTERM, status: 1},
+		{
+			name: "stops the orphans of a crashed child",
+			// "; true" keeps the outer shell from executing the inner one in its own process.
+			script: `sh -c 'trap "echo graceful; exit" INT; kill -9 $PPID; echo ready; while :; do sleep 0.1; done'; true`,
+			signal: syscall.SIGTERM, output: "graceful\n", status: 1,
+		},
+		{
+			name: "reaps orphans",
+			// The inner shell's child outlives it, and is a zombie until process 1 reaps it.
+			script: `orphan=$(sh -c 'sleep 0.2 >&2 & echo $!'); while [ -e /proc/$orphan ]; do sleep 0.05; done; echo gone`,
+			output: "gone\n",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

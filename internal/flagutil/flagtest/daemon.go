@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -11,10 +12,10 @@ import (
 	"time"
 )
 
-// A Run is the run function of a daemon's command.
+// Run is the run function of a daemon's command.
 type Run func(args []string, getenv func(string) string, stdout, stderr io.Writer) int
 
-// Stderr runs a command that ends by itself.
+// Stderr runs a command that exits by itself, and returns its status and all its output.
 func (run Run) Stderr(t *testing.T, args ...string) (code int, stderr string) {
 	t.Helper()
 	var out, errout bytes.Buffer
@@ -22,30 +23,35 @@ func (run Run) Stderr(t *testing.T, args ...string) (code int, stderr string) {
 	return code, out.String() + errout.String()
 }
 
-// Refuses wants a command to end with exit code 1 and one fatal line, whose
-// message begins with the given words: people look for those of 0.17.
+// ExpectFatal expects the command to exit with status 1 and one fatal line that begins with message.
+// The beginning matters, because users search for 0.17's messages.
 func (run Run) ExpectFatal(t *testing.T, message string, args ...string) {
 	t.Helper()
 	code, stderr := run.Stderr(t, args...)
-	if f := strings.SplitN(stderr, "\t", 4); code != 1 || strings.Count(stderr, "\n") != 1 || len(f) != 4 || f[1] != "FATAL" || !strings.HasPrefix(f[3], message) {
+	fatalLine := regexp.MustCompile(`^[^\t\n]*\tFATAL\t[^\t\n]*\t` + regexp.QuoteMeta(message) + `.*\n$`)
+	if code != 1 || !fatalLine.MatchString(stderr) {
 		t.Errorf("%q: exit code %d, output %q, want 1 and one fatal line that begins with %q", args, code, stderr, message)
 	}
 }
 
-// WithoutStore runs a daemon whose store refuses connections, until it has
-// logged the text; then it sends this process a SIGTERM. It wants exit code 0,
-// and returns what was logged.
+// WithoutStore runs a daemon whose store refuses connections until it has logged the text, and then
+// sends SIGTERM to this process. It expects exit status 0, and returns the log.
 func (run Run) WithoutStore(t *testing.T, text string, args ...string) string {
 	t.Helper()
-	w := &awaiter{text: text, seen: make(chan struct{})}
+	w := &logWatcher{text: text, seen: make(chan struct{})}
 	ended := make(chan int, 1)
-	args = append([]string{"--cluster-name", "c", "--store-backend", "etcdv3", "--store-endpoints", refusing(t), "--store-timeout", "100ms"}, args...)
+	args = append([]string{
+		"--cluster-name", "c", "--store-backend", "etcdv3", "--store-endpoints", closedPort(t), "--store-timeout", "100ms",
+	}, args...)
 	go func() { ended <- run(args, func(string) string { return "" }, io.Discard, w) }()
+
 	select {
 	case <-w.seen:
-		syscall.Kill(syscall.Getpid(), syscall.SIGTERM)
+		if err := syscall.Kill(syscall.Getpid(), syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
 	case code := <-ended:
-		t.Fatalf("ended by itself with exit code %d:\n%s", code, w)
+		t.Fatalf("exited by itself with exit code %d:\n%s", code, w)
 	case <-time.After(30 * time.Second):
 		t.Fatalf("did not log %q:\n%s", text, w)
 	}
@@ -55,22 +61,22 @@ func (run Run) WithoutStore(t *testing.T, text string, args ...string) string {
 			t.Errorf("exit code %d after SIGTERM:\n%s", code, w)
 		}
 	case <-time.After(30 * time.Second):
-		t.Fatalf("goes on after SIGTERM:\n%s", w)
+		t.Fatalf("still running after SIGTERM:\n%s", w)
 	}
 	return w.String()
 }
 
-func refusing(t *testing.T) string {
+func closedPort(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Close()
+	defer l.Close()
 	return l.Addr().String()
 }
 
-// awaiter is a log that closes seen once it holds text.
-type awaiter struct {
+// logWatcher is a log that closes seen once it contains text.
+type logWatcher struct {
 	text string
 	seen chan struct{}
 
@@ -78,7 +84,7 @@ type awaiter struct {
 	log bytes.Buffer
 }
 
-func (w *awaiter) Write(b []byte) (int, error) {
+func (w *logWatcher) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	before := strings.Contains(w.log.String(), w.text)
@@ -89,7 +95,7 @@ func (w *awaiter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *awaiter) String() string {
+func (w *logWatcher) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.log.String()

@@ -13,13 +13,13 @@ import (
 	"stolon/internal/flagutil"
 )
 
-// pages is where the reference of all commands is, seen from cmd/<program>.
+// pages is the directory of the command reference, relative to the package under test.
 const pages = "../../doc/commands"
 
 var update = stdflag.Bool("update", false, "write the pages of doc/commands")
 
-// document checks that doc/commands says what the command and those below it
-// say of themselves, or with -update makes it do so.
+// document checks that doc/commands matches the help of the command and its subcommands.
+// With -update it writes the pages instead.
 func document(t *testing.T, cmd *cobra.Command, prefix string) {
 	t.Helper()
 	for _, c := range cmd.Commands() {
@@ -35,7 +35,8 @@ func document(t *testing.T, cmd *cobra.Command, prefix string) {
 		return
 	}
 	if got, err := os.ReadFile(name); err != nil || string(got) != want {
-		t.Errorf("%s is not what %q says of itself (%v); write it anew: go test ./cmd/... -run TestFlags -update", name, cmd.CommandPath(), err)
+		t.Errorf("%s differs from the help of %q (%v); to update it, run this test with -update",
+			name, cmd.CommandPath(), err)
 	}
 }
 
@@ -48,16 +49,17 @@ func page(cmd *cobra.Command, prefix string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), cmd.Short, cmd.UseLine())
 	if cmd.Example != "" {
-		fmt.Fprintf(&b, "\n## Examples\n```\n%s\n```\n", strings.TrimPrefix(strings.ReplaceAll(cmd.Example, "\n  ", "\n"), "  "))
+		unindented := strings.TrimPrefix(strings.ReplaceAll(cmd.Example, "\n  ", "\n"), "  ")
+		fmt.Fprintf(&b, "\n## Examples\n```\n%s\n```\n", unindented)
 	}
-	var below []string
+	var subcommands []string
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {
-			below = append(below, fmt.Sprintf("- [%s](%s): %s\n", c.CommandPath(), pageName(c), c.Short))
+			subcommands = append(subcommands, fmt.Sprintf("- [%s](%s): %s\n", c.CommandPath(), pageName(c), c.Short))
 		}
 	}
-	if len(below) > 0 {
-		fmt.Fprintf(&b, "\n## Commands\n%s", strings.Join(below, ""))
+	if len(subcommands) > 0 {
+		fmt.Fprintf(&b, "\n## Commands\n%s", strings.Join(subcommands, ""))
 	}
 	fmt.Fprintf(&b, "\n## Flags\n```\n%s```\n", cmd.LocalFlags().FlagUsages())
 	if root := cmd.Root(); root != cmd {
@@ -67,7 +69,8 @@ func page(cmd *cobra.Command, prefix string) string {
 		if cmd.PersistentFlags().Lookup("healthcheck") != nil {
 			except = "`--healthcheck`, " + except
 		}
-		fmt.Fprintf(&b, "Each but %s can be set in the environment: `--store-backend` by `%s`.\n", except, flagutil.EnvName(prefix, "store-backend"))
+		fmt.Fprintf(&b, "Each but %s can be set in the environment: `--store-backend` by `%s`.\n",
+			except, flagutil.EnvName(prefix, "store-backend"))
 	}
 	return b.String()
 }

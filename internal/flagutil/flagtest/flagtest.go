@@ -1,5 +1,5 @@
 // Package flagtest checks that a program has the flags of 0.17. cli.json lists
-// them as 0.17's binaries were seen to have them.
+// them, as observed from 0.17's binaries.
 package flagtest
 
 import (
@@ -25,8 +25,7 @@ type flag struct {
 	Env, Deprecated                        *string
 }
 
-// Check checks the flags of all commands of root, and that doc/commands tells
-// of them.
+// Check checks the flags of all commands of root, and that doc/commands describes them.
 func Check(t *testing.T, root *cobra.Command, prefix string) {
 	t.Helper()
 	var flags []flag
@@ -61,7 +60,7 @@ func Check(t *testing.T, root *cobra.Command, prefix string) {
 		if got == persistent {
 			env = flagutil.EnvName(prefix, want.Flag)
 		}
-		if (want.Env == nil) != (env == "") || want.Env != nil && *want.Env != env {
+		if (want.Env == nil) != (env == "") || (want.Env != nil && *want.Env != env) {
 			t.Errorf("%s: environment variable %q, want %v", where, env, want.Env)
 		}
 	}
@@ -79,7 +78,8 @@ func checkFlag(t *testing.T, where string, got *pflag.Flag, want flag) {
 	if def := fmt.Sprint(want.Default); got.DefValue != def {
 		t.Errorf("%s: default %q, want %q", where, got.DefValue, def)
 	}
-	if (got.Deprecated != "") != (want.Deprecated != nil) || want.Deprecated != nil && !strings.Contains(got.Deprecated, *want.Deprecated) {
+	deprecated := want.Deprecated != nil
+	if (got.Deprecated != "") != deprecated || (deprecated && !strings.Contains(got.Deprecated, *want.Deprecated)) {
 		t.Errorf("%s: deprecated for %q, want %v", where, got.Deprecated, want.Deprecated)
 	}
 	if got.Usage == "" || strings.HasSuffix(got.Usage, ".") {

@@ -3,98 +3,170 @@ package relay
 import (
 	"io"
 	"net"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// pendingClient is a client up to the server's first answer to its start-up packet.
-// Packets are read ahead one at a time; what comes after them stays in the socket.
-// Until the answer nothing was promised to the client, so it may be connected to one server
-// after another, each of which gets the same start-up packet; nothing else is sent
-// twice. Only one goroutine uses a pendingClient.
+// rejectTimeout is how long a rejected client may take to send its startup packet.
+// Health checks and port scanners never send one.
+const rejectTimeout = time.Second
+
+// pendingClient is a client until the server's first response to its startup packet.
+//
+// Before that response the client has no state on any server, so it can be connected to one server
+// after another. Each gets the same startup packet, and nothing else is ever sent twice. Packets are
+// read ahead one at a time; whatever follows them stays in the socket.
+//
+// Only the client's goroutine uses it, except for the queue field.
 type pendingClient struct {
-	f               *Forwarder
-	conn            net.Conn
-	start           *peekedReader // nil: not read ahead
-	waitingSince    time.Time     // since when it waits for a server
-	spokeBefore     bool          // since counts from its start-up
-	serverEndedOnce bool          // a server has ended without an answer
-	place           place         // below mu of the Forwarder
-	waited          bool          // it has waited
-	answered        bool          // its start-up was passed on, and the server has answered
-	inTurn          bool          // it holds one of the turns of the Forwarder
+	relay   *Relay
+	conn    net.Conn
+	startup *readAhead // the current packet; nil if its read hasn't started
+
+	heldSince      time.Time
+	timerRestarted bool  // heldSince is the arrival of the first packet
+	queue          queue // guarded by Relay.mu
+	wasHeld        bool
+	hasSlot        bool // of Relay.connecting
+
+	serverClosedOnce bool // a server has closed the connection without responding
+	gotResponse      bool // the startup packet was forwarded, and the server has responded
 }
 
-// readNextPacket begins to read the next packet.
-func (c *pendingClient) readNextPacket() { c.start = c.f.readAhead(c.conn, readPacket) }
+// readNextPacket starts reading a packet in the background, unless there is a current one.
+func (c *pendingClient) readNextPacket() {
+	if c.startup == nil {
+		c.startup = c.relay.readAhead(c.conn, readPacket)
+	}
+}
 
-// hasSpoken reports, without waiting, whether the client has sent something.
-func (c *pendingClient) hasSpoken() bool {
-	if c.start == nil {
+// startupReceived reports, without blocking, whether the read of the current packet has finished.
+func (c *pendingClient) startupReceived() bool {
+	if c.startup == nil {
 		return false
 	}
 	select {
-	case <-c.start.done:
+	case <-c.startup.done:
 		return true
 	default:
 		return false
 	}
 }
 
-// isEncrypted reports whether it is known that no answer to the client's start-up
-// packet will be readable.
-func (c *pendingClient) isEncrypted() bool {
-	if !c.hasSpoken() {
+// wantsEncryption reports whether the client is known to ask for encryption, so that the proxy
+// won't be able to read the server's response to its startup packet.
+func (c *pendingClient) wantsEncryption() bool {
+	if !c.startupReceived() {
 		return false
 	}
-	k := packetKind(c.start.b)
-	return k == encryptionRequest || k == directTLS
+	packet := classifyPacket(c.startup.data)
+	return packet == encryptionRequest || packet == directTLS
 }
 
-// wantsNoSession reports whether the client is known to want something else than a
-// session, such as to cancel a query: that can't wait for another master.
+// wantsNoSession reports whether the client is known to want something other than a session,
+// such as to cancel a query. That would be pointless on another master.
 func (c *pendingClient) wantsNoSession() bool {
-	return c.hasSpoken() && packetKind(c.start.b) == unknownPacket
+	return c.startupReceived() && classifyPacket(c.startup.data) == unknownPacket
 }
 
-// timeLeft returns how long the client may go on waiting. The time that it took to send
-// something doesn't count.
-func (c *pendingClient) timeLeft() time.Duration {
-	if c.hasSpoken() && !c.spokeBefore {
-		c.spokeBefore, c.waitingSince = true, c.start.at
+// holdTimeLeft returns how much longer the client may be held.
+// The time that it took to send its first packet doesn't count.
+func (c *pendingClient) holdTimeLeft() time.Duration {
+	if c.startupReceived() && !c.timerRestarted {
+		c.timerRestarted = true
+		c.heldSince = c.startup.finishedAt
 	}
-	return c.f.opts.HoldTimeout - time.Since(c.waitingSince)
+	return c.relay.opts.HoldTimeout - time.Since(c.heldSince)
 }
 
-// peekedReader is a reader whose beginning is read ahead, by a goroutine.
-type peekedReader struct {
-	r    io.Reader
-	done chan struct{} // closed when what follows is there
-	b    []byte
-	err  error
-	at   time.Time
+// disconnected reports whether the client has closed or half-closed its connection; either way it
+// can't complete a startup. It reads nothing, so that the client's data is kept for the master.
+func (c *pendingClient) disconnected() bool {
+	if c.startupReceived() && len(c.startup.data) == 0 && c.startup.err != nil {
+		return true
+	}
+	return peerClosed(c.conn)
 }
 
-// readAhead begins to read; closing r ends it.
-func (f *Forwarder) readAhead(r io.Reader, read func(io.Reader) ([]byte, error)) *peekedReader {
-	a := &peekedReader{r: r, done: make(chan struct{})}
-	f.group.Go(func() {
+// peerClosed reports whether the remote end of a socket has closed it.
+func peerClosed(conn net.Conn) bool {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return true
+	}
+
+	closed := false
+	err = raw.Control(func(fd uintptr) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		closed = err == nil && n > 0
+	})
+	return closed || err != nil // Control fails if this side has closed it
+}
+
+// reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client
+// that doesn't speak the protocol is only disconnected. So is a cancel request, which has no response.
+func (c *pendingClient) reject(reason string) {
+	defer c.conn.Close()
+	timer := time.AfterFunc(rejectTimeout, func() { _ = c.conn.Close() })
+	defer timer.Stop()
+
+	// A GSSAPI request and an SSL request may precede the startup packet. Both are declined.
+	for range 3 {
+		c.readNextPacket()
+		<-c.startup.done
+
+		switch classifyPacket(c.startup.data) {
+		case plainStartup:
+			_, _ = c.conn.Write(fatalError(cannotConnectNow, "stolon-proxy: "+reason))
+			return
+		case encryptionRequest:
+			if _, err := c.conn.Write([]byte{'N'}); err != nil {
+				return
+			}
+			c.startup = nil
+		default:
+			return
+		}
+	}
+}
+
+// readAhead is a reader whose first message is read by a background goroutine.
+type readAhead struct {
+	source io.Reader
+	done   chan struct{} // closed when the fields below are set
+
+	data       []byte
+	err        error
+	finishedAt time.Time
+}
+
+// readAhead starts reading a message from source. Closing source interrupts it.
+func (r *Relay) readAhead(source io.Reader, readMessage func(io.Reader) ([]byte, error)) *readAhead {
+	a := &readAhead{source: source, done: make(chan struct{})}
+	r.group.Go(func() {
 		defer close(a.done)
-		a.b, a.err = read(r)
-		a.at = time.Now()
+		a.data, a.err = readMessage(source)
+		a.finishedAt = time.Now()
 	})
 	return a
 }
 
-// Read reads what was read ahead, and then from the reader itself.
-func (a *peekedReader) Read(b []byte) (int, error) {
+// Read returns the data that was read ahead, and then reads from the source.
+func (a *readAhead) Read(b []byte) (int, error) {
 	<-a.done
 	switch {
-	case len(a.b) > 0:
-		n := copy(b, a.b)
-		a.b = a.b[n:]
+	case len(a.data) > 0:
+		n := copy(b, a.data)
+		a.data = a.data[n:]
 		return n, nil
 	case a.err != nil:
 		return 0, a.err
 	}
-	return a.r.Read(b)
+	return a.source.Read(b)
 }

@@ -2,155 +2,158 @@ package relay
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"time"
 )
 
-// An outcome is the result of an attempt to connect a client with the master.
-type outcome int
-
-const (
-	connected outcome = iota
-	later             // it failed, after a pause there may be another
-	atOnce            // the same, without a pause
-	gone              // the client is cut off
-)
-
-// passStartup passes the client's start-up packet on to the dialled server and looks at
-// the first answer. An answer that only says that the server accepts no clients at
-// present is kept from the client, who is connected again later with the same packet. The
-// same happens when the server ends, or is cut off, before it has answered. In every
-// other case passStartup has passed on nothing but the answer to a request for
-// encryption.
+// handshake forwards the client's startup packet and inspects the server's first response.
 //
-// A client that has not sent anything is connected with the server already: health
-// checks that keep such a connection open see a cut.
-func (p *session) passStartup(c *pendingClient) (outcome, string) {
-	if c.f.opts.HoldTimeout == 0 {
+// If the response only says that the server accepts no clients at present, the client doesn't get it
+// and is connected again later with the same packet. The same happens if the server closes the
+// connection, or is fenced, before it responds. Otherwise the response is left for forward; handshake
+// itself passes on only the refusal of an encryption request.
+//
+// A client that has sent nothing yet is attached to the server, so that health checks which keep such
+// a connection open notice a fence.
+func (s *session) handshake(c *pendingClient) (outcome, string) {
+	if s.relay.opts.HoldTimeout == 0 {
 		return connected, ""
 	}
+
 	for {
-		if c.start == nil {
-			c.readNextPacket()
+		c.readNextPacket()
+		s.response = s.relay.readAhead(s.server, readResponse)
+		if !s.clientSendsFirst(c) {
+			return connected, "" // the server has sent something, or closed the connection
 		}
-		p.answer = c.f.readAhead(p.server, readAnswer)
-		if !p.clientSpeaksFirst(c) {
-			return connected, "" // the server speaks first, or has ended
-		}
-		switch k := packetKind(c.start.b); {
-		case c.start.err != nil || k == unknownPacket:
+
+		packet := classifyPacket(c.startup.data)
+		switch {
+		case c.startup.err != nil || packet == unknownPacket:
 			return connected, ""
-		case k == directTLS && p.serverAccepts:
-			// Only the beginning of a record was read: the server answers the whole.
-			return connected, ""
-		}
-		if out, why := p.passAnswer(c); out != connected {
-			p.closeServer()
-			return out, why
-		}
-		c.endTurn()
-		if packetKind(c.start.b) != encryptionRequest || string(p.answer.b) != "N" {
-			c.start.b, c.answered = nil, true
+		case packet == directTLS && s.serverAccepts:
+			// Only the start of a TLS record was read, and the server needs all of it to respond.
 			return connected, ""
 		}
-		if _, err := p.client.Write(p.answer.b); err != nil {
-			p.endInOrder()
-			return gone, ""
+
+		if result, reason := s.exchange(c); result != connected {
+			s.closeServer()
+			return result, reason
 		}
-		c.start = nil
+		c.releaseSlot()
+
+		encryptionRefused := packet == encryptionRequest && string(s.response.data) == "N"
+		if !encryptionRefused {
+			c.startup.data = nil // it has been forwarded
+			c.gotResponse = true
+			return connected, ""
+		}
+
+		// The client continues with another packet.
+		if _, err := s.client.Write(s.response.data); err != nil {
+			s.closeGracefully()
+			return clientGone, ""
+		}
+		c.startup = nil
 	}
 }
 
-// clientSpeaksFirst waits until the client or its server has sent something, and
-// reports whether it was the client.
-func (p *session) clientSpeaksFirst(c *pendingClient) bool {
-	if !c.hasSpoken() {
+// clientSendsFirst waits until the client or the server has sent something, and reports
+// whether the client has.
+func (s *session) clientSendsFirst(c *pendingClient) bool {
+	if !c.startupReceived() {
 		select {
-		case <-c.start.done:
-		case <-p.answer.done:
+		case <-c.startup.done:
+		case <-s.response.done:
 		}
 	}
-	return c.hasSpoken()
+	return c.startupReceived()
 }
 
-// passAnswer gets the server's answer to the client's start-up packet, and connects the
-// two unless it is an answer to wait after. A cut meanwhile leaves the client alone.
-func (p *session) passAnswer(c *pendingClient) (outcome, string) {
-	if !p.detachClient() {
-		return gone, ""
+// exchange sends the client's current packet and awaits the response. The client is detached
+// meanwhile, so that a fence spares it. It is attached again unless it is to be held.
+func (s *session) exchange(c *pendingClient) (outcome, string) {
+	if !s.detachClient() {
+		return clientGone, ""
 	}
-	if c.isEncrypted() && !p.serverAccepts {
-		return atOnce, "it isn't known whether the master accepts connections"
+	if c.wantsEncryption() && !s.serverAccepts {
+		return retryNow, "it isn't known whether the master accepts connections"
 	}
-	if !p.mayForward() {
-		return later, changing
+
+	if !s.mayForward() {
+		return retryLater, reasonChanging
 	}
-	if _, err := p.server.Write(c.start.b); err != nil {
-		p.server.Close() // what it has said before is kept
+	if _, err := s.server.Write(c.startup.data); err != nil {
+		_ = s.server.Close() // a response that was already read is kept
 	}
-	if !p.awaitAnswer(c) {
-		return gone, ""
+	if !s.awaitResponse(c) {
+		return clientGone, ""
 	}
-	if !p.mayForward() {
-		return later, changing
+
+	if !s.mayForward() {
+		return retryLater, reasonChanging
 	}
-	if why := p.reasonToWait(c); why != "" {
-		return later, why
+	if reason := s.reasonToHold(c); reason != "" {
+		return retryLater, reason
 	}
-	if !p.join(c.conn, p.server) {
-		return later, changing
+	if !s.attach(c.conn, s.server) {
+		return retryLater, reasonChanging
 	}
 	return connected, ""
 }
 
-// awaitAnswer waits for the server's first answer. It reports false when there is none
-// for long and the client has left meanwhile: a server that hangs must not hold the
-// connections of clients that are gone.
-func (p *session) awaitAnswer(c *pendingClient) bool {
-	look := time.NewTicker(answerLimit)
-	defer look.Stop()
+// awaitResponse waits for the server's first response. It returns false if the client disconnects
+// first, so that an unresponsive server doesn't tie up the connections of clients that are gone.
+func (s *session) awaitResponse(c *pendingClient) bool {
+	ticker := time.NewTicker(responseTimeout)
+	defer ticker.Stop()
+
 	for {
 		select {
-		case <-p.answer.done:
+		case <-s.response.done:
 			return true
-		case <-look.C:
-			if c.hasLeft() {
+		case <-ticker.C:
+			if c.disconnected() {
 				return false
 			}
-			c.f.noteNoAnswer(p.target)
+			s.relay.recordUnresponsive(s.target)
 		}
 	}
 }
 
-// reasonToWait returns why the client should wait instead of getting the server's
-// answer, "" when it should get it.
-func (p *session) reasonToWait(c *pendingClient) string {
-	if c.timeLeft() <= 0 {
+// reasonToHold records what the server's response says about its health. It returns why the client
+// should be held, or "" if it should get the response.
+func (s *session) reasonToHold(c *pendingClient) string {
+	if c.holdTimeLeft() <= 0 {
 		return ""
 	}
-	v, says := classifyAnswer(p.answer.b)
-	switch {
-	case len(p.answer.b) == 0 && !(c.serverEndedOnce && errors.Is(p.answer.err, io.EOF)):
-		// A reset: its listener has ended, and the start-up was not read. Otherwise
-		// only once: perhaps the start-up is what it ended of.
-		c.serverEndedOnce = true
-		c.f.noteDoubt(p.target)
-		return "the master ends connections"
-	case v == full && c.waited:
-		// Those that waited come all at once; the others hear of it as usual.
-		return notYet(says)
-	case v == unavailable:
-		c.f.noteUnavailable(p.target, says)
-		return notYet(says)
-	case (v == answered || v == full) && packetKind(c.start.b) == plainStartup:
-		c.f.noteAccepts(p.target)
-	case v == noHBALine:
-		if c.f.noteAccepts(p.target) {
-			return notYet(says)
+
+	r := s.relay
+	// After a reset the server has not read the startup packet, so any number of retries is safe.
+	// After a FIN there is only one, because the packet may have crashed the backend.
+	closedAgain := c.serverClosedOnce && errors.Is(s.response.err, io.EOF)
+	if len(s.response.data) == 0 && !closedAgain {
+		c.serverClosedOnce = true
+		r.invalidateAccepting(s.target)
+		return "the master closes connections"
+	}
+
+	switch response, message := classifyResponse(s.response.data); response {
+	case responseUnavailable:
+		r.recordUnavailable(s.target, message)
+		return reasonNotAccepting(message)
+	case responseRejected:
+		if recentlyUp := r.recordAccepting(s.target); recentlyUp {
+			return reasonNotAccepting(message)
+		}
+	case responseRegular, responseTooManyClients:
+		if response == responseTooManyClients && c.wasHeld {
+			// Held clients all arrive at once. Other clients get the error as usual.
+			return reasonNotAccepting(message)
+		}
+		if classifyPacket(c.startup.data) == plainStartup {
+			r.recordAccepting(s.target)
 		}
 	}
 	return ""
 }
-
-func notYet(says string) string { return fmt.Sprintf("the master accepts no connections: %s", says) }

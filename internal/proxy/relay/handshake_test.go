@@ -15,123 +15,133 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
+// Authentication requests.
 const (
-	startingUp = "the database system is starting up"
-	asksPass   = "R\x00\x00\x00\x08\x00\x00\x00\x0a"
-	asksPlain  = "R\x00\x00\x00\x08\x00\x00\x00\x03"
-	noEntry    = "no pg_hba.conf entry for host"
-	tooMany    = "sorry, too many clients already"
+	authSASL      = "R\x00\x00\x00\x08\x00\x00\x00\x0a"
+	authCleartext = "R\x00\x00\x00\x08\x00\x00\x00\x03"
 )
 
-// A master answers start-ups as PostgreSQL does. What it says of itself is
-// settled when it is dialled, as with PostgreSQL.
-type master struct {
-	mu     sync.Mutex
-	says   string   // "" it asks for a password, or the words of a refusal
-	tls    bool     // it can encrypt
-	lines  bool     // its pg_hba.conf has the keeper's lines for probes
-	asked  []string // start-ups, without those of probes
-	dials  int
-	probes int
+// The values of fakeMaster.response. With "" it requests a password.
+const (
+	startingUp = "the database system is starting up"
+	noEntry    = "no pg_hba.conf entry for host"
+	tooMany    = "sorry, too many clients already"
+
+	closeSilently = "close without a response"
+	neverRespond  = "never respond"
+	tlsAlert      = "a TLS alert"
+	restrictProbe = "request a cleartext password"
+)
+
+// fakeMaster responds to startup packets like PostgreSQL. As there, the response is determined
+// when the connection is accepted.
+type fakeMaster struct {
+	mu       sync.Mutex
+	response string
+	tls      bool     // it supports TLS
+	probeHBA bool     // its pg_hba.conf has the keeper's lines for probes
+	received []string // startup packets, except those of probes
+	dials    int
+	probes   int
 }
 
-func (m *master) set(says string) {
+func (m *fakeMaster) set(response string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.says = says
+	m.response = response
 }
 
-func (m *master) counts() (dials, probes int, asked []string) {
+func (m *fakeMaster) counts() (dials, probes int, received []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.dials, m.probes, append([]string(nil), m.asked...)
+	return m.dials, m.probes, append([]string(nil), m.received...)
 }
 
-func (m *master) dial() net.Conn {
+func (m *fakeMaster) dial() net.Conn {
 	near, far := net.Pipe()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dials++
-	says, tls := m.says, m.tls
-	go m.serve(far, says, tls)
+	response, tls := m.response, m.tls
+	go m.serve(far, response, tls)
 	return near
 }
 
-func (m *master) serve(conn net.Conn, says string, tls bool) {
+func (m *fakeMaster) serve(conn net.Conn, response string, tls bool) {
 	defer conn.Close()
 	for {
 		b, err := readPacket(conn)
 		switch {
 		case err != nil:
 			return
-		case packetKind(b) == encryptionRequest && (!tls || packetCode(b) == gssRequest):
+		case classifyPacket(b) == encryptionRequest && (!tls || requestCode(b) == gssRequest):
 			io.WriteString(conn, "N")
 			continue
-		case packetKind(b) == encryptionRequest:
+		case classifyPacket(b) == encryptionRequest:
 			io.WriteString(conn, "S")
-			if says != "" {
-				says = "an alert" // nobody else can read it
+			if response != "" {
+				response = tlsAlert // the proxy can't read it
 			}
-			m.session(conn, says)
+			m.session(conn, response)
 			return
-		case packetKind(b) == directTLS: // b is the beginning of a record
+		case classifyPacket(b) == directTLS: // b is the beginning of a record
 			length := 5 + int(binary.BigEndian.Uint16(b[3:]))
 			if _, err := io.ReadFull(conn, make([]byte, length-len(b))); err == nil {
-				m.session(conn, "an alert")
+				m.session(conn, tlsAlert)
 			}
 			return
 		}
 		m.mu.Lock()
 		if strings.Contains(string(b), conf.Prober) {
 			m.probes++
-			if m.lines && says == noEntry {
-				says = "kept out"
+			if m.probeHBA && response == noEntry {
+				response = restrictProbe
 			}
 		} else {
-			m.asked = append(m.asked, string(b))
+			m.received = append(m.received, string(b))
 		}
 		m.mu.Unlock()
-		if packetKind(b) == plainStartup && says != "an end" {
-			m.session(conn, says)
+		if classifyPacket(b) == plainStartup && response != closeSilently {
+			m.session(conn, response)
 		}
 		return
 	}
 }
 
-func (m *master) session(conn net.Conn, says string) {
-	switch says {
+func (m *fakeMaster) session(conn net.Conn, response string) {
+	switch response {
 	case "":
-		io.WriteString(conn, asksPass)
+		io.WriteString(conn, authSASL)
 		io.Copy(conn, conn)
-	case "silence":
+	case neverRespond:
 		io.Copy(io.Discard, conn)
-	case "an alert":
-		io.WriteString(conn, says)
+	case tlsAlert:
+		io.WriteString(conn, response)
 	case tooMany:
-		conn.Write(fatalError(tooManyConnections, says))
+		conn.Write(fatalError(tooManyConnections, response))
 	case noEntry:
-		conn.Write(fatalError(notAllowed, says))
-	case "kept out":
-		io.WriteString(conn, asksPlain[:5]) // in two parts, to be unkind
-		io.WriteString(conn, asksPlain[5:])
+		conn.Write(fatalError(invalidAuthorization, response))
+	case restrictProbe:
+		io.WriteString(conn, authCleartext[:5]) // in two parts, to test reassembly
+		io.WriteString(conn, authCleartext[5:])
 	default:
-		conn.Write(fatalError(cannotConnectNow, says))
+		conn.Write(fatalError(cannotConnectNow, response))
 	}
 }
 
-// beside runs f with a holder whose clients are led to m.
-func beside(t *testing.T, m *master, f func(h *holder)) {
-	holding(t, func(h *holder) {
+// withMaster is like withHold, with m as the target.
+func withMaster(t *testing.T, m *fakeMaster, f func(h *holdWorld)) {
+	withHold(t, func(h *holdWorld) {
 		h.masters.Store("m1", m)
-		h.to("m1")
+		h.routeTo("m1")
 		f(h)
-		h.Cut()
+		h.Fence()
 	})
 }
 
-// begin connects a client that says the packets of a start-up one after the
-// other, each after a byte of answer, and returns what answers the last one.
-func (h *holder) begin(packets ...string) (client net.Conn, answer func() string) {
+// startClient connects a client that sends the packets, each after a one-byte response to the previous
+// one. answer returns the response to the last.
+func (h *holdWorld) startClient(packets ...string) (client net.Conn, answer func() string) {
 	client = h.l.connect()
 	got, done := "", make(chan struct{})
 	go func() {
@@ -161,93 +171,95 @@ func (h *holder) begin(packets ...string) (client net.Conn, answer func() string
 	}
 }
 
-func (h *holder) want(what string, answer func() string, want string) {
+func (h *holdWorld) want(what string, answer func() string, want string) {
 	h.t.Helper()
 	if got := answer(); got != want {
 		h.t.Errorf("%s: the client read %q after %s, want %q", what, got, time.Since(h.start), want)
 	}
 }
 
-var plainStart = startup(protocol3, userPacket)
+var userStartup = startup(protocol3, userPacket)
 
-// A server that starts, stops or isn't consistent yet takes connections and
-// tells everybody to come again. The client is spared that.
-func TestAClientWaitsWhileTheMasterStarts(t *testing.T) {
+// A server that is starting, stopping or not yet consistent accepts connections but rejects every client.
+// The client doesn't see those errors.
+func TestClientIsHeldWhileMasterStarts(t *testing.T) {
 	tests := []struct {
 		name    string
 		tls     bool
 		packets []string
 		want    string
 	}{
-		{"plain", false, []string{plainStart}, asksPass},
+		{"plain", false, []string{userStartup}, authSASL},
 		{"TLS", true, []string{startup(sslRequest, "")}, "S"},
-		{"no TLS to be had", false, []string{startup(sslRequest, ""), plainStart}, asksPass},
-		{"neither GSS nor TLS", false, []string{startup(gssRequest, ""), startup(sslRequest, ""), plainStart}, asksPass},
+		{"TLS refused", false, []string{startup(sslRequest, ""), userStartup}, authSASL},
+		{"neither GSS nor TLS", false, []string{startup(gssRequest, ""), startup(sslRequest, ""), userStartup}, authSASL},
 		{"TLS after GSS", true, []string{startup(gssRequest, ""), startup(sslRequest, "")}, "S"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			m := &master{says: startingUp, tls: tt.tls}
-			beside(t, m, func(h *holder) {
-				client, answer := h.begin(tt.packets...)
+			m := &fakeMaster{response: startingUp, tls: tt.tls}
+			withMaster(t, m, func(h *holdWorld) {
+				client, answer := h.startClient(tt.packets...)
 				defer client.Close()
 				time.Sleep(20 * time.Second)
 				h.want("while it starts", answer, "nothing yet")
-				if h.Held() != 1 {
-					t.Errorf("Held() = %d, want 1", h.Held())
+				if h.Stats().Held != 1 {
+					t.Errorf("Held = %d, want 1", h.Stats().Held)
 				}
 				m.set("")
-				time.Sleep(2 * lastRetry)
+				time.Sleep(2 * maxRetryBackoff)
 				h.want("once it has started", answer, tt.want)
-				if _, _, asked := m.counts(); tt.want == asksPass && asked[len(asked)-1] != plainStart {
-					t.Errorf("the server was asked %q, want the client's own start-up", asked)
+				if _, _, received := m.counts(); tt.want == authSASL && received[len(received)-1] != userStartup {
+					t.Errorf("the server received %q, want the client's own startup", received)
 				}
 			})
 		})
 	}
 }
 
-// What a client says without waiting for the answer isn't lost, nor repeated.
-func TestOnlyTheStartUpIsRepeated(t *testing.T) {
-	m := &master{says: startingUp}
-	beside(t, m, func(h *holder) {
+// Data that a client pipelines after its startup packet is neither lost nor repeated.
+func TestOnlyTheStartupPacketIsRepeated(t *testing.T) {
+	m := &fakeMaster{response: startingUp}
+	withMaster(t, m, func(h *holdWorld) {
 		client := h.l.connect()
 		defer client.Close()
-		go io.WriteString(client, plainStart+"and more")
+		go io.WriteString(client, userStartup+"and more")
 		time.Sleep(5 * time.Second)
 		m.set("")
-		receive(t, client, asksPass+"and more")
-		_, _, asked := m.counts()
-		for _, a := range asked {
-			if a != plainStart {
-				t.Errorf("the server was asked %q, want the start-up alone", a)
+		receive(t, client, authSASL+"and more")
+		_, _, received := m.counts()
+		for _, a := range received {
+			if a != userStartup {
+				t.Errorf("the server received %q, want the startup alone", a)
 			}
 		}
 	})
 }
 
-func TestACancelRequestIsPassedOnOnce(t *testing.T) {
-	m := &master{says: "an end"}
-	beside(t, m, func(h *holder) {
+func TestCancelRequestIsForwardedOnce(t *testing.T) {
+	m := &fakeMaster{response: closeSilently}
+	withMaster(t, m, func(h *holdWorld) {
 		cancel := startup(cancelRequest, "12345678")
-		client, answer := h.begin(cancel)
+		client, answer := h.startClient(cancel)
 		defer client.Close()
 		time.Sleep(5 * time.Second)
 		h.want("cancel", answer, "EOF")
-		if _, _, asked := m.counts(); len(asked) != 1 || asked[0] != cancel {
-			t.Errorf("the server was asked %q, want the request once", asked)
+		if _, _, received := m.counts(); len(received) != 1 || received[0] != cancel {
+			t.Errorf("the server received %q, want the request once", received)
 		}
 	})
 }
 
-func TestAMasterThatStartsForeverIsNamedAsTheReason(t *testing.T) {
+func TestRejectionQuotesStartingMaster(t *testing.T) {
 	why := "stolon-proxy: the master accepts no connections: " + startingUp + " (waited 30s, --hold-timeout)"
 	for name, packets := range map[string][]string{
-		"plain": {plainStart}, "TLS": {startup(sslRequest, ""), plainStart}, "GSS": {startup(gssRequest, ""), startup(sslRequest, ""), plainStart},
+		"plain": {userStartup},
+		"TLS":   {startup(sslRequest, ""), userStartup},
+		"GSS":   {startup(gssRequest, ""), startup(sslRequest, ""), userStartup},
 	} {
 		t.Run(name, func(t *testing.T) {
-			beside(t, &master{says: startingUp, tls: true}, func(h *holder) {
-				client, answer := h.begin(packets...)
+			withMaster(t, &fakeMaster{response: startingUp, tls: true}, func(h *holdWorld) {
+				client, answer := h.startClient(packets...)
 				defer client.Close()
 				time.Sleep(29 * time.Second)
 				h.want("within the time", answer, "nothing yet")
@@ -258,73 +270,71 @@ func TestAMasterThatStartsForeverIsNamedAsTheReason(t *testing.T) {
 	}
 }
 
-// The time that a client takes to say something isn't waiting.
-func TestAClientThatIsSlowToSpeakWaitsAsLong(t *testing.T) {
-	m := &master{says: startingUp}
-	beside(t, m, func(h *holder) {
+func TestHoldTimeoutStartsWithTheFirstPacket(t *testing.T) {
+	m := &fakeMaster{response: startingUp}
+	withMaster(t, m, func(h *holdWorld) {
 		client := h.l.connect()
 		defer client.Close()
 		time.Sleep(time.Minute)
-		go io.WriteString(client, plainStart)
+		go io.WriteString(client, userStartup)
 		time.Sleep(20 * time.Second)
 		m.set("")
-		receive(t, client, asksPass)
+		receive(t, client, authSASL)
 	})
 }
 
-// Without a hold the proxy doesn't look at what is said.
-func TestWithoutAHoldTheServersWordsPass(t *testing.T) {
-	m := &master{says: startingUp}
-	beside(t, m, func(h *holder) {
+func TestErrorsAreForwardedWithoutHoldTimeout(t *testing.T) {
+	m := &fakeMaster{response: startingUp}
+	withMaster(t, m, func(h *holdWorld) {
 		h.opts.HoldTimeout = 0
-		client, answer := h.begin(plainStart)
+		client, answer := h.startClient(userStartup)
 		defer client.Close()
 		h.want("no hold", answer, string(fatalError("57P03", startingUp)))
 	})
 }
 
-// A start is asked about by one for all: it has other things to do.
-func TestAStartingMasterIsNotFloodedByThoseWhoWait(t *testing.T) {
-	m := &master{says: startingUp, tls: true}
-	beside(t, m, func(h *holder) {
+// One prober polls on behalf of all held clients.
+func TestHeldClientsDoNotFloodStartingMaster(t *testing.T) {
+	m := &fakeMaster{response: startingUp, tls: true}
+	withMaster(t, m, func(h *holdWorld) {
 		var answers []func() string
 		const clients = 500
 		for n := range clients {
-			packet := plainStart
+			packet := userStartup
 			if n%2 == 0 {
 				packet = startup(sslRequest, "")
 			}
-			client, answer := h.begin(packet)
+			client, answer := h.startClient(packet)
 			defer client.Close()
 			answers = append(answers, answer)
 			synctest.Wait()
 		}
 		time.Sleep(10 * time.Second)
 		if dials, probes, _ := m.counts(); dials > 120 {
-			t.Errorf("%d connections in 10s of the start, %d probes, want one each %s", dials, probes, longestProbePause)
+			t.Errorf("%d connections in 10s of the start, %d probes, want one each %s", dials, probes, maxProbeBackoff)
 		}
 		m.set("")
-		time.Sleep(2 * lastRetry)
+		time.Sleep(2 * maxRetryBackoff)
 		for n, answer := range answers {
-			if got := answer(); got != "S" && got != asksPass {
-				t.Fatalf("client %d read %q, want to be let in", n, got)
+			if got := answer(); got != "S" && got != authSASL {
+				t.Fatalf("client %d read %q, want to be admitted", n, got)
 			}
 		}
 	})
 }
 
-// An open connection vouches for its server: nobody needs to ask.
-func TestAClientOfAMasterInServiceCostsOneConnection(t *testing.T) {
-	m := &master{tls: true}
-	beside(t, m, func(h *holder) {
-		for n, packet := range []string{startup(sslRequest, ""), startup(sslRequest, ""), plainStart} {
+// An open session proves that its server is still running.
+func TestHealthyMasterIsNotProbedPerClient(t *testing.T) {
+	m := &fakeMaster{tls: true}
+	withMaster(t, m, func(h *holdWorld) {
+		for n, packet := range []string{startup(sslRequest, ""), startup(sslRequest, ""), userStartup} {
 			before, _, _ := m.counts()
-			client, answer := h.begin(packet)
+			client, answer := h.startClient(packet)
 			defer client.Close()
-			if got := answer(); got != "S" && got != asksPass {
-				t.Fatalf("client %d read %q, want to be let in", n, got)
+			if got := answer(); got != "S" && got != authSASL {
+				t.Fatalf("client %d read %q, want to be admitted", n, got)
 			}
-			if after, probes, _ := m.counts(); n > 0 && after != before+1 || probes != 1 {
+			if after, probes, _ := m.counts(); (n > 0 && after != before+1) || probes != 1 {
 				t.Errorf("client %d took %d connections, %d probes so far, want 1 and 1", n, after-before, probes)
 			}
 			time.Sleep(time.Minute)
@@ -332,166 +342,165 @@ func TestAClientOfAMasterInServiceCostsOneConnection(t *testing.T) {
 	})
 }
 
-// A server that is ended before it has answered has answered nothing.
-func TestAnEndWithoutAWordIsTriedOnceMore(t *testing.T) {
-	m := &master{says: "an end"}
-	beside(t, m, func(h *holder) {
-		client, answer := h.begin(plainStart)
+func TestCloseWithoutResponseIsRetriedOnce(t *testing.T) {
+	m := &fakeMaster{response: closeSilently}
+	withMaster(t, m, func(h *holdWorld) {
+		client, answer := h.startClient(userStartup)
 		defer client.Close()
 		h.want("at first", answer, "nothing yet")
 		m.set("")
-		time.Sleep(firstRetry)
-		h.want("then", answer, asksPass)
+		time.Sleep(minRetryBackoff)
+		h.want("then", answer, authSASL)
 	})
-	m = &master{says: "an end"}
-	beside(t, m, func(h *holder) {
-		client, answer := h.begin(plainStart)
+	m = &fakeMaster{response: closeSilently}
+	withMaster(t, m, func(h *holdWorld) {
+		client, answer := h.startClient(userStartup)
 		defer client.Close()
 		time.Sleep(time.Second)
 		h.want("at last", answer, "EOF")
-		if _, _, asked := m.counts(); len(asked) != 2 {
-			t.Errorf("asked %d times, want 2: it may be what the server ended of", len(asked))
+		if _, _, received := m.counts(); len(received) != 2 {
+			t.Errorf("got %d startup packets, want 2: the packet may have crashed the backend", len(received))
 		}
 	})
 }
 
-// A listener that ends resets those that wait for it to accept them.
-func TestConnectionsThatNobodyAcceptedAreTriedAgain(t *testing.T) {
+// A listener that closes resets the connections in its backlog.
+func TestResetWithoutResponseIsAlwaysRetried(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.f.opts.HoldTimeout = time.Minute
-	w.lead()
+	w.relay.opts.HoldTimeout = time.Minute
+	w.setTarget()
 	client := w.connect()
-	send(t, client, plainStart)
+	send(t, client, userStartup)
 	for range 3 {
 		server := w.accept()
-		receive(t, server, plainStart)
+		receive(t, server, userStartup)
 		resetConn(server)
 	}
 	server := w.accept()
-	receive(t, server, plainStart)
-	send(t, server, asksPass)
-	receive(t, client, asksPass)
+	receive(t, server, userStartup)
+	send(t, server, authSASL)
+	receive(t, client, authSASL)
 }
 
-// After a restart users are kept out for a while, in the same
-// words as those who are never let in (doc/protocol.md K10).
-func TestUsersWhoAreKeptOutAfterARestartWait(t *testing.T) {
-	m := &master{says: startingUp}
-	beside(t, m, func(h *holder) {
-		client, answer := h.begin(plainStart)
+// After a restart, pg_hba.conf rejects users for a while, with the same error as users who are never
+// admitted (doc/protocol.md K10).
+func TestUsersRejectedAfterRestartAreHeld(t *testing.T) {
+	m := &fakeMaster{response: startingUp}
+	withMaster(t, m, func(h *holdWorld) {
+		client, answer := h.startClient(userStartup)
 		defer client.Close()
 		time.Sleep(time.Second)
 		m.set(noEntry)
 		time.Sleep(20 * time.Second)
-		h.want("kept out", answer, "nothing yet")
+		h.want("while restricted", answer, "nothing yet")
 		m.set("")
-		time.Sleep(lastRetry)
-		h.want("let in", answer, asksPass)
+		time.Sleep(maxRetryBackoff)
+		h.want("once admitted", answer, authSASL)
 		m.set(noEntry)
-		client, answer = h.begin(plainStart)
+		client, answer = h.startClient(userStartup)
 		defer client.Close()
 		time.Sleep(11 * time.Second)
 		h.want("some time after the restart", answer, string(fatalError("28000", noEntry)))
 	})
-	beside(t, m, func(h *holder) {
-		client, answer := h.begin(plainStart)
+	withMaster(t, m, func(h *holdWorld) {
+		client, answer := h.startClient(userStartup)
 		defer client.Close()
 		h.want("without a restart", answer, string(fatalError("28000", noEntry)))
 	})
 }
 
-// Of TLS nothing can be read. But where a probe was let in before the restart,
-// users are kept out if it isn't after it.
-func TestTLSUsersWhoAreKeptOutAfterARestartWait(t *testing.T) {
-	for _, lines := range []bool{false, true} {
-		beside(t, &master{tls: true, lines: lines}, keptOutOverTLS)
+// The proxy can't read a rejection inside TLS. It infers one if probes were admitted before the restart and
+// are rejected after it.
+func TestTLSUsersRejectedAfterRestartAreHeld(t *testing.T) {
+	for _, probeHBA := range []bool{false, true} {
+		withMaster(t, &fakeMaster{tls: true, probeHBA: probeHBA}, testRestrictedOverTLS)
 	}
-	m := &master{tls: true, says: startingUp}
-	beside(t, m, func(h *holder) {
-		client, answer := h.begin(startup(sslRequest, ""))
+	m := &fakeMaster{tls: true, response: startingUp}
+	withMaster(t, m, func(h *holdWorld) {
+		client, answer := h.startClient(startup(sslRequest, ""))
 		defer client.Close()
 		m.set(noEntry)
-		time.Sleep(2 * lastRetry)
-		h.want("where a probe was never let in", answer, "S")
+		time.Sleep(2 * maxRetryBackoff)
+		h.want("where a probe was never admitted", answer, "S")
 	})
 }
 
-func keptOutOverTLS(h *holder) {
+func testRestrictedOverTLS(h *holdWorld) {
 	v, _ := h.masters.Load("m1")
-	m := v.(*master)
+	m := v.(*fakeMaster)
 	tls := startup(sslRequest, "")
-	first, answer := h.begin(tls)
+	first, answer := h.startClient(tls)
 	h.want("before", answer, "S")
 	m.set(startingUp)
 	first.Close()
 	time.Sleep(time.Second)
-	client, answer := h.begin(tls)
+	client, answer := h.startClient(tls)
 	defer client.Close()
 	time.Sleep(time.Second)
 	m.set(noEntry)
 	time.Sleep(20 * time.Second)
-	h.want("kept out", answer, "nothing yet")
+	h.want("while restricted", answer, "nothing yet")
 	m.set("")
-	time.Sleep(2 * lastRetry)
-	h.want("let in", answer, "S")
+	time.Sleep(2 * maxRetryBackoff)
+	h.want("once admitted", answer, "S")
 }
 
-// A frozen master takes connections and says nothing. Who waits for its answer
-// when it is replaced is led to the next one.
-func TestACutBeforeTheFirstAnswerHoldsTheClient(t *testing.T) {
-	beside(t, &master{says: "silence"}, func(h *holder) {
-		m2 := &master{}
+// A frozen master accepts connections but never responds. Its waiting clients go to its successor.
+func TestFenceBeforeFirstResponseHoldsTheClient(t *testing.T) {
+	withMaster(t, &fakeMaster{response: neverRespond}, func(h *holdWorld) {
+		m2 := &fakeMaster{}
 		h.masters.Store("m2", m2)
 		client := h.l.connect()
 		defer client.Close()
-		io.WriteString(client, plainStart)
+		io.WriteString(client, userStartup)
 		time.Sleep(20 * time.Second)
-		h.Cut()
+		h.Fence()
 		time.Sleep(5 * time.Second)
-		h.to("m2")
-		receive(t, client, asksPass)
-		if _, _, asked := m2.counts(); len(asked) != 1 || asked[0] != plainStart {
-			t.Errorf("the next master was asked %q, want the client's start-up", asked)
+		h.routeTo("m2")
+		receive(t, client, authSASL)
+		if _, _, received := m2.counts(); len(received) != 1 || received[0] != userStartup {
+			t.Errorf("the next master received %q, want the client's startup", received)
 		}
 	})
 }
 
-func TestACutEndsAClientThatSaysNothing(t *testing.T) {
-	beside(t, &master{}, func(h *holder) {
+func TestFenceClosesSilentClient(t *testing.T) {
+	withMaster(t, &fakeMaster{}, func(h *holdWorld) {
 		client := h.l.connect()
 		synctest.Wait()
-		h.Cut()
+		h.Fence()
 		if n, err := client.Read(make([]byte, 1)); n != 0 || err != io.EOF {
-			t.Errorf("the client read %d bytes, %v, want its end", n, err)
+			t.Errorf("the client read %d bytes, %v, want EOF", n, err)
 		}
 	})
 }
 
-// newcomer is a client, led to the master, that may wait that long.
-func (w *world) newcomer(hold time.Duration) (client, server *net.TCPConn) {
-	w.f.opts.HoldTimeout = hold
-	w.lead()
+// connectWithHold sets HoldTimeout and the target, and connects a client.
+func (w *world) connectWithHold(hold time.Duration) (client, server *net.TCPConn) {
+	w.relay.opts.HoldTimeout = hold
+	w.setTarget()
 	return w.connect(), w.accept()
 }
 
-// The clock is looked at between the server's answer and its
-// way to the client, and between the client's start-up and its way there (doc/protocol.md P3).
-func TestNoAnswerAndNoStartUpPassesAfterTheDeadline(t *testing.T) {
-	for _, late := range []string{"answer", "start-up"} {
+// The clock is also checked before the startup packet and before the first response are forwarded
+// (doc/protocol.md P3).
+func TestHandshakeForwardsNothingAfterTheDeadline(t *testing.T) {
+	for _, late := range []string{"answer", "startup"} {
 		t.Run(late, func(t *testing.T) {
 			w := newWorld(t, dialTCP)
-			client, server := w.newcomer(time.Minute)
+			client, server := w.connectWithHold(time.Minute)
 			if late == "answer" {
-				send(t, client, plainStart)
-				receive(t, server, plainStart)
+				send(t, client, userStartup)
+				receive(t, server, userStartup)
 			}
 			w.clock.Advance(2 * time.Hour)
 			if late == "answer" {
-				send(t, server, asksPass)
+				send(t, server, authSASL)
 			} else {
-				send(t, client, plainStart)
+				send(t, client, userStartup)
 			}
-			if got, _ := io.ReadAll(client); !strings.HasPrefix(string(got), "E") || !strings.Contains(string(got), "lost contact with the store") {
+			got, _ := io.ReadAll(client)
+			if !strings.HasPrefix(string(got), "E") || !strings.Contains(string(got), "lost contact with the store") {
 				t.Errorf("the client read %q, want a refusal", got)
 			}
 			if got, _ := io.ReadAll(server); len(got) > 0 {
@@ -501,33 +510,34 @@ func TestNoAnswerAndNoStartUpPassesAfterTheDeadline(t *testing.T) {
 	}
 }
 
-// Also a cut that comes between an answer's reading and its
-// writing. Either the client was led before and is reset, or it goes on waiting (doc/protocol.md P5).
-func TestAnAnswerAndACutAtTheSameTime(t *testing.T) {
+// Either the client was attached and is reset, or it stays held (doc/protocol.md P5).
+func TestFenceRacingWithFirstResponse(t *testing.T) {
 	for range 20 {
 		w := newWorld(t, dialTCP)
-		client, server := w.newcomer(20 * time.Millisecond)
-		send(t, client, plainStart)
-		receive(t, server, plainStart)
-		cut := make(chan struct{})
+		client, server := w.connectWithHold(20 * time.Millisecond)
+		send(t, client, userStartup)
+		receive(t, server, userStartup)
+		fenced := make(chan struct{})
 		go func() {
-			defer close(cut)
-			w.f.Cut()
+			defer close(fenced)
+			w.relay.Fence()
 		}()
-		server.Write([]byte(asksPass))
-		<-cut
-		server.Write([]byte("after the cut"))
+		server.Write([]byte(authSASL))
+		<-fenced
+		server.Write([]byte("after the fence"))
 		got, err := io.ReadAll(client)
 		waited := err == nil && strings.Contains(string(got), "no master at present")
-		if led := errors.Is(err, syscall.ECONNRESET) && strings.HasPrefix(asksPass, string(got)); !led && !waited {
+		forwarded := errors.Is(err, syscall.ECONNRESET) && strings.HasPrefix(authSASL, string(got))
+		if !forwarded && !waited {
 			t.Fatalf("the client read %q, %v, want a reset or a refusal", got, err)
 		}
 	}
 }
 
-func TestStartPacketIsOneOfAUser(t *testing.T) {
+func TestStartupPacketEncoding(t *testing.T) {
 	b := startupPacket("u", "d")
-	if packetKind(b) != plainStartup || binary.BigEndian.Uint32(b) != uint32(len(b)) || !strings.HasSuffix(string(b), "user\x00u\x00database\x00d\x00\x00") {
-		t.Errorf("startPacket() = %q", b)
+	hasFields := strings.HasSuffix(string(b), "user\x00u\x00database\x00d\x00\x00")
+	if classifyPacket(b) != plainStartup || binary.BigEndian.Uint32(b) != uint32(len(b)) || !hasFields {
+		t.Errorf("startupPacket() = %q", b)
 	}
 }

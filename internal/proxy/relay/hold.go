@@ -7,243 +7,272 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"stolon/internal/mono"
 )
 
 const (
-	// maxHeld bounds the clients that wait, each of which costs a descriptor, and
-	// maxSilent those of them that have said nothing yet: such connections cost
-	// their maker nothing, and must not take the places of the others.
-	maxHeld, maxSilent = 1000, 1000
-	// maxConnecting is how many of the clients that have waited are connected at a time,
-	// each until the master has given its first answer. A master that has just started
-	// would refuse most of a thousand.
+	// maxHeld bounds the held clients that have sent a startup packet. Each needs a file descriptor.
+	maxHeld = 1000
+	// maxSilent bounds those that haven't. Such connections are cheap to open, and must not
+	// displace real clients.
+	maxSilent = 1000
+	// maxConnecting bounds the previously held clients that await the master's first response at the
+	// same time. A master that has just started would reject most of a thousand.
 	maxConnecting = 16
-	// firstRetry and lastRetry bound the pause before a master that could not
-	// be reached is dialled again. A change of the route ends it.
-	firstRetry, lastRetry = 20 * time.Millisecond, 320 * time.Millisecond
 
-	noMaster    = "the cluster has no master at present"
-	changing    = "the cluster is changing its master"
-	unreachable = "the master can't be reached"
+	// minRetryBackoff and maxRetryBackoff bound the delay between a held client's attempts.
+	// A change of the target ends the delay.
+	minRetryBackoff = 20 * time.Millisecond
+	maxRetryBackoff = 320 * time.Millisecond
 )
 
-// connectClient connects a client with the master. While there is no master, or it
-// can't be reached or accepts no clients, a client that wants a session waits, up to
-// HoldTimeout and only while the deadline has not passed (doc/protocol.md P8). What it has sent after its start-up packet stays in its socket, and it is
-// connected only to the present target. When there is nothing to wait for any more,
-// connectClient returns nil and what to tell the client.
-func (f *Forwarder) connectClient(c *pendingClient) (p *session, why string) {
-	defer c.release()
-	limit := dialTimeout // the first time a dial may outlast the hold
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
-		changed := f.routeChange()
-		p, out, why := f.tryWhenAllowed(c, limit)
+// The reasons that clients see in error messages.
+const (
+	reasonNoMaster    = "the cluster has no master at present"
+	reasonChanging    = "the cluster is changing its master"
+	reasonUnreachable = "the master can't be reached"
+	reasonExpired     = "this proxy has lost contact with the store and can't tell which server is the master"
+	reasonStopping    = "this proxy is being stopped"
+)
+
+// reasonNotAccepting wraps the error message of a master that rejects clients.
+func reasonNotAccepting(message string) string {
+	return "the master accepts no connections: " + message
+}
+
+// outcome is the result of one attempt to connect a client to the master.
+type outcome int
+
+const (
+	connected  outcome = iota
+	retryLater         // after a backoff
+	retryNow
+	clientGone // it has disconnected, or was fenced
+)
+
+// connect connects the client to the master, or returns nil and the reason to give the client.
+//
+// While there is no master, or it is unreachable or rejects clients, a client that wants a session
+// is held: for up to HoldTimeout, and only until the deadline (doc/protocol.md P8). Whatever it has
+// sent after its startup packet stays in its socket.
+func (c *pendingClient) connect() (s *session, reason string) {
+	defer c.dequeue()
+
+	r := c.relay
+	timeout := dialTimeout // the first dial may take longer than HoldTimeout
+	backoff := mono.Backoff{Min: minRetryBackoff, Max: maxRetryBackoff}
+	for {
+		changed := r.changes()
+		s, result, reason := c.attemptInTurn(timeout)
 		switch {
-		case out == connected || out == gone:
-			return p, why
-		case !f.InTime():
-			return nil, "this proxy has lost contact with the store and can't tell which server is the master"
-		case out == atOnce:
+		case result == connected || result == clientGone:
+			return s, reason
+		case !r.BeforeDeadline():
+			return nil, reasonExpired
+		case result == retryNow:
 			continue
 		case c.wantsNoSession():
-			return nil, why
-		case c.timeLeft() > 0 && !c.startWaiting():
-			return nil, why + ", and too many clients wait for one already"
+			return nil, reason
+		case c.holdTimeLeft() > 0 && !c.enqueue():
+			return nil, reason + ", and too many clients wait for one already"
 		}
-		retry := time.NewTimer(min(pause, c.timeLeft()))
-		select {
-		case <-f.closing:
-		case <-changed:
-			pause = firstRetry
-		case <-retry.C:
+
+		if r.awaitChange(changed, min(backoff.Next(), c.holdTimeLeft())) {
+			backoff.Reset()
 		}
-		retry.Stop()
-		limit = min(dialTimeout, c.timeLeft())
+
+		timeout = min(dialTimeout, c.holdTimeLeft())
 		switch {
-		case f.closed():
-			return nil, "this proxy is being stopped"
-		case limit <= 0:
-			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", why, f.opts.HoldTimeout)
+		case r.isClosing():
+			return nil, reasonStopping
+		case timeout <= 0:
+			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
 		}
 	}
 }
 
-// tryWhenAllowed is tryMaster for a client that may have waited with many others: only
-// maxConnecting of these are connected at a time.
-func (f *Forwarder) tryWhenAllowed(c *pendingClient, limit time.Duration) (*session, outcome, string) {
-	if !c.waited {
-		return f.tryMaster(c, limit)
+// awaitChange reports whether changed is closed before the timeout and before the Relay closes.
+func (r *Relay) awaitChange(changed <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+
+	select {
+	case <-r.closing:
+	case <-changed:
+		return true
+	case <-timer.C:
 	}
-	if c.hasSpoken() && !c.wantsNoSession() {
-		over := time.NewTimer(c.timeLeft())
-		defer over.Stop()
+	return false
+}
+
+// attemptInTurn is attempt, but a client that was held first waits for one of maxConnecting slots.
+func (c *pendingClient) attemptInTurn(timeout time.Duration) (*session, outcome, string) {
+	if !c.wasHeld {
+		return c.attempt(timeout)
+	}
+
+	if c.startupReceived() && !c.wantsNoSession() {
+		expired := time.NewTimer(c.holdTimeLeft())
+		defer expired.Stop()
 		select {
-		case f.turns <- struct{}{}:
-			c.inTurn = true
-			defer c.endTurn()
-		case <-f.closing:
-			return nil, later, changing
-		case <-over.C:
-			return nil, later, "the master answers too slowly for all that wait"
+		case c.relay.connecting <- struct{}{}:
+			c.hasSlot = true
+			defer c.releaseSlot()
+		case <-c.relay.closing:
+			return nil, retryLater, reasonChanging
+		case <-expired.C:
+			return nil, retryLater, "the master responds too slowly for all waiting clients"
 		}
 	}
-	if c.hasLeft() {
-		return nil, gone, ""
+
+	if c.disconnected() {
+		return nil, clientGone, ""
 	}
-	return f.tryMaster(c, limit)
+	return c.attempt(timeout)
 }
 
-// endTurn lets the next waiting client be connected, if this one has taken a turn. It is
-// called before anything that waits for the client: a slow one must not delay the
-// others.
-func (c *pendingClient) endTurn() {
-	if c.inTurn {
-		c.inTurn = false
-		<-c.f.turns
+// releaseSlot lets the next held client connect, if this one has a slot. Call it before anything
+// that waits for the client, so that a slow one doesn't delay the others.
+func (c *pendingClient) releaseSlot() {
+	if c.hasSlot {
+		c.hasSlot = false
+		<-c.relay.connecting
 	}
 }
 
-// tryMaster makes one attempt to connect the client with the master. It may wait for
-// data from either of them.
-func (f *Forwarder) tryMaster(c *pendingClient, limit time.Duration) (*session, outcome, string) {
-	sure := f.isKnownToAccept()
-	if c.isEncrypted() && !sure {
-		why := ""
-		if sure, why = f.probeAcceptance(limit); !sure {
-			return nil, later, why
+// attempt tries once to connect the client to the master. It may wait for data from either.
+func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, string) {
+	r := c.relay
+	accepting := r.isKnownToAccept()
+	if c.wantsEncryption() && !accepting {
+		// A rejection would be encrypted, so only a probe can find out.
+		if reason := r.checkAccepting(timeout); reason != "" {
+			return nil, retryLater, reason
 		}
+		accepting = true
 	}
-	p, why := f.dialMaster(limit, c)
-	if p == nil {
-		return nil, later, why
+
+	s, reason := c.dial(timeout)
+	if s == nil {
+		return nil, retryLater, reason
 	}
-	c.release()
-	p.serverAccepts = sure
-	out, why := p.passStartup(c)
-	if out != connected {
-		f.removeSession(p)
-		return nil, out, why
+	c.dequeue()
+
+	s.serverAccepts = accepting
+	if result, reason := s.handshake(c); result != connected {
+		r.removeSession(s)
+		return nil, result, reason
 	}
-	return p, connected, ""
+	return s, connected, ""
 }
 
-// dialMaster connects the client with the master. If there is none it returns why.
-func (f *Forwarder) dialMaster(limit time.Duration, c *pendingClient) (p *session, why string) {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+// dial opens a session with the current target, or returns nil and the reason.
+func (c *pendingClient) dial(timeout time.Duration) (s *session, reason string) {
+	r := c.relay
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	p, why = f.newSession(cancel)
-	if p == nil {
-		return nil, why
+
+	s, reason = r.newSession(cancel)
+	if s == nil {
+		return nil, reason
 	}
-	server, err := f.opts.Dial(ctx, p.target)
-	f.noteDial(p.target, err)
-	if err == nil && p.join(c.conn, server) {
-		return p, ""
+	server, err := r.opts.Dial(ctx, s.target)
+	r.recordDial(s.target, err)
+	if err == nil && s.attach(c.conn, server) {
+		return s, ""
 	}
-	f.removeSession(p)
+
+	r.removeSession(s)
 	if err == nil {
-		return nil, changing
+		return nil, reasonChanging
 	}
-	f.opts.Log.Debug("cannot reach the master", zap.String("address", p.target), zap.Error(err))
-	return nil, unreachable
+	r.opts.Log.Debug("cannot reach the master", zap.String("address", s.target), zap.Error(err))
+	return nil, reasonUnreachable
 }
 
-// routeChange returns a channel that is closed when the route changes, or what is known
-// of its target.
-func (f *Forwarder) routeChange() <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.changed
-}
-
-// A place is where a client counts that waits for a master.
-type place int
+// queue says against which limit a held client counts.
+type queue int
 
 const (
-	nowhere place = iota
-	amongSilent
-	amongHeld
+	notQueued   queue = iota
+	silentQueue       // Relay.silent, limited by maxSilent
+	heldQueue         // Relay.held, limited by maxHeld
 )
 
-// startWaiting counts the client among those that wait, if there is room: among the
-// silent ones until it has sent something. If these are too many, the client that has
-// been silent for longest makes room: one that is about to speak does so long before
-// that.
-func (c *pendingClient) startWaiting() bool {
-	if c.start == nil {
-		c.readNextPacket()
+// enqueue counts the client as held, and reports false if there are too many.
+//
+// A client that has sent nothing yet is always admitted, if necessary by evicting the one that has
+// been silent for longest. A real client sends its startup packet long before it is the oldest.
+func (c *pendingClient) enqueue() bool {
+	c.readNextPacket()
+	want := silentQueue
+	if c.startupReceived() {
+		want = heldQueue
 	}
-	f, spoken := c.f, c.hasSpoken()
+
+	r := c.relay
 	var evicted *pendingClient
-	f.mu.Lock()
-	ok := true
+	r.mu.Lock()
 	switch {
-	case spoken && c.place == amongHeld, !spoken && c.place == amongSilent:
-	case spoken && f.waiting >= maxHeld:
-		ok = false
-	case spoken:
-		c.leavePlace()
-		f.waiting++
-		c.place = amongHeld
-	default:
-		if len(f.silent) >= maxSilent {
-			evicted = f.silent[max(0, f.longestSilent())]
-			evicted.leavePlace()
-		}
-		f.silent = append(f.silent, c)
-		c.place = amongSilent
-	}
-	f.mu.Unlock()
-	if evicted != nil {
-		evicted.conn.Close()
-	}
-	c.waited = c.waited || ok
-	return ok
-}
-
-// longestSilent returns the index in silent of the client that has been silent for
-// longest, -1 if all have spoken meanwhile. The caller holds mu.
-func (f *Forwarder) longestSilent() int {
-	return slices.IndexFunc(f.silent, func(c *pendingClient) bool { return !c.hasSpoken() })
-}
-
-// makeRoom closes the client that has waited in silence for longest, if there is one.
-func (f *Forwarder) makeRoom() bool {
-	f.mu.Lock()
-	n := f.longestSilent()
-	if n < 0 {
-		f.mu.Unlock()
+	case c.queue == want:
+	case want == heldQueue && r.held >= maxHeld:
+		r.mu.Unlock()
 		return false
+	case want == heldQueue:
+		c.dequeueLocked()
+		r.held++
+	default:
+		if len(r.silent) >= maxSilent {
+			evicted = r.silent[max(0, r.oldestSilentLocked())]
+			evicted.dequeueLocked()
+		}
+		r.silent = append(r.silent, c)
 	}
-	c := f.silent[n]
-	c.leavePlace()
-	f.mu.Unlock()
-	c.conn.Close()
+	c.queue = want
+	r.mu.Unlock()
+
+	if evicted != nil {
+		_ = evicted.conn.Close()
+	}
+	c.wasHeld = true
 	return true
 }
 
-func (c *pendingClient) release() {
-	c.f.mu.Lock()
-	defer c.f.mu.Unlock()
-	c.leavePlace()
+func (c *pendingClient) dequeue() {
+	c.relay.mu.Lock()
+	defer c.relay.mu.Unlock()
+	c.dequeueLocked()
 }
 
-// leavePlace ends the client's wait. The caller holds mu of the Forwarder.
-func (c *pendingClient) leavePlace() {
-	switch c.place {
-	case amongHeld:
-		c.f.waiting--
-	case amongSilent:
-		c.f.silent = slices.DeleteFunc(c.f.silent, func(other *pendingClient) bool { return other == c })
+func (c *pendingClient) dequeueLocked() {
+	r := c.relay
+	switch c.queue {
+	case heldQueue:
+		r.held--
+	case silentQueue:
+		r.silent = slices.DeleteFunc(r.silent, func(other *pendingClient) bool { return other == c })
 	}
-	c.place = nowhere
+	c.queue = notQueued
 }
 
-func (f *Forwarder) closed() bool {
-	select {
-	case <-f.closing:
-		return true
-	default:
+// oldestSilentLocked returns the index of the first client in r.silent that has still sent nothing, or -1.
+func (r *Relay) oldestSilentLocked() int {
+	return slices.IndexFunc(r.silent, func(c *pendingClient) bool { return !c.startupReceived() })
+}
+
+// evictSilentClient closes the held client that has been silent for longest, and reports whether there was one.
+func (r *Relay) evictSilentClient() bool {
+	r.mu.Lock()
+	i := r.oldestSilentLocked()
+	if i < 0 {
+		r.mu.Unlock()
 		return false
 	}
+	c := r.silent[i]
+	c.dequeueLocked()
+	r.mu.Unlock()
+
+	_ = c.conn.Close()
+	return true
 }

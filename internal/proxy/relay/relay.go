@@ -1,16 +1,18 @@
-// Package forward moves bytes between clients and the master, and stops moving them:
-// it is the fence of a cluster (doc/protocol.md C1). A connection may carry bytes only while
-// the route that it was made for is the present one and the deadline of the
-// last successful check has not passed; both are looked at between every read
-// and its write, because after a pause of the process nothing else runs in
-// time (doc/protocol.md P3 to P5).
+// Package relay copies bytes between clients and the master, and fences them (doc/protocol.md C1).
 //
-// It knows nothing of the store, and of PostgreSQL only how a session begins
-// and how a client is refused (startup.go). Start with Forwarder, the route and
-// its end. session.go is one client, hold.go how it waits while there is no master,
-// gone.go how a client that has left is noticed, open.go what happens until the master
-// has answered, refuse.go how a client is refused, suspect.go what is noticed about the
-// master in the meantime.
+// A session may carry bytes only while its target is the current one and the deadline of the last
+// successful check has not passed. Both are checked between every read and its write, because no
+// timer is guaranteed to run first when a suspended process resumes (doc/protocol.md P3 to P5).
+//
+// The package knows nothing of the store, and of PostgreSQL's protocol only the startup phase.
+// Start with Relay. The other files follow a client's connection:
+//
+//	client.go     a client before the server's first response
+//	hold.go       holding clients while there is no usable master
+//	handshake.go  the startup packet and the first response
+//	session.go    copying bytes
+//	target.go     the health of the target, and probes
+//	wire.go       the messages of the startup phase
 package relay
 
 import (
@@ -26,249 +28,315 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/mono"
 )
 
 const (
-	// dialTimeout is how long a client waits for a master that doesn't answer.
+	// dialTimeout bounds one attempt to connect to the master.
 	dialTimeout = 5 * time.Second
-	// halfOpen is how long a client may go on sending after its master has
-	// ended, as long as Linux keeps such a socket.
-	halfOpen = time.Minute
-	// shortPause and longPause bound the wait after an accept error, such as
-	// too many open files.
-	shortPause, longPause = 5 * time.Millisecond, time.Second
+	// halfCloseTimeout is how long a client may keep sending after the master has closed its side.
+	// Linux keeps such a socket for the same time.
+	halfCloseTimeout = time.Minute
+	// minAcceptBackoff and maxAcceptBackoff bound the delay after an accept error such as EMFILE.
+	minAcceptBackoff = 5 * time.Millisecond
+	maxAcceptBackoff = time.Second
 )
 
-// Options is what a Forwarder needs.
+// Options configure a Relay.
 type Options struct {
-	Clock     clock.Clock
+	Clock     mono.Clock
 	Dial      func(ctx context.Context, address string) (net.Conn, error)
-	KeepAlive net.KeepAliveConfig // of client connections
-	// HoldTimeout is how long a client waits while there is no master that can
-	// be reached; 0 not at all.
+	KeepAlive net.KeepAliveConfig // for client connections
+	// HoldTimeout is how long a client waits for a usable master. 0 disables holding.
 	HoldTimeout time.Duration
-	// MaxClients bounds the clients, each of which costs two descriptors; 0 doesn't.
+	// MaxClients bounds the number of clients, each of which needs two file descriptors. 0 means no limit.
 	MaxClients int
-	// Noticed, unless nil, is called when Suspect changes. It must not wait.
-	Noticed func()
-	// Unreachable, unless nil, is called when the target could not be dialled. It
-	// must not wait.
-	Unreachable func()
+	// OnStatusChange, unless nil, is called when TargetStatus or Unresponsive changes. It must not block.
+	OnStatusChange func()
+	// OnDialError, unless nil, is called when dialing the target fails. It must not block.
+	OnDialError func()
 	Log         *zap.Logger
 }
 
-// Forwarder forwards clients to one address, or to none.
-type Forwarder struct {
+// Relay forwards clients to at most one target. It is safe for concurrent use.
+//
+// It never reads the clock while it holds a mutex: the simulator suspends a process by blocking
+// in its clock.
+type Relay struct {
 	opts     Options
-	epoch    atomic.Uint64 // raised by every cut
-	deadline atomic.Int64  // by o.Clock; nothing flows from then on
+	epoch    atomic.Uint64 // incremented by each fence
+	deadline atomic.Int64  // a mono.Time; no byte is forwarded from then on
 
-	mu       sync.Mutex
-	target   string        // "" for none
-	changed  chan struct{} // closed and replaced when target or state changes, and by a cut
-	sessions map[*session]struct{}
-	waiting  int              // clients that have spoken and wait for a master
-	silent   []*pendingClient // and those that have not, in the order they came
-	last     uint64           // number of the newest pair
-	timer    *time.Timer
-	group    sync.WaitGroup // every goroutine, and the timer while it is armed
-	closing  chan struct{}  // closed by Close: no client waits any more
-	turns    chan struct{}  // holds a token for each client that has waited and is being connected, until the server answers
+	group      sync.WaitGroup // every goroutine, and the timer while it is armed
+	closing    chan struct{}  // closed by Close
+	connecting chan struct{}  // a semaphore of maxConnecting slots
 
-	accepted, cutOff atomic.Int64
-	clients          atomic.Int64 // that are served or wait now
+	accepted atomic.Int64
+	fenced   atomic.Int64
+	clients  atomic.Int64 // that are being served or held
 
-	// What is known of the target; see backend.go.
-	probing            bool
-	state              backendState // whether it accepts clients
-	refusesConnections atomic.Bool  // it refuses connections
-	seenAlive          atomic.Int64 // when it last lived; 0: not since it is the target
+	// These are about the target, and are read without mu; see target.go.
+	refusesConnections atomic.Bool
+	lastAlive          atomic.Int64 // a mono.Time; 0 if not since it became the target
+
+	mu            sync.Mutex
+	target        string        // "" for none
+	changed       chan struct{} // closed and replaced by a fence, and when target or health changes
+	health        targetHealth
+	probing       bool
+	sessions      map[*session]struct{}
+	lastSessionID uint64
+	held          int              // held clients that have sent a startup packet
+	silent        []*pendingClient // held clients that haven't, oldest first
+	timer         *time.Timer      // fences at the deadline
 }
 
-// New returns a Forwarder that has no target yet.
-func New(o Options) *Forwarder {
-	return &Forwarder{opts: o, sessions: map[*session]struct{}{}, changed: make(chan struct{}), closing: make(chan struct{}), turns: make(chan struct{}, maxConnecting)}
-}
-
-// Open returns how many connections are being served, Accepted how many were ever
-// accepted, and CutOff how many of these were ended by a cut or by the deadline.
-func (f *Forwarder) Open() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.sessions)
-}
-
-// Held returns how many clients wait for a master.
-func (f *Forwarder) Held() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.waiting + len(f.silent)
-}
-
-func (f *Forwarder) Accepted() int64 { return f.accepted.Load() }
-func (f *Forwarder) CutOff() int64   { return f.cutOff.Load() }
-
-// Target returns where new clients are forwarded, "" for nowhere.
-func (f *Forwarder) Target() string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.target
-}
-
-// Deadline returns the time, by the clock, until which bytes may flow.
-func (f *Forwarder) Deadline() time.Duration { return time.Duration(f.deadline.Load()) }
-
-// InTime reports whether bytes may flow. It reads the deadline before the
-// clock, so a pause in between errs on the safe side.
-func (f *Forwarder) InTime() bool {
-	deadline := f.Deadline()
-	return f.opts.Clock() < deadline
-}
-
-// Lead makes address the target of new clients and until the deadline of all. It cuts
-// first if the target was another one, or if the last deadline has passed: connections
-// that should have been cut by then must not come to life again.
-func (f *Forwarder) Lead(address string, until time.Duration) {
-	if f.Target() != address || !f.InTime() {
-		f.Cut()
+// New returns a Relay without a target.
+func New(o Options) *Relay {
+	if o.OnStatusChange == nil {
+		o.OnStatusChange = func() {}
 	}
-	now := f.opts.Clock()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	changed := f.target != address
+	if o.OnDialError == nil {
+		o.OnDialError = func() {}
+	}
+	return &Relay{
+		opts:       o,
+		closing:    make(chan struct{}),
+		connecting: make(chan struct{}, maxConnecting),
+		changed:    make(chan struct{}),
+		sessions:   map[*session]struct{}{},
+	}
+}
+
+// Stats counts a Relay's client connections.
+type Stats struct {
+	Sessions int   // connected to the master, or being connected
+	Held     int   // waiting for a master
+	Accepted int64 // in total
+	Fenced   int64 // in total, including those closed at the deadline
+}
+
+// Stats returns the current counts.
+func (r *Relay) Stats() Stats {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Stats{
+		Sessions: len(r.sessions),
+		Held:     r.held + len(r.silent),
+		Accepted: r.accepted.Load(),
+		Fenced:   r.fenced.Load(),
+	}
+}
+
+// Target returns the address to which new clients are forwarded, or "".
+func (r *Relay) Target() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.target
+}
+
+// Deadline returns the time until which bytes may be forwarded.
+func (r *Relay) Deadline() mono.Time { return mono.Time(r.deadline.Load()) }
+
+// BeforeDeadline reports whether bytes may be forwarded. It reads the deadline before the
+// clock, so a suspension in between errs on the safe side.
+func (r *Relay) BeforeDeadline() bool {
+	deadline := r.Deadline()
+	return r.opts.Clock() < deadline
+}
+
+// SetTarget sets the address for new clients, "" for none, and the deadline of all sessions.
+// It fences first if the target changes or the previous deadline has passed: sessions that
+// should have been fenced by then must not resume.
+func (r *Relay) SetTarget(address string, deadline mono.Time) {
+	if r.Target() != address || !r.BeforeDeadline() {
+		r.Fence()
+	}
+
+	now := r.opts.Clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	changed := r.target != address
 	if changed {
-		f.resetBackendState()
+		r.resetHealthLocked()
 	}
-	f.target = address
-	f.setDeadline(until, now)
-	// Only once the deadline is the new one: who wakes looks at it.
+	r.target = address
+	r.setDeadlineLocked(deadline, now)
 	if changed {
-		f.wakeWaiting()
+		r.broadcastLocked() // last, because the clients that wake up read the deadline
 	}
 }
 
-// Shorten brings the deadline forward to until, unless it is earlier already.
-func (f *Forwarder) Shorten(until time.Duration) {
-	now := f.opts.Clock()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if until < f.Deadline() {
-		f.setDeadline(until, now)
+// ShortenDeadline sets the deadline, unless the current one is earlier.
+func (r *Relay) ShortenDeadline(deadline mono.Time) {
+	now := r.opts.Clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if deadline < r.Deadline() {
+		r.setDeadlineLocked(deadline, now)
 	}
 }
 
-// setDeadline sets the deadline and the timer that cuts at it. The caller holds mu.
-// setDeadline doesn't read the clock itself, because in the simulator that takes as
-// long as the process is stopped.
-func (f *Forwarder) setDeadline(until, now time.Duration) {
-	f.deadline.Store(int64(until))
-	f.disarm()
-	f.group.Add(1)
-	f.timer = time.AfterFunc(max(until-now, time.Millisecond), f.onDeadline)
+// setDeadlineLocked sets the deadline and arms the timer that fences at it.
+func (r *Relay) setDeadlineLocked(deadline, now mono.Time) {
+	r.deadline.Store(int64(deadline))
+	r.stopTimerLocked()
+	r.group.Add(1)
+	r.timer = time.AfterFunc(max(deadline.Sub(now), time.Millisecond), r.onTimer)
 }
 
-func (f *Forwarder) disarm() {
-	if f.timer != nil && f.timer.Stop() {
-		f.group.Done()
+func (r *Relay) stopTimerLocked() {
+	if r.timer != nil && r.timer.Stop() {
+		r.group.Done()
 	}
 }
 
-// onDeadline cuts if the deadline is still the one that the timer was set for. The
-// timer runs by another clock than opts.Clock: it may stand still while that one goes
-// on, so it is not relied upon, and it may be ahead.
-func (f *Forwarder) onDeadline() {
-	defer f.group.Done()
-	now := f.opts.Clock()
-	if !f.cutIfDue(func() bool { return now >= f.Deadline() }) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.setDeadline(f.Deadline(), now)
+// onTimer fences if the deadline has passed, and otherwise rearms the timer. Timers use a
+// different clock than Options.Clock, so they can fire early or late. Safety doesn't depend on them.
+func (r *Relay) onTimer() {
+	defer r.group.Done()
+
+	now := r.opts.Clock()
+	if !r.fenceIf(func() bool { return now >= r.Deadline() }) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.setDeadlineLocked(r.Deadline(), now)
 	}
 }
 
-// wakeWaiting makes the clients that wait look again. The caller holds mu.
-func (f *Forwarder) wakeWaiting() {
-	close(f.changed)
-	f.changed = make(chan struct{})
+// changes returns a channel that is closed at the next change of the target or of its health.
+func (r *Relay) changes() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
 }
 
-// Cut closes every connection and forwards no client; clients that wait for a master go
-// on waiting. When Cut returns, no byte of an old connection will be passed on any more,
-// and a dial that is under way will come to nothing. Sockets are reset rather than
-// closed in order: an acknowledgement that was not sent yet must not reach the client,
-// nor a request the old master.
-func (f *Forwarder) Cut() {
-	f.cutIfDue(func() bool { return true })
+// broadcastLocked wakes the held clients and the prober.
+func (r *Relay) broadcastLocked() {
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
-// cutIfDue cuts if due says so, and reports whether it did.
-func (f *Forwarder) cutIfDue(due func() bool) bool {
-	f.mu.Lock()
+// Fence closes every session and clears the target. Held clients keep waiting.
+//
+// When it returns, no byte of an old session will be forwarded, and dials in progress will be
+// discarded. Sockets are reset instead of closed gracefully: a buffered acknowledgement must not
+// reach the client, nor a buffered request the old master.
+func (r *Relay) Fence() {
+	r.fenceIf(func() bool { return true })
+}
+
+// fenceIf evaluates due under the mutex, fences if it is true, and returns it.
+func (r *Relay) fenceIf(due func() bool) bool {
+	r.mu.Lock()
 	if !due() {
-		f.mu.Unlock()
+		r.mu.Unlock()
 		return false
 	}
-	f.epoch.Add(1)
-	f.target = ""
-	f.resetBackendState()
-	f.wakeWaiting()
-	pairs := slices.SortedFunc(maps.Keys(f.sessions), func(a, b *session) int { return cmp.Compare(a.number, b.number) })
-	f.mu.Unlock()
-	// Also those that another cut is closing just now: this one may be the one
-	// after which the proxy publishes.
-	for _, p := range pairs {
-		p.reset()
+	r.epoch.Add(1)
+	r.target = ""
+	r.resetHealthLocked()
+	r.broadcastLocked()
+	sessions := slices.SortedFunc(maps.Keys(r.sessions), func(a, b *session) int { return cmp.Compare(a.id, b.id) })
+	r.mu.Unlock()
+
+	// This includes the sessions that a concurrent fence is closing: the proxy may publish
+	// as soon as this one returns.
+	for _, s := range sessions {
+		s.reset()
 	}
 	return true
 }
 
-// Close cuts, refuses the clients that wait, and waits for every goroutine of
-// the Forwarder to end. Every Serve must have returned.
-func (f *Forwarder) Close() {
-	close(f.closing)
-	f.Cut()
-	f.mu.Lock()
-	f.disarm()
-	f.deadline.Store(0)
-	f.mu.Unlock()
-	f.group.Wait()
+// Close fences, rejects the held clients, and waits for all goroutines of the Relay.
+// Every call of Serve must have returned.
+func (r *Relay) Close() {
+	close(r.closing)
+	r.Fence()
+
+	r.mu.Lock()
+	r.stopTimerLocked()
+	r.deadline.Store(0)
+	r.mu.Unlock()
+
+	r.group.Wait()
 }
 
-// Serve accepts clients until l is closed; ctx ends just before. Errors of
-// accept are waited out: existing connections are worth more than the new ones
-// that can't be had.
-func (f *Forwarder) Serve(ctx context.Context, l net.Listener) {
-	pause := time.Duration(0)
+func (r *Relay) isClosing() bool {
+	select {
+	case <-r.closing:
+		return true
+	default:
+		return false
+	}
+}
+
+// Serve accepts clients until l is closed. Cancel ctx just before closing l.
+// It retries after accept errors, because giving up would also end the existing sessions.
+func (r *Relay) Serve(ctx context.Context, l net.Listener) {
+	backoff := mono.Backoff{Min: minAcceptBackoff, Max: maxAcceptBackoff}
+	warned := false
 	for {
 		conn, err := l.Accept()
-		switch {
-		case err == nil:
-			if pause == longPause {
-				f.opts.Log.Info("connections can be accepted again")
+		if err == nil {
+			if warned {
+				r.opts.Log.Info("connections can be accepted again")
 			}
-			pause = 0
-			f.accepted.Add(1)
-			if f.opts.MaxClients > 0 && f.clients.Load() >= int64(f.opts.MaxClients) && !f.makeRoom() {
-				// Without waiting for its start-up, which would take a descriptor.
-				_, _ = conn.Write(fatalError(tooManyConnections, "stolon-proxy: too many clients for the limit of open files"))
-				conn.Close()
-				continue
-			}
-			f.clients.Add(1)
-			f.group.Go(func() {
-				defer f.clients.Add(-1)
-				f.serveClient(conn)
-			})
+			warned = false
+			backoff.Reset()
+			r.admit(conn)
 			continue
-		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
-			return
-		case pause != longPause && 2*pause >= longPause:
-			// Not one client that went away while it waited: it lasts.
-			f.opts.Log.Warn("cannot accept connections, trying on", zap.Error(err))
 		}
-		pause = min(max(2*pause, shortPause), longPause)
-		mono.Sleep(ctx, pause)
+		if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+			return
+		}
+
+		// A single error may only mean that a client disconnected while it was in the backlog.
+		delay := backoff.Next()
+		if delay == maxAcceptBackoff && !warned {
+			warned = true
+			r.opts.Log.Warn("cannot accept connections, retrying", zap.Error(err))
+		}
+		mono.Sleep(ctx, delay)
 	}
+}
+
+// admit starts serving a new client, or rejects it if there are too many.
+func (r *Relay) admit(conn net.Conn) {
+	r.accepted.Add(1)
+
+	atLimit := r.opts.MaxClients > 0 && r.clients.Load() >= int64(r.opts.MaxClients)
+	if atLimit && !r.evictSilentClient() {
+		// Waiting for its startup packet would tie up a file descriptor.
+		_, _ = conn.Write(fatalError(tooManyConnections, "stolon-proxy: too many clients for the limit of open files"))
+		_ = conn.Close()
+		return
+	}
+
+	r.clients.Add(1)
+	r.group.Go(func() {
+		defer r.clients.Add(-1)
+		r.serveClient(conn)
+	})
+}
+
+// serveClient serves one client until its connection has ended.
+func (r *Relay) serveClient(conn net.Conn) {
+	type keepAliveConn interface {
+		SetKeepAliveConfig(net.KeepAliveConfig) error
+	}
+	if c, ok := conn.(keepAliveConn); ok {
+		_ = c.SetKeepAliveConfig(r.opts.KeepAlive) // if the client is gone, the first read fails too
+	}
+
+	c := &pendingClient{relay: r, conn: conn, heldSince: time.Now()}
+	s, reason := c.connect()
+	if s == nil {
+		c.reject(reason)
+		return
+	}
+	defer r.removeSession(s)
+	s.forward(c)
 }

@@ -16,24 +16,26 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"stolon/internal/mono"
 )
 
-// A fakeClock stands still unless set.
+// fakeClock advances only when Advance is called.
 type fakeClock struct{ now atomic.Int64 }
 
-func (c *fakeClock) Now() time.Duration      { return time.Duration(c.now.Load()) }
+func (c *fakeClock) Now() mono.Time          { return mono.Time(c.now.Load()) }
 func (c *fakeClock) Advance(d time.Duration) { c.now.Add(int64(d)) }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// A world is a Forwarder between real sockets.
+// world is a Relay between real sockets.
 type world struct {
 	t      *testing.T
-	f      *Forwarder
+	relay  *Relay
 	clock  *fakeClock
-	front  net.Listener // of the Forwarder
+	front  net.Listener // of the Relay
 	back   net.Listener // the master
 	target string
 }
@@ -47,21 +49,21 @@ func newWorld(t *testing.T, dial func(context.Context, string) (net.Conn, error)
 	for _, change := range changes {
 		change(&o)
 	}
-	w.f = New(o)
+	w.relay = New(o)
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		w.f.Serve(ctx, w.front)
+		w.relay.Serve(ctx, w.front)
 	}()
 	t.Cleanup(func() {
 		cancel()
 		w.front.Close()
-		w.f.Cut()
+		w.relay.Fence()
 		<-served
-		w.f.Close()
-		if n := w.f.Open(); n != 0 {
-			t.Errorf("Open() = %d after Close, want 0", n)
+		w.relay.Close()
+		if n := w.relay.Stats().Sessions; n != 0 {
+			t.Errorf("Sessions = %d after Close, want 0", n)
 		}
 	})
 	return w
@@ -77,8 +79,8 @@ func listenTCP(t *testing.T) net.Listener {
 	return l
 }
 
-// lead leads to the master for a long time.
-func (w *world) lead() { w.f.Lead(w.target, w.clock.Now()+time.Hour) }
+// setTarget forwards to the master for an hour.
+func (w *world) setTarget() { w.relay.SetTarget(w.target, w.clock.Now().Add(time.Hour)) }
 
 func (w *world) connect() *net.TCPConn {
 	w.t.Helper()
@@ -118,8 +120,8 @@ func receive(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-// wantReset wants the connection to end by a reset with nothing before it. What
-// comes instead ends the test: nobody would end the connection after it.
+// wantReset expects a reset without any data before it. A failure is fatal, because
+// the test would then wait for a connection that stays open.
 func wantReset(t *testing.T, who string, c net.Conn) {
 	t.Helper()
 	got := make([]byte, 100)
@@ -128,20 +130,20 @@ func wantReset(t *testing.T, who string, c net.Conn) {
 	}
 }
 
-// wantClosed wants the end of the connection of a client that asks for nothing.
+// wantClosed half-closes the client, and expects EOF without any data.
 func wantClosed(t *testing.T, c *net.TCPConn) {
 	t.Helper()
 	if err := c.CloseWrite(); err != nil && !errors.Is(err, syscall.ENOTCONN) {
 		t.Fatal(err)
 	}
 	if got, err := io.ReadAll(c); len(got) > 0 || err != nil {
-		t.Errorf("client read %q, %v, want an end", got, err)
+		t.Errorf("client read %q, %v, want EOF", got, err)
 	}
 }
 
-func TestBytesGoBothWays(t *testing.T) {
+func TestBytesAreForwardedBothWays(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
 	send(t, client, "question")
@@ -150,77 +152,76 @@ func TestBytesGoBothWays(t *testing.T) {
 	receive(t, client, "answer")
 }
 
-func TestAnAnswerPassesAfterTheClientHasEnded(t *testing.T) {
+func TestResponseIsForwardedAfterClientHalfClose(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
 	send(t, client, "question")
 	client.CloseWrite()
 	if got, err := io.ReadAll(server); string(got) != "question" || err != nil {
-		t.Fatalf("server read %q, %v, want the question and an end", got, err)
+		t.Fatalf("server read %q, %v, want the question and EOF", got, err)
 	}
 	send(t, server, "answer")
 	server.Close()
 	if got, err := io.ReadAll(client); string(got) != "answer" || err != nil {
-		t.Errorf("client read %q, %v, want the answer and an end", got, err)
+		t.Errorf("client read %q, %v, want the answer and EOF", got, err)
 	}
 }
 
-func TestBytesPassAfterTheServerHasEnded(t *testing.T) {
+func TestBytesAreForwardedAfterServerHalfClose(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
 	server.CloseWrite()
 	if got, err := io.ReadAll(client); len(got) > 0 || err != nil {
-		t.Fatalf("client read %q, %v, want an end", got, err)
+		t.Fatalf("client read %q, %v, want EOF", got, err)
 	}
-	send(t, client, "last words")
-	receive(t, server, "last words")
+	send(t, client, "late data")
+	receive(t, server, "late data")
 }
 
-func TestWithoutARouteClientsAreClosed(t *testing.T) {
+func TestClientIsClosedWithoutTarget(t *testing.T) {
 	w := newWorld(t, func(context.Context, string) (net.Conn, error) {
-		t.Error("dialled without a route")
+		t.Error("dialed without a route")
 		return nil, errors.New("no route")
 	})
 	wantClosed(t, w.connect())
-	// A route whose time is over is none either, whether the timer ran or not.
-	w.lead()
+	// A route whose deadline has passed doesn't count, even if the timer hasn't fired.
+	w.setTarget()
 	w.clock.Advance(2 * time.Hour)
 	wantClosed(t, w.connect())
 }
 
-func TestAnUnreachableMasterClosesTheClient(t *testing.T) {
+func TestClientIsClosedIfMasterIsUnreachable(t *testing.T) {
 	w := newWorld(t, dialTCP)
 	w.back.Close()
-	w.lead()
+	w.setTarget()
 	wantClosed(t, w.connect())
 }
 
-func TestCutResetsBothSides(t *testing.T) {
+func TestFenceResetsBothSides(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
 	send(t, client, "hello")
 	receive(t, server, "hello")
-	w.f.Cut()
+	w.relay.Fence()
 	wantReset(t, "client", client)
 	wantReset(t, "server", server)
-	if got := w.f.Target(); got != "" {
-		t.Errorf("Target() after Cut = %q, want none", got)
+	if got := w.relay.Target(); got != "" {
+		t.Errorf("Target() after Fence = %q, want none", got)
 	}
-	if got := w.f.CutOff(); got != 1 {
-		t.Errorf("CutOff() = %d, want 1", got)
+	if got := w.relay.Stats().Fenced; got != 1 {
+		t.Errorf("Fenced = %d, want 1", got)
 	}
 }
 
-// A reader that doesn't read keeps a write waiting; a cut ends that as well.
-func TestCutEndsAStuckWrite(t *testing.T) {
+func TestFenceInterruptsBlockedWrite(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	w.accept()
 	client.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
@@ -229,31 +230,31 @@ func TestCutEndsAStuckWrite(t *testing.T) {
 			break // all buffers are full
 		}
 	}
-	w.f.Cut()
+	w.relay.Fence()
 	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("client read %v, want a reset", err)
 	}
 }
 
-func TestAnotherTargetCutsAndTheSameDoesNot(t *testing.T) {
+func TestSetTargetFencesOnlyOnChange(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
-	w.f.Lead(w.target, w.clock.Now()+2*time.Hour)
+	w.relay.SetTarget(w.target, w.clock.Now().Add(2*time.Hour))
 	send(t, client, "still there")
 	receive(t, server, "still there")
-	w.f.Lead("127.0.0.1:1", w.clock.Now()+2*time.Hour)
+	w.relay.SetTarget("127.0.0.1:1", w.clock.Now().Add(2*time.Hour))
 	wantReset(t, "client", client)
 }
 
-// The process was stopped: the timer has not run, the clock has gone on. What
-// waits in the sockets must not pass.
+// The process was suspended: the clock has advanced, but the timer has not fired. Data that is waiting in
+// the sockets must not be forwarded.
 func TestBytesThatWereReadAreNotWrittenAfterTheDeadline(t *testing.T) {
 	for _, direction := range []string{"answer", "question"} {
 		t.Run(direction, func(t *testing.T) {
 			w := newWorld(t, dialTCP)
-			w.lead()
+			w.setTarget()
 			client := w.connect()
 			server := w.accept()
 			send(t, client, "hello")
@@ -272,64 +273,65 @@ func TestBytesThatWereReadAreNotWrittenAfterTheDeadline(t *testing.T) {
 	}
 }
 
-func TestAPromiseAfterTheDeadlineRevivesNoConnection(t *testing.T) {
+func TestNewDeadlineDoesNotReviveExpiredSessions(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client := w.connect()
 	send(t, client, "old")
 	receive(t, w.accept(), "old")
 	w.clock.Advance(2 * time.Hour)
-	w.lead()
+	w.setTarget()
 	wantReset(t, "client", client)
 	client = w.connect()
 	send(t, client, "new")
 	receive(t, w.accept(), "new")
 }
 
-// The deadline of the next route is none for what began under the one before.
-func TestASessionFromBeforeACutMayForwardNothing(t *testing.T) {
+// The deadline of a new target doesn't apply to the sessions of the previous one.
+func TestSessionFromBeforeFenceMayNotForward(t *testing.T) {
 	f := New(Options{Clock: new(fakeClock).Now, Log: zap.NewNop()})
 	defer f.Close()
-	f.Lead("old", time.Hour)
+	f.SetTarget("old", mono.Time(time.Hour))
 	s, _ := f.newSession(func() {})
 	if !s.mayForward() {
-		t.Error("it may not even before the cut")
+		t.Error("mayForward = false before the fence")
 	}
-	f.Cut()
-	f.Lead("new", time.Hour)
+	f.Fence()
+	f.SetTarget("new", mono.Time(time.Hour))
 	if s.mayForward() {
-		t.Error("it may, on the next route")
+		t.Error("mayForward = true on the next route")
 	}
 	f.removeSession(s)
 }
 
-func TestCutEndsADialUnderWay(t *testing.T) {
+func TestFenceCancelsDialInProgress(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		wins bool // the dial succeeds all the same
-	}{{"given up", false}, {"won at the last moment", true}} {
+		wins bool // the dial succeeds despite the cancellation
+	}{{"cancelled", false}, {"succeeded at the last moment", true}} {
 		t.Run(tt.name, func(t *testing.T) {
-			dialling, given, cut := make(chan struct{}), make(chan struct{}), make(chan struct{})
+			dialing, cancelled := make(chan struct{}), make(chan struct{})
+			fenced := make(chan struct{})
 			w := newWorld(t, func(ctx context.Context, address string) (net.Conn, error) {
-				close(dialling)
+				close(dialing)
 				<-ctx.Done()
-				close(given)
+				close(cancelled)
 				if !tt.wins {
 					return nil, ctx.Err()
 				}
-				<-cut
+				<-fenced
 				return dialTCP(context.Background(), address)
 			})
-			w.lead()
+			w.setTarget()
 			client := w.connect()
-			<-dialling
-			w.f.Cut()
+			<-dialing
+			w.relay.Fence()
 			select {
-			case <-given:
+			case <-cancelled:
 			case <-time.After(dialTimeout / 2):
-				t.Error("the dial goes on after the cut")
+				t.Error("the dial continues after the fence")
 			}
-			close(cut)
+			close(fenced)
 			wantClosed(t, client)
 			if tt.wins {
 				wantReset(t, "server", w.accept())
@@ -338,7 +340,7 @@ func TestCutEndsADialUnderWay(t *testing.T) {
 	}
 }
 
-func TestCutLeavesNoDescriptor(t *testing.T) {
+func TestFenceLeaksNoDescriptors(t *testing.T) {
 	fds := func() int {
 		entries, err := os.ReadDir("/proc/self/fd")
 		if err != nil {
@@ -347,24 +349,24 @@ func TestCutLeavesNoDescriptor(t *testing.T) {
 		return len(entries)
 	}
 	w := newWorld(t, dialTCP)
-	w.lead()
-	w.connect().Close() // the poller's own
+	w.setTarget()
+	w.connect().Close() // initializes the poller
 	w.accept().Close()
 	before := fds()
 	var ours []net.Conn
 	for range 100 {
 		ours = append(ours, w.connect(), w.accept())
 	}
-	w.f.Cut()
+	w.relay.Fence()
 	for _, c := range ours {
 		c.Close()
 	}
-	if after := fds(); after > before+20 { // some are not ours
-		t.Errorf("%d descriptors after the cut, %d before", after, before)
+	if after := fds(); after > before+20 { // allow for unrelated ones
+		t.Errorf("%d descriptors after the fence, %d before", after, before)
 	}
 }
 
-// A pipeListener hands out one end of each connection in memory.
+// pipeListener accepts in-memory connections.
 type pipeListener struct {
 	conns  chan net.Conn
 	errs   chan error
@@ -395,12 +397,12 @@ func (l *pipeListener) connect() net.Conn {
 	return near
 }
 
-// virtual runs f with a Forwarder on virtual time whose master takes all it is sent.
-func virtual(t *testing.T, f func(t *testing.T, fwd *Forwarder, l *pipeListener, clock func() time.Duration)) {
+// withVirtualTime runs f with a Relay on virtual time, whose master discards its input.
+func withVirtualTime(t *testing.T, f func(t *testing.T, r *Relay, l *pipeListener)) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		clock := func() time.Duration { return time.Since(start) }
-		fwd := New(Options{Clock: clock, Log: zap.NewNop(), Dial: func(context.Context, string) (net.Conn, error) {
+		clock := func() mono.Time { return mono.Time(time.Since(start)) }
+		r := New(Options{Clock: clock, Log: zap.NewNop(), Dial: func(context.Context, string) (net.Conn, error) {
 			near, far := net.Pipe()
 			go io.Copy(io.Discard, far)
 			return near, nil
@@ -409,18 +411,18 @@ func virtual(t *testing.T, f func(t *testing.T, fwd *Forwarder, l *pipeListener,
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			fwd.Serve(t.Context(), l)
+			r.Serve(t.Context(), l)
 		}()
-		f(t, fwd, l, clock)
+		f(t, r, l)
 		l.Close()
 		<-served
-		fwd.Close()
+		r.Close()
 	})
 }
 
-func TestCutOfAThousandLeavesNoGoroutine(t *testing.T) {
-	virtual(t, func(t *testing.T, fwd *Forwarder, l *pipeListener, clock func() time.Duration) {
-		fwd.Lead("master", time.Hour)
+func TestFenceLeaksNoGoroutines(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
+		r.SetTarget("master", mono.Time(time.Hour))
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		clients := make([]net.Conn, 1000)
@@ -428,26 +430,26 @@ func TestCutOfAThousandLeavesNoGoroutine(t *testing.T) {
 			clients[i] = l.connect()
 		}
 		synctest.Wait()
-		if got := fwd.Open(); got != 1000 {
-			t.Errorf("Open() = %d, want 1000", got)
+		if got := r.Stats().Sessions; got != 1000 {
+			t.Errorf("Sessions = %d, want 1000", got)
 		}
-		fwd.Cut()
+		r.Fence()
 		for i, c := range clients {
 			if _, err := c.Read(make([]byte, 1)); err != io.EOF {
-				t.Fatalf("client %d read %v, want its end", i, err)
+				t.Fatalf("client %d read %v, want EOF", i, err)
 			}
 		}
 		synctest.Wait()
-		if after := runtime.NumGoroutine(); after > before+10 { // some are not ours
-			t.Errorf("%d goroutines after the cut, %d before", after, before)
+		if after := runtime.NumGoroutine(); after > before+10 { // allow for unrelated ones
+			t.Errorf("%d goroutines after the fence, %d before", after, before)
 		}
-		if open, cut := fwd.Open(), fwd.CutOff(); open != 0 || cut != 1000 {
-			t.Errorf("%d open and %d cut, want 0 and 1000", open, cut)
+		if open, fenced := r.Stats().Sessions, r.Stats().Fenced; open != 0 || fenced != 1000 {
+			t.Errorf("%d open and %d fenced, want 0 and 1000", open, fenced)
 		}
 	})
 }
 
-// A slowConn takes its time to close.
+// slowConn blocks in Close until closed is closed.
 type slowConn struct {
 	net.Conn
 	closing, closed chan struct{}
@@ -460,24 +462,25 @@ func (c *slowConn) Close() error {
 	return c.Conn.Close()
 }
 
-// The proxy publishes after a cut: also after one that found another at work.
-func TestACutWaitsForTheOneAtWork(t *testing.T) {
-	virtual(t, func(t *testing.T, fwd *Forwarder, l *pipeListener, clock func() time.Duration) {
-		fwd.Lead("master", time.Hour)
+// The proxy publishes after Fence returns, so Fence must wait even for sessions that another call is
+// closing.
+func TestFenceWaitsForConcurrentFence(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
+		r.SetTarget("master", mono.Time(time.Hour))
 		_, far := net.Pipe()
 		c := &slowConn{Conn: far, closing: make(chan struct{}), closed: make(chan struct{})}
 		l.conns <- c
 		synctest.Wait()
 		first, second := make(chan struct{}), make(chan struct{})
-		go func() { defer close(first); fwd.Cut() }()
+		go func() { defer close(first); r.Fence() }()
 		<-c.closing
-		go func() { defer close(second); fwd.Cut() }()
+		go func() { defer close(second); r.Fence() }()
 		for range 1000 {
 			runtime.Gosched()
 		}
 		select {
 		case <-second:
-			t.Error("the second cut returned while the first was closing")
+			t.Error("the second fence returned while the first was closing")
 		default:
 		}
 		close(c.closed)
@@ -486,51 +489,51 @@ func TestACutWaitsForTheOneAtWork(t *testing.T) {
 	})
 }
 
-func TestTheTimerCutsAtTheDeadline(t *testing.T) {
-	virtual(t, func(t *testing.T, fwd *Forwarder, l *pipeListener, clock func() time.Duration) {
-		fwd.Lead("master", 10*time.Second)
+func TestTimerFencesAtTheDeadline(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
+		r.SetTarget("master", mono.Time(10*time.Second))
 		c := l.connect()
 		time.Sleep(9 * time.Second)
-		fwd.Lead("master", 20*time.Second)
-		fwd.Shorten(30 * time.Second) // no shorter
-		fwd.Shorten(15 * time.Second)
+		r.SetTarget("master", mono.Time(20*time.Second))
+		r.ShortenDeadline(mono.Time(30 * time.Second)) // no effect
+		r.ShortenDeadline(mono.Time(15 * time.Second))
 		_, err := c.Read(make([]byte, 1))
-		if now := clock(); err != io.EOF || now != 15*time.Second {
-			t.Errorf("cut at %s (%v), want 15s", now, err)
+		if now := time.Duration(r.opts.Clock()); err != io.EOF || now != 15*time.Second {
+			t.Errorf("fenced at %s (%v), want 15s", now, err)
 		}
-		if got := fwd.Target(); got != "" {
+		if got := r.Target(); got != "" {
 			t.Errorf("Target() = %q after the deadline, want none", got)
 		}
 	})
 }
 
-// The timer runs on another clock than the deadline, here one that is ahead.
-func TestATimerThatRingsEarlyIsSetAgain(t *testing.T) {
+// Timers use a different clock than the deadline. Here theirs runs twice as fast.
+func TestEarlyTimerIsRearmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		fwd := New(Options{Clock: func() time.Duration { return time.Since(start) / 2 }, Log: zap.NewNop()})
-		fwd.Lead("master", 10*time.Second)
+		r := New(Options{Clock: func() mono.Time { return mono.Time(time.Since(start) / 2) }, Log: zap.NewNop()})
+		r.SetTarget("master", mono.Time(10*time.Second))
 		time.Sleep(19 * time.Second)
-		if got := fwd.Target(); got != "master" {
+		if got := r.Target(); got != "master" {
 			t.Errorf("Target() = %q before the deadline, want master", got)
 		}
 		time.Sleep(2 * time.Second)
-		if got := fwd.Target(); got != "" {
+		if got := r.Target(); got != "" {
 			t.Errorf("Target() = %q after the deadline, want none", got)
 		}
-		fwd.Close()
+		r.Close()
 	})
 }
 
-func TestAcceptErrorsAreWaitedOut(t *testing.T) {
-	virtual(t, func(t *testing.T, fwd *Forwarder, l *pipeListener, clock func() time.Duration) {
-		fwd.Lead("master", time.Hour)
+func TestAcceptErrorsAreRetried(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
+		r.SetTarget("master", mono.Time(time.Hour))
 		old := l.connect()
 		for range 20 {
 			l.errs <- &net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}
 		}
-		if took := clock(); took < 5*time.Second || took > 20*time.Second {
-			t.Errorf("20 errors took %s: neither a busy loop nor a standstill is wanted", took)
+		if took := time.Duration(r.opts.Clock()); took < 5*time.Second || took > 20*time.Second {
+			t.Errorf("20 errors took %s: want 5s to 20s", took)
 		}
 		for i, c := range []net.Conn{old, l.connect()} {
 			if _, err := fmt.Fprint(c, "served"); err != nil {
@@ -540,43 +543,43 @@ func TestAcceptErrorsAreWaitedOut(t *testing.T) {
 	})
 }
 
-func TestAClientThatDoesNotNoticeItsMastersEndIsClosed(t *testing.T) {
+func TestHalfClosedSessionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		client, far := newHalfPipe()
 		near, server := newHalfPipe()
-		fwd := New(Options{
-			Clock: func() time.Duration { return time.Since(start) }, Log: zap.NewNop(),
+		r := New(Options{
+			Clock: func() mono.Time { return mono.Time(time.Since(start)) }, Log: zap.NewNop(),
 			Dial: func(context.Context, string) (net.Conn, error) { return near, nil },
 		})
-		fwd.Lead("master", 24*time.Hour)
+		r.SetTarget("master", mono.Time(24*time.Hour))
 		l := newPipeListener()
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			fwd.Serve(t.Context(), l)
+			r.Serve(t.Context(), l)
 		}()
 		l.conns <- far
 		synctest.Wait()
 		server.CloseWrite()
 		if _, err := client.Read(make([]byte, 1)); err != io.EOF {
-			t.Errorf("client read %v, want the end", err)
+			t.Errorf("client read %v, want EOF", err)
 		}
-		time.Sleep(halfOpen - time.Second)
-		if got := fwd.Open(); got != 1 {
-			t.Errorf("Open() = %d, want 1 while the client may still send", got)
+		time.Sleep(halfCloseTimeout - time.Second)
+		if got := r.Stats().Sessions; got != 1 {
+			t.Errorf("Sessions = %d, want 1 while the client may still send", got)
 		}
 		time.Sleep(2 * time.Second)
-		if got := fwd.Open(); got != 0 {
-			t.Errorf("Open() = %d, want 0", got)
+		if got := r.Stats().Sessions; got != 0 {
+			t.Errorf("Sessions = %d, want 0", got)
 		}
 		l.Close()
 		<-served
-		fwd.Close()
+		r.Close()
 	})
 }
 
-// A halfPipe is one end of a connection in memory that knows half-close.
+// halfPipe is one end of an in-memory connection that supports half-close.
 type halfPipe struct {
 	net.Conn // nil; for the methods not needed
 	r        *io.PipeReader

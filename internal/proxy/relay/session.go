@@ -9,220 +9,211 @@ import (
 	"time"
 )
 
-// session is a client with its connection to the master.
+const bufferSize = 32 << 10
+
+var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
+// session is a connection to the master, with the client that it is for.
 type session struct {
-	f      *Forwarder
-	number uint64 // in the order they came
-	target string
-	epoch  uint64 // the pair may carry bytes only in this one
-	cancel context.CancelFunc
+	relay      *Relay
+	id         uint64 // ascending, so that sessions are fenced in a reproducible order
+	target     string
+	epoch      uint64 // the session may carry bytes only in this epoch
+	cancelDial context.CancelFunc
 
 	mu     sync.Mutex
-	client net.Conn // nil while the master has not been dialled, or not answered: a cut leaves it alone
-	server net.Conn // nil until dialled
+	client net.Conn // nil while detached: during the dial and the handshake, when a fence spares it
+	server net.Conn // nil until the dial has succeeded
 	closed bool
 
-	// Only the goroutine of the client uses these.
-	serverAccepts bool          // the server was known to accept clients before it was dialled
-	answer        *peekedReader // what the server says; nil: nothing was read ahead
+	// Only the client's goroutine uses these.
+	serverAccepts bool       // the server was known to accept clients before the dial
+	response      *readAhead // the server's first response; nil if it isn't read ahead
 }
 
-// serveClient serves one client and returns when its connection has ended.
-func (f *Forwarder) serveClient(client net.Conn) {
-	if c, ok := client.(interface {
-		SetKeepAliveConfig(net.KeepAliveConfig) error
-	}); ok {
-		// A client that is already gone is found out by reading from it.
-		_ = c.SetKeepAliveConfig(f.opts.KeepAlive)
-	}
-	c := &pendingClient{f: f, conn: client, waitingSince: time.Now()}
-	p, why := f.connectClient(c)
-	if p == nil {
-		c.refuse(why)
-		return
-	}
-	defer f.removeSession(p)
-	p.forward(c)
-}
+// newSession registers a session before its dial, so that a fence finds it. It returns nil and
+// the reason if clients can't be forwarded now.
+func (r *Relay) newSession(cancelDial context.CancelFunc) (s *session, reason string) {
+	beforeDeadline := r.BeforeDeadline() // attach checks again
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-// newSession records a session before its master is dialled, so that a cut finds it. It
-// returns nil, and why, when no client is forwarded.
-func (f *Forwarder) newSession(cancel context.CancelFunc) (p *session, why string) {
-	inTime := f.InTime() // and again when it is dialled
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	switch {
-	case f.target == "" || !inTime:
-		return nil, noMaster
-	case f.state.unavailable != "":
-		return nil, f.state.unavailable
+	case r.target == "" || !beforeDeadline:
+		return nil, reasonNoMaster
+	case r.health.unavailable != "":
+		return nil, r.health.unavailable
 	}
-	f.last++
-	p = &session{f: f, number: f.last, target: f.target, epoch: f.epoch.Load(), cancel: cancel}
-	f.sessions[p] = struct{}{}
-	return p, ""
+	r.lastSessionID++
+	s = &session{relay: r, id: r.lastSessionID, target: r.target, epoch: r.epoch.Load(), cancelDial: cancelDial}
+	r.sessions[s] = struct{}{}
+	return s, ""
 }
 
-// removeSession is called once the connection to the master is closed.
-func (f *Forwarder) removeSession(p *session) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.sessions, p)
+// removeSession unregisters a session whose connection to the master is closed.
+func (r *Relay) removeSession(s *session) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.sessions, s)
 }
 
-// join connects the client with the dialled server, unless a cut came first.
-func (p *session) join(client, server net.Conn) bool {
-	allowed := p.mayForward()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	// A cut raises the epoch and then waits for the lock. So one that is not
-	// seen here closes both.
-	if p.closed || !allowed || p.f.epoch.Load() != p.epoch {
+// mayForward reports whether bytes may be forwarded. It is called between each read and its write.
+func (s *session) mayForward() bool {
+	return s.relay.BeforeDeadline() && s.relay.epoch.Load() == s.epoch
+}
+
+// attach pairs the client with the server. If the session has been fenced, it resets the server's
+// connection instead and returns false.
+func (s *session) attach(client, server net.Conn) bool {
+	allowed := s.mayForward()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	// A fence increments the epoch and then takes this lock. So a fence that isn't seen
+	// here will close both connections.
+	if s.closed || !allowed || s.relay.epoch.Load() != s.epoch {
 		resetConn(server)
 		return false
 	}
-	p.client, p.server = client, server
+	s.client, s.server = client, server
 	return true
 }
 
-// mayForward reports whether bytes may flow. It is called between each read and its
-// write.
-func (p *session) mayForward() bool {
-	return p.f.InTime() && p.f.epoch.Load() == p.epoch
-}
+// detachClient protects the client from a fence. It returns false if one has closed it already.
+func (s *session) detachClient() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-// detachClient takes the client out of the reach of a cut. It reports false when one
-// has closed it already.
-func (p *session) detachClient() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
+	if s.closed {
 		return false
 	}
-	p.client = nil
+	s.client = nil
 	return true
 }
 
-// closeServer closes the connection to the master alone.
-func (p *session) closeServer() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.closed = true
-	p.server.Close()
-}
+// forward copies bytes in both directions until both have ended, or one has failed.
+func (s *session) forward(c *pendingClient) {
+	var fromClient, fromServer io.Reader = c.conn, s.server
+	if c.startup != nil {
+		fromClient = c.startup
+	}
+	if s.response != nil {
+		fromServer = s.response
+	}
 
-// forward passes bytes both ways until both directions have ended, or one failed.
-func (p *session) forward(c *pendingClient) {
-	var up, down io.Reader = c.conn, p.server
-	if c.start != nil {
-		up = c.start
-	}
-	if p.answer != nil {
-		down = p.answer
-	}
-	p.f.addActive(1)
-	ended, done := make(chan struct{}), make(chan struct{})
+	r := s.relay
+	r.addActive(1)
+	clientEnded, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		said := c.answered
-		p.forwardOneWay(p.server, up, func() { said = true })
-		close(ended)
-		if !said {
-			// A client that leaves without a word, as many do in a storm, waits for no
-			// answer. A server too busy to accept the connection would not end it for
-			// minutes.
-			p.endInOrder()
+		sentData := c.gotResponse
+		s.copy(s.server, fromClient, func() { sentData = true })
+		close(clientEnded)
+		if !sentData {
+			// It expects no response. That is common in a connection storm, when the server may be
+			// too busy to accept and close the connection for minutes.
+			s.closeGracefully()
 		}
 	}()
-	p.forwardOneWay(p.client, down, func() { p.f.noteByte(p.f.opts.Clock()) })
-	p.f.addActive(-1)
+	s.copy(s.client, fromServer, r.recordAlive)
+	r.addActive(-1)
+
 	select {
-	case <-ended:
+	case <-clientEnded:
 	default:
-		if p.mayForward() { // the master has ended it: does it live?
-			p.f.noteDoubt(p.target)
-			p.f.probeUntilClear()
+		if s.mayForward() { // the master closed the connection, so it may have died
+			r.invalidateAccepting(s.target)
+			r.startProbing()
 		}
 	}
-	// The master no longer answers. A client that has not noticed, idle in a pool,
-	// must not hold two descriptors for ever.
-	timer := time.AfterFunc(halfOpen, p.endInOrder)
+
+	// An idle client in a connection pool may never notice, and must not keep two file descriptors.
+	timer := time.AfterFunc(halfCloseTimeout, s.closeGracefully)
 	<-done
 	timer.Stop()
-	p.endInOrder()
+	s.closeGracefully()
 }
 
-var buffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
-
-// forwardOneWay passes bytes from src to dst, and then the end of the stream; it calls
-// read after each read that returned some. A failure closes both connections, so that
-// the other direction ends too.
+// copy forwards bytes from src to dst, and then the end of the stream. It calls onData before each
+// write. An error closes both connections, which ends the other direction too.
 //
-// It doesn't use io.Copy, which splices inside the runtime, where nothing checks the
-// clock between a read and its write.
-func (p *session) forwardOneWay(dst net.Conn, src io.Reader, read func()) {
-	buf := buffers.Get().(*[32 << 10]byte)
+// It doesn't use io.Copy, which splices inside the runtime, where nothing checks the clock between
+// a read and its write.
+func (s *session) copy(dst net.Conn, src io.Reader, onData func()) {
+	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
+
 	for {
 		n, err := src.Read(buf[:])
-		if !p.mayForward() {
-			p.reset()
+		if !s.mayForward() {
+			s.reset()
 			return
 		}
+
 		if n > 0 {
-			read()
+			onData()
 			if _, err := dst.Write(buf[:n]); err != nil {
-				p.endInOrder()
+				s.closeGracefully()
 				return
 			}
 		}
 		if err != nil {
-			if !passEnd(dst, err) {
-				p.endInOrder()
+			// The other direction stays open: a client that has sent everything may await a response.
+			if !errors.Is(err, io.EOF) || !closeWrite(dst) {
+				s.closeGracefully()
 			}
 			return
 		}
 	}
 }
 
-// passEnd passes the end of one direction on, keeping the other one open: a
-// client that has sent all may still wait for its answer. It reports false
-// when that is not possible.
-func passEnd(dst net.Conn, readErr error) bool {
-	c, ok := dst.(interface{ CloseWrite() error })
-	return ok && errors.Is(readErr, io.EOF) && c.CloseWrite() == nil
+// closeWrite half-closes conn, and reports whether that was possible.
+func closeWrite(conn net.Conn) bool {
+	c, ok := conn.(interface{ CloseWrite() error })
+	return ok && c.CloseWrite() == nil
 }
 
-// reset closes both connections without sending what is still buffered, and cancels a
-// dial that is under way. Both are closed when it returns, whichever goroutine did it.
-func (p *session) reset() {
-	p.cancel()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.closed && p.client != nil {
-		p.f.cutOff.Add(1)
+// reset cancels the dial, and closes both connections without sending buffered data. Both are
+// closed when it returns, even if another goroutine is resetting them too.
+func (s *session) reset() {
+	s.cancelDial()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !s.closed && s.client != nil {
+		s.relay.fenced.Add(1)
 	}
-	p.closed = true
-	resetConn(p.client)
-	resetConn(p.server)
+	s.closed = true
+	resetConn(s.client)
+	resetConn(s.server)
 }
 
-// endInOrder closes both connections in order.
-func (p *session) endInOrder() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.closed = true
-	p.client.Close()
-	p.server.Close()
+// closeGracefully closes both connections. Buffered data is still sent.
+func (s *session) closeGracefully() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.closed = true
+	_ = s.client.Close()
+	_ = s.server.Close()
 }
 
-func resetConn(c net.Conn) {
-	if c == nil {
+// closeServer closes only the connection to the master.
+func (s *session) closeServer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.closed = true
+	_ = s.server.Close()
+}
+
+// resetConn closes conn, which may be nil, with a RST.
+func resetConn(conn net.Conn) {
+	if conn == nil {
 		return
 	}
-	if l, ok := c.(interface{ SetLinger(int) error }); ok {
-		// Fails on a connection that is closed already, which is as good.
-		_ = l.SetLinger(0)
+	if c, ok := conn.(interface{ SetLinger(int) error }); ok {
+		_ = c.SetLinger(0) // fails only if the connection is closed already
 	}
-	c.Close()
+	_ = conn.Close()
 }

@@ -9,330 +9,358 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 )
 
 const (
-	// probePause lies between two looks at a target that refuses connections.
-	probePause = 250 * time.Millisecond
-	// longestProbePause lies between two looks at one that takes connections, but no
-	// clients. Only one process of a server is busy with a look.
-	longestProbePause = 100 * time.Millisecond
-	// answerLimit is how long a server may take to answer a client's start-up before
-	// that is worth telling.
-	answerLimit = 5 * time.Second
-	// answerValidFor is how long an answer holds without a connection that vouches for
-	// it. No server ends and starts again in that time.
-	answerValidFor = 20 * time.Millisecond
+	// refusedProbeInterval separates the probes of a target that refuses connections.
+	refusedProbeInterval = 250 * time.Millisecond
+	// maxProbeBackoff bounds the delay between the probes of a target that accepts connections but
+	// rejects clients. A probe occupies only one of the server's processes.
+	maxProbeBackoff = 100 * time.Millisecond
+	// responseTimeout is how long a server may take to respond to a startup packet before it is
+	// reported as unresponsive.
+	responseTimeout = 5 * time.Second
+	// acceptingTTL is how long a response proves that the server accepts clients, if no session with
+	// it is open. No server restarts that quickly.
+	acceptingTTL = 20 * time.Millisecond
 )
 
-// backendState is what is known of whether the target accepts clients. A server that
-// starts or shuts down accepts connections and refuses every client (57P03). One that
-// admits no users until its standbys have caught up refuses them by pg_hba.conf
-// (doc/protocol.md K10), and a probe can tell.
-type backendState struct {
-	unavailable string // why no client is forwarded there at present; "" if nothing is known
-	// restricted is why no client is whose answer can't be read: a probe was let in
-	// (probeAdmitted) before the server was down, and is not since.
-	restricted    string
+// targetHealth is what is known about whether the target accepts clients.
+//
+// A server that is starting or shutting down accepts connections but rejects every client (57P03).
+// A master that waits for its synchronous standbys rejects users through pg_hba.conf
+// (doc/protocol.md K10), which a probe can detect.
+type targetHealth struct {
+	// unavailable is the reason why all clients are held, or "".
+	unavailable string
+	// restricted is the reason why encrypting clients are held, or "". It is set if probes were
+	// admitted before the server went down and have been rejected since.
+	restricted string
+
+	probed        bool // a probe got a response, and the server hasn't been down since
 	probeAdmitted bool
-	probed        bool // a probe was answered, and it was not down since
-	// accepts reports that it accepted clients, and that nothing has contradicted that since.
-	accepts   bool
-	acceptsAt time.Duration
-	mute      bool          // it has taken a connection and not answered a start-up within answerLimit
-	active    int           // connections through which its end would be noticed
-	down      bool          // it refused every client, and has accepted none since, as far as is known
-	upAt      time.Duration // when it was first seen to accept clients after that; 0 never
+
+	accepting    bool // it accepted a client, and nothing has contradicted that since
+	acceptingAt  mono.Time
+	unresponsive bool // it accepted a connection but didn't respond within responseTimeout
+
+	down bool      // it refused or rejected everybody, and hasn't been seen to accept since
+	upAt mono.Time // when it was first seen to accept after being down; 0 for never
+
+	// active counts the established sessions, whose end would reveal that of the server. Those of
+	// a previous target count until they are closed.
+	active int
 }
 
-// setDown records that the server refuses every client.
-func (s *backendState) setDown() { s.accepts, s.probed, s.down = false, false, true }
+func (h *targetHealth) setDown() {
+	h.down = true
+	h.accepting = false
+	h.probed = false
+}
 
-// Suspect reports whether the target refuses connections, and how long ago it last
-// showed a sign of life, by accepting a connection or sending a byte; 0 if it has shown
-// none since it became the target (doc/protocol.md P9).
-func (f *Forwarder) Suspect() (refuses bool, ago time.Duration) {
-	seen, now := time.Duration(f.seenAlive.Load()), f.opts.Clock()
-	if seen != 0 {
-		ago = max(now-seen, 1)
+// TargetStatus reports whether the target refuses connections, and how long ago it last accepted a
+// connection or sent a byte: 0 if it has done neither since it became the target (doc/protocol.md P9).
+func (r *Relay) TargetStatus() (refuses bool, sinceAlive time.Duration) {
+	lastAlive := mono.Time(r.lastAlive.Load())
+	now := r.opts.Clock()
+	if !lastAlive.IsZero() {
+		sinceAlive = max(now.Sub(lastAlive), 1)
 	}
-	return f.refusesConnections.Load(), ago
+	return r.refusesConnections.Load(), sinceAlive
 }
 
-// resetBackendState forgets what was known of the target. The caller holds mu.
-func (f *Forwarder) resetBackendState() {
-	f.refusesConnections.Store(false)
-	f.seenAlive.Store(0)
-	f.state = backendState{active: f.state.active}
+// Unresponsive reports whether the target accepts connections but doesn't respond to startup packets.
+func (r *Relay) Unresponsive() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.health.unresponsive
 }
 
-// addActive adds n to the number of connections that bytes pass through. Those of an
-// earlier target count until they are closed; in the meantime nothing is certain.
-func (f *Forwarder) addActive(n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.state.active += n
+// resetHealthLocked forgets what is known about the target.
+func (r *Relay) resetHealthLocked() {
+	r.refusesConnections.Store(false)
+	r.lastAlive.Store(0)
+	r.health = targetHealth{active: r.health.active}
 }
 
-// isKnownToAccept reports whether the target is known to accept clients. An idle
-// connection is proof of it, because all connections end with their server.
-func (f *Forwarder) isKnownToAccept() bool {
-	now := f.opts.Clock()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := f.state
-	return s.accepts && s.probed && s.restricted == "" && (s.active > 0 || now-s.acceptsAt < answerValidFor)
+func (r *Relay) addActive(n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.health.active += n
 }
 
-// probeAcceptance probes whether the target accepts clients, unless it is known that it
-// doesn't.
-func (f *Forwarder) probeAcceptance(limit time.Duration) (sure bool, why string) {
-	f.mu.Lock()
-	why = cmp.Or(f.state.unavailable, f.state.restricted)
-	f.mu.Unlock()
-	if why != "" {
-		return false, why
+// isKnownToAccept reports whether the target is known to accept clients. An open session keeps that
+// knowledge valid, because all sessions end when their server does.
+func (r *Relay) isKnownToAccept() bool {
+	now := r.opts.Clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	h := r.health
+	admitsUsers := h.probed && h.restricted == ""
+	current := h.active > 0 || now.Sub(h.acceptingAt) < acceptingTTL
+	return h.accepting && admitsUsers && current
+}
+
+// checkAccepting returns why clients should be held, or "" if the target accepts them.
+// It probes unless a reason is known already.
+func (r *Relay) checkAccepting(timeout time.Duration) (reason string) {
+	r.mu.Lock()
+	reason = cmp.Or(r.health.unavailable, r.health.restricted)
+	r.mu.Unlock()
+
+	if reason != "" {
+		return reason
 	}
-	why = f.probeOnce(limit)
-	return why == "", why
+	return r.probe(timeout)
 }
 
-// noteDoubt records that the target may be about to end.
-func (f *Forwarder) noteDoubt(target string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.target == target {
-		f.state.accepts = false
-	}
-}
+// invalidateAccepting records that the target may have stopped accepting clients.
+func (r *Relay) invalidateAccepting(target string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-// Mute reports whether the target accepts connections but doesn't answer clients that
-// want to begin a session.
-func (f *Forwarder) Mute() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.state.mute
-}
-
-// noteNoAnswer records that the target has not answered a start-up packet for
-// answerLimit.
-func (f *Forwarder) noteNoAnswer(target string) {
-	f.mu.Lock()
-	news := f.target == target && !f.state.mute
-	if news {
-		f.state.mute, f.state.accepts = true, false
-	}
-	f.mu.Unlock()
-	if news {
-		f.opts.Log.Warn("the master accepts connections, but does not answer", zap.String("address", target))
-		if f.opts.Noticed != nil {
-			f.opts.Noticed()
-		}
-		f.probeUntilClear()
+	if r.target == target {
+		r.health.accepting = false
 	}
 }
 
-// noteUnavailable records that the target accepts no clients. From then on none is
-// forwarded there, and a probe asks whether it accepts them again.
-func (f *Forwarder) noteUnavailable(target, says string) {
-	f.mu.Lock()
-	if f.target != target || f.opts.HoldTimeout == 0 {
-		f.mu.Unlock()
+// recordUnresponsive records that the target has not responded to a startup packet within responseTimeout.
+func (r *Relay) recordUnresponsive(target string) {
+	r.mu.Lock()
+	changed := r.target == target && !r.health.unresponsive
+	if changed {
+		r.health.unresponsive = true
+		r.health.accepting = false
+	}
+	r.mu.Unlock()
+
+	if changed {
+		r.opts.Log.Warn("the master accepts connections, but does not answer", zap.String("address", target))
+		r.opts.OnStatusChange()
+		r.startProbing()
+	}
+}
+
+// recordUnavailable records that the target rejects all clients with the given error message.
+// Clients are then held until a probe succeeds.
+func (r *Relay) recordUnavailable(target, message string) {
+	r.mu.Lock()
+	if r.target != target || r.opts.HoldTimeout == 0 {
+		r.mu.Unlock()
 		return
 	}
-	news := f.state.unavailable == ""
-	f.state.unavailable = notYet(says)
-	f.state.setDown()
-	if news {
-		f.wakeWaiting() // also a probe that pauses
+	changed := r.health.unavailable == ""
+	r.health.unavailable = reasonNotAccepting(message)
+	r.health.setDown()
+	if changed {
+		r.broadcastLocked()
 	}
-	f.mu.Unlock()
-	if news {
-		f.opts.Log.Info("the master accepts no connections, clients wait", zap.String("address", target), zap.String("why", says))
+	r.mu.Unlock()
+
+	if changed {
+		r.opts.Log.Info("the master accepts no connections, clients wait",
+			zap.String("address", target), zap.String("why", message))
 	}
-	f.probeUntilClear()
+	r.startProbing()
 }
 
-// noteAccepts records that the target accepts clients, and reports whether it has begun
-// to within HoldTimeout: users who are refused then may be admitted soon.
-func (f *Forwarder) noteAccepts(target string) (lately bool) {
-	now := f.opts.Clock()
-	f.mu.Lock()
-	s := &f.state
-	if f.target != target {
-		f.mu.Unlock()
+// recordAccepting records that the target accepts clients. It reports whether the target came up
+// less than HoldTimeout ago, in which case users that it rejects may be admitted soon.
+func (r *Relay) recordAccepting(target string) (recentlyUp bool) {
+	now := r.opts.Clock()
+	r.mu.Lock()
+	if r.target != target {
+		r.mu.Unlock()
 		return false
 	}
-	news := s.unavailable != ""
-	if s.down {
-		s.down, s.upAt = false, now
+
+	h := &r.health
+	if h.down {
+		h.down = false
+		h.upAt = now
 	}
-	s.accepts, s.acceptsAt, s.mute = true, now, false
-	if news {
-		s.unavailable = ""
-		f.wakeWaiting()
+	h.accepting = true
+	h.acceptingAt = now
+	h.unresponsive = false
+
+	recovered := h.unavailable != ""
+	if recovered {
+		h.unavailable = ""
+		r.broadcastLocked()
 	}
-	lately = s.upAt != 0 && now-s.upAt < f.opts.HoldTimeout
-	f.mu.Unlock()
-	if news {
-		f.opts.Log.Info("the master accepts connections again", zap.String("address", target))
+	recentlyUp = !h.upAt.IsZero() && now.Sub(h.upAt) < r.opts.HoldTimeout
+	r.mu.Unlock()
+
+	if recovered {
+		r.opts.Log.Info("the master accepts connections again", zap.String("address", target))
 	}
-	return lately
+	return recentlyUp
 }
 
-// recordProbe records whether a probe was admitted, and returns why clients that can't
-// be told apart from it should wait.
-func (f *Forwarder) recordProbe(target string, in bool, says string) (why string) {
-	lately := f.noteAccepts(target)
-	f.mu.Lock()
-	s := &f.state
-	if f.target != target {
-		f.mu.Unlock()
-		return changing
+// recordProbe records whether pg_hba.conf admitted a probe. It returns why encrypting clients
+// should be held, or "".
+func (r *Relay) recordProbe(target string, admitted bool, message string) (reason string) {
+	recentlyUp := r.recordAccepting(target)
+	r.mu.Lock()
+	if r.target != target {
+		r.mu.Unlock()
+		return reasonChanging
 	}
-	s.probed = true
-	if !in && lately && s.probeAdmitted {
-		why = notYet(says)
+
+	h := &r.health
+	h.probed = true
+	if !admitted && recentlyUp && h.probeAdmitted {
+		reason = reasonNotAccepting(message)
 	} else {
-		s.probeAdmitted = in
+		h.probeAdmitted = admitted
 	}
-	news := (why == "") != (s.restricted == "")
-	if s.restricted = why; news {
-		f.wakeWaiting()
+	changed := (reason == "") != (h.restricted == "")
+	h.restricted = reason
+	if changed {
+		r.broadcastLocked()
 	}
-	f.mu.Unlock()
-	if why != "" {
-		f.probeUntilClear()
+	r.mu.Unlock()
+
+	if reason != "" {
+		r.startProbing()
 	}
-	return why
+	return reason
 }
 
-// noteByte records that a byte has just come from the master. If the master was
-// suspected, that is worth telling.
-func (f *Forwarder) noteByte(now time.Duration) {
-	f.seenAlive.Store(int64(now))
-	if f.refusesConnections.Load() && f.opts.Noticed != nil {
-		f.opts.Noticed()
+// recordAlive records that the master has just sent data. If it also refuses connections, the
+// sentinels must learn that it is alive.
+func (r *Relay) recordAlive() {
+	r.lastAlive.Store(int64(r.opts.Clock()))
+	if r.refusesConnections.Load() {
+		r.opts.OnStatusChange()
 	}
 }
 
-// noteDial records what a dial of target has shown. Only a refused connection proves
-// anything; other errors don't.
-func (f *Forwarder) noteDial(target string, err error) {
-	if err != nil {
-		f.noteDoubt(target)
-		if f.opts.Unreachable != nil {
-			f.opts.Unreachable()
-		}
-	}
+// recordDial records the result of a dial. Of all errors only a refused connection is evidence
+// that the target is down.
+func (r *Relay) recordDial(target string, err error) {
 	refused := errors.Is(err, syscall.ECONNREFUSED)
-	if err != nil && !refused {
-		return
-	}
-	now := f.opts.Clock()
-	f.mu.Lock()
-	changed := f.target == target && f.refusesConnections.Load() != refused
-	if f.target == target {
-		f.refusesConnections.Store(refused)
-		if refused {
-			f.state.setDown()
-		} else {
-			f.seenAlive.Store(int64(now))
+	if err != nil {
+		r.invalidateAccepting(target)
+		r.opts.OnDialError()
+		if !refused {
+			return
 		}
 	}
-	f.mu.Unlock()
-	if changed && f.opts.Noticed != nil {
-		f.opts.Noticed()
+
+	now := r.opts.Clock()
+	r.mu.Lock()
+	if r.target != target {
+		r.mu.Unlock()
+		return
 	}
-	if changed && refused {
-		f.probeUntilClear()
+	changed := r.refusesConnections.Swap(refused) != refused
+	if refused {
+		r.health.setDown()
+	} else {
+		r.lastAlive.Store(int64(now))
+	}
+	r.mu.Unlock()
+
+	if changed {
+		r.opts.OnStatusChange()
+		if refused {
+			r.startProbing()
+		}
 	}
 }
 
-// probeUntilClear finds out whether the target accepts clients: when it has closed a
-// connection that its client has not, and repeatedly while it refuses them. One
-// goroutine does so at a time.
-func (f *Forwarder) probeUntilClear() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.probing || f.target == "" {
+// startProbing starts the prober, unless it is running. It probes at least once, and then until
+// the target is healthy.
+func (r *Relay) startProbing() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.probing || r.target == "" {
 		return
 	}
-	f.probing = true
-	f.group.Go(func() {
-		for pause := firstRetry; ; pause = min(2*pause, longestProbePause) {
-			changed := f.routeChange()
-			f.probeOnce(dialTimeout)
-			again, refuses := f.probeAgain()
-			switch {
-			case !again:
+	r.probing = true
+	r.group.Go(func() {
+		backoff := mono.Backoff{Min: minRetryBackoff, Max: maxProbeBackoff}
+		for {
+			changed := r.changes()
+			r.probe(dialTimeout)
+			again, refuses := r.continueProbing()
+			if !again {
 				return
-			case refuses:
-				pause = probePause
 			}
-			t := time.NewTimer(pause)
-			select {
-			case <-f.closing:
-			case <-changed:
-				pause = firstRetry
-			case <-t.C:
+
+			delay := backoff.Next()
+			if refuses {
+				delay = refusedProbeInterval
 			}
-			t.Stop()
+			if r.awaitChange(changed, delay) {
+				backoff.Reset()
+			}
 		}
 	})
 }
 
-// probeAgain reports whether another probe is due, and whether the target refuses
-// connections.
-func (f *Forwarder) probeAgain() (again, refuses bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	refuses = f.refusesConnections.Load()
-	f.probing = (refuses || f.state.unavailable != "" || f.state.restricted != "" || f.state.mute) && f.target != "" && !f.closed()
-	return f.probing, refuses
+// continueProbing reports whether another probe is needed, and whether the target refuses
+// connections. If none is needed, it marks the prober as stopped.
+func (r *Relay) continueProbing() (again, refuses bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	refuses = r.refusesConnections.Load()
+	rejects := r.health.unavailable != "" || r.health.restricted != ""
+	unhealthy := refuses || rejects || r.health.unresponsive
+	r.probing = unhealthy && r.target != "" && !r.isClosing()
+	return r.probing, refuses
 }
 
-// probeOnce dials the target and begins a session, only to see whether its answer is
-// that of a server that is out of service; then it returns why clients should wait.
-func (f *Forwarder) probeOnce(limit time.Duration) (why string) {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+// probe sends the target a startup packet and records the response. It returns why clients
+// should be held, or "".
+func (r *Relay) probe(timeout time.Duration) (reason string) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	target, changed := f.Target(), f.routeChange()
-	if target == "" || f.closed() {
-		return noMaster
+
+	target, changed := r.Target(), r.changes()
+	if target == "" || r.isClosing() {
+		return reasonNoMaster
 	}
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() { // what hangs must not outlive its route
+	finished := make(chan struct{})
+	defer close(finished)
+	go func() { // a probe that hangs must not outlive its target
 		select {
 		case <-changed:
-		case <-f.closing:
-		case <-stop:
+		case <-r.closing:
+		case <-finished:
 		}
 		cancel()
 	}()
-	conn, err := f.opts.Dial(ctx, target)
-	f.noteDial(target, err)
+
+	conn, err := r.opts.Dial(ctx, target)
+	r.recordDial(target, err)
 	if err != nil {
-		return unreachable
+		return reasonUnreachable
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	if _, err := conn.Write(startupPacket(conf.Prober, conf.Prober)); err != nil {
-		return unreachable
+		return reasonUnreachable
 	}
-	b, _ := readAnswer(conn)
-	v, says := classifyAnswer(b)
-	if isRejectedByHBA(conn, b) {
-		v, says = noHBALine, "users are kept out until the synchronous standbys have caught up"
+	data, _ := readResponse(conn) // an error leaves the response incomplete
+	if requestsCleartextPassword(conn, data) {
+		// This is how the keeper's pg_hba.conf signals the restriction to probes; see conf.Prober.
+		return r.recordProbe(target, false, "users are not admitted until the synchronous standbys have caught up")
 	}
-	switch v {
-	case unavailable:
-		f.noteUnavailable(target, says)
-		return notYet(says)
-	case answered, noHBALine, full:
-		return f.recordProbe(target, v != noHBALine, says)
+
+	switch response, message := classifyResponse(data); response {
+	case responseUnavailable:
+		r.recordUnavailable(target, message)
+		return reasonNotAccepting(message)
+	case responseRegular, responseRejected, responseTooManyClients:
+		return r.recordProbe(target, response != responseRejected, message)
 	}
-	return unreachable
+	return reasonUnreachable
 }

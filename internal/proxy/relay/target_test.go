@@ -6,37 +6,36 @@ import (
 	"time"
 )
 
-// awaitSuspect waits until the target is, or isn't, known to refuse.
-func (w *world) awaitSuspect(want bool) {
+// awaitRefusing waits until TargetStatus reports want.
+func (w *world) awaitRefusing(want bool) {
 	w.t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		if refuses, _ := w.f.Suspect(); refuses == want {
+		if refuses, _ := w.relay.TargetStatus(); refuses == want {
 			return
 		}
 		if time.Now().After(deadline) {
-			w.t.Fatalf("Suspect() is never %t", want)
+			w.t.Fatalf("TargetStatus() is never %t", want)
 		}
 	}
 }
 
-// A client that is refused makes the master suspect; so does one whose
-// connection the master ends, when that takes no other. It is looked at until
-// it takes connections again.
-func TestAMasterThatRefusesIsSuspect(t *testing.T) {
+// A refusal is detected by a client's dial, or by the probe after the master has closed a session. The
+// master is then probed until it accepts connections again.
+func TestRefusingMasterIsReported(t *testing.T) {
 	w := newWorld(t, dialTCP)
 	noticed := make(chan struct{}, 10)
-	w.f.opts.Noticed = func() { noticed <- struct{}{} }
-	w.lead()
+	w.relay.opts.OnStatusChange = func() { noticed <- struct{}{} }
+	w.setTarget()
 	client := w.connect()
 	server := w.accept()
 	send(t, server, "hello")
 	receive(t, client, "hello")
-	if refuses, ago := w.f.Suspect(); refuses || ago == 0 {
-		t.Errorf("Suspect() = %t, %s with a client, want the master seen", refuses, ago)
+	if refuses, ago := w.relay.TargetStatus(); refuses || ago == 0 {
+		t.Errorf("TargetStatus() = %t, %s with a client, want the master seen", refuses, ago)
 	}
 	w.back.Close()
 	server.Close()
-	w.awaitSuspect(true)
+	w.awaitRefusing(true)
 	<-noticed
 	client.Close()
 	back, err := net.Listen("tcp", w.target)
@@ -44,38 +43,38 @@ func TestAMasterThatRefusesIsSuspect(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer back.Close()
-	w.awaitSuspect(false)
+	w.awaitRefusing(false)
 	<-noticed
 
 	back.Close()
 	wantClosed(t, w.connect())
-	w.awaitSuspect(true)
-	w.f.Cut()
-	w.awaitSuspect(false) // of nobody
-	if _, ago := w.f.Suspect(); ago != 0 {
+	w.awaitRefusing(true)
+	w.relay.Fence()
+	w.awaitRefusing(false) // there is no target
+	if _, ago := w.relay.TargetStatus(); ago != 0 {
 		t.Errorf("the master was seen %s ago, with no master", ago)
 	}
 }
 
-// How long ago the master was heard of is told by the clock of the deadlines.
-func TestBytesOfTheMasterAreASignOfLife(t *testing.T) {
+// The age of the evidence is measured by Options.Clock.
+func TestBytesFromMasterProveItAlive(t *testing.T) {
 	w := newWorld(t, dialTCP)
-	w.lead()
+	w.setTarget()
 	client, server := w.connect(), w.accept()
 	send(t, server, "hello")
 	receive(t, client, "hello")
 	w.clock.Advance(3 * time.Second)
-	if _, ago := w.f.Suspect(); ago != 3*time.Second {
+	if _, ago := w.relay.TargetStatus(); ago != 3*time.Second {
 		t.Errorf("seen %s ago, want 3s", ago)
 	}
-	send(t, client, "to it")
-	receive(t, server, "to it")
-	if _, ago := w.f.Suspect(); ago != 3*time.Second {
-		t.Errorf("a client's bytes are a sign of life: seen %s ago", ago)
+	send(t, client, "request")
+	receive(t, server, "request")
+	if _, ago := w.relay.TargetStatus(); ago != 3*time.Second {
+		t.Errorf("a client's bytes counted as evidence that the master is alive: seen %s ago", ago)
 	}
-	send(t, server, "from it")
-	receive(t, client, "from it")
-	if _, ago := w.f.Suspect(); ago > time.Millisecond {
+	send(t, server, "response")
+	receive(t, client, "response")
+	if _, ago := w.relay.TargetStatus(); ago > time.Millisecond {
 		t.Errorf("seen %s ago, want now", ago)
 	}
 }

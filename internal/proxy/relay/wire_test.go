@@ -9,12 +9,12 @@ import (
 	"testing/iotest"
 )
 
-func TestKindOf(t *testing.T) {
+func TestClassifyPacket(t *testing.T) {
 	tests := []struct {
 		name, b string
-		want    kind
+		want    packetType
 	}{
-		{"start-up packet", startup(protocol3, userPacket), plainStartup},
+		{"startup packet", startup(protocol3, userPacket), plainStartup},
 		{"newer protocol", startup(protocol3+2, userPacket), plainStartup},
 		{"older protocol", startup(2<<16, userPacket), unknownPacket},
 		{"TLS", startup(sslRequest, ""), encryptionRequest},
@@ -26,58 +26,58 @@ func TestKindOf(t *testing.T) {
 		{"nothing", "", unknownPacket},
 	}
 	for _, tt := range tests {
-		if got := packetKind([]byte(tt.b)); got != tt.want {
-			t.Errorf("%s: kindOf(%q) = %d, want %d", tt.name, tt.b, got, tt.want)
+		if got := classifyPacket([]byte(tt.b)); got != tt.want {
+			t.Errorf("%s: classifyPacket(%q) = %d, want %d", tt.name, tt.b, got, tt.want)
 		}
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestClassifyResponse(t *testing.T) {
 	negotiated := "v\x00\x00\x00\x0c\x00\x00\x00\x00\x00\x00\x00\x00"
 	tests := []struct {
-		name, b string
-		want    verdict
-		says    string
+		name, b  string
+		want     responseType
+		response string
 	}{
-		{"starting up", string(fatalError("57P03", "the database system is starting up")), unavailable, "the database system is starting up"},
-		{"after a negotiation", negotiated + string(fatalError("57P03", "shutting down")), unavailable, "shutting down"},
-		{"no entry", string(fatalError("28000", "no pg_hba.conf entry")), noHBALine, "no pg_hba.conf entry"},
-		{"another error", string(fatalError("3D000", "no such database")), answered, "no such database"},
-		{"no connection left", string(fatalError("53300", "too many clients")), full, "too many clients"},
-		{"the words of one in another's text", string(fatalError("3D000", "57P03")), answered, "57P03"},
-		{"the beginning of an error", string(fatalError("57P03", "starting"))[:20], unclear, ""},
-		{"the beginning of a negotiation", negotiated[:3], unclear, ""},
-		{"a negotiation", negotiated, unclear, ""},
-		{"a negotiation, then a password asked for", negotiated + "R", answered, ""},
-		{"a password asked for", "R\x00\x00\x00\x08\x00\x00\x00\x03", answered, ""},
-		{"no TLS", "N", answered, ""},
-		{"an error before version 3", "Ecould not fork new process for connection\n\x00", answered, ""},
-		{"a field without an end", "E\x00\x00\x00\x0aC57P03", answered, ""},
-		{"nothing", "", unclear, ""},
+		{"starting up", string(fatalError("57P03", "starting up")), responseUnavailable, "starting up"},
+		{"negotiated", negotiated + string(fatalError("57P03", "shutting down")), responseUnavailable, "shutting down"},
+		{"no entry", string(fatalError("28000", "no pg_hba.conf entry")), responseRejected, "no pg_hba.conf entry"},
+		{"another error", string(fatalError("3D000", "no such database")), responseRegular, "no such database"},
+		{"no connection left", string(fatalError("53300", "too many clients")), responseTooManyClients, "too many clients"},
+		{"a SQLSTATE in the message", string(fatalError("3D000", "57P03")), responseRegular, "57P03"},
+		{"the beginning of an error", string(fatalError("57P03", "starting"))[:20], responseIncomplete, ""},
+		{"the beginning of a negotiation", negotiated[:3], responseIncomplete, ""},
+		{"a negotiation", negotiated, responseIncomplete, ""},
+		{"a negotiation, then a password asked for", negotiated + "R", responseRegular, ""},
+		{"a password asked for", "R\x00\x00\x00\x08\x00\x00\x00\x03", responseRegular, ""},
+		{"no TLS", "N", responseRegular, ""},
+		{"an error before version 3", "Ecould not fork new process for connection\n\x00", responseRegular, ""},
+		{"a field without an end", "E\x00\x00\x00\x0aC57P03", responseRegular, ""},
+		{"nothing", "", responseIncomplete, ""},
 	}
 	for _, tt := range tests {
-		if got, says := classifyAnswer([]byte(tt.b)); got != tt.want || says != tt.says {
-			t.Errorf("%s: judge(%q) = %d, %q, want %d, %q", tt.name, tt.b, got, says, tt.want, tt.says)
+		if got, response := classifyResponse([]byte(tt.b)); got != tt.want || response != tt.response {
+			t.Errorf("%s: classifyResponse(%q) = %d, %q, want %d, %q", tt.name, tt.b, got, response, tt.want, tt.response)
 		}
 	}
 }
 
-func TestAnswersAreReadAsFarAsNeeded(t *testing.T) {
-	long := string(fatalError("57P03", strings.Repeat("x", longestAnswer-100)))
-	endless := strings.Repeat("v\x00\x00\x00\x04", longestAnswer)
+func TestReadResponseStopsOnceClassified(t *testing.T) {
+	long := string(fatalError("57P03", strings.Repeat("x", maxResponseSize-100)))
+	endless := strings.Repeat("v\x00\x00\x00\x04", maxResponseSize)
 	tests := []struct{ name, b, want string }{
 		{"an error in pieces", long + "more", long},
 		{"a password asked for", "Rest", "R"},
 		{"the end", long[:100], long[:100]},
 	}
 	for _, tt := range tests {
-		got, err := readAnswer(iotest.OneByteReader(strings.NewReader(tt.b)))
-		if string(got) != tt.want || err != nil && !errors.Is(err, io.EOF) {
-			t.Errorf("%s: readAnswer = %d bytes, %v, want %d", tt.name, len(got), err, len(tt.want))
+		got, err := readResponse(iotest.OneByteReader(strings.NewReader(tt.b)))
+		if string(got) != tt.want || (err != nil && !errors.Is(err, io.EOF)) {
+			t.Errorf("%s: readResponse = %d bytes, %v, want %d", tt.name, len(got), err, len(tt.want))
 		}
 	}
-	if got, err := readAnswer(strings.NewReader(endless)); err != nil || len(got) > 2*longestAnswer {
-		t.Errorf("readAnswer of an endless one = %d bytes, %v", len(got), err)
+	if got, err := readResponse(strings.NewReader(endless)); err != nil || len(got) > 2*maxResponseSize {
+		t.Errorf("readResponse of an endless one = %d bytes, %v", len(got), err)
 	}
 }
 
@@ -92,7 +92,7 @@ func FuzzReadPacket(f *testing.F) {
 		if !bytes.HasPrefix(b, got) || len(b)-r.Len() != len(got) {
 			t.Errorf("readPacket(%q) = %q, having read %d bytes", b, got, len(b)-r.Len())
 		}
-		if k := packetKind(got); err != nil && (k == plainStartup || k == encryptionRequest) {
+		if k := classifyPacket(got); err != nil && (k == plainStartup || k == encryptionRequest) {
 			t.Errorf("readPacket(%q) = %q of kind %d, and %v", b, got, k, err)
 		}
 	})
@@ -102,13 +102,13 @@ func FuzzClassifyAnswer(f *testing.F) {
 	f.Add(fatalError("57P03", "the database system is starting up"))
 	f.Add([]byte("v\x00\x00\x00\x04E\x00\x00\x00\x05\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, _ := classifyAnswer(b)
-		// What was told from the beginning doesn't change with what follows.
-		if again, _ := classifyAnswer(append(bytes.Clone(b), "more"...)); v != unclear && again != v {
-			t.Errorf("judge(%q) = %d, and with more %d", b, v, again)
+		v, _ := classifyResponse(b)
+		// Further bytes don't change a classification.
+		if again, _ := classifyResponse(append(bytes.Clone(b), "more"...)); v != responseIncomplete && again != v {
+			t.Errorf("classifyResponse(%q) = %d, and with more %d", b, v, again)
 		}
-		if got, _ := readAnswer(iotest.OneByteReader(bytes.NewReader(b))); !bytes.HasPrefix(b, got) {
-			t.Errorf("readAnswer(%q) = %q", b, got)
+		if got, _ := readResponse(iotest.OneByteReader(bytes.NewReader(b))); !bytes.HasPrefix(b, got) {
+			t.Errorf("readResponse(%q) = %q", b, got)
 		}
 	})
 }

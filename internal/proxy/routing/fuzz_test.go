@@ -9,9 +9,8 @@ import (
 	"stolon/internal/cluster/clustertest"
 )
 
-// FuzzEvaluate changes one place of the cluster data: no client is led anywhere but
-// to the elected master.
-func FuzzEvaluate(f *testing.F) {
+// FuzzDecide mutates one field of the cluster data. Clients must be forwarded only to the elected master.
+func FuzzDecide(f *testing.F) {
 	cd := cluster.New("cluster1", &cluster.Spec{InitMode: new(cluster.InitMode)}, time.Time{})
 	*cd.Cluster.Spec.InitMode = cluster.InitNew
 	for _, uid := range []string{"db1", "db2"} {
@@ -31,9 +30,9 @@ func FuzzEvaluate(f *testing.F) {
 		if !ok || json.Unmarshal(m.JSON, &cd) != nil {
 			return
 		}
-		r := Evaluate(cd, cd.Validate(), "p1")
+		r := Decide(cd, cd.Validate(), "p1")
 		if r.Route.Enabled && (r.Route.DB != cd.Cluster.Status.Master || r.Route.Address == "") {
-			t.Errorf("%s: clients are led to %+v, master is %q", m.Path, r.Route, cd.Cluster.Status.Master)
+			t.Errorf("%s: clients are forwarded to %+v, master is %q", m.Path, r.Route, cd.Cluster.Status.Master)
 		}
 	})
 }

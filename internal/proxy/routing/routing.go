@@ -1,5 +1,5 @@
-// Package decide is what a proxy makes of the cluster data: where to
-// forward clients, and what to promise in its ProxyInfo. It is pure.
+// Package routing decides, from the cluster data, where a proxy forwards clients and what it
+// publishes in its ProxyInfo. It is pure.
 package routing
 
 import (
@@ -10,66 +10,81 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Route is the master as the cluster data names it, and whether this proxy may
-// forward clients there. Two routes that differ never share a connection.
+// Route is the master according to the cluster data, and whether this proxy may forward clients to it.
+// A connection never outlives its route.
 type Route struct {
-	DB      string // UID; "" when no master is named
-	Address string // host:port as advertised, not resolved; "" when the DB is unknown
-	Enabled bool   // clients are forwarded there; never without an Address
+	DB      string // its UID; "" if there is no master
+	Address string // host:port as advertised, not resolved; "" if the DB is unknown
+	Enabled bool   // clients are forwarded; implies an Address
 }
 
-// Result is what the cluster data means for a proxy.
-type Result struct {
-	Route Route
-	// Publish reports whether the generation applied is to be published. It is not when there
-	// is nothing that a generation could belong to.
-	Publish    bool
+// DataState is the condition of the cluster data.
+type DataState int
+
+const (
+	// DataUnusable means that it can't be decoded or is invalid. Checks fail.
+	DataUnusable DataState = iota
+	// DataAbsent means that the cluster doesn't exist yet. Checks succeed, but publish nothing.
+	DataAbsent
+	// DataValid means that a check succeeds once it has published the generation.
+	DataValid
+)
+
+// Decision is what the cluster data means for one proxy.
+type Decision struct {
+	Data       DataState
+	Route      Route
 	Generation int64
-	// Interval and Timeout of the cluster spec.
-	Interval, Timeout time.Duration
-	// Good reports that the check counts as a successful one as soon as what is to be
-	// published is published.
-	Good bool
-	// Why no client is forwarded, in 0.17's words; "" when the route is enabled.
-	Why string
+	// CheckInterval and Timeout are proxyCheckInterval and proxyTimeout of the cluster spec.
+	CheckInterval time.Duration
+	Timeout       time.Duration
+	// Reason says why no client is forwarded, in 0.17's words. It is "" if the route is enabled.
+	Reason string
 }
 
-// Promise returns the ProxyTimeout to publish while current is the one in force. It is
-// the longer of the two, so that no sentinel counts on less than what this proxy still
-// acts on.
-func (r Result) Promise(current time.Duration) time.Duration { return max(current, r.Timeout) }
+// PublishedTimeout returns the ProxyTimeout to publish while current is in force. It is the longer of
+// the two, so that no sentinel assumes a shorter timeout than the proxy applies.
+func (d Decision) PublishedTimeout(current time.Duration) time.Duration {
+	return max(current, d.Timeout)
+}
 
-// Evaluate returns what the cluster data, nil when there is none, means for the proxy
-// with the uid; unusable is the error that made it so.
-func Evaluate(cd *cluster.ClusterData, bad error, uid string) Result {
-	set := (*cluster.Spec)(nil).Settings()
-	r := Result{Good: true, Interval: set.ProxyCheckInterval.Duration, Timeout: set.ProxyTimeout.Duration}
-	if bad != nil {
-		r.Good, r.Why = false, "cluster data can't be used, closing connections to master"
-		return r
+// Decide returns the decision for the proxy with the given UID. cd is nil if there is no cluster data.
+// unusable is the error from decoding or validating it.
+func Decide(cd *cluster.ClusterData, unusable error, uid string) Decision {
+	if unusable != nil {
+		return withoutRoute(DataUnusable, nil, "cluster data can't be used, closing connections to master")
 	}
 	if cd == nil {
-		r.Why = "no clusterdata available, closing connections to master"
-		return r
+		return withoutRoute(DataAbsent, nil, "no clusterdata available, closing connections to master")
 	}
-	set = cd.Cluster.Spec.Settings()
-	r.Interval, r.Timeout = set.ProxyCheckInterval.Duration, set.ProxyTimeout.Duration
-	r.Publish = true
 	if cd.Proxy == nil {
-		r.Why = "no proxy object available, closing connections to master"
-		return r
+		return withoutRoute(DataValid, cd.Cluster.Spec, "no proxy object available, closing connections to master")
 	}
-	r.Generation = cd.Proxy.Generation
-	r.Route.DB = cd.Proxy.Spec.MasterDBUID
-	db := cd.DBs[r.Route.DB]
-	if r.Route.DB == "" || db == nil {
-		r.Why = "no db object available, closing connections to master"
-		return r
+
+	d := withoutRoute(DataValid, cd.Cluster.Spec, "")
+	d.Generation = cd.Proxy.Generation
+	d.Route.DB = cd.Proxy.Spec.MasterDBUID
+	db := cd.DBs[d.Route.DB]
+	if d.Route.DB == "" || db == nil {
+		d.Reason = "no db object available, closing connections to master"
+		return d
 	}
-	r.Route.Address = net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)
-	r.Route.Enabled = slices.Contains(cd.Proxy.Spec.EnabledProxies, uid)
-	if !r.Route.Enabled {
-		r.Why = "not proxying to master address since we aren't in the enabled proxies list"
+
+	d.Route.Address = net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)
+	d.Route.Enabled = slices.Contains(cd.Proxy.Spec.EnabledProxies, uid)
+	if !d.Route.Enabled {
+		d.Reason = "not proxying to master address since we aren't in the enabled proxies list"
 	}
-	return r
+	return d
+}
+
+// withoutRoute returns a decision with the timing of spec, or the default timing if spec is nil.
+func withoutRoute(data DataState, spec *cluster.Spec, reason string) Decision {
+	settings := spec.Settings()
+	return Decision{
+		Data:          data,
+		CheckInterval: settings.ProxyCheckInterval.Duration,
+		Timeout:       settings.ProxyTimeout.Duration,
+		Reason:        reason,
+	}
 }
