@@ -6,12 +6,35 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"stolon/internal/flagutil/flagtest"
 	"stolon/internal/store"
 )
 
-// What stolonctl says and returns while there is no cluster is what scripts
-// decide on whether to make one. 0.17's words stand at the beginning of the line.
-func TestWithoutClusterDataScriptsSeeWhat017Said(t *testing.T) {
+func TestFlagsMatch017(t *testing.T) { flagtest.Check(t, newRootCommand(&env{}), "STOLONCTL") }
+
+// For the same store, the output equals that of 0.17 byte for byte.
+func TestOutputMatches017(t *testing.T) {
+	for _, name := range []string{"async", "sync"} {
+		f := newFixture(t)
+		f.load(name)
+		for file, args := range map[string][]string{
+			".status.txt":         {"status"},
+			".status.json":        {"status", "-f", "json"},
+			".spec.json":          {"spec"},
+			".spec-defaults.json": {"spec", "--defaults"},
+		} {
+			if got, want := f.mustRun("", args...), string(testdata(t, name+file)); got != want {
+				t.Errorf("%s: stolonctl %q printed\n%s\nwant\n%s", name, args, got, want)
+			}
+		}
+		if got := f.mustRun("", "status", "--format=text"); got != string(testdata(t, name+".status.txt")) {
+			t.Errorf("%s: status --format=text printed\n%s", name, got)
+		}
+	}
+}
+
+// Scripts decide by the exit code and the beginning of the error whether to create a cluster.
+func TestErrorsWithoutClusterDataMatch017(t *testing.T) {
 	const none, noSpec = "nil cluster data: <nil>", "no cluster spec available"
 	const format = "unsupported cluster data format version 2"
 	const invalid = "clusterdata validation failed: initMode undefined"
@@ -25,8 +48,14 @@ func TestWithoutClusterDataScriptsSeeWhat017Said(t *testing.T) {
 		{"update -p {}", none, noSpec, format, invalid},
 		{`update {"initMode":"new"}`, none, noSpec, format, invalid},
 		{"promote -y", none, noSpec, format, invalid},
-		{"failkeeper k", "cannot get cluster data: " + none, noSpec, "cannot get cluster data: " + format, "cannot get cluster data: " + invalid},
-		{"removekeeper k", "cannot get cluster data: " + none, noSpec, "cannot get cluster data: " + format, "cannot get cluster data: " + invalid},
+		{
+			"failkeeper k", "cannot get cluster data: " + none, noSpec, "cannot get cluster data: " + format,
+			"cannot get cluster data: " + invalid,
+		},
+		{
+			"removekeeper k", "cannot get cluster data: " + none, noSpec, "cannot get cluster data: " + format,
+			"cannot get cluster data: " + invalid,
+		},
 		{"clusterdata read", none, "no cluster clusterdata available", format, ""},
 		{"switchover -y", none, noSpec, format, invalid},
 	}
@@ -36,90 +65,74 @@ func TestWithoutClusterDataScriptsSeeWhat017Said(t *testing.T) {
 			`{"formatVersion":1,"cluster":{"spec":{}}}`: tt.wrong,
 		} {
 			if want == "" {
-				continue // what is wrong is printed too, so that it can be mended
+				continue // invalid data is printed, so that it can be repaired
 			}
-			b := newBench(t)
+			f := newFixture(t)
 			if data != "" {
-				b.put(b.store.ClusterDataKey(), data)
+				f.put(f.store.ClusterDataKey(), data)
 			}
-			r := b.run("", strings.Fields(tt.command)...)
-			if r.code != 1 || r.out != "" || !strings.HasPrefix(r.errout, want) || strings.Count(r.errout, "\n") != 1 {
-				t.Errorf("stolonctl %s with cluster data %q: exit code %d, stdout %q, stderr %q; want 1 and %q", tt.command, data, r.code, r.out, r.errout, want)
+			r := f.run("", strings.Fields(tt.command)...)
+			isWantedLine := strings.HasPrefix(r.stderr, want) && strings.Count(r.stderr, "\n") == 1
+			if r.code != 1 || r.stdout != "" || !isWantedLine {
+				t.Errorf("stolonctl %s with cluster data %q: exit code %d, stdout %q, stderr %q; want 1 and %q", tt.command, data,
+					r.code, r.stdout, r.stderr, want)
 			}
-			if want == tt.none && (!strings.Contains(r.errout, `"bench"`) || !strings.Contains(r.errout, "stolonctl init")) {
-				t.Errorf("stolonctl %s says %q, which doesn't help", tt.command, r.errout)
+			if want == tt.none && (!strings.Contains(r.stderr, `"bench"`) || !strings.Contains(r.stderr, "stolonctl init")) {
+				t.Errorf("stolonctl %s says %q, which doesn't help", tt.command, r.stderr)
 			}
 		}
 	}
-	b := newBench(t)
-	if out := b.ok("", "status", "-f", "json"); out != "{}\n" {
+	f := newFixture(t)
+	if out := f.mustRun("", "status", "-f", "json"); out != "{}\n" {
 		t.Errorf("status -f json without cluster data printed %q", out)
 	}
 }
 
-// 0.17 leaves the fields that it doesn't know out of the cluster spec. They are
-// shown, and in place when stolonctl writes; what stolonctl removes stays so.
-func TestFieldsThat017LeavesOutAreKept(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
-	b.ok("", "update", "-p", `{"fastFailover":false}`)
+// 0.17 drops unknown fields from the spec. stolonctl shows them and writes them back, unless it has removed them
+// itself.
+func TestFieldsDroppedBy017AreRestored(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.mustRun("", "update", "-p", `{"fastFailover":false}`)
 	old := func() {
-		cd := b.data()
+		cd := f.data()
 		cd.Cluster.Spec.FastFailover = nil
-		b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
 	}
 	old()
-	if out := b.ok("", "spec"); !strings.Contains(out, `"fastFailover": false`) {
+	if out := f.mustRun("", "spec"); !strings.Contains(out, `"fastFailover": false`) {
 		t.Errorf("spec printed %s", out)
 	}
-	if out := b.ok("", "status"); !strings.Contains(out, "a program of 0.17 has removed fastFailover") {
+	if out := f.mustRun("", "status"); !strings.Contains(out, "a program of 0.17 has removed fastFailover") {
 		t.Errorf("status printed %s", out)
 	}
-	b.ok("", "update", "-p", `{"maxStandbys":3}`)
-	if f := b.data().Cluster.Spec.FastFailover; f == nil || *f {
+	f.mustRun("", "update", "-p", `{"maxStandbys":3}`)
+	if f := f.data().Cluster.Spec.FastFailover; f == nil || *f {
 		t.Errorf("after another update fastFailover is %v", f)
 	}
-	b.ok("", "update", "-p", `{"fastFailover":null}`)
-	if out := b.ok("", "spec"); strings.Contains(out, "fastFailover") {
+	f.mustRun("", "update", "-p", `{"fastFailover":null}`)
+	if out := f.mustRun("", "spec"); strings.Contains(out, "fastFailover") {
 		t.Errorf("after its removal spec printed %s", out)
 	}
-	b.ok("", "update", "-p", `{"fastFailover":false}`)
-	b.ok("", "init", "-y")
+	f.mustRun("", "update", "-p", `{"fastFailover":false}`)
+	f.mustRun("", "init", "-y")
 	old()
-	if out := b.ok("", "spec"); strings.Contains(out, "fastFailover") {
+	if out := f.mustRun("", "spec"); strings.Contains(out, "fastFailover") {
 		t.Errorf("the spec of a new cluster has the old one's: %s", out)
 	}
 }
 
-func TestInputThatCanNotBeReadIsToldInTheWordsOf017(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
+func TestInputErrorsMatch017(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
 	dir := t.TempDir()
-	b.stdin = iotest.ErrReader(errors.New("broken"))
-	b.fails("cannot read from stdin: broken", "", "init", "-f", "-")
-	b.fails("cannot read from stdin: broken", "", "update", "-f", "-")
-	b.fails("error while reading data: broken", "", "clusterdata", "write")
-	b.fails("error while reading data: read "+dir, "", "clusterdata", "write", "-f", dir)
-	b.fails("cannot read file: open "+dir+"/none", "", "clusterdata", "write", "-f", dir+"/none")
-	b.closed = errors.New("cannot create kv store: x")
-	b.fails("cannot create kv store: x", "", "status")
-	b.fails("failed to create new store cannot create kv store: x", "", "clusterdata", "write")
-}
-
-// fullDisk takes nothing.
-type fullDisk struct{}
-
-func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
-
-func TestWhatIsNotDoneIsAnError(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
-	b.fails(`Error: unknown command "bogus" for "stolonctl clusterdata"`, "", "clusterdata", "bogus")
-	for _, command := range []string{"status", "spec", "clusterdata read", "clusterdata write", "promote", "switchover"} {
-		b.fails(`too many arguments: ["more"]`, "", append(strings.Fields(command), "more")...)
-	}
-	for _, command := range []string{"status", "status -f json", "spec", "clusterdata read", "version", "--help"} {
-		b.stdout = fullDisk{}
-		b.fails("cannot write the output: no space left on device", "", strings.Fields(command)...)
-	}
+	f.stdin = iotest.ErrReader(errors.New("broken"))
+	f.mustFail("cannot read from stdin: broken", "", "init", "-f", "-")
+	f.mustFail("cannot read from stdin: broken", "", "update", "-f", "-")
+	f.mustFail("error while reading data: broken", "", "clusterdata", "write")
+	f.mustFail("error while reading data: read "+dir, "", "clusterdata", "write", "-f", dir)
+	f.mustFail("cannot read file: open "+dir+"/none", "", "clusterdata", "write", "-f", dir+"/none")
+	f.openErr = errors.New("cannot create kv store: x")
+	f.mustFail("cannot create kv store: x", "", "status")
+	f.mustFail("failed to create new store cannot create kv store: x", "", "clusterdata", "write")
 }

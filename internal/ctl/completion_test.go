@@ -8,28 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"stolon/internal/store/kv/memory"
 )
 
-func TestEachCommandHasExamples(t *testing.T) {
-	var check func(*cobra.Command)
-	check = func(cmd *cobra.Command) {
-		if cmd.Example == "" {
-			t.Errorf("%q has no example in its help", cmd.CommandPath())
-		}
-		for _, c := range cmd.Commands() {
-			check(c)
-		}
-	}
-	check(newRootCommand(&env{}))
-}
-
-// A shell asks "stolonctl __complete ..." with what was typed.
+// A shell runs "stolonctl __complete" with the words that were typed.
 func TestCompletion(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
+	f := newFixture(t)
+	f.load("async")
 	for typed, want := range map[string]string{
 		"failkeeper |":          "keeper0\tstandby\nkeeper1\tmaster\nkeeper2\tstandby\n:4\n",
 		"failkeeper keeper0 |":  ":4\n",
@@ -48,9 +33,9 @@ func TestCompletion(t *testing.T) {
 		"--cluster-name x rem|": "removekeeper\tremove a keeper and its DB from the cluster, unless it has the master\n:4\n",
 	} {
 		args := append([]string{"__complete"}, strings.Split(strings.TrimSuffix(typed, "|"), " ")...)
-		r := b.run("", args...)
+		r := f.run("", args...)
 		var got strings.Builder
-		for line := range strings.Lines(r.out) { // a shell leaves out what doesn't begin with it
+		for line := range strings.Lines(r.stdout) { // the shell filters by prefix
 			if strings.HasPrefix(line, args[len(args)-1]) || strings.HasPrefix(line, ":") {
 				got.WriteString(line)
 			}
@@ -59,22 +44,22 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%s completes to %+v, want %q", typed, r, want)
 		}
 	}
-	// A store that doesn't answer keeps nobody from typing.
-	b.hook = func(ctx context.Context, _ memory.Request) error { <-ctx.Done(); return ctx.Err() }
-	if r := b.run("", "__complete", "failkeeper", ""); r.code != 0 || r.out != ":4\n" {
+	// An unreachable store must not block the shell.
+	f.hook = func(ctx context.Context, _ memory.Request) error { <-ctx.Done(); return ctx.Err() }
+	if r := f.run("", "__complete", "failkeeper", ""); r.code != 0 || r.stdout != ":4\n" {
 		t.Errorf("without a store: %+v", r)
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
-		if out := b.ok("", "completion", shell); !strings.Contains(out, "__complete") {
+		if out := f.mustRun("", "completion", shell); !strings.Contains(out, "__complete") {
 			t.Errorf("the completion for %s is %s", shell, out)
 		}
 	}
-	b.fails(`unknown shell "tcsh"; use bash, zsh or fish`, "", "completion", "tcsh")
+	f.mustFail(`unknown shell "tcsh"; use bash, zsh or fish`, "", "completion", "tcsh")
 }
 
 // Without the package bash-completion, bash has no function that splits the line into words.
-func TestBashCompletesWithoutItsPackage(t *testing.T) {
-	script := newBench(t).ok("", "completion", "bash")
+func TestBashCompletionNeedsNoPackage(t *testing.T) {
+	script := newFixture(t).mustRun("", "completion", "bash")
 	asked := filepath.Join(t.TempDir(), "asked")
 	for line, want := range map[string]string{
 		"stolonctl failkeeper ":       "__complete failkeeper \n",

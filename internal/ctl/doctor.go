@@ -117,7 +117,10 @@ func examineStore(e *env) status.Store {
 		facts.Unknown = err.Error()
 	}
 	for _, m := range members {
-		facts.Members = append(facts.Members, status.Member{Name: m.Name, Error: m.Silence, Version: m.Version, Learner: m.Learner, Alarms: m.Alarms, Size: m.Size, Quota: m.Quota})
+		facts.Members = append(facts.Members, status.Member{
+			Name: m.Name, Error: m.Silence, Version: m.Version, Learner: m.Learner,
+			Alarms: m.Alarms, Size: m.Size, Quota: m.Quota,
+		})
 	}
 
 	latencies := make([]time.Duration, writeSamples)

@@ -15,33 +15,38 @@ import (
 	"stolon/internal/store"
 )
 
-func TestTheHistoryTellsWhoDidWhat(t *testing.T) {
-	b := newBench(t)
-	b.fails(`nil cluster data: <nil>; cluster "bench" has no cluster data in this store, check --cluster-name`, "", "history")
-	b.ok("", "init", "--yes")
-	b.ok("", "update", "--patch", `{"failInterval":"30s","pgParameters":{"archive_command":"put --secret x"}}`)
+func TestHistoryShowsChangesAndUsers(t *testing.T) {
+	f := newFixture(t)
+	f.mustFail(`nil cluster data: <nil>; cluster "bench" has no cluster data in this store, check --cluster-name`, "",
+		"history")
+	f.mustRun("", "init", "--yes")
+	f.mustRun("", "update", "--patch", `{"failInterval":"30s","pgParameters":{"archive_command":"put --secret x"}}`)
 	want := `2026-01-02 03:04:05.000  new cluster requested, by ann@db1.
 2026-01-02 03:04:05.000  cluster spec changed, by ann@db1: failInterval 20s ->
                          30s, pgParameters.archive_command.
 `
-	if got := b.ok("", "history"); got != want {
+	if got := f.mustRun("", "history"); got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}
 	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
 	var stored cluster.History
-	if err := json.Unmarshal([]byte(b.ok("", "history", "-f", "json")), &stored); err != nil || len(stored) != 2 {
+	if err := json.Unmarshal([]byte(f.mustRun("", "history", "-f", "json")), &stored); err != nil || len(stored) != 2 {
 		t.Fatalf("%d entries as JSON, %v", len(stored), err)
 	}
-	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(stored.With(
+	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(stored.With(
 		cluster.HistoryEntry{Time: at, What: event.MasterFailed, Keeper: "db1", Why: "dead", By: "sentinel s"},
-		cluster.HistoryEntry{Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "db2", By: "sentinel s"},
-		cluster.HistoryEntry{Time: at.Add(812 * time.Millisecond), What: event.ProxiesRouted, Keeper: "db2", By: "sentinel s"},
+		cluster.HistoryEntry{
+			Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "db2", By: "sentinel s",
+		},
+		cluster.HistoryEntry{
+			Time: at.Add(812 * time.Millisecond), What: event.ProxiesRouted, Keeper: "db2", By: "sentinel s",
+		},
 	))))
 	want = `2026-01-02 03:05:00.300  db2: master elected.
 2026-01-02 03:05:00.812  db2: clients forwarded to the master. Clients had no
                          master for 810ms.
 `
-	if got := b.ok("", "history", "--last", "2"); got != want {
+	if got := f.mustRun("", "history", "--last", "2"); got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}
 	want = `2026-01-02 03:05:00.000  db1: master failed, clients disconnected: dead.
@@ -49,14 +54,14 @@ func TestTheHistoryTellsWhoDidWhat(t *testing.T) {
 2026-01-02 03:05:00.812  db2: clients forwarded to the master. Clients had no
                          master for 810ms.
 `
-	if got := b.ok("", "history", "--last", "3"); got != want {
+	if got := f.mustRun("", "history", "--last", "3"); got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}
-	b.fails("--last must not be negative", "", "history", "--last=-1")
-	b.fails(`unknown format "xml"`, "", "history", "-f", "xml")
+	f.mustFail("--last must not be negative", "", "history", "--last=-1")
+	f.mustFail(`unknown format "xml"`, "", "history", "-f", "xml")
 }
 
-func TestADecisionIsExported(t *testing.T) {
+func TestHistoryExportsDecisions(t *testing.T) {
 	const file = "../../tests/sim/testdata/failover.json"
 	want, err := os.ReadFile(file)
 	if err != nil {
@@ -66,8 +71,8 @@ func TestADecisionIsExported(t *testing.T) {
 	if err := json.Unmarshal(want, &recordings); err != nil || len(recordings) != 2 {
 		t.Fatalf("%s: %d decisions, %v", file, len(recordings), err)
 	}
-	b := newBench(t)
-	b.ok("", "init", "--yes")
+	f := newFixture(t)
+	f.mustRun("", "init", "--yes")
 	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
 	var stored cluster.RecordedDecisions
 	for n, r := range recordings {
@@ -78,26 +83,26 @@ func TestADecisionIsExported(t *testing.T) {
 		}
 		stored = stored.With(cluster.RecordedDecision{Time: at.Add(time.Duration(n) * time.Second), Recording: z.Bytes()})
 	}
-	b.put(b.store.ExtKey(cluster.ExtDecisions), string(store.Encode(stored)))
+	f.put(f.store.ExtKey(cluster.ExtDecisions), string(store.Encode(stored)))
 	var h cluster.History
 	for _, from := range []time.Time{at.Add(-time.Hour), at} {
 		h = h.With(cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
 			cluster.HistoryEntry{Time: from.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"})
 	}
-	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(h)))
+	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(h)))
 
-	if got := b.ok("", "history", "--export", "1", "-o", "-"); got != string(want) {
+	if got := f.mustRun("", "history", "--export", "1", "-o", "-"); got != string(want) {
 		t.Errorf("exported %d bytes, want the %d that were recorded", len(got), len(want))
 	}
 	name := filepath.Join(t.TempDir(), "decision.json")
-	if got := b.ok("", "history", "--export", "1", "-o", name); !strings.HasPrefix(got, name+"\n") {
+	if got := f.mustRun("", "history", "--export", "1", "-o", name); !strings.HasPrefix(got, name+"\n") {
 		t.Errorf("it says %q, not the name of the file", got)
 	}
 	if got, err := os.ReadFile(name); err != nil || string(got) != string(want) {
 		t.Errorf("the file has %d bytes, %v", len(got), err)
 	}
-	b.fails("cannot write the decision: open "+name, "", "history", "--export", "1", "-o", name)
-	b.fails("the data for the change of master at 2026-01-02 02:05:01 is not available", "", "history", "--export", "2")
-	b.fails("--export 3: the history has only 2 changes of master", "", "history", "--export", "3")
-	b.fails("--export must not be negative", "", "history", "--export=-1")
+	f.mustFail("cannot write the decision: open "+name, "", "history", "--export", "1", "-o", name)
+	f.mustFail("the data for the change of master at 2026-01-02 02:05:01 is not available", "", "history", "--export", "2")
+	f.mustFail("--export 3: the history has only 2 changes of master", "", "history", "--export", "3")
+	f.mustFail("--export must not be negative", "", "history", "--export=-1")
 }

@@ -39,7 +39,9 @@ func describeLosses(e *env, successor string, timeout time.Duration) string {
 }
 
 // readInventories asks the keepers for their inventories. It fails only if that of the master is missing.
-func readInventories(e *env, successor string, timeout time.Duration) (ofMaster, ofSuccessor cluster.Inventory, _ error) {
+func readInventories(
+	e *env, successor string, timeout time.Duration,
+) (ofMaster, ofSuccessor cluster.Inventory, _ error) {
 	s, err := e.loadSnapshot()
 	if err != nil {
 		return ofMaster, ofSuccessor, err

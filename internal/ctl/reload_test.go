@@ -11,33 +11,39 @@ import (
 	"stolon/internal/store"
 )
 
-func TestAReloadIsDoneWhenTheKeeperSaysSo(t *testing.T) {
+func TestReloadWaitsForResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
-		b.load("async")
-		b.fails("name a keeper, or use --all", "", "reload")
-		b.fails("name a keeper, or use --all", "", "reload", "--all", "keeper0")
-		b.fails("not reloaded: keeper keeper9 has no PostgreSQL", "", "reload", "keeper9")
-		b.fails("not reloaded: keeper keeper0 is not running, or its version doesn't support this", "", "reload", "keeper0")
-		b.modern()
-		if r := b.run("", "reload", "keeper0"); r.code != 1 || !strings.Contains(r.errout, "keeper0: not reloaded: its keeper has not answered within 30s") {
+		f := newFixture(t)
+		f.load("async")
+		f.mustFail("name a keeper, or use --all", "", "reload")
+		f.mustFail("name a keeper, or use --all", "", "reload", "--all", "keeper0")
+		f.mustFail("not reloaded: keeper keeper9 has no PostgreSQL", "", "reload", "keeper9")
+		f.mustFail("not reloaded: keeper keeper0 is not running, or its version doesn't support this", "", "reload",
+			"keeper0")
+		f.upgradeProcesses()
+		if r := f.run("", "reload", "keeper0"); r.code != 1 ||
+			!strings.Contains(r.stderr, "keeper0: not reloaded: its keeper has not answered within 30s") {
 			t.Errorf("reload without an answer: %+v", r)
 		}
-		go b.answerReload("keeper0")
-		if r := b.run("", "reload", "keeper0"); r.code != 0 || !strings.HasSuffix(r.out, "keeper0: reloaded\n") || r.errout != "keeper0: work_mem is refused\n" {
+		go f.executeReload("keeper0")
+		if r := f.run("", "reload", "keeper0"); r.code != 0 || !strings.HasSuffix(r.stdout, "keeper0: reloaded\n") ||
+			r.stderr != "keeper0: work_mem is refused\n" {
 			t.Errorf("reload says %+v", r)
 		}
 	})
 }
 
-func (b *bench) answerReload(keeper string) {
-	for ch := range b.store.Watch(b.t.Context(), b.store.OperationKey(cluster.OpReload)) {
+func (f *fixture) executeReload(keeper string) {
+	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpReload)) {
 		for _, kv := range ch.Puts {
 			var req cluster.Operation
-			if err := json.Unmarshal(kv.Value, &req); err != nil || b.data().DBs[req.Target.DBUID].Spec.KeeperUID != keeper {
-				b.t.Errorf("asked for %+v, %v", req, err)
+			if err := json.Unmarshal(kv.Value, &req); err != nil || f.data().DBs[req.Target.DBUID].Spec.KeeperUID != keeper {
+				f.t.Errorf("unexpected operation %+v, %v", req, err)
 			}
-			b.put(b.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}}, Problems: []event.Problem{{Text: "work_mem is refused"}}})))
+			f.put(f.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{
+				UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}},
+				Problems: []event.Problem{{Text: "work_mem is refused"}},
+			})))
 			return
 		}
 	}

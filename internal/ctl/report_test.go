@@ -23,10 +23,10 @@ import (
 	"stolon/internal/store"
 )
 
-// planted is in every secret that the test hides in the cluster.
-const planted = "hunter2"
+// secretMarker is part of every secret that the tests put into the cluster.
+const secretMarker = "hunter2"
 
-func unpack(t *testing.T, archive []byte) map[string]string {
+func readArchive(t *testing.T, archive []byte) map[string]string {
 	t.Helper()
 	z, err := gzip.NewReader(bytes.NewReader(archive))
 	if err != nil {
@@ -50,8 +50,8 @@ func unpack(t *testing.T, archive []byte) map[string]string {
 	}
 }
 
-// serving starts a server with these pages, and returns what a daemon there publishes.
-func serving(t *testing.T, pages map[string]string) cluster.Program {
+// startDaemon starts a server with these pages, and returns what a daemon at its address would publish.
+func startDaemon(t *testing.T, pages map[string]string) cluster.Program {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, ok := pages[r.URL.Path]
 		if !ok {
@@ -63,44 +63,59 @@ func serving(t *testing.T, pages map[string]string) cluster.Program {
 	return daemon.Program(srv.Listener.Addr().String())
 }
 
-// Secrets are planted wherever the store may hold one, in commands, connection strings,
-// pg_hba.conf, parameters of extensions, and in errors that quote them; and in a daemon's log.
-func TestAReportHasNoSecrets(t *testing.T) {
-	secret := func(what string) string { return what + " --password " + planted + what + " " + planted }
-	daemonOf := serving(t, map[string]string{"/metrics": "stolon_up 1\n", "/logs": `INFO	uid generated	{"uid": "keeper0"}
-ERROR	cannot restore	{"error": "/bin/sh: exit status 1: ` + secret("data") + `: denied"}
-INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + planted + `new\" fetch --token ` + planted + `newer https://me:` + planted + `newest@host/x"}
-`})
-	b := newBench(t)
-	b.load("async")
-	cd := b.data()
+// The test puts secrets wherever they may occur: in commands, connection strings, pg_hba.conf, parameters of
+// extensions, errors that quote them, and a daemon's log.
+func TestReportContainsNoSecrets(t *testing.T) {
+	secret := func(what string) string { return what + " --password " + secretMarker + what + " " + secretMarker }
+	log := `INFO	uid generated	{"uid": "keeper0"}` + "\n" +
+		`ERROR	cannot restore	{"error": "/bin/sh: exit status 1: ` + secret("data") + `: denied"}` + "\n" +
+		`INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + secretMarker + `new\" fetch --token ` +
+		secretMarker + `newer https://me:` + secretMarker + `newest@host/x"}` + "\n"
+	program := startDaemon(t, map[string]string{"/metrics": "stolon_up 1\n", "/logs": log})
+	f := newFixture(t)
+	f.load("async")
+	cd := f.data()
 	parameters := map[string]string{
 		"archive_command": secret("archive"), "restore_command": secret("restore"), "ssl_passphrase_command": secret("ssl"),
-		"pgaudit.key": planted, "primary_conninfo": "host=a password=" + planted, "work_mem": "4MB",
+		"pgaudit.key": secretMarker, "primary_conninfo": "host=a password=" + secretMarker, "work_mem": "4MB",
 	}
-	hba := []string{`host all all ::/0 ldap ldapserver=x ldapbindpasswd="` + planted + `"`, "host all all ::/0 radius radiussecrets=" + planted}
+	hba := []string{
+		`host all all ::/0 ldap ldapserver=x ldapbindpasswd="` + secretMarker + `"`,
+		"host all all ::/0 radius radiussecrets=" + secretMarker,
+	}
 	recovery := &cluster.ArchiveRecoverySettings{RestoreCommand: secret("recover")}
-	standby := &cluster.StandbySettings{PrimaryConninfo: "host=a user=b password=" + planted}
+	standby := &cluster.StandbySettings{PrimaryConninfo: "host=a user=b password=" + secretMarker}
 	spec := cd.Cluster.Spec
-	spec.SleepInterval, spec.ProxyCheckInterval = &cluster.Duration{Duration: 500 * time.Millisecond}, &cluster.Duration{Duration: 500 * time.Millisecond}
+	spec.SleepInterval = &cluster.Duration{Duration: 500 * time.Millisecond}
+	spec.ProxyCheckInterval = spec.SleepInterval
 	spec.PGParameters, spec.PGHBA = parameters, hba
 	spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: secret("data"), ArchiveRecoverySettings: recovery}
 	spec.StandbyConfig = &cluster.StandbyConfig{StandbySettings: standby, ArchiveRecoverySettings: recovery}
 	for _, db := range cd.DBs {
-		db.Spec.PGParameters, db.Status.PGParameters, db.Spec.PGHBA, db.Spec.PITRConfig = parameters, parameters, hba, spec.PITRConfig
+		db.Spec.PGParameters = parameters
+		db.Status.PGParameters = parameters
+		db.Spec.PGHBA = hba
+		db.Spec.PITRConfig = spec.PITRConfig
 	}
-	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	b.put(b.store.KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
-		UID: "keeper0", Published: now, Refuses: &event.Problem{Text: "the backup command failed: " + planted + "data is wrong"}, Problems: []event.Problem{{Text: "pgParameters: " + planted + " is refused"}},
-		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: daemonOf,
+	f.put(f.store.KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
+		UID: "keeper0", Published: now, Refuses: &event.Problem{
+			Text: "the backup command failed: " + secretMarker + "data is wrong",
+		}, Problems: []event.Problem{{Text: "pgParameters: " + secretMarker + " is refused"}},
+		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: program,
 	})))
-	b.put(b.store.ExtKey(cluster.ExtHistory), string(store.Encode(cluster.History{{Time: now, What: "failed", Why: "postgres://me:" + planted + "x@db/x and PGPASSWORD=" + planted + "y", By: "s"}})))
-	stop := b.publishing("keeper1", "keeper2")
+	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(cluster.History{
+		{
+			Time: now, What: "failed", Why: "postgres://me:" + secretMarker + "x@db/x and PGPASSWORD=" + secretMarker + "y",
+			By: "s",
+		},
+	})))
+	stop := f.publishHeartbeats("keeper1", "keeper2")
 
 	dir := t.TempDir()
 	name := filepath.Join(dir, "r.tar.gz")
-	if out := b.ok("", "report", "--output", name); !strings.HasPrefix(out, name+"\n") {
+	if out := f.mustRun("", "report", "--output", name); !strings.HasPrefix(out, name+"\n") {
 		t.Errorf("report printed %s", out)
 	}
 	archive, err := os.ReadFile(name)
@@ -110,15 +125,17 @@ INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + planted + `new\" fetc
 	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("others may read the report: %v, %v", info.Mode(), err)
 	}
-	files := unpack(t, archive)
+	files := readArchive(t, archive)
 	for name, text := range files {
-		if i := strings.Index(text, planted); i >= 0 {
+		if i := strings.Index(text, secretMarker); i >= 0 {
 			t.Errorf("%s has a secret: %s", name, text[max(0, i-80):min(len(text), i+40)])
 		}
 	}
 	for name, want := range map[string]string{
-		"store.json": `"work_mem": "4MB"`, "status.txt": "Cluster bench: ", "status.json": `"keeper1"`, "doctor.txt": "Cluster bench: ", "history.txt": "failed",
-		"spec-with-defaults.json": `"failInterval":"20s"`, "stolonctl.version": "version", "store-members.json": "WriteTime", "metrics/keeper-keeper0.txt": "stolon_up 1",
+		"store.json": `"work_mem": "4MB"`, "status.txt": "Cluster bench: ", "status.json": `"keeper1"`,
+		"doctor.txt": "Cluster bench: ", "history.txt": "failed",
+		"spec-with-defaults.json": `"failInterval":"20s"`, "stolonctl.version": "version",
+		"store-members.json": "WriteTime", "metrics/keeper-keeper0.txt": "stolon_up 1",
 		"logs/keeper-keeper0.txt": "uid generated",
 	} {
 		if !strings.Contains(files[name], want) {
@@ -126,35 +143,37 @@ INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + planted + `new\" fetc
 		}
 	}
 	if !json.Valid([]byte(files["store.json"])) {
-		t.Error("store.json is no JSON")
+		t.Error("store.json is not JSON")
 	}
 	stop()
-	b.fails("cannot write the report: open "+name, "", "report", "-o", name)
+	f.mustFail("cannot write the report: open "+name, "", "report", "-o", name)
 }
 
 // A report is needed most when the cluster data can't be used.
-func TestAReportOfABrokenCluster(t *testing.T) {
-	b := newBench(t)
-	b.fails("nil cluster data: <nil>; ", "", "report", "-o", "-")
-	b.put(b.store.ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+planted+`"}}`)
-	b.put(b.store.SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{UID: "sentinel0", Program: serving(t, map[string]string{"/logs": "cluster data can't be used\n"})})))
-	files := unpack(t, []byte(b.ok("", "report", "-o", "-")))
-	if !strings.Contains(files["status.txt.missing"], "initMode undefined") || files["logs/sentinel-sentinel0.txt"] == "" || !strings.Contains(files["store.json"], `"archive_command": "***"`) {
+func TestReportOfInvalidClusterData(t *testing.T) {
+	f := newFixture(t)
+	f.mustFail("nil cluster data: <nil>; ", "", "report", "-o", "-")
+	f.put(f.store.ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
+	f.put(f.store.SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{
+		UID: "sentinel0", Program: startDaemon(t, map[string]string{"/logs": "cluster data can't be used\n"}),
+	})))
+	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
+	if !strings.Contains(files["status.txt.missing"], "initMode undefined") ||
+		files["logs/sentinel-sentinel0.txt"] == "" || !strings.Contains(files["store.json"], `"archive_command": "***"`) {
 		t.Errorf("the report is %q", files)
 	}
 }
 
-// A daemon may be of an older version, unreachable or dead, or hang. Its log is elsewhere then, and the
-// report says where.
-func TestAReportSaysWhereMissingLogsAre(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
+// A daemon may be older, unreachable, dead or unresponsive. The report then says where to find its log.
+func TestReportExplainsMissingLogs(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
 	hangs, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangs.Close()
-	older := serving(t, map[string]string{"/metrics": "stolon_up 1\n"})
+	defer func() { _ = hangs.Close() }()
+	older := startDaemon(t, map[string]string{"/metrics": "stolon_up 1\n"})
 	elsewhere := older
 	elsewhere.Host = "another one"
 	everywhere := daemon.Program(strings.Replace(older.Metrics, "127.0.0.1", "0.0.0.0", 1))
@@ -163,16 +182,18 @@ func TestAReportSaysWhereMissingLogsAre(t *testing.T) {
 		"hangs": daemon.Program(hangs.Addr().String()),
 	}
 	for uid, p := range programs {
-		b.put(b.store.KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
+		f.put(f.store.KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
 	}
-	cd := b.data()
+	cd := f.data()
 	cd.Keepers["gone"] = cd.Keepers["keeper0"]
-	b.put(b.store.ClusterDataKey(), string(store.Encode(cd)))
-	files := unpack(t, []byte(b.ok("", "report", "-o", "-")))
+	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
 	for uid, want := range map[string]string{
-		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known", "oldest": "no address of its metrics", "gone": "no address of its metrics", "hangs": "Timeout exceeded",
+		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known",
+		"oldest": "no address of its metrics", "gone": "no address of its metrics", "hangs": "Timeout exceeded",
 	} {
-		if got := files["logs/keeper-"+uid+".txt.missing"]; !strings.Contains(got, want) || !strings.Contains(got, "standard error of stolon-keeper") {
+		if got := files["logs/keeper-"+uid+".txt.missing"]; !strings.Contains(got, want) ||
+			!strings.Contains(got, "standard error of stolon-keeper") {
 			t.Errorf("instead of the log of %s there is %q, want %q and where the log is", uid, got, want)
 		}
 	}

@@ -5,15 +5,16 @@ import (
 	"testing"
 )
 
-func TestWhatIsRestartedIsToldBefore(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
-	b.fails("name a keeper, or use --all", "", "restart")
-	b.fails("name a keeper, or use --all", "", "restart", "--all", "keeper0")
-	b.fails("--timeout must be positive", "", "restart", "--all", "--timeout=0s")
-	b.fails("not restarted: this keeper doesn't exist", "", "restart", "keeper9")
-	b.fails("not restarted: keeper keeper0 runs a version that doesn't support this", "", "restart", "keeper0")
-	if r := b.run("", "restart", "--pending"); r.code != 0 || !strings.Contains(r.errout, "no PostgreSQL needs a restart") {
+func TestRestartPreconditions(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.mustFail("name a keeper, or use --all", "", "restart")
+	f.mustFail("name a keeper, or use --all", "", "restart", "--all", "keeper0")
+	f.mustFail("--timeout must be positive", "", "restart", "--all", "--timeout=0s")
+	f.mustFail("not restarted: this keeper doesn't exist", "", "restart", "keeper9")
+	f.mustFail("not restarted: keeper keeper0 runs a version that doesn't support this", "", "restart", "keeper0")
+	if r := f.run("", "restart", "--pending"); r.code != 0 ||
+		!strings.Contains(r.stderr, "no PostgreSQL needs a restart") {
 		t.Errorf("restart --pending: %+v", r)
 	}
 }

@@ -74,16 +74,16 @@ func storeDownError(err error) error {
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }
 
-// snapshotOf computes the status of a state. The caller sets what it has observed of writes in in.
-func (e *env) snapshotOf(ctx context.Context, st *store.State, in loader.Options) (snapshot, error) {
-	in.ClusterName = e.flags.ClusterName
-	in.Now = e.Now()
-	in.StoreTimeout = e.flags.StoreTimeout
+// snapshotOf computes the status of a state. The caller sets what it has observed of writes in opts.
+func (e *env) snapshotOf(ctx context.Context, st *store.State, opts loader.Options) (snapshot, error) {
+	opts.ClusterName = e.flags.ClusterName
+	opts.Now = e.Now()
+	opts.StoreTimeout = e.flags.StoreTimeout
 
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
-	loaded, err := loader.Load(ctx, e.store, st, in)
-	s := snapshot{Snapshot: loaded, sinceLastWrite: in.SinceLastWrite}
+	loaded, err := loader.Load(ctx, e.store, st, opts)
+	s := snapshot{Snapshot: loaded, sinceLastWrite: opts.SinceLastWrite}
 	switch {
 	case err == nil:
 		return s, nil

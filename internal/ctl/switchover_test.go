@@ -13,78 +13,79 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// A sentinel of 0.17 does nothing for switchovers, so that none is asked for.
-func TestASwitchoverNeedsALeaderThatKnowsIt(t *testing.T) {
-	b := newBench(t)
-	b.load("async")
-	leader, err := b.store.Leader(t.Context(), b.store.ElectionKey())
+func TestSwitchoverIsRejectedUnderLeaderOf017(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	leader, err := f.store.Leader(t.Context(), f.store.ElectionKey())
 	if err != nil || leader == "" {
 		t.Fatalf("leader %q, %v", leader, err)
 	}
-	b.fails("sentinel "+leader+" leads: it is of stolon 0.17", "", "switchover", "--yes")
+	f.mustFail("sentinel "+leader+" leads: it is of stolon 0.17", "", "switchover", "--yes")
 }
 
-// What is read after the end is only for the words.
-func TestASwitchoverThatWasDoneIsASuccess(t *testing.T) {
+// The read after the switchover only provides the name of the new master.
+func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
-		b.load("async")
-		b.put(b.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-		if _, err := b.store.Campaign(t.Context(), b.store.ElectionKey(), "new", time.Hour); err != nil {
+		f := newFixture(t)
+		f.load("async")
+		f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+		if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", time.Hour); err != nil {
 			t.Fatal(err)
 		}
-		var away atomic.Bool
-		b.hook = func(_ context.Context, r memory.Request) error {
-			if away.Load() && r.Kind == memory.Get {
-				return errors.New("the store is away")
+		var unreachable atomic.Bool
+		f.hook = func(_ context.Context, r memory.Request) error {
+			if unreachable.Load() && r.Kind == memory.Get {
+				return errors.New("store unreachable")
 			}
 			return nil
 		}
 		ended := make(chan result, 1)
-		go func() { ended <- b.run("", "switchover", "--yes") }()
+		go func() { ended <- f.run("", "switchover", "--yes") }()
 		synctest.Wait()
-		away.Store(true)
-		b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
-		if r := <-ended; r.code != 0 || !strings.Contains(r.out, "switched over from keeper keeper1") {
+		unreachable.Store(true)
+		f.put(f.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
+		if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, "switched over from keeper keeper1") {
 			t.Errorf("stolonctl switchover ended with %+v, want a success", r)
 		}
 	})
 }
 
-// A request ends with the stolonctl that made it: what no sentinel has taken up
-// by then never happens, and of the rest the sentinel tells the end.
-func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
+// A switchover that no sentinel has accepted when the command ends never happens. For one in progress, the command
+// waits for the result.
+func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 	for name, tt := range map[string]struct {
 		taken, interrupted bool
 		why                string
 	}{
 		"interrupted before a sentinel knows of it": {false, true, "not switched over: interrupted"},
 		"interrupted while it is prepared":          {true, true, "not switched over: the request was withdrawn"},
-		"no sentinel does anything":                 {false, false, "not switched over: no sentinel reported its end in time"},
+		"no sentinel does anything": {
+			false, false, "not switched over: no sentinel reported its end in time",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t)
-				b.load("async")
-				b.put(b.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-				if _, err := b.store.Campaign(t.Context(), b.store.ElectionKey(), "new", time.Hour); err != nil {
+				f := newFixture(t)
+				f.load("async")
+				f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+				if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", time.Hour); err != nil {
 					t.Fatal(err)
 				}
 				interrupted, interrupt := context.WithCancel(t.Context())
-				b.signals = func() (context.Context, func()) { return interrupted, func() {} }
+				f.signals = func() (context.Context, func()) { return interrupted, func() {} }
 				ended := make(chan result, 1)
-				go func() { ended <- b.run("", "switchover", "--yes") }()
+				go func() { ended <- f.run("", "switchover", "--yes") }()
 
 				time.Sleep(100 * time.Second) // far longer than the lease of the request
 				asked := func() bool {
-					kv, err := b.store.Get(t.Context(), b.store.OperationKey(cluster.OpSwitchover))
+					kv, err := f.store.Get(t.Context(), f.store.OperationKey(cluster.OpSwitchover))
 					return err == nil && kv != nil
 				}
 				if !asked() {
 					t.Fatal("the request is gone while stolonctl waits")
 				}
 				if tt.taken {
-					b.put(b.store.ExtKey(cluster.ExtSwitchover), `{"id":"0badcafe","phase":"preparing"}`)
+					f.put(f.store.ExtKey(cluster.ExtSwitchover), `{"id":"0badcafe","phase":"preparing"}`)
 					synctest.Wait()
 				}
 				if tt.interrupted {
@@ -97,9 +98,10 @@ func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
 					t.Error("the request outlives the end of the waiting")
 				}
 				if tt.taken {
-					b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"failed","reason":"the request was withdrawn"}`)
+					f.put(f.store.ResultKey(cluster.OpSwitchover),
+						`{"id":"0badcafe","state":"failed","reason":"the request was withdrawn"}`)
 				}
-				if r := <-ended; r.code != 1 || !strings.Contains(r.errout, tt.why) {
+				if r := <-ended; r.code != 1 || !strings.Contains(r.stderr, tt.why) {
 					t.Errorf("stolonctl switchover ended with %+v, want %q", r, tt.why)
 				}
 				interrupt()
@@ -108,7 +110,7 @@ func TestASwitchoverEndsWithItsStolonctl(t *testing.T) {
 	}
 }
 
-func TestASwitchoverLastsUntilCommitsAreAcknowledged(t *testing.T) {
+func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 	for name, tt := range map[string]struct {
 		commitsWait time.Duration
 		want        string
@@ -118,14 +120,14 @@ func TestASwitchoverLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t)
-				b.load("async")
-				b.put(b.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-				if _, err := b.store.Campaign(t.Context(), b.store.ElectionKey(), "new", 2*time.Hour); err != nil {
+				f := newFixture(t)
+				f.load("async")
+				f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+				if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", 2*time.Hour); err != nil {
 					t.Fatal(err)
 				}
 				setCommitsWait := func(wait bool) {
-					err := b.store.Update(t.Context(), func(cd *cluster.ClusterData) error {
+					err := f.store.Update(t.Context(), func(cd *cluster.ClusterData) error {
 						cd.Master().Status.CommitsWait = wait
 						return nil
 					})
@@ -134,13 +136,13 @@ func TestASwitchoverLastsUntilCommitsAreAcknowledged(t *testing.T) {
 					}
 				}
 				ended := make(chan result, 1)
-				go func() { ended <- b.run("", "switchover", "--yes") }()
+				go func() { ended <- f.run("", "switchover", "--yes") }()
 				synctest.Wait()
 				setCommitsWait(true)
-				b.put(b.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
+				f.put(f.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
 				time.Sleep(tt.commitsWait)
 				setCommitsWait(false)
-				if r := <-ended; r.code != 0 || !strings.Contains(r.out, tt.want) {
+				if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, tt.want) {
 					t.Errorf("stolonctl switchover ended with %+v, want a success with %q", r, tt.want)
 				}
 			})

@@ -8,7 +8,7 @@ import (
 	"stolon/tests/impostor"
 )
 
-func TestTheLongestPauseIsBetweenTwoAcknowledgements(t *testing.T) {
+func TestLongestGap(t *testing.T) {
 	at := time.Now()
 	times := []time.Time{at, at.Add(time.Second), at.Add(4 * time.Second), at.Add(5 * time.Second)}
 	if got := longestGap(times); got != 3*time.Second {
@@ -19,14 +19,14 @@ func TestTheLongestPauseIsBetweenTwoAcknowledgements(t *testing.T) {
 	}
 }
 
-// A server without TLS is connected to as psql does.
-func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
+// Like psql, the writer falls back to an unencrypted connection.
+func TestTLSIsPreferredButOptional(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	asked := make(chan byte, 9)
+	defer func() { _ = l.Close() }()
+	received := make(chan byte, 9)
 	go func() {
 		for {
 			conn, err := l.Accept()
@@ -34,17 +34,17 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 				return
 			}
 			go func() {
-				defer conn.Close()
+				defer func() { _ = conn.Close() }()
 				request := make([]byte, 8)
 				for {
 					if _, err := conn.Read(request); err != nil {
 						return
 					}
-					if request[4] != 4 { // of TLS it is 1234.5679
-						asked <- 'P' // a start-up packet
+					if request[4] != 4 { // the code of an SSLRequest is 1234.5679
+						received <- 'P' // a start-up packet
 						return
 					}
-					asked <- 'S'
+					received <- 'S'
 					_, _ = conn.Write([]byte("N"))
 				}
 			}()
@@ -57,7 +57,7 @@ func TestTLSIsOnlyUsedWhereTheServerHasIt(t *testing.T) {
 		}
 		for _, b := range []byte(want) {
 			select {
-			case got := <-asked:
+			case got := <-received:
 				if got != b {
 					t.Errorf("with %q the server is sent %c, want %c", mode, got, b)
 				}

@@ -16,17 +16,22 @@ import (
 )
 
 func db(uid, port string, healthy bool) *cluster.DB {
-	return &cluster.DB{UID: uid, Spec: &cluster.DBSpec{}, Status: cluster.DBStatus{Healthy: healthy, ListenAddress: "host-" + uid, Port: port}}
+	return &cluster.DB{
+		UID: uid, Spec: &cluster.DBSpec{}, Status: cluster.DBStatus{
+			Healthy: healthy, ListenAddress: "host-" + uid, Port: port,
+		},
+	}
 }
 
 // REG-S1
-func TestADBAsAService(t *testing.T) {
+func TestNewService(t *testing.T) {
 	got, err := NewService("test", db("u1", "5432", true), []string{"a", "b"}, true)
 	want := Service{ID: "u1", Name: "test", Address: "host-u1", Port: 5432, Tags: []string{"a", "b"}, Master: true}
 	if err != nil || !got.Equal(want) || !got.Master {
 		t.Errorf("NewService = %+v, %v, want %+v", got, err, want)
 	}
-	if _, err := NewService("test", db("uid", "cat", true), nil, false); err == nil || err.Error() != "invalid database port 'cat' for test with uid uid" {
+	if _, err := NewService("test", db("uid", "cat", true), nil, false); err == nil ||
+		err.Error() != "invalid database port 'cat' for test with uid uid" {
 		t.Errorf("a bad port: %v", err)
 	}
 }
@@ -56,7 +61,7 @@ func TestCompare(t *testing.T) {
 	a, b := Service{ID: "a", Tags: []string{"master"}}, Service{ID: "b", Tags: []string{"slave"}}
 	a2, foreign := a, b
 	a2.Tags, foreign.Foreign = []string{"slave"}, true
-	for name, tt := range map[string]struct{ there, wanted, remove, add []Service }{
+	for name, tt := range map[string]struct{ registered, desired, remove, add []Service }{
 		"nothing":                            {},
 		"only new":                           {nil, []Service{a}, nil, []Service{a}},
 		"only gone":                          {[]Service{a}, nil, []Service{a}, nil},
@@ -66,7 +71,7 @@ func TestCompare(t *testing.T) {
 		"another agent's is left to it":      {[]Service{foreign}, []Service{a}, nil, []Service{a}},
 		"nor is it registered a second time": {[]Service{foreign}, []Service{b}, nil, nil},
 	} {
-		remove, add := Compare(tt.there, tt.wanted)
+		remove, add := Compare(tt.registered, tt.desired)
 		if !slices.EqualFunc(remove, tt.remove, Service.Equal) || !slices.EqualFunc(add, tt.add, Service.Equal) {
 			t.Errorf("%s: remove %v add %v, want %v and %v", name, remove, add, tt.remove, tt.add)
 		}
@@ -82,14 +87,14 @@ func TestTags(t *testing.T) {
 	}
 }
 
-// catalog is one of variables.
+// catalog is a fake Catalog that records its calls.
 type catalog struct {
-	there []Service
-	err   error
-	calls []string
+	registered []Service
+	err        error
+	calls      []string
 }
 
-func (c *catalog) Services(context.Context, string) ([]Service, error) { return c.there, c.err }
+func (c *catalog) Services(context.Context, string) ([]Service, error) { return c.registered, c.err }
 func (c *catalog) Register(_ context.Context, s Service) error {
 	c.calls = append(c.calls, "+"+s.ID+" "+strings.Join(s.Tags, ","))
 	return c.err
@@ -101,35 +106,46 @@ func (c *catalog) Deregister(_ context.Context, id string) error {
 }
 
 // REG-P1 to REG-P5, REG-CL4
-func TestAPass(t *testing.T) {
+func TestSync(t *testing.T) {
 	slave := func(id string) Service {
 		return Service{ID: id, Name: "test", Address: "host-" + id, Port: 5432, Tags: []string{"slave"}}
 	}
 	master := slave("m")
 	master.Tags = []string{"master"}
 	for name, tt := range map[string]struct {
-		dbs    []*cluster.DB
-		there  []Service
-		master bool
-		calls  string
+		dbs        []*cluster.DB
+		registered []Service
+		master     bool
+		calls      string
 	}{
-		"no dbs: what is there goes":       {nil, []Service{slave("a"), slave("b")}, false, "-a -b"},
-		"nothing there: the healthy come":  {[]*cluster.DB{db("a", "5432", true), db("b", "5432", false)}, nil, false, "+a slave"},
-		"only the surplus goes":            {[]*cluster.DB{db("a", "5432", true)}, []Service{slave("a"), slave("b")}, false, "-b"},
-		"the master goes":                  {[]*cluster.DB{db("m", "5432", true)}, []Service{master}, false, "-m"},
-		"also under another id":            {[]*cluster.DB{db("m", "5432", true)}, []Service{slave("old")}, false, "-old"},
-		"the master comes":                 {[]*cluster.DB{db("m", "5432", true)}, []Service{slave("gone")}, true, "-gone +m master"},
-		"a new master changes its tags":    {[]*cluster.DB{db("m", "5432", true)}, []Service{slave("m")}, true, "-m +m master"},
-		"a bad port keeps only itself out": {[]*cluster.DB{db("a", "cat", true), db("b", "5432", true)}, nil, false, "+b slave"},
-		"all is as it should be: no calls": {[]*cluster.DB{db("a", "5432", true), db("m", "5432", true)}, []Service{slave("a"), master}, true, ""},
+		"no DBs": {nil, []Service{slave("a"), slave("b")}, false, "-a -b"},
+		"only healthy DBs are added": {
+			[]*cluster.DB{db("a", "5432", true), db("b", "5432", false)}, nil, false, "+a slave",
+		},
+		"surplus is removed": {
+			[]*cluster.DB{db("a", "5432", true)}, []Service{slave("a"), slave("b")}, false, "-b",
+		},
+		"the master is removed": {[]*cluster.DB{db("m", "5432", true)}, []Service{master}, false, "-m"},
+		"an old ID is removed":  {[]*cluster.DB{db("m", "5432", true)}, []Service{slave("old")}, false, "-old"},
+		"the master is added": {
+			[]*cluster.DB{db("m", "5432", true)}, []Service{slave("gone")}, true, "-gone +m master",
+		},
+		"a new master changes its tags": {[]*cluster.DB{db("m", "5432", true)}, []Service{slave("m")}, true, "-m +m master"},
+		"an invalid port is skipped":    {[]*cluster.DB{db("a", "cat", true), db("b", "5432", true)}, nil, false, "+b slave"},
+		"nothing changes": {
+			[]*cluster.DB{db("a", "5432", true), db("m", "5432", true)}, []Service{slave("a"), master}, true, "",
+		},
 	} {
-		cd := &cluster.ClusterData{Cluster: &cluster.Cluster{Status: cluster.ClusterStatus{Master: "m"}}, DBs: map[string]*cluster.DB{}}
+		cd := &cluster.ClusterData{
+			Cluster: &cluster.Cluster{Status: cluster.ClusterStatus{Master: "m"}}, DBs: map[string]*cluster.DB{},
+		}
 		for _, d := range tt.dbs {
 			cd.DBs[d.UID] = d
 		}
-		c := &catalog{there: tt.there}
+		c := &catalog{registered: tt.registered}
 		o := syncer{Options: Options{
-			ClusterName: "test", RegisterMaster: tt.master, MasterTags: []string{"master"}, StandbyTags: []string{"slave"}, Log: zap.NewNop(), Catalog: c,
+			ClusterName: "test", RegisterMaster: tt.master, MasterTags: []string{"master"}, StandbyTags: []string{"slave"},
+			Log: zap.NewNop(), Catalog: c,
 			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
 		}}
 		if err := o.sync(context.Background()); err != nil {
@@ -141,23 +157,23 @@ func TestAPass(t *testing.T) {
 	}
 }
 
-// silentCatalog doesn't answer its first question.
-type silentCatalog struct {
+// hangingCatalog doesn't answer its first request.
+type hangingCatalog struct {
 	catalog
-	asked int
+	requests int
 }
 
-func (c *silentCatalog) Services(ctx context.Context, name string) ([]Service, error) {
-	if c.asked++; c.asked == 1 {
+func (c *hangingCatalog) Services(ctx context.Context, name string) ([]Service, error) {
+	if c.requests++; c.requests == 1 {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
 	return c.catalog.Services(ctx, name)
 }
 
-func TestACatalogThatDoesNotAnswerIsAskedAgain(t *testing.T) {
+func TestUnresponsiveCatalogIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &silentCatalog{}
+		c := &hangingCatalog{}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": db("a", "5432", true)}}
@@ -172,22 +188,27 @@ func TestACatalogThatDoesNotAnswerIsAskedAgain(t *testing.T) {
 }
 
 // REG-CL1 to REG-CL3, REG-D4
-func TestAPassWithoutACluster(t *testing.T) {
-	fire := errors.New("fire")
+func TestSyncFailsWithoutClusterData(t *testing.T) {
+	failure := errors.New("failure")
 	for want, tt := range map[string]struct {
 		catalog error
 		data    *cluster.ClusterData
 		read    error
 	}{
-		"unable to get info about existing services: fire":              {fire, nil, nil},
-		"cannot get cluster data: fire":                                 {nil, nil, fire},
+		"unable to get info about existing services: failure":           {failure, nil, nil},
+		"cannot get cluster data: failure":                              {nil, nil, failure},
 		"cannot get cluster data: no cluster data available skipping":   {nil, nil, nil},
 		"cannot get service infos: cluster data not available skipping": {nil, &cluster.ClusterData{}, nil},
 	} {
-		c := &catalog{there: []Service{{ID: "a"}}, err: tt.catalog}
-		o := syncer{Options: Options{Log: zap.NewNop(), Catalog: c, ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read }}}
+		c := &catalog{registered: []Service{{ID: "a"}}, err: tt.catalog}
+		o := syncer{
+			Options: Options{
+				Log: zap.NewNop(), Catalog: c,
+				ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read },
+			},
+		}
 		if err := o.sync(context.Background()); err == nil || err.Error() != want {
-			t.Errorf("pass = %v, want %s", err, want)
+			t.Errorf("sync = %v, want %s", err, want)
 		}
 		if len(c.calls) > 0 {
 			t.Errorf("%s: %v", want, c.calls)
@@ -195,11 +216,13 @@ func TestAPassWithoutACluster(t *testing.T) {
 	}
 }
 
-func TestWhatIsDoneIsLoggedIn017sWords(t *testing.T) {
+func TestLogMessagesMatch017(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": db("a", "5432", true)}}
 	o := syncer{Options: Options{
-		ClusterName: "test", StandbyTags: []string{"slave"}, Log: zap.New(core), Catalog: &catalog{there: []Service{{ID: "b", Name: "test", Tags: []string{"x"}}}},
+		ClusterName: "test", StandbyTags: []string{"slave"}, Log: zap.New(core), Catalog: &catalog{
+			registered: []Service{{ID: "b", Name: "test", Tags: []string{"x"}}},
+		},
 		ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
 	}}
 	for range 2 {
@@ -211,7 +234,9 @@ func TestWhatIsDoneIsLoggedIn017sWords(t *testing.T) {
 	for _, e := range logs.All() {
 		got = append(got, e.Message)
 	}
-	done := []string{"successfully deregistered test with uid b as [x]", "successfully registered test with uid a as [slave]"}
+	done := []string{
+		"successfully deregistered test with uid b as [x]", "successfully registered test with uid a as [slave]",
+	}
 	if want := slices.Concat([]string{"skipping registering master"}, done, done); !slices.Equal(got, want) {
 		t.Errorf("logged %q, want %q", got, want)
 	}

@@ -28,16 +28,20 @@ type Config struct {
 // client returns the configuration of Consul's library.
 func (c Config) client() (*api.Config, error) {
 	if strings.Contains(c.Endpoint, ",") {
-		return nil, fmt.Errorf("consul does not support multiple endpoints: %s; name one agent (--register-endpoints)", c.Endpoint)
+		return nil, fmt.Errorf("consul does not support multiple endpoints: %s; name one agent (--register-endpoints)",
+			c.Endpoint)
 	}
 	u, err := url.Parse(c.Endpoint)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" {
 		return nil, fmt.Errorf("--register-endpoints %q is not a URL such as http://127.0.0.1:8500", c.Endpoint)
 	}
 	out := api.DefaultConfig()
 	out.Scheme, out.Address = u.Scheme, u.Host
 	if u.Scheme == "https" {
-		out.TLSConfig.CertFile, out.TLSConfig.KeyFile, out.TLSConfig.CAFile = c.CertFile, c.KeyFile, c.CA
+		out.TLSConfig.CertFile = c.CertFile
+		out.TLSConfig.KeyFile = c.KeyFile
+		out.TLSConfig.CAFile = c.CA
 		out.TLSConfig.InsecureSkipVerify = c.SkipTLSVerify
 	}
 	return out, nil

@@ -1,0 +1,98 @@
+package ctl
+
+import (
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+)
+
+func TestFailkeeperAndRemovekeeper(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	for _, command := range []string{"failkeeper", "removekeeper"} {
+		f.mustFail("too many arguments", "", command, "a", "b")
+		f.mustFail("keeper uid required", "", command)
+		f.mustFail("keeper doesn't exist", "", command, "nobody")
+	}
+	f.mustFail("keeper assigned db is the current cluster master db.", "", "removekeeper", "keeper1")
+	f.mustRun("", "failkeeper", "keeper1")
+	if !f.data().Keepers["keeper1"].Status.ForceFail {
+		t.Error("failkeeper did nothing")
+	}
+	f.mustFail("keeper keeper2 is running, so it would register again within seconds. Stop it first", "", "removekeeper",
+		"keeper2")
+	f.markStopping("keeper2")
+	f.mustRun("", "removekeeper", "keeper2")
+	cd := f.data()
+	removed := cd.Keepers["keeper2"] == nil && cd.DBOf("keeper2") == nil
+	if !removed || len(cd.Keepers) != 2 || len(cd.DBs) != 2 {
+		t.Errorf("removekeeper left keepers %q, dbs %q", cluster.SortedKeys(cd.Keepers), cluster.SortedKeys(cd.DBs))
+	}
+	f.markStopping("keeper0")
+	f.mustRun("", "removekeeper", "keeper0")
+	if r := f.run("", "failkeeper", "keeper1"); r.code != 0 || !strings.Contains(r.stderr, "no keeper can take over") {
+		t.Errorf("failkeeper of the only keeper: %+v", r)
+	}
+}
+
+// Without a sentinel the change takes effect when the next one starts, even if the master has recovered by then.
+func TestCommandsWarnIfNoSentinelRuns(t *testing.T) {
+	for _, args := range [][]string{{"failkeeper", "keeper0"}, {"promote", "--yes"}} {
+		f := newFixture(t)
+		f.load("async")
+		if args[0] == "promote" {
+			f.mustRun("", "init", "-y", `{"initMode":"pitr","role":"standby","pitrConfig":{"dataRestoreCommand":"x"},`+
+				`"standbyConfig":{},"pgParameters":{"archive_mode":"off"}}`)
+		}
+		for _, prefix := range []string{f.store.SentinelKey(""), f.store.ElectionKey()} {
+			snap, err := f.store.List(t.Context(), prefix)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, kv := range snap.KVs {
+				if _, err := f.store.Commit(t.Context(), nil, []store.Op{{Key: kv.Key, Delete: true}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if r := f.run("", args...); r.code != 0 || !strings.HasPrefix(r.stderr, "WARNING: no sentinel is running") {
+			t.Errorf("stolonctl %q without a sentinel: %+v", args, r)
+		}
+	}
+}
+
+func TestFailkeeperDryRunChangesNothing(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	before := f.server.Revision()
+	for uid, want := range map[string]string{
+		"keeper1": "Keeper keeper1 has the master. ", "keeper0": "Keeper keeper0 has a standby for which no commit waits",
+	} {
+		if out := f.mustRun("", "failkeeper", "--dry-run", uid); !strings.HasPrefix(out, want) {
+			t.Errorf("failkeeper --dry-run %s printed %q, want %q", uid, out, want)
+		}
+	}
+	f.mustFail("keeper doesn't exist", "", "failkeeper", "--dry-run", "nobody")
+	if f.server.Revision() != before {
+		t.Error("failkeeper --dry-run wrote")
+	}
+}
+
+// For the master, failkeeper explains its effect and recommends a switchover.
+func TestFailkeeperPromptsOnTerminal(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.columns = 80
+	r := f.run("no\n", "failkeeper", "keeper1")
+	if r.code != 0 || f.data().Keepers["keeper1"].Status.ForceFail ||
+		!containsAll(r.stderr, "takes over", "stolonctl switchover") {
+		t.Errorf("failkeeper of the master, declined: %+v", r)
+	}
+	f.mustRun("", "failkeeper", "keeper0")
+	f.mustRun("", "failkeeper", "-y", "keeper1")
+	if !f.data().Keepers["keeper1"].Status.ForceFail {
+		t.Error("failkeeper -y did nothing")
+	}
+}

@@ -1,0 +1,192 @@
+package ctl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/flagutil"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+func TestInit(t *testing.T) {
+	const overwrite = "WARNING: The databases managed by the keepers will be overwritten depending on the provided " +
+		"cluster spec.\n"
+	const removed = "WARNING: The current cluster data will be removed\n"
+	const question = "Are you sure you want to continue? [yes/no] "
+	f := newFixture(t)
+	if out := f.mustRun("yes\n", "init"); out != overwrite+question {
+		t.Errorf("init printed %q", out)
+	}
+	want := `{"formatVersion":1,"changeTime":"0001-01-01T00:00:00Z","cluster":{"uid":"0badcafe","generation":1,` +
+		`"changeTime":"2026-01-02T03:04:05Z",` +
+		`"spec":{"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new","pgHBA":null,` +
+		`"automaticPgRestart":null},"status":{"phase":"initializing"}},` +
+		`"keepers":{},"dbs":{},"proxy":{"changeTime":"0001-01-01T00:00:00Z","spec":{},"status":{}}}`
+	if got := string(store.Encode(f.data())); got != want {
+		t.Errorf("init wrote\n%s\nwant\n%s", got, want)
+	}
+	before := f.server.Revision()
+	if out := f.mustRun("no\n", "init"); out != removed+overwrite+question+"exiting\n" || f.server.Revision() != before {
+		t.Errorf("init declined printed %q, revision %d to %d", out, before, f.server.Revision())
+	}
+	r := f.mustFail("error reading input: EOF; --yes continues without asking\n", "y\nYES\n", "init")
+	if again := "Please enter 'yes' or 'no'\n" + question; r.stdout != removed+overwrite+question+again+again {
+		t.Errorf("init with invalid answers printed %q", r.stdout)
+	}
+	if out := f.mustRun("", "init", "-y", `{"initMode":"new","maxStandbys":3}`); out != removed+overwrite ||
+		*f.data().Cluster.Spec.MaxStandbys != 3 {
+		t.Errorf("init -y printed %q", out)
+	}
+	f.mustRun(`{"initMode":"new","maxStandbys":4}`, "init", "-y", "-f", "-")
+	if *f.data().Cluster.Spec.MaxStandbys != 4 {
+		t.Error("init -f - didn't read standard input")
+	}
+	f.mustRun("", "init", "-y", "--file", "testdata/sync.spec.json")
+	if !*f.data().Cluster.Spec.SynchronousReplication {
+		t.Error("init --file didn't read the file")
+	}
+	for message, args := range map[string][]string{
+		"too many arguments": {"a", "b"},
+		"only one of cluster spec provided as argument or file must provided (--file/-f option)": {"{}", "-f", "x"},
+		"failed to unmarshal cluster spec: unexpected end of JSON input":                         {""},
+		"failed to unmarshal cluster spec: the spec is null":                                     {"null"},
+		"invalid cluster spec: initMode undefined":                                               {"{}"},
+		`invalid cluster spec: pgParameters: "a\nb" is no parameter's name`: {
+			`{"initMode":"new","pgParameters":{"a\nb":"1"}}`,
+		},
+		"cannot read file: open testdata/none: ":                             {"-f", "testdata/none"},
+		"failed to unmarshal cluster spec: sleepInterval: duration: time: m": {`{"sleepInterval":5}`},
+	} {
+		if r := f.mustFail(message, "", append([]string{"init"}, args...)...); r.stdout != "" {
+			t.Errorf("init %q prompted before it validated the spec: %q", args, r.stdout)
+		}
+	}
+	if r := f.run("", "init", "-y", `{"initMode":"new","maxstandbies":1}`); r.code != 0 ||
+		!strings.Contains(r.stderr, `no field "maxstandbies"`) {
+		t.Errorf("init with a misspelled field: %+v", r)
+	}
+}
+
+func TestRestoredClusterWarnsThatArchivingIsOff(t *testing.T) {
+	const off = "this cluster does not archive its WAL"
+	f := newFixture(t)
+	if r := f.run("", "init", "-y", `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`); r.code != 0 ||
+		!strings.Contains(r.stderr, "WARNING: "+off) {
+		t.Errorf("init: %+v", r)
+	}
+	if out := f.mustRun("", "status"); !strings.Contains(out, off) {
+		t.Errorf("status printed\n%s", out)
+	}
+	f.mustRun("", "update", "--patch", `{"pgParameters":{"archive_mode":"off"}}`)
+	if out := f.mustRun("", "status"); strings.Contains(out, off) {
+		t.Errorf("status printed, though that is intended,\n%s", out)
+	}
+}
+
+func TestInitFailsIfClusterIsCreatedConcurrently(t *testing.T) {
+	f := newFixture(t)
+	f.hook = func(_ context.Context, r memory.Request) error {
+		if r.Kind == memory.Commit && r.Stage == memory.Before {
+			f.load("async")
+		}
+		return nil
+	}
+	if r := f.run("", "init", "-y"); r.code != 1 || !strings.Contains(r.stderr, "cannot update cluster data: ") {
+		t.Errorf("init at the same time as another: %+v", r)
+	}
+	if uid := f.data().Cluster.UID; uid == "0badcafe" {
+		t.Error("init wrote over the other's cluster")
+	}
+}
+
+// The operator has agreed to replace the cluster that was there when the question was asked.
+func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	theirs := cluster.New("another", f.data().Cluster.Spec, f.system(nil, nil, nil).Now())
+	f.stdin = yesAfter(func() { f.put(f.store.ClusterDataKey(), string(store.Encode(theirs))) })
+	if r := f.run("", "init"); r.code != 1 ||
+		!strings.Contains(r.stderr, "the cluster data was created or replaced in the meantime; nothing was written") {
+		t.Errorf("init when another user has created a cluster before the answer: %+v", r)
+	}
+	if uid := f.data().Cluster.UID; uid != "another" {
+		t.Errorf("the cluster data is that of %s", uid)
+	}
+	// Writes of the same cluster's sentinel during the prompt are no obstacle.
+	f.stdin = yesAfter(func() { f.put(f.store.ClusterDataKey(), string(store.Encode(theirs))) })
+	if r := f.run("", "init"); r.code != 0 || f.data().Cluster.UID != "0badcafe" {
+		t.Errorf("init when the same cluster has changed before the answer: %+v", r)
+	}
+}
+
+// recorder is a backend that records each write, so that it can be replayed.
+type recorder struct {
+	store.Backend
+	replays        []func(context.Context) error
+	dropsResponses bool
+}
+
+func (r *recorder) Commit(ctx context.Context, conds []store.Condition, ops []store.Op) (int64, error) {
+	r.replays = append(r.replays, func(ctx context.Context) error {
+		_, err := r.Backend.Commit(ctx, conds, ops)
+		return err
+	})
+	revision, err := r.Backend.Commit(ctx, conds, ops)
+	if r.dropsResponses {
+		err = store.ErrOutcome
+	}
+	return revision, err
+}
+
+// runRecorded runs stolonctl with a recorder.
+func (f *fixture) runRecorded(stdin, args string, dropResponses bool) (r result, sent *recorder) {
+	var out, stderr bytes.Buffer
+	w := f.system(strings.NewReader(stdin), &out, &stderr)
+	open := w.OpenStore
+	w.OpenStore = func(c *flagutil.Common) (*store.Client, error) {
+		st, err := open(c)
+		sent = &recorder{Backend: st.Backend, dropsResponses: dropResponses}
+		return st.With(sent), err
+	}
+	code := Run(strings.Fields(args), w)
+	return result{code, out.String(), stderr.String()}, sent
+}
+
+// A store member that was frozen may apply a request after the client has retried it with another member
+// (doc/protocol.md C7). That must not initialize the new cluster a second time.
+func TestDelayedWriteDoesNotReplaceCluster(t *testing.T) {
+	good := func() string {
+		f := newFixture(t)
+		f.load("async")
+		return f.mustRun("", "clusterdata", "read")
+	}()
+	for _, args := range []string{"init --yes", "clusterdata write --yes"} {
+		f := newFixture(t)
+		f.load("sync")
+		r, sent := f.runRecorded(good, args, false)
+		if r.code != 0 {
+			t.Fatalf("%s: %+v", args, r)
+		}
+		cd := f.data()
+		cd.Cluster.ChangeTime = cd.Cluster.ChangeTime.Add(1)
+		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		for _, write := range sent.replays {
+			if err := write(t.Context()); !errors.Is(err, store.ErrConflict) {
+				t.Errorf("%s: replaying the write after a later one: %v, want a conflict", args, err)
+			}
+		}
+	}
+}
+
+func TestInitSucceedsIfResponseIsLost(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	if r, sent := f.runRecorded("", "init --yes", true); r.code != 0 || len(sent.replays) != 1 {
+		t.Errorf("init whose answer was lost: %+v after %d writes, want success after one", r, len(sent.replays))
+	}
+}

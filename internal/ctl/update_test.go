@@ -1,0 +1,252 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// A failInterval that is too short for the other settings is accepted, as by 0.17. Every command that shows or sets it
+// warns on stderr, except status, which leaves that to doctor.
+func TestCommandsWarnAboutShortFailInterval(t *testing.T) {
+	const want = "WARNING: failInterval is 5s, but 9s applies"
+	f := newFixture(t)
+	for _, args := range [][]string{
+		{"init", "-y", `{"initMode":"new","sleepInterval":"2s","failInterval":"5s"}`},
+		{"spec"}, {"spec", "--defaults"}, {"status"}, {"status", "-f", "json"},
+		{"update", "-p", `{"sleepInterval":"3s","failInterval":"12s"}`},
+		{"update", "-p", `{"sleepInterval":"2s","failInterval":"5s"}`},
+	} {
+		r := f.run("", args...)
+		warns := strings.Contains(r.stderr, want)
+		wants := !strings.Contains(strings.Join(args, " "), "12s") && args[0] != "status"
+		if r.code != 0 || warns != wants || strings.Contains(r.stdout, "applies") {
+			t.Errorf("stolonctl %q: %+v, want %q on stderr: %t", args, r, want, wants)
+		}
+	}
+	f.mustRun("", "update", "-p", `{"failInterval":"9s"}`)
+	f.mustRun("", "status")
+}
+
+func TestUpdate(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.mustRun("", "update", "-p", `{"maxStandbys":3,"pgParameters":{"datestyle":null}}`)
+	spec := f.data().Cluster.Spec
+	if *spec.MaxStandbys != 3 || spec.PGParameters["datestyle"] != "" || spec.PGParameters["wal_level"] != "replica" {
+		t.Errorf("update --patch made %+v", spec)
+	}
+	if got := f.data().Cluster.ChangeTime; got.Year() != 2026 || got.Month() != 1 {
+		t.Errorf("change time %v", got)
+	}
+	f.mustRun(`{"initMode":"new","pgHBA":[]}`, "update", "-f", "-")
+	if spec := f.data().Cluster.Spec; spec.MaxStandbys != nil || spec.PGParameters != nil || spec.PGHBA == nil {
+		t.Errorf("update made %+v", spec)
+	}
+	for message, args := range map[string][]string{
+		"too many arguments": {"{}", "{}"},
+		"no cluster spec provided as argument and no file provided (--file/-f option)":            {},
+		"only one of cluster spec provided as argument or file must provided (--file/-f option)":  {"{}", "-f", "x"},
+		"cannot read file: open testdata/none: ":                                                  {"-f", "testdata/none"},
+		"failed to unmarshal cluster spec: ":                                                      {"{"},
+		"failed to patch cluster spec: failed to merge patch cluster spec: invalid JSON document": {"-p", "[]"},
+		"failed to patch cluster spec: failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go " +
+			"struct field Spec.maxStand": {"-p", `{"maxStandbys":"3"}`},
+		"Cannot update cluster spec: invalid cluster spec: initMode undefined": {"{}"},
+		`Cannot update cluster spec: pgParameters: "work mem" is no parameter's name`: {"-p",
+			`{"pgParameters":{"work mem":"1"}}`},
+		"Cannot update cluster spec: cannot change cluster init mode": {
+			"-p", `{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`,
+		},
+		`Cannot update cluster spec: invalid cluster spec: invalid cluster role standby when ` +
+			`initMode is "new"`: {"-p", `{"role":"standby"}`},
+	} {
+		f.mustFail(message, "", append([]string{"update"}, args...)...)
+	}
+	if r := f.run("", "update", "-p", `{"MaxStandby":1}`); r.code != 0 ||
+		!strings.Contains(r.stderr, `no field "MaxStandby"`) {
+		t.Errorf("a patch with a misspelled field: %+v", r)
+	}
+	if h, err := f.store.History(t.Context()); err != nil || (len(h) > 0 && h[len(h)-1].Why == "") {
+		t.Errorf("after a patch that changes nothing the history is %+v, %v", h, err)
+	}
+}
+
+// update warns about parameters that stolon ignores or PostgreSQL rejects. status reports the latter once for all
+// keepers.
+func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.hook = func(_ context.Context, r memory.Request) error {
+		if r.Kind != memory.Commit || r.Stage != memory.After {
+			return nil
+		}
+		// Act as the sentinel, which copies the change to the DBs, and as the keepers, which apply it.
+		cd := f.data()
+		for _, db := range cd.DBs {
+			db.Spec.PGParameters, db.Status.Healthy = cd.Cluster.Spec.Settings().PGParameters, true
+			info := cluster.KeeperInfo{UID: db.Spec.KeeperUID, Features: []cluster.Feature{cluster.FailClosedPromotion},
+				PostgresState: &cluster.PostgresState{UID: db.UID, Generation: db.Generation}}
+			if db.Spec.PGParameters["wrok_mem"] != "" {
+				info.Problems = []event.Problem{{Code: event.RefusedSetting, Text: "pgParameters: PostgreSQL refuses wrok_mem"}}
+			}
+			f.put(f.store.KeeperKey(info.UID), string(store.Encode(info)))
+		}
+		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		return nil
+	}
+	r := f.run("", "update", "-p", `{"pgParameters":{"wrok_mem":"1","hba_file":"/x"}}`)
+	if r.code != 0 || !strings.Contains(r.stderr, "hba_file is ignored: ") ||
+		strings.Count(r.stderr, "PostgreSQL refuses wrok_mem") != 1 {
+		t.Errorf("update: %+v", r)
+	}
+	if out := f.mustRun("", "status"); strings.Count(out,
+		"keepers keeper0, keeper1, keeper2: pgParameters: PostgreSQL refuses wrok_mem") != 1 {
+		t.Errorf("status:\n%s", out)
+	}
+	f.mustRun("", "update", "--no-wait", "-p", `{"pgParameters":{"hba_file":"/y"}}`)
+	f.mustRun("", "update", "-p", `{"pgParameters":{"wrok_mem":null}}`)
+}
+
+func TestUpdateDryRun(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	before := f.server.Revision()
+	patch := `{"pgParameters":{"max_connections":"300","work_mem":"1GB"},"maxStandbys":9}`
+	out := f.run("", "update", "--dry-run", "-p", patch).stdout // no keeper here can ask PostgreSQL
+	for _, want := range []string{
+		"+ maxStandbys: 9\n", `+ pgParameters.max_connections: "300"` + "\n", `+ pgParameters.work_mem: "1GB"` + "\n",
+		"PostgreSQL must be restarted for max_connections, max_replication_slots, max_wal_senders on keeper0, keeper2, " +
+			"keeper1.\nautomaticPgRestart is not set",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("update --dry-run printed\n%s\nwithout %q", out, want)
+		}
+	}
+	if out := f.mustRun("", "update", "--dry-run", "-p",
+		`{"automaticPgRestart":true,"maxStandbys":9}`); !strings.Contains(out, "the keepers restart it") {
+		t.Errorf("with automaticPgRestart: %s", out)
+	}
+	if out := f.mustRun("", "update", "--dry-run", "-p", `{}`); out != "The cluster spec doesn't change.\n" {
+		t.Errorf("without a change: %s", out)
+	}
+	if r := f.run("", "update", "--dry-run", "-p", `{"pgParameters":{"hba_file":"x"},"nope":1}`); r.code != 0 ||
+		!strings.Contains(r.stderr, "hba_file is ignored") || !strings.Contains(r.stderr, `no field "nope"`) {
+		t.Errorf("with what is ignored: %+v", r)
+	}
+	f.mustFail("Cannot update cluster spec: invalid cluster spec: maxStandbys must be at least 1", "", "update",
+		"--dry-run", "-p", `{"maxStandbys":0}`)
+	if f.server.Revision() != before {
+		t.Error("update --dry-run wrote")
+	}
+}
+
+// executeParameterCheck acts as the keepers, which answer with these results.
+func (f *fixture) executeParameterCheck(answers map[string]cluster.ParameterCheck) {
+	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpCheckParameters)) {
+		for _, kv := range ch.Puts {
+			var req cluster.Operation
+			if err := json.Unmarshal(kv.Value, &req); err != nil || req.Args.SetParameters["wrok_mem"] != "1GB" ||
+				req.Args.SetParameters["hba_file"] != "" {
+				f.t.Errorf("unexpected operation %+v, %v", req, err)
+			}
+			st, err := f.store.State(f.t.Context())
+			if err != nil {
+				f.t.Error(err)
+			}
+			for uid, a := range answers {
+				info := st.Keepers[uid]
+				info.Results = info.Results.With(req, cluster.Result{State: cluster.OperationSucceeded, Parameters: a})
+				f.put(f.store.KeeperKey(uid), string(store.Encode(info)))
+			}
+		}
+	}
+}
+
+func TestDryRunChecksParametersWithPostgreSQL(t *testing.T) {
+	patch := `{"pgParameters":{"wrok_mem":"1GB","pg_stat_statements.max":"9000","hba_file":"x"}}`
+	refused := map[string]string{"wrok_mem": `unrecognized configuration parameter "wrok_mem"`}
+	restart := []string{"pg_stat_statements.max"}
+	for _, tt := range []struct {
+		name     string
+		old      bool
+		answers  map[string]cluster.ParameterCheck
+		out, err string
+	}{
+		{
+			name: "of 0.17", old: true, err: "WARNING: PostgreSQL was not asked about the parameters: its keeper runs a " +
+				"version that doesn't support this\n",
+		},
+		{
+			name: "all answer", answers: map[string]cluster.ParameterCheck{
+				"keeper0": {Rejected: refused, NeedsRestart: restart}, "keeper1": {Rejected: refused, NeedsRestart: restart},
+				"keeper2": {Rejected: refused, NeedsRestart: restart},
+			},
+			out: "PostgreSQL must be restarted for pg_stat_statements.max on keeper0, keeper2, keeper1.\n",
+			err: "WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\"\n",
+		},
+		{
+			name: "one does not", answers: map[string]cluster.ParameterCheck{"keeper0": {Rejected: refused}, "keeper1": {}},
+			err: "WARNING: PostgreSQL was not asked about the parameters: its keeper has not answered within 3s (keeper2)\n" +
+				"WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\" (keeper0)\n",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.load("async")
+				if !tt.old {
+					f.upgradeProcesses()
+				}
+				go f.executeParameterCheck(tt.answers)
+				r := f.run("", "update", "--dry-run", "--patch", patch)
+				warns := strings.HasSuffix(r.stderr, tt.err) && strings.Contains(r.stderr, "hba_file is ignored")
+				if r.code != 0 || !strings.Contains(r.stdout, tt.out) || !warns {
+					t.Errorf("update --dry-run: %+v", r)
+				}
+			})
+		})
+	}
+}
+
+func TestRejectedValueRequiresNoRestart(t *testing.T) {
+	refused := cluster.ParameterCheck{
+		Rejected: map[string]string{"max_locks_per_transaction": "invalid value", "shared_buffers": "invalid value"},
+	}
+	for _, tt := range []struct {
+		name string
+		last cluster.ParameterCheck // of the third keeper
+		out  string
+	}{
+		{"all refuse", refused, ""},
+		{
+			"one accepts", cluster.ParameterCheck{
+				NeedsRestart: []string{"max_locks_per_transaction"},
+			}, "PostgreSQL must be restarted for max_locks_per_transaction, shared_buffers on ",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.load("async")
+				f.upgradeProcesses()
+				go f.executeParameterCheck(map[string]cluster.ParameterCheck{
+					"keeper0": refused, "keeper1": refused, "keeper2": tt.last,
+				})
+				r := f.run("", "update", "--dry-run", "--patch",
+					`{"pgParameters":{"wrok_mem":"1GB","max_locks_per_transaction":"many","shared_buffers":"nonsense"}}`)
+				if !strings.Contains(r.stdout, tt.out) || strings.Contains(r.stdout, "must be restarted") != (tt.out != "") ||
+					!strings.Contains(r.stderr, "pgParameters: PostgreSQL refuses shared_buffers: invalid value") {
+					t.Errorf("update --dry-run: %+v", r)
+				}
+			})
+		})
+	}
+}
