@@ -90,8 +90,8 @@ func TestClusterDataReadAndWrite(t *testing.T) {
 		t.Errorf("what was written is\n%s\nnot\n%s", got, data)
 	}
 	to.mustFail("WARNING: cluster data already available use --yes to override", data, "clusterdata", "write")
-	if out := to.mustRun(pretty, "clusterdata", "write", "-y", "-f",
-		"-"); out != "WARNING: The current cluster data will be removed\n"+done {
+	out := to.mustRun(pretty, "clusterdata", "write", "-y", "-f", "-")
+	if out != "WARNING: The current cluster data will be removed\n"+done {
 		t.Errorf("clusterdata write -y printed %q", out)
 	}
 	for stdin, message := range map[string]string{
@@ -111,8 +111,8 @@ func TestClusterDataReadAndWrite(t *testing.T) {
 
 	to.hook = func(context.Context, memory.Request) error { return errors.New("injected failure") }
 	for _, yes := range []string{"--yes=false", "-y"} {
-		if r := to.mustFail("cannot get cluster data: ", data, "clusterdata", "write", yes); !strings.Contains(r.stderr,
-			"injected failure") {
+		r := to.mustFail("cannot get cluster data: ", data, "clusterdata", "write", yes)
+		if !strings.Contains(r.stderr, "injected failure") {
 			t.Errorf("clusterdata write %s without a store: %+v", yes, r)
 		}
 	}

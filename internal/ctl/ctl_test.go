@@ -89,8 +89,10 @@ func TestUpdatesAreRetriedAfterConflicts(t *testing.T) {
 			t.Errorf("%q undid writes of others", args)
 		}
 		k := cd.Keepers["keeper0"]
-		if done := map[string]bool{"update": cd.Cluster.Spec.MaxStandbys != nil, "failkeeper": k != nil &&
-			k.Status.ForceFail, "removekeeper": k == nil}[args[0]]; !done {
+		done := map[string]bool{
+			"update": cd.Cluster.Spec.MaxStandbys != nil, "failkeeper": k != nil && k.Status.ForceFail, "removekeeper": k == nil,
+		}[args[0]]
+		if !done {
 			t.Errorf("%q did nothing", args)
 		}
 	}

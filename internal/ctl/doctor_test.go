@@ -13,14 +13,14 @@ import (
 
 func TestDoctor(t *testing.T) {
 	f := newFixture(t)
-	if r := f.run("", "doctor"); r.code != 2 || r.stdout != "" ||
-		!strings.HasPrefix(r.stderr, "nil cluster data: <nil>; ") {
+	r := f.run("", "doctor")
+	if r.code != 2 || r.stdout != "" || !strings.HasPrefix(r.stderr, "nil cluster data: <nil>; ") {
 		t.Errorf("doctor without a cluster: %+v", r)
 	}
 	f.load("sync")
 	stop := f.publishHeartbeats("keeper0", "keeper1", "keeper2")
 	before := f.data()
-	r := f.run("", "doctor", "--format", "json")
+	r = f.run("", "doctor", "--format", "json")
 	var out struct {
 		Cluster  string
 		Findings []struct {

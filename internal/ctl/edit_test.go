@@ -43,17 +43,17 @@ func TestEdit(t *testing.T) {
 		t.Errorf("edit, declined, printed %q", out)
 	}
 	f.editor = replacingEditor(t, `"30s"`, `"40s"`)
-	if out := f.mustRun("yes\n", "edit"); out != want || f.data().Cluster.Spec.FailInterval.String() != "40s" ||
-		f.data().Cluster.Spec.PGHBA == nil {
+	out := f.mustRun("yes\n", "edit")
+	if out != want || f.data().Cluster.Spec.FailInterval.String() != "40s" || f.data().Cluster.Spec.PGHBA == nil {
 		t.Errorf("edit printed %q and made %+v", out, f.data().Cluster.Spec)
 	}
-	if out := f.mustRun("", "history", "-n", "1"); !strings.Contains(out,
-		"cluster spec changed, by ann@db1: failInterval 30s ->\n"+strings.Repeat(" ", 25)+"40s.") {
+	out = f.mustRun("", "history", "-n", "1")
+	if !strings.Contains(out, "cluster spec changed, by ann@db1: failInterval 30s ->\n"+strings.Repeat(" ", 25)+"40s.") {
 		t.Errorf("history printed %s", out)
 	}
 	f.editor = replacingEditor(t, `"40s"`, `"50s"`)
-	if out := f.mustRun("", "edit", "--dry-run"); !strings.Contains(out, `+ failInterval: "50s"`) ||
-		f.data().Cluster.Spec.FailInterval.String() != "40s" {
+	out = f.mustRun("", "edit", "--dry-run")
+	if !strings.Contains(out, `+ failInterval: "50s"`) || f.data().Cluster.Spec.FailInterval.String() != "40s" {
 		t.Errorf("edit --dry-run printed %q", out)
 	}
 	f.editor = func(string) error { return nil }
@@ -69,7 +69,8 @@ func TestEdit(t *testing.T) {
 		f.mustRun("", "update", "-p", `{"maxStandbys":7}`)
 		return replacingEditor(t, `"40s"`, `"50s"`)(file)
 	}
-	if r := f.run("", "edit", "-y"); r.code != 1 || !strings.HasPrefix(r.stderr,
+	r := f.run("", "edit", "-y")
+	if r.code != 1 || !strings.HasPrefix(r.stderr,
 		"another user has changed the cluster spec in the meantime; nothing was written; your text is still in ") {
 		t.Errorf("edit beside another change: %+v", r)
 	}

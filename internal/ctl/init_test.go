@@ -38,8 +38,8 @@ func TestInit(t *testing.T) {
 	if again := "Please enter 'yes' or 'no'\n" + question; r.stdout != removed+overwrite+question+again+again {
 		t.Errorf("init with invalid answers printed %q", r.stdout)
 	}
-	if out := f.mustRun("", "init", "-y", `{"initMode":"new","maxStandbys":3}`); out != removed+overwrite ||
-		*f.data().Cluster.Spec.MaxStandbys != 3 {
+	out := f.mustRun("", "init", "-y", `{"initMode":"new","maxStandbys":3}`)
+	if out != removed+overwrite || *f.data().Cluster.Spec.MaxStandbys != 3 {
 		t.Errorf("init -y printed %q", out)
 	}
 	f.mustRun(`{"initMode":"new","maxStandbys":4}`, "init", "-y", "-f", "-")
@@ -66,8 +66,8 @@ func TestInit(t *testing.T) {
 			t.Errorf("init %q prompted before it validated the spec: %q", args, r.stdout)
 		}
 	}
-	if r := f.run("", "init", "-y", `{"initMode":"new","maxstandbies":1}`); r.code != 0 ||
-		!strings.Contains(r.stderr, `no field "maxstandbies"`) {
+	r = f.run("", "init", "-y", `{"initMode":"new","maxstandbies":1}`)
+	if r.code != 0 || !strings.Contains(r.stderr, `no field "maxstandbies"`) {
 		t.Errorf("init with a misspelled field: %+v", r)
 	}
 }
@@ -75,8 +75,8 @@ func TestInit(t *testing.T) {
 func TestRestoredClusterWarnsThatArchivingIsOff(t *testing.T) {
 	const off = "this cluster does not archive its WAL"
 	f := newFixture(t)
-	if r := f.run("", "init", "-y", `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`); r.code != 0 ||
-		!strings.Contains(r.stderr, "WARNING: "+off) {
+	r := f.run("", "init", "-y", `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`)
+	if r.code != 0 || !strings.Contains(r.stderr, "WARNING: "+off) {
 		t.Errorf("init: %+v", r)
 	}
 	if out := f.mustRun("", "status"); !strings.Contains(out, off) {
@@ -110,8 +110,9 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 	f.load("async")
 	theirs := cluster.New("another", f.data().Cluster.Spec, f.system(nil, nil, nil).Now())
 	f.stdin = yesAfter(func() { f.put(f.store.ClusterDataKey(), string(store.Encode(theirs))) })
-	if r := f.run("", "init"); r.code != 1 ||
-		!strings.Contains(r.stderr, "the cluster data was created or replaced in the meantime; nothing was written") {
+	r := f.run("", "init")
+	if r.code != 1 || !strings.Contains(r.stderr,
+		"the cluster data was created or replaced in the meantime; nothing was written") {
 		t.Errorf("init when another user has created a cluster before the answer: %+v", r)
 	}
 	if uid := f.data().Cluster.UID; uid != "another" {

@@ -115,8 +115,8 @@ func TestPauseFailsIfItExpiresImmediately(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		if r := f.run("", "pause", "--for=10m"); r.code != 1 || r.stdout != "" ||
-			!containsAll(r.stderr, "the pause has ended already", "2026-01-02 03:14 UTC") {
+		r := f.run("", "pause", "--for=10m")
+		if r.code != 1 || r.stdout != "" || !containsAll(r.stderr, "the pause has ended already", "2026-01-02 03:14 UTC") {
 			t.Errorf("pause: %+v", r)
 		}
 	})

@@ -13,7 +13,8 @@ func TestPromote(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
 	before := f.data().Cluster.Spec
-	if r := f.run("yes\n", "promote"); r.code != 0 || r.stderr != "cluster spec role already set to master\n" ||
+	r := f.run("yes\n", "promote")
+	if r.code != 0 || r.stderr != "cluster spec role already set to master\n" ||
 		r.stdout != "Are you sure you want to continue? [yes/no] " {
 		t.Errorf("promote of a master cluster: %+v", r)
 	}

@@ -119,8 +119,8 @@ func TestReinitReportsRejectionAndTimeout(t *testing.T) {
 		f := newFixture(t)
 		f.load("async")
 		f.upgradeProcesses()
-		if r := f.run("", "reinit", "keeper0"); r.code != 1 ||
-			!strings.Contains(r.stderr, "not copied: no other standby has taken its place within 30s") {
+		r := f.run("", "reinit", "keeper0")
+		if r.code != 1 || !strings.Contains(r.stderr, "not copied: no other standby has taken its place within 30s") {
 			t.Errorf("reinit without an answer: %+v", r)
 		}
 		go f.executeReinit("it is the last one")

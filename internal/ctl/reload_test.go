@@ -21,12 +21,13 @@ func TestReloadWaitsForResult(t *testing.T) {
 		f.mustFail("not reloaded: keeper keeper0 is not running, or its version doesn't support this", "", "reload",
 			"keeper0")
 		f.upgradeProcesses()
-		if r := f.run("", "reload", "keeper0"); r.code != 1 ||
-			!strings.Contains(r.stderr, "keeper0: not reloaded: its keeper has not answered within 30s") {
+		r := f.run("", "reload", "keeper0")
+		if r.code != 1 || !strings.Contains(r.stderr, "keeper0: not reloaded: its keeper has not answered within 30s") {
 			t.Errorf("reload without an answer: %+v", r)
 		}
 		go f.executeReload("keeper0")
-		if r := f.run("", "reload", "keeper0"); r.code != 0 || !strings.HasSuffix(r.stdout, "keeper0: reloaded\n") ||
+		r = f.run("", "reload", "keeper0")
+		if r.code != 0 || !strings.HasSuffix(r.stdout, "keeper0: reloaded\n") ||
 			r.stderr != "keeper0: work_mem is refused\n" {
 			t.Errorf("reload says %+v", r)
 		}

@@ -19,8 +19,9 @@ func TestRemovekeeperStopsRunningKeeper(t *testing.T) {
 		f.mustFail("not stopped: keeper keeper2 runs a version that doesn't support this. End its process", "",
 			"removekeeper", "--stop", "keeper2")
 		f.upgradeProcesses()
-		if r := f.run("", "removekeeper", "--stop", "keeper2"); r.code != 1 || !strings.Contains(r.stderr,
-			"not stopped: its keeper has not answered within 30s") || f.data().Keepers["keeper2"] == nil {
+		r := f.run("", "removekeeper", "--stop", "keeper2")
+		if r.code != 1 || !strings.Contains(r.stderr, "not stopped: its keeper has not answered within 30s") ||
+			f.data().Keepers["keeper2"] == nil {
 			t.Errorf("removekeeper --stop without an answer: %+v", r)
 		}
 		interrupted, interrupt := context.WithCancel(t.Context())
@@ -29,21 +30,23 @@ func TestRemovekeeperStopsRunningKeeper(t *testing.T) {
 			return interrupted, func() {}
 		}
 		for _, when := range []string{"while it waits", "before it has asked"} {
-			if r := f.run("", "removekeeper", "--stop", "keeper2"); r.code != 1 ||
-				!strings.HasPrefix(r.stderr, "not stopped: interrupted; the operation may still be executed") {
+			r := f.run("", "removekeeper", "--stop", "keeper2")
+			if r.code != 1 || !strings.HasPrefix(r.stderr, "not stopped: interrupted; the operation may still be executed") {
 				t.Errorf("removekeeper --stop, interrupted %s: %+v", when, r)
 			}
 		}
 		f.signals = func() (context.Context, func()) { return t.Context(), func() {} }
 		f.columns = 80
-		if r := f.run("no\n", "removekeeper", "--stop", "keeper2"); r.code != 0 ||
-			!strings.Contains(r.stderr, "Keeper keeper2 and its PostgreSQL are stopped") || f.data().Keepers["keeper2"] == nil {
+		r = f.run("no\n", "removekeeper", "--stop", "keeper2")
+		if r.code != 0 || !strings.Contains(r.stderr, "Keeper keeper2 and its PostgreSQL are stopped") ||
+			f.data().Keepers["keeper2"] == nil {
 			t.Errorf("removekeeper --stop, declined: %+v", r)
 		}
 		f.columns = 0
 		go f.executeQuit("keeper2")
-		if r := f.run("", "removekeeper", "--stop", "keeper2"); r.code != 0 ||
-			!strings.HasPrefix(r.stderr, "keeper keeper2 has stopped and is removed. ") || f.data().Keepers["keeper2"] != nil {
+		r = f.run("", "removekeeper", "--stop", "keeper2")
+		if r.code != 0 || !strings.HasPrefix(r.stderr, "keeper keeper2 has stopped and is removed. ") ||
+			f.data().Keepers["keeper2"] != nil {
 			t.Errorf("removekeeper --stop: %+v", r)
 		}
 	})
@@ -92,8 +95,8 @@ func TestKeeperElectedDuringPromptIsNotStopped(t *testing.T) {
 		f.upgradeProcesses()
 		f.markStreaming("keeper2")
 		f.columns, f.stdin = 80, yesAfter(func() { f.elect("keeper2") })
-		if r := f.run("", append(strings.Fields(command), "keeper2")...); r.code != 1 ||
-			!strings.Contains(r.stderr, message) {
+		r := f.run("", append(strings.Fields(command), "keeper2")...)
+		if r.code != 1 || !strings.Contains(r.stderr, message) {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

@@ -192,8 +192,8 @@ func TestReportExplainsMissingLogs(t *testing.T) {
 		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known",
 		"oldest": "no address of its metrics", "gone": "no address of its metrics", "hangs": "Timeout exceeded",
 	} {
-		if got := files["logs/keeper-"+uid+".txt.missing"]; !strings.Contains(got, want) ||
-			!strings.Contains(got, "standard error of stolon-keeper") {
+		got := files["logs/keeper-"+uid+".txt.missing"]
+		if !strings.Contains(got, want) || !strings.Contains(got, "standard error of stolon-keeper") {
 			t.Errorf("instead of the log of %s there is %q, want %q and where the log is", uid, got, want)
 		}
 	}

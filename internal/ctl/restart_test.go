@@ -13,8 +13,8 @@ func TestRestartPreconditions(t *testing.T) {
 	f.mustFail("--timeout must be positive", "", "restart", "--all", "--timeout=0s")
 	f.mustFail("not restarted: this keeper doesn't exist", "", "restart", "keeper9")
 	f.mustFail("not restarted: keeper keeper0 runs a version that doesn't support this", "", "restart", "keeper0")
-	if r := f.run("", "restart", "--pending"); r.code != 0 ||
-		!strings.Contains(r.stderr, "no PostgreSQL needs a restart") {
+	r := f.run("", "restart", "--pending")
+	if r.code != 0 || !strings.Contains(r.stderr, "no PostgreSQL needs a restart") {
 		t.Errorf("restart --pending: %+v", r)
 	}
 }

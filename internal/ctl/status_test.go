@@ -45,8 +45,8 @@ func TestStatusErrors(t *testing.T) {
 		{"status"}, {"status", "-f", "json"}, {"spec"}, {"clusterdata", "read"}, {"failkeeper", "keeper0"}, {"init", "-y"},
 		{"update", "-p", "{}"},
 	} {
-		if r := f.mustFail("cannot get cluster data: ", "", args...); !strings.Contains(r.stderr, "store unreachable") ||
-			r.stdout != "" {
+		r := f.mustFail("cannot get cluster data: ", "", args...)
+		if !strings.Contains(r.stderr, "store unreachable") || r.stdout != "" {
 			t.Errorf("stolonctl %q without a store: %+v", args, r)
 		}
 	}
@@ -58,8 +58,8 @@ func TestStatusReportsInvalidSettings(t *testing.T) {
 	cd := f.data()
 	cd.Cluster.Spec.SleepInterval = &cluster.Duration{}
 	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
-	if out := f.mustRun("", "status"); !strings.Contains(out,
-		"cluster spec: sleepInterval must be between 100ms and 24h, not 0s; using the default, 5s") {
+	out := f.mustRun("", "status")
+	if !strings.Contains(out, "cluster spec: sleepInterval must be between 100ms and 24h, not 0s; using the default, 5s") {
 		t.Errorf("status printed\n%s", out)
 	}
 	f.mustFail("Cannot update cluster spec: invalid cluster spec: sleepInterval must be between 100ms and 24h, not 1ns",
@@ -117,8 +117,8 @@ func TestStatusDefaultFormat(t *testing.T) {
 	f.env[statusFormatVariable] = "xml"
 	f.mustFail("unrecognised output format xml", "", "status")
 	var v map[string]any
-	if out := f.mustRun("", "status", "-f", "json-v2"); json.Unmarshal([]byte(out), &v) != nil ||
-		v["condition"] == nil || v["ifMasterDied"] == nil {
+	out := f.mustRun("", "status", "-f", "json-v2")
+	if json.Unmarshal([]byte(out), &v) != nil || v["condition"] == nil || v["ifMasterDied"] == nil {
 		t.Errorf("json-v2 printed %s", out)
 	}
 }

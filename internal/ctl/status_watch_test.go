@@ -17,7 +17,8 @@ func TestWatchFailsIfStoreIsUnreachableAtStart(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
 	f.hook = func(context.Context, memory.Request) error { return errors.New("store unreachable") }
-	f.mustFail("cannot get cluster data: memory store: list stolon/cluster/bench/: store unreachable", "", "status",
+	f.mustFail("cannot get cluster data: read stolon/cluster/bench/: memory store: list stolon/cluster/bench/: "+
+		"store unreachable", "", "status",
 		"--watch")
 }
 

@@ -23,8 +23,8 @@ func TestScheduleAndCancelSwitchover(t *testing.T) {
 			"--to=keeper1", "--yes")
 		f.mustFail("no switchover is scheduled (--cancel)", "", "switchover", "--cancel")
 		want := "scheduled: the master moves from keeper keeper1 to keeper keeper0 at 3099-01-01 03:00 UTC\n"
-		if out := f.mustRun("", "switchover", "--at=3099-01-01T03:00:00Z", "--to=keeper0", "--yes"); !strings.HasSuffix(out,
-			want) {
+		out := f.mustRun("", "switchover", "--at=3099-01-01T03:00:00Z", "--to=keeper0", "--yes")
+		if !strings.HasSuffix(out, want) {
 			t.Errorf("switchover --at printed %q", out)
 		}
 		st, err := f.store.State(t.Context())
@@ -32,7 +32,8 @@ func TestScheduleAndCancelSwitchover(t *testing.T) {
 			`"master":"`+f.data().Cluster.Status.Master+`"`) {
 			t.Errorf("stored is %s, %v", st.Ext[cluster.ExtScheduled].Value, err)
 		}
-		if out := f.mustRun("", "status", "-f", "table"); !strings.Contains(strings.Join(strings.Fields(out), " "),
+		out = f.mustRun("", "status", "-f", "table")
+		if !strings.Contains(strings.Join(strings.Fields(out), " "),
 			"A switchover to keeper0 is scheduled for 3099-01-01 03:00 UTC") {
 			t.Errorf("status printed %s", out)
 		}
@@ -68,8 +69,8 @@ func TestScheduleFailsIfMasterHasMoved(t *testing.T) {
 		}
 		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
 	})
-	if r := f.run("", "switchover", "--at=3099-01-01T03:00:00Z"); r.code != 1 ||
-		!strings.Contains(r.stderr, "not scheduled: the master has moved in the meantime") {
+	r := f.run("", "switchover", "--at=3099-01-01T03:00:00Z")
+	if r.code != 1 || !strings.Contains(r.stderr, "not scheduled: the master has moved in the meantime") {
 		t.Errorf("switchover --at, and the master moves before the answer: %+v", r)
 	}
 }

@@ -70,8 +70,8 @@ func TestUpdate(t *testing.T) {
 	} {
 		f.mustFail(message, "", append([]string{"update"}, args...)...)
 	}
-	if r := f.run("", "update", "-p", `{"MaxStandby":1}`); r.code != 0 ||
-		!strings.Contains(r.stderr, `no field "MaxStandby"`) {
+	r := f.run("", "update", "-p", `{"MaxStandby":1}`)
+	if r.code != 0 || !strings.Contains(r.stderr, `no field "MaxStandby"`) {
 		t.Errorf("a patch with a misspelled field: %+v", r)
 	}
 	if h, err := f.store.History(t.Context()); err != nil || (len(h) > 0 && h[len(h)-1].Why == "") {
@@ -107,8 +107,8 @@ func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
 		strings.Count(r.stderr, "PostgreSQL refuses wrok_mem") != 1 {
 		t.Errorf("update: %+v", r)
 	}
-	if out := f.mustRun("", "status"); strings.Count(out,
-		"keepers keeper0, keeper1, keeper2: pgParameters: PostgreSQL refuses wrok_mem") != 1 {
+	out := f.mustRun("", "status")
+	if strings.Count(out, "keepers keeper0, keeper1, keeper2: pgParameters: PostgreSQL refuses wrok_mem") != 1 {
 		t.Errorf("status:\n%s", out)
 	}
 	f.mustRun("", "update", "--no-wait", "-p", `{"pgParameters":{"hba_file":"/y"}}`)
@@ -130,15 +130,16 @@ func TestUpdateDryRun(t *testing.T) {
 			t.Errorf("update --dry-run printed\n%s\nwithout %q", out, want)
 		}
 	}
-	if out := f.mustRun("", "update", "--dry-run", "-p",
-		`{"automaticPgRestart":true,"maxStandbys":9}`); !strings.Contains(out, "the keepers restart it") {
+	out = f.mustRun("", "update", "--dry-run", "-p", `{"automaticPgRestart":true,"maxStandbys":9}`)
+	if !strings.Contains(out, "the keepers restart it") {
 		t.Errorf("with automaticPgRestart: %s", out)
 	}
 	if out := f.mustRun("", "update", "--dry-run", "-p", `{}`); out != "The cluster spec doesn't change.\n" {
 		t.Errorf("without a change: %s", out)
 	}
-	if r := f.run("", "update", "--dry-run", "-p", `{"pgParameters":{"hba_file":"x"},"nope":1}`); r.code != 0 ||
-		!strings.Contains(r.stderr, "hba_file is ignored") || !strings.Contains(r.stderr, `no field "nope"`) {
+	r := f.run("", "update", "--dry-run", "-p", `{"pgParameters":{"hba_file":"x"},"nope":1}`)
+	if r.code != 0 || !strings.Contains(r.stderr, "hba_file is ignored") ||
+		!strings.Contains(r.stderr, `no field "nope"`) {
 		t.Errorf("with what is ignored: %+v", r)
 	}
 	f.mustFail("Cannot update cluster spec: invalid cluster spec: maxStandbys must be at least 1", "", "update",
@@ -153,8 +154,8 @@ func (f *fixture) executeParameterCheck(answers map[string]cluster.ParameterChec
 	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpCheckParameters)) {
 		for _, kv := range ch.Puts {
 			var req cluster.Operation
-			if err := json.Unmarshal(kv.Value, &req); err != nil || req.Args.SetParameters["wrok_mem"] != "1GB" ||
-				req.Args.SetParameters["hba_file"] != "" {
+			err := json.Unmarshal(kv.Value, &req)
+			if err != nil || req.Args.SetParameters["wrok_mem"] != "1GB" || req.Args.SetParameters["hba_file"] != "" {
 				f.t.Errorf("unexpected operation %+v, %v", req, err)
 			}
 			st, err := f.store.State(f.t.Context())

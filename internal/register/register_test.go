@@ -30,8 +30,8 @@ func TestNewService(t *testing.T) {
 	if err != nil || !got.Equal(want) || !got.Master {
 		t.Errorf("NewService = %+v, %v, want %+v", got, err, want)
 	}
-	if _, err := NewService("test", db("uid", "cat", true), nil, false); err == nil ||
-		err.Error() != "invalid database port 'cat' for test with uid uid" {
+	_, err = NewService("test", db("uid", "cat", true), nil, false)
+	if err == nil || err.Error() != "invalid database port 'cat' for test with uid uid" {
 		t.Errorf("a bad port: %v", err)
 	}
 }

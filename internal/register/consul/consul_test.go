@@ -23,8 +23,8 @@ func TestClientConfig(t *testing.T) {
 	if !hasEndpoint || !hasFiles || !tls.InsecureSkipVerify {
 		t.Errorf("the client's configuration is %+v", got)
 	}
-	if got, err := (Config{Endpoint: "http://127.0.0.1:8500", CertFile: "c"}).client(); err != nil ||
-		got.Scheme != "http" || got.TLSConfig.CertFile != "" {
+	got, err = (Config{Endpoint: "http://127.0.0.1:8500", CertFile: "c"}).client()
+	if err != nil || got.Scheme != "http" || got.TLSConfig.CertFile != "" {
 		t.Errorf("without TLS: %+v, %v", got, err)
 	}
 }
