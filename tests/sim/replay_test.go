@@ -2,93 +2,74 @@ package sim
 
 import (
 	"encoding/json"
-	"errors"
 	"flag"
 	"os"
 	"path/filepath"
 	"testing"
 
-	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	sentinelplan "stolon/internal/sentinel/plan"
+	"stolon/internal/sentinel/plan"
 )
 
-var exported = flag.String("replay", "", "decide again what is in this file, which \"stolonctl history --export\" has written, and nothing else")
+var (
+	recordingFile = flag.String("replay", "", `only replay the decisions in this file from "stolonctl history --export"`)
+	update        = flag.Bool("update", false, "write the current outcomes to testdata/failover.json")
+)
 
-var update = flag.Bool("update", false, "write what is decided now to testdata/failover.json; read the diff")
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if *exported != "" {
-		if err := flag.Set("test.run", "^TestADecisionIsReplayed$"); err != nil {
-			panic(err)
-		}
-	}
-	os.Exit(m.Run())
-}
-
-// TestADecisionIsReplayed decides again what sentinels of real clusters once decided, and
-// tells in what the outcome differs. testdata has what a failover with real PostgreSQL left.
-func TestADecisionIsReplayed(t *testing.T) {
-	file := *exported
+// TestRecordedDecisionsReplay repeats decisions of real sentinels, and shows how the outcomes
+// differ. The default recording is a failover with real PostgreSQL.
+func TestRecordedDecisionsReplay(t *testing.T) {
+	file := *recordingFile
 	if file == "" {
 		file = filepath.Join("testdata", "failover.json")
+		if *update {
+			updateOutcomes(t, file)
+		}
 	} else if _, err := os.Stat(file); err != nil && !filepath.IsAbs(file) {
-		file = filepath.Join("..", "..", file) // go test runs in the directory of the package
+		file = filepath.Join("..", "..", file) // go test runs in the package's directory
 	}
-	b, err := os.ReadFile(file)
+
+	for _, r := range readRecordings(t, file) {
+		t.Logf("%s: %q", r.Input.Wall.Format("2006-01-02 15:04:05.000"), r.Outcome.Did)
+		for _, d := range sentinel.Replay(r) {
+			t.Errorf("%s: got %v, recorded %v", d.Path, d.Added, d.Removed)
+		}
+	}
+}
+
+func readRecordings(t *testing.T, file string) []*plan.Recording {
+	t.Helper()
+	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var recordings []*sentinelplan.Recording
-	if err := json.Unmarshal(b, &recordings); err != nil {
+
+	var recordings []*plan.Recording
+	if err := json.Unmarshal(content, &recordings); err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
 	if len(recordings) == 0 {
-		t.Fatalf("%s holds no decision", file)
+		t.Fatalf("%s has no decisions", file)
 	}
-	if *update && *exported == "" {
-		recordings = decidedAnew(t, file, recordings)
-	}
-	for _, r := range recordings {
-		t.Logf("%s: %q", r.Input.Wall.Format("2006-01-02 15:04:05.000"), r.Outcome.Did)
-		for _, d := range sentinel.Replay(r) {
-			t.Errorf("decided otherwise: %s was %v, is %v", d.Path, d.Removed, d.Added)
-		}
-	}
+	return recordings
 }
 
-// decidedAnew writes the recordings with what is decided now, as "stolonctl history
-// --export" would.
-func decidedAnew(t *testing.T, file string, recordings []*sentinelplan.Recording) []*sentinelplan.Recording {
+func updateOutcomes(t *testing.T, file string) {
+	t.Helper()
+	write := func(recordings []*plan.Recording) {
+		content, err := json.MarshalIndent(recordings, "", " ")
+		if err == nil {
+			err = os.WriteFile(file, append(content, '\n'), 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	recordings := readRecordings(t, file)
 	for _, r := range recordings {
 		r.Outcome = r.Again()
 	}
-	b, err := json.Marshal(recordings)
-	var stored []*sentinelplan.Recording
-	if err = errors.Join(err, json.Unmarshal(b, &stored)); err != nil {
-		t.Fatal(err)
-	}
-	if b, err = json.MarshalIndent(stored, "", " "); err == nil {
-		err = os.WriteFile(file, append(b, '\n'), 0o644)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return stored
-}
-
-// decideAgain replays the decisions that the store holds at the end.
-func (t *truth) decideAgain() {
-	st := t.s.keys.Decode(t.s.server.Dump())
-	for _, stored := range cluster.ParseRecordedDecisions(st.Ext[cluster.ExtDecisions].Value) {
-		r, err := sentinel.UnpackRecording(stored)
-		if err != nil {
-			t.fail("%v", err)
-			return
-		}
-		if again := sentinel.Replay(r); len(again) > 0 {
-			t.fail("%q of %s would be decided otherwise now: %v", r.Outcome.Did, r.Input.Wall, again)
-		}
-	}
+	write(recordings)
+	write(readRecordings(t, file)) // an export has been decoded once, which normalizes it
 }

@@ -1,0 +1,277 @@
+// Package bugs holds the injected bugs, which test the simulator: it must catch each of them.
+//
+// The programs under test are not modified. A bug wraps their [world.Dependencies], so that a
+// correct process behaves like one that lacks a rule of doc/protocol.md. [All] is the table.
+package bugs
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/store"
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
+	"stolon/tests/sim/scenarios"
+	"stolon/tests/sim/world"
+)
+
+// A Bug is a deliberate violation of a rule.
+type Bug struct {
+	Name string // by which doc/protocol.md refers to it
+	// CaughtBy lists the invariants that it may break first.
+	CaughtBy []invariants.ID
+	// Conditions direct every seed toward the faults that expose it.
+	Conditions []Condition
+	Inject     Injection
+}
+
+// A Condition changes the configuration of a run.
+type Condition func(*world.Config) error
+
+// An Injection changes the dependencies of each process that starts.
+type Injection func(*world.Process, *world.Dependencies)
+
+// All returns the table of bugs.
+func All() []Bug { return slices.Clone(table) }
+
+// The sets of invariants that several bugs break.
+var (
+	splitBrain       = by(invariants.CommitOnMaster, invariants.Fencing)
+	lostCommit       = by(invariants.Durability, invariants.InSyncHasCommits, invariants.ReadDurability)
+	unreplicated     = append(by(invariants.CommitReplicated), lostCommit...)
+	needlessFailover = by(invariants.NoNeedlessFailover)
+	destroyedData    = by(invariants.NoDataDestroyed)
+)
+
+var table = []Bug{
+	// Fencing.
+	{ // S2, S4
+		"election-without-fencing", splitBrain, when(scenario("proxy-paused-in-failover")),
+		forgeForSentinels(confirmFencing),
+	},
+	{ // S4
+		"missing-proxy-counts-as-fenced", splitBrain, when(scenario("proxy-partitioned")),
+		addForSentinels(missingProxiesAsFenced),
+	},
+	{ // S4
+		"proxy-timeout-ignored", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.ProxyTimeout = 3 * time.Second }),
+	},
+	{ // S4, V1: the check of a proxy of 0.17 is not atomic, and its timeout counts from the end
+		"legacy-proxy-trusted", splitBrain, when(scenario("proxy-slow-in-failover"), legacyProxies),
+		editProxyInfos(claimAtomicCheck),
+	},
+	{ // the same for a proxy of 0.17 that replaces a current one
+		"downgraded-proxy-trusted", splitBrain, when(profile(world.SlowProxies), fault(faults.MixedVersions)),
+		editProxyInfos(claimAtomicCheck),
+	},
+	{ // S5
+		"silent-lifeline-counts-as-closed", splitBrain, when(profile(world.PartialCrashes), asynchronous),
+		closeSilentLifelines,
+	},
+	{"non-atomic-proxy-check", splitBrain, when(scenario("watches-lag-in-failover")), splitProxyCheck},     // P1
+	{"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover")), countFromResponse},    // P2
+	{"clock-stops-during-pause", splitBrain, when(scenario("proxy-paused-in-failover")), stopClockInPause}, // C3
+	{ // P11
+		"address-cached-forever", by(invariants.Fencing, invariants.Recovery),
+		when(profile(world.Crashes), fault(faults.AddressChange)), cacheAddresses,
+	},
+	{ // S1, S15
+		"deposed-leader-writes", by(invariants.Monotonicity), when(profile(world.Partitions)), dropLeaderCondition,
+	},
+
+	// Failure detection (S3, unless noted).
+	{"death-without-ping", needlessFailover, when(scenario("keeper-or-postgres-killed")), ignoreSuspectedKeeper},
+	{
+		"client-traffic-ignored", needlessFailover, when(scenario("only-clients-reach-master")),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.MasterSeen = 0 }),
+	},
+	{
+		"streaming-standbys-ignored", needlessFailover, when(scenario("only-standbys-reach-master")),
+		editReports(func(state *cluster.PostgresState) { state.ReceiverUp = false }),
+	},
+	{"store-latency-ignored", needlessFailover, when(scenario("store-outage-during-start")), hideStoreLatency},
+	{"silent-container-counts-as-ended", needlessFailover, when(scenario("container-partitioned")), closeSilentLifelines},
+	{
+		"keeper-serves-container-lifeline", needlessFailover, when(scenario("keeper-killed-in-container")),
+		func(p *world.Process, _ *world.Dependencies) { p.World.Config.KeeperServesLifeline = true },
+	},
+	{ // K11
+		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart")),
+		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),
+	},
+	{ // S14
+		"announced-shutdown-ignored", needlessFailover, when(scenario("keeper-restarts")),
+		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Stopping = false }),
+	},
+	{ // S7
+		"read-only-store-ignored", needlessFailover, when(scenario("store-read-only")), pretendStoreIsWritable,
+	},
+	{ // S13
+		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
+		editReports(func(state *cluster.PostgresState) { state.StartFailures = 0 }),
+	},
+	{ // K12
+		"new-connections-not-probed", by(invariants.Recovery), when(scenario("postmaster-hangs")),
+		wrapInstance(func(i world.Instance) world.Instance { return alwaysAccepting{i} }),
+	},
+
+	// Synchronous replication.
+	{ // S8
+		"in-sync-without-generation", lostCommit, when(scenario("sync-replication-toggled")),
+		forgeForSentinels(claimListedInSync),
+	},
+	{"in-sync-without-flush", lostCommit, when(scenario("sync-replication-toggled")), editSamples(claimFlushed)}, // K8
+	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K6
+	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K6
+	{ // K5, S10
+		"placeholder-omitted", unreplicated, when(profile(world.Crashes), synchronous),
+		omitPlaceholder(func(conf.Config) bool { return true }),
+	},
+	{ // K5: as in 0.17
+		"sync-list-after-promotion", unreplicated, when(profile(world.Crashes), synchronous),
+		omitPlaceholder(func(config conf.Config) bool { return config.Recovery != nil }),
+	},
+	{ // K10
+		"users-admitted-after-crash", by(invariants.InSyncHasCommits, invariants.ReadDurability),
+		when(profile(world.Mixed), synchronous), admitUsers,
+	},
+
+	// WAL and timelines.
+	{ // K14
+		"disk-rollback-undetected", append(by(invariants.NoDataDestroyed), lostCommit...),
+		when(scenario("master-disk-rolled-back")), all(assumeWALComplete, hideReplayRegression),
+	},
+	{ // K14, S9
+		"partial-record-counts", by(invariants.Recovery),
+		when(profile(world.Crashes), synchronous, fault(faults.PartialRecords)), editSamples(claimReplayed),
+	},
+	{"old-data-always-deleted", destroyedData, when(profile(world.Partitions), asynchronous), hideAsideCommits}, // K9
+	{ // K7
+		"timeline-creator-ignored", destroyedData, when(scenario("promotion-never-reported")),
+		all(claimAllTimelines, hideRecords(store.ExtForked)),
+	},
+	{ // K7
+		"pending-timeline-ignored", destroyedData, when(profile(world.HungPromotions), threeKeepers),
+		hideSoleTimelineCreator,
+	},
+	{ // K17
+		"standby-ahead-ignored", by(invariants.CatchUp), when(scenario("standby-ahead"), noRewind),
+		editPeers(func(peer *postgresql.PeerState) { peer.Position = 0 }),
+	},
+	{ // K17
+		"peer-position-assumed-final", by(invariants.CatchUp), when(scenario("standby-ahead-keeps-streaming"), noRewind),
+		editPeers(func(peer *postgresql.PeerState) { peer.Upstream = "" }),
+	},
+	{ // K17
+		"peer-history-unchecked", destroyedData, when(scenario("standby-ahead-diverged")),
+		wrapInstance(func(i world.Instance) world.Instance { return alwaysPrefix{i} }),
+	},
+	{ // K17
+		"stalled-fetch-undetected", by(invariants.CatchUp), when(scenario("standby-ahead-sends-nothing"), noRewind),
+		editSamples(func(sample *postgresql.Sample) { sample.AwaitsWAL = false }),
+	},
+	{"standby-cluster-promoted", by(invariants.StandbyCluster), when(standbyCluster), treatMasterAsPrimary},
+
+	// Switchover.
+	{ // W1
+		"rollback-without-read", by(invariants.PromotionAfterRead, invariants.Fencing),
+		when(profile(world.Transitions)), forgetSwitchover,
+	},
+	{ // W2
+		"no-rollback-without-leader", by(invariants.SwitchoverRollback), when(scenario("sentinels-die-in-switchover")),
+		rememberSwitchover,
+	},
+	{ // W3: like pg_ctl; the master may be down for so long that it is replaced
+		"shutdown-waits-for-all-standbys", by(invariants.SwitchoverIgnoresLag, invariants.NoNeedlessFailover),
+		when(scenario("switchover-with-frozen-standby")),
+		wrapInstance(func(i world.Instance) world.Instance { return plainShutdown{i} }),
+	},
+	{ // W4
+		"switchover-before-catch-up", lostCommit, when(profile(world.Transitions), asynchronous),
+		all(editReports(func(state *cluster.PostgresState) { state.ReplayPos = 1 << 60 }), forgeForSentinels(claimStopped)),
+	},
+	{ // S6
+		"shutdown-assumed-complete", slices.Concat(splitBrain, lostCommit), when(profile(world.SlowProxies), asynchronous),
+		forgeForSentinels(claimStopped),
+	},
+
+	// Maintenance.
+	{ // S18
+		"pause-ignored", by(invariants.NoElectionInPause), when(profile(world.Crashes), fault(faults.ClusterPause)),
+		hideRecords(store.ExtPause),
+	},
+	{ // S18
+		"health-not-reset-on-resume", needlessFailover, when(scenario("postgres-killed-during-pause")), keepHealthOnResume,
+	},
+	{ // S19
+		"last-standby-reinitialized", by(invariants.ReinitKeepsStandby),
+		when(profile(world.Crashes), twoKeepers, fault(faults.Reinit)), allowReinitOfLast,
+	},
+	{ // S20
+		"switchover-cooldown-ignored", by(invariants.NoFlapping),
+		when(profile(world.DegradedDisks), fault(faults.DegradedDisk)), hideRecords(store.ExtPlanned),
+	},
+	{ // S20
+		"stalled-disk-failover-loses-wal", lostCommit,
+		when(profile(world.DegradedDisks), asynchronous, twoKeepers, fault(faults.DegradedDisk)),
+		editKeeperInfos(understateDegradedMaster),
+	},
+}
+
+func by(ids ...invariants.ID) []invariants.ID { return ids }
+
+func when(conditions ...Condition) []Condition { return conditions }
+
+func all(injections ...Injection) Injection {
+	return func(p *world.Process, deps *world.Dependencies) {
+		for _, inject := range injections {
+			inject(p, deps)
+		}
+	}
+}
+
+func scenario(name string) Condition {
+	return func(c *world.Config) error { return scenarios.Select(c, name) }
+}
+
+func fault(name string) Condition {
+	return func(c *world.Config) error { return faults.Enable(c, name) }
+}
+
+func profile(p world.Profile) Condition { return set(func(c *world.Config) { c.Profile = p }) }
+
+func set(edit func(*world.Config)) Condition {
+	return func(c *world.Config) error {
+		edit(c)
+		return nil
+	}
+}
+
+// The other conditions.
+var (
+	asynchronous     = set((*world.Config).UseAsynchronous)
+	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
+	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
+	threeKeepers     = set(func(c *world.Config) { c.Keepers = 3 })
+	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })
+	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })
+	legacyProxies    = set(func(c *world.Config) { c.LegacyProxies = true })
+	longProxyTimeout = set(func(c *world.Config) { c.Spec.ProxyTimeout = world.SpecDuration(12 * time.Second) })
+)
+
+// Configure applies the bug's conditions to a configuration.
+func (b Bug) Configure(c *world.Config) error {
+	c.RemoveRestrictions()
+	c.UseShortIntervals()
+	c.StandbyCluster = false
+	for _, condition := range b.Conditions {
+		if err := condition(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package bugs
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/store/kv"
+	"stolon/tests/sim/world"
+)
+
+// setBackClock makes a clock adjustable. Setting it back by d extends a running deadline by d.
+func setBackClock(deps *world.Dependencies) (setBack func(d time.Duration)) {
+	clock, offset := deps.Clock, new(atomic.Int64)
+	deps.Clock = func() mono.Time { return clock().Add(-time.Duration(offset.Load())) }
+	return func(d time.Duration) { offset.Add(int64(d)) }
+}
+
+// splitProxyCheck checks the conditions of a write with a read, and then writes unconditionally.
+// The deadline counts from the write.
+func splitProxyCheck(p *world.Process, deps *world.Dependencies) {
+	if p.Kind == world.Proxy {
+		deps.Store = readThenWrite{deps.Store, p, setBackClock(deps)}
+	}
+}
+
+type readThenWrite struct {
+	kv.Backend
+	p       *world.Process
+	setBack func(time.Duration)
+}
+
+func (b readThenWrite) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	start := time.Now()
+	for _, cond := range conds {
+		pair, err := b.Get(ctx, cond.Key)
+		if err != nil {
+			return 0, err
+		}
+		if pair == nil || pair.Revision != cond.Revision {
+			return 0, kv.ErrConflict
+		}
+	}
+	if r := b.p.RNG("pause between read and write"); r.Chance(25) {
+		_ = world.Sleep(ctx, r.Duration(0, world.StoreTimeout)) // if ctx ends, the write fails
+	}
+
+	defer b.setBack(time.Since(start))
+	return b.Backend.Commit(ctx, nil, ops)
+}
+
+// countFromResponse counts a proxy's deadline from the response to its check, not from the request.
+func countFromResponse(p *world.Process, deps *world.Dependencies) {
+	if p.Kind == world.Proxy {
+		deps.Store = instantCommits{deps.Store, setBackClock(deps)}
+	}
+}
+
+type instantCommits struct {
+	kv.Backend
+	setBack func(time.Duration)
+}
+
+func (b instantCommits) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	start := time.Now()
+	defer func() { b.setBack(time.Since(start)) }()
+	return b.Backend.Commit(ctx, conds, ops)
+}
+
+// stopClockInPause gives a proxy a clock that stands still while the process does.
+func stopClockInPause(p *world.Process, deps *world.Dependencies) {
+	if clock := deps.Clock; p.Kind == world.Proxy {
+		deps.Clock = func() mono.Time { return clock().Add(-p.PausedTotal()) }
+	}
+}
+
+// cacheAddresses resolves each name only once.
+func cacheAddresses(_ *world.Process, deps *world.Dependencies) {
+	var cache sync.Map
+	resolve := deps.Resolve
+	deps.Resolve = func(ctx context.Context, name string) (string, error) {
+		ip, err := resolve(ctx, name)
+		if err != nil {
+			return "", err
+		}
+		first, _ := cache.LoadOrStore(name, ip)
+		return first.(string), nil
+	}
+}

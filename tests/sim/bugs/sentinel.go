@@ -1,0 +1,229 @@
+package bugs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/store"
+	"stolon/internal/store/kv"
+	"stolon/tests/sim/world"
+)
+
+// confirmFencing makes every proxy appear to have confirmed the current generation.
+func confirmFencing(all pairs) pairs {
+	cd := all.clusterData()
+	return edit(all, world.ProxyInfoPath, func(info *cluster.ProxyInfo) {
+		if cd != nil && info.Generation != cd.Proxy.Generation {
+			info.Generation = cd.Proxy.Generation
+			info.InfoUID += " fenced" // only a new info is considered
+		}
+	})
+}
+
+// missingProxiesAsFenced returns a confirmation for each enabled proxy whose key is missing.
+func missingProxiesAsFenced(s *world.Store, all pairs) pairs {
+	cd := all.clusterData()
+	if cd == nil {
+		return nil
+	}
+
+	var forged pairs
+	for _, uid := range cd.Proxy.Spec.EnabledProxies {
+		key := s.Keys.ProxyKey(uid)
+		if find[cluster.ProxyInfo](all, key) != nil {
+			continue
+		}
+		forged = append(forged, kv.Pair{Key: key, Revision: 1, Value: store.Encode(cluster.ProxyInfo{
+			InfoUID:      fmt.Sprint("missing ", cd.Proxy.Generation),
+			UID:          uid,
+			Generation:   cd.Proxy.Generation,
+			ProxyTimeout: time.Second,
+			Features:     []cluster.Feature{cluster.AtomicCheck},
+		})})
+	}
+	return forged
+}
+
+func claimAtomicCheck(info *cluster.ProxyInfo) {
+	if info.Features == nil {
+		info.Features = []cluster.Feature{cluster.AtomicCheck}
+	}
+}
+
+func closeSilentLifelines(p *world.Process, _ *world.Dependencies) {
+	p.World.Config.PartitionClosesLifelines = true
+}
+
+// dropLeaderCondition lets a sentinel write without being the leader.
+func dropLeaderCondition(p *world.Process, deps *world.Dependencies) {
+	if p.Kind == world.Sentinel {
+		deps.Store = withoutCondition{deps.Store, p.World.Store.Keys.ElectionKey()}
+	}
+}
+
+type withoutCondition struct {
+	kv.Backend
+	prefix string
+}
+
+func (b withoutCondition) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	conds = slices.DeleteFunc(slices.Clone(conds), func(c kv.Condition) bool { return strings.HasPrefix(c.Key, b.prefix) })
+	return b.Backend.Commit(ctx, conds, ops)
+}
+
+// ignoreSuspectedKeeper hides all further reports of a keeper once a proxy has suspected its db.
+func ignoreSuspectedKeeper(p *world.Process, deps *world.Dependencies) {
+	suspected, lastReport := map[string]bool{}, map[string]kv.Pair{} // by db, and by key
+	forgeForSentinels(func(all pairs) pairs {
+		for _, pair := range all {
+			if info := world.Decode[cluster.ProxyInfo](pair, world.ProxyInfoPath); info != nil && info.Suspect != "" {
+				suspected[info.Suspect] = true
+			}
+		}
+		for i, pair := range all {
+			info := world.Decode[cluster.KeeperInfo](pair, world.KeeperInfoPath)
+			if info == nil || info.PostgresState == nil {
+				continue
+			}
+			if last, ok := lastReport[pair.Key]; ok && suspected[info.PostgresState.UID] {
+				all[i] = last
+			}
+			lastReport[pair.Key] = all[i]
+		}
+		return all
+	})(p, deps)
+}
+
+// hideStoreLatency makes each call to the store appear to take no time, by setting back the first
+// reading of the clock after it.
+func hideStoreLatency(p *world.Process, deps *world.Dependencies) {
+	if p.Kind != world.Sentinel {
+		return
+	}
+	clock, latency := deps.Clock, new(atomic.Int64)
+	deps.Store = timedStore{deps.Store, latency}
+	deps.Clock = func() mono.Time { return clock().Add(-time.Duration(latency.Swap(0))) }
+}
+
+// timedStore records the duration of its latest call.
+type timedStore struct {
+	kv.Backend
+	latency *atomic.Int64
+}
+
+func (b timedStore) record(start time.Time) { b.latency.Store(int64(time.Since(start))) }
+
+func (b timedStore) Get(ctx context.Context, key string) (*kv.Pair, error) {
+	defer b.record(time.Now())
+	return b.Backend.Get(ctx, key)
+}
+
+func (b timedStore) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
+	defer b.record(time.Now())
+	return b.Backend.List(ctx, prefix)
+}
+
+func (b timedStore) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	defer b.record(time.Now())
+	return b.Backend.Commit(ctx, conds, ops)
+}
+
+// pretendStoreIsWritable adds a key that seems to be written all the time.
+func pretendStoreIsWritable(p *world.Process, deps *world.Dependencies) {
+	addForSentinels(func(s *world.Store, _ pairs) pairs {
+		return pairs{{Key: s.Keys.ExtKey("written"), Revision: 1<<40 + int64(p.World.Trace.Elapsed())}}
+	})(p, deps)
+}
+
+// claimListedInSync makes the master report all listed standbys as in sync, in the latest generation.
+func claimListedInSync(all pairs) pairs {
+	cd := all.clusterData()
+	if cd == nil {
+		return all
+	}
+	return edit(all, world.KeeperInfoPath, func(info *cluster.KeeperInfo) {
+		state := info.PostgresState
+		if state == nil || !state.Primary || cd.DBs[state.UID] == nil {
+			return
+		}
+		db := cd.DBs[state.UID]
+		state.Generation, state.SyncGeneration = db.Generation, db.Generation
+		state.SynchronousStandbys = cluster.Intersect(db.Spec.SynchronousStandbys, cluster.SortedKeys(cd.DBs))
+	})
+}
+
+// hideReplayRegression shows each db at the highest position that it has ever replayed.
+func hideReplayRegression(p *world.Process, deps *world.Dependencies) {
+	highest := map[string]wal.LSN{}
+	editReports(func(state *cluster.PostgresState) {
+		if state.ReplayPos != 0 {
+			state.ReplayPos = max(highest[state.UID], state.ReplayPos)
+			highest[state.UID] = state.ReplayPos
+		}
+	})(p, deps)
+}
+
+// claimStopped makes the master of a switchover report its shutdown as soon as that is requested,
+// and the target that it has all WAL.
+func claimStopped(all pairs) pairs {
+	s := find[cluster.Switchover](all, world.RecordPath+store.ExtSwitchover)
+	if s == nil || (s.Phase != cluster.Stopping && s.Phase != cluster.Shipping) {
+		return all
+	}
+	return edit(all, world.KeeperInfoPath, func(info *cluster.KeeperInfo) {
+		state := info.PostgresState
+		if state == nil {
+			return
+		}
+		state.ReplayPos = max(state.ReplayPos, 1)
+		if state.UID == s.Master {
+			state.Healthy = false
+			info.Handover = &cluster.Handover{Attempt: s.Attempt, Stopped: true}
+			info.InfoUID += " stopped"
+		}
+	})
+}
+
+// allowReinitOfLast makes every reinit request allow that no standby remains.
+func allowReinitOfLast(p *world.Process, deps *world.Dependencies) {
+	forgeForSentinels(func(all pairs) pairs {
+		return edit(all, world.RecordPath+"requests/reinit", func(op *cluster.Operation) { op.Args.LastStandby = true })
+	})(p, deps)
+}
+
+// understateDegradedMaster makes a master with a degraded disk seem to have no more WAL than any standby.
+func understateDegradedMaster(info *cluster.KeeperInfo) {
+	if state := info.PostgresState; state != nil && state.Primary && len(info.DegradedDisks) > 0 {
+		state.XLogPos = 1
+	}
+}
+
+// keepHealthOnResume keeps "stolonctl resume" from resetting the master's health.
+func keepHealthOnResume(p *world.Process, deps *world.Dependencies) {
+	if p.Kind == world.Stolonctl {
+		deps.Store = unchangedClusterData{deps.Store}
+	}
+}
+
+// unchangedClusterData rewrites the cluster data as it is, whatever the caller wants to write.
+type unchangedClusterData struct{ kv.Backend }
+
+func (b unchangedClusterData) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	ops = slices.Clone(ops)
+	for i, op := range ops {
+		if !strings.HasSuffix(op.Key, world.ClusterDataPath) {
+			continue
+		}
+		if current, err := b.Get(ctx, op.Key); err == nil && current != nil {
+			ops[i].Value = current.Value
+		}
+	}
+	return b.Backend.Commit(ctx, conds, ops)
+}

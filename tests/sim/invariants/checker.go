@@ -1,0 +1,351 @@
+package invariants
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/sim/invariants/audit"
+	"stolon/tests/sim/world"
+)
+
+// Checker is the [world.Observer] that checks the invariants.
+type Checker struct {
+	*Verdict
+
+	w       *world.World
+	commits commitLog
+
+	// mu guards the fields below. It is held across calls to the instances, so the methods of
+	// pgtest.Watcher, which an instance calls with its own lock held, must not take it.
+	mu               sync.Mutex
+	durability       durability
+	maintenance      maintenance
+	promotion        clusterPromotion
+	auditor          *audit.Auditor       // nil: I14 is not checked
+	proxyGenerations map[string]int64     // the last one published, by UID
+	lastReport       map[string]time.Time // by keeper
+	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
+	stats            Stats
+}
+
+// Stats counts what has happened in a run.
+type Stats struct {
+	Acks        int
+	Elections   int
+	Switchovers int // the elections that were switchovers
+	DataWrites  int // updates of the cluster data
+}
+
+// NewChecker returns a checker for w. With auditDecisions it also checks I14.
+func NewChecker(w *world.World, auditDecisions bool) *Checker {
+	verdict := &Verdict{w: w}
+	c := &Checker{
+		Verdict:          verdict,
+		w:                w,
+		durability:       durability{w: w, verdict: verdict, rolledBack: map[string]bool{}},
+		maintenance:      maintenance{w: w, verdict: verdict, acked: map[string]string{}, expendable: map[string]bool{}},
+		proxyGenerations: map[string]int64{},
+		lastReport:       map[string]time.Time{},
+		registered:       map[string]time.Time{},
+	}
+	if auditDecisions {
+		c.auditor = audit.New(w, func(message string) { c.Failf(Decisions, "%s", message) })
+	}
+	return c
+}
+
+// Stats returns the counters.
+func (c *Checker) Stats() Stats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stats
+}
+
+// LastReport returns when the store last accepted a report of the keeper.
+func (c *Checker) LastReport(keeper string) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lastReport[keeper]
+}
+
+// AckedSince reports whether a client has received an acknowledgement after t.
+func (c *Checker) AckedSince(t time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.durability.lastAck.After(t)
+}
+
+// DiskRolledBack tells the checker that the disk of a keeper was restored from a snapshot.
+func (c *Checker) DiskRolledBack(keeper string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.durability.diskRolledBack(keeper)
+}
+
+// AllowReinitOfLast tells the checker that an operator accepts a resync of db even if it is the
+// last standby.
+func (c *Checker) AllowReinitOfLast(db string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.maintenance.expendable[db] = true
+}
+
+// EndLegacyTolerance enforces all invariants again, starting from the data that the master has
+// now. It reports whether any were suspended.
+func (c *Checker) EndLegacyTolerance() bool {
+	if !c.setTolerant(false) {
+		return false
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.durability.forgetLostCommits()
+	return true
+}
+
+// CheckFinalState checks what must hold when the cluster has recovered from all faults.
+func (c *Checker) CheckFinalState() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.durability.checkMaster(term{keeper: c.w.MasterKeeper(), lossless: true}, "the last master")
+	checkReplay(c.w, c.Verdict)
+}
+
+// Failed implements [world.Observer].
+func (c *Checker) Failed(err error) { c.Failf(Simulator, "%v", err) }
+
+// Committed implements [pgtest.Watcher].
+func (c *Checker) Committed(commit pgtest.Commit) { c.commits.add(commit) }
+
+// BecamePrimary implements [pgtest.Watcher].
+func (c *Checker) BecamePrimary(node string, promoted bool) {
+	if node != world.ExternalHost && isStandbyCluster(c.w.ClusterData()) {
+		c.Failf(StandbyCluster, "%s became a primary (promoted: %t) in a standby cluster", node, promoted)
+	}
+}
+
+// Dropped implements [pgtest.Watcher].
+func (c *Checker) Dropped(node string, commits []pgtest.Commit) {
+	c.w.Trace.Printf("%s deletes an old data directory with %d rows", node, len(commits))
+	for _, commit := range commits {
+		if !c.w.Postgres.SomewhereElse(commit, nil) {
+			c.Failf(NoDataDestroyed, "%s deleted the only copy of row %d (%s)", node, commit.Row, commit.LSN)
+			return
+		}
+	}
+}
+
+// Mixed implements [pgtest.Watcher].
+func (c *Checker) Mixed(node, from, how string) {
+	c.Failf(NoDataDestroyed, "%s mixed two histories with the same timeline ID (%s, from %s)", node, how, from)
+}
+
+// Event implements [pgtest.Watcher].
+func (c *Checker) Event(node, what string) {
+	c.w.Trace.Printf("%s %s", node, what)
+	if !strings.HasPrefix(what, "streaming") {
+		c.activity(time.Now(), "%s was %s", node, what)
+	}
+	if strings.HasPrefix(what, "copied") && c.expectations().resyncForbidden {
+		c.Failf(NoNeedlessResync, "%s was %s although its data was complete", node, what)
+	}
+}
+
+// ProcessStarted implements [world.Observer].
+func (c *Checker) ProcessStarted(p *world.Process) {
+	// An upgrade without faults must keep every guarantee.
+	if p.Legacy && p.Kind != world.Proxy && c.w.Config.Profile != world.Upgrade {
+		c.setTolerant(true)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.auditor != nil {
+		c.auditor.ProcessStarted(p)
+	}
+}
+
+// InstanceOperated implements [world.Observer].
+func (c *Checker) InstanceOperated(p *world.Process, op world.Operation) {
+	const startupGrace = 5 * time.Second // in which a new keeper process takes over its instance
+	const maxSampleAge = 5 * time.Second // doc/protocol.md K7
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if since, ok := c.registered[p.ID]; ok && time.Since(since) > startupGrace {
+		c.activity(time.Now(), "%s began a %s", p.ID, op)
+	}
+
+	switch op {
+	case world.OpStart, world.OpStop, world.OpHandOver:
+		c.maintenance.checkPauseHonored(p, op)
+	case world.OpStartPrimary, world.OpPromote:
+		c.w.Trace.Printf("%s: %s", p.ID, op)
+		if read := p.LastRead(); !c.durability.wasMasterSince(p.Name, read) {
+			c.Failf(PromotionAfterRead, "%s began a %s, but has not been master since its last read %s ago",
+				p.ID, op, time.Since(read))
+		}
+	}
+
+	if c.auditor == nil {
+		return
+	}
+	if op == world.OpSkipPromotion {
+		c.Failf(Decisions, "%s began a %s", p.ID, op)
+	}
+	if age := time.Since(p.LastSample()); op == world.OpPromote && age > maxSampleAge {
+		c.Failf(Decisions, "%s promotes an instance that has not answered for %s", p.ID, age)
+	}
+}
+
+// FileSaved implements [world.Observer].
+func (c *Checker) FileSaved(p *world.Process, name string, before, after []byte) {
+	if name != world.DBStateFile {
+		return
+	}
+	previous, next := world.ParseDBState(before), world.ParseDBState(after)
+	if previous.UID == next.UID && next.Generation < previous.Generation {
+		c.Failf(Monotonicity, "%s applied generation %d of db %s after generation %d",
+			p.ID, next.Generation, next.UID, previous.Generation)
+	}
+}
+
+// ProxyForwarded implements [world.Observer].
+func (c *Checker) ProxyForwarded(p *world.Process, to *world.Host) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	master := c.durability.currentTerm()
+	if master.keeper == "" || master.keeper == to.Keeper || p.Dead() {
+		return
+	}
+	if to.Instance.State().Commits {
+		c.Failf(Fencing, "%s forwards to the primary of %s, %s after %s was elected",
+			p.ID, to.Keeper, time.Since(master.start), master.keeper)
+	}
+}
+
+// SentinelRead implements [world.Observer].
+func (c *Checker) SentinelRead(p *world.Process) (delivered func()) {
+	if c.auditor == nil || p.Legacy {
+		return nil
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	snapshot := c.auditor.Snapshot()
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.auditor.CheckRead(p, snapshot)
+	}
+}
+
+// SentinelWrote implements [world.Observer].
+func (c *Checker) SentinelWrote(p *world.Process, write world.Write) {
+	if leader := c.w.Store.Leader(); leader != p.UID {
+		c.Failf(Monotonicity, "%s (%s) wrote the cluster data while %q was the leader", p.ID, p.UID, leader)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.auditor != nil {
+		c.auditor.CheckWrite(p, write)
+	}
+}
+
+// KeeperPinged implements [world.Observer].
+func (c *Checker) KeeperPinged(by *world.Process) {
+	c.activity(time.Now(), "%s pinged a keeper", by.ID)
+}
+
+// ClientAcked implements [world.Observer].
+func (c *Checker) ClientAcked(client string, row int64) {
+	commit, ok := c.commits.byRow(row)
+	if !ok {
+		c.Failf(CommitOnMaster, "%s got an acknowledgement of row %d, which was never committed", client, row)
+		return
+	}
+	c.w.Trace.Printf("%s acked %d on %s", client, row, commit.Host)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stats.Acks++
+	c.durability.acknowledged(commit)
+}
+
+// ClientRead implements [world.Observer].
+func (c *Checker) ClientRead(client, node string, serial int64) {
+	commit, ok := c.commits.bySerial(serial)
+	if !ok {
+		c.Failf(ReadDurability, "%s read a row that was never committed", client)
+		return
+	}
+	c.w.Trace.Printf("%s read %d on %s", client, commit.Row, node)
+
+	// A client reaches a standby if that has taken over the master's address, or is the master of
+	// a standby cluster. Nothing is guaranteed about what it reads there.
+	if h := c.w.Host(node); h != nil && !h.Instance.State().Primary {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.durability.add(visibleCommit{Commit: commit, read: true})
+}
+
+// ClientDisconnected implements [world.Observer].
+func (c *Checker) ClientDisconnected(client string, lastAnswer time.Time, err error) {
+	c.activity(lastAnswer, "%s was disconnected (%v)", client, err)
+}
+
+// StoreChanged implements [world.Observer].
+func (c *Checker) StoreChanged(ch world.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if ch.Invalid != nil {
+		c.Failf(ValidClusterData, "invalid cluster data was written: %v", ch.Invalid)
+	}
+	if s := ch.Switchover; s != nil {
+		c.w.Trace.Printf("switchover %s: %s, from %s to %s %s", s.ID, s.Phase, s.Master, s.Target, s.Why)
+	}
+	c.maintenance.storeChanged(ch)
+	if ch.After != ch.Before {
+		c.clusterDataChanged(ch)
+	}
+	c.checkReports(ch)
+	if c.auditor != nil {
+		c.auditor.StoreChanged(ch)
+	}
+}
+
+// checkReports checks what the processes publish about themselves.
+func (c *Checker) checkReports(ch world.Change) {
+	for _, info := range ch.Keepers {
+		c.lastReport[info.UID] = time.Now()
+	}
+
+	for _, info := range ch.Sentinels {
+		if slices.ContainsFunc(info.Problems, func(p event.Problem) bool { return p.Code == event.InvalidDecision }) {
+			c.Failf(ValidClusterData, "sentinel %s has computed invalid cluster data: %v", info.UID, info.Problems)
+		}
+	}
+
+	for _, info := range ch.Proxies {
+		// A proxy of 0.17 writes unconditionally, so an old write may arrive late. That is harmless.
+		isLegacy := info.Features == nil
+		if previous := c.proxyGenerations[info.UID]; info.Generation < previous && !isLegacy {
+			c.Failf(Monotonicity, "proxy %s published generation %d after %d", info.UID, info.Generation, previous)
+		}
+		c.proxyGenerations[info.UID] = info.Generation
+	}
+}
+
+func isStandbyCluster(cd *cluster.ClusterData) bool {
+	return cd != nil && cd.Cluster.Spec.Settings().Role == cluster.RoleStandby
+}

@@ -1,0 +1,65 @@
+package scenarios
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/sim/world"
+)
+
+// The timeouts that doc/protocol.md states. They are repeated here on purpose: a liveness check
+// must fail if the code waits longer than the protocol says.
+const (
+	dialInterval         = 200 * time.Millisecond // S3: between the two refused dials
+	pingTimeout          = 500 * time.Millisecond // S3
+	finalPositionTimeout = 300 * time.Millisecond // S9: for standbys that still receive WAL
+	followerTimeout      = 100 * time.Millisecond // S10: for the reports of the other standbys
+	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
+	missingTimeout       = 300 * time.Millisecond // S16: before a disconnected standby is replaced
+)
+
+// The longest delays of the simulated world.
+const (
+	// roundTrips covers the messages of one step of the protocol, each of which takes milliseconds.
+	roundTrips = 200 * time.Millisecond
+	// clientThinkTime passes before a client makes a proxy dial the master.
+	clientThinkTime = 250 * time.Millisecond
+
+	pgPromotion     = 300 * time.Millisecond
+	pgShutdown      = 100 * time.Millisecond
+	pgCheckpoint    = time.Second
+	pgReceiverRetry = 550 * time.Millisecond
+	pgStart         = world.MaxRecoveryTime + 900*time.Millisecond // recovery, then replay
+)
+
+// The limits of the liveness checks (I13).
+const (
+	// electionLimit is from the fencing of a master to the next election.
+	electionLimit = finalPositionTimeout + followerTimeout + roundTrips
+	// confirmationLimit is from the death of a master to its fencing.
+	confirmationLimit = clientThinkTime + dialInterval + pingTimeout + roundTrips
+	// switchoverLimit is from the request of a switchover to the election.
+	switchoverLimit = pgCheckpoint + pgShutdown + pgReceiverRetry + 2*roundTrips
+
+	// writeLimit is the time to the first write if nothing is in its way.
+	writeLimit = world.WriteProbeInterval + roundTrips
+	// promotionLimit is from an election to the first write.
+	promotionLimit = peerTimeout + pgPromotion + pgReceiverRetry + writeLimit
+	// syncChangeLimit is from the loss of a synchronous standby, or a new list, to the first write.
+	syncChangeLimit = missingTimeout + pgCheckpoint + writeLimit
+	// restartLimit is from the death of an instance to the first write after its restart.
+	restartLimit = pgStart + pgReceiverRetry + writeLimit
+	// rejoinLimit is from an election to the first write if the former master must first become a
+	// standby: it recovers, is rewound or resynced, and starts again.
+	rejoinLimit = promotionLimit + pgStart + restartLimit
+)
+
+// coldStartLimit is from the restart of all processes to the first write. The session of the former
+// leader has to expire, and the new one may replace the master before that has started.
+func coldStartLimit(c *world.Config) time.Duration {
+	limit := cluster.LeaderSessionTTL + c.SleepInterval() + restartLimit
+	if c.FailInterval() < pgStart+roundTrips {
+		limit += rejoinLimit
+	}
+	return limit
+}

@@ -1,0 +1,330 @@
+package scenarios
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
+	"stolon/tests/sim/rng"
+	"stolon/tests/sim/world"
+)
+
+// NearMisses returns the table of near misses. Unless one allows it, no master may be elected (I9).
+func NearMisses() []Scenario { return slices.Clone(nearMisses) }
+
+var nearMisses = []Scenario{
+	// The master seems dead, but isn't (doc/protocol.md S3).
+	{"only-clients-reach-master", onlyClientsReachMaster, requires(asynchronous)},
+	{"only-standbys-reach-master", onlyStandbysReachMaster, requires(fullReports)},
+	{"store-outage-during-start", storeOutageDuringStart, nil},
+	{"keeper-paused-during-restart", keeperPausedDuringRestart, nil},
+	{"keeper-restarts", keeperRestarts, nil},
+	{"keeper-or-postgres-killed", keeperOrPostgresKilled, nil},
+	{"master-paused", masterPaused, nil},
+	{"one-link-down", oneLinkDown, nil},
+	{"container-partitioned", containerPartitioned, requires(containers, fullReports)},
+	{"keeper-killed-in-container", keeperKilledInContainer, requires(containers, fullReports)},
+	{"postgres-killed-during-pause", postgresKilledDuringPause, requires(fullReports)},
+	{"store-slow", storeSlow, nil},
+	{"store-errors", storeErrors, nil},
+	{"store-read-only", storeReadOnly, nil},
+
+	// The master seems alive, but must be replaced.
+	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
+	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},
+
+	// Switchovers.
+	{
+		"switchover-with-frozen-standby", switchoverWithFrozenStandby,
+		requires(twoStandbys, candidate, anyMaster, anySynchronous, fullReports),
+	},
+	{"sentinels-die-in-switchover", sentinelsDieInSwitchover, nil},
+
+	// A proxy misses the fencing of a master that still runs (fencing.go).
+	{"proxy-partitioned", proxyPartitioned, nil},
+	{"proxy-paused-in-failover", proxyPausedInFailover, requires(asynchronous, candidate)},
+	{"proxy-slow-in-failover", proxySlowInFailover, requires(asynchronous, candidate)},
+	{"watches-lag-in-failover", watchesLagInFailover, requires(asynchronous, candidate)},
+
+	// A db has more or less WAL than it seems (replication.go).
+	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},
+	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},
+	{"promotion-never-reported", promotionNeverReported, requires(asynchronous, twoStandbys, anyMaster, fullReports)},
+
+	// A standby that can't be elected is ahead of all that can (catchup.go).
+	{"standby-ahead", withStandbyAhead(masterDies), requiresStandbyAhead},
+	{"standby-ahead-keeps-streaming", withStandbyAhead(masterKeepsStreaming), requiresStandbyAhead},
+	{"standby-ahead-sends-nothing", withStandbyAhead(standbySendsNothing), requiresStandbyAhead},
+	// The simulated pg_rewind reports two histories with one timeline ID as a violation of I7.
+	{"standby-ahead-diverged", withStandbyAhead(standbyDiverges), append(requires(noRewind), requiresStandbyAhead...)},
+}
+
+// sleepBriefly waits for well under failInterval, even with the time between two heartbeats added.
+func sleepBriefly(n *faults.Nemesis) {
+	failInterval := n.World.Config.FailInterval()
+	n.World.Sleep(n.RNG.Duration(failInterval*2/5, failInterval*11/20))
+}
+
+// rejectConnections has a firewall reject all new connections to the master, except the standbys'.
+func rejectConnections(n *faults.Nemesis, master *world.Process) (heal func()) {
+	return n.World.Network.Reject(n.LinksToPostgres(master, world.Proxy, world.Sentinel, world.Keeper)...)
+}
+
+// disconnectStandbys ends all replication connections, and has the master reject new ones.
+func disconnectStandbys(n *faults.Nemesis, master *world.Process) (heal func()) {
+	master.Host.Instance.RejectStandbys(true)
+	for _, h := range n.World.Hosts() {
+		if h != master.Host {
+			h.Instance.LoseMaster()
+		}
+	}
+	return func() { master.Host.Instance.RejectStandbys(false) }
+}
+
+// onlyClientsReachMaster leaves the sessions of the clients as the only sign of life.
+func onlyClientsReachMaster(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	if !n.Check.Await(5*time.Second, func() bool { return w.Network.Sessions(master.Host) == w.Config.Clients }) {
+		return
+	}
+
+	defer rejectConnections(n, master)()
+	defer disconnectStandbys(n, master)()
+	defer n.Pause(master)()
+	n.ConnectToProxies()
+	sleepBriefly(n)
+}
+
+// onlyStandbysReachMaster leaves the replication connections as the only sign of life.
+func onlyStandbysReachMaster(n *faults.Nemesis) {
+	master := n.World.Master()
+	defer rejectConnections(n, master)()
+	n.World.Network.ResetSessions(master.Host)
+	defer n.Pause(master)()
+	sleepBriefly(n)
+}
+
+// storeOutageDuringStart stops the store at the instant that the master's keeper is pinged.
+func storeOutageDuringStart(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	pinged := w.Events.Next(world.OfKind(world.KeeperPinged))
+	master.SetStartDelay(n.RNG.Duration(1500*time.Millisecond, 2*time.Second))
+	defer master.SetStartDelay(0)
+	n.KillPostgres(master, true)
+	n.ConnectToProxies()
+	awaitEvent(pinged, time.Second)
+
+	defer n.DisconnectFromStore(master)()
+	w.Sleep(6 * time.Millisecond) // until the sentinel knows that its ping was written
+	startStore := n.StopStore()
+	w.Sleep(n.RNG.Duration(500*time.Millisecond, 900*time.Millisecond))
+	startStore()
+	w.Sleep(n.RNG.Duration(time.Millisecond, 150*time.Millisecond))
+}
+
+func keeperPausedDuringRestart(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	announced := w.Events.Next(func(e world.Event) bool {
+		return e.Kind == world.DowntimeAnnounced && e.Keeper == master.Name
+	})
+	w.Operator.UpdateSpec("enable automaticPgRestart", func(spec *cluster.Spec) { spec.AutomaticPgRestart = new(true) })
+	w.Operator.SetParameter("max_connections", strconv.Itoa(100+n.RNG.IntN(50)))
+	if !awaitEvent(announced, 20*time.Second) {
+		return // the value was the same
+	}
+
+	w.Sleep(n.RNG.Duration(time.Millisecond, 200*time.Millisecond))
+	defer n.Pause(master)()
+	n.ConnectToProxies()
+	sleepBriefly(n)
+}
+
+func keeperRestarts(n *faults.Nemesis) {
+	master := n.World.Master()
+	defer n.Terminate(master)()
+	master.Wait()
+	n.ConnectToProxies()
+	sleepBriefly(n)
+}
+
+func keeperOrPostgresKilled(n *faults.Nemesis) {
+	master := n.World.Master()
+	if n.RNG.Chance(50) {
+		defer n.Kill(master)()
+		master.Wait()
+		sleepBriefly(n)
+		return
+	}
+
+	// The start may take longer than the keeper has to answer a ping.
+	master.SetStartDelay(n.RNG.Duration(0, 1500*time.Millisecond))
+	defer master.SetStartDelay(0)
+	n.KillPostgres(master, n.RNG.Chance(50))
+	n.ConnectToProxies()
+	n.World.Sleep(2 * time.Second)
+}
+
+func masterPaused(n *faults.Nemesis) {
+	master := n.World.Master()
+	if n.RNG.Chance(50) {
+		defer n.FreezePostgres(master)()
+	}
+	defer n.Pause(master)()
+	sleepBriefly(n)
+}
+
+func oneLinkDown(n *faults.Nemesis) {
+	master, keeper := n.World.Master(), n.Pick(world.Keeper)
+	proxy, sentinel := n.Pick(world.Proxy), n.Pick(world.Sentinel)
+	defer n.World.Network.Partition(rng.Pick(n.RNG,
+		world.NewLink(master.Name, world.StoreNode),
+		world.NewLink(keeper.Name, world.StoreNode),
+		world.NewLink(proxy.Name, world.StoreNode),
+		world.NewLink(sentinel.Name, world.StoreNode),
+		world.NewLink(proxy.Name, master.Host.Node),
+		world.NewLink(sentinel.Name, master.Host.Node),
+		world.NewLink(sentinel.Name, keeper.Host.Node),
+		world.NewLink(keeper.Name, master.Host.Node),
+		world.NewLink(keeper.Host.Node, master.Host.Node),
+	))()
+	sleepBriefly(n)
+}
+
+// containerPartitioned looks like a killed container, except for its lifeline.
+func containerPartitioned(n *faults.Nemesis) {
+	master := n.World.Master()
+	defer disconnectStandbys(n, master)()
+	defer n.World.Network.Partition(append(n.ContainerLinks(master), world.NewLink(master.Name, world.StoreNode))...)()
+	n.ConnectToProxies()
+	sleepBriefly(n)
+}
+
+// keeperKilledInContainer leaves PostgreSQL serving its clients, which no other process can see.
+func keeperKilledInContainer(n *faults.Nemesis) {
+	master := n.World.Master()
+	reconnect := disconnectStandbys(n, master)
+	defer n.Kill(master)()
+	master.Wait()
+	sleepBriefly(n)
+	reconnect()
+}
+
+// postgresKilledDuringPause keeps the master down until the pause ends. Its keeper then starts it,
+// so no election is needed (doc/protocol.md S18).
+func postgresKilledDuringPause(n *faults.Nemesis) {
+	w := n.World
+	if !w.Operator.Pause(0) {
+		return
+	}
+	defer w.Operator.Resume()
+	n.KillPostgres(w.Master(), true)
+	w.Sleep(w.Config.SilenceTimeout() + n.RNG.Duration(2*time.Second, 10*time.Second))
+}
+
+func storeSlow(n *faults.Nemesis) {
+	latency := n.RNG.Duration(20*time.Millisecond, 400*time.Millisecond)
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.Latency }, latency)()
+	maybeKillPostgres(n, 50)
+}
+
+func storeErrors(n *faults.Nemesis) {
+	// If the store failed only for a keeper whose PostgreSQL is down, and not for the sentinel, that
+	// keeper would be indistinguishable from a dead one.
+	errorPercent, killPercent := 20+n.RNG.IntN(80), 0
+	if n.RNG.Chance(40) {
+		errorPercent, killPercent = 100, 70
+	}
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *int { return &f.ErrorPercent }, errorPercent)()
+	maybeKillPostgres(n, killPercent)
+}
+
+func maybeKillPostgres(n *faults.Nemesis, percent int) {
+	if n.RNG.Chance(percent) {
+		n.KillPostgres(n.World.Master(), true)
+		n.ConnectToProxies()
+	}
+	n.World.Sleep(n.RNG.Duration(500*time.Millisecond, 2*time.Second))
+}
+
+// storeReadOnly keeps all keepers from reporting, and the master's a little longer (doc/protocol.md S7).
+func storeReadOnly(n *faults.Nemesis) {
+	repair := n.BreakStoreWrites(world.WritesFail)
+	n.World.Sleep(n.World.Config.SilenceTimeout() + n.RNG.Duration(time.Second, 5*time.Second))
+	defer n.DisconnectFromStore(n.World.Master())()
+	repair()
+	sleepBriefly(n)
+}
+
+// startFails expects a failover before failInterval: there is nothing to wait for (doc/protocol.md S13).
+func startFails(n *faults.Nemesis) {
+	master := n.World.Master()
+	defer n.Check.AllowElection()()
+	defer n.BreakPostgres(master)()
+
+	if timeout := n.World.Config.FailInterval(); !awaitFailover(n, master, timeout) {
+		n.Check.Failf(invariants.FastStartFailover, "%s can't start PostgreSQL and is not replaced within %s",
+			master.Name, timeout)
+	}
+}
+
+func postmasterHangs(n *faults.Nemesis) {
+	const detectionTimeout = 15 * time.Second
+
+	master := n.World.Master()
+	defer n.Check.AllowElection()()
+	defer n.HangPostmaster(master)()
+
+	if timeout := detectionTimeout + n.World.Config.FailInterval(); !awaitFailover(n, master, timeout) {
+		n.Check.Failf(invariants.Recovery, "%s accepts no connections and is not replaced within %s", master.Name, timeout)
+	}
+}
+
+// switchoverWithFrozenStandby expects the master's shutdown not to wait for it (doc/protocol.md W3).
+func switchoverWithFrozenStandby(n *faults.Nemesis) {
+	const timeout = 8 * time.Second
+
+	w := n.World
+	target, frozen := candidateAndOther(w)
+	defer n.FreezePostgres(frozen)()
+	w.Sleep(n.RNG.Duration(100*time.Millisecond, time.Second))
+	w.Operator.SwitchoverTo(target.Name)
+
+	switched := n.Check.Await(timeout, func() bool { return w.MasterKeeper() == target.Name })
+	if !switched && invariants.Healthy(w) == nil {
+		n.Check.Failf(invariants.SwitchoverIgnoresLag, "no switchover to %s within %s while %s is frozen",
+			target.Name, timeout, frozen.Name)
+	}
+}
+
+// sentinelsDieInSwitchover expects the master to start again when the leader's session ends, long
+// before a sentinel of 0.17 would elect another (doc/protocol.md W2).
+func sentinelsDieInSwitchover(n *faults.Nemesis) {
+	const timeout = cluster.LeaderSessionTTL + 4*time.Second // and time to notice, and a slow start
+
+	w, master := n.World, n.World.Master()
+	defer n.Check.AllowElection()() // the session may last longer than failInterval
+	stopping := w.Events.Next(world.OfKind(world.SwitchoverStopping))
+	w.Operator.SwitchoverTo("")
+	if !awaitEvent(stopping, 5*time.Second) {
+		return // it was refused
+	}
+
+	w.Sleep(n.RNG.Duration(time.Millisecond, 50*time.Millisecond))
+	for _, sentinel := range w.Processes(world.Sentinel) {
+		n.Kill(sentinel)
+	}
+	defer n.RestartDead(world.Sentinel)
+
+	instance := master.Host.Instance
+	n.Check.Await(3*time.Second, func() bool { return !instance.State().Running })
+	if !n.Check.Await(timeout, func() bool {
+		state := instance.State()
+		return (state.Primary && state.Ready) || w.MasterKeeper() != master.Name // the election may have come first
+	}) {
+		n.Check.Failf(invariants.SwitchoverRollback, "%s is still down %s after the leader of its switchover died",
+			master.Name, timeout)
+	}
+}

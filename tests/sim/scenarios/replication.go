@@ -1,0 +1,64 @@
+package scenarios
+
+import (
+	"time"
+
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/world"
+)
+
+// syncReplicationToggled enables synchronous replication repeatedly, sometimes while the standbys
+// lag. None of them may count as in sync too early (doc/protocol.md S8, K6 and K8).
+func syncReplicationToggled(n *faults.Nemesis) {
+	w := n.World
+	defer w.StartWriteProbes()()
+
+	for range 5 {
+		w.Operator.SetSynchronous(false)
+		w.Sleep(n.RNG.Duration(200*time.Millisecond, 600*time.Millisecond))
+
+		heal := func() {}
+		if n.RNG.Chance(50) {
+			heal = w.Network.Partition(n.ReplicationLinks(w.Master())...)
+			w.Sleep(n.RNG.Duration(50*time.Millisecond, 200*time.Millisecond))
+		}
+		w.Operator.SetSynchronous(true)
+		w.Sleep(n.RNG.Duration(200*time.Millisecond, 600*time.Millisecond))
+		heal()
+		w.Sleep(n.RNG.Duration(200*time.Millisecond, 600*time.Millisecond))
+	}
+}
+
+// masterDiskRolledBack restarts the master from a snapshot before it can be replaced. It must not
+// serve without the commits that it has lost (doc/protocol.md K14).
+func masterDiskRolledBack(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer n.Check.AllowElection()()
+
+	rollBack := n.SnapshotDisk(master.Host)
+	w.Sleep(n.RNG.Duration(2*time.Second, 8*time.Second))
+	rollBack(n.RNG.Duration(time.Millisecond, 100*time.Millisecond))
+	awaitFailover(n, master, 2*w.Config.SilenceTimeout())
+}
+
+// promotionNeverReported kills the master, and its successor at the instant of the promotion. The
+// next master creates another timeline with the same ID (doc/protocol.md K7).
+func promotionNeverReported(n *faults.Nemesis) {
+	w, first := n.World, n.World.Master()
+	timeout := 2 * w.Config.SilenceTimeout()
+	defer n.Check.AllowElection()()
+	elected := w.Events.Next(world.OfKind(world.Elected))
+	defer n.KillHost(first)()
+	if !awaitEvent(elected, timeout) {
+		return
+	}
+
+	second := w.Master()
+	for deadline := time.Now().Add(timeout); !second.Host.Instance.State().Primary && time.Now().Before(deadline); {
+		w.Sleep(500 * time.Microsecond)
+	}
+	second.Host.Instance.WriteWAL()
+	defer n.KillHost(second)()
+	awaitFailover(n, second, timeout)
+	w.Sleep(n.RNG.Duration(time.Second, 3*time.Second))
+}

@@ -1,0 +1,156 @@
+package world
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+	"stolon/internal/store/kv"
+	"stolon/internal/store/kv/memory"
+)
+
+// The parts of keys that identify a kind of record, for [Decode].
+const (
+	ClusterDataPath  = "/clusterdata"
+	KeeperInfoPath   = "/keepers/info/"
+	ProxyInfoPath    = "/proxies/info/"
+	sentinelInfoPath = "/sentinels/info/"
+	RecordPath       = "/ext/" // followed by one of the names in package store
+)
+
+// Decode returns the value of pair if its key contains path, and otherwise nil.
+func Decode[T any](pair kv.Pair, path string) *T {
+	if !strings.Contains(pair.Key, path) {
+		return nil
+	}
+	var value *T
+	if json.Unmarshal(pair.Value, &value) != nil {
+		return nil
+	}
+	return value
+}
+
+// A Change is one transaction of the store, decoded. Records that it does not write are nil.
+type Change struct {
+	// Before and After are the cluster data. They are the same pointer unless the change writes it.
+	Before, After *cluster.ClusterData
+	// Invalid is the reason why the cluster data that the change writes is unusable.
+	Invalid error
+
+	Keepers   []*cluster.KeeperInfo
+	Sentinels []*cluster.SentinelInfo
+	Proxies   []*cluster.ProxyInfo
+
+	Switchover *cluster.Switchover
+	Planned    *cluster.PlannedSwitchover
+	Resyncs    []*cluster.ForceResync
+	Pause      *cluster.Pause
+	Resumed    bool // the pause record was deleted
+}
+
+// A Write is a sentinel's update of the cluster data, with the records in the same transaction.
+type Write struct {
+	Data *cluster.ClusterData // nil if it is unusable
+
+	WritesSwitchover bool
+	WritesReplayed   bool
+	WritesElection   bool
+	DeletesElection  bool
+	Forked           []string // the dbs that it marks as possible creators of a timeline
+}
+
+// watch reports each transaction at the instant that it happens, until the run ends.
+func (s *Store) watch() {
+	client := s.Server.Client("observer", nil)
+	defer func() { _ = client.Close() }()
+
+	for raw := range client.Watch(s.w.ctx, s.Keys.Base()) {
+		change := s.decodeChange(raw)
+		s.data.Store(change.After)
+		s.w.observer.StoreChanged(change)
+		s.w.Events.publishChange(change)
+	}
+}
+
+func (s *Store) decodeChange(raw kv.Change) Change {
+	ch := Change{
+		Before:  s.data.Load(),
+		After:   s.data.Load(),
+		Resumed: slices.Contains(raw.Deletes, s.Keys.ExtKey(store.ExtPause)),
+	}
+	for _, pair := range raw.Puts {
+		switch pair.Key {
+		case s.Keys.ClusterDataKey():
+			cd, err := s.Client.Usable(pair.Value)
+			if ch.Invalid = err; cd != nil && err == nil {
+				ch.After = cd
+			}
+		case s.Keys.ExtKey(store.ExtSwitchover):
+			ch.Switchover = Decode[cluster.Switchover](pair, "")
+		case s.Keys.ExtKey(store.ExtPlanned):
+			ch.Planned = Decode[cluster.PlannedSwitchover](pair, "")
+		case s.Keys.ExtKey(store.ExtPause):
+			ch.Pause = Decode[cluster.Pause](pair, "")
+		default:
+			ch.Keepers = appendDecoded(ch.Keepers, pair, KeeperInfoPath)
+			ch.Sentinels = appendDecoded(ch.Sentinels, pair, sentinelInfoPath)
+			ch.Proxies = appendDecoded(ch.Proxies, pair, ProxyInfoPath)
+			ch.Resyncs = appendDecoded(ch.Resyncs, pair, s.Keys.ExtKey(store.ExtForceResync))
+		}
+	}
+	return ch
+}
+
+func appendDecoded[T any](values []*T, pair kv.Pair, path string) []*T {
+	if value := Decode[T](pair, path); value != nil {
+		return append(values, value)
+	}
+	return values
+}
+
+// observe reports a request that the store has just executed. If it returns a function, that must
+// be called when the response reaches the process.
+func (s *Store) observe(p *Process, r memory.Request) (delivered func()) {
+	isCommit := r.Kind == memory.Commit
+	switch {
+	case s.readsClusterData(r):
+		p.mu.Lock()
+		p.lastRead = p.readSent
+		p.mu.Unlock()
+	case isCommit && strings.HasPrefix(r.Key, s.Keys.ExtKey(store.ExtPings)):
+		s.w.observer.KeeperPinged(p)
+		s.w.Events.publish(Event{Kind: KeeperPinged})
+	case p.Kind != Sentinel:
+	case r.Kind == memory.List && r.Key == s.Keys.Base():
+		return s.w.observer.SentinelRead(p)
+	case isCommit && r.Key == s.Keys.ClusterDataKey():
+		if isUpdate := len(r.Conds) > 0 && r.Conds[0].Revision != 0; isUpdate {
+			s.w.observer.SentinelWrote(p, s.decodeWrite(r.Ops))
+		}
+	}
+	return nil
+}
+
+func (s *Store) decodeWrite(ops []kv.Op) Write {
+	var write Write
+	for _, op := range ops {
+		switch op.Key {
+		case s.Keys.ClusterDataKey():
+			write.Data, _ = s.Client.Usable(op.Value) // Change.Invalid reports the error
+		case s.Keys.ExtKey(store.ExtSwitchover):
+			write.WritesSwitchover = !op.Delete
+		case s.Keys.ExtKey(store.ExtReplayed):
+			write.WritesReplayed = !op.Delete
+		case s.Keys.ExtKey(store.ExtElection):
+			write.WritesElection = !op.Delete
+			write.DeletesElection = op.Delete
+		default:
+			if db, ok := strings.CutPrefix(op.Key, s.Keys.ExtKey(store.ExtForked)); ok && !op.Delete {
+				write.Forked = append(write.Forked, db)
+			}
+		}
+	}
+	return write
+}

@@ -1,0 +1,155 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/sim/rng"
+)
+
+// ClientName returns the name of the nth client, counted from 1.
+func ClientName(n int) string { return "client" + strconv.Itoa(n) }
+
+// A workload is how a client behaves.
+type workload struct {
+	maxThinkTime      time.Duration // before each request and each connection attempt
+	maxTimeout        time.Duration // after which it reconnects
+	writePercent      int           // of requests; the others read
+	disconnectPercent int           // of requests after which it reconnects
+	proxy             string        // "" for any
+}
+
+// A client writes and reads through the proxies, in the protocol of pgtest.
+type client struct {
+	workload
+	w          *World
+	name       string
+	rng        rng.Source
+	lastRow    int64
+	lastAnswer time.Time
+}
+
+// startClients starts the clients that run until the end.
+func (w *World) startClients() {
+	for n := range w.Config.Clients {
+		load := workload{
+			maxThinkTime:      250 * time.Millisecond,
+			maxTimeout:        5 * time.Second,
+			writePercent:      75,
+			disconnectPercent: 3,
+		}
+		if w.Config.Profile == NearMisses {
+			// The master must have traffic all the time. A write may block, so only one client writes.
+			load.maxThinkTime = 100 * time.Millisecond
+			load.disconnectPercent = 0
+			if n > 0 {
+				load.writePercent = 0
+			}
+		}
+		w.startClient(w.ctx, load)
+	}
+}
+
+// WriteProbeInterval bounds the time between two attempts of a write probe.
+const WriteProbeInterval = 300 * time.Millisecond
+
+// StartWriteProbes starts an impatient writer at each proxy, until stop is called. They show when
+// writes are possible again; the other clients may be reading, or waiting for a timeout.
+func (w *World) StartWriteProbes() (stop func()) {
+	const thinkTime = 50 * time.Millisecond
+
+	ctx, stop := context.WithCancel(w.ctx)
+	for _, proxy := range w.Processes(Proxy) {
+		w.startClient(ctx, workload{
+			maxThinkTime: thinkTime,
+			maxTimeout:   WriteProbeInterval - thinkTime,
+			writePercent: 100,
+			proxy:        proxy.Name,
+		})
+	}
+	return stop
+}
+
+func (w *World) startClient(ctx context.Context, load workload) {
+	number := w.clientCount.Add(1)
+	name := ClientName(int(number))
+	c := &client{workload: load, w: w, name: name, rng: w.RNG(name), lastRow: number * 1_000_000}
+	w.Go(func() { c.run(ctx) })
+}
+
+func (c *client) run(ctx context.Context) {
+	select {
+	case <-c.w.writable:
+	case <-ctx.Done():
+	}
+
+	for c.think(ctx) {
+		proxy := cmp.Or(c.proxy, Proxy.Name(1+c.rng.IntN(c.w.Config.Proxies)))
+		dialCtx, cancel := context.WithTimeout(ctx, c.maxTimeout*2/5)
+		conn, err := c.w.Network.DialProxy(dialCtx, c.name, proxy, c.rng.Duration(c.maxTimeout*2/5, c.maxTimeout))
+		cancel()
+		if err == nil {
+			c.runSession(ctx, conn)
+			_ = conn.Close()
+		}
+	}
+}
+
+// think pauses, and reports whether the client continues.
+func (c *client) think(ctx context.Context) bool {
+	return Sleep(ctx, c.rng.Duration(30*time.Millisecond, c.maxThinkTime)) == nil
+}
+
+func (c *client) runSession(ctx context.Context, conn net.Conn) {
+	if pgtest.Login(conn) != nil {
+		return
+	}
+	for c.query(conn) {
+		if c.rng.Chance(c.disconnectPercent) || !c.think(ctx) {
+			return
+		}
+	}
+}
+
+// query sends one request and reports whether it succeeded.
+func (c *client) query(conn net.Conn) bool {
+	request := "R\n"
+	if c.rng.Chance(c.writePercent) {
+		c.lastRow++
+		request = fmt.Sprintf("I %d\n", c.lastRow)
+	}
+	response, err := roundTrip(conn, request)
+	if err != nil {
+		c.w.observer.ClientDisconnected(c.name, c.lastAnswer, err)
+		return false
+	}
+	c.lastAnswer = time.Now()
+
+	if response == "A\n" {
+		c.w.observer.ClientAcked(c.name, c.lastRow)
+		return true
+	}
+	var node string
+	var index, serial int64
+	if _, err := fmt.Sscanf(response, "V %s %d %d", &node, &index, &serial); err != nil {
+		return false
+	}
+	if hasRows := index >= 0; hasRows {
+		c.w.observer.ClientRead(c.name, node, serial)
+	}
+	return true
+}
+
+func roundTrip(conn net.Conn, request string) (string, error) {
+	if _, err := conn.Write([]byte(request)); err != nil {
+		return "", err
+	}
+	var buf [64]byte
+	n, err := conn.Read(buf[:])
+	return string(buf[:n]), err
+}

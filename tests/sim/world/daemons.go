@@ -1,0 +1,157 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"stolon/internal/keeper"
+	"stolon/internal/keeper/credentials"
+	"stolon/internal/mono"
+	"stolon/internal/proxy"
+	"stolon/internal/sentinel"
+	"stolon/internal/store/kv"
+)
+
+// Dependencies are the interfaces through which a process sees the world. An injected bug wraps
+// them so that the correct program behaves like a faulty one.
+type Dependencies struct {
+	Store    kv.Backend
+	Clock    mono.Clock
+	Instance Instance // of a keeper
+	Resolve  func(ctx context.Context, name string) (ip string, err error)
+}
+
+// startProcess starts the next incarnation of a keeper, sentinel or proxy.
+func (w *World) startProcess(kind Kind, number int) {
+	p := w.newProcess(kind, number)
+	p.Legacy = w.startsAsLegacy(p)
+	p.storeClient = w.Store.connect(p)
+	w.observer.ProcessStarted(p)
+	if p.Legacy {
+		w.opts.RunLegacy(p)
+		return
+	}
+
+	deps := w.dependencies(p)
+	var main func(context.Context) error
+	var err error
+	switch kind {
+	case Keeper:
+		main, err = newKeeper(p, deps)
+	case Sentinel:
+		main, err = newSentinel(p, deps)
+	default:
+		main, err = newProxy(p, deps)
+	}
+	if err != nil {
+		w.observer.Failed(fmt.Errorf("start %s: %w", p.ID, err))
+		main = func(context.Context) error { return err }
+	}
+	p.Run(main)
+}
+
+func (w *World) dependencies(p *Process) Dependencies {
+	deps := Dependencies{Store: p.storeClient, Clock: p.now, Resolve: w.Network.Resolve}
+	if p.Host != nil {
+		deps.Instance = p.Host.asInstance()
+	}
+	if p.Name == w.Config.LegacyReporter {
+		deps.Store = legacyReports{deps.Store}
+	}
+	if w.opts.InjectBug != nil {
+		w.opts.InjectBug(p, &deps)
+	}
+	return deps
+}
+
+func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, error) {
+	w, config := p.World, p.World.Config
+	pg := instance{deps.Instance, p}
+	opts := keeper.Options{
+		UID:                     p.UID,
+		BootUUID:                p.ID,
+		DataDir:                 p.Host.dataDir(),
+		ListenAddress:           p.Host.Node,
+		Port:                    PostgresPort,
+		AdvertiseAddress:        p.Host.AdvertisedAddress(),
+		AdvertisePort:           PostgresPort,
+		Superuser:               credentials.Login{User: "su", Password: "x", Method: credentials.MD5},
+		Replication:             credentials.Login{User: "repl", Password: "x", Method: credentials.MD5},
+		CanBeMaster:             p.Name != config.NeverMaster,
+		CanBeSynchronousReplica: p.Name != config.NeverSynchronous,
+		SwitchoverOnStop:        p.number == 1 && config.Profile != Upgrade,
+		Store:                   w.Store.Client.With(deps.Store),
+		StoreTimeout:            StoreTimeout,
+		Postmaster:              pg,
+		Client:                  pg,
+		DataDirectory:           pg,
+		Files:                   p.Files(),
+		Clock:                   func() time.Duration { return time.Duration(deps.Clock()) },
+		NewUID:                  p.NewUID,
+		Dial:                    p.Dial,
+		Lifeline:                p.serveContainerLifeline(),
+		Log:                     w.Trace.logger.Named(p.ID),
+	}
+	if i := p.number - 1; i < len(config.Zones) {
+		opts.Zone = config.Zones[i]
+		opts.Priority = config.Priorities[i]
+	}
+	if config.MonitorDisks {
+		opts.Disks = p.measureDisks
+	}
+
+	k, err := keeper.New(opts)
+	if err != nil {
+		return nil, err
+	}
+	return k.Run, nil
+}
+
+func newSentinel(p *Process, deps Dependencies) (func(context.Context) error, error) {
+	w := p.World
+	s, err := sentinel.New(sentinel.Options{
+		UID:          p.UID,
+		InitialSpec:  w.Config.initialSpec(),
+		Store:        w.Store.Client.With(deps.Store),
+		StoreTimeout: StoreTimeout,
+		Clock:        func() time.Duration { return time.Duration(deps.Clock()) },
+		Wall:         time.Now,
+		NewUID:       p.NewUID,
+		Pick:         func(n int) int { return p.RNG("pick").IntN(n) },
+		Dial:         p.Dial,
+		Lifeline:     p.serveLifeline(),
+		Log:          w.Trace.logger.Named(p.ID),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.Run, nil
+}
+
+func newProxy(p *Process, deps Dependencies) (func(context.Context) error, error) {
+	w := p.World
+	px, err := proxy.New(proxy.Options{
+		UID:           p.UID,
+		ListenAddress: p.Name,
+		Port:          ProxyPort,
+		StopListening: p.number == 2,
+		HoldTimeout:   time.Duration(p.number-1) * 5 * time.Second,
+		Store:         w.Store.Client.With(deps.Store),
+		StoreTimeout:  StoreTimeout,
+		Clock:         deps.Clock,
+		NewUID:        p.NewUID,
+		Listen:        p.Listen,
+		Dial:          p.Dial,
+		Resolve: func(ctx context.Context, name string) ([]string, error) {
+			ip, err := deps.Resolve(ctx, name)
+			return []string{ip}, err
+		},
+		Lifeline: p.serveLifeline(),
+		Log:      w.Trace.logger.Named(p.ID),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return px.Run, nil
+}

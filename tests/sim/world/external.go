@@ -1,0 +1,56 @@
+package world
+
+import (
+	"fmt"
+	"net"
+	"time"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgtest"
+)
+
+// ExternalHost is the node of the primary that a standby cluster follows.
+const ExternalHost = "10.0.9.9"
+
+// startExternalPrimary creates the external primary, and a client that writes to it.
+func (w *World) startExternalPrimary() error {
+	w.external = w.Postgres.Instance(ExternalHost, PostgresPort)
+	if err := w.external.DataDir().InitDB(w.ctx, postgresql.InitDBOptions{}); err != nil {
+		return err
+	}
+	if err := w.RestartExternalPrimary(); err != nil {
+		return err
+	}
+
+	w.Go(func() {
+		r := w.RNG("external client")
+		for row := 1; w.ctx.Err() == nil; row++ {
+			w.Sleep(r.Duration(50*time.Millisecond, 300*time.Millisecond))
+			insert(w.external, row)
+		}
+	})
+	return nil
+}
+
+// KillExternalPrimary kills the primary that a standby cluster follows.
+func (w *World) KillExternalPrimary() { w.external.Kill(true) }
+
+// RestartExternalPrimary starts that primary after it was killed.
+func (w *World) RestartExternalPrimary() error {
+	return w.external.Postmaster().Start(w.ctx, conf.Config{HBA: []string{"host all all 0.0.0.0/0 md5"}}, false)
+}
+
+// Writable returns a channel that is closed once the cluster is not, or no longer, a standby cluster.
+func (w *World) Writable() <-chan struct{} { return w.writable }
+
+// insert tries to insert a row over a direct connection.
+func insert(instance *pgtest.Instance, row int) {
+	client, server := net.Pipe()
+	defer func() { _ = client.Close() }()
+
+	instance.Serve(server, fmt.Sprintf("external %d", row))
+	if pgtest.Login(client) == nil {
+		_, _ = roundTrip(client, fmt.Sprintf("I %d\n", row)) // the instance may be down
+	}
+}

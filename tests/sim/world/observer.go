@@ -1,0 +1,42 @@
+package world
+
+import (
+	"time"
+
+	"stolon/internal/postgresql/pgtest"
+)
+
+// An Observer is notified of everything that happens, at the instant that it happens. Its
+// methods are called concurrently and must not block.
+type Observer interface {
+	pgtest.Watcher
+
+	// ProcessStarted is called before a keeper, sentinel or proxy does anything.
+	ProcessStarted(p *Process)
+	// InstanceOperated is called before a keeper changes its instance.
+	InstanceOperated(p *Process, op Operation)
+	// FileSaved is called when a keeper writes a state file. before is nil for a new file.
+	FileSaved(p *Process, name string, before, after []byte)
+	// ProxyForwarded is called when a proxy sends bytes to the instance on a host.
+	ProxyForwarded(p *Process, to *Host)
+
+	// StoreChanged is called for each transaction.
+	StoreChanged(Change)
+	// SentinelRead is called when the store answers a sentinel's read of all keys. The returned
+	// function, unless it is nil, is called if and when the answer arrives.
+	SentinelRead(p *Process) (delivered func())
+	// SentinelWrote is called when the store accepts a sentinel's update of the cluster data.
+	SentinelWrote(p *Process, write Write)
+	// KeeperPinged is called when a process asks a keeper for a sign of life.
+	KeeperPinged(by *Process)
+
+	// ClientAcked is called when a client receives the acknowledgement of a commit.
+	ClientAcked(client string, row int64)
+	// ClientRead is called when a client has read the newest WAL record of a node.
+	ClientRead(client, node string, serial int64)
+	// ClientDisconnected is called when a client loses a connection that last worked at lastAnswer.
+	ClientDisconnected(client string, lastAnswer time.Time, err error)
+
+	// Failed reports that the simulation itself could not do something.
+	Failed(err error)
+}
