@@ -307,7 +307,7 @@ func (t *tests) simulate(ctx context.Context, m mutant) outcome {
 
 // playSeeds returns the arguments that have the simulation play those seeds.
 func playSeeds(numbers ...string) []string {
-	return []string{"-test.run=^TestSim$", "-test.v", "-test.failfast", "-exam=3", "-workers=1", "-chosen=" + strings.Join(numbers, ",")}
+	return []string{"-test.run=^TestSim$", "-test.v", "-test.failfast", "-liveness=3", "-workers=1", "-seed-list=" + strings.Join(numbers, ",")}
 }
 
 // learnSeeds plays each seed once, without a mutant.
