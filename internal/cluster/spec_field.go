@@ -122,11 +122,11 @@ var topLevelRows = slices.DeleteFunc(slices.Clone(specTable), func(row specRow) 
 
 // fields iterates over the top-level rows, each with its field of the Spec or Settings that p
 // points to.
-func fields[T Spec | Settings](p *T) iter.Seq2[*specRow, reflect.Value] {
-	return func(yield func(*specRow, reflect.Value) bool) {
+func fields[T Spec | Settings](p *T) iter.Seq2[specRow, reflect.Value] {
+	return func(yield func(specRow, reflect.Value) bool) {
 		v := reflect.ValueOf(p).Elem()
 		for i := range topLevelRows {
-			if !yield(&topLevelRows[i], v.Field(i)) {
+			if !yield(topLevelRows[i], v.Field(i)) {
 				return
 			}
 		}

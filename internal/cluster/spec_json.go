@@ -126,7 +126,7 @@ func foldKeys(tree any, t reflect.Type) any {
 // MarshalSet returns the indented JSON of the fields that are set and not empty, as printed by
 // "stolonctl spec".
 func (s *Spec) MarshalSet() ([]byte, error) {
-	return marshalFields(s, func(_ *specRow, value reflect.Value) bool {
+	return marshalFields(s, func(_ specRow, value reflect.Value) bool {
 		isEmptyList := value.Kind() == reflect.Slice && value.Len() == 0
 		return isSet(value) && !isEmptyList
 	})
@@ -135,14 +135,14 @@ func (s *Spec) MarshalSet() ([]byte, error) {
 // MarshalEditable is like MarshalSet but keeps empty lists, so that ParseSpec returns an equivalent
 // spec: an empty pgHBA admits no user, an unset one every user.
 func (s *Spec) MarshalEditable() ([]byte, error) {
-	return marshalFields(s, func(_ *specRow, value reflect.Value) bool { return isSet(value) })
+	return marshalFields(s, func(_ specRow, value reflect.Value) bool { return isSet(value) })
 }
 
 // MarshalSettings returns the indented JSON of the effective settings, as printed by "stolonctl spec
 // --defaults". Extensions appear only if they are set, so that the output is otherwise that of 0.17.
 func (s *Spec) MarshalSettings() ([]byte, error) {
 	set, extensions := s.Settings(), s.extensions()
-	return marshalFields(&set, func(row *specRow, _ reflect.Value) bool {
+	return marshalFields(&set, func(row specRow, _ reflect.Value) bool {
 		return !row.extension || extensions[row.path] != nil
 	})
 }
@@ -156,7 +156,7 @@ func isSet(value reflect.Value) bool {
 }
 
 // marshalFields returns an indented JSON object with the selected fields, in their stored order.
-func marshalFields[T Spec | Settings](p *T, include func(*specRow, reflect.Value) bool) ([]byte, error) {
+func marshalFields[T Spec | Settings](p *T, include func(specRow, reflect.Value) bool) ([]byte, error) {
 	var members []string
 	for row, value := range fields(p) {
 		if !include(row, value) {
