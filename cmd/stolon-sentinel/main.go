@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/lifeline"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/sentinel"
 	"stolon/internal/status/web"
@@ -104,7 +104,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
-			Clock:        clock.Boot,
+			Clock:        mono.Now,
 			Wall:         time.Now,
 			NewUID:       daemon.NewUID,
 			Pick:         rand.IntN,

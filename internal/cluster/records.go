@@ -42,6 +42,12 @@ type Records struct {
 	// Pause exists while an operator has paused the cluster.
 	Pause *Pause
 
+	// Operations are those that have been submitted and not withdrawn. The leading sentinel deletes one when it
+	// answers it.
+	Operations Operations `json:",omitempty"`
+	// Results has the leading sentinel's last result of each kind of operation.
+	Results Results `json:",omitempty"`
+
 	// Request is a requested switchover.
 	Request *SwitchoverRequest
 	// Switchover is the switchover in progress.
@@ -61,10 +67,12 @@ type Records struct {
 	ForceResync map[string]ForceResync `json:",omitempty"`
 }
 
-// Clone returns records that can be edited without affecting r. Forked and ForceResync are not nil in the result.
+// Clone returns records that can be edited without affecting r. None of their map fields is nil.
 func (r Records) Clone() Records {
 	r.Forked = cloneMap(r.Forked)
 	r.ForceResync = cloneMap(r.ForceResync)
+	r.Operations = cloneMap(r.Operations)
+	r.Results = cloneMap(r.Results)
 	return r
 }
 
@@ -81,8 +89,8 @@ func (r Records) Equal(other Records) bool {
 }
 
 // cloneMap is like maps.Clone, but never returns nil.
-func cloneMap[V any](m map[string]V) map[string]V {
-	clone := make(map[string]V, len(m))
+func cloneMap[M ~map[K]V, K comparable, V any](m M) M {
+	clone := make(M, len(m))
 	maps.Copy(clone, m)
 	return clone
 }

@@ -12,94 +12,105 @@ import (
 	"stolon/internal/store"
 )
 
-// historyOps returns the write that adds the events of a decision, and those of keepers that are
-// missing, to the cluster's history; none if there is nothing to add. st must be the state on which
-// the decision is based.
-func (s *Sentinel) historyOps(st *store.State, at time.Time, events []event.Event) []store.Op {
+// historyTimeout limits a write of the history alone, because the next decision waits for it.
+const historyTimeout = 200 * time.Millisecond
+
+// historyEntries returns the entries for those events of a decision that belong in the history. cd is the cluster data
+// before the decision.
+func historyEntries(cd *cluster.ClusterData, events []event.Event, uid string, at time.Time) []cluster.HistoryEntry {
 	var entries []cluster.HistoryEntry
 	for _, e := range events {
-		if e.Code.Class() == event.ClassHistory {
-			entries = append(entries, cluster.HistoryEntry{
-				Time: at, What: e.Code, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID, Evidence: e.Evidence,
-			})
+		if e.Code.Class() != event.ClassHistory {
+			continue
 		}
+		entries = append(entries, cluster.HistoryEntry{
+			Time:     at,
+			What:     e.Code,
+			Keeper:   keeperOf(cd, e),
+			DB:       e.DB,
+			Why:      e.Explanation(),
+			By:       "sentinel " + uid,
+			Evidence: e.Evidence,
+		})
 	}
-	reported := append(keeperEvents(st), proxyEvents(st, st.History())...)
-	if len(entries)+len(reported) == 0 {
-		return nil
-	}
-	h, more := st.History().Merge(reported)
-	if len(entries) == 0 && !more {
-		return nil
-	}
-	return []store.Op{s.opts.Store.AddHistory(h, entries...)}
+	return entries
 }
 
-// keeperEvents returns what the keepers have published for the history, in the order of their
-// names.
-func keeperEvents(st *store.State) []cluster.HistoryEntry {
-	var out []cluster.HistoryEntry
-	for _, uid := range cluster.SortedKeys(st.Keepers) {
-		out = append(out, st.Keepers[uid].Events...)
+// nextHistory returns the history of st with the events that keepers and proxies have reported, and then entries. It
+// returns nil if there is nothing to add.
+func nextHistory(st *store.State, entries []cluster.HistoryEntry) cluster.History {
+	history := st.History()
+	history, merged := history.Merge(append(keeperEvents(st.Keepers), proxyEvents(st.Proxies, history)...))
+	if len(entries) == 0 && !merged {
+		return nil
 	}
-	return out
+	return history.With(entries...)
 }
 
-// proxyEvents returns what the proxies have published for the history. If the store was away, each
-// of them has disconnected its clients, and the history gets that only once.
-func proxyEvents(st *store.State, h cluster.History) []cluster.HistoryEntry {
-	var out []cluster.HistoryEntry
-	for _, uid := range cluster.SortedKeys(st.Proxies) {
-		for _, e := range st.Proxies[uid].Events {
-			same := func(o cluster.HistoryEntry) bool { return o.What == e.What && o.Time.Sub(e.Time).Abs() < time.Minute }
-			if !slices.ContainsFunc(h, same) && !slices.ContainsFunc(out, same) {
-				out = append(out, e)
+// keeperEvents returns the events that the keepers have reported, ordered by keeper.
+func keeperEvents(keepers map[string]cluster.KeeperInfo) []cluster.HistoryEntry {
+	var events []cluster.HistoryEntry
+	for _, uid := range cluster.SortedKeys(keepers) {
+		events = append(events, keepers[uid].Events...)
+	}
+	return events
+}
+
+// proxyEvents returns the events that the proxies have reported and history lacks. After an outage of the store every
+// proxy reports the same event, so those of one kind within a minute count as one.
+func proxyEvents(proxies map[string]cluster.ProxyInfo, history cluster.History) []cluster.HistoryEntry {
+	var events []cluster.HistoryEntry
+	for _, uid := range cluster.SortedKeys(proxies) {
+		for _, e := range proxies[uid].Events {
+			duplicate := func(other cluster.HistoryEntry) bool {
+				return other.What == e.What && other.Time.Sub(e.Time).Abs() < time.Minute
+			}
+			if !slices.ContainsFunc(history, duplicate) && !slices.ContainsFunc(events, duplicate) {
+				events = append(events, e)
 			}
 		}
 	}
-	return out
+	return events
 }
 
-// historyLimit is how long a write of the history alone may take, because decisions wait for it.
-const historyLimit = 200 * time.Millisecond
+// saveReportedEvents adds the events of keepers and proxies to the history when there is no decision to write them
+// with. If another writer overwrites them, the next reconciliation adds them again.
+func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
+	if !isRouted(st.Data) {
+		return
+	}
+	history := nextHistory(st, nil)
+	if history == nil {
+		return
+	}
 
-// saveKeeperEvents adds to the history what keepers have published, if there was no decision with
-// which it could be written. Other writers don't notice this write, because the cluster data stays
-// the same, and may write over it. Then the next pass repeats it.
-func (s *Sentinel) saveKeeperEvents(ctx context.Context, st *store.State) {
-	if !leadsToMaster(st.Data) {
-		return
-	}
-	ops := s.historyOps(st, time.Time{}, nil)
-	if ops == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, historyLimit)
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	// If it arrives late, it must not replace a later history.
-	conds := []store.Condition{s.candidacy.Leading(), {Key: s.opts.Store.ClusterDataKey(), Revision: st.DataRevision}, {Key: ops[0].Key, Revision: st.Ext[cluster.ExtHistory].Revision}}
-	if _, err := s.opts.Store.Commit(ctx, conds, ops); err != nil {
-		s.log.Debug("could not add what keepers report to the history", zap.Error(err))
+	if err := s.session.candidate.SaveHistory(ctx, st, history); err != nil {
+		s.log.Debug("cannot add the reported events to the history", zap.Error(err))
 	}
 }
 
-// recordMasterChanges publishes the events of a change of master, if the store has events. cd is
+// isRouted reports whether the proxies forward clients to a master. Otherwise the clients wait for the next decision,
+// and no optional write may delay it.
+func isRouted(cd *cluster.ClusterData) bool {
+	return cd.Proxy != nil && cd.Proxy.Spec.MasterDBUID != ""
+}
+
+// publishMasterChanges publishes the events of a change of master to the store's platform, if that has events. cd is
 // the cluster data that was written with them.
-func recordMasterChanges(b store.Backend, cd *cluster.ClusterData, events []event.Event) {
-	recorder, ok := b.(store.EventRecorder)
-	if !ok {
-		return
-	}
+func publishMasterChanges(client *store.Client, cd *cluster.ClusterData, events []event.Event) {
 	for _, e := range events {
 		message := e.Code.Text() + ": keeper " + keeperOf(cd, e)
 		if e.Why != "" {
 			message += ": " + e.Why
 		}
+
 		switch {
 		case e.Code == event.MasterElected:
-			recorder.RecordEvent("MasterElected", message)
+			client.RecordEvent("MasterElected", message)
 		case e.Code.Fences():
-			recorder.RecordEvent("MasterFenced", message)
+			client.RecordEvent("MasterFenced", message)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package sentinel
 import (
 	"context"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -12,92 +13,102 @@ import (
 	"stolon/internal/store"
 )
 
-// updateLifelines connects to the lifelines of all proxies, of the other sentinels, and of the
-// containers of keepers. Sentinels that don't lead do this too, because the next leader must know
-// which processes died together with the last one.
-func (s *Sentinel) updateLifelines(st *store.State) {
+// lifelines holds connections to the lifelines of all proxies, of the other sentinels, and of the keepers' containers.
+// Followers hold them too, because the next leader must know which processes have died together with the previous one.
+type lifelines struct {
+	holder *lifeline.Holder
+	self   string // UID of this sentinel
+	host   string // see lifeline.Host
+
+	// containers has the keeper of each container, by the UID of the container's lifeline.
+	containers map[string]string
+	// unreachable has the processes that have no lifeline, or one that can't be reached from this host.
+	unreachable []string
+}
+
+// update connects to the lifelines of the processes in st, and drops all others.
+func (l *lifelines) update(st *store.State) {
+	l.containers = map[string]string{}
+	l.unreachable = nil
 	addresses := map[string]string{}
-	s.unreachable, s.containers = nil, map[string]string{}
-	add := func(uid string, l *cluster.Lifeline, p cluster.Program) {
+	add := func(uid string, line *cluster.Lifeline, program cluster.Program) {
 		switch {
-		case lifeline.Reachable(l, s.opts.Host):
-			addresses[uid] = l.Address
-		case p.Version != "": // 0.17 has no lifelines
-			s.unreachable = append(s.unreachable, uid)
+		case lifeline.Reachable(line, l.host):
+			addresses[uid] = line.Address
+		case program.Version != "": // 0.17 has no lifelines
+			l.unreachable = append(l.unreachable, uid)
 		}
 	}
+
 	for uid, info := range st.Proxies {
 		add(uid, info.Lifeline, info.Program)
 	}
 	for uid, info := range st.Sentinels {
-		if uid != s.opts.UID {
+		if uid != l.self {
 			add(uid, info.Lifeline, info.Program)
 		}
 	}
 	for uid, info := range st.Keepers {
-		if info.Lifeline == nil {
-			continue // it is not the first process of a container
-		}
-		s.containers[info.BootUUID] = uid
-		add(info.BootUUID, info.Lifeline, info.Program)
-	}
-	s.lifelines.Hold(addresses)
-}
-
-// unheldLifelines returns the processes without a lifeline to this sentinel, sorted. It would
-// notice their death late.
-func (s *Sentinel) unheldLifelines() []string {
-	out := slices.Concat(s.unreachable, s.lifelines.Unconnected())
-	for i, uid := range out {
-		if keeper := s.containers[uid]; keeper != "" {
-			out[i] = keeper
+		if info.Lifeline != nil { // only PID 1 of a container has one
+			l.containers[info.BootUUID] = uid
+			add(info.BootUUID, info.Lifeline, info.Program)
 		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	l.holder.Hold(addresses)
 }
 
-// noteLifeline records what the end of a lifeline has shown. If a sentinel has exited, its lease is
-// revoked, so that another sentinel can lead at once. A wrong conclusion does no harm, because each
-// write of a leader succeeds only if it still leads (doc/protocol.md S15).
-func (s *Sentinel) noteLifeline(ctx context.Context, n lifeline.Event) {
-	if !s.lifelines.Holds(n.UID) {
-		return // it was on its way when the lifeline was dropped, and containers may not have it any more
+// unheld returns the sorted UIDs of the processes to which no lifeline is held. Their exit would be detected late.
+func (l *lifelines) unheld() []string {
+	uids := slices.Concat(l.unreachable, l.holder.Unheld())
+	for i, uid := range uids {
+		if keeper := l.containers[uid]; keeper != "" {
+			uids[i] = keeper
+		}
 	}
-	s.passAt = min(s.passAt, s.opts.Clock())
-	if keeper := s.containers[n.UID]; keeper != "" {
-		s.noteContainer(keeper, n)
+	slices.Sort(uids)
+	return slices.Compact(uids)
+}
+
+// handleLifeline records a change of a lifeline. If a sentinel has exited, its session is ended so that another one can
+// lead at once. A false positive does no harm, because each write of a leader requires that it still leads
+// (doc/protocol.md S15).
+func (s *Sentinel) handleLifeline(ctx context.Context, news lifeline.News) {
+	if !s.lifelines.holder.Holds(news.UID) {
+		return // it was dropped in the meantime, and may have been a container's
+	}
+	s.reconcileAt = min(s.reconcileAt, s.opts.Clock())
+
+	if keeper := s.lifelines.containers[news.UID]; keeper != "" {
+		s.recordContainer(keeper, news)
 		return
 	}
-	if n.State != lifeline.Exited {
+	if news.Sign != lifeline.Exited {
 		return
 	}
-	var proxy bool
-	s.mem, proxy = plan.Exited(s.mem, n.UID)
-	if proxy {
-		s.log.Info("proxy has exited", zap.String("proxy", n.UID))
+
+	var isProxy bool
+	s.mem, isProxy = plan.Exited(s.mem, news.UID)
+	if isProxy {
+		s.log.Info("proxy has exited", zap.String("proxy", news.UID))
 		return
 	}
-	s.log.Info("sentinel has exited", zap.String("sentinel", n.UID))
-	sent := s.opts.Clock()
-	err := s.writes.Do(ctx, s.interval(), func(ctx context.Context) error {
-		return s.opts.Store.Depose(ctx, s.opts.Store.ElectionKey(), n.UID)
-	})
-	s.noteCallTime(sent)
+
+	s.log.Info("sentinel has exited", zap.String("sentinel", news.UID))
+	_, err := s.call(ctx, &s.writes, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, news.UID) })
 	if err != nil {
-		s.logStoreError("end the session of a sentinel that has exited", err)
+		s.reporter.storeError("end the session of a sentinel that has exited", err)
 	}
 }
 
-// noteContainer records what has become of the container of a keeper.
-func (s *Sentinel) noteContainer(keeper string, n lifeline.Event) {
+// recordContainer records the state of a keeper's container.
+func (s *Sentinel) recordContainer(keeper string, news lifeline.News) {
 	state := plan.ContainerRuns
-	switch n.State {
-	case lifeline.Closed:
+	switch news.Sign {
+	case lifeline.Ended:
 		state = plan.ContainerSuspected
 	case lifeline.Exited:
 		state = plan.ContainerEnded
 		s.log.Info("the container of a keeper has ended", zap.String("keeper", keeper))
 	}
-	s.mem = plan.ContainerIs(s.mem, keeper, n.UID, state, s.opts.Clock())
+	s.mem = plan.ContainerIs(s.mem, keeper, news.UID, state, time.Duration(s.opts.Clock()))
 }

@@ -6,92 +6,101 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/sentinel/plan"
 )
 
-// logEvents logs the events of a decision that was written.
-func (s *Sentinel) logEvents(events []event.Event) {
+// A reporter logs events and lasting conditions. It logs a condition when it begins, and again at growing intervals.
+type reporter struct {
+	log    *zap.Logger
+	clock  mono.Clock
+	compat bool // see Options.LogCompat
+
+	waits       map[waitKey]*log.Throttle // of the last decision
+	storeOutage *log.Throttle             // nil while the store works
+	badData     log.Condition
+	strays      log.Condition
+}
+
+// waitKey identifies something that the cluster waits for.
+type waitKey struct {
+	code              event.Code
+	db, keeper, proxy string
+}
+
+// events logs the events of a decision that was written.
+func (r *reporter) events(events []event.Event) {
 	for _, e := range events {
-		log.Event(s.log, e)
+		log.Event(r.log, e)
 	}
 }
 
-// recordIdle handles a decision without a write.
-func (s *Sentinel) recordIdle(d plan.Decision) {
-	s.logWaiting(d.Waiting)
-	if problems := event.Problems(d.Waiting); !slices.EqualFunc(problems, s.problems, event.Problem.Equal) {
-		s.problems, s.heartbeatAt = problems, s.opts.Clock() // "stolonctl status" shows them
-	}
-	if d.Wake != 0 {
-		s.passAt = min(s.passAt, d.Wake)
-	}
-}
-
-// logWaiting logs what the cluster waits for: each message once, and again at growing intervals.
-func (s *Sentinel) logWaiting(events []event.Event) {
-	last := map[string]*log.Throttle{}
+// waiting logs what the cluster waits for. Whatever is not among events has ended.
+func (r *reporter) waiting(events []event.Event, settings cluster.Settings) {
+	waits := map[waitKey]*log.Throttle{}
 	for _, e := range events {
-		key := string(e.Code) + "\x00" + e.DB + "\x00" + e.Keeper + "\x00" + e.Proxy
-		if last[key] = s.lastWaiting[key]; last[key] == nil {
-			last[key] = &log.Throttle{}
-			if s.opts.LogCompat {
-				last[key].Every = s.settings().SleepInterval.Duration * 9 / 10 // passes may be slightly early
+		key := waitKey{code: e.Code, db: e.DB, keeper: e.Keeper, proxy: e.Proxy}
+		throttle := r.waits[key]
+		if throttle == nil {
+			throttle = &log.Throttle{}
+			if r.compat {
+				throttle.Every = settings.SleepInterval.Duration * 9 / 10 // a reconciliation may be slightly early
 			}
 		}
-		if last[key].Due(mono.Time(s.opts.Clock())) {
-			log.Event(s.log, e)
+		waits[key] = throttle
+
+		if throttle.Due(r.clock()) {
+			log.Event(r.log, e)
 		}
 	}
-	s.lastWaiting = last
+	r.waits = waits
 }
 
-// whyNotReady returns why this sentinel can neither lead nor take over; "" if it can.
-func (s *Sentinel) whyNotReady() string {
-	switch {
-	case s.storeDown != nil:
-		return "the store does not answer"
-	case s.candidacy == nil:
-		return "it has not entered the sentinels' election yet"
-	}
-	return ""
-}
-
-// logStoreError logs that the store doesn't answer: once, and again at growing intervals.
-func (s *Sentinel) logStoreError(doing string, err error) {
-	if s.storeDown == nil {
-		s.storeDown = &log.Throttle{}
-	}
-	if s.storeDown.Due(mono.Time(s.opts.Clock())) {
-		s.log.Error("store does not answer, trying on", zap.String("doing", doing), zap.Error(err))
+// commitFailed logs that the store rejects writes, if a decision that could not be written says so. Its other events
+// describe cluster data that the store doesn't have.
+func (r *reporter) commitFailed(waiting []event.Event, settings cluster.Settings) {
+	if i := slices.IndexFunc(waiting, func(e event.Event) bool { return e.Code == event.StoreRejectsWrites }); i >= 0 {
+		r.waiting(waiting[i:i+1], settings)
 	}
 }
 
-// logStoreRecovery ends the outage once every kind of store call that has failed succeeds again.
-// A successful read alone proves nothing: etcd without space answers reads and refuses writes.
-func (s *Sentinel) logStoreRecovery() {
-	failing := s.renewing.failing() || s.beating.failing() || s.passing.failing() || s.pinging.failing()
-	if s.storeDown == nil || failing {
+// storeError begins or continues an outage of the store.
+func (r *reporter) storeError(operation string, err error) {
+	if r.storeOutage == nil {
+		r.storeOutage = &log.Throttle{}
+	}
+	if r.storeOutage.Due(r.clock()) {
+		r.log.Error("store unreachable, retrying", zap.String("operation", operation), zap.Error(err))
+	}
+}
+
+// storeRecovered ends the outage of the store, if there is one.
+func (r *reporter) storeRecovered() {
+	if r.storeOutage != nil {
+		r.log.Info("store reachable again")
+		r.storeOutage = nil
+	}
+}
+
+func (r *reporter) storeIsDown() bool { return r.storeOutage != nil }
+
+// unusableData logs why the cluster data is unusable. A nil error ends that condition.
+func (r *reporter) unusableData(err error) {
+	if err == nil {
+		r.badData.Due("", r.clock())
 		return
 	}
-	s.log.Info("store answers again")
-	s.storeDown = nil
-}
-
-// logWritesRefused logs the event.StoreRejectsWrites event of a decision that could not be written.
-// Its other events describe cluster data that the store doesn't have.
-func (s *Sentinel) logWritesRefused(waiting []event.Event) {
-	if i := slices.IndexFunc(waiting, func(e event.Event) bool { return e.Code == event.StoreRejectsWrites }); i >= 0 {
-		s.logWaiting(waiting[i : i+1])
+	if r.badData.Due(err.Error(), r.clock()) {
+		r.log.Error("cluster data can't be used, doing nothing", zap.Error(err), zap.String("repair", cluster.Repair(err)))
 	}
 }
 
-// logStrayKeys logs keys among the election's candidates that belong to no candidate.
-func (s *Sentinel) logStrayKeys(keys []string) {
-	if s.strays.Due(strings.Join(keys, " "), mono.Time(s.opts.Clock())) && len(keys) > 0 {
-		s.log.Warn("keys without a lease among the candidates of the sentinels' election are ignored, but sentinels of 0.17 wait for them: delete them",
-			zap.Strings("keys", keys))
+// strayKeys logs the keys in the leader election that belong to no candidate.
+func (r *reporter) strayKeys(keys []string) {
+	if r.strays.Due(strings.Join(keys, " "), r.clock()) && len(keys) > 0 {
+		r.log.Warn("ignoring keys without a lease in the leader election; delete them, "+
+			"because sentinels of 0.17 wait for them", zap.Strings("keys", keys))
 	}
 }

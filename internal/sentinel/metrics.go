@@ -4,109 +4,149 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"stolon/internal/event"
+	"stolon/internal/mono"
 )
 
-// metrics has the metrics of doc/metrics.md. The gauges have the names of 0.17.
+// Values of the labels "cause" and "phase".
+const (
+	causeFailover   = "failover"
+	causeSwitchover = "switchover"
+
+	phaseElection        = "election"
+	phasePromotion       = "promotion"
+	phaseSynchronization = "synchronization"
+)
+
+// metrics has the sentinel's metrics of doc/metrics.md. Names and types of the first three are those of 0.17.
 type metrics struct {
-	count     prometheus.Gauge
-	lastCheck prometheus.Gauge
-	isLeader  prometheus.Gauge
-	paused    prometheus.Gauge
-	changes   *prometheus.CounterVec
-	seconds   *prometheus.HistogramVec
-	change    masterChange
+	leaderCount   prometheus.Gauge
+	lastCheck     prometheus.Gauge
+	isLeader      prometheus.Gauge
+	paused        prometheus.Gauge
+	masterChanges *prometheus.CounterVec
+	phaseSeconds  *prometheus.HistogramVec
+
+	change masterChange
 }
 
-// A masterChange is a change of master that this sentinel carries out.
+// masterChange is the progress of a change of master that this sentinel carries out. Each instant is zero until its
+// step has happened.
 type masterChange struct {
-	cause         string // "failover" or "switchover"; "" for none
-	cut, election time.Duration
-	routed        time.Duration // when clients were routed to the new master; 0 before that
+	cause                         string // "" if no change is in progress
+	fencedAt, electedAt, routedAt mono.Time
 }
 
-func (m *metrics) register(r prometheus.Registerer) error {
-	m.count = prometheus.NewGauge(prometheus.GaugeOpts{Name: "stolon_sentinel_leader_count", Help: "Number of times this sentinel became leader."})
-	m.lastCheck = prometheus.NewGauge(prometheus.GaugeOpts{Name: "stolon_sentinel_last_cluster_check_success_seconds", Help: "Unix time of the last completed check as leader."})
-	m.isLeader = prometheus.NewGauge(prometheus.GaugeOpts{Name: "stolon_sentinel_is_leader", Help: "1 while this sentinel is the leader."})
-	m.paused = prometheus.NewGauge(prometheus.GaugeOpts{Name: "stolon_sentinel_cluster_paused", Help: "1 while the cluster is paused."})
-	m.changes = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "stolon_sentinel_master_changes_total", Help: "Changes of master that this sentinel has completed, by cause.",
-	}, []string{"cause"})
-	m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "stolon_sentinel_master_change_seconds",
-		Help: "Duration of each phase of a change of master. " +
-			"The election phase starts when the proxies disconnect clients. " +
-			"The promotion phase follows, until they forward clients to the new master. " +
-			"The synchronization phase lasts until commits can be acknowledged again.",
-		Buckets: []float64{.05, .1, .2, .5, 1, 2, 5, 10, 20, 60},
-	}, []string{"cause", "phase"})
-	// All exist from the start, because Prometheus can't tell that a new one has risen from 0.
-	for _, cause := range []string{"failover", "switchover"} {
-		m.changes.WithLabelValues(cause)
-		for _, phase := range []string{"election", "promotion", "synchronization"} {
-			m.seconds.WithLabelValues(cause, phase)
+// newMetrics registers the metrics with r, which may be nil.
+func newMetrics(r prometheus.Registerer) *metrics {
+	factory := promauto.With(r)
+	gauge := func(name, help string) prometheus.Gauge {
+		return factory.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+	}
+
+	m := &metrics{
+		leaderCount: gauge("stolon_sentinel_leader_count", "Number of times this sentinel became leader."),
+		lastCheck: gauge("stolon_sentinel_last_cluster_check_success_seconds",
+			"Unix time of the last completed check as leader."),
+		isLeader: gauge("stolon_sentinel_is_leader", "1 while this sentinel is the leader."),
+		paused:   gauge("stolon_sentinel_cluster_paused", "1 while the cluster is paused."),
+		masterChanges: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "stolon_sentinel_master_changes_total",
+			Help: "Changes of master that this sentinel has completed, by cause.",
+		}, []string{"cause"}),
+		phaseSeconds: factory.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "stolon_sentinel_master_change_seconds",
+			Help: "Duration of each phase of a change of master. " +
+				"The election phase starts when the proxies disconnect clients. " +
+				"The promotion phase follows, until they forward clients to the new master. " +
+				"The synchronization phase lasts until commits can be acknowledged again.",
+			Buckets: []float64{.05, .1, .2, .5, 1, 2, 5, 10, 20, 60},
+		}, []string{"cause", "phase"}),
+	}
+
+	// All series exist from the start, because Prometheus doesn't count the first sample of a series as an increase.
+	for _, cause := range []string{causeFailover, causeSwitchover} {
+		m.masterChanges.WithLabelValues(cause)
+		for _, phase := range []string{phaseElection, phasePromotion, phaseSynchronization} {
+			m.phaseSeconds.WithLabelValues(cause, phase)
 		}
 	}
-	if r == nil {
-		return nil
-	}
-	for _, c := range []prometheus.Collector{m.count, m.lastCheck, m.isLeader, m.paused, m.changes, m.seconds} {
-		if err := r.Register(c); err != nil {
-			return err
-		}
-	}
-	return nil
+	return m
 }
 
-func (m *metrics) elected()              { m.count.Inc(); m.isLeader.Set(1) }
-func (m *metrics) lost()                 { m.isLeader.Set(0); m.change = masterChange{} }
-func (m *metrics) checked(now time.Time) { m.lastCheck.Set(float64(now.UnixNano()) / 1e9) }
-
-func (m *metrics) pausedIs(paused bool) {
-	m.paused.Set(map[bool]float64{true: 1}[paused])
+func (m *metrics) recordElected() {
+	m.leaderCount.Inc()
+	m.isLeader.Set(1)
 }
 
-// note updates the current change of master with the events that were written at now.
-func (m *metrics) note(events []event.Event, now time.Duration) {
+func (m *metrics) recordLeadershipLost() {
+	m.isLeader.Set(0)
+	m.change = masterChange{}
+}
+
+func (m *metrics) recordCheck(now time.Time) { m.lastCheck.Set(float64(now.UnixNano()) / 1e9) }
+
+func (m *metrics) recordPaused(paused bool) {
+	if paused {
+		m.paused.Set(1)
+	} else {
+		m.paused.Set(0)
+	}
+}
+
+// recordEvents advances the change of master with the events that were written at now.
+func (m *metrics) recordEvents(events []event.Event, now mono.Time) {
 	for _, e := range events {
-		c := &m.change
+		inProgress := m.change.cause != ""
 		switch {
 		case e.Code.Fences():
-			if c.routed != 0 { // the outage continues as part of the next change
-				m.endChange(now)
-			}
-			if c.cause == "" { // otherwise the first cut counts
-				*c = masterChange{cause: "switchover", cut: now}
-			}
-			if e.Code == event.MasterFailed {
-				c.cause = "failover"
-			}
-		case e.Code == event.SwitchoverFailed && c.cause != "" && c.routed == 0:
-			c.cause = "failover" // if another master is elected later
-		case e.Code == event.MasterElected && c.cause != "":
-			c.election = now
+			m.recordFenced(e, now)
+		case e.Code == event.SwitchoverFailed && inProgress && m.change.routedAt.IsZero():
+			m.change.cause = causeFailover // in case another master is elected later
+		case e.Code == event.MasterElected && inProgress:
+			m.change.electedAt = now
 		case e.Code == event.ProxiesRouted:
-			if c.election != 0 { // otherwise clients got the same master again
-				m.changes.WithLabelValues(c.cause).Inc()
-				m.seconds.WithLabelValues(c.cause, "election").Observe((c.election - c.cut).Seconds())
-				m.seconds.WithLabelValues(c.cause, "promotion").Observe((now - c.election).Seconds())
-				c.routed = now
-			}
-			if c.routed == 0 || !e.Evidence.CommitsStillWait() {
-				m.endChange(now)
-			}
+			m.recordRouted(e, now)
 		case e.Code == event.CommitsAcknowledged:
 			m.endChange(now)
 		}
 	}
 }
 
-// endChange ends the current change of master, and measures its last phase if it has reached it.
-func (m *metrics) endChange(now time.Duration) {
-	if c := m.change; c.routed != 0 {
-		m.seconds.WithLabelValues(c.cause, "synchronization").Observe((now - c.routed).Seconds())
+func (m *metrics) recordFenced(e event.Event, now mono.Time) {
+	if !m.change.routedAt.IsZero() { // the outage continues as part of the next change
+		m.endChange(now)
+	}
+	if m.change.cause == "" { // otherwise the first fencing counts
+		m.change = masterChange{cause: causeSwitchover, fencedAt: now}
+	}
+	if e.Code == event.MasterFailed {
+		m.change.cause = causeFailover
+	}
+}
+
+func (m *metrics) recordRouted(e event.Event, now mono.Time) {
+	if !m.change.electedAt.IsZero() { // otherwise clients got the same master again
+		m.masterChanges.WithLabelValues(m.change.cause).Inc()
+		m.observePhase(phaseElection, m.change.electedAt.Sub(m.change.fencedAt))
+		m.observePhase(phasePromotion, now.Sub(m.change.electedAt))
+		m.change.routedAt = now
+	}
+	if m.change.routedAt.IsZero() || !e.Evidence.CommitsStillWait() {
+		m.endChange(now)
+	}
+}
+
+// endChange ends the change of master, and measures its last phase if it has reached it.
+func (m *metrics) endChange(now mono.Time) {
+	if !m.change.routedAt.IsZero() {
+		m.observePhase(phaseSynchronization, now.Sub(m.change.routedAt))
 	}
 	m.change = masterChange{}
+}
+
+func (m *metrics) observePhase(phase string, d time.Duration) {
+	m.phaseSeconds.WithLabelValues(m.change.cause, phase).Observe(d.Seconds())
 }

@@ -2,15 +2,16 @@ package sentinel
 
 import (
 	"context"
+	"errors"
 	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -31,7 +32,7 @@ type Options struct {
 	Program cluster.Program // published in the sentinel's info
 
 	Store  *store.Client
-	Clock  clock.Clock
+	Clock  mono.Clock
 	Wall   func() time.Time
 	NewUID func() string   // 8 lower-case hexadecimal digits, random
 	Pick   func(n int) int // a random number in [0, n)
@@ -42,4 +43,20 @@ type Options struct {
 	Health    *health.Health        // nil to report none
 	// StoreTimeout limits each store call, including its repetitions.
 	StoreTimeout time.Duration
+}
+
+func (o Options) validate() error {
+	switch {
+	case o.UID == "":
+		return errors.New("no UID")
+	case o.Store == nil || o.Log == nil:
+		return errors.New("options Store and Log are required")
+	case o.Clock == nil || o.Wall == nil:
+		return errors.New("options Clock and Wall are required")
+	case o.NewUID == nil || o.Pick == nil:
+		return errors.New("options NewUID and Pick are required")
+	case o.StoreTimeout <= 0:
+		return errors.New("StoreTimeout must be positive")
+	}
+	return nil
 }

@@ -8,89 +8,78 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/cluster"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
-// dialTimeout limits a connection attempt. A closed port refuses at once.
+// dialTimeout limits a connection attempt to a suspected master. A closed port refuses at once.
 const dialTimeout = 200 * time.Millisecond
 
-// runProbe does what a decision has asked for, and stores the result in the memory for the next
-// decision. A ping is a write of the leader, with the same conditions as others (doc/protocol.md
-// S1).
-func (s *Sentinel) runProbe(ctx context.Context, ask *plan.Probe, revision int64) {
-	if ask == nil {
+// probe carries out the probe of a decision, which may be nil, and records the results for the next decision.
+func (s *Sentinel) probe(ctx context.Context, probe *plan.Probe, dataRevision int64) {
+	if probe == nil {
 		return
 	}
-	if ask.Keeper != "" {
-		if err := s.ping(ctx, *ask, revision); err != nil {
+
+	if probe.Keeper != "" {
+		if err := s.ping(ctx, *probe, dataRevision); err != nil {
 			if !errors.Is(err, store.ErrConflict) {
-				s.logStoreError("ping a keeper", err)
+				s.reporter.storeError("ping a keeper", err)
 			}
-			s.passAt = s.opts.Clock() + s.pinging.nextPause()
+			s.reconcileAt = s.opts.Clock().Add(s.pingBackoff.Next())
 			return
 		}
-		s.pinging.succeeded()
+		s.pingBackoff.Reset()
 	}
-	if ask.Dial != "" {
-		s.checkStore(ctx)
-		s.dialMaster(ctx, ask.Dial)
+
+	if probe.Dial != "" {
+		s.probeStore(ctx)
+		s.dialMaster(ctx, probe.Dial)
 	}
-	s.passAt = s.opts.Clock()
+	s.reconcileAt = s.opts.Clock()
 }
 
-func (s *Sentinel) ping(ctx context.Context, ask plan.Probe, revision int64) error {
-	ping := *ask.Ping
+func (s *Sentinel) ping(ctx context.Context, probe plan.Probe, dataRevision int64) error {
+	ping := *probe.Ping
 	ping.Nonce = s.opts.NewUID()
+
 	sent := s.opts.Clock()
-	err := s.write(ctx, func(ctx context.Context) error {
-		_, err := s.opts.Store.Commit(ctx,
-			[]store.Condition{{Key: s.opts.Store.ClusterDataKey(), Revision: revision}, s.candidacy.Leading()},
-			[]store.Op{{Key: s.opts.Store.ExtKey(cluster.ExtPings + ask.Keeper), Value: store.Encode(ping), Lease: s.candidacy.Lease()}})
-		return err
+	err := s.writeOnce(ctx, func(ctx context.Context) error {
+		return s.session.candidate.Ping(ctx, dataRevision, probe.Keeper, ping)
 	})
 	if err != nil {
 		return err
 	}
-	s.mem = plan.PingWritten(s.mem, ask, s.opts.Clock())
-	s.noteCallTime(sent)
+
+	s.mem = plan.PingWritten(s.mem, probe, time.Duration(s.opts.Clock()))
+	s.recordLatency(sent)
 	return nil
 }
 
-// checkStore checks at each connection attempt of a probe whether the store answers. Otherwise an
-// outage that lasts exactly as long as the keeper's time to answer would go unnoticed.
-func (s *Sentinel) checkStore(ctx context.Context) {
-	sent := s.opts.Clock()
-	err := s.reads.Do(ctx, s.interval(), func(ctx context.Context) error {
-		_, err := s.opts.Store.Get(ctx, s.opts.Store.ClusterDataKey())
+// probeStore measures the store's latency. It precedes each connection attempt, because an outage that lasts exactly
+// as long as the keeper's time to answer would otherwise go unnoticed.
+func (s *Sentinel) probeStore(ctx context.Context) {
+	_, err := s.call(ctx, &s.reads, func(ctx context.Context) error {
+		_, err := s.opts.Store.DataRecord().Get(ctx)
 		return err
 	})
 	if err != nil {
-		s.logStoreError("look whether the store answers", err)
+		s.reporter.storeError("probe the store", err)
 	}
-	s.noteCallTime(sent)
 }
 
-// dialMaster connects to the address and records in the memory whether the connection was
-// refused.
+// dialMaster records whether a connection to the address is refused.
 func (s *Sentinel) dialMaster(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	conn, err := s.opts.Dial(ctx, address)
 	if err == nil {
-		conn.Close()
+		_ = conn.Close() // nothing was sent
 	}
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	if !refused {
-		s.log.Info("the suspected master may live", zap.String("address", address), zap.NamedError("dial", err))
+		s.log.Info("the suspected master may be alive", zap.String("address", address), zap.NamedError("dial", err))
 	}
-	s.mem = plan.Dialled(s.mem, refused, s.opts.Clock())
-}
-
-// noteCallTime records the duration of a store call that was sent at the given time.
-func (s *Sentinel) noteCallTime(sent time.Duration) time.Duration {
-	now := s.opts.Clock()
-	s.mem = plan.StoreCallTook(s.mem, now-sent, now)
-	return now - sent
+	s.mem = plan.Dialled(s.mem, refused, time.Duration(s.opts.Clock()))
 }

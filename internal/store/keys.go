@@ -4,32 +4,31 @@ import (
 	"path"
 	"strconv"
 
+	"stolon/internal/cluster"
 	"stolon/internal/store/kv"
 )
 
 // Names of the keys below ext/. A name that ends with a slash is followed by a UID. They are exported for tests only.
 const (
-	ExtElection          = "election"
-	ExtForked            = "forked/"
-	ExtLastRoute         = "lastroute"
-	ExtReplayed          = "replayed"
-	ExtInit              = "init"
-	ExtNewFields         = "spec"
-	ExtWithdrawn         = "withdrawn/"
-	ExtPings             = "pings/"
-	ExtTimelines         = "timelines/"
-	ExtArchive           = "archive"
-	ExtHistory           = "history"
-	ExtDecisions         = "decisions"
-	ExtPause             = "requests/pause"
-	ExtSwitchoverRequest = "switchover/request"
-	ExtSwitchover        = "switchover/state"
-	ExtSwitchoverOutcome = "switchover/outcome"
-	ExtScheduled         = "switchover/scheduled"
-	ExtPlanned           = "switchover/planned"
-	ExtReinitRequest     = "requests/reinit"
-	ExtReinitOutcome     = "reinit/outcome"
-	ExtForceResync       = "reinit/db/"
+	ExtElection    = "election"
+	ExtForked      = "forked/"
+	ExtLastRoute   = "lastroute"
+	ExtReplayed    = "replayed"
+	ExtInit        = "init"
+	ExtNewFields   = "spec"
+	ExtWithdrawn   = "withdrawn/"
+	ExtPings       = "pings/"
+	ExtTimelines   = "timelines/"
+	ExtArchive     = "archive"
+	ExtHistory     = "history"
+	ExtDecisions   = "decisions"
+	ExtPause       = "requests/pause"
+	ExtOperations  = "requests/"
+	ExtResults     = "results/"
+	ExtSwitchover  = "switchover/state"
+	ExtScheduled   = "switchover/scheduled"
+	ExtPlanned     = "switchover/planned"
+	ExtForceResync = "reinit/db/"
 )
 
 // Names of 0.17's keys, and of the directory that it never reads, below a cluster's base.
@@ -72,6 +71,17 @@ func (l layout) ElectionKey() string { return l.base + electionName }
 
 // ExtKey returns the key of a record that 0.17 doesn't have.
 func (l layout) ExtKey(name string) string { return l.base + extDir + name }
+
+// OperationKey returns the key of the operation of that kind. Operations share their prefix with the pause, so that a
+// keeper gets all of them with one read.
+func (l layout) OperationKey(kind cluster.OperationKind) string {
+	return l.ExtKey(ExtOperations + string(kind))
+}
+
+// ResultKey returns the key of the leading sentinel's last result of that kind.
+func (l layout) ResultKey(kind cluster.OperationKind) string {
+	return l.ExtKey(ExtResults + string(kind))
+}
 
 func (l layout) timelineKey(clusterUID string, timeline uint64) string {
 	return l.ExtKey(ExtTimelines + clusterUID + "/" + strconv.FormatUint(timeline, 10))

@@ -2,21 +2,17 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
 )
 
 // operationTTL is how long an operation outlives a submitter that was killed. With Consul it may be 20 s.
 const operationTTL = 5 * time.Second
-
-// resultsPrefix is followed by a kind: the name below ext/ of the leading sentinel's last result of that kind.
-const resultsPrefix = "results/"
 
 var (
 	// ErrInProgress reports that another operation of the same kind exists.
@@ -27,31 +23,6 @@ var (
 	// ErrNoSentinel reports that no sentinel is running.
 	ErrNoSentinel = errors.New("no sentinel runs; start one")
 )
-
-// OperationKey returns the key of the operation of that kind. Operations share their prefix with the pause, so that
-// a keeper gets all of them with one read.
-func (c *Client) OperationKey(kind cluster.OperationKind) string {
-	return c.ExtKey(cluster.ExtRequests + string(kind))
-}
-
-// ResultKey returns the key of the leading sentinel's last result of that kind.
-func (c *Client) ResultKey(kind cluster.OperationKind) string {
-	return c.ExtKey(resultsPrefix + string(kind))
-}
-
-// Operations returns the existing operations. It ignores unreadable ones.
-func (st *State) Operations() cluster.Operations {
-	ops := cluster.Operations{}
-	for _, kind := range cluster.OperationKinds() {
-		var op cluster.Operation
-		err := json.Unmarshal(st.Ext[cluster.ExtRequests+string(kind)].Value, &op)
-		// The key decides the kind: a keeper may write the key of a switchover, but no other.
-		if err == nil && op.ID != "" && op.Kind == kind {
-			ops[kind] = op
-		}
-	}
-	return ops
-}
 
 // Requests is the part of the store that keepers follow: the operations and the pause.
 type Requests struct {
@@ -64,7 +35,7 @@ type Requests struct {
 
 // Requests reads the operations and the pause linearizably.
 func (c *Client) Requests(ctx context.Context) (Requests, error) {
-	snap, err := c.List(ctx, c.ExtKey(cluster.ExtRequests))
+	snap, err := c.backend.List(ctx, c.keys.ExtKey(ExtOperations))
 	if err != nil {
 		return Requests{}, err
 	}
@@ -78,8 +49,8 @@ func (c *Client) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
-		var mirror Mirror
-		for change := range c.Watch(ctx, c.ExtKey(cluster.ExtRequests)) {
+		var mirror kv.Mirror
+		for change := range c.backend.Watch(ctx, c.keys.ExtKey(ExtOperations)) {
 			mirror.Apply(change)
 			if !yield(c.decodeRequests(mirror.Snapshot()), change.Reset) {
 				return
@@ -88,14 +59,11 @@ func (c *Client) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
 	}
 }
 
-func (c *Client) decodeRequests(snap Snapshot) Requests {
-	st := State{Ext: map[string]KV{}}
-	for _, kv := range snap.KVs {
-		st.Ext[strings.TrimPrefix(kv.Key, c.ExtKey(""))] = kv
-	}
-	requests := Requests{Operations: st.Operations(), Revision: snap.Revision}
-	_ = json.Unmarshal(st.Ext[cluster.ExtPause].Value, &requests.Pause) // sentinels ignore an unreadable pause too
-	return requests
+func (c *Client) decodeRequests(snapshot kv.Snapshot) Requests {
+	// Without the cluster data, the Records would lack the pause.
+	st := c.Decode(snapshot)
+	pause, _ := decodeJSON[cluster.Pause](st.pair(c.keys.ExtKey(ExtPause)).Value) // an undecodable one is none
+	return Requests{Operations: st.Operations, Pause: pause, Revision: snapshot.Revision}
 }
 
 // Progress is what the store holds about one operation.
@@ -115,7 +83,7 @@ func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Pr
 	defer cancel(nil)
 
 	// The watch starts first, so that it sees the first phase of a switchover.
-	changes := c.Watch(ctx, c.progressPrefix(op))
+	changes := c.backend.Watch(ctx, c.progressPrefix(op))
 	submission, err := c.submit(ctx, op, cancel)
 	if err != nil {
 		return err
@@ -136,7 +104,7 @@ func (c *Client) Observe(ctx context.Context, op cluster.Operation, done func(Pr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	if c.follow(c.Watch(ctx, c.progressPrefix(op)), op, done) {
+	if c.follow(c.backend.Watch(ctx, c.progressPrefix(op)), op, done) {
 		return nil
 	}
 	return context.Cause(ctx)
@@ -163,14 +131,14 @@ func (e *WithdrawnError) Unwrap() error { return e.Cause }
 // progressPrefix returns the prefix of the keys that the executors of op write.
 func (c *Client) progressPrefix(op cluster.Operation) string {
 	if op.Kind.Traits().Executor == cluster.LeadingSentinel {
-		return c.ExtKey("")
+		return c.keys.ExtKey("")
 	}
-	return c.KeeperKey(op.Target.KeeperUID)
+	return c.keys.KeeperKey(op.Target.KeeperUID)
 }
 
 // follow calls done after each change, and reports whether it returned true before the watch ended.
-func (c *Client) follow(changes <-chan Change, op cluster.Operation, done func(Progress) bool) bool {
-	var mirror Mirror
+func (c *Client) follow(changes <-chan kv.Change, op cluster.Operation, done func(Progress) bool) bool {
+	var mirror kv.Mirror
 	for change := range changes {
 		mirror.Apply(change)
 		if done(c.Decode(mirror.Snapshot()).progress(op)) {
@@ -185,15 +153,11 @@ func (st *State) progress(op cluster.Operation) Progress {
 	if result, ok := st.Keepers[op.Target.KeeperUID].Results.Of(op); ok {
 		progress.Result = &result
 	}
-
-	var result cluster.Result
-	if json.Unmarshal(st.Ext[resultsPrefix+string(op.Kind)].Value, &result) == nil && result.ID == op.ID {
+	if result, ok := st.Results.Of(op); ok {
 		progress.Result = &result
 	}
-
-	var switchover cluster.Switchover
-	if json.Unmarshal(st.Ext[cluster.ExtSwitchover].Value, &switchover) == nil && switchover.ID == op.ID {
-		progress.Phase = switchover.Phase
+	if st.Switchover != nil && st.Switchover.ID == op.ID {
+		progress.Phase = st.Switchover.Phase
 	}
 	return progress
 }
@@ -217,7 +181,7 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 	if err := c.CheckExecutor(ctx, op.Kind); err != nil {
 		return nil, err
 	}
-	lease, err := c.Grant(ctx, operationTTL)
+	lease, err := c.backend.Grant(ctx, operationTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -227,8 +191,9 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 		return lease.Revoke(ctx)
 	}
 
-	key := c.OperationKey(op.Kind)
-	if _, err := c.Commit(ctx, []Condition{{Key: key}}, []Op{{Key: key, Value: Encode(op), Lease: lease}}); err != nil {
+	key := c.keys.OperationKey(op.Kind)
+	put := kv.Op{Key: key, Value: Encode(op), Lease: lease}
+	if _, err := c.backend.Commit(ctx, []kv.Condition{{Key: key}}, []kv.Op{put}); err != nil {
 		_ = revoke() // the write may have succeeded
 		if errors.Is(err, ErrConflict) {
 			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
@@ -252,7 +217,7 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 }
 
 // renewOperation renews the lease until ctx ends. It returns an error if the operation can no longer succeed.
-func (c *Client) renewOperation(ctx context.Context, lease Lease, kind cluster.OperationKind) error {
+func (c *Client) renewOperation(ctx context.Context, lease kv.Lease, kind cluster.OperationKind) error {
 	ticker := time.NewTicker(operationTTL / 5)
 	defer ticker.Stop()
 
@@ -292,25 +257,24 @@ func (c *Client) CheckExecutor(ctx context.Context, kind cluster.OperationKind) 
 // CheckLeader returns ErrOldLeader, with the sentinel's UID, if a sentinel of 0.17 leads, and ErrNoSentinel if no
 // sentinel leads and none is running that could.
 func (c *Client) CheckLeader(ctx context.Context) error {
-	uid, err := c.Leader(ctx, c.ElectionKey())
+	uid, err := c.LeaderUID(ctx)
 	if err != nil {
 		return err
 	}
 	if uid == "" {
 		// A sentinel that shuts down gracefully deletes its info.
-		infos, err := c.List(ctx, c.SentinelKey(""))
+		infos, err := c.backend.List(ctx, c.keys.SentinelKey(""))
 		if err == nil && len(infos.KVs) == 0 {
 			return ErrNoSentinel
 		}
 		return err
 	}
 
-	kv, err := c.Get(ctx, c.SentinelKey(uid))
-	if err != nil || kv == nil {
+	info, err := jsonRecord[*cluster.SentinelInfo](c, c.keys.SentinelKey(uid)).Get(ctx)
+	if err != nil {
 		return err
 	}
-	var info cluster.SentinelInfo
-	if json.Unmarshal(kv.Value, &info) == nil && info.InfoUID == "" { // 0.17 publishes no infoUID
+	if info.Value != nil && info.Value.InfoUID == "" { // 0.17 publishes no infoUID
 		return fmt.Errorf("sentinel %s leads: %w", cluster.Printable(uid), ErrOldLeader)
 	}
 	return nil

@@ -2,8 +2,8 @@ package store
 
 import (
 	"bytes"
-	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -55,7 +55,7 @@ var definitions = []definition{
 		content:  "a DB that may have created its own timeline",
 		writer:   byLeader,
 		lifetime: "the DB is removed",
-		field:    family(func(r *cluster.Records) *map[string]cluster.ForkedRecord { return &r.Forked }),
+		field:    family(func(r *cluster.Records) *map[string]cluster.ForkedRecord { return &r.Forked }, nil),
 	},
 	{
 		name:     ExtLastRoute,
@@ -128,13 +128,26 @@ var definitions = []definition{
 			func(v *cluster.Pause, clusterUID string) bool { return v.ClusterUID == clusterUID }),
 	},
 	{
-		name:     ExtSwitchoverRequest,
-		content:  "a requested switchover",
+		name:     ExtOperations,
+		id:       "<kind>",
+		content:  "the [operation](#operations) of that kind",
 		writer:   "stolonctl, keeper",
-		lifetime: "it is answered or withdrawn",
-		validFor: "its cluster and master",
-		field: single(func(r *cluster.Records) **cluster.SwitchoverRequest { return &r.Request },
-			func(v *cluster.SwitchoverRequest, _ string) bool { return v.ID != "" }),
+		lifetime: "it is answered or withdrawn, or 5 s after its submitter has died",
+		validFor: "its target",
+		// The key determines the kind, because a keeper may write the key of a switchover, but no other.
+		field: family(func(r *cluster.Records) *cluster.Operations { return &r.Operations },
+			func(kind cluster.OperationKind, op cluster.Operation) bool {
+				return op.ID != "" && op.Kind == kind && kind.Traits().Executor != cluster.UnknownExecutor
+			}),
+	},
+	{
+		name:     ExtResults,
+		id:       "<kind>",
+		content:  "the result of the last `switchover` or `reinit`",
+		writer:   byLeader,
+		validFor: "its operation",
+		field: family(func(r *cluster.Records) *cluster.Results { return &r.Results },
+			func(_ cluster.OperationKind, result cluster.Result) bool { return result.ID != "" }),
 	},
 	{
 		name:          ExtSwitchover,
@@ -145,12 +158,6 @@ var definitions = []definition{
 		leaderSession: true,
 		field: single(func(r *cluster.Records) **cluster.Switchover { return &r.Switchover },
 			func(v *cluster.Switchover, _ string) bool { return v.ID != "" }),
-	},
-	{
-		name:    ExtSwitchoverOutcome,
-		content: "the result of the last switchover",
-		writer:  byLeader,
-		field:   single(func(r *cluster.Records) **cluster.SwitchoverOutcome { return &r.SwitchoverOutcome }, nil),
 	},
 	{
 		name:     ExtScheduled,
@@ -170,28 +177,13 @@ var definitions = []definition{
 		field:    single(func(r *cluster.Records) **cluster.PlannedSwitchover { return &r.Planned }, nil),
 	},
 	{
-		name:     ExtReinitRequest,
-		content:  "the standby whose data `stolonctl reinit` wants to replace",
-		writer:   byCtl,
-		lifetime: "it is answered or withdrawn",
-		validFor: "its cluster, DB and generation",
-		field: single(func(r *cluster.Records) **cluster.ReinitRequest { return &r.Reinit },
-			func(v *cluster.ReinitRequest, clusterUID string) bool { return v.ClusterUID == clusterUID }),
-	},
-	{
-		name:    ExtReinitOutcome,
-		content: "the result of the last `stolonctl reinit`",
-		writer:  byLeader,
-		field:   single(func(r *cluster.Records) **cluster.ReinitOutcome { return &r.ReinitOutcome }, nil),
-	},
-	{
 		name:     ExtForceResync,
 		id:       "<db>",
 		content:  "that the DB needs a base backup, whatever data its keeper has",
 		writer:   byLeader,
 		lifetime: "the DB has its data",
 		validFor: "its cluster",
-		field:    family(func(r *cluster.Records) *map[string]cluster.ForceResync { return &r.ForceResync }),
+		field:    family(func(r *cluster.Records) *map[string]cluster.ForceResync { return &r.ForceResync }, nil),
 	},
 	{
 		name:    ExtHistory,
@@ -224,7 +216,7 @@ func lookup(name string) (def *definition, id string) {
 // ext/, or nil if it is deleted.
 func ChangedRecords(before, after cluster.Records) map[string][]byte {
 	changed := map[string][]byte{}
-	for _, def := range definitions {
+	for _, def := range slices.Concat(definitions, requestDefinitions) {
 		if def.field == nil {
 			continue
 		}
@@ -283,29 +275,34 @@ func (f singleField[T]) encode(r *cluster.Records) map[string][]byte {
 
 func isZero[T any](v T) bool { return reflect.ValueOf(&v).Elem().IsZero() }
 
-// family returns the field of a record with one key for each ID. A key with an undecodable value still counts, with the
-// zero value of T, because its existence can be a reason for caution.
-func family[T any](of func(*cluster.Records) *map[string]T) field { return familyField[T](of) }
-
-type familyField[T any] func(*cluster.Records) *map[string]T
-
-func (f familyField[T]) decode(r *cluster.Records, id string, value []byte, _ string) {
-	m := f(r)
-	if *m == nil {
-		*m = map[string]T{}
-	}
-
-	var v T
-	if json.Unmarshal(value, &v) != nil {
-		v = *new(T)
-	}
-	(*m)[id] = v
+// family returns the field of a record with one key for each ID. An undecodable value is taken for the zero value. If
+// valid is nil, such a key still counts, because its existence can be a reason for caution.
+func family[M ~map[K]V, K ~string, V any](of func(*cluster.Records) *M, valid func(K, V) bool) field {
+	return familyField[M, K, V]{of: of, valid: valid}
 }
 
-func (f familyField[T]) encode(r *cluster.Records) map[string][]byte {
+type familyField[M ~map[K]V, K ~string, V any] struct {
+	of    func(*cluster.Records) *M
+	valid func(K, V) bool
+}
+
+func (f familyField[M, K, V]) decode(r *cluster.Records, id string, value []byte, _ string) {
+	v, _ := decodeJSON[V](value)
+	if f.valid != nil && !f.valid(K(id), v) {
+		return
+	}
+
+	m := f.of(r)
+	if *m == nil {
+		*m = M{}
+	}
+	(*m)[K(id)] = v
+}
+
+func (f familyField[M, K, V]) encode(r *cluster.Records) map[string][]byte {
 	values := map[string][]byte{}
-	for id, v := range *f(r) {
-		values[id] = Encode(v)
+	for id, v := range *f.of(r) {
+		values[string(id)] = Encode(v)
 	}
 	return values
 }

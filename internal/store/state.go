@@ -49,7 +49,6 @@ func (c *Client) State(ctx context.Context) (*State, error) {
 
 // Decode returns the State of a snapshot of the cluster's keys.
 func (c *Client) Decode(snapshot kv.Snapshot) *State {
-	c.cache.trim(len(snapshot.KVs))
 	st := &State{
 		View:        cluster.View{Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
 		Sentinels:   map[string]cluster.SentinelInfo{},
@@ -62,6 +61,8 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 
 	// The validity of records depends on the cluster data.
 	if pair := st.pair(c.keys.ClusterDataKey()); pair.Key != "" {
+		c.cache.trim(len(snapshot.KVs)) // a snapshot without this key may be of a part of the cluster
+
 		validated, err := decodeCached(c.cache, pair.Key, pair.Value, decodeAndValidate)
 		st.Data = validated.data
 		st.DataRevision = pair.Revision
@@ -96,6 +97,7 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 		}
 	}
 
+	operationsToRequests(&st.Records, clusterUID(st.Data))
 	if !hasCandidates {
 		st.Strays = nil // no sentinel waits for them
 	}

@@ -1,0 +1,106 @@
+package sentinel
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/mono"
+	"stolon/internal/sentinel/plan"
+	"stolon/internal/store"
+)
+
+// heartbeat is the state of the publication of the sentinel's info.
+type heartbeat struct {
+	publisher *store.Heartbeat
+	published cluster.SentinelInfo // the last one
+
+	dueAt   mono.Time
+	retryAt mono.Time // after a failure, nothing is written just to test the store before this
+	backoff mono.Backoff
+}
+
+// publishHeartbeat publishes the sentinel's info if that is necessary, and schedules the next call. A successful write
+// also shows that the store has a quorum.
+func (s *Sentinel) publishHeartbeat(ctx context.Context) {
+	sent := s.opts.Clock()
+	s.heartbeat.dueAt = sent.Add(s.settings.SleepInterval.Duration)
+
+	written := false
+	_, err := s.call(ctx, &s.writes, func(ctx context.Context) (err error) {
+		written, err = s.publishInfo(ctx)
+		return err
+	})
+	if err != nil {
+		s.reporter.storeError("publish the sentinel info", err)
+		s.heartbeat.retryAt = s.opts.Clock().Add(s.heartbeat.backoff.Next())
+		s.heartbeat.dueAt = min(s.heartbeat.dueAt, s.heartbeat.retryAt)
+		return
+	}
+
+	s.heartbeat.backoff.Reset()
+	if written {
+		s.pingBackoff.Reset() // the store accepts writes, so a ping would succeed too
+		s.checkStoreRecovered()
+		s.mem = plan.WriteSucceeded(s.mem, s.settings, time.Duration(sent))
+	}
+}
+
+// publishInfo renews the lease of the info, and writes the info unless that can be skipped.
+func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
+	ttl := max(2*s.settings.SleepInterval.Duration, store.MinTTL)
+	if err := s.heartbeat.publisher.RenewIfOld(ctx, ttl, s.opts.Clock()); err != nil {
+		return false, err
+	}
+
+	info := cluster.SentinelInfo{
+		UID:             s.opts.UID,
+		Program:         s.opts.Program,
+		Features:        cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling},
+		Lifeline:        s.opts.Lifeline,
+		UnheldLifelines: s.lifelines.unheld(),
+		LeadingSince:    s.session.leadingSince,
+		Problems:        s.problems,
+	}
+	if s.canSkipWrite(info) {
+		return false, nil
+	}
+
+	info.InfoUID = s.opts.NewUID()
+	info.Published = cluster.Published(s.opts.Wall())
+	if err := s.heartbeat.publisher.PublishSentinel(ctx, info); err != nil {
+		return false, err
+	}
+	s.heartbeat.published = info
+	return true, nil
+}
+
+// canSkipWrite reports whether the store has this info already, and no write is needed to test the store. Only the
+// leader skips writes, because it reads the store in each interval anyway.
+func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
+	if !s.session.leads() || s.opts.Clock() >= s.writeDueAt() {
+		return false
+	}
+	if s.heartbeat.backoff.Failures() > 0 || s.pingBackoff.Failures() > 0 {
+		return false // only a write shows that the store has recovered
+	}
+	if revision := s.heartbeat.publisher.Revision(); revision == 0 || revision != s.watcher.SentinelRevision(info.UID) {
+		return false // the key was deleted, or its lease replaced
+	}
+
+	last := s.heartbeat.published
+	return info.LeadingSince.Equal(last.LeadingSince) &&
+		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal) &&
+		slices.Equal(info.UnheldLifelines, last.UnheldLifelines)
+}
+
+// writeDueAt returns when the info must be written even if it is unchanged. For the leader that is when no process has
+// written to the store for too long.
+func (s *Sentinel) writeDueAt() mono.Time {
+	if !s.session.leads() {
+		return s.heartbeat.dueAt
+	}
+	return max(mono.Time(s.mem.WriteDue(s.settings)), s.heartbeat.retryAt)
+}

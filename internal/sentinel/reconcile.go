@@ -1,0 +1,202 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/mono"
+	"stolon/internal/sentinel/plan"
+	"stolon/internal/store"
+)
+
+// reconcile observes the cluster and, on the leader, takes the next step. The watcher's copy can only show that there
+// is nothing to write: each write is decided on a linearizable read (doc/protocol.md C6). With forceRead the leader
+// reads in any case.
+func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
+	cached := s.watcher.State()
+	if cached == nil {
+		return
+	}
+	s.lifelines.update(cached)
+	s.reporter.strayKeys(cached.Strays)
+
+	// A copy that is older than the last read would show old heartbeats as new ones.
+	stale := cached.Newest < s.newestRead
+	if !s.session.leads() {
+		if !stale {
+			s.follow(ctx, cached)
+		}
+		return
+	}
+	if !forceRead && !stale && s.decideFromCache(ctx, cached) {
+		return
+	}
+
+	switch err := s.readDecideWrite(ctx); {
+	case err == nil:
+		s.reconcileBackoff.Reset()
+		s.checkStoreRecovered()
+	case errors.Is(err, store.ErrConflict):
+		// Another process has written, or this sentinel is no longer the leader.
+		s.session.renewAt = s.opts.Clock()
+		s.reconcileAt = s.opts.Clock()
+	default:
+		s.reconcileAt = s.opts.Clock().Add(s.reconcileBackoff.Next())
+		s.reporter.storeError("check the cluster", err)
+	}
+}
+
+// follow is the reconciliation of a sentinel that doesn't lead. It writes nothing but the initial cluster data.
+func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
+	if cached.HasData() || s.opts.InitialSpec == nil {
+		s.observe(cached, false)
+	} else if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
+		s.reconcileBackoff.Next() // only records the failure: the next interval is the retry
+		s.reporter.storeError("create the cluster data", err)
+		return
+	}
+	s.reconcileBackoff.Reset() // what failed while this sentinel led is not retried
+}
+
+// decideFromCache decides on the watcher's copy, and reports whether that has sufficed because nothing must be written.
+func (s *Sentinel) decideFromCache(ctx context.Context, cached *store.State) bool {
+	if !s.observe(cached, false) {
+		return false
+	}
+
+	d, _ := s.decide(cached, s.opts.Clock(), 0)
+	if d.Data != nil {
+		return false
+	}
+	s.recordWaiting(d)
+	s.probe(ctx, d.Probe, cached.DataRevision)
+	return true
+}
+
+// readDecideWrite reads the store linearizably, decides, and writes the decision.
+func (s *Sentinel) readDecideWrite(ctx context.Context) error {
+	// Timeouts are evaluated as of the request, and observations are dated by the response. With a slow store, both err
+	// on the safe side.
+	sent := s.opts.Clock()
+	var st *store.State
+	latency, err := s.call(ctx, &s.reads, func(ctx context.Context) (err error) {
+		st, err = s.opts.Store.State(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.newestRead = st.Newest
+
+	if !st.HasData() {
+		return s.createCluster(ctx, st)
+	}
+	if !s.observe(st, true) || !s.session.leads() {
+		return nil
+	}
+
+	d, recording := s.decide(st, sent, latency)
+	if d.Data != nil {
+		return s.commit(ctx, st, d, recording)
+	}
+
+	s.recordWaiting(d)
+	s.metrics.recordCheck(s.opts.Wall())
+	s.saveRecordings(ctx, st)
+	if d.Probe == nil {
+		s.saveReportedEvents(ctx, st)
+	}
+	s.probe(ctx, d.Probe, st.DataRevision)
+	return nil
+}
+
+// observe records the reports in st for failure detection. It returns false if st has no usable cluster data.
+func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
+	s.reporter.unusableData(st.Unusable)
+	if st.Unusable != nil || st.Data == nil {
+		return false
+	}
+
+	for _, key := range cluster.SortedKeys(st.Undecodable) {
+		s.log.Debug("ignoring an undecodable key", zap.String("key", key), zap.Error(st.Undecodable[key]))
+	}
+	s.metrics.recordPaused(st.Pause != nil)
+	s.mem = plan.Observe(s.mem, View(st), time.Duration(s.opts.Clock()), linearizable)
+	return true
+}
+
+func (s *Sentinel) decide(st *store.State, now mono.Time, readLatency time.Duration) (plan.Decision, *plan.Recording) {
+	d, recording := plan.NextRecorded(plan.Input{
+		View:         View(st),
+		Moment:       plan.Moment{Now: time.Duration(now), Wall: s.opts.Wall()},
+		StoreTimeout: s.opts.StoreTimeout,
+		NewLeader:    s.session.role == newLeader,
+		ReadTook:     readLatency,
+		NewUID:       s.opts.NewUID,
+		Pick:         s.opts.Pick,
+	}, s.mem)
+	return d.Usable(), recording
+}
+
+// commit writes a decision that is based on st, and reports its events once they are true.
+func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
+	entries := historyEntries(st.Data, d.Events, s.opts.UID, recording.Input.Wall)
+	decision := store.Decision{Data: d.Data, Records: recordsAfter(st.Records, d), History: nextHistory(st, entries)}
+	err := s.writeOnce(ctx, func(ctx context.Context) error { return s.session.candidate.Commit(ctx, st, decision) })
+	if err != nil {
+		s.reporter.commitFailed(d.Waiting, s.settings)
+		return err
+	}
+
+	s.session.role = leader
+	if d.Death {
+		s.mem = plan.DeathRecorded(s.mem)
+	}
+
+	s.reporter.events(d.Events)
+	publishMasterChanges(s.opts.Store, d.Data, d.Events)
+	s.metrics.recordEvents(d.Events, s.opts.Clock())
+	s.metrics.recordCheck(s.opts.Wall())
+	s.queueRecording(recording, d.Events)
+	s.recordWaiting(d)
+	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
+	return nil
+}
+
+// recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.
+func (s *Sentinel) recordWaiting(d plan.Decision) {
+	s.reporter.waiting(d.Waiting, s.settings)
+	if problems := event.Problems(d.Waiting); !slices.EqualFunc(problems, s.problems, event.Problem.Equal) {
+		s.problems = problems
+		s.heartbeat.dueAt = s.opts.Clock() // for "stolonctl status"
+	}
+	if d.Wake != 0 {
+		s.reconcileAt = min(s.reconcileAt, mono.Time(d.Wake))
+	}
+}
+
+// createCluster writes the cluster data of the initial spec, if there is one.
+func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
+	if s.opts.InitialSpec == nil {
+		remedy := []event.Action{{Do: "create a cluster", Command: "stolonctl init"}}
+		s.reporter.waiting([]event.Event{{Code: event.NoClusterData, Remedy: remedy}}, s.settings)
+		return nil
+	}
+
+	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())
+	err := s.writeOnce(ctx, func(ctx context.Context) error {
+		_, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision, nil)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.log.Info("cluster data created from the initial cluster spec", zap.String("cluster", cd.Cluster.UID))
+	return nil
+}

@@ -1,0 +1,111 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+const (
+	// sessionTTL is how long the other sentinels wait after the leader has died.
+	sessionTTL    = 5 * time.Second
+	renewInterval = sessionTTL / 3
+)
+
+// A role is a sentinel's state in the leader election. It advances in the order of the constants, and returns to
+// noSession when the session is lost.
+type role int
+
+const (
+	noSession role = iota // it has not joined the election
+	follower              // it waits to be elected
+	newLeader             // it is elected, and has not written a decision yet
+	leader
+)
+
+// session is the sentinel's membership in the leader election.
+type session struct {
+	role         role
+	candidate    *store.Candidate // nil with noSession
+	leadingSince time.Time        // by the wall clock; zero unless it leads
+
+	renewAt   mono.Time
+	renewedAt mono.Time // when the last successful renewal was sent
+	backoff   mono.Backoff
+}
+
+func (s *session) leads() bool { return s.role == newLeader || s.role == leader }
+
+// maintainSession joins the leader election or renews the session, and schedules the next call.
+func (s *Sentinel) maintainSession(ctx context.Context) {
+	s.session.renewAt = s.opts.Clock().Add(renewInterval)
+	if s.session.role == noSession {
+		s.joinElection(ctx)
+	} else {
+		s.renewSession(ctx)
+	}
+}
+
+func (s *Sentinel) joinElection(ctx context.Context) {
+	// ctx is the lifetime of the candidacy, so it has no deadline. The backend limits the call.
+	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, sessionTTL)
+	if err != nil {
+		s.reporter.storeError("join the leader election", err)
+		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
+		return
+	}
+
+	s.session.backoff.Reset()
+	s.session.role = follower
+	s.session.candidate = candidate
+	s.session.renewedAt = s.opts.Clock()
+	s.log.Info("Trying to acquire sentinels leadership")
+}
+
+func (s *Sentinel) renewSession(ctx context.Context) {
+	sent := s.opts.Clock()
+	_, err := s.call(ctx, &s.reads, s.session.candidate.Renew)
+
+	switch {
+	case errors.Is(err, store.ErrLeaseLost):
+		if s.session.leads() {
+			s.log.Warn("sentinel leadership lost")
+			s.metrics.recordLeadershipLost()
+		}
+		s.session = session{role: noSession, renewAt: s.opts.Clock(), backoff: s.session.backoff}
+		s.problems = nil
+	case err != nil:
+		s.reporter.storeError("renew the session", err)
+		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
+		if s.opts.Clock.Since(s.session.renewedAt) > sessionTTL {
+			s.metrics.isLeader.Set(0) // another sentinel may lead by now
+		}
+	default:
+		s.session.backoff.Reset()
+		s.session.renewedAt = sent
+		if s.session.leads() {
+			s.metrics.isLeader.Set(1)
+		}
+	}
+}
+
+// checkElected makes a follower the leader if it has been elected.
+func (s *Sentinel) checkElected() {
+	if s.session.role != follower {
+		return
+	}
+
+	select {
+	case <-s.session.candidate.Elected():
+		s.session.role = newLeader
+		s.session.leadingSince = cluster.Published(s.opts.Wall())
+		s.metrics.recordElected()
+		s.log.Info("sentinel leadership acquired")
+		s.reconcileAt = s.opts.Clock()
+	default:
+	}
+}
