@@ -114,7 +114,7 @@ func (p *Proxy) applyClusterData(data storedData) {
 // enables the route. It returns false if the cluster data is no longer the applied one.
 func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 	timeout := p.applied.PublishedTimeout(p.timeout)
-	ttl := max(2*timeout, store.MinTTL)
+	ttl := max(2*timeout, cluster.MinInfoTTL)
 	renewed := p.opts.Clock()
 	if err := p.renewLease(ctx, ttl); err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)

@@ -50,7 +50,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 
 // publishInfo renews the lease of the info, and writes the info unless that can be skipped.
 func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
-	ttl := max(2*s.settings.SleepInterval.Duration, store.MinTTL)
+	ttl := max(2*s.settings.SleepInterval.Duration, cluster.MinInfoTTL)
 	if err := s.heartbeat.publisher.RenewIfOld(ctx, ttl, s.opts.Clock()); err != nil {
 		return false, err
 	}

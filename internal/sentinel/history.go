@@ -76,8 +76,8 @@ func proxyEvents(proxies map[string]cluster.ProxyInfo, history cluster.History) 
 // saveReportedEvents adds the events of keepers and proxies to the history when there is no decision to write them
 // with. If another writer overwrites them, the next reconciliation adds them again.
 func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
-	if !isRouted(st.Data) {
-		return
+	if st.Data.IsFenced() {
+		return // clients are waiting for the next decision
 	}
 	history := nextHistory(st, nil)
 	if history == nil {
@@ -89,12 +89,6 @@ func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
 	if err := s.session.candidate.SaveHistory(ctx, st, history); err != nil {
 		s.log.Debug("cannot add the reported events to the history", zap.Error(err))
 	}
-}
-
-// isRouted reports whether the proxies forward clients to a master. Otherwise the clients wait for the next decision,
-// and no optional write may delay it.
-func isRouted(cd *cluster.ClusterData) bool {
-	return cd.Proxy != nil && cd.Proxy.Spec.MasterDBUID != ""
 }
 
 // publishMasterChanges publishes the events of a change of master to the store's platform, if that has events. cd is

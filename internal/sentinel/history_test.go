@@ -1,10 +1,8 @@
 package sentinel
 
 import (
-	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"stolon/internal/cluster"
@@ -13,130 +11,138 @@ import (
 )
 
 // "stolonctl status" shows no DB UIDs, so an operator can't look one up.
-func TestHistoryNamesTheKeeperOfADB(t *testing.T) {
+func TestHistoryNamesKeeperOfDB(t *testing.T) {
 	cd := &cluster.ClusterData{DBs: map[string]*cluster.DB{"db1": {Spec: &cluster.DBSpec{KeeperUID: "keeper0"}}}}
 	if got := keeperOf(cd, event.Event{Code: event.SyncStandbysChanged, DB: "db1"}); got != "keeper0" {
-		t.Errorf("keeperOf = %q, want keeper0", got)
+		t.Errorf("keeperOf() = %q, want keeper0", got)
 	}
 }
 
-// When the store was away, every proxy reports the same.
-func TestAnOutageOfTheStoreIsInTheHistoryOnce(t *testing.T) {
+func TestStoreOutageIsRecordedOnceForAllProxies(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	event := func(at time.Time) []cluster.HistoryEntry {
-		return []cluster.HistoryEntry{{Time: at, What: event.ProxyTimedOut}}
+	timedOut := func(after time.Duration) cluster.History {
+		return cluster.History{{Time: at.Add(after), What: event.ProxyTimedOut}}
 	}
-	st := &store.State{View: cluster.View{Proxies: map[string]cluster.ProxyInfo{"a": {Events: event(at)}, "b": {Events: event(at.Add(3 * time.Second))}, "c": {Events: event(at.Add(time.Hour))}}}}
-	if got := proxyEvents(st, nil); len(got) != 2 || got[0].Time != at {
-		t.Errorf("two outages give %+v", got)
+	proxies := map[string]cluster.ProxyInfo{
+		"a": {Events: timedOut(0)},
+		"b": {Events: timedOut(3 * time.Second)},
+		"c": {Events: timedOut(time.Hour)},
 	}
-	if got := proxyEvents(st, event(at.Add(time.Second))); len(got) != 1 || got[0].Time != at.Add(time.Hour) {
-		t.Errorf("with the first one in the history already: %+v", got)
+
+	if got := proxyEvents(proxies, nil); len(got) != 2 || !got[0].Time.Equal(at) {
+		t.Errorf("proxyEvents() = %+v, want those of a and c", got)
+	}
+	if got := proxyEvents(proxies, timedOut(time.Second)); len(got) != 1 || !got[0].Time.Equal(at.Add(time.Hour)) {
+		t.Errorf("proxyEvents() = %+v with the first outage in the history, want that of c", got)
 	}
 }
 
-// report has the keeper k publish an event.
-func (r *room) report(infoUID, why string) {
-	r.t.Helper()
-	info := cluster.KeeperInfo{UID: "k", ClusterUID: "c", InfoUID: infoUID, Features: []cluster.Feature{cluster.FailClosedPromotion},
-		Events: []cluster.HistoryEntry{{Time: cluster.Published(time.Now()), What: event.PostgresStarted, Keeper: "k", Why: why, By: "keeper k"}}}
-	if _, err := r.client().Commit(r.t.Context(), nil, []store.Op{{Key: r.client().KeeperKey("k"), Value: store.Encode(info)}}); err != nil {
-		r.t.Fatal(err)
-	}
-}
-
-// reasons are those in the history, and its revision.
-func (r *room) reasons() (why []string, revision int64) {
-	r.t.Helper()
-	kv, err := r.client().Get(r.t.Context(), r.client().ExtKey(cluster.ExtHistory))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	if kv == nil {
-		return nil, 0
-	}
-	for _, e := range cluster.ParseHistory(kv.Value) {
-		why = append(why, e.Why)
-	}
-	return why, kv.Revision
-}
-
-// led writes cluster data of a cluster whose clients are forwarded to the db.
-func (r *room) led() {
-	r.t.Helper()
-	r.made("db")
-	r.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db" })
-}
-
-func (r *room) edit(edit func(*cluster.ClusterData)) {
-	r.t.Helper()
-	if err := r.client().Update(context.Background(), func(cd *cluster.ClusterData) error { edit(cd); return nil }); err != nil {
-		r.t.Fatal(err)
-	}
-}
-
-// What keepers report gets into the history with the next decision, or without one. The cluster
-// data stays the same then: every process would read it again.
-func TestWhatKeepersReportIsInTheHistory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		r.led()
-		s := r.stepping("s1")
-		r.report("1", "first")
-		s.mustAct(t)
-		if why, _ := r.reasons(); !slices.Contains(why, "first") || r.written("s1") != 1 {
-			t.Fatalf("after %d decisions the history has %q", r.written("s1"), why)
+// The entries are in the transaction of the decision, so only the leader's can be there.
+func TestDecisionIsRecordedInHistory(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createCluster("")
+		s := f.newLeader("s1")
+		check := func(when string) {
+			t.Helper()
+			var got []string
+			for _, e := range f.state().History() {
+				got = append(got, e.By+": "+e.What.StoredName()+" "+e.Keeper)
+			}
+			if want := []string{"sentinel s1: initialising cluster k"}; !slices.Equal(got, want) {
+				t.Errorf("%s: history = %q, want %q", when, got, want)
+			}
 		}
-		for range 5 {
-			s.mustAct(t)
+
+		f.publishKeeper("1")
+		f.step(s)
+		check("after the decision")
+
+		f.depose("s1")
+		time.Sleep(time.Minute)
+		_ = s.readDecideWrite(t.Context()) // it would record that the keeper is silent
+		check("after a deposed leader's attempt")
+	})
+}
+
+// Without a decision, the cluster data is not written with the history: every process would read it again.
+func TestKeeperEventsAreRecordedInHistory(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createRoutedCluster()
+		s := f.newLeader("s1")
+		settle := func() {
+			for range 5 {
+				f.step(s)
+			}
 		}
+
+		f.publishKeeper("1", keeperEvent("first"))
+		f.step(s)
+		if got := f.historyReasons(); !slices.Contains(got, "first") || f.dataWrites("s1") != 1 {
+			t.Fatalf("history = %q after %d decisions, want the event with the first", got, f.dataWrites("s1"))
+		}
+
+		settle()
 		time.Sleep(time.Second)
-		r.report("2", "second")
-		written := r.written("s1")
-		s.mustAct(t)
-		why, revision := r.reasons()
-		if !slices.Contains(why, "second") || r.written("s1") != written {
-			t.Errorf("without a decision the history has %q, and the cluster data was written %d times", why, r.written("s1")-written)
+		f.publishKeeper("2", keeperEvent("second"))
+		dataWrites := f.dataWrites("s1")
+		f.step(s)
+		if got := f.historyReasons(); !slices.Contains(got, "second") {
+			t.Errorf("history = %q without a decision, want the second event", got)
 		}
-		for range 5 {
-			s.mustAct(t)
+		if got := f.dataWrites("s1") - dataWrites; got != 0 {
+			t.Errorf("%d writes of the cluster data, want 0", got)
 		}
-		if _, again := r.reasons(); again != revision {
-			t.Error("it is written again without news")
+
+		key := f.raw.ExtKey(store.ExtHistory)
+		historyWrites := f.writeCount("s1", key)
+		settle()
+		if got := f.writeCount("s1", key) - historyWrites; got != 0 {
+			t.Errorf("%d writes of an unchanged history, want 0", got)
 		}
-		// stolonctl had read the history before, and has not noticed the change.
-		if _, err := r.client().Commit(t.Context(), nil, []store.Op{{Key: r.client().ExtKey(cluster.ExtHistory), Value: store.Encode(cluster.History{{Why: "paused"}})}}); err != nil {
-			t.Fatal(err)
-		}
-		s.mustAct(t)
-		if why, _ := r.reasons(); !slices.Equal(why, []string{"paused", "second"}) {
-			t.Errorf("after another writer has written over it, the history has %q", why)
+
+		// stolonctl had read the history before, and overwrites the event.
+		f.put(key, cluster.History{{Why: "paused"}})
+		f.step(s)
+		if got, want := f.historyReasons(), []string{"paused", "second"}; !slices.Equal(got, want) {
+			t.Errorf("history = %q after it was overwritten, want %q", got, want)
 		}
 	})
 }
 
-// While clients have no master, decisions wait for nothing. And what was decided by others in the
-// meantime stays in the history.
-func TestWhatKeepersReportDelaysAndReplacesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		r.led()
-		s := r.stepping("s1")
-		r.report("1", "first")
-		before, err := s.opts.Store.State(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
-		cut, err := s.opts.Store.State(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for what, st := range map[string]*store.State{"the cluster data has changed": before, "clients have no master": cut} {
-			s.saveKeeperEvents(t.Context(), st)
-			if why, _ := r.reasons(); why != nil {
-				t.Errorf("%s, and the history gets %q", what, why)
+// The write must neither delay a failover nor overwrite the entries of a later decision.
+func TestKeeperEventsAreNotWrittenWhileFencedOrOutdated(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createRoutedCluster()
+		s := f.newLeader("s1")
+		f.publishKeeper("1", keeperEvent("first"))
+		outdated := f.state()
+		f.update(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
+
+		for name, st := range map[string]*store.State{"outdated": outdated, "fenced": f.state()} {
+			s.saveReportedEvents(t.Context(), st)
+			if got := f.historyReasons(); got != nil {
+				t.Errorf("%s: history = %q, want none", name, got)
 			}
 		}
 	})
+}
+
+func keeperEvent(why string) cluster.HistoryEntry {
+	now := cluster.Published(time.Now())
+	return cluster.HistoryEntry{Time: now, What: event.PostgresStarted, Keeper: "k", Why: why, By: "keeper k"}
+}
+
+func (f *fixture) historyReasons() (reasons []string) {
+	f.t.Helper()
+	for _, e := range f.state().History() {
+		reasons = append(reasons, e.Why)
+	}
+	return reasons
+}
+
+// createRoutedCluster creates a cluster whose clients are forwarded to the master "db".
+func (f *fixture) createRoutedCluster() {
+	f.t.Helper()
+	f.createCluster("db")
+	f.update(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db" })
 }

@@ -59,7 +59,7 @@ func (l *lifelines) update(st *store.State) {
 
 // unheld returns the sorted UIDs of the processes to which no lifeline is held. Their exit would be detected late.
 func (l *lifelines) unheld() []string {
-	uids := slices.Concat(l.unreachable, l.holder.Unheld())
+	uids := slices.Concat(l.unreachable, l.holder.Unconnected())
 	for i, uid := range uids {
 		if keeper := l.containers[uid]; keeper != "" {
 			uids[i] = keeper
@@ -72,43 +72,43 @@ func (l *lifelines) unheld() []string {
 // handleLifeline records a change of a lifeline. If a sentinel has exited, its session is ended so that another one can
 // lead at once. A false positive does no harm, because each write of a leader requires that it still leads
 // (doc/protocol.md S15).
-func (s *Sentinel) handleLifeline(ctx context.Context, news lifeline.News) {
-	if !s.lifelines.holder.Holds(news.UID) {
+func (s *Sentinel) handleLifeline(ctx context.Context, e lifeline.Event) {
+	if !s.lifelines.holder.Holds(e.UID) {
 		return // it was dropped in the meantime, and may have been a container's
 	}
 	s.reconcileAt = min(s.reconcileAt, s.opts.Clock())
 
-	if keeper := s.lifelines.containers[news.UID]; keeper != "" {
-		s.recordContainer(keeper, news)
+	if keeper := s.lifelines.containers[e.UID]; keeper != "" {
+		s.recordContainer(keeper, e)
 		return
 	}
-	if news.Sign != lifeline.Exited {
+	if e.State != lifeline.Exited {
 		return
 	}
 
 	var isProxy bool
-	s.mem, isProxy = plan.Exited(s.mem, news.UID)
+	s.mem, isProxy = plan.Exited(s.mem, e.UID)
 	if isProxy {
-		s.log.Info("proxy has exited", zap.String("proxy", news.UID))
+		s.log.Info("proxy has exited", zap.String("proxy", e.UID))
 		return
 	}
 
-	s.log.Info("sentinel has exited", zap.String("sentinel", news.UID))
-	_, err := s.call(ctx, &s.writes, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, news.UID) })
+	s.log.Info("sentinel has exited", zap.String("sentinel", e.UID))
+	_, err := s.call(ctx, &s.writes, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, e.UID) })
 	if err != nil {
 		s.reporter.storeError("end the session of a sentinel that has exited", err)
 	}
 }
 
 // recordContainer records the state of a keeper's container.
-func (s *Sentinel) recordContainer(keeper string, news lifeline.News) {
+func (s *Sentinel) recordContainer(keeper string, e lifeline.Event) {
 	state := plan.ContainerRuns
-	switch news.Sign {
-	case lifeline.Ended:
+	switch e.State {
+	case lifeline.Closed:
 		state = plan.ContainerSuspected
 	case lifeline.Exited:
 		state = plan.ContainerEnded
 		s.log.Info("the container of a keeper has ended", zap.String("keeper", keeper))
 	}
-	s.mem = plan.ContainerIs(s.mem, keeper, news.UID, state, time.Duration(s.opts.Clock()))
+	s.mem = plan.ContainerIs(s.mem, keeper, e.UID, state, time.Duration(s.opts.Clock()))
 }

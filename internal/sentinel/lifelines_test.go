@@ -1,25 +1,21 @@
 package sentinel
 
 import (
-	"strings"
 	"testing"
-	"testing/synctest"
 
 	"stolon/internal/lifeline"
 )
 
-// A container ends, and its keeper reports from the next one. What arrives of the first then is
-// not the exit of a sentinel.
-func TestNewsOfADroppedLifelineAreDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		r.made("")
-		s := r.stepping("s1")
-		s.noteLifeline(t.Context(), lifeline.Event{UID: "boot1", State: lifeline.Exited})
-		for _, e := range r.logs.All() {
-			if strings.Contains(e.Message, "has exited") {
-				t.Errorf("the sentinel says %q", e.Message)
-			}
+// A container has ended, and its keeper already reports from the next one. A late notification about the first one
+// must not be taken for the exit of a sentinel.
+func TestDroppedLifelineIsIgnored(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createCluster("")
+		s := f.newLeader("s1")
+
+		s.handleLifeline(t.Context(), lifeline.Event{UID: "boot1", State: lifeline.Exited})
+		if logged := f.logs.FilterMessageSnippet("has exited").All(); len(logged) > 0 {
+			t.Errorf("logged %v, want no exit", logged)
 		}
 	})
 }

@@ -8,87 +8,84 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"stolon/internal/event"
+	"stolon/internal/mono"
 )
 
-func TestChangesOfMasterAreMeasured(t *testing.T) {
-	type step struct {
-		at    time.Duration
-		kinds []event.Code
+func second(n int) mono.Time { return mono.Time(0).Add(time.Duration(n) * time.Second) }
+
+// observedPhases returns the number of phases that have an observation, and the sum of all observations in seconds.
+func observedPhases(t *testing.T, registry *prometheus.Registry) (phases int, seconds float64) {
+	t.Helper()
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
 	}
-	again := event.SwitchoverFencedAgain
-	for name, tt := range map[string]struct {
-		steps                 []step
-		failovers, switchover float64
-		seconds               int // kinds of phases that were measured
+
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			if h := m.GetHistogram(); h.GetSampleCount() > 0 {
+				phases++
+				seconds += h.GetSampleSum()
+			}
+		}
+	}
+	return phases, seconds
+}
+
+func TestMasterChangesAreMeasured(t *testing.T) {
+	const elected, routed = event.MasterElected, event.ProxiesRouted
+	tests := map[string]struct {
+		events []event.Code // one each second
+		cause  string       // "" if no change is counted
 	}{
-		"a failover":   {steps: []step{{1, []event.Code{event.DBUnhealthy, event.MasterFailed}}, {2, []event.Code{event.MasterElected}}, {3, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
-		"a switchover": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{again}}, {3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, switchover: 1, seconds: 3},
-		"a switchover that becomes a failover": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{event.MasterFailed}},
-			{3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
-		"a switchover whose master dies when clients are cut off": {steps: []step{{1, []event.Code{event.SwitchoverFenced}}, {2, []event.Code{event.SwitchoverFailed}},
-			{3, []event.Code{event.MasterElected}}, {4, []event.Code{event.ProxiesRouted}}}, failovers: 1, seconds: 3},
-		"the same master again":              {steps: []step{{1, []event.Code{event.ProxiesFenced}}, {2, []event.Code{event.ProxiesRouted}}}},
-		"the end of another sentinel's work": {steps: []step{{1, []event.Code{event.MasterElected}}, {2, []event.Code{event.ProxiesRouted}}}},
-	} {
+		"failover": {
+			[]event.Code{event.DBUnhealthy, event.MasterFailed, elected, routed}, causeFailover,
+		},
+		"switchover": {
+			[]event.Code{event.SwitchoverFenced, event.SwitchoverFencedAgain, elected, routed}, causeSwitchover,
+		},
+		"switchover that becomes a failover": {
+			[]event.Code{event.SwitchoverFenced, event.MasterFailed, elected, routed}, causeFailover,
+		},
+		"switchover whose master dies after the fencing": {
+			[]event.Code{event.SwitchoverFenced, event.SwitchoverFailed, elected, routed}, causeFailover,
+		},
+		"same master again":         {events: []event.Code{event.ProxiesFenced, routed}},
+		"begun by another sentinel": {events: []event.Code{elected, routed}},
+	}
+	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			var m metrics
 			registry := prometheus.NewRegistry()
-			if err := m.register(registry); err != nil {
-				t.Fatal(err)
+			m := newMetrics(registry)
+			for i, code := range tt.events {
+				m.recordEvents([]event.Event{{Code: code}}, second(i+1))
 			}
-			for _, s := range tt.steps {
-				var events []event.Event
-				for _, kind := range s.kinds {
-					events = append(events, event.Event{Code: kind})
-				}
-				m.note(events, s.at*time.Second)
+
+			wantChanges, wantPhases := map[string]float64{tt.cause: 1}, 3
+			if tt.cause == "" {
+				wantPhases = 0
 			}
-			for cause, want := range map[string]float64{"failover": tt.failovers, "switchover": tt.switchover} {
-				if n := testutil.ToFloat64(m.changes.WithLabelValues(cause)); n != want {
-					t.Errorf("%v changes by a %s, want %v", n, cause, want)
-				}
-			}
-			families, err := registry.Gather()
-			if err != nil {
-				t.Fatal(err)
-			}
-			n := 0
-			for _, f := range families {
-				for _, phase := range f.Metric {
-					if phase.GetHistogram().GetSampleCount() > 0 {
-						n++
-					}
+			for _, cause := range []string{causeFailover, causeSwitchover} {
+				if got := testutil.ToFloat64(m.masterChanges.WithLabelValues(cause)); got != wantChanges[cause] {
+					t.Errorf("%v changes by %s, want %v", got, cause, wantChanges[cause])
 				}
 			}
-			if n != tt.seconds {
-				t.Errorf("%d kinds of phases were measured, want %d", n, tt.seconds)
+			if got, _ := observedPhases(t, registry); got != wantPhases {
+				t.Errorf("%d phases were measured, want %d", got, wantPhases)
 			}
 		})
 	}
 }
 
-func TestTheSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
-	var m metrics
+func TestSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	if err := m.register(registry); err != nil {
-		t.Fatal(err)
-	}
-	m.note([]event.Event{{Code: event.SwitchoverFenced}}, 1*time.Second)
-	m.note([]event.Event{{Code: event.MasterElected}}, 2*time.Second)
-	m.note([]event.Event{{Code: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}}}, 3*time.Second)
-	m.note([]event.Event{{Code: event.CommitsAcknowledged}}, 31*time.Second)
+	m := newMetrics(registry)
+	m.recordEvents([]event.Event{{Code: event.SwitchoverFenced}}, second(1))
+	m.recordEvents([]event.Event{{Code: event.MasterElected}}, second(2))
+	m.recordEvents([]event.Event{{Code: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}}}, second(3))
+	m.recordEvents([]event.Event{{Code: event.CommitsAcknowledged}}, second(31))
 
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	outage := 0.0
-	for _, family := range families {
-		for _, phase := range family.Metric {
-			outage += phase.GetHistogram().GetSampleSum()
-		}
-	}
-	if outage != 30 {
-		t.Errorf("the phases add up to %v s, want 30 s", outage)
+	if _, got := observedPhases(t, registry); got != 30 {
+		t.Errorf("the phases add up to %v s, want 30 s", got)
 	}
 }

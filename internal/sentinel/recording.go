@@ -33,7 +33,7 @@ func (s *Sentinel) queueRecording(r *plan.Recording, events []event.Event) {
 
 // saveRecordings makes one attempt to store the queued recordings, once clients have a master again.
 func (s *Sentinel) saveRecordings(ctx context.Context, st *store.State) {
-	if len(s.recordings) == 0 || !isRouted(st.Data) {
+	if len(s.recordings) == 0 || st.Data.IsFenced() {
 		return
 	}
 

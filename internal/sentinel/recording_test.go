@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -12,71 +11,73 @@ import (
 	"stolon/internal/store"
 )
 
-// What a change of master was decided on is stored when clients have a master again, and
-// without the secrets that the cluster spec may hold.
-func TestWhatAChangeOfMasterWentByIsStored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		r.made("")
-		if err := r.client().Update(t.Context(), func(cd *cluster.ClusterData) error {
-			cd.Cluster.Spec.PGParameters = map[string]string{"archive_command": "put --key hunter2", "work_mem": "4MB"}
-			cd.Cluster.Spec.PGHBA = []string{"host all all ::/0 ldap ldapbindpasswd=hunter2"}
-			return nil
-		}); err != nil {
-			t.Fatal(err)
+// recordDecision returns a leader and the recording of a decision on a spec that contains the secret "hunter2".
+func (f *fixture) recordDecision() (*Sentinel, *plan.Recording) {
+	f.t.Helper()
+	f.createCluster("")
+	f.update(func(cd *cluster.ClusterData) {
+		cd.Cluster.Spec.PGParameters = map[string]string{"archive_command": "put --key hunter2", "work_mem": "4MB"}
+		cd.Cluster.Spec.PGHBA = []string{"host all all ::/0 ldap ldapbindpasswd=hunter2"}
+	})
+	s := f.newLeader("s1")
+	f.publishKeeper("1")
+
+	st := f.state()
+	s.observe(st, true)
+	d, recording := s.decide(st, s.opts.Clock(), 0)
+	if len(d.Events) == 0 {
+		f.t.Fatal("nothing was decided")
+	}
+	return s, recording
+}
+
+func TestRecordingsAreStoredOnceClientsHaveMaster(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s, recording := f.recordDecision()
+		codes := []event.Code{event.KeeperUnhealthy, event.MasterFailed, event.MasterElected, event.SwitchoverFenced}
+		for _, code := range codes {
+			s.queueRecording(recording, []event.Event{{Code: event.EnabledProxiesChanged}, {Code: code}})
 		}
-		s := r.stepping("s1")
-		r.beat("1")
-		read := func() *store.State {
+		save := func(when string, st *store.State, want int) {
 			t.Helper()
-			st, err := r.client().State(t.Context())
-			if err != nil {
-				t.Fatal(err)
+			s.saveRecordings(t.Context(), st)
+			stored, err := f.store.Decisions(t.Context())
+			if err != nil || len(stored) != want {
+				t.Errorf("%s: %d recordings are stored (%v), want %d", when, len(stored), err, want)
 			}
-			return st
 		}
-		st := read()
-		s.mem = plan.Observe(s.mem, View(st), s.opts.Clock(), true)
-		d, recording := s.next(View(st), s.opts.Clock(), 0)
-		if len(d.Events) == 0 {
-			t.Fatal("nothing was decided")
+
+		save("while fenced", f.state(), 0)
+
+		routed := f.state()
+		routed.Data = f.data()
+		routed.Data.Proxy = &cluster.Proxy{Spec: cluster.ProxySpec{MasterDBUID: "db"}}
+		save("when routed", routed, 3)
+		save("with an empty queue", routed, 3)
+	})
+}
+
+func TestStoredRecordingHasNoSecretsAndReplays(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		_, recording := f.recordDecision()
+		unpacked, err := UnpackRecording(cluster.RecordedDecision{Recording: packRecording(recording)})
+		f.must(err)
+
+		if text := string(store.Encode(unpacked)); strings.Contains(text, "hunter2") || !strings.Contains(text, "4MB") {
+			t.Errorf("stored %s, want work_mem but no secret", text)
 		}
-		for _, kind := range []event.Code{event.KeeperUnhealthy, event.MasterFailed, event.MasterElected, event.SwitchoverFenced} {
-			s.keepRecording(recording, []event.Event{{Code: event.EnabledProxiesChanged}, {Code: kind}})
+		if got, want := unpacked.Outcome.Did, recording.Outcome.Did; !slices.Equal(got, want) {
+			t.Errorf("stored outcome = %q, want %q", got, want)
 		}
-		s.saveRecordings(t.Context(), st)
-		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 0 {
-			t.Errorf("%d recordings were stored while clients had no master", len(got))
+		if differences := Replay(unpacked); len(differences) > 0 {
+			t.Errorf("Replay() = %v, want no differences", differences)
 		}
-		led := read()
-		led.Data.Proxy = &cluster.Proxy{Spec: cluster.ProxySpec{MasterDBUID: "db"}}
-		s.saveRecordings(t.Context(), led)
-		stored := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value)
-		if len(stored) != 3 {
-			t.Fatalf("%d recordings are stored, want 3", len(stored))
-		}
-		s.saveRecordings(t.Context(), led)
-		if got := cluster.ParseRecordedDecisions(read().Ext[cluster.ExtDecisions].Value); len(got) != 3 {
-			t.Errorf("%d recordings are stored when there is none to add", len(got))
-		}
-		again, err := UnpackRecording(stored[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if text := string(store.Encode(again)); strings.Contains(text, "hunter2") || !strings.Contains(text, "4MB") {
-			t.Errorf("stored: %s", text)
-		}
-		if !slices.Equal(again.Outcome.Did, recording.Outcome.Did) {
-			t.Errorf("stored as %q, decided %q", again.Outcome.Did, recording.Outcome.Did)
-		}
-		if differs := Replay(again); len(differs) > 0 {
-			t.Errorf("decided again, it differs: %v", differs)
-		}
-		again.Input.Data.Keepers["k"].Status.Healthy = false
-		again.Input.StoreTimeout = 0
-		again.Outcome.Did = nil
-		if differs := Replay(again); len(differs) == 0 {
-			t.Error("a difference is not told")
+
+		unpacked.Input.Data.Keepers["k"].Status.Healthy = false
+		unpacked.Input.StoreTimeout = 0
+		unpacked.Outcome.Did = nil
+		if differences := Replay(unpacked); len(differences) == 0 {
+			t.Error("Replay() of a modified recording found no difference")
 		}
 	})
 }

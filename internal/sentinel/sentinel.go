@@ -133,8 +133,8 @@ func (s *Sentinel) wait(ctx context.Context, timer <-chan time.Time) bool {
 		s.watcher.Apply(change)
 		changed = true
 	case <-elected:
-	case news := <-s.lifelines.holder.News():
-		s.handleLifeline(ctx, news)
+	case e := <-s.lifelines.holder.Events():
+		s.handleLifeline(ctx, e)
 	case <-timer:
 	}
 

@@ -1,416 +1,226 @@
 package sentinel
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/health"
-	"stolon/internal/log"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
-// room is a store with sentinels around it, on virtual time.
-type room struct {
-	t     *testing.T
-	srv   *memory.Server
-	start time.Time
-	logs  *observer.ObservedLogs
-	log   *zap.Logger
-
-	mu     sync.Mutex
-	writes map[string]int // commits by client and key
-	cut    map[string]bool
-	hangs  func(memory.Request) bool // nil, or whether a request shall hang
-
-	writeErr error // of each commit; nil for none
-
-	storeTimeout time.Duration
-	compat       bool // --log-compat
-	health       *health.Health
-	metrics      *prometheus.Registry
-}
-
-func newRoom(t *testing.T) *room {
-	core, logs := observer.New(zapcore.InfoLevel)
-	return &room{t: t, srv: memory.New(), start: time.Now(), logs: logs, log: zap.New(core), writes: map[string]int{}, cut: map[string]bool{}, storeTimeout: time.Second, metrics: prometheus.NewRegistry()}
-}
-
-// hook counts writes and lets nothing of a cut off client through.
-func (r *room) hook(ctx context.Context, q memory.Request) error {
-	r.mu.Lock()
-	if r.hangs != nil && r.hangs(q) {
-		r.mu.Unlock()
-		<-ctx.Done()
-		return ctx.Err()
-	}
-	defer r.mu.Unlock()
-	if r.cut[q.Client] {
-		return fmt.Errorf("%s is cut off", q.Client)
-	}
-	if q.Kind == memory.Commit && r.writeErr != nil {
-		return r.writeErr
-	}
-	if q.Stage == memory.After && q.Err == nil {
-		for _, op := range q.Ops {
-			r.writes[q.Client+" "+op.Key]++
-		}
-	}
-	return nil
-}
-
-// written counts a client's writes of the cluster data.
-func (r *room) written(uid string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.writes[uid+" "+r.client().ClusterDataKey()]
-}
-
-// beats counts a sentinel's heartbeats.
-func (r *room) beats(uid string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.writes[uid+" "+r.client().SentinelKey(uid)]
-}
-
-func (r *room) cutOff(uid string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.cut[uid] = true
-}
-
-func (r *room) client() *store.Client {
-	return store.NewClient(r.srv.Client("test", nil), "stolon/cluster", "test")
-}
-
-// sentinel runs one until the returned function is called, which waits for its
-// end.
-func (r *room) sentinel(uid string) (stop func()) {
-	r.t.Helper()
-	mode := cluster.InitNew
-	n := 0
-	s, err := New(Options{
-		UID: uid, InitialSpec: &cluster.Spec{InitMode: &mode},
-		Store: store.NewClient(r.srv.Client(uid, r.hook), "stolon/cluster", "test"),
-		Clock: func() time.Duration { return time.Since(r.start) }, Wall: time.Now,
-		NewUID: func() string { n++; return fmt.Sprintf("%s-%d", uid, n) }, Pick: func(int) int { return 0 },
-		Log: r.log, StoreTimeout: r.storeTimeout, LogCompat: r.compat, Health: r.health,
-		Metrics: prometheus.WrapRegistererWith(prometheus.Labels{"uid": uid}, r.metrics),
-	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx) }()
-	return func() {
-		cancel()
-		if err := <-done; err != nil {
-			r.t.Errorf("Run = %v", err)
-		}
-	}
-}
-
-func (r *room) leader() string {
-	r.t.Helper()
-	uid, err := r.client().Leader(context.Background(), r.client().ElectionKey())
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return uid
-}
-
-// leadersByMetrics returns the sentinels whose metric says that they lead.
-func (r *room) leadersByMetrics() (uids []string) {
-	families, err := r.metrics.Gather()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			if f.GetName() == "stolon_sentinel_is_leader" && m.GetGauge().GetValue() == 1 {
-				uids = append(uids, m.GetLabel()[0].GetValue())
-			}
-		}
-	}
-	return uids
-}
-
-func TestSentinelCreatesTheClusterOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop1, stop2 := r.sentinel("s1"), r.sentinel("s2")
+func TestClusterIsCreatedOnce(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
+		defer f.startSentinel("s2")()
 		time.Sleep(10 * time.Second)
-		cd, _, err := r.client().ClusterData(context.Background())
-		if err != nil || cd == nil || cd.Cluster.Status.Phase != cluster.Initializing {
-			t.Fatalf("cluster data %+v, %v; want a cluster that is initializing", cd, err)
-		}
-		if got := r.written("s1") + r.written("s2"); got != 1 {
-			t.Errorf("the cluster data was written %d times, want once", got)
-		}
-		stop1()
-		stop2()
-	})
-}
 
-func TestLeaderHandsOverAtOnceWhenItStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop1 := r.sentinel("s1")
-		time.Sleep(time.Second)
-		stop2 := r.sentinel("s2")
-		time.Sleep(time.Second)
-		if got := r.leader(); got != "s1" {
-			t.Fatalf("leader %q, want s1", got)
+		if cd := f.data(); cd == nil || cd.Cluster.Status.Phase != cluster.Initializing {
+			t.Fatalf("cluster data = %+v, want a cluster that is initializing", cd)
 		}
-		stop1()
-		time.Sleep(100 * time.Millisecond)
-		if got := r.leader(); got != "s2" {
-			t.Errorf("leader %q 100 ms after s1 stopped, want s2", got)
-		}
-		stop2()
-	})
-}
-
-func TestAKeyWithoutALeaseKeepsNoSentinelFromLeading(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stray := r.client().ElectionKey() + "/1f"
-		if _, err := r.client().Commit(t.Context(), nil, []store.Op{{Key: stray, Value: []byte("s0")}}); err != nil {
-			t.Fatal(err)
-		}
-		stop := r.sentinel("s1")
-		defer stop()
-		time.Sleep(time.Minute)
-		if got := r.leader(); got != "s1" {
-			t.Errorf("leader %q, want s1", got)
-		}
-		told := r.logs.FilterMessageSnippet("keys without a lease").All()
-		if len(told) != 1 || fmt.Sprint(told[0].ContextMap()["keys"]) != "["+stray+"]" {
-			t.Errorf("told of the stray key: %v, want once by its name", told)
+		if got := f.dataWrites("s1") + f.dataWrites("s2"); got != 1 {
+			t.Errorf("the cluster data was written %d times, want 1", got)
 		}
 	})
 }
 
-func TestLeaderThatIsCutOffLosesTheLead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop1 := r.sentinel("s1")
+func TestIdleClusterWritesOnlyHeartbeats(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
 		time.Sleep(time.Second)
-		stop2 := r.sentinel("s2")
-		time.Sleep(time.Second)
-		r.cutOff("s1")
-		time.Sleep(cluster.LeaderSessionTTL + time.Second)
-		if got := r.leader(); got != "s2" {
-			t.Errorf("leader %q %s after s1 was cut off, want s2", got, cluster.LeaderSessionTTL+time.Second)
-		}
-		time.Sleep(cluster.LeaderSessionTTL)
-		if got := r.leadersByMetrics(); !slices.Equal(got, []string{"s2"}) {
-			t.Errorf("by their metrics %v lead, want only s2", got)
-		}
-		stop1()
-		stop2()
-	})
-}
-
-const noKeepers = "cannot choose initial master: no keepers registered"
-
-// What lasts is told at growing intervals, or with --log-compat at each.
-func TestWhatTheClusterWaitsForIsToldAgain(t *testing.T) {
-	for compat, want := range map[bool][2]int{false: {4, 4}, true: {100, 121}} {
-		synctest.Test(t, func(t *testing.T) {
-			r := newRoom(t)
-			r.compat = compat
-			stop := r.sentinel("s1")
-			time.Sleep(10 * time.Minute)
-			if n := r.logs.FilterMessage(noKeepers).Len(); n < want[0] || n > want[1] {
-				t.Errorf("with --log-compat=%t told %d times in 10 minutes, want %d to %d", compat, n, want[0], want[1])
-			}
-			stop()
-		})
-	}
-}
-
-func TestQuietClusterWritesHeartbeatsOnly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop := r.sentinel("s1")
-		time.Sleep(time.Second)
-		stop2 := r.sentinel("s2")
+		defer f.startSentinel("s2")()
 		time.Sleep(22 * time.Second) // between two heartbeats
-		before := r.logs.Len()
-		writes, leads, follows := r.written("s1"), r.beats("s1"), r.beats("s2")
+
+		logged := f.logs.Len()
+		dataWrites := f.dataWrites("s1")
+		ofLeader, ofFollower := f.heartbeats("s1"), f.heartbeats("s2")
 		time.Sleep(10 * time.Minute)
-		if got := r.written("s1"); got != writes {
-			t.Errorf("%d more writes of the cluster data in ten quiet minutes", got-writes)
+
+		if got := f.dataWrites("s1") - dataWrites; got != 0 {
+			t.Errorf("%d writes of the cluster data in ten minutes, want 0", got)
 		}
-		if leads, follows = r.beats("s1")-leads, r.beats("s2")-follows; leads != 0 || follows != 120 {
-			t.Errorf("the leader wrote %d heartbeats in ten quiet minutes and the follower %d, want none, as it reads, and 120", leads, follows)
+		if got := f.heartbeats("s1") - ofLeader; got != 0 {
+			t.Errorf("%d heartbeats of the leader in ten minutes, want 0", got)
 		}
-		if kv, err := r.client().Get(t.Context(), r.client().SentinelKey("s1")); err != nil || kv == nil {
-			t.Errorf("the leader's info is %v, %v", kv, err)
+		if got := f.heartbeats("s2") - ofFollower; got != 120 {
+			t.Errorf("%d heartbeats of the follower in ten minutes, want 120", got)
 		}
-		for _, e := range r.logs.All()[before:] {
-			if e.Message != noKeepers { // that lasts
-				t.Errorf("a quiet sentinel logged %q", e.Message)
+		if _, ok := f.state().Sentinels["s1"]; !ok {
+			t.Error("the leader's info has expired")
+		}
+		for _, e := range f.logs.All()[logged:] {
+			if e.Message != noKeepersMessage {
+				t.Errorf("an idle sentinel logged %q", e.Message)
 			}
 		}
-		stop()
-		stop2()
 	})
 }
 
-func TestAFailoverIsToldInTheWordsOf017(t *testing.T) {
-	r := newRoom(t)
-	s := &Sentinel{log: r.log}
-	for _, kind := range []event.Code{event.MasterFailed, event.MasterElected, event.SyncStandbysChanged} {
-		log.Event(s.log, event.Event{Code: kind, DB: "db1", Keeper: "keeper1", Why: "it is dead"})
-	}
-	var got []string
-	for _, e := range r.logs.All() {
-		got = append(got, fmt.Sprint(e.Message, " ", e.ContextMap()["db"], " ", e.ContextMap()["why"]))
-	}
-	want := []string{
-		"master db is failed db1 <nil>",
-		"trying to find a new master to replace failed master: disconnecting clients first db1 it is dead",
-		"electing db as the new master db1 it is dead",
-		"synchronous standbys changed db1 it is dead",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("logged %q, want %q", got, want)
-	}
-}
-
-// A program of 0.17 writes the cluster data without the fields of the spec that it
-// doesn't know. They are back at once.
-func TestWhat017LeavesOutOfTheSpecIsRestored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		defer r.sentinel("s1")()
+func TestSpecFieldsDroppedBy017AreRestored(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
 		time.Sleep(time.Second)
-		off := false
-		if err := r.client().Update(t.Context(), func(cd *cluster.ClusterData) error { cd.Cluster.Spec.FastFailover = &off; return nil }); err != nil {
-			t.Fatal(err)
-		}
-		cd, revision, err := r.client().ClusterData(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		f.update(func(cd *cluster.ClusterData) { cd.Cluster.Spec.FastFailover = new(false) })
+
+		cd := f.data()
 		cd.Cluster.Spec.FastFailover = nil
-		if _, err := r.client().PutClusterData(t.Context(), cd, revision, nil); err != nil {
-			t.Fatal(err)
-		}
+		f.put(f.raw.ClusterDataKey(), cd)
 		time.Sleep(time.Second)
-		if cd, _, err = r.client().ClusterData(t.Context()); err != nil || cd.Cluster.Spec.FastFailover == nil || *cd.Cluster.Spec.FastFailover {
-			t.Errorf("fastFailover is %v, %v, want false", cd.Cluster.Spec.FastFailover, err)
+
+		if got := f.data().Cluster.Spec.FastFailover; got == nil || *got {
+			t.Errorf("fastFailover = %v, want false", got)
 		}
 	})
 }
 
-func TestShorterSleepIntervalCountsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop := r.sentinel("s1")
+func TestShorterSleepIntervalAppliesAtOnce(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
 		time.Sleep(time.Second)
-		stop2 := r.sentinel("s2")          // it follows
-		time.Sleep(100 * time.Millisecond) // by the default of 5 s it is quiet until 5 s
-		err := r.client().Update(t.Context(), func(cd *cluster.ClusterData) error {
+		defer f.startSentinel("s2")()
+		time.Sleep(100 * time.Millisecond) // its next heartbeat is due after the default of 5 s
+
+		f.update(func(cd *cluster.ClusterData) {
 			cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: time.Second}
-			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		time.Sleep(4 * time.Second)
-		if got := r.beats("s2"); got < 4 {
-			t.Errorf("%d heartbeats in 4 s of which each should have one", got)
+
+		if got := f.heartbeats("s2"); got < 4 {
+			t.Errorf("%d heartbeats in 4 s, want at least 4", got)
 		}
-		stop()
-		stop2()
 	})
 }
 
-func TestSentinelTellsAtGrowingIntervalsThatTheStoreIsAway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop := r.sentinel("s1")
-		time.Sleep(time.Second)
-		r.cutOff("s1")
-		time.Sleep(5 * time.Minute)
-		told := 0
-		for _, e := range r.logs.All() {
-			if strings.Contains(e.Message, "store does not answer") {
-				told++
-			}
-		}
-		if told != 3 { // at once, after one minute and after three
-			t.Errorf("told %d times in five minutes, want 3", told)
-		}
-		stop()
-	})
-}
-
-// The info of a leader stays although it writes it no more: it is there again
-// when somebody deleted it or its lease was lost.
-func TestALeadersInfoIsPutBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		stop := r.sentinel("s1")
-		key := r.client().SentinelKey("s1")
-		for name, lose := range map[string]func(){
-			"deleted": func() {
-				if _, err := r.client().Commit(t.Context(), nil, []store.Op{{Key: key, Delete: true}}); err != nil {
-					t.Fatal(err)
-				}
-			},
-			"its lease ended": r.srv.ExpireAll,
+// The leader skips its heartbeats, but not if its info is gone.
+func TestLeaderRepublishesMissingInfo(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
+		for name, remove := range map[string]func(){
+			"deleted":       func() { f.commit(kv.Op{Key: f.raw.SentinelKey("s1"), Delete: true}) },
+			"lease expired": f.server.ExpireAll,
 		} {
 			time.Sleep(20 * time.Second)
-			lose()
+			remove()
 			time.Sleep(16 * time.Second)
-			if kv, err := r.client().Get(t.Context(), key); err != nil || kv == nil {
-				t.Errorf("%s: the info is %v, %v", name, kv, err)
+
+			if _, ok := f.state().Sentinels["s1"]; !ok {
+				t.Errorf("%s: the info is still missing", name)
 			}
 		}
-		stop()
 	})
 }
 
-// A sentinel is ready while it campaigns and the store answers.
-func TestASentinelIsReadyWhileItCampaigns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRoom(t)
-		r.health = health.New()
-		want := func(when, waiting string) {
+func TestReadinessFollowsTheStore(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.health = health.New()
+		check := func(when, want string) {
 			t.Helper()
-			if got := r.health.Waiting(); got != waiting {
-				t.Errorf("%s: the sentinel waits for %q, want %q", when, got, waiting)
+			if got := f.health.Waiting(); got != want {
+				t.Errorf("%s: not ready because of %q, want %q", when, got, want)
 			}
-			if loops := r.health.Stalled(); loops != nil {
-				t.Errorf("%s: %q stand still", when, loops)
+			if loops := f.health.Stalled(); loops != nil {
+				t.Errorf("%s: the loops %q are stalled", when, loops)
 			}
 		}
-		r.cutOff("s1")
-		defer r.sentinel("s1")()
+
+		f.partition("s1", true)
+		defer f.startSentinel("s1")()
 		time.Sleep(10 * time.Minute)
-		want("without a store", "the store does not answer")
-		r.mu.Lock()
-		clear(r.cut)
-		r.mu.Unlock()
+		check("during the partition", "the store is unreachable")
+
+		f.partition("s1", false)
 		time.Sleep(10 * time.Second)
-		want("with one", "")
+		check("after the partition", "")
 	})
+}
+
+// Any one call of the leader may hang, before or after the store has applied it. That must cost neither the leadership
+// nor much time, although --store-timeout is as long as the session.
+func TestLeaderSurvivesHangingStoreCall(t *testing.T) {
+	for _, kind := range []memory.Kind{memory.Renew, memory.List, memory.Commit} {
+		for stage, name := range map[memory.Stage]string{memory.Before: "request", memory.After: "response"} {
+			t.Run(fmt.Sprintf("%s %s", kind, name), func(t *testing.T) {
+				run(t, func(t *testing.T, f *fixture) { testHangingCall(t, f, kind, stage) })
+			})
+		}
+	}
+}
+
+func testHangingCall(t *testing.T, f *fixture, kind memory.Kind, stage memory.Stage) {
+	f.storeTimeout = 5 * time.Second
+	defer f.startSentinel("s1")()
+	time.Sleep(time.Second)
+	defer f.startSentinel("s2")()
+	time.Sleep(20 * time.Second)
+
+	var hung atomic.Bool
+	f.hangIf(func(r memory.Request) bool {
+		matches := r.Client == "s1" && r.Kind == kind && r.Stage == stage
+		return matches && !hung.Swap(true)
+	})
+
+	// A new keeper gives the leader something to write.
+	info := cluster.KeeperInfo{InfoUID: "i1", UID: "keeper1", ClusterUID: f.data().Cluster.UID, CanBeMaster: new(true)}
+	f.put(f.raw.KeeperKey(info.UID), info)
+	time.Sleep(4 * time.Second)
+	if f.data().Keepers[info.UID] == nil {
+		t.Error("the keeper is not registered after 4 s")
+	}
+
+	time.Sleep(20 * time.Second)
+	if !hung.Load() {
+		t.Errorf("no %s has hung", kind)
+	}
+	if got := f.leader(); got != "s1" {
+		t.Errorf("leader = %q, want s1", got)
+	}
+}
+
+// A store without space serves reads. That is one outage, and its effect on failure detection is logged although the
+// leader has a decision that it can't write.
+func TestRejectedWritesAreOneOutage(t *testing.T) {
+	const recovered = "store reachable again"
+	run(t, func(t *testing.T, f *fixture) {
+		f.createCluster("")
+		defer f.startSentinel("s1")()
+		time.Sleep(time.Minute)
+
+		f.rejectWrites(errors.New("database space exceeded"))
+		f.publishKeeper("1") // the leader wants to record that this keeper is healthy
+		time.Sleep(25 * time.Second)
+		if f.logs.FilterMessage(event.StoreRejectsWrites.Text()).Len() == 0 {
+			t.Error("it was not logged that the store rejects writes")
+		}
+		if n := f.logs.FilterMessage(recovered).Len(); n != 0 {
+			t.Errorf("%d recoveries were logged during the outage, want 0", n)
+		}
+
+		f.rejectWrites(nil)
+		time.Sleep(10 * time.Second)
+		if n := f.logs.FilterMessage(recovered).Len(); n != 1 {
+			t.Errorf("%d recoveries were logged after the outage, want 1", n)
+		}
+	})
+}
+
+func TestFirstRetryOfStoreCallIsImmediate(t *testing.T) {
+	backoff := newStoreBackoff()
+	var got []int64
+	for range 8 {
+		got = append(got, backoff.Next().Milliseconds())
+	}
+	if want := []int64{0, 50, 100, 200, 400, 800, 1000, 1000}; !slices.Equal(got, want) {
+		t.Errorf("delays = %d ms, want %d", got, want)
+	}
+
+	backoff.Reset()
+	if got := backoff.Next(); got != 0 {
+		t.Errorf("first delay after a success = %s, want 0", got)
+	}
 }

@@ -10,11 +10,8 @@ import (
 	"stolon/internal/store"
 )
 
-const (
-	// sessionTTL is how long the other sentinels wait after the leader has died.
-	sessionTTL    = 5 * time.Second
-	renewInterval = sessionTTL / 3
-)
+// renewInterval is how often the session is renewed.
+const renewInterval = cluster.LeaderSessionTTL / 3
 
 // A role is a sentinel's state in the leader election. It advances in the order of the constants, and returns to
 // noSession when the session is lost.
@@ -52,7 +49,7 @@ func (s *Sentinel) maintainSession(ctx context.Context) {
 
 func (s *Sentinel) joinElection(ctx context.Context) {
 	// ctx is the lifetime of the candidacy, so it has no deadline. The backend limits the call.
-	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, sessionTTL)
+	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, cluster.LeaderSessionTTL)
 	if err != nil {
 		s.reporter.storeError("join the leader election", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
@@ -81,7 +78,7 @@ func (s *Sentinel) renewSession(ctx context.Context) {
 	case err != nil:
 		s.reporter.storeError("renew the session", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
-		if s.opts.Clock.Since(s.session.renewedAt) > sessionTTL {
+		if s.opts.Clock.Since(s.session.renewedAt) > cluster.LeaderSessionTTL {
 			s.metrics.isLeader.Set(0) // another sentinel may lead by now
 		}
 	default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/store/kv"
 )
 
@@ -23,7 +24,7 @@ func (c *Client) Members(ctx context.Context) ([]Member, error) {
 // MeasureWrite returns the latency of a write that leaves nothing behind.
 func (c *Client) MeasureWrite(ctx context.Context) (time.Duration, error) {
 	start := time.Now()
-	lease, err := c.backend.Grant(ctx, MinTTL)
+	lease, err := c.backend.Grant(ctx, cluster.MinInfoTTL)
 	if err != nil {
 		return 0, err
 	}

@@ -11,9 +11,6 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// MinTTL is the shortest TTL of an info, as in 0.17.
-const MinTTL = cluster.MinInfoTTL
-
 // withdrawnTTL is how long the store holds that a proxy has shut down. The leading sentinel removes the proxy from the
 // enabled ones at once. A later leader that still finds it there waits for its deadline, as for any silent proxy.
 const withdrawnTTL = 10 * time.Minute

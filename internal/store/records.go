@@ -197,11 +197,10 @@ var definitions = []definition{
 	},
 }
 
-// lookup returns the definition of a key below ext/ and the ID that follows its name, or nil if there is none. An exact
-// name takes precedence over a prefix.
-func lookup(name string) (def *definition, id string) {
-	for i := range definitions {
-		candidate := &definitions[i]
+// lookup returns the definition of a key below ext/ and the ID that follows its name, or zero values for an unknown key.
+// An exact name takes precedence over a prefix.
+func lookup(name string) (def definition, id string) {
+	for _, candidate := range definitions {
 		if candidate.id == "" && candidate.name == name {
 			return candidate, ""
 		}

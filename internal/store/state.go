@@ -88,7 +88,7 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 			st.Strays = append(st.Strays, pair.Key)
 		case strings.HasPrefix(name, extDir):
 			st.Ext[strings.TrimPrefix(name, extDir)] = pair
-			if def, id := lookup(strings.TrimPrefix(name, extDir)); def != nil && def.field != nil {
+			if def, id := lookup(strings.TrimPrefix(name, extDir)); def.field != nil {
 				def.field.decode(&st.Records, id, pair.Value, clusterUID(st.Data))
 			}
 		}

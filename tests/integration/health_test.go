@@ -128,7 +128,7 @@ func TestDaemonsReportReadiness(t *testing.T) {
 
 	// The keeper stays ready without the store, because PostgreSQL is in its desired state.
 	c.Server.Kill()
-	sentinel.await(t, "the store does not answer")
+	sentinel.await(t, "the store is unreachable")
 	proxy.await(t, "failed to update proxyInfo")
 	for _, k := range keepers {
 		k.await(t, "")
@@ -170,7 +170,7 @@ func TestStalledLoopFailsLiveness(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if log, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(log), "store does not answer") {
+	if log, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(log), "store unreachable") {
 		t.Errorf("its log is %q, %v, without the line that can't be printed", log, err)
 	}
 }

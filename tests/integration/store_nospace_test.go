@@ -56,7 +56,7 @@ func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	leader.AwaitLog(waitTimeout, mark, "the store takes no writes")
 	// Longer than any silence that counts: 2 sleepIntervals and the store's timeout.
 	harness.WantSameMaster(t, c, 12*time.Second)
-	if leader.Logged(mark, "store answers again") {
+	if leader.Logged(mark, "store reachable again") {
 		t.Errorf("the sentinel logged a recovery while the store refused writes:\n%s", leader.Log()[mark:])
 	}
 	old := infoUID()
@@ -66,7 +66,7 @@ func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	harness.WantSameMaster(t, c, 2*time.Second) // the leading sentinel has observed it
 	master.Process.Resume()
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
-	leader.AwaitLog(waitTimeout, mark, "store answers again")
+	leader.AwaitLog(waitTimeout, mark, "store reachable again")
 	if now := c.Data().Cluster.Status.Master; now != before || leader.Logged(mark, "master db is failed") {
 		t.Errorf("the master was %s and is %s; log of the leading sentinel since the alarm:\n%s", before, now, leader.Log()[mark:])
 	}

@@ -188,7 +188,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 // and then it must not take the place of a later report (doc/protocol.md C7).
 func (p *Publisher) put(ctx context.Context) error {
 	v := p.opts.Cluster.View() // before the info, which may know of later cluster data
-	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, store.MinTTL), mono.Time(p.Clock()))
+	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, cluster.MinInfoTTL), mono.Time(p.Clock()))
 	if err != nil {
 		return fmt.Errorf("keep the lease of the keeper info: %w", err)
 	}

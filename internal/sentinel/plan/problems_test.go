@@ -106,7 +106,7 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 	})
 }
 
-func TestWhatEveryProcessWouldRefuseIsNotWritten(t *testing.T) {
+func TestInvalidDecisionIsNotWritten(t *testing.T) {
 	w := newWorld(t)
 	w.play("keeper k1 k2\ntick 10s")
 	bad := w.cd.Clone()
