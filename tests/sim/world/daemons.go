@@ -115,7 +115,7 @@ func newSentinel(p *Process, deps Dependencies) (func(context.Context) error, er
 		InitialSpec:  w.Config.initialSpec(),
 		Store:        w.Store.Client.With(deps.Store),
 		StoreTimeout: StoreTimeout,
-		Clock:        func() time.Duration { return time.Duration(deps.Clock()) },
+		Clock:        deps.Clock,
 		Wall:         time.Now,
 		NewUID:       p.NewUID,
 		Pick:         func(n int) int { return p.RNG("pick").IntN(n) },

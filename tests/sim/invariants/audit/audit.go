@@ -99,7 +99,7 @@ func (a *Auditor) Snapshot() Snapshot {
 		history:    a.history,
 		at:         time.Now(),
 		view:       state.View,
-		operations: state.Operations(),
+		operations: state.Operations,
 		leader:     a.w.Store.Leader(),
 	}
 	s.reportedAt = maps.Clone(s.reportedAt)
