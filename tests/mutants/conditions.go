@@ -12,7 +12,7 @@ import (
 
 // decisions are the packages of which every condition is broken, listed or not.
 var decisions = []string{
-	"internal/keeper/archive/decide", "internal/keeper/reconcile", "internal/postgresql/wal", "internal/proxy/routing",
+	"internal/keeper/archive/policy", "internal/keeper/reconcile", "internal/postgresql/wal", "internal/proxy/routing",
 	"internal/sentinel/plan",
 }
 

@@ -5,7 +5,7 @@
 // in the store (record.go), each keeper spools the files that the ledger lacks before its instance can lose them
 // (collect.go), and archives those that turn out to be part of the surviving history (drain.go).
 //
-// Start with Archiver. The decisions are in package decide.
+// Start with Archiver. The decisions are in package policy.
 package archive
 
 import (
@@ -28,10 +28,10 @@ import (
 	"stolon/internal/store"
 )
 
-// interval is the pause between two passes over the ledger and over the spool.
+// interval is the time between two passes over the ledger and over the spool.
 const interval = 500 * time.Millisecond
 
-// WALFiles is the instance's pg_wal and its means of archiving; see postgresql.WALFiles.
+// WALFiles is the instance's pg_wal and its means of archiving; see datadir.WALFiles.
 type WALFiles interface {
 	List() (postgresql.WALListing, error)
 	Copy(f wal.File, path string) error
@@ -47,10 +47,10 @@ type State struct {
 	Revision int64                // of Data
 	Local    state.State
 	Running  bool               // a postmaster owns the data directory
-	Sample   *postgresql.Sample // of the instance of Local.DB; nil if it doesn't answer
+	Sample   *postgresql.Sample // of the instance of Local.DB; nil if it doesn't respond
 }
 
-// Options is what an Archiver needs.
+// Options configures an Archiver.
 type Options struct {
 	Transitions  *log.Transitions
 	KeeperUID    string
@@ -61,11 +61,11 @@ type Options struct {
 	State        func() State
 	// Ambiguous reports whether several DBs may have created the timeline.
 	Ambiguous func(ctx context.Context, clusterUID string, timeline uint64) (bool, error)
-	Changed   mono.Signal // rung when Status changes
+	Changed   mono.Signal // notified when Status changes
 }
 
 // Archiver spools and archives the WAL files for which no archiver of PostgreSQL is responsible.
-// Several goroutines may use it.
+// It is safe for concurrent use.
 type Archiver struct {
 	opts   Options
 	ledger *storedLedger
@@ -76,9 +76,9 @@ type Archiver struct {
 	status cluster.ArchiveStatus
 }
 
-// New returns an Archiver. It touches nothing.
+// New returns an Archiver. It does no I/O.
 func New(o Options) *Archiver {
-	return &Archiver{opts: o, ledger: &storedLedger{store: o.Store, timeout: o.StoreTimeout}}
+	return &Archiver{opts: o, ledger: newStoredLedger(o.Store, o.StoreTimeout)}
 }
 
 // Run works until ctx ends. The loops are independent, so that neither a slow archive nor an unreachable store
@@ -89,9 +89,9 @@ func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { a.ledger.watch(ctx) })
 	wg.Go(func() {
-		for pause := interval; mono.Sleep(ctx, pause); {
+		for delay := interval; mono.Sleep(ctx, delay); {
 			var err error
-			pause, err = a.collect(ctx)
+			delay, err = a.collect(ctx)
 			a.logOutcome(ctx, "cannot spool unarchived WAL", err)
 		}
 	})
@@ -108,7 +108,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// logOutcome logs the error of a pass with the message failure, unless the passes before have failed too.
+// logOutcome logs the error of a pass with the message failure, unless the previous pass has failed too.
 func (a *Archiver) logOutcome(ctx context.Context, failure string, err error) {
 	switch {
 	case ctx.Err() != nil || errors.Is(err, store.ErrConflict): // the next pass has newer cluster data
@@ -184,5 +184,8 @@ func (s State) isMaster() bool { return s.Data.Cluster.Status.Master == s.Local.
 // hasArchiver reports whether the instance is running an archiver.
 func (s State) hasArchiver() bool {
 	m := s.Sample
-	return m != nil && (m.ArchiveMode == "always" || m.ArchiveMode == "on" && m.Primary)
+	if m == nil {
+		return false
+	}
+	return m.ArchiveMode == "always" || (m.ArchiveMode == "on" && m.Primary)
 }

@@ -10,20 +10,20 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
-// standbyInterval is the shortest pause between two passes over a standby's pg_wal.
+// standbyInterval is the shortest time between two passes over a standby's pg_wal.
 const standbyInterval = 100 * time.Millisecond
 
 var errSpoolFull = errors.New("the WAL spool has reached half of the free disk space")
 
 // Preserve spools the files of the stopped instance that may be missing from the archive, and takes them from its
 // own archiver. Call it before the instance is started as a standby or, with resync, turned into another DB's.
-// Don't go on after an error. It doesn't wait for the archive, and does nothing for the master.
+// Don't continue after an error. It doesn't wait for the archive, and does nothing for the master.
 func (a *Archiver) Preserve(ctx context.Context, resync bool) error {
 	if a.opts.WAL == nil {
 		return nil
@@ -77,7 +77,7 @@ func (s State) source() string {
 }
 
 func (s State) keepSize() uint64 {
-	return decide.KeepSize(cmp.Or(s.parameter("wal_keep_size"), conf.DefaultKeepSize))
+	return policy.KeepSize(cmp.Or(s.parameter("wal_keep_size"), conf.DefaultKeepSize))
 }
 
 // collectStopped spools the files of a stopped instance. The caller holds a.collecting.
@@ -98,8 +98,8 @@ func (a *Archiver) collectStopped(ctx context.Context, s State) error {
 		return err
 	}
 
-	stopped := decide.Stopped{WasPrimary: !listing.Standby, Redo: listing.Redo, KeepSize: s.keepSize()}
-	return a.apply(ctx, s, listing, ledger, decide.WhileStopped(listing.Directory, ledger, stopped))
+	stopped := policy.Stopped{WasPrimary: !listing.Standby, Redo: listing.Redo, KeepSize: s.keepSize()}
+	return a.apply(ctx, s, listing, ledger, policy.WhileStopped(listing.Directory, ledger, stopped))
 }
 
 // collectRunning spools the files of an instance that has a Sample, and returns the pause before the next pass.
@@ -118,7 +118,7 @@ func (a *Archiver) collectRunning(ctx context.Context, s State) (pause time.Dura
 		return interval, err
 	}
 
-	running := decide.Running{
+	running := policy.Running{
 		Primary:     s.Sample.Primary,
 		Timeline:    s.Sample.TimelineID,
 		Position:    s.Sample.Position,
@@ -129,19 +129,19 @@ func (a *Archiver) collectRunning(ctx context.Context, s State) (pause time.Dura
 	if master := s.routed(); master != nil {
 		running.MasterTimeline = master.Status.TimelineID
 	}
-	if err := a.apply(ctx, s, listing, ledger, decide.WhileRunning(listing.Directory, ledger, running)); err != nil {
+	if err := a.apply(ctx, s, listing, ledger, policy.WhileRunning(listing.Directory, ledger, running)); err != nil {
 		return interval, err
 	}
 	if running.Primary {
 		return interval, nil
 	}
-	// A standby recycles a segment the sooner, the fewer it keeps; and the more it keeps, the more a pass costs.
+	// A standby that keeps few segments recycles them sooner, and one that keeps many makes a pass expensive.
 	return standbyInterval * time.Duration(1+len(listing.Entries)/128), nil
 }
 
 // apply carries out the actions in order.
 func (a *Archiver) apply(
-	ctx context.Context, s State, listing postgresql.WALListing, ledger decide.Ledger, actions []decide.Action,
+	ctx context.Context, s State, listing postgresql.WALListing, ledger policy.Ledger, actions []policy.Action,
 ) error {
 	if len(actions) == 0 {
 		return nil
@@ -164,12 +164,12 @@ func (a *Archiver) apply(
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if action.Transfer != decide.None && !present[action.Name] {
+		if action.Transfer != policy.None && !present[action.Name] {
 			free, err := freeSpace(a.opts.DataDir)
 			if err != nil {
 				return err
 			}
-			if s.Running && !decide.HasRoom(action.File, size, free) {
+			if s.Running && !policy.HasRoom(action.File, size, free) {
 				return errSpoolFull
 			}
 			err = a.transfer(spool, s.source(), listing.SegmentSize, action)
@@ -187,13 +187,13 @@ func (a *Archiver) apply(
 	return nil
 }
 
-func (a *Archiver) transfer(spool spool, source string, segmentSize uint64, action decide.Action) error {
-	f := decide.Spooled{Entry: wal.Entry{File: action.File}, Source: source}
+func (a *Archiver) transfer(spool spool, source string, segmentSize uint64, action policy.Action) error {
+	f := policy.Spooled{Entry: wal.Entry{File: action.File}, Source: source}
 	return spool.add(f, segmentSize, func(path string) error {
 		switch action.Transfer {
-		case decide.Record:
+		case policy.Record:
 			return spool.setStatus(f, wal.Done)
-		case decide.Move:
+		case policy.Move:
 			return a.opts.WAL.Move(f.File, path)
 		}
 		return a.opts.WAL.Copy(f.File, path)

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -25,7 +25,7 @@ var (
 	errNoArchiver = errors.New("archive_library works only in a primary; switch over to this keeper")
 )
 
-// drainer archives spooled files, one at a time. One goroutine uses it.
+// drainer archives spooled files, one at a time. It is not safe for concurrent use.
 type drainer struct {
 	*Archiver
 	retryState
@@ -100,7 +100,7 @@ func (d *drainer) fail(err error) {
 
 // sweep records the archived files in the ledger, releases this keeper's claim, and removes the files that aren't
 // needed any more. It returns those that are due.
-func (d *drainer) sweep(ctx context.Context, s State) ([]decide.Spooled, error) {
+func (d *drainer) sweep(ctx context.Context, s State) ([]policy.Spooled, error) {
 	spool := spoolOf(d.opts.DataDir, s.Data.Cluster.UID)
 	spooled, err := spool.list()
 	if err != nil {
@@ -115,19 +115,19 @@ func (d *drainer) sweep(ctx context.Context, s State) ([]decide.Spooled, error) 
 		return nil, err
 	}
 
-	var due, archived, obsolete []decide.Spooled
+	var due, archived, obsolete []policy.Spooled
 	for _, f := range spooled {
-		switch verdict := decide.Judge(f, ledger, survivor); {
-		case verdict == decide.Discard || !s.archives(): // PostgreSQL, too, drops its backlog without archive_mode
+		switch verdict := policy.Judge(f, ledger, survivor); {
+		case verdict == policy.Discard || !s.archives(): // PostgreSQL, too, drops its backlog without archive_mode
 			obsolete = append(obsolete, f)
-		case verdict == decide.Due && f.Status == wal.Done:
+		case verdict == policy.Due && f.Status == wal.Done:
 			archived = append(archived, f)
-		case verdict == decide.Due:
+		case verdict == policy.Due:
 			due = append(due, f)
 		}
 	}
 
-	err = d.ledger.update(ctx, s, func(l decide.Ledger) decide.Ledger {
+	err = d.ledger.update(ctx, s, func(l policy.Ledger) policy.Ledger {
 		for _, f := range archived {
 			l = l.With(f.File)
 		}
@@ -145,14 +145,14 @@ func (d *drainer) sweep(ctx context.Context, s State) ([]decide.Spooled, error) 
 }
 
 // survivor returns the surviving history, as far as it is needed to judge the spooled files.
-func (d *drainer) survivor(ctx context.Context, s State, spooled []decide.Spooled) (decide.Survivor, error) {
+func (d *drainer) survivor(ctx context.Context, s State, spooled []policy.Spooled) (policy.Survivor, error) {
 	master := s.routed()
 	if master == nil {
-		return decide.Survivor{}, nil
+		return policy.Survivor{}, nil
 	}
 	isPrimary := s.Sample != nil && s.Sample.Primary
 	onMasterTimeline := s.Sample != nil && s.Sample.TimelineID == master.Status.TimelineID
-	survivor := decide.Survivor{
+	survivor := policy.Survivor{
 		Branch:   wal.Branch{Timeline: master.Status.TimelineID, Position: master.Status.XLogPos},
 		DB:       master.UID,
 		Local:    s.isMaster() && isPrimary && onMasterTimeline,
@@ -176,7 +176,7 @@ func (d *drainer) survivor(ctx context.Context, s State, spooled []decide.Spoole
 		}
 		ambiguous, err := d.opts.Ambiguous(ctx, s.Data.Cluster.UID, f.Timeline)
 		if err != nil {
-			return decide.Survivor{}, err
+			return policy.Survivor{}, err
 		}
 		d.ambiguous[f.Timeline] = ambiguous
 	}
@@ -204,21 +204,21 @@ func (d *drainer) method(s State) (archiveFunc, error) {
 
 // claim picks one of the due files that no other healthy keeper is archiving. Its write to the store succeeds only
 // if the cluster data by which the file was judged is still current.
-func (d *drainer) claim(ctx context.Context, s State, due []decide.Spooled) (f decide.Spooled, ok bool, err error) {
-	untried := slices.DeleteFunc(slices.Clone(due), func(f decide.Spooled) bool { return d.failed[f.Name] })
+func (d *drainer) claim(ctx context.Context, s State, due []policy.Spooled) (f policy.Spooled, ok bool, err error) {
+	untried := slices.DeleteFunc(slices.Clone(due), func(f policy.Spooled) bool { return d.failed[f.Name] })
 	if len(untried) == len(due) || len(untried) == 0 {
 		d.failed = map[string]bool{}
 		untried = due
 	}
 
-	err = d.ledger.update(ctx, s, func(l decide.Ledger) decide.Ledger {
+	err = d.ledger.update(ctx, s, func(l policy.Ledger) policy.Ledger {
 		taken := map[string]bool{}
 		for uid, name := range l.Claims {
 			if k := s.Data.Keepers[uid]; uid != d.opts.KeeperUID && k != nil && k.Status.Healthy {
 				taken[name] = true
 			}
 		}
-		i := slices.IndexFunc(untried, func(f decide.Spooled) bool { return !taken[f.Name] && !l.Has(f.File) })
+		i := slices.IndexFunc(untried, func(f policy.Spooled) bool { return !taken[f.Name] && !l.Has(f.File) })
 		ok = i >= 0
 		if !ok {
 			return l
@@ -230,7 +230,7 @@ func (d *drainer) claim(ctx context.Context, s State, due []decide.Spooled) (f d
 }
 
 // attempt archives one file, and records in the spool that it has.
-func (d *drainer) attempt(ctx context.Context, s State, f decide.Spooled, archive archiveFunc) error {
+func (d *drainer) attempt(ctx context.Context, s State, f policy.Spooled, archive archiveFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
 	spool := spoolOf(d.opts.DataDir, s.Data.Cluster.UID)

@@ -1,124 +1,99 @@
 package archive
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/store"
 )
 
-// ledgerKey is the key of the ledger below ext/.
-const ledgerKey = "archive"
-
-// storedLedger is the ledger in the store, with a cache. Several goroutines may use it.
+// storedLedger is the ledger in the store, with a cache. It is safe for concurrent use.
 type storedLedger struct {
-	store   *store.Client
+	record  store.MutableRecord[policy.Ledger]
 	timeout time.Duration
 
 	mu     sync.Mutex
-	cached store.KV
-	loaded bool
+	cached *store.Versioned[policy.Ledger] // nil until the first read
+}
+
+func newStoredLedger(client *store.Client, timeout time.Duration) *storedLedger {
+	return &storedLedger{record: store.ArchiveRecord[policy.Ledger](client), timeout: timeout}
 }
 
 // watch keeps the cache current until ctx ends.
 func (s *storedLedger) watch(ctx context.Context) {
-	key := s.store.ExtKey(ledgerKey)
-	for change := range s.store.Watch(ctx, key) {
-		if change.Reset || len(change.Deletes) > 0 {
-			s.mu.Lock()
-			s.cached = store.KV{}
-			s.loaded = false
-			s.mu.Unlock()
-		}
-		var current store.KV
-		for _, kv := range change.Puts {
-			if kv.Key == key {
-				current = kv
-			}
-		}
-		s.cache(current)
+	for event := range s.record.Watch(ctx) {
+		s.cache(event.Versioned, event.Reset || !event.Exists())
 	}
 }
 
-func (s *storedLedger) cache(kv store.KV) {
+// cache stores a version unless a newer one is cached. With force it always does.
+func (s *storedLedger) cache(version store.Versioned[policy.Ledger], force bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if kv.Revision >= s.cached.Revision {
-		s.cached = kv
-		s.loaded = true
+	if force || s.cached == nil || version.Revision >= s.cached.Revision {
+		s.cached = &version
 	}
 }
 
 // get returns the cluster's ledger, which may be outdated. It reads the store only if nothing is cached.
-func (s *storedLedger) get(ctx context.Context, clusterUID string) (decide.Ledger, error) {
+func (s *storedLedger) get(ctx context.Context, clusterUID string) (policy.Ledger, error) {
 	s.mu.Lock()
-	kv := s.cached
-	loaded := s.loaded
+	cached := s.cached
 	s.mu.Unlock()
-	if loaded {
-		return decodeLedger(kv, clusterUID), nil
+	if cached != nil {
+		return ledgerOf(*cached, clusterUID), nil
 	}
-	kv, err := s.read(ctx)
-	return decodeLedger(kv, clusterUID), err
+	stored, err := s.read(ctx)
+	return ledgerOf(stored, clusterUID), err
 }
 
-func (s *storedLedger) read(ctx context.Context) (store.KV, error) {
+func (s *storedLedger) read(ctx context.Context) (store.Versioned[policy.Ledger], error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	kv, err := s.store.Get(ctx, s.store.ExtKey(ledgerKey))
+	stored, err := s.record.Get(ctx)
 	if err != nil {
-		return store.KV{}, fmt.Errorf("read archive ledger: %w", err)
+		return stored, fmt.Errorf("read archive ledger: %w", err)
 	}
-	if kv == nil {
-		kv = &store.KV{}
-	}
-	s.cache(*kv)
-	return *kv, nil
+	s.cache(stored, false)
+	return stored, nil
 }
 
-// decodeLedger returns an empty ledger in place of one that is missing, damaged or another cluster's.
-func decodeLedger(kv store.KV, clusterUID string) decide.Ledger {
-	var l decide.Ledger
-	if json.Unmarshal(kv.Value, &l) != nil || l.ClusterUID != clusterUID {
-		return decide.Ledger{ClusterUID: clusterUID}
+// ledgerOf returns an empty ledger in place of one that is missing, damaged or another cluster's.
+func ledgerOf(stored store.Versioned[policy.Ledger], clusterUID string) policy.Ledger {
+	if stored.Unusable != nil || stored.Value.ClusterUID != clusterUID {
+		return policy.Ledger{ClusterUID: clusterUID}
 	}
-	return l
+	return stored.Value
 }
 
 // update changes the ledger by compare-and-swap, on condition that the cluster data is still that of state.
 // It doesn't use the store if edit leaves the cached ledger as it is. edit is called again after a conflict.
 // The error wraps store.ErrConflict if the cluster data has changed.
-func (s *storedLedger) update(ctx context.Context, state State, edit func(decide.Ledger) decide.Ledger) error {
+func (s *storedLedger) update(ctx context.Context, state State, edit func(policy.Ledger) policy.Ledger) error {
 	const attempts = 5
 	clusterUID := state.Data.Cluster.UID
-	key := s.store.ExtKey(ledgerKey)
 	cached, err := s.get(ctx, clusterUID)
-	if err != nil || bytes.Equal(store.Encode(edit(cached)), store.Encode(cached)) {
+	if err != nil || edit(cached).Equal(cached) {
 		return err
 	}
 
 	for range attempts {
-		var kv store.KV
-		if kv, err = s.read(ctx); err != nil {
+		var stored store.Versioned[policy.Ledger]
+		if stored, err = s.read(ctx); err != nil {
 			return err
 		}
-		value := store.Encode(edit(decodeLedger(kv, clusterUID)))
-		if bytes.Equal(value, kv.Value) {
+		next := edit(ledgerOf(stored, clusterUID))
+		if stored.Unusable == nil && next.Equal(stored.Value) {
 			return nil
 		}
 
-		conditions := []store.Condition{
-			{Key: key, Revision: kv.Revision},
-			{Key: s.store.ClusterDataKey(), Revision: state.Revision},
-		}
-		limited, cancel := context.WithTimeout(ctx, s.timeout)
-		_, err = s.store.Commit(limited, conditions, []store.Op{{Key: key, Value: value}})
+		writeCtx, cancel := context.WithTimeout(ctx, s.timeout)
+		err = s.record.CompareAndSwapWithData(writeCtx, stored.Revision, state.Revision, next)
 		cancel()
 		if err == nil {
 			_, err = s.read(ctx) // the next caller must not depend on the watch

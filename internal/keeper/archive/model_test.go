@@ -118,7 +118,7 @@ func (i *instance) canFollow(source *instance) bool {
 		return false
 	}
 	child := source.timeline.childOf(i.timeline)
-	return i.timeline == source.timeline || child != nil && i.position <= child.fork
+	return i.timeline == source.timeline || (child != nil && i.position <= child.fork)
 }
 
 // stream receives source's WAL up to end.
@@ -191,7 +191,9 @@ func (i *instance) resync(source *instance, rewind bool) {
 // nextReady returns the file that the archiver takes next.
 func (i *instance) nextReady() (next walFile, ok bool) {
 	for _, name := range slices.Sorted(maps.Keys(i.files)) {
-		if f := i.files[name]; f.Status == wal.Ready && (!ok || f.End == 0 && next.End != 0) {
+		f := i.files[name]
+		historyFirst := f.End == 0 && next.End != 0
+		if f.Status == wal.Ready && (!ok || historyFirst) {
 			next = f
 			ok = true
 		}

@@ -2,13 +2,12 @@ package archive
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -21,7 +20,7 @@ const (
 	recheckInterval = 30 * time.Second
 )
 
-// recorder keeps the ledger in step with the master's archiver. One goroutine uses it.
+// recorder keeps the ledger in step with the master's archiver. It is not safe for concurrent use.
 type recorder struct {
 	*Archiver
 	missing      int
@@ -53,10 +52,10 @@ func (r *recorder) record(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	primary := decide.Primary{
+	primary := policy.Primary{
 		DB: s.Local.DB.UID, Position: s.Sample.Position, WAL: listing.Directory, Spool: spooled, Backup: listing.Backup,
 	}
-	updateErr := r.ledger.update(ctx, s, func(l decide.Ledger) decide.Ledger { return l.WithPrimary(primary) })
+	updateErr := r.ledger.update(ctx, s, func(l policy.Ledger) policy.Ledger { return l.WithPrimary(primary) })
 	ledger, err := r.ledger.get(ctx, s.Data.Cluster.UID)
 	if err != nil {
 		return err
@@ -107,19 +106,18 @@ func (r *recorder) checkMaster(ctx context.Context, s State) error {
 
 	limited, cancel := context.WithTimeout(ctx, r.opts.StoreTimeout)
 	defer cancel()
-	kv, err := r.opts.Store.Get(limited, r.opts.Store.KeeperKey(master.Spec.KeeperUID))
+	info, err := r.opts.Store.KeeperRecord(master.Spec.KeeperUID).Get(limited)
 	if err != nil {
 		return fmt.Errorf("read the info of the master's keeper: %w", err)
 	}
-	var info cluster.KeeperInfo
-	if kv == nil || json.Unmarshal(kv.Value, &info) != nil || info.Features.Has(cluster.ArchiveLedger) {
+	if info.Value == nil || info.Value.Features.Has(cluster.ArchiveLedger) {
 		return nil
 	}
 	return r.ledger.update(ctx, s, deactivate)
 }
 
 // deactivate returns l such that it expects no further files.
-func deactivate(l decide.Ledger) decide.Ledger {
-	l.Since = decide.Point{}
+func deactivate(l policy.Ledger) policy.Ledger {
+	l.Since = policy.Point{}
 	return l
 }

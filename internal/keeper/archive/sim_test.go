@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -156,13 +156,13 @@ func TestSimulationCatchesInjectedBugs(t *testing.T) {
 
 // simulation is a cluster of three members and its archive.
 type simulation struct {
-	t     *testing.T
-	rng   *rand.Rand
-	bug   bug
-	dir   string
-	store *store.Client
-	now   time.Duration
-	calm  bool // there are no more faults
+	t        *testing.T
+	rng      *rand.Rand
+	bug      bug
+	dir      string
+	store    *store.Client
+	now      time.Duration
+	noFaults bool
 
 	members        []*member
 	master, routed *member   // nil: none
@@ -209,7 +209,7 @@ func simulate(t *testing.T, seed uint64, bug bug) *simulation {
 	if err != nil {
 		dir = t.TempDir()
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	s := &simulation{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), bug: bug, dir: dir,
 		store:    store.NewClient(memory.New().Client("keepers", nil), "stolon/cluster", "c"),
@@ -238,7 +238,7 @@ func simulate(t *testing.T, seed uint64, bug bug) *simulation {
 	return s
 }
 
-func (s *simulation) chance(percent int) bool { return !s.calm && s.rng.IntN(100) < percent }
+func (s *simulation) chance(percent int) bool { return !s.noFaults && s.rng.IntN(100) < percent }
 
 func (s *simulation) logf(format string, args ...any) {
 	s.events = append(s.events, fmt.Sprintf(format, args...))
@@ -295,7 +295,7 @@ func (s *simulation) step() {
 
 // settle lets each part act in turn, without faults.
 func (s *simulation) settle(rounds int) {
-	s.calm = true
+	s.noFaults = true
 	s.archiveDown = false
 	for _, m := range s.members {
 		m.up = true
@@ -317,7 +317,7 @@ func (s *simulation) settle(rounds int) {
 			m.drain()
 		}
 	}
-	s.calm = false
+	s.noFaults = false
 }
 
 // publish writes the cluster data. The store needs only its revision.
@@ -348,8 +348,7 @@ func (s *simulation) publish() {
 	}
 
 	var err error
-	write := store.Op{Key: s.store.ClusterDataKey(), Value: []byte("{}")}
-	s.revision, err = s.store.Commit(s.t.Context(), nil, []store.Op{write})
+	s.revision, err = s.store.PutClusterData(s.t.Context(), &cluster.ClusterData{}, s.revision, nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -435,12 +434,12 @@ func (s *simulation) checkSurvives(name, content string) {
 }
 
 // ledger returns the ledger in the store.
-func (s *simulation) ledger() (l decide.Ledger, revision int64) {
-	kv, err := (&storedLedger{store: s.store, timeout: time.Minute}).read(s.t.Context())
+func (s *simulation) ledger() (l policy.Ledger, revision int64) {
+	stored, err := newStoredLedger(s.store, time.Minute).read(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return decodeLedger(kv, clusterUID), kv.Revision
+	return ledgerOf(stored, clusterUID), stored.Revision
 }
 
 func (s *simulation) checkLedger() {
@@ -482,7 +481,7 @@ func (s *simulation) checkArchive() {
 
 	// The report may include files that a lost master has archived, but not recorded.
 	switch status := s.routed.archiver.Status(); {
-	case status.Missing < missing || missing > 0 && !status.Stalled:
+	case status.Missing < missing || (missing > 0 && !status.Stalled):
 		s.violate(gapNotReported, "%d files are missing, and the status is %+v", missing, status)
 	case missing > 0:
 		s.reached[gapReported]++
@@ -494,16 +493,18 @@ func (s *simulation) checkArchive() {
 // holdsAsAmbiguous reports whether the file is in the spool, and K18 forbids archiving it.
 func (m *member) holdsAsAmbiguous(name string) bool {
 	l, _ := m.sim.ledger()
-	return slices.ContainsFunc(m.spooled(), func(f decide.Spooled) bool {
+	return slices.ContainsFunc(m.spooled(), func(f policy.Spooled) bool {
 		return f.Name == name && m.sim.creators[f.Timeline] > 1 && !slices.Contains(l.Masters, f.Source)
 	})
 }
 
-func (m *member) spooled() []decide.Spooled {
+func (m *member) spooled() []policy.Spooled {
 	spooled, err := spoolOf(m.dataDir, clusterUID).list()
 	m.check(err)
 	return spooled
 }
+
+func (m *member) isRunningPrimary() bool { return m.running && m.primary }
 
 func (m *member) db() string { return m.local.DB.UID }
 
@@ -615,7 +616,7 @@ func (m *member) converge() {
 	available := master != nil && master.running && master.primary
 	resync := available && !m.canFollow(&master.instance)
 	m.running = m.running && !resync
-	if !m.running && !m.preserve(resync) || !available {
+	if (!m.running && !m.preserve(resync)) || !available {
 		return
 	}
 	if resync {
@@ -655,7 +656,7 @@ func (m *member) convergeAsMaster() {
 	if !m.running {
 		m.running = true
 		m.released = false
-		if m.primary && slices.ContainsFunc(m.spooled(), func(f decide.Spooled) bool { return f.Source == m.db() }) {
+		if m.primary && slices.ContainsFunc(m.spooled(), func(f policy.Spooled) bool { return f.Source == m.db() }) {
 			s.reached[masterReturned]++
 		}
 	}
@@ -682,7 +683,7 @@ func (m *member) advance(bytes wal.LSN) {
 	case !m.running:
 	case m.primary:
 		m.extend(m.position + bytes)
-	case source.running && source.primary && source.db() == m.local.Followed.DB && m.canFollow(&source.instance):
+	case source.isRunningPrimary() && source.db() == m.local.Followed.DB && m.canFollow(&source.instance):
 		m.stream(&source.instance, m.position+3*bytes)
 	}
 }
@@ -692,7 +693,7 @@ func (m *member) runArchiver() bool {
 	s := m.sim
 	held := !m.released && s.bug != archiveIsNotHeld
 	f, ok := m.nextReady()
-	if !ok || !m.running || !m.primary || held {
+	if !ok || !m.isRunningPrimary() || held {
 		return false
 	}
 	if m == s.routed { // a replaced master archives until its keeper learns of that (doc/safety.md)
@@ -729,7 +730,8 @@ func (m *member) collect() {
 	}
 	_, err := m.archiver.collect(s.t.Context())
 	m.check(err)
-	if _, revision := s.ledger(); m.running && m.archiver.ledger.cached.Revision < revision {
+	_, revision := s.ledger()
+	if cached := m.archiver.ledger.cached; m.running && cached != nil && cached.Revision < revision {
 		s.reached[staleLedger]++
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/atomicfile"
-	"stolon/internal/keeper/archive/decide"
+	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -45,14 +45,14 @@ func spoolOf(dataDir, clusterUID string) spool {
 // dirName returns a UID as one path element that needs no quoting in a shell.
 func dirName(uid string) string { return strings.ReplaceAll(url.QueryEscape(uid), ".", "%2E") }
 
-func (s spool) path(f decide.Spooled) string { return filepath.Join(s.dir, dirName(f.Source), f.Name) }
+func (s spool) path(f policy.Spooled) string { return filepath.Join(s.dir, dirName(f.Source), f.Name) }
 
-func (s spool) statusPath(f decide.Spooled, status wal.ArchiveStatus) string {
+func (s spool) statusPath(f policy.Spooled, status wal.ArchiveStatus) string {
 	return filepath.Join(s.dir, dirName(f.Source), statusName, f.Name+"."+string(status))
 }
 
 // list returns the spooled files: timeline histories first, as PostgreSQL archives them, then oldest first.
-func (s spool) list() ([]decide.Spooled, error) {
+func (s spool) list() ([]policy.Spooled, error) {
 	text, err := os.ReadFile(filepath.Join(s.dir, segmentSizeName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -66,7 +66,7 @@ func (s spool) list() ([]decide.Spooled, error) {
 	}
 
 	type key struct{ source, name string }
-	found := map[key]decide.Spooled{}
+	found := map[key]policy.Spooled{}
 	err = fs.WalkDir(os.DirFS(s.dir), ".", func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return ignoreNotExist(err)
@@ -78,7 +78,7 @@ func (s spool) list() ([]decide.Spooled, error) {
 		if err != nil || !ok || e.IsDir() {
 			return nil
 		}
-		f := decide.Spooled{Entry: wal.Entry{File: file, Status: found[key{source, name}].Status}, Source: source}
+		f := policy.Spooled{Entry: wal.Entry{File: file, Status: found[key{source, name}].Status}, Source: source}
 		if done {
 			f.Status = wal.Done
 		}
@@ -86,14 +86,14 @@ func (s spool) list() ([]decide.Spooled, error) {
 		return nil
 	})
 
-	spooled := slices.SortedFunc(maps.Values(found), func(a, b decide.Spooled) int {
+	spooled := slices.SortedFunc(maps.Values(found), func(a, b policy.Spooled) int {
 		return cmp.Or(cmp.Compare(a.End, b.End), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Source, b.Source))
 	})
 	return spooled, err
 }
 
 // add calls put to create the file at the given path, and makes the result durable.
-func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) error) error {
+func (s spool) add(f policy.Spooled, segmentSize uint64, put func(path string) error) error {
 	source := filepath.Dir(s.path(f))
 	_, sourceErr := os.Stat(filepath.Join(source, statusName))
 	_, sizeErr := os.Stat(filepath.Join(s.dir, segmentSizeName))
@@ -105,8 +105,10 @@ func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) e
 			return err
 		}
 		root := filepath.Dir(s.dir)
-		if err := errors.Join(atomicfile.SyncDir(s.dir), atomicfile.SyncDir(root), atomicfile.SyncDir(filepath.Dir(root))); err != nil {
-			return err
+		for _, dir := range []string{s.dir, root, filepath.Dir(root)} {
+			if err := atomicfile.SyncDir(dir); err != nil {
+				return err
+			}
 		}
 	}
 
@@ -117,7 +119,7 @@ func (s spool) add(f decide.Spooled, segmentSize uint64, put func(path string) e
 }
 
 // setStatus creates a status file. It is durable, so that an archived file isn't offered again.
-func (s spool) setStatus(f decide.Spooled, status wal.ArchiveStatus) error {
+func (s spool) setStatus(f policy.Spooled, status wal.ArchiveStatus) error {
 	path := s.statusPath(f, status)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err
@@ -126,7 +128,7 @@ func (s spool) setStatus(f decide.Spooled, status wal.ArchiveStatus) error {
 }
 
 // remove removes a file. Its status Done goes last, so that an archived file never looks like one that isn't.
-func (s spool) remove(f decide.Spooled) error {
+func (s spool) remove(f policy.Spooled) error {
 	for _, path := range []string{s.statusPath(f, wal.Ready), s.path(f), s.statusPath(f, wal.Done)} {
 		if err := ignoreNotExist(os.Remove(path)); err != nil {
 			return err

@@ -1,4 +1,4 @@
-package decide
+package policy
 
 import (
 	"strconv"
@@ -10,6 +10,7 @@ import (
 // Transfer is how a file of pg_wal enters the spool.
 type Transfer int
 
+// The kinds of transfer.
 const (
 	None   Transfer = iota // it doesn't
 	Copy                   // it stays in pg_wal too
@@ -53,11 +54,11 @@ func WhileRunning(dir wal.Directory, l Ledger, r Running) []Action {
 			continue
 		}
 
-		a := Action{File: e.File, MarkDone: e.Status == "" || e.Status == wal.Ready && !r.HasArchiver}
+		a := Action{File: e.File, MarkDone: e.Status == "" || (e.Status == wal.Ready && !r.HasArchiver)}
 		if !l.Has(e.File) {
 			orphaned := e.Timeline < max(r.Timeline, r.MasterTimeline)
 			nearlyRecycled := e.Kind == wal.Segment && e.End+wal.LSN(r.KeepSize/2) <= received
-			if !l.expects(e.File) || !orphaned && !nearlyRecycled {
+			if !l.expects(e.File) || (!orphaned && !nearlyRecycled) {
 				continue
 			}
 			a.Transfer = Copy

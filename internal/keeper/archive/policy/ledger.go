@@ -1,12 +1,14 @@
-// Package decide decides which WAL files a keeper spools and which of them it archives (doc/protocol.md K18).
+// Package policy decides which WAL files a keeper spools and which of them it archives (doc/protocol.md K18).
 // It is pure.
 //
 // Start with Ledger, the cluster's record of what is archived. collect.go decides what enters the spool, and
 // drain.go what leaves it.
-package decide
+package policy
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"maps"
 	"slices"
 
@@ -39,7 +41,7 @@ type Point struct {
 }
 
 func (p Point) before(q Point) bool {
-	return p.Timeline < q.Timeline || p.Timeline == q.Timeline && p.LSN < q.LSN
+	return p.Timeline < q.Timeline || (p.Timeline == q.Timeline && p.LSN < q.LSN)
 }
 
 // Range is the consecutive segments of a timeline from From up to, but not including, To.
@@ -47,6 +49,14 @@ type Range struct {
 	Timeline uint64  `json:"timeline"`
 	From     wal.LSN `json:"from"`
 	To       wal.LSN `json:"to"`
+}
+
+// Equal reports whether two ledgers have the same content.
+func (l Ledger) Equal(other Ledger) bool {
+	// The JSON form doesn't distinguish nil from empty, and can't fail for these types.
+	a, _ := json.Marshal(l)
+	b, _ := json.Marshal(other)
+	return bytes.Equal(a, b)
 }
 
 // Active reports whether the master archives and keeps the ledger.

@@ -1,4 +1,4 @@
-package decide
+package policy
 
 import (
 	"slices"
@@ -28,6 +28,7 @@ type Survivor struct {
 // Verdict is what becomes of a spooled file.
 type Verdict int
 
+// The verdicts.
 const (
 	Hold    Verdict = iota // it may yet be needed, but must not be archived now
 	Due                    // it is part of the surviving history, and no archiver of PostgreSQL has it
