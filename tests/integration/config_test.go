@@ -25,7 +25,7 @@ const waitTimeout = 45 * time.Second
 func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2})
-	if _, output, code := c.RunCtl("", "update", "-p", `{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 || !strings.Contains(output, "no parameter's name") {
+	if _, output, code := c.RunCtl("", "update", "-p", `{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 || !strings.Contains(output, "not a valid parameter name") {
 		t.Errorf("update takes a name that is none: exit status %d, %s", code, output)
 	}
 	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late

@@ -43,7 +43,7 @@ type Libpq struct {
 }
 
 // overrides returns the connection settings that neutralize l.Variables. Users set these for their
-// own connections; within the cluster PGPASSWORD, for example, would win over the password file.
+// own connections; within the cluster PGPASSWORD, for example, would override the password file.
 func (l Libpq) overrides() map[string]string {
 	byVariable := map[string]map[string]string{
 		"PGCHANNELBINDING":     {"channel_binding": "prefer"},

@@ -1,12 +1,11 @@
-// Package conf makes what PostgreSQL is configured with: parameters, the
-// pg_hba lines, connection strings, recovery settings. It is pure: values in,
-// text out, the same values giving the same bytes.
+// Package conf renders and parses PostgreSQL's configuration: parameters, pg_hba.conf entries,
+// connection strings and recovery settings. It is pure, and its output is deterministic.
 //
-// Start with Config; Parameters (parameters.go) and HBA (hba.go) make its
-// parts, File (file.go) writes it as postgresql.conf.
+// Start with Config. Parameters (parameters.go) and HBA (hba.go) compute its parts, and File (file.go)
+// renders it as postgresql.conf.
 package conf
 
-// Config is everything an instance is configured with.
+// Config is the complete configuration of an instance.
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
 	HBA        []string          // lines of pg_hba.conf
@@ -15,9 +14,9 @@ type Config struct {
 
 // Recovery makes an instance a standby, or lets it recover from an archive.
 type Recovery struct {
-	// Standby asks for standby.signal, else recovery.signal.
+	// Standby selects standby.signal instead of recovery.signal.
 	Standby bool
-	// PrimaryConninfo "" follows no server: the instance waits, read-only.
+	// PrimaryConninfo is empty for a standby that follows no server and stays read-only.
 	PrimaryConninfo string
 	PrimarySlotName string
 	MinApplyDelay   string
@@ -29,11 +28,10 @@ type Recovery struct {
 	Target map[string]string
 }
 
-// Parameters returns the recovery settings as parameters. What r leaves empty
-// is written empty, so that nothing in the user's parameters can make a
-// standby follow the wrong server; but restore_command and
-// recovery_min_apply_delay, which users do set, stay theirs where r has none,
-// unless the standby follows no server: then it gets nothing from an archive either.
+// Parameters returns the recovery settings as parameters. primary_conninfo and primary_slot_name are
+// set even if they are empty, so that no user parameter can make a standby follow the wrong server.
+// restore_command and recovery_min_apply_delay keep the user's values unless r sets them. However, a
+// standby that follows no server gets no WAL from an archive either.
 func (r *Recovery) Parameters() map[string]string {
 	out := map[string]string{
 		"primary_conninfo":  r.PrimaryConninfo,
@@ -60,23 +58,21 @@ func (r *Recovery) Parameters() map[string]string {
 	return out
 }
 
-// namePrefix starts every application and slot name that is stolon's.
+// namePrefix is the prefix of stolon's application names and slot names.
 const namePrefix = "stolon_"
 
-// FakeStandby is a name that no standby has: a primary that waits for it
-// acknowledges nothing.
+// FakeStandby is a name that no standby has. A primary that waits for it acknowledges no commit.
 const FakeStandby = "stolonfakestandby"
 
-// ApplicationName returns what the standby with the DB UID calls itself; the primary's
-// synchronous_standby_names lists it under that name.
+// ApplicationName returns the application_name of the standby with this DB UID, by which
+// synchronous_standby_names lists it.
 func ApplicationName(dbUID string) string { return namePrefix + dbUID }
 
 // SlotName returns the name of the replication slot of the standby with the DB UID, or
 // of an additional slot.
 func SlotName(dbUID string) string { return namePrefix + dbUID }
 
-// DBUID returns the DB UID in an application or slot name; false when the name
-// isn't stolon's.
+// DBUID returns the DB UID in an application or slot name, and false if the name is not stolon's.
 func DBUID(name string) (string, bool) {
 	if len(name) <= len(namePrefix) || name[:len(namePrefix)] != namePrefix {
 		return "", false

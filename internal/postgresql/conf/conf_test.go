@@ -40,7 +40,7 @@ func TestParameters(t *testing.T) {
 	}{
 		{"defaults", func(*ParametersInput) {}, with(), ""},
 		{"user's parameters stay", user("work_mem", "8MB"), with("work_mem", "8MB"), ""},
-		{"user's win over the previous configuration's", func(in *ParametersInput) {
+		{"user parameters override the previous configuration", func(in *ParametersInput) {
 			in.Previous = map[string]string{"work_mem": "1MB", "datestyle": "iso, mdy"}
 			in.User = map[string]string{"work_mem": "8MB"}
 		}, with("work_mem", "8MB", "datestyle", "iso, mdy"), ""},
@@ -52,30 +52,42 @@ func TestParameters(t *testing.T) {
 		{"wal_level logical is the user's", user("wal_level", "logical"), with("wal_level", "logical"), ""},
 		{"wal_level archive is not", user("wal_level", "archive"), with(), ""},
 		{"wal_keep_size is the user's", user("wal_keep_size", "1GB"), with("wal_keep_size", "1GB"), ""},
-		{"retry interval is the user's", user("wal_retrieve_retry_interval", "5s"), with("wal_retrieve_retry_interval", "5s"), ""},
+		{"retry interval is the user's", user("wal_retrieve_retry_interval", "5s"),
+			with("wal_retrieve_retry_interval", "5s"), ""},
 		{"what the keeper manages is not", user("port", "1", "hot_standby", "off", "listen_addresses", "*",
 			"unix_socket_directories", "/x", "max_wal_senders", "1", "synchronous_standby_names", "x"), with(),
 			"hot_standby listen_addresses max_wal_senders port synchronous_standby_names unix_socket_directories"},
 		{"wal_log_hints is the user's without pg_rewind", user("wal_log_hints", "on"), with("wal_log_hints", "on"), ""},
-		{"pg_rewind needs wal_log_hints", func(in *ParametersInput) { in.UsePgrewind = true }, with("wal_log_hints", "on"), ""},
-		{"max_wal_senders does not wrap", func(in *ParametersInput) { in.MaxStandbys, in.AdditionalWalSenders = 65535, 65535 },
+		{"pg_rewind needs wal_log_hints", func(in *ParametersInput) { in.UsePgrewind = true }, with("wal_log_hints", "on"),
+			""},
+		{"max_wal_senders does not wrap",
+			func(in *ParametersInput) { in.MaxStandbys, in.AdditionalWalSenders = 65535, 65535 },
 			with("max_replication_slots", "65535", "max_wal_senders", "196607"), ""},
-		{"no restart past the keeper under synchronous replication", func(in *ParametersInput) {
+		{"no automatic restart under synchronous replication", func(in *ParametersInput) {
 			in.Synchronous, in.SyncNames = true, FakeStandby
 			in.User = map[string]string{"restart_after_crash": "on"}
 		}, with("restart_after_crash", "off", "synchronous_standby_names", "stolonfakestandby"), ""},
 		{"parameters of an older version are left out", user("wal_keep_segments", "20"), with(), "wal_keep_segments"},
-		{"so are those that this version has dropped", func(in *ParametersInput) { in.Major, in.User = 17, map[string]string{"old_snapshot_threshold": "1h"} }, with(), "old_snapshot_threshold"},
-		{"but not those that it still has", func(in *ParametersInput) { in.Major, in.User = 15, map[string]string{"old_snapshot_threshold": "1h"} },
+		{"so are those that this version has dropped", func(in *ParametersInput) {
+			in.Major, in.User = 17,
+				map[string]string{"old_snapshot_threshold": "1h"}
+		}, with(), "old_snapshot_threshold"},
+		{"but not those that it still has",
+			func(in *ParametersInput) { in.Major, in.User = 15, map[string]string{"old_snapshot_threshold": "1h"} },
 			with("old_snapshot_threshold", "1h"), ""},
 		{"nobody but the keeper chooses the primary", user("primary_conninfo", "host=x"), with(), "primary_conninfo"},
-		{"upper case is no way past the keeper", user("HBA_File", "/x", "Port", "1", "Work_Mem", "8MB"), with("Work_Mem", "8MB"), "HBA_File Port"},
-		{"a name that is none would spoil the whole file", user("log-min-duration-statement", "1", "a b", "1", "", "1", "a.b.c", "1", "x\ny", "1", "a.b", "1"),
+		{"names are case-insensitive", user("HBA_File", "/x", "Port", "1", "Work_Mem", "8MB"), with("Work_Mem", "8MB"),
+			"HBA_File Port"},
+		{"an invalid name would invalidate the whole file",
+			user("log-min-duration-statement", "1", "a b", "1", "", "1", "a.b.c", "1", "x\ny", "1", "a.b", "1"),
 			with("a.b", "1"), " a b a.b.c log-min-duration-statement x\ny"},
-		{"another file may not be included", user("include", "/x", "include_dir", "/x", "include_if_exists", "/x"), with(), "include include_dir include_if_exists"},
-		{"the keeper stays able to connect", user("unix_socket_permissions", "0077", "superuser_reserved_connections", "0"), with(),
+		{"another file may not be included", user("include", "/x", "include_dir", "/x", "include_if_exists", "/x"), with(),
+			"include include_dir include_if_exists"},
+		{"the keeper stays able to connect", user("unix_socket_permissions", "0077", "superuser_reserved_connections", "0"),
+			with(),
 			"superuser_reserved_connections unix_socket_permissions"},
-		{"as far as there is room", user("unix_socket_permissions", "0700", "superuser_reserved_connections", "0", "max_connections", "5"),
+		{"unless max_connections is too low to reserve any",
+			user("unix_socket_permissions", "0700", "superuser_reserved_connections", "0", "max_connections", "5"),
 			with("unix_socket_permissions", "0700", "superuser_reserved_connections", "0", "max_connections", "5"), ""},
 	}
 	for _, tt := range tests {
@@ -98,9 +110,16 @@ func TestParameters(t *testing.T) {
 }
 
 func TestReportedLeavesManagedParametersOut(t *testing.T) {
-	file := map[string]string{"work_mem": "8MB", "wal_level": "replica", "port": "1", "restart_after_crash": "off", "wal_retrieve_retry_interval": "2s"}
-	got := Reported(file, map[string]string{"restart_after_crash": "on", "restore_command": "cp /a/%f %p", "wal_keep_size": "1GB", "port": "1", "primary_conninfo": "x"})
-	want := map[string]string{"work_mem": "8MB", "wal_level": "replica", "restart_after_crash": "on", "restore_command": "cp /a/%f %p", "wal_keep_size": "1GB"}
+	file := map[string]string{
+		"work_mem": "8MB", "wal_level": "replica", "port": "1", "restart_after_crash": "off",
+		"wal_retrieve_retry_interval": "2s",
+	}
+	got := Reported(file, map[string]string{"restart_after_crash": "on", "restore_command": "cp /a/%f %p",
+		"wal_keep_size": "1GB", "port": "1", "primary_conninfo": "x"})
+	want := map[string]string{
+		"work_mem": "8MB", "wal_level": "replica", "restart_after_crash": "on", "restore_command": "cp /a/%f %p",
+		"wal_keep_size": "1GB",
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("Reported = %v, want %v", got, want)
 	}
@@ -137,7 +156,7 @@ restore_command = 'cp ''/a b/%f'' "%p"'
 	}
 }
 
-func TestFileOfAStandbyOfNobodyFollowsNobody(t *testing.T) {
+func TestStandbyWithoutPrimaryHasNoWALSource(t *testing.T) {
 	got := File(Config{
 		Parameters: map[string]string{"restore_command": "cp"},
 		Recovery:   &Recovery{Standby: true, TargetTimeline: "current"},
@@ -148,16 +167,18 @@ func TestFileOfAStandbyOfNobodyFollowsNobody(t *testing.T) {
 	}
 }
 
-func TestFileOfAPointInTimeRecoveryPromotesAtItsEnd(t *testing.T) {
+func TestPointInTimeRecoveryPromotesAtTarget(t *testing.T) {
 	got := File(Config{Recovery: &Recovery{Target: map[string]string{"recovery_target_time": "2026-01-01 00:00:00+00"}}})
-	for _, want := range []string{"recovery_target_time = '2026-01-01 00:00:00+00'\n", "recovery_target_action = 'promote'\n"} {
+	for _, want := range []string{
+		"recovery_target_time = '2026-01-01 00:00:00+00'\n", "recovery_target_action = 'promote'\n",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("File = %s\nwithout %s", got, want)
 		}
 	}
 }
 
-// unescapeFile is PostgreSQL's reading of a quoted configuration value.
+// unescapeFile parses a quoted configuration value as PostgreSQL does.
 func unescapeFile(s string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -179,13 +200,14 @@ func unescapeFile(s string) string {
 	return b.String()
 }
 
-func FuzzFileGivesEveryValueBack(f *testing.F) {
+func FuzzFileRoundTripsValues(f *testing.F) {
 	f.Add(`a\b'c "d"` + "\n\t")
 	f.Fuzz(func(t *testing.T, v string) {
 		text := File(Config{Parameters: map[string]string{"x": v}})
 		inner, ok := strings.CutPrefix(text, "x = '")
 		inner, ok2 := strings.CutSuffix(inner, "'\n")
-		if !ok || !ok2 || strings.Contains(inner, "\n") || unescapeFile(inner) != v {
+		isOneLine := ok && ok2 && !strings.Contains(inner, "\n")
+		if !isOneLine || unescapeFile(inner) != v {
 			t.Errorf("File of %q = %q", v, text)
 		}
 	})
@@ -197,16 +219,15 @@ func TestConninfo(t *testing.T) {
 		p    Primary
 		want string
 	}{
-		{"sorted, empty values left out", Primary{Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: "stolon_d42b6112"},
+		{"sorted, empty values left out", Primary{
+			Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: "stolon_d42b6112",
+		},
 			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 sslmode=prefer user=repl"},
 		{"blank, quote and backslash", Primary{Host: "h", User: "r", Password: `a b'c\d`},
 			`host=h password=a\ b\'c\\d sslmode=prefer user=r`},
+		{"TLS", Primary{Host: "h", User: "r", TLS: TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
+			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},
 	}
-	tests = append(tests, struct {
-		name string
-		p    Primary
-		want string
-	}{"TLS", Primary{Host: "h", User: "r", TLS: TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}}, `host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`})
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := tt.p.Conninfo(); got != tt.want {
@@ -216,7 +237,7 @@ func TestConninfo(t *testing.T) {
 	}
 }
 
-func FuzzConninfoGivesThePasswordBack(f *testing.F) {
+func FuzzConninfoRoundTripsPassword(f *testing.F) {
 	f.Add(`a b'c\d`)
 	f.Fuzz(func(t *testing.T, password string) {
 		if password == "" || strings.ContainsRune(password, 0) {
@@ -254,45 +275,73 @@ func TestHBA(t *testing.T) {
 		"host replication repl 0.0.0.0/0 md5", "host replication repl ::0/0 md5",
 	}
 	users := []string{"host all all 0.0.0.0/0 md5", "host all all ::0/0 md5"}
-	probes := []string{"host stolon-proxy stolon-proxy 0.0.0.0/0 scram-sha-256", "host stolon-proxy stolon-proxy ::0/0 scram-sha-256"}
-	keptOut := []string{"host stolon-proxy stolon-proxy 0.0.0.0/0 password", "host stolon-proxy stolon-proxy ::0/0 password"}
+	probes := []string{
+		"host stolon-proxy stolon-proxy 0.0.0.0/0 scram-sha-256", "host stolon-proxy stolon-proxy ::0/0 scram-sha-256",
+	}
+	keptOut := []string{
+		"host stolon-proxy stolon-proxy 0.0.0.0/0 password", "host stolon-proxy stolon-proxy ::0/0 password",
+	}
 	tests := []struct {
 		name string
 		in   HBAInput
 		want []string
 	}{
 		{"KEEP-HBA-1: all, no pgHBA", HBAInput{Superuser: su, Replication: repl}, slices.Concat(local, everywhere, users)},
-		{"KEEP-HBA-2: all, with pgHBA", HBAInput{Superuser: su, Replication: repl, Users: []string{"host a b 10.0.0.0/8 reject"}},
+		{"KEEP-HBA-2: all, with pgHBA", HBAInput{
+			Superuser: su, Replication: repl, Users: []string{"host a b 10.0.0.0/8 reject"},
+		},
 			slices.Concat(local, everywhere, probes, []string{"host a b 10.0.0.0/8 reject"})},
-		{"an empty pgHBA lets nobody in", HBAInput{Superuser: su, Replication: repl, Users: []string{}}, slices.Concat(local, everywhere, probes)},
+		{"an empty pgHBA admits nobody", HBAInput{Superuser: su, Replication: repl, Users: []string{}},
+			slices.Concat(local, everywhere, probes)},
 		{"passwords stored as SCRAM only", HBAInput{Superuser: su, Replication: repl, UsersMethod: "scram-sha-256"},
-			slices.Concat(local, everywhere, []string{"host all all 0.0.0.0/0 scram-sha-256", "host all all ::0/0 scram-sha-256"})},
-		{"KEEP-HBA-3: strict, master", HBAInput{Superuser: su, Replication: repl, Strict: true, Others: []string{"192.168.0.3", "192.168.0.2"}},
+			slices.Concat(local, everywhere,
+				[]string{"host all all 0.0.0.0/0 scram-sha-256", "host all all ::0/0 scram-sha-256"})},
+		{"KEEP-HBA-3: strict, master", HBAInput{
+			Superuser: su, Replication: repl, Strict: true, Others: []string{"192.168.0.3", "192.168.0.2"},
+		},
 			slices.Concat(local, []string{
 				"host all stolon 192.168.0.2/32 trust", "host replication repl 192.168.0.2/32 md5",
 				"host all stolon 192.168.0.3/32 trust", "host replication repl 192.168.0.3/32 md5",
 			}, users)},
-		{"KEEP-HBA-4: strict, standby", HBAInput{Superuser: su, Replication: repl, Strict: true}, slices.Concat(local, users)},
-		{"TLS only", HBAInput{Superuser: su, Replication: repl, TLSOnly: true, SlotSync: true, UsersKeptOut: true}, slices.Concat(local, []string{
+		{"KEEP-HBA-4: strict, standby", HBAInput{Superuser: su, Replication: repl, Strict: true},
+			slices.Concat(local, users)},
+		{"TLS only", HBAInput{
+			Superuser: su, Replication: repl, TLSOnly: true, SlotSync: true, UsersKeptOut: true,
+		}, slices.Concat(local, []string{
 			"hostssl all stolon 0.0.0.0/0 trust", "hostssl all stolon ::0/0 trust",
 			"hostssl replication repl 0.0.0.0/0 md5", "hostssl replication repl ::0/0 md5",
 			"hostssl postgres repl 0.0.0.0/0 md5", "hostssl postgres repl ::0/0 md5",
 		})},
-		{"certificates", HBAInput{Superuser: HBALogin{User: "stolon", Method: "cert", Local: "peer"}, Replication: HBALogin{User: "repl", Method: "cert", Local: "md5"}, Strict: true, Others: []string{"::1"}, UsersKeptOut: true},
-			[]string{"local postgres stolon peer", "local replication repl md5", "hostssl all stolon ::1/128 cert", "hostssl replication repl ::1/128 cert"}},
+		{"certificates", HBAInput{
+			Superuser: HBALogin{User: "stolon", Method: "cert", Local: "peer"}, Replication: HBALogin{User: "repl",
+				Method: "cert", Local: "md5"}, Strict: true, Others: []string{"::1"}, UsersKeptOut: true,
+		},
+			[]string{
+				"local postgres stolon peer", "local replication repl md5", "hostssl all stolon ::1/128 cert",
+				"hostssl replication repl ::1/128 cert",
+			}},
 		{"internal only", HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true}, local},
-		{"internal only, with pgHBA", HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true, Users: []string{"x"}},
+		{"internal only, with pgHBA", HBAInput{
+			Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true, Users: []string{"x"},
+		},
 			local},
-		{"strict takes IPv6 addresses and host names", HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true,
-			Others: []string{"fd00::2", "db2.example.com", "samenet"}},
+		{"strict accepts IPv6 addresses and host names",
+			HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true,
+				Others: []string{"fd00::2", "db2.example.com", "samenet"}},
 			slices.Concat(local, []string{
 				"host all stolon db2.example.com trust", "host replication repl db2.example.com md5",
 				"host all stolon fd00::2/128 trust", "host replication repl fd00::2/128 md5",
 				`host all stolon "samenet" trust`, `host replication repl "samenet" md5`,
 			})},
-		{"names that mean something else are quoted", HBAInput{Superuser: HBALogin{User: "all", Method: "scram-sha-256"}, Replication: HBALogin{User: `a "b",+`, Method: "md5"}, UsersKeptOut: true, Strict: true},
+		{"names that mean something else are quoted", HBAInput{
+			Superuser: HBALogin{User: "all", Method: "scram-sha-256"}, Replication: HBALogin{User: `a "b",+`, Method: "md5"},
+			UsersKeptOut: true, Strict: true,
+		},
 			[]string{`local postgres "all" scram-sha-256`, `local replication "a ""b"",+" md5`}},
-		{"a group sign is quoted", HBAInput{Superuser: HBALogin{User: "+dba", Method: "md5"}, Replication: HBALogin{User: "re-pl", Method: "md5"}, UsersKeptOut: true, Strict: true},
+		{"a group sign is quoted", HBAInput{
+			Superuser: HBALogin{User: "+dba", Method: "md5"}, Replication: HBALogin{User: "re-pl", Method: "md5"},
+			UsersKeptOut: true, Strict: true,
+		},
 			[]string{`local postgres "+dba" md5`, `local replication re-pl md5`}},
 	}
 	for _, tt := range tests {
@@ -351,7 +400,11 @@ func TestParseSyncNames(t *testing.T) {
 	}
 	for _, tt := range tests {
 		got, err := ParseSyncNames(tt.in)
-		if !slices.Equal(got, tt.want) || (err == nil) != (tt.wantErr == "") || err != nil && err.Error() != tt.wantErr {
+		gotErr := ""
+		if err != nil {
+			gotErr = err.Error()
+		}
+		if !slices.Equal(got, tt.want) || gotErr != tt.wantErr {
 			t.Errorf("ParseSyncNames(%q) = %q, %v, want %q, %q", tt.in, got, err, tt.want, tt.wantErr)
 		}
 	}
@@ -413,7 +466,9 @@ func TestCheckVersion(t *testing.T) {
 }
 
 func TestDBUIDOfNames(t *testing.T) {
-	for name, want := range map[string]string{"stolon_152523c0": "152523c0", "stolon_": "", "other": "", "stolonfakestandby": ""} {
+	for name, want := range map[string]string{
+		"stolon_152523c0": "152523c0", "stolon_": "", "other": "", "stolonfakestandby": "",
+	} {
 		if got, ok := DBUID(name); got != want || ok != (want != "") {
 			t.Errorf("DBUID(%q) = %q, %t, want %q", name, got, ok, want)
 		}
@@ -421,18 +476,21 @@ func TestDBUIDOfNames(t *testing.T) {
 }
 
 // The lines that 0.17 wrote for the clusters of the fixtures.
-func TestHBAIsWhat017Wrote(t *testing.T) {
+func TestHBAMatches017(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("testdata", "async.keeper0.pg_hba.conf"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Config{HBA: HBA(HBAInput{Superuser: HBALogin{User: "stolon", Method: "trust"}, Replication: HBALogin{User: "repl", Method: "trust"}})}
+	c := Config{
+		HBA: HBA(HBAInput{Superuser: HBALogin{User: "stolon", Method: "trust"},
+			Replication: HBALogin{User: "repl", Method: "trust"}}),
+	}
 	if got := HBAFile(c); got != string(text) {
 		t.Errorf("HBAFile = %s\nwant %s", got, text)
 	}
 }
 
-func TestParametersAreWhat017Wrote(t *testing.T) {
+func TestParametersMatch017(t *testing.T) {
 	for _, tt := range []struct {
 		file     string
 		in       ParametersInput
@@ -441,9 +499,12 @@ func TestParametersAreWhat017Wrote(t *testing.T) {
 		{"async.keeper0.postgresql.conf",
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471", MaxStandbys: 20, AdditionalWalSenders: 5},
 			&Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName("d42b6112"),
-				PrimaryConninfo: Primary{Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: ApplicationName("d42b6112")}.Conninfo()}},
+				PrimaryConninfo: Primary{
+					Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: ApplicationName("d42b6112"),
+				}.Conninfo()}},
 		{"sync.keeper0.postgresql.conf",
-			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477", MaxStandbys: 20, AdditionalWalSenders: 5, UsePgrewind: true,
+			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477", MaxStandbys: 20, AdditionalWalSenders: 5,
+				UsePgrewind: true,
 				Synchronous: true, SyncNames: SyncNames([]string{"152523c0", "c3330b75"}, nil)}, nil},
 	} {
 		t.Run(tt.file, func(t *testing.T) {

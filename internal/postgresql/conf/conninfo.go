@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// Conninfo is a libpq connection string: key=value, sorted by key, empty
-// values left out. Its text is stable, because a change of primary_conninfo's
-// means work for the standby.
+// Conninfo returns a libpq connection string, sorted by key and without empty values. The text must
+// be stable, because any change of primary_conninfo restarts the WAL receiver.
 func Conninfo(values map[string]string) string {
 	values = maps.Clone(values)
 	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
@@ -25,20 +24,19 @@ func exactConninfo(values map[string]string) string {
 	return strings.Join(pairs, " ")
 }
 
-// conninfoEscaper puts a backslash before what ends or quotes a value: libpq
-// takes the byte after a backslash as it is.
+// conninfoEscaper escapes the characters that end or quote a value.
 var conninfoEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `\'`, " ", `\ `, "\n", "\\\n", "\r", "\\\r", "\t", "\\\t", "\f", "\\\f", "\v", "\\\v",
 )
 
-// TLS is how a connection to another instance is secured, in libpq's words.
+// TLS is libpq's TLS settings for a connection to another instance.
 type TLS struct {
 	Mode      string // sslmode; "" is prefer
-	RootCert  string // path of the certificates that the server's is verified with
+	RootCert  string // path of the CA certificates
 	Cert, Key string // paths of the client's certificate and its key
 }
 
-// Settings returns the words of a connection string that secure it.
+// Settings returns the TLS keywords of a connection string.
 func (t TLS) Settings() map[string]string {
 	return map[string]string{
 		"sslcert":     t.Cert,
@@ -62,7 +60,7 @@ type Primary struct {
 	// whenever it changes, so a password is better kept out of it.
 	Passfile        string
 	ApplicationName string
-	// Database is where a standby asks for logical slots; "" for none.
+	// Database is where a standby synchronizes logical slots from, if any.
 	Database string
 	TLS      TLS
 	// Method is the user's authentication method. No weaker one is accepted, if Libpq can enforce that.
@@ -96,9 +94,8 @@ func (p Primary) Conninfo() string {
 	return exactConninfo(settings)
 }
 
-// PassfileLine returns a line of a libpq password file, for any database of the server.
-// It holds the password of one login; a password with a line break can't be written
-// there.
+// PassfileLine returns a line of a libpq password file that matches any database. The password must not
+// contain a line break.
 func PassfileLine(host, port, user, password string) string {
 	e := passfileEscaper
 	return e.Replace(host) + ":" + e.Replace(port) + ":*:" + e.Replace(user) + ":" + e.Replace(password) + "\n"

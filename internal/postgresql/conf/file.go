@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// File returns the text of postgresql.conf: a line for each parameter, sorted, then
-// those of recovery, sorted, which win over a parameter of the same name.
+// File returns the text of postgresql.conf: the sorted parameters, followed by the sorted recovery
+// settings, which override parameters of the same name.
 func File(c Config) string {
 	params, recovery := c.Parameters, map[string]string{}
 	if c.Recovery != nil {
@@ -36,9 +36,8 @@ func HBAFile(c Config) string {
 
 func line(name, value string) string { return name + " = '" + fileEscaper.Replace(value) + "'\n" }
 
-// fileEscaper writes a value so that PostgreSQL's configuration file reader,
-// which takes backslash escapes and has no strings over several lines, gives
-// it back as it was.
+// fileEscaper escapes a value for a configuration file, which supports backslash escapes but no
+// multi-line strings.
 var fileEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\t", `\t`, "\f", `\f`, "\b", `\b`,
 )

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// HBALogin is a role of stolon's and how PostgreSQL authenticates it: trust,
-// md5, scram-sha-256 or, over TLS only, cert.
+// HBALogin is one of stolon's roles and its authentication method: trust, md5, scram-sha-256 or, with
+// TLS only, cert.
 type HBALogin struct {
 	User, Method string
-	// Local is the method by the socket; "" is Method.
+	// Local is the method for connections through a socket. The default is Method.
 	Local string
 }
 
-// hbaLine is a line that lets the role into a database from an address.
+// hbaLine returns the entry that admits the role to a database from an address.
 func (l HBALogin) hbaLine(database, address string, tlsOnly bool) string {
 	kind := "host"
 	if tlsOnly || l.Method == "cert" {
@@ -25,43 +25,41 @@ func (l HBALogin) hbaLine(database, address string, tlsOnly bool) string {
 	return strings.Join([]string{kind, database, hbaName(l.User), address, l.Method}, " ")
 }
 
-// local is the line that lets the role into a database by the socket.
+// local returns the entry that admits the role to a database through a socket.
 func (l HBALogin) local(database string) string {
 	return strings.Join([]string{"local", database, hbaName(l.User), cmp.Or(l.Local, l.Method)}, " ")
 }
 
-// HBAInput is what pg_hba.conf is made of.
+// HBAInput is the input of HBA.
 type HBAInput struct {
 	Superuser, Replication HBALogin
-	// Strict lets stolon's roles in from the addresses of Others only; else
-	// from everywhere.
+	// Strict admits stolon's roles only from the addresses in Others, instead of from any address.
 	Strict bool
 	// Others are the advertised addresses of the cluster's other DBs, when
 	// this instance serves them; usually nil on a standby.
 	Others []string
-	// SlotSync lets the replication user into SyncDatabase too: standbys ask
-	// there for logical slots.
+	// SlotSync also admits the replication user to SyncDatabase, for the synchronization of logical slots.
 	SlotSync bool
-	// TLSOnly lets stolon's roles in over TLS only.
+	// TLSOnly admits stolon's roles only with TLS.
 	TLSOnly bool
 	// UsersKeptOut admits no other role.
 	UsersKeptOut bool
 	// Users are the pgHBA lines of the cluster spec; nil admits every role by
 	// password, an empty list no user.
 	Users []string
-	// UsersMethod is how a password is asked for when Users is nil; "" is md5, which
-	// takes those stored as SCRAM too.
+	// UsersMethod is the authentication method if Users is nil. The default is md5, which also accepts
+	// passwords that are stored as SCRAM.
 	UsersMethod string
 }
 
-// Prober is the user, and the database, as which a proxy begins a session to see
-// whether the server takes clients (doc/safety.md). Neither needs to exist: the
-// server's question for a password is the answer. So no user gets in by these lines.
+// Prober is the user and the database with which a proxy probes whether the server accepts clients
+// (doc/safety.md). Neither needs to exist, because the server's password request is the result. So
+// these entries admit nobody.
 const Prober = "stolon-proxy"
 
-// proberLines let proxies ask whatever the users' lines are; without them the
-// server would log a refusal each time. A password is asked for in the clear, which
-// the proxy never sends, while users are kept out.
+// proberLines returns the entries for the probes. Without them, the server could log a rejection for
+// each probe. While users are kept out, they request a cleartext password, which the proxy recognizes
+// and never sends.
 func proberLines(keptOut bool) []string {
 	method := "scram-sha-256"
 	if keptOut {
@@ -80,8 +78,9 @@ func HBA(in HBAInput) []string {
 		for _, other := range slices.Compact(slices.Sorted(slices.Values(in.Others))) {
 			addresses = append(addresses, hbaAddress(other))
 		}
-		for _, a := range addresses { // in 0.17's order, which is another one here
-			lines = append(lines, in.Superuser.hbaLine("all", a, in.TLSOnly), in.Replication.hbaLine("replication", a, in.TLSOnly))
+		for _, a := range addresses { // 0.17 orders these by address, and the others by role
+			lines = append(lines, in.Superuser.hbaLine("all", a, in.TLSOnly),
+				in.Replication.hbaLine("replication", a, in.TLSOnly))
 		}
 	} else {
 		for _, a := range addresses {
@@ -111,8 +110,8 @@ func HBA(in HBAInput) []string {
 
 var plainHBAToken = regexp.MustCompile(`^[A-Za-z0-9_.:$][A-Za-z0-9_.:$-]*$`)
 
-// hbaName quotes a role name where it would otherwise be a keyword, a group, a
-// file or several words.
+// hbaName quotes a role name that would otherwise be read as a keyword, a group, a file or several
+// words.
 func hbaName(name string) string {
 	switch strings.ToLower(name) {
 	case "all", "sameuser", "samerole", "samegroup", "replication":
@@ -124,8 +123,8 @@ func hbaName(name string) string {
 	return name
 }
 
-// hbaAddress is one host: an address with its full mask, or a name, which
-// PostgreSQL resolves itself.
+// hbaAddress returns the address field for one host: an IP address with a full mask, or a name, which
+// PostgreSQL resolves.
 func hbaAddress(address string) string {
 	if ip, err := netip.ParseAddr(address); err == nil {
 		ip = ip.Unmap().WithZone("")

@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// DefaultSocketDir is where 0.17 has the sockets.
+// DefaultSocketDir is the socket directory of stolon 0.17.
 const DefaultSocketDir = "/tmp"
 
 // SocketDirs is the parameter that lists the directories with a socket.
 const SocketDirs = "unix_socket_directories"
 
-// ParametersInput is what the parameters of an instance are made of.
+// ParametersInput is the input of Parameters.
 type ParametersInput struct {
-	// Previous are the parameters found at the end of an initialisation, when
+	// Previous are the parameters found at the end of an initialization, when
 	// the DB includes its previous configuration; else nil.
 	Previous map[string]string
-	User     map[string]string // the DB's pgParameters; they win over Previous
+	User     map[string]string // the DB's pgParameters; they override Previous
 
 	ListenAddress, Port  string
 	MaxStandbys          uint16
@@ -41,23 +41,22 @@ type ParametersInput struct {
 	Before map[string]string
 }
 
-// A Refusal is a value that PostgreSQL doesn't take for a parameter; another
-// one it might.
+// A Refusal is a value of a parameter that PostgreSQL rejects, and the reason.
 type Refusal struct {
 	Value, Reason string
 }
 
-// SyncDatabase is where standbys ask their primary for logical slots.
+// SyncDatabase is the database from which standbys synchronize logical slots.
 const SyncDatabase = "postgres"
 
-// A Warning is a parameter of the user's whose value was left out, and why.
+// A Warning is a user parameter that was ignored, and the reason.
 type Warning struct {
 	Parameter, Reason string
 }
 
-// Parameters returns what is written to postgresql.conf, but for the recovery
-// settings, and which of the user's parameters were left out because they
-// would keep a supported PostgreSQL from starting or belong to the keeper.
+// Parameters returns the content of postgresql.conf, except for the recovery settings. It also returns
+// the user parameters that it has ignored, because they belong to the keeper or would prevent
+// PostgreSQL from starting.
 func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	asked := maps.Clone(in.Previous)
 	if asked == nil {
@@ -68,12 +67,13 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	out := map[string]string{}
 	var warnings []Warning
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
-		if reason := whyIgnored(name, asked[name], asked); reason != "" {
+		if reason := ignoreReason(name, asked[name], asked); reason != "" {
 			warnings = append(warnings, Warning{Parameter: name, Reason: reason})
 			continue
 		}
 		if r, ok := removed[strings.ToLower(name)]; ok && in.Major >= r.in {
-			warnings = append(warnings, Warning{Parameter: name, Reason: fmt.Sprintf("PostgreSQL %d doesn't know it any more%s", in.Major, r.instead)})
+			warnings = append(warnings,
+				Warning{Parameter: name, Reason: fmt.Sprintf("PostgreSQL %d doesn't know it any more%s", in.Major, r.instead)})
 			continue
 		}
 		if r, ok := in.Refused[name]; ok && r.Value == asked[name] {
@@ -108,17 +108,16 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	return out, warnings
 }
 
-// retryInterval is how soon a standby by itself tries again when its primary went away. Its
-// keeper has it try as soon as the primary takes connections. More frequent attempts would
-// delay failovers: a standby that looks up the name of a killed container can't be promoted
-// before the name server's time is over.
+// retryInterval is the default wal_retrieve_retry_interval. The keeper wakes a standby as soon as its
+// primary accepts connections. More frequent attempts would delay failovers: a standby that is
+// resolving the name of a killed container can't be promoted until the lookup times out.
 const retryInterval = "2s"
 
-// DefaultKeepSize is wal_keep_size, in MB, that 0.17 has by its older name.
+// DefaultKeepSize is the default wal_keep_size in MB, equal to the wal_keep_segments of 0.17.
 const DefaultKeepSize = "128"
 
-// removed are parameters that a supported version knew and a later one refuses
-// to start with, and since which version.
+// removed lists the parameters that were removed in a supported version, which refuses to start with
+// them.
 var removed = map[string]struct {
 	in      int
 	instead string
@@ -127,28 +126,27 @@ var removed = map[string]struct {
 	"vacuum_cleanup_index_scale_factor": {in: 14},
 	"stats_temp_directory":              {in: 15},
 	"force_parallel_mode":               {in: 16, instead: "; its name is debug_parallel_query now"},
-	"vacuum_defer_cleanup_age":          {in: 16, instead: "; hot_standby_feedback serves the same end"},
+	"vacuum_defer_cleanup_age":          {in: 16, instead: "; use hot_standby_feedback"},
 	"old_snapshot_threshold":            {in: 17, instead: "; idle_in_transaction_session_timeout ends old snapshots"},
 	"trace_recovery_messages":           {in: 17},
 	"escape_string_warning":             {in: 19},
 	"io_workers":                        {in: 19, instead: "; io_min_workers and io_max_workers bound their number"},
 }
 
-// defaulted are the parameters that the keeper sets and on which a user may have a say.
+// defaulted lists the parameters that the keeper sets, but that the user may set too.
 var defaulted = map[string]bool{
 	"wal_keep_size": true, "wal_log_hints": true, "recovery_min_apply_delay": true, "restore_command": true,
 	"restart_after_crash": true, "wal_retrieve_retry_interval": true, "synchronized_standby_slots": true,
 }
 
-// Managed reports whether the keeper sets the parameter itself, or keeps it out.
+// Managed reports whether the keeper sets the parameter itself or ignores it.
 func Managed(name string) bool {
-	return defaulted[name] || decided[name] != "" || unusable[name] != ""
+	return defaulted[name] || keeperOwned[name] != "" || unsupported[name] != ""
 }
 
-// Reported returns what a keeper reports of the settings in its configuration files:
-// those that aren't managed. Of the others those are reported that asked,
-// the DB's own parameters, has and a user may set, such as restore_command: they
-// must survive the merge at the end of an initialisation.
+// Reported returns the settings of the configuration files that a keeper publishes: those that are not
+// managed. It adds the managed ones in asked, the DB's own parameters, that a user may set, such as
+// restore_command. They must survive the merge at the end of an initialization.
 func Reported(file, asked map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, value := range file {
@@ -157,15 +155,14 @@ func Reported(file, asked map[string]string) map[string]string {
 		}
 	}
 	for name, value := range asked {
-		if Managed(name) && whyIgnored(name, value, asked) == "" {
+		if Managed(name) && ignoreReason(name, value, asked) == "" {
 			out[name] = value
 		}
 	}
 	return out
 }
 
-// Changed lists the names whose values differ, or that only one side has;
-// sorted.
+// Changed returns the sorted names whose values differ, or that only one map has.
 func Changed(a, b map[string]string) []string {
 	var out []string
 	for name, value := range a {
@@ -182,17 +179,16 @@ func Changed(a, b map[string]string) []string {
 	return out
 }
 
-// Oldest and newest major version that is supported.
+// The range of supported major versions.
 const (
 	OldestMajor = 13
 	NewestMajor = 19
 )
 
-// CheckVersion returns an error that says what to do when a major version is
-// not supported.
+// CheckVersion returns an error if a major version is not supported.
 func CheckVersion(major int) error {
 	if major < OldestMajor || major > NewestMajor {
-		return fmt.Errorf("PostgreSQL %d is not supported; use one of %d to %d (--pg-bin-path tells where its programs are)",
+		return fmt.Errorf("PostgreSQL %d is not supported; use one of %d to %d (set --pg-bin-path to its programs)",
 			major, OldestMajor, NewestMajor)
 	}
 	return nil

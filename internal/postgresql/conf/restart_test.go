@@ -7,14 +7,15 @@ import (
 	"stolon/internal/cluster"
 )
 
-func TestWhatNeedsARestart(t *testing.T) {
+func TestRestarts(t *testing.T) {
 	ten, yes := uint16(10), true
 	for _, tt := range []struct {
 		next cluster.Spec
 		want []string
 	}{
 		{cluster.Spec{}, nil},
-		{cluster.Spec{PGParameters: map[string]string{"work_mem": "1GB", "Max_Connections": "300", "shared_buffers": "1GB"}}, []string{"max_connections", "shared_buffers"}},
+		{cluster.Spec{PGParameters: map[string]string{"work_mem": "1GB", "Max_Connections": "300", "shared_buffers": "1GB"}},
+			[]string{"max_connections", "shared_buffers"}},
 		{cluster.Spec{MaxStandbys: &ten}, []string{"max_replication_slots", "max_wal_senders"}},
 		{cluster.Spec{UsePgrewind: &yes}, []string{"wal_log_hints"}},
 		{cluster.Spec{SynchronousReplication: &yes}, nil},

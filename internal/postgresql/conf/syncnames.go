@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// SyncNames returns the synchronous_standby_names that waits for all standbys with the
-// DB UIDs and all others by their names; "" for none.
+// SyncNames returns the synchronous_standby_names that waits for all standbys with these DB UIDs and
+// for all others. It returns "" if there are none.
 func SyncNames(dbUIDs, others []string) string {
 	var names []string
 	for _, uid := range dbUIDs {
@@ -24,8 +24,7 @@ func SyncNames(dbUIDs, others []string) string {
 	return fmt.Sprintf("%d (%s)", len(names), strings.Join(names, ","))
 }
 
-// ParseSyncNames returns the names in a synchronous_standby_names, quoted ones
-// as they stand there.
+// ParseSyncNames returns the names in a synchronous_standby_names. Quoted names keep their quotes.
 func ParseSyncNames(s string) ([]string, error) {
 	s = strings.TrimSpace(s)
 	if s == "" {
@@ -42,7 +41,8 @@ func ParseSyncNames(s string) ([]string, error) {
 			words = words[1:]
 		}
 		if len(words) != 1 || !isNumber(words[0]) {
-			return nil, fmt.Errorf("synchronous standby string %q: %q before the brackets is not a number", s, strings.TrimSpace(head))
+			return nil, fmt.Errorf("synchronous standby string %q: %q before the brackets is not a number", s,
+				strings.TrimSpace(head))
 		}
 		return splitNames(list)
 	}

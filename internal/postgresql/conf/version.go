@@ -6,11 +6,10 @@ import (
 	"strconv"
 )
 
-// versionNumber skips the program's and the vendor's name; what follows the
-// numbers (beta1, the packager's words) doesn't matter.
+// versionNumber skips the names of the program and the vendor, and ignores any suffix, such as beta1.
 var versionNumber = regexp.MustCompile(`^(?:\S+ \([^)]*\) )?(\d+)(?:\.(\d+))?`)
 
-// ParseVersion reads the output of "postgres -V" or the text of PG_VERSION.
+// ParseVersion parses the output of "postgres -V" or the content of PG_VERSION.
 func ParseVersion(s string) (major, minor int, err error) {
 	m := versionNumber.FindStringSubmatch(s)
 	if m == nil {

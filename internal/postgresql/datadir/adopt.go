@@ -69,7 +69,7 @@ func overridesIn(dir string) (string, error) {
 		return "", err
 	}
 	imported, _ := conf.Existing(options)
-	return conf.AltersOnly(auto) + conf.File(conf.Config{Parameters: imported}), nil
+	return conf.FilterAutoConf(auto) + conf.File(conf.Config{Parameters: imported}), nil
 }
 
 // commandLineOptions returns the parameters in the postmaster.opts of a directory, unless they come
@@ -79,7 +79,7 @@ func commandLineOptions(dir string) (map[string]string, error) {
 	if err != nil {
 		return nil, ignoreNotExist(err)
 	}
-	options := conf.Started(string(opts))
+	options := conf.ParsePostmasterOpts(string(opts))
 	if filepath.Base(options["config_file"]) == firstStartConf {
 		return nil, nil
 	}

@@ -8,14 +8,13 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write what becomes of each parameter to testdata/parameters.txt")
+var update = flag.Bool("update", false, "rewrite testdata/parameters.txt")
 
-// testdata/parameters.txt lists every parameter that a configuration file can
-// set in PostgreSQL 13 to 19, by their own pg_settings, the versions that have
-// it, and what becomes of it in pgParameters. A parameter of a new version is
-// added there and judged: may it move or replace what the keeper manages, or
-// keep the keeper out?
-func TestWhatBecomesOfEveryParameter(t *testing.T) {
+// testdata/parameters.txt lists every parameter that a configuration file can set in PostgreSQL 13 to
+// 19, the versions that have it, and how it is treated in pgParameters. Add the parameters of a new
+// version there, and check for each whether it could override something that the keeper manages, or
+// lock the keeper out.
+func TestTreatmentOfEveryParameter(t *testing.T) {
 	path := filepath.Join("testdata", "parameters.txt")
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -25,7 +24,7 @@ func TestWhatBecomesOfEveryParameter(t *testing.T) {
 	for line := range strings.Lines(string(b)) {
 		list, _, _ := strings.Cut(strings.TrimSpace(line), ":")
 		name, _, _ := strings.Cut(list, " ")
-		out.WriteString(list + ": " + fate(name) + "\n")
+		out.WriteString(list + ": " + treatment(name) + "\n")
 	}
 	if *update {
 		if err := os.WriteFile(path, []byte(out.String()), 0o644); err != nil {
@@ -43,10 +42,11 @@ func TestWhatBecomesOfEveryParameter(t *testing.T) {
 	}
 }
 
-// fate says what Parameters makes of the user's parameter.
-func fate(name string) string {
+// treatment describes what Parameters does with a user parameter.
+func treatment(name string) string {
 	const odd = "1234"
-	out, warnings := Parameters(ParametersInput{User: map[string]string{name: odd}, UsePgrewind: true, Synchronous: true, Major: OldestMajor})
+	out, warnings := Parameters(ParametersInput{User: map[string]string{name: odd}, UsePgrewind: true, Synchronous: true,
+		Major: OldestMajor})
 	value, given := out[name]
 	switch {
 	case len(warnings) > 0:
