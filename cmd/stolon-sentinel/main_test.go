@@ -53,7 +53,7 @@ func TestInvalidCommandLines(t *testing.T) {
 		},
 		{
 			spec(`{"initMode":"new","pgParameters":{"work mem":"1"}}`),
-			`cannot create sentinel: invalid initial cluster: pgParameters: "work mem" is no parameter's name`,
+			`cannot create sentinel: invalid initial cluster: pgParameters: "work mem" is not a valid parameter name`,
 		},
 		{spec("{}"), "cannot create sentinel: invalid initial cluster: initMode undefined"},
 	}
