@@ -4,8 +4,6 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
-
-	"golang.org/x/sys/unix"
 )
 
 // trackedConn remembers the connection to one endpoint. gRPC opens it and offers no way
@@ -37,9 +35,7 @@ func (l *trackedConn) received() received {
 		return h
 	}
 	_ = raw.Control(func(fd uintptr) { // not of a closed connection
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			h.bytes = info.Bytes_received
-		}
+		h.bytes = bytesReceived(fd)
 	})
 	return h
 }
