@@ -9,24 +9,40 @@ import (
 	"stolon/internal/event"
 )
 
-// ExtHistory is the name below ext/ of the cluster's History. What sentinels and stolonctl do is
-// written together with the cluster data, so that it holds what was done and nothing else. What
-// keepers report is added later (KeeperInfo.Events).
+// ExtHistory is the name of the record below ext/.
 const ExtHistory = "history"
 
-// maxHistory and maxHistorySize bound a History: every sentinel reads it in each
-// sleepInterval.
-const maxHistory, maxHistorySize = 200, 32 << 10
+// ExtDecisions is the name of the record below ext/.
+const ExtDecisions = "decisions"
 
-// HistoryEntry is something that was done to the cluster, or that a decision went by.
+// Limits of a History. Every sentinel reads it once per sleepInterval, so it must stay small.
+const (
+	maxHistoryEntries = 200
+	maxHistorySize    = 32 << 10 // in bytes of JSON
+
+	// maxEntriesPerKeeper prevents a crash loop from evicting all other entries.
+	maxEntriesPerKeeper = 20
+)
+
+// MaxPublishedEvents is how many of its latest events a keeper publishes in its info.
+const MaxPublishedEvents = 3
+
+// History lists the changes to the cluster, the oldest first.
+//
+// Sentinels and stolonctl write their entries in the same transaction as the cluster data, so an entry
+// exists if and only if its change was made. The leading sentinel merges the events of keepers and
+// proxies later.
+type History []HistoryEntry
+
+// HistoryEntry is a change to the cluster, or an observation that led to one.
 type HistoryEntry struct {
 	Time   time.Time  `json:"time"` // by the clock of the process that wrote it
-	What   event.Code `json:"what"`
+	What   event.Code `json:"what"` // encoded as its event.Code.StoredName
 	Keeper string     `json:"keeper,omitempty"`
 	DB     string     `json:"db,omitempty"`
 	Why    string     `json:"why,omitempty"`
-	By     string     `json:"by"` // "sentinel UID", "keeper UID", or who ran stolonctl and where
-	// Evidence is what a change of master was decided on; nil for anything else.
+	By     string     `json:"by"` // "sentinel UID", "keeper UID", "proxy UID", or the operator's user@host
+	// Evidence is the basis of a change of master; nil for other entries.
 	Evidence *event.Evidence `json:"account,omitempty"`
 }
 
@@ -57,65 +73,27 @@ func (e *HistoryEntry) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// MostEvents is how many events a keeper publishes.
-const MostEvents = 3
-
-// mostOfKeeper is how many events of one keeper a History holds.
-const mostOfKeeper = 20
-
+// size estimates the length of the entry's JSON.
 func (e HistoryEntry) size() int {
-	n := len(e.What.StoredName()) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By) + 120 // for names and the time
+	// The overheads cover the field names, the punctuation and the times.
+	const (
+		entryOverhead    = 120
+		evidenceOverhead = 100
+		factOverhead     = 3
+	)
+
+	size := entryOverhead + len(e.What.StoredName()) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By)
 	if e.Evidence != nil {
-		n += 100
-		for _, f := range e.Evidence.Facts {
-			n += len(f) + 3
+		size += evidenceOverhead
+		for _, fact := range e.Evidence.Facts {
+			size += factOverhead + len(fact)
 		}
 	}
-	return n
+	return size
 }
 
-// ExtDecisions is the name below ext/ of the cluster's RecordedDecisions.
-const ExtDecisions = "decisions"
-
-// maxDecisions bounds the RecordedDecisions, in bytes before their encoding.
-const maxDecisions = 24 << 10
-
-// RecordedDecisions are what the last decisions on who is master went by, the oldest first.
-type RecordedDecisions []RecordedDecision
-
-// RecordedDecision is what one decision went by.
-type RecordedDecision struct {
-	Time      time.Time `json:"time"`      // that of its HistoryEntry
-	Recording []byte    `json:"recording"` // see package sentinel
-}
-
-// ParseRecordedDecisions reads stored RecordedDecisions. What can't be read is an empty list.
-func ParseRecordedDecisions(value []byte) RecordedDecisions {
-	var r RecordedDecisions
-	if json.Unmarshal(value, &r) != nil {
-		return nil
-	}
-	return r
-}
-
-// With returns the recordings with more, and without the oldest ones where there is too much.
-func (r RecordedDecisions) With(more ...RecordedDecision) RecordedDecisions {
-	all := append(append(RecordedDecisions{}, r...), more...)
-	first, size := len(all), 0
-	for first > 0 {
-		if size += len(all[first-1].Recording); size > maxDecisions {
-			break
-		}
-		first--
-	}
-	return all[first:]
-}
-
-// History is what was done to the cluster, the oldest first.
-type History []HistoryEntry
-
-// ParseHistory reads a stored History. What can't be read is an empty one: it decides
-// nothing, and a new one can begin.
+// ParseHistory decodes a stored History. It returns nil if that is invalid: no decision depends on the
+// history, so a new one can start.
 func ParseHistory(value []byte) History {
 	var h History
 	if json.Unmarshal(value, &h) != nil {
@@ -124,73 +102,73 @@ func ParseHistory(value []byte) History {
 	return h
 }
 
-// With returns the history with the entries added, and without the oldest ones where
-// there are too many. It doesn't change h.
+// With returns the history followed by the entries, without the oldest ones that exceed the limits.
+// It doesn't modify h.
 func (h History) With(entries ...HistoryEntry) History {
 	all := append(append(History{}, h...), entries...)
-	first, size := len(all), 0
-	for first > 0 && len(all)-first < maxHistory {
-		if size += all[first-1].size(); size > maxHistorySize {
-			break
-		}
-		first--
-	}
-	return all[first:]
+	all = all[max(0, len(all)-maxHistoryEntries):]
+	return newestWithin(all, maxHistorySize, HistoryEntry.size)
 }
 
-// eventID tells events of keepers apart.
-type eventID struct {
+// entryID identifies a published event.
+type entryID struct {
 	keeper string
 	what   event.Code
 	time   int64
 }
 
-func (e HistoryEntry) id() eventID { return eventID{e.Keeper, e.What, e.Time.UnixNano()} }
+func (e HistoryEntry) id() entryID { return entryID{e.Keeper, e.What, e.Time.UnixNano()} }
 
-// Merge returns the history with the events that it lacks, each behind what happened before it,
-// and reports whether there are any. It leaves out those that are too old to be kept, and those
-// that would take the place of other published events. So each merge has more of the events than the one
-// before, and there is always a last one. It doesn't change h.
-func (h History) Merge(events []HistoryEntry) (merged History, more bool) {
-	published := map[eventID]bool{}
+// Merge inserts the published events that the history lacks, in the order of their times, and reports
+// whether it inserted any. It doesn't modify h.
+//
+// It skips an event that is too old to be kept, or that would evict another published event. So each
+// merge increases the number of published events in the history, and repeated merges terminate.
+func (h History) Merge(events []HistoryEntry) (merged History, changed bool) {
+	published := map[entryID]bool{}
 	for _, e := range events {
 		published[e.id()] = true
 	}
-	there := h.count(published)
+
+	included := h.count(published)
 	for _, e := range events {
 		if slices.ContainsFunc(h, func(old HistoryEntry) bool { return old.id() == e.id() }) {
 			continue
 		}
-		at := len(h)
-		for at > 0 && h[at-1].Time.After(e.Time) {
-			at--
-		}
-		next := slices.Insert(slices.Clone(h), at, e).withFewerBy(e.By).With()
-		if n := next.count(published); n > there {
-			h, there, more = next, n, true
+		next := h.withInserted(e)
+		if n := next.count(published); n > included {
+			h = next
+			included = n
+			changed = true
 		}
 	}
-	return h, more
+	return h, changed
 }
 
-// withFewerBy removes the oldest event of a keeper that has too many. One whose PostgreSQL ends
-// again and again would replace everything else.
-func (h History) withFewerBy(keeper string) History {
+// withInserted returns a copy of the history with e at the position of its time, within all limits.
+func (h History) withInserted(e HistoryEntry) History {
+	at := len(h)
+	for at > 0 && h[at-1].Time.After(e.Time) {
+		at--
+	}
+	h = slices.Insert(slices.Clone(h), at, e)
+
+	byAuthor := 0
+	for i, other := range slices.Backward(h) {
+		if other.By == e.By {
+			byAuthor++
+		}
+		if byAuthor > maxEntriesPerKeeper {
+			return slices.Delete(h, i, i+1).With()
+		}
+	}
+	return h.With()
+}
+
+func (h History) count(ids map[entryID]bool) int {
 	n := 0
-	for i := len(h) - 1; i >= 0; i-- {
-		if h[i].By == keeper {
-			n++
-		}
-		if n > mostOfKeeper {
-			return slices.Delete(h, i, i+1)
-		}
-	}
-	return h
-}
-
-func (h History) count(events map[eventID]bool) (n int) {
 	for _, e := range h {
-		if events[e.id()] {
+		if ids[e.id()] {
 			n++
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/event"
 )
 
-func TestAHistoryIsBounded(t *testing.T) {
+func TestHistoryIsBounded(t *testing.T) {
 	for _, tt := range []struct {
 		why         string
 		added, kept int
@@ -23,7 +23,14 @@ func TestAHistoryIsBounded(t *testing.T) {
 		}
 		b, err := json.Marshal(h)
 		if err != nil || len(h) != tt.kept || len(b) > maxHistorySize {
-			t.Errorf("of %d entries with %d bytes each %d are kept in %d bytes, want %d", tt.added, len(tt.why), len(h), len(b), tt.kept)
+			t.Errorf(
+				"of %d entries with %d bytes each %d are kept in %d bytes, want %d",
+				tt.added,
+				len(tt.why),
+				len(h),
+				len(b),
+				tt.kept,
+			)
 		}
 		if last := h[len(h)-1].DB; last != string(rune('a'+(tt.added-1)%26)) {
 			t.Errorf("the last entry is not the newest one, but %q", last)
@@ -42,7 +49,7 @@ func TestRecordedDecisionsAreBounded(t *testing.T) {
 	if len(r) != 4 || len(r[3].Recording) != 5019 {
 		t.Errorf("%d recordings are kept, the last of %d bytes; want the last 4", len(r), len(r[len(r)-1].Recording))
 	}
-	if r = r.With(RecordedDecision{Recording: make([]byte, maxDecisions+1)}); len(r) != 0 {
+	if r = r.With(RecordedDecision{Recording: make([]byte, maxDecisionsSize+1)}); len(r) != 0 {
 		t.Errorf("%d recordings are kept after one that is too large", len(r))
 	}
 }
@@ -53,76 +60,136 @@ func TestEventsAreMergedOnce(t *testing.T) {
 		return HistoryEntry{Time: at(second), What: "x", Keeper: keeper, Why: why, By: "keeper " + keeper}
 	}
 	full := func(what string, first int) (h History) {
-		for n := range maxHistory {
+		for n := range maxHistoryEntries {
 			h = append(h, HistoryEntry{Time: at(first + n), What: event.Code(what)})
 		}
 		return h
 	}
 	long := strings.Repeat("x", maxHistorySize/2)
 	for _, tt := range []struct {
-		name   string
-		h      History
-		events []HistoryEntry
-		want   func(History) bool
-		more   bool
+		name    string
+		h       History
+		events  []HistoryEntry
+		want    func(History) bool
+		changed bool
 	}{
 		{"none", History{entry(1, "a", "")}, nil, func(h History) bool { return len(h) == 1 }, false},
 		{"into an empty history", nil, []HistoryEntry{entry(1, "a", "")}, func(h History) bool { return len(h) == 1 }, true},
-		{"one that is there", History{entry(1, "a", "")}, []HistoryEntry{entry(1, "a", "other words")}, func(h History) bool { return len(h) == 1 && h[0].Why == "" }, false},
-		{"another keeper's at the same time", History{entry(1, "a", "")}, []HistoryEntry{entry(1, "b", "")}, func(h History) bool { return len(h) == 2 && h[1].Keeper == "b" }, true},
-		{"between others", History{entry(1, "a", ""), entry(3, "a", "")}, []HistoryEntry{entry(2, "b", "")}, func(h History) bool { return len(h) == 3 && h[1].Keeper == "b" }, true},
-		{"older than all, and there is room", History{entry(2, "a", "")}, []HistoryEntry{entry(1, "b", "")}, func(h History) bool { return len(h) == 2 && h[0].Keeper == "b" }, true},
-		{"older than all, and there is none", full("decision", 10), []HistoryEntry{entry(1, "b", "")}, func(h History) bool { return len(h) == maxHistory && h[0].Time.Equal(at(10)) }, false},
-		{"the oldest goes for a newer one", full("decision", 10), []HistoryEntry{entry(11, "b", "")}, func(h History) bool { return len(h) == maxHistory && h[0].Time.Equal(at(11)) && h[1].Keeper == "b" }, true},
-		{"too long to be kept", History{entry(2, "a", "")}, []HistoryEntry{entry(3, "b", long+long)}, func(h History) bool { return len(h) == 1 }, false},
-		{"only one has room", nil, []HistoryEntry{entry(1, "a", long), entry(2, "b", long)}, func(h History) bool { return len(h) == 1 }, true},
-		{"only one has room, the other way round", nil, []HistoryEntry{entry(2, "b", long), entry(1, "a", long)}, func(h History) bool { return len(h) == 1 }, true},
+		{
+			"duplicate", History{entry(1, "a", "")}, []HistoryEntry{entry(1, "a", "other text")},
+			func(h History) bool { return len(h) == 1 && h[0].Why == "" }, false,
+		},
+		{
+			"another keeper's at the same time", History{entry(1, "a", "")}, []HistoryEntry{entry(1, "b", "")},
+			func(h History) bool { return len(h) == 2 && h[1].Keeper == "b" }, true,
+		},
+		{
+			"between others", History{entry(1, "a", ""), entry(3, "a", "")}, []HistoryEntry{entry(2, "b", "")},
+			func(h History) bool { return len(h) == 3 && h[1].Keeper == "b" }, true,
+		},
+		{
+			"older than all, with room", History{entry(2, "a", "")}, []HistoryEntry{entry(1, "b", "")},
+			func(h History) bool { return len(h) == 2 && h[0].Keeper == "b" }, true,
+		},
+		{
+			"older than all, without room", full("decision", 10), []HistoryEntry{entry(1, "b", "")},
+			func(h History) bool { return len(h) == maxHistoryEntries && h[0].Time.Equal(at(10)) }, false,
+		},
+		{"evicts the oldest", full("decision", 10), []HistoryEntry{entry(11, "b", "")}, func(h History) bool {
+			return len(h) == maxHistoryEntries && h[0].Time.Equal(at(11)) && h[1].Keeper == "b"
+		}, true},
+		{
+			"too long to be kept", History{entry(2, "a", "")}, []HistoryEntry{entry(3, "b", long+long)},
+			func(h History) bool { return len(h) == 1 }, false,
+		},
+		{
+			"only one has room", nil, []HistoryEntry{entry(1, "a", long), entry(2, "b", long)},
+			func(h History) bool { return len(h) == 1 }, true,
+		},
+		{
+			"only one has room, in reverse order", nil, []HistoryEntry{entry(2, "b", long), entry(1, "a", long)},
+			func(h History) bool { return len(h) == 1 }, true,
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			before := slices.Clone(tt.h)
-			got, more := tt.h.Merge(tt.events)
-			if more != tt.more || !tt.want(got) {
-				t.Errorf("Merge = %d entries, %t, want more: %t", len(got), more, tt.more)
+			got, changed := tt.h.Merge(tt.events)
+			if changed != tt.changed || !tt.want(got) {
+				t.Errorf("Merge = %d entries, %t, want changed: %t", len(got), changed, tt.changed)
 			}
 			if !reflect.DeepEqual(tt.h, before) {
-				t.Error("it has changed the history")
+				t.Error("Merge modified its receiver")
 			}
-			if again, more := got.Merge(tt.events); more {
-				t.Errorf("a second merge has more: %d entries", len(again))
+			if again, changed := got.Merge(tt.events); changed {
+				t.Errorf("a second merge changed it: %d entries", len(again))
 			}
 		})
 	}
 }
 
 // The clocks of many keepers are wrong, so that all their events seem to be the newest. Each would
-// take the place of another one, forever.
-func TestMoreEventsThanAHistoryHoldsComeToRest(t *testing.T) {
+// evict another one, forever.
+func TestRepeatedMergesTerminate(t *testing.T) {
 	var events []HistoryEntry
-	for n := range 2 * maxHistory {
-		events = append(events, HistoryEntry{Time: time.Unix(int64(1e9+n%7), int64(n)), What: "x", By: "keeper " + strconv.Itoa(n/MostEvents)})
+	for n := range 2 * maxHistoryEntries {
+		events = append(
+			events,
+			HistoryEntry{
+				Time: time.Unix(int64(1e9+n%7), int64(n)),
+				What: "x",
+				By:   "keeper " + strconv.Itoa(n/MaxPublishedEvents),
+			},
+		)
 	}
 	h := History{{Time: time.Unix(1, 0), What: "decision"}}
 	for range 10 {
-		next, more := h.Merge(events)
-		if !more {
+		next, changed := h.Merge(events)
+		if !changed {
 			return
 		}
 		h = next
 	}
-	t.Error("there is always another write")
+	t.Error("Merge still reports changes after 10 rounds")
 }
 
-// A standby that is killed again and again would else replace what tells of the last failover.
-func TestAKeepersEventsReplaceNoDecisions(t *testing.T) {
+func TestCrashLoopDoesNotEvictDecisions(t *testing.T) {
 	at := func(n int) time.Time { return time.Unix(int64(n), 0) }
 	h := History{{Time: at(1), What: event.MasterElected, Keeper: "k", By: "sentinel s"}}
-	for n := range 2 * maxHistory {
-		var more bool
-		if h, more = h.Merge([]HistoryEntry{{Time: at(2 + n), What: event.PostgresStartedAgain, Keeper: "k", By: "keeper k"}}); !more {
+	for n := range 2 * maxHistoryEntries {
+		var changed bool
+		if h, changed = h.Merge(
+			[]HistoryEntry{{Time: at(2 + n), What: event.PostgresStartedAgain, Keeper: "k", By: "keeper k"}},
+		); !changed {
 			t.Fatalf("event %d is missing", n)
 		}
 	}
-	if len(h) != 1+mostOfKeeper || h[0].What != event.MasterElected || !h[mostOfKeeper].Time.Equal(at(1+2*maxHistory)) {
+	if len(h) != 1+maxEntriesPerKeeper || h[0].What != event.MasterElected ||
+		!h[maxEntriesPerKeeper].Time.Equal(at(1+2*maxHistoryEntries)) {
 		t.Errorf("%d entries are left, the first one is %+v", len(h), h[0])
+	}
+}
+
+func TestHistoryKeepsItsStoredForm(t *testing.T) {
+	const stored = `[{"time":"2026-01-02T03:04:05Z","what":"master failed, cutting the proxies off","by":"sentinel s",` +
+		`"account":{"facts":["x"]}},{"time":"2026-01-02T03:04:06Z","what":"of a later version","by":"ann@db1"}]`
+
+	h := ParseHistory([]byte(stored))
+	if len(h) != 2 || h[0].What != event.MasterFailed || h[0].Evidence == nil {
+		t.Fatalf("ParseHistory = %+v, want %s with evidence, and an unknown entry", h, event.MasterFailed)
+	}
+	if got, err := json.Marshal(h); err != nil || string(got) != stored {
+		t.Errorf("encoded as %s, %v, want %s", got, err, stored)
+	}
+}
+
+func TestInfoWithProblemsAsStringsIsReadable(t *testing.T) {
+	const stored = `{"uid":"k1","refuses":"no data","problems":["no login"],"problemCodes":["no-login"]}`
+
+	var info KeeperInfo
+	if err := json.Unmarshal([]byte(stored), &info); err != nil {
+		t.Fatal(err)
+	}
+	if info.Refuses.Text != "no data" || len(info.Problems) != 1 || info.Problems[0].Text != "no login" {
+		t.Errorf("refuses %+v with the problems %+v, want their texts", info.Refuses, info.Problems)
 	}
 }

@@ -106,7 +106,7 @@ type KeeperInfo struct {
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
 	// Events are the last things that happened to the instance and that only the keeper knows of,
-	// MostEvents at most. The leading sentinel adds them to the cluster's History.
+	// MaxPublishedEvents at most. The leading sentinel adds them to the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
 	// DegradedDisks are the disks of the instance that are not as they should be.
 	DegradedDisks []DegradedDisk `json:"degradedDisks,omitempty"`

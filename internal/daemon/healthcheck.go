@@ -46,13 +46,13 @@ func (f *Flags) checkHealth(cmd *cobra.Command) error {
 			"where it serves its health checks; set it for both")
 	}
 
-	check := health.Alive
+	check := health.Liveness
 	if f.healthCheck == checkReady {
-		check = health.Ready
+		check = health.Readiness
 	}
-	query := health.Ask
+	query := health.Check
 	if f.webConfigFile != "" {
-		query = health.AskLocal
+		query = health.CheckLocal
 	}
 	if err := query(cmd.Context(), f.MetricsAddress, check); err != nil {
 		return fmt.Errorf("--healthcheck at --metrics-listen-address %s: %w", f.MetricsAddress, err)

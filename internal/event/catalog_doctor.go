@@ -75,7 +75,10 @@ var doctorProblems = []Definition{
 		Text:    "a failover may lose commits",
 		Message: "Replication is asynchronous. A failover loses the commits that the new master has not received.",
 		Remedy: []Action{
-			{Do: "make commits wait for a standby, if you have three or more keepers", Command: `stolonctl update --patch '{"synchronousReplication": true}'`},
+			{
+				Do:      "make commits wait for a standby, if you have three or more keepers",
+				Command: `stolonctl update --patch '{"synchronousReplication": true}'`,
+			},
 		},
 	},
 	{
@@ -96,7 +99,7 @@ var doctorProblems = []Definition{
 		Text:    "a member of the store is unreachable; critical if no other may fail",
 		Message: "{count} of {total} members of the store don't answer: {members}. {consequence}.",
 		Params:  []string{"count", "total", "members", "consequence"},
-		Remedy:  []Action{{Do: "start them, or replace them if they are gone for good"}},
+		Remedy:  []Action{{Do: "start them, or replace them if they are permanently lost"}},
 	},
 	{
 		Code: StoreHasOneMember, Class: ClassProblem, Severity: Warning,
@@ -131,7 +134,10 @@ var doctorProblems = []Definition{
 			"store accepts no writes.",
 		Params: []string{"member", "size", "quota"},
 		Remedy: []Action{
-			{Do: "start etcd with --auto-compaction-retention 1h, then defragment one member after the other", Command: "etcdctl defrag"},
+			{
+				Do:      "start etcd with --auto-compaction-retention 1h, then defragment one member after the other",
+				Command: "etcdctl defrag",
+			},
 		},
 	},
 	{
@@ -145,11 +151,15 @@ var doctorProblems = []Definition{
 
 	{
 		Code: DiskFillsUp, Class: ClassProblem, Severity: Warning,
-		Text:    "a disk has under 10 % free, or will be full within a day; critical under 3 %, or within 2 hours",
+		Text: "a disk has under 10 % free, or will be full within a day; " +
+			"critical under 3 %, or within 2 hours",
 		Message: "Keeper {keeper} has only {free} of {total} free at {path}. PostgreSQL stops when it is full{estimate}.",
 		Params:  []string{"keeper", "free", "total", "path", "estimate"},
 		Remedy: []Action{
-			{Do: "see what uses the space, such as WAL that can't be archived or that a replication slot retains", Command: "du -xh --max-depth=2 {path}"},
+			{
+				Do:      "see what uses the space, such as WAL that can't be archived or that a replication slot retains",
+				Command: "du -xh --max-depth=2 {path}",
+			},
 		},
 	},
 	{
@@ -204,7 +214,10 @@ var doctorProblems = []Definition{
 			"next restart, such as after a crash.",
 		Params: []string{"keepers"},
 		Remedy: []Action{
-			{Do: "let keepers restart PostgreSQL when a parameter requires it", Command: `stolonctl update --patch '{"automaticPgRestart": true}'`},
+			{
+				Do:      "let keepers restart PostgreSQL when a parameter requires it",
+				Command: `stolonctl update --patch '{"automaticPgRestart": true}'`,
+			},
 		},
 	},
 	{
@@ -278,7 +291,10 @@ var doctorProblems = []Definition{
 		Message: "Clocks differ: {offsets}. stolon doesn't depend on them, but after a failover now() jumps, and " +
 			"certificates may be rejected.",
 		Params: []string{"offsets"},
-		Remedy: []Action{{Do: "check on these machines whether the time is synchronized", Command: "timedatectl"}},
+		Remedy: []Action{{
+			Do:      "check on these machines whether the time is synchronized",
+			Command: "timedatectl"},
+		},
 	},
 	{
 		Code: OwnClockDiffers, Class: ClassProblem, Severity: Note,

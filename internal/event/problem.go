@@ -57,9 +57,10 @@ func Contains(problems []Problem, code Code) bool {
 	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Code == code })
 }
 
-// Equal reports whether p and other have the same code, text and remedy.
+// Equal reports whether p and other are the same in every field.
 func (p Problem) Equal(other Problem) bool {
-	return p.Code == other.Code && p.Text == other.Text && slices.Equal(p.Remedy, other.Remedy)
+	sameKind := p.Severity == other.Severity && p.Code == other.Code
+	return sameKind && p.Text == other.Text && slices.Equal(p.Remedy, other.Remedy)
 }
 
 // String returns the text and the remedy in one line.

@@ -1,8 +1,7 @@
-// Package health holds what a daemon's loops say of themselves: that they go on,
-// and what the daemon waits for before it can do its work. The loops write it;
-// questions, by HTTP or otherwise, only read it.
+// Package health tracks the liveness and readiness of a daemon, and serves them over HTTP. A daemon is
+// live while none of its loops has stalled. It is ready if it also waits for nothing.
 //
-// Every method does nothing on a nil *Health or *Loop, for loops whose health isn't reported.
+// The methods that record state do nothing on a nil *Health or *Loop.
 package health
 
 import (
@@ -11,9 +10,9 @@ import (
 	"time"
 )
 
-// Grace is how much later than it said a loop may beat before it counts as one
-// that stands still. A busy machine has been seen to delay one by seconds.
-const Grace = 30 * time.Second
+// StallGracePeriod is how long a heartbeat may be overdue before its loop counts as stalled. A busy
+// machine can delay a loop by seconds.
+const StallGracePeriod = 30 * time.Second
 
 // Health is the health of one daemon. It is safe for concurrent use.
 type Health struct {
@@ -22,37 +21,38 @@ type Health struct {
 	waiting string
 }
 
-// New returns the health of a daemon that starts.
+// New returns the health of a daemon that is starting.
 func New() *Health { return &Health{waiting: "starting"} }
 
-// A Loop is one of the daemon's loops. It is judged from its first Beat on.
+// Loop is the heartbeat of one of the daemon's loops. It is monitored from its first Beat on.
 type Loop struct {
 	health *Health
 	name   string
-	due    time.Time // its next beat; zero: it isn't judged
+	due    time.Time // of the next heartbeat; zero while the loop is not monitored
 }
 
-// Loop adds a loop.
+// Loop registers a loop.
 func (h *Health) Loop(name string) *Loop {
 	if h == nil {
 		return nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	l := &Loop{health: h, name: name}
 	h.loops = append(h.loops, l)
 	return l
 }
 
-// Beat reports that the loop goes on, and that it will beat again within the
-// given time, which includes all that it may wait for until then.
-func (l *Loop) Beat(within time.Duration) { l.expect(time.Now().Add(within)) }
+// Beat records a heartbeat, and promises the next one within the given time. That time must cover
+// everything that the loop may wait for until then.
+func (l *Loop) Beat(within time.Duration) { l.setDue(time.Now().Add(within)) }
 
-// Suspend reports that the loop may not beat for any length of time: it has ended,
-// or does what takes as long as it takes, such as a copy of a database.
-func (l *Loop) Suspend() { l.expect(time.Time{}) }
+// Suspend stops monitoring the loop until its next Beat. Call it when the loop ends, and before an
+// operation of unbounded duration, such as a base backup.
+func (l *Loop) Suspend() { l.setDue(time.Time{}) }
 
-func (l *Loop) expect(due time.Time) {
+func (l *Loop) setDue(due time.Time) {
 	if l == nil {
 		return
 	}
@@ -61,33 +61,31 @@ func (l *Loop) expect(due time.Time) {
 	l.due = due
 }
 
-// SetWaiting tells what the daemon waits for before it can do its work, in words
-// for an operator; "" is nothing: it is ready.
-func (h *Health) SetWaiting(what string) {
+// SetWaiting records why the daemon is not ready, as text for an operator. "" means that it is ready.
+func (h *Health) SetWaiting(reason string) {
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.waiting = what
+	h.waiting = reason
 }
 
-// Waiting returns what the daemon waits for before it can do its work, "" when it is
-// ready.
+// Waiting returns why the daemon is not ready, or "" if it is.
 func (h *Health) Waiting() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.waiting
 }
 
-// Stalled returns the names of the loops that stand still. A daemon is alive when
-// there are none.
+// Stalled returns the sorted names of the loops whose heartbeat is overdue.
 func (h *Health) Stalled() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	var names []string
 	for _, l := range h.loops {
-		if !l.due.IsZero() && time.Since(l.due) > Grace {
+		if !l.due.IsZero() && time.Since(l.due) > StallGracePeriod {
 			names = append(names, l.name)
 		}
 	}

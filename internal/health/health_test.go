@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -11,7 +12,7 @@ import (
 	"time"
 )
 
-func TestALoopThatStandsStillIsSeen(t *testing.T) {
+func TestLoopWithOverdueHeartbeatIsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New()
 		a, b := h.Loop("a"), h.Loop("b")
@@ -20,11 +21,15 @@ func TestALoopThatStandsStillIsSeen(t *testing.T) {
 			do   func()
 			want []string
 		}{
-			{"before its first beat a loop isn't judged", func() { time.Sleep(time.Hour) }, nil},
-			{"in time", func() { a.Beat(time.Second); b.Beat(time.Hour); time.Sleep(time.Second + Grace) }, nil},
-			{"one is too late", func() { time.Sleep(time.Nanosecond) }, []string{"a"}},
-			{"both are", func() { time.Sleep(time.Hour) }, []string{"a", "b"}},
-			{"one goes on, the other copies a database", func() { a.Beat(time.Second); b.Suspend(); time.Sleep(time.Second) }, nil},
+			{"not monitored before the first heartbeat", func() { time.Sleep(time.Hour) }, nil},
+			{"within the grace period", func() {
+				a.Beat(time.Second)
+				b.Beat(time.Hour)
+				time.Sleep(time.Second + StallGracePeriod)
+			}, nil},
+			{"one is overdue", func() { time.Sleep(time.Nanosecond) }, []string{"a"}},
+			{"both are overdue", func() { time.Sleep(time.Hour) }, []string{"a", "b"}},
+			{"one resumes, one is suspended", func() { a.Beat(time.Second); b.Suspend(); time.Sleep(time.Second) }, nil},
 		}
 		for _, s := range steps {
 			s.do()
@@ -35,7 +40,7 @@ func TestALoopThatStandsStillIsSeen(t *testing.T) {
 	})
 }
 
-func TestNobodyNeedsToAsk(t *testing.T) {
+func TestNilHealthIgnoresUpdates(_ *testing.T) {
 	var h *Health
 	l := h.Loop("a")
 	l.Beat(time.Second)
@@ -43,7 +48,7 @@ func TestNobodyNeedsToAsk(t *testing.T) {
 	h.SetWaiting("x")
 }
 
-func TestAnswers(t *testing.T) {
+func TestProbes(t *testing.T) {
 	h := New()
 	mux := http.NewServeMux()
 	h.Serve(mux)
@@ -51,23 +56,25 @@ func TestAnswers(t *testing.T) {
 	defer srv.Close()
 	address := srv.Listener.Addr().String()
 	_, port, _ := net.SplitHostPort(address)
-	ask := func(address string, q Question, want string) {
+	check := func(address string, q Probe, want string) {
 		t.Helper()
-		err := Ask(t.Context(), address, q)
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("Ask(%q, %s) = %v, want %q", address, q, err, want)
+		err := Check(t.Context(), address, q)
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("Check(%q, %s) = %v, want %q", address, q, err, want)
 		}
 	}
-	ask(address, Alive, "")
-	ask(address, Ready, "not ready: starting")
+
+	check(address, Liveness, "")
+	check(address, Readiness, "not ready: starting")
 	h.SetWaiting("")
-	ask(address, Ready, "")
-	ask(":"+port, Ready, "")
-	ask("0.0.0.0:"+port, Ready, "")
-	h.Loop("check").Beat(-2 * Grace)
-	ask(address, Alive, "stands still: check")
-	ask(address, Ready, "stands still: check")
-	ask("nonsense", Alive, "missing port")
+	check(address, Readiness, "")
+	check(":"+port, Readiness, "")
+	check("0.0.0.0:"+port, Readiness, "")
+	h.Loop("check").Beat(-2 * StallGracePeriod)
+	check(address, Liveness, "stalled: check")
+	check(address, Readiness, "stalled: check")
+	check("nonsense", Liveness, "missing port")
+
 	for path, want := range map[string]int{"/healthz": 503, "/readyz": 503, "/other": 404} {
 		for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
 			req, err := http.NewRequestWithContext(t.Context(), method, srv.URL+path, nil)
@@ -84,9 +91,10 @@ func TestAnswers(t *testing.T) {
 			}
 		}
 	}
+
 	srv.Close()
-	ask(address, Alive, "refused")
+	check(address, Liveness, "refused")
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
-	ask(other.Listener.Addr().String(), Alive, "is it the address of a stolon daemon")
+	check(other.Listener.Addr().String(), Liveness, "is it the address of a stolon daemon")
 }

@@ -17,7 +17,7 @@ func (c *converger) noteEvent(what event.Code, why string) {
 	e := cluster.HistoryEntry{Time: cluster.Published(time.Now()), What: what, Keeper: c.uid, Why: why, By: "keeper " + c.uid}
 	c.updateShared(func(s *shared) {
 		e.DB = s.local.DB.UID
-		kept := s.events[max(0, len(s.events)+1-cluster.MostEvents):]
+		kept := s.events[max(0, len(s.events)+1-cluster.MaxPublishedEvents):]
 		s.events = append(append([]cluster.HistoryEntry{}, kept...), e)
 	})
 	c.news.Notify()

@@ -58,8 +58,8 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 
 		b.pg.kill()
 		settle(time.Second)
-		if got := b.events(); len(got) != cluster.MostEvents || got[0] != "postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s" {
-			t.Errorf("published are %q, want the last %d events", got, cluster.MostEvents)
+		if got := b.events(); len(got) != cluster.MaxPublishedEvents || got[0] != "postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s" {
+			t.Errorf("published are %q, want the last %d events", got, cluster.MaxPublishedEvents)
 		}
 
 		record := func(boot string) {

@@ -91,12 +91,12 @@ func checkInactiveSlots(f Facts) []event.Problem {
 func dropSlot(cd *cluster.ClusterData, slot string) event.Action {
 	if db := cd.DBs[strings.TrimPrefix(slot, "stolon_")]; db != nil {
 		return event.Action{
-			Do:      "remove keeper " + db.Spec.KeeperUID + ", which uses the slot, if it is gone for good",
+			Do:      "remove keeper " + db.Spec.KeeperUID + ", which uses the slot, if it is permanently lost",
 			Command: "stolonctl removekeeper " + db.Spec.KeeperUID,
 		}
 	}
 	return event.Action{
-		Do:      "drop the slot on that instance, if its client is gone for good",
+		Do:      "drop the slot on that instance, if its client no longer exists",
 		Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(slot, "'", "''") + "')",
 	}
 }

@@ -143,7 +143,8 @@ func checkProxiesEnabled(f Facts) []event.Problem {
 			leader = s.UID
 		}
 	}
-	readLog := f.Report.Locate(KindSentinel, leader).showLog("find the cause, if this lasts, in the leading sentinel's log")
+	location := f.Report.Locate(KindSentinel, leader)
+	readLog := location.showLog("find the cause, if this lasts, in the leading sentinel's log")
 
 	var problems []event.Problem
 	for _, p := range f.Report.Proxies {

@@ -21,43 +21,78 @@ func (f facts) examine() []event.Problem { return status.Examine(f.Facts) }
 // healthy returns the facts of a cluster without problems.
 func healthy() facts {
 	yes := true
-	f := facts{status.Facts{
-		Data:    cluster.New("c1", &cluster.Spec{SynchronousReplication: &yes}, time.Time{}),
-		Keepers: map[string]cluster.KeeperInfo{}, Sentinels: map[string]cluster.SentinelInfo{}, Proxies: map[string]cluster.ProxyInfo{},
-		Store: status.Store{Etcd: true, WriteTime: 3 * time.Millisecond}, Clocks: status.Clocks{}, StoreTimeout: 5 * time.Second,
-	}}
-	f.Report = status.Report{Cluster: "prod", Master: "keeper0", Failover: status.Failover{Successor: "keeper1", Synchronous: true}}
+	f := facts{
+		status.Facts{
+			Data:      cluster.New("c1", &cluster.Spec{SynchronousReplication: &yes}, time.Time{}),
+			Keepers:   map[string]cluster.KeeperInfo{},
+			Sentinels: map[string]cluster.SentinelInfo{},
+			Proxies:   map[string]cluster.ProxyInfo{},
+			Store: status.Store{
+				Etcd:      true,
+				WriteTime: 3 * time.Millisecond,
+			},
+			Clocks:       status.Clocks{},
+			StoreTimeout: 5 * time.Second,
+		},
+	}
+	f.Report = status.Report{
+		Cluster:  "prod",
+		Master:   "keeper0",
+		Failover: status.Failover{Successor: "keeper1", Synchronous: true},
+	}
 	for i, machine := range []string{"a", "b", "c"} {
 		uid, program := "keeper"+string(rune('0'+i)), cluster.Program{Version: "v1", Machine: machine}
-		k := status.Keeper{UID: uid, Role: status.Standby, State: status.Streaming, Sync: status.Potential, PostgreSQL: "17.2"}
+		k := status.Keeper{
+			UID:        uid,
+			Role:       status.Standby,
+			State:      status.Streaming,
+			Sync:       status.Potential,
+			PostgreSQL: "17.2",
+		}
 		if i == 0 {
-			k.Role, k.State, k.Sync = status.Master, status.Running, ""
+			k.Role = status.Master
+			k.State = status.Running
+			k.Sync = ""
 		}
 		f.Report.Keepers = append(f.Report.Keepers, k)
-		f.Data.Keepers[uid], f.Data.DBs["db"+uid[6:]] = &cluster.Keeper{UID: uid}, &cluster.DB{UID: "db" + uid[6:], Spec: &cluster.DBSpec{KeeperUID: uid}}
+		f.Data.Keepers[uid] = &cluster.Keeper{UID: uid}
+		f.Data.DBs["db"+uid[6:]] = &cluster.DB{UID: "db" + uid[6:], Spec: &cluster.DBSpec{KeeperUID: uid}}
 		f.Keepers[uid] = cluster.KeeperInfo{UID: uid, Program: program, Checkup: &cluster.Checkup{
-			Volumes: []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}}, DataSize: 30 * gigabyte,
-			Settings: map[string]string{"max_connections": "100", "data_checksums": "on", "fsync": "on", "full_page_writes": "on", "password_encryption": "scram-sha-256", "wal_log_hints": "off"},
+			Volumes:  []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}},
+			DataSize: 30 * gigabyte,
+			Settings: map[string]string{
+				"max_connections":     "100",
+				"data_checksums":      "on",
+				"fsync":               "on",
+				"full_page_writes":    "on",
+				"password_encryption": "scram-sha-256",
+				"wal_log_hints":       "off",
+			},
 		}}
 		f.Clocks[status.Process{Kind: status.KindKeeper, UID: uid}] = -4 * time.Millisecond
-		f.Store.Members = append(f.Store.Members, status.Member{Name: "etcd-" + machine, Version: "3.6.9", Size: 20e6, Quota: 2 * gigabyte})
+		f.Store.Members = append(
+			f.Store.Members,
+			status.Member{Name: "etcd-" + machine, Version: "3.6.9", Size: 20e6, Quota: 2 * gigabyte},
+		)
 		if i == 2 {
 			continue
 		}
 		s, p := "sentinel"+machine, "proxy"+machine
-		f.Report.Sentinels, f.Sentinels[s] = append(f.Report.Sentinels, status.Sentinel{UID: s, State: status.StandingBy}), cluster.SentinelInfo{UID: s, Program: program}
-		f.Report.Proxies, f.Proxies[p] = append(f.Report.Proxies, status.Proxy{UID: p, State: status.Forwarding}), cluster.ProxyInfo{UID: p, Program: program}
+		f.Report.Sentinels = append(f.Report.Sentinels, status.Sentinel{UID: s, State: status.StandingBy})
+		f.Sentinels[s] = cluster.SentinelInfo{UID: s, Program: program}
+		f.Report.Proxies = append(f.Report.Proxies, status.Proxy{UID: p, State: status.Forwarding})
+		f.Proxies[p] = cluster.ProxyInfo{UID: p, Program: program}
 	}
 	return f
 }
 
-// set changes a parameter in force.
+// set changes the active value of a parameter.
 func (f facts) set(keeper, name, value string) {
 	f.Keepers[keeper].Checkup.Settings[name] = value
 }
 
-// moved makes the processes run on one machine.
-func (f facts) moved(machine string, uids ...string) {
+// moveTo makes the processes run on one machine.
+func (f facts) moveTo(machine string, uids ...string) {
 	for _, uid := range uids {
 		if i, ok := f.Keepers[uid]; ok {
 			i.Machine = machine
@@ -78,14 +113,14 @@ func ptr[T any](v T) *T { return &v }
 
 func duration(d time.Duration) *cluster.Duration { return &cluster.Duration{Duration: d} }
 
-// Each row changes one thing about a healthy cluster. An empty code wants nothing to be found.
+// Each row changes one thing about a healthy cluster. An empty code means that no problem is expected.
 func TestFindings(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		change   func(f *facts)
 		severity event.Severity
 		code     event.Code
-		text     string // part of it
+		text     string // a substring
 	}{
 		{"healthy", func(*facts) {}, 0, "", ""},
 		{"nothing is known of the instances", func(f *facts) { f.Keepers = nil }, 0, "", ""},
@@ -93,13 +128,15 @@ func TestFindings(t *testing.T) {
 		{"a problem of status", func(f *facts) {
 			f.Report.Problems = []event.Problem{event.NewProblem(event.NotArchiving, "it doesn't archive")}
 		}, event.Warning, event.NotArchiving, "it doesn't archive"},
-		{"a grave one", func(f *facts) {
+		{"a critical problem of status", func(f *facts) {
 			f.Report.Problems = []event.Problem{event.NoLeader.Problem()}
 		}, event.Critical, event.NoLeader, "No sentinel is leading"},
-		{"no master, and none in sight", func(f *facts) {
+		{"no eligible masters", func(f *facts) {
 			f.Report.Problems = []event.Problem{event.NoEligibleMasters.Problem()}
 		}, event.Critical, "no-eligible-masters", "no eligible masters"},
-		{"no successor", func(f *facts) { f.Report.Failover = status.Failover{Why: "it is the only keeper"} }, event.Critical, "no-successor", "keeper0 died now, no keeper would take over: it is the only keeper."},
+		{"no successor", func(f *facts) {
+			f.Report.Failover = status.Failover{Why: "it is the only keeper"}
+		}, event.Critical, "no-successor", "keeper0 died now, no keeper would take over: it is the only keeper."},
 		{"no successor of a dead master", func(f *facts) {
 			f.Report.Keepers[0].State, f.Report.Keepers[2].State = status.KeeperDead, status.KeeperDead
 			f.Report.Failover = status.Failover{Why: "why", Text: "The master is dead, and no keeper can take over."}
@@ -107,90 +144,171 @@ func TestFindings(t *testing.T) {
 		{"no successor, as the cluster is paused", func(f *facts) {
 			f.Report.Failover, f.Report.Paused = status.Failover{Why: "the cluster is paused"}, &status.Pause{}
 		}, 0, "", ""},
-		{"one synchronous standby", func(f *facts) { f.Report.Keepers[2].State = status.KeeperDead }, event.Warning, "no-spare-synchronous-standby", "minSynchronousStandbys: 1, available standbys: 1"},
-		{"writes go on without one", func(f *facts) {
+		{"one synchronous standby", func(f *facts) {
+			f.Report.Keepers[2].State = status.KeeperDead
+		}, event.Warning, "no-spare-synchronous-standby", "minSynchronousStandbys: 1, available standbys: 1"},
+		{"no synchronous standby is required", func(f *facts) {
 			f.Report.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
 		}, 0, "", ""},
 		{"asynchronous", func(f *facts) {
 			f.Data.Cluster.Spec.SynchronousReplication, f.Report.Failover.Synchronous = nil, false
 		}, event.Note, "asynchronous", "loses the commits"},
 		{"the successor lags", func(f *facts) {
-			f.Data.Cluster.Spec.SynchronousReplication, f.Report.Failover.Synchronous, f.Report.Failover.LossBytes = nil, false, 40e6
+			f.Data.Cluster.Spec.SynchronousReplication = nil
+			f.Report.Failover.Synchronous = false
+			f.Report.Failover.LossBytes = 40e6
 		}, event.Warning, "standbys-lag", "40 MB of WAL would be lost, because keeper1 is that far behind"},
 
-		{"a member of three is silent", func(f *facts) { f.Store.Members[1].Error = "refused" }, event.Critical, "store-member-silent", "1 of 3 members of the store don't answer: etcd-b (refused). If one more member fails"},
+		{"a member of three is silent", func(f *facts) {
+			f.Store.Members[1].Error = "refused"
+		}, event.Critical, "store-member-silent",
+			"1 of 3 members of the store don't answer: etcd-b (refused). If one more member fails"},
 		{"a member of five is silent", func(f *facts) {
 			f.Store.Members[1].Error = "refused"
 			f.Store.Members = append(f.Store.Members, status.Member{Name: "d"}, status.Member{Name: "e"})
 		}, event.Warning, "store-member-silent", "One more member may fail"},
 		{"one member", func(f *facts) { f.Store.Members = f.Store.Members[:1] }, event.Warning, "store-has-one-member", ""},
-		{"two members and one without a vote", func(f *facts) { f.Store.Members[0].Learner = true }, event.Warning, "store-has-two-members", ""},
-		{"the members don't tell", func(f *facts) { f.Store.Members, f.Store.Unknown = nil, "permission denied" }, event.Note, "store-unknown", "permission denied"},
-		{"watches of 3.5", func(f *facts) { f.Store.Members[2].Version = "3.5.21" }, event.Warning, "store-version", "its watches can deliver events twice, or not at all (etcd-c 3.5.21)"},
-		{"watches of 3.6", func(f *facts) { f.Store.Members[2].Version = "3.6.1" }, event.Warning, "store-version", "its watches"},
-		{"permissions of 3.5", func(f *facts) { f.Store.Members[2].Version = "3.5.22" }, event.Note, "store-version", "users have no permission"},
-		{"permissions of 3.6", func(f *facts) { f.Store.Members[2].Version = "3.6.8" }, event.Note, "store-version", "users have no permission"},
-		{"3.4", func(f *facts) { f.Store.Members[2].Version = "3.4.40" }, event.Warning, "store-version", "no longer maintained"},
-		{"later ones", func(f *facts) { f.Store.Members[1].Version, f.Store.Members[2].Version = "3.5.30", "3.7.0-rc.1" }, 0, "", ""},
+		{"two members and one without a vote", func(f *facts) {
+			f.Store.Members[0].Learner = true
+		}, event.Warning, "store-has-two-members", ""},
+		{"the members can't be listed", func(f *facts) {
+			f.Store.Members, f.Store.Unknown = nil, "permission denied"
+		}, event.Note, "store-unknown", "permission denied"},
+		{"watches of 3.5", func(f *facts) {
+			f.Store.Members[2].Version = "3.5.21"
+		}, event.Warning, "store-version", "its watches can deliver events twice, or not at all (etcd-c 3.5.21)"},
+		{"watches of 3.6", func(f *facts) {
+			f.Store.Members[2].Version = "3.6.1"
+		}, event.Warning, "store-version", "its watches"},
+		{"permissions of 3.5", func(f *facts) {
+			f.Store.Members[2].Version = "3.5.22"
+		}, event.Note, "store-version", "users have no permission"},
+		{"permissions of 3.6", func(f *facts) {
+			f.Store.Members[2].Version = "3.6.8"
+		}, event.Note, "store-version", "users have no permission"},
+		{"3.4", func(f *facts) {
+			f.Store.Members[2].Version = "3.4.40"
+		}, event.Warning, "store-version", "no longer maintained"},
+		{"fixed releases", func(f *facts) {
+			f.Store.Members[1].Version, f.Store.Members[2].Version = "3.5.30", "3.7.0-rc.1"
+		}, 0, "", ""},
 		{"Consul", func(f *facts) { f.Store.Etcd, f.Store.Members[2].Version = false, "3.4.1" }, 0, "", ""},
-		{"no space", func(f *facts) { f.Store.Members[0].Alarms = []string{"NOSPACE"} }, event.Critical, "store-alarm", "etcd-a of the store has raised the alarm NOSPACE. Until it is disarmed, the store accepts no writes"},
-		{"corruption", func(f *facts) { f.Store.Members[0].Alarms = []string{"CORRUPT"} }, event.Critical, "store-alarm", "CORRUPT."},
-		{"the store fills up", func(f *facts) { f.Store.Members[0].Size = 1.7 * gigabyte }, event.Warning, "store-fills-up", "1.7 GB of its quota of 2.0 GB"},
-		{"one that doesn't tell its quota", func(f *facts) { f.Store.Members[0].Size, f.Store.Members[0].Quota = 1.8*gigabyte, 0 }, event.Warning, "store-fills-up", ""},
-		{"a slow store", func(f *facts) { f.Store.WriteTime = 140 * time.Millisecond }, event.Warning, "store-slow", "takes 140ms"},
-		{"a very slow store", func(f *facts) { f.Store.WriteTime = 2 * time.Second }, event.Critical, "store-slow", "takes 2s"},
+		{"no space", func(f *facts) {
+			f.Store.Members[0].Alarms = []string{"NOSPACE"}
+		}, event.Critical, "store-alarm",
+			"etcd-a of the store has raised the alarm NOSPACE. Until it is disarmed, the store accepts no writes"},
+		{"corruption", func(f *facts) {
+			f.Store.Members[0].Alarms = []string{"CORRUPT"}
+		}, event.Critical, "store-alarm", "CORRUPT."},
+		{"the store fills up", func(f *facts) {
+			f.Store.Members[0].Size = 1.7 * gigabyte
+		}, event.Warning, "store-fills-up", "1.7 GB of its quota of 2.0 GB"},
+		{"default quota", func(f *facts) {
+			f.Store.Members[0].Size, f.Store.Members[0].Quota = 1.8*gigabyte, 0
+		}, event.Warning, "store-fills-up", ""},
+		{"a slow store", func(f *facts) {
+			f.Store.WriteTime = 140 * time.Millisecond
+		}, event.Warning, "store-slow", "takes 140ms"},
+		{"a very slow store", func(f *facts) {
+			f.Store.WriteTime = 2 * time.Second
+		}, event.Critical, "store-slow", "takes 2s"},
 
 		{"a disk is nearly full", func(f *facts) {
-			f.Keepers["keeper1"].Checkup.Volumes = append(f.Keepers["keeper1"].Checkup.Volumes, cluster.Volume{Path: "/wal", Free: 9 * gigabyte, Total: 100 * gigabyte})
+			c := f.Keepers["keeper1"].Checkup
+			c.Volumes = append(c.Volumes, cluster.Volume{Path: "/wal", Free: 9 * gigabyte, Total: 100 * gigabyte})
 		}, event.Warning, "disk-fills-up", "keeper1 has only 9.0 GB of 100 GB free at /wal"},
 		{"a disk is full", func(f *facts) {
-			f.Keepers["keeper1"].Checkup.Volumes = append(f.Keepers["keeper1"].Checkup.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
+			c := f.Keepers["keeper1"].Checkup
+			c.Volumes = append(c.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
 		}, event.Critical, "disk-fills-up", "0 B"},
 		{"a disk will be full tomorrow", func(f *facts) {
 			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = 20 * time.Hour
 		}, event.Warning, "disk-fills-up", "in about 20h if it fills up as fast as in the last hour"},
-		{"a disk will be full soon", func(f *facts) { f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = time.Hour }, event.Critical, "disk-fills-up", "in about 60m"},
-		{"a disk will be full in a month", func(f *facts) { f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = 30 * 24 * time.Hour }, 0, "", ""},
-		{"status tells of that disk already", func(f *facts) {
+		{"a disk will be full soon", func(f *facts) {
+			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = time.Hour
+		}, event.Critical, "disk-fills-up", "in about 60m"},
+		{"a disk will be full in a month", func(f *facts) {
+			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = 30 * 24 * time.Hour
+		}, 0, "", ""},
+		{"status reports that disk already", func(f *facts) {
 			k := f.Keepers["keeper1"]
 			k.Checkup.Volumes = append(k.Checkup.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
 			k.DegradedDisks = []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskFull}}
 			f.Keepers["keeper1"] = k
 		}, 0, "", ""},
-		{"no room for a copy", func(f *facts) { f.Keepers["keeper1"].Checkup.Volumes[0].Free = 20 * gigabyte }, event.Warning, "no-room-for-a-copy", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
+		{"no room for a copy", func(f *facts) {
+			f.Keepers["keeper1"].Checkup.Volumes[0].Free = 20 * gigabyte
+		}, event.Warning, "no-room-for-a-copy", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
 		{"archive_command fails", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.ArchivingFails, f.Keepers["keeper0"].Checkup.Unarchived = true, 12
 		}, event.Warning, "archiving-fails", "12 WAL files wait"},
-		{"it failed last, and nothing waits", func(f *facts) { f.Keepers["keeper0"].Checkup.ArchivingFails = true }, 0, "", ""},
-		{"no archive_command", func(f *facts) { f.Keepers["keeper0"].Checkup.NoArchiving = true }, event.Warning, "no-archive-command", ""},
-		{"a forgotten slot", func(f *facts) {
+		{"archiving failed, but has no backlog", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.ArchivingFails = true
+		}, 0, "", ""},
+		{"no archive_command", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.NoArchiving = true
+		}, event.Warning, "no-archive-command", ""},
+		{"an inactive slot", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "old", Retained: 5e9}}
 		}, event.Warning, "slot-holds-wal", "slot old on keeper keeper0 is unused, but retains 5.0 GB"},
-		{"a lower limit on a standby", func(f *facts) { f.set("keeper2", "max_connections", "50") }, event.Warning, "standby-has-lower-limits", "keeper2 has lower limits than the master: max_connections 50 instead of 100"},
-		{"a higher one", func(f *facts) { f.set("keeper2", "max_connections", "500") }, 0, "", ""},
-		{"fsync", func(f *facts) { f.set("keeper2", "fsync", "off") }, event.Critical, "unsafe-parameter", "fsync is off (keeper2)"},
-		{"full_page_writes", func(f *facts) { f.set("keeper2", "full_page_writes", "off") }, event.Critical, "unsafe-parameter", "pg_rewind"},
-		{"a restart is due", func(f *facts) { f.Report.Keepers[1].RestartPending = true }, event.Note, "restart-pending", "(keeper1)"},
+		{"a lower limit on a standby", func(f *facts) {
+			f.set("keeper2", "max_connections", "50")
+		}, event.Warning, "standby-has-lower-limits",
+			"keeper2 has lower limits than the master: max_connections 50 instead of 100"},
+		{"a higher limit on a standby", func(f *facts) { f.set("keeper2", "max_connections", "500") }, 0, "", ""},
+		{"fsync", func(f *facts) {
+			f.set("keeper2", "fsync", "off")
+		}, event.Critical, "unsafe-parameter", "fsync is off (keeper2)"},
+		{"full_page_writes", func(f *facts) {
+			f.set("keeper2", "full_page_writes", "off")
+		}, event.Critical, "unsafe-parameter", "pg_rewind"},
+		{"a restart is due", func(f *facts) {
+			f.Report.Keepers[1].RestartPending = true
+		}, event.Note, "restart-pending", "(keeper1)"},
 		{"pg_rewind has checksums", func(f *facts) { f.Data.Cluster.Spec.UsePgrewind = ptr(true) }, 0, "", ""},
-		{"no checksums", func(f *facts) { f.set("keeper0", "data_checksums", "off") }, event.Note, "no-data-checksums", "(keeper0)"},
-		{"a password as MD5", func(f *facts) { f.Keepers["keeper0"].Checkup.MD5Passwords = 1 }, event.Note, "md5-passwords", "The password of 1 role is"},
-		{"passwords as MD5", func(f *facts) { f.Keepers["keeper0"].Checkup.MD5Passwords = 3 }, event.Note, "md5-passwords", "The passwords of 3 roles are"},
-		{"new passwords as MD5", func(f *facts) { f.set("keeper0", "password_encryption", "md5") }, event.Note, "md5-passwords", "New passwords"},
+		{"no checksums", func(f *facts) {
+			f.set("keeper0", "data_checksums", "off")
+		}, event.Note, "no-data-checksums", "(keeper0)"},
+		{"a password as MD5", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.MD5Passwords = 1
+		}, event.Note, "md5-passwords", "The password of 1 role is"},
+		{"passwords as MD5", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.MD5Passwords = 3
+		}, event.Note, "md5-passwords", "The passwords of 3 roles are"},
+		{"new passwords as MD5", func(f *facts) {
+			f.set("keeper0", "password_encryption", "md5")
+		}, event.Note, "md5-passwords", "New passwords"},
 
-		{"two keepers on one machine", func(f *facts) { f.moved("a", "keeper1") }, event.Warning, "same-machine", "Keepers run on the same machine (keeper0, keeper1). If it fails, they all fail"},
-		{"all keepers on one machine", func(f *facts) { f.moved("a", "keeper1", "keeper2") }, event.Warning, "same-machine", "no keeper can take over"},
-		{"all sentinels on one machine", func(f *facts) { f.moved("a", "sentinelb") }, event.Warning, "same-machine", "All sentinels run on the same machine (sentinela, sentinelb)"},
-		{"all proxies on one machine", func(f *facts) { f.moved("a", "proxyb") }, event.Warning, "same-machine", "All proxies"},
-		{"one sentinel", func(f *facts) { f.Report.Sentinels[1].State = status.ProcessGone }, event.Warning, "one-sentinel", "There is only one sentinel, sentinela."},
-		{"one proxy", func(f *facts) { f.Report.Proxies = f.Report.Proxies[:1] }, event.Warning, "one-proxy", "There is only one proxy"},
-		{"a lifeline that a firewall keeps from the sentinels", func(f *facts) {
-			f.Sentinels["sentinela"] = cluster.SentinelInfo{UID: "sentinela", UnheldLifelines: []string{"proxyb", "ended"}, Program: f.Sentinels["sentinela"].Program}
+		{"two keepers on one machine", func(f *facts) {
+			f.moveTo("a", "keeper1")
+		}, event.Warning, "same-machine", "Keepers run on the same machine (keeper0, keeper1). If it fails, they all fail"},
+		{"all keepers on one machine", func(f *facts) {
+			f.moveTo("a", "keeper1", "keeper2")
+		}, event.Warning, "same-machine", "no keeper can take over"},
+		{"all sentinels on one machine", func(f *facts) {
+			f.moveTo("a", "sentinelb")
+		}, event.Warning, "same-machine", "All sentinels run on the same machine (sentinela, sentinelb)"},
+		{"all proxies on one machine", func(f *facts) {
+			f.moveTo("a", "proxyb")
+		}, event.Warning, "same-machine", "All proxies"},
+		{"one sentinel", func(f *facts) {
+			f.Report.Sentinels[1].State = status.ProcessGone
+		}, event.Warning, "one-sentinel", "There is only one sentinel, sentinela."},
+		{"one proxy", func(f *facts) {
+			f.Report.Proxies = f.Report.Proxies[:1]
+		}, event.Warning, "one-proxy", "There is only one proxy"},
+		{"a blocked lifeline", func(f *facts) {
+			info := f.Sentinels["sentinela"]
+			info.UnheldLifelines = []string{"proxyb", "ended"}
+			f.Sentinels["sentinela"] = info
 		}, event.Warning, "lifeline-not-held", "(sentinela) can't connect to these processes: proxy proxyb"},
-		{"a proxy that is not enabled", func(f *facts) { f.Report.Proxies[1].State = status.NotEnabled }, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},
-		{"a clock", func(f *facts) {
+		{"a proxy that is not enabled", func(f *facts) {
+			f.Report.Proxies[1].State = status.NotEnabled
+		}, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},
+		{"a skewed clock", func(f *facts) {
 			f.Clocks[status.Process{Kind: status.KindKeeper, UID: "keeper1"}] = 2500 * time.Millisecond
 		}, event.Warning, "clocks-differ", "keeper keeper1 is 2.5s ahead"},
-		{"our clock", func(f *facts) {
+		{"the caller's clock", func(f *facts) {
 			for p := range f.Clocks {
 				f.Clocks[p] = -3 * time.Second
 			}
@@ -198,20 +316,35 @@ func TestFindings(t *testing.T) {
 		{"an upgrade", func(f *facts) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{Program: cluster.Program{Version: "v2", Machine: "b"}}
 		}, event.Note, "versions-differ", "; v2 (proxyb)"},
-		{"an old process", func(f *facts) { f.Proxies["proxyb"] = cluster.ProxyInfo{} }, event.Note, "versions-differ", "an earlier version (proxyb)"},
-		{"releases of PostgreSQL", func(f *facts) { f.Report.Keepers[1].PostgreSQL = "17.4" }, event.Note, "postgresql-versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
+		{"an old process", func(f *facts) {
+			f.Proxies["proxyb"] = cluster.ProxyInfo{}
+		}, event.Note, "versions-differ", "an earlier version (proxyb)"},
+		{"releases of PostgreSQL", func(f *facts) {
+			f.Report.Keepers[1].PostgreSQL = "17.4"
+		}, event.Note, "postgresql-versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
 
-		{"synchronous replication that isn't", func(f *facts) {
+		{"synchronous_commit is local", func(f *facts) {
 			f.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "local"}
 		}, event.Warning, event.SpecConflict, "no commit waits"},
-		{"synchronous replication of a standby cluster", func(f *facts) { f.Data.Cluster.Spec.Role = ptr(cluster.RoleStandby) }, event.Note, event.SpecConflict, "ignored in a standby cluster"},
-		{"one check of a proxy", func(f *facts) { f.Data.Cluster.Spec.ProxyTimeout = duration(9 * time.Second) }, event.Warning, event.SpecConflict, "a single failed check is enough"},
-		{"failInterval", func(f *facts) { f.Data.Cluster.Spec.FailInterval = duration(10 * time.Second) }, event.Note, event.SpecConflict, "failInterval is 10s, but 15s applies"},
-		{"deadKeeperRemovalInterval", func(f *facts) { f.Data.Cluster.Spec.DeadKeeperRemovalInterval = duration(20 * time.Second) }, event.Warning, event.SpecConflict, "removed after 20s"},
-		{"places for standbys", func(f *facts) {
-			f.Data.Cluster.Spec.MaxStandbys, f.Data.Cluster.Spec.AdditionalMasterReplicationSlots = ptr(uint16(2)), []string{"x"}
+		{"synchronous replication of a standby cluster", func(f *facts) {
+			f.Data.Cluster.Spec.Role = ptr(cluster.RoleStandby)
+		}, event.Note, event.SpecConflict, "ignored in a standby cluster"},
+		{"one check of a proxy", func(f *facts) {
+			f.Data.Cluster.Spec.ProxyTimeout = duration(9 * time.Second)
+		}, event.Warning, event.SpecConflict, "a single failed check is enough"},
+		{"failInterval", func(f *facts) {
+			f.Data.Cluster.Spec.FailInterval = duration(10 * time.Second)
+		}, event.Note, event.SpecConflict, "failInterval is 10s, but 15s applies"},
+		{"deadKeeperRemovalInterval", func(f *facts) {
+			f.Data.Cluster.Spec.DeadKeeperRemovalInterval = duration(20 * time.Second)
+		}, event.Warning, event.SpecConflict, "removed after 20s"},
+		{"too few slots", func(f *facts) {
+			f.Data.Cluster.Spec.MaxStandbys = ptr(uint16(2))
+			f.Data.Cluster.Spec.AdditionalMasterReplicationSlots = []string{"x"}
 		}, event.Warning, event.SpecConflict, "need 3 replication slots, but maxStandbys allows only 2"},
-		{"keepers without data", func(f *facts) { f.Data.Cluster.Spec.MaxStandbysPerSender = ptr(uint16(1)) }, event.Note, event.SpecConflict, "2 keepers could be standbys, but maxStandbysPerSender allows only 1"},
+		{"keepers without data", func(f *facts) {
+			f.Data.Cluster.Spec.MaxStandbysPerSender = ptr(uint16(1))
+		}, event.Note, event.SpecConflict, "2 keepers could be standbys, but maxStandbysPerSender allows only 1"},
 		{"logical slots before 17", func(f *facts) {
 			f.Data.Cluster.Spec.SyncLogicalSlots = ptr(true)
 			for i := range f.Report.Keepers {
@@ -223,11 +356,18 @@ func TestFindings(t *testing.T) {
 			f := healthy()
 			tt.change(&f)
 			found := f.examine()
-			switch {
-			case tt.code == "" && len(found) > 0:
-				t.Errorf("found %+v, want nothing", found)
-			case tt.code != "" && (len(found) != 1 || found[0].Severity != tt.severity || found[0].Code != tt.code || !strings.Contains(found[0].Text, tt.text)):
-				t.Errorf("found %+v, want one %s %s with %q", found, tt.severity, tt.code, tt.text)
+			if tt.code == "" {
+				if len(found) > 0 {
+					t.Errorf("found %+v, want nothing", found)
+				}
+				return
+			}
+
+			if len(found) != 1 {
+				t.Fatalf("found %+v, want one problem", found)
+			}
+			if got := found[0]; got.Severity != tt.severity || got.Code != tt.code || !strings.Contains(got.Text, tt.text) {
+				t.Errorf("found %+v, want %s %s with %q", got, tt.severity, tt.code, tt.text)
 			}
 		})
 	}
@@ -247,8 +387,8 @@ func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 	}
 }
 
-// The slot of a standby goes when its keeper is forgotten.
-func TestTheSlotOfAStandbyNamesItsKeeper(t *testing.T) {
+// The slot of a standby is dropped when its keeper is removed.
+func TestRemedyForSlotOfStandbyNamesItsKeeper(t *testing.T) {
 	f := healthy()
 	f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "stolon_db2", Retained: 5e9}}
 	if found := f.examine(); len(found) != 1 || found[0].Remedy[0].Command != "stolonctl removekeeper keeper2" {
@@ -258,7 +398,8 @@ func TestTheSlotOfAStandbyNamesItsKeeper(t *testing.T) {
 
 func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	f := healthy()
-	if code, got := status.ExitCode(f.examine()), text.Findings("prod", f.examine(), text.Style{Width: 80}); code != 0 || got != "Cluster prod: no problems found.\n" {
+	got := text.Findings("prod", f.examine(), text.Style{Width: 80})
+	if code := status.ExitCode(f.examine()); code != 0 || got != "Cluster prod: no problems found.\n" {
 		t.Errorf("exit code %d, text %q", code, got)
 	}
 	f.set("keeper0", "data_checksums", "off")
@@ -272,11 +413,13 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	}
 	f.Store.Members[0].Alarms = []string{"NOSPACE"}
 	found := f.examine()
-	if code := status.ExitCode(found); code != 2 || !slices.IsSortedFunc(found, func(a, b event.Problem) int { return int(b.Severity - a.Severity) }) {
+	bySeverity := func(a, b event.Problem) int { return int(b.Severity - a.Severity) }
+	if code := status.ExitCode(found); code != 2 || !slices.IsSortedFunc(found, bySeverity) {
 		t.Errorf("exit code %d of %+v", code, found)
 	}
-	got := text.Findings("prod", found, text.Style{Width: 80})
-	if !strings.HasPrefix(got, "Cluster prod: 1 critical, 2 warnings, 1 note.\n\nCritical") || !strings.Contains(got, "\n    etcdctl alarm disarm\n") {
+	got = text.Findings("prod", found, text.Style{Width: 80})
+	if !strings.HasPrefix(got, "Cluster prod: 1 critical, 2 warnings, 1 note.\n\nCritical") ||
+		!strings.Contains(got, "\n    etcdctl alarm disarm\n") {
 		t.Errorf("text is\n%s", got)
 	}
 }

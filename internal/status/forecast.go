@@ -55,7 +55,7 @@ func (b *builder) forecast() Failover {
 	f.Text = f.describe(master)
 	masterServes := !b.Data.IsFenced() && !master.IsAbsent()
 	if db := b.Data.DBOf(f.Successor); db != nil && masterServes && b.isDisconnectedFromMaster(db) {
-		f.Text += fmt.Sprintf(" But %s gets nothing from the master just now: it may be gone itself.", f.Successor)
+		f.Text += fmt.Sprintf(" But %s is not connected to the master: it may have failed itself.", f.Successor)
 	}
 	return f
 }
@@ -88,7 +88,7 @@ func (f Failover) describe(master Keeper) string {
 	ifSilent := roundUp(f.SecondsIfSilent)
 	switch {
 	case master.State == KeeperDead:
-		return fmt.Sprintf("The master is dead: %s takes over within a moment. %s", f.Successor, loss)
+		return fmt.Sprintf("The master is dead: %s takes over shortly. %s", f.Successor, loss)
 	case master.IsAbsent():
 		return fmt.Sprintf("If the master stays %s, %s takes over in about %d s. %s",
 			master.State, f.Successor, ifSilent, loss)

@@ -103,7 +103,7 @@ func (l Location) inspect() event.Action {
 	return action
 }
 
-// start returns how to start a process that has ended.
+// start returns how to start a process that has exited.
 func (l Location) start() event.Action {
 	do := "start it" + l.where()
 	switch l.supervisor.Kind {
@@ -119,7 +119,7 @@ func (l Location) start() event.Action {
 
 // Disable returns how to stop the process so that nothing starts it again.
 func (l Location) Disable() event.Action {
-	do := "stop it for good" + l.where()
+	do := "stop it permanently" + l.where()
 	switch l.supervisor.Kind {
 	case cluster.Systemd:
 		return event.Action{Do: do, Command: "systemctl disable --now " + l.unit()}
@@ -128,7 +128,7 @@ func (l Location) Disable() event.Action {
 	case cluster.Pod:
 		return event.Action{Do: "scale down the StatefulSet or Deployment of its pod"}
 	}
-	return event.Action{Do: "end its process" + l.where() + " with SIGTERM, and remove it from whatever starts it"}
+	return event.Action{Do: "terminate its process" + l.where() + " with SIGTERM, and remove it from whatever starts it"}
 }
 
 // showLog returns an action with the given purpose that shows the log of the process.
@@ -188,7 +188,7 @@ func (l Location) restartAny() event.Action {
 	case cluster.Pod:
 		return l.describePods("see why none of their pods is ready")
 	}
-	return event.Action{Do: "start " + l.program() + "; if one hangs, end it first"}
+	return event.Action{Do: "start " + l.program() + "; if one hangs, terminate it first"}
 }
 
 // inspectAll returns how to list the processes of all kinds.

@@ -11,7 +11,7 @@ import (
 	"stolon/internal/event"
 )
 
-func TestMasterChangesOfAHistory(t *testing.T) {
+func TestMasterChangesGroupsEntries(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	entry := func(s int, what event.Code, keeper, why string) cluster.HistoryEntry {
 		return cluster.HistoryEntry{Time: at(s), What: what, Keeper: keeper, Why: why}
@@ -30,8 +30,8 @@ func TestMasterChangesOfAHistory(t *testing.T) {
 		entry(22, event.MasterElected, "k3", ""),
 	}
 	got := status.MasterChanges(h)
-	if len(got) != 3 || got[2].Fenced != nil || got[2].From() != "" || got[2].Elected.Keeper != "k9" {
-		t.Fatalf("MasterChanges = %+v, want two whole ones and the end of another", got)
+	if len(got) != 3 || got[2] != (status.MasterChange{Elected: &h[0], Routed: &h[1], Writable: &h[1]}) {
+		t.Fatalf("MasterChanges = %+v, want two complete changes and the end of another", got)
 	}
 	when := func(e *cluster.HistoryEntry) time.Time {
 		if e == nil {
@@ -39,37 +39,40 @@ func TestMasterChangesOfAHistory(t *testing.T) {
 		}
 		return e.Time
 	}
-	for i, want := range []struct {
-		from, to, why     string
-		planned           bool
-		cut, elected, led time.Time
-		outage            time.Duration // 0: not known, or not over
-	}{
-		{from: "k2", to: "k3", why: "the master is dead", cut: at(20), elected: at(22)},
-		{from: "k1", to: "k2", planned: true, cut: at(10), elected: at(11), led: at(13), outage: 3 * time.Second},
+	type summary struct {
+		from, to, why           string
+		planned                 bool
+		fenced, elected, routed time.Time
+		outage                  time.Duration // 0: not known, or not over
+	}
+	for i, want := range []summary{
+		{from: "k2", to: "k3", why: "the master is dead", fenced: at(20), elected: at(22)},
+		{from: "k1", to: "k2", planned: true, fenced: at(10), elected: at(11), routed: at(13), outage: 3 * time.Second},
 	} {
 		c := got[i]
 		outage, known := c.Outage()
-		if c.From() != want.from || c.Elected.Keeper != want.to || c.Why() != want.why || c.Planned != want.planned ||
-			!when(c.Fenced).Equal(want.cut) || !when(c.Elected).Equal(want.elected) || !when(c.Routed).Equal(want.led) ||
-			outage != want.outage || known != (want.outage != 0) {
-			t.Errorf("change %d is %+v with an outage of %s, want %+v", i, c, outage, want)
+		got := summary{
+			from: c.From(), to: c.Elected.Keeper, why: c.Why(), planned: c.Planned,
+			fenced: when(c.Fenced), elected: when(c.Elected), routed: when(c.Routed), outage: outage,
+		}
+		if got != want || known != (want.outage != 0) {
+			t.Errorf("change %d = %+v (outage known: %t), want %+v", i, got, known, want)
 		}
 	}
 
 	h = append(h, entry(24, event.MasterElected, "k4", ""), entry(25, event.ProxiesRouted, "k4", ""))
-	if last := status.MasterChanges(h)[0]; last.Elected.Keeper != "k4" || last.From() != "k2" || !when(last.Fenced).Equal(at(20)) {
-		t.Errorf("after an elected one that failed before clients were led to it: %+v", last)
+	if last := status.MasterChanges(h)[0]; last.Elected.Keeper != "k4" || last.From() != "k2" ||
+		!when(last.Fenced).Equal(at(20)) {
+		t.Errorf("after a new master that failed before clients were routed to it: %+v", last)
 	}
 	h[6].By = "another sentinel"
 	if outage, known := status.MasterChanges(h)[2].Outage(); known {
-		t.Errorf("by two clocks clients had no master for %s", outage)
+		t.Errorf("outage = %s across two clocks, want unknown", outage)
 	}
 }
 
-// The master may die when clients are cut off for a switchover already, and then nothing
-// says anew that they are.
-func TestASwitchoverThatEndsAsAFailoverIsNone(t *testing.T) {
+// If the master dies after the proxies were fenced for a switchover, no second entry records a fence.
+func TestFailedSwitchoverBecomesAFailover(t *testing.T) {
 	h := cluster.History{
 		{Time: time.Unix(1, 0), What: event.SwitchoverFenced, Keeper: "k1"},
 		{Time: time.Unix(2, 0), What: event.SwitchoverFailed, Why: "the old master died in the meantime"},
@@ -78,7 +81,10 @@ func TestASwitchoverThatEndsAsAFailoverIsNone(t *testing.T) {
 	if got := status.MasterChanges(h); len(got) != 1 || got[0].Planned || got[0].From() != "k1" {
 		t.Errorf("MasterChanges = %+v, want a failover of k1", got)
 	}
-	if got, _ := text.Explain(h, 1, time.UTC, text.Style{Width: 200}); strings.Contains(got, "Nothing") || !strings.Contains(got, "Reason: a switchover was under way, and failed: the old master died in the meantime. ") {
-		t.Errorf("it is said that nothing was lost, or not why:\n%s", got)
+
+	const reason = "Reason: a switchover was in progress, and failed: the old master died in the meantime. "
+	got, _ := text.Explain(h, 1, time.UTC, text.Style{Width: 200})
+	if strings.Contains(got, "Nothing") || !strings.Contains(got, reason) {
+		t.Errorf("want the reason, and no claim that nothing was lost:\n%s", got)
 	}
 }

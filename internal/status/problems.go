@@ -138,7 +138,7 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	remedy := []event.Action{k.readLog()}
 	if k.Role == Standby && k.State == StartFailing {
 		remedy = append(remedy, event.Action{
-			Do:      "replace its data by a new copy of the master's, if it is damaged",
+			Do:      "replace its data with a new base backup, if it is damaged",
 			Command: "stolonctl reinit " + k.UID,
 		})
 	}
@@ -152,9 +152,9 @@ func standbyProblems(b *builder) []event.Problem {
 	var problems []event.Problem
 	if expectStreaming && allStandbysDisconnected(b) {
 		expectStreaming = false // one problem stands for all of them
-		text := fmt.Sprintf("No standby receives WAL from the master %s any more. The master may just have failed.",
+		text := fmt.Sprintf("No standby receives WAL from the master %s anymore. The master may just have failed.",
 			master.UID)
-		wait := event.Action{Do: "look again in a few seconds; if this has not changed, " +
+		wait := event.Action{Do: "check again in a few seconds; if this has not changed, " +
 			"check the network between the machines, such as firewalls"}
 		problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, wait, master.readLog()))
 	}
@@ -167,7 +167,7 @@ func standbyProblems(b *builder) []event.Problem {
 			// Without a master or a successor, it may be the only keeper that has every commit.
 			if !master.IsAbsent() || b.report.Failover.Successor != "" {
 				remedy = append(remedy, event.Action{
-					Do:      "remove it, if it is gone for good",
+					Do:      "remove it, if it is permanently lost",
 					Command: "stolonctl removekeeper " + k.UID,
 				})
 			}

@@ -22,13 +22,16 @@ func TestArchiveProblems(t *testing.T) {
 		{"a spool is full", archive{}, archive{SpoolFull: true}, []event.Code{event.ArchiveBacklog}},
 		{"keepers have yet to report", archive{Missing: 2}, archive{}, []event.Code{event.ArchiveBacklog}},
 		{"a standby has the files", missing, archive{Spooled: 2}, []event.Code{event.ArchiveBacklog}},
-		{"it fails to archive them", missing, archive{Spooled: 2, Failure: "exit status 1"}, []event.Code{event.ArchiveBacklog}},
+		{
+			"it fails to archive them", missing, archive{Spooled: 2, Failure: "exit status 1"},
+			[]event.Code{event.ArchiveBacklog},
+		},
 		{"it has only some", missing, archive{Spooled: 1}, []event.Code{event.ArchiveBacklog, event.ArchiveGap}},
 		{"no keeper has them", missing, archive{}, []event.Code{event.ArchiveGap}},
 	} {
-		s := newScene()
-		s.info("keeper0", func(k *cluster.KeeperInfo) { k.Archive = c.master })
-		s.info("keeper1", func(k *cluster.KeeperInfo) { k.Archive = c.standby })
+		s := newFixture()
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Archive = c.master })
+		s.editInfo("keeper1", func(k *cluster.KeeperInfo) { k.Archive = c.standby })
 		var got []event.Code
 		for _, p := range status.Build(s.Input).Problems {
 			got = append(got, p.Code)

@@ -10,12 +10,12 @@ import (
 	"stolon/internal/status"
 )
 
-// supervise lets a keeper of the scene publish a supervisor.
-func (s *scene) supervise(uid string, by cluster.Supervisor) {
-	s.info(uid, func(info *cluster.KeeperInfo) { info.Supervisor = by })
+// supervise sets the supervisor that a keeper publishes.
+func (s *fixture) supervise(uid string, by cluster.Supervisor) {
+	s.editInfo(uid, func(info *cluster.KeeperInfo) { info.Supervisor = by })
 }
 
-func TestAdviceFitsTheSupervisorOfTheKeeper(t *testing.T) {
+func TestRemedyFitsTheSupervisorOfTheKeeper(t *testing.T) {
 	for _, test := range []struct {
 		supervisor cluster.Supervisor
 		want       string
@@ -27,9 +27,9 @@ func TestAdviceFitsTheSupervisorOfTheKeeper(t *testing.T) {
 		{cluster.Supervisor{Kind: cluster.Unsupervised}, "pgrep -a stolon-keeper"},
 		{cluster.Supervisor{Kind: "of a later version"}, "pgrep -a stolon-keeper"},
 	} {
-		s := newScene()
+		s := newFixture()
 		s.supervise("keeper2", test.supervisor)
-		s.silence("keeper2", 30*time.Second)
+		s.silenceKeeper("keeper2", 30*time.Second)
 
 		if got := firstCommand(t, s, event.KeeperGone); got != test.want {
 			t.Errorf("%+v: command = %q, want %q", test.supervisor, got, test.want)
@@ -38,7 +38,7 @@ func TestAdviceFitsTheSupervisorOfTheKeeper(t *testing.T) {
 }
 
 func TestProcessWithoutInfoIsAssumedToBeDeployedLikeTheOthers(t *testing.T) {
-	s := newScene()
+	s := newFixture()
 	s.supervise("keeper0", cluster.Supervisor{Kind: cluster.Pod, Name: "db-0", Namespace: "shop"})
 	s.Proxies = nil
 
@@ -48,10 +48,10 @@ func TestProcessWithoutInfoIsAssumedToBeDeployedLikeTheOthers(t *testing.T) {
 	}
 }
 
-func TestAdviceForPodsWithoutWritesAssumesNoEtcd(t *testing.T) {
-	s := newScene()
+func TestRemedyForPodsWithoutWritesAssumesNoEtcd(t *testing.T) {
+	s := newFixture()
 	s.supervise("keeper0", cluster.Supervisor{Kind: cluster.Pod, Name: "db-0", Namespace: "shop"})
-	s.fullFor(32 * time.Second)
+	s.rejectWritesFor(32 * time.Second)
 
 	problems := status.Build(s.Input).Problems
 	if len(problems) == 0 || problems[0].Code != event.NoStoreWrites {
@@ -63,8 +63,8 @@ func TestAdviceForPodsWithoutWritesAssumesNoEtcd(t *testing.T) {
 	}
 }
 
-// firstCommand returns the first command in the remedy of the scene's problem with the code.
-func firstCommand(t *testing.T, s *scene, code event.Code) string {
+// firstCommand returns the first command in the remedy of the problem with the code.
+func firstCommand(t *testing.T, s *fixture, code event.Code) string {
 	t.Helper()
 	problems := status.Build(s.Input).Problems
 	i := slices.IndexFunc(problems, func(p event.Problem) bool { return p.Code == code })

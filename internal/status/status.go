@@ -119,7 +119,7 @@ func Build(in Input) Report {
 func BuildInvalid(in Input, why string) Report {
 	rep := emptyReport(in)
 	rep.Condition = Down
-	rep.Summary = "The cluster data is invalid. Every process ignores it and carries on as before."
+	rep.Summary = "The cluster data is invalid. Every process ignores it and continues as before."
 	rep.Problems = append(recordedProblems(in), event.NewProblem(event.ClusterDataInvalid, why))
 	return rep
 }

@@ -170,7 +170,7 @@ func describeRejectedLogin(b *builder, master Keeper) string {
 		return k.Role == Standby && k.isServing() && b.Keepers[k.UID].PostgresState.LoginError == ""
 	}
 	if slices.ContainsFunc(b.report.Keepers, canTakeOver) {
-		text += " If it stays so, another keeper takes over."
+		text += " If this persists, another keeper takes over."
 	}
 	return text
 }
@@ -187,7 +187,7 @@ func describeUnreadyMaster(rep Report, master Keeper) string {
 	}
 	text := describeWait(master, clients)
 	if rep.Failover.Successor != "" {
-		text += fmt.Sprintf(" If it stays so, %s takes over.", rep.Failover.Successor)
+		text += fmt.Sprintf(" If this persists, %s takes over.", rep.Failover.Successor)
 	}
 	return text
 }
@@ -205,7 +205,7 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 	text := fmt.Sprintf("Clients are served by %s.", rep.Master)
 	for _, k := range rep.Keepers {
 		if k.State == Copying {
-			text += fmt.Sprintf(" %s is making a copy of its data.", k.UID)
+			text += fmt.Sprintf(" %s is taking a base backup.", k.UID)
 		}
 	}
 	if len(rep.Problems) > 0 {

@@ -34,7 +34,7 @@ func (c checked) healthcheck(flag string) (string, bool) {
 func (c checked) await(t *testing.T, why string) {
 	t.Helper()
 	harness.Await(t, 2*waitTimeout, fmt.Sprintf("%s is ready, or %q", c.name, why), func() (string, bool) {
-		if out, _ := c.healthcheck("--healthcheck"); strings.Contains(out, "stands still") {
+		if out, _ := c.healthcheck("--healthcheck"); strings.Contains(out, "stalled") {
 			t.Fatalf("%s is not alive: %s", c.name, out)
 		}
 		out, ready := c.healthcheck("--healthcheck=ready")
@@ -162,7 +162,7 @@ func TestStalledLoopFailsLiveness(t *testing.T) {
 	c.Server.Kill()
 	harness.Await(t, 3*waitTimeout, "the loop is seen to stand still", func() (string, bool) {
 		out, alive := d.healthcheck("--healthcheck")
-		return out, !alive && strings.Contains(out, "stands still: watch and decide")
+		return out, !alive && strings.Contains(out, "stalled: watch and decide")
 	})
 	// Its log can be read all the same.
 	resp, err := http.Get("http://" + d.address + "/logs")

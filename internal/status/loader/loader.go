@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNoCluster reports that the store has no cluster data.
-var ErrNoCluster = errors.New(`there is no cluster yet; "stolonctl init" makes one`)
+var ErrNoCluster = errors.New(`there is no cluster yet; "stolonctl init" creates one`)
 
 // Election tells which sentinel leads. *store.Client implements it.
 type Election interface {

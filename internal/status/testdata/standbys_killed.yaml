@@ -68,7 +68,7 @@ problems:
     next:
       - do: "see whether it is running on 10.0.0.2"
         command: "systemctl status stolon-keeper"
-      - do: "remove it, if it is gone for good"
+      - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper1"
   - severity: "warning"
     code: "keeper-gone"
@@ -76,5 +76,5 @@ problems:
     next:
       - do: "see whether it is running on 10.0.0.3"
         command: "systemctl status stolon-keeper"
-      - do: "remove it, if it is gone for good"
+      - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper2"

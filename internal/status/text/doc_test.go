@@ -11,7 +11,7 @@ import (
 
 // doc/status.md shows the history of a real failover, which is in testdata/history.json, as
 // "stolonctl history" prints it.
-func TestThePageShowsTheHistoryAsItIsPrinted(t *testing.T) {
+func TestDocumentationShowsCurrentHistory(t *testing.T) {
 	page, err := os.ReadFile("../../../doc/status.md")
 	if err != nil {
 		t.Fatal(err)

@@ -80,7 +80,7 @@ func (c explanation) reason() string {
 		}
 		return text
 	case c.SwitchoverFailed != nil:
-		return ". Reason: a switchover was under way, and failed: " + strings.TrimSuffix(c.SwitchoverFailed.Why, ".")
+		return ". Reason: a switchover was in progress, and failed: " + strings.TrimSuffix(c.SwitchoverFailed.Why, ".")
 	}
 	return ""
 }
@@ -101,7 +101,7 @@ func (c explanation) knownDowntime() time.Duration {
 // uncertainty is for how much of it nobody knows whether clients were served.
 func (c explanation) detection() (text string, uncertainty time.Duration) {
 	describe := func(d time.Duration, start string) string {
-		return fmt.Sprintf("%s from when %s until the sentinel gave it up", d.Round(time.Millisecond), start)
+		return fmt.Sprintf("%s from when %s until the sentinel declared it failed", d.Round(time.Millisecond), start)
 	}
 
 	switch downtime := c.knownDowntime(); {
@@ -153,7 +153,8 @@ func (c explanation) phases() []string {
 		return items
 	}
 	outage, known := c.Outage()
-	total := "in total, clients " + outageEffect(c.CommitsWaited()) + " for " + formatPhase(outage+c.knownDowntime(), known)
+	total := fmt.Sprintf("in total, clients %s for %s",
+		outageEffect(c.CommitsWaited()), formatPhase(outage+c.knownDowntime(), known))
 	if uncertainty > 0 && known {
 		total += fmt.Sprintf(" to %s, depending on when %s failed", formatPhase(outage+uncertainty, true), c.oldMaster)
 	}
@@ -203,7 +204,7 @@ func (c explanation) lossWindow() string {
 	downtime := c.knownDowntime()
 	window := (c.Failed.Time.Sub(c.failure.Heard) - downtime).Round(100 * time.Millisecond)
 	if downtime == 0 { // nobody knows when it failed
-		return fmt.Sprintf("in the last %s before the sentinel gave %s up", window, c.oldMaster)
+		return fmt.Sprintf("in the last %s before the sentinel declared %s failed", window, c.oldMaster)
 	}
 	return fmt.Sprintf("in the %s between when %s was last known to be healthy and its end", window, c.oldMaster)
 }

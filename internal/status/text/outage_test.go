@@ -9,10 +9,10 @@ import (
 	"stolon/internal/event"
 )
 
-func TestAnOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
-	entry := func(second int, what event.Code, account *event.Evidence) cluster.HistoryEntry {
+func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
+	entry := func(second int, what event.Code, evidence *event.Evidence) cluster.HistoryEntry {
 		at := time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC)
-		return cluster.HistoryEntry{Time: at, What: what, Keeper: "k", By: "sentinel s", Evidence: account}
+		return cluster.HistoryEntry{Time: at, What: what, Keeper: "k", By: "sentinel s", Evidence: evidence}
 	}
 	waiting := cluster.History{
 		entry(0, event.MasterFailed, nil),

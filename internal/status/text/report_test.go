@@ -8,14 +8,23 @@ import (
 	"stolon/internal/status"
 )
 
-func TestAScheduledSwitchoverThatIsDueIsNotAnnouncedAsComing(t *testing.T) {
+func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
 	at := time.Date(2030, 1, 1, 3, 0, 0, 0, time.UTC)
 	for after, want := range map[time.Duration]string{
 		-2 * time.Minute: "scheduled for 2030-01-01 03:00 UTC (in 2m), by",
-		time.Minute:      "scheduled for 2030-01-01 03:00 UTC (due; it begins as soon as nothing prevents it, by 03:10 UTC at the latest), by",
+		time.Minute: "scheduled for 2030-01-01 03:00 UTC " +
+			"(due; it begins as soon as nothing prevents it, by 03:10 UTC at the latest), by",
 	} {
 		if got := scheduledNote(status.Scheduled{At: at, By: "op"}, at.Add(after)); !strings.Contains(got, want) {
 			t.Errorf("%s after its time: %q, want %q", after, got, want)
 		}
+	}
+}
+
+func TestHeadlineColorsTheConditionAndNotTheName(t *testing.T) {
+	rep := status.Report{Cluster: "downtown", Condition: status.Down, Summary: "No master."}
+	got := headline(rep, Style{Width: 80, Color: true})
+	if want := "Cluster downtown: \x1b[31mdown\x1b[0m. No master.\n"; got != want {
+		t.Errorf("headline = %q, want %q", got, want)
 	}
 }

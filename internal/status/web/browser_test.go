@@ -17,13 +17,13 @@ import (
 	"stolon/internal/store"
 )
 
-// browser is a headless Chromium, which takes orders by a pipe.
+// browser is a headless Chromium, controlled through the DevTools protocol on a pipe.
 type browser struct {
-	t       *testing.T
-	to      *os.File
-	from    *bufio.Reader
-	session string // of the tab
-	orders  int
+	t         *testing.T
+	requests  *os.File
+	responses *bufio.Reader
+	session   string // of the tab
+	lastID    int
 }
 
 // openBrowser starts Chromium with an empty tab, or skips the test where there is none.
@@ -31,13 +31,13 @@ func openBrowser(t *testing.T) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Skip("there is no chromium, so nobody looks at the page")
+		t.Skip("chromium is not installed")
 	}
-	theirs, ours, err := os.Pipe()
+	requestReader, requestWriter, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	answers, theirAnswers, err := os.Pipe()
+	responseReader, responseWriter, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,74 +46,84 @@ func openBrowser(t *testing.T) *browser {
 		t.Fatal(err)
 	}
 	ctx, kill := context.WithCancel(context.Background())
-	cmd := exec.CommandContext(ctx, program, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--remote-debugging-pipe", "--user-data-dir="+profile, "about:blank")
-	cmd.ExtraFiles = []*os.File{theirs, theirAnswers} // which it expects as 3 and 4
-	var said bytes.Buffer
-	cmd.Stderr, cmd.WaitDelay = &said, time.Second
+	cmd := exec.CommandContext(
+		ctx,
+		program,
+		"--headless=new",
+		"--no-sandbox",
+		"--disable-gpu",
+		"--disable-dev-shm-usage",
+		"--remote-debugging-pipe",
+		"--user-data-dir="+profile,
+		"about:blank",
+	)
+	cmd.ExtraFiles = []*os.File{requestReader, responseWriter} // descriptors 3 and 4
+	var stderr bytes.Buffer
+	cmd.Stderr, cmd.WaitDelay = &stderr, time.Second
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	theirs.Close()
-	theirAnswers.Close()
-	b := &browser{t: t, to: ours, from: bufio.NewReader(answers)}
+	requestReader.Close()
+	responseWriter.Close()
+	b := &browser{t: t, requests: requestWriter, responses: bufio.NewReader(responseReader)}
 	t.Cleanup(func() {
 		kill()
 		if err := cmd.Wait(); t.Failed() {
-			t.Logf("chromium: %v\n%s", err, said.String())
+			t.Logf("chromium: %v\n%s", err, stderr.String())
 		}
-		ours.Close()
-		answers.Close()
+		requestWriter.Close()
+		responseReader.Close()
 		_ = os.RemoveAll(profile) // a helper process may write to it for a moment
 	})
-	if err := answers.SetReadDeadline(time.Now().Add(2 * time.Minute)); err != nil {
+	if err := responseReader.SetReadDeadline(time.Now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	var tab struct{ TargetID string }
-	b.must("Target.createTarget", map[string]any{"url": "about:blank"}, &tab)
+	b.mustCall("Target.createTarget", map[string]any{"url": "about:blank"}, &tab)
 	var attached struct{ SessionID string }
-	b.must("Target.attachToTarget", map[string]any{"targetId": tab.TargetID, "flatten": true}, &attached)
+	b.mustCall("Target.attachToTarget", map[string]any{"targetId": tab.TargetID, "flatten": true}, &attached)
 	b.session = attached.SessionID
 	return b
 }
 
-// order has the browser do something, and returns what it answers.
-func (b *browser) order(method string, params any) (json.RawMessage, error) {
-	b.orders++
-	order := map[string]any{"id": b.orders, "method": method, "params": params}
+// call sends a request and returns its result.
+func (b *browser) call(method string, params any) (json.RawMessage, error) {
+	b.lastID++
+	request := map[string]any{"id": b.lastID, "method": method, "params": params}
 	if b.session != "" {
-		order["sessionId"] = b.session
+		request["sessionId"] = b.session
 	}
-	if _, err := b.to.Write(append(store.Encode(order), 0)); err != nil {
+	if _, err := b.requests.Write(append(store.Encode(request), 0)); err != nil {
 		return nil, err
 	}
 	for {
-		line, err := b.from.ReadBytes(0)
+		line, err := b.responses.ReadBytes(0)
 		if err != nil {
 			return nil, err
 		}
-		var answer struct {
+		var response struct {
 			ID     int
 			Result json.RawMessage
 			Error  *struct{ Message string }
 		}
-		if err := json.Unmarshal(line[:len(line)-1], &answer); err != nil {
+		if err := json.Unmarshal(line[:len(line)-1], &response); err != nil {
 			return nil, err
 		}
 		switch {
-		case answer.ID != b.orders: // an event
-		case answer.Error != nil:
-			return nil, errors.New(answer.Error.Message)
+		case response.ID != b.lastID: // an event
+		case response.Error != nil:
+			return nil, errors.New(response.Error.Message)
 		default:
-			return answer.Result, nil
+			return response.Result, nil
 		}
 	}
 }
 
-func (b *browser) must(method string, params, result any) {
+func (b *browser) mustCall(method string, params, result any) {
 	b.t.Helper()
-	answer, err := b.order(method, params)
+	response, err := b.call(method, params)
 	if err == nil && result != nil {
-		err = json.Unmarshal(answer, result)
+		err = json.Unmarshal(response, result)
 	}
 	if err != nil {
 		b.t.Fatalf("%s: %v", method, err)
@@ -124,7 +134,7 @@ func (b *browser) must(method string, params, result any) {
 func (b *browser) eval(expression string) string {
 	b.t.Helper()
 	var out struct{ Result struct{ Value any } }
-	b.must("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true}, &out)
+	b.mustCall("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true}, &out)
 	return fmt.Sprint(out.Result.Value)
 }
 
@@ -133,7 +143,7 @@ func (b *browser) await(expression string) {
 	b.t.Helper()
 	for end := time.Now().Add(30 * time.Second); b.eval(expression) != "true"; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("it is not so that %s; the page says\n%s", expression, b.eval("document.body.innerText"))
+			b.t.Fatalf("timed out waiting for %s; the page shows\n%s", expression, b.eval("document.body.innerText"))
 		}
 	}
 }
@@ -141,20 +151,26 @@ func (b *browser) await(expression string) {
 // open shows the page on a screen of that size.
 func (b *browser) open(url string, width, height int, scripts bool) {
 	b.t.Helper()
-	b.must("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}, nil)
-	b.must("Emulation.setScriptExecutionDisabled", map[string]any{"value": !scripts}, nil)
-	b.must("Page.navigate", map[string]any{"url": url}, nil)
-	b.await(`document.readyState != "loading" && document.styleSheets.length == 1 && document.querySelector("footer") != null`)
+	b.mustCall(
+		"Emulation.setDeviceMetricsOverride",
+		map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600},
+		nil,
+	)
+	b.mustCall("Emulation.setScriptExecutionDisabled", map[string]any{"value": !scripts}, nil)
+	b.mustCall("Page.navigate", map[string]any{"url": url}, nil)
+	b.await(
+		`document.readyState != "loading" && document.styleSheets.length == 1 && document.querySelector("footer") != null`,
+	)
 }
 
-func (b *browser) picture(name string) {
+func (b *browser) screenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("STOLON_TEST_PICTURES")
 	if dir == "" {
 		return
 	}
 	var shot struct{ Data string }
-	b.must("Page.captureScreenshot", map[string]any{"captureBeyondViewport": true}, &shot)
+	b.mustCall("Page.captureScreenshot", map[string]any{"captureBeyondViewport": true}, &shot)
 	png, err := base64.StdEncoding.DecodeString(shot.Data)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644)
@@ -164,12 +180,12 @@ func (b *browser) picture(name string) {
 	}
 }
 
-// A browser shows the page as it is meant on a desk and on a phone, with and without
-// scripts, and the page follows the cluster. STOLON_TEST_PICTURES is a directory for pictures
-// of it, and STOLON_TEST_PAGE the address of a page to look at besides.
-func TestABrowserShowsThePage(t *testing.T) {
+// The layout must work on a desktop and on a phone, without scripts. With scripts, the page must update
+// itself. STOLON_TEST_PICTURES is a directory for screenshots, and STOLON_TEST_PAGE the URL of another
+// page to capture.
+func TestPageRendersInChromium(t *testing.T) {
 	url, st := serve(t, recorded(t))
-	b := openBrowser(t) // the server ends after the browser, which follows the page
+	b := openBrowser(t) // closed before the server, because it holds the event stream open
 	for _, screen := range []struct {
 		name          string
 		width, height int
@@ -177,10 +193,10 @@ func TestABrowserShowsThePage(t *testing.T) {
 	}{{"desktop", 1280, 900, true}, {"phone", 390, 844, false}} {
 		if live := os.Getenv("STOLON_TEST_PAGE"); live != "" {
 			b.open(live, screen.width, screen.height, true)
-			b.picture("live-" + screen.name)
+			b.screenshot("live-" + screen.name)
 		}
 		b.open(url, screen.width, screen.height, false)
-		b.picture(screen.name)
+		b.screenshot(screen.name)
 		if wide := b.eval("document.documentElement.scrollWidth"); wide != fmt.Sprint(screen.width) {
 			t.Errorf("%s: the page is %s wide", screen.name, wide)
 		}
@@ -188,7 +204,9 @@ func TestABrowserShowsThePage(t *testing.T) {
 		if side := b.eval(fmt.Sprintf(top+" == "+top, "Proxies", "Standbys")) == "true"; side != screen.side {
 			t.Errorf("%s: sections side by side: %t", screen.name, side)
 		}
-		if small := b.eval(`Array.from(document.querySelectorAll("svg rect")).every(r => r.getBoundingClientRect().width >= 2 && r.getBoundingClientRect().height >= 5)`); small != "true" {
+		const allVisible = `Array.from(document.querySelectorAll("svg rect"), r => r.getBoundingClientRect())
+			.every(box => box.width >= 2 && box.height >= 5)`
+		if b.eval(allVisible) != "true" {
 			t.Errorf("%s: a phase of a change of master can't be seen", screen.name)
 		}
 	}

@@ -1,4 +1,4 @@
-// Each event is the new content of the page. The browser connects again by itself.
+// Each event is the new content of the page. The browser reconnects by itself.
 const events = new EventSource("status/events");
 const lost = document.getElementById("connection");
 events.onmessage = (e) => {

@@ -18,7 +18,7 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// serve serves the page of a cluster that the store holds by these keys and values.
+// serve serves the page of a cluster whose store has these keys and values.
 func serve(t *testing.T, values map[string][]byte) (string, *store.Client) {
 	t.Helper()
 	st := store.NewClient(memory.New().Client("page", nil), "stolon/cluster", "bench")
@@ -38,7 +38,7 @@ func serve(t *testing.T, values map[string][]byte) (string, *store.Client) {
 	return srv.URL, st
 }
 
-// recorded are the keys of a cluster of 0.17 with three keepers, and a history.
+// recorded returns the keys of a cluster of 0.17 with three keepers, and a history.
 func recorded(t *testing.T) map[string][]byte {
 	t.Helper()
 	b, err := os.ReadFile("../../store/testdata/sync.store.json")
@@ -82,12 +82,14 @@ func get(t *testing.T, url string) (string, http.Header) {
 	return string(b), resp.Header
 }
 
-func TestThePageShowsTheCluster(t *testing.T) {
+func TestPageShowsTheCluster(t *testing.T) {
 	url, _ := serve(t, recorded(t))
 	text, header := get(t, url)
 	for _, want := range []string{
-		"<title>bench · stolon</title>", "<h3>keeper0</h3>", "<h3>7ea486eb</h3>", "If the master died now", "keeper1 → keeper0, failover: master &lt;script&gt;dead&lt;/script&gt;",
-		"clients had no master for 900ms", `<rect class="promotion" width="100"`, `<rect class="election" width="33.3`, "promotion 600ms",
+		"<title>bench · stolon</title>", "<h3>keeper0</h3>", "<h3>7ea486eb</h3>", "If the master died now",
+		"keeper1 → keeper0, failover: master &lt;script&gt;dead&lt;/script&gt;",
+		"clients had no master for 900ms", `<rect class="promotion" width="100"`,
+		`<rect class="election" width="33.3`, "promotion 600ms",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the page lacks %q", want)
@@ -106,17 +108,21 @@ func TestThePageShowsTheCluster(t *testing.T) {
 	}
 }
 
-func TestThePageShowsZonesAndPriorities(t *testing.T) {
+func TestPageShowsZonesAndPriorities(t *testing.T) {
 	values := recorded(t)
 	const key = "stolon/cluster/bench/keepers/info/keeper0"
 	values[key] = []byte(strings.Replace(string(values[key]), "{", `{"zone":"west","priority":200,`, 1))
 	url, _ := serve(t, values)
-	if text, _ := get(t, url); !strings.Contains(text, " · zone west · priority 200 · ") || strings.Count(text, "priority") != 1 {
+	if text, _ := get(
+		t,
+		url,
+	); !strings.Contains(text, " · zone west · priority 200 · ") ||
+		strings.Count(text, "priority") != 1 {
 		t.Errorf("the page shows other zones and priorities:\n%s", text)
 	}
 }
 
-func TestThePageSaysWhatIsMissing(t *testing.T) {
+func TestPageExplainsUnusableClusterData(t *testing.T) {
 	for name, tt := range map[string]struct {
 		value []byte
 		want  string
@@ -138,7 +144,7 @@ func TestThePageSaysWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestThePageFollowsTheCluster(t *testing.T) {
+func TestEventStreamSendsChanges(t *testing.T) {
 	url, st := serve(t, recorded(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -169,11 +175,11 @@ func TestThePageFollowsTheCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !seen("No proxy is known") {
-		t.Errorf("the proxy went, and the page did not follow: %v", lines.Err())
+		t.Errorf("the page still shows the deleted proxy: %v", lines.Err())
 	}
 }
 
-func TestThePageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
+func TestPageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keys := recorded(t)
 	keys["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{

@@ -1,0 +1,106 @@
+package event
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var update = flag.Bool("update", false, "regenerate the reference page")
+
+const referencePath = "../../doc/events.md"
+
+const referenceIntroduction = `# Events and problems
+<!-- Generated from internal/event by "go test ./internal/event -update". Do not edit. -->
+Every problem and event has a code that never changes. Match codes in scripts: texts may be reworded, except the log
+lines of 0.17. Words in braces stand for the values of one occurrence.
+`
+
+const problemIntroduction = `A **critical** problem affects clients now, or will at the next failure. A **warning**
+means that the next failure would do more harm than necessary. A **note** may describe what you intend. The remedy that
+is printed can have further steps, which depend on the state of the cluster and on how it is deployed.`
+
+func TestReferencePageIsCurrent(t *testing.T) {
+	want := referencePage()
+	if *update {
+		if err := os.WriteFile(referencePath, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	got, err := os.ReadFile(referencePath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf(`%s is out of date: run "go test ./internal/event -update"`, referencePath)
+	}
+}
+
+func referencePage() string {
+	var b strings.Builder
+	b.WriteString(referenceIntroduction)
+	heading := func(title, introduction string) { fmt.Fprintf(&b, "\n%s\n%s\n", title, introduction) }
+
+	heading("## Problems", problemIntroduction)
+	for _, section := range []struct {
+		title, introduction string
+		definitions         []Definition
+	}{
+		{"In status and doctor", "These are derived from the store.", statusProblems},
+		{"Published by the leading sentinel", "Both commands list them too.", sentinelEvents},
+		{"Published by keepers", "Both commands list them under the code `keeper-problem`.", keeperEvents},
+		{"Only in doctor", "See [doctor.md](doctor.md).", doctorProblems},
+	} {
+		heading("### "+section.title, section.introduction)
+		writeTable(&b, ofClass(section.definitions, ClassProblem), "severity | meaning | remedy",
+			func(d Definition) []string {
+				return []string{d.Severity.forProblem().String(), d.Text, remedyCell(d)}
+			})
+	}
+
+	heading("## History", "`stolonctl history` prints the text. Its JSON has the stored name in the field `what`.")
+	writeTable(&b, ofClass(Catalog(), ClassHistory), "stored name | text", func(d Definition) []string {
+		return []string{"`" + d.Code.StoredName() + "`", d.Text}
+	})
+
+	heading("## Log lines", "The sentinel logs its history events and problems too. Some have the lines of 0.17.")
+	logged := slices.Concat(sentinelEvents, ofClass(keeperEvents, ClassLog))
+	writeTable(&b, logged, "level | lines", func(d Definition) []string {
+		return []string{min(d.Severity, Error).String(), "`" + strings.Join(d.Code.LogLines(), "`<br>`") + "`"}
+	})
+
+	heading("## Refusals of keepers", "`stolonctl status` lists them under the code `keeper-refuses`.")
+	refusals := slices.DeleteFunc(
+		ofClass(keeperEvents, ClassReason),
+		func(d Definition) bool { return d.Severity < Error },
+	)
+	writeTable(&b, refusals, "text | remedy", func(d Definition) []string { return []string{d.Text, remedyCell(d)} })
+	return b.String()
+}
+
+func ofClass(all []Definition, class Class) []Definition {
+	return slices.DeleteFunc(slices.Clone(all), func(d Definition) bool { return d.Class != class })
+}
+
+// writeTable writes a table whose first column is the code.
+func writeTable(b *strings.Builder, rows []Definition, titles string, cells func(Definition) []string) {
+	fmt.Fprintf(b, "\n| code | %s |\n|%s\n", titles, strings.Repeat("---|", 2+strings.Count(titles, "|")))
+	for _, d := range rows {
+		fmt.Fprintf(b, "| `%s` | %s |\n", d.Code, strings.Join(cells(d), " | "))
+	}
+}
+
+func remedyCell(d Definition) string {
+	var actions []string
+	for _, a := range d.Remedy {
+		if a.Command != "" {
+			a.Command = "`" + a.Command + "`"
+		}
+		actions = append(actions, a.String())
+	}
+	return strings.Join(actions, "<br>")
+}

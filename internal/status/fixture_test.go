@@ -1,0 +1,242 @@
+package status_test
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/plan"
+	"stolon/internal/status"
+)
+
+// fixture is the input for a cluster "prod" with synchronous replication: three keepers, two sentinels and
+// two proxies. Its methods inject faults.
+type fixture struct {
+	status.Input
+	revision int64
+}
+
+var now = time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC)
+
+func newFixture() *fixture {
+	sync := true
+	cd := cluster.New("c1", &cluster.Spec{SynchronousReplication: &sync}, now)
+	cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Normal, Master: "db0"}
+	cd.Proxy = &cluster.Proxy{
+		Generation: 4,
+		Spec:       cluster.ProxySpec{MasterDBUID: "db0", EnabledProxies: []string{"db1-0c2e9b1f", "db2-d81b6a33"}},
+	}
+	s := &fixture{
+		Input: status.Input{
+			View:         plan.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
+			ClusterName:  "prod",
+			Sentinels:    map[string]cluster.SentinelInfo{},
+			Leader:       "db1-5a1c07de",
+			Revisions:    map[status.Process]int64{},
+			Now:          now,
+			StoreTimeout: 5 * time.Second,
+		},
+	}
+
+	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{UID: "db1-5a1c07de", Published: now.Add(-3 * time.Hour)}
+	s.recordWrite(status.KindSentinel, "db1-5a1c07de")
+	for i, age := range []time.Duration{4200, 2800, 1100} {
+		s.addKeeper(i, age*time.Millisecond)
+	}
+	s.Sentinels["db2-97f3ab21"] = cluster.SentinelInfo{UID: "db2-97f3ab21", Published: now.Add(-time.Second)}
+	s.recordWrite(status.KindSentinel, "db2-97f3ab21")
+	for i, uid := range cd.Proxy.Spec.EnabledProxies {
+		s.Proxies[uid] = cluster.ProxyInfo{
+			UID:          uid,
+			InfoUID:      "i",
+			Generation:   4,
+			ProxyTimeout: 15 * time.Second,
+			Features:     []cluster.Feature{cluster.AtomicCheck},
+			Published:    now.Add(-900 * time.Millisecond),
+			Clients:      41 - 3*i,
+			MasterSeen:   20 * time.Millisecond,
+		}
+		s.recordWrite(status.KindProxy, uid)
+	}
+
+	master := cd.Master()
+	master.Spec.Role = cluster.RoleMaster
+	master.Spec.FollowConfig = nil
+	master.Spec.Followers = []string{"db1", "db2"}
+	master.Spec.SynchronousReplication = true
+	master.Spec.SynchronousStandbys = []string{"db1"}
+	master.Status.SynchronousStandbys = []string{"db1"}
+
+	primary := s.postgres("keeper0")
+	primary.Primary = true
+	primary.ReceiverUp = false
+	primary.SynchronousStandbys = []string{"db1"}
+	primary.Flushed = map[string]wal.LSN{"db1": position, "db2": position - 16_384}
+	primary.Replayed = map[string]wal.LSN{"db1": position, "db2": position - 20_480}
+
+	set := cd.Cluster.Spec.Settings()
+	for _, db := range cd.DBs {
+		db.Spec.RequestTimeout = set.RequestTimeout
+		db.Spec.MaxStandbys = set.MaxStandbys
+		db.Spec.AdditionalWalSenders = set.AdditionalWalSenders
+	}
+	return s
+}
+
+const position = 0x5_0000_0000
+
+func (s *fixture) recordWrite(kind status.ProcessKind, uid string) {
+	s.revision++
+	s.Revisions[status.Process{Kind: kind, UID: uid}] = s.revision
+}
+
+func (s *fixture) addKeeper(i int, age time.Duration) {
+	uid := "keeper" + string(rune('0'+i))
+	db := "db" + string(rune('0'+i))
+	host := "10.0.0." + string(rune('1'+i))
+	version := cluster.BinaryVersion{Maj: 17, Min: 2}
+	s.Data.Keepers[uid] = &cluster.Keeper{
+		UID:        uid,
+		Generation: 1,
+		Spec:       &cluster.KeeperSpec{},
+		Status: cluster.KeeperStatus{
+			Healthy:               true,
+			LastHealthyTime:       now.Add(-time.Minute),
+			BootUUID:              "boot",
+			PostgresBinaryVersion: version,
+		},
+	}
+	s.Data.DBs[db] = &cluster.DB{
+		UID:        db,
+		Generation: 2,
+		Spec: &cluster.DBSpec{KeeperUID: uid, InitMode: cluster.InitNone, Role: cluster.RoleStandby, Followers: []string{},
+			FollowConfig: &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db0"}},
+		Status: cluster.DBStatus{
+			Healthy:           true,
+			CurrentGeneration: 2,
+			ListenAddress:     host,
+			Port:              "5432",
+			SystemID:          "1",
+			TimelineID:        3,
+			XLogPos:           position,
+		},
+	}
+	s.Keepers[uid] = cluster.KeeperInfo{
+		InfoUID:               "i",
+		UID:                   uid,
+		ClusterUID:            "c1",
+		BootUUID:              "boot",
+		PostgresBinaryVersion: version,
+		Published:             now.Add(-age),
+		Program:               cluster.Program{Supervisor: cluster.Supervisor{Kind: cluster.Systemd}},
+		Features:              []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
+		PostgresState: &cluster.PostgresState{
+			UID:            db,
+			Generation:     2,
+			SyncGeneration: 2,
+			ListenAddress:  host,
+			Port:           "5432",
+			Healthy:        true,
+			SystemID:       "1",
+			TimelineID:     3,
+			XLogPos:        position - 16_384*wal.LSN(i/2),
+			ReplayPos:      position - 16_384*wal.LSN(i/2),
+			ReceiverUp:     true,
+		},
+	}
+	s.recordWrite(status.KindKeeper, uid)
+}
+
+// postgres returns the state that a keeper reports, for modification.
+func (s *fixture) postgres(uid string) *cluster.PostgresState { return s.Keepers[uid].PostgresState }
+
+// editInfo modifies a keeper's info.
+func (s *fixture) editInfo(uid string, edit func(*cluster.KeeperInfo)) {
+	k := s.Keepers[uid]
+	edit(&k)
+	s.Keepers[uid] = k
+}
+
+// silenceKeeper sets the age of a keeper's last report.
+func (s *fixture) silenceKeeper(uid string, age time.Duration) {
+	s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Published = now.Add(-age) })
+	s.Revisions[status.Process{Kind: status.KindKeeper, UID: uid}] = -int64(age)
+}
+
+// silenceProxy sets the age of a proxy's last report.
+func (s *fixture) silenceProxy(uid string, age time.Duration) {
+	p := s.Proxies[uid]
+	p.Published = now.Add(-age)
+	s.Proxies[uid], s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = p, -int64(age)
+}
+
+// rejectWritesFor simulates a store that has rejected writes for that long, and a caller that has
+// waited for one.
+func (s *fixture) rejectWritesFor(age time.Duration) {
+	for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
+		s.silenceKeeper(uid, age)
+	}
+	for uid := range s.Proxies {
+		s.silenceProxy(uid, age)
+	}
+	s.Sentinels["db2-97f3ab21"] = cluster.SentinelInfo{UID: "db2-97f3ab21", Published: now.Add(-age)}
+	s.SinceLastWrite = 7 * time.Second
+}
+
+// publishLeaderProblem adds a problem of the leader that is older than the keepers' reports.
+func (s *fixture) publishLeaderProblem(code event.Code, problem string) {
+	info := s.Sentinels[s.Leader]
+	info.Problems = []event.Problem{{Code: code, Text: problem}}
+	s.Sentinels[s.Leader] = info
+}
+
+// disconnect makes the master report that it has no WAL sender for the DBs.
+func (s *fixture) disconnect(dbs ...string) { s.postgres("keeper0").Missing = dbs }
+
+// asynchronous switches synchronous replication off.
+func (s *fixture) asynchronous() {
+	off := false
+	s.Data.Cluster.Spec.SynchronousReplication = &off
+	m := s.Data.Master()
+	m.Spec.SynchronousReplication = false
+	m.Spec.SynchronousStandbys = nil
+	m.Status.SynchronousStandbys = nil
+}
+
+// pause pauses the cluster, with the acknowledgement of every process.
+func (s *fixture) pause() {
+	s.Pause = &cluster.Pause{
+		ID:         "p",
+		ClusterUID: "c1",
+		Since:      now.Add(-10 * time.Minute),
+		Until:      now.Add(50 * time.Minute),
+		By:         "ann@db1",
+	}
+	for uid := range s.Keepers {
+		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Features, k.Paused = append(k.Features, cluster.Pausing), "p" })
+	}
+	for uid, info := range s.Sentinels {
+		info.Features = cluster.Features{cluster.Pausing}
+		s.Sentinels[uid] = info
+	}
+}
+
+// restoring turns the cluster into a new one whose first master is being restored from a backup.
+func (s *fixture) restoring() {
+	s.Data.Cluster.Status.Phase = cluster.Initializing
+	s.Data.DBs = map[string]*cluster.DB{"db0": s.Data.DBs["db0"]}
+	s.Data.Proxy = &cluster.Proxy{}
+	db := s.Data.DBs["db0"]
+	reprovision(db, cluster.InitPITR)
+	for uid := range s.Keepers {
+		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresState = nil })
+	}
+}
+
+// reprovision turns db into a DB that has no data yet.
+func reprovision(db *cluster.DB, mode cluster.InitMode) {
+	db.Generation = 1
+	db.Spec.InitMode = mode
+	db.Status = cluster.DBStatus{}
+}

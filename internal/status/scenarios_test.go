@@ -1,0 +1,346 @@
+package status_test
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/status"
+)
+
+// scenarios are the situations whose reports are in testdata.
+var scenarios = []struct {
+	name      string
+	condition status.Condition
+	setup     func(*fixture)
+}{
+	{"healthy", status.Healthy, func(*fixture) {}},
+	{"asynchronous", status.Healthy, (*fixture).asynchronous},
+	// The keeper was killed with kill -9; the sentinel waits for it.
+	{"master_silent", status.Impaired, func(s *fixture) { s.silenceKeeper("keeper0", 7300*time.Millisecond) }},
+	// Its machine is frozen: connections stay open, but carry no data.
+	{"master_frozen", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper0", 9*time.Second)
+		for uid, p := range s.Proxies {
+			p.MasterSeen = 8 * time.Second
+			s.Proxies[uid] = p
+		}
+	}},
+	{"master_without_key", status.Impaired, func(s *fixture) { delete(s.Keepers, "keeper0") }},
+	{"master_killed", status.Interrupted, func(s *fixture) {
+		s.silenceKeeper("keeper0", 3*time.Second)
+		s.Data.Keepers["keeper0"].Status.Healthy, s.Data.Keepers["keeper0"].Status.Ended = false, cluster.Died
+		s.Data.Master().Status.Healthy = false
+		s.Data.Proxy.Spec.MasterDBUID, s.Data.Proxy.Generation = "", 5
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+		}
+		p := s.Proxies["db1-0c2e9b1f"]
+		p.Generation = 5
+		p.Clients = 0
+		p.Waiting = 41
+		s.Proxies["db1-0c2e9b1f"] = p
+	}},
+	{"standbys_killed", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper1", 12*time.Second)
+		s.silenceKeeper("keeper2", 9*time.Second)
+		s.disconnect("db1", "db2")
+	}},
+	// The master was elected while neither standby could follow it, and waits for a placeholder.
+	{"no_sync_standby", status.Impaired, func(s *fixture) {
+		m := s.Data.Master()
+		m.Spec.SynchronousStandbys = []string{}
+		m.Status.SynchronousStandbys = nil
+		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
+		s.postgres("keeper1").ReceiverUp = false
+		db := s.Data.DBs["db2"]
+		reprovision(db, cluster.InitResync)
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.PostgresState = nil })
+	}},
+	// It was elected a moment ago, and the other standby is joining.
+	{"no_sync_standby_yet", status.Impaired, func(s *fixture) {
+		m := s.Data.Master()
+		m.Spec.SynchronousStandbys = []string{}
+		m.Status.SynchronousStandbys = nil
+		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
+		for _, uid := range []string{"db1", "db2"} {
+			db := s.Data.DBs[uid]
+			reprovision(db, cluster.InitResync)
+			s.editInfo(db.Spec.KeeperUID, func(k *cluster.KeeperInfo) { k.PostgresState = nil })
+		}
+		s.History = cluster.History{
+			{Time: now.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"},
+		}
+	}},
+	// Both were killed, and the other standby was not in sync yet.
+	{"master_and_sync_standby_killed", status.Down, func(s *fixture) {
+		s.silenceKeeper("keeper0", 6*time.Second)
+		s.Data.Keepers["keeper0"].Status.Healthy, s.Data.Keepers["keeper0"].Status.Ended = false, cluster.Died
+		s.silenceKeeper("keeper1", 11*time.Second)
+		s.disconnect("db1", "db2")
+		s.postgres("keeper2").ReceiverUp = false
+		m := s.Data.Master()
+		m.Status.Healthy, m.Spec.SynchronousStandbys = false, []string{"db1", "db2"}
+		s.Data.Proxy.Spec.MasterDBUID = ""
+	}},
+	// The superuser's password was changed, and the keeper was started again.
+	{"master_no_login", status.Impaired, func(s *fixture) {
+		st := s.postgres("keeper0")
+		st.Healthy, st.LoginError = false, "password authentication failed"
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Problems = []event.Problem{{Code: event.NoLogin, Text: "PostgreSQL runs, but the keeper can't log in"}}
+		})
+	}},
+	// The replication role's password was changed.
+	{"standbys_refused", status.Impaired, func(s *fixture) {
+		s.disconnect("db1", "db2")
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+			s.editInfo(standby, func(k *cluster.KeeperInfo) {
+				k.Problems = []event.Problem{
+					{Code: event.NoReplication, Text: "the master refuses new connections of the replication role"},
+				}
+			})
+		}
+	}},
+	// It was killed a moment ago, and the master has noticed.
+	{"sync_standby_just_killed", status.Impaired, func(s *fixture) {
+		s.disconnect("db1")
+		s.recordWrite(status.KindKeeper, "keeper0")
+	}},
+	{"host_cut_off", status.Interrupted, func(s *fixture) {
+		s.silenceKeeper("keeper0", 11*time.Second)
+		for uid, p := range s.Proxies {
+			p.Suspect, p.Clients = "", 3
+			p.Unanswered = "db0"
+			s.Proxies[uid] = p
+		}
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+		}
+	}},
+	{"keeper_copying", status.Healthy, func(s *fixture) {
+		db := s.Data.DBs["db2"]
+		reprovision(db, cluster.InitResync)
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.PostgresState = &cluster.PostgresState{UID: "db2"}
+			k.BaseBackup = &cluster.BaseBackupProgress{Done: 35 << 30, Total: 100 << 30}
+		})
+	}},
+	{"power_cut", status.Interrupted, func(s *fixture) {
+		for _, uid := range []string{"old1", "old2", "old3"} {
+			s.Sentinels[uid] = cluster.SentinelInfo{UID: uid, Published: now.Add(-4 * time.Minute)}
+			s.Revisions[status.Process{Kind: status.KindSentinel, UID: uid}] = -1
+			s.Proxies[uid] = cluster.ProxyInfo{
+				UID:          uid,
+				Generation:   3,
+				ProxyTimeout: 15 * time.Second,
+				Published:    now.Add(-4 * time.Minute),
+				Features:     []cluster.Feature{cluster.AtomicCheck},
+			}
+			s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = -1
+		}
+		s.Data.Proxy.Spec.MasterDBUID = ""
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Activity, k.ActivitySince = "PostgreSQL is being started", now.Add(-2*time.Second)
+		})
+		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
+	}},
+	// Its keeper is not overdue yet, but clients wait.
+	{"host_just_cut_off", status.Interrupted, func(s *fixture) {
+		for uid, p := range s.Proxies {
+			p.Clients, p.Waiting = 0, 12
+			s.Proxies[uid] = p
+		}
+	}},
+	// A failover has just ended, and the info of one proxy still counts a waiting client.
+	{"clients_let_in", status.Healthy, func(s *fixture) {
+		p := s.Proxies["db2-d81b6a33"]
+		p.Clients, p.Waiting = 0, 1
+		s.Proxies["db2-d81b6a33"] = p
+		s.History = cluster.History{
+			{Time: now.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"},
+		}
+	}},
+	// A switchover has just ended, and the standbys haven't connected to the new master yet.
+	{"standbys_connect", status.Healthy, func(s *fixture) {
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+		}
+		s.History = cluster.History{
+			{Time: now.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"},
+		}
+	}},
+	// Its processes were killed a moment ago, and nobody but the standbys has noticed.
+	{"master_just_killed", status.Impaired, func(s *fixture) {
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+		}
+	}},
+	// The machine refuses connections, which one proxy has noticed; the other has no client.
+	{"silent_master_refuses", status.Interrupted, func(s *fixture) {
+		s.silenceKeeper("keeper0", 9*time.Second)
+		for uid, p := range s.Proxies {
+			p.MasterSeen, p.Clients = 0, 0
+			if uid == "db2-d81b6a33" {
+				p.Suspect = "db0"
+			}
+			s.Proxies[uid] = p
+		}
+	}},
+	{"standbys_lag", status.Healthy, func(s *fixture) {
+		primary := s.postgres("keeper0")
+		primary.XLogPos += 700 << 20
+		primary.Flushed = map[string]wal.LSN{"db1": primary.XLogPos, "db2": position + 100<<20}
+		primary.Replayed = map[string]wal.LSN{"db1": primary.XLogPos - 40<<20, "db2": position + 99<<20}
+		primary.Delays = map[string]cluster.Delay{
+			"db1": {Replay: 3200 * time.Millisecond},
+			"db2": {Flush: 11 * time.Second, Replay: 12 * time.Second},
+		}
+	}},
+	{"restore_fails", status.Down, func(s *fixture) {
+		s.restoring()
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Activity = "the backup can't be restored, trying again: data restore command: exit status 3"
+			k.Problems = []event.Problem{{Code: event.StepFails, Text: k.Activity}}
+		})
+	}},
+	{"restore_hangs", status.Interrupted, func(s *fixture) {
+		s.restoring()
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Activity, k.ActivitySince = "a backup is being restored", now.Add(-47*time.Minute)
+		})
+	}},
+	{"old_master_waits", status.Healthy, func(s *fixture) {
+		db := s.Data.DBs["db2"]
+		db.Spec.Role = cluster.RoleMaster
+		db.Spec.FollowConfig = nil
+		db.Status.RestartDue = true
+		s.postgres("keeper2").ReceiverUp = false
+	}},
+	{"disks_degraded", status.Impaired, func(s *fixture) {
+		for uid, disks := range map[string][]cluster.DegradedDisk{
+			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskSlow}, {Path: "/wal", State: cluster.DiskStalled}},
+			"keeper1": {{Path: "/wal", State: cluster.DiskFailing}},
+			"keeper2": {{Path: "/wal", State: cluster.DiskFull}, {Path: "/wal", State: "of a later version"}},
+		} {
+			info := s.Keepers[uid]
+			info.DegradedDisks = disks
+			s.Keepers[uid] = info
+		}
+	}},
+	{"keeper_refuses", status.Impaired, func(s *fixture) {
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.PostgresState = &cluster.PostgresState{UID: "db2"}
+			refusal := event.Event{Code: event.DataMissing, Args: []any{"db2", "keeper2"}}.Problem()
+			k.Refuses = &refusal
+		})
+	}},
+	// One of two proxies is frozen.
+	{"proxy_silent", status.Impaired, func(s *fixture) { s.silenceProxy("db2-d81b6a33", 9*time.Second) }},
+	// etcd has no space: it answers reads, and keeps the leader's session.
+	{"store_full", status.Down, func(s *fixture) { s.rejectWritesFor(32 * time.Second) }},
+	{"store_just_full", status.Impaired, func(s *fixture) { s.rejectWritesFor(8 * time.Second) }},
+	// The store was down; the proxies are the first to write again.
+	{"store_returned", status.Impaired, func(s *fixture) { clear(s.Keepers); s.Sentinels, s.Leader = nil, "" }},
+	// The same, as seen by a caller that watched the recovery.
+	{"store_returns", status.Interrupted, func(s *fixture) {
+		clear(s.Keepers)
+		s.Sentinels = nil
+		s.Leader = ""
+		s.SinceRecovery = 300 * time.Millisecond
+	}},
+	// Later, when every process should have written.
+	{"store_returned_keeper_silent", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper2", 40*time.Second)
+		s.SinceRecovery = 7 * time.Second
+	}},
+	// The master was started after the end of a pause, which the proxies haven't noticed yet.
+	{"resumed", status.Interrupted, func(s *fixture) {
+		for uid, p := range s.Proxies {
+			p.Suspect = "db0"
+			p.Clients = 0
+			p.Waiting = 12
+			s.Proxies[uid] = p
+		}
+		s.History = cluster.History{
+			{Time: now.Add(-time.Hour), What: event.ProxiesRouted},
+			{Time: now.Add(-8 * time.Second), What: event.Resumed, By: "ann@db1"},
+		}
+	}},
+	// It may be able to keep its data, or need a base backup.
+	{"keeper_joins", status.Healthy, func(s *fixture) {
+		db := s.Data.DBs["db2"]
+		reprovision(db, cluster.InitResync)
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.PostgresState = nil
+			k.Activity = "PostgreSQL is being stopped"
+			k.ActivitySince = now
+		})
+	}},
+	{"no_sentinel", status.Impaired, func(s *fixture) { s.Sentinels, s.Leader = nil, "" }},
+	{"no_proxy", status.Down, func(s *fixture) { s.Proxies = nil }},
+	{"postgresql_hangs", status.Interrupted, func(s *fixture) {
+		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Activity = "it does not answer new connections" })
+	}},
+	// It was elected a moment ago, and its standbys are connecting to it.
+	{"master_elected", status.Interrupted, func(s *fixture) {
+		s.Data.Proxy.Spec.MasterDBUID = ""
+		s.disconnect("db1", "db2")
+		for _, standby := range []string{"keeper1", "keeper2"} {
+			s.postgres(standby).ReceiverUp = false
+		}
+		s.publishLeaderProblem(
+			event.WritesBlocked,
+			"writes wait for a synchronous standby: nothing is sent to the standby of keeper1",
+		)
+	}},
+	// The leading sentinel doesn't know yet that the standby is back.
+	{"standby_back", status.Healthy, func(s *fixture) {
+		s.publishLeaderProblem(
+			event.WritesBlocked,
+			"writes wait for a synchronous standby: nothing is sent to the standby of keeper1",
+		)
+	}},
+	{"switchover", status.Interrupted, func(s *fixture) {
+		s.Switchover = &cluster.Switchover{
+			ID:         "s",
+			Attempt:    "a",
+			ClusterUID: "c1",
+			Master:     "db0",
+			Target:     "db1",
+			Phase:      cluster.Stopping,
+		}
+		s.Data.Proxy.Spec.MasterDBUID = ""
+	}},
+	{"paused", status.Impaired, func(s *fixture) {
+		s.pause()
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Features = nil }) // a keeper of 0.17 that was started since
+	}},
+	// The keeper is being upgraded, and its PostgreSQL keeps running.
+	{"paused_keeper_stopped", status.Impaired, func(s *fixture) {
+		s.pause()
+		s.silenceKeeper("keeper0", 8*time.Second)
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Stopping = true })
+	}},
+	{"paused_master_down", status.Down, func(s *fixture) {
+		s.pause()
+		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Activity = "the cluster is paused; PostgreSQL is down, and would be started otherwise"
+			k.ActivitySince = now.Add(-2 * time.Minute)
+		})
+	}},
+	{"keeper_stopped", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper2", 15*time.Second)
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Stopping = true })
+	}},
+	{"postgresql_does_not_start", status.Impaired, func(s *fixture) {
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4}
+			k.Problems = []event.Problem{{Text: "PostgreSQL does not start (its log tells why), trying again: exit status 1"}}
+		})
+	}},
+}
