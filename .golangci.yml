@@ -38,9 +38,16 @@ linters:
     revive:
       enable-default-rules: true
       rules:
+        - name: exported
+          arguments: [disable-stuttering-check] # ClusterData and others are the public names of 0.17
+        - name: unused-parameter
+          exclude: [TEST]
         - name: file-length-limit
           arguments: [{max: 600}]
           exclude: [TEST]
+    staticcheck:
+      # As in staticcheck's own default, without the QF checks, which are refactorings for editors.
+      checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, "-QF*"]
 
     depguard:
       rules:
@@ -116,6 +123,7 @@ linters:
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0
+  uniq-by-line: false
 
 formatters:
   enable: [gofmt]

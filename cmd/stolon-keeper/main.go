@@ -17,11 +17,6 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/keeper/state"
-	"stolon/internal/postgresql/client"
-	"stolon/internal/postgresql/datadir"
-	"stolon/internal/postgresql/postmaster"
-	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
@@ -80,29 +75,11 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		return err
 	}
 
-	pg := c.PostgresOptions(d.Log)
-	tracker := proc.NewTracker(pg.DataDir)
-	programs := program.NewRunner(pg.BinDir)
-	sql, err := client.New(pg, tracker, programs)
+	pg, err := openPostgres(ctx, c, d.Log)
 	if err != nil {
-		return fmt.Errorf("cannot create keeper: %w", err)
-	}
-	defer sql.Close()
-	dir := datadir.New(pg, tracker, programs, sql)
-	server := postmaster.New(pg, tracker, programs, dir, sql)
-
-	if err := dir.TerminateRestore(ctx); err != nil {
 		return err
 	}
-	if err := server.CheckSockets(); err != nil {
-		return fmt.Errorf("%w; end it, or give this keeper another --pg-port", err)
-	}
-	program.LogEnvironment(d.Log)
-	libpq, err := programs.Libpq(ctx)
-	if err != nil {
-		return fmt.Errorf("%w (--pg-bin-path)", err)
-	}
-	c.WarnIfPasswordExposed(libpq, d.Log)
+	defer pg.client.Close()
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		bootUUID := daemon.NewBootUUID()
@@ -123,7 +100,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Passwords:   c.ReadPasswords,
 			SSLMode:     c.TLS.Mode,
 			SSLRootCert: c.TLS.RootCert,
-			Libpq:       libpq,
+			Libpq:       pg.libpq,
 
 			CanBeMaster:             o.canBeMaster && c.Priority > 0,
 			CanBeSynchronousReplica: o.canBeSyncReplica,
@@ -132,12 +109,12 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			ResyncWithoutAside:      o.resyncWithoutAside,
 			SwitchoverOnStop:        o.switchoverOnStop,
 
-			Postmaster:    server,
-			Client:        sql,
-			DataDirectory: dir,
-			Checkup:       sql.Checkup,
-			Disks:         dir.MeasureDisks,
-			WAL:           dir.WALFiles(),
+			Postmaster:    pg.postmaster,
+			Client:        pg.client,
+			DataDirectory: pg.dataDir,
+			Checkup:       pg.client.Checkup,
+			Disks:         pg.dataDir.MeasureDisks,
+			WAL:           pg.dataDir.WALFiles(),
 			Files:         state.NewFiles(c.DataDir),
 
 			Store:        s.Store,

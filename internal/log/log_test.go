@@ -15,17 +15,17 @@ import (
 	"stolon/internal/log"
 )
 
-func TestLinesHaveTheFormOf017(t *testing.T) {
+func TestTextFormatMatches017(t *testing.T) {
 	var out bytes.Buffer
 	l := log.New(&out, zap.InfoLevel, false)
 	l.Debug("not seen")
 	l.Info("hello", zap.String("keeper", "k1"), zap.Int("generation", 3))
 	l.Error("oops", zap.Error(errors.New("why")))
 	lines := strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")
-	place := `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(Z|[+-]\d{4})`
+	timestamp := `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(Z|[+-]\d{4})`
 	wants := []string{
-		`^` + place + `\tINFO\tlog/log_test\.go:\d+\thello\t\{"keeper": "k1", "generation": 3\}$`,
-		`^` + place + `\tERROR\tlog/log_test\.go:\d+\toops\t\{"error": "why"\}$`,
+		`^` + timestamp + `\tINFO\tlog/log_test\.go:\d+\thello\t\{"keeper": "k1", "generation": 3\}$`,
+		`^` + timestamp + `\tERROR\tlog/log_test\.go:\d+\toops\t\{"error": "why"\}$`,
 	}
 	if len(lines) != len(wants) {
 		t.Fatalf("logged %q, want %d lines", lines, len(wants))
@@ -37,7 +37,7 @@ func TestLinesHaveTheFormOf017(t *testing.T) {
 	}
 }
 
-func TestEachLineIsAJSONObject(t *testing.T) {
+func TestJSONFormat(t *testing.T) {
 	var out bytes.Buffer
 	l := log.NewJSON(&out, zap.InfoLevel)
 	l.Debug("not seen")
@@ -46,31 +46,37 @@ func TestEachLineIsAJSONObject(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil {
 		t.Fatalf("%v: %s", err, out.String())
 	}
-	if _, err := time.Parse(time.RFC3339, line.TS); err != nil || line.Level != "warn" || line.Msg != "hello" || line.Keeper != "k1" || line.Password != "********" || !strings.HasPrefix(line.Caller, "log/log_test.go:") {
-		t.Errorf("logged %s", out.String())
+	if _, err := time.Parse(time.RFC3339, line.TS); err != nil || !strings.HasPrefix(line.Caller, "log/log_test.go:") {
+		t.Errorf("invalid time or caller in %s", out.String())
+	}
+	got := [...]string{line.Level, line.Msg, line.Keeper, line.Password}
+	if want := [...]string{"warn", "hello", "k1", "********"}; got != want {
+		t.Errorf("level, message and fields = %q, want %q", got, want)
 	}
 }
 
-func TestColour(t *testing.T) {
-	for _, colour := range []bool{false, true} {
+func TestColor(t *testing.T) {
+	for _, color := range []bool{false, true} {
 		var out bytes.Buffer
-		log.New(&out, zap.InfoLevel, colour).Warn("x")
-		if got := strings.Contains(out.String(), "\x1b["); got != colour {
-			t.Errorf("New(colour %t) logged %q", colour, out.String())
+		log.New(&out, zap.InfoLevel, color).Warn("x")
+		if got := strings.Contains(out.String(), "\x1b["); got != color {
+			t.Errorf("New(color %t) logged %q", color, out.String())
 		}
 	}
 }
 
-func TestSecretsPrintAsStars(t *testing.T) {
+func TestSecretsPrintAsAsterisks(t *testing.T) {
 	const secret = log.Secret("hunter2")
 	type login struct{ Password log.Secret }
 	var out bytes.Buffer
-	log.New(&out, zap.InfoLevel, false).Info("x", zap.Any("a", secret), zap.Stringer("b", secret), zap.Any("c", login{secret}), zap.Any("d", map[string]log.Secret{"p": secret}))
+	log.New(&out, zap.InfoLevel, false).Info("x", zap.Any("a", secret), zap.Stringer("b", secret),
+		zap.Any("c", login{secret}), zap.Any("d", map[string]log.Secret{"p": secret}))
 	for _, verb := range []string{"%s", "%v", "%+v", "%#v", "%q", "%x", "%d"} {
 		fmt.Fprintf(&out, verb+" "+verb+" "+verb+"\n", secret, login{secret}, []log.Secret{secret})
 	}
-	if s := out.String(); strings.Contains(s, "hunter2") || strings.Contains(s, "68756e74657232") || !strings.Contains(s, "****") {
-		t.Errorf("a secret shows: %s", s)
+	s := out.String()
+	if strings.Contains(s, "hunter2") || strings.Contains(s, "68756e74657232") || !strings.Contains(s, "****") {
+		t.Errorf("the secret was printed: %s", s)
 	}
 	if string(secret) != "hunter2" {
 		t.Error("the secret is lost")

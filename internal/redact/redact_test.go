@@ -5,31 +5,58 @@ import (
 	"testing"
 )
 
-func TestRedactor(t *testing.T) {
-	var s Redactor
-	for value, want := range map[string]string{
-		`{"pgParameters":{"archive_command":"put --key hunter2","work_mem":"4MB","my.thing":"hunter2","archive_mode":"on"}}`: `{"pgParameters":{"archive_command":"***","archive_mode":"on","my.thing":"***","work_mem":"4MB"}}`,
-		`{"pgHBA":["host all all ::/0 ldap ldapserver=x ldapbindpasswd=\"hunter2 x\"","local all all trust"]}`:               `{"pgHBA":["host all all ::/0 ldap ldapserver=*** ldapbindpasswd=***","local all all trust"]}`,
-		`{"primaryConninfo":"host=a password=hunter2","restoreCommand":""}`:                                                  `{"primaryConninfo":"***","restoreCommand":""}`,
-		`{"why":["see http://me:hunter2@host/x, PGPASSWORD=hunter2 or secret: 'hunter2'"]}`:                                  `{"why":["see http://me:***@host/x, PGPASSWORD=*** or secret: ***"]}`,
-		`{"problems":[{"command":"stolonctl removekeeper keeper0"}]}`:                                                        `{"problems":[{"command":"stolonctl removekeeper keeper0"}]}`,
-		`{"pgParameters":{"password_encryption":"scram-sha-256"}}`:                                                           `{"pgParameters":{"password_encryption":"scram-sha-256"}}`,
-		`5a1c07de`: `"5a1c07de"`,
-		`{"sleepInterval":"5s","xLogPos":12345678901234}`: `{"sleepInterval":"5s","xLogPos":12345678901234}`,
+func TestRedactJSON(t *testing.T) {
+	var r Redactor
+	for _, tt := range []struct{ value, want string }{
+		{
+			`{"pgParameters":{"archive_command":"put --key hunter2","work_mem":"4MB","my.thing":"hunter2",` +
+				`"archive_mode":"on"}}`,
+			`{"pgParameters":{"archive_command":"***","archive_mode":"on","my.thing":"***","work_mem":"4MB"}}`,
+		},
+		{
+			`{"pgHBA":["host all all ::/0 ldap ldapserver=x ldapbindpasswd=\"hunter2 x\"","local all all trust"]}`,
+			`{"pgHBA":["host all all ::/0 ldap ldapserver=*** ldapbindpasswd=***","local all all trust"]}`,
+		},
+		{
+			`{"primaryConninfo":"host=a password=hunter2","restoreCommand":""}`,
+			`{"primaryConninfo":"***","restoreCommand":""}`,
+		},
+		{
+			`{"why":["see http://me:hunter2@host/x, PGPASSWORD=hunter2 or secret: 'hunter2'"]}`,
+			`{"why":["see http://me:***@host/x, PGPASSWORD=*** or secret: ***"]}`,
+		},
+		{
+			`{"problems":[{"command":"stolonctl removekeeper keeper0"}]}`,
+			`{"problems":[{"command":"stolonctl removekeeper keeper0"}]}`,
+		},
+		{
+			`{"pgParameters":{"password_encryption":"scram-sha-256"}}`,
+			`{"pgParameters":{"password_encryption":"scram-sha-256"}}`,
+		},
+		{
+			`5a1c07de`,
+			`"5a1c07de"`,
+		},
+		{
+			`{"sleepInterval":"5s","xLogPos":12345678901234}`,
+			`{"sleepInterval":"5s","xLogPos":12345678901234}`,
+		},
 	} {
-		if got := string(s.JSON([]byte(value))); got != want {
-			t.Errorf("%s becomes\n%s, want\n%s", value, got, want)
+		if got := string(r.JSON([]byte(tt.value))); got != tt.want {
+			t.Errorf("%s becomes\n%s, want\n%s", tt.value, got, tt.want)
 		}
 	}
-	if got := s.Text("the command put --key hunter2 failed: hunter2 is wrong"); strings.Contains(got, "hunter2") || !strings.Contains(got, " failed: ") {
+
+	got := r.Text("the command put --key hunter2 failed: hunter2 is wrong")
+	if strings.Contains(got, "hunter2") || !strings.Contains(got, " failed: ") {
 		t.Errorf("an error that quotes a command becomes %q", got)
 	}
 }
 
 // Values in log lines are encoded as JSON, some of them after Go or a shell has quoted them.
-func TestRedactorOfLogLines(t *testing.T) {
-	var s Redactor
-	s.JSON([]byte(`{"archive_command":"put --key hunter2\\of\\archive"}`))
+func TestRedactLogLines(t *testing.T) {
+	var r Redactor
+	r.JSON([]byte(`{"archive_command":"put --key hunter2\\of\\archive"}`))
 	for line, want := range map[string]string{
 		`{"error": "put --key hunter2\\of\\archive: denied"}`:          `{"error": "***: denied"}`,
 		`{"error": "no \"hunter2\\\\of\\\\archive\" there"}`:           `{"error": "no \"***\" there"}`,
@@ -39,7 +66,7 @@ func TestRedactorOfLogLines(t *testing.T) {
 		`{"output": "> Authorization: Basic aHVudGVyMg=="}`:            `{"output": "> Authorization: Basic ***"}`,
 		`{"output": "password=hunter2", "keeper": "db1"}`:              `{"output": "password=***, "keeper": "db1"}`,
 	} {
-		if got := s.Text(line); got != want {
+		if got := r.Text(line); got != want {
 			t.Errorf("%s becomes\n%s, want\n%s", line, got, want)
 		}
 	}

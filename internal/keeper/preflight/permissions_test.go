@@ -22,7 +22,7 @@ func TestSecretMayBeGroupReadableOnlyIfRootOwnsIt(t *testing.T) {
 		{0, 0o644, true},
 	} {
 		if got := secretTooOpen(test.owner, test.mode); got != test.want {
-			t.Errorf("secretTooOpen(%d, %#c) = %t, want %t", test.owner, test.mode, got, test.want)
+			t.Errorf("secretTooOpen(%d, %#o) = %t, want %t", test.owner, test.mode, got, test.want)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err e
 		func() error { return c.checkAddresses(ctx, log) },
 		c.TLS.check,
 		func() error { return c.checkLogins(log) },
-		func() error { return c.checkPrograms(ctx, log) },
+		func() error { return c.checkPrograms(ctx) },
 	} {
 		if err := check(); err != nil {
 			return nil, err

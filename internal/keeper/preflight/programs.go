@@ -34,7 +34,7 @@ func (c *Config) PostgresOptions(log *zap.Logger) postgresql.Options {
 }
 
 // checkPrograms verifies that PostgreSQL's programs exist and have a supported version.
-func (c *Config) checkPrograms(ctx context.Context, log *zap.Logger) error {
+func (c *Config) checkPrograms(ctx context.Context) error {
 	where := cmp.Or(c.BinDir, "$PATH")
 	for _, name := range requiredPrograms {
 		if !hasProgram(c.BinDir, name) {

@@ -36,8 +36,7 @@ func TestPrograms(t *testing.T) {
 	for _, tt := range tests {
 		c := validConfig()
 		c.DataDir, c.BinDir = t.TempDir(), fakeBinDir(t, tt.version, tt.missing)
-		l, _ := newLogger()
-		err := c.checkPrograms(t.Context(), l)
+		err := c.checkPrograms(t.Context())
 		if !errorMatches(err, tt.err, "--pg-bin-path") {
 			t.Errorf("checkPrograms with %q, without %q = %v, want %q and the flag", tt.version, tt.missing, err, tt.err)
 		}
@@ -45,8 +44,7 @@ func TestPrograms(t *testing.T) {
 	t.Setenv("PATH", fakeBinDir(t, "postgres (PostgreSQL) 15.1", "pg_rewind"))
 	c := validConfig()
 	c.DataDir = t.TempDir()
-	l, _ := newLogger()
-	if err := c.checkPrograms(t.Context(), l); !errorMatches(err, "pg_rewind is not in $PATH; --pg-bin-path must") {
+	if err := c.checkPrograms(t.Context()); !errorMatches(err, "pg_rewind is not in $PATH; --pg-bin-path must") {
 		t.Errorf("checkPrograms = %v", err)
 	}
 }

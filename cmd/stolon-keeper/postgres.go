@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/preflight"
+	"stolon/internal/postgresql/client"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/postmaster"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/program"
+)
+
+// postgres holds the components through which a keeper manages its instance.
+type postgres struct {
+	postmaster *postmaster.Postmaster
+	client     *client.Client
+	dataDir    *datadir.Dir
+	libpq      conf.Libpq
+}
+
+// openPostgres creates the components and verifies that the instance can be managed.
+// The caller must close the client.
+func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg postgres, err error) {
+	options := c.PostgresOptions(log)
+	tracker := proc.NewTracker(options.DataDir)
+	programs := program.NewRunner(options.BinDir)
+	sql, err := client.New(options, tracker, programs)
+	if err != nil {
+		return pg, fmt.Errorf("cannot create keeper: %w", err)
+	}
+	defer func() {
+		if err != nil {
+			sql.Close()
+		}
+	}()
+	pg.client = sql
+	pg.dataDir = datadir.New(options, tracker, programs, sql)
+	pg.postmaster = postmaster.New(options, tracker, programs, pg.dataDir, sql)
+
+	if err := pg.dataDir.TerminateRestore(ctx); err != nil {
+		return pg, err
+	}
+	if err := pg.postmaster.CheckSockets(); err != nil {
+		return pg, fmt.Errorf("%w; end it, or give this keeper another --pg-port", err)
+	}
+
+	program.LogEnvironment(log)
+	if pg.libpq, err = programs.Libpq(ctx); err != nil {
+		return pg, fmt.Errorf("%w (--pg-bin-path)", err)
+	}
+	c.WarnIfPasswordExposed(pg.libpq, log)
+	return pg, nil
+}
