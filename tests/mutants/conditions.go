@@ -3,74 +3,99 @@ package main
 import (
 	"fmt"
 	"go/ast"
+	"go/build"
 	"go/parser"
 	"go/token"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// decisions are the packages of which every condition is broken, listed or not.
-var decisions = []string{
-	"internal/keeper/archive/policy", "internal/keeper/reconcile", "internal/postgresql/wal", "internal/proxy/routing",
-	"internal/sentinel/plan",
-}
+// The operators that mutate a condition.
+const (
+	always = "always"
+	never  = "never"
+	bound  = "bound" // < becomes <=, and so on
+)
 
-// inDecisions reports whether the file's conditions are found rather than listed.
-func inDecisions(file string) bool {
-	for _, dir := range decisions {
-		if filepath.ToSlash(filepath.Dir(file)) == dir {
-			return true
+// findPurePackages returns the directories in which every condition is mutated: the packages of the
+// three daemons, and the one for WAL, that import nothing for I/O or concurrency.
+func findPurePackages() ([]string, error) {
+	roots := []string{"internal/keeper", "internal/postgresql/wal", "internal/proxy", "internal/sentinel"}
+	impure := []string{"context", "os", "sync", "go.uber.org/zap"}
+
+	var dirs []string
+	visit := func(dir string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.IsDir() {
+			return err
+		}
+		if entry.Name() == "testdata" || strings.HasSuffix(entry.Name(), "test") {
+			return fs.SkipDir
+		}
+		pkg, err := build.ImportDir(dir, 0)
+		if err == nil && !slices.ContainsFunc(pkg.Imports, func(path string) bool { return slices.Contains(impure, path) }) {
+			dirs = append(dirs, filepath.ToSlash(dir))
+		}
+		return err
+	}
+	for _, root := range roots {
+		if err := filepath.WalkDir(root, visit); err != nil {
+			return nil, fmt.Errorf("find the pure packages (run this in the repository's root): %w", err)
 		}
 	}
-	return false
+	return dirs, nil
 }
 
-// findConditions returns the mutants of all conditions of the decisions. The rule
-// that one breaks is the first sentence of its function's comment.
-func findConditions() ([]mutant, error) {
+// generateMutants returns the mutants of all conditions in the packages.
+func generateMutants(dirs []string) ([]mutant, error) {
 	var all []mutant
-	for _, dir := range decisions {
-		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	for _, dir := range dirs {
+		pkg, err := build.ImportDir(dir, 0)
 		if err != nil {
 			return nil, err
 		}
-		for _, name := range names {
-			if strings.HasSuffix(name, "_test.go") {
-				continue
-			}
-			src, err := os.ReadFile(name)
+		for _, name := range pkg.GoFiles {
+			file := dir + "/" + name
+			src, err := os.ReadFile(file)
 			if err != nil {
 				return nil, err
 			}
-			found, err := conditions(filepath.ToSlash(name), string(src))
+			mutants, err := mutateConditions(file, string(src))
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, found...)
+			all = append(all, mutants...)
 		}
 	}
 	return all, nil
 }
 
-// conditions returns the mutants of a file's conditions. Each operand of a condition
-// counts always or never, and each bound is off by one.
-func conditions(file, src string) ([]mutant, error) {
+// mutateConditions returns the mutants of a file: each operand of a condition is always true or
+// never true, and each bound is off by one. Their rule is the first sentence of the function's comment.
+func mutateConditions(file, src string) ([]mutant, error) {
 	fset := token.NewFileSet()
 	f, err := parser.ParseFile(fset, "", src, parser.SkipObjectResolution|parser.ParseComments)
 	if err != nil {
 		return nil, err
 	}
+
 	var all []mutant
-	for _, d := range f.Decls {
-		d, ok := d.(*ast.FuncDecl)
-		if !ok || d.Body == nil {
+	for _, decl := range f.Decls {
+		fn, ok := decl.(*ast.FuncDecl)
+		if !ok || fn.Body == nil {
 			continue
 		}
-		rule, _, _ := strings.Cut(strings.Join(strings.Fields(d.Doc.Text()), " "), ". ")
-		of := mutant{file: file, function: d.Name.Name, breaks: strings.TrimSuffix(rule, ".")}
-		c := finder{src: src, fset: fset, of: of, done: map[ast.Expr]bool{}, times: map[string]int{}}
-		ast.Inspect(d.Body, c.visit)
+		rule, _, _ := strings.Cut(strings.Join(strings.Fields(fn.Doc.Text()), " "), ". ")
+		c := finder{
+			src:      src,
+			fset:     fset,
+			template: mutant{file: file, function: fn.Name.Name, rule: strings.TrimSuffix(rule, ".")},
+			visited:  map[ast.Expr]bool{},
+			counts:   map[string]int{},
+		}
+		ast.Inspect(fn.Body, c.visit)
 		all = append(all, c.found...)
 	}
 	return all, nil
@@ -78,12 +103,12 @@ func conditions(file, src string) ([]mutant, error) {
 
 // finder finds the conditions of a function.
 type finder struct {
-	src   string
-	fset  *token.FileSet
-	of    mutant // what its mutants have in common
-	found []mutant
-	done  map[ast.Expr]bool
-	times map[string]int // how often a text was found
+	src      string
+	fset     *token.FileSet
+	template mutant
+	found    []mutant
+	visited  map[ast.Expr]bool
+	counts   map[string]int // of each combination of operator and text
 }
 
 func (c *finder) visit(n ast.Node) bool {
@@ -114,64 +139,68 @@ func (c *finder) visit(n ast.Node) bool {
 	return true
 }
 
-// condition adds the mutants of a condition and of its operands. An operand of && that
-// never holds does what the whole does that never holds, so one of them is enough; the
-// same goes for || and always.
-func (c *finder) condition(e ast.Expr, always, never bool) {
-	if c.done[e] {
+// condition adds the mutants of a condition and of its operands. Making an operand of && false has
+// the same effect as making the whole false, so only the whole is; likewise for || and true.
+func (c *finder) condition(e ast.Expr, makeTrue, makeFalse bool) {
+	if c.visited[e] {
 		return
 	}
-	c.done[e] = true
+	c.visited[e] = true
+
 	switch e := e.(type) {
 	case *ast.ParenExpr:
-		c.condition(e.X, always, never)
+		c.condition(e.X, makeTrue, makeFalse)
 		return
 	case *ast.UnaryExpr:
 		if e.Op == token.NOT {
-			c.condition(e.X, never, always)
+			c.condition(e.X, makeFalse, makeTrue)
 			return
 		}
 	case *ast.BinaryExpr:
 		switch e.Op {
 		case token.LAND:
-			if never {
-				c.add(e, "never")
+			if makeFalse {
+				c.add(e, never)
 			}
 			c.condition(e.X, true, false)
 			c.condition(e.Y, true, false)
 			return
 		case token.LOR:
-			if always {
-				c.add(e, "always")
+			if makeTrue {
+				c.add(e, always)
 			}
 			c.condition(e.X, false, true)
 			c.condition(e.Y, false, true)
 			return
 		case token.LSS, token.LEQ, token.GTR, token.GEQ:
-			c.add(e, "bound")
+			c.add(e, bound)
 		}
 	}
-	if always {
-		c.add(e, "always")
+
+	if makeTrue {
+		c.add(e, always)
 	}
-	if never {
-		c.add(e, "never")
+	if makeFalse {
+		c.add(e, never)
 	}
 }
 
-func (c *finder) add(e ast.Expr, how string) {
-	m := c.of
-	m.from, m.to = c.fset.Position(e.Pos()).Offset, c.fset.Position(e.End()).Offset
-	m.at = fmt.Sprintf("%s:%d", m.file, c.fset.Position(e.Pos()).Line)
-	m.old, m.new = strings.Join(strings.Fields(c.src[m.from:m.to]), " "), how
-	if how == "bound" {
-		b := e.(*ast.BinaryExpr)
-		m.equal = fmt.Sprintf("%s == %s", c.src[m.from:c.fset.Position(b.X.End()).Offset], c.src[c.fset.Position(b.Y.Pos()).Offset:m.to])
+func (c *finder) add(e ast.Expr, operator string) {
+	m := c.template
+	m.start, m.end = c.fset.Position(e.Pos()).Offset, c.fset.Position(e.End()).Offset
+	m.location = fmt.Sprintf("%s:%d", m.file, c.fset.Position(e.Pos()).Line)
+	m.old, m.new = strings.Join(strings.Fields(c.text(e)), " "), operator
+	if comparison, ok := e.(*ast.BinaryExpr); ok && operator == bound {
+		m.boundary = c.text(comparison.X) + " == " + c.text(comparison.Y)
 	}
-	// The second one of the same text is told apart by a number.
-	c.times[how+m.old]++
-	if n := c.times[how+m.old]; n > 1 {
+
+	c.counts[operator+m.old]++
+	if n := c.counts[operator+m.old]; n > 1 {
 		m.old += fmt.Sprintf(" #%d", n)
 	}
 	c.found = append(c.found, m)
+}
+
+func (c *finder) text(e ast.Expr) string {
+	return c.src[c.fset.Position(e.Pos()).Offset:c.fset.Position(e.End()).Offset]
 }

@@ -1,98 +1,108 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 )
 
-// A mutant is one small, wrong change of a function.
+const listDir = "tests/mutants/list"
+
+// A mutant is one small, wrong change to a function.
 type mutant struct {
-	number   int    // from 1, in the order of the lists
-	at       string // where it is listed: file and line
+	id       int    // from 1
+	location string // file and line, in the code or in a list
 	file     string // that it changes, relative to the repository
 	function string
-	breaks   string // the rule or property that it breaks
+	rule     string // that it breaks
+	// old is the text that new replaces. For a generated mutant new is an operator: always, never or bound.
 	old, new string
-	quick    bool
-	// equivalent tells why no test can see the difference, "" where one must.
-	equivalent string
 
-	// remark tells that the line is about a condition that is found anyway.
-	remark bool
-	// Of a condition that was found: where it is, and for a bound, when it is met.
-	from, to int
-	equal    string
+	quick      bool   // -quick runs it
+	equivalent string // why no test can kill it; "" if one must
+
+	// annotation is set for a line of a list that only marks a generated mutant.
+	annotation bool
+	// These are set for a generated mutant: the offsets of its condition, and for a bound the
+	// condition under which both sides are equal.
+	start, end int
+	boundary   string
 }
 
 func (m mutant) String() string {
-	return fmt.Sprintf("%s: %s, %s: %s => %s", m.at, m.function, m.breaks, m.old, m.new)
+	return fmt.Sprintf("%s: %s, %s: %s => %s", m.location, m.function, m.rule, m.old, m.new)
 }
 
-// readAll returns all mutants: those of the lists, and those of all conditions of the
-// decisions, with what the lists say of them.
-func readAll() ([]mutant, error) {
-	listed, err := readLists("tests/mutants/list")
+func (m mutant) isGenerated() bool { return m.end > 0 }
+
+// loadMutants returns the generated and the listed mutants.
+func loadMutants() ([]mutant, error) {
+	packages, err := findPurePackages()
 	if err != nil {
 		return nil, err
 	}
-	found, err := findConditions()
+	generated, err := generateMutants(packages)
 	if err != nil {
 		return nil, err
 	}
-	all, err := merge(listed, found)
+	listed, err := readLists(packages)
+	if err != nil {
+		return nil, err
+	}
+
+	all, err := merge(listed, generated)
 	for i := range all {
-		all[i].number = i + 1
+		all[i].id = i + 1
 	}
 	return all, err
 }
 
-// merge adds to the conditions that were found what is listed of them, and the other
-// mutants of the lists.
-func merge(listed, found []mutant) ([]mutant, error) {
-	all := slices.Clone(found)
+// merge applies the annotations to the generated mutants, and appends the other listed ones.
+func merge(listed, generated []mutant) ([]mutant, error) {
+	all := slices.Clone(generated)
+	key := func(m mutant) [4]string { return [4]string{m.file, m.function, m.old, m.new} }
+
 	var stale []error
 	for _, l := range listed {
-		if !l.remark {
+		if !l.annotation {
 			all = append(all, l)
 			continue
 		}
-		i := slices.IndexFunc(all, func(m mutant) bool {
-			return m.file == l.file && m.function == l.function && m.old == l.old && m.new == l.new
-		})
+		i := slices.IndexFunc(generated, func(m mutant) bool { return key(m) == key(l) })
 		if i < 0 {
-			stale = append(stale, fmt.Errorf("%s: %s has no condition %q that could count %s", l.at, l.function, l.old, l.new))
+			stale = append(stale, fmt.Errorf("%s: %s has no mutant \"%s: %s\"", l.location, l.function, l.new, l.old))
 			continue
 		}
 		all[i].quick, all[i].equivalent = l.quick, l.equivalent
 	}
-	if len(stale) > 0 {
-		return nil, fmt.Errorf("the code has changed; change tests/mutants/list with it:\n%w", errors.Join(stale...))
-	}
-	return all, nil
+	return all, staleError(stale)
 }
 
-// readLists reads all lists of a directory, sorted by their names.
-func readLists(dir string) ([]mutant, error) {
-	names, err := filepath.Glob(filepath.Join(dir, "*.txt"))
+// staleError combines the errors of listed mutants that don't match the code. It returns nil for none.
+func staleError(errs []error) error {
+	if len(errs) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the code has changed; update %s:\n%w", listDir, errors.Join(errs...))
+}
+
+func readLists(purePackages []string) ([]mutant, error) {
+	names, err := filepath.Glob(filepath.Join(listDir, "*.txt"))
 	if err != nil {
 		return nil, err
 	}
-	if len(names) == 0 {
-		return nil, fmt.Errorf("there is no list in %s; run this in the repository", dir)
-	}
+
 	var all []mutant
 	for _, name := range names {
-		b, err := os.ReadFile(name)
+		text, err := os.ReadFile(name)
 		if err != nil {
 			return nil, err
 		}
-		mutants, err := parse(filepath.Base(name), b)
+		mutants, err := parseList(filepath.Base(name), string(text), purePackages)
 		if err != nil {
 			return nil, err
 		}
@@ -101,8 +111,8 @@ func readLists(dir string) ([]mutant, error) {
 	return all, nil
 }
 
-// parse reads a list. What isn't indented says where the mutants below it are, and
-// which rule or property they break; what is indented is a mutant each:
+// parseList parses a list. Each indented line is a mutant. The others say which function the
+// following mutants change, and which rule they break:
 //
 //	# a comment
 //	@ FILE FUNCTION
@@ -112,58 +122,66 @@ func readLists(dir string) ([]mutant, error) {
 //		always: condition
 //		never: condition
 //		condition                       (both)
-//		quick: old text => new text     (./test unit plays it)
-//		= why the one above is equivalent
+//		quick: old text => new text     (-quick runs it)
+//		= why the previous mutant is equivalent
 //
-// The conditions of the decisions are found without being listed. A line of one says
-// how it counts (always, never, or bound: for one that is off by one), and is there to
-// be marked as quick or as equivalent. "#2" after it means the second of that text.
-func parse(name string, text []byte) ([]mutant, error) {
-	var out []mutant
-	var of mutant
-	lines := bufio.NewScanner(bytes.NewReader(text))
-	for n := 1; lines.Scan(); n++ {
-		line := strings.TrimSpace(lines.Text())
-		indented := strings.HasPrefix(lines.Text(), "\t")
-		at := fmt.Sprintf("%s:%d", name, n)
-		switch {
+// The conditions of pure packages are mutated without being listed. There, a line with always,
+// never or bound only marks that mutant as quick or equivalent. "#2" after a condition selects its
+// second occurrence in the function.
+func parseList(name, text string, purePackages []string) ([]mutant, error) {
+	var mutants []mutant
+	var section mutant
+	for i, raw := range strings.Split(text, "\n") {
+		switch line := strings.TrimSpace(raw); {
 		case line == "", line[0] == '#':
 		case line[0] == '@':
 			file, function, _ := strings.Cut(strings.TrimSpace(line[1:]), " ")
-			of = mutant{file: file, function: function}
-		case !indented:
-			of.breaks = line
-		case line[0] == '=' && len(out) > 0:
-			out[len(out)-1].equivalent = strings.TrimSpace(line[1:])
+			section = mutant{file: file, function: function}
+		case !strings.HasPrefix(raw, "\t"):
+			section.rule = line
+		case line[0] == '=' && len(mutants) > 0:
+			mutants[len(mutants)-1].equivalent = strings.TrimSpace(line[1:])
 		default:
-			m := of
-			m.at = at
-			line, m.quick = strings.CutPrefix(line, "quick: ")
-			if inDecisions(m.file) && !strings.Contains(line, "=>") {
-				m.remark = true
-				m.new, m.old, _ = strings.Cut(line, ": ")
-				out = append(out, m)
-				continue
+			section.location = fmt.Sprintf("%s:%d", name, i+1)
+			parsed, err := parseMutant(section, line, slices.Contains(purePackages, path.Dir(section.file)))
+			if err != nil {
+				return nil, err
 			}
-			line, always := strings.CutPrefix(line, "always: ")
-			line, never := strings.CutPrefix(line, "never: ")
-			before, after, replaces := strings.Cut(line, "=>")
-			m.old, m.new = strings.TrimSpace(before), strings.TrimSpace(after)
-			if m.old == "" || m.function == "" || m.breaks == "" {
-				return nil, fmt.Errorf("%s: want \"old text => new text\" or a condition, below a function and a rule", at)
-			}
-			if !replaces && !never {
-				m.new = "(" + m.old + " || true)"
-				out = append(out, m)
-			}
-			if !replaces && !always {
-				m.new = "(" + m.old + " && false)"
-				out = append(out, m)
-			}
-			if replaces {
-				out = append(out, m)
-			}
+			mutants = append(mutants, parsed...)
 		}
 	}
-	return out, lines.Err()
+	return mutants, nil
+}
+
+// parseMutant completes m from an indented line, which may stand for two mutants.
+func parseMutant(m mutant, line string, inPurePackage bool) ([]mutant, error) {
+	line, m.quick = strings.CutPrefix(line, "quick: ")
+	if inPurePackage && !strings.Contains(line, "=>") {
+		m.annotation = true
+		operator, condition, _ := strings.Cut(line, ": ")
+		m.old, m.new = condition, operator
+		return []mutant{m}, nil
+	}
+
+	line, onlyAlways := strings.CutPrefix(line, always+": ")
+	line, onlyNever := strings.CutPrefix(line, never+": ")
+	before, after, isReplacement := strings.Cut(line, "=>")
+	m.old, m.new = strings.TrimSpace(before), strings.TrimSpace(after)
+	if m.old == "" || m.function == "" || m.rule == "" {
+		return nil, fmt.Errorf(`%s: want "old text => new text" or a condition, below a function and a rule`, m.location)
+	}
+	if isReplacement {
+		return []mutant{m}, nil
+	}
+
+	var mutants []mutant
+	if !onlyNever {
+		m.new = "(" + m.old + " || true)"
+		mutants = append(mutants, m)
+	}
+	if !onlyAlways {
+		m.new = "(" + m.old + " && false)"
+		mutants = append(mutants, m)
+	}
+	return mutants, nil
 }

@@ -14,158 +14,198 @@ import (
 	"strings"
 )
 
-// chosen is the environment variable that says which mutant a program is.
-const chosen = "STOLON_MUTANT"
+const (
+	// activeEnv holds the ID of the active mutant.
+	activeEnv = "STOLON_MUTANT"
+	// reachedEnv names a file to which a program appends the ID of each mutant that would have made
+	// a difference.
+	reachedEnv = "STOLON_MUTANTS_REACHED"
+)
 
-// noted is the environment variable that names a file, to which a program adds the
-// numbers of the mutants that would make a difference to what it does.
-const noted = "STOLON_MUTANTS_NOTED"
-
-// choice is what each package with mutants gets.
-const choice = `package %s
+// supportFile is added to each package that has mutants.
+const supportFile = `package %s
 
 import (
 	"fmt"
 	"os"
 	"strconv"
-	mutantsync "sync" // a package may have its own sync
+	mutantsync "sync" // the package may declare sync itself
 )
 
 var (
-	mutantChosen, _ = strconv.Atoi(os.Getenv(%q))
-	mutantsNoted    = os.Getenv(%q)
-	mutantsMet      mutantsync.Map
+	mutantActive, _    = strconv.Atoi(os.Getenv(%q))
+	mutantsReachedFile = os.Getenv(%q)
+	mutantsReached     mutantsync.Map
 )
 
-// mutantIs is asked only where the mutant would make a difference.
-func mutantIs(n int) bool {
-	if mutantsNoted != "" {
-		if _, met := mutantsMet.LoadOrStore(n, true); !met {
-			f, err := os.OpenFile(mutantsNoted, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o666)
+// mutantIs is called only where the mutant would make a difference.
+func mutantIs(id int) bool {
+	if mutantsReachedFile != "" {
+		if _, known := mutantsReached.LoadOrStore(id, true); !known {
+			f, err := os.OpenFile(mutantsReachedFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o666)
 			if err != nil {
 				panic(err)
 			}
-			fmt.Fprintln(f, n)
+			fmt.Fprintln(f, id)
 			f.Close()
 		}
 	}
-	return n == mutantChosen
+	return id == mutantActive
 }
 
-func mutantAlways(n int, holds bool) bool { return holds || mutantIs(n) }
+func mutantAlways(id int, value bool) bool { return value || mutantIs(id) }
 
-func mutantNever(n int, holds bool) bool { return holds && !mutantIs(n) }
+func mutantNever(id int, value bool) bool { return value && !mutantIs(id) }
 
-func mutantBound(n int, holds, equal bool) bool { return holds != (equal && mutantIs(n)) }
+func mutantBound(id int, value, equal bool) bool { return value != (equal && mutantIs(id)) }
 `
 
-// writeOverlay writes what has the compiler build all mutants into one program: of
-// each function a copy for each of its mutants, and at its beginning the choice
-// between them. So a program is built once, not once for each mutant. It returns the
-// name of the overlay.
+// overlay is the argument of the go command's -overlay flag.
+type overlay struct{ Replace map[string]string }
+
+func (o overlay) write(file string) error {
+	content, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, content, 0o644)
+}
+
+// writeOverlay writes an overlay that compiles all mutants into the code, so that each test binary
+// is built only once. It returns the overlay's path.
 func writeOverlay(dir string, mutants []mutant) (string, error) {
-	files := map[string][]mutant{}
+	byFile := map[string][]mutant{}
 	for _, m := range mutants {
-		files[m.file] = append(files[m.file], m)
+		byFile[m.file] = append(byFile[m.file], m)
 	}
-	replace := map[string]string{}
-	put := func(path, text string) error {
-		abs, err := filepath.Abs(path)
-		if err != nil {
-			return err
-		}
-		replace[abs] = filepath.Join(dir, strings.ReplaceAll(path, "/", "-"))
-		return os.WriteFile(replace[abs], []byte(text), 0o644)
-	}
+
+	sources := map[string]string{}
 	var stale []error
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		src, err := os.ReadFile(name)
-		if err != nil {
-			return "", err
-		}
-		text, pkg, err := withMutants(string(src), files[name])
+	for _, file := range slices.Sorted(maps.Keys(byFile)) {
+		src, err := os.ReadFile(file)
 		if err != nil {
 			stale = append(stale, err)
 			continue
 		}
-		if err := errors.Join(put(name, text), put(filepath.Join(filepath.Dir(name), "mutant_chosen.go"), fmt.Sprintf(choice, pkg, chosen, noted))); err != nil {
+		mutated, pkg, err := insertMutants(string(src), byFile[file])
+		if err != nil {
+			stale = append(stale, err)
+			continue
+		}
+		sources[file] = mutated
+		sources[filepath.Dir(file)+"/mutant_support.go"] = fmt.Sprintf(supportFile, pkg, activeEnv, reachedEnv)
+	}
+	if err := staleError(stale); err != nil {
+		return "", err
+	}
+
+	o := overlay{Replace: map[string]string{}}
+	for file, src := range sources {
+		original, err := filepath.Abs(file)
+		if err != nil {
+			return "", err
+		}
+		o.Replace[original] = filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
+		if err := os.WriteFile(o.Replace[original], []byte(src), 0o644); err != nil {
 			return "", err
 		}
 	}
-	if len(stale) > 0 {
-		return "", fmt.Errorf("the code has changed; change tests/mutants/list with it:\n%w", errors.Join(stale...))
-	}
-	b, err := json.Marshal(overlay{replace})
-	if err != nil {
-		return "", err
-	}
-	name := filepath.Join(dir, "overlay.json")
-	return name, os.WriteFile(name, b, 0o644)
+	file := filepath.Join(dir, "overlay.json")
+	return file, o.write(file)
 }
 
-// overlay is what the go command reads.
-type overlay struct{ Replace map[string]string }
+// combineOverlays writes an overlay with the replacements of all given ones, except "", and returns its path.
+func combineOverlays(dir string, files ...string) (string, error) {
+	var combined overlay
+	for _, file := range files {
+		if file == "" {
+			continue
+		}
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return "", err
+		}
+		if err := json.Unmarshal(content, &combined); err != nil { // this adds to the map
+			return "", fmt.Errorf("parse %s: %w", file, err)
+		}
+	}
+	file := filepath.Join(dir, "combined.json")
+	return file, combined.write(file)
+}
 
-// withMutants returns a source with the mutants in it, and the name of its package.
-func withMutants(src string, mutants []mutant) (text, pkg string, err error) {
+// insertMutants returns a source file with the mutants in it, and the name of its package.
+//
+// A generated mutant wraps its condition in a call. A listed one becomes a copy of its function,
+// which the original calls if the mutant is active.
+func insertMutants(src string, mutants []mutant) (mutated, pkg string, err error) {
 	fset := token.NewFileSet()
 	f, err := parser.ParseFile(fset, "", src, parser.SkipObjectResolution)
 	if err != nil {
 		return "", "", err
 	}
 	offset := func(p token.Pos) int { return fset.Position(p).Offset }
-	copies, choices := "", map[int]string{} // what to insert, by where
+	text := func(from, to token.Pos) string { return src[offset(from):offset(to)] }
+
+	insertions := map[int]string{} // by offset
 	var stale []error
 	for _, m := range mutants {
-		if m.to > 0 {
-			equal := ""
-			if m.equal != "" {
-				equal = ", " + m.equal
+		if m.isGenerated() {
+			closing := ")"
+			if m.boundary != "" {
+				closing = ", " + m.boundary + ")"
 			}
-			// The conditions come with the outer ones first.
-			choices[m.from] += fmt.Sprintf("mutant%s(%d, ", strings.ToUpper(m.new[:1])+m.new[1:], m.number)
-			choices[m.to] = equal + ")" + choices[m.to]
+			// An outer condition precedes its operands.
+			insertions[m.start] += fmt.Sprintf("mutant%s(%d, ", strings.ToUpper(m.new[:1])+m.new[1:], m.id)
+			insertions[m.end] = closing + insertions[m.end]
 			continue
 		}
-		d, err := function(f, m.function)
+
+		fn, err := findFunction(f, m.function)
 		if err != nil {
 			stale = append(stale, fmt.Errorf("%s: %w", m, err))
 			continue
 		}
-		body := src[offset(d.Body.Pos()):offset(d.Body.End())]
+		body := text(fn.Body.Pos(), fn.Body.End())
 		if n := strings.Count(body, m.old); n != 1 {
-			stale = append(stale, fmt.Errorf("%s: its old text is there %d times, not once", m, n))
+			stale = append(stale, fmt.Errorf("%s: the old text occurs %d times, want once", m, n))
 			continue
 		}
-		name := fmt.Sprintf("%sMutant%d", d.Name.Name, m.number)
-		copies += fmt.Sprintf("\n//line %s:1\n%s%s%s%s\n", strings.Replace(m.at, ":", " line ", 1), src[offset(d.Pos()):offset(d.Name.Pos())], name,
-			src[offset(d.Name.End()):offset(d.Body.Pos())], strings.Replace(body, m.old, m.new, 1))
-		choices[offset(d.Body.Lbrace)+1] += fmt.Sprintf(" if mutantIs(%d) { %s };", m.number, call(d, name))
+
+		name := fmt.Sprintf("%sMutant%d", fn.Name.Name, m.id)
+		signature := text(fn.Pos(), fn.Name.Pos()) + name + text(fn.Name.End(), fn.Body.Pos())
+		insertions[offset(fn.Body.Lbrace)+1] += fmt.Sprintf(" if mutantIs(%d) { %s };", m.id, delegation(fn, name))
+		insertions[len(src)] += fmt.Sprintf("\n//line %s:1\n%s%s\n",
+			strings.Replace(m.location, ":", " line ", 1), signature, strings.Replace(body, m.old, m.new, 1))
 	}
+
+	var b strings.Builder
 	last := 0
-	for _, at := range slices.Sorted(maps.Keys(choices)) {
-		text += src[last:at] + choices[at]
+	for _, at := range slices.Sorted(maps.Keys(insertions)) {
+		b.WriteString(src[last:at] + insertions[at])
 		last = at
 	}
-	return text + src[last:] + copies, f.Name.Name, errors.Join(stale...)
+	return b.String() + src[last:], f.Name.Name, errors.Join(stale...)
 }
 
-// function finds a function by its name; a method may be named with its type:
-// Type.Method.
-func function(f *ast.File, name string) (*ast.FuncDecl, error) {
+// findFunction finds a function by its name, which may be Type.Method.
+func findFunction(f *ast.File, name string) (*ast.FuncDecl, error) {
 	var found []*ast.FuncDecl
-	for _, d := range f.Decls {
-		if d, ok := d.(*ast.FuncDecl); ok && d.Body != nil && (d.Name.Name == name || receiver(d)+"."+d.Name.Name == name) {
-			found = append(found, d)
+	for _, decl := range f.Decls {
+		fn, ok := decl.(*ast.FuncDecl)
+		if !ok || fn.Body == nil {
+			continue
+		}
+		if fn.Name.Name == name || receiver(fn)+"."+fn.Name.Name == name {
+			found = append(found, fn)
 		}
 	}
 	if len(found) != 1 {
-		return nil, fmt.Errorf("the file has %d functions of that name, not one", len(found))
+		return nil, fmt.Errorf("the file has %d functions with that name, want one", len(found))
 	}
 	return found[0], nil
 }
 
-// receiver returns the name of the method's type, "" for a function.
+// receiver returns the name of a method's type, or "" for a function.
 func receiver(d *ast.FuncDecl) string {
 	if d.Recv == nil {
 		return ""
@@ -180,8 +220,8 @@ func receiver(d *ast.FuncDecl) string {
 	return ""
 }
 
-// call returns the statements that have the copy do what the function was asked.
-func call(d *ast.FuncDecl, name string) string {
+// delegation returns the statements that pass a call on to the named copy of a function.
+func delegation(d *ast.FuncDecl, name string) string {
 	if d.Recv != nil {
 		name = d.Recv.List[0].Names[0].Name + "." + name
 	}

@@ -193,7 +193,9 @@ func (i instance) DropSlot(ctx context.Context, name string) error {
 // Other instances.
 
 func (i instance) EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
-	return query(ctx, i, func(ctx context.Context) (postgresql.Space, error) { return i.Instance.EstimateSpace(ctx, from) })
+	return query(ctx, i, func(ctx context.Context) (postgresql.Space, error) {
+		return i.Instance.EstimateSpace(ctx, from)
+	})
 }
 
 func (i instance) CheckReplicationLogin(ctx context.Context, from postgresql.Source) error {

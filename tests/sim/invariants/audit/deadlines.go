@@ -193,7 +193,8 @@ func (f *dutyFinder) streamingStandbys() []string {
 // findSyncList finds synchronous standbys that should be replaced or added, or should count as in
 // sync (doc/protocol.md S8 and S16).
 func (f *dutyFinder) findSyncList() {
-	report, listed, streaming := f.report(f.master), f.master.Spec.SynchronousStandbys, f.streamingStandbys()
+	report := f.report(f.master)
+	listed, streaming := f.master.Spec.SynchronousStandbys, f.streamingStandbys()
 	for _, uid := range listed {
 		if slices.Contains(report.Missing, uid) && len(streaming) >= max(1, int(f.settings.MinSynchronousStandbys)) {
 			f.add(3*f.slack, "commits wait for the disconnected %s and %v are streaming", uid, streaming)

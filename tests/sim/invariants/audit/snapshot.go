@@ -76,7 +76,8 @@ func (s *Snapshot) reportedSinceFencing(db *cluster.DB) bool {
 
 // isGoodStandby reports whether nothing at all speaks against the standby.
 func (s *Snapshot) isGoodStandby(db *cluster.DB, cd *cluster.ClusterData) bool {
-	report, info, keeper := s.report(db), s.info(db), cd.Keepers[db.Spec.KeeperUID]
+	report, info := s.report(db), s.info(db)
+	keeper := cd.Keepers[db.Spec.KeeperUID]
 	if report == nil || keeper == nil || db.Spec.FollowConfig == nil {
 		return false
 	}
