@@ -209,31 +209,46 @@ need_user() {
 	useradd --system --user-group --no-create-home --shell /usr/sbin/nologin "$1"
 }
 
-# need_exact_go sets EXACT to the flag that builds a program on a runtime
-# without dice of its own, for the simulator: with virtual time Go picks at
-# random among the ready cases of a select and among the timers of one instant,
-# and takes the processor away by real time. With dice that each run throws alike,
-# the same seed is the same run. EXACT stays empty, and that is said, where this
-# Go's runtime is not the one that was looked at.
-need_exact_go() {
-	local dir=$root/.test/exact runtime
+# need_runtime_overlay sets RUNTIME_OVERLAY to an overlay of Go's runtime with which a seed of the
+# simulator repeats exactly. It makes select and simultaneous timers deterministic on virtual time,
+# and disables preemption. If that is impossible, it says why and leaves the variable empty.
+need_runtime_overlay() {
+	local dir=$root/.test/runtime-overlay runtime file entries=
 	runtime=$(go env GOROOT)/src/runtime
-	EXACT=
+	RUNTIME_OVERLAY=
 	mkdir -p "$dir"
-	# What a goroutine throws depends on the virtual time and on how often it threw,
-	# not on what others did: those that one event wakes run in any order.
-	sed 's|^\t\tj := cheaprandn(uint32(norder + 1))$|&\n\t\tif gp.bubble != nil {\n\t\t\tgp.dice++\n\t\t\tx := (uint64(gp.bubble.now) + gp.dice*0x9e3779b97f4a7c15) * 0xbf58476d1ce4e5b9\n\t\t\tj = uint32((x^x>>29)*0x94d049bb133111eb>>33) % uint32(norder+1)\n\t\t}|' \
-		"$runtime/select.go" >"$dir/select.go"
-	sed 's|^\tbubble  \*synctestBubble$|&\n\tdice    uint64|' "$runtime/runtime2.go" >"$dir/runtime2.go"
-	sed 's|^\t\t\tt.rand = cheaprand()$|\t\t\tts.seq++\n\t\t\tt.rand = ts.seq|; s|^type timers struct {$|&\n\tseq uint32 // counts the timers that were started|' \
-		"$runtime/time.go" >"$dir/time.go"
-	sed 's|^const forcePreemptNS = .*|const forcePreemptNS = 1 << 60|; s|^\tgp.bubble = nil$|&\n\tgp.dice = 0|' "$runtime/proc.go" >"$dir/proc.go"
-	if ! grep -q 'gp.dice++' "$dir/select.go" || ! grep -q 'dice  *uint64' "$dir/runtime2.go" || ! grep -q 'gp.dice = 0' "$dir/proc.go" || ! grep -q 'seq uint32' "$dir/time.go" || ! grep -q 't.rand = ts.seq' "$dir/time.go" || ! grep -q 'forcePreemptNS = 1 << 60' "$dir/proc.go"; then
-		say "$(go env GOVERSION) is unknown to need_exact_go in tests/setup/lib.sh: one simulated seed in a hundred will not replay exactly"
+
+	# The choice of a select depends only on the virtual time and on the goroutine's earlier choices,
+	# because the goroutines that one event wakes run in any order.
+	sed '/^\t\tj := cheaprandn(uint32(norder + 1))$/a\
+		if gp.bubble != nil {\
+			gp.selectCount++\
+			x := (uint64(gp.bubble.now) + gp.selectCount*0x9e3779b97f4a7c15) * 0xbf58476d1ce4e5b9\
+			j = uint32((x^x>>29)*0x94d049bb133111eb>>33) % uint32(norder+1)\
+		}' "$runtime/select.go" >"$dir/select.go"
+	sed 's|^\tbubble  \*synctestBubble$|&; selectCount uint64|' "$runtime/runtime2.go" >"$dir/runtime2.go"
+	sed -e 's|^\t\t\tt.rand = cheaprand()$|\t\t\tts.seq++; t.rand = ts.seq|' \
+		-e 's|^type timers struct {$|& seq uint32|' "$runtime/time.go" >"$dir/time.go"
+	sed -e 's|^const forcePreemptNS = .*|const forcePreemptNS = 1 << 60|' \
+		-e 's|^\tgp.bubble = nil$|&; gp.selectCount = 0|' "$runtime/proc.go" >"$dir/proc.go"
+
+	local patch skipped="seeds may not repeat exactly: skipping the runtime overlay"
+	for patch in select.go:selectCount runtime2.go:selectCount time.go:'= ts.seq' time.go:'{ seq uint32' \
+		proc.go:selectCount proc.go:'NS = 1 << 60'; do
+		if ! grep -qF "${patch#*:}" "$dir/${patch%%:*}"; then
+			say "$skipped, which doesn't match $(go env GOVERSION)"
+			return 0
+		fi
+	done
+
+	for file in select.go runtime2.go time.go proc.go; do
+		entries+="${entries:+, }\"$runtime/$file\": \"$dir/$file\""
+	done
+	echo "{\"Replace\": {$entries}}" >"$dir/overlay.json"
+	if ! go list -overlay="$dir/overlay.json" runtime >/dev/null 2>&1; then
+		say "$skipped, which Go refuses for a toolchain in the module cache"
 		return 0
 	fi
-	printf '{"Replace": {"%s": "%s", "%s": "%s", "%s": "%s", "%s": "%s"}}\n' \
-		"$runtime/select.go" "$dir/select.go" "$runtime/runtime2.go" "$dir/runtime2.go" "$runtime/time.go" "$dir/time.go" "$runtime/proc.go" "$dir/proc.go" >"$dir/overlay.json"
 	# shellcheck disable=SC2034 # ./test uses it
-	EXACT=-overlay=$dir/overlay.json
+	RUNTIME_OVERLAY=$dir/overlay.json
 }
