@@ -47,7 +47,7 @@ func TestRollingRestart(t *testing.T) {
 	if after, _ := c.Roles(); after != now {
 		t.Errorf("%s is master after a restart of %s in place", after.UID, now.UID)
 	}
-	c.AwaitHistory(waitTimeout, now.UID+": PostgreSQL restarted: an operator asked for a restart. Clients had no master for ")
+	c.AwaitHistory(waitTimeout, now.UID+": PostgreSQL restarted: an operator requested a restart. Clients had no master for ")
 	loaded := now.SQL().Query("select pg_conf_load_time()")
 	c.Ctl("reload", "--yes", now.UID)
 	if again := now.SQL().Query("select pg_conf_load_time()"); again == loaded {
