@@ -211,11 +211,8 @@ type transitionLog struct {
 	reports []status.Report
 }
 
-// durationPattern matches the durations in a summary, which change all the time.
-var durationPattern = regexp.MustCompile(`\d+[smhd]\b`)
-
 func (l *transitionLog) record(r status.Report) {
-	if current := string(r.Condition) + durationPattern.ReplaceAllString(r.Summary, ""); current != l.last {
+	if current := string(r.Condition) + r.Situation; current != l.last {
 		l.last = current
 		l.reports = append(l.reports, r)
 		l.reports = l.reports[max(0, len(l.reports)-maxTransitions):]

@@ -68,7 +68,7 @@ func referencePage() string {
 	})
 
 	heading("## Log lines", "The sentinel logs its history events and problems too. Some have the lines of 0.17.")
-	logged := slices.Concat(sentinelEvents, ofClass(keeperEvents, ClassLog))
+	logged := slices.Concat(sentinelEvents, ofClass(keeperEvents, ClassLog), ofClass(proxyEvents, ClassLog))
 	writeTable(&b, logged, "level | lines", func(d Definition) []string {
 		return []string{min(d.Severity, Error).String(), "`" + strings.Join(d.Code.LogLines(), "`<br>`") + "`"}
 	})

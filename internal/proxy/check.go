@@ -31,10 +31,10 @@ func (p *Proxy) check(ctx context.Context) error {
 
 		switch p.applied.Data {
 		case routing.DataUnusable:
-			p.logRoute(zap.InfoLevel, p.applied.Reason)
+			p.logRoute(p.applied.Reason)
 			return fmt.Errorf("cannot use cluster data: %w", p.applied.unusable)
 		case routing.DataAbsent:
-			p.logRoute(zap.InfoLevel, p.applied.Reason)
+			p.logRoute(p.applied.Reason)
 			return p.finishWithoutPublishing(ctx, sent)
 		}
 
@@ -45,7 +45,7 @@ func (p *Proxy) check(ctx context.Context) error {
 			return p.finishWithoutPublishing(ctx, sent)
 		}
 		if p.applied.Reason != "" {
-			p.logRoute(zap.InfoLevel, p.applied.Reason)
+			p.logRoute(p.applied.Reason)
 		}
 
 		done, err := p.publishAndForward(ctx)
@@ -148,7 +148,7 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 	if !p.applied.Route.Enabled {
 		return p.finish(ctx, "", sent, deadline)
 	}
-	p.logRoute(zap.InfoLevel, "proxying to master address")
+	p.logRoute(event.RouteOpened)
 	return p.finish(ctx, p.resolver.address, sent, deadline)
 }
 

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
@@ -138,7 +138,7 @@ func New(o Options) (*Proxy, error) {
 // Run forwards clients until ctx ends. It returns nil after it has closed every connection and
 // withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
-	p.log.Info("proxy uid", zap.String("uid", p.opts.UID))
+	log.Event(p.log, event.Event{Code: event.ProxyStarted}, zap.String("uid", p.opts.UID))
 
 	ctx, stop := context.WithCancel(ctx)
 	changes := p.fencer.watch(p.opts.Store.DataRecord().Watch(ctx))
@@ -252,7 +252,7 @@ func (p *Proxy) handleExpiry() {
 	p.relay.Fence()
 
 	p.lastLoggedRoute = ""
-	p.log.Warn("check timeout timer fired")
+	log.Event(p.log, event.Event{Code: event.CheckTimedOut})
 	p.opts.Health.SetWaiting("no check of the cluster data has succeeded within proxyTimeout")
 	if p.opts.StopListening {
 		p.listener.close()
@@ -292,21 +292,22 @@ func (p *Proxy) runCheck(ctx context.Context) {
 			p.opts.Health.SetWaiting(err.Error())
 		}
 		if ctx.Err() == nil && p.failing.Due(start) {
-			p.log.Error("check function error", zap.Error(err))
+			log.Event(p.log, event.Event{Code: event.CheckFailed}, zap.Error(err))
 		}
 		p.nextCheck = min(p.nextCheck, p.opts.Clock().Add(maxRetryInterval))
 	}
 }
 
 // logRoute logs a message about the route, unless it would repeat the previous one.
-func (p *Proxy) logRoute(level zapcore.Level, msg string, fields ...zap.Field) {
+func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
 	route := p.applied.Route
-	key := fmt.Sprint(msg, route)
+	key := fmt.Sprint(code, route)
 	if key == p.lastLoggedRoute {
 		return
 	}
 	p.lastLoggedRoute = key
-	p.log.With(zap.String("db", route.DB), zap.String("address", route.Address)).Log(level, msg, fields...)
+	logger := p.log.With(zap.String("db", route.DB), zap.String("address", route.Address))
+	log.Event(logger, event.Event{Code: code}, fields...)
 }
 
 // shutDown fences before it withdraws, because the sentinel stops waiting for a withdrawn proxy.

@@ -12,6 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/event"
+	"stolon/internal/log"
 	"stolon/internal/mono"
 )
 
@@ -165,7 +167,7 @@ func (p *Proxy) applyLookup(result lookupResult) {
 	}
 	if result.err != nil {
 		if r.address == "" {
-			p.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
+			p.logRoute(event.MasterAddressUnresolved, zap.Error(result.err))
 		}
 		return
 	}
@@ -192,7 +194,8 @@ func (p *Proxy) applyLookup(result lookupResult) {
 
 func (p *Proxy) setAddress(ip, port string) {
 	p.resolver.address = net.JoinHostPort(ip, port)
-	p.log.Info("master address", zap.String("db", p.applied.Route.DB), zap.String("address", p.resolver.address))
+	log.Event(p.log, event.Event{Code: event.MasterAddressResolved},
+		zap.String("db", p.applied.Route.DB), zap.String("address", p.resolver.address))
 }
 
 func isIP(host string) bool {

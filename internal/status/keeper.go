@@ -127,8 +127,8 @@ func (k Keeper) isServing() bool {
 }
 
 // absence describes how and when an absent keeper stopped reporting, as the predicate of a sentence.
-func (k Keeper) absence() string {
-	age := FormatDuration(k.LastSeen.Duration())
+func (k Keeper) absence(formatAge ageFormatter) string {
+	age := formatAge(k.LastSeen.Duration())
 	known := k.LastSeen != nil
 	switch {
 	case k.State == KeeperStopped && known:

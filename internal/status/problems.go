@@ -62,7 +62,7 @@ func masterProblems(b *builder) []event.Problem {
 		if b.report.Failover.Successor != "" && master.State != KeeperDead {
 			remedy = append(remedy, event.Action{Do: "replace it now", Command: "stolonctl failkeeper " + master.UID})
 		}
-		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
+		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence(FormatDuration)).With(remedy...)}
 	case master.isPostgresDown():
 		return postgresDownProblems(b, master)
 	case master.State != Running:
@@ -171,7 +171,7 @@ func standbyProblems(b *builder) []event.Problem {
 					Command: "stolonctl removekeeper " + k.UID,
 				})
 			}
-			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...))
+			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence(FormatDuration)).With(remedy...))
 		case k.isPostgresDown():
 			problems = append(problems, postgresDownProblems(b, k)...)
 		case k.State == NotStreaming && expectStreaming && !isReplicationRejected(b.Keepers[k.UID]):

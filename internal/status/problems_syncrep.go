@@ -45,7 +45,7 @@ func blockedWrites(b *builder) []event.Problem {
 		switch {
 		case !missing && !waitsForPlaceholder:
 		case k.IsAbsent():
-			causes = append(causes, k.UID+" "+k.absence())
+			causes = append(causes, k.UID+" "+k.absence(FormatDuration))
 			action = "start that keeper, or another one"
 		case !justElected:
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())

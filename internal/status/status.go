@@ -55,6 +55,9 @@ type Report struct {
 	// few seconds. All times in the report are corrected for it.
 	ClockOffset Seconds `json:"clockOffsetSeconds,omitempty"`
 
+	// Situation is Summary without its ages. It changes with the state of the cluster, but not with time.
+	Situation string `json:"-"`
+
 	supervisors supervisors
 }
 
@@ -102,16 +105,24 @@ func Build(in Input) Report {
 	b := newBuilder(in)
 	rep := &b.report
 
+	var describe func(ageFormatter) (Condition, string)
 	switch silence, silent := b.storeSilence(); {
 	case b.storeJustRecovered():
-		b.describeStoreRecovery()
+		rep.Failover = failoverAfterStoreRecovery()
+		rep.Problems = append(rep.Problems, recordedProblems(b.Input)...)
+		describe = func(ageFormatter) (Condition, string) { return summarizeStoreRecovery(b) }
 	case silent:
-		b.describeStoreSilence(silence)
+		rep.Failover = failoverWithoutWrites()
+		rep.Problems = append([]event.Problem{noStoreWrites(*rep, silence)}, recordedProblems(b.Input)...)
+		describe = func(age ageFormatter) (Condition, string) { return summarizeStoreSilence(b, silence, age) }
 	default:
 		rep.Failover = b.forecast()
 		rep.Problems = append(rep.Problems, findProblems(b)...)
-		rep.Condition, rep.Summary = summarize(b)
+		describe = func(age ageFormatter) (Condition, string) { return summarize(b, age) }
 	}
+
+	rep.Condition, rep.Summary = describe(FormatDuration)
+	_, rep.Situation = describe(func(time.Duration) string { return "" })
 	return *rep
 }
 
@@ -120,6 +131,7 @@ func BuildInvalid(in Input, why string) Report {
 	rep := emptyReport(in)
 	rep.Condition = Down
 	rep.Summary = "The cluster data is invalid. Every process ignores it and continues as before."
+	rep.Situation = rep.Summary
 	rep.Problems = append(recordedProblems(in), event.NewProblem(event.ClusterDataInvalid, why))
 	return rep
 }

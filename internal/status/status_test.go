@@ -209,3 +209,22 @@ func TestDocumentationShowsCurrentReports(t *testing.T) {
 		}
 	}
 }
+
+func TestSituationDoesNotChangeWithTime(t *testing.T) {
+	withSilentMaster := func(age time.Duration) status.Report {
+		s := newFixture()
+		s.silenceKeeper("keeper0", age)
+		return status.Build(s.Input)
+	}
+	earlier, later := withSilentMaster(8*time.Second), withSilentMaster(9*time.Second)
+
+	if earlier.Summary == later.Summary {
+		t.Fatalf("both summaries are %q, want different ages", later.Summary)
+	}
+	if earlier.Situation != later.Situation {
+		t.Errorf("situation changed from %q to %q", earlier.Situation, later.Situation)
+	}
+	if healthy := status.Build(newFixture().Input); healthy.Situation == later.Situation {
+		t.Errorf("situation is %q with and without a silent master", later.Situation)
+	}
+}

@@ -38,28 +38,26 @@ func (b *builder) storeSilence() (time.Duration, bool) {
 	return silence, silent && silence != maxAge
 }
 
-// describeStoreSilence completes the report of a cluster in which no process writes to the store.
-func (b *builder) describeStoreSilence(silence time.Duration) {
-	rep := &b.report
-	const why = "no process writes to the store"
-	rep.Failover = Failover{Why: why, Text: "No keeper can take over while " + why + "."}
-
-	rep.Summary = "No process has written to the store for " + FormatDuration(silence)
+func summarizeStoreSilence(b *builder, silence time.Duration, formatAge ageFormatter) (Condition, string) {
+	text := "No process has written to the store for " + formatAge(silence)
 	if silence < b.settings.ProxyTimeout.Duration {
-		rep.Condition = Impaired
-		rep.Summary += ". The proxies will soon disconnect all clients."
-	} else {
-		rep.Condition = Down
-		rep.Summary += ", so the proxies have disconnected all clients."
+		return Impaired, text + ". The proxies will soon disconnect all clients."
 	}
+	return Down, text + ", so the proxies have disconnected all clients."
+}
 
+func failoverWithoutWrites() Failover {
+	const why = "no process writes to the store"
+	return Failover{Why: why, Text: "No keeper can take over while " + why + "."}
+}
+
+func noStoreWrites(rep Report, silence time.Duration) event.Problem {
 	keepers := rep.Locate(KindKeeper, "")
 	findCause := event.Action{Do: "see whether etcd is out of space", Command: "etcdctl alarm list"}
 	if keepers.supervisor.Kind == cluster.Pod { // the store is probably a ConfigMap
 		findCause = keepers.showLog("see whether the store refuses their writes, and why")
 	}
-	problem := event.NoStoreWrites.Problem(FormatDuration(silence)).With(findCause, keepers.inspectAll())
-	rep.Problems = append([]event.Problem{problem}, recordedProblems(b.Input)...)
+	return event.NoStoreWrites.Problem(FormatDuration(silence)).With(findCause, keepers.inspectAll())
 }
 
 // storeJustRecovered reports whether a store outage ended so recently that processes may look absent
@@ -78,13 +76,12 @@ func (b *builder) storeJustRecovered() bool {
 		slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State.IsAbsent() })
 }
 
-// describeStoreRecovery completes the report while storeJustRecovered is true.
-func (b *builder) describeStoreRecovery() {
-	rep := &b.report
-	const why = "not every process has written to the store since it came back"
-	rep.Failover = Failover{Why: why, Text: "It isn't known yet which keeper could take over: " + why + "."}
-	rep.Condition = Interrupted
-	rep.Summary = fmt.Sprintf("The store is back. The state of all processes will be known within %s.",
+func summarizeStoreRecovery(b *builder) (Condition, string) {
+	return Interrupted, fmt.Sprintf("The store is back. The state of all processes will be known within %s.",
 		b.settings.SleepInterval.Duration)
-	rep.Problems = append(rep.Problems, recordedProblems(b.Input)...)
+}
+
+func failoverAfterStoreRecovery() Failover {
+	const why = "not every process has written to the store since it came back"
+	return Failover{Why: why, Text: "It isn't known yet which keeper could take over: " + why + "."}
 }

@@ -21,8 +21,8 @@ var switchoverPhases = map[cluster.SwitchoverPhase]string{
 
 // summarize returns the condition of the cluster and its explanation. The report must already have its
 // forecast and its problems.
-func summarize(b *builder) (Condition, string) {
-	condition, text := summarizeService(b)
+func summarize(b *builder, formatAge ageFormatter) (Condition, string) {
+	condition, text := summarizeService(b, formatAge)
 	if b.Pause == nil {
 		return condition, text
 	}
@@ -34,7 +34,7 @@ func summarize(b *builder) (Condition, string) {
 	return condition, text + " The cluster is paused."
 }
 
-func summarizeService(b *builder) (Condition, string) {
+func summarizeService(b *builder, formatAge ageFormatter) (Condition, string) {
 	master, hasKeeper := b.report.masterKeeper()
 	switch {
 	case !b.isInitialized():
@@ -44,13 +44,13 @@ func summarizeService(b *builder) (Condition, string) {
 	case b.Switchover != nil && switchoverPhases[b.Switchover.Phase] != "":
 		return Interrupted, describeSwitchover(b.Data, b.Switchover)
 	case master.IsAbsent() && b.report.Failover.Successor == "":
-		return summarizeIrreplaceableMaster(b, master)
+		return summarizeIrreplaceableMaster(b, master, formatAge)
 	case b.Data.IsFenced():
 		return Interrupted, describeMasterChange(b, master)
 	case master.IsAbsent():
-		condition, clients := summarizeClients(b)
+		condition, clients := summarizeClients(b, formatAge)
 		return condition, fmt.Sprintf("The master %s %s. %s. If it stays %s, %s takes over.",
-			master.UID, master.absence(), clients, master.State, b.report.Failover.Successor)
+			master.UID, master.absence(formatAge), clients, master.State, b.report.Failover.Successor)
 	case master.State == LoginRejected:
 		return Impaired, describeRejectedLogin(b, master)
 	case master.State != Running:
@@ -89,12 +89,12 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 }
 
 // summarizeIrreplaceableMaster handles an absent master that has no successor.
-func summarizeIrreplaceableMaster(b *builder, master Keeper) (Condition, string) {
-	text := fmt.Sprintf("The master %s %s, and no keeper can take over.", master.UID, master.absence())
+func summarizeIrreplaceableMaster(b *builder, master Keeper, formatAge ageFormatter) (Condition, string) {
+	text := fmt.Sprintf("The master %s %s, and no keeper can take over.", master.UID, master.absence(formatAge))
 	if !b.postgresMayRun(master) || b.Data.IsFenced() {
 		return Down, text
 	}
-	if condition, clients := summarizeClients(b); condition == Impaired {
+	if condition, clients := summarizeClients(b, formatAge); condition == Impaired {
 		return Impaired, text + " " + clients + "."
 	}
 	return Down, text
@@ -111,7 +111,7 @@ func (b *builder) postgresMayRun(k Keeper) bool {
 
 // summarizeClients says what the proxies see of a master whose keeper is absent. Its PostgreSQL may
 // still serve them.
-func summarizeClients(b *builder) (Condition, string) {
+func summarizeClients(b *builder, formatAge ageFormatter) (Condition, string) {
 	sinceAnswer := maxAge
 	for _, p := range b.report.Proxies {
 		if age := b.Proxies[p.UID].MasterSeen; p.State == Forwarding && age != 0 {
@@ -127,9 +127,9 @@ func summarizeClients(b *builder) (Condition, string) {
 		return Impaired, "Clients are still forwarded to it"
 	case isOverdue(sinceAnswer, b.settings.ProxyCheckInterval.Duration):
 		// There may just have been no queries.
-		return Impaired, "No proxy has heard from its PostgreSQL for " + FormatDuration(sinceAnswer)
+		return Impaired, "No proxy has heard from its PostgreSQL for " + formatAge(sinceAnswer)
 	}
-	return Impaired, "Its PostgreSQL last answered " + FormatDuration(max(sinceAnswer, time.Second)) + " ago"
+	return Impaired, "Its PostgreSQL last answered " + formatAge(max(sinceAnswer, time.Second)) + " ago"
 }
 
 // describeMasterChange says how far a change of master has come while the proxies are fenced.

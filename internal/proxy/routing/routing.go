@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 // Route is the master according to the cluster data, and whether this proxy may forward clients to it.
@@ -38,8 +39,8 @@ type Decision struct {
 	// CheckInterval and Timeout are proxyCheckInterval and proxyTimeout of the cluster spec.
 	CheckInterval time.Duration
 	Timeout       time.Duration
-	// Reason says why no client is forwarded, in 0.17's words. It is "" if the route is enabled.
-	Reason string
+	// Reason says why no client is forwarded. It is "" if the route is enabled.
+	Reason event.Code
 }
 
 // PublishedTimeout returns the ProxyTimeout to publish while current is in force. It is the longer of
@@ -52,13 +53,13 @@ func (d Decision) PublishedTimeout(current time.Duration) time.Duration {
 // unusable is the error from decoding or validating it.
 func Decide(cd *cluster.ClusterData, unusable error, uid string) Decision {
 	if unusable != nil {
-		return withoutRoute(DataUnusable, nil, "cluster data can't be used, closing connections to master")
+		return withoutRoute(DataUnusable, nil, event.RouteWithInvalidData)
 	}
 	if cd == nil {
-		return withoutRoute(DataAbsent, nil, "no clusterdata available, closing connections to master")
+		return withoutRoute(DataAbsent, nil, event.RouteWithoutClusterData)
 	}
 	if cd.Proxy == nil {
-		return withoutRoute(DataValid, cd.Cluster.Spec, "no proxy object available, closing connections to master")
+		return withoutRoute(DataValid, cd.Cluster.Spec, event.RouteWithoutProxyObject)
 	}
 
 	d := withoutRoute(DataValid, cd.Cluster.Spec, "")
@@ -66,20 +67,20 @@ func Decide(cd *cluster.ClusterData, unusable error, uid string) Decision {
 	d.Route.DB = cd.Proxy.Spec.MasterDBUID
 	db := cd.DBs[d.Route.DB]
 	if d.Route.DB == "" || db == nil {
-		d.Reason = "no db object available, closing connections to master"
+		d.Reason = event.RouteWithoutDB
 		return d
 	}
 
 	d.Route.Address = net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)
 	d.Route.Enabled = slices.Contains(cd.Proxy.Spec.EnabledProxies, uid)
 	if !d.Route.Enabled {
-		d.Reason = "not proxying to master address since we aren't in the enabled proxies list"
+		d.Reason = event.RouteNotEnabled
 	}
 	return d
 }
 
 // withoutRoute returns a decision with the timing of spec, or the default timing if spec is nil.
-func withoutRoute(data DataState, spec *cluster.Spec, reason string) Decision {
+func withoutRoute(data DataState, spec *cluster.Spec, reason event.Code) Decision {
 	settings := spec.Settings()
 	return Decision{
 		Data:          data,

@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 )
 
 const (
-	noData    = "no clusterdata available, closing connections to master"
-	noProxy   = "no proxy object available, closing connections to master"
-	noDB      = "no db object available, closing connections to master"
-	notListed = "not proxying to master address since we aren't in the enabled proxies list"
-	unusable  = "cluster data can't be used, closing connections to master"
+	noData    = event.RouteWithoutClusterData
+	noProxy   = event.RouteWithoutProxyObject
+	noDB      = event.RouteWithoutDB
+	notListed = event.RouteNotEnabled
+	unusable  = event.RouteWithInvalidData
 )
 
 func TestDecide(t *testing.T) {
