@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/clock"
 	"stolon/internal/daemon"
 	"stolon/internal/daemon/pid1"
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/preflight"
-	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/mono"
 )
 
 // statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
@@ -115,11 +115,11 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Checkup:       pg.client.Checkup,
 			Disks:         pg.dataDir.MeasureDisks,
 			WAL:           pg.dataDir.WALFiles(),
-			Files:         state.NewFiles(c.DataDir),
+			Files:         statefile.Dir(c.DataDir),
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
-			Clock:        clock.Boot,
+			Clock:        mono.Now,
 			NewUID:       daemon.NewUID,
 			Log:          s.Log,
 			LogCompat:    o.logCompat,
@@ -131,7 +131,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		}
 
 		err = k.Run(ctx)
-		if errors.Is(err, keeper.ErrToldToQuit) {
+		if errors.Is(err, keeper.ErrQuitRequested) {
 			s.Log.Info(err.Error())
 			return statusRemoved
 		}

@@ -84,7 +84,7 @@ func checkStoppable(s snapshot, uid string) error {
 	case !supports(s.State.Keepers[uid], cluster.OpQuit):
 		return fmt.Errorf("keeper %s runs a version that doesn't support this. %s",
 			uid, s.Report.Locate(status.KindKeeper, uid).Disable())
-	case db != nil && reconcile.Awaited(cd, db.UID) && !reconcile.Replaceable(cd, db.UID):
+	case db != nil && reconcile.BlocksCommits(cd, db.UID) && !reconcile.Replaceable(cd, db.UID):
 		return fmt.Errorf("commits wait for the standby of keeper %s, and no other standby can take its place, "+
 			"so all writes would wait; start another keeper first", uid)
 	default:

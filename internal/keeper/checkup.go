@@ -7,47 +7,45 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 )
 
 const (
-	checkupEvery  = time.Minute
-	checkupAgain  = 5 * time.Second // after one in which the instance did not answer
-	checkupLimit  = 5 * time.Second
-	dataSizeEvery = time.Hour
+	checkupInterval = time.Minute
+	// checkupRetryInterval precedes the first checkup, and follows one that the instance didn't answer.
+	checkupRetryInterval = 5 * time.Second
+	checkupTimeout       = 5 * time.Second
+	dataSizeInterval     = time.Hour
 )
 
-// checkupLoop looks now and then at what "stolonctl doctor" judges. The next heartbeat
-// publishes it.
-func (k *Keeper) checkupLoop(ctx context.Context) {
-	timer := time.NewTimer(checkupAgain)
-	defer timer.Stop()
-	var size int64 // of the data, and when it was last asked for; 0: never
-	var sizeAt time.Duration
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
+// runCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
+func (k *Keeper) runCheckups(ctx context.Context) {
+	var dataSize int64
+	var measuredAt mono.Time
+
+	for delay := checkupRetryInterval; mono.Sleep(ctx, delay); {
 		now := k.opts.Clock()
-		stale := sizeAt == 0 || now-sizeAt >= dataSizeEvery
-		limited, cancel := context.WithTimeout(ctx, checkupLimit)
-		c, err := k.opts.Checkup(limited, stale)
+		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
+
+		checkupCtx, cancel := context.WithTimeout(ctx, checkupTimeout)
+		checkup, err := k.opts.Checkup(checkupCtx, measure)
 		cancel()
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
-		case err != nil:
-			k.log.Debug("checkup without an answer of the instance", zap.Error(err))
-			timer.Reset(checkupAgain)
-		default:
-			if stale {
-				size, sizeAt = c.DataSize, now
-			}
-			c.DataSize = size
-			timer.Reset(checkupEvery)
 		}
-		c.Time, c.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
-		k.updateShared(func(s *shared) { s.checkup = &c })
+
+		if err != nil {
+			k.log.Debug("the instance did not answer the checkup", zap.Error(err))
+			delay = checkupRetryInterval
+		} else {
+			if measure {
+				dataSize, measuredAt = checkup.DataSize, now
+			}
+			checkup.DataSize = dataSize
+			delay = checkupInterval
+		}
+
+		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
+		k.conditions.checkup.set(&checkup)
 	}
 }

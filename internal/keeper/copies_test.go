@@ -68,11 +68,11 @@ func TestTheProgressOfACopyIsMeasured(t *testing.T) {
 		b.start()
 		defer b.stop()
 		settle(time.Second)
-		b.keeper.converger.SetTransferProgress(&cluster.BaseBackupProgress{Done: 3, Total: 8})
+		provisionRunner{b.keeper.reconciler}.SetTransferProgress(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := b.gauge("copy_done_bytes"), b.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("during a copy the metrics are %g of %g, want 3 of 8", done, total)
 		}
-		b.keeper.converger.SetTransferProgress(nil)
+		provisionRunner{b.keeper.reconciler}.SetTransferProgress(nil)
 		if total := b.gauge("copy_total_bytes"); total != 0 {
 			t.Errorf("after the copy the metrics tell of %g bytes", total)
 		}
@@ -90,10 +90,10 @@ func TestResyncsAreCounted(t *testing.T) {
 		settle(100 * time.Millisecond)
 		b.pg.set(func() { clear(b.pg.fails) })
 		settle(time.Minute)
-		count := func(way reconcile.Way, outcome string) float64 {
-			return testutil.ToFloat64(b.keeper.converger.metrics.resyncs.WithLabelValues(string(way), outcome))
+		count := func(way reconcile.ResyncMethod, outcome string) float64 {
+			return testutil.ToFloat64(b.keeper.metrics.resyncs.WithLabelValues(string(way), outcome))
 		}
-		if done, failed, rewound := count(reconcile.Copy, "done"), count(reconcile.Copy, "failed"), count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
+		if done, failed, rewound := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed"), count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
 			t.Errorf("%v copies were made, %v have failed, %v rewinds were done", done, failed, rewound)
 		}
 	})
@@ -104,15 +104,15 @@ func TestResyncsAreCounted(t *testing.T) {
 func TestACompleteCopyIsPutInItsPlaceAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.save("dbstate", string(store.Encode(reconcile.DBState{UID: "db1", Initializing: true})))
-		b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", Copy: "boot0-1", CopyOf: "db2"})))
+		b.save("dbstate", string(store.Encode(state.DB{UID: "db1", Initializing: true})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", BackupID: "boot0-1", BackupSource: "db2"})))
 		b.pg.outOfPlace, b.pg.fails["basebackup host2"], b.pg.fails["space"] = "boot0-1", errors.New("no route to host"), errors.New("no route to host")
 		b.createCopy()
 		b.start()
 		defer b.stop()
 		settle(time.Minute)
 		b.wantCalls("the copy is complete", "finish copy", "start")
-		if st := b.keeper.saved.State(); st.DB.Initializing || st.Followed.DB != "db2" {
+		if st := b.keeper.stored.State(); st.DB.Initializing || st.Followed.DB != "db2" {
 			t.Errorf("recorded %+v, following %+v", st.DB, st.Followed)
 		}
 	})

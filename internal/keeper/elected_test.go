@@ -35,7 +35,7 @@ func TestWhoIsElectedEarlyWaitsForTheLastWAL(t *testing.T) {
 				}
 				b.put(b.client.SentinelKey("s"), info)
 				b.elect()
-				settle(lastWALLimit / 2)
+				settle(lastWALTimeout / 2)
 				if promoted := slices.Contains(b.pg.took(), "promote"); promoted == old {
 					t.Errorf("promoted while the old master still sends: %t", promoted)
 				}

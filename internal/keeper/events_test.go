@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql"
 )
 
@@ -88,41 +87,13 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 	})
 }
 
-// A primary that commits don't get through yet is no master for clients.
-func TestAnOutageLastsUntilUsersMayConnect(t *testing.T) {
-	c := &converger{applied: appliedState{usersKeptOut: true, outage: outage{what: event.PostgresStartedAgain}}}
-	c.noteServing(true) // would publish, which it has nothing for
-	if c.applied.outage.what == "" {
-		t.Error("the outage is over while users are kept out")
-	}
-}
-
-func TestHowLongAnOutageLasted(t *testing.T) {
-	now := time.Date(2026, 1, 2, 3, 4, 5, 600e6, time.UTC)
-	for _, tt := range []struct {
-		o       outage
-		primary bool
-		want    string
-	}{
-		{outage{why: "x", since: now.Add(-1234 * time.Millisecond)}, false, "x. It was down for 1.23s"},
-		{outage{why: "x", since: now.Add(-1234 * time.Millisecond)}, true, "x. Clients had no master for 1.23s"},
-		{outage{why: "x", since: now.Add(-200 * time.Millisecond), rough: true}, true, "x. Clients had no master for about 1s"},
-		{outage{why: "x", since: now.Add(time.Hour), rough: true}, true, "x"},
-		{outage{why: "x"}, true, "x"},
-	} {
-		if got := tt.o.over(now, tt.primary); got != tt.want {
-			t.Errorf("%+v: %q, want %q", tt.o, got, tt.want)
-		}
-	}
-}
-
 // An event is news, which other processes get at once, and costs nothing after that.
 func TestAnEventIsPublishedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := running(t, nil)
 		defer func() { b.stop() }()
 		settle(time.Second)
-		b.keeper.converger.noteEvent("x", "y")
+		b.keeper.reconciler.addToHistory("x", "y")
 		settle(10 * time.Millisecond)
 		if got := b.events(); !slices.Equal(got, []string{"x: y"}) {
 			t.Errorf("published are %q", got)

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -287,7 +287,7 @@ func (f *fake) Start(_ context.Context, c conf.Config, _ bool) error {
 func (f *fake) configured() {
 	f.sample.Primary = !f.look.StandbySignal
 	f.sample.AtEnd = f.look.StandbySignal
-	f.sample.SyncNames = f.config.Parameters[syncNames]
+	f.sample.SyncNames = f.config.Parameters[pgconfig.SyncStandbyNames]
 	f.sample.FileParameters = maps.Clone(f.config.Parameters)
 	f.sample.ReceiverUp = false
 	if r := f.config.Recovery; r != nil {
@@ -425,7 +425,7 @@ func (f *fake) ProbeConnection(ctx context.Context) error {
 func (f *fake) Show(_ context.Context, name string) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if name == syncNames && f.stale > 0 {
+	if name == pgconfig.SyncStandbyNames && f.stale > 0 {
 		f.stale--
 		return "", nil
 	}
@@ -433,7 +433,10 @@ func (f *fake) Show(_ context.Context, name string) (string, error) {
 }
 
 func (f *fake) StandbyMinimums(context.Context) (map[string]int, error) {
-	return maps.Clone(reconcile.Limits), nil
+	return map[string]int{
+		"max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,
+		"max_prepared_transactions": 0, "max_locks_per_transaction": 64,
+	}, nil
 }
 
 func (f *fake) Checkpoint(context.Context, bool) error {

@@ -1,11 +1,9 @@
-// Package keeper is the loop around keeper/reconcile: it brings one PostgreSQL
-// instance to what the cluster data asks of it, and tells the cluster what the
-// instance is.
+// Package keeper runs one PostgreSQL instance as the cluster data requires, and reports its state to the cluster.
 //
-// Run starts and awaits all goroutines. The main one is the converger, which takes step
-// after step (converge.go, steps.go). What the others find out belongs to types of their own:
-// clusterview.Reader, monitor.Monitor, publish.Publisher and a few more; see
-// Keeper. None of their mutexes is held across a call to the outside.
+// Start with Keeper.Run, which starts and awaits every goroutine, and then read reconciler.go. The reconciler is the
+// only goroutine that changes the instance. It decides nothing: package reconcile returns each step, and computes the
+// state after it. The other goroutines read an immutable status and set conditions (status.go), from which the
+// keeper's info is built (info.go). No mutex is held across a call to PostgreSQL or the store.
 package keeper
 
 import (
@@ -13,258 +11,302 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"sync"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/errgroup"
 
+	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/publish"
-	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql"
 )
 
-const (
-	// farewellLimit bounds the last calls to the store of a keeper that stops.
-	farewellLimit = 2 * time.Second
-)
+// ErrQuitRequested reports that an operator has stopped the keeper with "stolonctl removekeeper --stop".
+var ErrQuitRequested = errors.New("stopped because an operator is removing this keeper from the cluster")
 
 // Keeper is one keeper process.
 type Keeper struct {
-	*parts
-	converger *converger
-	// dataDirectory tells the data directory from others that had, or have, the same uid.
-	dataDirectory string
-	// unclaimed reports that the data directory is new, and that its uid may be another
-	// keeper's. It is read and changed before any goroutine is started.
-	unclaimed bool
-	quit      func() // ends Run; it is set there
-	workers   []operationWorker
+	opts        Options
+	uid         string
+	dataDirID   string // see state.Identity
+	log         *zap.Logger
+	transitions *log.Transitions
+	metrics     *metrics
+	stored      *statefile.Store
+
+	reader      *clusterview.Reader
+	monitor     *monitor.Monitor
+	disks       *monitor.Disks
+	publisher   *publish.Publisher
+	credentials *credentials.Manager
+	timelines   *timelines.Registry
+	lostWAL     *lostwal.Detector
+	archiver    *archive.Archiver
+	reconciler  *reconciler
+	workers     []*operationWorker
+	compatLog   *compatLogger
+
+	status     statusSource
+	conditions conditions
+	shutdown   latest[shutdownPhase]
+
+	wakeReconciler mono.Signal
+	statusChanged  mono.Signal // wakes the publisher
+	quit           func()      // ends Run, which sets it
 }
 
-// New checks the options and loads the local state.
+// New validates the options and loads the local state.
 func New(o Options) (*Keeper, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, err
 	}
 	if o.Dial == nil {
 		o.Dial = lifeline.Dial
 	}
-	saved, err := state.Open(o.Files)
+
+	stored, err := statefile.Open(o.Files)
 	if err != nil {
 		return nil, err
-	}
-	l := saved.State()
-	if l.Keeper.UID != "" && o.UID != "" && o.UID != l.Keeper.UID {
-		return nil, fmt.Errorf("saved uid %q differs from configuration uid: %q", l.Keeper.UID, o.UID)
 	}
 	k := &Keeper{
-		parts: &parts{
-			Transitions: log.NewTransitions(o.Log, o.Clock), log: o.Log,
-			opts: o, uid: cmp.Or(l.Keeper.UID, o.UID), saved: saved, vitals: newVitals(o.Health), wakeConverge: mono.NewSignal(), news: mono.NewSignal(),
-		},
-		dataDirectory: l.Identity.ID, unclaimed: l.Keeper.UID == "" && o.UID != "",
+		opts:           o,
+		log:            o.Log,
+		transitions:    log.NewTransitions(o.Log, o.Clock),
+		metrics:        newMetrics(),
+		stored:         stored,
+		wakeReconciler: mono.NewSignal(),
+		statusChanged:  mono.NewSignal(),
 	}
-	if k.uid == "" {
-		k.uid = o.NewUID()
-		o.Log.Info("uid generated", zap.String("uid", k.uid))
-	}
-	if k.dataDirectory == "" {
-		k.dataDirectory = o.NewUID()
-	}
-	if !k.unclaimed {
-		if err := k.saveIdentity(); err != nil {
-			return nil, err
-		}
-	}
-	if err := k.makeParts(l); err != nil {
+	if err := k.loadIdentity(); err != nil {
 		return nil, err
 	}
+	if err := k.createComponents(); err != nil {
+		return nil, err
+	}
+
 	err = errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics))
 	if err != nil {
-		return nil, fmt.Errorf("keeper: metrics: %w", err)
+		return nil, fmt.Errorf("register keeper metrics: %w", err)
 	}
 	return k, nil
 }
 
-// makeParts makes the types that each own a part of what the keeper knows and does. l is
-// the local state.
-func (k *Keeper) makeParts(l state.State) error {
-	o, saved, published := k.opts, k.saved, mono.NewSignal()
-	k.reader = clusterview.New(clusterview.Options{
-		Transitions: k.Transitions, Store: o.Store, KeeperUID: k.uid, ClusterUID: l.Keeper.ClusterUID, BootUUID: o.BootUUID, Timeout: o.StoreTimeout, Seen: k.clusterSeen,
-		OperationChanged: k.operationChanged,
-	})
-	k.publisher = publish.New(publish.Options{
-		Transitions: k.Transitions, Cluster: k.reader, Store: o.Store, Timeout: o.StoreTimeout, UID: k.uid, BootUUID: o.BootUUID, NewUID: o.NewUID,
-		Vital: k.vitals.publish, Info: k.keeperInfo, News: k.news, Done: published, UpToDate: k.metrics.noteClusterData,
-	})
-	k.observer = monitor.New(monitor.Options{
-		Transitions: k.Transitions, Cluster: k.reader, Saved: saved,
-		Postmaster: o.Postmaster, Client: o.Client, DataDirectory: o.DataDirectory,
-		Dial: o.Dial, Sampling: k.vitals.sample, Accepting: k.vitals.accept,
-		Changed: k.wakeConverge, Publish: k.news, OnProbe: k.tellHealth,
-	}, l.Promotion.Created)
+// loadIdentity sets the keeper's UID and the ID of its data directory. A configured UID is saved in a new data
+// directory only after claimUID, because it may be another keeper's.
+func (k *Keeper) loadIdentity() error {
+	stored, configured := k.stored.State(), k.opts.UID
+	if saved := stored.Keeper.UID; saved != "" && configured != "" && saved != configured {
+		return fmt.Errorf("saved uid %q differs from configuration uid: %q", saved, configured)
+	}
 
-	if o.Postmaster.Exited() != nil {
-		// It is not restarted to fail once more. One that is down may try again.
-		k.refused.Reverted = l.Untried.Reverted
+	k.uid = cmp.Or(stored.Keeper.UID, configured)
+	if k.uid == "" {
+		k.uid = k.opts.NewUID()
+		k.log.Info("uid generated", zap.String("uid", k.uid))
 	}
-	var err error
-	k.passwords, err = credentials.New(credentials.Options{
-		Transitions: k.Transitions, Superuser: o.Superuser, Replication: o.Replication, SSLMode: o.SSLMode, SSLRootCert: o.SSLRootCert, Read: o.Passwords,
-		DataDir: o.DataDir, Files: o.Files, Cluster: k.reader, SetSuperuserPassword: o.Client.SetPassword, IsStreaming: k.streams, Changed: k.wakeConverge,
-	})
-	k.timelines = timelines.New(o.Store, k.reader, saved)
-	k.lostWAL = lostwal.New(lostwal.Options{
-		Transitions: k.Transitions, Store: o.Store, Cluster: k.reader, Saved: saved, Publisher: k.publisher, Published: published, HasWALUpTo: o.DataDirectory.HasWALUpTo,
-	})
-	k.disks = monitor.NewDisks(k.Transitions, k.reader, o.Disks, k.news)
-	k.archiver = newArchiver(k.parts)
-	k.workers = k.newOperationWorkers()
-	k.converger = newConverger(k.parts, l)
-	return err
-}
+	k.dataDirID = stored.Identity.ID
+	if k.dataDirID == "" {
+		k.dataDirID = k.opts.NewUID()
+	}
 
-// saveIdentity records that the data directory is this keeper's.
-func (k *Keeper) saveIdentity() error {
-	return k.saved.Update(func(s *state.State) {
-		s.Keeper.UID, s.Identity.ID = k.uid, k.dataDirectory
-		if s.Origin.ClusterUID == "" && s.DB.UID != "" {
-			s.Origin.ClusterUID = s.Keeper.ClusterUID // the data is of 0.17, which notes only that
-		}
-	})
-}
-
-// ErrToldToQuit reports that an operator has had the keeper stopped by "stolonctl removekeeper
-// --stop".
-var ErrToldToQuit = errors.New("stopped, as an operator removes this keeper from the cluster")
-
-// Run keeps the instance until ctx ends, then stops it in order and returns
-// nil once it is down. It returns ErrToldToQuit when it was an operator who ended it.
-func (k *Keeper) Run(ctx context.Context) error {
-	ctx, quit := context.WithCancelCause(ctx)
-	defer quit(nil)
-	k.quit = func() { quit(ErrToldToQuit) }
-	k.log.Info("keeper uid", zap.String("uid", k.uid)) // as 0.17 names the field
-	if err := k.claimUID(ctx); err != nil || k.unclaimed {
-		return err
-	}
-	work, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	defer context.AfterFunc(ctx, func() {
-		defer stop()
-		// Each takes a while, in which the cluster may be paused.
-		if k.opts.SwitchoverOnStop && k.reader.View().PauseID() == "" {
-			k.switchOverFirst(work)
-		}
-		if k.reader.View().PauseID() == "" {
-			k.leaveFirst(work, func(s *shared) { s.leaving = true })
-		}
-	})()
-	g, gctx := errgroup.WithContext(work)
-	g.Go(func() error { k.reader.Run(gctx); return nil })
-	for _, w := range k.workers {
-		g.Go(func() error { k.runWorker(gctx, w); return nil })
-	}
-	g.Go(func() error { k.converger.loop(gctx); return nil })
-	g.Go(func() error { k.observer.Run(gctx); return nil })
-	g.Go(func() error { k.publisher.Run(gctx); return nil })
-	g.Go(func() error { k.lostWAL.Run(gctx); return nil })
-	g.Go(func() error { k.passwords.Run(gctx); return nil })
-	g.Go(func() error { k.disks.Run(gctx); return nil })
-	g.Go(func() error { k.loginLoop(gctx); return nil })
-	if k.opts.WAL != nil {
-		g.Go(func() error { k.archiver.Run(gctx); return nil })
-	}
-	if k.opts.Checkup != nil {
-		g.Go(func() error { k.checkupLoop(gctx); return nil })
-	}
-	if k.opts.LogCompat {
-		g.Go(func() error { k.repeatOldLines(gctx); return nil })
-	}
-	// A step under way ends before the instance is stopped, so that it can't
-	// start it again.
-	err := errors.Join(g.Wait(), k.leaveAndStop())
-	if err == nil && errors.Is(context.Cause(ctx), ErrToldToQuit) {
-		return ErrToldToQuit
-	}
-	return err
-}
-
-// leaveAndStop publishes that this keeper stops, and then stops the instance. In a paused
-// cluster the instance goes on without it.
-func (k *Keeper) leaveAndStop() error {
-	k.metrics.shutdown.SetToCurrentTime()
-	ctx, cancel := context.WithTimeout(context.Background(), farewellLimit)
-	defer cancel()
-	k.updateShared(func(s *shared) { s.stopping = true })
-	if err := k.publisher.Publish(ctx); err != nil {
-		k.log.Warn("could not tell the cluster that this keeper stops", zap.Error(err))
-	}
-	if k.reader.IsPaused(ctx) {
-		k.log.Info("the cluster is paused, so PostgreSQL goes on without this keeper")
+	if stored.Keeper.UID == "" && configured != "" {
 		return nil
 	}
-	if err := k.converger.Stop(context.Background()); err != nil {
-		return fmt.Errorf("stop postgres: %w", err)
+	return k.saveIdentity()
+}
+
+// saveIdentity records that the data directory belongs to this keeper.
+func (k *Keeper) saveIdentity() error {
+	return k.stored.Update(func(s *state.State) {
+		s.Keeper.UID, s.Identity.ID = k.uid, k.dataDirID
+		if s.Origin.ClusterUID == "" && s.DB.UID != "" {
+			s.Origin.ClusterUID = s.Keeper.ClusterUID // 0.17 records only the latter
+		}
+	})
+}
+
+// createComponents connects the keeper's components. None of them calls back before Run.
+func (k *Keeper) createComponents() (err error) {
+	o, stored := k.opts, k.stored.State()
+	published := mono.NewSignal()
+
+	k.reader = clusterview.New(clusterview.Options{
+		Transitions:      k.transitions,
+		Store:            o.Store,
+		KeeperUID:        k.uid,
+		ClusterUID:       stored.Keeper.ClusterUID,
+		BootUUID:         o.BootUUID,
+		Timeout:          o.StoreTimeout,
+		Seen:             k.onClusterSeen,
+		OperationChanged: k.onOperationChanged,
+	})
+	k.monitor = monitor.New(monitor.Options{
+		Transitions:   k.transitions,
+		Cluster:       k.reader,
+		Saved:         k.stored,
+		Postmaster:    o.Postmaster,
+		Client:        o.Client,
+		DataDirectory: o.DataDirectory,
+		Dial:          o.Dial,
+		Sampling:      o.Health.Loop("sample"),
+		Accepting:     o.Health.Loop("accept"),
+		Changed:       k.wakeReconciler,
+		Publish:       k.statusChanged,
+		OnProbe:       func() { k.conditions.activity.updateHealth() },
+	}, stored.Promotion.Created)
+	k.publisher = publish.New(publish.Options{
+		Transitions: k.transitions,
+		Cluster:     k.reader,
+		Store:       o.Store,
+		Timeout:     o.StoreTimeout,
+		UID:         k.uid,
+		BootUUID:    o.BootUUID,
+		NewUID:      o.NewUID,
+		Vital:       o.Health.Loop("publish"),
+		Info:        k.info,
+		News:        k.statusChanged,
+		Done:        published,
+		UpToDate:    k.metrics.lastClusterData.SetToCurrentTime,
+	})
+	k.credentials, err = credentials.New(credentials.Options{
+		Transitions:          k.transitions,
+		Superuser:            o.Superuser,
+		Replication:          o.Replication,
+		SSLMode:              o.SSLMode,
+		SSLRootCert:          o.SSLRootCert,
+		Read:                 o.Passwords,
+		DataDir:              o.DataDir,
+		Files:                o.Files,
+		Cluster:              k.reader,
+		SetSuperuserPassword: o.Client.SetPassword,
+		IsStreaming:          func() bool { return k.status.load().streamsIfStandby() },
+		Changed:              k.wakeReconciler,
+	})
+	if err != nil {
+		return err
 	}
-	k.tellShutDown()
+	k.lostWAL = lostwal.New(lostwal.Options{
+		Transitions: k.transitions,
+		Store:       o.Store,
+		Cluster:     k.reader,
+		Saved:       k.stored,
+		Publisher:   k.publisher,
+		Published:   published,
+		HasWALUpTo:  o.DataDirectory.HasWALUpTo,
+	})
+	k.timelines = timelines.New(o.Store, k.reader, k.stored)
+	k.archiver = archive.New(archive.Options{
+		Transitions:  k.transitions,
+		KeeperUID:    k.uid,
+		DataDir:      o.DataDir,
+		WAL:          o.WAL,
+		Store:        o.Store,
+		StoreTimeout: o.StoreTimeout,
+		Changed:      k.statusChanged,
+		State:        func() archive.State { return k.status.load().forArchiver() },
+		Ambiguous: func(ctx context.Context, clusterUID string, timeline uint64) (bool, error) {
+			return k.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, state.Promotion{})
+		},
+	})
+	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+
+	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
+	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
+	k.workers = k.newOperationWorkers()
+	k.reconciler = newReconciler(k)
+	k.status = k.reconciler.status
 	return nil
 }
 
-// tellShutDown publishes where the WAL of a master ends that was shut down normally. If another
-// one is elected, this shows whether anything was lost. Nothing depends on it.
-func (k *Keeper) tellShutDown() {
-	ctx, cancel := context.WithTimeout(context.Background(), farewellLimit)
-	defer cancel()
-	s := k.snapshot()
-	if db := s.DB(); db == nil || s.Data.Cluster.Status.Master != db.UID || s.local.DB.UID != db.UID {
-		return
+// Run manages the instance until ctx ends, then shuts it down gracefully and returns nil. It returns
+// ErrQuitRequested if an operator has ended it.
+func (k *Keeper) Run(ctx context.Context) error {
+	ctx, quit := context.WithCancelCause(ctx)
+	defer quit(nil)
+	k.quit = func() { quit(ErrQuitRequested) }
+
+	k.log.Info("keeper uid", zap.String("uid", k.uid)) // the field name is that of 0.17
+	if owned, err := k.claimUID(ctx); err != nil || !owned {
+		return err
 	}
-	look, err := k.opts.DataDirectory.Inspect(ctx)
-	if err != nil || look.State != postgresql.ShutDown {
-		return
+
+	// The loops outlive ctx until the instance has been drained.
+	loopCtx, stopLoops := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopLoops()
+	var loops sync.WaitGroup
+	for _, loop := range k.loops() {
+		loops.Go(func() { loop(loopCtx) })
 	}
-	k.observer.RecordStopped()
-	k.updateShared(func(s *shared) { s.shutDownAt = look.Checkpoint })
-	if err := k.publisher.Publish(ctx); err != nil {
-		k.log.Info("could not tell the cluster where the master's WAL ends", zap.Stringer("lsn", look.Checkpoint), zap.Error(err))
+
+	<-ctx.Done()
+	k.drain(loopCtx)
+	stopLoops()
+	loops.Wait() // a step in progress must not start the instance again
+
+	if err := k.shutDown(); err != nil {
+		return err
 	}
+	if errors.Is(context.Cause(ctx), ErrQuitRequested) {
+		return ErrQuitRequested
+	}
+	return nil
 }
 
-// clusterSeen follows up on what the reader has seen of the cluster.
-func (k *Keeper) clusterSeen(changed, cut bool) {
-	s := k.snapshot()
-	if s.Data != nil {
-		k.metrics.noteClusterData()
-		k.updateShared(func(s *shared) {
-			if s.cancelStep != nil && s.Aim() != s.stepFor {
-				s.cancelStep()
-			}
-		})
+// loops returns the functions that run concurrently until their context ends.
+func (k *Keeper) loops() []func(context.Context) {
+	logins := loginProbe{
+		client:      k.opts.Client,
+		credentials: k.credentials,
+		clock:       k.opts.Clock,
+		status:      k.status,
+		result:      &k.conditions.logins,
+		changed:     k.statusChanged,
 	}
-	if s.ClusterUID != s.local.Keeper.ClusterUID {
-		// What PostgreSQL took of the other cluster's settings means nothing here.
-		if err := k.saved.Update(func(l *state.State) {
-			l.Keeper.ClusterUID, l.HBA, l.Accepted = s.ClusterUID, reconcile.HBALines{}, nil
-		}); err != nil {
+	loops := []func(context.Context){
+		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run,
+		k.lostWAL.Run, k.credentials.Run, k.disks.Run, logins.run,
+	}
+	for _, worker := range k.workers {
+		loops = append(loops, func(ctx context.Context) { worker.run(ctx, k.status, k.statusChanged) })
+	}
+
+	if k.opts.WAL != nil {
+		loops = append(loops, k.archiver.Run)
+	}
+	if k.opts.Checkup != nil {
+		loops = append(loops, k.runCheckups)
+	}
+	if k.opts.LogCompat {
+		loops = append(loops, func(ctx context.Context) { k.compatLog.repeat(ctx, k.status) })
+	}
+	return loops
+}
+
+// onClusterSeen is called after each read of the cluster data, a switchover or a pause.
+func (k *Keeper) onClusterSeen(changed, fenced bool) {
+	view := k.reader.View()
+	if view.Data != nil {
+		k.metrics.lastClusterData.SetToCurrentTime()
+		k.reconciler.longStep.cancelIfObsolete()
+	}
+	if view.ClusterUID != k.stored.State().Keeper.ClusterUID {
+		if err := k.stored.Update(func(s *state.State) { s.Keeper.ClusterUID = view.ClusterUID }); err != nil {
 			k.log.Error("cannot save local state", zap.Error(err))
 		}
 	}
+
 	if changed {
-		k.wakeConverge.Notify()
+		k.wakeReconciler.Notify()
 	}
-	if cut {
-		// An election may be near: it waits to hear where this instance stands.
-		k.observer.RequestRefresh()
+	if fenced {
+		k.monitor.RequestRefresh() // an election may be waiting for this instance's position
 	}
 }

@@ -24,8 +24,10 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -83,7 +85,7 @@ func (b *bench) start() {
 			return b.hook(ctx, r)
 		}), "stolon/cluster", "c"),
 		Postmaster: b.pg, Client: b.pg, DataDirectory: b.pg,
-		Files: b.files, Clock: func() time.Duration { return time.Since(began) + time.Hour },
+		Files: b.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", b.boots, uids.Add(1)) },
 		Dial:     b.dial,
 		BootUUID: fmt.Sprintf("boot%d", b.boots), Log: zap.New(core), Metrics: b.gauges, StoreTimeout: 5 * time.Second, LogCompat: b.compat, SwitchoverOnStop: b.onStop, Checkup: b.checkup, Disks: b.disks, Health: b.health,
@@ -468,7 +470,7 @@ func TestASynchronousPromotionIsFailClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := elected(t, true)
 		defer b.stop()
-		if got := b.pg.config.Parameters[syncNames]; got != "stolonfakestandby" {
+		if got := b.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != "stolonfakestandby" {
 			t.Errorf("a standby runs with synchronous_standby_names %q", got)
 		}
 		b.elect()
@@ -512,7 +514,7 @@ func TestDoubtfulSendersEndBeforeTheFirstRealList(t *testing.T) {
 				settle(5 * time.Second)
 				b.wantCalls("promoted", "slot stolon_db3", "promote", "reload", "wake standbys")
 				b.pg.set(func() {
-					if got := b.pg.config.Parameters[syncNames]; got != conf.FakeStandby {
+					if got := b.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != conf.FakeStandby {
 						t.Errorf("it waits for %q before the senders are ended", got)
 					}
 				})
@@ -553,7 +555,7 @@ func TestAnEndedSenderShowsNoStandbyOnTheNewTimeline(t *testing.T) {
 		b.pg.stream(100, "db3")
 		settle(5 * time.Second)
 		list := func() (names string) {
-			b.pg.set(func() { names = b.pg.config.Parameters[syncNames] })
+			b.pg.set(func() { names = b.pg.config.Parameters[pgconfig.SyncStandbyNames] })
 			return names
 		}
 		if got := list(); got != conf.FakeStandby {
@@ -746,9 +748,9 @@ func TestAnInstanceThatDoesNotAnswerIsNotPromoted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := elected(t, false)
 		defer b.stop()
-		data := b.keeper.snapshot().Data
-		b.keeper.observer.RecordStopped()
-		if err := b.keeper.converger.promote(t.Context(), reconcile.Input{Data: data}, reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
+		data := b.keeper.reader.View().Data
+		b.keeper.monitor.RecordStopped()
+		if err := b.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data}, reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
 			t.Errorf("promote = %v, want another decision", err)
 		}
 		if got := b.pg.took(); slices.Contains(got, "promote") {
@@ -762,7 +764,7 @@ func TestDataThatMayStillBePromotedHasNoEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := elected(t, false)
 		defer b.stop()
-		o := b.keeper.observer
+		o := b.keeper.monitor
 		b.pg.set(func() {
 			b.pg.sample.AtEnd, b.pg.sample.ReceiverUp, b.pg.sample.FileParameters = true, false, map[string]string{"primary_conninfo": ""}
 		})
@@ -827,7 +829,7 @@ func TestACompleteCopyIsNotMadeAgainAfterACrash(t *testing.T) {
 		b.pg.took()
 		// As if the keeper had been killed just before it recorded the copy.
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.BackupID})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{BackupID: b.pg.look.BackupID})))
 		b.edit(func(cd *cluster.ClusterData) {
 			cd.Keepers["keeper1"].Status.BootUUID = "boot2"
 			cd.DBs["db1"].Spec.InitMode = cluster.InitResync
@@ -847,7 +849,7 @@ func TestACompleteCopyIsOfTheMasterThatItWasMadeOf(t *testing.T) {
 		b.stop()
 		b.pg.took()
 		b.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		b.save("rejoinstate", string(store.Encode(state.Rejoin{Copy: b.pg.look.BackupID, CopyOf: "db2"})))
+		b.save("rejoinstate", string(store.Encode(state.Rejoin{BackupID: b.pg.look.BackupID, BackupSource: "db2"})))
 		b.save("followedstate", `{"db":""}`)
 		if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
 			t.Fatal(err)
@@ -979,7 +981,7 @@ func TestHowAnOldMasterRejoins(t *testing.T) {
 				if (kept == 1) != (copied && !dropped) {
 					t.Errorf("%d data directories are set aside", kept)
 				}
-				var st reconcile.DBState
+				var st state.DB
 				if err := json.Unmarshal(b.files.m["dbstate"], &st); err != nil || st.UID != "db4" || st.Initializing {
 					t.Errorf("dbstate %+v, %v", st, err)
 				}
@@ -994,7 +996,7 @@ func TestACopyOfBeforeIsNotTakenForTheNextDBs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
 			b.pg.set(func() { b.pg.look.BackupID = "boot0-1" })
-			b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", Copy: "boot0-1", Asked: true})))
+			b.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", BackupID: "boot0-1", Forced: true})))
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
 				db.Spec.UsePgrewind = true
@@ -1095,7 +1097,7 @@ func TestAStartWaitsForTheEndOfThePostmasterToBeNoticed(t *testing.T) {
 			b.pg.kill()
 		}
 		linger(17)
-		settle(reapLimit - time.Second)
+		settle(reconcile.ZombieTimeout - time.Second)
 		b.wantCalls("not reaped")
 		if s := b.info().PostgresState; s.Healthy || s.StartFailures != 0 {
 			t.Errorf("reported %+v", s)
@@ -1105,7 +1107,7 @@ func TestAStartWaitsForTheEndOfThePostmasterToBeNoticed(t *testing.T) {
 		b.wantCalls("reaped", "start", "reload")
 
 		linger(18)
-		settle(reapLimit - time.Second)
+		settle(reconcile.ZombieTimeout - time.Second)
 		b.wantCalls("another is not reaped")
 		settle(2 * time.Second)
 		b.wantCalls("its parent never looks", "start", "reload")
@@ -1217,7 +1219,7 @@ func TestNewRefusesAnotherUID(t *testing.T) {
 	files := newFiles()
 	o := Options{Store: store.NewClient(memory.New().Client("k", nil), "p", "c"),
 		Postmaster: newFake(), Client: newFake(), DataDirectory: newFake(),
-		Files: files, Clock: func() time.Duration { return 0 },
+		Files: files, Clock: func() mono.Time { return 0 },
 		NewUID: func() string { return "0a0b0c0d" }, BootUUID: "b", Log: zap.NewNop(), StoreTimeout: time.Second}
 	if _, err := New(o); err != nil {
 		t.Fatal(err)

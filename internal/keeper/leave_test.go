@@ -124,7 +124,7 @@ func TestAStandbyThatMustStayListedStopsAllTheSame(t *testing.T) {
 	for name, tt := range map[string]struct {
 		spare bool
 		want  time.Duration
-	}{"nobody answers": {true, leavePatience}, "there is no other": {false, 0}} {
+	}{"nobody answers": {true, drainTimeout}, "there is no other": {false, 0}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := listed(t, tt.spare)
@@ -148,7 +148,7 @@ func TestAMasterThatCanNotBeHandedOverStopsAllTheSame(t *testing.T) {
 		want   time.Duration
 	}{
 		"no sentinel runs":       {want: 0},
-		"a sentinel never leads": {other: `{"UID":"other"}`, want: stopPatience},
+		"a sentinel never leads": {other: `{"UID":"other"}`, want: switchoverOnStopTimeout},
 		"one of 0.17 leads":      {leader: `{"UID":"s"}`, want: 0},
 		"the store is shut down": {other: `{"UID":"other"}`, away: true, want: 7 * time.Second},
 	} {

@@ -2,92 +2,103 @@ package keeper
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
-	"stolon/internal/cluster"
+	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
-// The keeper and PostgreSQL's WAL receiver keep their connections as long as they can. So a changed
-// password or a missing line in pg_hba.conf shows only when they connect again, which may be during
-// a failover. Therefore the keeper opens new connections now and then.
 const (
-	loginEvery = time.Minute
-	loginAgain = 5 * time.Second // while one is refused, or the standby receives no WAL
-	loginLimit = 5 * time.Second
+	loginInterval = time.Minute
+	// loginRetryInterval applies while a login is rejected, or the standby receives no WAL.
+	loginRetryInterval = 5 * time.Second
+	loginTimeout       = 5 * time.Second
 )
 
-// refusedLogins has why PostgreSQL refuses new connections of stolon's roles; "" if it doesn't.
-type refusedLogins struct {
-	superuser   string // to the instance here, with which the keeper still has a connection
-	replication string // to the instance that the standby here follows
+// loginClient opens new connections.
+type loginClient interface {
+	CheckLogin(ctx context.Context) error
+	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 }
 
-func (k *Keeper) loginLoop(ctx context.Context) {
-	timer := time.NewTimer(loginAgain)
-	defer timer.Stop()
-	var last time.Duration
+// loginErrors holds PostgreSQL's reasons for rejecting new connections of stolon's roles. Each is "" if there is none.
+type loginErrors struct {
+	superuser   string // at the local instance, to which the keeper is still connected
+	replication string // at the instance that the local standby follows
+}
+
+// loginProbe periodically logs in with both roles. The keeper and the WAL receiver keep their connections for as long
+// as they can, so a changed password or a missing line in pg_hba.conf would otherwise show only when they reconnect,
+// which may be during a failover.
+type loginProbe struct {
+	client      loginClient
+	credentials *credentials.Manager
+	clock       mono.Clock
+	status      statusSource
+	result      *latest[loginErrors]
+	changed     mono.Signal
+}
+
+func (p loginProbe) run(ctx context.Context) {
+	ticker := time.NewTicker(loginRetryInterval)
+	defer ticker.Stop()
+
+	var probedAt mono.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-timer.C:
+		case <-ticker.C:
 		}
-		timer.Reset(loginAgain)
-		s := k.snapshot()
-		awaitsWAL := s.Report.Sample != nil && !s.Report.Sample.Primary && !s.Report.Sample.ReceiverUp
-		if now := k.opts.Clock(); last == 0 || awaitsWAL || s.logins != (refusedLogins{}) || now-last >= loginEvery {
-			last = now
-			found := k.tryLogins(ctx, s)
-			if ctx.Err() != nil {
-				return
-			}
-			k.updateShared(func(s *shared) { s.logins = found })
-			if found != s.logins {
-				k.news.Notify()
-			}
+
+		s, previous := p.status.load(), p.result.get()
+		sample := s.sample()
+		disconnected := sample != nil && !sample.Primary && !sample.ReceiverUp
+		due := probedAt.IsZero() || p.clock.Since(probedAt) >= loginInterval
+		if !due && !disconnected && previous == (loginErrors{}) {
+			continue
+		}
+
+		probedAt = p.clock()
+		result := p.probe(ctx, s)
+		if ctx.Err() == nil && result != previous {
+			p.result.set(result)
+			p.changed.Notify()
 		}
 	}
 }
 
-// tryLogins opens new connections, if the instance here answers on the present one.
-func (k *Keeper) tryLogins(ctx context.Context, s shared) refusedLogins {
-	if s.Report.Sample == nil {
-		return refusedLogins{}
+// probe opens new connections, if the instance answers on the existing one.
+func (p loginProbe) probe(ctx context.Context, s status) loginErrors {
+	if s.sample() == nil {
+		return loginErrors{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	out := refusedLogins{superuser: whyNoLogin(k.opts.Client.CheckLogin(ctx))}
-	db := s.DB()
-	if db == nil || s.Report.Sample.Primary || db.Spec.FollowConfig == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal {
-		return out
+
+	result := loginErrors{superuser: postgresql.LoginRejection(p.client.CheckLogin(ctx))}
+	db := s.cluster.DB()
+	if s.sample().Primary || !followsMember(db) {
+		return result
 	}
-	followed := s.Data.DBs[db.Spec.FollowConfig.DBUID]
+	followed := pgconfig.Followed(s.cluster.Data, db)
 	if followed == nil || followed.Status.ListenAddress == "" {
-		return out
+		return result
 	}
-	from := postgresql.Source{Host: followed.Status.ListenAddress, Port: followed.Status.Port, ApplicationName: "login_" + conf.ApplicationName(db.UID)}
-	for _, from := range k.passwords.ReplicationLogins(from) {
-		if out.replication = whyNoLogin(k.opts.Client.CheckReplicationLogin(ctx, from)); out.replication == "" {
+
+	source := postgresql.Source{
+		Host:            followed.Status.ListenAddress,
+		Port:            followed.Status.Port,
+		ApplicationName: "login_" + conf.ApplicationName(db.UID),
+	}
+	for _, login := range p.credentials.ReplicationLogins(source) {
+		result.replication = postgresql.LoginRejection(p.client.CheckReplicationLogin(ctx, login))
+		if result.replication == "" {
 			break
 		}
 	}
-	return out
-}
-
-// whyNoLogin returns why PostgreSQL refuses a login; "" if it accepts it or doesn't answer.
-func whyNoLogin(err error) string {
-	if !errors.Is(err, postgresql.ErrLoginRejected) {
-		return ""
-	}
-	return refusalIn(err.Error())
-}
-
-// refusalIn returns what PostgreSQL said, of the text of an ErrLoginRejected.
-func refusalIn(text string) string {
-	_, why, _ := strings.Cut(text, postgresql.ErrLoginRejected.Error()+": ")
-	return strings.TrimPrefix(why, "pq: ")
+	return result
 }

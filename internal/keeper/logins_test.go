@@ -23,9 +23,9 @@ func TestARefusedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
 		if settle(10 * time.Second); len(told()) != 0 {
 			t.Fatalf("without a cause it reports %s", b.info().Problems)
 		}
-		refused := fmt.Errorf("connect: %w: %w", postgresql.ErrLoginRejected, errors.New(`pq: password authentication failed for user "postgres"`))
+		refused := fmt.Errorf("connect: %w", &postgresql.LoginError{Cause: errors.New(`pq: password authentication failed for user "postgres"`)})
 		b.pg.set(func() { b.pg.fails["log in"] = refused })
-		settle(loginEvery + 10*time.Second)
+		settle(loginInterval + 10*time.Second)
 		if i := b.info(); !slices.Equal(told(), []event.Code{event.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
 			t.Errorf("after a minute it reports %s, %+v", i.Problems, i.PostgresState)
 		}
@@ -44,7 +44,7 @@ func TestAStandbySaysWhyItsMasterRefusesIt(t *testing.T) {
 		settle(time.Minute)
 		b.pg.set(func() {
 			b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true
-			b.pg.fails["serves WAL"] = fmt.Errorf("connect: %w: %w", postgresql.ErrLoginRejected, errors.New("pq: password authentication failed"))
+			b.pg.fails["serves WAL"] = fmt.Errorf("connect: %w", &postgresql.LoginError{Cause: errors.New("pq: password authentication failed")})
 		})
 		settle(15 * time.Second)
 		if i := b.info(); !slices.Equal(problemCodes(i.Problems), []event.Code{event.NoReplication}) || !strings.Contains(i.Problems[0].Text, "password authentication failed") {

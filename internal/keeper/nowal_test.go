@@ -11,6 +11,9 @@ import (
 	"stolon/internal/store"
 )
 
+// starvationTimeout is how long a standby is without WAL before its first resync.
+const starvationTimeout = 10 * time.Minute
+
 // standsDry wants the standby to ask for a new copy after as long as that, not before.
 func (b *bench) standsDry(after time.Duration) {
 	b.t.Helper()
@@ -49,14 +52,14 @@ func TestAStandbyWithoutWALIsCopiedAnewLaterAndLater(t *testing.T) {
 			t.Fatal("a standby that streams asked for a copy")
 		}
 		b.pg.set(func() { b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true })
-		b.standsDry(firstCopyAfter)
+		b.standsDry(starvationTimeout)
 		// The sentinel has it copied, which doesn't help.
 		b.copyAnew()
 		if s := b.info().PostgresState; s.UID != "db4" || s.Forked {
 			t.Fatalf("after the copy it reported %+v", s)
 		}
 		b.pg.set(func() { b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true })
-		b.standsDry(2 * firstCopyAfter)
+		b.standsDry(2 * starvationTimeout)
 	})
 }
 
@@ -76,7 +79,7 @@ func TestAStandbyIsKeptThatCouldNotBeCopied(t *testing.T) {
 				b.pg.set(func() { b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true })
 				for range 4 {
 					b.pg.set(func() { break_(b) })
-					settle(firstCopyAfter / 2)
+					settle(starvationTimeout / 2)
 				}
 				if s := b.info().PostgresState; s.Forked || s.XLogPos != b.pg.sample.Position {
 					t.Errorf("it reported %+v", s)
@@ -96,7 +99,7 @@ func TestDataThatGotNoWALIsKeptBesideItsCopy(t *testing.T) {
 			want := []string{}
 			if tt.dry {
 				b.pg.set(func() { b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL, b.pg.unfit = false, true, true })
-				b.standsDry(firstCopyAfter)
+				b.standsDry(starvationTimeout)
 				want = append(want, "postgres.aside.1")
 			} else {
 				b.pg.set(func() { b.pg.unfit = true })
@@ -121,7 +124,7 @@ func TestDataThatGotNoWALIsKeptBesideItsCopy(t *testing.T) {
 func TestDataThatGotNoWALIsNotRewound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := returned(t, false, func(b *bench, cd *cluster.ClusterData) {
-			b.save("rejoinstate", string(store.Encode(state.Rejoin{NoWAL: true})))
+			b.save("rejoinstate", string(store.Encode(state.Rejoin{WALStarved: true})))
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
 				db.Spec.UsePgrewind = true
@@ -141,18 +144,18 @@ func TestAStandbyWithoutWALMayBeElectedWhenItsMasterFails(t *testing.T) {
 		healthy := func(is bool) { b.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.Healthy = is }) }
 		healthy(true)
 		b.pg.set(func() { b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true })
-		b.standsDry(firstCopyAfter)
+		b.standsDry(starvationTimeout)
 		healthy(false)
 		settle(time.Second)
 		if b.info().PostgresState.Forked {
 			t.Error("it still asks for a copy, which makes it no candidate")
 		}
-		if !b.keeper.saved.State().Rejoin.NoWAL {
+		if !b.keeper.stored.State().Rejoin.WALStarved {
 			t.Error("its data isn't kept any more")
 		}
 		b.elect()
 		settle(time.Minute)
-		if b.keeper.saved.State().Rejoin.NoWAL {
+		if b.keeper.stored.State().Rejoin.WALStarved {
 			t.Error("a master, whose data all others have, could not be rewound later")
 		}
 	})

@@ -224,7 +224,7 @@ func TestAFullDiskCountsAsAStartThatFailed(t *testing.T) {
 				b.elect()
 				settle(10 * time.Second)
 				if lost {
-					if err := b.keeper.saved.Update(func(s *state.State) { s.Reached.Lost = 1 }); err != nil {
+					if err := b.keeper.stored.Update(func(s *state.State) { s.Reached.Lost = 1 }); err != nil {
 						t.Fatal(err)
 					}
 					b.recordReach("", cluster.Replayed{Losses: 1})

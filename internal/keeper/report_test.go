@@ -27,12 +27,12 @@ func TestTheReportedHistoryReachesBackToEveryDB(t *testing.T) {
 			for n, timeline := range tt.on {
 				cd.DBs[string(rune('a'+n))] = &cluster.DB{Status: cluster.DBStatus{TimelineID: timeline}}
 			}
-			if got := lastLines(history, cd); got[0].TimelineID != tt.first || got[len(got)-1].TimelineID != 6 {
-				t.Errorf("lastLines = %v, want it to begin with timeline %d", got, tt.first)
+			if got := relevantHistory(history, cd); got[0].TimelineID != tt.first || got[len(got)-1].TimelineID != 6 {
+				t.Errorf("relevantHistory = %v, want it to begin with timeline %d", got, tt.first)
 			}
 		})
 	}
-	if got := lastLines(nil, nil); got != nil {
-		t.Errorf("lastLines of none = %v", got)
+	if got := relevantHistory(nil, nil); got != nil {
+		t.Errorf("relevantHistory of none = %v", got)
 	}
 }

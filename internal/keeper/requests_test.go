@@ -459,7 +459,7 @@ func TestAKeeperStopsWhenItIsTold(t *testing.T) {
 			}
 			_ = withdraw()
 		}
-		if err := <-b.done; !errors.Is(err, ErrToldToQuit) {
+		if err := <-b.done; !errors.Is(err, ErrQuitRequested) {
 			t.Errorf("it ended with %v", err)
 		}
 		b.wantCalls("told to stop", "stop fast")

@@ -22,14 +22,14 @@ func TestARecoveryThatIsOverIsNotRepeated(t *testing.T) {
 		b.pg.fails["ready"] = postgresql.ErrLoginRejected
 		b.start()
 		defer b.stop()
-		settle(2*restorePause + time.Second)
+		settle(2*restoreBackoff + time.Second)
 		var recovered []bool
 		b.pg.set(func() { recovered = slices.Clone(b.pg.recovered) })
 		if len(recovered) < 2 || !recovered[0] || slices.Contains(recovered[1:], true) {
 			t.Errorf("starts with a recovery: %t, want the first one and no other", recovered)
 		}
 		b.pg.set(func() { delete(b.pg.fails, "ready") })
-		settle(2 * restorePause)
+		settle(2 * restoreBackoff)
 		running := false
 		b.pg.set(func() { running = b.pg.look.Running })
 		if !running {

@@ -3,7 +3,6 @@ package keeper
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,127 +10,85 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/mono"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/store"
 )
 
 const (
-	// handOverLimit is how long the instance has to write its last record.
+	// handOverLimit is how long the instance may take to write its shutdown checkpoint.
 	handOverLimit = 5 * time.Second
-	// stopPatience is how long a keeper that stops waits for its master to be
-	// handed over.
-	stopPatience = 30 * time.Second
-	// otherSwitchoverPause lies between two attempts to ask for a switchover while another one is
-	// under way.
-	otherSwitchoverPause = 500 * time.Millisecond
-	// recordLimit is how long the end of a record behind the checkpoint is looked for.
-	recordLimit = time.Second
+	// checkpointPositionTimeout is how long the preparation waits for the end of a record after its checkpoint.
+	checkpointPositionTimeout = time.Second
+
+	// The inventory of a switchover is taken during its preparation. Without one, clients are already waiting.
+	preparedInventoryTimeout   = 3 * time.Second
+	unpreparedInventoryTimeout = time.Second
+	// maxRecordedNames is how many unlogged relations that inventory names, for the history.
+	maxRecordedNames = 10
 )
 
-// checkpointBeforeStop writes a checkpoint, which would make the stop take longer.
-func (c *converger) checkpointBeforeStop(ctx context.Context, st *cluster.Switchover) error {
-	c.log.Info("preparing a switchover: checkpoint", zap.String("target", st.Target))
-	if err := c.opts.Client.Checkpoint(ctx, true); err != nil {
+// prepareSwitchover executes reconcile.PrepareSwitchover.
+func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
+	r.log.Info("preparing a switchover: checkpoint", zap.String("target", sw.Target))
+	if err := r.sql.Checkpoint(ctx, true); err != nil {
 		return err
 	}
-	inventory := c.takeInventory(ctx, preparedInventoryTimeout, maxRecordedNames)
-	// While clients write, the end of a record that is known to be flushed may be of
-	// before the checkpoint. A later one is known in a moment.
-	sctx, cancel := context.WithTimeout(ctx, recordLimit)
+	inventory := takeInventory(ctx, r.sql, preparedInventoryTimeout, maxRecordedNames)
+
+	// While clients write, the last record that is known to be flushed may precede the checkpoint. A later one
+	// follows in a moment.
+	waitCtx, cancel := context.WithTimeout(ctx, checkpointPositionTimeout)
 	defer cancel()
 	var flushed, end wal.LSN
-	err := c.observer.Await(sctx, func(r monitor.Report) bool {
-		flushed, end = cmp.Or(flushed, r.Sample.Position), r.Sample.Replayed
+	err := r.monitor.Await(waitCtx, func(report monitor.Report) bool {
+		flushed, end = cmp.Or(flushed, report.Sample.Position), report.Sample.Replayed
 		return end >= flushed
 	})
 	if ctx.Err() != nil || end == 0 {
-		return fmt.Errorf("postgres does not tell where its checkpoint is: %w", err)
+		return fmt.Errorf("read the position of the checkpoint: %w", err)
 	}
-	h := cluster.Handover{Attempt: st.Attempt, Prepared: true, Position: end, Inventory: inventory}
-	c.updateShared(func(s *shared) { s.handover = h })
-	return c.publisher.Publish(ctx)
+
+	handover := cluster.Handover{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
+	r.apply(reconcile.HandoverUpdated{Handover: handover})
+	return r.publisher.Publish(ctx)
 }
 
-// stopForSwitchover stops the instance for a switchover. It announces the stop before
-// (doc/protocol.md K11), and reports the position only when the instance has shut down
-// (doc/protocol.md K13).
-func (c *converger) stopForSwitchover(ctx context.Context, st *cluster.Switchover) error {
-	h := cluster.Handover{Attempt: st.Attempt, Prepared: true}
-	if prepared := c.snapshot().handover; prepared.Attempt == st.Attempt {
-		h.Inventory = prepared.Inventory
+// stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand (doc/protocol.md K11),
+// and reports the position only once the shutdown checkpoint is written (doc/protocol.md K13).
+func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
+	sw := step.Switchover
+	handover := cluster.Handover{Attempt: sw.Attempt, Prepared: true}
+	if prepared := r.state.get().Handover; prepared.Attempt == sw.Attempt {
+		handover.Inventory = prepared.Inventory
 	}
-	c.updateShared(func(s *shared) { s.downtime, s.handover = "switchover", h })
-	defer c.updateShared(func(s *shared) { s.downtime = "" })
-	if err := c.publisher.Publish(ctx); err != nil {
-		c.updateShared(func(s *shared) { s.handover = cluster.Handover{} })
-		return fmt.Errorf("not handing over, the cluster could not be told: %w", err)
+
+	r.apply(reconcile.HandoverUpdated{Handover: handover, ShuttingDown: true})
+	if err := r.publisher.Publish(ctx); err != nil {
+		r.apply(reconcile.HandoverUpdated{})
+		return fmt.Errorf("not handing over: announce the shutdown: %w", err)
 	}
-	if h.Inventory == nil { // the switchover of a failed keeper has no preparation
-		h.Inventory = c.takeInventory(ctx, unpreparedInventoryTimeout, maxRecordedNames)
+	if handover.Inventory == nil { // the switchover of a failed keeper has no preparation
+		inventory := takeInventory(ctx, r.sql, unpreparedInventoryTimeout, maxRecordedNames)
+		handover.Inventory = &inventory
 	}
-	c.log.Info("stopping postgres for a switchover", zap.String("target", st.Target))
-	c.applied.shutsDown, c.applied.tookDown = true, true
-	hctx, cancel := context.WithTimeout(ctx, handOverLimit)
-	at, err := c.opts.Postmaster.StopForSwitchover(hctx, conf.ApplicationName(st.Target))
+
+	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
+	r.apply(reconcile.StopBegun{Step: step})
+	stopCtx, cancel := context.WithTimeout(ctx, handOverLimit)
+	position, err := r.process.StopForSwitchover(stopCtx, conf.ApplicationName(sw.Target))
 	cancel()
-	c.ResetInstanceState()
+	r.resetInstance()
 	if err != nil {
-		h.Failed = err.Error()
-		c.log.Error("postgres could not be stopped for a switchover", zap.Error(err))
+		handover.Failed = err.Error()
+		r.log.Error("postgres could not be stopped for a switchover", zap.Error(err))
 	} else {
-		h.Stopped, h.Position = true, at
-		c.log.Info("postgres has shut down for a switchover", zap.Stringer("lsn", at))
-	}
-	c.observer.RecordStopped() // before it is told that it has stopped
-	c.updateShared(func(s *shared) { s.handover = h })
-	return c.publisher.Publish(ctx)
-}
-
-// switchOverFirst asks for a switchover if this keeper's db is the master and
-// others could be, and waits for its end. If that fails, the keeper stops all the same.
-func (k *Keeper) switchOverFirst(ctx context.Context) {
-	s := k.snapshot()
-	db := s.DB()
-	if db == nil || s.Data.Cluster.Status.Master != db.UID || len(s.Data.DBs) < 2 {
-		return
-	}
-	// Otherwise this keeper would be given a standby as soon as the switchover is done.
-	k.updateShared(func(s *shared) { s.leaving = true })
-	k.news.Notify()
-
-	ctx, cancel := context.WithTimeout(ctx, stopPatience)
-	defer cancel()
-	op := cluster.Operation{
-		ID: k.opts.NewUID(), Kind: cluster.OpSwitchover, Target: s.Data.TargetOf(db),
-		Args: cluster.OperationArgs{Timeout: stopPatience / 2, By: "keeper " + k.uid + ", which was being stopped"},
-	}
-	var result *cluster.Result
-	finished := func(p store.Progress) bool {
-		result = p.Result
-		return result != nil
+		handover.Stopped, handover.Position = true, position
+		r.log.Info("postgres has shut down for a switchover", zap.Stringer("lsn", position))
 	}
 
-	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
-	err := k.opts.Store.Execute(ctx, op, finished)
-	for errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, otherSwitchoverPause) {
-		if cd := k.snapshot().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
-			k.log.Info("another switchover has moved the master, stopping")
-			return
-		}
-		err = k.opts.Store.Execute(ctx, op, finished)
-	}
-
-	_, withdrawn := errors.AsType[*store.WithdrawnError](err)
-	switch {
-	case withdrawn:
-		k.log.Warn("the master was not handed over in time, stopping without", zap.Error(err))
-	case err != nil:
-		k.log.Warn("cannot ask for a switchover, stopping without", zap.Error(err))
-	case result.State == cluster.OperationSucceeded:
-		k.log.Info("the master is handed over, stopping")
-	default:
-		k.log.Warn("the master could not be handed over, stopping without", zap.String("why", result.Reason))
-	}
+	r.monitor.RecordStopped() // before the outcome can be published
+	r.apply(reconcile.HandoverUpdated{Handover: handover, ShuttingDown: true})
+	defer r.apply(reconcile.HandoverUpdated{Handover: handover})
+	return r.publisher.Publish(ctx)
 }

@@ -21,12 +21,12 @@ func TestASwitchoverIsPreparedOnceARecordBehindTheCheckpointIsKnown(t *testing.T
 		if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
-		settle(recordLimit / 2)
+		settle(checkpointPositionTimeout / 2)
 		if h := b.info().Handover; h != nil {
 			t.Errorf("before a later one is known, it says %+v", h)
 		}
 		b.pg.set(func() { b.pg.sample.Replayed = 170 })
-		settle(recordLimit / 4)
+		settle(checkpointPositionTimeout / 4)
 		if h := b.info().Handover; h == nil || !h.Prepared || h.Position != 170 {
 			t.Errorf("with one at 170 it says %+v", h)
 		}

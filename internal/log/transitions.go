@@ -2,7 +2,6 @@ package log
 
 import (
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -13,14 +12,14 @@ import (
 // Transitions logs changes of state, with one Condition per topic. It is safe for concurrent use.
 type Transitions struct {
 	Logger *zap.Logger
-	Clock  func() time.Duration
+	Clock  mono.Clock
 
 	mu     sync.Mutex
 	topics map[string]Condition
 }
 
 // NewTransitions returns a Transitions in which every topic is in the healthy state "".
-func NewTransitions(log *zap.Logger, clock func() time.Duration) *Transitions {
+func NewTransitions(log *zap.Logger, clock mono.Clock) *Transitions {
 	return &Transitions{Logger: log, Clock: clock, topics: map[string]Condition{}}
 }
 
@@ -29,7 +28,7 @@ func NewTransitions(log *zap.Logger, clock func() time.Duration) *Transitions {
 func (t *Transitions) LogTransition(topic, state string, level zapcore.Level, msg string, fields ...zap.Field) {
 	t.mu.Lock()
 	c := t.topics[topic]
-	due := c.Due(state, mono.Time(t.Clock()))
+	due := c.Due(state, t.Clock())
 	t.topics[topic] = c
 	t.mu.Unlock()
 

@@ -10,6 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/policy"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -41,7 +42,7 @@ type retryState struct {
 	failed  map[string]bool
 	failure error // of the last attempt
 	backoff time.Duration
-	retryAt time.Duration // by Transitions.Clock
+	retryAt mono.Time // by Transitions.Clock
 }
 
 // drain archives files until none is due or an attempt fails.
@@ -95,7 +96,7 @@ func (d *drainer) drain(ctx context.Context) error {
 func (d *drainer) fail(err error) {
 	d.failure = err
 	d.backoff = min(max(2*d.backoff, interval), maxBackoff)
-	d.retryAt = d.opts.Transitions.Clock() + d.backoff
+	d.retryAt = d.opts.Transitions.Clock().Add(d.backoff)
 }
 
 // sweep records the archived files in the ledger, releases this keeper's claim, and removes the files that aren't

@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/policy"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -24,8 +25,8 @@ const (
 type recorder struct {
 	*Archiver
 	missing      int
-	missingSince time.Duration // when missing last changed
-	recheckAt    time.Duration // by Transitions.Clock
+	missingSince mono.Time // when missing last changed
+	recheckAt    mono.Time // by Transitions.Clock
 }
 
 // record is one pass of the recorder.
@@ -68,7 +69,7 @@ func (r *recorder) record(ctx context.Context) error {
 		r.missing = found.Missing
 		r.missingSince = now
 	}
-	found.Stalled = found.Missing > 0 && now-r.missingSince >= missingTimeout
+	found.Stalled = found.Missing > 0 && now.Sub(r.missingSince) >= missingTimeout
 	if !listing.ReadySince.IsZero() && time.Since(listing.ReadySince) >= readyTimeout {
 		for _, e := range listing.Entries {
 			if e.Status == wal.Ready {
@@ -102,7 +103,7 @@ func (r *recorder) checkMaster(ctx context.Context, s State) error {
 	if slices.Contains(ledger.Masters, master.UID) && now < r.recheckAt {
 		return nil
 	}
-	r.recheckAt = now + recheckInterval
+	r.recheckAt = now.Add(recheckInterval)
 
 	limited, cancel := context.WithTimeout(ctx, r.opts.StoreTimeout)
 	defer cancel()

@@ -547,7 +547,7 @@ func (m *member) restartKeeper() {
 	}
 	m.archiving = ""
 	m.archiver = New(Options{
-		Transitions: log.NewTransitions(zap.NewNop(), func() time.Duration { return s.now }),
+		Transitions: log.NewTransitions(zap.NewNop(), func() mono.Time { return mono.Time(s.now) }),
 		KeeperUID:   m.uid, DataDir: m.dataDir, WAL: m, Store: s.store, StoreTimeout: time.Minute,
 		State: m.state, Changed: mono.NewSignal(),
 		Ambiguous: func(_ context.Context, _ string, number uint64) (bool, error) {

@@ -18,7 +18,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/clock"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -73,7 +72,7 @@ type Standby struct {
 	Postmaster Postmaster
 	// Address is the host and port by which peers follow the standby.
 	Address string
-	Clock   clock.Clock
+	Clock   mono.Clock
 	Log     *zap.Logger
 }
 
@@ -211,7 +210,7 @@ func (s Standby) checkHistory(ctx context.Context, peer postgresql.Source, own p
 // is no stall, because the promotion would wait for the replay too.
 func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
 	progressAt := s.Clock()
-	reconnectAt := progressAt + reconnectInterval
+	reconnectAt := progressAt.Add(reconnectInterval)
 	for {
 		mono.Sleep(ctx, pollInterval)
 		own, err := s.Client.Sample(ctx)
@@ -227,11 +226,11 @@ func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) er
 			position = max(position, own.Position)
 			progressAt = now
 		}
-		if now-progressAt > stallTimeout {
+		if now.Sub(progressAt) > stallTimeout {
 			return errStalled
 		}
 		if !own.ReceiverUp && now > reconnectAt {
-			reconnectAt = now + reconnectInterval
+			reconnectAt = now.Add(reconnectInterval)
 			if err := s.Postmaster.WakeRecovery(ctx); err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -146,7 +147,8 @@ func TestCatchUp(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), deadline)
 				defer cancel()
 
-				standby := Standby{Client: f, Postmaster: f, Address: ownAddress, Clock: elapsed, Log: zap.NewNop()}
+				clock := func() mono.Time { return mono.Time(elapsed()) }
+				standby := Standby{Client: f, Postmaster: f, Address: ownAddress, Clock: clock, Log: zap.NewNop()}
 				fetched := standby.CatchUp(ctx, ownPosition, peers)
 
 				if !slices.Equal(f.streamedFrom, tt.wantSources) {

@@ -14,6 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -28,7 +29,7 @@ type View struct {
 	Revision     int64               // of the cluster data
 	ClusterUID   string              // of the last usable cluster data
 	BootSeen     bool                // it has named this process
-	CutAt        time.Duration       // when the route was last seen cut
+	CutAt        mono.Time           // when the route was last seen cut
 	Switchover   *cluster.Switchover // that is under way; nil for none
 	Requests     store.Requests
 }
@@ -121,7 +122,7 @@ type Options struct {
 func New(o Options) *Reader {
 	r := &Reader{
 		Transitions: o.Transitions, opts: o,
-		readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, ClusterUID: o.ClusterUID},
+		readSem: make(chan struct{}, 1), last: View{KeeperUID: o.KeeperUID, BootUUID: o.BootUUID, ClusterUID: o.ClusterUID},
 	}
 	r.store = o.Store.WithReadRetries(o.Timeout, func() time.Duration { return r.View().Settings().SleepInterval.Duration })
 	return r

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -38,7 +38,7 @@ type Options struct {
 	// Read reads the passwords again; nil: they never change.
 	Read    func() (superuser, replication string, err error)
 	DataDir string
-	Files   state.Files // of DataDir
+	Files   statefile.Files // of DataDir
 	Cluster *clusterview.Reader
 	// Use tells the instance the superuser's password, and the one before to try too.
 	SetSuperuserPassword func(now, before string)

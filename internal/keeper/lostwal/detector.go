@@ -14,6 +14,7 @@ import (
 	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
@@ -38,7 +39,7 @@ type Options struct {
 	Transitions *log.Transitions
 	Store       *store.Client
 	Cluster     *clusterview.Reader
-	Saved       *state.Saved
+	Saved       *statefile.Store
 	Publisher   *publish.Publisher
 	Published   mono.Signal // rings after each publication
 	// Reaches reports whether the data directory, which no postmaster uses, holds every record

@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/diskhealth"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -36,12 +36,12 @@ type Disks struct {
 	metrics metrics
 
 	mu      sync.Mutex
-	next    string        // the disk that is being measured
-	since   time.Duration // for how long it has been
-	known   map[string]reconcile.Disk
+	next    string    // the disk that is being measured
+	since   mono.Time // for how long it has been
+	known   map[string]diskhealth.Health
 	volumes []cluster.Volume
 
-	fill map[string]reconcile.DiskFill // of take alone
+	fill map[string]diskhealth.Trend // of take alone
 }
 
 // New returns the disks that measure measures, nil for none: see keeper.Options.
@@ -132,14 +132,14 @@ func (d *Disks) take(m measured) {
 	if m.err != nil {
 		d.Logger.Debug("some disks could not be measured", zap.Error(m.err))
 	}
-	set, known, fill := d.reader.View().Settings(), map[string]reconcile.Disk{}, map[string]reconcile.DiskFill{}
+	set, known, fill := d.reader.View().Settings(), map[string]diskhealth.Health{}, map[string]diskhealth.Trend{}
 	var volumes []cluster.Volume
 	d.metrics.free.Reset()
 	d.metrics.size.Reset()
 	for _, disk := range m.disks {
 		found := disk.WriteFailure
 		if found == "" {
-			found = reconcile.JudgeVolume(disk.Volume, set)
+			found = diskhealth.Classify(disk.Volume, set)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
 		known[disk.Path] = d.known[disk.Path].Next(found)
@@ -156,20 +156,20 @@ func (d *Disks) take(m measured) {
 // noteHanging notes the disk whose write has not returned for long.
 func (d *Disks) noteHanging() {
 	d.mu.Lock()
-	path, lasts, known, volumes := d.next, d.Clock()-d.since, maps.Clone(d.known), d.volumes
+	path, lasts, known, volumes := d.next, d.Clock.Since(d.since), maps.Clone(d.known), d.volumes
 	d.mu.Unlock()
 	if path == "" || lasts < hangsAfter {
 		return
 	}
 	if known == nil {
-		known = map[string]reconcile.Disk{}
+		known = map[string]diskhealth.Health{}
 	}
 	known[path] = known[path].Next(cluster.DiskStalled)
 	d.change(known, volumes)
 }
 
 // change replaces what is known, and reports which disks have another state.
-func (d *Disks) change(known map[string]reconcile.Disk, volumes []cluster.Volume) {
+func (d *Disks) change(known map[string]diskhealth.Health, volumes []cluster.Volume) {
 	d.mu.Lock()
 	before := d.known
 	d.known, d.volumes = known, volumes
@@ -190,7 +190,7 @@ func (d *Disks) change(known map[string]reconcile.Disk, volumes []cluster.Volume
 }
 
 // listDegraded lists the disks that are not as they should be.
-func listDegraded(known map[string]reconcile.Disk) []cluster.DegradedDisk {
+func listDegraded(known map[string]diskhealth.Health) []cluster.DegradedDisk {
 	var out []cluster.DegradedDisk
 	for _, path := range cluster.SortedKeys(known) {
 		if s := known[path].State; s != "" {

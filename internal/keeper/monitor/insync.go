@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -98,7 +98,7 @@ func (s *Observation) findInSync(r *Report, sameList bool) {
 	if len(r.impostors) > 0 {
 		s.lastImpostor = r.At
 	}
-	if s.SyncList.State != reconcile.ListInForce || !sameList || r.Sample.SyncNames != s.SyncList.Names {
+	if s.SyncList.State != pgconfig.ListActive || !sameList || r.Sample.SyncNames != s.SyncList.Names {
 		return
 	}
 	if s.impostorsSeen || impostorsBefore {
@@ -111,7 +111,7 @@ func (s *Observation) findInSync(r *Report, sameList bool) {
 	r.InSync = inSync(r.Sample, s.SyncList.Required)
 	listed, _ := conf.ParseSyncNames(s.SyncList.Names)
 	s.Unverified = slices.DeleteFunc(slices.Clone(s.Unverified), func(uid string) bool {
-		return slices.Contains(r.InSync, uid) || !slices.Contains(listed, conf.ApplicationName(uid)) && r.At-s.lastImpostor > doubtLasts
+		return slices.Contains(r.InSync, uid) || !slices.Contains(listed, conf.ApplicationName(uid)) && r.At.Sub(s.lastImpostor) > doubtLasts
 	})
 }
 
@@ -180,8 +180,8 @@ func (o *Monitor) endImpostors(ctx context.Context, r Report) {
 
 // followers remembers which of its followers the running instance has served.
 type followers struct {
-	pid    int           // of the postmaster
-	since  time.Duration // when it was first seen
+	pid    int       // of the postmaster
+	since  mono.Time // when it was first seen
 	served []string
 	heard  []string // those that have said up to where they have flushed
 }
@@ -204,7 +204,7 @@ func (f *followers) withoutStream(r Report, db *cluster.DB, moment time.Duration
 			served = append(served, uid)
 		case slices.Contains(f.served, uid):
 			served, missing = append(served, uid), append(missing, uid)
-		case r.At-f.since > moment:
+		case r.At.Sub(f.since) > moment:
 			missing = append(missing, uid)
 		}
 	}

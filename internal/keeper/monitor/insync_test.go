@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -56,8 +57,8 @@ func TestADoubtOutlivesTheList(t *testing.T) {
 		{"gone", 5*time.Minute + 30*time.Second, "stolon_db3", nil, 1},
 		{"gone for good", 7 * time.Minute, "stolon_db3", nil, 0},
 	} {
-		s.SyncList = reconcile.SyncList{State: reconcile.ListInForce, Names: step.names}
-		r := Report{At: step.at, Sample: &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}}
+		s.SyncList = pgconfig.SyncList{State: pgconfig.ListActive, Names: step.names}
+		r := Report{At: mono.Time(step.at), Sample: &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}}
 		r.impostors = impostors(r.Sample)
 		s.findInSync(&r, true)
 		s.findInSync(&r, true) // the look after one with an impostor proves nothing yet
@@ -85,7 +86,7 @@ func TestWhichFollowersAreMissing(t *testing.T) {
 		{"started again", 2, 7 * time.Second, nil, nil},
 		{"neither came", 2, 13 * time.Second, nil, []string{"db2", "db3"}},
 	} {
-		r := Report{At: step.at, Sample: &postgresql.Sample{Primary: true}}
+		r := Report{At: mono.Time(step.at), Sample: &postgresql.Sample{Primary: true}}
 		r.DataDir.PID = step.pid
 		for _, uid := range step.streams {
 			r.Sample.Standbys = append(r.Sample.Standbys, postgresql.ReplicationRow{Slot: conf.SlotName(uid), State: "streaming"})

@@ -18,8 +18,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -48,7 +48,7 @@ type Monitor struct {
 	// lookedForMaster is when the instance was last told to look for its master, acceptedSince
 	// since when the master that it has lost accepts connections; 0 if it doesn't. Only loop
 	// reads and changes them.
-	lookedForMaster, acceptedSince time.Duration
+	lookedForMaster, acceptedSince mono.Time
 	// sem is held by who looks at the instance; a channel rather than a mutex, as it is
 	// held across calls.
 	sem chan struct{}
@@ -61,7 +61,7 @@ type Monitor struct {
 type Options struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
-	Saved         *state.Saved
+	Saved         *statefile.Store
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
@@ -121,16 +121,16 @@ type Observation struct {
 	// and may still create although it is no longer wanted; 0 for none. Until it has, its
 	// data has no end.
 	promoting uint64
-	SyncList  reconcile.SyncList // that commits of this primary wait for
-	listEpoch int                // moves with every change of the list
+	SyncList  pgconfig.SyncList // that commits of this primary wait for
+	listEpoch int               // moves with every change of the list
 	// Doubted are the standbys in whose name an impostor may have confirmed
 	// commits, and that were not proven in sync since; see findInSync. impostorsSeen:
 	// the last sample had an impostor.
 	Unverified    []string
 	impostorsSeen bool
-	lastImpostor  time.Duration // when any impostor was last seen
-	followers     followers     // that the instance serves or has served
-	Suspect       string        // the followed DB, when it refuses connections
+	lastImpostor  mono.Time // when any impostor was last seen
+	followers     followers // that the instance serves or has served
+	Suspect       string    // the followed DB, when it refuses connections
 	refusal       refusal
 }
 
@@ -150,7 +150,7 @@ func (o *Monitor) update(f func(*Observation)) {
 
 // SetSyncList records that the instance was given another list of synchronous standbys, and
 // whether that is in force.
-func (o *Monitor) SetSyncList(l reconcile.SyncList) {
+func (o *Monitor) SetSyncList(l pgconfig.SyncList) {
 	o.update(func(s *Observation) { s.SyncList, s.listEpoch = l, s.listEpoch+1 })
 }
 
@@ -192,7 +192,7 @@ func (o *Monitor) SetWALEnd(e WALEnd) {
 
 // Report is the last look at the instance.
 type Report struct {
-	Began, At time.Duration // and when it ended
+	Began, At mono.Time // and when it ended
 	DataDir   postgresql.DataDirStatus
 	Sample    *postgresql.Sample // nil: not running, or no answer
 	// Recovered reports that the instance has replayed the WAL that it had when it was
@@ -234,9 +234,7 @@ func (o *Monitor) Refresh(ctx context.Context) (Report, error) {
 	if r.DataDir.Running {
 		if r.Sample, r.impostors, err = o.sample(ctx); err != nil && ctx.Err() == nil {
 			o.Logger.Debug("the instance does not answer", zap.Error(err))
-			if errors.Is(err, postgresql.ErrLoginRejected) {
-				r.LoginError = err.Error()
-			}
+			r.LoginError = postgresql.LoginRejection(err)
 		}
 	}
 	r.At = o.Clock()
@@ -274,9 +272,9 @@ func stateChanged(a, b Report) bool {
 // and often while a change is expected.
 func (o *Monitor) loop(ctx context.Context) {
 	defer o.opts.Sampling.Suspend()
-	var hurrying time.Duration // since when; 0: not
-	var lost <-chan struct{}   // closed when who streamed at the last look, the master or a standby, is lost
-	pause := fastSample        // the first look is converge's
+	var hurrying mono.Time   // since when; 0: not
+	var lost <-chan struct{} // closed when who streamed at the last look, the master or a standby, is lost
+	pause := fastSample      // the first look is converge's
 	for o.wake.Wait(ctx, pause, lost) {
 		r, err := o.Refresh(ctx)
 		if ctx.Err() != nil {
@@ -297,7 +295,7 @@ func (o *Monitor) loop(ctx context.Context) {
 			if hurrying == 0 {
 				hurrying = o.Clock()
 			}
-			if o.Clock()-hurrying < fastFor {
+			if o.Clock.Since(hurrying) < fastFor {
 				pause = min(pause, fastSample)
 				if isJoining(o.opts.Cluster.View().DB(), r.Sample) {
 					pause = min(pause, shippingSample)

@@ -66,7 +66,7 @@ func (o *Monitor) checkAccepts(ctx context.Context, failures int) int {
 	limited, cancel := context.WithTimeout(ctx, acceptLimit)
 	err := o.opts.Client.ProbeConnection(limited)
 	cancel()
-	took := o.Clock() - began
+	took := o.Clock.Since(began)
 	now := o.Observation().Report
 	switch {
 	case ctx.Err() != nil:

@@ -53,7 +53,7 @@ func (o *Monitor) lookForMaster(ctx context.Context) {
 	if o.acceptedSince == 0 {
 		o.acceptedSince = now
 	}
-	if now-o.lookedForMaster < lookPause || now-o.acceptedSince > fastFor {
+	if now.Sub(o.lookedForMaster) < lookPause || now.Sub(o.acceptedSince) > fastFor {
 		return
 	}
 	o.lookedForMaster = now

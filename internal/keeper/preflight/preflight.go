@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 )
 
 const (
@@ -92,7 +92,7 @@ func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err e
 	if c.DisableLocking {
 		return func() {}, nil
 	}
-	lock, err := state.LockDataDir(c.DataDir)
+	lock, err := statefile.LockDataDir(c.DataDir)
 	if err != nil {
 		return nil, fmt.Errorf("%w (--data-dir)", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
@@ -29,8 +30,6 @@ type Provisioner struct {
 
 	copies         copies
 	copyNumber     int    // of the last one that this process began
-	endUnknownFor  string // db for which the end of the data could not be found
-	notStreamingAs string // db as which the data did not stream
 	awaitedSlotFor string // db whose replication slot was last waited for
 }
 
@@ -38,7 +37,7 @@ type Provisioner struct {
 type Options struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
-	Saved         *state.Saved
+	Saved         *statefile.Store
 	Monitor       *monitor.Monitor
 	Credentials   *credentials.Manager
 	Timelines     *timelines.Registry
@@ -56,13 +55,6 @@ type Options struct {
 func New(o Options) *Provisioner {
 	return &Provisioner{opts: o, Transitions: o.Transitions, asides: &asides{opts: o, Transitions: o.Transitions}}
 }
-
-// EndUnknown reports whether it could not be found out where the data ends that is to become
-// the db's.
-func (m *Provisioner) WALEndUnknown(dbUID string) bool { return m.endUnknownFor == dbUID }
-
-// DidNotStream reports whether the data was tried as that db's, and did not stream.
-func (m *Provisioner) FailedToStream(dbUID string) bool { return m.notStreamingAs == dbUID }
 
 // RemoveOldData removes old data directories once the new copy streams, if nothing in them can
 // be missing from the cluster's history (doc/protocol.md K9).
@@ -109,6 +101,8 @@ type Runner interface {
 	// ResetInstanceState drops what was known of an instance that was stopped, or was run
 	// otherwise than by StartWithConfig.
 	ResetInstanceState()
+	// Apply passes a result to the reconciler's state.
+	Apply(reconcile.Result)
 	SetWaiting(what string)
 	RecordProgress()
 	SetTransferProgress(*cluster.BaseBackupProgress)
@@ -118,7 +112,7 @@ type Runner interface {
 
 // Attempt is an attempt to make the data here a standby's.
 type Attempt struct {
-	Way       reconcile.Way
+	Method    reconcile.ResyncMethod
 	Succeeded bool
 	From      string // keeper of the followed db
 	Duration  time.Duration
@@ -132,7 +126,7 @@ func (m *Provisioner) forgotten() error { m.opts.Runner.ResetInstanceState(); re
 func (m *Provisioner) Save(edit func(*state.State)) error {
 	cd := m.opts.Cluster.View().Data
 	err := m.opts.Saved.Update(func(s *state.State) {
-		s.Origin = s.Origin.Under(cd)
+		s.Origin = s.Origin.UsedIn(cd)
 		edit(s)
 	})
 	m.opts.Monitor.RequestRefresh()

@@ -20,10 +20,6 @@ import (
 // connections; a copy is made when it takes longer.
 const followLimit = 20 * time.Second
 
-// FindWALEndTimeout is how long the recovery of data that is to rejoin may take; a copy
-// is made when it takes longer.
-const FindWALEndTimeout = 5 * time.Minute
-
 // FindEnd runs the instance by itself until it has recovered all its WAL. If recovery
 // fails, the end stays unknown and is not searched again for this db.
 func (m *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
@@ -33,7 +29,7 @@ func (m *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 		return errors.Join(stopErr, ctx.Err())
 	}
 	if err != nil {
-		m.endUnknownFor = run.DB.UID
+		m.opts.Runner.Apply(reconcile.RejoinFailed{DB: run.DB.UID, Phase: reconcile.RejoinEndNotFound})
 		m.Logger.Warn("the data here does not recover by itself, so it is not known what it holds", zap.Error(err))
 		return nil
 	}
@@ -43,7 +39,7 @@ func (m *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 }
 
 func (m *Provisioner) recoverAlone(ctx context.Context, run reconcile.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, FindWALEndTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
 	defer cancel()
 	if err := m.opts.Runner.StartWithConfig(ctx, run); err != nil {
 		return err
@@ -68,11 +64,11 @@ var errPromotedByHand = errors.New("it was promoted by hand meanwhile")
 // the cluster its address, which strict access needs.
 func (m *Provisioner) beginRejoin(step reconcile.Resync) error {
 	return m.Save(func(s *state.State) {
-		untouched := state.Rejoin{NoWAL: s.Rejoin.NoWAL, WentBack: step.WentBack, Asked: step.CopyAsked}
+		untouched := state.Rejoin{WALStarved: s.Rejoin.WALStarved, DiskRolledBack: step.KeepOldData, Forced: step.Forced}
 		if !s.DB.Initializing || s.Rejoin.DB == s.DB.UID {
 			untouched.DB = step.DB.UID
 		}
-		s.Rejoin, s.DB = untouched, reconcile.DBState{UID: step.DB.UID, Initializing: true}
+		s.Rejoin, s.DB = untouched, state.DB{UID: step.DB.UID, Initializing: true}
 	})
 }
 
@@ -96,7 +92,7 @@ func (m *Provisioner) follow(ctx context.Context, run reconcile.Run) (bool, erro
 	if look, lookErr := m.opts.DataDirectory.Inspect(ctx); lookErr != nil || !look.StandbySignal {
 		return false, errors.Join(err, cmp.Or(lookErr, errPromotedByHand))
 	}
-	m.notStreamingAs = run.DB.UID
+	m.opts.Runner.Apply(reconcile.RejoinFailed{DB: run.DB.UID, Phase: reconcile.RejoinFollowFailed})
 	m.opts.Monitor.SetWALEnd(was) // what has come since is the cluster's
 	m.Logger.Warn("the data here fits, but does not stream", zap.Error(err))
 	return false, nil

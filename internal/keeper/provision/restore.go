@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -59,8 +60,8 @@ func (m *Provisioner) recordAdopted(ctx context.Context, run reconcile.Run) erro
 	}
 	m.opts.Monitor.SetWALEnd(monitor.WALEnd{})
 	return m.Save(func(s *state.State) {
-		s.Promotion, s.Followed, s.Rejoin.Asked = state.Promotion{}, state.Followed{}, false
-		s.DB = reconcile.DBState{UID: run.DB.UID, InitPGParameters: params}
+		s.Promotion, s.Followed, s.Rejoin.Forced = state.Promotion{}, state.Followed{}, false
+		s.DB = state.DB{UID: run.DB.UID, InitPGParameters: params}
 	})
 }
 
@@ -74,7 +75,7 @@ func (m *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 	}
 	m.Logger.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("data is there", st.Data))
 	err := m.Save(func(s *state.State) {
-		s.Restored, s.DB = st, reconcile.DBState{UID: run.DB.UID, Initializing: true}
+		s.Restored, s.DB = st, state.DB{UID: run.DB.UID, Initializing: true}
 	})
 	if err != nil {
 		return err
@@ -109,7 +110,7 @@ func (m *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 		}
 	}
 	config := run.Config
-	if st.Started && !look.RecoverySignal && run.Mode == reconcile.Primary {
+	if st.Started && !look.RecoverySignal && run.Mode == pgconfig.Primary {
 		config.Recovery = nil // it is over, and would not reach its target once more
 	}
 	if err := m.opts.Postmaster.Start(ctx, config, true); err != nil {

@@ -12,6 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -22,7 +23,7 @@ import (
 // InitNew makes a new data directory. What is there already is set aside.
 func (m *Provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
 	m.Logger.Info("initializing the database cluster", zap.String("db", run.DB.UID))
-	if err := m.Save(func(s *state.State) { s.DB = reconcile.DBState{UID: run.DB.UID, Initializing: true} }); err != nil {
+	if err := m.Save(func(s *state.State) { s.DB = state.DB{UID: run.DB.UID, Initializing: true} }); err != nil {
 		return err
 	}
 	if err := errors.Join(m.opts.Runner.Stop(ctx), m.forgotten()); err != nil {
@@ -94,10 +95,12 @@ func (m *Provisioner) previous(ctx context.Context, run reconcile.Run) (map[stri
 	var left []conf.Warning
 	if run.DB.Spec.IncludePreviousConfig {
 		taken, left = conf.Existing(e.Parameters)
-		taken = run.OwnArchive(taken)
+		if run.ForeignArchive {
+			taken = pgconfig.OmitForeignArchive(run.DB, taken)
+		}
 	}
-	if why := run.Prepared(e.Prepared, taken); why != "" {
-		return nil, errors.New(why)
+	if err := pgconfig.CheckPreparedTransactions(run.DB, e.Prepared, taken); err != nil {
+		return nil, err
 	}
 	if e.SavedIn == "" {
 		return taken, nil // it was a keeper's before, or is new
@@ -119,10 +122,10 @@ func (m *Provisioner) ready(ctx context.Context) error {
 // Resync makes the data directory a copy of the followed db's. The old one is
 // touched only once the new one is complete, but for a rewind.
 func (m *Provisioner) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
-	if len(step.Ways) == 0 {
+	if len(step.Methods) == 0 {
 		return m.copied(step.Run)
 	}
-	if note := m.opts.Saved.State().Rejoin.Copy; note != "" {
+	if note := m.opts.Saved.State().Rejoin.BackupID; note != "" {
 		if done, err := m.opts.DataDirectory.FinishBaseBackup(note); done || err != nil {
 			return err // decided again: the data is another
 		}
@@ -136,10 +139,10 @@ func (m *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 	if err := m.beginRejoin(step); err != nil {
 		return err
 	}
-	if slices.Contains(step.Ways, reconcile.Follow) {
+	if slices.Contains(step.Methods, reconcile.Follow) {
 		done, err := m.follow(ctx, step.Run)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: reconcile.Follow, Succeeded: done})
+			m.noteAttempt(followed, began, Attempt{Method: reconcile.Follow, Succeeded: done})
 		}
 		if done || err != nil {
 			return err
@@ -152,11 +155,11 @@ func (m *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 		ApplicationName: "copy_" + conf.ApplicationName(step.DB.UID), Slot: conf.SlotName(step.DB.UID),
 	})
 	m.Logger.Info("syncing from followed db", zap.String("followedDB", step.FollowedDB), zap.String("keeper", followed.Spec.KeeperUID))
-	if slices.Contains(step.Ways, reconcile.Rewind) {
+	if slices.Contains(step.Methods, reconcile.Rewind) {
 		began = time.Now()
 		done, err := m.rewind(ctx, step.Run, from)
 		if err == nil {
-			m.noteAttempt(followed, began, Attempt{Way: reconcile.Rewind, Succeeded: done})
+			m.noteAttempt(followed, began, Attempt{Method: reconcile.Rewind, Succeeded: done})
 		}
 		if done || err != nil {
 			return err
@@ -167,7 +170,7 @@ func (m *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 
 // copyFrom replaces the data directory by a copy of the source's, once that is complete.
 func (m *Provisioner) copyFrom(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) error {
-	m.notStreamingAs = "" // if this fails, the source may have been away before
+	m.opts.Runner.Apply(reconcile.BaseBackupBegun{})
 	if err := m.pauseCopies(ctx); err != nil {
 		return err
 	}
@@ -180,9 +183,9 @@ func (m *Provisioner) copyFrom(ctx context.Context, in reconcile.Input, step rec
 		return err
 	}
 	r := m.opts.Saved.State().Rejoin
-	old.Exact = old.Exact && !r.Keeps()
+	old.Exact = old.Exact && !r.KeepsOldData()
 	m.copyNumber++
-	r.Copy, r.CopyOf = fmt.Sprintf("%s-%d", m.opts.BootUUID, m.copyNumber), step.FollowedDB
+	r.BackupID, r.BackupSource = fmt.Sprintf("%s-%d", m.opts.BootUUID, m.copyNumber), step.FollowedDB
 	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = r }); err != nil {
 		return err
 	}
@@ -190,11 +193,11 @@ func (m *Provisioner) copyFrom(ctx context.Context, in reconcile.Input, step rec
 	m.copies.failed() // until it has succeeded
 	defer m.opts.Runner.SetTransferProgress(nil)
 	began := time.Now()
-	err = m.opts.DataDirectory.BaseBackup(ctx, from, postgresql.BackupMetadata{ID: r.Copy, AsideNote: old.encode()}, func(line string) {
+	err = m.opts.DataDirectory.BaseBackup(ctx, from, postgresql.BackupMetadata{ID: r.BackupID, AsideNote: old.encode()}, func(line string) {
 		m.Logger.Info("pg_basebackup", zap.String("progress", line))
 		m.noteProgress(line)
 	})
-	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Way: reconcile.Copy, Succeeded: err == nil, Size: size})
+	m.noteAttempt(in.Data.DBs[step.FollowedDB], began, Attempt{Method: reconcile.BaseBackup, Succeeded: err == nil, Size: size})
 	if err != nil {
 		if m.opts.Client.CheckReplicationLogin(ctx, from) != nil {
 			m.copies = before // the source is away, and is copied as soon as it is back
@@ -224,8 +227,8 @@ func (m *Provisioner) copied(run reconcile.Run) error {
 	m.asides.done = false
 	m.opts.Monitor.SetWALEnd(monitor.WALEnd{}) // it is other data
 	err := m.Save(func(s *state.State) {
-		s.Promotion, s.Followed, s.DB.Initializing = state.Promotion{}, s.Followed.When(run), false
-		if of := s.Rejoin.CopyOf; of != "" {
+		s.Promotion, s.Followed, s.DB.Initializing = state.Promotion{}, run.Followed(s.Followed), false
+		if of := s.Rejoin.BackupSource; of != "" {
 			s.Followed.DB = of // the run's may have been elected since this keeper was killed
 		}
 	})
@@ -252,7 +255,7 @@ func (m *Provisioner) rewind(ctx context.Context, run reconcile.Run, from postgr
 		}
 		return false, err
 	}
-	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{NoWAL: s.Rejoin.NoWAL} }); err != nil {
+	if err := m.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{WALStarved: s.Rejoin.WALStarved} }); err != nil {
 		return false, err
 	}
 	e := m.opts.Monitor.Observation().Report.WALEnd

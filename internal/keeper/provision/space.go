@@ -26,7 +26,7 @@ func (m *Provisioner) makeRoom(ctx context.Context, in reconcile.Input, step rec
 	if from.Tablespaces = s.Tablespaces; !s.Estimated {
 		size = megabytes(s.Needed)
 	}
-	removeFirst, why := planCopySpace(s, m.opts.WithoutAside && !m.opts.Saved.State().Rejoin.Keeps())
+	removeFirst, why := planCopySpace(s, m.opts.WithoutAside && !m.opts.Saved.State().Rejoin.KeepsOldData())
 	m.opts.Runner.Refuse(why)
 	if why != "" {
 		return from, "", errors.New(why)
@@ -60,10 +60,9 @@ func (m *Provisioner) CheckSpace(ctx context.Context, from postgresql.Source, ma
 // It returns the space that there is now.
 func (m *Provisioner) clearAsides(ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source) (postgresql.Space, error) {
 	followed := in.Data.DBs[step.FollowedDB]
-	l := lineage{systemID: followed.Status.SystemID, history: followed.Status.TimelinesHistory}
-	l.timeline, l.position = in.FollowedAt(followed)
-	if r := in.Followed; r != nil && r.UID == followed.UID && r.Healthy {
-		l.history = r.TimelinesHistory
+	r := in.FollowedReport(followed)
+	l := lineage{
+		systemID: followed.Status.SystemID, timeline: r.TimelineID, position: r.XLogPos, history: r.TimelinesHistory,
 	}
 	if err := m.asides.dropExpendable(ctx, in.Data.Cluster.UID, l, func(string, aside) {}); err != nil {
 		return postgresql.Space{}, err

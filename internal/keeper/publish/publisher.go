@@ -46,7 +46,7 @@ type Options struct {
 	NewUID        func() string
 	Vital         *health.Loop // reports that Run goes on
 	// Info returns what there is to publish, and when the instance was last looked at.
-	Info func() (info cluster.KeeperInfo, looked time.Duration)
+	Info func() (info cluster.KeeperInfo, looked mono.Time)
 	// News asks for a look whether there is something to publish. Done reports that something
 	// was published.
 	News, Done mono.Signal
@@ -87,13 +87,14 @@ func (p *Publisher) Last() Publication {
 func (p *Publisher) loop(ctx context.Context) {
 	defer p.opts.Vital.Suspend()
 	var last cluster.KeeperInfo
-	var next, sent, pause time.Duration
+	var next, sent mono.Time
+	var pause time.Duration
 	for p.opts.News.Wait(ctx, pause, nil) {
 		v, now := p.opts.Cluster.View(), p.Clock()
 		info, looked := p.opts.Info()
 		if sent != 0 {
 			// A shorter interval counts at once: others judge silence by it.
-			next = min(next, sent+v.Settings().SleepInterval.Duration)
+			next = min(next, sent.Add(v.Settings().SleepInterval.Duration))
 		}
 		// What an election waits for counts as news even when it is none.
 		asked := v.CutAt > sent && looked >= v.CutAt
@@ -106,14 +107,14 @@ func (p *Publisher) loop(ctx context.Context) {
 			if err == nil {
 				last = info
 				p.opts.Done.Notify()
-				next = now + v.Settings().SleepInterval.Duration
+				next = now.Add(v.Settings().SleepInterval.Duration)
 				p.LogTransition("publish", "", zap.InfoLevel, "publishing again")
 			} else {
-				sent, next = 0, p.Clock()+time.Second
+				sent, next = 0, p.Clock().Add(time.Second)
 				p.LogTransition("publish", "down", zap.ErrorLevel, "cannot publish keeper info", zap.Error(err))
 			}
 		}
-		pause = max(0, next-p.Clock())
+		pause = max(0, p.Clock.Until(next))
 		p.opts.Vital.Beat(pause + p.opts.Cluster.Turn())
 	}
 }
@@ -188,7 +189,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 // and then it must not take the place of a later report (doc/protocol.md C7).
 func (p *Publisher) put(ctx context.Context) error {
 	v := p.opts.Cluster.View() // before the info, which may know of later cluster data
-	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, cluster.MinInfoTTL), mono.Time(p.Clock()))
+	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, cluster.MinInfoTTL), p.Clock())
 	if err != nil {
 		return fmt.Errorf("keep the lease of the keeper info: %w", err)
 	}

@@ -28,7 +28,7 @@ func TestOnlyAnElectedMasterAwaitsTheRoute(t *testing.T) {
 		{"no master", data("", ""), false},
 		{"no cluster data", nil, false},
 	} {
-		if got := AwaitsRoute(c.data, "keeper0"); got != c.want {
+		if got := awaitsRoute(c.data, "keeper0"); got != c.want {
 			t.Errorf("%s: got %t, want %t", c.name, got, c.want)
 		}
 	}

@@ -25,14 +25,17 @@ func TestAStandbyIsAwaitedWhileCommitsMayWaitForIt(t *testing.T) {
 		cd := world().Data
 		cd.DBs["db1"].Status.CurrentGeneration = cd.DBs["db1"].Generation
 		tt.edit(cd)
-		if got := Awaited(cd, tt.db); got != tt.want {
+		if got := BlocksCommits(cd, tt.db); got != tt.want {
 			t.Errorf("%s: awaited %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
 
 func TestAStandbyIsReplaceableWhileEnoughAreLeft(t *testing.T) {
-	no, yes, two, none := false, true, uint16(2), uint16(0)
+	no := false
+	yes := true
+	two := uint16(2)
+	none := uint16(0)
 	for _, tt := range []struct {
 		name string
 		edit func(cd *cluster.ClusterData, third *cluster.DB)
@@ -65,23 +68,6 @@ func TestAStandbyIsReplaceableWhileEnoughAreLeft(t *testing.T) {
 	}
 }
 
-func TestLinesAtTheEndOfAFile(t *testing.T) {
-	for _, tt := range []struct {
-		hba, lines []string
-		want       bool
-	}{
-		{[]string{"a", "b", "c"}, []string{"b", "c"}, true},
-		{[]string{"b", "c"}, []string{"b", "c"}, true},
-		{[]string{"b", "c", "a"}, []string{"b", "c"}, false},
-		{[]string{"c"}, []string{"b", "c"}, false},
-		{nil, nil, true},
-	} {
-		if got := EndsWith(tt.hba, tt.lines); got != tt.want {
-			t.Errorf("EndsWith(%q, %q) = %t", tt.hba, tt.lines, got)
-		}
-	}
-}
-
 func TestALowerLimitIsKnownToAStandbyThatHasMore(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -89,31 +75,31 @@ func TestALowerLimitIsKnownToAStandbyThatHasMore(t *testing.T) {
 		want bool
 	}{
 		{"lower", func(*Input) {}, true},
-		{"the same", func(in *Input) { in.Own.Applied.Parameters["max_connections"] = "120" }, false},
-		{"higher", func(in *Input) { in.Own.Applied.Parameters["max_connections"] = "110" }, false},
+		{"the same", func(in *Input) { in.State.Applied.Parameters["max_connections"] = "120" }, false},
+		{"higher", func(in *Input) { in.State.Applied.Parameters["max_connections"] = "110" }, false},
 		{"without cluster data", func(in *Input) { in.Data = nil }, false},
-		{"of a running primary", func(in *Input) { in.Seen.StandbySignal = false }, false},
+		{"of a running primary", func(in *Input) { in.Observed.StandbySignal = false }, false},
 		{"of one that was stopped to become a standby", func(in *Input) {
-			in.Seen.StandbySignal, in.Seen.Running = false, false
-			in.Own.Applied.Parameters["max_connections"] = "120" // which waited for a restart
+			in.Observed.StandbySignal, in.Observed.Running = false, false
+			in.State.Applied.Parameters["max_connections"] = "120" // which waited for a restart
 		}, true},
-		{"of one that was stopped and is elected", func(in *Input) { in.Seen.StandbySignal, in.Seen.Running = false, false; elect(in) }, false},
+		{"of one that was stopped and is elected", func(in *Input) { in.Observed.StandbySignal, in.Observed.Running = false, false; elect(in) }, false},
 		{"of one that was stopped and has no db", func(in *Input) {
-			in.Seen.StandbySignal, in.Seen.Running = false, false
+			in.Observed.StandbySignal, in.Observed.Running = false, false
 			delete(in.Data.DBs, "db2")
 		}, false},
 		{"without a db", func(in *Input) { delete(in.Data.DBs, "db2") }, false},
-		{"unknown what is in force", func(in *Input) { in.Own.Applied = nil }, true},
+		{"unknown what is in force", func(in *Input) { in.State.Applied = nil }, true},
 		{"no number", func(in *Input) {
 			in.Data.DBs["db2"].Spec.PGParameters = map[string]string{"max_connections": "few"}
 		}, false},
-		{"no number before", func(in *Input) { in.Own.Applied.Parameters["max_connections"] = "many" }, false},
+		{"no number before", func(in *Input) { in.State.Applied.Parameters["max_connections"] = "many" }, false},
 	} {
 		in := standbyWorld()
 		raised(&in)
 		lowered(&in, 200)
 		tt.edit(&in)
-		if got := in.Lowers(); got != tt.want {
+		if got := in.NeedsStandbyMinimums(); got != tt.want {
 			t.Errorf("%s: %t, want %t", tt.name, got, tt.want)
 		}
 	}

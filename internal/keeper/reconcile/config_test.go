@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -27,12 +28,12 @@ func TestANewClusterWithScramHasNoMD5Lines(t *testing.T) {
 		{"unless it is told", true, 13, "scram-sha-256", "scram-sha-256"},
 	} {
 		in := world()
-		in.Own.Scram, in.Own.MajorVersion = tt.scram, tt.major
+		in.Observed.SCRAM, in.Observed.MajorVersion = tt.scram, tt.major
 		db := in.Data.DBs["db1"]
 		if tt.encryption != "" {
 			db.Spec.PGParameters = map[string]string{"password_encryption": tt.encryption}
 		}
-		if got := in.Config(db, Primary, false).HBA; !slices.Contains(got, "host all all 0.0.0.0/0 "+tt.want) {
+		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).HBA; !slices.Contains(got, "host all all 0.0.0.0/0 "+tt.want) {
 			t.Errorf("%s: pg_hba.conf is %q, want users asked by %s", tt.name, got, tt.want)
 		}
 	}
@@ -44,18 +45,18 @@ func TestASwitchoverBoundsTheEndOfWALSenders(t *testing.T) {
 	for _, tt := range []struct {
 		major int
 		phase cluster.SwitchoverPhase // "": none
-		mode  Mode
+		mode  pgconfig.Mode
 		want  string
 	}{
-		{19, cluster.Preparing, Primary, "5s"}, {19, cluster.Stopping, Primary, "5s"}, {19, cluster.RollingBack, Primary, ""},
-		{19, "", Primary, ""}, {18, cluster.Preparing, Primary, ""}, {19, cluster.Stopping, Parked, ""},
+		{19, cluster.Preparing, pgconfig.Primary, "5s"}, {19, cluster.Stopping, pgconfig.Primary, "5s"}, {19, cluster.RollingBack, pgconfig.Primary, ""},
+		{19, "", pgconfig.Primary, ""}, {18, cluster.Preparing, pgconfig.Primary, ""}, {19, cluster.Stopping, pgconfig.Parked, ""},
 	} {
 		in := world()
-		in.Own.MajorVersion = tt.major
+		in.Observed.MajorVersion = tt.major
 		if tt.phase != "" {
 			in.Switchover = &cluster.Switchover{ClusterUID: "c", Master: "db1", Target: "db2", Phase: tt.phase}
 		}
-		if got := in.Config(in.Data.DBs["db1"], tt.mode, false).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
+		if got := in.Renderer(in.Data.DBs["db1"]).Render(tt.mode, pgconfig.AllUsers).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
 			t.Errorf("PostgreSQL %d, switchover %q, %s: wal_sender_shutdown_timeout = %q, want %q", tt.major, tt.phase, tt.mode, got, tt.want)
 		}
 	}
@@ -63,32 +64,33 @@ func TestASwitchoverBoundsTheEndOfWALSenders(t *testing.T) {
 
 func TestWhoFindsNoWALSeldomLooksForIt(t *testing.T) {
 	deserted := func(in *Input) {
-		in.Seen.WithoutReceiver, in.Data.DBs["db1"].Status.Healthy = true, false
+		in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
+		in.Data.DBs["db1"].Status.Healthy = false
 	}
 	for _, tt := range []struct {
 		name string
-		mode Mode
+		mode pgconfig.Mode
 		edit func(in *Input, db *cluster.DB)
 		want string
 	}{
-		{"a standby that its master has left for long", Standby, func(*Input, *cluster.DB) {}, longRetry},
-		{"one that it has just left", Standby, func(in *Input, _ *cluster.DB) { in.Seen.WithoutReceiver = false }, "2s"},
-		{"one whose master is well", Standby, func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Status.Healthy = true }, "2s"},
-		{"one that follows nobody", Standby, func(_ *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }, "2s"},
-		{"one that follows a db that has gone", Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
-		{"a master, which looks for none", Primary, func(in *Input, db *cluster.DB) {
+		{"a standby that its master has left for long", pgconfig.Standby, func(*Input, *cluster.DB) {}, pgconfig.SlowRetry},
+		{"one that it has just left", pgconfig.Standby, func(in *Input, _ *cluster.DB) { in.State.NoReceiverSince = in.Now }, "2s"},
+		{"one whose master is well", pgconfig.Standby, func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Status.Healthy = true }, "2s"},
+		{"one that follows nobody", pgconfig.Standby, func(_ *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }, "2s"},
+		{"one that follows a db that has gone", pgconfig.Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
+		{"a master, which looks for none", pgconfig.Primary, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
-		{"an elected standby that is promoted", Parked, func(in *Input, db *cluster.DB) {
+		{"an elected standby that is promoted", pgconfig.Parked, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
-		{"where the user says how often", Standby, func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{retryInterval: "3s"} }, "3s"},
+		{"where the user says how often", pgconfig.Standby, func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{pgconfig.RetryInterval: "3s"} }, "3s"},
 	} {
 		in := standbyWorld()
 		deserted(&in)
 		db := in.Data.DBs["db2"]
 		tt.edit(&in, db)
-		if got := in.Config(db, tt.mode, false).Parameters[retryInterval]; got != tt.want {
+		if got := in.Renderer(db).Render(tt.mode, pgconfig.AllUsers).Parameters[pgconfig.RetryInterval]; got != tt.want {
 			t.Errorf("%s: looks every %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -126,7 +128,7 @@ func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
 		}
 		tt.edit(&in)
 		var got []string
-		for _, line := range in.Config(in.Data.DBs["db1"], Primary, false).HBA {
+		for _, line := range in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers).HBA {
 			if strings.HasPrefix(line, "host replication ") {
 				got = append(got, line)
 			}
@@ -144,8 +146,8 @@ func TestLogicalSlotsThatAreLostAreTold(t *testing.T) {
 		want  bool
 	}{{true, 16, true}, {true, 17, false}, {true, 0, false}, {false, 16, false}} {
 		in := world()
-		in.Data.Cluster.Spec.SyncLogicalSlots, in.Own.MajorVersion = &tt.asked, tt.major
-		got := slices.ContainsFunc(in.Ignored(in.Data.DBs["db1"]), func(w conf.Warning) bool { return w.Parameter == "syncLogicalSlots" })
+		in.Data.Cluster.Spec.SyncLogicalSlots, in.Observed.MajorVersion = &tt.asked, tt.major
+		got := slices.ContainsFunc(in.Renderer(in.Data.DBs["db1"]).Warnings(), func(w conf.Warning) bool { return w.Parameter == "syncLogicalSlots" })
 		if got != tt.want {
 			t.Errorf("PostgreSQL %d, asked for %t: told %t, want %t", tt.major, tt.asked, got, tt.want)
 		}
@@ -165,37 +167,23 @@ func TestWhichStandbysConsumersOfLogicalSlotsWaitFor(t *testing.T) {
 		{"the synchronous one", func(*Input) {}, "stolon_db2"},
 		{"none that is not listed", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, ""},
 		{"none that has gone", func(in *Input) { delete(in.Data.DBs, "db2") }, ""},
-		{"none without a slot", func(in *Input) { in.Seen.Slots = []Slot{} }, ""},
-		{"none whose slot is missing among others", func(in *Input) { in.Seen.Slots = []Slot{{Name: "mine"}} }, ""},
+		{"none without a slot", func(in *Input) { in.Observed.Slots = []Slot{} }, ""},
+		{"none whose slot is missing among others", func(in *Input) { in.Observed.Slots = []Slot{{Name: "mine"}} }, ""},
 		{"none where that isn't asked for", func(in *Input) { in.Data.Cluster.Spec.SyncLogicalSlots = nil }, ""},
 		{"without synchronous replication one that lives", async, "stolon_db2"},
 		{"not a sick one", func(in *Input) { async(in); in.Data.DBs["db2"].Status.Healthy = false }, ""},
 		{"nor one that is still copied", func(in *Input) { async(in); in.Data.DBs["db2"].Status.CurrentGeneration = 0 }, ""},
-		{"those of before, while nobody can look", func(in *Input) { in.Seen.Slots, in.Own.Applied.Parameters[waitedForSlots] = nil, "stolon_db9" }, "stolon_db9"},
-		{"none where those are not known either", func(in *Input) { in.Seen.Slots, in.Own.Applied = nil, nil }, ""},
+		{"those of before, while nobody can look", func(in *Input) {
+			in.Observed.Slots, in.State.Applied.Parameters[pgconfig.SyncStandbySlots] = nil, "stolon_db9"
+		}, "stolon_db9"},
+		{"none where those are not known either", func(in *Input) { in.Observed.Slots, in.State.Applied = nil, nil }, ""},
 	} {
 		in := world()
 		logical(&in)
 		tt.edit(&in)
-		if got := in.Config(in.Data.DBs["db1"], Primary, false).Parameters[waitedForSlots]; got != tt.want {
+		if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers).Parameters[pgconfig.SyncStandbySlots]; got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
-	}
-}
-
-func TestConfigurationsDifferInTheirRecovery(t *testing.T) {
-	plain, alone := conf.Config{}, conf.Config{Recovery: &conf.Recovery{Standby: true}}
-	other := conf.Config{Recovery: &conf.Recovery{Standby: true, PrimaryConninfo: "host=a"}}
-	for _, tt := range []struct {
-		a, b conf.Config
-		want bool
-	}{{plain, plain, true}, {alone, alone, true}, {plain, alone, false}, {alone, plain, false}, {alone, other, false}} {
-		if got := equalConfig(tt.a, tt.b); got != tt.want {
-			t.Errorf("same(%+v, %+v) = %t", tt.a.Recovery, tt.b.Recovery, got)
-		}
-	}
-	if got := whatDiffers(plain, other); got != "recovery settings" {
-		t.Errorf("what differs is %q", got)
 	}
 }
 
@@ -207,13 +195,13 @@ func TestParametersOfBeforeStayWhereThatIsAskedFor(t *testing.T) {
 	}{
 		{"asked for", func(*Input, *cluster.DB) {}, "9MB"},
 		{"not asked for", func(_ *Input, db *cluster.DB) { db.Spec.IncludePreviousConfig = false }, ""},
-		{"another db's", func(in *Input, _ *cluster.DB) { in.Own.State.UID = "db7" }, ""},
+		{"another db's", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db7" }, ""},
 	} {
 		in := world()
 		db := in.Data.DBs["db1"]
-		db.Spec.IncludePreviousConfig, in.Own.State.InitPGParameters = true, map[string]string{"work_mem": "9MB"}
+		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"work_mem": "9MB"}
 		tt.edit(&in, db)
-		if got := in.Config(db, Primary, false).Parameters["work_mem"]; got != tt.want {
+		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).Parameters["work_mem"]; got != tt.want {
 			t.Errorf("%s: work_mem = %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -222,8 +210,8 @@ func TestParametersOfBeforeStayWhereThatIsAskedFor(t *testing.T) {
 // A running instance keeps what it would need a restart for and that is worth none.
 func TestWhatARunningInstanceWasStartedWithStays(t *testing.T) {
 	in := standbyWorld()
-	in.Seen.TargetTimeline = "current"
-	got := in.withoutNeedlessRestart(in.Config(in.Data.DBs["db2"], Standby, false))
+	in.Observed.TargetTimeline = "current"
+	got := in.Renderer(in.Data.DBs["db2"]).RenderForReload(pgconfig.Standby, pgconfig.AllUsers)
 	if got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
 		t.Errorf("a standby recovers to %q", got.Recovery.TargetTimeline)
 	}
@@ -231,13 +219,14 @@ func TestWhatARunningInstanceWasStartedWithStays(t *testing.T) {
 
 // A standby streams only once it has replayed what it had at its start.
 func TestAReplayThatCommitsWaitForIsNotDelayed(t *testing.T) {
+	const applyDelay = "recovery_min_apply_delay"
 	tests := []struct {
 		name string
 		edit func(*Input)
 		want string
 	}{
 		{"it is listed", func(*Input) {}, "0"},
-		{"it has replayed that", func(in *Input) { in.Seen.Recovering = false }, "1h"},
+		{"it has replayed that", func(in *Input) { in.Observed.Recovering = false }, "1h"},
 		{"nobody waits for it", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, "1h"},
 		{"there is no master whose commits could wait", func(in *Input) { in.Data.Cluster.Status.Master = "" }, "1h"},
 		{"there is no delay", func(in *Input) { in.Data.DBs["db2"].Spec.PGParameters = nil }, ""},
@@ -245,9 +234,9 @@ func TestAReplayThatCommitsWaitForIsNotDelayed(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			in := standbyWorld()
-			in.Seen.Recovering, in.Data.DBs["db2"].Spec.PGParameters = true, map[string]string{applyDelay: "1h"}
+			in.Observed.Recovering, in.Data.DBs["db2"].Spec.PGParameters = true, map[string]string{applyDelay: "1h"}
 			tt.edit(&in)
-			if got := in.Config(in.Data.DBs["db2"], Standby, false).Parameters[applyDelay]; got != tt.want {
+			if got := in.Renderer(in.Data.DBs["db2"]).Render(pgconfig.Standby, pgconfig.AllUsers).Parameters[applyDelay]; got != tt.want {
 				t.Errorf("%s is %q, want %q", applyDelay, got, tt.want)
 			}
 		})

@@ -3,85 +3,94 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
 )
 
-// Foreign reports whether the data here is not the present cluster's, as far as
-// its keeper knows: it was made for another one, or for an unknown one; or it
-// was in use, and the cluster is to be made only now, as by cluster data that is
-// restored from the cluster's first moments.
-func (in Input) Foreign() bool {
-	if in.Data == nil || !in.Seen.Initialized && !in.Seen.Damaged {
+// HasForeignData reports whether the local data doesn't belong to the cluster in the store. Either it was created for
+// another or an unknown cluster, or it has been in use although the cluster is only initializing, as after the store
+// was restored from that time.
+func (in Input) HasForeignData() bool {
+	hasData := in.Observed.Initialized || in.Observed.Damaged
+	if in.Data == nil || !hasData {
 		return false
 	}
-	cl, uid := in.Data.Cluster, in.Own.State.UID
-	if cl.Status.Phase == cluster.Initializing && in.Own.State.Generation > 0 && !in.Own.OriginNew && cl.Status.Master != uid {
+
+	status, db, origin := in.Data.Cluster.Status, in.Stored.DB, in.Stored.Origin
+	wasInUse := db.Generation > 0 && !origin.New
+	if status.Phase == cluster.Initializing && wasInUse && status.Master != db.UID {
 		return true
 	}
-	return in.Data.DBs[uid] == nil && in.Own.Origin != cl.UID
+	return in.Data.DBs[db.UID] == nil && origin.ClusterUID != in.Data.Cluster.UID
 }
 
-// whose data it is.
-func (in Input) whose() string {
-	switch in.Own.Origin {
+// checkForeignData reports whether the local data must not be replaced for db, and why: it is foreign, and no operator
+// has allowed that. The store may have been wiped, restored, or swapped with another cluster's.
+func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
+	if !in.HasForeignData() || in.Records.DiscardAllowed {
+		return Reason{}, false
+	}
+
+	clusterUID, dataDir := in.Data.Cluster.UID, in.Process.Setup.DataDir
+	overInit := Because(event.InitOverForeignData, dataOwner(in), clusterUID, in.Process.KeeperUID, dataDir)
+	switch db.Spec.InitMode {
+	case cluster.InitNew:
+		return overInit, true
+	case cluster.InitExisting, cluster.InitPITR:
+		// Under another cluster UID these modes are an operator's explicit choice, which a wiped store can't produce.
+		return overInit, in.Stored.Origin.ClusterUID == clusterUID
+	case cluster.InitResync:
+		followed := pgconfig.Followed(in.Data, db)
+		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
+			followedUID := db.Spec.FollowConfig.DBUID
+			return Because(event.ResyncOverForeignData, dataOwner(in), clusterUID, followedUID, dataDir), true
+		}
+	}
+	return Reason{}, false
+}
+
+// explainWrongData returns why db, which should have its data already, can't run on the local data.
+func explainWrongData(in Input, db *cluster.DB) Reason {
+	found, keeperUID := in.Stored.DB.UID, in.Process.KeeperUID
+	switch {
+	case found == db.UID: // the disk is from before the resync completed
+		return Because(event.DataMissing, db.UID, keeperUID)
+	case in.HasForeignData() && in.Stored.Origin.ClusterUID != "":
+		return Because(event.StoreSwapped, found, db.UID, dataOwner(in), in.Data.Cluster.UID, keeperUID)
+	default:
+		return Because(event.DataSwapped, found, db.UID, keeperUID)
+	}
+}
+
+// dataOwner describes the cluster of foreign data, for a message.
+func dataOwner(in Input) string {
+	switch uid := in.Stored.Origin.ClusterUID; uid {
 	case "":
 		return "an unknown cluster"
 	case in.Data.Cluster.UID:
 		return "an earlier life of this cluster"
+	default:
+		return "cluster " + uid
 	}
-	return "cluster " + in.Own.Origin
 }
 
-// whyNotItsData returns why the db, which should have its data, is not run with what is
-// here.
-func (in Input) whyNotItsData(db *cluster.DB) Reason {
-	if in.Own.State.UID == db.UID { // its copy was never complete: the disk is of before that
-		return Because(event.DataMissing, db.UID, in.Own.KeeperUID)
+// checkPrimaryIsNewer reports whether the running primary was elected after the cluster data was written. It is then
+// left alone, whatever the cluster data says. The leading sentinel detects it too, and fences the proxies.
+func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
+	master, observed, local := in.Data.Master(), in.Observed, in.Stored.DB
+	if master == nil || master.UID == local.UID {
+		return Reason{}, false
 	}
-	if in.Foreign() && in.Own.Origin != "" {
-		return Because(event.StoreSwapped, in.Own.State.UID, db.UID, in.whose(), in.Data.Cluster.UID, in.Own.KeeperUID)
-	}
-	return Because(event.DataSwapped, in.Own.State.UID, db.UID, in.Own.KeeperUID)
-}
 
-// whyForeign returns why the data here must not be replaced for the db, no reason when it
-// may be: it is another cluster's, or was in use before the cluster began, and no operator
-// gave it up. The store was wiped, set back, or swapped with another cluster's.
-func (in Input) whyForeign(db *cluster.DB) Reason {
-	if !in.Foreign() || in.GivenUp {
-		return Reason{}
+	// An operator may have created this cluster from an older backup of another one, with the same system ID.
+	sameCluster := observed.SystemID == master.Status.SystemID && in.Stored.Origin.ClusterUID == in.Data.Cluster.UID
+	if !observed.Primary || !sameCluster || promotedManually(in) {
+		return Reason{}, false
 	}
-	switch db.Spec.InitMode {
-	case cluster.InitExisting, cluster.InitPITR:
-		if in.Own.Origin != in.Data.Cluster.UID {
-			return Reason{} // a wish that a wiped store can't come up with
-		}
-		fallthrough
-	case cluster.InitNew:
-		return Because(event.InitOverForeignData, in.whose(), in.Data.Cluster.UID, in.Own.KeeperUID, in.Own.DataDir)
-	case cluster.InitResync:
-		f := db.Spec.FollowConfig
-		if f == nil || in.Data.DBs[f.DBUID] == nil || in.Data.DBs[f.DBUID].Status.SystemID == in.Seen.SystemID {
-			return Reason{}
-		}
-		return Because(event.ResyncOverForeignData, in.whose(), in.Data.Cluster.UID, f.DBUID, in.Own.DataDir)
-	}
-	return Reason{}
-}
 
-// newerPrimary returns why the running primary is left alone whatever the cluster data
-// says, no reason when it isn't: it was elected after that was written. The leading
-// sentinel sees it too and cuts the proxies off.
-func (in Input) newerPrimary() Reason {
-	master := in.Data.Master()
-	if master == nil || !in.Seen.Primary || in.Own.State.UID == master.UID || in.Seen.SystemID != master.Status.SystemID {
-		return Reason{}
+	isNewer = observed.Timeline > master.Status.TimelineID
+	if db := in.Data.DBs[local.UID]; db != nil {
+		isNewer = local.Generation > db.Generation
 	}
-	if in.Own.Origin != in.Data.Cluster.UID || in.promotedByHand() {
-		return Reason{} // of another cluster: an operator may have made this one of an older copy
-	}
-	stored := in.Data.DBs[in.Own.State.UID]
-	if stored != nil && in.Own.State.Generation <= stored.Generation || stored == nil && in.Seen.Timeline <= master.Status.TimelineID {
-		return Reason{}
-	}
-	return Because(event.PrimaryNewer, in.Seen.Timeline, master.UID, master.Status.TimelineID, in.Own.KeeperUID)
+	why = Because(event.PrimaryNewer, observed.Timeline, master.UID, master.Status.TimelineID, in.Process.KeeperUID)
+	return why, isNewer
 }

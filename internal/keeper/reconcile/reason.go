@@ -1,8 +1,12 @@
 package reconcile
 
-import "stolon/internal/event"
+import (
+	"reflect"
 
-// Reason is why a step is taken, or why there is none. The zero value means no reason.
+	"stolon/internal/event"
+)
+
+// Reason says why a step is taken, or why there is none. The zero value means no reason.
 type Reason struct {
 	Code event.Code
 	args []any // the values of the code's parameters
@@ -13,6 +17,9 @@ func Because(code event.Code, args ...any) Reason { return Reason{code, args} }
 
 // Why returns the reason itself, so that every type that embeds a Reason is a Step.
 func (r Reason) Why() Reason { return r }
+
+// Equal reports whether r and other have the same code and arguments.
+func (r Reason) Equal(other Reason) bool { return reflect.DeepEqual(r, other) }
 
 // Problem returns the reason's text and remedy.
 func (r Reason) Problem() event.Problem { return event.Event{Code: r.Code, Args: r.args}.Problem() }

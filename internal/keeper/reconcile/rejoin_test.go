@@ -11,12 +11,12 @@ import (
 func TestWhatIsABeginningOfAnothersDataFollowsIt(t *testing.T) {
 	const segment = wal.LSN(16 << 20)
 	end := func(timeline uint64, position wal.LSN) func(*Input) {
-		return func(in *Input) { in.Own.End = End{State: EndFound, Timeline: timeline, Position: position} }
+		return func(in *Input) { in.Observed.End = &WALEnd{Timeline: timeline, Position: position} }
 	}
 	gone := func(uid string, healthy bool) func(*Input) {
 		return func(in *Input) {
-			in.Followed = followed(uid, healthy)
-			in.Followed.OlderWalFile = wal.SegmentName(1, segment, uint64(segment))
+			in.Records.Followed = followed(uid, healthy)
+			in.Records.Followed.OlderWalFile = wal.SegmentName(1, segment, uint64(segment))
 		}
 	}
 	for _, tt := range []struct {
@@ -28,11 +28,11 @@ func TestWhatIsABeginningOfAnothersDataFollowsIt(t *testing.T) {
 		{"it ends later", end(1, 101), false},
 		{"it is on the same timeline", end(2, 100), true},
 		{"and has more", end(2, 101), false},
-		{"which a later report shows to be less", func(in *Input) { end(2, 101)(in); in.Followed = followed("db2", true) }, true},
-		{"but not a report of another db", func(in *Input) { end(2, 101)(in); in.Followed = followed("db3", true) }, false},
-		{"nor one in bad health", func(in *Input) { end(2, 101)(in); in.Followed = followed("db2", false) }, false},
-		{"nobody knows where it ends", func(in *Input) { in.Own.End = End{} }, false},
-		{"it was tried in vain", func(in *Input) { in.Own.StreamingFailed = true }, false},
+		{"which a later report shows to be less", func(in *Input) { end(2, 101)(in); in.Records.Followed = followed("db2", true) }, true},
+		{"but not a report of another db", func(in *Input) { end(2, 101)(in); in.Records.Followed = followed("db3", true) }, false},
+		{"nor one in bad health", func(in *Input) { end(2, 101)(in); in.Records.Followed = followed("db2", false) }, false},
+		{"nobody knows where it ends", func(in *Input) { forgetWALEnd(in) }, false},
+		{"it was tried in vain", func(in *Input) { failRejoin(in, RejoinFollowFailed) }, false},
 		{"the WAL behind its end is gone", func(in *Input) { in.Data.DBs["db2"].Status.OlderWalFile = wal.SegmentName(1, segment, uint64(segment)) }, false},
 		{"by a later report", gone("db2", true), false},
 		{"but not by one of another db", gone("db3", true), true},
@@ -44,10 +44,10 @@ func TestWhatIsABeginningOfAnothersDataFollowsIt(t *testing.T) {
 		}, true},
 	} {
 		in := world()
-		resync(&in)
+		assignResync(&in)
 		ends(&in, 100)
 		tt.edit(&in)
-		if got := in.canFollowAsIs(in.Data.DBs["db2"]); got != tt.want {
+		if got := canFollow(in, in.DB(), in.FollowedReport(in.Data.DBs["db2"])); got != tt.want {
 			t.Errorf("%s: follows %t, want %t", tt.name, got, tt.want)
 		}
 	}

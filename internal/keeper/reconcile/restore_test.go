@@ -1,10 +1,11 @@
 package reconcile
 
 import (
-	"strings"
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
 )
 
 // first is world with a new db for keeper1, to be made in mode.
@@ -14,7 +15,7 @@ func first(mode cluster.InitMode, edit func(*Input, *cluster.DBSpec)) Input {
 	db := in.Data.DBs["db1"]
 	db.Spec.InitMode, db.Generation = mode, 1
 	db.Spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: "restore %d"}
-	in.Own.State = DBState{UID: "db0", Generation: 9}
+	in.Stored.DB = state.DB{UID: "db0", Generation: 9}
 	if edit != nil {
 		edit(&in, db.Spec)
 	}
@@ -26,15 +27,15 @@ func TestDataIsAdoptedOrRestored(t *testing.T) {
 		name string
 		in   Input
 		kind wanted
-		mode Mode
+		mode pgconfig.Mode
 	}{
-		{"existing data is adopted", first(cluster.InitExisting, nil), is[Adopt](), Primary},
-		{"a standby's is adopted as a standby, to be promoted", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Seen.StandbySignal = true }), is[Adopt](), Parked},
-		{"what runs is stopped before", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Seen.Running = true }), is[Stop](), ""},
-		{"nothing to adopt", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Seen.Initialized = false }), is[Refuse](), ""},
-		{"a backup is restored", first(cluster.InitPITR, nil), is[Restore](), Primary},
-		{"without any data here too", first(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Seen.Initialized = false }), is[Restore](), Primary},
-		{"what runs is stopped before a restore", first(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Seen.Running = true }), is[Stop](), ""},
+		{"existing data is adopted", first(cluster.InitExisting, nil), is[Adopt](), pgconfig.Primary},
+		{"a standby's is adopted as a standby, to be promoted", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Observed.StandbySignal = true }), is[Adopt](), pgconfig.Parked},
+		{"what runs is stopped before", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Observed.Running = true }), is[Stop](), ""},
+		{"nothing to adopt", first(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Observed.Initialized = false }), is[Refuse](), ""},
+		{"a backup is restored", first(cluster.InitPITR, nil), is[Restore](), pgconfig.Primary},
+		{"without any data here too", first(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Observed.Initialized = false }), is[Restore](), pgconfig.Primary},
+		{"what runs is stopped before a restore", first(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Observed.Running = true }), is[Stop](), ""},
 		{"a restore without a config is refused", first(cluster.InitPITR, func(_ *Input, s *cluster.DBSpec) { s.PITRConfig = nil }), is[Refuse](), ""},
 	}
 	for _, tt := range tests {
@@ -82,7 +83,7 @@ func TestABackupWithoutAnArchiveIsRestored(t *testing.T) {
 		edit func(*Input, *cluster.DBSpec)
 		want string
 	}{
-		{"without an archive", nil, noArchive},
+		{"without an archive", nil, pgconfig.NoArchive},
 		{"with one of the spec's parameters", func(_ *Input, s *cluster.DBSpec) {
 			s.PGParameters = map[string]string{"restore_command": "cp a/%f %p"}
 		}, ""},
@@ -111,11 +112,11 @@ func TestRestoredDataDoesNotArchive(t *testing.T) {
 		if p := step.Config.Parameters; p["archive_mode"] != tt.mode || p["archive_command"] != tt.command {
 			t.Errorf("%s: first start with archive_mode %q, archive_command %q", tt.name, p["archive_mode"], p["archive_command"])
 		}
-		if got := step.OwnArchive(came); len(got) != tt.kept {
+		if got := pgconfig.OmitForeignArchive(step.DB, came); !step.ForeignArchive || len(got) != tt.kept {
 			t.Errorf("%s: of the data's parameters %v stay", tt.name, got)
 		}
 	}
-	if adopted := runOf(Next(first(cluster.InitExisting, nil))); len(adopted.OwnArchive(came)) != 3 {
+	if adopted := runOf(Next(first(cluster.InitExisting, nil))); adopted.ForeignArchive {
 		t.Error("data that is adopted as the cluster's own loses its archive")
 	}
 }
@@ -132,65 +133,8 @@ func TestDataWithPreparedTransactionsKeepsRoomForThem(t *testing.T) {
 		{"the spec's wins", map[string]string{"max_prepared_transactions": "1"}, map[string]string{"max_prepared_transactions": "2"}, false},
 	} {
 		step := runOf(Next(first(cluster.InitExisting, func(_ *Input, s *cluster.DBSpec) { s.PGParameters = tt.spec })))
-		if why := step.Prepared(2, tt.taken); (why == "") != tt.fits {
-			t.Errorf("%s: Prepared = %q, want it to fit: %t", tt.name, why, tt.fits)
+		if err := pgconfig.CheckPreparedTransactions(step.DB, 2, tt.taken); (err == nil) != tt.fits {
+			t.Errorf("%s: CheckPreparedTransactions = %v, want it to fit: %t", tt.name, err, tt.fits)
 		}
-	}
-}
-
-// Which of several new values kept PostgreSQL from starting isn't known, so all of
-// them are tried again as soon as anything else is asked of one.
-func TestValuesThatPostgreSQLDidNotStartWithGoBack(t *testing.T) {
-	r := Refused{Reverted: map[string]Reverted{"shared_buffers": {Asked: "9TB", Before: "1GB"}, "max_connections": {Asked: "", Before: "200"}}}
-	for _, tt := range []struct {
-		name string
-		asks map[string]string
-		want int
-	}{
-		{"as long as they are asked for", map[string]string{"shared_buffers": "9TB", "work_mem": "1MB"}, 2},
-		{"not when one is corrected", map[string]string{"shared_buffers": "2GB"}, 0},
-		{"not when one is set that had been taken away", map[string]string{"shared_buffers": "9TB", "max_connections": "100"}, 0},
-	} {
-		if got := r.Before(&cluster.DB{Spec: &cluster.DBSpec{PGParameters: tt.asks}}); len(got) != tt.want {
-			t.Errorf("%s: %v go back, want %d", tt.name, got, tt.want)
-		}
-	}
-}
-
-func TestWhichLinesOfPgHBAPostgreSQLGets(t *testing.T) {
-	asked := []string{"host a", "host b"}
-	before := HBALines{Known: true, Lines: []string{"host old"}}
-	refused := &HBAFileError{Lines: asked, At: 1}
-	for _, tt := range []struct {
-		name    string
-		taken   HBALines
-		refused *HBAFileError
-		running bool
-		want    string
-	}{
-		{"new ones once it runs", HBALines{}, nil, true, "host a,host b"},
-		{"none at a start, before it was seen to take them", HBALines{}, nil, false, ""},
-		{"those that it took, also at a start", HBALines{Known: true, Lines: asked}, nil, false, "host a,host b"},
-		{"those of before, when it refuses the new ones", before, refused, true, "host old"},
-		{"the usual ones, when pgHBA wasn't set before", HBALines{Known: true}, refused, true, "usual"},
-		{"none, when it was empty before", HBALines{Known: true, Lines: []string{}}, refused, true, ""},
-		{"those before the one at fault, where there are none of before", HBALines{}, refused, true, "host a"},
-		{"new ones again, when others were refused", before, &HBAFileError{Lines: []string{"host c"}}, true, "host a,host b"},
-	} {
-		in := world()
-		in.Own.HBA, in.Own.Refused.HBA, in.Seen.Running = tt.taken, tt.refused, tt.running
-		in.Data.DBs["db1"].Spec.PGHBA = asked
-		lines := in.userHBA(in.Data.DBs["db1"])
-		if lines == nil {
-			lines = []string{"usual"}
-		}
-		if got := strings.Join(lines, ","); got != tt.want {
-			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
-		}
-	}
-	in := world()
-	in.Seen.Running = false
-	if got := in.userHBA(in.Data.DBs["db1"]); got != nil {
-		t.Errorf("where none are asked for it gets %q, want the usual ones", got)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -94,8 +96,8 @@ var worlds = []struct {
 	{"a standby", "db2", standbyWorld},
 	{"an elected standby", "db2", func() Input { in := standbyWorld(); elect(&in); return in }},
 	{"an instance to start as master", "db1", func() Input { in := world(); down(&in); return in }},
-	{"an old master to become a standby", "db4", func() Input { in := world(); resync(&in); ends(&in, 100); return in }},
-	{"a keeper with a db to make", "db1", func() Input { in := world(); made(&in); in.Own.Origin = "c"; return in }},
+	{"an old master to become a standby", "db4", func() Input { in := world(); assignResync(&in); ends(&in, 100); return in }},
+	{"a keeper with a db to make", "db1", func() Input { in := world(); made(&in); in.Stored.Origin.ClusterUID = "c"; return in }},
 	{"a standby cluster's master", "db1", func() Input {
 		return outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "fetch %f")
 	}},
@@ -111,20 +113,20 @@ type situation struct {
 
 var situations = []situation{
 	{"down", func(in *Input, _ *cluster.DB) { down(in) }},
-	{"running", func(in *Input, _ *cluster.DB) { in.Seen.Running = true }},
-	{"listening elsewhere", func(in *Input, _ *cluster.DB) { in.Seen.Address, in.Seen.Port = "host9", "5432" }},
-	{"unanswering", func(in *Input, _ *cluster.DB) { in.Seen.Answers, in.Seen.Primary = false, false }},
-	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Seen.StandbySignal = !in.Seen.StandbySignal }},
-	{"no data", func(in *Input, _ *cluster.DB) { in.Seen.Initialized = false }},
-	{"damaged", func(in *Input, _ *cluster.DB) { in.Seen.Initialized, in.Seen.Damaged = false, true }},
-	{"lingering", func(in *Input, _ *cluster.DB) { in.Seen.Lingers = true }},
-	{"new process", func(in *Input, _ *cluster.DB) { in.Own.BootUUID, in.Own.BootSeen = "new", false }},
-	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Own.KeeperUID) }},
-	{"another db's data", func(in *Input, _ *cluster.DB) { in.Own.State.UID = "db9" }},
-	{"begun", func(in *Input, db *cluster.DB) { in.Own.State = DBState{UID: db.UID, Initializing: true} }},
-	{"untouched", func(in *Input, _ *cluster.DB) { in.Own.InitNotBegun = true }},
-	{"later generation applied", func(in *Input, db *cluster.DB) { in.Own.State.Generation = db.Generation + 1 }},
-	{"no generation applied", func(in *Input, _ *cluster.DB) { in.Own.State.Generation = 0 }},
+	{"running", func(in *Input, _ *cluster.DB) { in.Observed.Running = true }},
+	{"listening elsewhere", func(in *Input, _ *cluster.DB) { in.Observed.Address, in.Observed.Port = "host9", "5432" }},
+	{"unanswering", func(in *Input, _ *cluster.DB) { in.Observed.Sampled, in.Observed.Primary = false, false }},
+	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Observed.StandbySignal = !in.Observed.StandbySignal }},
+	{"no data", func(in *Input, _ *cluster.DB) { in.Observed.Initialized = false }},
+	{"damaged", func(in *Input, _ *cluster.DB) { in.Observed.Initialized, in.Observed.Damaged = false, true }},
+	{"lingering", func(in *Input, _ *cluster.DB) { in.State.Zombie = Zombie{PID: 7, Since: in.Now} }},
+	{"new process", func(in *Input, _ *cluster.DB) { in.Process.BootUUID, in.Process.Registered = "new", false }},
+	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Process.KeeperUID) }},
+	{"another db's data", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db9" }},
+	{"begun", func(in *Input, db *cluster.DB) { in.Stored.DB = state.DB{UID: db.UID, Initializing: true} }},
+	{"untouched", func(in *Input, _ *cluster.DB) { in.Stored.Rejoin.DB = in.Stored.DB.UID }},
+	{"later generation applied", func(in *Input, db *cluster.DB) { in.Stored.DB.Generation = db.Generation + 1 }},
+	{"no generation applied", func(in *Input, _ *cluster.DB) { in.Stored.DB.Generation = 0 }},
 	{"new generation", func(_ *Input, db *cluster.DB) { db.Generation++ }},
 	{"another master", func(in *Input, _ *cluster.DB) { in.Data.Cluster.Status.Master = "db8" }},
 	{"not yet initialized", func(in *Input, _ *cluster.DB) { in.Data.Cluster.Status.Phase = cluster.Initializing }},
@@ -133,18 +135,18 @@ var situations = []situation{
 	{"initMode pitr", func(_ *Input, db *cluster.DB) {
 		db.Spec.InitMode, db.Spec.PITRConfig = cluster.InitPITR, &cluster.PITRConfig{}
 	}},
-	{"unknown configuration", func(in *Input, _ *cluster.DB) { in.Own.Applied = nil }},
+	{"unknown configuration", func(in *Input, _ *cluster.DB) { in.State.Applied = nil }},
 	{"unseen configuration", func(in *Input, _ *cluster.DB) {
-		if in.Own.Applied != nil {
-			in.Own.Applied.ListState = ListUnknown
+		if in.State.Applied != nil {
+			in.State.Applied.ListState = pgconfig.ListUnknown
 		}
 	}},
 	{"empty list", func(in *Input, _ *cluster.DB) { inForce(in, "") }},
 	{"another list", func(in *Input, _ *cluster.DB) { inForce(in, "stolon_db9") }},
-	{"users out", func(in *Input, _ *cluster.DB) { in.Own.UsersKeptOut = true }},
-	{"nobody in sync", func(in *Input, _ *cluster.DB) { in.Seen.InSync = nil }},
+	{"users out", func(in *Input, _ *cluster.DB) { in.State.UsersLockedOut = true }},
+	{"nobody in sync", func(in *Input, _ *cluster.DB) { in.Observed.InSync = nil }},
 	{"elected another", func(in *Input, _ *cluster.DB) {
-		if in.Own.KeeperUID == "keeper1" && in.Data.DBs["db1"] != nil {
+		if in.Process.KeeperUID == "keeper1" && in.Data.DBs["db1"] != nil {
 			elect(in)
 		}
 	}},
@@ -155,15 +157,15 @@ var situations = []situation{
 		db.Spec.PGParameters = map[string]string{"archive_mode": "on", "restore_command": "get %f"}
 	}},
 	{"a limit lowered", func(in *Input, _ *cluster.DB) {
-		in.Seen.Needed, in.Seen.InForce = map[string]int{"max_connections": 300}, map[string]int{"max_connections": 300}
+		in.Observed.StandbyMinimums = map[string]int{"max_connections": 300}
 	}},
-	{"files of before", func(in *Input, _ *cluster.DB) { in.Seen.TargetTimeline = "latest" }},
+	{"files of before", func(in *Input, _ *cluster.DB) { in.Observed.TargetTimeline = "latest" }},
 	{"its parameters of before", func(in *Input, db *cluster.DB) {
-		db.Spec.IncludePreviousConfig, in.Own.State.InitPGParameters = true, map[string]string{"archive_mode": "before"}
+		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"archive_mode": "before"}
 	}},
 	{"a follower gone", func(in *Input, db *cluster.DB) {
 		db.Spec.Followers = append(db.Spec.Followers, "db7")
-		in.Seen.Slots = append(in.Seen.Slots, Slot{Name: "stolon_db7", Active: true})
+		in.Observed.Slots = append(in.Observed.Slots, Slot{Name: "stolon_db7", Active: true})
 	}},
 	{"asynchronous", func(in *Input, _ *cluster.DB) {
 		off := false
@@ -172,16 +174,18 @@ var situations = []situation{
 			db.Spec.SynchronousReplication, db.Spec.SynchronousStandbys = false, nil
 		}
 	}},
-	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Seen.Slots = nil }},
+	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Observed.Slots = nil }},
 	{"other slots", func(in *Input, _ *cluster.DB) {
-		in.Seen.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true}}
+		in.Observed.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true}}
 	}},
-	{"slots of a master", func(in *Input, _ *cluster.DB) { in.Own.HasMasterSlots = true }},
+	{"slots of a master", func(in *Input, _ *cluster.DB) {
+		in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
+	}},
 	{"own slot asked for", func(_ *Input, db *cluster.DB) {
 		db.Spec.Followers, db.Spec.AdditionalReplicationSlots = append(db.Spec.Followers, db.UID), []string{"more"}
 	}},
-	{"restart due", func(in *Input, _ *cluster.DB) { in.Seen.PendingRestart = true }},
-	{"restarted", func(in *Input, _ *cluster.DB) { in.Own.Restarted = true }},
+	{"restart due", func(in *Input, _ *cluster.DB) { in.Observed.PendingRestart = true }},
+	{"restarted", func(in *Input, _ *cluster.DB) { in.State.Restart = RestartComplete }},
 	{"automatic restarts", func(in *Input, _ *cluster.DB) { on := true; in.Data.Cluster.Spec.AutomaticPgRestart = &on }},
 	{"standbys well", func(in *Input, _ *cluster.DB) {
 		for _, db := range in.Data.DBs {
@@ -193,21 +197,21 @@ var situations = []situation{
 			db.Status.Healthy = false
 		}
 	}},
-	{"just promoted", func(in *Input, db *cluster.DB) { in.Own.Promoted = db.UID }},
-	{"timeline noted", func(in *Input, _ *cluster.DB) { in.Own.NotedTimeline = in.Seen.Timeline }},
-	{"short data", func(in *Input, db *cluster.DB) { in.Own.DataBehindReport = db.UID }},
-	{"followed another", func(in *Input, _ *cluster.DB) { in.Own.Followed = "db0" }},
-	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.AmbiguousTimeline = true }},
-	{"unknown end", func(in *Input, _ *cluster.DB) { in.Own.End = End{} }},
-	{"end past the fork", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 1, Position: 101} }},
-	{"end on the same timeline", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 2, Position: 100} }},
-	{"end of a later timeline", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndFound, Timeline: 3, Position: 100} }},
-	{"no end to be found", func(in *Input, _ *cluster.DB) { in.Own.End = End{State: EndNotFound} }},
-	{"did not stream", func(in *Input, _ *cluster.DB) { in.Own.StreamingFailed = true }},
-	{"copied", func(in *Input, _ *cluster.DB) { in.Own.Copied = true }},
-	{"the followed one is further", func(in *Input, _ *cluster.DB) { in.Followed = followed("db2", true) }},
-	{"the followed one is sick", func(in *Input, _ *cluster.DB) { in.Followed = followed("db2", false) }},
-	{"news of a third one", func(in *Input, _ *cluster.DB) { in.Followed = followed("db3", true) }},
+	{"just promoted", func(in *Input, db *cluster.DB) { in.Stored.Promotion.DB = db.UID }},
+	{"timeline noted", func(in *Input, _ *cluster.DB) { in.State.RegisteredTimeline = in.Observed.Timeline }},
+	{"short data", func(in *Input, db *cluster.DB) { in.State.LostWALDB = db.UID }},
+	{"followed another", func(in *Input, _ *cluster.DB) { in.Stored.Followed.DB = "db0" }},
+	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.Records.AmbiguousTimeline = true }},
+	{"unknown end", func(in *Input, _ *cluster.DB) { forgetWALEnd(in) }},
+	{"end past the fork", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 1, Position: 101} }},
+	{"end on the same timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 2, Position: 100} }},
+	{"end of a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 3, Position: 100} }},
+	{"no end to be found", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinEndNotFound) }},
+	{"did not stream", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinFollowFailed) }},
+	{"copied", func(in *Input, _ *cluster.DB) { in.Observed.BackupComplete = true }},
+	{"the followed one is further", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db2", true) }},
+	{"the followed one is sick", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db2", false) }},
+	{"news of a third one", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db3", true) }},
 	{"nobody to follow", func(in *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }},
 	{"an unknown one to follow", func(_ *Input, db *cluster.DB) {
 		db.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db7"}
@@ -223,13 +227,13 @@ var situations = []situation{
 		}
 	}},
 	{"no rewind", func(_ *Input, db *cluster.DB) { db.Spec.UsePgrewind = !db.Spec.UsePgrewind }},
-	{"another system", func(in *Input, _ *cluster.DB) { in.Seen.SystemID = "8" }},
-	{"unknown system", func(in *Input, _ *cluster.DB) { in.Seen.SystemID = "" }},
-	{"another cluster's data", func(in *Input, _ *cluster.DB) { in.Own.Origin = "old" }},
-	{"of an unknown cluster", func(in *Input, _ *cluster.DB) { in.Own.Origin = "" }},
-	{"of a cluster never used", func(in *Input, _ *cluster.DB) { in.Own.OriginNew = true }},
-	{"given up", func(in *Input, _ *cluster.DB) { in.GivenUp = true }},
-	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Seen.Timeline = 3 }},
+	{"another system", func(in *Input, _ *cluster.DB) { in.Observed.SystemID = "8" }},
+	{"unknown system", func(in *Input, _ *cluster.DB) { in.Observed.SystemID = "" }},
+	{"another cluster's data", func(in *Input, _ *cluster.DB) { in.Stored.Origin.ClusterUID = "old" }},
+	{"of an unknown cluster", func(in *Input, _ *cluster.DB) { in.Stored.Origin.ClusterUID = "" }},
+	{"of a cluster never used", func(in *Input, _ *cluster.DB) { in.Stored.Origin.New = true }},
+	{"given up", func(in *Input, _ *cluster.DB) { in.Records.DiscardAllowed = true }},
+	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 3 }},
 	{"preparing a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Preparing) }},
 	{"stopping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Stopping) }},
 	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Shipping) }},
@@ -242,30 +246,34 @@ var situations = []situation{
 		in.Switchover = handingOver(db, cluster.Stopping)
 		in.Switchover.Master = "db7"
 	}},
-	{"done for it", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a1", Stopped: true} }},
-	{"failed for it", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a1", Failed: "it hangs"} }},
-	{"done for another attempt", func(in *Input, _ *cluster.DB) { in.Own.Handover = cluster.Handover{Attempt: "a0", Stopped: true} }},
-	{"to be killed for a drill", func(in *Input, _ *cluster.DB) { in.CrashAsked = true }},
-	{"killed for a drill", func(in *Input, _ *cluster.DB) { in.StaysDown = true }},
-	{"told to shut down", func(in *Input, _ *cluster.DB) { in.Own.ShutsDown = true }},
+	{"done for it", func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a1", Stopped: true} }},
+	{"failed for it", func(in *Input, _ *cluster.DB) {
+		in.State.Handover = cluster.Handover{Attempt: "a1", Failed: "it hangs"}
+	}},
+	{"done for another attempt", func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a0", Stopped: true} }},
+	{"to be killed for a drill", func(in *Input, _ *cluster.DB) { request(in, cluster.OpCrash) }},
+	{"killed for a drill", func(in *Input, _ *cluster.DB) { killForDrill(in) }},
+	{"told to shut down", func(in *Input, _ *cluster.DB) { in.State.StopCause = StoppedForSwitchover }},
 	{"logical slots", func(in *Input, _ *cluster.DB) {
 		on := true
-		in.Own.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
+		in.Observed.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
 	}},
-	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Own.MajorVersion = 16 }},
+	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Observed.MajorVersion = 16 }},
 	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
 	{"refused pgHBA", func(in *Input, _ *cluster.DB) {
-		in.Own.Refused.HBA = &HBAFileError{Lines: []string{"host a", "host b"}, At: 1}
+		in.State.Rollouts.HBA.Rejected = &pgconfig.Rejection[[]string]{Value: []string{"host a", "host b"}, Index: 1}
 	}},
-	{"old pgHBA", func(in *Input, _ *cluster.DB) { in.Own.HBA = HBALines{Known: true, Lines: []string{"host old"}} }},
+	{"old pgHBA", func(in *Input, _ *cluster.DB) {
+		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host old"})
+	}},
 	{"taken pgHBA", func(in *Input, _ *cluster.DB) {
-		in.Own.HBA = HBALines{Known: true, Lines: []string{"host a", "host b"}}
+		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host a", "host b"})
 	}},
 }
 
 func inForce(in *Input, names string) {
-	if in.Own.Applied != nil {
-		in.Own.Applied.Parameters[syncNames], in.Own.Applied.ListState = names, ListInForce
+	if in.State.Applied != nil {
+		in.State.Applied.Parameters[pgconfig.SyncStandbyNames], in.State.Applied.ListState = names, pgconfig.ListActive
 	}
 }
 
@@ -278,7 +286,10 @@ func handingOver(db *cluster.DB, phase cluster.SwitchoverPhase) *cluster.Switcho
 }
 
 // names are those of the steps in testdata/situations.txt, where they differ from the types'.
-var names = map[string]string{"Done": "none", "Idle": "none", "InitNew": "initdb", "FindEnd": "end", "ChangeSlots": "slots"}
+var names = map[string]string{
+	"Done": "none", "Idle": "none", "InitNew": "initdb", "FindWALEnd": "end", "ChangeSlots": "slots",
+	"RegisterTimeline": "note", "RecordGeneration": "record", "PrepareSwitchover": "prepare",
+}
 
 // told is a step in words: what is done, how, and why.
 func told(step Step) string {
@@ -291,7 +302,7 @@ func told(step Step) string {
 	}
 	run := runOf(step)
 	add(run.Mode != "", "as %s", run.Mode)
-	add(run.UsersKeptOut, "without users")
+	add(run.UsersLockedOut, "without users")
 	add(run.ForeignArchive, "without its archive")
 	slots, _ := step.(ChangeSlots)
 	switch s := step.(type) {
@@ -300,16 +311,16 @@ func told(step Step) string {
 	case Resync:
 		add(tries(s, Follow), "as it is")
 		add(tries(s, Rewind), "by a rewind")
-		add(len(s.Ways) == 0, "with the copy")
+		add(len(s.Methods) == 0, "with the copy")
 		add(true, "of %s", s.FollowedDB)
 	case Refuse:
 		add(s.Forked, "for a new copy")
 	case Promote:
 		add(true, "as primary")
 		slots = s.Slots
-	case Record:
+	case RecordGeneration:
 		add(s.Generation != 0, "%d", s.Generation)
-	case Prepare, StopForSwitchover:
+	case PrepareSwitchover, StopForSwitchover:
 		add(true, "for the switchover")
 	}
 	add(len(slots.Create) > 0, "+%v", slots.Create)
@@ -326,14 +337,14 @@ func told(step Step) string {
 
 // configured returns what is special about a configuration.
 func configured(c conf.Config) string {
-	out := []string{fmt.Sprintf("waits for %q", c.Parameters[syncNames])}
+	out := []string{fmt.Sprintf("waits for %q", c.Parameters[pgconfig.SyncStandbyNames])}
 	if lets(c) {
 		out = append(out, "users in")
 	}
 	if r := c.Recovery; r != nil {
 		out = append(out, fmt.Sprintf("follows %t to %s", r.PrimaryConninfo != "", r.TargetTimeline))
 	}
-	for name, usual := range map[string]string{retryInterval: "2s", "wal_keep_size": "128", "hot_standby": "on", "sync_replication_slots": "", "hot_standby_feedback": "", waitedForSlots: "", "archive_mode": ""} {
+	for name, usual := range map[string]string{pgconfig.RetryInterval: "2s", "wal_keep_size": "128", "hot_standby": "on", "sync_replication_slots": "", "hot_standby_feedback": "", pgconfig.SyncStandbySlots: "", "archive_mode": ""} {
 		if v := c.Parameters[name]; v != usual {
 			out = append(out, name+" "+v)
 		}

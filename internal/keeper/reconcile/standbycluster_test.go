@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
 )
 
 // outsideWorld is keeper2's world in a standby cluster that db2 leads.
@@ -18,8 +19,8 @@ func outsideWorld(s *cluster.StandbySettings, restore string) Input {
 		f.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: restore}
 	}
 	in.Data.DBs["db2"].Spec.FollowConfig = f
-	in.Own.Followed = ""
-	apply(&in, Standby, false)
+	in.Stored.Followed.DB = ""
+	apply(&in, pgconfig.Standby, false)
 	return in
 }
 
@@ -32,17 +33,17 @@ func TestAPrimaryOutsideIsFollowed(t *testing.T) {
 	if got := Next(outsideWorld(nil, "fetch %f %p")); !is[Done]().holds(got) {
 		t.Errorf("from the archive alone: %T (%s)", got, got.Why())
 	}
-	in.Own.Followed, in.AmbiguousTimeline = "db0", true
+	in.Stored.Followed.DB, in.Records.AmbiguousTimeline = "db0", true
 	if got := Next(in); !is[Done]().holds(got) {
 		t.Errorf("whatever db it followed before: %T (%s), want nothing", got, got.Why())
 	}
-	in.Own.NoWALForLong = true
+	starve(&in)
 	if got := Next(in); !is[Done]().holds(got) {
 		t.Errorf("without new WAL: %T (%s), want it to go on: there is no db to copy", got, got.Why())
 	}
 	down(&in)
 	start, ok := Next(in).(Start)
-	if !ok || start.Mode != Standby {
+	if !ok || start.Mode != pgconfig.Standby {
 		t.Fatalf("%T as %s, want a start as a standby", Next(in), start.Mode)
 	}
 	got := start.Config.Recovery.Parameters()
@@ -58,12 +59,14 @@ func TestAStandbyClusterIsPromotedFailClosed(t *testing.T) {
 	in := outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "")
 	in.Data.Cluster.Spec.Role = nil
 	db := in.Data.DBs["db2"]
-	db.Spec.Role, db.Spec.FollowConfig, db.Generation = cluster.RoleMaster, nil, 4
+	db.Spec.Role = cluster.RoleMaster
+	db.Spec.FollowConfig = nil
+	db.Generation = 4
 	step, ok := Next(in).(Reload)
-	if !ok || step.Config.Parameters[syncNames] != "stolonfakestandby" || step.Config.Recovery.PrimaryConninfo != "" {
-		t.Fatalf("%T with %q, want first a list that nobody can confirm", Next(in), step.Config.Parameters[syncNames])
+	if !ok || step.Config.Parameters[pgconfig.SyncStandbyNames] != "stolonfakestandby" || step.Config.Recovery.PrimaryConninfo != "" {
+		t.Fatalf("%T with %q, want first a list that nobody can confirm", Next(in), step.Config.Parameters[pgconfig.SyncStandbyNames])
 	}
-	in.Own.Applied = &Applied{step.Config, ListInForce}
+	in.State.Applied = &pgconfig.Applied{Config: step.Config, ListState: pgconfig.ListActive}
 	if got := Next(in); !is[Promote]().holds(got) {
 		t.Errorf("then %T (%s), want a promotion", got, got.Why())
 	}
@@ -73,7 +76,7 @@ func TestAStandbyClusterIsPromotedFailClosed(t *testing.T) {
 func TestDataOfAPrimaryOutsideIsAdoptedOrRestored(t *testing.T) {
 	outside := func(restore string) func(*Input, *cluster.DBSpec) {
 		return func(in *Input, s *cluster.DBSpec) {
-			in.Seen.StandbySignal = true
+			in.Observed.StandbySignal = true
 			s.Role = cluster.RoleStandby
 			s.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"}}
 			s.PITRConfig.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: "from the backup's"}
@@ -95,7 +98,7 @@ func TestDataOfAPrimaryOutsideIsAdoptedOrRestored(t *testing.T) {
 		{"or there is none", first(cluster.InitPITR, bare), is[Restore](), ""},
 	} {
 		got := runOf(Next(tt.in))
-		if !tt.kind.holds(Next(tt.in)) || got.Mode != Standby || !got.ForeignArchive || got.Config.Parameters["archive_mode"] != "off" {
+		if !tt.kind.holds(Next(tt.in)) || got.Mode != pgconfig.Standby || !got.ForeignArchive || got.Config.Parameters["archive_mode"] != "off" {
 			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in), got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
 		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore || r["primary_conninfo"] != "host=outside" {
 			t.Errorf("%s: recovers by %q and %q, want %q", tt.name, r["restore_command"], r["primary_conninfo"], tt.restore)

@@ -1,171 +1,236 @@
 package reconcile
 
-import (
-	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
-)
+import "stolon/internal/cluster"
 
-// Step is the next thing to do. Its type says what that is, and its fields are what it
-// takes to do it.
+// Step is the next thing to do. Its type says what, and its fields say how.
 //
-//	Done, Idle, Wait, Refuse           there is nothing to do now
-//	InitNew, Adopt, Restore, Resync    give the db its data
-//	FindEnd                            find out where the data ends
-//	DropMasterSlots                    drop users' slots of a former master
-//	Start, Stop, Restart, Crash, Promote  change what runs
-//	Reload, ChangeSlots                change how it runs
-//	Note, Record                       tell what was done
-//	Prepare, StopForSwitchover                  take part in a switchover
+//	Done, Idle, Wait, Refuse                      leave the instance as it is
+//	InitNew, Adopt, Restore, Resync, FindWALEnd   give the DB its data
+//	Start, Stop, Restart, Crash, Promote          change what runs
+//	Reload, ChangeSlots, DropMasterSlots          change how it runs
+//	RegisterTimeline, RecordGeneration            record what was done
+//	PrepareSwitchover, StopForSwitchover          hand the master role over
 type Step interface {
-	// Why returns the reason; its text is "" where the step speaks for itself.
+	// Why returns the reason for the step. It is the zero Reason if the step needs no explanation.
 	Why() Reason
+}
+
+// IsAction reports whether the step has to be executed. The others leave the instance as it is.
+func IsAction(step Step) bool {
+	switch step.(type) {
+	case Done, Idle, Wait, Refuse:
+		return false
+	default:
+		return true
+	}
+}
+
+// NeedsFreshRead reports whether the step is valid only if it was decided on a linearizable read of the store
+// (doc/protocol.md C6, K2). A refusal is, because it depends on Input.Records and may lead to a resync.
+func NeedsFreshRead(step Step) bool {
+	_, refuses := step.(Refuse)
+	return refuses || IsAction(step)
+}
+
+// PreservesWAL reports whether unarchived WAL must be spooled before the step, which may recycle, rewind or delete it
+// (doc/protocol.md K18), and whether the step is part of a resync. InitNew and Restore set the old data aside, with
+// its WAL.
+func PreservesWAL(step Step) (preserve, forResync bool) {
+	switch step.(type) {
+	case Start:
+		return true, false
+	case FindWALEnd, Resync:
+		return true, true
+	default:
+		return false, false
+	}
 }
 
 // Steps that leave the instance as it is.
 type (
-	// Done reports that the instance is as it should be.
-	Done struct{ Reason }
-	// Idle reports that nothing is asked of the instance, or that it may not be touched yet.
+	// Done means that the instance matches the cluster data. Its fields name the maintenance that is due.
+	Done struct {
+		Reason
+		// SetPasswords is true if the roles of a primary must get the current passwords.
+		SetPasswords bool
+		// ProbeResyncSource is the followed DB if it must be checked whether it could serve a base backup, because
+		// the standby has been without WAL for long. Otherwise it is nil.
+		ProbeResyncSource *cluster.DB
+	}
+
+	// Idle means that nothing is required of the instance, or that it must not be touched yet.
 	Idle struct{ Reason }
-	// Wait reports that something under way has to end first.
+
+	// Wait means that something in progress must finish first.
 	Wait struct{ Reason }
-	// Refuse reports that nothing may be done: an operator must act, or a new copy is needed.
+
+	// Refuse means that the cluster data can't be applied without an operator or a new base backup.
 	Refuse struct {
 		Reason
-		// Forked reports that the standby can't follow and needs that copy.
+		// Forked reports that the standby can't follow the master, so that the sentinel must replace its DB.
 		Forked bool
 	}
 )
 
-// Run is how an instance is to run.
-type Run struct {
-	DB           *cluster.DB // that it is
-	Mode         Mode
-	Config       conf.Config
-	UsersKeptOut bool // Config keeps users out
-	// ForeignArchive reports that the data comes with the settings of another cluster's
-	// archive, which are not taken over.
-	ForeignArchive bool
-}
-
-// ToRun returns how the instance is to run after a step that has a Run.
-func (r Run) ToRun() Run { return r }
-
-// Steps that give a db its data.
+// Steps that give a DB its data.
 type (
-	// InitNew makes a new data directory.
+	// InitNew creates a new data directory.
 	InitNew struct {
 		Reason
 		Run
 	}
-	// Adopt takes the data that is here as the db's.
+
+	// Adopt makes the existing data that of the DB.
 	Adopt struct {
 		Reason
 		Run
 	}
-	// Restore restores the db's data from a backup.
+
+	// Restore restores the DB from a backup.
 	Restore struct {
 		Reason
 		Run
 	}
-	// Resync makes the db a standby of the followed one.
+
+	// Resync makes the DB a standby of the followed DB.
 	Resync struct {
 		Reason
 		Run
 		FollowedDB string
-		// Ways are tried in this order, until one of them succeeds. Without any the copy
-		// is complete, and only has to be recorded.
-		Ways []Way
-		// WentBack reports that the disk went back, or that a standby was promoted by hand: the
-		// data may hold what no other has, whatever its positions say.
-		WentBack bool
-		// CopyAsked reports that an operator wants a copy, however well the data would fit.
-		CopyAsked bool
+		// Methods are tried in order until one succeeds. If there are none, the base backup is complete and only has
+		// to be recorded.
+		Methods []ResyncMethod
+		// KeepOldData reports that the data may contain transactions that exist nowhere else, regardless of its
+		// position: its disk was rolled back, or it was promoted manually.
+		KeepOldData bool
+		// Forced reports that an operator has requested a base backup.
+		Forced bool
 	}
-	// FindEnd finds out where the data ends.
-	FindEnd struct {
+
+	// FindWALEnd runs the instance without a source of WAL until it has replayed everything, and stops it.
+	FindWALEnd struct {
 		Reason
 		Run
 	}
 )
 
-// Way is how data becomes that of a standby.
-type Way string
+// ResyncMethod is a way to turn the local data into that of a standby. Its value is a metric label.
+type ResyncMethod string
 
+// The methods of a resync, from the cheapest to the most expensive.
 const (
-	Follow Way = "follow" // as it is, being a beginning of the followed db's
-	Rewind Way = "rewind" // once pg_rewind has undone what only the data here has
-	Copy   Way = "copy"   // by a copy of the followed db in its place
+	// Follow uses the data as it is, because its WAL is a prefix of the followed DB's.
+	Follow ResyncMethod = "follow"
+	// Rewind undoes the changes that the followed DB lacks with pg_rewind.
+	Rewind ResyncMethod = "rewind"
+	// BaseBackup replaces the data.
+	BaseBackup ResyncMethod = "copy"
 )
 
-// Steps that change what runs, or how.
+// Steps that change what runs, or how it runs.
 type (
 	// Start starts the instance.
 	Start struct {
 		Reason
 		Run
 	}
-	// Stop stops it.
-	Stop struct{ Reason }
-	// Restart restarts it, for parameters that need that.
-	Restart struct{ Reason }
-	// Crash ends it as a crash would, so that another DB is elected.
-	Crash struct{ Reason }
-	// Promote makes the running standby a primary.
+
+	// Stop stops the instance.
+	Stop struct {
+		Reason
+		Method StopMethod
+	}
+
+	// Restart announces a restart and stops the instance. The next step starts it.
+	Restart struct {
+		Reason
+		// Primary is true if a checkpoint should shorten the shutdown. A standby is drained instead.
+		Primary bool
+	}
+
+	// Crash stops the instance in immediate mode, for a drill.
+	Crash struct {
+		Reason
+		Operation cluster.Operation
+	}
+
+	// Promote promotes the running standby.
 	Promote struct {
 		Reason
-		DB    *cluster.DB
-		Slots ChangeSlots // that its standbys need at once
-		// Peers are the standbys from which it first fetches the WAL that it lacks.
-		Peers []*cluster.DB
+		DB *cluster.DB
+		// MayAwaitLastWAL reports that the standby still streams from the old master, and has not waited for its
+		// last WAL yet. That wait is needed under a sentinel of 0.17.
+		MayAwaitLastWAL bool
+		// Slots are created first, because the other standbys connect at once.
+		Slots ChangeSlots
+		// CatchUp reports that the standby has yet to fetch the WAL that only Peers have.
+		CatchUp bool
+		Peers   []*cluster.DB
 	}
-	// Reload gives the running instance its configuration.
+
+	// Reload gives the running instance its configuration. See PlanReload.
 	Reload struct {
 		Reason
 		Run
-		// Checkpoint reports that the list of synchronous standbys counts only after a
-		// checkpoint (doc/protocol.md K6).
+		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
+		// (doc/protocol.md K6).
 		Checkpoint bool
 	}
-	// ChangeSlots makes and drops replication slots.
+
+	// ChangeSlots drops and creates replication slots, in that order.
 	ChangeSlots struct {
 		Reason
-		Create, Drop []string
+		Create []string
+		Drop   []string
 	}
-	// DropMasterSlots drops the slots that users created while the data was a master's. If the
-	// instance runs, there are none, which is only recorded.
-	DropMasterSlots struct{ Reason }
+
+	// DropMasterSlots drops the slots that users created while the data was a master's.
+	DropMasterSlots struct {
+		Reason
+		// Stopped is false if the instance is running. It then has no such slots, which only has to be recorded.
+		Stopped bool
+	}
 )
 
-// Steps that tell what was done, or belong to a switchover.
+// IsEmpty reports whether there is nothing to change.
+func (c ChangeSlots) IsEmpty() bool { return len(c.Create) == 0 && len(c.Drop) == 0 }
+
+// StopMethod says how a Stop shuts PostgreSQL down.
+type StopMethod int
+
+// The methods of a Stop. All are fast shutdowns.
+const (
+	// StopWithoutArchiving leaves unarchived WAL alone, because it may lie past a fork (doc/protocol.md K18).
+	StopWithoutArchiving StopMethod = iota
+	// StopAfterArchiving lets PostgreSQL archive its WAL first.
+	StopAfterArchiving
+	// FinishShutdown ends the shutdown of an aborted switchover quickly, because clients are waiting.
+	FinishShutdown
+)
+
+// Steps that record what was done, or that are part of a switchover.
 type (
-	// Note tells the cluster which timeline the db created.
-	Note struct{ Reason }
-	// Record records that the generation is applied.
-	Record struct {
+	// RegisterTimeline records in the store that the DB has created the timeline (doc/protocol.md K7).
+	RegisterTimeline struct {
+		Reason
+		Timeline uint64
+	}
+
+	// RecordGeneration records that the generation is applied.
+	RecordGeneration struct {
 		Reason
 		Generation int64
 	}
-	// Prepare does before a switchover what would make the stop take long.
-	Prepare struct {
+
+	// PrepareSwitchover writes a checkpoint, so that the shutdown is short.
+	PrepareSwitchover struct {
 		Reason
 		Switchover *cluster.Switchover
 	}
-	// StopForSwitchover stops the instance for a switchover.
+
+	// StopForSwitchover shuts the master down and reports where its WAL ends.
 	StopForSwitchover struct {
 		Reason
 		Switchover *cluster.Switchover
 	}
-)
-
-// Mode is what an instance shall be.
-type Mode string
-
-const (
-	Primary Mode = "primary"
-	Standby Mode = "standby"
-	// Parked is a replaced master whose db is not removed yet: a standby that
-	// follows no DB. It reports its position and can be elected again
-	// (doc/protocol.md K4).
-	Parked Mode = "parked"
 )

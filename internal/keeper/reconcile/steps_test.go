@@ -23,10 +23,8 @@ func kind(s Step) string { return fmt.Sprintf("%T", s) }
 
 // runOf returns how the instance is to run after the step, the zero Run where it doesn't say.
 func runOf(s Step) Run {
-	if r, ok := s.(interface{ ToRun() Run }); ok {
-		return r.ToRun()
-	}
-	return Run{}
+	run, _ := RunOf(s)
+	return run
 }
 
-func tries(s Resync, way Way) bool { return slices.Contains(s.Ways, way) }
+func tries(s Resync, method ResyncMethod) bool { return slices.Contains(s.Methods, method) }

@@ -15,6 +15,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/store"
 )
 
@@ -22,11 +23,11 @@ import (
 type Registry struct {
 	store  *store.Client
 	reader *clusterview.Reader
-	saved  *state.Saved
+	saved  *statefile.Store
 }
 
 // New returns the list of the cluster that the reader sees.
-func New(st *store.Client, reader *clusterview.Reader, saved *state.Saved) *Registry {
+func New(st *store.Client, reader *clusterview.Reader, saved *statefile.Store) *Registry {
 	return &Registry{store: st, reader: reader, saved: saved}
 }
 
@@ -141,34 +142,34 @@ func (e NotPromotedError) Error() string { return e.String() }
 // created it on its list, but for the followed db if that has yet to be promoted:
 // it is waited for.
 func (t *Registry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
-	if in.Data == nil || !in.Seen.Initialized {
+	if in.Data == nil || !in.Observed.Initialized {
 		return false, nil
 	}
-	db := in.Data.DBOf(in.Own.KeeperUID)
+	db := in.DB()
 	if db == nil || db.Spec.FollowConfig == nil {
 		return false, nil
 	}
 	followed := in.Data.DBs[db.Spec.FollowConfig.DBUID]
-	copying := db.UID != in.Own.State.UID || in.Own.State.Initializing
-	if followed == nil || !copying && (in.Own.Followed == "" || in.Own.Followed == followed.UID) {
+	copying := !in.Stored.DB.Holds(db.UID)
+	if followed == nil || !copying && (in.Stored.Followed.DB == "" || in.Stored.Followed.DB == followed.UID) {
 		return false, nil
 	}
-	own := in.Seen.Timeline
-	if in.Own.End.State == reconcile.EndFound {
-		own = in.Own.End.Timeline
+	own := in.Observed.Timeline
+	if in.Observed.End != nil {
+		own = in.Observed.End.Timeline
 	}
-	theirs, _ := in.FollowedAt(followed)
+	theirs := in.FollowedReport(followed).TimelineID
 	if !copying {
 		apart, err := t.apartFrom(ctx, in, followed, own, theirs)
-		if errors.As(err, new(NotPromotedError)) && !in.Seen.Running {
+		if errors.As(err, new(NotPromotedError)) && !in.Observed.Running {
 			return true, nil // it runs by itself meanwhile
 		}
 		return apart, err
 	}
 	promoted := t.saved.State().Promotion
 	// A primary receives no WAL, so its data is on the timeline that it created.
-	wasPrimary := !in.Own.RanAsStandby && promoted.DB != "" && promoted.Created == own
-	if in.Own.End.State == reconcile.EndFound || in.Seen.Answers || wasPrimary {
+	wasPrimary := !in.Stored.Followed.Standby && promoted.DB != "" && promoted.Created == own
+	if in.Observed.End != nil || in.Observed.Sampled || wasPrimary {
 		return t.unknownOrigin(ctx, in, followed, own, theirs)
 	}
 	// Its last timeline may be a later one, and only those matter that the
@@ -186,7 +187,7 @@ func (t *Registry) apartFrom(ctx context.Context, in reconcile.Input, followed *
 		// of the same number: then both are on the list.
 		return false, NotPromotedError{reconcile.Because(event.FollowedTimelineBehind, followed.UID, theirs, own)}
 	}
-	if in.Own.End.State != reconcile.EndFound {
+	if in.Observed.End == nil {
 		// What comes from the db that it has followed may already be of a later
 		// timeline, up to the one that the followed db would create now.
 		clusterUID := in.Data.Cluster.UID
@@ -209,7 +210,7 @@ func (t *Registry) unknownOrigin(ctx context.Context, in reconcile.Input, follow
 	if ambiguous, err := t.Ambiguous(ctx, clusterUID, own, own, promoted); !ambiguous || err != nil {
 		return ambiguous, err
 	}
-	before := in.Own.Followed
+	before := in.Stored.Followed.DB
 	if promoted.DB != "" && promoted.Created == own {
 		before = promoted.DB
 	}

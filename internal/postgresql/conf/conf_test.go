@@ -40,15 +40,6 @@ func TestParameters(t *testing.T) {
 	}{
 		{"defaults", func(*ParametersInput) {}, with(), ""},
 		{"user's parameters stay", user("work_mem", "8MB"), with("work_mem", "8MB"), ""},
-		{"user parameters override the previous configuration", func(in *ParametersInput) {
-			in.Previous = map[string]string{"work_mem": "1MB", "datestyle": "iso, mdy"}
-			in.User = map[string]string{"work_mem": "8MB"}
-		}, with("work_mem", "8MB", "datestyle", "iso, mdy"), ""},
-		{"the accepted value stands in for a refused one", func(in *ParametersInput) {
-			in.User = map[string]string{"work_mem": "9MBB", "wrok_mem": "1", "datestyle": "iso"}
-			in.Refused = map[string]Refusal{"work_mem": {Value: "9MBB"}, "wrok_mem": {Value: "1"}, "datestyle": {Value: "osi"}}
-			in.Accepted = map[string]string{"work_mem": "8MB", "datestyle": "german"}
-		}, with("work_mem", "8MB", "datestyle", "iso"), "work_mem wrok_mem"},
 		{"wal_level logical is the user's", user("wal_level", "logical"), with("wal_level", "logical"), ""},
 		{"wal_level archive is not", user("wal_level", "archive"), with(), ""},
 		{"wal_keep_size is the user's", user("wal_keep_size", "1GB"), with("wal_keep_size", "1GB"), ""},

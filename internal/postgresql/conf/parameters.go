@@ -17,10 +17,8 @@ const SocketDirs = "unix_socket_directories"
 
 // ParametersInput is the input of Parameters.
 type ParametersInput struct {
-	// Previous are the parameters found at the end of an initialization, when
-	// the DB includes its previous configuration; else nil.
-	Previous map[string]string
-	User     map[string]string // the DB's pgParameters; they override Previous
+	// User holds the parameters that users have set.
+	User map[string]string
 
 	ListenAddress, Port  string
 	MaxStandbys          uint16
@@ -32,13 +30,6 @@ type ParametersInput struct {
 	Synchronous bool
 	SyncNames   string // synchronous_standby_names, see SyncNames
 	Major       int    // version of PostgreSQL; 0: not known
-	// Refused are the user's parameters that PostgreSQL was seen not to take.
-	Refused map[string]Refusal
-	// Accepted are the last values that PostgreSQL took; they stand in for refused ones.
-	Accepted map[string]string
-	// Before holds the previous values of parameters with whose new values PostgreSQL
-	// did not start.
-	Before map[string]string
 }
 
 // A Refusal is a value of a parameter that PostgreSQL rejects, and the reason.
@@ -58,12 +49,7 @@ type Warning struct {
 // the user parameters that it has ignored, because they belong to the keeper or would prevent
 // PostgreSQL from starting.
 func Parameters(in ParametersInput) (map[string]string, []Warning) {
-	asked := maps.Clone(in.Previous)
-	if asked == nil {
-		asked = map[string]string{}
-	}
-	maps.Copy(asked, in.User)
-
+	asked := in.User
 	out := map[string]string{}
 	var warnings []Warning
 	for _, name := range slices.Sorted(maps.Keys(asked)) {
@@ -76,16 +62,8 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 				Warning{Parameter: name, Reason: fmt.Sprintf("PostgreSQL %d doesn't know it any more%s", in.Major, r.instead)})
 			continue
 		}
-		if r, ok := in.Refused[name]; ok && r.Value == asked[name] {
-			warnings = append(warnings, Warning{Parameter: name, Reason: "PostgreSQL refuses it: " + r.Reason})
-			if value, ok := in.Accepted[name]; ok {
-				out[name] = value
-			}
-			continue
-		}
 		out[name] = asked[name]
 	}
-	maps.Copy(out, in.Before)
 
 	out[SocketDirs] = DefaultSocketDir // Postmaster.Start replaces it with the usable directories
 	if out["wal_level"] != "logical" {

@@ -87,7 +87,7 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Client:                  pg,
 		DataDirectory:           pg,
 		Files:                   p.Files(),
-		Clock:                   func() time.Duration { return time.Duration(deps.Clock()) },
+		Clock:                   deps.Clock,
 		NewUID:                  p.NewUID,
 		Dial:                    p.Dial,
 		Lifeline:                p.serveContainerLifeline(),

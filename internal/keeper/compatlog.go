@@ -1,0 +1,146 @@
+package keeper
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+)
+
+// compatLogger logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
+// the keeper of the master (doc/compat.md).
+type compatLogger struct {
+	log      *zap.Logger
+	bootUUID string
+
+	// parametersChanged reports that a change was logged, and its end was not. Only the reconciler uses it.
+	parametersChanged bool
+
+	mu     sync.Mutex
+	logged []stateLine
+}
+
+// stateLine is one of these lines.
+type stateLine struct {
+	code event.Code
+	arg  string // "" if the event has none
+}
+
+// stateLines returns the lines that 0.17 would log for the status, in its order.
+func stateLines(s status, bootUUID string) []stateLine {
+	cd, db := s.cluster.Data, s.cluster.DB()
+	if cd == nil {
+		if s.cluster.Absent {
+			return []stateLine{{code: event.NoClusterData}}
+		}
+		return nil
+	}
+
+	switch keeper := cd.Keepers[s.cluster.KeeperUID]; {
+	case keeper == nil:
+		return []stateLine{{code: event.KeeperNotRegistered}}
+	case db == nil:
+		return []stateLine{{code: event.NoDB}}
+	case keeper.Status.BootUUID != bootUUID:
+		return []stateLine{{event.BootUIDDiffers, bootUUID}}
+	}
+
+	var lines []stateLine
+	if db.UID != s.stored.DB.UID {
+		lines = append(lines, stateLine{event.DBUIDDiffers, db.UID})
+	}
+
+	// A replaced master keeps its role in the cluster data until its DB is removed. It runs as a standby, and scripts
+	// must not find two masters.
+	isMaster := pgconfig.ModeOf(cd, db) == pgconfig.Primary
+	requested, reached := stateLine{code: event.MasterRoleRequested}, stateLine{code: event.AlreadyMaster}
+	if !isMaster {
+		requested, reached = stateLine{event.StandbyRoleRequested, followedUID(db)}, stateLine{code: event.AlreadyStandby}
+	}
+	lines = append(lines, requested)
+	if sample := s.sample(); sample != nil && s.instance.Report.DBUID == db.UID && sample.Primary == isMaster {
+		lines = append(lines, reached)
+	}
+	return lines
+}
+
+func followedUID(db *cluster.DB) string {
+	if db.Spec.FollowConfig == nil {
+		return ""
+	}
+	return db.Spec.FollowConfig.DBUID
+}
+
+// logChanges logs the lines that have become true.
+func (c *compatLogger) logChanges(s status) {
+	lines := stateLines(s, c.bootUUID)
+	previous := c.swapLogged(lines)
+	for _, line := range lines {
+		if !slices.Contains(previous, line) {
+			c.write(line)
+		}
+	}
+}
+
+// repeat logs all lines as often as 0.17 does, until ctx ends (--log-compat).
+func (c *compatLogger) repeat(ctx context.Context, source statusSource) {
+	for mono.Sleep(ctx, source.reader.View().Settings().SleepInterval.Duration) {
+		s := source.load()
+		lines := stateLines(s, c.bootUUID)
+		c.swapLogged(lines)
+		for _, line := range lines {
+			c.write(line)
+		}
+
+		if db := s.cluster.DB(); db != nil && db.UID == s.stored.DB.UID && db.Generation == s.stored.DB.Generation {
+			c.write(stateLine{code: event.ParametersUnchanged})
+			c.write(stateLine{code: event.HBAUnchanged})
+		}
+	}
+}
+
+func (c *compatLogger) swapLogged(lines []stateLine) (previous []stateLine) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	previous, c.logged = c.logged, lines
+	return previous
+}
+
+func (c *compatLogger) write(line stateLine) {
+	e := event.Event{Code: line.code}
+	if line.arg != "" {
+		e.Args = []any{line.arg}
+	}
+	log.Event(c.log, e)
+}
+
+// logReload logs a reload that is about to begin.
+func (c *compatLogger) logReload(applied *pgconfig.Applied, step reconcile.Reload, plan reconcile.ReloadPlan) {
+	switch {
+	case plan.AdmitsUsers:
+		c.log.Info("admitting users")
+	case applied == nil || step.Code == event.OperatorReload:
+		c.log.Info("reloading postgres instance", zap.Stringer("why", step.Reason))
+	case slices.Equal(applied.HBA, step.Config.HBA):
+		c.log.Info("postgres parameters changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
+		c.parametersChanged = true
+	default:
+		c.log.Info("postgres hba entries changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
+	}
+}
+
+// logConverged logs once that a change of parameters is complete.
+func (c *compatLogger) logConverged() {
+	if c.parametersChanged {
+		c.parametersChanged = false
+		c.write(stateLine{code: event.ParametersUnchanged})
+	}
+}

@@ -1,0 +1,55 @@
+// Package diskhealth derives the health of a disk, and the time until it is full, from periodic measurements. It is
+// pure; package monitor takes the measurements.
+package diskhealth
+
+import "stolon/internal/cluster"
+
+// A disk is degraded after failureThreshold consecutive bad measurements, and healthy again after successThreshold
+// good ones. So a disk that is intermittently slow is reported once, and the master doesn't move back and forth.
+const (
+	failureThreshold = 3
+	successThreshold = 12
+)
+
+// Health is the state of a disk according to all of its measurements. The zero value is a healthy disk.
+type Health struct {
+	State     cluster.DiskState
+	failures  int
+	successes int
+}
+
+// Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades
+// the disk at once, because it has already lasted long.
+func (h Health) Next(measured cluster.DiskState) Health {
+	if measured == "" {
+		h.failures = 0
+		h.successes++
+		switch {
+		case h.successes >= successThreshold:
+			h.State = ""
+		case h.State == cluster.DiskStalled:
+			h.State = cluster.DiskSlow // the write has returned
+		}
+		return h
+	}
+
+	h.failures++
+	h.successes = 0
+	if h.failures >= failureThreshold || h.State != "" || measured == cluster.DiskStalled {
+		h.State = measured
+	}
+	return h
+}
+
+// Classify returns the result of one measurement whose write succeeded; "" is a good one.
+func Classify(v cluster.Volume, settings cluster.Settings) cluster.DiskState {
+	maxLatency := settings.MaxFsyncLatency.Duration
+	switch {
+	case v.Free < v.Total/100*uint64(settings.MinFreeDiskSpace):
+		return cluster.DiskFull
+	case maxLatency != 0 && v.Fsync > maxLatency:
+		return cluster.DiskSlow
+	default:
+		return ""
+	}
+}

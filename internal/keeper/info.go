@@ -1,0 +1,211 @@
+package keeper
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
+)
+
+// info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
+func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
+	s, activity := k.status.load(), k.conditions.activity.get()
+	in := s.input(k.opts.Clock())
+	canBeMaster, canBeSync := k.opts.CanBeMaster, k.opts.CanBeSynchronousReplica
+
+	info = cluster.KeeperInfo{
+		UID:                     k.uid,
+		ClusterUID:              s.cluster.ClusterUID,
+		BootUUID:                k.opts.BootUUID,
+		DataDirectory:           k.dataDirID,
+		Program:                 k.opts.Program,
+		Features:                supportedFeatures(),
+		CanBeMaster:             &canBeMaster,
+		CanBeSynchronousReplica: &canBeSync,
+		Zone:                    k.opts.Zone,
+		Priority:                k.opts.Priority,
+		Lifeline:                k.opts.Lifeline,
+
+		PostgresBinaryVersion: k.binaryVersion(),
+		PostgresState:         k.postgresState(s, in),
+		Foreign:               foreignData(s, in),
+		Suspect:               s.instance.Suspect,
+
+		Stopping:   s.shutdown.stopping,
+		ShutDownAt: s.shutdown.checkpoint,
+		Draining:   s.shutdown.draining || s.reconciler.Downtime.Draining,
+		Downtime:   s.reconciler.Downtime.Reason,
+		Refuses:    s.reconciler.Refusal.Problem,
+		Paused:     s.reconciler.AckedPauseID,
+		Results:    k.operationResults(s),
+
+		Activity:      activity.description,
+		ActivitySince: activity.since,
+		BaseBackup:    activity.transfer,
+		Problems:      problems(s, &k.conditions),
+		Events:        k.conditions.history.get(),
+		Checkup:       k.conditions.checkup.get(),
+		SyncedSlots:   k.conditions.syncedSlots.get(),
+		DegradedDisks: k.disks.Degraded(),
+		Archive:       k.archiver.Status(),
+	}
+	if handover := s.reconciler.Handover; handover.Attempt != "" {
+		info.Handover = &handover
+	}
+	if s.instance.Unresponsive() != "" {
+		info.Activity = "it does not answer new connections"
+	}
+	return info, s.instance.Report.Began
+}
+
+func supportedFeatures() []cluster.Feature {
+	return []cluster.Feature{
+		cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing,
+		cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting,
+		cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory,
+	}
+}
+
+// binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.
+func (k *Keeper) binaryVersion() cluster.BinaryVersion {
+	ctx, cancel := context.WithTimeout(context.Background(), k.opts.StoreTimeout)
+	defer cancel()
+
+	major, minor, err := k.opts.Postmaster.Version(ctx)
+	if err != nil {
+		return cluster.BinaryVersion{}
+	}
+	return cluster.BinaryVersion{Maj: major, Min: minor}
+}
+
+// operationResults returns the results of the operations that still exist.
+func (k *Keeper) operationResults(s status) cluster.Results {
+	all := cluster.Results{}
+	maps.Copy(all, s.reconciler.Results)
+	for _, worker := range k.workers {
+		maps.Copy(all, worker.results.get())
+	}
+	return all.For(s.cluster.Requests.Operations)
+}
+
+// foreignData describes the local data if it doesn't belong to the cluster, and otherwise returns nil.
+func foreignData(s status, in reconcile.Input) *cluster.ForeignData {
+	if !in.HasForeignData() {
+		return nil
+	}
+
+	dir := s.instance.Report.DataDir
+	return &cluster.ForeignData{
+		ClusterUID: s.stored.Origin.ClusterUID,
+		SystemID:   dir.SystemID,
+		TimelineID: dir.CheckpointTimeline,
+		Checkpoint: dir.Checkpoint,
+		Standby:    dir.StandbySignal,
+	}
+}
+
+// postgresState returns what is published about the instance.
+func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresState {
+	db, report := s.stored.DB, s.instance.Report
+	forked := s.reconciler.Refusal.ForkedDB
+	st := &cluster.PostgresState{
+		UID:                db.UID,
+		Generation:         db.Generation,
+		ListenAddress:      k.opts.AdvertiseAddress,
+		Port:               k.opts.AdvertisePort,
+		StartFailures:      s.reconciler.StartFailures.Count,
+		StartError:         s.reconciler.StartFailures.LastError,
+		Forked:             forked != "" && forked == db.UID,
+		UnverifiedStandbys: s.instance.Unverified,
+	}
+	if in.IsHeldDownForDrill() {
+		// The sentinel need not wait for starts that won't happen.
+		st.Killed = true
+		st.StartFailures, st.StartError = cluster.MaxStartFailures, ""
+	}
+	if report.DBUID == db.UID && report.DataDir.Running {
+		st.LoginError, st.Hung = report.LoginError, s.instance.Unresponsive() != ""
+	}
+
+	if hasPublishableSample(s, in.Now) {
+		st.Healthy, st.LoginError = true, k.conditions.logins.get().superuser
+		addSample(st, s)
+	}
+	return st
+}
+
+// hasPublishableSample reports whether the last sample describes the DB as it is now. That of an instance that hangs,
+// or that only serves its existing connections, does not.
+func hasPublishableSample(s status, now mono.Time) bool {
+	report := s.instance.Report
+	if report.Sample == nil || !s.stored.DB.Holds(report.DBUID) {
+		return false
+	}
+
+	stale := now.Sub(report.At) > 2*s.cluster.Settings().SleepInterval.Duration
+	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
+	// restored from before an election, and all clients would be disconnected.
+	promotedManually := report.Sample.Primary && s.stored.Followed.Standby && s.masterDB() == nil
+	return !stale && !promotedManually && s.instance.Unresponsive() == ""
+}
+
+func addSample(st *cluster.PostgresState, s status) {
+	report, sample := s.instance.Report, s.sample()
+
+	st.Generation = report.Generation
+	st.SystemID = sample.SystemID
+	st.Primary = sample.Primary
+	st.ReceiverUp = sample.ReceiverUp
+	st.TimelineID = sample.TimelineID
+	st.TimelinesHistory = relevantHistory(sample.History, s.cluster.Data)
+	st.XLogPos = sample.Position
+	st.OlderWalFile = sample.OldestWAL
+	if report.Recovered {
+		st.ReplayPos = sample.Replayed
+	}
+	if reached := s.stored.Reached; reached.DB == st.UID {
+		st.LostWAL = reached.Lost
+	}
+	if sample.SegmentSize != cluster.DefaultSegmentSize {
+		st.WALSegmentSize = sample.SegmentSize
+	}
+
+	var desired map[string]string
+	if db := s.cluster.DB(); db != nil {
+		desired = pgconfig.DesiredParameters(db, s.stored.DB.InitParametersOf(db.UID))
+		st.Reverted = len(s.reconciler.Rollouts.Reverted(db)) > 0
+	}
+	st.PGParameters = conf.Reported(sample.FileParameters, desired)
+	st.RestartDue = sample.PendingRestart && s.reconciler.Restart != reconcile.RestartComplete
+
+	st.SynchronousStandbys = append([]string{}, report.InSync...) // never null in JSON
+	st.SyncGeneration = report.Generation
+	st.Missing = report.Disconnected
+	st.Replayed = report.Replayed()
+	st.Flushed = report.Flushed
+	st.Delays = report.Delays()
+}
+
+// relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where
+// it left or skipped the earliest timeline that a DB of the cluster is on. Otherwise nothing would show that a standby
+// that has missed several failovers has diverged, and it would never be resynchronized.
+func relevantHistory(history []cluster.TimelineHistory, data *cluster.ClusterData) []cluster.TimelineHistory {
+	first := len(history) - 2
+	if data == nil {
+		return history[max(0, first):]
+	}
+
+	for _, db := range data.DBs {
+		timeline := db.Status.TimelineID
+		later := slices.IndexFunc(history, func(h cluster.TimelineHistory) bool { return h.TimelineID > timeline })
+		if timeline != 0 && later >= 0 { // 0 means that the DB has not reported yet
+			first = min(first, later-1)
+		}
+	}
+	return history[max(0, first):]
+}

@@ -1,0 +1,131 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// stoppedDataDirectory is what the reconciler does with the data directory itself. All of it works without a server.
+type stoppedDataDirectory interface {
+	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	StandbyMinimums(ctx context.Context) (map[string]int, error)
+	RemoveUserSlots(ctx context.Context) ([]string, error)
+}
+
+func setupOf(o Options, manager *credentials.Manager) pgconfig.Setup {
+	hbaLogin := func(l credentials.Login) conf.HBALogin {
+		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
+	}
+	return pgconfig.Setup{
+		DataDir:          o.DataDir,
+		ListenAddress:    o.ListenAddress,
+		Port:             o.Port,
+		AdvertiseAddress: o.AdvertiseAddress,
+		Superuser:        hbaLogin(o.Superuser),
+		Replication:      hbaLogin(o.Replication),
+		Passfile:         manager.Passfile(),
+		TLS:              manager.TLS(o.Replication),
+		Libpq:            o.Libpq,
+	}
+}
+
+// withRequestTimeout limits a query to the cluster's requestTimeout.
+func withRequestTimeout(ctx context.Context, view clusterview.View) (context.Context, context.CancelFunc) {
+	return mono.WithTimeout(ctx, view.Settings().RequestTimeout.Duration)
+}
+
+// input returns an input from the latest status. It makes no call to PostgreSQL or the store.
+func (r *reconciler) input() reconcile.Input {
+	in := r.status.load().input(r.clock())
+	in.Process.Setup = r.setup
+	in.Process.PasswordsVersion = r.credentials.Passwords().Version
+	return in
+}
+
+// inspect inspects the instance, and returns an input with the cached cluster data.
+func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
+	before := r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+	report, err := r.monitor.Refresh(ctx)
+	if err != nil {
+		return reconcile.Input{}, err
+	}
+
+	stored := r.stored.State()
+	observed := observedFrom(report, stored)
+	after := r.apply(reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored})
+	if before.Applied != nil && !observed.Running {
+		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
+		r.monitor.SetSyncList(pgconfig.SyncList{})
+	}
+	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
+		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))
+	}
+
+	view := r.reader.View()
+	if reconcile.DataIsUnusable(observed, stored, view.DB()) {
+		return reconcile.Input{}, errors.New(report.DataDir.Damaged)
+	}
+	if observed.Sampled {
+		observed.Slots = r.slots.list(ctx, view)
+		r.closeOutage(observed.Primary)
+		r.listPendingRestart(ctx, observed.PendingRestart)
+	}
+
+	in := r.input()
+	in.Observed = observed
+	if in.NeedsStandbyMinimums() {
+		queryCtx, cancel := withRequestTimeout(ctx, view)
+		defer cancel()
+		if minimums, err := r.dataDir.StandbyMinimums(queryCtx); err != nil {
+			r.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
+		} else {
+			in.Observed.StandbyMinimums = minimums
+		}
+	}
+	return in, nil
+}
+
+// inspectionFailed reports that the instance could not be inspected. If it is down, it can't be started either.
+func (r *reconciler) inspectionFailed(err error) {
+	const message = "cannot inspect the instance"
+	r.transitions.LogTransition("inspect", err.Error(), zap.ErrorLevel, message, zap.Error(err))
+
+	if r.process.Exited() == nil {
+		r.monitor.RecordUnreadable() // otherwise its exit would keep waking the loop
+		r.apply(reconcile.DataUnreadable{Paused: r.reader.View().PauseID() != ""})
+		r.statusChanged.Notify()
+	}
+	r.conditions.activity.set(message + ": " + err.Error())
+}
+
+// listPendingRestart records the values in effect of the parameters that wait for a restart. They are the fallbacks
+// if the next start fails.
+func (r *reconciler) listPendingRestart(ctx context.Context, anyPending bool) {
+	view := r.reader.View()
+	result := reconcile.PendingRestartListed{DB: view.DB()}
+	if result.DB == nil {
+		return
+	}
+
+	if anyPending {
+		ctx, cancel := withRequestTimeout(ctx, view)
+		defer cancel()
+		var err error
+		if result.InEffect, err = r.config.PendingRestart(ctx); err != nil {
+			r.log.Debug("cannot list the parameters that wait for a restart", zap.Error(err))
+			return
+		}
+	}
+	r.apply(result)
+}

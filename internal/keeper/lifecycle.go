@@ -1,0 +1,220 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// stopTimeout is how long a fast shutdown may take before it becomes an immediate one.
+	stopTimeout = time.Minute
+	// unresponsiveStopTimeout replaces it if the instance ignores new connections, and so may ignore the signal too.
+	unresponsiveStopTimeout = 5 * time.Second
+	// abortedSwitchoverStopTimeout replaces it after an aborted switchover. The shutdown has had seconds already, no
+	// user is connected, and clients are waiting.
+	abortedSwitchoverStopTimeout = time.Second
+
+	// readyTimeout is how long a start waits for the instance to accept connections. After that the loop continues,
+	// so that it notices changes of the cluster data.
+	readyTimeout = 2 * time.Second
+)
+
+// processController starts and stops the postmaster, and changes its role.
+type processController interface {
+	Start(ctx context.Context, c conf.Config, firstStart bool) error
+	WaitReady(ctx context.Context) error
+	Exited() <-chan struct{}
+	Stop(ctx context.Context, mode postgresql.StopMode) error
+	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
+	Promote(ctx context.Context) error
+	TerminateWALReceiver(pid int)
+}
+
+// start executes reconcile.Start.
+func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
+	asMaster := run.StartsMaster(r.reader.View().Data)
+	lost, err := r.lostWAL.LostPosition(ctx, run, asMaster)
+	if _, diskFailed := errors.AsType[*statefile.WriteError](err); diskFailed {
+		r.apply(reconcile.StartFailed{Error: stableMessage(err)}) // PostgreSQL would fail on that disk too
+	}
+	if err != nil {
+		return err
+	}
+	if lost != 0 && asMaster {
+		r.apply(reconcile.MasterLostWAL{DB: run.DB.UID})
+		r.statusChanged.Notify()
+		return nil
+	}
+
+	if run.Mode == pgconfig.Primary {
+		// Another DB may have been elected while the WAL was read (doc/protocol.md K2).
+		if err := r.reader.ReadClusterData(ctx); err != nil {
+			return err
+		}
+		if master := r.status.load().masterDB(); master == nil || master.UID != run.DB.UID {
+			return clusterview.ErrNoLongerWanted
+		}
+	}
+
+	r.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
+	err = r.launch(ctx, run)
+	if err != nil && ctx.Err() == nil {
+		rollouts := r.apply(reconcile.StartFailed{Error: stableMessage(err), Run: &run}).Rollouts
+		if reverted := rollouts.Reverted(run.DB); len(reverted) > 0 {
+			r.log.Error("postgres does not start with the changed parameters, reverting them",
+				zap.Strings("parameters", cluster.SortedKeys(reverted)))
+		}
+	}
+	return err
+}
+
+// stableMessage returns the message of err without the name of a temporary file, which differs at each attempt.
+func stableMessage(err error) string {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return fmt.Sprintf("%s in %s: %v", pathErr.Op, filepath.Dir(pathErr.Path), pathErr.Err)
+	}
+	return err.Error()
+}
+
+// launch starts the postmaster, and waits briefly for it to accept connections.
+func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
+	defer r.apply(reconcile.DowntimeEnded{})
+	r.resetInstance()
+	r.apply(reconcile.StartBegun{Run: run})
+	r.monitor.ExpectTimeline(0)
+
+	standbySignal := r.monitor.Observation().Report.DataDir.StandbySignal
+	err := r.stored.Update(func(s *state.State) {
+		s.UserAccess = run.UserAccess()
+		run.Record(s, standbySignal)
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.process.Start(ctx, run.Config, false); err != nil {
+		return err
+	}
+
+	applied := r.apply(reconcile.Started{Run: run, Now: r.clock()}).Applied
+	if run.Mode == pgconfig.Primary { // its list is in effect before its first connection
+		r.monitor.SetSyncList(applied.SyncList())
+	}
+	logIgnoredSettings(r.transitions, r.input(), run.DB)
+
+	readyCtx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	if err := r.process.WaitReady(readyCtx); err != nil {
+		if dir, inspectErr := r.dataDir.Inspect(ctx); inspectErr == nil && !dir.Running {
+			r.resetInstance()
+			return err
+		}
+		r.log.Debug("postgres does not accept connections yet", zap.Error(err))
+	}
+	return nil
+}
+
+// stop executes reconcile.Stop.
+func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
+	r.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
+	r.apply(reconcile.StopBegun{Step: step})
+	defer r.resetInstance()
+
+	switch step.Method {
+	case reconcile.FinishShutdown:
+		return r.shutDown(ctx, postgresql.Fast, abortedSwitchoverStopTimeout)
+	case reconcile.StopAfterArchiving:
+		return r.shutDown(ctx, postgresql.Fast, stopTimeout)
+	default:
+		return r.shutDown(ctx, postgresql.FastWithoutArchiver, stopTimeout)
+	}
+}
+
+// restart executes reconcile.Restart. The restart is published before the stop, and in every report until the next
+// start, so that the instance is not taken for dead (doc/protocol.md K11).
+func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error {
+	err := r.longStep.run(ctx, func(ctx context.Context) error {
+		if step.Primary {
+			return r.sql.Checkpoint(ctx, true) // otherwise the shutdown writes everything while clients wait
+		}
+		drainStandby(ctx, r.reader.View(), r.store, r.log, func() {
+			r.apply(reconcile.DrainBegun{})
+			r.statusChanged.Notify()
+		})
+		return cmp.Or(r.reader.ReadClusterData(ctx), ctx.Err()) // it may have been elected meanwhile
+	})
+
+	op, _ := r.input().PendingOperation(cluster.OpRestart)
+	if err == nil {
+		r.apply(reconcile.RestartAnnounced{Reason: step.Reason, Operation: op})
+		if err = r.publisher.Publish(ctx); err != nil {
+			err = fmt.Errorf("announce the restart: %w", err)
+		}
+	}
+	if err != nil {
+		r.apply(reconcile.RestartCanceled{Operation: op})
+		r.statusChanged.Notify()
+		return fmt.Errorf("not restarting: %w", err)
+	}
+
+	r.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
+	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
+	defer r.resetInstance()
+	return r.shutDown(ctx, postgresql.Fast, stopTimeout)
+}
+
+// crash executes reconcile.Crash.
+func (r *reconciler) crash(ctx context.Context, step reconcile.Crash) error {
+	r.log.Warn("stopping postgres in immediate mode to simulate a crash", zap.Stringer("why", step.Reason))
+	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
+	err := r.process.Stop(ctx, postgresql.Immediate)
+	r.resetInstance()
+	if err != nil {
+		return err
+	}
+
+	r.monitor.RecordStopped() // before the result can be published
+	r.apply(reconcile.Killed{Operation: step.Operation, Now: r.clock()})
+	return nil
+}
+
+// shutDown stops the instance in the given mode, and in immediate mode after the timeout.
+func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
+	if r.monitor.Observation().Unresponsive() != "" {
+		timeout = min(timeout, unresponsiveStopTimeout)
+	}
+
+	gracefulCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := r.process.Stop(gracefulCtx, mode)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+
+	r.log.Warn("postgres did not stop in time, stopping it immediately", zap.Error(err))
+	immediateCtx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	return r.process.Stop(immediateCtx, postgresql.Immediate)
+}
+
+// resetInstance discards what is known about the instance that was running.
+func (r *reconciler) resetInstance() {
+	r.apply(reconcile.Stopped{})
+	r.monitor.SetSyncList(pgconfig.SyncList{})
+}

@@ -1,0 +1,93 @@
+package pgconfig
+
+import (
+	"maps"
+	"slices"
+
+	"stolon/internal/postgresql/conf"
+)
+
+// Applied is the configuration that the running instance was last given. A nil *Applied stands for an unknown one,
+// as that of an instance that is older than the keeper process. It is never modified, only replaced.
+type Applied struct {
+	conf.Config
+	// ListState says whether the list of synchronous standbys in Config is in effect.
+	ListState SyncListState
+}
+
+// SyncList returns the list of synchronous standbys.
+func (a *Applied) SyncList() SyncList {
+	return SyncList{State: a.ListState, Names: a.Parameters[SyncStandbyNames]}
+}
+
+// HasSyncList reports whether names is known to be in effect as synchronous_standby_names.
+func (a *Applied) HasSyncList(names string) bool {
+	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names
+}
+
+// MayHaveEmptySyncList reports whether some backends may commit without waiting for a standby.
+func (a *Applied) MayHaveEmptySyncList() bool {
+	return a == nil || a.ListState == ListUnknown || a.HasSyncList("")
+}
+
+// WhileChangingSyncList returns what is known between a reload with the given list and its confirmation.
+func (a *Applied) WhileChangingSyncList(names string) *Applied {
+	if a == nil {
+		return nil
+	}
+	if a.MayHaveEmptySyncList() || names == "" {
+		return &Applied{Config: a.Config, ListState: ListUnknown}
+	}
+	return &Applied{Config: a.Config, ListState: ListNotEmpty}
+}
+
+// Confirmed returns the configuration, without the list of synchronous standbys unless that is in effect.
+func (a *Applied) Confirmed() conf.Config {
+	if a.ListState == ListActive {
+		return a.Config
+	}
+	return Without(a.Config, SyncStandbyNames)
+}
+
+// Without returns a copy of config without the named parameters.
+func Without(config conf.Config, names ...string) conf.Config {
+	config.Parameters = maps.Clone(config.Parameters)
+	for _, name := range names {
+		delete(config.Parameters, name)
+	}
+	return config
+}
+
+// WithoutRecovery returns a copy of config without the settings that a primary ignores.
+func WithoutRecovery(config conf.Config) conf.Config {
+	config.Recovery = nil
+	return Without(config, TargetTimeline, RetryInterval)
+}
+
+// Diff returns the names of the settings that differ between a and b, or nil if they are equal. It never returns
+// values, which may be secrets.
+func Diff(a, b conf.Config) []string {
+	names := conf.Changed(a.Parameters, b.Parameters)
+	if !slices.Equal(a.HBA, b.HBA) {
+		names = append(names, "pg_hba")
+	}
+
+	switch {
+	case (a.Recovery == nil) != (b.Recovery == nil):
+		names = append(names, "recovery settings")
+	case a.Recovery != nil:
+		names = append(names, conf.Changed(a.Recovery.Parameters(), b.Recovery.Parameters())...)
+	}
+	return names
+}
+
+// Equal reports whether a and b configure an instance in the same way.
+func Equal(a, b conf.Config) bool {
+	if !maps.Equal(a.Parameters, b.Parameters) || !slices.Equal(a.HBA, b.HBA) {
+		return false
+	}
+	if a.Recovery == nil || b.Recovery == nil {
+		return a.Recovery == b.Recovery
+	}
+	return maps.Equal(a.Recovery.Parameters(), b.Recovery.Parameters())
+}

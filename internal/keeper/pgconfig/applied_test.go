@@ -1,0 +1,52 @@
+package pgconfig
+
+import (
+	"slices"
+	"testing"
+
+	"stolon/internal/postgresql/conf"
+)
+
+func TestEqualAndDiff(t *testing.T) {
+	primary := conf.Config{}
+	isolated := conf.Config{Recovery: &conf.Recovery{Standby: true}}
+	streaming := conf.Config{Recovery: &conf.Recovery{Standby: true, PrimaryConninfo: "host=a"}}
+	tests := []struct {
+		a, b conf.Config
+		want []string
+	}{
+		{primary, primary, nil},
+		{isolated, isolated, nil},
+		{primary, isolated, []string{"recovery settings"}},
+		{streaming, primary, []string{"recovery settings"}},
+		{isolated, streaming, []string{"primary_conninfo"}},
+		{primary, conf.Config{HBA: []string{"host a"}}, []string{"pg_hba"}},
+		{primary, conf.Config{Parameters: params{"work_mem": "1MB"}}, []string{"work_mem"}},
+	}
+	for _, tt := range tests {
+		if got := Diff(tt.a, tt.b); !slices.Equal(got, tt.want) {
+			t.Errorf("Diff(%+v, %+v) = %q, want %q", tt.a, tt.b, got, tt.want)
+		}
+		if got, want := Equal(tt.a, tt.b), tt.want == nil; got != want {
+			t.Errorf("Equal(%+v, %+v) = %t, want %t", tt.a, tt.b, got, want)
+		}
+	}
+}
+
+func TestContainsUserHBA(t *testing.T) {
+	tests := []struct {
+		hba, lines []string
+		want       bool
+	}{
+		{[]string{"a", "b", "c"}, []string{"b", "c"}, true},
+		{[]string{"b", "c"}, []string{"b", "c"}, true},
+		{[]string{"b", "c", "a"}, []string{"b", "c"}, false},
+		{[]string{"c"}, []string{"b", "c"}, false},
+		{nil, nil, true},
+	}
+	for _, tt := range tests {
+		if got := ContainsUserHBA(conf.Config{HBA: tt.hba}, tt.lines); got != tt.want {
+			t.Errorf("ContainsUserHBA(%q, %q) = %t, want %t", tt.hba, tt.lines, got, tt.want)
+		}
+	}
+}

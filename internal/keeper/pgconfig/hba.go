@@ -1,0 +1,80 @@
+package pgconfig
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+// scramDefaultMajor is the first version that stores passwords as SCRAM by default.
+const scramDefaultMajor = 14
+
+// hba returns the lines of pg_hba.conf for an instance with the given parameters.
+func (r Renderer) hba(access Access, params map[string]string) []string {
+	return conf.HBA(conf.HBAInput{
+		Superuser:    r.Setup.Superuser,
+		Replication:  r.Setup.Replication,
+		TLSOnly:      r.Setup.TLS.Required(),
+		Strict:       r.settings().DefaultSUReplAccessMode == cluster.AccessStrict,
+		Others:       r.peerAddresses(),
+		UsersKeptOut: access == InternalOnly,
+		Users:        userHBA(r.Rollouts.HBA, r.DB.Spec.PGHBA, r.Instance.Running),
+		UsersMethod:  r.userAuthMethod(params["password_encryption"]),
+		SlotSync:     r.syncsSlots(),
+	})
+}
+
+// peerAddresses returns the sorted addresses of the DBs that may have to connect to this one. They connect to a
+// master, and to any standby while the master is being replaced: the elected standby may have to fetch WAL from it.
+func (r Renderer) peerAddresses() []string {
+	isSource := r.DB.Spec.Role == cluster.RoleMaster || FollowsExternal(r.DB)
+	fenced := r.Data.Proxy != nil && r.Data.IsFenced()
+	if !isSource && !fenced {
+		return nil
+	}
+
+	var addresses []string
+	for uid, peer := range r.Data.DBs {
+		if uid != r.DB.UID && peer.Status.ListenAddress != "" {
+			addresses = append(addresses, peer.Status.ListenAddress)
+		}
+	}
+	slices.Sort(addresses)
+	return addresses
+}
+
+// userAuthMethod returns the authentication method of the default lines for users, or "" for md5. A cluster that
+// has never stored an MD5 hash doesn't offer that method.
+func (r Renderer) userAuthMethod(passwordEncryption string) string {
+	const scram = "scram-sha-256"
+	scramByDefault := passwordEncryption == "" && r.Instance.MajorVersion >= scramDefaultMajor
+	if r.Instance.SCRAM && (passwordEncryption == scram || scramByDefault) {
+		return scram
+	}
+	return ""
+}
+
+// userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.
+//
+// One invalid line keeps PostgreSQL from starting, and makes a reload ignore the whole file. So untried lines are
+// omitted from a start, and applied once the instance runs. If they are rejected and there are no good ones to fall
+// back to, the lines before the invalid one are used: they mean the same without the rest.
+func userHBA(rollout Rollout[[]string], desired []string, running bool) []string {
+	if desired == nil {
+		return nil
+	}
+	if rollout.Status(desired) == Untried && !running {
+		return []string{}
+	}
+	if lines, ok := rollout.Resolve(desired); ok {
+		return lines
+	}
+	return slices.Clip(desired[:min(rollout.Rejected.Index, len(desired))])
+}
+
+// ContainsUserHBA reports whether config has the given lines of the user, which are always the last ones.
+func ContainsUserHBA(config conf.Config, lines []string) bool {
+	first := len(config.HBA) - len(lines)
+	return first >= 0 && slices.Equal(config.HBA[first:], lines)
+}

@@ -1,0 +1,80 @@
+package pgconfig
+
+import (
+	"fmt"
+	"maps"
+	"strconv"
+
+	"stolon/internal/cluster"
+)
+
+// limitDefaults holds PostgreSQL's defaults of the parameters that must not be lower on a standby than on its
+// primary. Otherwise the standby refuses to start.
+var limitDefaults = map[string]int{
+	"max_connections":           100,
+	"max_worker_processes":      8,
+	"max_wal_senders":           10,
+	"max_prepared_transactions": 0,
+	"max_locks_per_transaction": 64,
+}
+
+// raiseToStandbyMinimums keeps a standby's limits at the values that its data requires. They follow the primary's
+// down once the standby has replayed that change.
+func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
+	for name := range limitDefaults {
+		minimum, known := r.Instance.StandbyMinimums[name]
+		if !known && r.Applied != nil {
+			minimum, _ = limitValue(r.Applied.Parameters, name)
+		}
+		if desired, valid := limitValue(params, name); valid && desired < minimum {
+			params[name] = strconv.Itoa(minimum)
+		}
+	}
+}
+
+// MayLowerLimits reports whether a limit is to become lower than the applied one, or the applied ones are unknown.
+// The configuration of a standby then depends on Instance.StandbyMinimums.
+func (r Renderer) MayLowerLimits() bool {
+	if r.Applied == nil {
+		return true
+	}
+
+	params, _ := r.baseParameters("")
+	for name := range limitDefaults {
+		desired, valid := limitValue(params, name)
+		if applied, _ := limitValue(r.Applied.Parameters, name); valid && desired < applied {
+			return true
+		}
+	}
+	return false
+}
+
+// limitValue returns the value of a limit in params, or 0 and false if it is not a number.
+func limitValue(params map[string]string, name string) (int, bool) {
+	text, isSet := params[name]
+	if !isSet {
+		return limitDefaults[name], true
+	}
+
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, false
+	}
+	return n, true
+}
+
+// CheckPreparedTransactions returns an error if data with that many prepared transactions would not start with the
+// parameters of db and those that were inherited from the data.
+func CheckPreparedTransactions(db *cluster.DB, transactions int, inherited map[string]string) error {
+	params := map[string]string{}
+	maps.Copy(params, inherited)
+	maps.Copy(params, db.Spec.PGParameters)
+
+	limit, valid := limitValue(params, "max_prepared_transactions")
+	if !valid || transactions <= limit {
+		return nil
+	}
+	return fmt.Errorf("prepared transactions in the data: %d, but max_prepared_transactions would be %d: "+
+		"set it to %d or more in pgParameters of the cluster spec, "+
+		"or finish them first (COMMIT PREPARED, ROLLBACK PREPARED)", transactions, limit, transactions)
+}

@@ -1,0 +1,147 @@
+package pgconfig
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+const (
+	// catchUpApplicationName is the application_name of an elected standby that fetches WAL. It is in no list of
+	// synchronous standbys.
+	catchUpApplicationName = "stolon-catch-up"
+
+	// NoArchive is the restore_command of an archive that has no files.
+	NoArchive = "false"
+)
+
+// Followed returns the DB that db follows, or nil if it follows none or that DB doesn't exist.
+func Followed(cd *cluster.ClusterData, db *cluster.DB) *cluster.DB {
+	if db.Spec.FollowConfig == nil {
+		return nil
+	}
+	return cd.DBs[db.Spec.FollowConfig.DBUID]
+}
+
+// FollowsExternal reports whether db follows a primary outside of the cluster.
+func FollowsExternal(db *cluster.DB) bool {
+	follow := db.Spec.FollowConfig
+	return follow != nil && follow.Type == cluster.FollowExternal
+}
+
+// recovery returns the recovery settings for the mode, or nil for a primary.
+func (r Renderer) recovery(mode Mode) *conf.Recovery {
+	switch {
+	case mode == Primary:
+		return nil
+	case mode == Parked:
+		// Not "latest": it must not switch to a timeline of which a history file is left over.
+		return &conf.Recovery{Standby: true, TargetTimeline: "current"}
+	case FollowsExternal(r.DB):
+		return externalRecovery(r.DB.Spec.FollowConfig)
+	}
+
+	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(r.DB.UID)}
+	followed := Followed(r.Data, r.DB)
+	if followed == nil || followed.Status.ListenAddress == "" {
+		return recovery // without a host it would connect to itself
+	}
+
+	primary := r.upstream(followed, conf.ApplicationName(r.DB.UID))
+	if r.syncsSlots() {
+		primary.Database = conf.SyncDatabase
+	}
+	recovery.PrimaryConninfo = primary.Conninfo()
+	return recovery
+}
+
+// upstream returns the connection over which the instance streams from another DB.
+func (r Renderer) upstream(from *cluster.DB, applicationName string) conf.Primary {
+	return conf.Primary{
+		Host:            from.Status.ListenAddress,
+		Port:            from.Status.Port,
+		User:            r.Setup.Replication.User,
+		Method:          r.Setup.Replication.Method,
+		Passfile:        r.Setup.Passfile,
+		ApplicationName: applicationName,
+		TLS:             r.Setup.TLS,
+		Libpq:           r.Setup.Libpq,
+	}
+}
+
+// externalRecovery returns the settings for following a primary outside of the cluster: by streaming, from its
+// archive, or both.
+func externalRecovery(follow *cluster.FollowConfig) *conf.Recovery {
+	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest"}
+	if s := follow.StandbySettings; s != nil {
+		recovery.PrimaryConninfo = s.PrimaryConninfo
+		recovery.PrimarySlotName = s.PrimarySlotName
+		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
+	}
+	if archive := follow.ArchiveRecoverySettings; archive != nil {
+		recovery.RestoreCommand = &archive.RestoreCommand
+	}
+	return recovery
+}
+
+// RenderForCatchUp returns the configuration with which an elected standby streams from peer until its promotion. It
+// uses no replication slot, because the peer has none for it.
+func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
+	config := r.RenderForReload(Parked, AllUsers)
+	config.Recovery.PrimaryConninfo = r.upstream(peer, catchUpApplicationName).Conninfo()
+	disableApplyDelay(config.Parameters) // the promotion ignores it too
+	return config
+}
+
+// RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.
+func (r Renderer) RenderForRestore() (Mode, conf.Config) {
+	pitr := r.DB.Spec.PITRConfig
+	if FollowsExternal(r.DB) {
+		config := r.Render(Standby, InternalOnly)
+		if archive := pitr.ArchiveRecoverySettings; archive != nil && config.Recovery.RestoreCommand == nil {
+			config.Recovery.RestoreCommand = &archive.RestoreCommand
+		}
+		return Standby, config
+	}
+
+	config := r.Render(Primary, InternalOnly)
+	config.Recovery = targetRecovery(pitr)
+	if config.Recovery.RestoreCommand == nil && config.Parameters["restore_command"] == "" {
+		// PostgreSQL requires one, even if the backup includes its WAL.
+		command := NoArchive
+		config.Recovery.RestoreCommand = &command
+	}
+	// Without hot standby, recovery doesn't pause at settings that are lower than those of the backup's server, and
+	// the first accepted connection shows that recovery has finished.
+	config.Parameters["hot_standby"] = "off"
+	return Primary, config
+}
+
+// targetRecovery returns the source and the target of a point-in-time recovery.
+func targetRecovery(pitr *cluster.PITRConfig) *conf.Recovery {
+	recovery := &conf.Recovery{TargetTimeline: "latest"}
+	if archive := pitr.ArchiveRecoverySettings; archive != nil {
+		recovery.RestoreCommand = &archive.RestoreCommand
+	}
+
+	target := pitr.RecoveryTargetSettings
+	if target == nil {
+		return recovery
+	}
+	if target.RecoveryTargetTimeline != "" {
+		recovery.TargetTimeline = target.RecoveryTargetTimeline
+	}
+
+	recovery.Target = map[string]string{}
+	for name, value := range map[string]string{
+		"recovery_target":      target.RecoveryTarget,
+		"recovery_target_lsn":  target.RecoveryTargetLsn,
+		"recovery_target_name": target.RecoveryTargetName,
+		"recovery_target_time": target.RecoveryTargetTime,
+		"recovery_target_xid":  target.RecoveryTargetXid,
+	} {
+		if value != "" {
+			recovery.Target[name] = value
+		}
+	}
+	return recovery
+}

@@ -1,0 +1,246 @@
+// Package pgconfig renders the configuration of a keeper's PostgreSQL instance: parameters, pg_hba.conf and recovery
+// settings. It is pure.
+//
+// Start with Renderer. Applied is what a running instance was given. Rollout keeps the last known good value of each
+// setting that users control, and falls back to it when PostgreSQL rejects a new one.
+package pgconfig
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+// Parameters that several packages refer to.
+const (
+	SyncStandbyNames = "synchronous_standby_names"
+	RetryInterval    = "wal_retrieve_retry_interval"
+	TargetTimeline   = "recovery_target_timeline"
+
+	applyDelay = "recovery_min_apply_delay"
+)
+
+const (
+	// SlowRetry is the RetryInterval of an instance that has no source of WAL. PostgreSQL logs each attempt to
+	// retrieve some. A reload or a promotion interrupts the wait.
+	SlowRetry = "10s"
+
+	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no
+	// longer than the leading sentinel does (doc/protocol.md W3).
+	senderShutdownTimeout = "5s"
+	// senderShutdownMajor is the first version that has wal_sender_shutdown_timeout.
+	senderShutdownMajor = 19
+)
+
+// Mode is the role in which an instance runs.
+type Mode string
+
+// The modes of an instance.
+const (
+	Primary Mode = "primary"
+	Standby Mode = "standby"
+	// Parked is a standby that follows no DB: a replaced master whose DB has not been removed yet, or an elected
+	// standby before its promotion. It reports its position and can be elected (doc/protocol.md K4).
+	Parked Mode = "parked"
+)
+
+// ModeOf returns the mode that the cluster data assigns to db.
+func ModeOf(cd *cluster.ClusterData, db *cluster.DB) Mode {
+	switch {
+	case db.Spec.Role != cluster.RoleMaster:
+		return Standby
+	case cd.Cluster.Status.Master == db.UID:
+		return Primary
+	default:
+		return Parked
+	}
+}
+
+// Access says which roles pg_hba.conf admits.
+type Access int
+
+// The levels of access.
+const (
+	AllUsers Access = iota
+	// InternalOnly admits only stolon's superuser and replication role.
+	InternalOnly
+)
+
+// Setup holds the keeper's command-line settings that affect the instance.
+type Setup struct {
+	DataDir          string
+	ListenAddress    string
+	Port             string
+	AdvertiseAddress string
+	Superuser        conf.HBALogin
+	Replication      conf.HBALogin
+	// Passfile holds the password for a standby's replication connection. It is "" with trust authentication.
+	Passfile string
+	// TLS secures that connection. If it is required, pg_hba.conf requires it of other instances too.
+	TLS conf.TLS
+	// Libpq describes the library that makes that connection.
+	Libpq conf.Libpq
+}
+
+// Instance holds the properties of an instance on which its configuration depends.
+type Instance struct {
+	// MajorVersion is the version of the data directory, or 0 if it is unknown.
+	MajorVersion int
+	// SCRAM reports that a keeper initialized the data with scram-sha-256, so that it has no older password hashes.
+	SCRAM   bool
+	Running bool
+	// Recovering reports that a standby is replaying the WAL that it had when it was started.
+	Recovering bool
+	// Disconnected reports that a standby has had no WAL receiver for a long time.
+	Disconnected bool
+	// Timeline is the latest timeline that the data is on, or that its promotion created.
+	Timeline uint64
+	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
+	TargetTimeline string
+	// Joined holds the DB UIDs of the standbys that stream this primary's timeline.
+	Joined []string
+	// Slots holds the names of the replication slots. It is nil if they are unknown.
+	Slots []string
+	// StandbyMinimums holds the values that the data requires to start as a standby; nil if they are unknown.
+	StandbyMinimums map[string]int
+	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
+	InitParameters map[string]string
+}
+
+// Renderer renders the configuration of one DB.
+type Renderer struct {
+	Data *cluster.ClusterData
+	DB   *cluster.DB
+	// Switchover is the switchover in which DB hands the master role over, or nil.
+	Switchover *cluster.Switchover
+	Setup      Setup
+	Instance   Instance
+	// Applied is the configuration of the running instance, or nil if it is unknown.
+	Applied  *Applied
+	Rollouts Rollouts
+}
+
+// Render returns the configuration with which the instance starts in the given mode. The caller may modify it.
+func (r Renderer) Render(mode Mode, access Access) conf.Config {
+	params, _ := r.baseParameters(r.SyncNames(mode))
+	if mode != Primary {
+		r.raiseToStandbyMinimums(params)
+	}
+	if r.hasNoWALSource(mode) {
+		params[RetryInterval] = SlowRetry
+	}
+	if r.blocksCommits() {
+		disableApplyDelay(params)
+	}
+	if mode == Primary && r.isHandingOver() && r.Instance.MajorVersion >= senderShutdownMajor {
+		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
+	}
+	if r.syncsSlots() {
+		r.addSlotSync(params, mode)
+	}
+
+	return conf.Config{Parameters: params, HBA: r.hba(access, params), Recovery: r.recovery(mode)}
+}
+
+// RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a
+// restart, and a primary ignores the parameter.
+func (r Renderer) RenderForReload(mode Mode, access Access) conf.Config {
+	config := r.Render(mode, access)
+	target := r.Instance.TargetTimeline
+	switch {
+	case target == "":
+	case config.Recovery != nil:
+		config.Recovery.TargetTimeline = target
+	default:
+		config.Parameters[TargetTimeline] = target
+	}
+	return config
+}
+
+// Warnings lists the user's settings that PostgreSQL doesn't get.
+func (r Renderer) Warnings() []conf.Warning {
+	_, warnings := r.baseParameters("")
+
+	major := r.Instance.MajorVersion
+	if r.settings().SyncLogicalSlots && major != 0 && major < slotSyncMajor {
+		reason := fmt.Sprintf("PostgreSQL %d loses its logical slots at a failover; %d and later can keep them",
+			major, slotSyncMajor)
+		warnings = append(warnings, conf.Warning{Parameter: "syncLogicalSlots", Reason: reason})
+	}
+	return warnings
+}
+
+func (r Renderer) settings() cluster.Settings { return r.Data.Cluster.Spec.Settings() }
+
+// baseParameters returns the parameters that don't depend on the mode, with fallbacks for those that PostgreSQL has
+// rejected.
+func (r Renderer) baseParameters(syncNames string) (map[string]string, []conf.Warning) {
+	spec := r.DB.Spec
+	user, rejected := r.Rollouts.Parameters.resolve(DesiredParameters(r.DB, r.Instance.InitParameters))
+
+	params, ignored := conf.Parameters(conf.ParametersInput{
+		User:                 user,
+		ListenAddress:        r.Setup.ListenAddress,
+		Port:                 r.Setup.Port,
+		MaxStandbys:          spec.MaxStandbys,
+		AdditionalWalSenders: spec.AdditionalWalSenders,
+		UsePgrewind:          spec.UsePgrewind,
+		Synchronous:          r.settings().Synchronous(),
+		SyncNames:            syncNames,
+		Major:                r.Instance.MajorVersion,
+	})
+	maps.Copy(params, r.Rollouts.Reverted(r.DB))
+	return params, append(ignored, rejected...)
+}
+
+// DesiredParameters returns the parameters that users want db to have: those of its spec, on top of those that its
+// data was initialized with if the spec includes them.
+func DesiredParameters(db *cluster.DB, initParameters map[string]string) map[string]string {
+	desired := map[string]string{}
+	if db.Spec.IncludePreviousConfig {
+		maps.Copy(desired, initParameters)
+	}
+	maps.Copy(desired, db.Spec.PGParameters)
+	return desired
+}
+
+// hasNoWALSource reports whether the instance can't get WAL until the cluster data changes. It is false if the user
+// has set RetryInterval.
+func (r Renderer) hasNoWALSource(mode Mode) bool {
+	if _, isSet := r.DB.Spec.PGParameters[RetryInterval]; isSet {
+		return false
+	}
+	if mode != ModeOf(r.Data, r.DB) {
+		return false // it is about to be promoted, or is being provisioned
+	}
+
+	switch mode {
+	case Parked:
+		return true
+	case Standby:
+		followed := Followed(r.Data, r.DB)
+		return r.Instance.Disconnected && followed != nil && !followed.Status.Healthy
+	default:
+		return false
+	}
+}
+
+// blocksCommits reports whether the DB is a synchronous standby that is still replaying its local WAL. Until it has
+// finished, it neither streams nor reports whether its data is complete, so commits or an election wait for it.
+func (r Renderer) blocksCommits() bool {
+	master := r.Data.Master()
+	return r.Instance.Recovering && master != nil && slices.Contains(master.Spec.SynchronousStandbys, r.DB.UID)
+}
+
+func (r Renderer) isHandingOver() bool {
+	return r.Switchover != nil && r.Switchover.Phase != cluster.RollingBack
+}
+
+func disableApplyDelay(params map[string]string) {
+	if _, isSet := params[applyDelay]; isSet {
+		params[applyDelay] = "0"
+	}
+}

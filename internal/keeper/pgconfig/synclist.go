@@ -1,0 +1,87 @@
+package pgconfig
+
+import (
+	"slices"
+	"strings"
+
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// SyncList is the list of synchronous standbys that an instance was given.
+type SyncList struct {
+	State SyncListState
+	Names string // synchronous_standby_names
+	// Required is a position of the primary that was read after the list took effect, or 0 before that. A standby
+	// that has flushed it has every commit that was acknowledged without it.
+	Required wal.LSN
+}
+
+// SyncListState says whether a SyncList is in effect.
+//
+//	reloaded while the instance accepted no connections  -> ListUnknown
+//	reloaded while another list was in effect            -> ListNotEmpty or ListUnknown
+//	shown by a new connection                            -> ListActive
+type SyncListState int
+
+// The states of a SyncList.
+const (
+	// ListUnknown means that any list may be in effect, including an empty one.
+	ListUnknown SyncListState = iota
+	// ListNotEmpty means that this list or the previous one is in effect, and that neither is empty.
+	ListNotEmpty
+	// ListActive means that every new connection uses the list (doc/protocol.md K6).
+	ListActive
+)
+
+// SyncNames returns synchronous_standby_names for the mode (doc/protocol.md K5).
+//
+// A standby of a synchronous cluster has a placeholder that no standby can confirm, so that it acknowledges no commit
+// in its first moments as a primary. A primary keeps a placeholder for each standby that may still be on an earlier
+// timeline. If that timeline continued past the fork, PostgreSQL would take the standby's position on it for a
+// confirmation of the WAL that the primary writes at the same position.
+func (r Renderer) SyncNames(mode Mode) string {
+	spec := r.DB.Spec
+	if mode != Primary {
+		if r.settings().Synchronous() {
+			return conf.FakeStandby
+		}
+		return ""
+	}
+	if !spec.SynchronousReplication {
+		return ""
+	}
+
+	var joined []string
+	others := slices.Clone(spec.ExternalSynchronousStandbys)
+	for _, uid := range spec.SynchronousStandbys {
+		if r.hasJoined(uid) {
+			joined = append(joined, uid)
+		} else {
+			others = append(others, conf.FakeStandby)
+		}
+	}
+
+	if len(joined) == 0 && len(spec.SynchronousStandbys) > 0 {
+		return conf.FakeStandby // in effect since before the promotion
+	}
+	return conf.SyncNames(joined, others)
+}
+
+// hasJoined reports whether the standby is known to have reached this primary's timeline.
+func (r Renderer) hasJoined(uid string) bool {
+	if r.Instance.Timeline <= 1 || slices.Contains(r.Instance.Joined, uid) {
+		return true
+	}
+	if standby := r.Data.DBs[uid]; standby != nil {
+		return standby.Status.TimelineID >= r.Instance.Timeline
+	}
+
+	// The standby was removed, and the list is about to change. It had joined if it is listed.
+	if r.Applied == nil {
+		return false
+	}
+	isSeparator := func(c rune) bool { return strings.ContainsRune("(), ", c) }
+	listed := strings.FieldsFunc(r.Applied.Parameters[SyncStandbyNames], isSeparator)
+	return slices.Contains(listed, conf.ApplicationName(uid))
+}

@@ -1,0 +1,100 @@
+package keeper
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql"
+)
+
+var (
+	// publicValue matches parameter values that are not secrets, unless they are an extension's: booleans, and
+	// numbers with an optional unit.
+	publicValue = regexp.MustCompile(`^(-?[0-9.]+ ?[a-zA-Z]{0,3}|on|off)$`)
+	// hbaSecret matches an option in pg_hba.conf that must be redacted, such as ldapbindpasswd or radiussecrets.
+	hbaSecret = regexp.MustCompile(`(?i)(\w*(?:passwd|secrets?))=("[^"]*"|\S+)`)
+)
+
+// problems returns the problems of the keeper's DB.
+func problems(s status, c *conditions) []event.Problem {
+	if s.cluster.DB() == nil {
+		return nil
+	}
+
+	var found []event.Problem
+	add := func(code event.Code, text string) { found = append(found, event.NewProblem(code, text)) }
+
+	if failure := c.stepFailure.get(); failure != "" {
+		add(event.StepFails, failure)
+	}
+
+	report, logins := s.instance.Report, c.logins.get()
+	if report.LoginError != "" && report.DataDir.Running {
+		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+report.LoginError+
+			". It needs a database postgres or template1 that it may connect to")
+	} else if logins.superuser != "" {
+		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+logins.superuser+
+			". After its next start the keeper can't control PostgreSQL")
+	}
+	if logins.replication != "" {
+		add(event.NoReplication, "the master refuses new connections of the replication role, "+
+			"so a standby that has to connect again receives no WAL: "+logins.replication)
+	}
+
+	if certificateError := c.certificateError.get(); certificateError != "" {
+		add(event.BadCertificates, certificateError)
+	}
+	for _, text := range rejectedSettings(s) {
+		add(event.RefusedSetting, text)
+	}
+	return found
+}
+
+// rejectedSettings describes each setting in the DB's spec that is not in effect because PostgreSQL has rejected it.
+func rejectedSettings(s status) []string {
+	db, rollouts := s.cluster.DB(), s.reconciler.Rollouts
+	if db == nil {
+		return nil
+	}
+
+	var texts []string
+	for _, name := range cluster.SortedKeys(db.Spec.PGParameters) {
+		if rollout := rollouts.Parameters[name]; rollout.Status(db.Spec.PGParameters[name]) == pgconfig.Rejected {
+			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s",
+				name, rollout.Rejected.Reason, describeFallback(name, rollout)))
+		}
+	}
+
+	if reverted := rollouts.Reverted(db); len(reverted) > 0 {
+		texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL did not start with the change of %s (see its log), "+
+			`so it runs with the previous values; correct it with "stolonctl update", or restart this keeper to retry`,
+			strings.Join(cluster.SortedKeys(reverted), ", ")))
+	}
+
+	if hba := rollouts.HBA; hba.Status(db.Spec.PGHBA) == pgconfig.Rejected {
+		lines := hba.Rejected.Value
+		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(hba.Rejected.Index, len(lines)-1)]), "$1=...")
+		fallback := "only the lines before it are in effect"
+		if hba.HasLastGood {
+			fallback = "the previous pgHBA stays in effect"
+		}
+		texts = append(texts, `pgHBA: PostgreSQL refuses "`+line+`": `+hba.Rejected.Reason+"; "+fallback)
+	}
+	return texts
+}
+
+// describeFallback says what PostgreSQL gets instead of a rejected value of the parameter.
+func describeFallback(name string, rollout pgconfig.Rollout[string]) string {
+	switch {
+	case !rollout.HasLastGood:
+		return "it is left out, as if it were not set"
+	case !publicValue.MatchString(rollout.LastGood) || strings.Contains(name, "."):
+		return "its last accepted value stays in use"
+	default:
+		return "its last accepted value stays in use: " + rollout.LastGood
+	}
+}

@@ -1,0 +1,179 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/event"
+	"stolon/internal/keeper/catchup"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/store"
+)
+
+const (
+	// promotionCallTimeout limits each call that delays a promotion: to the store, or to create the slots.
+	promotionCallTimeout = time.Second
+	// maxPromotionInputAge is the time after which the preparations have made the step's input stale.
+	maxPromotionInputAge = promotionCallTimeout / 2
+	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
+	lastWALTimeout = 2 * time.Second
+)
+
+// promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
+// decided again on a fresh read.
+func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
+	storeTimeout := min(r.storeTimeout, promotionCallTimeout)
+	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store, storeTimeout) {
+		r.apply(reconcile.LastWALAwaited{DB: step.DB})
+		return awaitLastWAL(ctx, r.monitor, r.log)
+	}
+
+	began := r.clock()
+	if !step.Slots.IsEmpty() {
+		slotsCtx, cancel := context.WithTimeout(ctx, promotionCallTimeout)
+		r.slots.change(slotsCtx, step.Slots)
+		cancel()
+	}
+	reconfigured := step.CatchUp && r.fetchFromPeers(ctx, in, step)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+
+	if current := r.apply(reconcile.CaughtUp{DB: step.DB}); current.MustSuspendArchiving() {
+		if err := r.loader.Reload(ctx, pgconfig.SuspendArchiving(current.Applied.Config)); err != nil {
+			return err
+		}
+		r.apply(reconcile.ArchivingSuspended{})
+	}
+
+	sample := r.status.load().sample() // without one, the timeline is unknown
+	if reconfigured || r.clock.Since(began) > maxPromotionInputAge || sample == nil {
+		return nil
+	}
+
+	promotion := state.Promotion{
+		DB:           step.DB.UID,
+		Timeline:     sample.TimelineID,
+		Position:     sample.Position,
+		Created:      sample.TimelineID + 1,
+		StaleSenders: true,
+	}
+	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
+}
+
+// createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
+// have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
+func (r *reconciler) createTimeline(
+	ctx context.Context, clusterUID string, p state.Promotion, storeTimeout time.Duration,
+) error {
+	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, p.Created, p.DB); err != nil {
+		return fmt.Errorf("register timeline %d: %w", p.Created, err)
+	}
+	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
+		return err
+	}
+	r.apply(reconcile.TimelineRegistered{Timeline: p.Created})
+
+	r.log.Info("promoting to master",
+		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
+	promoteCtx, cancel := mono.WithTimeout(ctx, r.reader.View().Settings().ConvergenceTimeout.Duration)
+	defer cancel()
+	r.monitor.ExpectTimeline(p.Created)
+	if err := r.process.Promote(promoteCtx); err != nil {
+		return err
+	}
+	r.log.Info("promoted", zap.String("db", p.DB))
+	return nil
+}
+
+// leaderRuns017 reports whether a sentinel of 0.17 leads. It elects while clients are still writing, for example after
+// "stolonctl failkeeper".
+func leaderRuns017(ctx context.Context, client *store.Client, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return errors.Is(client.CheckLeader(ctx), store.ErrOldLeader)
+}
+
+// awaitLastWAL waits until the old master has sent all of its WAL. Its keeper, if it is of this version, shuts
+// PostgreSQL down at once. A standby that was promoted earlier would lack the last commits, and every DB that has them
+// would need a resync (doc/protocol.md V5).
+func awaitLastWAL(ctx context.Context, m *monitor.Monitor, logger *zap.Logger) error {
+	logger.Info("elected while the old master still sends WAL, waiting for it to stop",
+		zap.Duration("timeout", lastWALTimeout))
+
+	waitCtx, cancel := context.WithTimeout(ctx, lastWALTimeout)
+	defer cancel()
+	err := m.Await(waitCtx, func(r monitor.Report) bool { return !r.Sample.ReceiverUp })
+	if err != nil && ctx.Err() == nil {
+		logger.Warn("the old master still sends WAL, promoting anyway", zap.Error(err))
+	}
+	return ctx.Err()
+}
+
+// fetchFromPeers fetches the WAL that other standbys have beyond the elected one's (doc/protocol.md K17). It reports
+// whether it has changed the configuration of the instance.
+func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, step reconcile.Promote) bool {
+	// The sentinel replaces a master that is not a primary after convergenceTimeout.
+	ctx, cancel := mono.WithTimeout(ctx, r.reader.View().Settings().ConvergenceTimeout.Duration/2)
+	defer cancel()
+
+	reconfigured := false
+	var peers []catchup.Peer
+	for _, db := range step.Peers {
+		peers = append(peers, catchup.Peer{
+			Keeper: db.Spec.KeeperUID,
+			Source: r.credentials.AsSuperuser(postgresql.Source{Host: db.Status.ListenAddress, Port: db.Status.Port}),
+			StreamFrom: func(ctx context.Context) error {
+				reconfigured = true
+				return r.reload(ctx, reconcile.FetchFrom(in, step.DB, db), true)
+			},
+		})
+	}
+
+	standby := r.catchUp
+	standby.Address = net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port)
+	for _, f := range standby.CatchUp(ctx, in.Observed.Position, peers) {
+		r.addToHistory(event.FetchedWAL, fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To))
+	}
+	return reconfigured
+}
+
+// registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the
+// promotion, or has turned out to be another one.
+func (r *reconciler) registerTimeline(ctx context.Context, in reconcile.Input, timeline uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, r.storeTimeout)
+	defer cancel()
+
+	dbUID := in.Stored.DB.UID
+	err := r.stored.Update(func(s *state.State) {
+		if s.Promotion.DB != dbUID {
+			s.Promotion = state.Promotion{DB: dbUID}
+		}
+		s.Promotion.Created = timeline
+	})
+	if err != nil {
+		return err
+	}
+
+	err = store.ErrConflict
+	for errors.Is(err, store.ErrConflict) {
+		err = r.timelines.AddCreator(ctx, in.Data.Cluster.UID, timeline, dbUID)
+	}
+	if err != nil {
+		return fmt.Errorf("register timeline %d: %w", timeline, err)
+	}
+	r.apply(reconcile.TimelineRegistered{Timeline: timeline})
+	return nil
+}

@@ -1,0 +1,131 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
+)
+
+// ReloadBegun means that the instance is about to be reloaded.
+type ReloadBegun struct{ Run Run }
+
+func (r ReloadBegun) applyTo(s *State) {
+	applied := s.Applied
+	known := applied != nil && applied.ListState == pgconfig.ListActive
+	if !known || len(conf.Changed(applied.Parameters, r.Run.Config.Parameters)) > 0 {
+		s.Restart = NotRestarted
+	}
+	s.acceptDefaultHBA(r.Run)
+}
+
+// acceptDefaultHBA records that PostgreSQL accepts the lines that it gets while pgHBA is not set.
+func (s *State) acceptDefaultHBA(run Run) {
+	if run.DB.Spec.PGHBA == nil {
+		s.Rollouts.HBA = s.Rollouts.HBA.Accept(nil)
+	}
+}
+
+// SyncListChanging means that the instance is about to get this list of synchronous standbys.
+type SyncListChanging struct{ Names string }
+
+func (r SyncListChanging) applyTo(s *State) { s.Applied = s.Applied.WhileChangingSyncList(r.Names) }
+
+// Reloaded means that the instance was reloaded.
+type Reloaded struct {
+	Run Run
+	// Confirmed reports that the configuration is in effect. It is false if the instance accepts no connections.
+	Confirmed bool
+}
+
+func (r Reloaded) applyTo(s *State) {
+	if !r.Confirmed {
+		s.Applied = &pgconfig.Applied{Config: r.Run.Config, ListState: pgconfig.ListUnknown}
+		return
+	}
+	s.Applied = &pgconfig.Applied{Config: r.Run.Config, ListState: pgconfig.ListActive}
+	s.UsersLockedOut = r.Run.UsersLockedOut
+}
+
+// ParametersChecked is PostgreSQL's verdict on the user's parameters.
+type ParametersChecked struct {
+	Parameters map[string]string
+	Rejected   map[string]conf.Refusal
+	// Written is the configuration in the instance's files, if the check followed a reload. Otherwise it is nil.
+	Written *conf.Config
+}
+
+func (r ParametersChecked) applyTo(s *State) {
+	if len(r.Rejected) == 0 {
+		s.Rollouts.Parameters = s.Rollouts.Parameters.Accept(r.Parameters)
+		s.ParametersValidated = true
+		return
+	}
+
+	// The others are not accepted yet: PostgreSQL may have stopped at the first error.
+	s.Rollouts.Parameters = s.Rollouts.Parameters.Reject(r.Rejected)
+
+	if r.Written != nil && s.Applied != nil {
+		// The next step finds that the files differ, and writes the fallbacks. Nothing new is known about the list
+		// of synchronous standbys.
+		applied := *s.Applied
+		applied.Parameters = pgconfig.Without(*r.Written, pgconfig.SyncStandbyNames).Parameters
+		if names, isSet := s.Applied.Parameters[pgconfig.SyncStandbyNames]; isSet {
+			applied.Parameters[pgconfig.SyncStandbyNames] = names
+		}
+		s.Applied = &applied
+	}
+}
+
+// HBAChecked is PostgreSQL's verdict on the pg_hba.conf of a reload.
+type HBAChecked struct {
+	Run Run
+	// InvalidLine is the number of the first invalid line, counted from 1, or 0 if all are valid.
+	InvalidLine int
+	Error       string
+}
+
+func (r HBAChecked) applyTo(s *State) {
+	lines := r.Run.DB.Spec.PGHBA
+	if r.InvalidLine == 0 {
+		s.Rollouts.HBA = s.Rollouts.HBA.Accept(lines)
+		return
+	}
+
+	ownLines := len(r.Run.Config.HBA) - len(lines)
+	index := max(r.InvalidLine-1-ownLines, 0)
+	s.Rollouts.HBA = s.Rollouts.HBA.Reject(pgconfig.Rejection[[]string]{Value: lines, Reason: r.Error, Index: index})
+
+	if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
+		applied := *s.Applied
+		applied.HBA = r.Run.Config.HBA
+		s.Applied = &applied
+	}
+}
+
+// PendingRestartListed has the current values of the parameters that wait for a restart of the DB's instance.
+type PendingRestartListed struct {
+	DB       *cluster.DB
+	InEffect map[string]string
+}
+
+func (r PendingRestartListed) applyTo(s *State) { s.Rollouts = s.Rollouts.AfterStart(r.DB, r.InEffect) }
+
+// ArchivingSuspended means that the instance was reloaded with an empty archive_command.
+type ArchivingSuspended struct{}
+
+func (ArchivingSuspended) applyTo(s *State) { s.ArchivingSuspended = true }
+
+// endArchivingSuspension makes the next step find that archive_command differs, and reload the configuration.
+func (s *State) endArchivingSuspension() {
+	s.ArchivingSuspended = false
+	if s.Applied != nil {
+		applied := *s.Applied
+		applied.Config = pgconfig.SuspendArchiving(applied.Config)
+		s.Applied = &applied
+	}
+}
+
+// PasswordsSet means that the roles have the passwords of that version.
+type PasswordsSet struct{ Version int }
+
+func (r PasswordsSet) applyTo(s *State) { s.PasswordsVersion = r.Version }

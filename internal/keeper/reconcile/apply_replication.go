@@ -1,0 +1,51 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// LastWALAwaited means that the elected DB waits for the old master's last WAL.
+type LastWALAwaited struct{ DB *cluster.DB }
+
+func (r LastWALAwaited) applyTo(s *State) { s.Promotion.AwaitedLastWAL = r.DB.UID }
+
+// CaughtUp means that the elected DB has fetched what WAL it could from its peers.
+type CaughtUp struct{ DB *cluster.DB }
+
+func (r CaughtUp) applyTo(s *State) { s.Promotion.CaughtUp = ElectionOf(r.DB) }
+
+// TimelineRegistered means that the store lists the DB as a creator of the timeline.
+type TimelineRegistered struct{ Timeline uint64 }
+
+func (r TimelineRegistered) applyTo(s *State) { s.RegisteredTimeline = r.Timeline }
+
+// RejoinFailed means that an attempt to reuse the local data for the DB with that UID has failed.
+type RejoinFailed Rejoin
+
+func (r RejoinFailed) applyTo(s *State) { s.Rejoin = Rejoin(r) }
+
+// BaseBackupBegun means that a resync has resorted to a base backup.
+type BaseBackupBegun struct{}
+
+func (BaseBackupBegun) applyTo(s *State) {
+	if s.Rejoin.Phase == RejoinFollowFailed {
+		s.Rejoin = Rejoin{}
+	}
+}
+
+// ResyncSourceProbed is the outcome of Done.ProbeResyncSource.
+type ResyncSourceProbed struct {
+	// At is when the probe began.
+	At mono.Time
+	// Available reports that a base backup is possible.
+	Available bool
+}
+
+func (r ResyncSourceProbed) applyTo(s *State) {
+	s.Starvation.probedAt = r.At
+	if r.Available {
+		s.Starvation.Confirmed = true
+		s.Starvation.Resyncs++
+	}
+}

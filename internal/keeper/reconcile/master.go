@@ -1,0 +1,137 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+)
+
+// nextForMaster returns the next step toward a running primary.
+func nextForMaster(in Input, db *cluster.DB) Step {
+	if sw := in.switchoverOf(db); sw.Stops() {
+		return handOver(in, sw)
+	}
+
+	observed := in.Observed
+	switch {
+	case !observed.Running:
+		return startMaster(in, db)
+	case in.State.StopCause == StoppedForSwitchover:
+		return stop(in, Because(event.HandoverAborted))
+	case listensElsewhere(in):
+		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
+	case !observed.Sampled:
+		return Wait{Because(event.NotAcceptingConnections)}
+	case !observed.Primary:
+		return promote(in, db)
+	default:
+		return nextForPrimary(in, db)
+	}
+}
+
+func startMaster(in Input, db *cluster.DB) Step {
+	switch {
+	case in.IsHeldDownForDrill():
+		return Idle{Because(event.KilledForDrill)}
+	case in.State.LostWALDB == db.UID: // K14
+		return Refuse{Reason: Because(event.DataBehind, db.UID, in.Process.KeeperUID)}
+	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
+		config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.AllUsers)
+		return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: pgconfig.Parked, Config: config}}
+	default:
+		config := in.Renderer(db).Render(pgconfig.Primary, pgconfig.InternalOnly)
+		run := Run{DB: db, Mode: pgconfig.Primary, Config: config, UsersLockedOut: true}
+		return Start{Because(event.IsMaster), run}
+	}
+}
+
+// nextForPrimary returns the next step for a master that runs as a primary.
+func nextForPrimary(in Input, db *cluster.DB) Step {
+	lagging := laggingSyncStandbys(in, db)
+	if step := reload(in, db, pgconfig.Primary, in.State.UsersLockedOut && len(lagging) > 0); step != nil {
+		return step
+	}
+	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
+		return step
+	}
+
+	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that promoted
+	// the instance has not registered the timeline.
+	if timeline := in.Observed.Timeline; timeline > 1 && in.State.RegisteredTimeline != timeline {
+		return RegisterTimeline{Because(event.CreatedTimeline, timeline), timeline}
+	}
+	if op, pending := in.PendingOperation(cluster.OpCrash); pending {
+		return Crash{Because(event.OperatorDrill), op}
+	}
+	if step := restartOrRecord(in, db); step != nil {
+		return step
+	}
+	if in.State.UsersLockedOut {
+		return Wait{Because(event.SyncStandbysBehind)}
+	}
+
+	sw := in.switchoverOf(db)
+	if sw != nil && sw.Phase == cluster.Preparing && in.State.Handover.Attempt != sw.Attempt {
+		return PrepareSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
+	}
+
+	switch restartNeed(in, db) { // restartOrRecord has postponed it
+	case restartRequested:
+		return Refuse{Reason: Because(event.RequestNeedsSyncStandbys, strings.Join(lagging, ", "))}
+	case restartDue:
+		return Refuse{Reason: Because(event.RestartNeedsSyncStandbys, strings.Join(lagging, ", "))}
+	default:
+		return converged(in, db)
+	}
+}
+
+// laggingSyncStandbys names the synchronous standbys that are not known to be in sync, with their keepers.
+func laggingSyncStandbys(in Input, db *cluster.DB) []string {
+	if !db.Spec.SynchronousReplication {
+		return nil
+	}
+
+	var names []string
+	for _, uid := range db.Spec.SynchronousStandbys {
+		if slices.Contains(in.Observed.InSync, uid) {
+			continue
+		}
+		if standby := in.Data.DBs[uid]; standby != nil {
+			uid += " of " + standby.Spec.KeeperUID
+		}
+		names = append(names, uid)
+	}
+	return names
+}
+
+// handOver stops the master for a switchover, and keeps it down until the switchover's record is deleted. From then
+// on the switchover can elect no DB, and the elected master starts as usual (doc/protocol.md W1). The record expires
+// with the leader's session, so that takes no new leader (doc/protocol.md W2).
+func handOver(in Input, sw *cluster.Switchover) Step {
+	handover := in.State.Handover
+	attempted := handover.Attempt == sw.Attempt && (handover.Stopped || handover.Failed != "")
+	if attempted || !in.Observed.Running || sw.Phase != cluster.Stopping {
+		return Idle{Because(event.HandoverPending)}
+	}
+	return StopForSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
+}
+
+// drillTimeout is how long PostgreSQL stays down after a drill has killed it.
+const drillTimeout = 30 * time.Second
+
+// IsHeldDownForDrill reports whether the master was killed for a drill and must not be started yet, so that another
+// DB is elected. That ends when the operation is withdrawn, the cluster is paused, or drillTimeout has passed.
+func (in Input) IsHeldDownForDrill() bool {
+	drill := in.State.Drill
+	if drill.KilledAt.IsZero() || in.Now.Sub(drill.KilledAt) >= drillTimeout {
+		return false
+	}
+
+	db := in.DB()
+	isMaster := db != nil && in.Data.Cluster.Status.Master == db.UID
+	return isMaster && in.Operations[cluster.OpCrash].ID == drill.OperationID && !in.paused()
+}

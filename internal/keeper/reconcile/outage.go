@@ -1,0 +1,68 @@
+package reconcile
+
+import (
+	"fmt"
+	"time"
+
+	"stolon/internal/event"
+)
+
+// Outage says why and since when the instance is down, so that its return can be recorded in the history. The zero
+// value means that it is up, or is down for a reason that the history has already, such as a switchover.
+type Outage struct {
+	// Code is that of the event at the end of the outage.
+	Code  event.Code
+	Cause string
+	// Since is zero if it is unknown. If Approximate is true, it is accurate only to the second.
+	Since       time.Time
+	Approximate bool
+}
+
+// outageAtStartup returns the outage that a new keeper process finds.
+func outageAtStartup(exit Exit) Outage {
+	if !exit.Clean {
+		return Outage{Code: event.PostgresStarted, Cause: "it had not been shut down normally"}
+	}
+	return Outage{Code: event.PostgresStarted, Cause: "it had been shut down normally", Since: exit.Time, Approximate: true}
+}
+
+// unexpectedOutage returns the outage of an instance that the keeper has not stopped.
+func unexpectedOutage(exit Exit, now time.Time) Outage {
+	outage := Outage{Code: event.PostgresStartedAgain, Cause: "it had ended unexpectedly", Since: now}
+	switch {
+	case exit.Clean:
+		outage.Cause = "it had been shut down, but not by the keeper"
+	case exit.Status != "":
+		outage.Cause += " (" + exit.Status + ")"
+	}
+	return outage
+}
+
+// Summary describes an outage that ends now. An instance that starts as a primary was the master before, and no other
+// DB has served clients in between.
+func (o Outage) Summary(now time.Time, primary bool) string {
+	if o.Since.IsZero() || now.Before(o.Since) { // the wall clock may have been set back
+		return o.Cause
+	}
+
+	elapsed := now.Sub(o.Since)
+	duration := elapsed.Round(10 * time.Millisecond).String()
+	if o.Approximate {
+		duration = "about " + max(time.Second, elapsed.Round(time.Second)).String()
+	}
+
+	if primary {
+		return fmt.Sprintf("%s. Clients had no master for %s", o.Cause, duration)
+	}
+	return fmt.Sprintf("%s. It was down for %s", o.Cause, duration)
+}
+
+// beginOutage records an outage. Whatever happens to an instance that is already down is part of the same one.
+func (s *State) beginOutage(outage Outage) {
+	if s.Outage.Code == "" {
+		s.Outage = outage
+	}
+}
+
+// OutageIsOver reports whether there is an outage that ends if the instance accepts connections.
+func (s State) OutageIsOver() bool { return s.Outage.Code != "" && !s.UsersLockedOut }

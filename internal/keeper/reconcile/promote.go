@@ -1,0 +1,72 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+)
+
+// promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
+// first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5).
+func promote(in Input, db *cluster.DB) Step {
+	renderer := in.Renderer(db)
+	if !in.State.Applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) {
+		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
+		return Reload{
+			Reason:     Because(event.BeforePromotion),
+			Run:        Run{DB: db, Mode: pgconfig.Parked, Config: config},
+			Checkpoint: needsCheckpoint(in.State.Applied, config),
+		}
+	}
+
+	progress := in.State.Promotion
+	caughtUp := progress.CaughtUp == ElectionOf(db)
+	return Promote{
+		Reason:          Because(event.Elected),
+		DB:              db,
+		MayAwaitLastWAL: !caughtUp && progress.AwaitedLastWAL != db.UID && in.Observed.ReceiverUp,
+		Slots:           changeSlots(in.Observed.Slots, db),
+		CatchUp:         !caughtUp,
+		Peers:           catchUpPeers(in, db),
+	}
+}
+
+// catchUpPeers returns the standbys that may have more WAL than the elected db (doc/protocol.md K17). After a
+// switchover there are none, because db has replayed the old master's last record.
+func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
+	if sw := in.Switchover; sw != nil && sw.Target == db.UID && sw.Phase == cluster.Electing {
+		return nil
+	}
+
+	var peers []*cluster.DB
+	for _, uid := range cluster.SortedKeys(in.Data.DBs) {
+		peer := in.Data.DBs[uid]
+		hasData := peer.Status.CurrentGeneration > 0
+		if peer.Spec.Role == cluster.RoleStandby && peer.Status.Healthy && hasData {
+			peers = append(peers, peer)
+		}
+	}
+	return peers
+}
+
+// FetchFrom returns the step that makes the elected db stream from a peer until its promotion.
+func FetchFrom(in Input, db, peer *cluster.DB) Reload {
+	run := Run{DB: db, Mode: pgconfig.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
+	return Reload{Reason: Because(event.FetchesWAL, peer.UID), Run: run}
+}
+
+// MustSuspendArchiving reports whether archive_command has to be emptied before a promotion. If the new primary
+// fails before it has clients, its successor creates WAL files with the same names, which the archive would reject
+// (doc/protocol.md K18).
+func (s State) MustSuspendArchiving() bool {
+	return !s.ArchivingSuspended && s.Applied != nil && s.Applied.Parameters["archive_command"] != ""
+}
+
+// awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.
+func awaitsRoute(cd *cluster.ClusterData, keeperUID string) bool {
+	if cd == nil {
+		return false
+	}
+	master := cd.Master()
+	return master != nil && master.Spec.KeeperUID == keeperUID && !cd.IsMasterRouted()
+}

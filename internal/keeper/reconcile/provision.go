@@ -1,0 +1,65 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+)
+
+// provision returns the next step toward giving db its data.
+func provision(in Input, db *cluster.DB) Step {
+	if why, protected := checkForeignData(in, db); protected {
+		return stopFirst(in, Because(event.OtherClustersData), Refuse{Reason: why})
+	}
+
+	switch db.Spec.InitMode {
+	case cluster.InitNew:
+		run := Run{DB: db, Mode: pgconfig.Primary, Config: in.Renderer(db).RenderForInit()}
+		return InitNew{Because(event.NewDB, db.UID), run}
+	case cluster.InitExisting:
+		return stopFirst(in, Because(event.ExistingData, db.UID), adopt(in, db))
+	case cluster.InitPITR:
+		return stopFirst(in, Because(event.FromBackup, db.UID), restore(in, db))
+	case cluster.InitResync:
+		return resync(in, db)
+	case cluster.InitNone:
+		return stopFirst(in, Because(event.OtherDBsData), Refuse{Reason: explainWrongData(in, db)})
+	default:
+		refuse := Refuse{Reason: Because(event.InitModeTooNew, db.Spec.InitMode)}
+		return stopFirst(in, Because(event.UnknownInitMode), refuse)
+	}
+}
+
+// adopt returns the step that makes the existing data that of db.
+func adopt(in Input, db *cluster.DB) Step {
+	if !in.Observed.Initialized {
+		return Refuse{Reason: Because(event.NoExistingData, in.Process.Setup.DataDir)}
+	}
+
+	mode := pgconfig.ModeOf(in.Data, db)
+	if mode == pgconfig.Primary && in.Observed.StandbySignal {
+		mode = pgconfig.Parked // it is promoted afterwards
+	}
+
+	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).Render(mode, pgconfig.InternalOnly)}
+	if pgconfig.FollowsExternal(db) {
+		run = withForeignArchive(run)
+	}
+	return Adopt{Because(event.ExistingData, db.UID), run}
+}
+
+// restore returns the step that restores db from a backup.
+func restore(in Input, db *cluster.DB) Step {
+	if db.Spec.PITRConfig == nil {
+		return Refuse{Reason: Because(event.NoPITRConfig)}
+	}
+
+	mode, config := in.Renderer(db).RenderForRestore()
+	return Restore{Because(event.FromBackup, db.UID), withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
+}
+
+func withForeignArchive(run Run) Run {
+	run.ForeignArchive = true
+	run.Config = pgconfig.DisableForeignArchive(run.DB, run.Config)
+	return run
+}

@@ -1,0 +1,110 @@
+package reconcile
+
+import (
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
+)
+
+// reload returns the step that gives a running instance its configuration, or nil if it has it. An instance that
+// accepts no connections yet may need the configuration to get there.
+func reload(in Input, db *cluster.DB, mode pgconfig.Mode, lockOutUsers bool) Step {
+	access := pgconfig.AllUsers
+	if lockOutUsers {
+		access = pgconfig.InternalOnly
+	}
+	desired := in.Renderer(db).RenderForReload(mode, access)
+
+	applied := in.State.Applied
+	step := Reload{
+		Run:        Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: lockOutUsers},
+		Checkpoint: needsCheckpoint(applied, desired),
+	}
+	if applied == nil {
+		step.Reason = Because(event.ConfigUnknown)
+		return step
+	}
+
+	current := applied.Confirmed()
+	sameAccess := in.State.UsersLockedOut == lockOutUsers
+	requested := in.isRequested(cluster.OpReload)
+	if applied.ListState == pgconfig.ListUnknown && !in.Observed.Sampled {
+		// The list can't be confirmed until the instance accepts connections.
+		if pgconfig.Equal(current, pgconfig.Without(desired, pgconfig.SyncStandbyNames)) {
+			return nil
+		}
+	} else if sameAccess && pgconfig.Equal(current, desired) {
+		if !requested || !in.Observed.Sampled {
+			return nil
+		}
+		step.Reason = Because(event.OperatorReload)
+		return step
+	}
+
+	// After a promotion, neither clients nor the list of synchronous standbys should wait for the removal of the
+	// recovery settings. It is combined with the next change.
+	onlyRecoveryDiffers := pgconfig.Equal(pgconfig.WithoutRecovery(current), pgconfig.WithoutRecovery(desired))
+	postponable := sameAccess && onlyRecoveryDiffers && !requested
+	if postponable && justPromoted(in, db, mode) {
+		return nil
+	}
+
+	step.Reason = Because(event.ConfigDiffers, strings.Join(pgconfig.Diff(current, desired), ", "))
+	return step
+}
+
+// justPromoted reports whether the primary may still be on the critical path of a failover: it has not recorded its
+// generation yet, or it has synchronous standbys, whose arrival changes its list.
+func justPromoted(in Input, db *cluster.DB, mode pgconfig.Mode) bool {
+	if mode != pgconfig.Primary || in.Stored.Promotion.DB != db.UID {
+		return false
+	}
+	return in.Stored.DB.Generation != db.Generation || len(db.Spec.SynchronousStandbys) > 0
+}
+
+// needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
+// checkpoint has every backend noticed that it must wait (doc/protocol.md K6).
+func needsCheckpoint(applied *pgconfig.Applied, desired conf.Config) bool {
+	return desired.Parameters[pgconfig.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
+}
+
+// ReloadPlan lists what a Reload involves at the moment of its execution.
+type ReloadPlan struct {
+	// Config is what to write. It differs from the step's while archiving is suspended.
+	Config conf.Config
+	// TerminateStaleSenders is true before a promoted primary gets its first list of real standbys. Until the WAL
+	// senders that could confirm discarded WAL are gone, commits wait for the placeholder (doc/protocol.md K5).
+	TerminateStaleSenders bool
+	// ChangesSyncList reports that the list of synchronous standbys must be confirmed afterwards.
+	ChangesSyncList bool
+	// TerminateReceiver is true if the standby still streams from its previous master. PostgreSQL switches only when
+	// replay needs more WAL, and would until then receive WAL that the new master lacks (doc/protocol.md K17).
+	TerminateReceiver bool
+	// AdmitsUsers reports that the reload ends a lockout.
+	AdmitsUsers bool
+}
+
+// PlanReload returns the plan for a step. It is separate from Next because a promotion executes several reloads.
+func PlanReload(in Input, step Reload) ReloadPlan {
+	names := step.Config.Parameters[pgconfig.SyncStandbyNames]
+	isPrimary := step.Mode == pgconfig.Primary
+	listsStandbys := names != "" && names != conf.FakeStandby
+
+	previous := in.Stored.Followed
+	leavesFollowed := previous.DB != "" && previous.DB != step.Followed(previous).DB
+
+	plan := ReloadPlan{
+		Config:                step.Config,
+		TerminateStaleSenders: isPrimary && listsStandbys && in.Stored.Promotion.StaleSenders,
+		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || (isPrimary && !in.Observed.SyncListActive),
+		TerminateReceiver:     leavesFollowed && in.Observed.ReceiverUp && !in.Observed.AwaitsWAL,
+		AdmitsUsers:           in.State.UsersLockedOut && !step.UsersLockedOut,
+	}
+	if in.State.ArchivingSuspended {
+		plan.Config = pgconfig.SuspendArchiving(step.Config)
+	}
+	return plan
+}

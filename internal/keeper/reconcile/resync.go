@@ -1,0 +1,150 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/wal"
+)
+
+// keepAllWAL is a wal_keep_size with which an instance removes no WAL.
+const keepAllWAL = "2147483647"
+
+// resync returns the next step toward making db a standby of the followed DB, unless the local data is ahead of it:
+//
+//	running -> stopped -> end of WAL known -> each applicable ResyncMethod -> recorded
+func resync(in Input, db *cluster.DB) Step {
+	followed := pgconfig.Followed(in.Data, db)
+	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
+		return Refuse{Reason: Because(event.NothingToCopy)}
+	}
+
+	config := in.Renderer(db).Render(pgconfig.Standby, pgconfig.AllUsers)
+	step := Resync{
+		Reason:     Because(event.CopyOfFollowed, db.UID, followed.UID),
+		Run:        Run{DB: db, Mode: pgconfig.Standby, Config: config},
+		FollowedDB: followed.UID,
+	}
+	switch {
+	case in.Observed.BackupComplete:
+		return step
+	case in.Observed.Running:
+		return stop(in, Because(event.ResyncPending, db.UID))
+	case promotedManually(in):
+		step.KeepOldData = true
+		step.Methods = []ResyncMethod{BaseBackup}
+		return step
+	}
+
+	source := in.FollowedReport(followed)
+	sameSystem := in.Observed.Initialized && in.Observed.SystemID == followed.Status.SystemID
+	// Timeline numbers and positions can be compared only within one unambiguous history.
+	sameHistory := sameSystem && in.Observed.SystemID != "" && !in.Records.AmbiguousTimeline
+	reusable := sameHistory && in.Stored.DataPhase() != state.Rewriting
+
+	switch timeline, position := in.Observed.minimumEnd(); {
+	case sameHistory && isAhead(timeline, position, source):
+		// The store doesn't reflect the current state of this cluster (doc/protocol.md K9).
+		return Refuse{Reason: Because(event.DataAhead, timeline, position, followed.UID, in.Process.Setup.DataDir)}
+	case reusable && seeksWALEnd(in, db):
+		return findWALEnd(in, db)
+	case sameSystem && in.Stored.HasMasterSlots():
+		return dropMasterSlots(in)
+	}
+
+	step.KeepOldData = diskRolledBack(in, source)
+	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
+	if reusable && !step.KeepOldData && !step.Forced {
+		step.Methods = inPlaceMethods(in, db, source)
+	}
+	step.Methods = append(step.Methods, BaseBackup)
+	return step
+}
+
+// isAhead reports whether a position lies beyond the source's. WAL past a fork that the cluster has made is on an
+// earlier timeline, and so is not ahead.
+func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bool {
+	if timeline != source.TimelineID {
+		return timeline > source.TimelineID
+	}
+	return position > source.XLogPos
+}
+
+// findWALEnd returns the step that replays all local WAL. Only then can the data be compared with the followed DB's,
+// or be rewound. Meanwhile no WAL may be removed, because pg_rewind reads it.
+func findWALEnd(in Input, db *cluster.DB) Step {
+	config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.InternalOnly)
+	config.Parameters["wal_keep_size"] = keepAllWAL
+	return FindWALEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: pgconfig.Parked, Config: config}}
+}
+
+// inPlaceMethods returns the applicable methods that reuse the local data.
+func inPlaceMethods(in Input, db *cluster.DB, source cluster.PostgresState) []ResyncMethod {
+	var methods []ResyncMethod
+	if canFollow(in, db, source) {
+		methods = append(methods, Follow)
+	}
+
+	// A rewind keeps no old data (doc/protocol.md K9). The source in a standby cluster is in recovery, which
+	// pg_rewind accepts only since PostgreSQL 14.
+	allowed := db.Spec.UsePgrewind && !in.Stored.Rejoin.WALStarved && !isStandbyCluster(in.Data)
+	if timeline, _ := in.Observed.minimumEnd(); allowed && timeline < source.TimelineID {
+		methods = append(methods, Rewind)
+	}
+	return methods
+}
+
+// canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.
+// PostgreSQL checks that again, with the complete history, when it connects.
+func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
+	end := in.Observed.End
+	if end == nil || in.State.Rejoin.phaseOf(db) == RejoinFollowFailed {
+		return false
+	}
+	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {
+		return false
+	}
+
+	_, oldest, _ := wal.ParseSegmentName(source.OlderWalFile, in.Records.Followed.SegmentSize()) // 0 if unknown
+	if end.Position < oldest {
+		return false // the source has removed the WAL that follows
+	}
+	return !wal.Diverged(sourceBranch(source), branch(end.Timeline, end.Position, end.History))
+}
+
+// diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
+// successor received all WAL up to the fork from it, so its disk was restored to an earlier state. If it has run as a
+// primary since, started manually or by a keeper of 0.17, it has written different WAL at the lost positions, which no
+// comparison of positions reveals (doc/protocol.md K9). Data that belonged to no DB is a backup, and may end anywhere.
+func diskRolledBack(in Input, source cluster.PostgresState) bool {
+	stored, end := in.Stored, in.Observed.End
+	wasMaster := stored.DB.UID != "" && stored.Followed.DB == "" && !isStandbyCluster(in.Data)
+	switch {
+	case stored.DB.Initializing:
+		return stored.Rejoin.DiskRolledBack // as found when the resync began
+	case !wasMaster:
+		return false
+	case end == nil:
+		return in.Records.AmbiguousTimeline // then the end is never sought
+	default:
+		fork, _ := sourceBranch(source).Left(end.Timeline) // 0 if unknown
+		return end.Position < fork
+	}
+}
+
+func isStandbyCluster(cd *cluster.ClusterData) bool {
+	return cd.Cluster.Spec.Settings().Role != cluster.RoleMaster
+}
+
+func sourceBranch(source cluster.PostgresState) wal.Branch {
+	return branch(source.TimelineID, source.XLogPos, source.TimelinesHistory)
+}
+
+func branch(timeline uint64, position wal.LSN, history []cluster.TimelineHistory) wal.Branch {
+	b := wal.Branch{Timeline: timeline, Position: position}
+	for _, entry := range history {
+		b.History = append(b.History, wal.HistoryEntry{Timeline: entry.TimelineID, SwitchPoint: entry.SwitchPoint})
+	}
+	return b
+}

@@ -1,0 +1,80 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
+)
+
+// Run describes how an instance is to run.
+type Run struct {
+	DB     *cluster.DB
+	Mode   pgconfig.Mode
+	Config conf.Config
+	// UsersLockedOut reports that Config admits no users until the synchronous standbys have caught up
+	// (doc/protocol.md K10).
+	UsersLockedOut bool
+	// ForeignArchive reports that the data has the archive settings of another cluster, which are not inherited.
+	ForeignArchive bool
+}
+
+func (r Run) run() Run { return r }
+
+// RunOf returns how the instance runs after the step, if the step configures it.
+func RunOf(step Step) (Run, bool) {
+	if s, ok := step.(interface{ run() Run }); ok {
+		return s.run(), true
+	}
+	return Run{}, false
+}
+
+// Followed returns what the data follows once it runs like this.
+func (r Run) Followed(previous state.Followed) state.Followed {
+	recovery := r.Config.Recovery
+	switch {
+	case recovery != nil && (recovery.PrimaryConninfo == "" || r.Mode == pgconfig.Parked):
+		// Without a source, or with a peer that has the same history, its WAL is still that of the previous DB.
+		return state.Followed{DB: previous.DB, Standby: recovery.Standby}
+	case r.Mode == pgconfig.Standby && r.DB.Spec.FollowConfig != nil:
+		return state.Followed{DB: r.DB.Spec.FollowConfig.DBUID, Standby: true}
+	default:
+		return state.Followed{}
+	}
+}
+
+// Record updates what must be on disk before the instance gets the configuration. standbySignal is whether the data
+// directory has that file beforehand.
+func (r Run) Record(stored *state.State, standbySignal bool) {
+	stored.Followed = r.Followed(stored.Followed)
+
+	// A primary's data is always parked before it can follow another DB, whether it was stopped or killed, and
+	// whichever version of the keeper ran it. The master of a standby cluster is never a primary.
+	wasPrimary := r.Mode == pgconfig.Parked && !standbySignal
+	leadsStandbyCluster := r.Mode == pgconfig.Standby && pgconfig.FollowsExternal(r.DB)
+	if wasPrimary || leadsStandbyCluster {
+		stored.MasterSlots = state.MasterSlots{Present: true, DB: stored.DB.UID}
+	}
+}
+
+// UserAccess returns what must be on disk before the instance is started (doc/protocol.md K10).
+func (r Run) UserAccess() state.UserAccess {
+	if r.UsersLockedOut && r.DB.Spec.SynchronousReplication {
+		return state.UserAccess{ClosedFor: r.DB.UID}
+	}
+	return state.UserAccess{}
+}
+
+// StartsMaster reports whether the instance is started as the master, possibly to be promoted. It must not start if it
+// has lost WAL (doc/protocol.md K14). If its disk was restored from before its promotion, it would otherwise start as
+// a standby, and create a second timeline with the same number. cd may be nil.
+func (r Run) StartsMaster(cd *cluster.ClusterData) bool {
+	if r.Mode == pgconfig.Primary {
+		return true
+	}
+	if cd == nil {
+		return false
+	}
+	db := cd.DBs[r.DB.UID]
+	return db != nil && pgconfig.ModeOf(cd, db) == pgconfig.Primary
+}

@@ -1,0 +1,111 @@
+package reconcile
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
+)
+
+// LocalRecoveryTimeout is how long an instance may take to replay its own WAL when the end of that WAL is sought.
+// After that it gets a base backup.
+const LocalRecoveryTimeout = 5 * time.Minute
+
+// nextForStandby returns the next step toward a running standby or parked master.
+func nextForStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
+	observed := in.Observed
+	config := in.Renderer(db).Render(mode, pgconfig.AllUsers)
+	followsDB := mode == pgconfig.Standby && !pgconfig.FollowsExternal(db)
+	wasMaster := mode == pgconfig.Standby && !observed.StandbySignal && in.Stored.DB.Generation > 0
+
+	switch {
+	case observed.runsAsPrimary():
+		return stop(in, Because(event.MasterReplaced))
+	case promotedManually(in):
+		return Refuse{Reason: Because(event.WasMaster), Forked: true}
+	case wasMaster:
+		return Refuse{Reason: Because(event.WasMaster)}
+	case followsDB && observed.Running && config.Recovery.PrimaryConninfo == "":
+		return Refuse{Reason: Because(event.NothingToFollow)}
+	case followsDB && canDropMasterSlotsInPlace(in):
+		return dropMasterSlots(in)
+	case followsDB && changesFollowedDB(in, db) && in.Records.AmbiguousTimeline:
+		return isolate(in, db, config)
+	case !observed.Running && mode == pgconfig.Parked && in.Process.ShuttingDown:
+		// A former master would start during its successor's promotion, and the standbys would reconnect to it just
+		// before they have to follow the successor.
+		return Idle{Because(event.KeeperStopping)}
+	case !observed.Running:
+		return Start{Because(event.IsNotMaster, mode), Run{DB: db, Mode: mode, Config: config}}
+	case listensElsewhere(in):
+		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
+	default:
+		return nextForRunningStandby(in, db, mode)
+	}
+}
+
+func nextForRunningStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
+	if step := reload(in, db, mode, false); step != nil {
+		return step
+	}
+	if !in.Observed.Sampled {
+		return Wait{Because(event.NotAcceptingConnections)}
+	}
+	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
+		return step
+	}
+	if step := restartOrRecord(in, db); step != nil {
+		return step
+	}
+
+	// If the followed DB fails before the resync begins, this standby must remain electable.
+	followed := pgconfig.Followed(in.Data, db)
+	followedHealthy := mode == pgconfig.Standby && followed != nil && followed.Status.Healthy
+	if followedHealthy && in.State.Starvation.needsResync(in.Stored.DB.UID) {
+		return Refuse{Reason: Because(event.WALStarved), Forked: true}
+	}
+	return converged(in, db)
+}
+
+// promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is
+// kept, and says nothing about the state of the cluster (doc/protocol.md K9). An interrupted rewind also leaves data
+// without standby.signal, but that data is useless.
+func promotedManually(in Input) bool {
+	lostSignal := in.Stored.Followed.Standby && in.Observed.Initialized && !in.Observed.StandbySignal
+	return lostSignal && in.Stored.DataPhase() != state.Rewriting
+}
+
+// changesFollowedDB reports whether the standby is to follow another DB than before.
+func changesFollowedDB(in Input, db *cluster.DB) bool {
+	previous, follow := in.Stored.Followed.DB, db.Spec.FollowConfig
+	return follow != nil && previous != "" && previous != follow.DBUID
+}
+
+// isolate disconnects a standby from the DB that it has followed, before it follows one that may create, or may have
+// created, a timeline with the same number (doc/protocol.md K7). With its old configuration it could still receive the
+// first DB's timeline. So it is stopped, and then runs without a source until its last timeline is known. Meanwhile it
+// reports its position, because it may be elected.
+func isolate(in Input, db *cluster.DB, config conf.Config) Step {
+	followed := db.Spec.FollowConfig.DBUID
+	switch {
+	case !in.Observed.Running:
+		config.Recovery.PrimaryConninfo = ""
+		return Start{Because(event.TimelineUnknown, followed), Run{DB: db, Mode: pgconfig.Standby, Config: config}}
+	case !in.State.runsIsolated():
+		return stop(in, Because(event.TimelinesMayCollide, in.Stored.Followed.DB, followed))
+	case seeksWALEnd(in, db):
+		return Wait{Because(event.RecoveringLocally)}
+	default:
+		timeline, _ := in.Observed.minimumEnd()
+		return Refuse{Reason: Because(event.TimelineAmbiguous, followed, timeline), Forked: true}
+	}
+}
+
+// seeksWALEnd reports whether the end of the local WAL is unknown, and the search for it has not been abandoned.
+func seeksWALEnd(in Input, db *cluster.DB) bool {
+	timedOut := in.State.runsIsolated() && in.Now.Sub(in.State.StartedAt) > LocalRecoveryTimeout
+	return in.Observed.End == nil && in.State.Rejoin.phaseOf(db) != RejoinEndNotFound && !timedOut
+}

@@ -1,0 +1,202 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+)
+
+// State is what a keeper process knows about its instance from earlier inspections and steps. Only Apply changes it.
+// Whatever it refers to is never modified, so a copy is an immutable snapshot.
+type State struct {
+	Lifecycle Lifecycle
+	// StartedAt is when this process last started the instance.
+	StartedAt mono.Time
+	StopCause StopCause
+	Restart   RestartPhase
+	// Zombie is the postmaster that has exited but has not been reaped, if any.
+	Zombie Zombie
+
+	// Applied is the configuration of the running instance, or nil if it is unknown.
+	Applied *pgconfig.Applied
+	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
+	// (doc/protocol.md K10).
+	UsersLockedOut bool
+	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (doc/protocol.md K18).
+	ArchivingSuspended bool
+	Rollouts           pgconfig.Rollouts
+	// ParametersValidated reports that PostgreSQL has accepted the user's parameters since the process started.
+	ParametersValidated bool
+	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
+	PasswordsVersion int
+
+	// NoReceiverSince is since when a standby has had no WAL receiver. It is zero while there is one.
+	NoReceiverSince mono.Time
+	Starvation      Starvation
+	Rejoin          Rejoin
+	Promotion       PromotionProgress
+	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
+	RegisteredTimeline uint64
+	// LostWALDB is the UID of the DB whose data ends before a position that it has reported (doc/protocol.md K14).
+	LostWALDB string
+	Drill     Drill
+
+	// The remaining fields are published in the keeper's info.
+
+	StartFailures StartFailures
+	Downtime      Downtime
+	Outage        Outage
+	Refusal       Refusal
+	// Handover is the progress of the last switchover in which this DB was the master.
+	Handover cluster.Handover
+	// AckedPauseID is the ID of the pause once the keeper has nothing left to finish, and otherwise "".
+	AckedPauseID string
+	// Results holds the results of the operations that are executed as steps.
+	Results cluster.Results
+}
+
+// NewState returns the state of a new keeper process. running is whether it has found PostgreSQL running.
+func NewState(stored state.State, running bool) State {
+	closedFor := stored.UserAccess.ClosedFor
+	s := State{UsersLockedOut: closedFor != "" && closedFor == stored.DB.UID, Rollouts: stored.Rollouts}
+	if !running {
+		// A running instance is not restarted only to fail again, but one that is down gets another attempt.
+		s.Rollouts = s.Rollouts.RetryStartup()
+	}
+	return s
+}
+
+// runsIsolated reports whether the instance is known to be a standby that streams from no source.
+func (s State) runsIsolated() bool {
+	return s.Applied != nil && s.Applied.Recovery != nil && s.Applied.Recovery.PrimaryConninfo == ""
+}
+
+// Lifecycle is the state of the postmaster.
+//
+//	Uninspected -> Down | Running                     the first inspection
+//	Down -> Launched -> Starting -> Running           a start; an inspection may skip a state
+//	Down -> Running                                   someone else has started it
+//	Launched | Starting | Running -> Down             it was stopped, or has exited
+//
+// An exit from Launched or Starting counts as a failed start. An exit from Starting or Running is an Outage.
+type Lifecycle int
+
+// The states of the postmaster.
+const (
+	Uninspected Lifecycle = iota
+	Down
+	// Launched means that this process has started it, and has not inspected it since.
+	Launched
+	// Starting means that this process has started it, and that it runs but has not answered a query yet.
+	Starting
+	Running
+)
+
+// StopCause says why this process has stopped the instance. It is reset by the next start, which then happens even
+// during a pause (doc/protocol.md K15).
+type StopCause int
+
+// The causes of a stop.
+const (
+	// NotStopped means that the instance runs, or is down for another reason.
+	NotStopped StopCause = iota
+	// StoppedByStep is the result of Stop, Restart or Crash.
+	StoppedByStep
+	// StoppedForSwitchover means that the shutdown for a switchover has begun. It may still be in progress.
+	StoppedForSwitchover
+)
+
+// RestartPhase says whether the instance was restarted for its current parameters. Another restart would not help.
+//
+//	NotRestarted -> RestartInProgress -> RestartComplete -> NotRestarted, when a parameter changes
+type RestartPhase int
+
+// The phases of a restart.
+const (
+	NotRestarted RestartPhase = iota
+	RestartInProgress
+	RestartComplete
+)
+
+// RejoinPhase says which attempt to reuse the local data in a resync has failed.
+type RejoinPhase int
+
+// The phases of a rejoin.
+const (
+	// RejoinUntried means that no attempt has failed.
+	RejoinUntried RejoinPhase = iota
+	// RejoinEndNotFound means that local recovery has failed or timed out. It is not tried again.
+	RejoinEndNotFound
+	// RejoinFollowFailed means that the data didn't stream as it is. That is tried again after a failed base backup,
+	// because the source may have been unavailable.
+	RejoinFollowFailed
+)
+
+// Rejoin is the RejoinPhase of the DB with that UID.
+type Rejoin struct {
+	DB    string
+	Phase RejoinPhase
+}
+
+func (r Rejoin) phaseOf(db *cluster.DB) RejoinPhase {
+	if r.DB != db.UID {
+		return RejoinUntried
+	}
+	return r.Phase
+}
+
+// PromotionProgress records the preparations of a promotion that are done only once.
+type PromotionProgress struct {
+	// AwaitedLastWAL is the UID of the DB that has waited for the old master's last WAL.
+	AwaitedLastWAL string
+	// CaughtUp is the election for which the missing WAL has been fetched, as far as that was possible.
+	CaughtUp Election
+}
+
+// Election identifies one election of a DB.
+type Election struct {
+	DB         string
+	Generation int64
+}
+
+// ElectionOf returns the election that has made db the master.
+func ElectionOf(db *cluster.DB) Election { return Election{DB: db.UID, Generation: db.Generation} }
+
+// Zombie is a postmaster that has exited but has not been reaped. PID is 0 if there is none.
+type Zombie struct {
+	PID   int
+	Since mono.Time
+}
+
+// Drill is the operation for which the instance was killed, until the next start.
+type Drill struct {
+	OperationID string
+	KilledAt    mono.Time
+}
+
+// StartFailures counts the failed starts since the instance last answered.
+type StartFailures struct {
+	Count     int
+	LastError string
+}
+
+// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure (doc/protocol.md K11).
+type Downtime struct {
+	// Reason is "" if there is no planned stop.
+	Reason string
+	// Draining asks the sentinel to remove the standby from the synchronous standbys before its restart.
+	Draining bool
+}
+
+// Refusal records why the keeper doesn't apply the cluster data.
+type Refusal struct {
+	// Problem is what is published, or nil. A Refuse step is published only if the next step repeats it, because the
+	// reports on which it rests may be stale.
+	Problem *event.Problem
+	// ForkedDB is the UID of the DB that can't follow the master, or "".
+	ForkedDB string
+
+	last Reason // of the last step, if that was a Refuse
+}

@@ -1,0 +1,100 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/store"
+)
+
+// readForAction returns an input for which everything was read linearizably. Only such an input may lead to an action
+// (doc/protocol.md C6, K2).
+func (r *reconciler) readForAction(ctx context.Context, observed reconcile.Observed) (reconcile.Input, error) {
+	// The pause and the switchover must be read before the cluster data. They are read concurrently, because a
+	// promotion waits for each round trip.
+	requestsErr := make(chan error, 1)
+	go func() { requestsErr <- r.reader.ReadRequests(ctx) }()
+	switchover, err := r.reader.ReadSwitchover(ctx)
+	if err := errors.Join(<-requestsErr, err); err != nil {
+		return reconcile.Input{}, err
+	}
+	if err := r.reader.ReadClusterData(ctx); err != nil {
+		return reconcile.Input{}, err
+	}
+	r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+
+	in := r.input()
+	observed.End = in.Observed.End // the monitor may have found or invalidated it meanwhile
+	in.Observed = observed
+	in.Switchover = switchover
+
+	records := r.reader.Store()
+	if in.Records.Followed, err = readFollowedReport(ctx, records, in); err != nil {
+		return in, err
+	}
+	if in.Records.AmbiguousTimeline, err = r.timelines.AmbiguousFor(ctx, in); err != nil {
+		return in, err
+	}
+	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
+		return in, err
+	}
+	in.Records.DiscardAllowed, err = readDiscardAllowed(ctx, records, in)
+	return in, err
+}
+
+// readFollowedReport reads the latest report of the DB from which a resync would copy. Without one, the status in the
+// cluster data is used.
+func readFollowedReport(ctx context.Context, records *store.Client, in reconcile.Input) (*cluster.PostgresState, error) {
+	db := in.DB()
+	if db == nil || in.Stored.DB.Holds(db.UID) {
+		return nil, nil
+	}
+	followed := pgconfig.Followed(in.Data, db)
+	if followed == nil {
+		return nil, nil
+	}
+
+	info, err := records.KeeperRecord(followed.Spec.KeeperUID).Get(ctx)
+	if err != nil || info.Value == nil {
+		return nil, err
+	}
+	return info.Value.PostgresState, nil
+}
+
+// readResyncForced reads whether an operator wants the DB to be created from a base backup. The record names the new
+// DB, so it takes effect only once (doc/protocol.md K16).
+func readResyncForced(ctx context.Context, records *store.Client, in reconcile.Input) (bool, error) {
+	db := in.DB()
+	if db == nil || db.Spec.InitMode != cluster.InitResync || in.Stored.DB.Holds(db.UID) {
+		return false, nil
+	}
+
+	order, err := records.ForceResyncRecord(db.UID).Get(ctx)
+	if err != nil || order.Value == nil {
+		return false, err
+	}
+	return order.Value.ClusterUID == in.Data.Cluster.UID && order.Value.DB == db.UID, nil
+}
+
+// readDiscardAllowed reads whether an operator allows this cluster to replace foreign local data.
+func readDiscardAllowed(ctx context.Context, records *store.Client, in reconcile.Input) (bool, error) {
+	origin := in.Stored.Origin
+	if !in.HasForeignData() || slices.Contains(origin.Previous, in.Data.Cluster.UID) {
+		return false, nil
+	}
+
+	record, err := records.InitRecord().Get(ctx)
+	if err != nil || record.Value == nil {
+		return false, err
+	}
+	local := cluster.DataIdentity{
+		KeeperUID:  in.Process.KeeperUID,
+		ClusterUID: origin.ClusterUID,
+		SystemID:   in.Observed.SystemID,
+	}
+	return record.Value.AllowsDiscard(in.Data.Cluster.UID, local), nil
+}

@@ -1,0 +1,215 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/log"
+	"stolon/internal/postgresql/conf"
+)
+
+// settingPollInterval is how often a setting is queried until a reload has taken effect.
+const settingPollInterval = 10 * time.Millisecond
+
+// configLoader passes configuration to the postmaster.
+type configLoader interface {
+	Reload(ctx context.Context, c conf.Config) error
+	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
+	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+}
+
+// configClient verifies and completes a reload.
+type configClient interface {
+	Show(ctx context.Context, name string) (string, error)
+	PendingRestart(ctx context.Context) (map[string]string, error)
+	ConfigFileErrors(ctx context.Context) (map[string]string, error)
+	HBAFileError(ctx context.Context) (line int, reason string, err error)
+	RequestStandbyFeedback(ctx context.Context) error
+	TerminateStaleWALSenders(ctx context.Context) (bool, error)
+}
+
+// reload executes reconcile.Reload. If confirm is true, it returns only when the configuration is in effect or was
+// rejected. That requires an instance that accepts connections.
+func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm bool) error {
+	in, sample := r.input(), r.status.load().sample()
+	plan := reconcile.PlanReload(in, step)
+	if plan.TerminateStaleSenders {
+		terminated, err := r.config.TerminateStaleWALSenders(ctx)
+		if err != nil {
+			return err
+		}
+		if terminated { // the step was decided while they appeared to stream the new timeline
+			return r.stored.Update(func(s *state.State) { s.Promotion.StaleSenders = false })
+		}
+	}
+
+	r.compatLog.logReload(in.State.Applied, step, plan)
+	r.apply(reconcile.ReloadBegun{Run: step.Run})
+	if err := r.stored.Update(func(s *state.State) { step.Record(s, in.Observed.StandbySignal) }); err != nil {
+		return err
+	}
+	if plan.ChangesSyncList {
+		r.monitor.SetSyncList(pgconfig.SyncList{})
+		r.apply(reconcile.SyncListChanging{Names: step.Config.Parameters[pgconfig.SyncStandbyNames]})
+	}
+	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
+		r.monitor.InvalidateWALEnd() // even if it answers no further query
+	}
+
+	if err := r.loader.Reload(ctx, plan.Config); err != nil {
+		return err
+	}
+	if plan.TerminateReceiver && sample != nil {
+		r.process.TerminateWALReceiver(sample.ReceiverPID)
+	}
+
+	if !confirm {
+		r.apply(reconcile.Reloaded{Run: step.Run})
+		return nil
+	}
+	if accepted, err := r.checkReloadedFiles(ctx, step.Run); !accepted || err != nil {
+		return err
+	}
+	return r.confirmReload(ctx, step, plan)
+}
+
+// confirmReload waits until an accepted configuration is in effect (doc/protocol.md K6).
+func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
+	names := step.Config.Parameters[pgconfig.SyncStandbyNames]
+	if plan.ChangesSyncList {
+		showCtx, cancel := withRequestTimeout(ctx, r.reader.View())
+		defer cancel()
+		if err := awaitSetting(showCtx, r.config, r.process.Exited(), pgconfig.SyncStandbyNames, names); err != nil {
+			return err
+		}
+	}
+	if step.Checkpoint {
+		// The first checkpoint may have been about to begin at the reload. The checkpointer reads the changed
+		// settings before it begins the second.
+		for range 2 {
+			if err := r.sql.Checkpoint(ctx, false); err != nil {
+				return err
+			}
+		}
+	}
+	if plan.AdmitsUsers {
+		if err := r.stored.Update(func(s *state.State) { s.UserAccess = state.UserAccess{} }); err != nil {
+			return err
+		}
+	}
+
+	applied := r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true}).Applied
+	if plan.ChangesSyncList && step.Mode == pgconfig.Primary {
+		r.monitor.SetSyncList(applied.SyncList())
+		if names != "" { // their feedback releases the commits that are waiting
+			if err := r.config.RequestStandbyFeedback(ctx); err != nil {
+				r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
+			}
+		}
+	}
+	logIgnoredSettings(r.transitions, r.input(), step.DB)
+	return nil
+}
+
+// awaitSetting waits until a new connection sees the value, or the postmaster has exited.
+func awaitSetting(ctx context.Context, client configClient, exited <-chan struct{}, name, want string) error {
+	if exited == nil {
+		return monitor.ErrExited
+	}
+
+	for {
+		got, err := client.Show(ctx, name)
+		if err == nil && got == want {
+			return nil
+		}
+
+		select {
+		case <-ctx.Done():
+			return errors.Join(fmt.Errorf("%s is %q after a reload, not %q", name, got, want), err)
+		case <-exited:
+			return monitor.ErrExited
+		case <-time.After(settingPollInterval):
+		}
+	}
+}
+
+// rejectsParameters validates the user's parameters if the step requires that, and reports whether any are invalid.
+func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, step reconcile.Step) bool {
+	params, needed := reconcile.ValidationBefore(in, step)
+	if !needed {
+		return false
+	}
+
+	rejected, err := r.loader.ValidateParameters(ctx, params)
+	if err != nil {
+		if ctx.Err() == nil {
+			r.transitions.LogTransition("validate", err.Error(), zap.WarnLevel,
+				"cannot validate the parameters, using all of them", zap.Error(err))
+		}
+		return false
+	}
+	if len(rejected) > 0 || !in.Observed.Running { // only a running instance itself can accept them
+		r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected})
+	}
+	return len(rejected) > 0
+}
+
+// checkReloadedFiles asks the instance whether it accepts the user's parameters and pgHBA after a reload.
+func (r *reconciler) checkReloadedFiles(ctx context.Context, run reconcile.Run) (accepted bool, err error) {
+	if params, found := reconcile.UnvalidatedParameters(r.input(), run); found {
+		fileErrors, err := r.config.ConfigFileErrors(ctx)
+		if err != nil {
+			return false, err
+		}
+		rejected := matchFileErrors(params, fileErrors)
+		r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected, Written: &run.Config})
+		if len(rejected) > 0 {
+			return false, nil
+		}
+	}
+
+	if !reconcile.HasUnvalidatedHBA(r.state.get(), run) {
+		return true, nil
+	}
+	line, reason, err := r.config.HBAFileError(ctx)
+	if err != nil {
+		r.log.Debug("cannot check pg_hba.conf", zap.Error(err))
+		return true, nil
+	}
+	r.apply(reconcile.HBAChecked{Run: run, InvalidLine: line, Error: reason})
+	return line == 0, nil
+}
+
+// matchFileErrors returns the parameters for which there is an error. Names are case-insensitive.
+func matchFileErrors(params, fileErrors map[string]string) map[string]conf.Refusal {
+	rejected := map[string]conf.Refusal{}
+	for name, value := range params {
+		for invalid, reason := range fileErrors {
+			if strings.EqualFold(name, invalid) {
+				rejected[name] = conf.Refusal{Value: value, Reason: reason}
+			}
+		}
+	}
+	return rejected
+}
+
+// logIgnoredSettings logs the user's settings that db's instance doesn't get.
+func logIgnoredSettings(transitions *log.Transitions, in reconcile.Input, db *cluster.DB) {
+	if in.Data == nil || db == nil {
+		return
+	}
+	for _, w := range in.Renderer(db).Warnings() {
+		transitions.LogTransition("ignored "+w.Parameter, w.Reason, zap.WarnLevel, "parameter ignored",
+			zap.String("parameter", w.Parameter), zap.String("why", w.Reason))
+	}
+}

@@ -1,0 +1,171 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/store"
+)
+
+const (
+	// switchoverOnStopTimeout is how long a keeper that shuts down waits for the switchover of its master.
+	switchoverOnStopTimeout = 30 * time.Second
+	// switchoverRetryInterval is the time between two requests while another switchover is in progress.
+	switchoverRetryInterval = 500 * time.Millisecond
+	// drainTimeout is how long a keeper waits for the replacement of its synchronous standby before it stops it.
+	drainTimeout = 3 * time.Second
+	// finalPublishTimeout limits each of the last calls to the store.
+	finalPublishTimeout = 2 * time.Second
+)
+
+// drain moves the cluster's dependencies away from this keeper's DB before a shutdown, while the loops still run.
+func (k *Keeper) drain(ctx context.Context) {
+	announce := func() {
+		k.shutdown.set(shutdownPhase{draining: true})
+		k.statusChanged.Notify()
+	}
+
+	// The cluster may be paused during either wait.
+	if k.opts.SwitchoverOnStop && k.reader.View().PauseID() == "" {
+		k.requestSwitchover(ctx, announce)
+	}
+	if view := k.reader.View(); view.PauseID() == "" {
+		drainStandby(ctx, view, k.opts.Store, k.log, announce)
+	}
+}
+
+// requestSwitchover requests a switchover if this keeper's DB is the master and has standbys, and waits for its
+// result. It only logs a failure.
+func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
+	s := k.status.load()
+	db := s.masterDB()
+	if db == nil || len(s.cluster.Data.DBs) < 2 {
+		return
+	}
+	announce() // otherwise this keeper would be assigned a standby right after the switchover
+
+	ctx, cancel := context.WithTimeout(ctx, switchoverOnStopTimeout)
+	defer cancel()
+	op := cluster.Operation{
+		ID:     k.opts.NewUID(),
+		Kind:   cluster.OpSwitchover,
+		Target: s.cluster.Data.TargetOf(db),
+		Args: cluster.OperationArgs{
+			Timeout: switchoverOnStopTimeout / 2,
+			By:      "keeper " + k.uid + ", which was being stopped",
+		},
+	}
+	var result *cluster.Result
+	finished := func(p store.Progress) bool {
+		result = p.Result
+		return result != nil
+	}
+
+	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
+	err := k.opts.Store.Execute(ctx, op, finished)
+	for errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, switchoverRetryInterval) {
+		if cd := k.reader.View().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
+			k.log.Info("another switchover has moved the master, stopping")
+			return
+		}
+		err = k.opts.Store.Execute(ctx, op, finished)
+	}
+
+	_, withdrawn := errors.AsType[*store.WithdrawnError](err)
+	switch {
+	case withdrawn:
+		k.log.Warn("the master was not handed over in time, stopping anyway", zap.Error(err))
+	case err != nil:
+		k.log.Warn("cannot request a switchover, stopping anyway", zap.Error(err))
+	case result.State == cluster.OperationSucceeded:
+		k.log.Info("the master is handed over, stopping")
+	default:
+		k.log.Warn("the master could not be handed over, stopping anyway", zap.String("why", result.Reason))
+	}
+}
+
+// drainStandby waits until the master's commits no longer wait for the keeper's standby, or for drainTimeout. Stopping
+// it earlier would block every write. announce must publish the request to replace the standby; it is called only if
+// that is necessary and possible.
+func drainStandby(ctx context.Context, view clusterview.View, client *store.Client, log *zap.Logger, announce func()) {
+	db := view.DB()
+	if db == nil || !reconcile.BlocksCommits(view.Data, db.UID) {
+		return
+	}
+	log = log.With(zap.String("db", db.UID))
+	if !reconcile.Replaceable(view.Data, db.UID) {
+		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back")
+		return
+	}
+
+	waitCtx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	log.Info("waiting until the master no longer waits for this standby", zap.Duration("timeout", drainTimeout))
+	announce()
+
+	for data := range client.DataRecord().Watch(waitCtx) {
+		if data.Value != nil && !reconcile.BlocksCommits(data.Value, db.UID) {
+			return
+		}
+	}
+	if ctx.Err() == nil {
+		log.Warn("the master still waits for this standby, stopping anyway: writes wait until it is back or replaced")
+	}
+}
+
+// shutDown publishes that the keeper is stopping, and then stops the instance unless the cluster is paused. The loops
+// must have ended.
+func (k *Keeper) shutDown() error {
+	k.metrics.shutdown.SetToCurrentTime()
+	phase := k.shutdown.get()
+	phase.stopping = true
+	k.shutdown.set(phase)
+
+	ctx, cancel := context.WithTimeout(context.Background(), finalPublishTimeout)
+	defer cancel()
+	if err := k.publisher.Publish(ctx); err != nil {
+		k.log.Warn("cannot publish that this keeper is stopping", zap.Error(err))
+	}
+	if k.reader.IsPaused(ctx) {
+		k.log.Info("the cluster is paused, leaving PostgreSQL running")
+		return nil
+	}
+
+	if err := k.reconciler.shutDown(context.Background(), postgresql.Fast, stopTimeout); err != nil {
+		return fmt.Errorf("stop postgres: %w", err)
+	}
+	k.publishShutdownCheckpoint()
+	return nil
+}
+
+// publishShutdownCheckpoint publishes where the WAL of a cleanly stopped master ends. If another DB is elected, that
+// shows whether anything was lost. No decision depends on it.
+func (k *Keeper) publishShutdownCheckpoint() {
+	s := k.status.load()
+	if db := s.masterDB(); db == nil || db.UID != s.stored.DB.UID {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), finalPublishTimeout)
+	defer cancel()
+	dir, err := k.opts.DataDirectory.Inspect(ctx)
+	if err != nil || dir.State != postgresql.ShutDown {
+		return
+	}
+
+	k.monitor.RecordStopped()
+	s.shutdown.checkpoint = dir.Checkpoint
+	k.shutdown.set(s.shutdown)
+	if err := k.publisher.Publish(ctx); err != nil {
+		k.log.Info("cannot publish where the master's WAL ends", zap.Stringer("lsn", dir.Checkpoint), zap.Error(err))
+	}
+}

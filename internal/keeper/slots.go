@@ -1,0 +1,95 @@
+package keeper
+
+import (
+	"context"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+// slotClient manages replication slots.
+type slotClient interface {
+	Slots(ctx context.Context) ([]postgresql.Slot, error)
+	CreateSlot(ctx context.Context, name string) error
+	DropSlot(ctx context.Context, name string) error
+}
+
+// slotManager lists and changes the replication slots of the running instance. A failure never blocks another step:
+// the slots count as unknown for one sleepInterval, and the change is then retried.
+type slotManager struct {
+	client      slotClient
+	monitor     *monitor.Monitor
+	transitions *log.Transitions
+	synced      *latest[[]string]
+
+	failedAt mono.Time // zero if the last change succeeded
+}
+
+// list returns the slots, or nil if they are unknown.
+func (m *slotManager) list(ctx context.Context, view clusterview.View) []reconcile.Slot {
+	if !m.failedAt.IsZero() && m.transitions.Clock.Since(m.failedAt) < view.Settings().SleepInterval.Duration {
+		return nil
+	}
+
+	ctx, cancel := withRequestTimeout(ctx, view)
+	defer cancel()
+	found, err := m.client.Slots(ctx)
+	if err != nil {
+		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
+		return nil
+	}
+	m.synced.set(postgresql.SyncedSlots(found))
+
+	slots := make([]reconcile.Slot, len(found))
+	for i, s := range found {
+		slots[i] = reconcile.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced}
+	}
+	return slots
+}
+
+// change executes reconcile.ChangeSlots.
+func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
+	m.failedAt = 0
+
+	for _, name := range step.Drop {
+		if err := m.client.DropSlot(ctx, name); err != nil {
+			m.transitions.LogTransition("slot "+name, err.Error(), zap.WarnLevel, "cannot drop replication slot",
+				zap.String("slot", name), zap.Error(err))
+			m.failedAt = m.transitions.Clock()
+			continue
+		}
+		m.monitor.RecordSlotDropped(name)
+		m.transitions.Logger.Info("replication slot dropped", zap.String("slot", name))
+	}
+
+	for _, name := range step.Create {
+		if err := m.client.CreateSlot(ctx, name); err != nil {
+			m.transitions.LogTransition("slot "+name, err.Error(), zap.ErrorLevel, "cannot create replication slot",
+				zap.String("slot", name), zap.Error(err))
+			m.failedAt = m.transitions.Clock()
+			continue
+		}
+		m.transitions.Logger.Info("replication slot created", zap.String("slot", name))
+	}
+}
+
+// dropMasterSlots executes reconcile.DropMasterSlots.
+func (r *reconciler) dropMasterSlots(ctx context.Context, step reconcile.DropMasterSlots) error {
+	if step.Stopped {
+		removed, err := r.dataDir.RemoveUserSlots(ctx)
+		for _, name := range removed {
+			r.log.Warn("replication slot of the former master dropped", zap.String("slot", name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return r.stored.Update(func(s *state.State) { s.MasterSlots = state.MasterSlots{} })
+}

@@ -1,0 +1,181 @@
+package keeper
+
+import (
+	"sync/atomic"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+// latest holds a value that one goroutine replaces and any goroutine reads. It starts with the zero value.
+type latest[T any] struct{ value atomic.Pointer[T] }
+
+func (l *latest[T]) get() (value T) {
+	if p := l.value.Load(); p != nil {
+		value = *p
+	}
+	return value
+}
+
+// set replaces the value. What it refers to must not be modified afterwards.
+func (l *latest[T]) set(value T) { l.value.Store(&value) }
+
+// conditions are findings that are published, and on which no step depends. Each has a single writer.
+type conditions struct {
+	// Set by the reconciler.
+	activity         *activity
+	history          latest[[]cluster.HistoryEntry]
+	stepFailure      latest[string] // why the DB can't get its data or can't start
+	certificateError latest[string]
+	syncedSlots      latest[[]string]
+
+	// Set by the probes.
+	logins  latest[loginErrors]
+	checkup latest[*cluster.Checkup]
+}
+
+// shutdownPhase is how far the shutdown of the keeper has got. Run sets it.
+type shutdownPhase struct {
+	// draining asks the sentinel not to rely on this keeper's DB any more.
+	draining bool
+	// stopping reports that the loops have ended.
+	stopping bool
+	// checkpoint is the position of the master's shutdown checkpoint, or 0.
+	checkpoint wal.LSN
+}
+
+// status is an immutable snapshot of what the keeper knows.
+type status struct {
+	cluster    clusterview.View
+	instance   monitor.Observation
+	stored     state.State
+	reconciler reconcile.State
+	shutdown   shutdownPhase
+}
+
+// statusSource takes snapshots. It is safe for concurrent use.
+type statusSource struct {
+	reader     *clusterview.Reader
+	monitor    *monitor.Monitor
+	stored     *statefile.Store
+	reconciler *latest[reconcile.State]
+	shutdown   *latest[shutdownPhase]
+}
+
+func (src statusSource) load() status {
+	// These come first. The monitor learns of a stop before they announce it, so a snapshot never combines such an
+	// announcement with an earlier sample.
+	s := status{reconciler: src.reconciler.get(), shutdown: src.shutdown.get()}
+	s.cluster = src.reader.View()
+	s.stored = src.stored.State()
+	s.instance = src.monitor.Observation()
+	return s
+}
+
+// input returns the snapshot as an input of package reconcile, without Records, the keeper's setup and the
+// results of further queries.
+func (s status) input(now mono.Time) reconcile.Input {
+	in := reconcile.Input{
+		Now: now,
+		Process: reconcile.Process{
+			KeeperUID:    s.cluster.KeeperUID,
+			BootUUID:     s.cluster.BootUUID,
+			Registered:   s.cluster.BootSeen,
+			ShuttingDown: s.shutdown.draining,
+		},
+		Data:       s.cluster.Data,
+		Switchover: s.cluster.Switchover,
+		PauseID:    s.cluster.PauseID(),
+		Operations: s.cluster.Requests.Operations,
+		Observed:   observedFrom(s.instance.Report, s.stored),
+		Stored:     s.stored,
+		State:      s.reconciler,
+	}
+	in.Observed.SyncListActive = s.instance.SyncList.State == pgconfig.ListActive
+	return in
+}
+
+// observedFrom converts a report of the monitor.
+func observedFrom(report monitor.Report, stored state.State) reconcile.Observed {
+	dir := report.DataDir
+	observed := reconcile.Observed{
+		Initialized:    dir.Initialized,
+		Damaged:        dir.Damaged != "",
+		SystemID:       dir.SystemID,
+		MajorVersion:   dir.MajorVersion,
+		SCRAM:          dir.Scram,
+		StandbySignal:  dir.StandbySignal,
+		BackupComplete: stored.IsCompleteBackup(dir.BackupID),
+		Checkpoint:     dir.Checkpoint,
+		Timeline:       dir.CheckpointTimeline,
+		Running:        dir.Running,
+		Address:        dir.Address,
+		Port:           dir.Port,
+		Exit: reconcile.Exit{
+			Clean:     dir.State == postgresql.ShutDown || dir.State == postgresql.ShutDownInRecovery,
+			Time:      dir.StateTime,
+			Status:    dir.ExitStatus,
+			ZombiePID: dir.ZombiePID,
+		},
+	}
+	if end := report.WALEnd; end.Exact {
+		observed.End = &reconcile.WALEnd{Timeline: end.Timeline, Position: end.Position, History: end.History}
+	}
+
+	if sample := report.Sample; sample != nil {
+		observed.Sampled = true
+		observed.Primary = sample.Primary
+		observed.Timeline = sample.TimelineID
+		observed.Position = sample.Position
+		observed.ReceiverUp = sample.ReceiverUp
+		observed.AwaitsWAL = sample.AwaitsWAL
+		observed.Recovering = sample.Recovering
+		observed.PendingRestart = sample.PendingRestart
+		observed.TargetTimeline = sample.FileParameters[pgconfig.TargetTimeline]
+		observed.InSync = report.InSync
+		observed.Joined = report.Joined()
+	}
+	return observed
+}
+
+// sample returns the instance's last answer, or nil if it didn't answer.
+func (s status) sample() *postgresql.Sample { return s.instance.Report.Sample }
+
+// masterDB returns the keeper's DB if it is the elected master, and otherwise nil.
+func (s status) masterDB() *cluster.DB {
+	if db := s.cluster.DB(); db != nil && s.cluster.Data.Cluster.Status.Master == db.UID {
+		return db
+	}
+	return nil
+}
+
+// streamsIfStandby reports whether the instance streams from its source, or needs none.
+func (s status) streamsIfStandby() bool {
+	if db := s.cluster.DB(); db == nil || db.Spec.Role != cluster.RoleStandby {
+		return true
+	}
+	return s.sample() != nil && s.sample().ReceiverUp
+}
+
+func (s status) forArchiver() archive.State {
+	report := s.instance.Report
+	st := archive.State{
+		Data:     s.cluster.Data,
+		Revision: s.cluster.Revision,
+		Local:    s.stored,
+		Running:  report.DataDir.Running,
+	}
+	if st.Running && report.DBUID == s.stored.DB.UID {
+		st.Sample = report.Sample
+	}
+	return st
+}
