@@ -55,7 +55,7 @@ func TestAKeeperIsReadyWhileItsInstanceIsAsAskedFor(t *testing.T) {
 		b.pg.set(func() { b.pg.fails["start"] = errors.New("broken") })
 		b.pg.kill()
 		settle(5 * time.Minute)
-		want("a PostgreSQL that does not start", "PostgreSQL does not start (its log tells why)")
+		want("a PostgreSQL that does not start", "PostgreSQL does not start (see its log)")
 		b.pg.set(func() { clear(b.pg.fails) })
 		settle(6 * time.Second)
 		want("a PostgreSQL that starts again", "")
@@ -68,7 +68,7 @@ func TestALongStepIsNoStandstill(t *testing.T) {
 		b := copying(t, health.New())
 		defer b.stop()
 		settle(time.Hour)
-		if loops, waiting := b.health.Stalled(), b.health.Waiting(); loops != nil || !strings.Contains(waiting, "made a standby") {
+		if loops, waiting := b.health.Stalled(), b.health.Waiting(); loops != nil || !strings.Contains(waiting, "being resynchronized") {
 			t.Errorf("%q stand still, waits for %q", loops, waiting)
 		}
 	})

@@ -142,7 +142,7 @@ func TestAWrongFirstPgHBALeavesTheUsualLines(t *testing.T) {
 					t.Errorf("keeper restarted %t: pg_hba.conf has %q, want %q", restarted, b.pg.config.HBA, usual)
 				}
 			})
-			if p := b.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, "the pgHBA of before stays in force") {
+			if p := b.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, "the previous pgHBA stays in effect") {
 				t.Errorf("keeper restarted %t: told %q", restarted, p)
 			}
 		}

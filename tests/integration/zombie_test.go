@@ -12,7 +12,7 @@ import (
 )
 
 // lingering is the status of a keeper that waits for a postmaster to be reaped.
-const lingering = "waiting until the end of the postmaster is noticed by its parent process"
+const lingering = "waiting for the postmaster to be reaped by its parent process"
 
 // ourPostmaster starts the killed keeper's PostgreSQL as a child of this process. reap waits for it.
 func ourPostmaster(t *testing.T, k *harness.Keeper) (reap func()) {

@@ -19,7 +19,7 @@ func TestEqualAndDiff(t *testing.T) {
 		{isolated, isolated, nil},
 		{primary, isolated, []string{"recovery settings"}},
 		{streaming, primary, []string{"recovery settings"}},
-		{isolated, streaming, []string{"primary_conninfo"}},
+		{isolated, streaming, []string{"primary_conninfo", "restore_command"}},
 		{primary, conf.Config{HBA: []string{"host a"}}, []string{"pg_hba"}},
 		{primary, conf.Config{Parameters: params{"work_mem": "1MB"}}, []string{"work_mem"}},
 	}
