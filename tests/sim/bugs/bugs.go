@@ -61,19 +61,21 @@ var table = []Bug{
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.ProxyTimeout = 3 * time.Second }),
 	},
 	{ // S4, V1: the check of a proxy of 0.17 is not atomic, and its timeout counts from the end
-		"legacy-proxy-trusted", splitBrain, when(scenario("proxy-slow-in-failover"), legacyProxies),
+		"legacy-proxy-trusted", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, legacyProxies),
 		editProxyInfos(claimAtomicCheck),
 	},
 	{ // the same for a proxy of 0.17 that replaces a current one
-		"downgraded-proxy-trusted", splitBrain, when(profile(world.SlowProxies), fault(faults.MixedVersions)),
+		"downgraded-proxy-trusted", splitBrain, when(scenario("proxy-downgraded-before-failover"), longProxyTimeout),
 		editProxyInfos(claimAtomicCheck),
 	},
 	{ // S5
 		"silent-lifeline-counts-as-closed", splitBrain, when(profile(world.PartialCrashes), asynchronous),
 		closeSilentLifelines,
 	},
-	{"non-atomic-proxy-check", splitBrain, when(scenario("watches-lag-in-failover")), splitProxyCheck},     // P1
-	{"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover")), countFromResponse},    // P2
+	{"non-atomic-proxy-check", splitBrain, when(scenario("proxy-watches-stall-in-failover")), splitProxyCheck}, // P1
+	{ // P2
+		"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout), countFromResponse,
+	},
 	{"clock-stops-during-pause", splitBrain, when(scenario("proxy-paused-in-failover")), stopClockInPause}, // C3
 	{ // P11
 		"address-cached-forever", by(invariants.Fencing, invariants.Recovery),

@@ -15,19 +15,18 @@ import (
 func proxyPartitioned(n *faults.Nemesis) {
 	w := n.World
 	master, proxy := w.Master(), n.Pick(world.Proxy)
-	settings := w.Config.Spec.Settings()
-	failInterval, proxyTimeout := settings.FailInterval.Duration, settings.ProxyTimeout.Duration
+	silenceTimeout, proxyTimeout := w.Config.SilenceTimeout(), w.Config.Spec.Settings().ProxyTimeout.Duration
 
 	defer n.Check.AllowElection()()
 	defer n.DisconnectFromStore(master)()
-	w.Sleep(failInterval - n.RNG.Duration(0, proxyTimeout/2))
+	w.Sleep(silenceTimeout - w.Config.SleepInterval() - n.RNG.Duration(0, proxyTimeout/2))
 	defer n.DisconnectFromStore(proxy)()
 	w.Sleep(10 * time.Millisecond) // until the requests in flight have arrived
 	if n.RNG.Chance(60) {
 		w.Operator.DeleteProxyInfo(proxy)
 	}
 
-	awaitFailover(n, master, 2*failInterval)
+	awaitFailover(n, master, 2*silenceTimeout)
 	w.Sleep(proxyTimeout)
 }
 
@@ -41,18 +40,33 @@ func proxyPausedInFailover(n *faults.Nemesis) {
 // proxySlowInFailover partitions the proxies after checks whose responses were slow (doc/protocol.md P2).
 func proxySlowInFailover(n *faults.Nemesis) {
 	w := n.World
-	proxyTimeout := w.Config.Spec.Settings().ProxyTimeout.Duration
-	latency := min(n.RNG.Duration(proxyTimeout/4, proxyTimeout/2), world.StoreTimeout*2/5)
-	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.ProxyLatency }, latency)()
-	w.Sleep(n.RNG.Duration(2*latency, 6*latency))
+	latency := n.RNG.Duration(time.Second, 3*time.Second)
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.ProxyCommitLatency }, latency)()
+	w.Sleep(n.RNG.Duration(2*latency, 4*latency))
 
 	defer n.DisconnectFromStore(w.Processes(world.Proxy)...)()
 	failOverRunningMaster(n, func() {})
 }
 
-// watchesLagInFailover leaves the proxies to learn of the fencing from their checks (doc/protocol.md P1).
-func watchesLagInFailover(n *faults.Nemesis) {
-	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.WatchLag }, 4*time.Second)()
+// proxyDowngradedBeforeFailover is proxySlowInFailover with a proxy that has just been replaced by
+// one of 0.17, whose deadline is later (doc/protocol.md V1).
+func proxyDowngradedBeforeFailover(n *faults.Nemesis) {
+	w, name := n.World, n.Pick(world.Proxy).Name
+	replace := func(legacy bool) {
+		w.PinVersion(name, legacy)
+		restart := n.Terminate(w.Process(name))
+		restart()
+	}
+
+	replace(true)
+	defer replace(false)
+	proxySlowInFailover(n)
+}
+
+// proxyWatchesStallInFailover leaves the proxies to learn of the fencing from their checks
+// (doc/protocol.md P1).
+func proxyWatchesStallInFailover(n *faults.Nemesis) {
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *bool { return &f.ProxyWatchesStall }, true)()
 	failOverRunningMaster(n, func() {})
 }
 

@@ -25,11 +25,13 @@ const (
 	// clientThinkTime passes before a client makes a proxy dial the master.
 	clientThinkTime = 250 * time.Millisecond
 
-	pgPromotion     = 300 * time.Millisecond
-	pgShutdown      = 100 * time.Millisecond
-	pgCheckpoint    = time.Second
-	pgReceiverRetry = 550 * time.Millisecond
-	pgStart         = world.MaxRecoveryTime + 900*time.Millisecond // recovery, then replay
+	pgPromotion        = 300 * time.Millisecond
+	pgShutdown         = 100 * time.Millisecond
+	pgCheckpoint       = 300 * time.Millisecond
+	pgBusyCheckpointer = 3 * time.Second // until it applies a reload
+	pgReplay           = 500 * time.Millisecond
+	pgReceiverRetry    = 550 * time.Millisecond
+	pgStart            = world.MaxRecoveryTime + 400*time.Millisecond + pgReplay
 )
 
 // The limits of the liveness checks (I13).
@@ -39,14 +41,17 @@ const (
 	// confirmationLimit is from the death of a master to its fencing.
 	confirmationLimit = clientThinkTime + dialInterval + pingTimeout + roundTrips
 	// switchoverLimit is from the request of a switchover to the election.
-	switchoverLimit = pgCheckpoint + pgShutdown + pgReceiverRetry + 2*roundTrips
+	switchoverLimit = 2*pgCheckpoint + pgShutdown + pgReplay + pgReceiverRetry + 2*roundTrips
 
 	// writeLimit is the time to the first write if nothing is in its way.
 	writeLimit = world.WriteProbeInterval + roundTrips
 	// promotionLimit is from an election to the first write.
 	promotionLimit = peerTimeout + pgPromotion + pgReceiverRetry + writeLimit
-	// syncChangeLimit is from the loss of a synchronous standby, or a new list, to the first write.
-	syncChangeLimit = missingTimeout + pgCheckpoint + writeLimit
+	// syncChangeLimit is from the loss of a synchronous standby to the first write.
+	syncChangeLimit = missingTimeout + 2*pgCheckpoint + writeLimit
+	// syncToggleLimit is from a change of synchronousReplication to the first write. Commits wait
+	// until the checkpointer has noticed that the list is empty.
+	syncToggleLimit = pgBusyCheckpointer + writeLimit
 	// restartLimit is from the death of an instance to the first write after its restart.
 	restartLimit = pgStart + pgReceiverRetry + writeLimit
 	// rejoinLimit is from an election to the first write if the former master must first become a

@@ -364,7 +364,7 @@ func changeSyncReplication(n *faults.Nemesis) {
 	defer forbidResync(n)()
 	w.Operator.SetSynchronous(!w.ClusterData().Cluster.Spec.Settings().Synchronous())
 	w.Sleep(time.Second)
-	expectWrite(n, "a change of synchronousReplication", syncChangeLimit)
+	expectWrite(n, "a change of synchronousReplication", syncToggleLimit)
 }
 
 func changeParameter(n *faults.Nemesis) {

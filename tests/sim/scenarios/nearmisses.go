@@ -47,7 +47,8 @@ var nearMisses = []Scenario{
 	{"proxy-partitioned", proxyPartitioned, nil},
 	{"proxy-paused-in-failover", proxyPausedInFailover, requires(asynchronous, candidate)},
 	{"proxy-slow-in-failover", proxySlowInFailover, requires(asynchronous, candidate)},
-	{"watches-lag-in-failover", watchesLagInFailover, requires(asynchronous, candidate)},
+	{"proxy-downgraded-before-failover", proxyDowngradedBeforeFailover, requires(selected, asynchronous, candidate)},
+	{"proxy-watches-stall-in-failover", proxyWatchesStallInFailover, requires(asynchronous, candidate)},
 
 	// A db has more or less WAL than it seems (replication.go).
 	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},

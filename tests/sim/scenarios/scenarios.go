@@ -62,6 +62,8 @@ var (
 	anyMaster      = Requirement{Holds: func(w *world.World) bool { return w.Config.NeverMaster == "" }}
 	anySynchronous = Requirement{Holds: func(w *world.World) bool { return w.Config.NeverSynchronous == "" }}
 	candidate      = Requirement{Holds: func(w *world.World) bool { return len(candidates(w)) > 0 }}
+	// A scenario that requires selected runs only by itself, because it would delay the next one.
+	selected = Requirement{Holds: func(w *world.World) bool { return w.Config.Scenario != "" }}
 	// With slowStartTolerated, an instance doesn't count as failed during a slow start.
 	slowStartTolerated = Requirement{Holds: func(w *world.World) bool { return w.Config.FailInterval() >= 4*time.Second }}
 )

@@ -39,13 +39,15 @@ const (
 // StoreFaults describes how the store misbehaves. The zero value is a healthy store.
 type StoreFaults struct {
 	Latency           time.Duration // is added to every message
-	ProxyLatency      time.Duration // is added to every message of a proxy
 	Jitter            time.Duration // at most this is added to half of the messages
 	WatchLag          time.Duration // at most this is added to each watch event
 	WatchBreakPercent int           // of watch events that break the watch
 	LossPercent       int           // of messages that are lost
 	ErrorPercent      int           // of requests that fail at once
 	Writes            WriteMode
+
+	ProxyCommitLatency time.Duration // is added to the response to each write of a proxy
+	ProxyWatchesStall  bool          // proxies get no watch events
 }
 
 // Store is the store of the cluster, and the path between it and each process.
@@ -168,8 +170,8 @@ func (s *Store) mayArriveLate(r memory.Request, err error) bool {
 func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, random *rng.Source) error {
 	faults := s.Faults()
 	latency := faults.Latency + random.Duration(200*time.Microsecond, 2500*time.Microsecond)
-	if p.Kind == Proxy {
-		latency += faults.ProxyLatency
+	if p.Kind == Proxy && r.Kind == memory.Commit && r.Stage == memory.After {
+		latency += faults.ProxyCommitLatency
 	}
 	hasJitter := faults.Jitter > 0 && (p.Kind == Proxy || s.w.Config.Profile != SlowProxies)
 	if hasJitter && random.Chance(50) {
@@ -182,6 +184,10 @@ func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, rand
 	for {
 		if err := p.Sleep(ctx, latency); err != nil {
 			return err
+		}
+		if p.Kind == Proxy && r.Kind == memory.Event && s.Faults().ProxyWatchesStall {
+			latency = 100 * time.Millisecond
+			continue
 		}
 		changed := s.w.Network.changes()
 		if s.w.Network.reachable(p.Name, StoreNode) {
