@@ -121,6 +121,21 @@ func (c *Cluster) Roles() (master *Keeper, standbys []*Keeper) {
 	return master, standbys
 }
 
+// SyncStandby returns the keeper of a synchronous standby, or of any standby with asynchronous
+// replication.
+func (c *Cluster) SyncStandby() *Keeper {
+	c.t.Helper()
+	master, standbys := c.Roles()
+	listed := c.DB(master).Spec.SynchronousStandbys
+	for _, k := range standbys {
+		if len(listed) == 0 || slices.Contains(listed, c.DB(k).UID) {
+			return k
+		}
+	}
+	c.t.Fatalf("no keeper has one of the standbys %v", listed)
+	return nil
+}
+
 // DB returns the keeper's DB, or one with an empty UID if it has none.
 func (c *Cluster) DB(k *Keeper) *cluster.DB {
 	c.t.Helper()

@@ -70,6 +70,8 @@ type Options struct {
 	// Kubernetes selects that store: the real API server if $STOLON_TEST_STORE_BACKEND names it, otherwise
 	// the fake.
 	Kubernetes bool
+	// Store selects the members of an existing store.
+	Store []*servers.Store
 	// TLS selects an existing store that requires client certificates.
 	TLS *TLS
 	// BeforeStart is called when the store is running, before any other process starts.
@@ -262,7 +264,9 @@ func Start(t testing.TB, o Options) *Cluster {
 func (o Options) cluster(t testing.TB) *Cluster {
 	t.Helper()
 	var c *Cluster
-	if o.Kubernetes && os.Getenv("STOLON_TEST_STORE_BACKEND") != servers.Kubernetes {
+	if o.Store != nil {
+		c = newOn(t, o.Store, &TLS{})
+	} else if o.Kubernetes && os.Getenv("STOLON_TEST_STORE_BACKEND") != servers.Kubernetes {
 		c = newOn(t, []*servers.Store{servers.StartFakeKubernetes(t)}, &TLS{})
 	} else if o.TLS == nil {
 		at := servers.Here

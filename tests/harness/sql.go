@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -334,18 +335,24 @@ func (w *Writer) AwaitRowsSince(t testing.TB, timeout time.Duration, then time.T
 }
 
 // Gap returns the longest time without an acknowledgement since then.
-func (w *Writer) Gap(since time.Time) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var gap time.Duration
-	last := since
-	for _, at := range w.times {
-		if at.Before(since) {
-			continue
-		}
-		gap, last = max(gap, at.Sub(last)), at
+func (w *Writer) Gap(since time.Time) time.Duration { return Gap(since, w) }
+
+// Gap returns the longest time since then in which none of the writers got an acknowledgement.
+func Gap(since time.Time, writers ...*Writer) time.Duration {
+	times := []time.Time{since, time.Now()}
+	for _, w := range writers {
+		w.mu.Lock()
+		first, _ := slices.BinarySearchFunc(w.times, since, time.Time.Compare)
+		times = append(times, w.times[first:]...)
+		w.mu.Unlock()
 	}
-	return max(gap, time.Since(last))
+	slices.SortFunc(times, time.Time.Compare)
+
+	var gap time.Duration
+	for i := 1; i < len(times); i++ {
+		gap = max(gap, times[i].Sub(times[i-1]))
+	}
+	return gap
 }
 
 // Lost returns the acknowledged rows that the server lacks.

@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"testing"
@@ -21,21 +20,6 @@ var storeFaults = map[string]storeFault{
 }
 
 type storeFault struct{ do, undo func(*servers.Store) }
-
-// leadingMember returns the store's leader.
-func leadingMember(t *testing.T, c *harness.Cluster) *servers.Store {
-	t.Helper()
-	for _, m := range c.Members {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		st, err := rawEtcd(t, m.Endpoint).Status(ctx, m.Endpoint)
-		cancel()
-		if err == nil && st.Leader == st.Header.MemberId {
-			return m
-		}
-	}
-	t.Fatal("no member leads the store")
-	return nil
-}
 
 // wantNoFailover checks that no failover happened and no row was lost.
 func wantNoFailover(t *testing.T, c *harness.Cluster, before *cluster.ClusterData, w *harness.Writer) {
@@ -71,7 +55,7 @@ func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 			led := ""
 			for _, pick := range []func() *servers.Store{
 				func() *servers.Store { return c.Members[0] },
-				func() *servers.Store { return leadingMember(t, c) },
+				func() *servers.Store { return servers.EtcdLeader(t, c.Members) },
 			} {
 				at, m := time.Now(), pick()
 				led = m.Endpoint
@@ -92,7 +76,7 @@ func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 					t.Errorf("%s without an acknowledgement", gap)
 				}
 			}
-			if leads := leadingMember(t, c).Endpoint; leads == led {
+			if leads := servers.EtcdLeader(t, c.Members).Endpoint; leads == led {
 				t.Errorf("%s leads on: it was not %s", leads, name)
 			}
 			if n, m := w.Connections(), other.Connections(); n+m > 0 {

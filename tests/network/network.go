@@ -112,7 +112,7 @@ func (h *Host) start() {
 	}
 	h.net.t.Cleanup(func() {
 		in.Close()
-		_ = h.hold.Wait() // it has nothing to say
+		_ = h.hold.Wait() // it exits at the end of its input
 	})
 	// Once cat answers it is in its namespace.
 	if _, err := io.WriteString(in, "\n"); err != nil {
@@ -143,7 +143,13 @@ func (h *Host) Reject(port, way string) {
 	h.rule("iifname eth0 tcp dport %s tcp flags & (syn|ack) == syn reject with %s", port, way)
 }
 
-// Heal undoes all that Cut and Reject did.
+// Drop silently drops all packets to a TCP port of the host, including those of local processes.
+func (h *Host) Drop(port string) {
+	h.net.t.Helper()
+	h.rule("tcp dport %s drop", port)
+}
+
+// Heal undoes Partition, Reject and Drop.
 func (n *Network) Heal() {
 	n.t.Helper()
 	for _, h := range n.hosts {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -47,38 +48,46 @@ func StartEtcdTLS(t testing.TB, cert, key, clientCA string) *Store {
 	return e
 }
 
-// StartEtcdCluster starts an etcd cluster of n members, each with these
-// arguments more, and waits until all serve.
+// StartEtcdCluster starts an etcd cluster of n members on loopback, each with the additional arguments,
+// and waits until all serve.
 func StartEtcdCluster(t testing.TB, n int, args ...string) []*Store {
 	t.Helper()
-	return startEtcdCluster(t, Here, n, args...)
+	return StartEtcdClusterAt(t, slices.Repeat([]Place{Here}, n), args...)
 }
 
-// startEtcdCluster is StartEtcdCluster at a given place. The peer proxy runs locally, so any other
-// place supports only one member.
-func startEtcdCluster(t testing.TB, at Place, n int, args ...string) []*Store {
+// StartEtcdClusterAt is like StartEtcdCluster, with one member at each place. Only members on loopback
+// support Store.Partition; use package network for the others.
+func StartEtcdClusterAt(t testing.TB, places []Place, args ...string) []*Store {
 	t.Helper()
 	bin, err := EtcdBinary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	var members []*Store
 	var advertised, cluster []string
 	between := newPeerProxy(t)
-	for i := range n {
+	for i, at := range places {
 		e := &Store{
-			Backend: Etcd, Endpoint: fmt.Sprintf("http://%s:%d", at.Address, Port(t)),
-			peer: fmt.Sprintf("http://127.0.0.1:%d", Port(t)), between: between,
+			Backend:  Etcd,
+			Endpoint: fmt.Sprintf("http://%s:%d", at.Address, Port(t)),
+			peer:     fmt.Sprintf("http://%s:%d", at.Address, Port(t)),
+		}
+		peerURL := e.peer
+		if at.Address == Here.Address {
+			e.between = between
+			peerURL = between.serve(t, e)
 		}
 		members = append(members, e)
-		advertised = append(advertised, between.serve(t, e))
-		cluster = append(cluster, fmt.Sprintf("etcd%d=%s", i, advertised[i]))
+		advertised = append(advertised, peerURL)
+		cluster = append(cluster, fmt.Sprintf("etcd%d=%s", i, peerURL))
 	}
+
 	for i, e := range members {
 		name := fmt.Sprintf("etcd%d", i)
 		e.health = e.Endpoint + "/health" // a linearizable read's
-		e.process = process{t: t, at: at, name: "etcd " + e.Endpoint, log: filepath.Join(dir, name+".log")}
+		e.process = process{t: t, at: places[i], name: "etcd " + e.Endpoint, log: filepath.Join(dir, name+".log")}
 		e.args = []string{
 			bin, "--name", name, "--data-dir", filepath.Join(dir, name),
 			"--listen-client-urls", e.Endpoint, "--advertise-client-urls", e.Endpoint,

@@ -45,7 +45,7 @@ func StartKubernetes(t testing.TB, at Place) *Store {
 	if bin == "" {
 		t.Fatal("KUBERNETES_BIN names no directory with kube-apiserver; ./test apiserver builds one")
 	}
-	etcd := startEtcdCluster(t, at, 1)[0]
+	etcd := StartEtcdClusterAt(t, []Place{at})[0]
 	dir := t.TempDir()
 	cert, key := certs.New(t, dir, "kubernetes").Sign("apiserver")
 	tokens := filepath.Join(dir, "tokens.csv")

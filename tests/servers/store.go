@@ -2,6 +2,7 @@ package servers
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -34,15 +35,15 @@ func StartStore(t testing.TB, members int) []*Store {
 	return StartStoreAt(t, Here, members)
 }
 
-// StartStoreAt is StartStore at a given place. Any place but Here supports only one member.
+// StartStoreAt is StartStore at a given place.
 func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 	t.Helper()
 	switch backend := os.Getenv("STOLON_TEST_STORE_BACKEND"); backend {
 	case "", Etcd:
-		return startEtcdCluster(t, at, members)
+		return StartEtcdClusterAt(t, slices.Repeat([]Place{at}, members))
 	case Consul:
 		if members > 1 {
-			t.Skip("of Consul the tests have one server")
+			t.Skip("the tests have one Consul server")
 		}
 		// A dead sentinel's session ends after twice its TTL.
 		return []*Store{startConsul(t, at, nil, map[string]any{"session_ttl_min": "5s"})}

@@ -1,13 +1,8 @@
 package main
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"maps"
-	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -32,14 +27,14 @@ var faults = map[string]fault{
 		return m.Start
 	}},
 	// kill -9 of the keeper and postmaster of a standby, with -sync a listed one.
-	"standby-kill": {do: func(t *harness.Script, c *harness.Cluster) func() {
-		s := syncStandby(t, c)
+	"standby-kill": {do: func(_ *harness.Script, c *harness.Cluster) func() {
+		s := c.SyncStandby()
 		s.KillBoth()
 		return s.Start
 	}},
 	// SIGTERM to its keeper.
-	"standby-stop": {do: func(t *harness.Script, c *harness.Cluster) func() {
-		s := syncStandby(t, c)
+	"standby-stop": {do: func(_ *harness.Script, c *harness.Cluster) func() {
+		s := c.SyncStandby()
 		s.Stop()
 		return s.Start
 	}},
@@ -70,7 +65,7 @@ var faults = map[string]fault{
 	}},
 	// kill -9 of the etcd member that leads.
 	"store-leader": {watch: 8 * time.Second, do: func(t *harness.Script, c *harness.Cluster) func() {
-		m := storeLeader(t, c.Members)
+		m := servers.EtcdLeader(t, c.Members)
 		m.Kill()
 		return m.Restart
 	}},
@@ -95,7 +90,7 @@ var faults = map[string]fault{
 	// The same with the etcd leader, as when each of three machines runs one process of each kind.
 	"machine-store": {do: func(t *harness.Script, c *harness.Cluster) func() {
 		m, _ := c.Roles()
-		s, p, member := c.Leader(), c.Proxies[0], storeLeader(t, c.Members)
+		s, p, member := c.Leader(), c.Proxies[0], servers.EtcdLeader(t, c.Members)
 		var all sync.WaitGroup
 		all.Go(member.Kill)
 		all.Go(m.KillBoth)
@@ -118,55 +113,8 @@ var faults = map[string]fault{
 
 func names() []string { return slices.Sorted(maps.Keys(faults)) }
 
-// syncStandby returns the keeper of a synchronous standby, or of any standby with asynchronous
-// replication.
-func syncStandby(t *harness.Script, c *harness.Cluster) *harness.Keeper {
-	t.Helper()
-	master, standbys := c.Roles()
-	listed := c.DB(master).Spec.SynchronousStandbys
-	for _, k := range standbys {
-		if len(listed) == 0 || slices.Contains(listed, c.DB(k).UID) {
-			return k
-		}
-	}
-	t.Fatalf("no keeper has one of the standbys %v", listed)
-	return nil
-}
-
 func stop(_ *harness.Script, c *harness.Cluster) func() {
 	m, _ := c.Roles()
 	m.Stop()
 	return m.Start
-}
-
-// storeLeader returns the etcd member that is the leader.
-func storeLeader(t *harness.Script, members []*servers.Store) *servers.Store {
-	t.Helper()
-	for _, m := range members {
-		if leads, err := leads(m); err != nil {
-			t.Fatal(err)
-		} else if leads {
-			return m
-		}
-	}
-	t.Fatal("none of the store's members leads")
-	return nil
-}
-
-func leads(m *servers.Store) (bool, error) {
-	resp, err := http.Post(strings.TrimSuffix(m.Endpoint, "/")+"/v3/maintenance/status", "application/json", bytes.NewReader([]byte("{}")))
-	if err != nil {
-		return false, err
-	}
-	defer resp.Body.Close()
-	var status struct {
-		Header struct {
-			MemberID string `json:"member_id"`
-		} `json:"header"`
-		Leader string `json:"leader"`
-	}
-	if err := json.NewDecoder(resp.Body).Decode(&status); err != nil {
-		return false, fmt.Errorf("status of %s: %w", m.Endpoint, err)
-	}
-	return status.Leader != "" && status.Leader == status.Header.MemberID, nil
 }
