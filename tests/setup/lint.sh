@@ -22,7 +22,7 @@ lint_go() {
 	GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/stolonctl
 }
 
-# shell_scripts prints the paths of all shell scripts, except the excerpts that the documentation shows.
+# shell_scripts prints the files that have a shebang for a shell, or a directive that names one.
 shell_scripts() {
 	grep -rlE '^#!.*\b(ba)?sh$|^# shellcheck shell=' build test .ci examples tests \
 		--exclude='*.go' --exclude='*.md' --exclude='*.yaml' --exclude-dir=data
