@@ -147,6 +147,22 @@ func (f *fixture) load(name string) {
 	}
 }
 
+// awaitOperation returns the operation of that kind once it is submitted. It reports false if the test ends first.
+func (f *fixture) awaitOperation(kind cluster.OperationKind) (cluster.Operation, bool) {
+	for requests := range f.store.WatchRequests(f.t.Context()) {
+		if op, ok := requests.Operations[kind]; ok {
+			return op, true
+		}
+	}
+	return cluster.Operation{}, false
+}
+
+// putResult writes a result as the leading sentinel does.
+func (f *fixture) putResult(kind cluster.OperationKind, result cluster.Result) {
+	f.t.Helper()
+	f.put(f.store.ResultKey(kind), string(store.Encode(result)))
+}
+
 func containsAll(text string, parts ...string) bool {
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }

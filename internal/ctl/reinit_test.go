@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -40,29 +39,21 @@ func (f *fixture) setDiskUsage(size int64, free uint64) {
 // executeReinit acts as the leading sentinel, which rejects the operation if why is set, and as the keeper, whose base
 // backup takes a minute.
 func (f *fixture) executeReinit(why string) {
-	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpReinit)) {
-		for _, kv := range ch.Puts {
-			var req cluster.Operation
-			if err := json.Unmarshal(kv.Value, &req); err != nil {
-				f.t.Error(err)
-			}
-			db := f.data().DBs[req.Target.DBUID]
-			if db == nil || db.Spec.KeeperUID != req.Target.KeeperUID || db.Generation != req.Target.Generation {
-				f.t.Errorf("unexpected operation %+v", req)
-			}
-			if why != "" {
-				f.put(f.store.ResultKey(cluster.OpReinit), string(store.Encode(cluster.Result{
-					ID: req.ID, State: cluster.OperationFailed, Reason: why,
-				})))
-				return
-			}
-			f.replaceDB(db)
-			f.put(f.store.ResultKey(cluster.OpReinit), string(store.Encode(cluster.Result{
-				ID: req.ID, State: cluster.OperationSucceeded, DBUID: "new-db",
-			})))
-			return
-		}
+	op, ok := f.awaitOperation(cluster.OpReinit)
+	if !ok {
+		return
 	}
+	db := f.data().DBs[op.Target.DBUID]
+	if db == nil || op.Target != f.data().TargetOf(db) {
+		f.t.Errorf("unexpected operation %+v", op)
+	}
+
+	result := cluster.Result{ID: op.ID, State: cluster.OperationFailed, Reason: why}
+	if why == "" {
+		f.replaceDB(db)
+		result = cluster.Result{ID: op.ID, State: cluster.OperationSucceeded, DBUID: "new-db"}
+	}
+	f.putResult(op.Kind, result)
 }
 
 func (f *fixture) replaceDB(db *cluster.DB) {

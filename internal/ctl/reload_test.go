@@ -1,14 +1,12 @@
 package ctl
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/store"
 )
 
 func TestReloadWaitsForResult(t *testing.T) {
@@ -35,17 +33,15 @@ func TestReloadWaitsForResult(t *testing.T) {
 }
 
 func (f *fixture) executeReload(keeper string) {
-	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpReload)) {
-		for _, kv := range ch.Puts {
-			var req cluster.Operation
-			if err := json.Unmarshal(kv.Value, &req); err != nil || f.data().DBs[req.Target.DBUID].Spec.KeeperUID != keeper {
-				f.t.Errorf("unexpected operation %+v, %v", req, err)
-			}
-			f.put(f.store.KeeperKey(keeper), string(store.Encode(cluster.KeeperInfo{
-				UID: keeper, Results: cluster.Results{cluster.OpReload: {ID: req.ID}},
-				Problems: []event.Problem{{Text: "work_mem is refused"}},
-			})))
-			return
-		}
+	op, ok := f.awaitOperation(cluster.OpReload)
+	if !ok {
+		return
 	}
+	if f.data().DBs[op.Target.DBUID].Spec.KeeperUID != keeper {
+		f.t.Errorf("unexpected operation %+v", op)
+	}
+	f.updateKeeperInfo(keeper, func(info *cluster.KeeperInfo) {
+		info.Results = info.Results.With(op, cluster.Result{State: cluster.OperationSucceeded})
+		info.Problems = []event.Problem{{Text: "work_mem is refused"}}
+	})
 }

@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -53,17 +52,16 @@ func TestRemovekeeperStopsRunningKeeper(t *testing.T) {
 }
 
 func (f *fixture) executeQuit(keeper string) {
-	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpQuit)) {
-		for _, kv := range ch.Puts {
-			var req cluster.Operation
-			st, err := f.store.State(f.t.Context())
-			if err != nil || json.Unmarshal(kv.Value, &req) != nil || req.Target.BootUUID != st.Keepers[keeper].BootUUID {
-				f.t.Errorf("unexpected operation %s, %v", kv.Value, err)
-			}
-			f.markStopping(keeper)
-			return
-		}
+	op, ok := f.awaitOperation(cluster.OpQuit)
+	if !ok {
+		return
 	}
+	f.updateKeeperInfo(keeper, func(info *cluster.KeeperInfo) {
+		if op.Target.BootUUID != info.BootUUID {
+			f.t.Errorf("unexpected operation %+v", op)
+		}
+		info.Stopping = true
+	})
 }
 
 // Without that standby all commits would wait.

@@ -13,6 +13,25 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
+// electSentinel makes a sentinel of this version the leader.
+func (f *fixture) electSentinel() {
+	f.t.Helper()
+	f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+	if _, err := f.store.Campaign(f.t.Context(), f.store.ElectionKey(), "new", 2*time.Hour); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) hasSwitchover() bool {
+	f.t.Helper()
+	requests, err := f.store.Requests(f.t.Context())
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	_, ok := requests.Operations[cluster.OpSwitchover]
+	return ok
+}
+
 func TestSwitchoverIsRejectedUnderLeaderOf017(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
@@ -28,10 +47,7 @@ func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.load("async")
-		f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-		if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		f.electSentinel()
 		var unreachable atomic.Bool
 		f.hook = func(_ context.Context, r memory.Request) error {
 			if unreachable.Load() && r.Kind == memory.Get {
@@ -43,7 +59,7 @@ func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 		go func() { ended <- f.run("", "switchover", "--yes") }()
 		synctest.Wait()
 		unreachable.Store(true)
-		f.put(f.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
+		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
 		if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, "switched over from keeper keeper1") {
 			t.Errorf("stolonctl switchover ended with %+v, want a success", r)
 		}
@@ -54,8 +70,8 @@ func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 // waits for the result.
 func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 	for name, tt := range map[string]struct {
-		taken, interrupted bool
-		why                string
+		accepted, interrupted bool
+		why                   string
 	}{
 		"interrupted before a sentinel knows of it": {false, true, "not switched over: interrupted"},
 		"interrupted while it is prepared":          {true, true, "not switched over: the request was withdrawn"},
@@ -67,24 +83,17 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				f.load("async")
-				f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-				if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", time.Hour); err != nil {
-					t.Fatal(err)
-				}
+				f.electSentinel()
 				interrupted, interrupt := context.WithCancel(t.Context())
 				f.signals = func() (context.Context, func()) { return interrupted, func() {} }
 				ended := make(chan result, 1)
 				go func() { ended <- f.run("", "switchover", "--yes") }()
 
 				time.Sleep(100 * time.Second) // far longer than the lease of the request
-				asked := func() bool {
-					kv, err := f.store.Get(t.Context(), f.store.OperationKey(cluster.OpSwitchover))
-					return err == nil && kv != nil
-				}
-				if !asked() {
+				if !f.hasSwitchover() {
 					t.Fatal("the request is gone while stolonctl waits")
 				}
-				if tt.taken {
+				if tt.accepted {
 					f.put(f.store.ExtKey(cluster.ExtSwitchover), `{"id":"0badcafe","phase":"preparing"}`)
 					synctest.Wait()
 				}
@@ -94,12 +103,13 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 					time.Sleep(100 * time.Second)
 				}
 				synctest.Wait()
-				if asked() {
-					t.Error("the request outlives the end of the waiting")
+				if f.hasSwitchover() {
+					t.Error("the operation was not withdrawn")
 				}
-				if tt.taken {
-					f.put(f.store.ResultKey(cluster.OpSwitchover),
-						`{"id":"0badcafe","state":"failed","reason":"the request was withdrawn"}`)
+				if tt.accepted {
+					f.putResult(cluster.OpSwitchover, cluster.Result{
+						ID: "0badcafe", State: cluster.OperationFailed, Reason: "the request was withdrawn",
+					})
 				}
 				if r := <-ended; r.code != 1 || !strings.Contains(r.stderr, tt.why) {
 					t.Errorf("stolonctl switchover ended with %+v, want %q", r, tt.why)
@@ -122,10 +132,7 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				f.load("async")
-				f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-				if _, err := f.store.Campaign(t.Context(), f.store.ElectionKey(), "new", 2*time.Hour); err != nil {
-					t.Fatal(err)
-				}
+				f.electSentinel()
 				setCommitsWait := func(wait bool) {
 					err := f.store.Update(t.Context(), func(cd *cluster.ClusterData) error {
 						cd.Master().Status.CommitsWait = wait
@@ -139,7 +146,7 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 				go func() { ended <- f.run("", "switchover", "--yes") }()
 				synctest.Wait()
 				setCommitsWait(true)
-				f.put(f.store.ResultKey(cluster.OpSwitchover), `{"id":"0badcafe","state":"succeeded"}`)
+				f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
 				time.Sleep(tt.commitsWait)
 				setCommitsWait(false)
 				if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, tt.want) {

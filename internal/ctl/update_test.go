@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -150,24 +149,18 @@ func TestUpdateDryRun(t *testing.T) {
 }
 
 // executeParameterCheck acts as the keepers, which answer with these results.
-func (f *fixture) executeParameterCheck(answers map[string]cluster.ParameterCheck) {
-	for ch := range f.store.Watch(f.t.Context(), f.store.OperationKey(cluster.OpCheckParameters)) {
-		for _, kv := range ch.Puts {
-			var req cluster.Operation
-			err := json.Unmarshal(kv.Value, &req)
-			if err != nil || req.Args.SetParameters["wrok_mem"] != "1GB" || req.Args.SetParameters["hba_file"] != "" {
-				f.t.Errorf("unexpected operation %+v, %v", req, err)
-			}
-			st, err := f.store.State(f.t.Context())
-			if err != nil {
-				f.t.Error(err)
-			}
-			for uid, a := range answers {
-				info := st.Keepers[uid]
-				info.Results = info.Results.With(req, cluster.Result{State: cluster.OperationSucceeded, Parameters: a})
-				f.put(f.store.KeeperKey(uid), string(store.Encode(info)))
-			}
-		}
+func (f *fixture) executeParameterCheck(checks map[string]cluster.ParameterCheck) {
+	op, ok := f.awaitOperation(cluster.OpCheckParameters)
+	if !ok {
+		return
+	}
+	if set := op.Args.SetParameters; set["wrok_mem"] != "1GB" || set["hba_file"] != "" {
+		f.t.Errorf("unexpected operation %+v", op)
+	}
+	for uid, check := range checks {
+		f.updateKeeperInfo(uid, func(info *cluster.KeeperInfo) {
+			info.Results = info.Results.With(op, cluster.Result{State: cluster.OperationSucceeded, Parameters: check})
+		})
 	}
 }
 

@@ -19,6 +19,24 @@ func TestLongestGap(t *testing.T) {
 	}
 }
 
+// declineTLS acts as a server without TLS. It sends 'S' to received for an SSLRequest, and 'P' for a startup packet,
+// after which it closes the connection.
+func declineTLS(conn net.Conn, received chan<- byte) {
+	defer func() { _ = conn.Close() }()
+	request := make([]byte, 8)
+	for {
+		if _, err := conn.Read(request); err != nil {
+			return
+		}
+		if request[4] != 4 { // the code of an SSLRequest is 1234.5679
+			received <- 'P'
+			return
+		}
+		received <- 'S'
+		_, _ = conn.Write([]byte("N"))
+	}
+}
+
 // Like psql, the writer falls back to an unencrypted connection.
 func TestTLSIsPreferredButOptional(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -33,21 +51,7 @@ func TestTLSIsPreferredButOptional(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go func() {
-				defer func() { _ = conn.Close() }()
-				request := make([]byte, 8)
-				for {
-					if _, err := conn.Read(request); err != nil {
-						return
-					}
-					if request[4] != 4 { // the code of an SSLRequest is 1234.5679
-						received <- 'P' // a start-up packet
-						return
-					}
-					received <- 'S'
-					_, _ = conn.Write([]byte("N"))
-				}
-			}()
+			go declineTLS(conn, received)
 		}
 	}()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
