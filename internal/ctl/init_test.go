@@ -56,7 +56,7 @@ func TestInit(t *testing.T) {
 		"failed to unmarshal cluster spec: unexpected end of JSON input":                         {""},
 		"failed to unmarshal cluster spec: the spec is null":                                     {"null"},
 		"invalid cluster spec: initMode undefined":                                               {"{}"},
-		`invalid cluster spec: pgParameters: "a\nb" is no parameter's name`: {
+		`invalid cluster spec: pgParameters: "a\nb" is not a valid parameter name`: {
 			`{"initMode":"new","pgParameters":{"a\nb":"1"}}`,
 		},
 		"cannot read file: open testdata/none: ":                             {"-f", "testdata/none"},

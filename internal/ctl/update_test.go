@@ -59,7 +59,7 @@ func TestUpdate(t *testing.T) {
 		"failed to patch cluster spec: failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go " +
 			"struct field Spec.maxStand": {"-p", `{"maxStandbys":"3"}`},
 		"Cannot update cluster spec: invalid cluster spec: initMode undefined": {"{}"},
-		`Cannot update cluster spec: pgParameters: "work mem" is no parameter's name`: {"-p",
+		`Cannot update cluster spec: pgParameters: "work mem" is not a valid parameter name`: {"-p",
 			`{"pgParameters":{"work mem":"1"}}`},
 		"Cannot update cluster spec: cannot change cluster init mode": {
 			"-p", `{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`,
