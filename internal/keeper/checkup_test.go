@@ -12,15 +12,14 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// What is found is published with the heartbeats. The size of the data, which is dear to
-// ask for, is asked for once an hour; what the disk has is told also when PostgreSQL
-// doesn't answer.
+// Checkups are published with the heartbeats. The size of the data is expensive, and is queried once an hour. Disk
+// usage is reported even if PostgreSQL doesn't answer.
 func TestCheckupsArePublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		h := newHarness(t)
 		var looks, sizes atomic.Int32
 		var up atomic.Bool
-		b.checkup = func(_ context.Context, size bool) (cluster.Checkup, error) {
+		h.checkup = func(_ context.Context, size bool) (cluster.Checkup, error) {
 			looks.Add(1)
 			c := cluster.Checkup{}
 			if !up.Load() {
@@ -32,24 +31,25 @@ func TestCheckupsArePublished(t *testing.T) {
 			}
 			return c, nil
 		}
-		b.disks = func(func(string)) ([]postgresql.Disk, error) {
+		h.disks = func(func(string)) ([]postgresql.Disk, error) {
 			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: 1}}}, nil
 		}
-		b.create(master(), nil)
-		b.start()
-		defer b.stop()
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
 		settle(11 * time.Second)
-		if c := b.info().Checkup; c == nil || len(c.Volumes) != 1 || c.DataSize != 0 {
+		if c := h.info().Checkup; c == nil || len(c.Volumes) != 1 || c.DataSize != 0 {
 			t.Fatalf("while PostgreSQL doesn't answer: %+v", c)
 		}
 		up.Store(true)
 		settle(30 * time.Minute)
-		if c := b.info().Checkup; c.DataSize != 30e9 || sizes.Load() != 1 || looks.Load() > 35 || time.Since(c.Time) > 2*time.Minute {
-			t.Errorf("after half an hour: %+v, %d looks, %d with the size", c, looks.Load(), sizes.Load())
+		if c := h.info().Checkup; c.DataSize != 30e9 || sizes.Load() != 1 || looks.Load() > 35 ||
+			time.Since(c.Time) > 2*time.Minute {
+			t.Errorf("after half an hour: %+v, %d checkups, %d with the size", c, looks.Load(), sizes.Load())
 		}
 		settle(time.Hour)
 		if sizes.Load() != 2 {
-			t.Errorf("the size was asked for %d times in 90 minutes", sizes.Load())
+			t.Errorf("the size was queried %d times in 90 minutes", sizes.Load())
 		}
 	})
 }

@@ -8,18 +8,20 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
-// A write to a disk that hangs doesn't return. The keeper reports that, goes on in everything
-// else, makes no second attempt meanwhile, and can be stopped.
-func TestADiskThatHangsHoldsUpNoLoop(t *testing.T) {
+// A write to a stalled disk never returns. The keeper reports that, keeps running, starts no second measurement, and
+// can be stopped.
+func TestStalledDiskBlocksNoLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		h := newHarness(t)
 		var hangs atomic.Bool
 		var calls, under, most atomic.Int32
 		release := make(chan struct{})
-		b.disks = func(begin func(string)) ([]postgresql.Disk, error) {
+		h.disks = func(begin func(string)) ([]postgresql.Disk, error) {
 			calls.Add(1)
 			most.Store(max(most.Load(), under.Add(1)))
 			defer under.Add(-1)
@@ -29,53 +31,126 @@ func TestADiskThatHangsHoldsUpNoLoop(t *testing.T) {
 			}
 			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/wal", Free: 50, Total: 100, Fsync: time.Millisecond}}}, nil
 		}
-		b.create(master(), nil)
-		b.start()
+		h.create(master(), nil)
+		h.start()
 		settle(time.Minute)
-		if d := b.info().DegradedDisks; d != nil || calls.Load() < 10 {
-			t.Fatalf("after %d measures of a disk that is well: %v", calls.Load(), d)
+		if d := h.info().DegradedDisks; d != nil || calls.Load() < 10 {
+			t.Fatalf("after %d measurements of a healthy disk: %v", calls.Load(), d)
 		}
 		hangs.Store(true)
 		settle(20 * time.Second)
 		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskStalled}}
-		if d := b.info().DegradedDisks; !slices.Equal(d, want) {
-			t.Fatalf("a disk that hangs is told as %v", d)
+		if d := h.info().DegradedDisks; !slices.Equal(d, want) {
+			t.Fatalf("stalled disk reported as %v", d)
 		}
 		settle(50 * time.Second)
-		if age := time.Since(b.info().Published); age > 6*time.Second || b.info().PostgresState == nil || !b.info().PostgresState.Healthy {
-			t.Errorf("the last heartbeat is %s old, the instance %+v", age, b.info().PostgresState)
+		if age := time.Since(h.info().Published); age > 6*time.Second || h.info().PostgresState == nil ||
+			!h.info().PostgresState.Healthy {
+			t.Errorf("the last heartbeat is %s old, the instance %+v", age, h.info().PostgresState)
 		}
-		if n := b.logs.FilterMessage("a disk is degraded").Len(); n != 1 || most.Load() != 1 {
-			t.Errorf("told %d times, %d measures at a time", n, most.Load())
+		if n := h.logs.FilterMessage("a disk is degraded").Len(); n != 1 || most.Load() != 1 {
+			t.Errorf("logged %d times, %d concurrent measurements", n, most.Load())
 		}
-		b.stop()
+		h.stop()
 		close(release)
 	})
 }
 
-func TestADiskIsWellAgainAfterAWhile(t *testing.T) {
+func TestDegradedDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		h := newHarness(t)
 		var took atomic.Int64
-		b.disks = func(func(string)) ([]postgresql.Disk, error) {
-			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: 50, Total: 100, Fsync: time.Duration(took.Load())}}}, nil
+		h.disks = func(func(string)) ([]postgresql.Disk, error) {
+			return []postgresql.Disk{
+				{Volume: cluster.Volume{Path: "/data", Free: 50, Total: 100, Fsync: time.Duration(took.Load())}},
+			}, nil
 		}
-		b.create(master(), nil)
-		b.start()
-		defer b.stop()
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
 		took.Store(int64(2 * time.Second))
 		settle(20 * time.Second)
-		if d := b.info().DegradedDisks; len(d) != 1 || d[0].State != cluster.DiskSlow {
-			t.Fatalf("a slow disk is told as %v", d)
+		if d := h.info().DegradedDisks; len(d) != 1 || d[0].State != cluster.DiskSlow {
+			t.Fatalf("slow disk reported as %v", d)
 		}
 		took.Store(int64(time.Millisecond))
 		settle(30 * time.Second)
-		if d := b.info().DegradedDisks; len(d) != 1 {
-			t.Errorf("a few good measures end it: %v", d)
+		if d := h.info().DegradedDisks; len(d) != 1 {
+			t.Errorf("healthy after only a few good measurements: %v", d)
 		}
 		settle(40 * time.Second)
-		if d := b.info().DegradedDisks; d != nil || b.logs.FilterMessage("the disk is well again").Len() != 1 {
-			t.Errorf("a minute later it is told as %v", d)
+		if d := h.info().DegradedDisks; d != nil || h.logs.FilterMessage("the disk is well again").Len() != 1 {
+			t.Errorf("a minute later reported as %v", d)
+		}
+	})
+}
+
+func TestStalledDiskDoesNotStopHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		settle(10 * time.Second)
+		stalled := make(chan struct{})
+		h.files.mu.Lock()
+		h.files.stalled = stalled
+		h.files.mu.Unlock()
+		for _, position := range []wal.LSN{30, 40, 50} {
+			h.pg.set(func() { h.pg.sample.Position = position })
+			settle(20 * time.Second)
+			if s := h.info().PostgresState; s.XLogPos != position {
+				t.Errorf("reported position %d while the disk stalls, want %d", s.XLogPos, position)
+			}
+		}
+		close(stalled)
+		settle(10 * time.Second)
+		if got := h.reached(); got.Position != 50 {
+			t.Errorf("stored %+v after the disk recovered, want position 50", got)
+		}
+	})
+}
+
+// Another DB is elected after PostgreSQL has failed to start twice. A failure to write any state file before a start
+// counts in the same way.
+func TestFullDiskCountsAsFailedStart(t *testing.T) {
+	for name, lost := range map[string]bool{"writing the user access": false, "writing the lost WAL": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, true)
+				defer h.stop()
+				h.elect()
+				settle(10 * time.Second)
+				if lost {
+					if err := h.keeper.stored.Update(func(s *state.State) { s.Reached.Lost = 1 }); err != nil {
+						t.Fatal(err)
+					}
+					h.recordReplayed("", cluster.Replayed{Losses: 1})
+				}
+				h.files.set(func() { h.files.full = true })
+				h.pg.takeCalls()
+				h.pg.kill()
+				settle(3 * time.Second)
+				if got := h.info().PostgresState.StartFailures; got < cluster.MaxStartFailures {
+					t.Errorf("%d failed starts reported, want %d for an election; calls = %q", got, cluster.MaxStartFailures,
+						h.pg.takeCalls())
+				}
+				h.files.set(func() { h.files.full = false })
+			})
+		})
+	}
+}
+
+// It has nothing new to store.
+func TestKeeperStartsOnFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		h.crash()
+		h.files.set(func() { h.files.full = true })
+		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+		h.start()
+		defer h.stop()
+		settle(10 * time.Second)
+		if i := h.info(); i.BootUUID != "boot2" || !i.PostgresState.Healthy {
+			t.Errorf("published %+v with %+v", i, i.PostgresState)
 		}
 	})
 }

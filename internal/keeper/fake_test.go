@@ -19,51 +19,46 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// fake is an instance made of variables.
+// fake implements Postmaster, Client and DataDirectory in memory.
 type fake struct {
-	mu     sync.Mutex
-	calls  []string // of what changes something
-	look   postgresql.DataDirStatus
-	sample postgresql.Sample
-	config conf.Config
-	exited chan struct{}
-	slots  []postgresql.Slot
-	// block makes a base backup and a slot's creation wait until it is given up.
-	block bool
-	// fails is the error of the next calls by name.
-	history []cluster.TimelineHistory // of a copy
-	torn    bool                      // a promotion drops the beginning of a record
-	// sendersEnd reports that standbys have to come again after their doubtful senders were ended.
-	sendersEnd bool
-	sticky     bool // a pending restart stays one
-	fails      map[string]error
-	silent     bool // it runs but does not answer
-	falters    bool // it falls silent when it is reloaded
-	hung       bool // it answers on old connections only
-	free       uint64
-	guessed    bool // the source of a copy does not tell its size
-	// reading, unless nil, is called while the keeper reads the WAL.
-	reading func()
-	unfit   bool // the data does not stream until it is copied
-	asides  []postgresql.Aside
-	// outOfPlace, unless "", is the note of a complete copy whose BaseBackup was interrupted.
-	outOfPlace string
-	// setAsides counts them.
+	mu sync.Mutex
+
+	dataDir  postgresql.DataDirStatus
+	sample   postgresql.Sample
+	config   conf.Config
+	exited   chan struct{}
+	slots    []postgresql.Slot
+	asides   []postgresql.Aside
+	existing postgresql.ExistingConfig
+	pending  map[string]string         // the result of PendingRestart
+	history  []cluster.TimelineHistory // of a base backup
+	free     uint64                    // bytes on the disk
+
+	// These fields record what was done.
+	calls     []string // the successful calls that change something
+	attempts  int      // base backups, including failed ones
 	setAsides int
-	existing  postgresql.ExistingConfig
-	pending   map[string]string
-	// attempts counts the base backups, those that fail too.
-	attempts int
-	// stale is how often a new session still sees no synchronous standbys after a
-	// reload.
-	stale int
-	// recovered tells of each start whether it was one to recover.
-	recovered []bool
-	typo      string // see Refused
+	recovered []bool // for each start, whether it had recovery settings
+
+	// These fields inject faults.
+	fails               map[string]error // by the name of the call
+	block               bool             // base backups and the creation of slots wait until they are canceled
+	silent              bool             // it runs, but answers no query
+	silentAfterReload   bool
+	hung                bool   // it answers only on existing connections
+	cannotStream        bool   // until the next base backup
+	discardsWAL         bool   // a promotion discards an incomplete record
+	disconnectsStandbys bool   // when stale WAL senders are terminated
+	restartStaysPending bool   // even after a start
+	sizeEstimated       bool   // the source of a base backup doesn't report its size
+	unfinishedBackupID  string // of a complete base backup that was not moved into place
+	staleShows          int    // how often a new session still sees no synchronous standbys after a reload
+	typo                string // the suffix that makes a value of work_mem invalid
+	onReadWAL           func() // called by HasWALUpTo
 }
 
-// tooMuch is what no fake starts with, and a running one takes.
-const tooMuch = "800GB"
+// tooLarge is a value of shared_buffers that a reload accepts, but with which the start fails.
+const tooLarge = "800GB"
 
 func newFake() *fake { return &fake{free: 10, fails: map[string]error{}} }
 
@@ -78,8 +73,8 @@ func (f *fake) do(name string, g func()) error {
 	return nil
 }
 
-// took returns the calls since the last time.
-func (f *fake) took() []string {
+// takeCalls returns the recorded calls, and clears them.
+func (f *fake) takeCalls() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := f.calls
@@ -99,8 +94,8 @@ func (f *fake) kill() {
 }
 
 func (f *fake) down() {
-	if f.look.Running {
-		f.look.Running, f.look.PID = false, 0
+	if f.dataDir.Running {
+		f.dataDir.Running, f.dataDir.PID = false, 0
 		close(f.exited)
 		f.exited = nil
 	}
@@ -111,7 +106,7 @@ func (f *fake) Version(context.Context) (int, int, error) { return 15, 3, nil }
 func (f *fake) Inspect(context.Context) (postgresql.DataDirStatus, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.look, f.fails["look"]
+	return f.dataDir, f.fails["inspect"]
 }
 
 func (f *fake) Exited() <-chan struct{} {
@@ -125,7 +120,7 @@ func (f *fake) Exited() <-chan struct{} {
 
 func (f *fake) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
 	f.mu.Lock()
-	reading := f.reading
+	reading := f.onReadWAL
 	f.mu.Unlock()
 	if reading != nil {
 		reading()
@@ -136,19 +131,23 @@ func (f *fake) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
 }
 
 func (f *fake) StopForSwitchover(context.Context, string) (wal.LSN, error) {
-	return f.sample.Position, f.do("hand over", func() { f.look.State = postgresql.ShutDown; f.down() })
+	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
 }
 
 func (f *fake) InitDB(context.Context, postgresql.InitDBOptions) error {
 	return f.do("initdb", func() {
-		f.look = postgresql.DataDirStatus{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown}
+		f.dataDir = postgresql.DataDirStatus{
+			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown,
+		}
 		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
 
 func (f *fake) Restore(context.Context, string, func(string)) error {
 	return f.do("restore", func() {
-		f.look = postgresql.DataDirStatus{Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction}
+		f.dataDir = postgresql.DataDirStatus{
+			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
+		}
 		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
@@ -170,31 +169,39 @@ func (f *fake) BaseBackup(ctx context.Context, from postgresql.Source, notes pos
 	}
 	f.set(func() { f.attempts++ })
 	return f.do("basebackup "+from.Host, func() {
-		f.unfit, f.outOfPlace = false, ""
+		f.cannotStream, f.unfinishedBackupID = false, ""
 		f.setAside(notes.AsideNote)
-		f.placeCopy(notes.ID)
+		f.placeBackup(notes.ID)
 	})
 }
 
-func (f *fake) placeCopy(note string) {
-	f.look = postgresql.DataDirStatus{Initialized: true, StandbySignal: true, SystemID: "7", Checkpoint: 90, CheckpointTimeline: 2, HasAsides: len(f.asides) > 0, BackupID: note}
+func (f *fake) placeBackup(note string) {
+	f.dataDir = postgresql.DataDirStatus{
+		Initialized:        true,
+		StandbySignal:      true,
+		SystemID:           "7",
+		Checkpoint:         90,
+		CheckpointTimeline: 2,
+		HasAsides:          len(f.asides) > 0,
+		BackupID:           note,
+	}
 	f.sample = postgresql.Sample{SystemID: "7", TimelineID: 2, Position: 100, History: f.history}
 }
 
 func (f *fake) FinishBaseBackup(note string) (bool, error) {
 	f.mu.Lock()
-	finishes := note == f.outOfPlace && !f.look.Initialized
+	finishes := note == f.unfinishedBackupID && !f.dataDir.Initialized
 	f.mu.Unlock()
 	if !finishes {
 		return false, nil
 	}
-	return true, f.do("finish copy", func() { f.placeCopy(note) })
+	return true, f.do("finish basebackup", func() { f.placeBackup(note) })
 }
 
 func (f *fake) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := postgresql.Space{Path: "/data", Needed: 10, Estimated: f.guessed, Free: f.free, Current: 5}
+	s := postgresql.Space{Path: "/data", Needed: 10, Estimated: f.sizeEstimated, Free: f.free, Current: 5}
 	for _, a := range f.asides {
 		s.Asides = append(s.Asides, postgresql.AsideSize{Name: a.Name, Bytes: 5})
 	}
@@ -223,7 +230,7 @@ func (f *fake) TerminateWALReceiver(int) {}
 func (f *fake) CheckReplicationLogin(context.Context, postgresql.Source) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.fails["serves WAL"]
+	return f.fails["replication login"]
 }
 
 func (f *fake) PrepareRewind(context.Context, postgresql.Source) error {
@@ -232,18 +239,20 @@ func (f *fake) PrepareRewind(context.Context, postgresql.Source) error {
 
 func (f *fake) Rewind(context.Context, postgresql.Source, func(string)) error {
 	return f.do("rewind", func() {
-		f.look.CheckpointTimeline, f.sample.TimelineID, f.sample.Position = 2, 2, 100
+		f.dataDir.CheckpointTimeline = 2
+		f.sample.TimelineID = 2
+		f.sample.Position = 100
 	})
 }
 
-// setAside returns the name, "" when there is no data.
+// setAside returns the name of the directory, or "" if there is no data.
 func (f *fake) setAside(note string) (name string) {
-	if f.look.Initialized {
+	if f.dataDir.Initialized {
 		f.setAsides++
 		name = fmt.Sprintf("postgres.aside.%d", f.setAsides)
 		f.asides = append(f.asides, postgresql.Aside{Name: name, Note: note})
 	}
-	f.look = postgresql.DataDirStatus{HasAsides: len(f.asides) > 0}
+	f.dataDir = postgresql.DataDirStatus{HasAsides: len(f.asides) > 0}
 	return name
 }
 
@@ -261,47 +270,51 @@ func (f *fake) Asides(context.Context) ([]postgresql.Aside, error) {
 func (f *fake) DropAside(_ context.Context, name string) error {
 	return f.do("dropaside", func() {
 		f.asides = slices.DeleteFunc(f.asides, func(a postgresql.Aside) bool { return a.Name == name })
-		f.look.HasAsides = len(f.asides) > 0
+		f.dataDir.HasAsides = len(f.asides) > 0
 	})
 }
 
 func (f *fake) Start(_ context.Context, c conf.Config, _ bool) error {
-	if c.Parameters["shared_buffers"] == tooMuch {
+	if c.Parameters["shared_buffers"] == tooLarge {
 		return errors.New("postgres exited unexpectedly")
 	}
 	return f.do("start", func() {
 		f.config = c
 		f.recovered = append(f.recovered, c.Recovery != nil)
-		f.look.Running, f.look.PID, f.exited = true, f.look.PID+1, make(chan struct{})
-		f.look.StandbySignal = c.Recovery != nil
-		f.look.RecoverySignal = c.Recovery != nil && !c.Recovery.Standby
-		f.look.State = postgresql.InProduction
+		f.dataDir.Running = true
+		f.dataDir.PID = f.dataDir.PID + 1
+		f.exited = make(chan struct{})
+		f.dataDir.StandbySignal = c.Recovery != nil
+		f.dataDir.RecoverySignal = c.Recovery != nil && !c.Recovery.Standby
+		f.dataDir.State = postgresql.InProduction
 		if c.Recovery != nil {
-			f.look.State = postgresql.InArchiveRecovery
+			f.dataDir.State = postgresql.InArchiveRecovery
 		}
-		f.sample.PendingRestart = f.sticky
+		f.sample.PendingRestart = f.restartStaysPending
 		f.configured()
 	})
 }
 
 func (f *fake) configured() {
-	f.sample.Primary = !f.look.StandbySignal
-	f.sample.AtEnd = f.look.StandbySignal
+	f.sample.Primary = !f.dataDir.StandbySignal
+	f.sample.AtEnd = f.dataDir.StandbySignal
 	f.sample.SyncNames = f.config.Parameters[pgconfig.SyncStandbyNames]
 	f.sample.FileParameters = maps.Clone(f.config.Parameters)
 	f.sample.ReceiverUp = false
 	if r := f.config.Recovery; r != nil {
 		maps.Copy(f.sample.FileParameters, r.Parameters())
-		f.sample.ReceiverUp = r.PrimaryConninfo != "" && !f.sample.Primary && !f.unfit
+		f.sample.ReceiverUp = r.PrimaryConninfo != "" && !f.sample.Primary && !f.cannotStream
 	}
 }
 
-// Ready is when a recovery to a target is over.
+// WaitReady finishes a recovery to a target.
 func (f *fake) WaitReady(context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.look.Running && f.look.RecoverySignal {
-		f.look.RecoverySignal, f.look.StandbySignal, f.sample.Primary = false, false, true
+	if f.dataDir.Running && f.dataDir.RecoverySignal {
+		f.dataDir.RecoverySignal = false
+		f.dataDir.StandbySignal = false
+		f.sample.Primary = true
 	}
 	return f.fails["ready"]
 }
@@ -312,32 +325,32 @@ func (f *fake) ExistingConfig(context.Context) (postgresql.ExistingConfig, error
 	return f.existing, nil
 }
 
-func (f *fake) RollbackAdoption(context.Context) error { return f.do("give back", func() {}) }
+func (f *fake) RollbackAdoption(context.Context) error { return f.do("roll back", func() {}) }
 
 func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
 	f.mu.Lock()
-	running := f.look.Running
+	running := f.dataDir.Running
 	f.mu.Unlock()
 	if !running {
 		return nil
 	}
-	if mode == postgresql.FastWithoutArchiver { // it has none
+	if mode == postgresql.FastWithoutArchiver { // the fake has no archiver
 		mode = postgresql.Fast
 	}
 	return f.do("stop "+string(mode), func() {
 		f.down()
-		f.look.State, f.look.StateTime = postgresql.ShutDown, time.Now().Truncate(time.Second)
-		if f.look.StandbySignal {
-			f.look.State = postgresql.ShutDownInRecovery
+		f.dataDir.State, f.dataDir.StateTime = postgresql.ShutDown, time.Now().Truncate(time.Second)
+		if f.dataDir.StandbySignal {
+			f.dataDir.State = postgresql.ShutDownInRecovery
 		}
 	})
 }
 
 func (f *fake) Reload(_ context.Context, c conf.Config) error {
-	return f.do("reload", func() { f.config, f.silent = c, f.silent || f.falters; f.configured() })
+	return f.do("reload", func() { f.config, f.silent = c, f.silent || f.silentAfterReload; f.configured() })
 }
 
-// Refused takes no parameter that is called wrong, and no work_mem that ends with its typo.
+// ValidateParameters rejects the parameter "wrong", and a work_mem that ends with f.typo.
 func (f *fake) ValidateParameters(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -367,14 +380,13 @@ func (f *fake) ConfigFileErrors(context.Context) (map[string]string, error) {
 	return out, nil
 }
 
-// Pending is what differs from the configuration that it was started with.
 func (f *fake) PendingRestart(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.pending), nil
 }
 
-// HBAFileError takes no line that begins so.
+// HBAFileError rejects a line that begins with "wrong".
 func (f *fake) HBAFileError(context.Context) (int, string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -388,16 +400,18 @@ func (f *fake) ReloadCertificates(context.Context, map[string]string) (bool, err
 
 func (f *fake) Promote(context.Context) error {
 	return f.do("promote", func() {
-		f.look.StandbySignal, f.sample.Primary, f.sample.ReceiverUp = false, true, false
+		f.dataDir.StandbySignal = false
+		f.sample.Primary = true
+		f.sample.ReceiverUp = false
 		f.sample.TimelineID++
-		f.look.CheckpointTimeline = f.sample.TimelineID
+		f.dataDir.CheckpointTimeline = f.sample.TimelineID
 	})
 }
 
 func (f *fake) Sample(context.Context) (postgresql.Sample, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.look.Running || f.silent {
+	if !f.dataDir.Running || f.silent {
 		return postgresql.Sample{}, errors.New("no answer")
 	}
 	s := f.sample
@@ -410,7 +424,9 @@ func (f *fake) Sample(context.Context) (postgresql.Sample, error) {
 
 func (f *fake) ProbeConnection(ctx context.Context) error {
 	f.mu.Lock()
-	running, hung, fails := f.look.Running, f.hung, f.fails["accept"]
+	running := f.dataDir.Running
+	hung := f.hung
+	fails := f.fails["accept"]
 	f.mu.Unlock()
 	if !running {
 		return errors.New("connection refused")
@@ -425,8 +441,8 @@ func (f *fake) ProbeConnection(ctx context.Context) error {
 func (f *fake) Show(_ context.Context, name string) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if name == pgconfig.SyncStandbyNames && f.stale > 0 {
-		f.stale--
+	if name == pgconfig.SyncStandbyNames && f.staleShows > 0 {
+		f.staleShows--
 		return "", nil
 	}
 	return f.config.Parameters[name], nil
@@ -441,7 +457,7 @@ func (f *fake) StandbyMinimums(context.Context) (map[string]int, error) {
 
 func (f *fake) Checkpoint(context.Context, bool) error {
 	return f.do("checkpoint", func() {
-		if f.stale > 0 {
+		if f.staleShows > 0 {
 			f.calls = append(f.calls, "before its list was shown")
 		}
 	})
@@ -449,37 +465,40 @@ func (f *fake) Checkpoint(context.Context, bool) error {
 
 func (f *fake) TerminateStaleWALSenders(context.Context) (bool, error) {
 	f.mu.Lock()
-	torn := f.torn
+	torn := f.discardsWAL
 	f.mu.Unlock()
 	if !torn {
 		return false, nil
 	}
-	err := f.do("end doubtful senders", func() {
-		if f.sendersEnd {
+	err := f.do("terminate stale senders", func() {
+		if f.disconnectsStandbys {
 			f.sample.Standbys = nil
 		}
 	})
 	return err == nil, err
 }
 
-// CancelRecoveryConflicts lets replay go on.
+// CancelRecoveryConflicts lets replay continue.
 func (f *fake) CancelRecoveryConflicts(context.Context) (int, error) {
-	return 1, f.do("end conflicts", func() { f.sample.Replayed = f.sample.Position })
+	return 1, f.do("cancel conflicts", func() { f.sample.Replayed = f.sample.Position })
 }
 
-// TerminateWALSender ends a connection of a WAL client.
 func (f *fake) TerminateWALSender(_ context.Context, pid int) error {
-	return f.do("end sender", func() {
-		f.sample.Standbys = slices.DeleteFunc(slices.Clone(f.sample.Standbys), func(r postgresql.ReplicationRow) bool { return r.PID == pid })
+	return f.do("terminate sender", func() {
+		f.sample.Standbys = slices.DeleteFunc(slices.Clone(f.sample.Standbys), func(r postgresql.ReplicationRow) bool {
+			return r.PID == pid
+		})
 	})
 }
 
-func (f *fake) RequestStandbyFeedback(context.Context) error { return f.do("wake standbys", func() {}) }
+func (f *fake) RequestStandbyFeedback(context.Context) error {
+	return f.do("request feedback", func() {})
+}
 func (f *fake) WakeRecovery(context.Context) error {
-	return f.do("look for primary", func() {})
+	return f.do("wake recovery", func() {})
 }
 
-func (f *fake) SetPassword(now, before string) {}
+func (f *fake) SetPassword(string, string) {}
 
 func (f *fake) SetRoles(context.Context, postgresql.Roles) error {
 	return f.do("roles", func() {})
@@ -504,25 +523,43 @@ func (f *fake) DropSlot(_ context.Context, name string) error {
 	})
 }
 
-// stream makes the standbys with the DB UIDs stream from the instance, having
-// flushed up to flush.
+// stream connects the standbys with those DB UIDs, which have flushed WAL up to flush.
 func (f *fake) stream(flush wal.LSN, dbs ...string) {
 	f.set(func() {
 		f.sample.Standbys = nil
 		for i, db := range dbs {
 			f.sample.Standbys = append(f.sample.Standbys, postgresql.ReplicationRow{
-				ApplicationName: conf.ApplicationName(db), State: "streaming", SyncState: "sync", Sent: flush, Flush: flush, PID: 1000 + i, Slot: conf.SlotName(db)})
+				ApplicationName: conf.ApplicationName(db), State: "streaming", SyncState: "sync", Sent: flush, Flush: flush,
+				PID: 1000 + i, Slot: conf.SlotName(db)})
 		}
 	})
 }
 
-// memFiles are Files in memory.
+func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.dataDir.Running {
+		return nil, errors.New("the postmaster runs")
+	}
+	f.slots = slices.DeleteFunc(f.slots, func(s postgresql.Slot) bool {
+		if _, ours := conf.DBUID(s.Name); ours || s.Synced {
+			return false
+		}
+		removed = append(removed, s.Name)
+		return true
+	})
+	return removed, nil
+}
+
+func (f *fake) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
+
+// memFiles implements statefile.Files in memory.
 type memFiles struct {
 	mu sync.Mutex
 	m  map[string][]byte
-	// stalled, unless nil, keeps who notes how far the data has come until it is closed.
+	// If stalled is not nil, writes of reachedstate block until it is closed.
 	stalled chan struct{}
-	// full has each save fail.
+	// full makes every write fail.
 	full bool
 }
 
@@ -555,21 +592,3 @@ func (f *memFiles) Save(name string, data []byte) error {
 	f.m[name] = data
 	return nil
 }
-
-func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.look.Running {
-		return nil, errors.New("the postmaster runs")
-	}
-	f.slots = slices.DeleteFunc(f.slots, func(s postgresql.Slot) bool {
-		if _, ours := conf.DBUID(s.Name); ours || s.Synced {
-			return false
-		}
-		removed = append(removed, s.Name)
-		return true
-	})
-	return removed, nil
-}
-
-func (f *fake) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }

@@ -15,90 +15,141 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// A keeper is ready while its instance is what the cluster data asks for, and
-// alive while its loops go on, whatever they find.
-func TestAKeeperIsReadyWhileItsInstanceIsAsAskedFor(t *testing.T) {
+// An instance that serves its existing connections but answers no new ones is unhealthy. A single failure proves
+// nothing, and neither does one of an instance that has been restarted since.
+func TestInstanceThatIgnoresNewConnectionsIsUnhealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
-		b.health = health.New()
-		want := func(when, waiting string) {
+		h := newHarness(t)
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(12 * time.Second)
+		want := func(healthy bool, when string) {
 			t.Helper()
-			if got := b.health.Waiting(); waiting == "" && got != "" || !strings.Contains(got, waiting) {
-				t.Errorf("%s: the keeper waits for %q, want %q", when, got, waiting)
-			}
-			if loops := b.health.Stalled(); loops != nil {
-				t.Errorf("%s: %q stand still", when, loops)
+			if st := h.info().PostgresState; st == nil || st.Healthy != healthy {
+				t.Errorf("%s: reported %+v, want healthy %t", when, st, healthy)
 			}
 		}
-		b.hook = func(context.Context, memory.Request) error { return errors.New("down") }
-		b.start()
+		want(true, "initially")
+
+		h.pg.set(func() { h.pg.hung = true })
+		settle(11 * time.Second) // sleepInterval, the probe's timeout, and a margin
+		want(false, "when it hangs")
+		h.pg.set(func() { h.pg.hung = false })
+		settle(7 * time.Second)
+		want(true, "when it answers again")
+
+		h.pg.set(func() { h.pg.fails["accept"] = errors.New("could not fork new process for connection") })
+		settle(7 * time.Second)
+		want(false, "when it can't fork")
+		h.pg.set(func() { delete(h.pg.fails, "accept") })
+		settle(2 * time.Second)
+		want(true, "when it can fork again")
+	})
+}
+
+func TestStaleSampleIsNotPublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		settle(time.Second)
+		h.pg.set(func() { h.pg.silent = true })
+		settle(6 * time.Second)
+		if s := h.info().PostgresState; s.Healthy || s.XLogPos != 0 || s.UID != "db1" || s.SynchronousStandbys != nil {
+			t.Errorf("reported %+v", s)
+		}
+		h.pg.set(func() { h.pg.silent = false })
+		settle(time.Second)
+		if s := h.info().PostgresState; !s.Healthy {
+			t.Errorf("reported %+v", s)
+		}
+	})
+}
+
+// A keeper is ready while its instance matches the cluster data, and live while its loops make progress.
+func TestKeeperIsReadyWhileInstanceMatchesClusterData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.health = health.New()
+		want := func(when, waiting string) {
+			t.Helper()
+			if got := h.health.Waiting(); waiting == "" && got != "" || !strings.Contains(got, waiting) {
+				t.Errorf("%s: the keeper waits for %q, want %q", when, got, waiting)
+			}
+			if loops := h.health.Stalled(); loops != nil {
+				t.Errorf("%s: stalled loops: %q", when, loops)
+			}
+		}
+		h.hook = func(context.Context, memory.Request) error { return errors.New("down") }
+		h.start()
 		settle(time.Minute)
 		want("without a store", "the store has not answered yet")
-		b.stop()
+		h.stop()
 
-		b.hook = nil
-		b.start()
-		defer b.stop()
+		h.hook = nil
+		h.start()
+		defer h.stop()
 		settle(time.Minute)
 		want("without a cluster", "there is no cluster yet")
-		b.create(master(), func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+		h.create(master(), func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		settle(5 * time.Second)
-		want("a master that serves", "")
+		want("a serving master", "")
 
-		b.pg.set(func() { b.pg.hung = true })
+		h.pg.set(func() { h.pg.hung = true })
 		settle(11 * time.Second)
-		want("a master that takes no new connections", "does not answer new connections")
-		b.pg.set(func() { b.pg.hung = false })
+		want("a master that accepts no new connections", "does not answer new connections")
+		h.pg.set(func() { h.pg.hung = false })
 		settle(7 * time.Second)
-		want("a master that takes them again", "")
+		want("a master that accepts them again", "")
 
-		b.pg.set(func() { b.pg.fails["start"] = errors.New("broken") })
-		b.pg.kill()
+		h.pg.set(func() { h.pg.fails["start"] = errors.New("broken") })
+		h.pg.kill()
 		settle(5 * time.Minute)
 		want("a PostgreSQL that does not start", "PostgreSQL does not start (see its log)")
-		b.pg.set(func() { clear(b.pg.fails) })
+		h.pg.set(func() { clear(h.pg.fails) })
 		settle(6 * time.Second)
 		want("a PostgreSQL that starts again", "")
 	})
 }
 
-// A copy takes as long as it takes, which is no standstill.
-func TestALongStepIsNoStandstill(t *testing.T) {
+// A base backup may take any time.
+func TestLongStepIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := copying(t, health.New())
-		defer b.stop()
+		h := resyncing(t, health.New())
+		defer h.stop()
 		settle(time.Hour)
-		if loops, waiting := b.health.Stalled(), b.health.Waiting(); loops != nil || !strings.Contains(waiting, "being resynchronized") {
-			t.Errorf("%q stand still, waits for %q", loops, waiting)
+		if loops, waiting := h.health.Stalled(), h.health.Waiting(); loops != nil ||
+			!strings.Contains(waiting, "being resynchronized") {
+			t.Errorf("stalled loops: %q, waiting for %q", loops, waiting)
 		}
 	})
 }
 
-func TestALoopOfTheKeeperThatStandsStillIsSeen(t *testing.T) {
+func TestStalledLoopIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
-		b.health = health.New()
+		h := newHarness(t)
+		h.health = health.New()
 		returns := make(chan struct{})
 		var hangs atomic.Bool
-		b.hook = func(_ context.Context, r memory.Request) error {
+		h.hook = func(_ context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && hangs.Load() {
-				<-returns // the call heeds no deadline
+				<-returns // the call ignores its deadline
 			}
 			return nil
 		}
-		b.create(master(), nil)
-		b.start()
-		defer b.stop()
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
 		settle(5 * time.Second)
 		hangs.Store(true)
 		settle(5 * time.Minute)
-		if got, want := b.health.Stalled(), []string{"publish"}; !slices.Equal(got, want) {
-			t.Errorf("%q stand still, want %q", got, want)
+		if got, want := h.health.Stalled(), []string{"publish"}; !slices.Equal(got, want) {
+			t.Errorf("stalled loops = %q, want %q", got, want)
 		}
 		close(returns)
 		settle(time.Second)
-		if got := b.health.Stalled(); got != nil {
-			t.Errorf("%q stand still when the call has returned", got)
+		if got := h.health.Stalled(); got != nil {
+			t.Errorf("stalled loops after the call has returned = %q", got)
 		}
 	})
 }

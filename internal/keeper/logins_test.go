@@ -13,46 +13,49 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// An operator changes the password of a role. PostgreSQL and the keeper still work, with the
-// connections that they have.
-func TestARefusedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
+// An operator changes the password of a role. PostgreSQL and the keeper keep working on their existing connections.
+func TestRejectedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := running(t, nil)
-		defer b.stop()
-		told := func() []event.Code { return problemCodes(b.info().Problems) }
-		if settle(10 * time.Second); len(told()) != 0 {
-			t.Fatalf("without a cause it reports %s", b.info().Problems)
+		h := running(t, nil)
+		defer h.stop()
+		reported := func() []event.Code { return problemCodes(h.info().Problems) }
+		if settle(10 * time.Second); len(reported()) != 0 {
+			t.Fatalf("initial problems = %s, want none", h.info().Problems)
 		}
-		refused := fmt.Errorf("connect: %w", &postgresql.LoginError{Cause: errors.New(`pq: password authentication failed for user "postgres"`)})
-		b.pg.set(func() { b.pg.fails["log in"] = refused })
+		refused := fmt.Errorf("connect: %w",
+			&postgresql.LoginError{Cause: errors.New(`pq: password authentication failed for user "postgres"`)})
+		h.pg.set(func() { h.pg.fails["log in"] = refused })
 		settle(loginInterval + 10*time.Second)
-		if i := b.info(); !slices.Equal(told(), []event.Code{event.NoLogin}) || !i.PostgresState.Healthy || i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
+		if i := h.info(); !slices.Equal(reported(), []event.Code{event.NoLogin}) || !i.PostgresState.Healthy ||
+			i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
 			t.Errorf("after a minute it reports %s, %+v", i.Problems, i.PostgresState)
 		}
-		b.pg.set(func() { delete(b.pg.fails, "log in") })
-		if settle(10 * time.Second); len(told()) != 0 || b.info().PostgresState.LoginError != "" {
-			t.Errorf("10 s after it was mended it reports %s", b.info().Problems)
+		h.pg.set(func() { delete(h.pg.fails, "log in") })
+		if settle(10 * time.Second); len(reported()) != 0 || h.info().PostgresState.LoginError != "" {
+			t.Errorf("10 s after the repair it reports %s", h.info().Problems)
 		}
 	})
 }
 
-// Its WAL receiver only says in PostgreSQL's log why it can't connect.
-func TestAStandbySaysWhyItsMasterRefusesIt(t *testing.T) {
+// The WAL receiver reports why it can't connect only in PostgreSQL's log.
+func TestStandbyReportsRejectedReplicationLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := elected(t, false)
-		defer b.stop()
+		h := runningStandby(t, false)
+		defer h.stop()
 		settle(time.Minute)
-		b.pg.set(func() {
-			b.pg.sample.ReceiverUp, b.pg.sample.AwaitsWAL = false, true
-			b.pg.fails["serves WAL"] = fmt.Errorf("connect: %w", &postgresql.LoginError{Cause: errors.New("pq: password authentication failed")})
+		h.pg.set(func() {
+			h.pg.sample.ReceiverUp, h.pg.sample.AwaitsWAL = false, true
+			h.pg.fails["replication login"] = fmt.Errorf("connect: %w",
+				&postgresql.LoginError{Cause: errors.New("pq: password authentication failed")})
 		})
 		settle(15 * time.Second)
-		if i := b.info(); !slices.Equal(problemCodes(i.Problems), []event.Code{event.NoReplication}) || !strings.Contains(i.Problems[0].Text, "password authentication failed") {
+		if i := h.info(); !slices.Equal(problemCodes(i.Problems), []event.Code{event.NoReplication}) ||
+			!strings.Contains(i.Problems[0].Text, "password authentication failed") {
 			t.Errorf("15 s later it reports %s", i.Problems)
 		}
-		b.pg.set(func() { delete(b.pg.fails, "serves WAL") })
-		if settle(10 * time.Second); len(b.info().Problems) != 0 {
-			t.Errorf("10 s after it was mended it reports %s", b.info().Problems)
+		h.pg.set(func() { delete(h.pg.fails, "replication login") })
+		if settle(10 * time.Second); len(h.info().Problems) != 0 {
+			t.Errorf("10 s after the repair it reports %s", h.info().Problems)
 		}
 	})
 }

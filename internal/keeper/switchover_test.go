@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,26 +10,48 @@ import (
 	"stolon/internal/store"
 )
 
-// A target that has frozen before the checkpoint would pass for one that replayed it.
-func TestASwitchoverIsPreparedOnceARecordBehindTheCheckpointIsKnown(t *testing.T) {
+// Otherwise a target that froze before the checkpoint would appear to have replayed it.
+func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := running(t, nil)
-		defer b.stop()
+		h := running(t, nil)
+		defer h.stop()
 		settle(3 * time.Second)
-		// While clients write, the end of a record known to be flushed is an old one.
-		b.pg.set(func() { b.pg.sample.Position, b.pg.sample.Replayed = 160, 100 })
-		st := cluster.Switchover{ID: "s", Attempt: "1", ClusterUID: "cluster1", Master: "db1", Target: "db2", Phase: cluster.Preparing}
-		if _, err := b.client.Commit(t.Context(), nil, []store.Op{{Key: b.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
+		// While clients write, the last record that is known to be flushed is an old one.
+		h.pg.set(func() { h.pg.sample.Position, h.pg.sample.Replayed = 160, 100 })
+		st := cluster.Switchover{
+			ID: "s", Attempt: "1", ClusterUID: "cluster1", Master: "db1", Target: "db2", Phase: cluster.Preparing,
+		}
+		if _, err := h.client.Commit(t.Context(), nil,
+			[]store.Op{{Key: h.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
 		settle(checkpointPositionTimeout / 2)
-		if h := b.info().Handover; h != nil {
-			t.Errorf("before a later one is known, it says %+v", h)
+		if got := h.info().Handover; got != nil {
+			t.Errorf("before a later record is known, it reports %+v", got)
 		}
-		b.pg.set(func() { b.pg.sample.Replayed = 170 })
+		h.pg.set(func() { h.pg.sample.Replayed = 170 })
 		settle(checkpointPositionTimeout / 4)
-		if h := b.info().Handover; h == nil || !h.Prepared || h.Position != 170 {
-			t.Errorf("with one at 170 it says %+v", h)
+		if got := h.info().Handover; got == nil || !got.Prepared || got.Position != 170 {
+			t.Errorf("with a record at 170 it reports %+v", got)
 		}
+	})
+}
+
+// Queries on a standby are canceled only when it is to take over.
+func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		h.pg.takeCalls()
+		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
+		settle(30 * time.Second)
+		h.wantCalls("no switchover")
+		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Shipping}
+		if _, err := h.client.Commit(context.Background(), nil,
+			[]store.Op{{Key: h.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
+			t.Fatal(err)
+		}
+		settle(100 * time.Millisecond)
+		h.wantCalls("it takes over", "cancel conflicts")
 	})
 }

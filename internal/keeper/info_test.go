@@ -6,20 +6,21 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Otherwise a standby that missed several changes of master isn't seen to have gone
-// another way.
-func TestTheReportedHistoryReachesBackToEveryDB(t *testing.T) {
-	history := []cluster.TimelineHistory{{TimelineID: 1}, {TimelineID: 2}, {TimelineID: 4}, {TimelineID: 5}, {TimelineID: 6}}
+// Otherwise nothing shows that a standby that missed several failovers has diverged.
+func TestPublishedHistoryCoversEveryDB(t *testing.T) {
+	history := []cluster.TimelineHistory{
+		{TimelineID: 1}, {TimelineID: 2}, {TimelineID: 4}, {TimelineID: 5}, {TimelineID: 6},
+	}
 	tests := []struct {
 		name  string
-		on    []uint64 // timelines of the cluster's dbs
+		on    []uint64 // timelines of the cluster's DBs
 		first uint64
 	}{
 		{"as in 0.17", []uint64{7, 7}, 5},
 		{"a db whose timeline isn't known", []uint64{7, 0}, 5},
 		{"a db on an earlier timeline", []uint64{7, 2}, 2},
-		{"on one that was passed over", []uint64{7, 3}, 2},
-		{"on the first", []uint64{7, 4, 1}, 1},
+		{"a db on a skipped timeline", []uint64{7, 3}, 2},
+		{"a db on the first timeline", []uint64{7, 4, 1}, 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -33,6 +34,6 @@ func TestTheReportedHistoryReachesBackToEveryDB(t *testing.T) {
 		})
 	}
 	if got := relevantHistory(nil, nil); got != nil {
-		t.Errorf("relevantHistory of none = %v", got)
+		t.Errorf("relevantHistory of an empty history = %v", got)
 	}
 }

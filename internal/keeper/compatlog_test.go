@@ -1,0 +1,79 @@
+package keeper
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+)
+
+// roleLines lists the requested roles that were logged, each with the followed DB.
+func (h *harness) roleLines() string {
+	var out []string
+	for _, e := range h.logs.FilterMessageSnippet("our db requested role is ").All() {
+		role, _ := strings.CutPrefix(e.Message, "our db requested role is ")
+		if f := e.ContextMap()["followedDB"]; f != nil {
+			role += fmt.Sprint(" of ", f)
+		}
+		out = append(out, role)
+	}
+	return strings.Join(out, ", ")
+}
+
+func TestRequestedRoleIsLoggedAsBy017(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		settle(10 * time.Minute)
+		if got := h.roleLines(); got != "master" {
+			t.Errorf("logged %s, want master once", got)
+		}
+		if n := h.logs.FilterMessage("already master").Len(); n != 1 {
+			t.Errorf("logged %d times that it is already master, want 1", n)
+		}
+		h.edit(func(cd *cluster.ClusterData) {
+			cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
+			cd.DBs["db2"] = &cluster.DB{
+				UID:        "db2",
+				Generation: 1,
+				Spec:       &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleMaster, InitMode: cluster.InitNone},
+			}
+			cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = "db2", "db2"
+		})
+		settle(10 * time.Second)
+		if got := h.roleLines(); got != "master, standby" {
+			t.Errorf("a replaced master logged %s", got)
+		}
+		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1") })
+		settle(10 * time.Second)
+		if n := h.logs.FilterLevelExact(zap.InfoLevel).FilterMessage("no db assigned").Len(); n != 1 {
+			t.Errorf("logged %d times that there is no db, want 1", n)
+		}
+	})
+}
+
+func TestLogCompatRepeatsStateLines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.compat = true
+		h.start()
+		defer h.stop()
+		settle(11 * time.Second)
+		if n := h.logs.FilterMessage("no cluster data available, waiting for it to appear").Len(); n != 3 {
+			t.Errorf("logged %d times in 11 s that there is no cluster data, want 3", n)
+		}
+		h.create(master(), nil)
+		settle(time.Minute)
+		if n := strings.Count(h.roleLines(), "master"); n < 11 || n > 13 {
+			t.Errorf("logged the master role %d times in a minute, want every 5 s", n)
+		}
+		if n := h.logs.FilterMessage("postgres parameters not changed").Len(); n < 10 {
+			t.Errorf("logged %d times that the parameters have not changed", n)
+		}
+	})
+}

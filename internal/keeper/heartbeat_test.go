@@ -1,0 +1,245 @@
+package keeper
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// hang makes the next request of that kind hang at that stage until the keeper cancels it.
+func (h *harness) hang(kind memory.Kind, stage memory.Stage) (armed chan struct{}) {
+	armed = make(chan struct{}, 1)
+	h.hook = func(ctx context.Context, r memory.Request) error {
+		if r.Kind != kind || r.Stage != stage {
+			return nil
+		}
+		select {
+		case <-armed:
+			<-ctx.Done()
+			return ctx.Err()
+		default:
+			return nil
+		}
+	}
+	return armed
+}
+
+// heartbeats returns the times at which a new info of the keeper was seen within d.
+func (h *harness) heartbeats(d time.Duration) []time.Time {
+	ctx, cancel := context.WithTimeout(h.t.Context(), d)
+	defer cancel()
+	var at []time.Time
+	for ch := range h.client.Watch(ctx, h.client.KeeperKey("keeper1")) {
+		if !ch.Reset && len(ch.Puts) > 0 {
+			at = append(at, time.Now())
+		}
+	}
+	return at
+}
+
+// ping writes a ping and returns the answer, or "" if none arrives in time.
+func (h *harness) ping(nonce, boot string) string {
+	h.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
+	defer cancel()
+	infos := h.client.Watch(ctx, h.client.KeeperKey("keeper1"))
+	<-infos
+	p := cluster.PingRequest{ClusterUID: "cluster1", DB: "db1", BootUUID: boot, Nonce: nonce}
+	if _, err := h.client.Commit(context.Background(), nil,
+		[]store.Op{{Key: h.client.ExtKey(cluster.ExtPings + "keeper1"), Value: store.Encode(p)}}); err != nil {
+		h.t.Fatal(err)
+	}
+	for ch := range infos {
+		for _, kv := range ch.Puts {
+			var info cluster.KeeperInfo
+			if err := json.Unmarshal(kv.Value, &info); err != nil {
+				h.t.Fatal(err)
+			}
+			if info.Pong != "" {
+				return info.Pong
+			}
+		}
+	}
+	return ""
+}
+
+// A single store call that hangs never makes a keeper miss a heartbeat, whether or not the call takes effect.
+func TestHangingStoreCallDelaysNoHeartbeat(t *testing.T) {
+	for _, interval := range []time.Duration{time.Second, 5 * time.Second} {
+		for _, kind := range []memory.Kind{memory.Commit, memory.Renew, memory.Get} {
+			for stage, name := range map[memory.Stage]string{memory.Before: "not applied", memory.After: "done"} {
+				t.Run(fmt.Sprintf("%s, %s, %s", interval, kind, name), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						h := newHarness(t)
+						armed := h.hang(kind, stage)
+						h.create(master(), func(cd *cluster.ClusterData) {
+							cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: interval}
+						})
+						h.start()
+						defer h.stop()
+						settle(3 * interval)
+						armed <- struct{}{}
+						// This causes a step, and so a read.
+						h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Generation++ })
+						last := time.Now()
+						for _, at := range h.heartbeats(10 * interval) {
+							if silent, most := at.Sub(last), 3*interval/2+10*time.Millisecond; silent > most {
+								t.Errorf("no heartbeat for %s, want at most %s", silent, most)
+							}
+							last = at
+						}
+						if time.Since(last) > 3*interval/2 {
+							t.Errorf("no heartbeat in the last %s", time.Since(last))
+						}
+						if len(armed) > 0 {
+							t.Errorf("no %s hung", kind)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// An abandoned write that arrives late doesn't replace a later one (C7).
+func TestLateHeartbeatIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		armed := make(chan struct{}, 1)
+		var late atomic.Pointer[[]byte]
+		h.hook = func(_ context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.KeeperKey("keeper1") {
+				select {
+				case <-armed:
+					late.Store(&r.Ops[0].Value)
+					return fmt.Errorf("%w: %w", context.DeadlineExceeded, memory.Late{After: 3 * time.Second})
+				default:
+				}
+			}
+			return nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(10 * time.Second)
+		armed <- struct{}{}
+		for range 200 {
+			settle(100 * time.Millisecond)
+			var given cluster.KeeperInfo
+			if v := late.Load(); v != nil && json.Unmarshal(*v, &given) == nil && h.info().InfoUID == given.InfoUID {
+				t.Fatal("the late write replaced a later one")
+			}
+		}
+		if late.Load() == nil {
+			t.Fatal("no write was late")
+		}
+	})
+}
+
+func TestIdleKeeperLogsNothingAndOnlyWritesHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		requests := map[memory.Kind]int{}
+		h := newHarness(t)
+		h.hook = func(_ context.Context, r memory.Request) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if r.Stage == memory.After {
+				requests[r.Kind]++
+			}
+			return nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(4 * time.Second)
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })
+		settle(10 * time.Second)
+		h.pg.takeCalls()
+		logged := h.logs.FilterLevelExact(zap.InfoLevel).Len()
+		mu.Lock()
+		clear(requests)
+		mu.Unlock()
+		first := h.info().InfoUID
+		settle(50 * time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		if n := h.logs.FilterLevelExact(zap.InfoLevel).Len() - logged; n != 0 {
+			t.Errorf("%d lines logged: %v", n, h.logs.All()[logged:])
+		}
+		if requests[memory.Commit] != 10 || requests[memory.Renew] != 5 || requests[memory.Get] != 0 ||
+			requests[memory.List] != 0 || requests[memory.Grant] != 0 {
+			t.Errorf("in 50 s: %v, want 10 commits, half as many renewals and no reads", requests)
+		}
+		if h.info().InfoUID == first {
+			t.Error("the heartbeat has the old infoUID")
+		}
+		h.wantCalls("quiet")
+	})
+}
+
+func TestShorterSleepIntervalAppliesAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		long, short := cluster.Duration{Duration: time.Minute}, cluster.Duration{Duration: time.Second}
+		h := running(t, func(cd *cluster.ClusterData) { cd.Cluster.Spec.SleepInterval = &long })
+		defer h.stop()
+		settle(5 * time.Second)
+		h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Spec.SleepInterval = &short })
+		settle(100 * time.Millisecond)
+		for range 3 {
+			before := h.info().InfoUID
+			settle(time.Second)
+			if h.info().InfoUID == before {
+				t.Error("no heartbeat for a second")
+			}
+		}
+	})
+}
+
+// A keeper answers a ping even if PostgreSQL is unresponsive and its own publication hangs. It ignores a ping for
+// another process (doc/protocol.md K12).
+func TestKeeperAnswersPings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		var armed, stuck atomic.Bool
+		h.hook = func(ctx context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.KeeperKey("keeper1") &&
+				armed.CompareAndSwap(true, false) {
+				stuck.Store(true)
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			return nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(10 * time.Second)
+		if got := h.ping("n1", "boot1"); got != "n1" {
+			t.Errorf("answer to n1 = %q", got)
+		}
+		if got := h.ping("n2", "boot0"); got == "n2" {
+			t.Error("a ping of another process was answered")
+		}
+		h.pg.set(func() { h.pg.silent = true })
+		armed.Store(true)
+		for !stuck.Load() {
+			settle(100 * time.Millisecond)
+		}
+		if got := h.ping("n3", "boot1"); got != "n3" {
+			t.Errorf("answer while PostgreSQL is unresponsive and a publication hangs = %q, want n3", got)
+		}
+		h.pg.set(func() { h.pg.silent = false })
+	})
+}

@@ -1,0 +1,201 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/store/kv/memory"
+)
+
+// gauge returns the value of one of the keeper's metrics that has no labels.
+func (h *harness) gauge(name string) float64 {
+	h.t.Helper()
+	families, err := h.gauges.Gather()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() == "stolon_keeper_"+name {
+			return f.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	h.t.Fatalf("there is no metric stolon_keeper_%s", name)
+	return 0
+}
+
+func TestBaseBackupProgressIsMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(time.Second)
+		provisionRunner{h.keeper.reconciler}.SetTransferProgress(&cluster.BaseBackupProgress{Done: 3, Total: 8})
+		if done, total := h.gauge("copy_done_bytes"), h.gauge("copy_total_bytes"); done != 3 || total != 8 {
+			t.Errorf("progress during a base backup = %g of %g, want 3 of 8", done, total)
+		}
+		provisionRunner{h.keeper.reconciler}.SetTransferProgress(nil)
+		if total := h.gauge("copy_total_bytes"); total != 0 {
+			t.Errorf("total after the base backup = %g bytes, want 0", total)
+		}
+	})
+}
+
+func TestResyncsAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.pg.fails["basebackup host2"] = errors.New("no space in the archive")
+		h.createResync()
+		h.start()
+		defer h.stop()
+		settle(100 * time.Millisecond)
+		h.pg.set(func() { clear(h.pg.fails) })
+		settle(time.Minute)
+		count := func(way reconcile.ResyncMethod, outcome string) float64 {
+			return testutil.ToFloat64(h.keeper.metrics.resyncs.WithLabelValues(string(way), outcome))
+		}
+		if done, failed, rewound := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed"),
+			count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
+			t.Errorf("%v base backups succeeded, %v failed, %v rewinds succeeded; want 1, 1, 0", done, failed, rewound)
+		}
+	})
+}
+
+// Alerts written for 0.17 fire when this metric is old, which must mean that the keeper can't read the cluster data.
+func TestClusterDataMetricIsRecentWhileStoreIsReachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var away atomic.Bool
+		h := newHarness(t)
+		h.hook = func(_ context.Context, r memory.Request) error {
+			if away.Load() && r.Stage == memory.Before {
+				return errors.New("no store")
+			}
+			return nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		age := func() time.Duration {
+			return time.Since(time.Unix(0, int64(h.gauge("clusterdata_last_valid_update_seconds")*1e9)))
+		}
+		settle(10 * time.Second)
+		for range 20 {
+			settle(3 * time.Second)
+			if age() > 6*time.Second { // sleepInterval is 5s
+				t.Fatalf("in a healthy cluster the cluster data is %s old", age())
+			}
+		}
+		away.Store(true)
+		settle(time.Minute)
+		if age() < 50*time.Second {
+			t.Errorf("after a minute without the store the cluster data is %s old", age())
+		}
+		away.Store(false)
+		settle(10 * time.Second)
+	})
+}
+
+func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		change := func(params map[string]string) {
+			h.edit(func(cd *cluster.ClusterData) {
+				cd.DBs["db1"].Generation++
+				cd.DBs["db1"].Spec.PGParameters = params
+			})
+			settle(time.Second)
+		}
+		want := func(what string, want float64) {
+			t.Helper()
+			if got := h.gauge("needs_reload"); got != want {
+				t.Errorf("%s: needs_reload is %v, want %v", what, got, want)
+			}
+		}
+		want("initially", 0)
+		change(map[string]string{"work_mem": "8MB"})
+		want("a successful reload", 0)
+		change(map[string]string{"work_mem": "9MB", "wrong": "1"})
+		want("a parameter that PostgreSQL rejects", 1)
+		h.pg.set(func() { h.pg.fails["reload"] = errors.New("no space left on device") })
+		change(map[string]string{"work_mem": "10MB"})
+		want("a reload that fails", 1)
+		h.pg.set(func() { delete(h.pg.fails, "reload") })
+		settle(10 * time.Second)
+		want("when it succeeds", 0)
+	})
+}
+
+// An instance that is not known to be a primary has none of these metrics, because a value of 0 could trigger alerts.
+func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, func(cd *cluster.ClusterData) {
+			cd.DBs["db1"].Spec.SynchronousReplication = true
+			cd.DBs["db2"] = &cluster.DB{
+				UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby},
+			}
+		})
+		defer h.stop()
+		ofPrimary := func() map[string]float64 {
+			families, err := h.gauges.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			out := map[string]float64{}
+			for _, f := range families {
+				switch name := strings.TrimPrefix(f.GetName(), "stolon_keeper_"); name {
+				case "synchronous_standbys", "standby_lag_bytes", "commit_wait_seconds", "wal_files_to_archive":
+					for _, m := range f.GetMetric() {
+						for _, l := range m.GetLabel() {
+							name += " " + l.GetValue()
+						}
+						out[name] = m.GetGauge().GetValue()
+					}
+				}
+			}
+			return out
+		}
+		h.pg.set(func() {
+			h.pg.sample.Position = 1000
+			h.pg.sample.CommitWait = 1500 * time.Millisecond
+			h.pg.sample.Unarchived = 3
+			h.pg.sample.Standbys = []postgresql.ReplicationRow{
+				{ApplicationName: conf.ApplicationName("db2"), State: "streaming", Replay: 900},
+				{ApplicationName: "pg_receivewal"},
+			}
+		})
+		settle(20 * time.Second)
+		want := map[string]float64{
+			"synchronous_standbys":      0,
+			"standby_lag_bytes keeper2": 100,
+			"commit_wait_seconds":       1.5,
+			"wal_files_to_archive":      3,
+		}
+		if got := ofPrimary(); !maps.Equal(got, want) {
+			t.Errorf("metrics of a primary = %v, want %v", got, want)
+		}
+		if got := h.gauge("instance_up"); got != 1 {
+			t.Errorf("instance_up = %v while PostgreSQL answers", got)
+		}
+		h.pg.set(func() { h.pg.silent = true })
+		settle(20 * time.Second)
+		if got := ofPrimary(); len(got) > 0 {
+			t.Errorf("metrics of an unresponsive instance = %v, want none", got)
+		}
+		if got := h.gauge("instance_up"); got != 0 {
+			t.Errorf("instance_up = %v while PostgreSQL doesn't answer", got)
+		}
+	})
+}

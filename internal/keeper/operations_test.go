@@ -1,0 +1,287 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// operationOn returns an operation on a DB of the test's cluster.
+func operationOn(kind cluster.OperationKind, id, db string) cluster.Operation {
+	return cluster.Operation{ID: id, Kind: kind, Target: cluster.OperationTarget{ClusterUID: "cluster1", DBUID: db}}
+}
+
+// submit submits the operation as stolonctl would.
+func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
+	h.t.Helper()
+	submission, err := h.client.Submit(h.t.Context(), op)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return submission.Withdraw
+}
+
+// requestCrash submits a drill for the keeper process with that boot UUID, under a running sentinel.
+func (h *harness) requestCrash(boot string) (withdraw func() error) {
+	h.t.Helper()
+	if _, err := h.client.Commit(h.t.Context(), nil,
+		[]store.Op{{Key: h.client.SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})}}); err != nil {
+		h.t.Fatal(err)
+	}
+	op := operationOn(cluster.OpCrash, "r", "db1")
+	op.Target.BootUUID = boot
+	withdraw = h.submit(op)
+	return withdraw
+}
+
+func TestRestartOperationIsExecutedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer func() { h.stop() }()
+		settle(time.Second)
+		h.pg.takeCalls()
+		ask := func(db string) (withdraw func() error) {
+			withdraw = h.submit(operationOn(cluster.OpRestart, "r-"+db, db))
+			settle(time.Second)
+			return withdraw
+		}
+		withdraw := ask("db9")
+		h.wantCalls("requested for another db")
+		second := operationOn(cluster.OpRestart, "second", "db1")
+		if _, err := h.client.Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
+			t.Errorf("a second request: %v", err)
+		}
+		_ = withdraw()
+		withdraw = ask("db1")
+		h.wantCalls("requested", "checkpoint", "stop fast", "start", "reload")
+		if i := h.info(); i.Results[cluster.OpRestart].ID != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
+			t.Errorf("reported %+v", i)
+		}
+		settle(time.Minute)
+		h.wantCalls("the operation still exists")
+		_ = withdraw()
+	})
+}
+
+func TestReloadOperationIsExecutedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer func() { h.stop() }()
+		settle(time.Second)
+		h.pg.takeCalls()
+		for _, tt := range []struct {
+			db   string
+			want []string
+		}{{"db9", nil}, {"db1", []string{"reload"}}} {
+			withdraw := h.submit(operationOn(cluster.OpReload, "r-"+tt.db, tt.db))
+			settle(time.Minute)
+			h.wantCalls(tt.db+" is asked for", tt.want...)
+			if i := h.info(); (i.Results[cluster.OpReload].ID == "r-db1") != (tt.db == "db1") {
+				t.Errorf("reported %+v", i)
+			}
+			_ = withdraw()
+		}
+	})
+}
+
+// A drill kills the targeted instance once. It stays down until another DB is the master, but no longer than a failover
+// takes, and only while the operation exists.
+func TestDrillKeepsMasterDownUntilFailover(t *testing.T) {
+	killed := []string{"stop immediate"}
+	for _, tt := range []struct {
+		name, boot string
+		then       func(h *harness, withdraw func() error)
+		wait       time.Duration
+		before     []string // the calls until then
+		after      []string
+	}{
+		{name: "another process is targeted", boot: "boot9"},
+		{
+			name:   "another db is elected",
+			boot:   "boot1",
+			before: killed,
+			after:  []string{"start"},
+			wait:   time.Second,
+			then: func(h *harness, _ func() error) {
+				h.edit(func(cd *cluster.ClusterData) {
+					cd.DBs["db2"] = &cluster.DB{
+						UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleMaster},
+					}
+					cd.Cluster.Status.Master = "db2"
+				})
+			},
+		},
+		{name: "no db can be elected", boot: "boot1", before: killed, after: []string{"start", "reload"}, wait: time.Minute},
+		{
+			name:   "the command ends",
+			boot:   "boot1",
+			before: killed,
+			after:  []string{"start", "reload"},
+			wait:   time.Second,
+			then:   func(_ *harness, withdraw func() error) { _ = withdraw() },
+		},
+		{
+			name:   "a pause begins",
+			boot:   "boot1",
+			before: killed,
+			after:  []string{"start", "reload"},
+			wait:   time.Second,
+			then:   func(h *harness, _ func() error) { h.pause() },
+		},
+		{
+			name:   "the keeper is started again",
+			boot:   "boot1",
+			before: killed,
+			after:  []string{"start", "reload"},
+			wait:   time.Second,
+			then: func(h *harness, _ func() error) {
+				h.stop()
+				h.start()
+				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+			},
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := running(t, nil)
+				defer func() { h.stop() }()
+				settle(time.Second)
+				h.pg.takeCalls()
+				withdraw := h.requestCrash(tt.boot)
+				defer func() { _ = withdraw() }()
+				settle(20 * time.Second)
+				h.wantCalls("requested", tt.before...)
+				down := len(tt.before) > 0
+				if i := h.info(); (i.Results[cluster.OpCrash].ID == "r") != down || i.PostgresState.Killed != down ||
+					i.PostgresState.Healthy == down || (i.PostgresState.StartFailures >= cluster.MaxStartFailures) != down {
+					t.Errorf("reported %+v, %+v", i, i.PostgresState)
+				}
+				if tt.then != nil {
+					tt.then(h, withdraw)
+				}
+				settle(tt.wait)
+				h.wantCalls("afterwards", tt.after...)
+				if i := h.info(); i.PostgresState.Killed || i.PostgresState.StartFailures != 0 {
+					t.Errorf("afterwards it reports %+v", i.PostgresState)
+				}
+			})
+		})
+	}
+}
+
+// A pause that begins at that moment leaves nothing down that no operator has stopped.
+func TestPauseEndsDrill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer func() { h.stop() }()
+		settle(time.Second)
+		h.pg.takeCalls()
+		var paused atomic.Bool
+		h.hook = func(context.Context, memory.Request) error {
+			if look, _ := h.pg.Inspect(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
+				h.pause()
+			}
+			return nil
+		}
+		withdraw := h.requestCrash("boot1")
+		settle(time.Minute)
+		h.wantCalls("paused after the crash", "stop immediate", "start", "reload")
+		_ = withdraw()
+	})
+}
+
+// If the downtime can't be published, nothing is restarted and the operation stays pending. Otherwise the keeper would
+// report it as done.
+func TestUnannouncedRestartIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var away atomic.Bool
+		away.Store(true)
+		h := newHarness(t)
+		h.hook = func(_ context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "keepers/info") &&
+				strings.Contains(string(r.Ops[0].Value), `"downtime"`) && away.Load() {
+				return errors.New("away")
+			}
+			return nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(3 * time.Second)
+		h.pg.takeCalls()
+		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
+		defer func() { _ = withdraw() }()
+		settle(time.Second)
+		if i := h.info(); i.Results[cluster.OpRestart].ID != "" {
+			t.Errorf("it is reported as restarted after %v", h.pg.takeCalls())
+		}
+		away.Store(false)
+		settle(3 * time.Second) // the operation expires, because no sentinel runs
+		if calls := h.pg.takeCalls(); !slices.Contains(calls, "stop fast") || h.info().Results[cluster.OpRestart].ID != "r" {
+			t.Errorf("after the store has recovered: %v, reported %+v", calls, h.info())
+		}
+	})
+}
+
+// Only the targeted keeper process quits.
+func TestQuitOperationStopsKeeper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		for _, boot := range []string{"boot0", "boot1"} {
+			withdraw := h.submit(cluster.Operation{
+				ID: "r", Kind: cluster.OpQuit, Target: cluster.OperationTarget{BootUUID: boot},
+			})
+			settle(time.Second)
+			if stopped := h.info().Stopping; stopped != (boot == "boot1") {
+				t.Errorf("quit for process %s: %v", boot, stopped)
+			}
+			_ = withdraw()
+		}
+		if err := <-h.done; !errors.Is(err, ErrQuitRequested) {
+			t.Errorf("Run returned %v", err)
+		}
+		h.wantCalls("quit requested", "stop fast")
+	})
+}
+
+// A keeper reports what its PostgreSQL would accept for as long as the operation exists, and changes nothing.
+func TestParameterCheckOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		withdraw := h.submit(cluster.Operation{ID: "r", Kind: cluster.OpCheckParameters, Args: cluster.OperationArgs{
+			SetParameters:     map[string]string{"wrong": "1", "Fixed": "2", "work_mem": "3"},
+			RemovedParameters: []string{"fixed", "jit"},
+		}})
+		settle(time.Second)
+		check := cluster.ParameterCheck{
+			Rejected: map[string]string{
+				"wrong": `unrecognized configuration parameter "wrong"; it is left out, as if it were not set`,
+			},
+			NeedsRestart: []string{"Fixed", "fixed"},
+		}
+		want := cluster.Results{cluster.OpCheckParameters: {ID: "r", State: cluster.OperationSucceeded, Parameters: check}}
+		if got := h.info().Results; !reflect.DeepEqual(got, want) {
+			t.Errorf("result = %+v, want %+v", got, want)
+		}
+		_ = withdraw()
+		settle(10 * time.Second)
+		if got := h.info().Results; got != nil {
+			t.Errorf("result after the withdrawal = %+v", got)
+		}
+		h.wantCalls("parameters checked")
+		if got := (cluster.Results{cluster.OpCheckParameters: {}}).For(nil); got != nil {
+			t.Errorf("result of an operation that was withdrawn before its execution = %+v", got)
+		}
+	})
+}

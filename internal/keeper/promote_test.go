@@ -1,0 +1,275 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/store/kv/memory"
+)
+
+// A sentinel of 0.17 elects while clients still write to the old master (doc/protocol.md V5). A standby that was
+// promoted at once would lack its last commits.
+func TestStandbyElectedBy017WaitsForLastWAL(t *testing.T) {
+	for name, old := range map[string]bool{"elected by 0.17": true, "elected by this version after fencing": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, false)
+				defer h.stop()
+				if _, err := h.client.Campaign(t.Context(), h.client.ElectionKey(), "s", time.Hour); err != nil {
+					t.Fatal(err)
+				}
+				info := `{"uid":"s"}`
+				if !old {
+					info = `{"uid":"s","infoUID":"1"}`
+				}
+				h.put(h.client.SentinelKey("s"), info)
+				h.elect()
+				settle(lastWALTimeout / 2)
+				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted == old {
+					t.Errorf("promoted while the old master still sends: %t", promoted)
+				}
+				h.pg.set(func() { h.pg.sample.ReceiverUp = false })
+				settle(500 * time.Millisecond)
+				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted != old {
+					t.Errorf("promoted after the old master stopped: %t", promoted)
+				}
+			})
+		})
+	}
+}
+
+func TestSynchronousPromotionIsFailClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, true)
+		defer h.stop()
+		if got := h.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != "stolonfakestandby" {
+			t.Errorf("a standby runs with synchronous_standby_names %q", got)
+		}
+		h.elect()
+		settle(50 * time.Millisecond)
+		h.wantCalls("elected", "slot stolon_db3", "promote", "reload", "request feedback")
+		s := h.info().PostgresState
+		if !s.Primary || s.Generation != 2 || s.SyncGeneration != 2 || len(s.SynchronousStandbys) != 0 {
+			t.Errorf("reported %+v", s)
+		}
+		if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv == nil ||
+			string(kv.Value) != `{"db1":"db2"}` {
+			t.Errorf("creators of timeline 3: %v, %v", kv, err)
+		}
+		// The standby is in sync only when it has the WAL from before it was listed.
+		h.pg.stream(99, "db3")
+		settle(time.Second)
+		if s := h.info().PostgresState; len(s.SynchronousStandbys) != 0 {
+			t.Errorf("reported in sync before it has flushed: %+v", s)
+		}
+		h.pg.stream(100, "db3")
+		settle(200 * time.Millisecond)
+		if s := h.info().PostgresState; !slices.Equal(s.SynchronousStandbys, []string{"db3"}) {
+			t.Errorf("reported %+v", s)
+		}
+	})
+}
+
+// WAL senders that may have confirmed WAL that the promotion discarded are terminated before any real standby is
+// listed, even by the next keeper process. That happens only once, because it disconnects the standbys.
+func TestStaleSendersAreTerminatedBeforeFirstRealList(t *testing.T) {
+	for name, killed := range map[string]bool{
+		"the termination fails for a while": false, "the keeper is killed meanwhile": true,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, true)
+				defer func() { h.stop() }()
+				const end = "terminate stale senders"
+				h.pg.set(func() { h.pg.discardsWAL, h.pg.fails[end] = true, errors.New("no connection left") })
+				h.elect()
+				settle(50 * time.Millisecond)
+				h.pg.stream(100, "db3", "db4")
+				settle(5 * time.Second)
+				h.wantCalls("promoted", "slot stolon_db3", "promote", "reload", "request feedback")
+				h.pg.set(func() {
+					if got := h.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != conf.FakeStandby {
+						t.Errorf("list before the senders are terminated = %q", got)
+					}
+				})
+				if killed {
+					h.crash()
+					h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+					h.start()
+				}
+				h.pg.set(func() { delete(h.pg.fails, end) })
+				settle(10 * time.Second)
+				if got := h.pg.takeCalls(); len(got) < 2 || got[0] != end || got[1] != "reload" {
+					t.Errorf("once it is possible: %q", got)
+				}
+				h.edit(func(cd *cluster.ClusterData) {
+					db := cd.DBs["db1"]
+					db.Generation++
+					db.Spec.SynchronousStandbys = []string{"db3", "db4"}
+				})
+				settle(5 * time.Second)
+				if got := h.pg.takeCalls(); slices.Contains(got, end) || !slices.Contains(got, "reload") {
+					t.Errorf("at the next list: %q", got)
+				}
+			})
+		})
+	}
+}
+
+// A WAL sender from before the promotion may have sent WAL past the fork, so its standby seems to be on the new
+// timeline. After the sender is terminated, the keeper must check again which standbys are.
+func TestTerminatedSenderDoesNotCountAsJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, true)
+		defer func() { h.stop() }()
+		h.pg.set(func() { h.pg.discardsWAL, h.pg.disconnectsStandbys = true, true })
+		h.elect()
+		settle(50 * time.Millisecond)
+		h.pg.stream(100, "db3")
+		settle(5 * time.Second)
+		list := func() (names string) {
+			h.pg.set(func() { names = h.pg.config.Parameters[pgconfig.SyncStandbyNames] })
+			return names
+		}
+		if got := list(); got != conf.FakeStandby {
+			t.Errorf("list before the standby has reconnected = %q", got)
+		}
+		h.pg.stream(100, "db3")
+		settle(5 * time.Second)
+		if got := list(); got != conf.ApplicationName("db3") {
+			t.Errorf("list after it has reconnected = %q", got)
+		}
+	})
+}
+
+// If the slots take long, the input of the promotion is stale.
+func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
+	for name, replaced := range map[string]bool{"still elected": false, "another was elected": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, true)
+				defer h.stop()
+				h.pg.set(func() { h.pg.block = true })
+				h.elect()
+				settle(300 * time.Millisecond)
+				if !replaced {
+					settle(2 * time.Second)
+					h.wantCalls("elected", "promote", "reload", "request feedback")
+					return
+				}
+				h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Status.Master = "db2" })
+				settle(3 * time.Second)
+				if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
+					t.Errorf("calls = %q", got)
+				}
+				if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+					t.Errorf("creators of timeline 3: %v, %v", kv, err)
+				}
+				if p := h.file("promotionstate"); p != "" {
+					t.Errorf("recorded %s", p)
+				}
+			})
+		})
+	}
+}
+
+// Standbys that switch to another master rely on the registered creators, so none may be added after that election.
+// Here the other DB is elected just before the write arrives.
+func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		replace := sync.OnceFunc(func() { h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Status.Master = "db2" }) })
+		h.hook = func(_ context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "/timelines/") {
+				replace()
+			}
+			return nil
+		}
+		h.elect()
+		settle(3 * time.Second)
+		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
+			t.Errorf("calls = %q", got)
+		}
+		// This is checked at each attempt, because the step may not have been canceled yet.
+		if err := h.keeper.timelines.AddMasterAsCreator(t.Context(), "cluster1", 3, "db1"); !errors.Is(err,
+			clusterview.ErrNoLongerWanted) {
+			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrNoLongerWanted)
+		}
+		if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+			t.Errorf("creators of timeline 3: %v, %v", kv, err)
+		}
+	})
+}
+
+// The new timeline is the current one plus 1, which is unknown without a sample.
+func TestInstanceWithoutSampleIsNotPromoted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		data := h.keeper.reader.View().Data
+		h.keeper.monitor.RecordStopped()
+		if err := h.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data},
+			reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
+			t.Errorf("promote = %v, want another decision", err)
+		}
+		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
+			t.Errorf("calls = %q", got)
+		}
+	})
+}
+
+// An abandoned promotion may still happen, even during a shutdown.
+func TestEndOfWALIsUnknownWhilePromotionMayHappen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		o := h.keeper.monitor
+		h.pg.set(func() {
+			h.pg.sample.AtEnd = true
+			h.pg.sample.ReceiverUp = false
+			h.pg.sample.FileParameters = map[string]string{"primary_conninfo": ""}
+		})
+		for told, want := range map[uint64]bool{0: true, 2: true, 3: false} { // it is on timeline 2
+			o.ExpectTimeline(told)
+			if r, err := o.Refresh(t.Context()); err != nil || r.WALEnd.Exact != want {
+				t.Errorf("expected timeline %d: end known = %t, %v, want %t", told, r.WALEnd.Exact, err, want)
+			}
+		}
+	})
+}
+
+// Clients wait for a promotion, and the promotion waits for the store. It reads the pause and the switchover
+// concurrently, then the cluster data, and then registers the timeline with two more calls.
+func TestPromotionTakesFourRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, true)
+		defer h.stop()
+		h.pg.set(func() { h.pg.sample.ReceiverUp = false }) // its master is dead
+		settle(10 * time.Second)
+		h.pg.takeCalls()
+		const trip = 100 * time.Millisecond
+		h.hook = func(_ context.Context, r memory.Request) error {
+			if r.Stage == memory.Before && r.Kind != memory.Event {
+				time.Sleep(trip)
+			}
+			return nil
+		}
+		h.elect()
+		settle(4*trip + trip/2)
+		if got := h.pg.takeCalls(); !slices.Contains(got, "promote") {
+			t.Errorf("calls after four round trips = %q", got)
+		}
+	})
+}

@@ -1,0 +1,267 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// listedStandby starts a synchronous standby of db2, the master. db3 could replace it.
+func listedStandby(t *testing.T, spare bool) *harness {
+	h := runningStandby(t, true)
+	h.edit(func(cd *cluster.ClusterData) {
+		m := cd.DBs["db2"]
+		m.Spec.SynchronousReplication = true
+		m.Spec.SynchronousStandbys = []string{"db1"}
+		m.Status.CurrentGeneration = m.Generation
+		cd.Keepers["keeper3"] = &cluster.Keeper{UID: "keeper3"}
+		cd.DBs["db3"] = &cluster.DB{
+			UID:        "db3",
+			Generation: 1,
+			Spec:       &cluster.DBSpec{KeeperUID: "keeper3", Role: cluster.RoleStandby},
+			Status:     cluster.DBStatus{Healthy: spare},
+		}
+	})
+	settle(time.Second)
+	h.pg.takeCalls()
+	return h
+}
+
+func TestLastInfoReportsStopping(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		h.stop()
+		if !h.info().Stopping || h.pg.dataDir.Running {
+			t.Errorf("published %+v, running %t", h.info(), h.pg.dataDir.Running)
+		}
+	})
+}
+
+func TestSyncStandbyIsDrainedBeforeStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := listedStandby(t, true)
+		stopped := make(chan struct{})
+		go func() { h.stop(); close(stopped) }()
+		settle(time.Second)
+		if !h.info().Draining {
+			t.Error("it does not request to be drained")
+		}
+		h.wantCalls("still listed")
+		h.pg.kill()
+		settle(time.Second)
+		h.wantCalls("its instance has exited", "start")
+		if !h.info().Draining {
+			t.Error("it no longer requests to be drained after its instance was started")
+		}
+		h.edit(func(cd *cluster.ClusterData) {
+			m := cd.DBs["db2"]
+			m.Generation++
+			m.Spec.SynchronousStandbys = []string{"db3"}
+		})
+		settle(100 * time.Millisecond)
+		h.wantCalls("the master has not applied it yet")
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.CurrentGeneration = cd.DBs["db2"].Generation })
+		settle(100 * time.Millisecond)
+		h.wantCalls("no longer listed", "stop fast")
+		<-stopped
+	})
+}
+
+func TestSyncStandbyIsDrainedBeforeRestart(t *testing.T) {
+	for name, tt := range map[string]struct {
+		meanwhile func(*harness)
+		restarts  bool
+	}{
+		"another one is listed": {func(h *harness) {
+			h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
+		}, true},
+		"it is elected": {(*harness).elect, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := listedStandby(t, true)
+				defer h.stop()
+				withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
+				settle(time.Second)
+				if !h.info().Draining {
+					t.Error("it does not request to be drained")
+				}
+				h.wantCalls("still listed")
+				_ = withdraw()
+				tt.meanwhile(h)
+				settle(time.Second)
+				if calls := h.pg.takeCalls(); slices.Contains(calls, "stop fast") != tt.restarts {
+					t.Errorf("calls = %q", calls)
+				}
+				if h.info().Draining {
+					t.Error("it still requests to be drained")
+				}
+			})
+		})
+	}
+}
+
+// A standby that is replaced while it is down for a restart may follow again without a base backup, and may then be
+// listedStandby again.
+func TestDrainEndsIfStandbyIsReplacedDuringRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := listedStandby(t, true)
+		defer h.stop()
+		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
+		settle(time.Second)
+		_ = withdraw()
+		h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
+		settle(time.Second)
+		h.wantCalls("replaced in the list", "stop fast")
+		h.edit(func(cd *cluster.ClusterData) {
+			db := cd.DBs["db1"]
+			delete(cd.DBs, "db1")
+			db.UID, db.Spec.InitMode = "db4", cluster.InitResync
+			cd.DBs["db4"] = db
+		})
+		h.pg.set(func() { delete(h.pg.fails, "inspect") })
+		settle(time.Minute)
+		h.wantCalls("replaced by another db", "start", "stop fast", "start")
+		if i := h.info(); i.Draining || i.Downtime != "" {
+			t.Errorf("it streams, and reports draining: %t, downtime: %q", i.Draining, i.Downtime)
+		}
+	})
+}
+
+func TestStandbyThatCannotBeDrainedStopsAnyway(t *testing.T) {
+	for name, tt := range map[string]struct {
+		spare bool
+		want  time.Duration
+	}{"no sentinel responds": {true, drainTimeout}, "no replacement exists": {false, 0}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := listedStandby(t, tt.spare)
+				began := time.Now()
+				h.stop()
+				if got := time.Since(began); got.Round(time.Second) != tt.want {
+					t.Errorf("stopped after %s, want %s", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// --switchover-on-stop waits only while a sentinel can respond, and leaves no operation behind.
+func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
+	for name, tt := range map[string]struct {
+		leader string // its info
+		other  string // the info of a sentinel that doesn't lead
+		away   bool   // the store, from a second later
+		want   time.Duration
+	}{
+		"no sentinel runs":         {want: 0},
+		"a sentinel never leads":   {other: `{"UID":"other"}`, want: switchoverOnStopTimeout},
+		"a sentinel of 0.17 leads": {leader: `{"UID":"s"}`, want: 0},
+		"the store is shut down":   {other: `{"UID":"other"}`, away: true, want: 7 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHarness(t)
+				h.onStop = true
+				h.create(master(), func(cd *cluster.ClusterData) {
+					cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
+					cd.DBs["db2"] = &cluster.DB{
+						UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby},
+					}
+				})
+				if tt.leader != "" {
+					if _, err := h.client.Campaign(t.Context(), h.client.ElectionKey(), "s", time.Hour); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for uid, info := range map[string]string{"s": tt.leader, "other": tt.other} {
+					if info == "" {
+						continue
+					}
+					if _, err := h.client.Commit(t.Context(), nil,
+						[]store.Op{{Key: h.client.SentinelKey(uid), Value: []byte(info)}}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				began := time.Now().Add(5 * time.Second)
+				h.hook = func(context.Context, memory.Request) error {
+					if tt.away && time.Since(began) > time.Second {
+						return errors.New("no answer")
+					}
+					return nil
+				}
+				h.start()
+				settle(time.Until(began))
+				h.stop()
+				if got := time.Since(began); got.Round(time.Second) != tt.want {
+					t.Errorf("stopped after %s, want %s", got, tt.want)
+				}
+				if tt.away {
+					return // the operation expires with its lease
+				}
+				if kv, err := h.client.Get(t.Context(), h.client.OperationKey(cluster.OpSwitchover)); kv != nil || err != nil {
+					t.Errorf("operation left behind: %v, %v", kv, err)
+				}
+			})
+		})
+	}
+}
+
+// A keeper that is stopped during another switchover waits for its end. Otherwise its master would be gone before the
+// election, and the failover would take failInterval.
+func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
+	for name, moves := range map[string]bool{
+		"the other switchover succeeds": true, "the other switchover is aborted": false,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHarness(t)
+				h.onStop = true
+				h.create(master(), func(cd *cluster.ClusterData) {
+					cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
+					cd.DBs["db2"] = &cluster.DB{
+						UID:        "db2",
+						Generation: 1,
+						Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby,
+							FollowConfig: &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db1"}},
+					}
+				})
+				if _, err := h.client.Commit(t.Context(), nil,
+					[]store.Op{{Key: h.client.SentinelKey("s"), Value: []byte(`{"UID":"s"}`)}}); err != nil {
+					t.Fatal(err)
+				}
+				h.start()
+				settle(5 * time.Second)
+				withdraw := h.submit(cluster.Operation{ID: "other", Kind: cluster.OpSwitchover})
+				h.pg.takeCalls()
+				stopped := make(chan struct{})
+				go func() { h.stop(); close(stopped) }()
+				settle(3 * time.Second)
+				h.wantCalls("during the other switchover")
+				if moves {
+					h.edit(func(cd *cluster.ClusterData) {
+						cd.Cluster.Status.Master = "db2"
+						cd.DBs["db2"].Spec.Role, cd.DBs["db2"].Spec.FollowConfig = cluster.RoleMaster, nil
+					})
+				}
+				if err := withdraw(); err != nil {
+					t.Fatal(err)
+				}
+				settle(time.Second)
+				kv, err := h.client.Get(t.Context(), h.client.OperationKey(cluster.OpSwitchover))
+				if err != nil || (kv != nil) == moves {
+					t.Errorf("after that its own request is %v, %v; the master has moved: %t", kv, err, moves)
+				}
+				<-stopped
+			})
+		})
+	}
+}
