@@ -145,7 +145,7 @@ var table = []Bug{
 	// WAL and timelines.
 	{ // K14
 		"disk-rollback-undetected", append(by(invariants.NoDataDestroyed), lostCommit...),
-		when(scenario("master-disk-rolled-back")), all(assumeWALComplete, hideReplayRegression),
+		when(scenario("standby-disk-rolled-back")), all(assumeWALComplete, hideReplayRegression),
 	},
 	{ // K14, S9
 		"partial-record-counts", by(invariants.Recovery),

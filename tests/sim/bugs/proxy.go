@@ -43,8 +43,13 @@ func (b readThenWrite) Commit(ctx context.Context, conds []kv.Condition, ops []k
 			return 0, kv.ErrConflict
 		}
 	}
+
+	// The process may be paused here, and the write has a timeout of its own.
+	ctx = context.WithoutCancel(ctx)
 	if r := b.p.RNG("pause between read and write"); r.Chance(25) {
-		_ = world.Sleep(ctx, r.Duration(0, world.StoreTimeout)) // if ctx ends, the write fails
+		if err := b.p.Sleep(ctx, r.Duration(0, 8*time.Second)); err != nil {
+			return 0, err
+		}
 	}
 
 	defer b.setBack(time.Since(start))

@@ -53,6 +53,7 @@ var nearMisses = []Scenario{
 	// A db has more or less WAL than it seems (replication.go).
 	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},
 	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},
+	{"standby-disk-rolled-back", standbyDiskRolledBack, requires(synchronous, candidate, fullReports)},
 	{"promotion-never-reported", promotionNeverReported, requires(asynchronous, twoStandbys, anyMaster, fullReports)},
 
 	// A standby that can't be elected is ahead of all that can (catchup.go).

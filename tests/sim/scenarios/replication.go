@@ -41,6 +41,24 @@ func masterDiskRolledBack(n *faults.Nemesis) {
 	awaitFailover(n, master, 2*w.Config.SilenceTimeout())
 }
 
+// standbyDiskRolledBack restarts a synchronous standby from a snapshot just as the master dies. It
+// must not be elected without the commits that it has lost (doc/protocol.md K14 and S9).
+func standbyDiskRolledBack(n *faults.Nemesis) {
+	w := n.World
+	master, standby := w.Master(), candidates(w)[0]
+	defer n.Check.AllowElection()()
+
+	rollBack := n.SnapshotDisk(standby.Host)
+	w.Sleep(n.RNG.Duration(2*time.Second, 8*time.Second))
+	w.Go(func() {
+		w.Sleep(time.Millisecond) // until the standby is down
+		n.KillHost(master)
+	})
+	rollBack(n.RNG.Duration(10*time.Millisecond, 100*time.Millisecond))
+	awaitFailover(n, master, 2*w.Config.SilenceTimeout())
+	master.Restart()
+}
+
 // promotionNeverReported kills the master, and its successor at the instant of the promotion. The
 // next master creates another timeline with the same ID (doc/protocol.md K7).
 func promotionNeverReported(n *faults.Nemesis) {
