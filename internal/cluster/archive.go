@@ -1,25 +1,25 @@
 package cluster
 
-// ArchiveOff says that the cluster doesn't archive its WAL because it was made from
-// another cluster's data, and what to do about it. It returns "" when the cluster archives,
-// or the spec says whether it should. The settings in that data name the other cluster's
-// archive, so they are not taken over.
-func (set Settings) ArchiveOff() string {
-	made := set.InitMode != nil && *set.InitMode == InitPITR || set.StandbyConfig != nil
-	if _, told := set.PGParameters["archive_mode"]; told || !made {
+// ArchiveOff returns a warning if the cluster was created from another cluster's data and its spec
+// doesn't set archive_mode; otherwise "". Such a cluster doesn't archive, because the settings in its
+// data refer to the other cluster's archive.
+func (s Settings) ArchiveOff() string {
+	restored := s.InitMode != nil && *s.InitMode == InitPITR
+	hasForeignOrigin := restored || s.StandbyConfig != nil
+	if _, configured := s.PGParameters["archive_mode"]; configured || !hasForeignOrigin {
 		return ""
 	}
-	return "this cluster does not archive its WAL, as the archive that its data came with is another cluster's: " +
-		`set archive_mode and archive_command in pgParameters, with a place of its own, or archive_mode to "off" if that is wanted`
+	return "this cluster does not archive its WAL, because the archive settings in its data belong to another cluster: " +
+		`set archive_mode and archive_command in pgParameters, with a separate archive, or set archive_mode to "off"`
 }
 
-// ArchiveStatus is what a keeper reports about WAL that is not archived. It is zero if there is nothing to report.
+// ArchiveStatus is a keeper's report on unarchived WAL. It is zero if there is nothing to report.
 type ArchiveStatus struct {
 	// Spooled counts the files of former masters that the keeper has yet to archive.
 	Spooled int `json:"spooled,omitempty"`
 	// Failure is why its last attempt failed. It contains neither the command nor its output.
 	Failure string `json:"failure,omitempty"`
-	// SpoolFull reports that the keeper has no room to spool more files.
+	// SpoolFull reports that there is no space to spool more files.
 	SpoolFull bool `json:"spoolFull,omitempty"`
 
 	// The rest is reported only by the master.

@@ -53,10 +53,14 @@ type InactiveSlot struct {
 
 // StandbyMinimums are the parameters that a standby may not have lower than its primary.
 func StandbyMinimums() []string {
-	return []string{"max_connections", "max_locks_per_transaction", "max_prepared_transactions", "max_wal_senders", "max_worker_processes"}
+	return []string{
+		"max_connections", "max_locks_per_transaction", "max_prepared_transactions",
+		"max_wal_senders", "max_worker_processes",
+	}
 }
 
 // CheckupSettings are the parameters whose values are in a Checkup.
 func CheckupSettings() []string {
-	return append(StandbyMinimums(), "archive_mode", "data_checksums", "fsync", "full_page_writes", "password_encryption", "wal_log_hints")
+	return append(StandbyMinimums(),
+		"archive_mode", "data_checksums", "fsync", "full_page_writes", "password_encryption", "wal_log_hints")
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestACloneSharesNothing(t *testing.T) {
+func TestCloneSharesNothing(t *testing.T) {
 	sleep := &Duration{Duration: time.Second}
 	cd := New("c", &Spec{SleepInterval: sleep, PGParameters: map[string]string{"a": "b"}, PGHBA: []string{}}, time.Now())
 	cd.Keepers["k"] = &Keeper{UID: "k", Spec: &KeeperSpec{}}

@@ -137,7 +137,7 @@ type DBSpec struct {
 	KeeperUID                   string            `json:"keeperUID,omitempty"`
 	RequestTimeout              Duration          `json:"requestTimeout"`
 	MaxStandbys                 uint16            `json:"maxStandbys,omitempty"`
-	SynchronousReplication      bool              `json:"synchronousReplication,omitempty"` // only ever true on a master
+	SynchronousReplication      bool              `json:"synchronousReplication,omitempty"` // only on a master
 	UsePgrewind                 bool              `json:"usePgrewind,omitempty"`
 	AdditionalWalSenders        uint16            `json:"additionalWalSenders"`
 	AdditionalReplicationSlots  []string          `json:"additionalReplicationSlots"`
@@ -251,7 +251,8 @@ func (c *ClusterData) DBOf(keeperUID string) *DB {
 	var found *DB
 	first := "" // the lowest UID; valid data has only one match
 	for uid, db := range c.DBs {
-		if db.Spec != nil && db.Spec.KeeperUID == keeperUID && (found == nil || uid < first) {
+		assigned := db.Spec != nil && db.Spec.KeeperUID == keeperUID
+		if assigned && (found == nil || uid < first) {
 			found, first = db, uid
 		}
 	}

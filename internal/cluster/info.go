@@ -8,58 +8,53 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// A Feature is a capability that a process announces in its info. What a
-// process doesn't announce it is never asked for; a process that announces
-// nothing is one of 0.17 (doc/protocol.md V1).
+// A Feature is a capability that a process announces in its info. A process is never asked for a
+// feature that it doesn't announce. One that announces none runs 0.17 (doc/protocol.md V1).
 type Feature string
 
 const (
-	// AtomicCheck is of a proxy that publishes and verifies the cluster data in one store
-	// transaction, and counts its deadline from the time that was sent.
+	// AtomicCheck means that the proxy publishes its info and verifies the cluster data in one
+	// transaction, and counts its deadline from when it sent that.
 	AtomicCheck Feature = "atomicCheck"
-	// FailClosedPromotion is of a keeper that promotes under synchronous replication with a
-	// list that no standby can confirm, and reports in-sync standbys with a flush check
-	// (doc/protocol.md K5, K6, K8).
+	// FailClosedPromotion means that the keeper promotes with a synchronous list that no standby can
+	// satisfy, and verifies flush positions before it reports standbys in sync (doc/protocol.md K5, K6,
+	// K8).
 	FailClosedPromotion Feature = "failClosedPromotion"
-	// Ping is of a keeper that answers pings (doc/protocol.md K12).
+	// Ping means that the keeper answers pings (doc/protocol.md K12).
 	Ping Feature = "ping"
-	// SwitchoverSupport is of a keeper that takes its part in switchovers (doc/protocol.md, the
-	// switchover).
+	// SwitchoverSupport means that the keeper takes part in switchovers.
 	SwitchoverSupport Feature = "switchover"
-	// Pausing is of a keeper or a sentinel that heeds a Pause.
+	// Pausing means that the keeper or sentinel honors a Pause.
 	Pausing Feature = "pause"
-	// Restarting is of a keeper that restarts its PostgreSQL when asked.
+	// Restarting means that the keeper restarts PostgreSQL on request.
 	Restarting Feature = "restart"
-	// Reloading is of a keeper that has its PostgreSQL read its configuration again when asked.
+	// Reloading means that the keeper reloads PostgreSQL's configuration on request.
 	Reloading Feature = "reload"
-	// Crashing is of a keeper that ends its PostgreSQL as a crash would, when asked, and lets
-	// another one have the master.
+	// Crashing means that the keeper kills PostgreSQL on request, for a failover drill.
 	Crashing Feature = "crash"
-	// Quitting is of a keeper that stops when asked.
+	// Quitting means that the keeper shuts down on request.
 	Quitting Feature = "quit"
-	// Checking is of a keeper that asks its PostgreSQL about parameters when asked.
+	// Checking means that the keeper validates parameters on request.
 	Checking Feature = "parameters"
-	// Copying is of a keeper that copies its data again when asked, and of a sentinel that has
-	// it do so.
+	// Copying means that the keeper resyncs on request, or that the sentinel orders such a resync.
 	Copying Feature = "reinit"
-	// ArchiveLedger is announced by a keeper that records in the store which WAL its master has archived.
+	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
-	// TakingInventory is announced by a keeper that executes OpInventory.
+	// TakingInventory means that the keeper executes OpInventory.
 	TakingInventory Feature = "inventory"
-	// Scheduling is of a sentinel that begins a ScheduledSwitchover.
+	// Scheduling means that the sentinel starts a ScheduledSwitchover.
 	Scheduling Feature = "schedule"
 )
 
-// Features are what a process announces that it can do.
+// Features is the set of features that a process announces.
 type Features []Feature
 
-// Has reports whether the process may be asked for the feature.
+// Has reports whether the process supports the feature.
 func (f Features) Has(feature Feature) bool { return slices.Contains(f, feature) }
 
-// KeeperInfo is what a keeper says of itself, afresh at least every
-// sleepInterval.
+// KeeperInfo is a keeper's heartbeat. It is published at least every sleepInterval.
 type KeeperInfo struct {
-	InfoUID                 string         `json:"infoUID,omitempty"` // new at each publication: the only sign of life
+	InfoUID                 string         `json:"infoUID,omitempty"` // changes with every heartbeat
 	UID                     string         `json:"uid,omitempty"`
 	ClusterUID              string         `json:"clusterUID,omitempty"`
 	BootUUID                string         `json:"bootUUID,omitempty"`
@@ -71,76 +66,73 @@ type KeeperInfo struct {
 	// Unknown to 0.17, which ignores them.
 
 	Features Features `json:"features,omitempty"`
-	// Published is when this was written, by the keeper's wall clock. It is for
-	// people to read; nothing is decided by it.
+	// Published is when this was written, by the keeper's wall clock. It is informational.
 	Published time.Time `json:"published,omitzero"`
-	// Activity is what is being done to the instance, or what it waits for, in words; ""
-	// when it is what the cluster data asks for. It may be a sleepInterval old.
+	// Activity describes what the keeper is doing or waiting for; "" if the instance is reconciled. It may
+	// be a sleepInterval old.
 	Activity string `json:"doing,omitempty"`
-	// ActivitySince is when that began or, of a copy and a restore, last went on.
+	// ActivitySince is when the activity began or, for a base backup or a restore, last made progress.
 	ActivitySince time.Time `json:"doingSince,omitzero"`
-	// BaseBackup is how far the base backup is that the keeper makes; nil for none.
+	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"copy,omitempty"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
 	// a rack; "" when it isn't known.
 	Zone string `json:"zone,omitempty"`
-	// Priority says how much the keeper is preferred as master; 0 stands for
-	// DefaultPriority. One that may never be master has CanBeMaster false.
+	// Priority is the keeper's preference as master; 0 means DefaultPriority. A keeper that must never be
+	// master sets CanBeMaster to false instead.
 	Priority int `json:"priority,omitempty"`
-	// DataDirectory is a name that the keeper's data directory got when it was new.
+	// DataDirectory is the identifier that the keeper's data directory got at its creation.
 	DataDirectory string `json:"dataDirectory,omitempty"`
-	// Stopping is set by the last publication before an orderly stop.
+	// Stopping is set in the last heartbeat before a graceful shutdown.
 	Stopping bool `json:"stopping,omitempty"`
-	// ShutDownAt is where the last record of the primary begins that was shut down in such a
-	// stop. It is for people to read, like Published: a standby that has replayed more has
-	// everything.
+	// ShutDownAt is the position of the primary's shutdown checkpoint after such a shutdown. A standby
+	// that has replayed past it has all WAL. It is informational.
 	ShutDownAt wal.LSN `json:"shutDownAt,omitempty"`
-	// Draining asks that no commit waits for the instance any more: the keeper will
-	// stop it, and waits for a moment until that is so. Nor is the keeper given a new DB.
+	// Draining asks the sentinel to remove the instance from the synchronous standbys, because the keeper
+	// is about to stop it. A draining keeper gets no new DB.
 	Draining bool `json:"leaving,omitempty"`
-	// Downtime is why the keeper is about to take its healthy instance down
-	// on purpose (doc/protocol.md K11); "" when it isn't.
+	// Downtime is the reason for a planned restart of the healthy instance (doc/protocol.md K11); "" if
+	// none is imminent.
 	Downtime string `json:"downtime,omitempty"`
 	// Refuses is why the keeper does not apply the cluster data; nil if it does.
 	Refuses *event.Problem `json:"refuses,omitempty"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
-	// Events are the last things that happened to the instance and that only the keeper knows of,
-	// MaxPublishedEvents at most. The leading sentinel adds them to the cluster's History.
+	// Events are the latest events of the instance, at most MaxPublishedEvents. The leading sentinel adds
+	// them to the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
-	// DegradedDisks are the disks of the instance that are not as they should be.
+	// DegradedDisks lists the instance's degraded disks.
 	DegradedDisks []DegradedDisk `json:"degradedDisks,omitempty"`
 	// Archive is the state of WAL that is not archived.
 	Archive ArchiveStatus `json:"archive,omitzero"`
-	// Foreign is the data that the keeper holds when that isn't this cluster's.
+	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
 	// Pong is the nonce of the last ping that was answered (doc/protocol.md K12).
 	Pong string `json:"pong,omitempty"`
-	// Suspect is the DB that the instance follows, when its WAL receiver has
-	// lost that and its address refuses connections; "" when not.
+	// Suspect is the followed DB if the WAL receiver has lost its connection and the DB refuses new ones;
+	// otherwise "".
 	Suspect string `json:"suspect,omitempty"`
-	// Handover is what the keeper has done for the switchover under way, or the
-	// last one.
+	// Handover is the keeper's progress in the current or the last switchover.
 	Handover *Handover `json:"handover,omitempty"`
-	// Paused is the ID of the Pause that the keeper heeds; "" for none. While it is set the
+	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the
 	// keeper neither starts nor stops PostgreSQL.
 	Paused string `json:"paused,omitempty"`
-	// Results are the keeper's answers to the operations that exist at the moment.
+	// Results are the keeper's results for the current operations.
 	Results Results `json:"results,omitempty"`
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
-	// Lifeline, unless nil, tells who holds it that process 1 of the keeper's container has
-	// exited, and PostgreSQL with it (doc/protocol.md S3). It has the name BootUUID.
+	// Lifeline, unless nil, closes when PID 1 of the keeper's container exits, and PostgreSQL with it
+	// (doc/protocol.md S3). It identifies itself with BootUUID.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`
 	Program
-	// Checkup is the last one; nil before the first.
+	// Checkup is the latest checkup; nil before the first.
 	Checkup *Checkup `json:"checkup,omitempty"`
 }
 
-// DefaultPriority is that of a keeper that says nothing of it.
+// DefaultPriority is the priority of a keeper that publishes none.
 const DefaultPriority = 100
 
-// EffectivePriority returns the keeper's priority among those that could be master.
+// EffectivePriority returns the keeper's priority, with the default applied.
 func (k KeeperInfo) EffectivePriority() int {
 	if k.Priority == 0 {
 		return DefaultPriority
@@ -148,11 +140,11 @@ func (k KeeperInfo) EffectivePriority() int {
 	return k.Priority
 }
 
-// Published returns the wall clock's time as infos have it.
+// Published rounds a wall-clock time to the form in which infos store it.
 func Published(now time.Time) time.Time { return now.UTC().Truncate(time.Millisecond) }
 
-// BaseBackupProgress is how much of a base backup has arrived, in bytes. Total is an
-// estimate that PostgreSQL makes at the beginning.
+// BaseBackupProgress is the progress of a base backup, in bytes. Total is PostgreSQL's initial
+// estimate.
 type BaseBackupProgress struct {
 	Done  int64 `json:"done"`
 	Total int64 `json:"total"`
@@ -162,15 +154,15 @@ type BaseBackupProgress struct {
 // it has to answer.
 const ExtPings = "pings/"
 
-// PingRequest asks a keeper for a sign of life, whatever its PostgreSQL does.
+// PingRequest asks a keeper for an immediate heartbeat, regardless of PostgreSQL's state.
 type PingRequest struct {
 	ClusterUID string `json:"clusterUID"`
 	DB         string `json:"db"`
-	BootUUID   string `json:"bootUUID"` // of the keeper process that is meant
+	BootUUID   string `json:"bootUUID"` // of the addressed keeper process
 	Nonce      string `json:"nonce"`
 }
 
-// ForeignData is a data directory that was not made for the present cluster.
+// ForeignData describes a data directory that belongs to another cluster.
 type ForeignData struct {
 	ClusterUID string  `json:"clusterUID,omitempty"` // "" when it is not known
 	SystemID   string  `json:"systemID,omitempty"`
@@ -179,11 +171,11 @@ type ForeignData struct {
 	Standby    bool    `json:"standby,omitempty"`
 }
 
-// MaxStartFailures is how many starts may fail before no process waits for another.
-// One may have met what is left of the instance before.
+// MaxStartFailures is the number of consecutive failed starts after which no process waits for another
+// attempt. A single failure may be caused by leftovers of the previous postmaster.
 const MaxStartFailures = 2
 
-// PostgresState is what a keeper saw of its instance.
+// PostgresState is a keeper's observation of its instance.
 type PostgresState struct {
 	UID                 string            `json:"uid,omitempty"`        // DB UID of the data directory
 	Generation          int64             `json:"generation,omitempty"` // applied
@@ -206,39 +198,36 @@ type PostgresState struct {
 	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
 	// confirmed commits, and that were not proven in sync since; DB UIDs.
 	UnverifiedStandbys []string `json:"doubted,omitempty"`
-	// Replayed is how far the followers say that they have replayed, by DB UID.
+	// Replayed has the replay positions that the followers report, by DB UID.
 	Replayed map[string]wal.LSN `json:"replayed,omitempty"`
-	// Flushed is up to where the followers have said that they have flushed, by DB
-	// UID. It outlives their connections, and may lie inside of a record.
+	// Flushed has the flush positions that the followers have reported, by DB UID. They persist after a
+	// disconnect, and may lie inside a record.
 	Flushed map[string]wal.LSN `json:"flushed,omitempty"`
-	// Delays is how long after the primary the followers flush and replay, by DB UID;
-	// those with a delay worth telling only. It is for people to read.
+	// Delays has the replication lag of the followers whose lag is significant, by DB UID. It is
+	// informational.
 	Delays map[string]Delay `json:"delays,omitempty"`
-	// Missing lists the followers that no WAL sender of a primary serves; DB UIDs.
+	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
-	// Primary tells a running primary from a standby: pg_is_in_recovery() is false.
+	// Primary reports that pg_is_in_recovery() is false.
 	Primary bool `json:"primary,omitempty"`
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`
 	// Hung reports that the instance runs, but answers no new connections. It isn't Healthy then.
 	Hung bool `json:"hung,omitempty"`
-	// ReplayPos is the end of the last record that a standby has replayed, or
-	// that a primary has flushed. It never goes back, unless the data
-	// does. 0: not known, as of a standby that still replays the WAL that it had
-	// when it was started.
+	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.
+	// It decreases only if WAL was lost. It is 0 while a standby still replays the WAL that it had at its
+	// start.
 	ReplayPos wal.LSN `json:"replayPos,omitempty"`
-	// LostWAL, unless 0, is the replay position that was published of the data
-	// directory before its last start, when it did not reach that any more.
+	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
+	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
-	// LoginError is why the keeper can't log in to its instance, which runs and
-	// answers; "" when it can, or gets no answer. If the instance is healthy, the keeper
-	// still has a connection from before.
+	// LoginError is the error with which the running instance rejects the keeper's login; otherwise "".
+	// The instance can be Healthy meanwhile, through an existing connection.
 	LoginError string `json:"noLogin,omitempty"`
-	// StartFailures counts the starts that PostgreSQL refused in a row, see
-	// MaxStartFailures.
+	// StartFailures counts consecutive failed starts; see MaxStartFailures.
 	StartFailures int `json:"failedStart,omitempty"`
-	// StartError is why the last of them failed, as far as that is known. It is for people to read.
+	// StartError is the reason for the last of them, if known. It is informational.
 	StartError string `json:"startError,omitempty"`
 	// Killed reports that an operator had the keeper kill PostgreSQL for a drill. StartFailures is
 	// MaxStartFailures then, because it isn't started before another DB is the master.
@@ -249,24 +238,23 @@ type PostgresState struct {
 	// Reverted reports that PostgreSQL did not start with changed parameters, and runs with
 	// their earlier values.
 	Reverted bool `json:"reverted,omitempty"`
-	// Forked reports that the data directory holds WAL that the followed DB doesn't, so that
-	// it needs a new copy.
+	// Forked reports that the data directory has diverged from the followed DB, and needs a resync.
 	Forked bool `json:"forked,omitempty"`
-	// WALSegmentSize in bytes, unless it is initdb's default; see SegmentSize.
+	// WALSegmentSize is in bytes, or 0 for the default; see SegmentSize.
 	WALSegmentSize uint64 `json:"walSegmentSize,omitempty"`
 }
 
-// Delay is how long after its primary a standby flushes WAL, and replays it.
+// Delay is a standby's flush lag and replay lag.
 type Delay struct {
 	Flush  time.Duration `json:"flush"` // nanoseconds in JSON
 	Replay time.Duration `json:"replay"`
 }
 
-// DefaultSegmentSize is initdb's.
+// DefaultSegmentSize is initdb's default size of a WAL segment, in bytes.
 const DefaultSegmentSize = 16 << 20
 
-// SegmentSize is the size of the WAL segments that OlderWalFile is one of, in
-// bytes; 0 stands for the default, as with 0.17, which doesn't report it.
+// SegmentSize returns the size of a WAL segment in bytes. It returns the default if none is reported,
+// as by 0.17.
 func (s *PostgresState) SegmentSize() uint64 {
 	if s == nil || s.WALSegmentSize == 0 {
 		return DefaultSegmentSize
@@ -274,24 +262,23 @@ func (s *PostgresState) SegmentSize() uint64 {
 	return s.WALSegmentSize
 }
 
-// SentinelInfo is what a sentinel says of itself.
+// SentinelInfo is a sentinel's heartbeat.
 type SentinelInfo struct {
 	UID string `json:"UID"`
 
 	// Unknown to 0.17, which ignores it.
 	InfoUID string `json:"infoUID,omitempty"`
-	// Published is when this was written, see KeeperInfo. The leading sentinel writes
-	// only when it has news, or no other process has written.
+	// Published is as in KeeperInfo. The leading sentinel publishes only after a change, or if no other
+	// process has written.
 	Published time.Time `json:"published,omitzero"`
-	// LeadingSince is when it began to lead, by its wall clock; zero when it didn't lead at
-	// the time of this publication.
+	// LeadingSince is when it became the leader, by its wall clock; zero if it isn't the leader.
 	LeadingSince time.Time `json:"leadingSince,omitzero"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
 	Features Features        `json:"features,omitempty"`
-	// Lifeline, unless nil, tells who holds it that this sentinel has exited.
+	// Lifeline, unless nil, closes when this sentinel exits.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`
-	// UnheldLifelines are the proxies and other sentinels whose lifelines it can't hold.
+	// UnheldLifelines lists the proxies and sentinels to whose lifelines it can't connect.
 	UnheldLifelines []string `json:"unheldLifelines,omitempty"`
 	Program
 }
@@ -308,8 +295,8 @@ type Lifeline struct {
 // Its UID is never used by another process.
 const ExtWithdrawn = "withdrawn/"
 
-// ProxyInfo is a proxy's promise: "I have applied Generation, and without a
-// further successful check I forward nothing ProxyTimeout after this one".
+// ProxyInfo is a proxy's heartbeat. It guarantees that the proxy has applied Generation, and that it
+// stops forwarding ProxyTimeout after this check unless another one succeeds.
 type ProxyInfo struct {
 	InfoUID      string        `json:"infoUID,omitempty"`
 	UID          string        `json:"UID"`
@@ -327,15 +314,14 @@ type ProxyInfo struct {
 	// Suspect is the DB to which clients are forwarded, if its address refuses
 	// connections; "" if it doesn't, or if that isn't known.
 	Suspect string `json:"suspect,omitempty"`
-	// MasterSeen is how long before this publication the master last showed
-	// that it is alive: it sent a byte, or accepted a connection. 0: not on this route.
+	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
+	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON
-	// Unanswered is the DB to which clients are forwarded, if it accepts connections
-	// but doesn't answer clients that want to begin a session.
+	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
 	Unanswered string `json:"unanswered,omitempty"`
-	// Events has the last time that it did not reach the store, for the cluster's History.
+	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
-	// Lifeline, unless nil, tells who holds it that this proxy has exited.
+	// Lifeline, unless nil, closes when this proxy exits.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`
 	Program
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Inventory lists what an instance has that PostgreSQL doesn't replicate, and that a change of
-// master therefore loses. It is for people to read; nothing is decided by it.
+// Inventory lists the objects of an instance that PostgreSQL doesn't replicate, and that a change of
+// master therefore loses. It is informational.
 type Inventory struct {
 	// Slots are the replication slots that are neither temporary nor stolon's. SyncedSlots are
 	// those of them that were synchronised from a primary and are still valid.

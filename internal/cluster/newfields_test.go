@@ -44,8 +44,8 @@ func TestNewFieldsAreRestoredWhereTheyAreMissing(t *testing.T) {
 	}
 }
 
-// A later version's field says nothing to this one, and is left where it is.
-func TestAFieldOfALaterVersionIsNotRestored(t *testing.T) {
+// A field of a later version is ignored and preserved.
+func TestUnknownFieldIsNotRestored(t *testing.T) {
 	c := cluster.New("c", parse(t, `{"initMode":"new"}`), time.Time{}).Cluster
 	kept := &cluster.NewFields{ClusterUID: "c", Fields: map[string]json.RawMessage{"ofTomorrow": json.RawMessage("true")}}
 	if got := c.RestoreNewFields(kept); len(got) != 0 {

@@ -13,29 +13,28 @@ const (
 	ExtPause = ExtRequests + "pause"
 )
 
-// Pause says that an operator works on the cluster: no master is elected, and keepers leave
-// PostgreSQL alone (doc/protocol.md S18, K15). It is void once its cluster has another UID.
+// Pause puts the cluster into maintenance mode: no master is elected, and keepers neither start nor
+// stop PostgreSQL (doc/protocol.md S18, K15). It applies only to the cluster with this UID.
 type Pause struct {
 	ID         string    `json:"id"`
 	ClusterUID string    `json:"clusterUID"`
-	Since      time.Time `json:"since"` // by the clock of who asked
-	// Until is when the leading sentinel ends it, by its wall clock; zero: only an
-	// operator does.
+	Since      time.Time `json:"since"` // by the requester's clock
+	// Until is when the leading sentinel ends the pause, by its wall clock. If zero, only an operator
+	// does.
 	Until time.Time `json:"until,omitzero"`
-	By    string    `json:"by"` // who asked, and where
+	By    string    `json:"by"` // the requesting user and host
 }
 
-// PausedBy says why something isn't done, and how that ends.
+// PausedBy returns the message for a command that is rejected during a pause.
 func PausedBy(who string) string {
 	return fmt.Sprintf(`the cluster is paused, by %s; run "stolonctl resume" first`, Printable(who))
 }
 
-// Expired reports whether the pause was to end before now.
+// Expired reports whether Until is set and before now.
 func (p *Pause) Expired(now time.Time) bool { return !p.Until.IsZero() && now.After(p.Until) }
 
-// ResetMasterHealth has the master count as healthy until it was silent or down for
-// failInterval once more. That belongs to the end of a pause, in which no keeper could start
-// it again.
+// ResetMasterHealth marks the master as healthy, so that it fails only after another failInterval. It
+// is used at the end of a pause, during which its keeper could not restart it.
 func (c *ClusterData) ResetMasterHealth() {
 	master := c.Master()
 	if master == nil {

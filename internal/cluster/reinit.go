@@ -28,10 +28,10 @@ type ReinitOutcome struct {
 	Why string `json:"why,omitempty"` // it was refused
 }
 
-// ForceResync tells a DB's keeper that its data must come from a copy, even if the present
-// data would fit (doc/protocol.md K16).
+// ForceResync tells a DB's keeper to take a base backup, even if its data could follow the master
+// (doc/protocol.md K16).
 type ForceResync struct {
 	ClusterUID string `json:"clusterUID"`
 	DB         string `json:"db"`
-	Replaces   string `json:"replaces"` // the DB that the data was
+	Replaces   string `json:"replaces"` // the keeper's previous DB
 }

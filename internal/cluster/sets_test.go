@@ -32,7 +32,7 @@ func TestListsAreComparedWithoutOrder(t *testing.T) {
 	}
 }
 
-func TestTheDBOfAKeeperIsFound(t *testing.T) {
+func TestDBOf(t *testing.T) {
 	cd := &cluster.ClusterData{}
 	if db := cd.DBOf("k1"); db != nil {
 		t.Errorf("in empty data: %+v", db)

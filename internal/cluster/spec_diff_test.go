@@ -33,7 +33,7 @@ func TestSpecDiff(t *testing.T) {
 	}
 }
 
-func TestChangesNameWhatDiffersWithoutSecrets(t *testing.T) {
+func TestChangesOmitsSecrets(t *testing.T) {
 	spec := func(text string) Settings {
 		s, err := ParseSpec([]byte(text))
 		if err != nil {

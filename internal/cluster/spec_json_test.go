@@ -69,7 +69,7 @@ func TestPatch(t *testing.T) {
 	}
 }
 
-func TestBadPatchesAndSpecsNameWhatIsWrong(t *testing.T) {
+func TestDecodingErrorsNameTheField(t *testing.T) {
 	patches := []struct{ patch, want string }{
 		{``, "failed to merge patch cluster spec: invalid JSON document"},
 		{`{`, "failed to merge patch cluster spec: invalid JSON document"},

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// PostgreSQL takes the names of parameters in any case, so what looks for one in the
-// settings must find it however it was written.
-func TestParametersHaveTheNamesThatPostgresGivesThem(t *testing.T) {
+// PostgreSQL ignores the case of parameter names, so lookups in the settings must too.
+func TestParameterNamesAreLowerCased(t *testing.T) {
 	for _, tt := range []struct{ spec, want map[string]string }{
 		{nil, nil},
 		{map[string]string{"work_mem": "1MB"}, map[string]string{"work_mem": "1MB"}},

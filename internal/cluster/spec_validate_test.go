@@ -28,7 +28,7 @@ func wantError(t *testing.T, what string, err error, want string) {
 	}
 }
 
-// The rules and words of 0.17, in its order.
+// The rules and messages of 0.17.
 func TestValidate(t *testing.T) {
 	const pitr = `"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}`
 	tests := []struct{ spec, want string }{
@@ -86,8 +86,8 @@ func TestValidate(t *testing.T) {
 	wantError(t, "Validate of no spec", (*cluster.Spec)(nil).Validate(), "initMode undefined")
 }
 
-// What 0.17 has stored refuses no change of another field.
-func TestAChangeIsNotRefusedForWhatWasStoredBefore(t *testing.T) {
+// An invalid value that 0.17 has stored doesn't prevent updates of other fields.
+func TestUpdateToleratesStoredInvalidValues(t *testing.T) {
 	long := strings.Repeat("b", 100)
 	stored := `{"initMode":"new","deadKeeperRemovalInterval":"0s","maxStandbys":20000,"additionalMasterReplicationSlots":["` + long + `"]}`
 	for patch, want := range map[string]string{
@@ -111,32 +111,32 @@ func TestAChangeIsNotRefusedForWhatWasStoredBefore(t *testing.T) {
 }
 
 // One that 0.17 has stored already is left out, and the others are kept.
-func TestASlotWhoseNameIsTooLongIsLeftOut(t *testing.T) {
+func TestOverlongSlotNameIsSkipped(t *testing.T) {
 	s := parse(t, `{"initMode":"new","additionalMasterReplicationSlots":["a","`+strings.Repeat("b", 100)+`"]}`)
 	if got := s.Settings().AdditionalMasterReplicationSlots; len(got) != 1 || got[0] != "a" || len(s.AdditionalMasterReplicationSlots) != 2 {
 		t.Errorf("slots %q of %q", got, s.AdditionalMasterReplicationSlots)
 	}
 	if got := s.Overrides(); len(got) != 1 || !strings.Contains(got[0], "the slot is not created") {
-		t.Errorf("Replaced = %q", got)
+		t.Errorf("Overrides = %q", got)
 	}
 	cd := cluster.New("c", s, time.Time{})
-	wantError(t, "Check of stored data with it", cd.Validate(), "")
+	wantError(t, "Validate of stored data with it", cd.Validate(), "")
 }
 
-// There are as many places as maxStandbys says, for standbys too.
-func TestTooManySlotsAreRefusedAndTold(t *testing.T) {
+// maxStandbys limits all slots, including those of standbys.
+func TestTooManySlotsAreRejectedAndReported(t *testing.T) {
 	const want = "additionalMasterReplicationSlots: 3 slots exceed maxStandbys (2); " +
 		"raise maxStandbys to cover these slots and one for each standby"
 	s := parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b","c"]}`)
 	wantError(t, "Validate", s.Validate(), want)
-	wantError(t, "Check of stored data with it", cluster.New("c", s, time.Time{}).Validate(), "")
+	wantError(t, "Validate of stored data with it", cluster.New("c", s, time.Time{}).Validate(), "")
 	if got := s.Overrides(); len(got) != 1 || got[0] != want || len(s.Settings().AdditionalMasterReplicationSlots) != 3 {
-		t.Errorf("Replaced = %q, slots %q", got, s.Settings().AdditionalMasterReplicationSlots)
+		t.Errorf("Overrides = %q, slots %q", got, s.Settings().AdditionalMasterReplicationSlots)
 	}
 	wantError(t, "Validate of as many as fit", parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b"]}`).Validate(), "")
 }
 
-func TestCheckUpdate(t *testing.T) {
+func TestUpdateSpec(t *testing.T) {
 	const existing = `{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`
 	const pitr = `"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}`
 	const standby = `{` + pitr + `,"role":"standby","standbyConfig":{}}`
@@ -159,7 +159,7 @@ func TestCheckUpdate(t *testing.T) {
 	}
 }
 
-func TestOddClusterDataIsRefused(t *testing.T) {
+func TestMalformedClusterDataIsRejected(t *testing.T) {
 	good := func() *cluster.ClusterData {
 		return cluster.New("c", parse(t, `{"initMode":"new"}`), time.Time{})
 	}
@@ -181,9 +181,9 @@ func TestOddClusterDataIsRefused(t *testing.T) {
 	for _, tt := range tests {
 		cd := good()
 		tt.edit(cd)
-		wantError(t, "Check of cluster data with odd "+tt.name, cd.Validate(), tt.want)
+		wantError(t, "Validate of cluster data with odd "+tt.name, cd.Validate(), tt.want)
 	}
 	if err := (*cluster.ClusterData)(nil).Validate(); err == nil || !strings.Contains(err.Error(), "no cluster data") {
-		t.Errorf("Check of no cluster data = %v", err)
+		t.Errorf("Validate of no cluster data = %v", err)
 	}
 }

@@ -30,19 +30,19 @@ type SwitchoverRequest struct {
 	By string `json:"by,omitempty"`
 }
 
-// SwitchoverPhase is how far a switchover is.
+// SwitchoverPhase is the stage of a switchover.
 type SwitchoverPhase string
 
 const (
 	Preparing   SwitchoverPhase = "preparing" // the master checkpoints and serves
-	Cutting     SwitchoverPhase = "cutting"   // the proxies cut
+	Cutting     SwitchoverPhase = "cutting"   // the proxies fence the master
 	Stopping    SwitchoverPhase = "stopping"  // the master shuts down
 	Shipping    SwitchoverPhase = "shipping"  // the target replays the master's last record
-	Electing    SwitchoverPhase = "electing"  // the target is the master, no way back
+	Electing    SwitchoverPhase = "electing"  // the target is elected; irreversible
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )
 
-// Switchover is the leading sentinel's record of one under way.
+// Switchover is the leading sentinel's record of the switchover in progress.
 type Switchover struct {
 	ID         string          `json:"id"` // of the request
 	Attempt    string          `json:"attempt"`
@@ -54,31 +54,31 @@ type Switchover struct {
 	// Position is where the master's last record begins; known from
 	// Shipping on.
 	Position wal.LSN `json:"position,omitempty"`
-	// Failed reports that an operator failed the master's keeper. There is no way back then.
+	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
 	Failed bool `json:"failed,omitempty"`
-	// Cause is why the leading sentinel began it by itself; "" when it was asked for.
+	// Cause is why the leading sentinel started it; "" if an operator requested it.
 	Cause SwitchoverCause `json:"cause,omitempty"`
 	Why   string          `json:"why,omitempty"` // of a rollback
 }
 
-// SwitchoverCause is why the leading sentinel changes the master although it lives.
+// SwitchoverCause is the reason for an automatic switchover.
 type SwitchoverCause string
 
 const (
-	// CauseDegradedDisk has the master leave a disk that is degraded.
+	// CauseDegradedDisk means that a disk of the master is degraded.
 	CauseDegradedDisk SwitchoverCause = "degraded-disk"
-	// CauseFailback has the master return to the keeper that operators prefer.
+	// CauseFailback means that the master returns to the preferred keeper.
 	CauseFailback SwitchoverCause = "preferred-keeper"
-	// CauseScheduled is of a switchover that an operator has asked for at that time.
+	// CauseScheduled means that an operator scheduled the switchover for this time.
 	CauseScheduled SwitchoverCause = "scheduled"
 )
 
-// MaxScheduleDelay is how long after its time a scheduled switchover may still begin. After that it
-// would surprise the operator.
+// MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer
+// expects it.
 const MaxScheduleDelay = 10 * time.Minute
 
-// ScheduledSwitchover asks the sentinel that leads at a later time for a switchover. It is
-// void once its cluster has another UID or another master.
+// ScheduledSwitchover requests a switchover at a later time. It applies only while the cluster has
+// this UID and this master.
 type ScheduledSwitchover struct {
 	ClusterUID string    `json:"clusterUID"`
 	Master     string    `json:"master"`           // DB UID
@@ -87,9 +87,8 @@ type ScheduledSwitchover struct {
 	By         string    `json:"by"` // who asked for it
 }
 
-// PlannedSwitchover is the last one that the leading sentinel began by itself, or, where the
-// master is to return to a preferred keeper, that an operator asked for. It is void in another
-// cluster.
+// PlannedSwitchover records the last automatic switchover or, with failback enabled, the last
+// requested one. It applies only to the cluster with this UID.
 type PlannedSwitchover struct {
 	ID         string          `json:"id"`
 	ClusterUID string          `json:"clusterUID"`
@@ -97,7 +96,7 @@ type PlannedSwitchover struct {
 	Keeper     string          `json:"keeper"` // that the master was to leave
 	// Disconnected reports that clients were disconnected for it.
 	Disconnected bool `json:"disconnected,omitempty"`
-	// Failed reports that the keeper was failed, as by an operator, since its disk takes no writes.
+	// Failed reports that the keeper was failed, as by failkeeper, because its disk rejects writes.
 	Failed bool `json:"failed,omitempty"`
 }
 
@@ -108,9 +107,9 @@ type SwitchoverOutcome struct {
 	Why  string `json:"why,omitempty"` // it wasn't done
 }
 
-// Handover is what a master's keeper has done for a switchover.
+// Handover is the progress of the master's keeper in a switchover.
 type Handover struct {
-	Attempt  string  `json:"attempt"`            // a request that outlives its leader may be tried again
+	Attempt  string  `json:"attempt"`            // a new leader retries a request with a new attempt
 	Prepared bool    `json:"prepared,omitempty"` // the checkpoint, whose record ends at or before Position
 	Stopped  bool    `json:"stopped,omitempty"`  // pg_control says so, at Position
 	Position wal.LSN `json:"position,omitempty"`
@@ -119,7 +118,10 @@ type Handover struct {
 	Inventory *Inventory `json:"inventory,omitempty"`
 }
 
-// Stops reports whether the master's instance shall be down in this phase.
+// Stops reports whether the master's instance must be down in this phase.
 func (s *Switchover) Stops() bool {
-	return s != nil && (s.Phase == Stopping || s.Phase == Shipping || s.Phase == Electing)
+	if s == nil {
+		return false
+	}
+	return s.Phase == Stopping || s.Phase == Shipping || s.Phase == Electing
 }

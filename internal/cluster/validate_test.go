@@ -72,7 +72,7 @@ func TestBrokenReferencesAreNamedByTheirField(t *testing.T) {
 		err := cd.Validate()
 		var at *cluster.FieldError
 		if errors.As(err, &at); tt.want == "" && err != nil || tt.want != "" && (at == nil || at.Field != tt.want) {
-			t.Errorf("Check of data with %s = %v, want field %q", tt.name, err, tt.want)
+			t.Errorf("Validate of data with %s = %v, want field %q", tt.name, err, tt.want)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestDurationsAndNumbersHaveRanges(t *testing.T) {
 		s := parse(t, `{"initMode":"new",`+tt.spec+`}`)
 		wantError(t, "Validate "+tt.spec, s.Validate(), tt.refused)
 		cd := cluster.New("c", s, time.Time{})
-		wantError(t, "Check of stored "+tt.spec, cd.Validate(), "")
+		wantError(t, "Validate of stored "+tt.spec, cd.Validate(), "")
 		replaced := s.Overrides()
 		if tt.refused == "" {
 			if len(replaced) > 0 {

@@ -1,11 +1,10 @@
-// Package clustertest helps tests that make cluster data by hand.
+// Package clustertest helps tests to construct cluster data.
 package clustertest
 
 import "stolon/internal/cluster"
 
-// Complete fills in what a test leaves out because it doesn't matter there, so
-// that the data passes ClusterData.Check: keepers of dbs, roles, init modes, and
-// the master that the proxies lead to. What is set stays as it is. It returns cd.
+// Complete fills in unset fields so that cd passes ClusterData.Validate: the keepers of DBs, roles,
+// init modes, and the master that the route names. It returns cd.
 func Complete(cd *cluster.ClusterData) *cluster.ClusterData {
 	if m := cd.Cluster.Status.Master; m != "" && cd.DBs[m] == nil {
 		cd.DBs[m] = &cluster.DB{UID: m}

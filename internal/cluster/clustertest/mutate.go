@@ -7,14 +7,13 @@ import (
 	"stolon/internal/cluster"
 )
 
-// A Mutation changes one place of a JSON document into something that is still
-// JSON.
+// A Mutation is a JSON document with one value changed.
 type Mutation struct {
 	Path string // of the place, such as dbs.db1.spec.role
 	JSON []byte // the document with it
 }
 
-// A place is a value of the document, with what puts another in its stead.
+// A place is a value in the document, with the functions that replace it.
 type place struct {
 	path   string
 	value  any
