@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/kv/measured"
+	"stolon/internal/store/kv/instrumented"
 	"stolon/internal/store/open"
 )
 
@@ -125,7 +125,7 @@ func (c *Common) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreCo
 func (c *Common) OpenMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
 	b, err := open.Backend(config)
 	if err == nil && r != nil {
-		b, err = measured.New(b, r)
+		b, err = instrumented.New(b, r)
 	}
 	if err != nil {
 		return nil, err

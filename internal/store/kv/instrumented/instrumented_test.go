@@ -1,4 +1,4 @@
-package measured
+package instrumented
 
 import (
 	"context"

@@ -1,5 +1,5 @@
 // Package measured tells Prometheus how long a store takes to answer.
-package measured
+package instrumented
 
 import (
 	"context"
