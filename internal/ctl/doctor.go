@@ -118,7 +118,7 @@ func examineStore(e *env) status.Store {
 	}
 	for _, m := range members {
 		facts.Members = append(facts.Members, status.Member{
-			Name: m.Name, Error: m.Silence, Version: m.Version, Learner: m.Learner,
+			Name: m.Name, Error: m.Error, Version: m.Version, Learner: m.Learner,
 			Alarms: m.Alarms, Size: m.Size, Quota: m.Quota,
 		})
 	}

@@ -124,11 +124,11 @@ func (c *Common) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreCo
 // requests with r, unless that is nil.
 func (c *Common) OpenMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
 	b, err := open.Backend(config)
-	if err == nil && r != nil {
-		b, err = instrumented.New(b, r)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if r != nil {
+		b = instrumented.New(b, r)
 	}
 	return store.NewClient(b, config.Prefix(c.StorePrefix), c.ClusterName), nil
 }

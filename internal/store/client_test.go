@@ -3,41 +3,17 @@ package store_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
+	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/kv/memory"
 )
-
-func TestKeys(t *testing.T) {
-	tests := []struct{ prefix, want string }{
-		{"stolon/cluster", "stolon/cluster/main/"},
-		{"/stolon//cluster/", "/stolon/cluster/main/"},
-		{"./a/../b", "b/main/"},
-		{"", "main/"},
-	}
-	for _, tt := range tests {
-		if got := store.NewClient(nil, tt.prefix, "main").Base(); got != tt.want {
-			t.Errorf("NewClient(%q, main).Base() = %q, want %q", tt.prefix, got, tt.want)
-		}
-	}
-	c := store.NewClient(nil, "p", "c")
-	for got, want := range map[string]string{
-		c.ClusterDataKey():  "p/c/clusterdata",
-		c.KeeperKey("k"):    "p/c/keepers/info/k",
-		c.SentinelKey("s"):  "p/c/sentinels/info/s",
-		c.ProxyKey("p"):     "p/c/proxies/info/p",
-		c.ElectionKey():     "p/c/sentinel-leader",
-		c.ExtKey("pings/k"): "p/c/ext/pings/k",
-	} {
-		if got != want {
-			t.Errorf("key %q, want %q", got, want)
-		}
-	}
-}
 
 func client(hook memory.Hook) *store.Client {
 	return store.NewClient(memory.New().Client("test", hook), "p", "c")
@@ -45,138 +21,177 @@ func client(hook memory.Hook) *store.Client {
 
 func put(t *testing.T, c *store.Client, key, value string) {
 	t.Helper()
-	if _, err := c.Commit(t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}}); err != nil {
+	kvtest.Put(t, c.Raw(), key, value)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// The parts of a process read the same cluster data many times.
+func TestKeys(t *testing.T) {
+	for prefix, want := range map[string]string{
+		"stolon/cluster":    "stolon/cluster/main/",
+		"/stolon//cluster/": "/stolon/cluster/main/",
+		"./a/../b":          "b/main/",
+		"":                  "main/",
+	} {
+		if got := store.NewClient(nil, prefix, "main").Raw().Base(); got != want {
+			t.Errorf("base for the prefix %q = %q, want %q", prefix, got, want)
+		}
+	}
+
+	raw := store.NewClient(nil, "p", "c").Raw()
+	for got, want := range map[string]string{
+		raw.ClusterDataKey():  "p/c/clusterdata",
+		raw.KeeperKey("k"):    "p/c/keepers/info/k",
+		raw.SentinelKey("s"):  "p/c/sentinels/info/s",
+		raw.ProxyKey("p"):     "p/c/proxies/info/p",
+		raw.ElectionKey():     "p/c/sentinel-leader",
+		raw.ExtKey("pings/k"): "p/c/ext/pings/k",
+	} {
+		if got != want {
+			t.Errorf("key = %q, want %q", got, want)
+		}
+	}
+}
+
 func TestClusterDataIsDecodedOnce(t *testing.T) {
 	c := client(nil)
-	usable := `{"formatVersion":1,"cluster":{"spec":{"initMode":"new"},"status":{"phase":"initializing"}},"proxy":{}}`
-	first, err := c.Usable([]byte(usable))
-	if err != nil || first == nil {
-		t.Fatalf("Usable(%s) = %v, %v", usable, first, err)
+	put(t, c, c.Raw().ClusterDataKey(),
+		`{"formatVersion":1,"cluster":{"spec":{"initMode":"new"},"status":{"phase":"initializing"}},"proxy":{}}`)
+
+	first, err := c.DataRecord().Get(t.Context())
+	if err != nil || first.Value == nil {
+		t.Fatalf("Get() = %+v, %v, want cluster data", first, err)
 	}
-	if again, _ := c.With(nil).Usable([]byte(usable)); again != first {
+	if again, _ := c.With(c.Raw()).DataRecord().Get(t.Context()); again.Value != first.Value {
 		t.Error("the same value was decoded twice")
 	}
-	for value, wrong := range map[string]string{
-		`null`:                "",
+}
+
+func TestUnusableClusterData(t *testing.T) {
+	c := client(nil)
+	for value, want := range map[string]string{
+		`null`:                "<nil>",
 		`{"formatVersion":1}`: "no cluster in the cluster data",
 		`{"formatVersion":2}`: "unsupported cluster data format version 2",
 		`{`:                   "decode cluster data: unexpected end of JSON input",
 	} {
-		cd, err := c.Usable([]byte(value))
-		if cd != nil || err == nil && wrong != "" || err != nil && err.Error() != wrong {
-			t.Errorf("Usable(%s) = %v, %v, want the error %q", value, cd, err, wrong)
+		put(t, c, c.Raw().ClusterDataKey(), value)
+		got, err := c.DataRecord().Get(t.Context())
+		must(t, err)
+		if got.Value != nil || fmt.Sprint(got.Unusable) != want {
+			t.Errorf("Get() of %s = %+v, want no value and the error %q", value, got, want)
 		}
-		st := c.Decode(store.Snapshot{KVs: []store.KV{{Key: c.ClusterDataKey(), Value: []byte(value)}}})
-		if st.Unusable != err {
-			t.Errorf("Decode of %s: Unusable = %v, want %v", value, st.Unusable, err)
+		if st := readState(t, c); !errors.Is(st.Unusable, got.Unusable) {
+			t.Errorf("State().Unusable of %s = %v, want %v", value, st.Unusable, got.Unusable)
 		}
 	}
 }
 
 func TestState(t *testing.T) {
 	c := client(nil)
-	put(t, c, c.ClusterDataKey(), `{"formatVersion":1}`)
-	put(t, c, c.KeeperKey("k0"), `{"uid":"k0"}`)
-	put(t, c, c.KeeperKey("k1"), `not JSON`)
-	put(t, c, c.KeeperKey("k2"), `{}`)
-	put(t, c, c.KeeperKey("k3"), `{"uid":"k0","bootUUID":"another"}`)
-	put(t, c, c.ProxyKey("p0"), `{"UID":"p0","ProxyTimeout":15000000000}`)
-	put(t, c, c.SentinelKey("s0"), `{"UID":"s0"}`)
-	put(t, c, c.ExtKey("a/b"), `x`)
-	put(t, c, c.ElectionKey()+"/1f", `s0`)
-	put(t, c, "p/c2/clusterdata", `not ours`)
+	raw := c.Raw()
+	put(t, c, raw.ClusterDataKey(), `{"formatVersion":1}`)
+	put(t, c, raw.KeeperKey("k0"), `{"uid":"k0"}`)
+	put(t, c, raw.KeeperKey("k1"), `not JSON`)
+	put(t, c, raw.KeeperKey("k2"), `{}`)
+	put(t, c, raw.KeeperKey("k3"), `{"uid":"k0","bootUUID":"another"}`)
+	put(t, c, raw.ProxyKey("p0"), `{"UID":"p0","ProxyTimeout":15000000000}`)
+	put(t, c, raw.SentinelKey("s0"), `{"UID":"s0"}`)
+	put(t, c, raw.ExtKey("a/b"), `x`)
+	put(t, c, raw.ElectionKey()+"/1f", `s0`)
+	put(t, c, "p/c2/clusterdata", `of another cluster`)
 
-	st, err := c.State(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	st := readState(t, c)
+	if st.Data == nil || st.DataErr != nil {
+		t.Errorf("data = %v, %v, want it decoded", st.Data, st.DataErr)
 	}
-	if st.Data == nil || st.DataErr != nil || st.DataRevision == 0 || st.Revision < st.DataRevision {
-		t.Errorf("data = %v, %v at %d of %d", st.Data, st.DataErr, st.DataRevision, st.Revision)
+	if st.DataRevision == 0 || st.Revision < st.DataRevision {
+		t.Errorf("the data has revision %d, the store %d", st.DataRevision, st.Revision)
 	}
 	if got := cluster.SortedKeys(st.Keepers); !slices.Equal(got, []string{"k0"}) || st.Keepers["k0"].BootUUID != "" {
-		t.Errorf("keepers = %v, want k0 by its own key", got)
+		t.Errorf("keepers = %v, want k0 from its own key", got)
 	}
 	if got := st.Proxies["p0"].ProxyTimeout; got != 15*time.Second {
-		t.Errorf("ProxyTimeout = %s", got)
+		t.Errorf("ProxyTimeout = %s, want 15s", got)
 	}
-	if got := string(st.Ext["a/b"].Value); got != "x" {
-		t.Errorf("ext a/b = %q", got)
+	if got := string(c.Dump(t.Context(), st)["ext/a/b"]); got != "x" {
+		t.Errorf("dump of an unknown key = %q, want x", got)
 	}
-	if got := cluster.SortedKeys(st.Undecodable); !slices.Equal(got, []string{"p/c/keepers/info/k1", "p/c/keepers/info/k2", "p/c/keepers/info/k3"}) {
-		t.Errorf("undecodable = %v, want the three bad infos only", got)
+	undecodable := []string{raw.KeeperKey("k1"), raw.KeeperKey("k2"), raw.KeeperKey("k3")}
+	if got := cluster.SortedKeys(st.Undecodable); !slices.Equal(got, undecodable) {
+		t.Errorf("undecodable = %v, want %v", got, undecodable)
 	}
-	put(t, c, c.ClusterDataKey(), `{"formatVersion":7}`)
-	st, err = c.State(t.Context())
-	if _, ok := errors.AsType[*cluster.FormatError](st.DataErr); err != nil || st.Data != nil || !ok || len(st.Proxies) != 1 {
-		t.Errorf("state with unusable data = %+v, %v, want the infos and the reason", st, err)
+
+	put(t, c, raw.ClusterDataKey(), `{"formatVersion":7}`)
+	st = readState(t, c)
+	if _, ok := errors.AsType[*cluster.FormatError](st.DataErr); !ok || st.Data != nil || len(st.Proxies) != 1 {
+		t.Errorf("state with undecodable data = %+v, want the infos and a FormatError", st)
 	}
 }
 
-func TestClusterData(t *testing.T) {
+func TestPutClusterData(t *testing.T) {
 	c := client(nil)
-	if cd, rev, err := c.ClusterData(t.Context()); cd != nil || rev != 0 || err != nil {
-		t.Errorf("of an empty store = %v, %d, %v", cd, rev, err)
+	if cd, revision, err := c.ClusterData(t.Context()); cd != nil || revision != 0 || err != nil {
+		t.Errorf("ClusterData() of an empty store = %v, %d, %v, want nothing", cd, revision, err)
 	}
+
 	first := cluster.New("uid", &cluster.Spec{}, time.Time{})
-	rev, err := c.PutClusterData(t.Context(), first, 0, nil, store.Op{Key: c.ExtKey("x"), Value: []byte("1")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.PutClusterData(t.Context(), first, 0, nil); !errors.Is(err, store.ErrConflict) {
-		t.Errorf("a second creation = %v, want ErrConflict", err)
-	}
-	if _, err := c.PutClusterData(t.Context(), first, rev, []store.Condition{{Key: c.ExtKey("x")}}); !errors.Is(err, store.ErrConflict) {
-		t.Errorf("a failing further condition = %v, want ErrConflict", err)
-	}
-	cd, got, err := c.ClusterData(t.Context())
-	if err != nil || got != rev || cd.Cluster.UID != "uid" {
-		t.Errorf("ClusterData() = %+v, %d, %v, want what was written at %d", cd, got, err, rev)
+	other := c.Raw().ExtKey("x")
+	written, err := c.PutClusterData(t.Context(), first, 0, nil, kv.Op{Key: other, Value: []byte("1")})
+	must(t, err)
+	_, err = c.PutClusterData(t.Context(), first, 0, nil)
+	kvtest.WantErr(t, "a second creation", err, store.ErrConflict)
+	_, err = c.PutClusterData(t.Context(), first, written, []kv.Condition{{Key: other}})
+	kvtest.WantErr(t, "a write with a false condition", err, store.ErrConflict)
+
+	cd, revision, err := c.ClusterData(t.Context())
+	if err != nil || revision != written || cd.Cluster.UID != "uid" {
+		t.Errorf("ClusterData() = %+v, %d, %v, want what was written at %d", cd, revision, err, written)
 	}
 }
 
-func TestUpdateEndsAtAnErrorOfEditOrStore(t *testing.T) {
+func TestUpdateReturnsErrorOfEditOrStore(t *testing.T) {
+	failure := errors.New("failure")
 	c := client(nil)
-	put(t, c, c.ClusterDataKey(), `{"formatVersion":1}`)
-	errNo := errors.New("no")
-	if err := c.Update(t.Context(), func(*cluster.ClusterData) error { return errNo }); !errors.Is(err, errNo) {
-		t.Errorf("Update() = %v, want edit's error", err)
-	}
-	down := client(func(_ context.Context, r memory.Request) error {
+	put(t, c, c.Raw().ClusterDataKey(), `{"formatVersion":1}`)
+	err := c.Update(t.Context(), func(*cluster.ClusterData) error { return failure })
+	kvtest.WantErr(t, "Update() with a failing edit", err, failure)
+
+	failing := client(func(_ context.Context, r memory.Request) error {
 		if r.Kind == memory.Commit {
-			return errNo
+			return failure
 		}
 		return nil
 	})
-	if err := down.Update(t.Context(), func(*cluster.ClusterData) error { return nil }); !errors.Is(err, errNo) {
-		t.Errorf("Update() = %v, want the store's error", err)
-	}
+	err = failing.Update(t.Context(), func(*cluster.ClusterData) error { return nil })
+	kvtest.WantErr(t, "Update() with a failing store", err, failure)
 }
 
-// The answer to a request for a switchover is lost. The operator hears of a failure,
-// so no switchover may come of it.
-func TestARequestWithoutAnAnswerIsWithdrawn(t *testing.T) {
-	lost := errors.New("no answer")
+// The operator is told that the submission has failed, so the operation must not be executed.
+func TestOperationIsWithdrawnAfterLostResponse(t *testing.T) {
+	lost := errors.New("response lost")
 	c := client(func(_ context.Context, r memory.Request) error {
 		if r.Kind == memory.Commit && r.Stage == memory.After {
 			return lost
 		}
 		return nil
 	})
-	if _, err := c.Submit(t.Context(), cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}); !errors.Is(err, store.ErrNoSentinel) {
-		t.Errorf("error %v, want %v", err, store.ErrNoSentinel)
-	}
-	if _, err := c.Commit(t.Context(), nil, []store.Op{{Key: c.SentinelKey("s"), Value: []byte("{}")}}); !errors.Is(err, lost) {
-		t.Fatal(err)
-	}
-	if _, err := c.Submit(t.Context(), cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}); !errors.Is(err, lost) {
-		t.Errorf("error %v, want %v", err, lost)
-	}
-	if kv, err := c.Get(t.Context(), c.OperationKey(cluster.OpSwitchover)); kv != nil || err != nil {
-		t.Errorf("the request is still there: %v, %v", kv, err)
+	raw := c.Raw()
+	op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}
+
+	_, err := c.Submit(t.Context(), op)
+	kvtest.WantErr(t, "Submit() without a sentinel", err, store.ErrNoSentinel)
+
+	_, err = raw.Commit(t.Context(), nil, []kv.Op{{Key: raw.SentinelKey("s"), Value: []byte("{}")}})
+	kvtest.WantErr(t, "the sentinel's heartbeat", err, lost)
+	_, err = c.Submit(t.Context(), op)
+	kvtest.WantErr(t, "Submit()", err, lost)
+	if pair := kvtest.Get(t, raw, raw.OperationKey(op.Kind)); pair != nil {
+		t.Errorf("the operation still exists: %s", pair.Value)
 	}
 }

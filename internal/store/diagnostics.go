@@ -14,11 +14,11 @@ type Member = kv.Member
 // Members returns the status of each server of the store, or nil if the backend can't report it. A server that doesn't
 // answer is no error.
 func (c *Client) Members(ctx context.Context) ([]Member, error) {
-	examiner, ok := c.backend.(kv.Examiner)
+	lister, ok := c.backend.(kv.MemberLister)
 	if !ok {
 		return nil, nil
 	}
-	return examiner.Examine(ctx)
+	return lister.Members(ctx)
 }
 
 // MeasureWrite returns the latency of a write that leaves nothing behind.

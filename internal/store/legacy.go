@@ -20,7 +20,6 @@ type (
 	Candidacy     = kv.Candidacy
 	Backend       = kv.Backend
 	Mirror        = kv.Mirror
-	Examiner      = kv.Examiner
 	EventRecorder = kv.EventRecorder
 )
 

@@ -20,9 +20,9 @@ import (
 type Retrier struct {
 	// Timeout bounds a call together with its repetitions.
 	Timeout time.Duration
-	// leastTimeout is twice what the last call took, so that a slow store isn't asked twice
+	// minTimeout is twice what the last call took, so that a slow store isn't asked twice
 	// each time.
-	leastTimeout atomic.Int64
+	minTimeout atomic.Int64
 }
 
 // Do calls f until one call returns in time, with or without an error, or until Timeout
@@ -32,8 +32,8 @@ func (r *Retrier) Do(ctx context.Context, interval time.Duration, f func(context
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	for {
-		err, silent := r.attempt(ctx, interval, f)
-		if !silent || ctx.Err() != nil {
+		hung, err := r.attempt(ctx, interval, f)
+		if !hung || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -41,28 +41,31 @@ func (r *Retrier) Do(ctx context.Context, interval time.Duration, f func(context
 
 // DoOnce calls f once, for no longer than the first call of Do.
 func (r *Retrier) DoOnce(ctx context.Context, interval time.Duration, f func(context.Context) error) error {
-	err, _ := r.attempt(ctx, interval, f)
+	_, err := r.attempt(ctx, interval, f)
 	return err
 }
 
-func (r *Retrier) attempt(ctx context.Context, interval time.Duration, do func(context.Context) error) (err error, silent bool) {
+func (r *Retrier) attempt(ctx context.Context, interval time.Duration, do func(context.Context) error) (hung bool, err error) {
 	limit := r.nextTimeout(interval)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	began := time.Now()
+
+	start := time.Now()
 	err = do(ctx)
-	if silent = ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded); silent {
-		r.leastTimeout.Store(int64(2 * limit))
+	hung = ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded)
+	if hung {
+		r.minTimeout.Store(int64(2 * limit))
 	} else {
-		r.leastTimeout.Store(int64(2 * time.Since(began)))
+		r.minTimeout.Store(int64(2 * time.Since(start)))
 	}
-	return err, silent
+	return hung, err
 }
 
 // nextTimeout returns how long the next call may take. A store may always take a tenth
 // of Timeout, whatever the interval is.
 func (r *Retrier) nextTimeout(interval time.Duration) time.Duration {
-	return min(max(min(interval, r.Timeout)/2, r.Timeout/10, time.Duration(r.leastTimeout.Load())), r.Timeout)
+	timeout := max(min(interval, r.Timeout)/2, r.Timeout/10, time.Duration(r.minTimeout.Load()))
+	return min(timeout, r.Timeout)
 }
 
 // WithReadRetries returns a client whose reads are repeated by a Retrier with the given timeout. interval returns the

@@ -10,7 +10,7 @@ import (
 	"stolon/internal/store"
 )
 
-// slow answers after d; hang so many times it doesn't.
+// slow returns a call that hangs the given number of times, and then returns after d.
 func slow(d time.Duration, hang int) (do func(context.Context) error, calls *int) {
 	calls = new(int)
 	return func(ctx context.Context) error {
@@ -28,7 +28,7 @@ func slow(d time.Duration, hang int) (do func(context.Context) error, calls *int
 	}, calls
 }
 
-func TestACallThatHangsIsMadeAgainWithinTheInterval(t *testing.T) {
+func TestRetrierRepeatsHangingCallWithinInterval(t *testing.T) {
 	tests := []struct {
 		name              string
 		interval, timeout time.Duration
@@ -61,9 +61,8 @@ func TestACallThatHangsIsMadeAgainWithinTheInterval(t *testing.T) {
 	}
 }
 
-// A store that is always slow costs repetitions once, and still answers when
-// it takes nearly all of the timeout.
-func TestASlowStoreIsWaitedFor(t *testing.T) {
+// A store that is always slow causes retries only once, and may take nearly all of the timeout.
+func TestRetrierAdaptsToSlowStore(t *testing.T) {
 	for _, latency := range []time.Duration{900 * time.Millisecond, 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			p := store.Retrier{Timeout: 5 * time.Second}
@@ -79,7 +78,7 @@ func TestASlowStoreIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestAnAnswerIsNotAskedForAgain(t *testing.T) {
+func TestRetrierDoesNotRepeatCompletedCall(t *testing.T) {
 	p := store.Retrier{Timeout: time.Second}
 	calls := 0
 	err := p.Do(t.Context(), time.Second, func(context.Context) error { calls++; return store.ErrConflict })
@@ -88,7 +87,7 @@ func TestAnAnswerIsNotAskedForAgain(t *testing.T) {
 	}
 }
 
-func TestNobodyIsAskedForLongerThanTheTimeout(t *testing.T) {
+func TestRetrierStopsAtTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := store.Retrier{Timeout: 5 * time.Second}
 		do, calls := slow(0, 100)

@@ -19,7 +19,7 @@ import (
 
 func examine(t *testing.T, b store.Backend) []store.Member {
 	t.Helper()
-	members, err := b.(store.Examiner).Examine(short(t))
+	members, err := store.NewClient(b, "", "").Members(short(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,13 +32,13 @@ func TestEtcdReportsMembers(t *testing.T) {
 	etcds := servers.StartEtcdCluster(t, 3)
 	b := openOwn(t, etcds[0].Endpoint, 5*time.Second)
 	for _, m := range examine(t, b) {
-		if m.Silence != "" || m.Version == "" || m.Size == 0 || m.Learner || len(m.Alarms) > 0 {
+		if m.Error != "" || m.Version == "" || m.Size == 0 || m.Learner || len(m.Alarms) > 0 {
 			t.Errorf("a healthy member is %+v", m)
 		}
 	}
 	etcds[2].Kill()
 	members := examine(t, b)
-	silent := slices.DeleteFunc(slices.Clone(members), func(m store.Member) bool { return m.Silence == "" })
+	silent := slices.DeleteFunc(slices.Clone(members), func(m store.Member) bool { return m.Error == "" })
 	if len(members) != 3 || len(silent) != 1 {
 		t.Errorf("with one killed the members are %+v", members)
 	}
@@ -48,7 +48,7 @@ func TestEtcdReportsMembers(t *testing.T) {
 func TestConsulReportsMembers(t *testing.T) {
 	t.Parallel()
 	members := examine(t, closing(t, openConsul(t, open.Config{Endpoints: servers.StartConsul(t, nil).Endpoint})))
-	if len(members) != 1 || members[0].Silence != "" || members[0].Version == "" {
+	if len(members) != 1 || members[0].Error != "" || members[0].Version == "" {
 		t.Errorf("members are %+v", members)
 	}
 }

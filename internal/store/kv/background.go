@@ -8,8 +8,8 @@ import (
 	"stolon/internal/mono"
 )
 
-// Background runs the lasting work of a backend: watches and candidacies. The zero
-// value is ready for use.
+// Background runs the long-lived goroutines of a backend, such as watches and candidacies. The zero value is ready for
+// use.
 type Background struct {
 	mu      sync.Mutex
 	closed  bool
@@ -43,15 +43,15 @@ func (b *Background) Go(ctx context.Context, f func(context.Context)) bool {
 	return true
 }
 
-// Watch returns the changes that watch sends, as a backend's Watch does. Whatever ends a
-// watch, it begins again after the pause, until ctx ends.
-func (b *Background) Watch(ctx context.Context, pause time.Duration, watch func(ctx context.Context, out chan Change)) <-chan Change {
+// Watch implements Backend.Watch. It calls watch, which sends changes until it fails, again after each retryInterval
+// until ctx ends.
+func (b *Background) Watch(ctx context.Context, retryInterval time.Duration, watch func(ctx context.Context, out chan Change)) <-chan Change {
 	out := make(chan Change, 1)
 	started := b.Go(ctx, func(ctx context.Context) {
 		defer close(out)
 		for ctx.Err() == nil {
 			watch(ctx, out)
-			mono.Sleep(ctx, pause)
+			mono.Sleep(ctx, retryInterval)
 		}
 	})
 	if !started {

@@ -9,10 +9,9 @@ import (
 	"strings"
 )
 
-// QueueCandidacy is a candidacy by etcd's concurrency recipe, which 0.17 uses. Each
-// candidate has one key, bound to the lease of its session and never written again. The
-// candidate whose key was created first leads. A key without a lease doesn't count, as
-// nothing would ever remove it.
+// QueueCandidacy implements the election recipe of etcd's concurrency package, which 0.17 uses. Each candidate has one
+// key, which is attached to the lease of its session and never written again. The candidate whose key was created first
+// leads. A key without a lease doesn't count, because nothing would ever delete it.
 type QueueCandidacy struct {
 	session  *Session
 	revision int64 // revision of the key
@@ -34,24 +33,22 @@ func NewQueueCandidacy(lease Lease, key string, created int64, stop context.Canc
 	}
 }
 
-// A Candidate is what enters an election: its own key, with its UID as the value,
-// bound to Lease.
+// A Candidate describes the key with which a candidate joins an election. The value is its UID.
 type Candidate struct {
 	Key, UID string
 	Lease    Lease
 }
 
-// EnterQueue writes the candidate's key, which must not exist, and returns the candidacy
-// that follows the keys beside it in the background until ctx ends. entry bounds the
-// write only.
+// EnterQueue creates the candidate's key, and returns a candidacy that watches the other keys in the background until
+// ctx ends. entry limits only the write.
 func EnterQueue(ctx, entry context.Context, b Backend, background *Background, c Candidate) (Candidacy, error) {
 	created, err := b.Commit(entry, []Condition{{Key: c.Key}}, []Op{{Key: c.Key, Value: []byte(c.UID), Lease: c.Lease}})
 	if err != nil {
-		// The key may have been written. It goes with its lease; should this fail
-		// too, when the lease expires.
+		// The key may have been written. Revoking the lease deletes it; if that fails too, the lease expires.
 		background.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = c.Lease.Revoke(ctx) })
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	q := NewQueueCandidacy(c.Lease, c.Key, created, stop)
 	changes := b.Watch(ctx, path.Dir(c.Key)+"/")
@@ -81,9 +78,8 @@ func DeposeFromQueue(ctx context.Context, b Backend, prefix, uid string, leaseOf
 	return nil
 }
 
-// Follow reads the changes below the election's prefix until they end or the candidacy
-// does. It closes Elected when no older candidate is left, and marks the session as
-// lost when the candidate's own key is gone. Call it once.
+// Follow reads the changes below the election's prefix until they or the candidacy end. It closes Elected when no older
+// candidate is left, and marks the session as lost when the candidate's own key is deleted. Call it once.
 func (q *QueueCandidacy) Follow(changes <-chan Change) {
 	defer close(q.done)
 	defer q.stop()
@@ -93,13 +89,15 @@ func (q *QueueCandidacy) Follow(changes <-chan Change) {
 		m.Apply(ch)
 		snap := m.Snapshot()
 		if snap.Revision < q.revision {
-			continue // from before the own key
+			continue // it predates the candidate's key
 		}
+
 		mine, older := false, false
 		for _, pair := range snap.KVs {
-			mine = mine || pair.Key == q.session.key && pair.Revision == q.revision
-			older = older || pair.Leased && pair.Revision < q.revision
+			mine = mine || (pair.Key == q.session.key && pair.Revision == q.revision)
+			older = older || (pair.Leased && pair.Revision < q.revision)
 		}
+
 		switch {
 		case !mine:
 			q.session.Lose()
@@ -121,8 +119,7 @@ func (q *QueueCandidacy) Lease() Lease { return q.session }
 func (q *QueueCandidacy) Leading() Condition {
 	select {
 	case <-q.elected:
-		// The key's revision never comes again and no older candidate can enter:
-		// while the key has it, its owner leads.
+		// Revisions are not reused and no older candidate can join, so the candidate leads while its key has this one.
 		return Condition{Key: q.session.key, Revision: q.revision}
 	default:
 		return Condition{Key: q.session.key, Revision: -1} // never holds

@@ -1,16 +1,15 @@
 package kv
 
-// A Mirror is a copy of the keys below a prefix, kept by a Watch's changes. It
-// may lag behind the store; it is for noticing, never for acting.
+// A Mirror is a copy of the keys below a prefix that is updated with the changes of a Watch. It may lag behind the
+// store.
 type Mirror struct {
 	kvs      map[string]Pair
 	revision int64
 	synced   bool
 }
 
-// Apply takes in one change. A change older than what the mirror holds is
-// dropped, unless it is a Reset: that one is the truth, also when the store
-// was restored and counts from the beginning.
+// Apply applies one change. It ignores a change that is older than the mirror, unless that is a Reset: the revisions of
+// a restored store start lower.
 func (m *Mirror) Apply(ch Change) {
 	if ch.Revision < m.revision && !ch.Reset {
 		return
@@ -28,10 +27,10 @@ func (m *Mirror) Apply(ch Change) {
 	m.synced = true
 }
 
-// Synced reports whether the mirror has seen a first snapshot.
+// Synced reports whether a change has been applied.
 func (m *Mirror) Synced() bool { return m.synced }
 
-// Get returns the key as the mirror holds it, if it does.
+// Get returns a key, if the mirror has it.
 func (m *Mirror) Get(key string) (Pair, bool) {
 	pair, ok := m.kvs[key]
 	return pair, ok

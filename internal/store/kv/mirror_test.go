@@ -52,8 +52,8 @@ func TestMirror(t *testing.T) {
 	}
 }
 
-// Merged changes do what the single ones do, however they are merged.
-func TestThen(t *testing.T) {
+// Merged changes have the same effect as the single ones, however they are grouped.
+func TestMerge(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 500 {

@@ -2,26 +2,25 @@ package kv
 
 import "context"
 
-// Examiner is a Backend that can tell how its servers are, for "stolonctl doctor".
-type Examiner interface {
-	// Examine asks each server. One that doesn't answer is no error.
-	Examine(ctx context.Context) ([]Member, error)
+// A MemberLister is a Backend that can report the status of its servers.
+type MemberLister interface {
+	// Members queries each server. One that doesn't respond is no error.
+	Members(ctx context.Context) ([]Member, error)
 }
 
-// EventRecorder is a Backend whose platform shows events to operators, as Kubernetes does.
-type EventRecorder interface {
-	// RecordEvent publishes an event in the background, if it can. reason is one word in
-	// UpperCamelCase.
-	RecordEvent(reason, message string)
-}
-
-// Member is one server of the store as it was seen.
+// Member is the status of one server of the store.
 type Member struct {
 	Name    string
-	Silence string // why it didn't answer; "" when it did
-	Version string // "" when it is not known
-	Learner bool   // it has no vote
+	Error   string // why it has not responded; "" if it has
+	Version string // "" if unknown
+	Learner bool   // it doesn't vote
 	Alarms  []string
-	// Size of its data, and how large that may be, in bytes; 0: not known.
+	// Size is the size of its data and Quota the limit, in bytes; 0 if unknown.
 	Size, Quota int64
+}
+
+// An EventRecorder is a Backend whose platform shows events to operators, as Kubernetes does.
+type EventRecorder interface {
+	// RecordEvent publishes an event in the background, on a best-effort basis. reason is one word in UpperCamelCase.
+	RecordEvent(reason, message string)
 }

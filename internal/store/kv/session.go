@@ -6,8 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// Session is the lease of a candidate. It counts as lost, too, when the candidate's key
-// is gone.
+// Session is the lease of a candidate. It also counts as lost once the candidate's key is deleted.
 type Session struct {
 	Lease
 	key     string
@@ -31,8 +30,8 @@ func (s *Session) Renew(ctx context.Context) error {
 // Unwrap returns the lease inside the session.
 func (s *Session) Unwrap() Lease { return s.Lease }
 
-// BackendLease returns the lease that the backend granted: l itself, or the one inside
-// l, if that has a method Unwrap.
+// BackendLease returns the lease that the backend has granted: l itself, or the one that it wraps, if it has an Unwrap
+// method.
 func BackendLease(l Lease) Lease {
 	for {
 		outer, ok := l.(interface{ Unwrap() Lease })

@@ -1,6 +1,4 @@
-// Package open chooses and opens the store that the --store-* flags name. It
-// is the only place that knows every backend; the rest of the program sees a
-// kv.Backend.
+// Package open opens the backend that the --store-* flags select. It is the only package that imports every backend.
 package open
 
 import (
@@ -22,7 +20,7 @@ import (
 // DefaultTimeout is the request timeout where none is given, as in 0.17.
 const DefaultTimeout = 5 * time.Second
 
-// Config is what the --store-* flags say, as the user wrote it.
+// Config has the values of the --store-* flags.
 type Config struct {
 	Backend       string              // --store-backend
 	Endpoints     string              // --store-endpoints, comma separated; "" is the backend's default
@@ -50,8 +48,7 @@ func (c Config) kubernetesAccess() kubernetes.Access {
 	return kubernetes.Access{Kubeconfig: c.Kubeconfig, Context: c.KubeContext, Namespace: c.Namespace}
 }
 
-// Check reports what is wrong with the choice of backend, without opening
-// anything.
+// Check validates the combination of flags without opening anything.
 func (c Config) Check() error {
 	switch c.Backend {
 	case "":
@@ -63,15 +60,19 @@ func (c Config) Check() error {
 		return c.Password.Check(c.Username)
 	case "consul":
 		if c.Username != "" || c.Password.Given() {
-			return errors.New("--store-username and --store-password-file are etcd's; Consul has tokens (--store-token-file)")
+			return errors.New("--store-username and --store-password-file are etcd's; " +
+				"Consul has tokens (--store-token-file)")
 		}
 		return nil
 	case "etcd", "etcdv2":
-		return fmt.Errorf("store backend %q is not supported: the etcd v2 API is gone from etcd itself; use --store-backend etcdv3 (the data of 0.17's etcdv2 backend moves by \"stolonctl clusterdata read\" and \"write\")", c.Backend)
+		return fmt.Errorf("store backend %q is not supported: the etcd v2 API is gone from etcd itself; "+
+			"use --store-backend etcdv3 (the data of 0.17's etcdv2 backend moves by "+
+			"\"stolonctl clusterdata read\" and \"write\")", c.Backend)
 	case "kubernetes":
 		return c.checkKubernetes()
 	}
-	return fmt.Errorf("Unknown store backend: %q (--store-backend); use etcdv3, consul or kubernetes", c.Backend) // 0.17's words
+	//nolint:staticcheck // the message is 0.17's
+	return fmt.Errorf("Unknown store backend: %q (--store-backend); use etcdv3, consul or kubernetes", c.Backend)
 }
 
 func (c Config) checkKubernetes() error {
@@ -96,12 +97,13 @@ func (c Config) Addresses() ([]string, error) {
 	return strings.Split(cmp.Or(c.Endpoints, "127.0.0.1"), ","), nil // the default host of etcd and Consul
 }
 
-// Backend opens the store. It doesn't wait for it to answer: a store that is
-// away shows in the first request. Each error names the flag at fault.
+// Backend opens the store. It sends no request, so an unreachable store is no error. Each error names the flag at
+// fault.
 func Backend(c Config) (kv.Backend, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
+
 	var b kv.Backend
 	var err error
 	timeout := cmp.Or(c.Timeout, DefaultTimeout)
@@ -126,8 +128,8 @@ func Backend(c Config) (kv.Backend, error) {
 	return b, nil
 }
 
-// Prefix is what --store-prefix means to the backend: Consul's keys begin with
-// no slash, etcd tells such keys apart, and Kubernetes has namespaces instead.
+// Prefix returns the key prefix for the value of --store-prefix. Consul's keys never start with a slash, and Kubernetes
+// has namespaces instead.
 func (c Config) Prefix(prefix string) string {
 	switch c.Backend {
 	case "consul":

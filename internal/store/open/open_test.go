@@ -88,8 +88,8 @@ func TestBackend(t *testing.T) {
 		{"missing certificate", open.Config{Backend: "etcdv3", CertFile: "/no/such", KeyFile: key}, "--store-cert-file: open /no/such"},
 		{"missing key", open.Config{Backend: "etcdv3", CertFile: cert, KeyFile: "/no/such"}, "--store-key: open /no/such"},
 		{"missing CA", open.Config{Backend: "etcdv3", CAFile: "/no/such"}, "--store-ca-file: open /no/such"},
-		{"key that is none", open.Config{Backend: "etcdv3", CertFile: cert, KeyFile: junk}, "--store-key " + junk},
-		{"CA that is none", open.Config{Backend: "etcdv3", CAFile: junk}, "--store-ca-file " + junk + " holds no PEM certificate"},
+		{"invalid key", open.Config{Backend: "etcdv3", CertFile: cert, KeyFile: junk}, "--store-key " + junk},
+		{"invalid CA", open.Config{Backend: "etcdv3", CAFile: junk}, "--store-ca-file " + junk + " holds no PEM certificate"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -8,9 +8,8 @@ import (
 	"sync"
 )
 
-// authorities are the certificates that may have signed the store's. They are read from
-// their file for every connection, so that a changed file counts without a restart.
-// While the file is being replaced it may be empty; the last good content is used then.
+// authorities are the CAs of the store's certificate. Their file is read for every connection, so that a change needs
+// no restart. While it is being replaced it may be empty; then the last valid content is used.
 type authorities struct {
 	file string
 
@@ -18,8 +17,7 @@ type authorities struct {
 	last *x509.CertPool
 }
 
-// newAuthorities reads the file and returns its error, so that a mistake shows when the
-// process starts.
+// newAuthorities reads the file, so that a mistake is reported when the process starts.
 func newAuthorities(file string) (*authorities, error) {
 	pool, err := readAuthorities(file)
 	if err != nil {
@@ -38,9 +36,8 @@ func (a *authorities) get() *x509.CertPool {
 	return a.last
 }
 
-// verifier returns a function for tls.Config.VerifyConnection. It does what crypto/tls
-// does with Config.RootCAs, which can't change. host is the host that was dialled: the
-// state of the connection names it only if it isn't an address.
+// verifier returns a function for tls.Config.VerifyConnection. It replaces the verification by Config.RootCAs, which
+// can't be changed. host is the dialled host: the connection state lacks it if it is an IP address.
 func (a *authorities) verifier(host string) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
 		opts := x509.VerifyOptions{Roots: a.get(), DNSName: host, Intermediates: x509.NewCertPool()}

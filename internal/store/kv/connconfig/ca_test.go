@@ -13,8 +13,7 @@ import (
 	"stolon/tests/certs"
 )
 
-// handshake connects to a server with this certificate by what endpoint's
-// configuration says.
+// handshake connects with conf to a server that has this certificate.
 func handshake(t *testing.T, conf *tls.Config, host, cert, key string) error {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(cert, key)
@@ -28,7 +27,7 @@ func handshake(t *testing.T, conf *tls.Config, host, cert, key string) error {
 	defer l.Close()
 	go func() {
 		if server, err := l.Accept(); err == nil {
-			_, _ = io.Copy(io.Discard, server) // the client tells how it went
+			_, _ = io.Copy(io.Discard, server) // the client reports the result
 			server.Close()
 		}
 	}()

@@ -7,10 +7,8 @@ import (
 	"sync"
 )
 
-// clientCert is the client's certificate with its key, read from their files for every
-// connection, so that renewed ones count without a restart. While the files are being
-// replaced they may not match; the last pair that did is used then, as it is good until
-// it expires.
+// clientCert is the client's certificate and key. Their files are read for every connection, so that a renewal needs no
+// restart. While they are being replaced they may not match; then the last valid pair is used.
 type clientCert struct {
 	certFile, keyFile string
 
@@ -18,8 +16,7 @@ type clientCert struct {
 	last *tls.Certificate
 }
 
-// newClientCert reads the files and returns their error, so that a mistake shows when
-// the process starts.
+// newClientCert reads the files, so that a mistake is reported when the process starts.
 func newClientCert(certFile, keyFile string) (*clientCert, error) {
 	cert, err := readClientCert(certFile, keyFile)
 	if err != nil {
@@ -28,7 +25,7 @@ func newClientCert(certFile, keyFile string) (*clientCert, error) {
 	return &clientCert{certFile: certFile, keyFile: keyFile, last: cert}, nil
 }
 
-// get returns the present certificate; it is meant for tls.Config.GetClientCertificate.
+// get implements tls.Config.GetClientCertificate.
 func (c *clientCert) get(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	cert, err := readClientCert(c.certFile, c.keyFile)
 	c.mu.Lock()

@@ -1,5 +1,5 @@
-// Package connconfig says how a store is reached: what --store-endpoints and the TLS
-// flags mean, which is the same for every backend. It opens no connection.
+// Package connconfig parses --store-endpoints and the TLS and password flags, which mean the same for every backend. It
+// opens no connection.
 package connconfig
 
 import (
@@ -42,22 +42,22 @@ func Endpoints(s string) (endpoints []string, https bool, err error) {
 	return endpoints, scheme == "https", nil
 }
 
-// TLS is what the flags say about certificates.
+// TLS has the TLS flags.
 type TLS struct {
-	CertFile   string // --store-cert-file, the client's certificate; with KeyFile or without it neither
+	CertFile   string // --store-cert-file; requires KeyFile
 	KeyFile    string // --store-key
-	CAFile     string // --store-ca-file: who signed the store's; "" is the system's roots
+	CAFile     string // --store-ca-file; "" selects the system's CAs
 	SkipVerify bool   // --store-skip-tls-verify
 }
 
-// Config is for connections to an endpoint. It reads the files that the flags
-// name, also when nothing is reached by https: a wrong flag is wrong either way.
+// Config returns the configuration for connections to an endpoint. It reads the files even for an http endpoint, so
+// that a wrong flag is always reported.
 func (c TLS) Config(endpoint string) (*tls.Config, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("--store-endpoints: %w", err)
 	}
-	conf := &tls.Config{InsecureSkipVerify: c.SkipVerify} // asked for by name
+	conf := &tls.Config{InsecureSkipVerify: c.SkipVerify}
 	switch {
 	case c.CertFile != "" && c.KeyFile == "":
 		return nil, errors.New("--store-cert-file is given without --store-key; a client certificate needs both")

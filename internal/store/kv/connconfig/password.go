@@ -9,11 +9,11 @@ import (
 	"stolon/internal/log"
 )
 
-// A Password is a user's, in a file that may change or given as it is.
+// A Password is a user's password, either in a file that may change or as a value.
 type Password struct {
 	File     string     // --store-password-file
-	Value    log.Secret // of the environment
-	Variable string     // where Value comes from
+	Value    log.Secret // from the environment
+	Variable string     // the name of that variable
 }
 
 // Given reports whether a password was given.
@@ -40,8 +40,7 @@ func (p Password) Check(user string) error {
 	return nil
 }
 
-// Read returns the password; one in a file is read again each time, without the newline
-// at its end.
+// Read returns the password. A file is read again each time; its trailing newline is removed.
 func (p Password) Read() (log.Secret, error) {
 	if p.File == "" {
 		return p.Value, nil

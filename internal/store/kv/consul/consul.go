@@ -1,8 +1,7 @@
-// Package consul is the store on Consul's KV with sessions, in the layout of
-// 0.17. It talks to one agent and keeps no state of its own.
+// Package consul implements kv.Backend on Consul's KV store and sessions, with the layout of 0.17. It connects to one
+// agent.
 //
-// Start with Open; attempts (attempt.go) is the way of every request, watch.go
-// and election.go are the two things that last.
+// Start with Open. Every request goes through requestWithRetries in retry.go.
 package consul
 
 import (
@@ -18,11 +17,10 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// lockFlag marks keys that Consul's own lock recipe may take, as 0.17 does it
-// with every key.
+// lockFlag marks keys that Consul's lock recipe may acquire. 0.17 sets it on every key.
 const lockFlag = api.LockFlagValue
 
-// consistent makes a read go through the quorum.
+// consistent returns the options of a linearizable read.
 func consistent(ctx context.Context) *api.QueryOptions {
 	return (&api.QueryOptions{RequireConsistent: true}).WithContext(ctx)
 }
@@ -37,13 +35,12 @@ func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	if err != nil || pair == nil {
 		return nil, err
 	}
-	found := toKV(pair)
+	found := toPair(pair)
 	return &found, nil
 }
 
-// List implements kv.Backend. Some minutes after a key was deleted Consul
-// forgets that, and then the snapshot may have the lesser revision of what is
-// left.
+// List implements kv.Backend. Consul discards the tombstone of a deleted key after some minutes, and then the
+// snapshot's revision may decrease to that of the remaining keys.
 func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
 	var snap kv.Snapshot
 	_, err := b.requestWithRetries(ctx, "list "+prefix, func(ctx context.Context) (err error) {
@@ -53,9 +50,8 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 	return snap, err
 }
 
-// listReadable lists the keys below prefix. Consul leaves out what the token may not read, and
-// says so from 1.11 on only. So where it answers with nothing, one key is asked for,
-// which it refuses then: a store that hides all must not be taken for an empty one.
+// listReadable lists the keys below prefix, and fails if the token may not read them all. Consul omits such keys, and
+// reports that only since 1.11. So an empty result is verified by reading one key, which would be denied.
 func (b *Backend) listReadable(prefix string, q *api.QueryOptions) (kv.Snapshot, error) {
 	pairs, meta, err := b.client.KV().List(prefix, q)
 	if err == nil && len(pairs) == 0 {
@@ -70,11 +66,10 @@ func (b *Backend) listReadable(prefix string, q *api.QueryOptions) (kv.Snapshot,
 	return toSnapshot(pairs, meta), nil
 }
 
-// Commit implements kv.Backend. Consul takes up to 64 steps, two for each
-// put, and 512 KiB of JSON, in which values are a third longer.
+// Commit implements kv.Backend. Consul accepts up to 64 operations, of which each put needs two, and 512 KiB of JSON,
+// in which values are a third longer.
 //
-// As with etcd, a commit whose answer is lost is sent again, which is as safe
-// as the single try; but its failure may then come from the first try.
+// As with etcd, a commit whose response is lost is repeated. If that fails, the first attempt may be the cause.
 func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	what := "commit"
 	if len(ops) > 0 {
@@ -84,6 +79,7 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 	if err != nil {
 		return 0, fmt.Errorf("consul: %s: %w", what, err)
 	}
+
 	var revision int64
 	lost, err := b.requestWithRetries(ctx, what, func(ctx context.Context) error {
 		revision, err = b.txn(ctx, txn, len(conds))
@@ -114,9 +110,8 @@ func (b *Backend) absenceFails(ctx context.Context, conds []kv.Condition) bool {
 	return false
 }
 
-// transaction makes Consul's steps of a commit. Each put deletes its key first:
-// a key that is only written over stays with the session that held it,
-// and one that is held can't be taken.
+// transaction returns Consul's operations for a commit. Each put deletes its key first, because an overwritten key
+// would stay locked by its session, and a locked key can't be acquired.
 func transaction(conds []kv.Condition, ops []kv.Op) (api.TxnOps, error) {
 	var txn api.TxnOps
 	add := func(op api.KVTxnOp) { txn = append(txn, &api.TxnOp{KV: &op}) }
@@ -130,6 +125,7 @@ func transaction(conds []kv.Condition, ops []kv.Op) (api.TxnOps, error) {
 			add(api.KVTxnOp{Verb: api.KVCheckIndex, Key: c.Key, Index: uint64(c.Revision)})
 		}
 	}
+
 	written := map[string]bool{}
 	for _, op := range ops {
 		if written[op.Key] {
@@ -148,8 +144,8 @@ func transaction(conds []kv.Condition, ops []kv.Op) (api.TxnOps, error) {
 	return txn, nil
 }
 
-// txn sends a transaction whose first steps are conditions. It returns the
-// revision of what it wrote. A refusal means that nothing was done.
+// txn sends a transaction that begins with the given number of conditions, and returns the revision of its writes.
+// After a *refusal nothing was written.
 func (b *Backend) txn(ctx context.Context, txn api.TxnOps, conditions int) (int64, error) {
 	ok, resp, _, err := b.client.Txn().Txn(txn, consistent(ctx))
 	if err != nil {
@@ -158,6 +154,7 @@ func (b *Backend) txn(ctx context.Context, txn api.TxnOps, conditions int) (int6
 	if !ok {
 		return 0, refused(resp.Errors, conditions)
 	}
+
 	var revision uint64
 	for _, r := range resp.Results {
 		if r.KV != nil { // conditions are here too, with older revisions
@@ -170,12 +167,12 @@ func (b *Backend) txn(ctx context.Context, txn api.TxnOps, conditions int) (int6
 // errLockDelay reports a key whose session ended a moment ago.
 var errLockDelay = errors.New("the key's last session has just ended")
 
-// A refusal is Consul's answer that it did nothing.
+// A refusal reports that Consul has rolled a transaction back.
 type refusal struct{ error }
 
 func (r *refusal) Unwrap() error { return r.error }
 
-// refused reports why a transaction was not done.
+// refused returns the error of a transaction that was rolled back.
 func refused(errs api.TxnErrors, conditions int) error {
 	var what []string
 	cause := kv.ErrConflict
@@ -185,7 +182,7 @@ func refused(errs api.TxnErrors, conditions int) error {
 		case strings.Contains(e.What, "lock delay"):
 			return errLockDelay
 		case strings.Contains(e.What, "Permission denied"):
-			return &statusError{http.StatusForbidden, e.What} // as of other requests
+			return &statusError{http.StatusForbidden, e.What} // as for other requests
 		case e.OpIndex < conditions:
 			return &refusal{kv.ErrConflict}
 		case strings.Contains(e.What, "invalid session"):
@@ -200,24 +197,23 @@ func refused(errs api.TxnErrors, conditions int) error {
 	return &refusal{cause}
 }
 
-func toKV(p *api.KVPair) kv.Pair {
+func toPair(p *api.KVPair) kv.Pair {
 	return kv.Pair{Key: p.Key, Value: p.Value, Revision: int64(p.ModifyIndex)}
 }
 
 func toSnapshot(pairs api.KVPairs, meta *api.QueryMeta) kv.Snapshot {
 	snap := kv.Snapshot{Revision: int64(meta.LastIndex)}
 	for _, p := range pairs {
-		snap.KVs = append(snap.KVs, toKV(p))
+		snap.KVs = append(snap.KVs, toPair(p))
 	}
 	return snap
 }
 
 const (
-	// lockDelay is how long a key can't be taken after its session was lost:
-	// the least there is. Conditions and revisions protect our writes.
+	// lockDelay is how long a key can't be acquired after its session was invalidated. It is the minimum, because
+	// conditions protect the writes.
 	lockDelay = time.Millisecond
-	// shortTTL is what Consul says of a TTL below its session_ttl_min, and
-	// minTTL what that is unless configured otherwise.
+	// shortTTL is Consul's error for a TTL below its session_ttl_min, and minTTL is the default of that.
 	shortTTL = "Invalid Session TTL"
 	minTTL   = 10 * time.Second
 )
@@ -228,11 +224,11 @@ type lease struct {
 	id string
 }
 
-// Grant implements kv.Backend. Consul ends a session at some moment between
-// its TTL and twice that. It has a least TTL, which is taken for shorter ones.
+// Grant implements kv.Backend. Consul invalidates a session between its TTL and twice that. A TTL below Consul's
+// minimum is raised.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
-	// Nothing but its TTL ends the session: with Consul's usual check of the
-	// agent's node it could end while its holder still counts on it.
+	// Only its TTL ends the session. With the default health check of the agent's node, it could end while its holder
+	// still relies on it.
 	l, err := b.newSession(ctx, ttl, b.client.Session().CreateNoChecks)
 	if err != nil {
 		return nil, err
@@ -240,9 +236,10 @@ func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error
 	return l, nil
 }
 
-type create func(*api.SessionEntry, *api.WriteOptions) (string, *api.WriteMeta, error)
+// createFunc is a method of api.Session that creates a session.
+type createFunc func(*api.SessionEntry, *api.WriteOptions) (string, *api.WriteMeta, error)
 
-func (b *Backend) newSession(ctx context.Context, ttl time.Duration, create create) (*lease, error) {
+func (b *Backend) newSession(ctx context.Context, ttl time.Duration, create createFunc) (*lease, error) {
 	if ttl <= 0 {
 		return nil, fmt.Errorf("consul: grant a lease: ttl %s is not positive", ttl)
 	}
@@ -283,8 +280,7 @@ func (l *lease) Revoke(ctx context.Context) error {
 	return err
 }
 
-// sessionID tells the session of an op or condition. A lease of another
-// backend is a broken promise inside the program.
+// sessionID returns the session of a lease. It panics if the lease is another backend's.
 func sessionID(l kv.Lease) string {
 	if l, ok := kv.BackendLease(l).(*lease); ok {
 		return l.id

@@ -12,9 +12,8 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// candidate takes part in the election by Consul's lock recipe, as 0.17 does: the
-// session that holds the key at the prefix leads. The recipe is written by hand because
-// the library's renews its session in the background, also for a leader that is stuck.
+// candidate implements Consul's lock recipe, which 0.17 uses: the session that holds the key at the prefix leads. The
+// library's implementation isn't used because it renews the session in the background, even for a leader that is stuck.
 type candidate struct {
 	b       *Backend
 	key     string
@@ -31,8 +30,8 @@ type candidate struct {
 func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
 	entry, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	// With Consul's check of the agent's node: it tells a lost machine sooner
-	// than the TTL, and a leader deposed for nothing costs nothing.
+	// This session has the health check of the agent's node. That detects a lost machine sooner than the TTL, and deposing
+	// a leader by mistake is harmless.
 	l, err := b.newSession(entry, ttl, b.client.Session().Create)
 	if err != nil {
 		return nil, fmt.Errorf("enter the election: %w", err)
@@ -41,16 +40,17 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 		b: b, key: prefix, uid: uid, lease: l, session: kv.NewSession(l, prefix),
 		elected: make(chan struct{}), done: make(chan struct{}),
 	}
+
 	held, err := c.lockKey(entry)
 	if err != nil {
-		// The key may have been taken. Without its session it goes; should
-		// this fail too, when the TTL is over.
+		// The key may have been acquired. Destroying the session deletes it; if that fails too, the session expires.
 		b.work.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = l.Revoke(ctx) })
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 	if held {
 		close(c.elected)
 	}
+
 	ctx, c.stop = context.WithCancel(ctx)
 	if !b.work.Go(ctx, func(ctx context.Context) { c.followKey(ctx, held) }) {
 		c.stop()
@@ -59,7 +59,7 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 	return c, nil
 }
 
-// lockKey takes the key if no session holds it, and reports whether it did.
+// lockKey acquires the key if no session holds it, and reports whether it did.
 func (c *candidate) lockKey(ctx context.Context) (bool, error) {
 	txn := api.TxnOps{{KV: &api.KVTxnOp{Verb: api.KVLock, Key: c.key, Value: []byte(c.uid), Flags: lockFlag, Session: c.lease.id}}}
 	_, err := c.b.requestWithRetries(ctx, "take "+c.key, func(ctx context.Context) error {
@@ -87,9 +87,10 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 		})
 		if err != nil {
 			index = 0
-			mono.Sleep(ctx, retryWatch)
+			mono.Sleep(ctx, watchRetryInterval)
 			continue
 		}
+
 		index = int64(meta.LastIndex)
 		mine := pair != nil && pair.Session == c.lease.id
 		switch {
@@ -104,7 +105,7 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 				c.session.Lose()
 				return
 			}
-			index = 0 // look who has it
+			index = 0 // read the holder at once
 			mono.Sleep(ctx, lockDelay)
 		}
 	}

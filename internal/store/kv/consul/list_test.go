@@ -8,13 +8,12 @@ import (
 	"time"
 )
 
-// Consul leaves out of a list what the token may not read. It must not be taken for a
-// store that holds less than it does.
-func TestAListThatConsulHasFilteredIsNone(t *testing.T) {
+// Consul omits the keys that the token may not read. That must not look like a store with fewer keys.
+func TestFilteredListIsAnError(t *testing.T) {
 	const keys = `[{"Key":"c/ext/history","Value":"e30=","ModifyIndex":7}]`
 	tests := []struct {
 		name, list string // "" is none
-		filtered   bool   // says Consul, from 1.11 on
+		filtered   bool   // as Consul reports since 1.11
 		get        int    // status of a read of one key
 		denied     bool
 	}{
@@ -54,9 +53,8 @@ func TestAListThatConsulHasFilteredIsNone(t *testing.T) {
 	}
 }
 
-// Another server answers that there is no such page. That must not look like a store without a
-// cluster.
-func TestAnotherServerIsNotTakenForAnEmptyStore(t *testing.T) {
+// Another server's 404 must not look like a store without a cluster.
+func TestOtherServerIsNotAnEmptyStore(t *testing.T) {
 	etcd := httptest.NewServer(http.NotFoundHandler())
 	defer etcd.Close()
 	b, err := Open(Config{Endpoint: etcd.URL, Timeout: time.Second})

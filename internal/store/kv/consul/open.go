@@ -2,14 +2,12 @@ package consul
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -18,17 +16,16 @@ import (
 	"stolon/internal/store/kv/connconfig"
 )
 
-// DefaultEndpoint is where Consul is looked for when nothing is said, as in 0.17.
+// DefaultEndpoint is the default of --store-endpoints, as in 0.17.
 const DefaultEndpoint = "http://127.0.0.1:8500"
 
-// Config says where Consul is and how to reach it.
+// Config configures a Backend.
 type Config struct {
 	Endpoint string        // one agent's host:port, http:// or https:// URL; "" is DefaultEndpoint
 	Timeout  time.Duration // of one request
 	TLS      connconfig.TLS
-	// TokenFile holds the ACL token; it is read for every request, so that a
-	// renewed one is used without a restart. "" leaves the token, like other
-	// settings of Consul's clients, to their environment: CONSUL_HTTP_TOKEN,
+	// TokenFile holds the ACL token. It is read for every request, so that a new token needs no restart. If it is empty,
+	// the token comes from the environment, like the other settings of Consul's clients: CONSUL_HTTP_TOKEN,
 	// CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_AUTH, CONSUL_NAMESPACE.
 	TokenFile string
 }
@@ -41,10 +38,8 @@ type Backend struct {
 	timeout  time.Duration
 	work     kv.Background
 
-	mu sync.Mutex
-	// connected ends when a request fails for want of an answer; see watch.go.
-	connected context.Context
-	interrupt context.CancelFunc
+	// blockingQueries are interrupted when a request gets no response.
+	blockingQueries kv.Interrupter
 }
 
 var _ kv.Backend = (*Backend)(nil)
@@ -72,9 +67,10 @@ func Open(c Config) (*Backend, error) {
 			return nil, err
 		}
 	}
+
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSClientConfig = tlsConfig
-	// Not HTTP/2: all requests would share a connection that hangs.
+	// With HTTP/2, all requests would share a connection that hangs.
 	t.Protocols = new(http.Protocols)
 	t.Protocols.SetHTTP1(true)
 	t.MaxIdleConnsPerHost = t.MaxIdleConns
@@ -82,8 +78,8 @@ func Open(c Config) (*Backend, error) {
 		t.Proxy = nil // as 0.17
 	}
 	b := &Backend{endpoint: endpoints[0], timeout: c.Timeout, http: &http.Client{Transport: &transport{next: t, tokenFile: tokenFile}}}
-	b.connected, b.interrupt = context.WithCancel(context.Background())
-	conf := api.DefaultConfig() // what the environment says
+
+	conf := api.DefaultConfig() // reads the environment
 	conf.Scheme, conf.Address, _ = strings.Cut(endpoints[0], "://")
 	conf.HttpClient = b.http
 	if b.client, err = api.NewClient(conf); err != nil {
@@ -95,21 +91,19 @@ func Open(c Config) (*Backend, error) {
 // Close implements kv.Backend.
 func (b *Backend) Close() error {
 	b.work.Close()
-	b.mu.Lock()
-	b.interrupt()
-	b.mu.Unlock()
+	b.blockingQueries.Interrupt()
 	b.http.CloseIdleConnections()
 	return nil
 }
 
-// A transport adds the token and makes an error of what is no answer to the question:
-// the library would tell these in as many ways as it has calls.
+// A transport adds the token to each request, and turns unexpected HTTP statuses into a *statusError. The library
+// reports them differently for each call.
 type transport struct {
 	next      *http.Transport
 	tokenFile string
 }
 
-// A statusError is an HTTP status that answers nothing.
+// A statusError is an unexpected HTTP status.
 type statusError struct {
 	code int
 	text string
@@ -125,19 +119,21 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		req = req.Clone(req.Context()) // a RoundTripper leaves its request as it is
+		req = req.Clone(req.Context()) // a RoundTripper must not modify its request
 		req.Header.Set("X-Consul-Token", token)
 	}
 	resp, err := t.next.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
+
 	// Another server's "not found", such as etcd's, must not look like a store without data.
-	if resp.StatusCode == http.StatusNotFound && req.Method == http.MethodGet &&
-		strings.HasPrefix(req.URL.Path, "/v1/kv/") && resp.Header.Get("X-Consul-Index") == "" {
-		resp.Body.Close()
-		return nil, &statusError{resp.StatusCode, "it is not Consul that answers; check --store-backend and --store-endpoints"}
+	readsKey := req.Method == http.MethodGet && strings.HasPrefix(req.URL.Path, "/v1/kv/")
+	if readsKey && resp.StatusCode == http.StatusNotFound && resp.Header.Get("X-Consul-Index") == "" {
+		_ = resp.Body.Close()
+		return nil, &statusError{resp.StatusCode, "the server is not Consul; check --store-backend and --store-endpoints"}
 	}
+
 	switch resp.StatusCode {
 	case http.StatusOK, http.StatusNotFound, http.StatusConflict:
 		return resp, nil
@@ -150,7 +146,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, &statusError{resp.StatusCode, string(text)}
 }
 
-// CloseIdleConnections is for http.Client's.
+// CloseIdleConnections is called by the method of http.Client.
 func (t *transport) CloseIdleConnections() { t.next.CloseIdleConnections() }
 
 func readToken(file string) (string, error) {
@@ -165,5 +161,5 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// A tokenError is the user's to mend: the same request fares no better later.
+// A tokenError reports an unusable token file. It is not retryable.
 type tokenError struct{ error }

@@ -10,27 +10,25 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/consul/api"
+
 	"stolon/internal/mono"
 	"stolon/internal/store/kv"
-
-	"github.com/hashicorp/consul/api"
 )
 
-// retryPause lies between two attempts of a request.
-const retryPause = 100 * time.Millisecond
+// retryInterval is the delay between two attempts of a request.
+const retryInterval = 100 * time.Millisecond
 
-// requestWithRetries does one request within the request timeout. It tries again when
-// an attempt failed for a reason that may have gone by then: no connection, or no
-// leader. Each attempt gets half of the time that is left, and at least a tenth of the
-// whole, as a connection that died unnoticed answers nothing and the next attempt opens
-// a new one.
+// requestWithRetries makes a request within the request timeout, and repeats it after a transient error such as a
+// missing connection or leader. Each attempt gets half of the remaining time, and at least a tenth of the timeout,
+// because a dead connection never responds and the next attempt opens a new one.
 //
-// lost reports whether an earlier attempt ended without an answer, so that it may have
-// been carried out as well.
+// lost reports that an earlier attempt got no response, so that it may have been applied too.
 func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(context.Context) error) (lost bool, err error) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
+
 	var last error
 	for {
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -49,15 +47,16 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(c
 		if !isRetryable(err) {
 			return lost, fmt.Errorf("consul: %s: %w", what, withAdvice(err))
 		}
+
 		if !errors.As(err, new(*statusError)) {
-			b.interruptWaiting()
-			b.http.CloseIdleConnections() // they may lead nowhere either
+			b.blockingQueries.Interrupt()
+			b.http.CloseIdleConnections() // they may be dead too
 		}
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
-			last = err // the end of the time is less telling than what came before
+			last = err // a timeout is less informative than an earlier error
 		}
-		lost = lost || !neverDone(err)
-		mono.Sleep(ctx, retryPause)
+		lost = lost || !neverApplied(err)
+		mono.Sleep(ctx, retryInterval)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return lost, b.timeoutError(what, time.Since(start), last)
 		}
@@ -69,34 +68,37 @@ func isRetryable(err error) bool {
 	var status *statusError
 	switch {
 	case errors.As(err, &status):
-		// Consul tells a missing leader and a wrong request by the same status.
-		return (status.code >= 500 || status.code == http.StatusTooManyRequests) && !strings.Contains(status.text, shortTTL)
+		// Consul reports a missing leader and an invalid TTL with the same status.
+		transient := status.code >= 500 || status.code == http.StatusTooManyRequests
+		return transient && !strings.Contains(status.text, shortTTL)
 	case errors.Is(err, errLockDelay):
 		return true
-	case errors.As(err, new(*refusal)), errors.As(err, new(*tokenError)), errors.As(err, new(*tls.CertificateVerificationError)), tlsAlert(err):
+	case errors.As(err, new(*refusal)), errors.As(err, new(*tokenError)):
+		return false
+	case errors.As(err, new(*tls.CertificateVerificationError)), tlsAlert(err):
 		return false
 	}
 	return true // no connection, or one that broke
 }
 
-// neverDone reports whether the request surely had no effect.
-func neverDone(err error) bool {
+// neverApplied reports whether the request has certainly had no effect.
+func neverApplied(err error) bool {
 	var status *statusError
 	if errors.As(err, &status) {
 		return status.code == http.StatusTooManyRequests || strings.Contains(status.text, "No cluster leader")
 	}
 	var op *net.OpError
-	return errors.Is(err, errLockDelay) || errors.As(err, &op) && op.Op == "dial"
+	return errors.Is(err, errLockDelay) || (errors.As(err, &op) && op.Op == "dial")
 }
 
-// tlsAlert reports whether the other side ended the handshake, as it does with
-// a client that has no certificate or the wrong one.
+// tlsAlert reports whether the server has aborted the handshake, as it does if the client's certificate is missing or
+// invalid.
 func tlsAlert(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "remote error"
 }
 
-// withAdvice adds to the error what the operator should look at.
+// withAdvice adds what the operator should check to an error.
 func withAdvice(err error) error {
 	var status *statusError
 	switch {
@@ -105,7 +107,7 @@ func withAdvice(err error) error {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("the certificate of Consul is not trusted; check --store-ca-file: %w", err)
 	case tlsAlert(err):
-		return fmt.Errorf("Consul refuses the client's certificate; check --store-cert-file and --store-key: %w", err) // a name
+		return fmt.Errorf("the client's certificate was rejected; check --store-cert-file and --store-key: %w", err)
 	}
 	return err
 }
@@ -117,11 +119,13 @@ func (b *Backend) timeoutError(what string, after time.Duration, cause error) er
 	if !errors.Is(cause, context.DeadlineExceeded) {
 		text = ": " + shortReason(cause)
 	}
-	return &kv.NoAnswerError{Text: fmt.Sprintf("consul %s does not answer within %s%s; check --store-endpoints and that Consul has a leader (%s)",
-		b.endpoint, max(after.Round(100*time.Millisecond), 100*time.Millisecond), text, what)}
+
+	const format = "consul %s does not answer within %s%s; check --store-endpoints and that Consul has a leader (%s)"
+	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	return &kv.NoAnswerError{Text: fmt.Sprintf(format, b.endpoint, after, text, what)}
 }
 
-// shortReason returns the helpful part of the cause, without the URL of the request.
+// shortReason returns the cause without the URL of the request.
 func shortReason(cause error) string {
 	var op *net.OpError
 	if errors.As(cause, &op) {

@@ -15,32 +15,31 @@ import (
 	"stolon/internal/store/kv/connconfig"
 )
 
-// retryLogin is how long a refused password isn't tried again. etcd works for
-// a tenth of a second on each try, and all watches of all processes would ask.
-const retryLogin = 3 * time.Second
+// loginRetryInterval is how long a rejected password is not tried again. Each attempt costs etcd a tenth of a second,
+// and every watch of every process would make one.
+const loginRetryInterval = 3 * time.Second
 
-// login is a user of etcd, and the tokens that each member gave for its password. A
-// member forgets its tokens after a time and when it restarts.
+// login holds the credentials of an etcd user, and the token that each member has issued for them. Tokens expire, and a
+// member forgets them when it restarts.
 //
-// etcd's own client does this too. But it asks for the first token when it is created,
-// so that no process could start while etcd is away; it keeps the first password; and
-// it renews no token for the streams that are opened here by hand.
+// clientv3 can do this too, but it authenticates when it is created, so that no process could start while etcd is down.
+// It also never rereads the password, and doesn't renew the token for the streams that this package opens.
 type login struct {
 	user          string
 	password      connconfig.Password
-	tokenRequests []chan struct{} // holds a value while that member is asked for a token
+	tokenRequests []chan struct{} // by member; a semaphore for its authentication
 
 	mu           sync.Mutex
-	tokens       map[int64]string // by member; "" where etcd asks for no user
+	tokens       map[int64]string // by member; "" if authentication is disabled
 	lastAccepted log.Secret
-	// refusal is what etcd said to these passwords, at that time.
+	// refusal is etcd's last rejection of refusedPasswords.
 	refusal          error
 	refusedPasswords [2]log.Secret
 	refusedAt        time.Time
 }
 
-// newLogin reads the password and returns its error, so that a mistake shows when the
-// process starts.
+// newLogin returns nil if there is no user. It reads the password, so that a mistake is reported when the process
+// starts.
 func newLogin(user string, password connconfig.Password, members int) (*login, error) {
 	if err := password.Check(user); err != nil {
 		return nil, err
@@ -63,17 +62,16 @@ type notSentError struct{ error }
 
 func (e *notSentError) Unwrap() error { return e.error }
 
-// requestWithToken sends a request to a member with a token. If the member no longer
-// knows the token, it gets a new one and sends the request again: such a refusal means
-// that nothing was done. l is nil without a user; a client that is known by its
-// certificate can be refused, too, while users change.
-func (l *login) requestWithToken(ctx context.Context, member int64, c *clientv3.Client, request func(context.Context, *clientv3.Client) error) error {
+// requestWithToken sends a request to a member with its token. If the token is rejected, which means that nothing was
+// applied, it gets a new one and repeats the request. l is nil without a user; a client that is authenticated by its
+// certificate can also be rejected while users are changed.
+func (l *login) requestWithToken(ctx context.Context, member int64, c *clientv3.Client, do request) error {
 	for again := false; ; again = true {
 		token, err := l.token(ctx, member, c)
 		if err != nil {
 			return &notSentError{err}
 		}
-		err = rpctypes.Error(request(withToken(ctx, token), c))
+		err = rpctypes.Error(do(withToken(ctx, token), c))
 		if !isTokenRefused(err) {
 			return err
 		}
@@ -92,14 +90,14 @@ func withToken(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 }
 
-// isTokenRefused reports whether etcd refused the request for want of a valid token. A
-// request has none when etcd has begun to ask for users in the meantime.
+// isTokenRefused reports whether etcd has rejected the request for lack of a valid token. A request has none if
+// authentication was enabled in the meantime.
 func isTokenRefused(err error) bool {
 	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
 }
 
-// token returns the token for the member, "" where etcd asks for no user. Only one
-// goroutine at a time asks a member for a token; the others wait for it.
+// token returns the token for the member, or "" if authentication is disabled. Only one goroutine at a time
+// authenticates with a member; the others wait for it.
 func (l *login) token(ctx context.Context, member int64, c *clientv3.Client) (string, error) {
 	if l == nil {
 		return "", nil
@@ -107,6 +105,7 @@ func (l *login) token(ctx context.Context, member int64, c *clientv3.Client) (st
 	if token, ok := l.knownToken(member); ok {
 		return token, nil
 	}
+
 	select {
 	case l.tokenRequests[member] <- struct{}{}:
 		defer func() { <-l.tokenRequests[member] }()
@@ -116,6 +115,7 @@ func (l *login) token(ctx context.Context, member int64, c *clientv3.Client) (st
 	if token, ok := l.knownToken(member); ok {
 		return token, nil
 	}
+
 	token, err := l.authenticate(ctx, c)
 	if err != nil && !errors.Is(err, rpctypes.ErrAuthNotEnabled) {
 		return "", err
@@ -153,6 +153,7 @@ func (l *login) authenticate(ctx context.Context, c *clientv3.Client) (string, e
 	if err != nil {
 		return "", err
 	}
+
 	var refusal error
 	for _, p := range passwords {
 		if p == "" {
@@ -161,7 +162,8 @@ func (l *login) authenticate(ctx context.Context, c *clientv3.Client) (string, e
 		resp, err := c.Authenticate(ctx, l.user, string(p))
 		err = rpctypes.Error(err)
 		if errors.Is(err, rpctypes.ErrAuthFailed) {
-			refusal = &passwordRefusedError{fmt.Sprintf("etcd refuses user %q with the password given; check --store-username and %s", l.user, l.password.Source()), err}
+			const format = "etcd refuses user %q with the password given; check --store-username and %s"
+			refusal = &passwordRefusedError{text: fmt.Sprintf(format, l.user, l.password.Source()), cause: err}
 			continue
 		}
 		if err != nil {
@@ -174,7 +176,9 @@ func (l *login) authenticate(ctx context.Context, c *clientv3.Client) (string, e
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refusal, l.refusedPasswords, l.refusedAt = refusal, passwords, time.Now()
+	l.refusal = refusal
+	l.refusedPasswords = passwords
+	l.refusedAt = time.Now()
 	return "", refusal
 }
 
@@ -190,7 +194,7 @@ func (l *login) passwordsToTry() (passwords [2]log.Secret, err error) {
 	switch {
 	case err != nil && l.lastAccepted == "":
 		return passwords, err
-	case l.refusal != nil && l.refusedPasswords == passwords && time.Since(l.refusedAt) < retryLogin:
+	case l.refusal != nil && l.refusedPasswords == passwords && time.Since(l.refusedAt) < loginRetryInterval:
 		return passwords, l.refusal
 	}
 	return passwords, nil

@@ -12,32 +12,33 @@ import (
 )
 
 const (
-	// believeAfter is for how long the cluster that is known must not have answered before
-	// the next one that does is believed to have taken its place, as when a single member
-	// was restored. Most endpoints must not say then that they still belong to the known one.
-	believeAfter = 30 * time.Second
-	// voteLimit bounds a vote of the endpoints, and votePause lies at least between two.
-	voteLimit, votePause = time.Second, 3 * time.Second
+	// replacementTimeout is how long the known cluster must not have responded before another one is accepted in its
+	// place, as after the restore of a single member. A majority of the endpoints for the known one still overrides that.
+	replacementTimeout = 30 * time.Second
+	// voteTimeout limits a vote of the endpoints.
+	voteTimeout = time.Second
+	// minVoteInterval is the shortest time between two votes.
+	minVoteInterval = 3 * time.Second
 )
 
-// identity is the etcd cluster that the endpoints belong to, by the id in its answers. An
-// endpoint can come to lead elsewhere: to an etcd that was reinstalled and runs by
-// itself, or to one that was left out of a move. What that one holds must not be taken
-// for the truth.
+// identity is the etcd cluster to which the endpoints belong, by the ID in its responses. An endpoint may come to
+// belong to another one: an etcd that was reinstalled and runs alone, or one that was left out of a migration. The data
+// of such an endpoint must be ignored.
 type identity struct {
 	mu      sync.Mutex
-	cluster uint64    // 0: it isn't known yet
-	heard   time.Time // when it last answered
+	cluster uint64    // 0 if it is not known yet
+	heard   time.Time // when it last responded
 	voted   time.Time
 }
 
-// checkCluster returns an error if an answer came from another etcd cluster than that of
-// most endpoints. With a single endpoint there is nothing to compare.
+// checkCluster returns an error if a response is from another etcd cluster than that of the majority of the endpoints.
+// With a single endpoint there is nothing to compare.
 func (b *Backend) checkCluster(ctx context.Context, endpoint int64, answer *etcdserverpb.ResponseHeader) error {
 	id := answer.GetClusterId()
 	if len(b.clients) < 2 || id == 0 {
 		return nil
 	}
+
 	if b.identity.mayBeReplaced(id) {
 		b.vote(ctx)
 	}
@@ -46,64 +47,65 @@ func (b *Backend) checkCluster(ctx context.Context, endpoint int64, answer *etcd
 	case first:
 		b.vote(ctx)
 		accepted = b.identity.accepts(id)
-	case due: // an endpoint that doesn't answer holds up no other request
+	case due: // in the background, so that an unresponsive endpoint delays no request
 		b.work.Go(context.WithoutCancel(ctx), b.vote)
 	}
 	if accepted {
 		return nil
 	}
-	// Should it be the right one after all, it has done what was asked.
+	// The request has been applied, which matters if this cluster turns out to be the right one.
 	return fmt.Errorf("%s belongs to another etcd cluster than the other endpoints", b.endpoints[endpoint])
 }
 
-// beginVote reports whether the endpoints are to be asked which cluster they belong to,
-// as it isn't known or disputed, and whether that is for the first time.
+// beginVote reports whether a vote is due because the cluster is unknown or disputed, and whether it is the first.
 func (i *identity) beginVote(disputed bool) (due, first bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	first = i.voted.IsZero()
-	if due = (i.cluster == 0 || disputed) && (first || time.Since(i.voted) >= votePause); due {
+	uncertain := i.cluster == 0 || disputed
+	due = uncertain && (first || time.Since(i.voted) >= minVoteInterval)
+	if due {
 		i.voted = time.Now()
 	}
 	return due, first
 }
 
-// mayBeReplaced reports whether an answer of this cluster would be believed because the
-// known one was not heard of for long. That may just have no leader, or not have been asked.
+// mayBeReplaced reports whether the given cluster would be accepted only because the known one has not responded for
+// long. That one may merely have no leader, or have had no requests.
 func (i *identity) mayBeReplaced(by uint64) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.cluster != 0 && by != i.cluster && time.Since(i.heard) >= believeAfter
+	return i.cluster != 0 && by != i.cluster && time.Since(i.heard) >= replacementTimeout
 }
 
-// accepts reports whether an answer of this cluster counts. While it isn't known which
-// one is the right one, all do.
+// accepts reports whether a response of this cluster is valid. All are while the cluster is unknown.
 func (i *identity) accepts(id uint64) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	switch {
 	case i.cluster == 0:
 		return true
-	case id != i.cluster && time.Since(i.heard) < believeAfter:
+	case id != i.cluster && time.Since(i.heard) < replacementTimeout:
 		return false
 	}
 	i.cluster, i.heard = id, time.Now()
 	return true
 }
 
-// vote asks all endpoints which cluster they belong to, and settles for the one that more
-// than half of them name.
+// vote asks all endpoints for their cluster ID, and adopts the one of the majority.
 func (b *Backend) vote(ctx context.Context) {
-	// Not under ctx itself, which has the token of one member.
-	asking, cancel := context.WithTimeout(context.Background(), voteLimit)
+	// ctx carries one member's token, so only its cancellation is used.
+	voteCtx, cancel := context.WithTimeout(context.Background(), voteTimeout)
 	defer context.AfterFunc(ctx, cancel)()
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
+
 	answers := make(chan uint64, len(b.clients))
 	for i, c := range b.clients {
-		group.Go(func() { answers <- b.clusterOf(asking, int64(i), c) })
+		group.Go(func() { answers <- b.clusterOf(voteCtx, int64(i), c) })
 	}
+
 	votes := map[uint64]int{}
 	for range b.clients {
 		id := <-answers
@@ -116,7 +118,7 @@ func (b *Backend) vote(ctx context.Context) {
 	}
 }
 
-// clusterOf returns the id of an endpoint's cluster, 0 if it doesn't tell.
+// clusterOf returns the ID of an endpoint's cluster, or 0 if the request fails.
 func (b *Backend) clusterOf(ctx context.Context, endpoint int64, c *clientv3.Client) uint64 {
 	token, err := b.login.token(ctx, endpoint, c)
 	if err != nil {
@@ -129,13 +131,14 @@ func (b *Backend) clusterOf(ctx context.Context, endpoint int64, c *clientv3.Cli
 	return status.GetHeader().GetClusterId()
 }
 
-// headerOf returns the header of an answer about keys or leases, nil of any other: those
-// about users and members are needed to find out which cluster it is.
+// headerOf returns the header of a response about keys or leases, and nil for any other. Those about users and members
+// are needed to determine the cluster.
 func headerOf(method string, reply any) *etcdserverpb.ResponseHeader {
 	r, ok := reply.(interface {
 		GetHeader() *etcdserverpb.ResponseHeader
 	})
-	if !ok || !strings.HasPrefix(method, "/etcdserverpb.KV/") && !strings.HasPrefix(method, "/etcdserverpb.Lease/") {
+	aboutData := strings.HasPrefix(method, "/etcdserverpb.KV/") || strings.HasPrefix(method, "/etcdserverpb.Lease/")
+	if !ok || !aboutData {
 		return nil
 	}
 	return r.GetHeader()

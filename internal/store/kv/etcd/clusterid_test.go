@@ -33,7 +33,7 @@ type member struct {
 	value   string
 }
 
-// set gives the member to another cluster.
+// set moves the member to another cluster.
 func (m *member) set(cluster uint64, value string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,7 +42,7 @@ func (m *member) set(cluster uint64, value string) {
 
 func startMember(t *testing.T, cluster uint64, value string) *member {
 	t.Helper()
-	quiet() // before a server of gRPC runs, as it is said for the whole process
+	silenceGRPC() // before a gRPC server runs, because the setting is global
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -97,11 +97,10 @@ func openMembers(t *testing.T, timeout time.Duration, members ...*member) *Backe
 	return b
 }
 
-// An etcd that was reinstalled, and runs by itself where a member was, is empty. To
-// go by it would cut off all clients.
-func TestAnEndpointOfAnotherClusterIsNotHeeded(t *testing.T) {
+// An etcd that was reinstalled at the address of a member is empty. Trusting it would fence all clients.
+func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
-	alien := startMember(t, 2, "")
+	foreign := startMember(t, 2, "")
 	get := func(b *Backend) string {
 		t.Helper()
 		switch pair, err := b.Get(t.Context(), "k"); {
@@ -113,8 +112,8 @@ func TestAnEndpointOfAnotherClusterIsNotHeeded(t *testing.T) {
 			return string(pair.Value)
 		}
 	}
-	// first returns the first answer of a backend. On a busy machine the endpoints may not tell
-	// within voteLimit which cluster they belong to; then another backend asks.
+	// first returns the first response of a new backend. On a busy machine the vote may exceed voteTimeout; then it tries
+	// another backend.
 	first := func(timeout time.Duration, members ...*member) (*Backend, string) {
 		t.Helper()
 		for range 10 {
@@ -130,18 +129,17 @@ func TestAnEndpointOfAnotherClusterIsNotHeeded(t *testing.T) {
 		t.Fatal("the endpoints never told which cluster they belong to")
 		return nil, ""
 	}
-	if _, got := first(5*time.Second, alien, ours[0], ours[1]); got != "v" {
+	if _, got := first(5*time.Second, foreign, ours[0], ours[1]); got != "v" {
 		t.Errorf("where it is the first endpoint: %s, want v", got)
 	}
-	b, got := first(time.Second, ours[0], ours[1], alien)
+	b, got := first(time.Second, ours[0], ours[1], foreign)
 	if got != "v" {
 		t.Errorf("where it is the last endpoint: %s, want v", got)
 	}
 	ours[0].down.Store(true)
 	ours[1].down.Store(true)
-	// The error holds what the last endpoint said before the time was over. On a busy machine
-	// that may have been one of the others.
-	names := alien.endpoint + " belongs to another etcd cluster"
+	// The error is that of the last endpoint before the timeout. On a busy machine that may be one of the others.
+	names := foreign.endpoint + " belongs to another etcd cluster"
 	for range 10 {
 		if got = get(b); !strings.HasPrefix(got, "error: ") || strings.Contains(got, names) {
 			break
@@ -156,32 +154,31 @@ func TestAnEndpointOfAnotherClusterIsNotHeeded(t *testing.T) {
 	}
 }
 
-// When the known cluster has had no leader for long, or was not asked, most endpoints still
-// say that they belong to it.
-func TestASilentClusterIsAskedBeforeAnotherIsBelieved(t *testing.T) {
+// The known cluster has had no leader or no requests for long, but most endpoints still belong to it.
+func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
-	alien := startMember(t, 2, "")
-	b := openMembers(t, time.Second, alien, ours[0], ours[1])
-	b.identity.cluster, b.identity.heard, b.identity.voted = 1, time.Now().Add(-believeAfter), time.Now()
+	foreign := startMember(t, 2, "")
+	b := openMembers(t, time.Second, foreign, ours[0], ours[1])
+	b.identity = identity{cluster: 1, heard: time.Now().Add(-replacementTimeout), voted: time.Now()}
 	if pair, err := b.Get(t.Context(), "k"); err != nil || pair == nil {
 		t.Errorf("Get = %v, %v, want what the known cluster holds", pair, err)
 	}
 	ours[0].down.Store(true)
 	ours[1].down.Store(true)
 	b.identity.mu.Lock()
-	b.identity.heard = time.Now().Add(-believeAfter)
+	b.identity.heard = time.Now().Add(-replacementTimeout)
 	b.identity.mu.Unlock()
 	if pair, err := b.Get(t.Context(), "k"); err == nil {
 		t.Errorf("Get = %v while the known cluster has no leader, want an error", pair)
 	}
 }
 
-// Another cluster counts once most endpoints belong to it, or nothing else was heard of
-// for long: etcd was restored.
-func TestARestoredClusterIsFollowed(t *testing.T) {
+// After a restore, the new cluster is accepted once most endpoints belong to it, or the old one has not responded for
+// long.
+func TestRestoredClusterIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := identity{cluster: 1, heard: time.Now()}
-		time.Sleep(believeAfter - 1)
+		time.Sleep(replacementTimeout - 1)
 		if i.accepts(2) {
 			t.Error("another cluster is believed while the known one may answer")
 		}
@@ -210,12 +207,12 @@ func (m *member) Txn(context.Context, *etcdserverpb.TxnRequest) (*etcdserverpb.T
 	return &etcdserverpb.TxnResponse{Header: m.header(), Succeeded: m.writes.Add(1) == 1}, nil
 }
 
-// The restored cluster has taken the write whose answer was not believed: the next attempt
-// finds its condition broken by that, which is no conflict with somebody else.
-func TestAWriteToARestoredClusterIsNoConflictWithItself(t *testing.T) {
+// The restored cluster has applied a write whose response was rejected. That write makes the condition of the next
+// attempt false, which must not be reported as a conflict.
+func TestRepeatedWriteToRestoredClusterHasUnknownOutcome(t *testing.T) {
 	restored := startMember(t, 2, "")
 	b := openMembers(t, 10*time.Second, restored, restored)
-	b.identity.cluster, b.identity.heard, b.identity.voted = 1, time.Now(), time.Now().Add(-votePause)
+	b.identity = identity{cluster: 1, heard: time.Now(), voted: time.Now().Add(-minVoteInterval)}
 	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "k"}}, []kv.Op{{Key: "k", Value: []byte("v")}})
 	if !errors.Is(err, kv.ErrOutcome) {
 		t.Errorf("Commit: %v after %d attempts, want %v", err, restored.writes.Load(), kv.ErrOutcome)

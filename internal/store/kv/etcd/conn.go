@@ -6,46 +6,46 @@ import (
 	"sync/atomic"
 )
 
-// trackedConn remembers the connection to one endpoint. gRPC opens it and offers no way
-// to close it.
+// trackedConn holds the current connection to one endpoint, because gRPC offers no way to close it.
 type trackedConn struct{ conn atomic.Pointer[net.TCPConn] }
 
-// dial opens the connection; it is meant for grpc.WithContextDialer.
-func (l *trackedConn) dial(ctx context.Context, address string) (net.Conn, error) {
+// dial is the argument of grpc.WithContextDialer.
+func (t *trackedConn) dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		l.conn.Store(tcp)
+		t.conn.Store(tcp)
 	}
 	return conn, err
 }
 
-// received reports how many bytes had arrived on a connection at some moment.
-type received struct {
-	conn  *net.TCPConn
+// traffic is the number of bytes that a connection had received at some moment.
+type traffic struct {
+	conn  *net.TCPConn // nil if there is none
 	bytes uint64
 }
 
-func (l *trackedConn) received() received {
-	h := received{conn: l.conn.Load()}
-	if h.conn == nil {
-		return h
+func (t *trackedConn) received() traffic {
+	conn := t.conn.Load()
+	if conn == nil {
+		return traffic{}
 	}
-	raw, err := h.conn.SyscallConn()
-	if err != nil {
-		return h
+
+	counted := traffic{conn: conn}
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { counted.bytes = bytesReceived(fd) }) // fails for a closed connection
 	}
-	_ = raw.Control(func(fd uintptr) { // not of a closed connection
-		h.bytes = bytesReceived(fd)
-	})
-	return h
+	return counted
 }
 
-// closeIfSilent closes the connection if nothing has arrived on it since then. A living
-// server acknowledges each request at least, so one that is merely slow is left alone.
-func (l *trackedConn) closeIfSilent(since received) {
-	now := l.received()
-	if now.conn == nil || now.bytes > since.bytes || now.conn != since.conn && now.bytes > 0 {
+// closeIfSilent closes the connection if it has received nothing since before. A live server at least acknowledges each
+// request, so the connection to one that is merely slow stays open.
+func (t *trackedConn) closeIfSilent(before traffic) {
+	now := t.received()
+	if now.conn == nil || now.bytes > before.bytes {
 		return
 	}
-	now.conn.Close() // gRPC notices, and makes another when it needs one
+	if now.conn != before.conn && now.bytes > 0 {
+		return
+	}
+	_ = now.conn.Close() // gRPC reconnects when it needs to
 }

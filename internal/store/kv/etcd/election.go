@@ -10,10 +10,8 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// Campaign implements kv.Backend. The key is <prefix>/<lease id in hex>, as
-// etcd's concurrency recipe has it. That is written by hand (kv.QueueCandidacy)
-// because the recipe's session keeps its lease alive in the background, also
-// for a leader that is stuck.
+// Campaign implements kv.Backend. The key is <prefix>/<lease ID in hex>, as in etcd's concurrency package. That package
+// isn't used because it keeps the lease alive in the background, even for a leader that is stuck.
 func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
 	entry, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
@@ -40,7 +38,7 @@ func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
 			return string(pair.Value), nil
 		}
 	}
-	return string(resp.Kvs[0].Value), nil // as in a copy of another store
+	return string(resp.Kvs[0].Value), nil // keys that were copied from another store have no lease
 }
 
 // Depose implements kv.Backend. The recipe's keys end with their lease.

@@ -1,8 +1,6 @@
-// Package etcd is the store on etcd's v3 API. It keeps no state of its own
-// beyond which endpoint answers.
+// Package etcd implements kv.Backend on etcd's v3 API.
 //
-// Start with Open; attempts (attempt.go) is the way of every request, watch.go
-// and election.go are the two things that last.
+// Start with Open. Every request goes through requestWithRetries in retry.go.
 package etcd
 
 import (
@@ -33,7 +31,7 @@ func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	if len(resp.Kvs) == 0 {
 		return nil, nil
 	}
-	pair := toKV(resp.Kvs[0])
+	pair := toPair(resp.Kvs[0])
 	return &pair, nil
 }
 
@@ -52,16 +50,15 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 
 // Commit implements kv.Backend.
 //
-// A commit whose answer is lost is sent again through the next endpoint. That
-// is as safe as the single try: if it carries a condition on a key it writes,
-// it can't happen twice; if not, it only writes the same again. A conflict
-// after a lost answer may be one with the first try, so it is not reported as
-// ErrConflict, which promises that nothing was written; likewise ErrLeaseLost.
+// A commit whose response is lost is repeated on the next endpoint. That is safe: with a condition on a key that it
+// writes it can't be applied twice, and without one it writes the same values again. A conflict or a lost lease may
+// then be the effect of the first attempt, so it is reported as ErrOutcome.
 func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	what := "commit"
 	if len(ops) > 0 {
 		what = "write " + ops[0].Key
 	}
+
 	cmps := make([]clientv3.Cmp, len(conds))
 	for i, c := range conds {
 		if c.Lease != nil {
@@ -70,6 +67,7 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 			cmps[i] = clientv3.Compare(clientv3.ModRevision(c.Key), "=", c.Revision)
 		}
 	}
+
 	thens := make([]clientv3.Op, len(ops))
 	for i, op := range ops {
 		switch {
@@ -81,33 +79,34 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 			thens[i] = clientv3.OpPut(op.Key, string(op.Value))
 		}
 	}
+
 	var resp *clientv3.TxnResponse
 	lost, err := b.requestWithRetries(ctx, what, func(ctx context.Context, c *clientv3.Client) (err error) {
 		resp, err = c.Txn(ctx).If(cmps...).Then(thens...).Commit()
 		return err
 	})
 	leaseLost := errors.Is(err, rpctypes.ErrLeaseNotFound)
+	conflict := err == nil && !resp.Succeeded
 	switch {
-	case lost && (leaseLost || err == nil && !resp.Succeeded):
+	case lost && (leaseLost || conflict):
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrOutcome)
 	case leaseLost:
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrLeaseLost)
 	case err != nil:
 		return 0, err
-	case !resp.Succeeded:
+	case conflict:
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrConflict)
 	}
 	return resp.Header.Revision, nil
 }
 
-// A lease is one of etcd's. Nothing renews it but Renew.
+// A lease is an etcd lease. Only Renew extends it.
 type lease struct {
 	b  *Backend
 	id clientv3.LeaseID
 }
 
-// Grant implements kv.Backend. When an answer is lost a second lease is
-// granted; the first one holds no key and ends by itself.
+// Grant implements kv.Backend. If a response is lost, a second lease is granted; the first has no keys and expires.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	l, err := b.newLease(ctx, ttl)
 	if err != nil {
@@ -133,8 +132,7 @@ func (b *Backend) newLease(ctx context.Context, ttl time.Duration) (*lease, erro
 
 func (l *lease) Renew(ctx context.Context) error {
 	_, err := l.b.requestWithRetries(ctx, "renew a lease", func(ctx context.Context, c *clientv3.Client) error {
-		// Not clientv3's KeepAliveOnce: while its endpoint is down it asks
-		// again and again without a pause.
+		// clientv3's KeepAliveOnce would retry in a busy loop while its endpoint is down.
 		ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 		defer cancel() // ends the stream
 		stream, err := etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(ctx)
@@ -173,8 +171,7 @@ func (l *lease) Revoke(ctx context.Context) error {
 	return err
 }
 
-// leaseID tells the lease of an op or condition. A lease of another backend is
-// a broken promise inside the program.
+// leaseID returns the ID of a lease. It panics if the lease is another backend's.
 func leaseID(l kv.Lease) clientv3.LeaseID {
 	if l, ok := kv.BackendLease(l).(*lease); ok {
 		return l.id
@@ -182,14 +179,14 @@ func leaseID(l kv.Lease) clientv3.LeaseID {
 	panic("etcd: a lease of another backend")
 }
 
-func toKV(pair *mvccpb.KeyValue) kv.Pair {
+func toPair(pair *mvccpb.KeyValue) kv.Pair {
 	return kv.Pair{Key: string(pair.Key), Value: pair.Value, Revision: pair.ModRevision, Leased: pair.Lease != 0}
 }
 
 func toSnapshot(resp *clientv3.GetResponse) kv.Snapshot {
 	snap := kv.Snapshot{Revision: resp.Header.Revision}
 	for _, pair := range resp.Kvs {
-		snap.KVs = append(snap.KVs, toKV(pair))
+		snap.KVs = append(snap.KVs, toPair(pair))
 	}
 	return snap
 }

@@ -14,9 +14,9 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// Examine implements kv.Examiner. It asks each member at the addresses that the
-// cluster has for clients, and not only those that are endpoints.
-func (b *Backend) Examine(ctx context.Context) ([]kv.Member, error) {
+// Members implements kv.MemberLister. It queries each member at its advertised client URLs, even if these are not
+// endpoints.
+func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
 	var list *clientv3.MemberListResponse
 	if _, err := b.requestWithRetries(ctx, "list the members", func(ctx context.Context, c *clientv3.Client) (err error) {
 		list, err = c.MemberList(ctx)
@@ -24,6 +24,7 @@ func (b *Backend) Examine(ctx context.Context) ([]kv.Member, error) {
 	}); err != nil {
 		return nil, err
 	}
+
 	var alarms *clientv3.AlarmResponse
 	if _, err := b.requestWithRetries(ctx, "list the alarms", func(ctx context.Context, c *clientv3.Client) (err error) {
 		alarms, err = c.AlarmList(ctx)
@@ -31,6 +32,7 @@ func (b *Backend) Examine(ctx context.Context) ([]kv.Member, error) {
 	}); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	out := make([]kv.Member, len(list.Members))
@@ -39,6 +41,7 @@ func (b *Backend) Examine(ctx context.Context) ([]kv.Member, error) {
 		wg.Go(func() { out[i] = b.member(ctx, m) })
 	}
 	wg.Wait()
+
 	for _, a := range alarms.Alarms {
 		if i := slices.IndexFunc(list.Members, func(m *etcdserverpb.Member) bool { return m.ID == a.MemberID }); i >= 0 {
 			out[i].Alarms = append(out[i].Alarms, a.Alarm.String())
@@ -47,17 +50,18 @@ func (b *Backend) Examine(ctx context.Context) ([]kv.Member, error) {
 	return out, nil
 }
 
-// member asks one member how it is.
+// member returns the status of one member.
 func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member) kv.Member {
 	out := kv.Member{Name: m.Name, Learner: m.IsLearner}
-	err := errors.New("it has not started yet") // it tells its addresses then
+	err := errors.New("it has not started yet") // it has no client URLs before
 	for _, url := range m.ClientURLs {
 		var s *clientv3.StatusResponse
 		if s, err = b.clients[0].Status(ctx, url); err == nil {
-			out.Version, out.Size, out.Quota = s.Version, s.DbSize, s.DbSizeQuota
+			out.Version = s.Version
+			out.Size, out.Quota = s.DbSize, s.DbSizeQuota
 			return out
 		}
 	}
-	out.Silence = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
+	out.Error = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
 	return out
 }

@@ -3,6 +3,7 @@ package etcd
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -20,10 +21,10 @@ import (
 	"stolon/internal/store/kv/connconfig"
 )
 
-// DefaultEndpoints is where etcd is looked for when nothing is said, as in 0.17.
+// DefaultEndpoints is the default of --store-endpoints, as in 0.17.
 const DefaultEndpoints = "http://127.0.0.1:2379"
 
-// Config says where etcd is and how to reach it.
+// Config configures a Backend.
 type Config struct {
 	Endpoints string        // comma separated host:port, http:// or https:// URLs; "" is DefaultEndpoints
 	Timeout   time.Duration // of one request
@@ -32,9 +33,8 @@ type Config struct {
 	Password  connconfig.Password
 }
 
-// A Backend is a client of one etcd cluster. It has a connection of its own
-// to each endpoint and uses one of them until that one fails: a stopped or
-// cut-off member costs one attempt and not every third request.
+// A Backend is a client of one etcd cluster. It has a separate connection to each endpoint, and uses one until that
+// fails. So a frozen or partitioned member costs one attempt, and not every third request.
 type Backend struct {
 	endpoints []string
 	clients   []*clientv3.Client // by endpoint; they connect when first used
@@ -48,16 +48,16 @@ type Backend struct {
 
 var _ kv.Backend = (*Backend)(nil)
 
-// quiet keeps gRPC from writing to stderr on its own: what matters comes back
-// as an error. It can only be said for the whole process.
-var quiet = sync.OnceFunc(func() {
+// silenceGRPC keeps gRPC from writing to stderr; everything that matters is returned as an error. The setting is
+// global.
+var silenceGRPC = sync.OnceFunc(func() {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 })
 
 // Open returns a client. It checks the configuration and reads the files, but
 // doesn't wait for etcd to answer.
 func Open(c Config) (*Backend, error) {
-	quiet()
+	silenceGRPC()
 	endpoints, https, err := connconfig.Endpoints(cmp.Or(c.Endpoints, DefaultEndpoints))
 	if err != nil {
 		return nil, err
@@ -69,6 +69,7 @@ func Open(c Config) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b := &Backend{endpoints: endpoints, login: login, timeout: c.Timeout, conns: make([]trackedConn, len(endpoints))}
 	for i, e := range endpoints {
 		tlsConfig, err := c.TLS.Config(e)
@@ -78,35 +79,43 @@ func Open(c Config) (*Backend, error) {
 		if !https {
 			tlsConfig = nil
 		}
-		client, err := clientv3.New(clientv3.Config{
-			Endpoints:            []string{e},
-			TLS:                  tlsConfig,
-			DialKeepAliveTime:    10 * time.Second, // gRPC takes nothing shorter; 0.17's 1 s meant the same
-			DialKeepAliveTimeout: c.Timeout,
-			MaxUnaryRetries:      1, // attempts are ours, see attempt.go
-			Logger:               zap.NewNop(),
-			DialOptions: []grpc.DialOption{
-				// A store that comes back is found within a second.
-				grpc.WithConnectParams(grpc.ConnectParams{
-					Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-					MinConnectTimeout: c.Timeout,
-				}),
-				grpc.WithContextDialer(b.conns[i].dial),
-				// A refused connection is an answer, not something to wait for.
-				grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-					if err := invoker(ctx, method, req, reply, cc, append(opts, grpc.WaitForReady(false))...); err != nil {
-						return err
-					}
-					return b.checkCluster(ctx, int64(i), headerOf(method, reply))
-				}),
-			},
-		})
+		client, err := b.newClient(int64(i), tlsConfig)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("endpoint %s: %w", e, err), b.Close())
 		}
 		b.clients = append(b.clients, client)
 	}
 	return b, nil
+}
+
+// newClient returns the client of one endpoint. It connects when it is first used.
+func (b *Backend) newClient(endpoint int64, tlsConfig *tls.Config) (*clientv3.Client, error) {
+	intercept := func(
+		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker,
+		opts ...grpc.CallOption,
+	) error {
+		// A refused connection fails the call, instead of being waited for.
+		if err := invoke(ctx, method, req, reply, cc, append(opts, grpc.WaitForReady(false))...); err != nil {
+			return err
+		}
+		return b.checkCluster(ctx, endpoint, headerOf(method, reply))
+	}
+
+	// With this backoff, a store that comes back is found within a second.
+	reconnect := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
+	return clientv3.New(clientv3.Config{
+		Endpoints:            []string{b.endpoints[endpoint]},
+		TLS:                  tlsConfig,
+		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum, to which it also raised 0.17's 1 s
+		DialKeepAliveTimeout: b.timeout,
+		MaxUnaryRetries:      1, // requestWithRetries does the retries
+		Logger:               zap.NewNop(),
+		DialOptions: []grpc.DialOption{
+			grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: b.timeout}),
+			grpc.WithContextDialer(b.conns[endpoint].dial),
+			grpc.WithChainUnaryInterceptor(intercept),
+		},
+	})
 }
 
 // Close implements kv.Backend.

@@ -1,47 +1,50 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
-
-	"stolon/internal/mono"
-	"stolon/internal/store/kv"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"stolon/internal/mono"
+	"stolon/internal/store/kv"
 )
 
 const (
-	// longestAttempt is how long an endpoint may take while there are others
-	// to ask: a stopped member must not cost a session its TTL.
-	longestAttempt = time.Second
-	// retryPause lies between two rounds through the endpoints.
-	retryPause = 100 * time.Millisecond
+	// maxAttemptTimeout limits an attempt while there are other endpoints to try, so that a frozen member doesn't make a
+	// session expire.
+	maxAttemptTimeout = time.Second
+	// retryInterval is the delay between two rounds through the endpoints.
+	retryInterval = 100 * time.Millisecond
 )
 
-// requestWithRetries does one request within the request timeout. It begins with the
-// endpoint in use, and goes on to the next one when an attempt failed for a reason that
-// another endpoint may not have. In the first round each endpoint gets a short time
-// only, in later ones half of what is left: while the others elect a leader they refuse
-// at once, and a stopped member that is asked again must not use up the time in which
-// they could answer.
+// A request is one call of etcd's API through the client of an endpoint.
+type request func(context.Context, *clientv3.Client) error
+
+// requestWithRetries makes a request within the request timeout. It starts with the current endpoint, and moves to the
+// next one after a retryable error. In the first round each endpoint gets a short timeout, and in later ones half of
+// the remaining time. During an election the live members fail at once, and a frozen member must not use up the time in
+// which they could respond.
 //
-// lost reports whether an earlier attempt ended without an answer, so that it may have
-// been carried out as well.
-func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(context.Context, *clientv3.Client) error) (lost bool, err error) {
+// lost reports that an earlier attempt got no response, so that it may have been applied too.
+func (b *Backend) requestWithRetries(ctx context.Context, what string, do request) (lost bool, err error) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return false, fmt.Errorf("etcd: %s: %w", what, err)
 	}
+
 	var last error
-	refusals := 0 // of certificates, in a row
+	tlsFailures := 0 // consecutive
 	for n := 0; ; n++ {
 		i := b.current.Load()
 		err := b.requestOnce(ctx, n, i, do)
@@ -51,21 +54,24 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(c
 		if !isRetryable(err) {
 			return lost, fmt.Errorf("etcd: %s: %w", what, withAdvice(err))
 		}
-		if wrong := tlsAdvice(err); wrong == "" {
-			refusals = 0
-		} else if refusals++; refusals == len(b.clients) { // so say all
-			return lost, fmt.Errorf("etcd %s: %s: check %s%s", strings.Join(b.endpoints, ","), what, wrong, dialReason(err))
+
+		if advice := tlsAdvice(err); advice == "" {
+			tlsFailures = 0
+		} else if tlsFailures++; tlsFailures == len(b.clients) { // every endpoint has failed so
+			return lost, fmt.Errorf("etcd %s: %s: check %s%s", strings.Join(b.endpoints, ","), what, advice, dialReason(err))
 		}
+
 		if ctx.Err() == nil || last == nil {
-			last = err // the end of the time is less telling than what came before
+			last = err // a timeout is less informative than an earlier error
 		}
 		lost = lost || !neverSent(err)
 		if ctx.Err() == nil {
 			b.moveToNextEndpoint(i)
 			if (n+1)%len(b.clients) == 0 {
-				mono.Sleep(ctx, retryPause)
+				mono.Sleep(ctx, retryInterval)
 			}
 		}
+
 		switch {
 		case errors.Is(ctx.Err(), context.Canceled):
 			return lost, fmt.Errorf("etcd: %s: %w", what, context.Canceled)
@@ -76,54 +82,56 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(c
 	}
 }
 
-// requestOnce sends the request to one endpoint. When nothing at all comes back it
-// closes the connection, which moves the watches on it too and makes the next request
-// open a new one: the old connection may lead nowhere, while the endpoint, perhaps one
-// address for several members, is fine.
-func (b *Backend) requestOnce(ctx context.Context, n int, member int64, do func(context.Context, *clientv3.Client) error) error {
-	began, heard, shortest := time.Now(), b.conns[member].received(), b.timeout/10
-	hangUp := func() {
-		if time.Since(began) >= shortest {
-			b.conns[member].closeIfSilent(heard)
+// requestOnce makes the nth attempt, on one endpoint. If nothing at all is received it closes the connection, so that
+// the next request and the watches reconnect. The connection may be dead although the endpoint, which may be a load
+// balancer, works.
+func (b *Backend) requestOnce(ctx context.Context, n int, member int64, do request) error {
+	start := time.Now()
+	received := b.conns[member].received()
+	minWait := b.timeout / 10
+	closeIfSilent := func() {
+		if time.Since(start) >= minWait {
+			b.conns[member].closeIfSilent(received)
 		}
 	}
+
 	if end, ok := ctx.Deadline(); ok && len(b.clients) == 1 {
-		// There is no other endpoint to ask, so this one has all the time as long as it lives.
-		defer time.AfterFunc(max(time.Until(end)/2, shortest), hangUp).Stop()
+		// There is no other endpoint, so this one gets all the time unless its connection is silent.
+		defer time.AfterFunc(max(time.Until(end)/2, minWait), closeIfSilent).Stop()
 	}
 	if len(b.clients) > 1 {
-		limit := min(longestAttempt, b.timeout/time.Duration(len(b.clients)))
+		limit := min(maxAttemptTimeout, b.timeout/time.Duration(len(b.clients)))
 		if end, ok := ctx.Deadline(); ok && n >= len(b.clients) {
-			limit = max(time.Until(end)/2, retryPause)
+			limit = max(time.Until(end)/2, retryInterval)
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
+
 	err := b.login.requestWithToken(ctx, member, b.clients[member], do)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		hangUp()
+		closeIfSilent()
 	}
 	return err
 }
 
-// moveToNextEndpoint makes the endpoint after i the one in use, unless another
-// goroutine has done so.
+// moveToNextEndpoint makes the endpoint after i the current one, unless another goroutine has done so.
 func (b *Backend) moveToNextEndpoint(i int64) {
 	b.current.CompareAndSwap(i, (i+1)%int64(len(b.clients)))
 }
 
-// isRetryable reports whether another attempt may succeed: there was no connection, no
-// answer, no leader, or an overloaded server. Anything else is etcd's answer.
+// isRetryable reports whether another attempt may succeed: there was no connection, no response or no leader, or the
+// server is overloaded.
 func isRetryable(err error) bool {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return true // of the attempt or of the call, which the caller looks at
+		return true // the caller checks whether its own context has ended
 	}
 	switch code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Internal:
 		return true
 	case codes.Unknown:
-		// A connection that broke, unless it is a server's own words.
+		// A broken connection, unless the error is etcd's.
 		return !errors.As(err, new(rpctypes.EtcdError))
 	case codes.ResourceExhausted:
 		return errors.Is(err, rpctypes.ErrTooManyRequests)
@@ -131,15 +139,19 @@ func isRetryable(err error) bool {
 	return false
 }
 
-// neverSent reports whether the request surely has not reached etcd.
+// neverSent reports whether the request has certainly not reached etcd.
 func neverSent(err error) bool {
 	if errors.As(err, new(*notSentError)) {
 		return true
 	}
-	text := err.Error()
-	return code(err) == codes.Unavailable &&
-		(strings.Contains(text, "transport: Error while dialing") || strings.Contains(text, "transport: authentication handshake failed") ||
-			strings.Contains(text, "error reading server preface"))
+	if code(err) != codes.Unavailable {
+		return false
+	}
+
+	connectFailures := []string{
+		"transport: Error while dialing", "transport: authentication handshake failed", "error reading server preface",
+	}
+	return slices.ContainsFunc(connectFailures, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
 func code(err error) codes.Code {
@@ -150,16 +162,17 @@ func code(err error) codes.Code {
 	return status.Code(err)
 }
 
-// withAdvice adds to the error what the operator should look at. gRPC's own errors lose
-// their codes.
+// withAdvice adds what the operator should check to an error, and removes the codes of gRPC errors.
 func withAdvice(err error) error {
+	exceedsGRPCLimit := code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max")
 	switch {
-	case errors.Is(err, rpctypes.ErrRequestTooLarge), code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max"):
-		return errors.New("this is more than etcd takes in one request: 1.5 MiB, or what its --max-request-bytes says")
+	case errors.Is(err, rpctypes.ErrRequestTooLarge), exceedsGRPCLimit:
+		return errors.New("the request exceeds etcd's limit of 1.5 MiB, or its --max-request-bytes")
 	case errors.Is(err, rpctypes.ErrNoSpace):
-		return fmt.Errorf("%w: etcd takes no writes until it is compacted and defragmented and the alarm is off (etcdctl alarm disarm)", err)
+		return fmt.Errorf("%w: etcd rejects writes until it is compacted and defragmented "+
+			"and the alarm is cleared (etcdctl alarm disarm)", err)
 	case errors.Is(err, rpctypes.ErrUserEmpty):
-		return fmt.Errorf("%w: it lets in users only; give --store-username and --store-password-file", err)
+		return fmt.Errorf("%w: etcd requires authentication; set --store-username and --store-password-file", err)
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return fmt.Errorf("%w: the user lacks a permission on the keys below --store-prefix (see doc/store.md)", err)
 	case !errors.As(err, new(rpctypes.EtcdError)) && status.Code(err) != codes.Unknown:
@@ -171,18 +184,10 @@ func withAdvice(err error) error {
 // timeoutError returns the error of a request that got no answer. It unwraps to
 // context.DeadlineExceeded.
 func (b *Backend) timeoutError(what string, after time.Duration, cause error) error {
-	return &kv.NoAnswerError{
-		Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
-			strings.Join(b.endpoints, ","), max(after.Round(100*time.Millisecond), 100*time.Millisecond), dialReason(cause), adviceFor(cause), what),
-	}
-}
-
-// adviceFor returns what the operator should check.
-func adviceFor(cause error) string {
-	if wrong := tlsAdvice(cause); wrong != "" {
-		return wrong
-	}
-	return "--store-endpoints and that etcd has a quorum"
+	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	advice := cmp.Or(tlsAdvice(cause), "--store-endpoints and that etcd has a quorum")
+	return &kv.NoAnswerError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
+		strings.Join(b.endpoints, ","), after, dialReason(cause), advice, what)}
 }
 
 // tlsAdvice returns what to check when TLS failed, and "" for any other error. gRPC
@@ -197,7 +202,7 @@ func tlsAdvice(err error) string {
 	return ""
 }
 
-// dialReason returns the helpful part of the cause: what the dial reported.
+// dialReason returns ": " and the error of the connection attempt, or "" if cause has none.
 func dialReason(cause error) string {
 	text := status.Convert(cause).Message()
 	var e rpctypes.EtcdError

@@ -14,8 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// members are endpoints of which the first one hangs and the others refuse
-// until they have elected.
+// members returns endpoints of which the first hangs, and the others fail until their election has ended.
 func members(n int, elected time.Duration) (*Backend, func(context.Context, *clientv3.Client) error) {
 	b := &Backend{timeout: 5 * time.Second, conns: make([]trackedConn, n)}
 	for range n {
@@ -34,9 +33,8 @@ func members(n int, elected time.Duration) (*Backend, func(context.Context, *cli
 	}
 }
 
-// A stopped member that led, asked again while the others elect, leaves time
-// for those: the call succeeds.
-func TestAHungMemberIsNotWaitedForTwice(t *testing.T) {
+// The frozen former leader is tried again during the election. That must leave time for the others to respond.
+func TestHungMemberLeavesTimeForOthers(t *testing.T) {
 	for _, elected := range []time.Duration{0, 1500 * time.Millisecond, 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			b, do := members(3, elected)
@@ -51,8 +49,8 @@ func TestAHungMemberIsNotWaitedForTwice(t *testing.T) {
 	}
 }
 
-// Nobody answers: the call ends at its timeout, without asking in a tight loop.
-func TestACallEndsAtItsTimeout(t *testing.T) {
+// If no member responds, the call ends at its timeout, without a busy loop.
+func TestRequestEndsAtTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, do := members(3, time.Hour)
 		asked, start := 0, time.Now()
@@ -69,18 +67,18 @@ func TestACallEndsAtItsTimeout(t *testing.T) {
 	})
 }
 
-func TestErrorsSayWhatToDoWithoutCodes(t *testing.T) {
+func TestErrorsHaveAdviceAndNoGRPCCodes(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
 		want string
 	}{
-		{status.Error(codes.ResourceExhausted, "trying to send message larger than max (3000000 vs. 2097152)"), "more than etcd takes in one request"},
+		{status.Error(codes.ResourceExhausted, "trying to send message larger than max (3000000 vs. 2097152)"), "exceeds etcd's limit"},
 		{rpctypes.ErrRequestTooLarge, "--max-request-bytes"},
 		{rpctypes.ErrNoSpace, "etcdctl alarm disarm"},
 		{status.Error(codes.Unimplemented, "unknown service"), "unknown service"},
 	} {
 		if got := withAdvice(tt.err).Error(); !strings.Contains(got, tt.want) || strings.Contains(got, "desc = ") || strings.Contains(got, "code = ") {
-			t.Errorf("explained(%v) = %q, want %q without codes", tt.err, got, tt.want)
+			t.Errorf("withAdvice(%v) = %q, want %q without codes", tt.err, got, tt.want)
 		}
 	}
 }

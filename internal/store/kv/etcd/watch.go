@@ -17,32 +17,28 @@ import (
 )
 
 const (
-	retryWatch = 200 * time.Millisecond // between two watches, when one broke
-	// probeAfter is how long a watch, and all else that goes by its connection, may
-	// be silent before etcd is asked whether it is still there. A stopped member
-	// doesn't close its connections.
-	probeAfter = 3 * time.Second
+	watchRetryInterval = 200 * time.Millisecond // after a watch has failed
+	// watchProbeInterval is how long the connection of a watch may be idle before a progress request tests it. A frozen
+	// member doesn't close its connections.
+	watchProbeInterval = 3 * time.Second
 )
 
-// Watch implements kv.Backend. It is a list and then etcd's stream from the
-// revision after it. Whenever the stream breaks, whatever the cause (a dead
-// connection, a member without leader, a compacted revision, a store that was
-// restored), it begins again with a list, so it can't silently miss anything;
-// clientv3's own watcher would resume a stream where a restored store has
-// nothing yet.
+// Watch implements kv.Backend by a list and a stream from the following revision. Whenever the stream fails (a dead
+// connection, a member without a leader, a compacted revision, a restored store), it starts again with a list, so it
+// misses nothing. clientv3's watcher would resume at a revision that a restored store has not reached.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	return b.work.Watch(ctx, retryWatch, func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) })
+	return b.work.Watch(ctx, watchRetryInterval, func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) })
 }
 
-// watchOnce watches until ctx ends or something breaks.
+// watchOnce watches until ctx ends or the watch fails.
 func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Change) error {
 	snap, err := b.List(ctx, prefix)
 	if err != nil {
 		return err
 	}
 	i := b.current.Load() // the one that answered
-	asking, cancel := context.WithTimeout(ctx, b.timeout)
-	token, err := b.login.token(asking, i, b.clients[i])
+	tokenCtx, cancel := context.WithTimeout(ctx, b.timeout)
+	token, err := b.login.token(tokenCtx, i, b.clients[i])
 	cancel()
 	if err != nil {
 		return err
@@ -54,8 +50,8 @@ func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Chan
 	return err
 }
 
-// streamChanges sends to out what changes on the member after snap. It also returns
-// when there is nothing to report and requests have moved to another member.
+// streamChanges sends snap and the later changes on the member to out. It also returns if the watch is idle and
+// requests have moved to another member.
 func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string, snap kv.Snapshot, out chan kv.Change) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel() // ends the stream
@@ -76,22 +72,23 @@ func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string
 	kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.KVs, Revision: snap.Revision})
 
 	last := snap.Revision
-	responses, broken := receiveResponses(ctx, stream)
+	responses, errs := receiveResponses(ctx, stream)
 	defer func() {
 		cancel()
-		for range responses { // until the receiver has gone
+		for range responses { // until its goroutine has ended
 		}
 	}()
-	asked, heard := false, b.conns[member].received()
+
+	probed, received := false, b.conns[member].received()
 	for {
-		timer := time.NewTimer(probeAfter)
+		timer := time.NewTimer(watchProbeInterval)
 		select {
 		case resp, ok := <-responses:
 			timer.Stop()
 			if !ok {
-				return <-broken
+				return <-errs
 			}
-			asked = false
+			probed = false
 			if err := b.checkCluster(ctx, member, resp.Header); err != nil {
 				return err
 			}
@@ -106,20 +103,19 @@ func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string
 				kv.SendMerged(out, toChange(events))
 			}
 		case <-timer.C:
-			before := heard
-			heard = b.conns[member].received()
+			before := received
+			received = b.conns[member].received()
 			switch {
 			case b.current.Load() != member:
-				return errors.New("requests have left the watch's member")
-			case heard != before:
-				// Others talk by this connection: the member lives, and one that
-				// loses its leader ends its watches itself.
-				asked = false
+				return errors.New("requests have moved to another member")
+			case received != before:
+				// Other requests use this connection, so the member is alive. If it loses its leader, it ends its watches.
+				probed = false
 				continue
-			case asked:
-				return errors.New("the watch went silent")
+			case probed:
+				return errors.New("the watch has timed out")
 			}
-			asked = true
+			probed = true
 			err := stream.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{
 				ProgressRequest: &etcdserverpb.WatchProgressRequest{},
 			}})
@@ -133,31 +129,30 @@ func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string
 	}
 }
 
-// receiveResponses passes the stream's responses on to a channel, which is closed when
-// the stream ends; the error is in the other one then.
+// receiveResponses forwards the stream's responses to the first channel. When the stream ends, it closes that and sends
+// the error to the second.
 func receiveResponses(ctx context.Context, stream etcdserverpb.Watch_WatchClient) (<-chan *etcdserverpb.WatchResponse, <-chan error) {
-	responses, broken := make(chan *etcdserverpb.WatchResponse), make(chan error, 1)
+	responses, errs := make(chan *etcdserverpb.WatchResponse), make(chan error, 1)
 	go func() {
 		defer close(responses)
 		for {
 			resp, err := stream.Recv()
 			if err != nil {
-				broken <- err
+				errs <- err
 				return
 			}
 			select {
 			case responses <- resp:
 			case <-ctx.Done():
-				broken <- ctx.Err()
+				errs <- ctx.Err()
 				return
 			}
 		}
 	}()
-	return responses, broken
+	return responses, errs
 }
 
-// eventsAfter returns the events later than the revision. A watch asks for no others,
-// but some versions of etcd deliver them all the same.
+// eventsAfter returns the events after the revision. Some versions of etcd deliver earlier ones too.
 func eventsAfter(events []*mvccpb.Event, revision int64) []*mvccpb.Event {
 	return slices.DeleteFunc(events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision <= revision })
 }
@@ -170,7 +165,7 @@ func toChange(events []*mvccpb.Event) kv.Change {
 		if e.Type == mvccpb.Event_DELETE {
 			next.Deletes = []string{string(e.Kv.Key)}
 		} else {
-			next.Puts = []kv.Pair{toKV(e.Kv)}
+			next.Puts = []kv.Pair{toPair(e.Kv)}
 		}
 		ch = ch.Merge(next)
 	}

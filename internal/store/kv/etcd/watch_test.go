@@ -7,7 +7,7 @@ import (
 )
 
 // Some versions of etcd deliver events from before the revision that was asked for.
-func TestEventsThatAreKnownAreDropped(t *testing.T) {
+func TestOldEventsAreDropped(t *testing.T) {
 	event := func(revision int64) *mvccpb.Event {
 		return &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: revision}}
 	}

@@ -1,4 +1,4 @@
-// Package measured tells Prometheus how long a store takes to answer.
+// Package instrumented adds Prometheus metrics to a kv.Backend.
 package instrumented
 
 import (
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"stolon/internal/store/kv"
 )
@@ -14,39 +15,40 @@ import (
 // backend is a store whose requests are measured, except those of candidates.
 type backend struct {
 	kv.Backend
-	seconds *prometheus.HistogramVec
-	errors  *prometheus.CounterVec
-	anew    prometheus.Counter
+	seconds       *prometheus.HistogramVec
+	errors        *prometheus.CounterVec
+	watchRestarts prometheus.Counter
 }
 
-// New returns b with its requests measured by metrics that it registers with r.
-func New(b kv.Backend, r prometheus.Registerer) (kv.Backend, error) {
+// New returns b with metrics, which it registers with r.
+func New(b kv.Backend, r prometheus.Registerer) kv.Backend {
+	factory := promauto.With(r)
 	m := backend{
 		Backend: b,
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "stolon_store_request_seconds", Help: "Response time of the store, by kind of request.",
+		seconds: factory.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "stolon_store_request_seconds",
+			Help:    "Response time of the store, by kind of request.",
 			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5},
 		}, []string{"request"}),
-		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "stolon_store_request_errors_total", Help: "Requests to the store that failed or got no answer in time, by kind.",
+		errors: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "stolon_store_request_errors_total",
+			Help: "Requests to the store that failed or got no answer in time, by kind.",
 		}, []string{"request"}),
-		anew: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "stolon_store_watch_restarts_total", Help: "How often a watch of the store was interrupted and started again.",
+		watchRestarts: factory.NewCounter(prometheus.CounterOpts{
+			Name: "stolon_store_watch_restarts_total",
+			Help: "How often a watch of the store was interrupted and started again.",
 		}),
 	}
-	for _, request := range []string{"get", "list", "commit", "grant", "renew", "leader"} { // none is missing before its first time
+
+	// The counters exist from the start, so that their first increase is visible.
+	for _, request := range []string{"get", "list", "commit", "grant", "renew", "leader"} {
 		m.errors.WithLabelValues(request)
 	}
-	for _, c := range []prometheus.Collector{m.seconds, m.errors, m.anew} {
-		if err := r.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return m
 }
 
-// measure notes a request that began at start. That another writer was faster, or that
-// the caller has given up, is no failure of the store.
+// measure records a request that was sent at start. A conflict, a lost lease or a cancellation is not a failure of the
+// store.
 func (b backend) measure(ctx context.Context, request string, start time.Time, err error) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return
@@ -89,8 +91,7 @@ func (b backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error)
 	return &lease{granted, b}, nil
 }
 
-// lease is a lease whose renewals are measured. While the store doesn't answer, keepers and
-// proxies get no further than to a renewal.
+// lease measures renewals. While the store is unreachable, they are the only requests of keepers and proxies.
 type lease struct {
 	kv.Lease
 	b backend
@@ -120,19 +121,18 @@ func (b backend) RecordEvent(reason, message string) {
 	}
 }
 
-// Watch counts how often the watch tells everything again after its beginning, which it does
-// after a break.
+// Watch counts the resets after the first one.
 func (b backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	changes, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
 	go func() {
 		defer close(out)
-		for begun := false; ; begun = true {
+		for started := false; ; started = true {
 			ch, ok := <-changes
 			if !ok {
 				return
 			}
-			if ch.Reset && begun {
-				b.anew.Inc()
+			if ch.Reset && started {
+				b.watchRestarts.Inc()
 			}
 			kv.SendMerged(out, ch)
 		}

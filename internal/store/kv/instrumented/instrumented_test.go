@@ -13,30 +13,27 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// refusing is a store that answers no list.
-type refusing struct{ kv.Backend }
+// failingBackend fails every list.
+type failingBackend struct{ kv.Backend }
 
-func (refusing) List(ctx context.Context, _ string) (kv.Snapshot, error) {
+func (failingBackend) List(ctx context.Context, _ string) (kv.Snapshot, error) {
 	return kv.Snapshot{}, errors.Join(errors.New("no quorum"), ctx.Err())
 }
 
 // Grant returns a lease that can't be renewed.
-func (r refusing) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
+func (r failingBackend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	lease, err := r.Backend.Grant(ctx, ttl)
-	return refused{lease}, err
+	return failingLease{lease}, err
 }
 
-type refused struct{ kv.Lease }
+type failingLease struct{ kv.Lease }
 
-func (refused) Renew(context.Context) error { return errors.New("no quorum") }
-func (r refused) Unwrap() kv.Lease          { return r.Lease }
+func (failingLease) Renew(context.Context) error { return errors.New("no quorum") }
+func (r failingLease) Unwrap() kv.Lease          { return r.Lease }
 
 func TestRequestsAreMeasured(t *testing.T) {
 	r := prometheus.NewRegistry()
-	b, err := New(refusing{memory.New().Client("c", nil)}, r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := New(failingBackend{memory.New().Client("c", nil)}, r)
 	lease, err := b.Grant(t.Context(), 1e10)
 	if err != nil {
 		t.Fatal(err)
@@ -67,32 +64,29 @@ func TestRequestsAreMeasured(t *testing.T) {
 	}
 }
 
-// watched is a store whose watches tell these changes.
-type watched struct {
+// watchStub is a backend whose watches deliver these changes.
+type watchStub struct {
 	kv.Backend
 	changes chan kv.Change
 }
 
-func (w watched) Watch(context.Context, string) <-chan kv.Change { return w.changes }
+func (w watchStub) Watch(context.Context, string) <-chan kv.Change { return w.changes }
 
-func TestWatchesThatBeginAnewAreCounted(t *testing.T) {
+func TestWatchRestartsAreCounted(t *testing.T) {
 	changes := make(chan kv.Change)
-	b, err := New(watched{changes: changes}, prometheus.NewRegistry())
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := New(watchStub{changes: changes}, prometheus.NewRegistry())
 	out := b.Watch(t.Context(), "")
 	for i, ch := range []kv.Change{{Reset: true, Revision: 1}, {Revision: 2}, {Reset: true, Revision: 3}} {
 		changes <- ch
 		if got := <-out; got.Reset != ch.Reset || got.Revision != ch.Revision {
-			t.Errorf("told %+v, want %+v", got, ch)
+			t.Errorf("got %+v, want %+v", got, ch)
 		}
-		if n, want := testutil.ToFloat64(b.(backend).anew), []float64{0, 0, 1}[i]; n != want {
+		if n, want := testutil.ToFloat64(b.(backend).watchRestarts), []float64{0, 0, 1}[i]; n != want {
 			t.Errorf("%v restarts were counted after change %d, want %v", n, i+1, want)
 		}
 	}
 	close(changes)
 	if _, open := <-out; open {
-		t.Error("the watch goes on")
+		t.Error("the watch has not ended")
 	}
 }

@@ -5,24 +5,24 @@ import (
 	"sync"
 	"time"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 )
 
 // A cache holds the newest snapshot that this process knows. Answers and watch events arrive
 // in any order; within an epoch the cache only moves forward.
 type cache struct {
 	lockName string
-	clock    clock.Clock
+	clock    mono.Clock
 
 	mu      sync.Mutex
 	current *snapshot
 	changed chan struct{} // closed when current is replaced
 	// unreachable is set while reads fail, and reachableSince is when they last stopped failing.
 	unreachable    bool
-	reachableSince time.Duration
+	reachableSince mono.Time
 }
 
-func newCache(lockName string, clock clock.Clock) *cache {
+func newCache(lockName string, clock mono.Clock) *cache {
 	return &cache{lockName: lockName, clock: clock, current: emptySnapshot(0), changed: make(chan struct{})}
 }
 
@@ -37,7 +37,7 @@ func (c *cache) latest() (*snapshot, <-chan struct{}) {
 	return c.current, c.changed
 }
 
-// advance takes in a version of the ConfigMap that may be outdated. It reports false if o is
+// advance applies a version of the ConfigMap that may be outdated. It reports false if o is
 // another object than the cached one: only a read can show which of them is the current one.
 func (c *cache) advance(o *object) bool {
 	c.mu.Lock()
@@ -51,7 +51,7 @@ func (c *cache) advance(o *object) bool {
 	return true
 }
 
-// confirm takes in the answer to a linearizable read; before was the current snapshot when the
+// confirm applies the answer to a linearizable read; before was the current snapshot when the
 // read was sent. It returns a snapshot that is at least as new as the answer, or nil if the
 // answer can't be ordered with what has arrived meanwhile. Then the caller reads again.
 func (c *cache) confirm(o *object, before *snapshot) *snapshot {
@@ -129,5 +129,5 @@ func (c *cache) remaining(o observation, ttl time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	margin := max(500*time.Millisecond, ttl/20)
-	return max(o.since, c.reachableSince) + ttl + margin - c.clock()
+	return c.clock.Until(max(o.since, c.reachableSince).Add(ttl + margin))
 }

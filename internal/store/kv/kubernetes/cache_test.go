@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"stolon/internal/mono"
 )
 
 func configMap(uid string, version int) *object {
@@ -37,7 +39,7 @@ func TestCacheOrdersAnswersAndEvents(t *testing.T) {
 		{"deleted at an unknown time", configMap("a", 12), absent, -1, false},
 	}
 	for _, tt := range tests {
-		c := newCache("lock", func() time.Duration { return time.Second })
+		c := newCache("lock", func() mono.Time { return 1 })
 		before := c.confirm(configMap("a", 10), c.current)
 		if tt.meanwhile != nil {
 			c.confirm(tt.meanwhile, before)

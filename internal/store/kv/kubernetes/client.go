@@ -23,8 +23,8 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// retryPause is the least time between two attempts of a request.
-const retryPause = 100 * time.Millisecond
+// retryInterval is the minimum delay between two attempts of a request.
+const retryInterval = 100 * time.Millisecond
 
 // A client sends requests for the core resources of one namespace. client-go provides the
 // transport with its credentials; its typed clients would add 18 MB to each program.
@@ -34,10 +34,8 @@ type client struct {
 	namespace string
 	timeout   time.Duration
 
-	mu sync.Mutex
-	// connected ends when a request got no answer. Watch streams end with it.
-	connected context.Context
-	interrupt context.CancelFunc
+	// streams are the watch requests. They are interrupted when a request gets no answer.
+	streams kv.Interrupter
 }
 
 func newClient(config *rest.Config, namespace string, timeout time.Duration) (*client, error) {
@@ -54,14 +52,12 @@ func newClient(config *rest.Config, namespace string, timeout time.Duration) (*c
 		return nil, fmt.Errorf("credentials for the Kubernetes API server: %w", err)
 	}
 
-	c := &client{
+	return &client{
 		http:      &http.Client{Transport: transport},
 		server:    strings.TrimSuffix(server.String(), "/"),
 		namespace: namespace,
 		timeout:   timeout,
-	}
-	c.connected, c.interrupt = context.WithCancel(context.Background())
-	return c, nil
+	}, nil
 }
 
 // A request is one call of the API.
@@ -131,13 +127,13 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 		if !errors.Is(err, context.DeadlineExceeded) {
 			cause = err
 		}
-		pause := retryPause
+		delay := retryInterval
 		if status, ok := errors.AsType[*statusError](err); ok {
-			pause = max(pause, min(status.retryAfter, time.Until(deadline)/2))
+			delay = max(delay, min(status.retryAfter, time.Until(deadline)/2))
 		} else {
 			c.disconnect()
 		}
-		mono.Sleep(ctx, pause)
+		mono.Sleep(ctx, delay)
 	}
 
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -256,17 +252,7 @@ func readStatus(resp *http.Response) error {
 // the others probably are too.
 func (c *client) disconnect() {
 	utilnet.CloseIdleConnectionsFor(c.http.Transport)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.interrupt()
-	c.connected, c.interrupt = context.WithCancel(context.Background())
-}
-
-// onDisconnect calls f at the next disconnect, unless stop is called before.
-func (c *client) onDisconnect(f func()) (stop func() bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return context.AfterFunc(c.connected, f)
+	c.streams.Interrupt()
 }
 
 // isTransient reports whether another attempt may succeed.

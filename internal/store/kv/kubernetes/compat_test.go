@@ -15,6 +15,7 @@ import (
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kubernetes"
+	"stolon/internal/store/kv/kvtest"
 )
 
 // The annotations of 0.17.
@@ -91,20 +92,20 @@ func readsLegacyObjects(t *testing.T, n *namespace) {
 
 func detectsLegacyWrites(t *testing.T, n *namespace) {
 	b := n.open()
-	last := put(t, b, clusterData, "ours")
+	last := kvtest.Put(t, b, clusterData, "ours")
 	for _, value := range []string{"theirs", "ours"} { // the second has the digest of the stamp again
 		n.annotate(configMap, dataAnnotation, value)
-		wantErr(t, "write on the previous cluster data", putIf(t, b, clusterData, last), kv.ErrConflict)
-		pair := get(t, b, clusterData)
+		kvtest.WantErr(t, "write on the previous cluster data", putIf(t, b, clusterData, last), kv.ErrConflict)
+		pair := kvtest.Get(t, b, clusterData)
 		if string(pair.Value) != value || pair.Revision <= last {
 			t.Fatalf("cluster data = %q at %d, want %q after %d", pair.Value, pair.Revision, value, last)
 		}
 		last = pair.Revision
 	}
 
-	put(t, b, "t/unrelated", "1")
-	wantErr(t, "write on the current cluster data", putIf(t, b, clusterData, last), nil)
-	if revision := put(t, b, clusterData, "ours again"); revision <= last {
+	kvtest.Put(t, b, "t/unrelated", "1")
+	kvtest.WantErr(t, "write on the current cluster data", putIf(t, b, clusterData, last), nil)
+	if revision := kvtest.Put(t, b, clusterData, "ours again"); revision <= last {
 		t.Errorf("revision %d follows %d", revision, last)
 	}
 }
@@ -126,11 +127,11 @@ func writesLegacyLock(t *testing.T, n *namespace) {
 	if first.HolderIdentity != "a" || first.LeaseDurationSeconds != 15 || first.AcquireTime.IsZero() {
 		t.Errorf("lock record = %+v", first)
 	}
-	eventually(t, "a renewal changes the record", func() bool {
-		wantErr(t, "Renew", c.Lease().Renew(t.Context()), nil)
+	kvtest.Eventually(t, "a renewal changes the record", func() bool {
+		kvtest.WantErr(t, "Renew", c.Lease().Renew(t.Context()), nil)
 		return read().RenewTime.After(first.RenewTime)
 	})
-	wantErr(t, "Resign", c.Resign(t.Context()), nil)
+	kvtest.WantErr(t, "Resign", c.Resign(t.Context()), nil)
 	if r := read(); r.HolderIdentity != "" {
 		t.Errorf("lock record after Resign = %+v", r)
 	}
@@ -138,15 +139,15 @@ func writesLegacyLock(t *testing.T, n *namespace) {
 
 func waitsForLegacyLock(t *testing.T, n *namespace) {
 	b := n.open()
-	put(t, b, "t/k", "1")
+	kvtest.Put(t, b, "t/k", "1")
 	n.annotate(configMap, lockAnnotation, legacyLock("old"))
 	c := campaign(t, b, "a")
 	time.Sleep(2 * time.Second) // a count from the first record would end too early
 	renewed := time.Now()
 	n.annotate(configMap, lockAnnotation, legacyLock("old"))
-	wantErr(t, "Depose", b.Depose(t.Context(), election, "old"), nil)
+	kvtest.WantErr(t, "Depose", b.Depose(t.Context(), election, "old"), nil)
 
-	eventually(t, "the candidate is elected", func() bool { return isElected(c) })
+	kvtest.Eventually(t, "the candidate is elected", func() bool { return kvtest.IsElected(c) })
 	if waited := time.Since(renewed); waited < 15*time.Second {
 		t.Errorf("the lock was taken %s after its renewal", waited)
 	}
@@ -157,9 +158,9 @@ func losesLockToLegacy(t *testing.T, n *namespace) {
 	c := campaign(t, b, "a")
 	n.annotate(configMap, lockAnnotation, legacyLock("old"))
 	_, err := b.Commit(t.Context(), []kv.Condition{c.Leading()}, []kv.Op{{Key: clusterData, Value: []byte("1")}})
-	wantErr(t, "write of the former leader", err, kv.ErrConflict)
-	wantErr(t, "Renew", c.Lease().Renew(t.Context()), kv.ErrLeaseLost)
-	wantErr(t, "Resign", c.Resign(t.Context()), nil)
+	kvtest.WantErr(t, "write of the former leader", err, kv.ErrConflict)
+	kvtest.WantErr(t, "Renew", c.Lease().Renew(t.Context()), kv.ErrLeaseLost)
+	kvtest.WantErr(t, "Resign", c.Resign(t.Context()), nil)
 	if leader, err := b.Leader(t.Context(), election); leader != "old" || err != nil {
 		t.Errorf("Leader() = %q, %v, want old", leader, err)
 	}
@@ -199,7 +200,7 @@ func publishesToPod(t *testing.T, n *namespace) {
 			n.annotate(configMap, lockAnnotation, step.lock)
 		}
 		info := proxyInfo(int64(i), step.timeout)
-		put(t, b, proxyKey, info)
+		kvtest.Put(t, b, proxyKey, info)
 		if inPod := n.get("pods/p").Metadata.Annotations[statusAnnotation] == info; inPod != step.inPod {
 			t.Errorf("%s: written to the pod: %t, want %t", step.name, inPod, step.inPod)
 		}
@@ -207,7 +208,7 @@ func publishesToPod(t *testing.T, n *namespace) {
 
 	n.annotate("pods/p", statusAnnotation, nil)
 	last := proxyInfo(10, time.Minute)
-	put(t, b, proxyKey, last)
+	kvtest.Put(t, b, proxyKey, last)
 	if got := n.get("pods/p").Metadata.Annotations[statusAnnotation]; got != last {
 		t.Errorf("annotation after its removal = %q, want %q", got, last)
 	}
@@ -217,14 +218,14 @@ func publishesToPod(t *testing.T, n *namespace) {
 	wantMessage(t, tryPut(t, b, proxyKey, proxyInfo(11, time.Minute)), "POD_NAME", `"p"`)
 	n.server.CreatePod(n.name, "p", "proxy", "t")
 	wantMessage(t, tryPut(t, b, proxyKey, proxyInfo(12, time.Minute)), "was deleted")
-	wantValue(t, b, proxyKey, last)
+	kvtest.WantValue(t, b, proxyKey, last)
 }
 
 // watchesLegacyInfos replaces a keeper by one of 0.17 while the info of the first one remains.
 func watchesLegacyInfos(t *testing.T, n *namespace) {
 	const key = "t/keepers/info/k"
 	b := n.open()
-	put(t, b, key, `{"uid":"k","features":["ping"]}`)
+	kvtest.Put(t, b, key, `{"uid":"k","features":["ping"]}`)
 	m := follow(t, b)
 	n.server.CreatePod(n.name, "k", "keeper", "t")
 	for _, info := range []string{`{"infoUID":"1","uid":"k"}`, `{"infoUID":"2","uid":"k"}`} {
@@ -236,6 +237,6 @@ func watchesLegacyInfos(t *testing.T, n *namespace) {
 	if kvs := list(t, b); len(kvs) != 1 || string(kvs[0].Value) != `{"infoUID":"3","uid":"k"}` {
 		t.Errorf("List() = %+v, want the current annotation", kvs)
 	}
-	put(t, b, key, "ours")
+	kvtest.Put(t, b, key, "ours")
 	m.await(key, "ours")
 }

@@ -14,10 +14,10 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// lockRefresh is the age at which a renewal rewrites the lock record, well within legacyLockTTL.
+// lockRefreshInterval is the age at which a renewal rewrites the lock record, well within legacyLockTTL.
 // Checks of proxies test the record, so over a slow connection none would succeed if it changed
 // with every renewal.
-const lockRefresh = 4 * time.Second
+const lockRefreshInterval = 4 * time.Second
 
 // A candidate competes for the lock of 0.17. It writes nothing while it waits: the patch that
 // takes the lock also creates the lease of its session. It is its own kv.Lease, because
@@ -120,10 +120,10 @@ func (c *candidate) wait(ctx context.Context) {
 			_, _, err = c.b.update(ctx, c.acquire)
 		}
 		if err != nil && ctx.Err() == nil {
-			if failure.Due("failed", mono.Time(c.b.cache.clock())) {
+			if failure.Due("failed", c.b.cache.clock()) {
 				c.b.log.Warn("cannot take the leader lock, retrying", zap.Error(err))
 			}
-			mono.Sleep(ctx, backgroundPause)
+			mono.Sleep(ctx, backgroundRetryInterval)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (c *candidate) Renew(ctx context.Context) error {
 		if !c.holds(t.snapshot) {
 			return kv.ErrLeaseLost
 		}
-		if c.b.cache.clock()-t.lockSeen.since < lockRefresh {
+		if c.b.cache.clock.Since(t.lockSeen.since) < lockRefreshInterval {
 			t.requireKey(t.lockName)
 		} else {
 			renewed := t.lock

@@ -28,6 +28,7 @@ import (
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kubernetes"
 	"stolon/internal/store/kv/kubernetes/fakeapi"
+	"stolon/internal/store/kv/kvtest"
 	"stolon/tests/servers"
 )
 
@@ -78,8 +79,8 @@ func survivesTransientFailures(t *testing.T, n *namespace) {
 			next.ServeHTTP(w, r)
 		}
 	}))
-	put(t, n.open(), "t/k", "1")
-	wantValue(t, b, "t/k", "1")
+	kvtest.Put(t, n.open(), "t/k", "1")
+	kvtest.WantValue(t, b, "t/k", "1")
 }
 
 // waitsForASlowServer has an API server that queues each request for more than half of the timeout.
@@ -92,10 +93,10 @@ func waitsForASlowServer(t *testing.T, n *namespace) {
 		}
 		next.ServeHTTP(w, r)
 	}))
-	revision := put(t, b, "t/k", "1")
+	revision := kvtest.Put(t, b, "t/k", "1")
 	slow.Store(true)
-	wantErr(t, "Commit", putIf(t, b, "t/k", revision), nil)
-	wantValue(t, b, "t/k", "1")
+	kvtest.WantErr(t, "Commit", putIf(t, b, "t/k", revision), nil)
+	kvtest.WantValue(t, b, "t/k", "1")
 }
 
 // slowHeartbeatsSucceed delays each request by more than the interval of the leader's renewals.
@@ -112,9 +113,9 @@ func slowHeartbeatsSucceed(t *testing.T, n *namespace) {
 		}
 		next.ServeHTTP(w, r)
 	}))
-	put(t, b, proxyKey, proxyInfo(1, time.Second))
+	kvtest.Put(t, b, proxyKey, proxyInfo(1, time.Second))
 	slow.Store(true)
-	put(t, b, proxyKey, proxyInfo(2, time.Second))
+	kvtest.Put(t, b, proxyKey, proxyInfo(2, time.Second))
 }
 
 func lostAnswerIsNoConflict(t *testing.T, n *namespace) {
@@ -127,12 +128,12 @@ func lostAnswerIsNoConflict(t *testing.T, n *namespace) {
 		}
 		next.ServeHTTP(w, r)
 	}))
-	revision := put(t, b, "t/k", "1")
+	revision := kvtest.Put(t, b, "t/k", "1")
 	lose.Store(true)
 	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "t/k", Revision: revision}},
 		[]kv.Op{{Key: "t/k", Value: []byte("2")}})
-	wantErr(t, "Commit", err, kv.ErrOutcome)
-	wantValue(t, b, "t/k", "2")
+	kvtest.WantErr(t, "Commit", err, kv.ErrOutcome)
+	kvtest.WantValue(t, b, "t/k", "2")
 }
 
 func watchSurvivesBrokenStreams(t *testing.T, n *namespace) {
@@ -154,8 +155,8 @@ func watchSurvivesBrokenStreams(t *testing.T, n *namespace) {
 	}))
 	m := follow(t, b)
 	for _, stream := range []int64{2, 3} {
-		eventually(t, "the stream is opened again", func() bool { return streams.Load() >= stream })
-		put(t, other, "t/k", fmt.Sprint(stream))
+		kvtest.Eventually(t, "the stream is opened again", func() bool { return streams.Load() >= stream })
+		kvtest.Put(t, other, "t/k", fmt.Sprint(stream))
 		m.await("t/k", fmt.Sprint(stream))
 	}
 }
@@ -176,13 +177,13 @@ func outageExpiresNothing(t *testing.T, n *namespace) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err := b.Get(ctx, "t/k")
 		cancel()
-		wantErr(t, "Get during the outage", err, context.DeadlineExceeded)
+		kvtest.WantErr(t, "Get during the outage", err, context.DeadlineExceeded)
 	}
 	back := time.Now()
 	down.Store(false)
 
 	observer := n.open()
-	eventually(t, "the key expires", func() bool { return get(t, observer, "t/k") == nil })
+	kvtest.Eventually(t, "the key expires", func() bool { return kvtest.Get(t, observer, "t/k") == nil })
 	if lasted := time.Since(back); lasted < ttl {
 		t.Errorf("the lease expired %s after the outage, before its holder had a TTL to renew it", lasted)
 	}
@@ -199,37 +200,37 @@ func putsRenewLongLeases(t *testing.T, n *namespace) {
 	l := grant(t, b, time.Minute)
 	putUnder(t, b, l, "t/k")
 	before := patches.Load()
-	wantErr(t, "Renew", l.Renew(t.Context()), nil)
+	kvtest.WantErr(t, "Renew", l.Renew(t.Context()), nil)
 	if sent := patches.Load() - before; sent != 0 {
 		t.Errorf("Renew after a put sent %d patches", sent)
 	}
 	if record := n.get(configMap).Data["key.k"]; !strings.HasPrefix(record, "lease=90-") {
 		t.Errorf("record = %q, want a lease of 90 s, which covers the renewals that aren't sent", record)
 	}
-	wantErr(t, "Revoke", l.Revoke(t.Context()), nil)
-	wantErr(t, "Renew after Revoke", l.Renew(t.Context()), kv.ErrLeaseLost)
+	kvtest.WantErr(t, "Revoke", l.Revoke(t.Context()), nil)
+	kvtest.WantErr(t, "Renew after Revoke", l.Renew(t.Context()), kv.ErrLeaseLost)
 }
 
 func deletionIsAReset(t *testing.T, n *namespace) {
 	b := n.open()
 	leader := campaign(t, b, "a")
 	l := grant(t, b, time.Minute)
-	revision := put(t, b, clusterData, "1")
+	revision := kvtest.Put(t, b, clusterData, "1")
 	m := follow(t, b)
 	n.admin(http.MethodDelete, configMap, nil)
 
 	m.awaitReset()
-	wantErr(t, "write on the deleted cluster data", putIf(t, b, clusterData, revision), kv.ErrConflict)
+	kvtest.WantErr(t, "write on the deleted cluster data", putIf(t, b, clusterData, revision), kv.ErrConflict)
 	_, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, []kv.Op{{Key: clusterData}})
-	wantErr(t, "write of the former leader", err, kv.ErrConflict)
-	wantErr(t, "Renew of the session", leader.Lease().Renew(t.Context()), kv.ErrLeaseLost)
-	wantErr(t, "Renew", l.Renew(t.Context()), kv.ErrLeaseLost)
+	kvtest.WantErr(t, "write of the former leader", err, kv.ErrConflict)
+	kvtest.WantErr(t, "Renew of the session", leader.Lease().Renew(t.Context()), kv.ErrLeaseLost)
+	kvtest.WantErr(t, "Renew", l.Renew(t.Context()), kv.ErrLeaseLost)
 	status, _ := n.server.Request(servers.AdminUser, http.MethodGet, n.path(configMap), nil)
 	if status != http.StatusNotFound {
 		t.Errorf("reads and refused writes have created the ConfigMap: status %d", status)
 	}
 
-	if !isElected(campaign(t, b, "b")) {
+	if !kvtest.IsElected(campaign(t, b, "b")) {
 		t.Error("no leader is elected after the deletion")
 	}
 }
@@ -239,22 +240,22 @@ func deletionIsAReset(t *testing.T, n *namespace) {
 func wantRestore(t *testing.T, n *namespace, backup func() (restore func())) {
 	t.Helper()
 	b := n.open()
-	old := put(t, b, clusterData, "old")
+	old := kvtest.Put(t, b, clusterData, "old")
 	restore := backup()
 	leader := campaign(t, b, "a")
-	current := put(t, b, clusterData, "new")
+	current := kvtest.Put(t, b, clusterData, "new")
 	m := follow(t, b)
 	restore()
 
-	wantErr(t, "write on the lost cluster data", putIf(t, b, clusterData, current), kv.ErrConflict)
+	kvtest.WantErr(t, "write on the lost cluster data", putIf(t, b, clusterData, current), kv.ErrConflict)
 	_, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, []kv.Op{{Key: clusterData}})
-	wantErr(t, "write of the former leader", err, kv.ErrConflict)
+	kvtest.WantErr(t, "write of the former leader", err, kv.ErrConflict)
 	m.awaitReset()
 	m.await(clusterData, "old")
-	if pair := get(t, b, clusterData); pair.Revision != old {
+	if pair := kvtest.Get(t, b, clusterData); pair.Revision != old {
 		t.Errorf("restored cluster data has revision %d, want %d", pair.Revision, old)
 	}
-	wantErr(t, "write on the restored cluster data", putIf(t, b, clusterData, old), nil)
+	kvtest.WantErr(t, "write on the restored cluster data", putIf(t, b, clusterData, old), nil)
 }
 
 func restoreByUpdate(t *testing.T, n *namespace) {
@@ -286,16 +287,16 @@ func copyFromAnotherCluster(t *testing.T, n *namespace) {
 	n.admin(http.MethodPost, "configmaps",
 		`{"metadata": {"name": "stolon-cluster-t"}, "data": {"key.k": "\n1", "rev.k": "999999999"}}`)
 	b := n.open()
-	copied := get(t, b, "t/k")
-	if revision := put(t, b, "t/later", "1"); revision <= copied.Revision {
+	copied := kvtest.Get(t, b, "t/k")
+	if revision := kvtest.Put(t, b, "t/later", "1"); revision <= copied.Revision {
 		t.Errorf("a later write has revision %d, the copied key %d", revision, copied.Revision)
 	}
-	wantErr(t, "write on the copied key", putIf(t, b, "t/k", copied.Revision), nil)
+	kvtest.WantErr(t, "write on the copied key", putIf(t, b, "t/k", copied.Revision), nil)
 }
 
 func editsByHand(t *testing.T, n *namespace) {
 	b := n.open()
-	revision := put(t, b, "t/k", "1")
+	revision := kvtest.Put(t, b, "t/k", "1")
 	putUnder(t, b, grant(t, b, time.Second), "t/leased")
 	edits := map[string]any{"key.k": "edited", "key.damaged": "encoding=deflate1\n!", "key.-x": "1", "note": "1"}
 	for field := range n.get(configMap).Data {
@@ -306,26 +307,26 @@ func editsByHand(t *testing.T, n *namespace) {
 	n.admin(http.MethodPatch, configMap, map[string]any{"data": edits})
 	n.annotate(configMap, lockAnnotation, "not JSON")
 
-	wantErr(t, "write on the edited key", putIf(t, b, "t/k", revision), kv.ErrConflict)
-	wantValue(t, b, "t/k", "edited")
-	wantValue(t, b, "t/damaged", "encoding=deflate1\n!")
-	eventually(t, "the key of the removed lease expires", func() bool { return get(t, b, "t/leased") == nil })
-	if !isElected(campaign(t, b, "a")) {
+	kvtest.WantErr(t, "write on the edited key", putIf(t, b, "t/k", revision), kv.ErrConflict)
+	kvtest.WantValue(t, b, "t/k", "edited")
+	kvtest.WantValue(t, b, "t/damaged", "encoding=deflate1\n!")
+	kvtest.Eventually(t, "the key of the removed lease expires", func() bool { return kvtest.Get(t, b, "t/leased") == nil })
+	if !kvtest.IsElected(campaign(t, b, "a")) {
 		t.Error("a damaged lock record prevents the election")
 	}
 	if n.get(configMap).Data["note"] != "1" {
 		t.Error("a foreign field was changed")
 	}
 
-	revision = put(t, b, clusterData, "1")
+	revision = kvtest.Put(t, b, clusterData, "1")
 	n.admin(http.MethodPatch, configMap, `{"data": null, "metadata": {"annotations": null}}`)
-	wantErr(t, "write on the removed cluster data", putIf(t, b, clusterData, revision), kv.ErrConflict)
-	put(t, b, clusterData, "2")
+	kvtest.WantErr(t, "write on the removed cluster data", putIf(t, b, clusterData, revision), kv.ErrConflict)
+	kvtest.Put(t, b, clusterData, "2")
 }
 
 func sizeLimits(t *testing.T, n *namespace) {
 	b := n.open()
-	put(t, b, clusterData, "1")
+	kvtest.Put(t, b, clusterData, "1")
 	random := make([]byte, 1<<20)
 	_, _ = rand.Read(random) // it never fails
 	for key, value := range map[string][]byte{clusterData: []byte(strings.Repeat("x", 256<<10)), "t/k": random} {
@@ -335,8 +336,8 @@ func sizeLimits(t *testing.T, n *namespace) {
 			t.Errorf("too large a value of %s: error %.100v, and %d keys", key, err, len(kvs))
 		}
 	}
-	put(t, b, clusterData, strings.Repeat("x", 250<<10))
-	wantErr(t, "Renew near the limit", campaign(t, b, "a").Lease().Renew(t.Context()), nil)
+	kvtest.Put(t, b, clusterData, strings.Repeat("x", 250<<10))
+	kvtest.WantErr(t, "Renew near the limit", campaign(t, b, "a").Lease().Renew(t.Context()), nil)
 }
 
 func missingNamespace(t *testing.T, n *namespace) {
@@ -365,10 +366,10 @@ func missingPermission(t *testing.T, newNamespace func(*testing.T, servers.Role)
 	if err == nil {
 		// The rest is optional: the daemon works without it, and logs what is missing.
 		m := follow(t, b)
-		put(t, n.open(), "t/k", "1")
+		kvtest.Put(t, n.open(), "t/k", "1")
 		m.await("t/k", "1")
 		b.RecordEvent("MasterElected", "test")
-		eventually(t, "the refusal is logged", func() bool { return logs.Len() > 0 })
+		kvtest.Eventually(t, "the refusal is logged", func() bool { return logs.Len() > 0 })
 		err = fmt.Errorf("%v", logs.All()[0].ContextMap()["error"])
 	}
 	wantMessage(t, err, fmt.Sprintf("a Role in namespace %q must allow %q on %q", n.name, verb, resource))
@@ -376,7 +377,7 @@ func missingPermission(t *testing.T, newNamespace func(*testing.T, servers.Role)
 
 func recordsEvents(t *testing.T, n *namespace) {
 	b := n.open()
-	put(t, b, clusterData, "1")
+	kvtest.Put(t, b, clusterData, "1")
 	b.RecordEvent("MasterElected", "keeper k")
 	var events struct {
 		Items []struct {
@@ -384,7 +385,7 @@ func recordsEvents(t *testing.T, n *namespace) {
 			InvolvedObject  struct{ Kind, Name string }
 		}
 	}
-	eventually(t, "the Event exists", func() bool {
+	kvtest.Eventually(t, "the Event exists", func() bool {
 		return json.Unmarshal(n.admin(http.MethodGet, "events", nil), &events) == nil && len(events.Items) > 0
 	})
 	if got, want := fmt.Sprint(events.Items), "[{MasterElected keeper k {ConfigMap stolon-cluster-t}}]"; got != want {
@@ -401,16 +402,16 @@ func keepsDecisionsApart(t *testing.T, n *namespace) {
 		_, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, ops)
 		return err
 	}
-	wantErr(t, "write of the leader", write("1"), nil)
-	wantErr(t, "Resign", leader.Resign(t.Context()), nil)
-	wantErr(t, "write of the former leader", write("2"), kv.ErrConflict)
-	wantValue(t, n.open(), key, "1")
+	kvtest.WantErr(t, "write of the leader", write("1"), nil)
+	kvtest.WantErr(t, "Resign", leader.Resign(t.Context()), nil)
+	kvtest.WantErr(t, "write of the former leader", write("2"), kv.ErrConflict)
+	kvtest.WantValue(t, n.open(), key, "1")
 	if data := n.get(configMap).Data; len(data) > 0 {
 		t.Errorf("the cluster's ConfigMap has %q", data)
 	}
 }
 
-func TestOpenNamesWhatIsWrong(t *testing.T) {
+func TestOpenErrorsNameTheSetting(t *testing.T) {
 	t.Setenv("KUBECONFIG", "/no/such/file")
 	t.Setenv("KUBERNETES_SERVICE_HOST", "")
 	server := servers.StartFakeKubernetes(t)
@@ -442,10 +443,10 @@ func TestOpenAcceptsAnOIDCUser(t *testing.T) {
 	}
 	access := kubernetes.Access{Kubeconfig: file}
 	b := must(kubernetes.Open(kubernetes.Config{Access: access, Cluster: "t", Timeout: time.Second}))(t)
-	wantErr(t, "Close", b.Close(), nil)
+	kvtest.WantErr(t, "Close", b.Close(), nil)
 }
 
-func TestAnotherServerIsNoEmptyStore(t *testing.T) {
+func TestOtherServerIsNotAnEmptyStore(t *testing.T) {
 	t.Parallel()
 	n := &namespace{t: t, server: servers.ServeKubernetes(t, http.NotFoundHandler()), name: "test"}
 	_, err := n.open().Get(t.Context(), clusterData)

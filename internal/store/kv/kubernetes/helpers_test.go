@@ -1,7 +1,6 @@
 package kubernetes_test
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -11,35 +10,12 @@ import (
 
 const waitTimeout = time.Minute
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
-func wantErr(t *testing.T, what string, got, want error) {
-	t.Helper()
-	if !errors.Is(got, want) {
-		t.Errorf("%s: got error %v, want %v", what, got, want)
-	}
-}
-
 func wantMessage(t *testing.T, err error, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("got error %.500v, want one with %q", err, part)
 		}
-	}
-}
-
-func wantValue(t *testing.T, b kv.Backend, key, want string) {
-	t.Helper()
-	if pair := get(t, b, key); pair == nil || string(pair.Value) != want {
-		t.Errorf("Get(%s) = %+v, want %q", key, pair, want)
 	}
 }
 
@@ -54,19 +30,9 @@ func must[T any](v T, err error) func(*testing.T) T {
 	}
 }
 
-func get(t *testing.T, b kv.Backend, key string) *kv.Pair {
-	t.Helper()
-	return must(b.Get(t.Context(), key))(t)
-}
-
 func list(t *testing.T, b kv.Backend) []kv.Pair {
 	t.Helper()
 	return must(b.List(t.Context(), "t/"))(t).KVs
-}
-
-func put(t *testing.T, b kv.Backend, key, value string) int64 {
-	t.Helper()
-	return must(b.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}}))(t)
 }
 
 func tryPut(t *testing.T, b kv.Backend, key, value string) error {
@@ -93,15 +59,6 @@ func grant(t *testing.T, b kv.Backend, ttl time.Duration) kv.Lease {
 func campaign(t *testing.T, b kv.Backend, uid string) kv.Candidacy {
 	t.Helper()
 	return must(b.Campaign(t.Context(), election, uid, time.Minute))(t)
-}
-
-func isElected(c kv.Candidacy) bool {
-	select {
-	case <-c.Elected():
-		return true
-	default:
-		return false
-	}
 }
 
 // A follower mirrors all keys.

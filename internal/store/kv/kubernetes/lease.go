@@ -78,7 +78,7 @@ func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error
 func (l *lease) Renew(ctx context.Context) error {
 	now := l.b.cache.clock()
 	s, _ := l.b.cache.latest()
-	inReserve := now-time.Duration(l.renewed.Load()) < l.reserve
+	inReserve := now.Sub(mono.Time(l.renewed.Load())) < l.reserve
 	if inReserve && s.hasLease(l.id) {
 		return ctx.Err()
 	}
@@ -128,7 +128,7 @@ func (b *Backend) expireLeases(ctx context.Context) {
 			return nil
 		})
 		if err != nil {
-			mono.Sleep(ctx, backgroundPause) // the owner's own requests report the error
+			mono.Sleep(ctx, backgroundRetryInterval) // the owner's own requests report the error
 		}
 	}
 }

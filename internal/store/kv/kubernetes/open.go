@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"stolon/internal/clock"
+	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
@@ -97,7 +97,7 @@ func Open(c Config) (*Backend, error) {
 func newBackend(c Config, api *client, name string) *Backend {
 	root := c.Cluster + "/"
 	election := cmp.Or(c.Election, root+"sentinel-leader")
-	cache := newCache(strings.TrimPrefix(election, root)+"/lock", clock.Boot)
+	cache := newCache(strings.TrimPrefix(election, root)+"/lock", mono.Now)
 	return &Backend{
 		api:       api,
 		name:      name,

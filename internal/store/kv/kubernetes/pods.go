@@ -77,8 +77,8 @@ func newPodLister(api *client, cache *cache, cluster, ownPod string) *podLister 
 // sends no request. That delays only the discovery of a process, and a proxy forwards no client
 // before a sentinel has discovered and enabled it.
 func (l *podLister) refresh(ctx context.Context) (*snapshot, error) {
-	listed := time.Duration(l.listed.Load())
-	recent := listed != 0 && l.cache.clock()-listed < 2*discoveryInterval
+	listed := mono.Time(l.listed.Load())
+	recent := !listed.IsZero() && l.cache.clock.Since(listed) < 2*discoveryInterval
 	if !recent || l.found.Load() {
 		if err := l.fetch(ctx); err != nil {
 			return nil, err
@@ -133,7 +133,7 @@ func (l *podLister) unexpired(infos map[string][]byte) map[string][]byte {
 		seen[name] = l.seen[name].next(string(value), now)
 		var info infoFields
 		expires := strings.HasPrefix(name, infoDirectory("proxy")) && json.Unmarshal(value, &info) == nil
-		if !expires || now-seen[name].since <= max(2*info.ProxyTimeout, cluster.MinInfoTTL) {
+		if !expires || now.Sub(seen[name].since) <= max(2*info.ProxyTimeout, cluster.MinInfoTTL) {
 			current[name] = value
 		}
 	}

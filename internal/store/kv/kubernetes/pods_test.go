@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"k8s.io/client-go/rest"
+
+	"stolon/internal/mono"
 )
 
 // podJSON returns a pod that was created in the given hour and has published info.
@@ -30,8 +32,8 @@ func TestInfoOfASilentLegacyProxyExpires(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var now time.Duration
-	lister := newPodLister(api, newCache("lock", func() time.Duration { return now }), "t", "")
+	var now mono.Time
+	lister := newPodLister(api, newCache("lock", func() mono.Time { return now }), "t", "")
 
 	both := []string{"proxies/info/p", "sentinels/info/s"}
 	for _, step := range []struct {
@@ -45,7 +47,7 @@ func TestInfoOfASilentLegacyProxyExpires(t *testing.T) {
 		{time.Hour, "1", both[1:]},
 		{time.Hour + time.Second, "2", both},
 	} {
-		now = step.at
+		now = mono.Time(step.at)
 		info := fmt.Sprintf(`{"infoUID":%q,"UID":"p","ProxyTimeout":15000000000}`, step.infoUID)
 		lists <- podJSON("p", "proxy", 0, info) + "," + podJSON("s", "sentinel", 0, `{"UID":"s"}`)
 		s, err := lister.refresh(t.Context())

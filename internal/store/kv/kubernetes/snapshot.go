@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
+	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
@@ -42,10 +42,10 @@ type entry struct {
 // An observation is a text, and since when this process has known it, by its own clock.
 type observation struct {
 	text  string
-	since time.Duration
+	since mono.Time
 }
 
-func (o observation) next(text string, now time.Duration) observation {
+func (o observation) next(text string, now mono.Time) observation {
 	if o.since != 0 && o.text == text {
 		return o
 	}
@@ -56,7 +56,7 @@ func (s *snapshot) exists() bool { return s.object.Metadata.UID != "" }
 
 // next returns the snapshot of o, a later version of the ConfigMap in the same epoch. The lock
 // appears as the key lockName.
-func (s *snapshot) next(o *object, lockName string, now time.Duration) *snapshot {
+func (s *snapshot) next(o *object, lockName string, now mono.Time) *snapshot {
 	n := &snapshot{
 		object:   o,
 		epoch:    s.epoch,
@@ -107,7 +107,8 @@ func (s *snapshot) nextEntry(o *object, name string) entry {
 	annotation := o.Metadata.Annotations[clusterDataAnnotation]
 	previous, existed := s.entries[name]
 	sameValue := name != clusterDataName || string(previous.value) == annotation
-	if existed && previous.text == e.text && previous.stamp == e.stamp && sameValue {
+	sameRecord := previous.text == e.text && previous.stamp == e.stamp
+	if existed && sameRecord && sameValue {
 		return previous
 	}
 

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// backgroundPause is the time between two attempts of background work.
-	backgroundPause = 250 * time.Millisecond
-	// maxStreamSilence is the time without an event after which the stream is opened again. A
+	// backgroundRetryInterval is the time between two attempts of background work.
+	backgroundRetryInterval = 250 * time.Millisecond
+	// streamIdleTimeout is the time without an event after which the stream is opened again. A
 	// leading sentinel renews its session at least every 2 s, so the connection is probably dead.
-	maxStreamSilence = 5 * time.Second
+	streamIdleTimeout = 5 * time.Second
 )
 
 // Watch implements kv.Backend. All watches of a process compare snapshots of the cache, so
@@ -33,10 +33,10 @@ func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 		b.pollingPods.Do(func() { b.work.Go(context.Background(), b.pods.poll) })
 	}
 	var refusal log.Condition
-	return b.work.Watch(ctx, backgroundPause, func(ctx context.Context, out chan kv.Change) {
+	return b.work.Watch(ctx, backgroundRetryInterval, func(ctx context.Context, out chan kv.Change) {
 		last, err := b.readPrefix(ctx, prefix)
 		if err != nil {
-			if hasStatus(err, http.StatusForbidden) && refusal.Due(err.Error(), mono.Time(b.cache.clock())) {
+			if hasStatus(err, http.StatusForbidden) && refusal.Due(err.Error(), b.cache.clock()) {
 				b.log.Error("cannot read the store, retrying", zap.Error(err))
 			}
 			return
@@ -91,10 +91,10 @@ func (b *Backend) startStream() {
 		b.work.Go(context.Background(), func(ctx context.Context) {
 			var refusal log.Condition
 			for ctx.Err() == nil {
-				pause := backgroundPause
+				pause := backgroundRetryInterval
 				if err := b.stream(ctx); err != nil {
 					pause = time.Second
-					if refusal.Due(err.Error(), mono.Time(b.cache.clock())) {
+					if refusal.Due(err.Error(), b.cache.clock()) {
 						b.log.Error("cannot watch the store, polling instead", zap.Error(err))
 					}
 				}
@@ -113,8 +113,8 @@ func (b *Backend) stream(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer b.api.onDisconnect(cancel)()
-	silence := time.AfterFunc(maxStreamSilence, cancel)
+	defer b.api.streams.Register(cancel)()
+	silence := time.AfterFunc(streamIdleTimeout, cancel)
 	defer silence.Stop()
 
 	query := url.Values{"watch": {"true"}, "fieldSelector": {"metadata.name=" + b.name}}
@@ -136,7 +136,7 @@ func (b *Backend) stream(ctx context.Context) error {
 		if err := events.Decode(&event); err != nil || event.Type == "ERROR" {
 			return nil
 		}
-		silence.Reset(maxStreamSilence)
+		silence.Reset(streamIdleTimeout)
 		if event.Type != "DELETED" && b.cache.advance(&event.Object) {
 			continue
 		}

@@ -10,7 +10,8 @@ import (
 	"stolon/internal/store/kv"
 )
 
-func get(t *testing.T, b kv.Backend, key string) *kv.Pair {
+// Get returns a key, or nil if it doesn't exist.
+func Get(t *testing.T, b kv.Backend, key string) *kv.Pair {
 	t.Helper()
 	pair, err := b.Get(t.Context(), key)
 	if err != nil {
@@ -19,7 +20,7 @@ func get(t *testing.T, b kv.Backend, key string) *kv.Pair {
 	return pair
 }
 
-func listOf(t *testing.T, b kv.Backend, prefix string) kv.Snapshot {
+func listKeys(t *testing.T, b kv.Backend, prefix string) kv.Snapshot {
 	t.Helper()
 	snap, err := b.List(t.Context(), prefix)
 	if err != nil {
@@ -28,12 +29,13 @@ func listOf(t *testing.T, b kv.Backend, prefix string) kv.Snapshot {
 	return snap
 }
 
-func put(t *testing.T, b kv.Backend, key, value string) int64 {
+// Put writes a key and returns its revision.
+func Put(t *testing.T, b kv.Backend, key, value string) int64 {
 	t.Helper()
 	return commit(t, b, kv.Op{Key: key, Value: []byte(value)})
 }
 
-func putUnder(t *testing.T, b kv.Backend, l kv.Lease, key, value string) int64 {
+func putWithLease(t *testing.T, b kv.Backend, l kv.Lease, key, value string) int64 {
 	t.Helper()
 	return commit(t, b, kv.Op{Key: key, Value: []byte(value), Lease: l})
 }
@@ -70,16 +72,17 @@ func campaign(t *testing.T, b kv.Backend, uid string) kv.Candidacy {
 	return c
 }
 
-func elected(t *testing.T, c kv.Candidacy) {
+func awaitElected(t *testing.T, c kv.Candidacy) {
 	t.Helper()
 	select {
 	case <-c.Elected():
-	case <-time.After(patience):
-		t.Fatal("never elected")
+	case <-time.After(waitTimeout):
+		t.Fatal("timed out waiting for the election")
 	}
 }
 
-func isElected(c kv.Candidacy) bool {
+// IsElected reports whether the candidate is the leader.
+func IsElected(c kv.Candidacy) bool {
 	select {
 	case <-c.Elected():
 		return true
@@ -96,31 +99,34 @@ func next(t *testing.T, w <-chan kv.Change) kv.Change {
 			t.Fatal("the watch ended")
 		}
 		return ch
-	case <-time.After(patience):
-		t.Fatal("no change")
+	case <-time.After(waitTimeout):
+		t.Fatal("timed out waiting for a change")
 	}
 	panic("not reached")
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
+// Eventually waits until ok returns true, and ends the test if that takes too long.
+func Eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-func wantErr(t *testing.T, what string, err, want error) {
+// WantErr fails the test unless err wraps want.
+func WantErr(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Errorf("%s = %v, want %v", what, err, want)
 	}
 }
 
-func wantValue(t *testing.T, b kv.Backend, key, want string) {
+// WantValue fails the test unless the key has the value. An absent key matches "".
+func WantValue(t *testing.T, b kv.Backend, key, want string) {
 	t.Helper()
-	pair := get(t, b, key)
+	pair := Get(t, b, key)
 	if want == "" && pair == nil {
 		return
 	}

@@ -1,5 +1,5 @@
-// Package kvtest is what every kv.Backend must pass: the contract of
-// package store as tests. It knows no backend.
+// Package kvtest is the conformance suite that every kv.Backend must pass. It also has helpers for the tests of a
+// backend.
 package kvtest
 
 import (
@@ -14,8 +14,7 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// Open returns a client of an empty store, or one whose keys below "t/" the
-// test may have for itself. The test closes it.
+// Open returns a client of a store that has no keys below "t/". The test closes it.
 type Open func(t *testing.T) kv.Backend
 
 // Run runs the suite in real time.
@@ -47,55 +46,55 @@ func runWithBackend(t *testing.T, open Open, f func(*testing.T, kv.Backend)) {
 	f(t, b)
 }
 
-// The shortest lease that every store grants as asked.
+// ttl is the shortest TTL that every store grants unchanged.
 const ttl = 3 * time.Second
 
-// patience bounds every wait; nothing that works needs it.
-const patience = 20 * time.Second
+// waitTimeout limits every wait. Only a failing test reaches it.
+const waitTimeout = time.Minute
 
 var tests = []struct {
 	name string
 	run  func(*testing.T, kv.Backend)
 }{
-	{"a missing key is nil and an empty prefix an empty list", missing},
-	{"a value comes back byte for byte", roundTrip},
-	{"every write gives the key a greater revision", revisions},
-	{"a key is created once", create},
-	{"an old revision conflicts", compareAndSwap},
-	{"one condition that fails leaves nothing of a commit", atomic},
-	{"a commit writes and deletes together", mixedCommit},
+	{"missing keys", missing},
+	{"values are stored byte for byte", roundTrip},
+	{"revisions increase with every write", revisions},
+	{"a key is created only once", create},
+	{"an outdated revision conflicts", compareAndSwap},
+	{"a commit with a false condition writes nothing", atomic},
+	{"a commit puts and deletes atomically", mixedCommit},
 	{"a commit without ops only compares", compareOnly},
-	{"a key is written once in a commit", duplicate},
-	{"a list holds what starts with the prefix, sorted", list},
-	{"of writers who saw the same revision one wins", race},
-	{"keys go when their lease ends", leaseExpires},
-	{"a lease lives as long as was asked for, also in parts of a second", leaseWhole},
-	{"a renewed lease lives on", leaseRenewed},
-	{"a revoked lease takes its keys along and is lost", leaseRevoked},
-	{"a put without lease keeps the key", leaseDetached},
-	{"a put under an ended lease changes nothing", leaseEndedPut},
-	{"a lease condition asks who holds the key", leaseCondition},
-	{"the first change of a watch is everything", watchReset},
-	{"a watch of nothing begins with an empty reset", watchEmpty},
+	{"a commit rejects a duplicate key", duplicate},
+	{"a list has the keys with the prefix, sorted", list},
+	{"one of concurrent swaps succeeds", race},
+	{"keys are deleted when their lease expires", leaseExpires},
+	{"a fractional TTL is rounded up", leaseRoundedUp},
+	{"a renewal extends a lease", leaseRenewed},
+	{"revoking a lease deletes its keys", leaseRevoked},
+	{"a put detaches a key from its lease", leaseDetached},
+	{"a put under an ended lease writes nothing", leaseEndedPut},
+	{"a lease condition compares the key's lease", leaseCondition},
+	{"a watch begins with a reset", watchReset},
+	{"a watch of an empty prefix begins with an empty reset", watchEmpty},
 	{"a watch reports puts and deletes in order", watchOrder},
 	{"a watch reports one commit as one change", watchAtomic},
-	{"a watch reports what a lease took along", watchLease},
+	{"a watch reports deletions by a lease", watchLease},
 	{"a watch of a directory ignores its siblings", watchSiblings},
 	{"a slow reader gets changes merged", watchSlow},
 	{"a watch ends with its context", watchEnds},
-	{"the oldest candidate leads, the others wait", electionOrder},
-	{"a key without a lease is no candidate", electionStray},
-	{"a resignation hands over at once", electionResign},
-	{"a lost session hands over", electionLoss},
-	{"a waiting candidate that resigns is passed over", electionSkip},
-	{"a candidate whose key was deleted learns it", electionKeyGone},
-	{"a leader that is deposed takes along what its session held", electionDepose},
+	{"the oldest candidate leads", electionOrder},
+	{"a key without a lease is not a candidate", electionStray},
+	{"the next candidate leads at once after a resignation", electionResign},
+	{"the next candidate leads after a session has expired", electionLoss},
+	{"a waiting candidate that resigns is skipped", electionSkip},
+	{"a candidate detects the deletion of its key", electionKeyGone},
+	{"deposing a leader deletes the keys of its session", electionDepose},
 	{"only the leader's condition holds", electionCondition},
-	{"Leader of no election is empty", electionNobody},
-	{"the end of its context ends a candidacy's waiting", electionContext},
-	{"a call under an ended context fails and does nothing", cancelled},
+	{"there is no leader without candidates", electionEmpty},
+	{"a candidate stops waiting when its context ends", electionContext},
+	{"a call with a cancelled context has no effect", cancelled},
 	{"JSON null is no cluster data", jsonNull},
-	{"Update starts over when another writer was faster", update},
+	{"Update retries after a conflict", update},
 }
 
 func cancelled(t *testing.T, b kv.Backend) {
@@ -117,31 +116,31 @@ func cancelled(t *testing.T, b kv.Backend) {
 		},
 	}
 	for name, call := range calls {
-		wantErr(t, name, call(), context.Canceled)
+		WantErr(t, name, call(), context.Canceled)
 	}
-	wantKeys(t, listOf(t, b, "t/"))
+	wantKeys(t, listKeys(t, b, "t/"))
 }
 
 func jsonNull(t *testing.T, b kv.Backend) {
 	c := store.NewClient(b, "t", "c")
-	rev := put(t, b, c.ClusterDataKey(), "null")
+	rev := Put(t, b, c.Raw().ClusterDataKey(), "null")
 	cd, got, err := c.ClusterData(t.Context())
 	if cd != nil || got != rev || err != nil {
 		t.Errorf("ClusterData() = %v, %d, %v, want nil, %d, nil", cd, got, err, rev)
 	}
 	st, err := c.State(t.Context())
-	if err != nil || st.Data != nil || st.DataErr != nil || st.DataRevision != rev {
+	if err != nil || st.HasData() || st.DataRevision != rev {
 		t.Errorf("State() = %+v, %v, want no data at %d", st, err, rev)
 	}
 }
 
 func update(t *testing.T, b kv.Backend) {
 	c := store.NewClient(b, "t", "c")
-	put(t, b, c.ClusterDataKey(), `{"formatVersion":1,"keepers":{}}`)
+	Put(t, b, c.Raw().ClusterDataKey(), `{"formatVersion":1,"keepers":{}}`)
 	tries := 0
 	err := c.Update(t.Context(), func(cd *cluster.ClusterData) error {
 		if tries++; tries == 1 {
-			put(t, b, c.ClusterDataKey(), `{"formatVersion":1,"keepers":{"theirs":{}}}`)
+			Put(t, b, c.Raw().ClusterDataKey(), `{"formatVersion":1,"keepers":{"theirs":{}}}`)
 		}
 		cd.Keepers["ours"] = &cluster.Keeper{}
 		return nil
@@ -157,5 +156,3 @@ func update(t *testing.T, b kv.Backend) {
 		t.Errorf("keepers = %v, want both writers'", got)
 	}
 }
-
-// Small words.

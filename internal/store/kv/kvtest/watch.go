@@ -11,14 +11,14 @@ import (
 )
 
 func watchReset(t *testing.T, b kv.Backend) {
-	put(t, b, "t/w/b", "1")
-	put(t, b, "t/w/a", "2")
+	Put(t, b, "t/w/b", "1")
+	Put(t, b, "t/w/a", "2")
 	ch := next(t, b.Watch(t.Context(), "t/w/"))
 	if !ch.Reset || len(ch.Deletes) != 0 {
 		t.Errorf("first change = %+v, want a reset", ch)
 	}
 	wantKeys(t, kv.Snapshot{KVs: ch.Puts}, "t/w/a=2", "t/w/b=1")
-	if snap := listOf(t, b, "t/w/"); snap.Revision < ch.Revision || ch.Revision == 0 {
+	if snap := listKeys(t, b, "t/w/"); snap.Revision < ch.Revision || ch.Revision == 0 {
 		t.Errorf("reset has revision %d, a later list %d", ch.Revision, snap.Revision)
 	}
 }
@@ -28,8 +28,10 @@ func watchEmpty(t *testing.T, b kv.Backend) {
 	if ch := next(t, w); !ch.Reset || len(ch.Puts)+len(ch.Deletes) != 0 || ch.Revision == 0 {
 		t.Errorf("first change = %+v, want an empty reset", ch)
 	}
-	rev := put(t, b, "t/w/k", "1")
-	if ch := next(t, w); ch.Reset || len(ch.Puts) != 1 || ch.Puts[0].Revision != rev || ch.Revision != rev {
+	rev := Put(t, b, "t/w/k", "1")
+	ch := next(t, w)
+	hasPut := len(ch.Puts) == 1 && ch.Puts[0].Revision == rev
+	if ch.Reset || !hasPut || ch.Revision != rev {
 		t.Errorf("second change = %+v, want the put at %d", ch, rev)
 	}
 }
@@ -47,13 +49,13 @@ func watchOrder(t *testing.T, b kv.Backend) {
 			got = append(got, pair.Key+"="+string(pair.Value))
 		}
 	}
-	put(t, b, "t/w/a", "1")
+	Put(t, b, "t/w/a", "1")
 	see()
-	put(t, b, "t/w/a", "2")
+	Put(t, b, "t/w/a", "2")
 	see()
 	del(t, b, "t/w/a")
 	see()
-	put(t, b, "t/w/a", "3")
+	Put(t, b, "t/w/a", "3")
 	see()
 	want := []string{"t/w/a=1", "t/w/a=2", "-t/w/a", "t/w/a=3"}
 	if !slices.Equal(got, want) {
@@ -62,7 +64,7 @@ func watchOrder(t *testing.T, b kv.Backend) {
 }
 
 func watchAtomic(t *testing.T, b kv.Backend) {
-	put(t, b, "t/w/old", "1")
+	Put(t, b, "t/w/old", "1")
 	w := b.Watch(t.Context(), "t/w/")
 	next(t, w)
 	rev, err := b.Commit(t.Context(), nil, []kv.Op{
@@ -80,8 +82,8 @@ func watchAtomic(t *testing.T, b kv.Backend) {
 
 func watchLease(t *testing.T, b kv.Backend) {
 	revoked, expires := grant(t, b), grant(t, b)
-	putUnder(t, b, revoked, "t/w/a", "1")
-	putUnder(t, b, expires, "t/w/b", "1")
+	putWithLease(t, b, revoked, "t/w/a", "1")
+	putWithLease(t, b, expires, "t/w/b", "1")
 	w := b.Watch(t.Context(), "t/w/")
 	next(t, w)
 	if err := revoked.Revoke(t.Context()); err != nil {
@@ -97,25 +99,25 @@ func watchLease(t *testing.T, b kv.Backend) {
 func watchSiblings(t *testing.T, b kv.Backend) {
 	w := b.Watch(t.Context(), "t/w/")
 	next(t, w)
-	put(t, b, "t/w", "1")
-	put(t, b, "t/wx", "1")
-	put(t, b, "t/w0/k", "1")
-	put(t, b, "t/w/k", "1")
+	Put(t, b, "t/w", "1")
+	Put(t, b, "t/wx", "1")
+	Put(t, b, "t/w0/k", "1")
+	Put(t, b, "t/w/k", "1")
 	ch := next(t, w)
 	wantKeys(t, kv.Snapshot{KVs: ch.Puts}, "t/w/k=1")
 }
 
 func watchSlow(t *testing.T, b kv.Backend) {
-	put(t, b, "t/w/gone", "1")
+	Put(t, b, "t/w/gone", "1")
 	w := b.Watch(t.Context(), "t/w/")
 	next(t, w)
 	const n = 300
 	for i := range n {
-		put(t, b, fmt.Sprintf("t/w/k%d", i%3), fmt.Sprint(i))
+		Put(t, b, fmt.Sprintf("t/w/k%d", i%3), fmt.Sprint(i))
 	}
 	del(t, b, "t/w/gone")
-	end := put(t, b, "t/w/z", "end")
-	// Let everything arrive before the first read, in so far as it is ever to.
+	end := Put(t, b, "t/w/z", "end")
+	// Let the changes arrive before the first read.
 	var m kv.Mirror
 	time.Sleep(200 * time.Millisecond)
 	seen, last := 0, int64(0)
@@ -124,7 +126,7 @@ func watchSlow(t *testing.T, b kv.Backend) {
 		ch := next(t, w)
 		seen++
 		if ch.Reset {
-			t.Errorf("a reset without a break: %+v", ch)
+			t.Errorf("a reset without an interruption: %+v", ch)
 		}
 		if ch.Revision < last {
 			t.Errorf("revision %d after %d", ch.Revision, last)
@@ -147,7 +149,7 @@ func watchEnds(t *testing.T, b kv.Backend) {
 	w := b.Watch(ctx, "t/w/")
 	next(t, w)
 	cancel()
-	for deadline := time.After(patience); ; {
+	for deadline := time.After(waitTimeout); ; {
 		select {
 		case _, ok := <-w:
 			if !ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,15 +12,16 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// DefaultTimeout is the longest that one request takes.
+// DefaultTimeout is the default request timeout.
 const DefaultTimeout = 5 * time.Second
 
-// retryWatch is how long a watch waits before it tries to begin again.
-const retryWatch = 500 * time.Millisecond
+// watchRetryInterval is the delay after a watch has failed.
+const watchRetryInterval = 500 * time.Millisecond
 
-// A Kind is what a request asks for.
+// A Kind is the operation of a request.
 type Kind string
 
+// The kinds of requests.
 const (
 	Get    Kind = "get"
 	List   Kind = "list" // Leader too
@@ -27,19 +29,19 @@ const (
 	Grant  Kind = "grant"
 	Renew  Kind = "renew"
 	Revoke Kind = "revoke"
-	// Watch begins a watch, or begins it again after a break: a snapshot.
+	// Watch starts a watch, or restarts it after a failure. It returns a snapshot.
 	Watch Kind = "watch"
-	// Event is one delivery of a watch, which has only a Before: an error
-	// breaks the watch, and a Watch follows.
+	// Event is one delivery of a watch. It has only the stage Before. An error interrupts the watch, and a Watch follows.
 	Event Kind = "event"
 )
 
 // A Stage is when a hook is called.
 type Stage int
 
+// The stages of a request.
 const (
 	Before Stage = iota // the server has not seen the request
-	After               // the server has done it; the client has no answer yet
+	After               // the server has applied it; the client has no response yet
 )
 
 // A Request is one message from a client to the server. A Campaign is a Grant,
@@ -48,31 +50,27 @@ type Request struct {
 	Client string
 	Kind   Kind
 	Key    string // or prefix; of the first op of a commit; "" for leases
-	// N counts the client's requests of this kind and key from 1. Hooks run
-	// at the same instant in any order, so a repeatable run draws each delay
-	// from (seed, Client, Kind, Key, N, Stage), not from a shared sequence.
+	// N numbers the client's requests of this kind and key from 1. Hooks at the same instant run in any order, so a
+	// deterministic test must derive each delay from (seed, Client, Kind, Key, N, Stage), and not from a shared sequence.
 	N     int
 	Stage Stage
 	Conds []kv.Condition // of a commit
 	Ops   []kv.Op        // of a commit
-	Err   error          // of stage After: what the server says
+	Err   error          // at stage After, the server's error
 }
 
-// A Hook is called around every request of a client. It may wait (until ctx
-// ends, at the latest). An error from Before means the request never reached
-// the server, unless it is a Late; one from After means that the answer was
-// lost. Those errors are what the caller gets. ctx has the request's timeout,
-// or for an Event none.
+// A Hook is called before and after every request of a client. It may block until ctx ends. An error at stage Before
+// means that the request never reached the server, unless it is a Late. An error at stage After means that the response
+// was lost. The caller gets these errors. ctx has the request's timeout, except for an Event.
 type Hook func(ctx context.Context, r Request) error
 
 // writes reports whether the request changes the server.
 func (r Request) writes() bool {
-	return r.Kind == Commit || r.Kind == Grant || r.Kind == Renew || r.Kind == Revoke
+	return slices.Contains([]Kind{Commit, Grant, Renew, Revoke}, r.Kind)
 }
 
-// Late, as an error of stage Before, lets the caller fail now and a request
-// that writes be done all the same, After that time: a message that was under
-// way. As long as the server is Stuck, if that isn't nil, it waits there.
+// Late is an error for stage Before. The call fails at once, but a write is still applied After that delay, like a
+// message that was in flight. It is delayed further while Stuck, which may be nil, returns true.
 type Late struct {
 	After time.Duration
 	Stuck func() bool
@@ -105,8 +103,7 @@ type Client struct {
 
 var _ kv.Backend = (*Client)(nil)
 
-// Client returns a client that calls itself name and passes every request
-// through hook, which may be nil.
+// Client returns a client with the given name that passes every request through hook, which may be nil.
 func (s *Server) Client(name string, hook Hook) *Client {
 	return &Client{
 		server: s, name: name, hook: hook, timeout: DefaultTimeout,
@@ -114,13 +111,13 @@ func (s *Server) Client(name string, hook Hook) *Client {
 	}
 }
 
-// SetTimeout changes the request timeout; before the first request only.
+// SetTimeout changes the request timeout. Call it before the first request.
 func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
 
-// request passes r through the hook, does it, and passes it again.
+// request calls the hook, applies r with do, and calls the hook again.
 func (c *Client) request(ctx context.Context, r Request, do func() error) error {
 	if err := ctx.Err(); err != nil {
-		return c.failed(r, err) // not counted: whether it comes at all is often chance
+		return c.failed(r, err) // not numbered, because it may depend on scheduling whether the call is made
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -132,6 +129,7 @@ func (c *Client) request(ctx context.Context, r Request, do func() error) error 
 		}
 		return c.failed(r, err)
 	}
+
 	r.Err = do()
 	r.Stage = After
 	if err := c.call(ctx, r); err != nil {
@@ -169,7 +167,7 @@ func (c *Client) failed(r Request, err error) error {
 func (c *Client) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	var pair *kv.Pair
 	err := c.request(ctx, Request{Kind: Get, Key: key}, func() error {
-		pair = c.server.lookUp(key)
+		pair = c.server.get(key)
 		return nil
 	})
 	if err != nil {
@@ -251,10 +249,10 @@ func (l *clientLease) Revoke(ctx context.Context) error {
 
 // Watch implements kv.Backend.
 func (c *Client) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	return c.background.Watch(ctx, retryWatch, func(ctx context.Context, out chan kv.Change) { c.watchOnce(ctx, prefix, out) })
+	return c.background.Watch(ctx, watchRetryInterval, func(ctx context.Context, out chan kv.Change) { c.watchOnce(ctx, prefix, out) })
 }
 
-// watchOnce watches until ctx ends or the watch breaks.
+// watchOnce watches until ctx ends or the watch fails.
 func (c *Client) watchOnce(ctx context.Context, prefix string, out chan kv.Change) {
 	var w *watcher
 	err := c.request(ctx, Request{Kind: Watch, Key: prefix}, func() error {
@@ -267,7 +265,8 @@ func (c *Client) watchOnce(ctx context.Context, prefix string, out chan kv.Chang
 	if err != nil {
 		return
 	}
-	first := true // the answer to the Watch itself is no Event
+
+	first := true // the response to the Watch itself is not an Event
 	for {
 		select {
 		case <-ctx.Done():

@@ -26,9 +26,15 @@ func (c *Client) Leader(ctx context.Context, prefix string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the leader: %w", err)
 	}
+
+	// The oldest key with a lease wins, or else the oldest key.
 	var leader kv.Pair
 	for _, pair := range snap.KVs {
-		if leader.Key == "" || pair.Leased && !leader.Leased || pair.Leased == leader.Leased && pair.Revision < leader.Revision {
+		precedes := pair.Revision < leader.Revision
+		if pair.Leased != leader.Leased {
+			precedes = pair.Leased
+		}
+		if leader.Key == "" || precedes {
 			leader = pair
 		}
 	}

@@ -31,20 +31,20 @@ func TestConformanceOfASlowClient(t *testing.T) {
 
 var errDown = errors.New("down")
 
-// A switchboard is a hook whose behaviour changes while a test runs.
-type switchboard struct {
+// A mutableHook is a hook whose behaviour changes while a test runs.
+type mutableHook struct {
 	mu   sync.Mutex
 	hook memory.Hook
 	seen []memory.Request
 }
 
-func (s *switchboard) set(h memory.Hook) {
+func (s *mutableHook) set(h memory.Hook) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hook = h
 }
 
-func (s *switchboard) call(ctx context.Context, r memory.Request) error {
+func (s *mutableHook) call(ctx context.Context, r memory.Request) error {
 	s.mu.Lock()
 	s.seen = append(s.seen, r)
 	h := s.hook
@@ -55,7 +55,7 @@ func (s *switchboard) call(ctx context.Context, r memory.Request) error {
 	return h(ctx, r)
 }
 
-func put(b kv.Backend, ctx context.Context, key, value string) error {
+func put(ctx context.Context, b kv.Backend, key, value string) error {
 	_, err := b.Commit(ctx, nil, []kv.Op{{Key: key, Value: []byte(value)}})
 	return err
 }
@@ -109,7 +109,7 @@ func TestHook(t *testing.T) {
 				server := memory.New()
 				b := server.Client("c", tt.hook)
 				start := time.Now()
-				if err := put(b, t.Context(), "k", "v"); !errors.Is(err, tt.err) {
+				if err := put(t.Context(), b, "k", "v"); !errors.Is(err, tt.err) {
 					t.Errorf("Commit() = %v, want %v", err, tt.err)
 				}
 				if took := time.Since(start); took != tt.took {
@@ -126,7 +126,7 @@ func TestHook(t *testing.T) {
 
 func TestEveryRequestPassesTheHook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sb := &switchboard{}
+		sb := &mutableHook{}
 		b := memory.New().Client("c", sb.call)
 		cand, err := b.Campaign(t.Context(), "e", "uid", 10*time.Second)
 		if err != nil {
@@ -154,9 +154,9 @@ func TestEveryRequestPassesTheHook(t *testing.T) {
 	})
 }
 
-func TestABrokenWatchBeginsAgainWithAReset(t *testing.T) {
+func TestInterruptedWatchRestartsWithReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sb := &switchboard{}
+		sb := &mutableHook{}
 		server := memory.New()
 		writer, b := server.Client("w", nil), server.Client("c", sb.call)
 		w := b.Watch(t.Context(), "p/")
@@ -164,8 +164,8 @@ func TestABrokenWatchBeginsAgainWithAReset(t *testing.T) {
 			t.Fatalf("first change = %+v, want a reset", ch)
 		}
 		sb.set(func(_ context.Context, r memory.Request) error { return errDown })
-		_ = put(writer, t.Context(), "p/a", "1")
-		_ = put(writer, t.Context(), "p/b", "1")
+		_ = put(t.Context(), writer, "p/a", "1")
+		_ = put(t.Context(), writer, "p/b", "1")
 		time.Sleep(time.Minute)
 		select {
 		case ch := <-w:
@@ -181,7 +181,7 @@ func TestABrokenWatchBeginsAgainWithAReset(t *testing.T) {
 	})
 }
 
-func TestADelayedWatchMergesAndLosesNothing(t *testing.T) {
+func TestDelayedWatchMergesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.New()
 		b := server.Client("c", func(ctx context.Context, r memory.Request) error {
@@ -194,7 +194,7 @@ func TestADelayedWatchMergesAndLosesNothing(t *testing.T) {
 		w := b.Watch(t.Context(), "p/")
 		<-w
 		for _, v := range []string{"1", "2", "3"} {
-			_ = put(writer, t.Context(), "p/a", v)
+			_ = put(t.Context(), writer, "p/a", v)
 			time.Sleep(time.Second)
 		}
 		ch := <-w
@@ -205,7 +205,7 @@ func TestADelayedWatchMergesAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestALeaseEndsExactlyAtItsTTL(t *testing.T) {
+func TestLeaseExpiresExactlyAtTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memory.New().Client("c", nil)
 		l, err := b.Grant(t.Context(), 9500*time.Millisecond) // rounded up to 10 s

@@ -1,9 +1,8 @@
-// Package memory is a store inside the process, for tests and the simulator:
-// the semantics of etcd, and faults on demand. It never does I/O and reads
-// time only through package time, so that testing/synctest makes it virtual.
+// Package memory implements kv.Backend inside the process, for tests and the simulator. It has the semantics of etcd,
+// and can inject faults. It does no I/O and reads the time only through package time, so testing/synctest can
+// virtualize it.
 //
-// Start with New, which makes the server; Server.Client makes the clients,
-// each a kv.Backend with a Hook of its own (client.go).
+// Start with New. Server.Client returns the backends, each with its own Hook.
 package memory
 
 import (
@@ -26,13 +25,13 @@ type Server struct {
 	kvs       map[string]entry
 	leases    map[int64]*lease
 	lastLease int64
-	watchers  []*watcher // in the order they came
+	watchers  []*watcher // in the order of their creation
 }
 
 type entry struct {
-	value    []byte // shared with all who read it; never changed
+	value    []byte // shared with readers; never modified
 	revision int64  // of the last write
-	created  int64  // revision of the write that made the key
+	created  int64  // revision of the key's creation
 	lease    int64  // 0: none
 }
 
@@ -63,11 +62,10 @@ func (s *Server) Revision() int64 {
 	return s.revision
 }
 
-// Dump returns everything there is, for invariants and failure messages. It
-// passes no hook.
+// Dump returns all keys, for invariants and failure messages. It calls no hook.
 func (s *Server) Dump() kv.Snapshot { return s.keysBelow("") }
 
-// ExpireAll ends every lease now, as a store does that lost its memory of them.
+// ExpireAll ends every lease now.
 func (s *Server) ExpireAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +74,7 @@ func (s *Server) ExpireAll() {
 	}
 }
 
-func (s *Server) lookUp(key string) *kv.Pair {
+func (s *Server) get(key string) *kv.Pair {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endExpiredLeases()
@@ -111,6 +109,7 @@ func (s *Server) apply(conds []kv.Condition, ops []kv.Op) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endExpiredLeases()
+
 	written := map[string]bool{}
 	for _, op := range ops {
 		if written[op.Key] {
@@ -128,6 +127,7 @@ func (s *Server) apply(conds []kv.Condition, ops []kv.Op) (int64, error) {
 			return 0, kv.ErrLeaseLost
 		}
 	}
+
 	var puts []kv.Pair
 	var deletes []string
 	next := s.revision + 1
@@ -231,8 +231,7 @@ func (s *Server) endLease(l *lease) {
 	s.notifyWatchers(nil, deletes)
 }
 
-// notifyWatchers makes a new revision of what was done and passes it on to the
-// watchers.
+// notifyWatchers creates the revision of a write and delivers it to the watchers.
 func (s *Server) notifyWatchers(puts []kv.Pair, deletes []string) {
 	if len(puts)+len(deletes) == 0 {
 		return
@@ -304,8 +303,7 @@ func (e entry) pair(key string) kv.Pair {
 	return kv.Pair{Key: key, Value: e.value, Revision: e.revision, Leased: e.lease != 0}
 }
 
-// leaseID tells the lease of an op or condition. A lease of another backend is
-// a broken promise inside the program.
+// leaseID returns the ID of a lease. It panics if the lease is another backend's.
 func leaseID(l kv.Lease) int64 {
 	if l, ok := kv.BackendLease(l).(*clientLease); ok {
 		return l.id

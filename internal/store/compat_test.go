@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -12,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // fixtures returns what 0.17 wrote into its store, by file and key.
@@ -36,8 +38,7 @@ func fixtures(t testing.TB) map[string]map[string]json.RawMessage {
 	return all
 }
 
-// compact is a value as it lies in the store: the fixtures are indented, and
-// 0.17's encoder writes <, > and & escaped.
+// compact returns a value as it is stored: the fixtures are indented, and 0.17's encoder escapes <, > and &.
 func compact(t testing.TB, value []byte) []byte {
 	t.Helper()
 	var b, escaped bytes.Buffer
@@ -64,7 +65,7 @@ func recodeClusterData(value []byte) ([]byte, error) {
 	return store.Encode(cd), nil
 }
 
-func TestWhat017WroteIsWrittenBackUnchanged(t *testing.T) {
+func TestValuesOf017RoundTrip(t *testing.T) {
 	for file, kvs := range fixtures(t) {
 		for key, value := range kvs {
 			t.Run(filepath.Base(file)+" "+key, func(t *testing.T) {
@@ -96,7 +97,7 @@ func TestWhat017WroteIsWrittenBackUnchanged(t *testing.T) {
 	}
 }
 
-// tree is any JSON with its numbers as they are written.
+// tree decodes any JSON, and keeps the text of its numbers.
 func tree(t *testing.T, b []byte) any {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(b))
@@ -108,23 +109,24 @@ func tree(t *testing.T, b []byte) any {
 	return v
 }
 
-func TestStateOfWhat017Wrote(t *testing.T) {
+func TestStateDecodesKeysOf017(t *testing.T) {
 	for file, kvs := range fixtures(t) {
-		var snap store.Snapshot
+		var snap kv.Snapshot
 		for _, key := range cluster.SortedKeys(kvs) {
-			snap.KVs = append(snap.KVs, store.KV{Key: key, Value: kvs[key], Revision: int64(len(snap.KVs) + 1)})
+			snap.KVs = append(snap.KVs, kv.Pair{Key: key, Value: kvs[key], Revision: int64(len(snap.KVs) + 1)})
 		}
 		c := store.NewClient(nil, "stolon/cluster", "bench")
 		st := c.Decode(snap)
 		if st.Data == nil || st.DataErr != nil || st.DataRevision != 1 {
 			t.Fatalf("%s: data = %v, %v at %d", file, st.Data, st.DataErr, st.DataRevision)
 		}
-		if len(st.Keepers) != 3 || len(st.Sentinels) != 2 || len(st.Proxies) != 1 || len(st.Undecodable) != 0 {
+		counts := [...]int{len(st.Keepers), len(st.Sentinels), len(st.Proxies), len(st.Undecodable)}
+		if counts != [...]int{3, 2, 1, 0} {
 			t.Errorf("%s: %d keepers, %d sentinels, %d proxies, undecodable %v, want 3, 2, 1, none",
 				file, len(st.Keepers), len(st.Sentinels), len(st.Proxies), st.Undecodable)
 		}
 		if err := st.Data.Validate(); err != nil {
-			t.Errorf("%s: Check() = %v", file, err)
+			t.Errorf("%s: Validate() = %v", file, err)
 		}
 		for uid, info := range st.Keepers {
 			if db := st.Data.DBOf(uid); db == nil || db.UID != info.PostgresState.UID {
@@ -146,7 +148,7 @@ func FuzzDecodeClusterData(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		st := store.NewClient(nil, "p", "c").Decode(store.Snapshot{KVs: []store.KV{
+		st := store.NewClient(nil, "p", "c").Decode(kv.Snapshot{KVs: []kv.Pair{
 			{Key: "p/c/clusterdata", Value: value, Revision: 1},
 			{Key: "p/c/keepers/info/k", Value: value},
 			{Key: "p/c/proxies/info/p", Value: value},
@@ -183,20 +185,21 @@ func TestDecodeClusterData(t *testing.T) {
 		{"no format version is refused", `{}`, true, "unsupported cluster data format version 0"},
 		{"a null db is refused", `{"formatVersion":1,"dbs":{"a":null}}`, true, `db "a" is null`},
 		{"a null keeper is refused", `{"formatVersion":1,"keepers":{"a":null}}`, true, `keeper "a" is null`},
-		{"a duration that is none is named", `{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`, true, `decode cluster data: cluster.spec.sleepInterval: duration: `},
-		{"a time that is none is named", `{"formatVersion":1,"dbs":{"a":{"changeTime":"abc"}}}`, true, `decode cluster data: dbs["a"].changeTime: parsing time`},
-		{"half a value is refused", `{"formatVersion":1`, true, "unexpected end of JSON input"},
+		{"an invalid duration is named", `{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`, true, `decode cluster data: cluster.spec.sleepInterval: duration: `},
+		{"an invalid time is named", `{"formatVersion":1,"dbs":{"a":{"changeTime":"abc"}}}`, true, `decode cluster data: dbs["a"].changeTime: parsing time`},
+		{"a truncated value is refused", `{"formatVersion":1`, true, "unexpected end of JSON input"},
 		{"an empty value is refused", ``, true, "unexpected end of JSON input"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			cd, err := store.DecodeClusterData([]byte(tt.value))
-			if (cd == nil) != tt.isNil || tt.err == "" && err != nil || tt.err != "" && (err == nil || !strings.Contains(err.Error(), tt.err)) {
+			errMatches := (err == nil) == (tt.err == "") && strings.Contains(fmt.Sprint(err), tt.err)
+			if (cd == nil) != tt.isNil || !errMatches {
 				t.Errorf("DecodeClusterData(%s) = %v, %v, want nil %t and error %q", tt.value, cd, err, tt.isNil, tt.err)
 			}
 		})
 	}
-	// To write over what a newer version has written would be no repair.
+	// Overwriting a newer version's data would not be a repair.
 	for value, repair := range map[string]string{`{}`: "clusterdata write", `{"formatVersion":2}`: "upgrade this program"} {
 		_, err := store.DecodeClusterData([]byte(value))
 		if _, ok := errors.AsType[*cluster.FormatError](err); !ok || !strings.Contains(cluster.Repair(err), repair) {

@@ -1,0 +1,137 @@
+package store
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
+)
+
+var update = flag.Bool("update", false, "rewrite the table of records in doc/store.md")
+
+func TestKeyTable(t *testing.T) {
+	const (
+		file  = "../../doc/store.md"
+		begin = "<!-- generated from internal/store/records.go -->\n"
+		end   = "<!-- end of the generated table -->\n"
+	)
+	page, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, rest, _ := strings.Cut(string(page), begin)
+	got, after, found := strings.Cut(rest, end)
+	if !found {
+		t.Fatalf("%s lacks the markers %q and %q", file, begin, end)
+	}
+
+	var want strings.Builder
+	want.WriteString("| key | content | written by | deleted when | valid for |\n|---|---|---|---|---|\n")
+	for _, d := range definitions {
+		fmt.Fprintf(&want, "| `%s` | %s | %s | %s | %s |\n", extDir+d.name+d.id, d.content, d.writer, d.lifetime, d.validFor)
+	}
+
+	if *update {
+		if err := os.WriteFile(file, []byte(before+begin+want.String()+end+after), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if got != want.String() {
+		t.Errorf("the table in %s is outdated; run this test with -update", file)
+	}
+}
+
+// storedRecords has a valid value for each record of cluster.Records, by name.
+var storedRecords = map[string]string{
+	ExtElection:                  `{"clusterUID":"c","db":"a"}`,
+	ExtForked + "a":              `{"clusterUID":"c","db":"a"}`,
+	ExtLastRoute:                 `{"clusterUID":"c","db":"a"}`,
+	ExtReplayed:                  `{"clusterUID":"c"}`,
+	ExtInit:                      `{"clusterUID":"c"}`,
+	ExtNewFields:                 `{"clusterUID":"c"}`,
+	ExtWithdrawn + "p":           `{}`,
+	ExtPause:                     `{"clusterUID":"c","id":"1"}`,
+	ExtOperations + "reinit":     `{"id":"1","kind":"reinit","target":{"clusterUID":"c"}}`,
+	ExtOperations + "switchover": `{"id":"1","kind":"switchover","target":{"clusterUID":"c"}}`,
+	ExtResults + "reinit":        `{"id":"1"}`,
+	ExtSwitchover:                `{"clusterUID":"c","id":"1"}`,
+	ExtScheduled:                 `{"clusterUID":"c"}`,
+	ExtPlanned:                   `{"clusterUID":"c"}`,
+	ExtForceResync + "a":         `{"clusterUID":"c","db":"a"}`,
+}
+
+// decodeRecords returns the records of a cluster that has these values below ext/.
+func decodeRecords(clusterUID string, values map[string]string) cluster.Records {
+	c := NewClient(nil, "p", "c")
+	data := fmt.Sprintf(`{"formatVersion":1,"cluster":{"uid":%q}}`, clusterUID)
+	pairs := []kv.Pair{{Key: c.keys.ClusterDataKey(), Value: []byte(data)}}
+	for _, name := range cluster.SortedKeys(values) {
+		pairs = append(pairs, kv.Pair{Key: c.keys.ExtKey(name), Value: []byte(values[name])})
+	}
+	return c.Decode(kv.Snapshot{KVs: pairs}).Records
+}
+
+// A field without a definition would silently never be stored.
+func TestEveryFieldOfRecordsIsStored(t *testing.T) {
+	records := reflect.ValueOf(decodeRecords("c", storedRecords))
+	for i := range records.NumField() {
+		name := records.Type().Field(i).Name
+		if records.Field(i).IsZero() && !strings.HasSuffix(name, "Outcome") {
+			t.Errorf("Records.%s is not decoded; add it to definitions and to storedRecords", name)
+		}
+	}
+}
+
+func TestRecordsOfAnotherClusterAreAbsent(t *testing.T) {
+	r := decodeRecords("other", storedRecords)
+	if r.Pause != nil || r.Scheduled != nil || r.Replayed.ClusterUID != "" {
+		t.Errorf("pause = %v, scheduled = %v, replayed = %v, want none", r.Pause, r.Scheduled, r.Replayed)
+	}
+}
+
+func TestUndecodableRecordsAreAbsentExceptMarks(t *testing.T) {
+	want := cluster.Records{
+		Forked:      map[string]cluster.ForkedRecord{"a": {}},
+		ForceResync: map[string]cluster.ForceResync{"a": {}},
+		Withdrawn:   []string{"p"},
+	}
+	for _, value := range []string{"", "{", "null", "[1]"} {
+		values := map[string]string{}
+		for name := range storedRecords {
+			values[name] = value
+		}
+		if got := decodeRecords("c", values); !got.Equal(want) {
+			t.Errorf("records of the value %q = %+v, want %+v", value, got, want)
+		}
+	}
+}
+
+func TestOnlyChangedRecordsAreWritten(t *testing.T) {
+	before := decodeRecords("c", storedRecords)
+	after := before.Clone()
+	if changed := ChangedRecords(before, after); len(changed) != 0 || !before.Equal(after) {
+		t.Errorf("a clone differs in %q", changed)
+	}
+
+	after.Pause = nil
+	after.Planned = &cluster.PlannedSwitchover{ID: "2"}
+	after.Forked["b"] = cluster.ForkedRecord{DB: "b"}
+	delete(after.Forked, "a")
+
+	var got []string
+	changed := ChangedRecords(before, after)
+	for _, name := range cluster.SortedKeys(changed) {
+		got = append(got, fmt.Sprintf("%s deleted=%t", name, changed[name] == nil))
+	}
+	want := []string{
+		"forked/a deleted=true", "forked/b deleted=false", "requests/pause deleted=true", "switchover/planned deleted=false",
+	}
+	if !slices.Equal(got, want) || before.Equal(after) {
+		t.Errorf("changes = %q, want %q", got, want)
+	}
+}
