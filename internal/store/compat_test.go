@@ -185,8 +185,18 @@ func TestDecodeClusterData(t *testing.T) {
 		{"no format version is refused", `{}`, true, "unsupported cluster data format version 0"},
 		{"a null db is refused", `{"formatVersion":1,"dbs":{"a":null}}`, true, `db "a" is null`},
 		{"a null keeper is refused", `{"formatVersion":1,"keepers":{"a":null}}`, true, `keeper "a" is null`},
-		{"an invalid duration is named", `{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`, true, `decode cluster data: cluster.spec.sleepInterval: duration: `},
-		{"an invalid time is named", `{"formatVersion":1,"dbs":{"a":{"changeTime":"abc"}}}`, true, `decode cluster data: dbs["a"].changeTime: parsing time`},
+		{
+			"an invalid duration is named",
+			`{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`,
+			true,
+			`decode cluster data: cluster.spec.sleepInterval: duration: `,
+		},
+		{
+			"an invalid time is named",
+			`{"formatVersion":1,"dbs":{"a":{"changeTime":"abc"}}}`,
+			true,
+			`decode cluster data: dbs["a"].changeTime: parsing time`,
+		},
 		{"a truncated value is refused", `{"formatVersion":1`, true, "unexpected end of JSON input"},
 		{"an empty value is refused", ``, true, "unexpected end of JSON input"},
 	}
@@ -203,7 +213,13 @@ func TestDecodeClusterData(t *testing.T) {
 	for value, repair := range map[string]string{`{}`: "clusterdata write", `{"formatVersion":2}`: "upgrade this program"} {
 		_, err := store.DecodeClusterData([]byte(value))
 		if _, ok := errors.AsType[*cluster.FormatError](err); !ok || !strings.Contains(cluster.Repair(err), repair) {
-			t.Errorf("DecodeClusterData(%s) = %v, repaired by %q; want a FormatError and %q", value, err, cluster.Repair(err), repair)
+			t.Errorf(
+				"DecodeClusterData(%s) = %v, repaired by %q; want a FormatError and %q",
+				value,
+				err,
+				cluster.Repair(err),
+				repair,
+			)
 		}
 	}
 }

@@ -14,7 +14,11 @@ import (
 
 // An operation that keepers execute stays under a leader of 0.17, and without any sentinel.
 func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
-	needsLeader := map[cluster.OperationKind]bool{cluster.OpSwitchover: true, cluster.OpCrash: true, cluster.OpReinit: true}
+	needsLeader := map[cluster.OperationKind]bool{
+		cluster.OpSwitchover: true,
+		cluster.OpCrash:      true,
+		cluster.OpReinit:     true,
+	}
 	for _, kind := range cluster.OperationKinds() {
 		for leader, refusal := range map[string]error{"0.17": store.ErrOldLeader, "none": store.ErrNoSentinel} {
 			t.Run(string(kind)+"/"+leader, func(t *testing.T) {
@@ -43,7 +47,12 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 	c := client(nil)
 	reload := cluster.Operation{ID: "1", Kind: cluster.OpReload}
-	put(t, c, c.OperationKey(cluster.OpSwitchover), string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpCrash})))
+	put(
+		t,
+		c,
+		c.OperationKey(cluster.OpSwitchover),
+		string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpCrash})),
+	)
 	put(t, c, c.OperationKey(cluster.OpRestart), `{"kind":"restart"}`)
 	put(t, c, c.OperationKey(cluster.OpQuit), `{"id":`)
 	put(t, c, c.OperationKey(cluster.OpReload), string(store.Encode(reload)))

@@ -197,8 +197,8 @@ var definitions = []definition{
 	},
 }
 
-// lookup returns the definition of a key below ext/ and the ID that follows its name, or zero values for an unknown key.
-// An exact name takes precedence over a prefix.
+// lookup returns the definition of a key below ext/ and the ID that follows its name. An exact name takes precedence
+// over a prefix. For an unknown key it returns zero values.
 func lookup(name string) (def definition, id string) {
 	for _, candidate := range definitions {
 		if candidate.id == "" && candidate.name == name {

@@ -45,7 +45,11 @@ func (r *Retrier) DoOnce(ctx context.Context, interval time.Duration, f func(con
 	return err
 }
 
-func (r *Retrier) attempt(ctx context.Context, interval time.Duration, do func(context.Context) error) (hung bool, err error) {
+func (r *Retrier) attempt(
+	ctx context.Context,
+	interval time.Duration,
+	do func(context.Context) error,
+) (hung bool, err error) {
 	limit := r.nextTimeout(interval)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -43,7 +43,15 @@ func TestRetrierRepeatsHangingCallWithinInterval(t *testing.T) {
 		{"two hang", time.Second, 5 * time.Second, time.Millisecond, 2, 1501 * time.Millisecond, 3},
 		{"a slow store, default interval", 5 * time.Second, 5 * time.Second, 2 * time.Second, 0, 2 * time.Second, 1},
 		{"a slow store, short interval", time.Second, 5 * time.Second, 900 * time.Millisecond, 0, 1400 * time.Millisecond, 2},
-		{"an interval shorter than any store", 10 * time.Millisecond, 5 * time.Second, 400 * time.Millisecond, 0, 400 * time.Millisecond, 1},
+		{
+			"an interval shorter than any store",
+			10 * time.Millisecond,
+			5 * time.Second,
+			400 * time.Millisecond,
+			0,
+			400 * time.Millisecond,
+			1,
+		},
 		{"a timeout shorter than the interval", 5 * time.Second, time.Second, time.Millisecond, 1, 501 * time.Millisecond, 2},
 	}
 	for _, tt := range tests {
@@ -97,7 +105,12 @@ func TestRetrierStopsAtTimeout(t *testing.T) {
 			t.Errorf("Ask = %v after %s and %d calls, want the deadline after %s and 4", err, took, *calls, p.Timeout)
 		}
 		start = time.Now()
-		if err := p.DoOnce(t.Context(), time.Second, do); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > p.Timeout {
+		if err := p.DoOnce(
+			t.Context(),
+			time.Second,
+			do,
+		); !errors.Is(err, context.DeadlineExceeded) ||
+			time.Since(start) > p.Timeout {
 			t.Errorf("Once = %v after %s", err, time.Since(start))
 		}
 	})

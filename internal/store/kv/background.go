@@ -45,7 +45,11 @@ func (b *Background) Go(ctx context.Context, f func(context.Context)) bool {
 
 // Watch implements Backend.Watch. It calls watch, which sends changes until it fails, again after each retryInterval
 // until ctx ends.
-func (b *Background) Watch(ctx context.Context, retryInterval time.Duration, watch func(ctx context.Context, out chan Change)) <-chan Change {
+func (b *Background) Watch(
+	ctx context.Context,
+	retryInterval time.Duration,
+	watch func(ctx context.Context, out chan Change),
+) <-chan Change {
 	out := make(chan Change, 1)
 	started := b.Go(ctx, func(ctx context.Context) {
 		defer close(out)

@@ -110,7 +110,9 @@ func Backend(c Config) (kv.Backend, error) {
 	tls := connconfig.TLS{CertFile: c.CertFile, KeyFile: c.KeyFile, CAFile: c.CAFile, SkipVerify: c.SkipTLSVerify}
 	switch c.Backend {
 	case "etcdv3":
-		b, err = etcd.Open(etcd.Config{Endpoints: c.Endpoints, Timeout: timeout, TLS: tls, User: c.Username, Password: c.Password})
+		b, err = etcd.Open(etcd.Config{
+			Endpoints: c.Endpoints, Timeout: timeout, TLS: tls, User: c.Username, Password: c.Password,
+		})
 	case "consul":
 		b, err = consul.Open(consul.Config{Endpoint: c.Endpoints, Timeout: timeout, TLS: tls, TokenFile: c.TokenFile})
 	case "kubernetes":

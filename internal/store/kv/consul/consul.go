@@ -61,7 +61,8 @@ func (b *Backend) listReadable(prefix string, q *api.QueryOptions) (kv.Snapshot,
 	case err != nil:
 		return kv.Snapshot{}, err
 	case meta.ResultsFilteredByACLs:
-		return kv.Snapshot{}, &statusError{http.StatusForbidden, "Permission denied: the token may not read all keys below " + prefix}
+		text := "Permission denied: the token may not read all keys below " + prefix
+		return kv.Snapshot{}, &statusError{code: http.StatusForbidden, text: text}
 	}
 	return toSnapshot(pairs, meta), nil
 }
@@ -246,7 +247,12 @@ func (b *Backend) newSession(ctx context.Context, ttl time.Duration, create crea
 	ttl = (ttl + time.Second - 1).Truncate(time.Second)
 	l := &lease{b: b}
 	_, err := b.requestWithRetries(ctx, "grant a lease", func(ctx context.Context) (err error) {
-		entry := &api.SessionEntry{Name: "stolon", Behavior: api.SessionBehaviorDelete, TTL: ttl.String(), LockDelay: lockDelay}
+		entry := &api.SessionEntry{
+			Name:      "stolon",
+			Behavior:  api.SessionBehaviorDelete,
+			TTL:       ttl.String(),
+			LockDelay: lockDelay,
+		}
 		l.id, _, err = create(entry, (&api.WriteOptions{}).WithContext(ctx))
 		if err != nil && strings.Contains(err.Error(), shortTTL) && ttl < minTTL {
 			entry.TTL = minTTL.String()

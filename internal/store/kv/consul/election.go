@@ -61,7 +61,9 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 
 // lockKey acquires the key if no session holds it, and reports whether it did.
 func (c *candidate) lockKey(ctx context.Context) (bool, error) {
-	txn := api.TxnOps{{KV: &api.KVTxnOp{Verb: api.KVLock, Key: c.key, Value: []byte(c.uid), Flags: lockFlag, Session: c.lease.id}}}
+	txn := api.TxnOps{
+		{KV: &api.KVTxnOp{Verb: api.KVLock, Key: c.key, Value: []byte(c.uid), Flags: lockFlag, Session: c.lease.id}},
+	}
 	_, err := c.b.requestWithRetries(ctx, "take "+c.key, func(ctx context.Context) error {
 		_, err := c.b.txn(ctx, txn, 0)
 		return err

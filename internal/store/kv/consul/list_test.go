@@ -46,7 +46,9 @@ func TestFilteredListIsAnError(t *testing.T) {
 			}
 			defer b.Close()
 			snap, err := b.List(t.Context(), "c/")
-			if denied := err != nil && strings.Contains(err.Error(), "--store-token-file"); denied != tt.denied || !denied && err != nil {
+			if denied := err != nil &&
+				strings.Contains(err.Error(), "--store-token-file"); denied != tt.denied ||
+				!denied && err != nil {
 				t.Errorf("List = %v, %v, want it denied: %t", snap, err, tt.denied)
 			}
 		})

@@ -77,7 +77,11 @@ func Open(c Config) (*Backend, error) {
 	if https {
 		t.Proxy = nil // as 0.17
 	}
-	b := &Backend{endpoint: endpoints[0], timeout: c.Timeout, http: &http.Client{Transport: &transport{next: t, tokenFile: tokenFile}}}
+	b := &Backend{
+		endpoint: endpoints[0],
+		timeout:  c.Timeout,
+		http:     &http.Client{Transport: &transport{next: t, tokenFile: tokenFile}},
+	}
 
 	conf := api.DefaultConfig() // reads the environment
 	conf.Scheme, conf.Address, _ = strings.Cut(endpoints[0], "://")

@@ -24,7 +24,11 @@ const retryInterval = 100 * time.Millisecond
 // because a dead connection never responds and the next attempt opens a new one.
 //
 // lost reports that an earlier attempt got no response, so that it may have been applied too.
-func (b *Backend) requestWithRetries(ctx context.Context, what string, do func(context.Context) error) (lost bool, err error) {
+func (b *Backend) requestWithRetries(
+	ctx context.Context,
+	what string,
+	do func(context.Context) error,
+) (lost bool, err error) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
@@ -103,7 +107,8 @@ func withAdvice(err error) error {
 	var status *statusError
 	switch {
 	case errors.As(err, &status) && status.code == http.StatusForbidden:
-		return fmt.Errorf("%s; the token is given by --store-token-file or %s", strings.TrimSpace(status.text), api.HTTPTokenEnvName)
+		return fmt.Errorf("%s; the token is given by --store-token-file or %s",
+			strings.TrimSpace(status.text), api.HTTPTokenEnvName)
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("the certificate of Consul is not trusted; check --store-ca-file: %w", err)
 	case tlsAlert(err):

@@ -22,7 +22,8 @@ const (
 // a change. The watch is reset after each failure, and whenever the index decreases because Consul was restored or has
 // discarded a tombstone.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	return b.work.Watch(ctx, watchRetryInterval, func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) })
+	watch := func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) }
+	return b.work.Watch(ctx, watchRetryInterval, watch)
 }
 
 // watchOnce watches until ctx ends or the watch fails.

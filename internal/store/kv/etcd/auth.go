@@ -93,7 +93,8 @@ func withToken(ctx context.Context, token string) context.Context {
 // isTokenRefused reports whether etcd has rejected the request for lack of a valid token. A request has none if
 // authentication was enabled in the meantime.
 func isTokenRefused(err error) bool {
-	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) ||
+		errors.Is(err, rpctypes.ErrUserEmpty)
 }
 
 // token returns the token for the member, or "" if authentication is disabled. Only one goroutine at a time

@@ -124,7 +124,8 @@ func (b *Backend) clusterOf(ctx context.Context, endpoint int64, c *clientv3.Cli
 	if err != nil {
 		return 0
 	}
-	status, err := etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Status(withToken(ctx, token), &etcdserverpb.StatusRequest{})
+	maintenance := etcdserverpb.NewMaintenanceClient(c.ActiveConnection())
+	status, err := maintenance.Status(withToken(ctx, token), &etcdserverpb.StatusRequest{})
 	if err != nil {
 		return 0
 	}

@@ -26,8 +26,9 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 // Leader implements kv.Backend.
 func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
 	var resp *clientv3.GetResponse
-	_, err := b.requestWithRetries(ctx, "read the leader at "+prefix, func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Get(ctx, prefix+"/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+	oldestFirst := clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend)
+	_, err := b.requestWithRetries(ctx, "read the leader", func(ctx context.Context, c *clientv3.Client) (err error) {
+		resp, err = c.Get(ctx, prefix+"/", clientv3.WithPrefix(), oldestFirst)
 		return err
 	})
 	if err != nil || len(resp.Kvs) == 0 {
@@ -43,5 +44,6 @@ func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
 
 // Depose implements kv.Backend. The recipe's keys end with their lease.
 func (b *Backend) Depose(ctx context.Context, prefix, uid string) error {
-	return kv.DeposeFromQueue(ctx, b, prefix, uid, func(id int64) kv.Lease { return &lease{b: b, id: clientv3.LeaseID(id)} })
+	leaseOf := func(id int64) kv.Lease { return &lease{b: b, id: clientv3.LeaseID(id)} }
+	return kv.DeposeFromQueue(ctx, b, prefix, uid, leaseOf)
 }

@@ -77,7 +77,10 @@ func TestErrorsHaveAdviceAndNoGRPCCodes(t *testing.T) {
 		{rpctypes.ErrNoSpace, "etcdctl alarm disarm"},
 		{status.Error(codes.Unimplemented, "unknown service"), "unknown service"},
 	} {
-		if got := withAdvice(tt.err).Error(); !strings.Contains(got, tt.want) || strings.Contains(got, "desc = ") || strings.Contains(got, "code = ") {
+		if got := withAdvice(
+			tt.err,
+		).Error(); !strings.Contains(got, tt.want) || strings.Contains(got, "desc = ") ||
+			strings.Contains(got, "code = ") {
 			t.Errorf("withAdvice(%v) = %q, want %q without codes", tt.err, got, tt.want)
 		}
 	}

@@ -27,7 +27,8 @@ const (
 // connection, a member without a leader, a compacted revision, a restored store), it starts again with a list, so it
 // misses nothing. clientv3's watcher would resume at a revision that a restored store has not reached.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	return b.work.Watch(ctx, watchRetryInterval, func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) })
+	watch := func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) }
+	return b.work.Watch(ctx, watchRetryInterval, watch)
 }
 
 // watchOnce watches until ctx ends or the watch fails.
@@ -52,10 +53,18 @@ func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Chan
 
 // streamChanges sends snap and the later changes on the member to out. It also returns if the watch is idle and
 // requests have moved to another member.
-func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string, snap kv.Snapshot, out chan kv.Change) error {
+func (b *Backend) streamChanges(
+	ctx context.Context,
+	member int64,
+	prefix string,
+	snap kv.Snapshot,
+	out chan kv.Change,
+) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel() // ends the stream
-	stream, err := etcdserverpb.NewWatchClient(b.clients[member].ActiveConnection()).Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+
+	client := etcdserverpb.NewWatchClient(b.clients[member].ActiveConnection())
+	stream, err := client.Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return err
 	}
@@ -131,7 +140,10 @@ func (b *Backend) streamChanges(ctx context.Context, member int64, prefix string
 
 // receiveResponses forwards the stream's responses to the first channel. When the stream ends, it closes that and sends
 // the error to the second.
-func receiveResponses(ctx context.Context, stream etcdserverpb.Watch_WatchClient) (<-chan *etcdserverpb.WatchResponse, <-chan error) {
+func receiveResponses(
+	ctx context.Context,
+	stream etcdserverpb.Watch_WatchClient,
+) (<-chan *etcdserverpb.WatchResponse, <-chan error) {
 	responses, errs := make(chan *etcdserverpb.WatchResponse), make(chan error, 1)
 	go func() {
 		defer close(responses)

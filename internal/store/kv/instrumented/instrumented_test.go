@@ -41,7 +41,14 @@ func TestRequestsAreMeasured(t *testing.T) {
 	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "a", Value: []byte("1"), Lease: lease}}); err != nil {
 		t.Fatalf("a key under the lease: %v", err)
 	}
-	if _, err := b.Commit(t.Context(), []kv.Condition{{Key: "a", Revision: 99}}, []kv.Op{{Key: "a"}}); !errors.Is(err, kv.ErrConflict) {
+	if _, err := b.Commit(
+		t.Context(),
+		[]kv.Condition{{Key: "a", Revision: 99}},
+		[]kv.Op{{Key: "a"}},
+	); !errors.Is(
+		err,
+		kv.ErrConflict,
+	) {
 		t.Fatalf("a conflict: %v", err)
 	}
 	if _, err := b.List(t.Context(), ""); err == nil {

@@ -3,7 +3,6 @@ package kubernetes
 import (
 	"strconv"
 	"testing"
-	"time"
 
 	"stolon/internal/mono"
 )
@@ -58,7 +57,7 @@ func TestALeaseWithoutIDOwnsNoKeys(t *testing.T) {
 	o := configMap("a", 10)
 	o.Metadata.Annotations = map[string]string{clusterDataAnnotation: "{}"}
 	o.Data = map[string]string{leasePrefix: "1"} // as after an edit by hand
-	s := emptySnapshot(0).next(o, "lock", time.Second)
+	s := emptySnapshot(0).next(o, "lock", 1)
 
 	expiry := &txn{patch: patch{base: o}, snapshot: s, lockName: "lock"}
 	for id := range s.leases {

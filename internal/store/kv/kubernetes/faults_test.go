@@ -310,7 +310,11 @@ func editsByHand(t *testing.T, n *namespace) {
 	kvtest.WantErr(t, "write on the edited key", putIf(t, b, "t/k", revision), kv.ErrConflict)
 	kvtest.WantValue(t, b, "t/k", "edited")
 	kvtest.WantValue(t, b, "t/damaged", "encoding=deflate1\n!")
-	kvtest.Eventually(t, "the key of the removed lease expires", func() bool { return kvtest.Get(t, b, "t/leased") == nil })
+	kvtest.Eventually(
+		t,
+		"the key of the removed lease expires",
+		func() bool { return kvtest.Get(t, b, "t/leased") == nil },
+	)
 	if !kvtest.IsElected(campaign(t, b, "a")) {
 		t.Error("a damaged lock record prevents the election")
 	}

@@ -67,7 +67,8 @@ func electionLoss(t *testing.T, b kv.Backend) {
 	WantErr(t, "Renew of the lost session", a.Lease().Renew(t.Context()), kv.ErrLeaseLost)
 	_, err := b.Commit(t.Context(), []kv.Condition{a.Leading()}, []kv.Op{{Key: "t/out", Value: []byte("a")}})
 	WantErr(t, "a write of the former leader", err, kv.ErrConflict)
-	if _, err := b.Commit(t.Context(), []kv.Condition{c.Leading()}, []kv.Op{{Key: "t/out", Value: []byte("c")}}); err != nil {
+	ops := []kv.Op{{Key: "t/out", Value: []byte("c")}}
+	if _, err := b.Commit(t.Context(), []kv.Condition{c.Leading()}, ops); err != nil {
 		t.Errorf("a write of the new leader: %v", err)
 	}
 }
@@ -109,7 +110,8 @@ func electionKeyGone(t *testing.T, b kv.Backend) {
 func electionDepose(t *testing.T, b kv.Backend) {
 	a, c := campaign(t, b, "a"), campaign(t, b, "c")
 	awaitElected(t, a)
-	if _, err := b.Commit(t.Context(), []kv.Condition{a.Leading()}, []kv.Op{{Key: "t/held", Value: []byte("1"), Lease: a.Lease()}}); err != nil {
+	ops := []kv.Op{{Key: "t/held", Value: []byte("1"), Lease: a.Lease()}}
+	if _, err := b.Commit(t.Context(), []kv.Condition{a.Leading()}, ops); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Depose(t.Context(), "t/e", "nobody"); err != nil {

@@ -124,7 +124,8 @@ func compareOnly(t *testing.T, b kv.Backend) {
 
 func duplicate(t *testing.T, b kv.Backend) {
 	for _, second := range []kv.Op{{Key: "t/k", Value: []byte("2")}, {Key: "t/k", Delete: true}} {
-		if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "t/k", Value: []byte("1")}, second}); err == nil || errors.Is(err, kv.ErrConflict) {
+		ops := []kv.Op{{Key: "t/k", Value: []byte("1")}, second}
+		if _, err := b.Commit(t.Context(), nil, ops); err == nil || errors.Is(err, kv.ErrConflict) {
 			t.Errorf("Commit of a key twice = %v, want an error other than ErrConflict", err)
 		}
 	}
@@ -145,7 +146,8 @@ func race(t *testing.T, b kv.Backend) {
 	errs := make(chan error, writers)
 	for i := range writers {
 		go func() {
-			_, err := b.Commit(t.Context(), []kv.Condition{{Key: "t/k", Revision: rev}}, []kv.Op{{Key: "t/k", Value: fmt.Append(nil, i)}})
+			ops := []kv.Op{{Key: "t/k", Value: fmt.Append(nil, i)}}
+			_, err := b.Commit(t.Context(), []kv.Condition{{Key: "t/k", Revision: rev}}, ops)
 			errs <- err
 		}()
 	}

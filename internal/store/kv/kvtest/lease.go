@@ -73,7 +73,8 @@ func leaseEndedPut(t *testing.T, b kv.Backend) {
 	if err := l.Revoke(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "t/a", Value: []byte("1")}, {Key: "t/b", Value: []byte("1"), Lease: l}})
+	ops := []kv.Op{{Key: "t/a", Value: []byte("1")}, {Key: "t/b", Value: []byte("1"), Lease: l}}
+	_, err := b.Commit(t.Context(), nil, ops)
 	WantErr(t, "put under an ended lease", err, kv.ErrLeaseLost)
 	wantKeys(t, listKeys(t, b, "t/"))
 }

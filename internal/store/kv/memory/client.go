@@ -249,7 +249,8 @@ func (l *clientLease) Revoke(ctx context.Context) error {
 
 // Watch implements kv.Backend.
 func (c *Client) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	return c.background.Watch(ctx, watchRetryInterval, func(ctx context.Context, out chan kv.Change) { c.watchOnce(ctx, prefix, out) })
+	watch := func(ctx context.Context, out chan kv.Change) { c.watchOnce(ctx, prefix, out) }
+	return c.background.Watch(ctx, watchRetryInterval, watch)
 }
 
 // watchOnce watches until ctx ends or the watch fails.
