@@ -141,7 +141,8 @@ func FuzzDecodeClusterData(f *testing.F) {
 		f.Add([]byte(kvs["stolon/cluster/bench/clusterdata"]))
 	}
 	for _, s := range []string{
-		"", "null", "{}", "[]", `{"formatVersion":1}`, `{"formatVersion":2}`, `{"formatVersion":1,"dbs":{"a":null},"keepers":{"k":null}}`,
+		"", "null", "{}", "[]", `{"formatVersion":1}`, `{"formatVersion":2}`,
+		`{"formatVersion":1,"dbs":{"a":null},"keepers":{"k":null}}`,
 		`{"formatVersion":1,"cluster":{"spec":{"failInterval":"-1s","initMode":"x"}},"dbs":{"a":{"spec":null}},"proxy":null}`,
 		`{"formatVersion":1,"cluster":{"spec":{"sleepInterval":0,"pgHBA":[]}}}`,
 	} {
@@ -210,7 +211,8 @@ func TestDecodeClusterData(t *testing.T) {
 		})
 	}
 	// Overwriting a newer version's data would not be a repair.
-	for value, repair := range map[string]string{`{}`: "clusterdata write", `{"formatVersion":2}`: "upgrade this program"} {
+	repairs := map[string]string{`{}`: "clusterdata write", `{"formatVersion":2}`: "upgrade this program"}
+	for value, repair := range repairs {
 		_, err := store.DecodeClusterData([]byte(value))
 		if _, ok := errors.AsType[*cluster.FormatError](err); !ok || !strings.Contains(cluster.Repair(err), repair) {
 			t.Errorf(

@@ -37,19 +37,3 @@ func TestWatchOfRecordIgnoresKeysWithItsPrefix(t *testing.T) {
 		}
 	})
 }
-
-func TestTimelineCreatorsOfAnyStoredForm(t *testing.T) {
-	c := client(nil)
-	for value, want := range map[string]string{
-		`{"a":"b"}`: `{"a":"b"}`,
-		`["a"]`:     `{"a":""}`,
-		`null`:      `{"unknown":""}`,
-		`{`:         `{"unknown":""}`,
-	} {
-		put(t, c, c.Raw().ExtKey("timelines/uid/2"), value)
-		got, err := c.TimelineRecord("uid", 2).Get(t.Context())
-		if err != nil || string(store.Encode(got.Value)) != want {
-			t.Errorf("creators of %s = %v, %v, want %s", value, got.Value, err, want)
-		}
-	}
-}

@@ -174,7 +174,9 @@ func TestBackend(t *testing.T) {
 }
 
 func TestPasswordsInEndpointsAreNotShown(t *testing.T) {
-	for _, endpoints := range []string{"http://root:topsecret@a:1", "http://root:topsecret@a:1:2", "http://root:topsecret@a:%zz"} {
+	for _, endpoints := range []string{
+		"http://root:topsecret@a:1", "http://root:topsecret@a:1:2", "http://root:topsecret@a:%zz",
+	} {
 		if _, err := open.Backend(
 			open.Config{Backend: "etcdv3", Endpoints: endpoints},
 		); err == nil ||

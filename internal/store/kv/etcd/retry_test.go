@@ -72,7 +72,10 @@ func TestErrorsHaveAdviceAndNoGRPCCodes(t *testing.T) {
 		err  error
 		want string
 	}{
-		{status.Error(codes.ResourceExhausted, "trying to send message larger than max (3000000 vs. 2097152)"), "exceeds etcd's limit"},
+		{
+			status.Error(codes.ResourceExhausted, "trying to send message larger than max (3000000 vs. 2097152)"),
+			"exceeds etcd's limit",
+		},
 		{rpctypes.ErrRequestTooLarge, "--max-request-bytes"},
 		{rpctypes.ErrNoSpace, "etcdctl alarm disarm"},
 		{status.Error(codes.Unimplemented, "unknown service"), "unknown service"},

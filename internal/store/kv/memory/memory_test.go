@@ -146,7 +146,9 @@ func TestEveryRequestPassesTheHook(t *testing.T) {
 				t.Errorf("request %+v lacks its client or number", r)
 			}
 		}
-		for _, k := range []memory.Kind{memory.Grant, memory.Commit, memory.Watch, memory.Renew, memory.List, memory.Get, memory.Revoke} {
+		for _, k := range []memory.Kind{
+			memory.Grant, memory.Commit, memory.Watch, memory.Renew, memory.List, memory.Get, memory.Revoke,
+		} {
 			if counts[k] != 1 {
 				t.Errorf("%d %s requests, want 1", counts[k], k)
 			}
