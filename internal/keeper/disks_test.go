@@ -79,7 +79,7 @@ func TestDegradedDiskRecovers(t *testing.T) {
 			t.Errorf("healthy after only a few good measurements: %v", d)
 		}
 		settle(40 * time.Second)
-		if d := h.info().DegradedDisks; d != nil || h.logs.FilterMessage("the disk is well again").Len() != 1 {
+		if d := h.info().DegradedDisks; d != nil || h.logs.FilterMessage("the disk is healthy again").Len() != 1 {
 			t.Errorf("a minute later reported as %v", d)
 		}
 	})

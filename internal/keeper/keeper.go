@@ -195,7 +195,6 @@ func (k *Keeper) createComponents() (err error) {
 	}
 	k.lostWAL = lostwal.New(lostwal.Options{
 		Transitions: k.transitions,
-		Store:       o.Store,
 		Cluster:     k.reader,
 		Saved:       k.stored,
 		Publisher:   k.publisher,

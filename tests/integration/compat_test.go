@@ -44,7 +44,7 @@ func TestElectionBy017LosesNothingAndNeedsNoResync(t *testing.T) {
 	if uid := c.DB(other).UID; uid != was {
 		t.Errorf("the db %s of %s, which was a standby before and after, was replaced by %s", was, other.UID, uid)
 	}
-	master.WantLog("rejoined without a copy")
+	master.WantLog("rejoined with the existing data")
 	w.Stop()
 	w.WantAll(t, c.Proxies[0].SQL())
 }

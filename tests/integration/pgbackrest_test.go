@@ -113,5 +113,5 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	seeded.Start()
 	c.AwaitHealthy(4*waitTimeout, 3)
 	seeded.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
-	seeded.WantLog("rejoined without a copy")
+	seeded.WantLog("rejoined with the existing data")
 }

@@ -26,7 +26,7 @@ func TestKilledMasterRejoins(t *testing.T) {
 		aside    bool
 		history  string
 	}{
-		{"as it is", false, `{}`, false, []string{"rejoined without a copy"}, false, "became a standby with its existing data: it follows "},
+		{"as it is", false, `{}`, false, []string{"rejoined with the existing data"}, false, "became a standby with its existing data: it follows "},
 		{"by a rewind", true, `{}`, true, []string{"pg_rewind succeeded"}, false, "became a standby after pg_rewind: it follows "},
 		{"by a copy", true, `{}`, false, []string{"pg_basebackup", "keeping the old data directory"}, true, "became a standby from a base backup: of "},
 		{"by a copy, as it wrote no hints", true, `{"usePgrewind":true}`, false,

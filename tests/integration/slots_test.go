@@ -170,7 +170,7 @@ func TestFormerMasterDropsItsSlots(t *testing.T) {
 
 	c.Ctl("switchover", "--yes", "--to", second.UID)
 	c.AwaitHealthy(2*waitTimeout, 3)
-	first.WantLog("rejoined without a copy")
+	first.WantLog("rejoined with the existing data")
 	wantSlots(first, "")
 
 	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")

@@ -43,7 +43,7 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 				w.AwaitRowsSince(t, waitTimeout, at, 20)
 				t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 0.25 s on an idle machine
 				c.AwaitHealthy(2*waitTimeout, 3)
-				master.WantLog("rejoined without a copy")
+				master.WantLog("rejoined with the existing data")
 				if sync {
 					c.AwaitSynchronous(waitTimeout)
 				}

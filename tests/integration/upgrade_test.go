@@ -191,7 +191,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
 	p.SQL().Query("insert into numbered (at) values ('after')")
-	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined without a copy")
+	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined with the existing data")
 
 	// The old one follows as a cluster of its own, and takes over again.
 	move(next, harness.PGBin(), older)

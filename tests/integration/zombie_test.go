@@ -80,10 +80,10 @@ func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	old.Start()
 	old.AwaitLog(waitTimeout, mark, lingering)
 	harness.Consistently(t, 2*time.Second, "nothing is done with its data", func() (string, bool) {
-		return "", !old.Logged(mark, "looking how far the data here goes")
+		return "", !old.Logged(mark, "recovering the local data to find the end of its WAL")
 	})
 	reap()
-	old.AwaitLog(waitTimeout, mark, "rejoined without a copy")
+	old.AwaitLog(waitTimeout, mark, "rejoined with the existing data")
 	c.AwaitHealthy(2*waitTimeout, 2)
 	if old.Logged(mark, "pg_basebackup") {
 		t.Error("its data was copied")

@@ -17,7 +17,7 @@ import (
 const (
 	// archiveTimeout bounds one attempt to archive a file.
 	archiveTimeout = 5 * time.Minute
-	// maxBackoff is the longest pause between attempts that fail.
+	// maxBackoff is the longest delay between failed attempts.
 	maxBackoff = 8 * time.Second
 )
 
@@ -41,7 +41,7 @@ type retryState struct {
 	// refuses blocks no other.
 	failed  map[string]bool
 	failure error // of the last attempt
-	backoff time.Duration
+	backoff mono.Backoff
 	retryAt mono.Time // by Transitions.Clock
 }
 
@@ -87,7 +87,7 @@ func (d *drainer) drain(ctx context.Context) error {
 		}
 		d.opts.Transitions.Logger.Info("spooled WAL file archived", zap.String("file", f.Name))
 		d.failure = nil
-		d.backoff = 0
+		d.backoff.Reset()
 	}
 	return ctx.Err()
 }
@@ -95,8 +95,8 @@ func (d *drainer) drain(ctx context.Context) error {
 // fail records a failed attempt, and schedules the next one.
 func (d *drainer) fail(err error) {
 	d.failure = err
-	d.backoff = min(max(2*d.backoff, interval), maxBackoff)
-	d.retryAt = d.opts.Transitions.Clock().Add(d.backoff)
+	d.backoff.Min, d.backoff.Max = interval, maxBackoff
+	d.retryAt = d.opts.Transitions.Clock().Add(d.backoff.Next())
 }
 
 // sweep records the archived files in the ledger, releases this keeper's claim, and removes the files that aren't

@@ -1,6 +1,6 @@
 // Package catchup makes an elected standby fetch the WAL that other standbys have received beyond
 // its own, before it is promoted (doc/protocol.md K17). Otherwise these standbys could not follow
-// it, and would have to be rewound or copied.
+// it, and would need a rewind or a base backup.
 //
 // The election doesn't depend on it: the elected standby has every acknowledged commit already. So
 // every wait here is bounded, and a failure only costs a standby. Start with Standby.CatchUp.
@@ -29,7 +29,7 @@ const (
 	inspectTimeout = time.Second
 	// stallTimeout is how long a peer may send nothing while the standby waits for WAL.
 	stallTimeout = 2 * time.Second
-	// reconnectInterval is how often a standby without a WAL receiver is signalled to start one.
+	// reconnectInterval is how often a standby without a WAL receiver is signaled to start one.
 	reconnectInterval = 250 * time.Millisecond
 	pollInterval      = 10 * time.Millisecond
 )
@@ -78,7 +78,7 @@ type Standby struct {
 
 // CatchUp fetches WAL from the peers until the standby has all that they have. position is a
 // position that the standby has reached already; if no peer is past it, the instance is not
-// touched. CatchUp returns what it has fetched, and logs the peers that it had to give up. ctx must
+// touched. CatchUp returns what it has fetched, and logs the peers from which it could not fetch. ctx must
 // have a deadline.
 func (s Standby) CatchUp(ctx context.Context, position wal.LSN, peers []Peer) []Fetch {
 	var fetched []Fetch
@@ -88,7 +88,7 @@ func (s Standby) CatchUp(ctx context.Context, position wal.LSN, peers []Peer) []
 		}
 		fetch, err := s.fetch(ctx, peer)
 		if err != nil {
-			s.Log.Warn("cannot fetch WAL from a standby that is ahead, it may have to be rewound or copied",
+			s.Log.Warn("cannot fetch WAL from a standby that is ahead, it may need a rewind or a base backup",
 				zap.String("keeper", peer.Keeper), zap.Stringer("lsn", peer.position), zap.Error(err))
 			continue
 		}
@@ -117,7 +117,7 @@ func (s Standby) inspectAll(ctx context.Context, peers []Peer) []inspected {
 		group.Go(func() {
 			position, err := s.finalPosition(ctx, peer)
 			if err != nil {
-				s.Log.Warn("the final position of a standby is unknown, it may have to be rewound or copied",
+				s.Log.Warn("the final position of a standby is unknown, it may need a rewind or a base backup",
 					zap.String("keeper", peer.Keeper), zap.Error(err))
 			}
 			out[n] = inspected{Peer: peer, position: position}

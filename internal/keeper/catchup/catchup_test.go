@@ -120,11 +120,11 @@ func TestCatchUp(t *testing.T) {
 			peers:       []fakePeer{{name: "a", position: 200, frozen: true}, {name: "b", position: 150}},
 			wantSources: []string{"b"}, wantPosition: 150, wantWithin: inspectTimeout + soon,
 		},
-		"a long replay is no stall": {
+		"a long replay is not a stall": {
 			peers: []fakePeer{{name: "a", position: 200}}, replaysUntil: 5 * time.Second,
 			wantSources: []string{"a"}, wantPosition: 200, wantWithin: 5*time.Second + soon,
 		},
-		"an endless replay is given up": {
+		"an endless replay times out": {
 			peers: []fakePeer{{name: "a", position: 200}}, replaysUntil: time.Hour,
 			wantSources: []string{"a"}, wantPosition: 100, wantWithin: deadline,
 		},

@@ -1,13 +1,13 @@
-// Package lostwal finds out whether a keeper's data has lost WAL, as when its disk was restored
-// from an older state (doc/protocol.md K14).
+// Package lostwal detects that a keeper's data has lost WAL, for example because its disk was restored
+// from a snapshot (doc/protocol.md K14).
 package lostwal
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
@@ -18,117 +18,88 @@ import (
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/store"
 )
 
-// Detector notes how far the data was published to have replayed, and finds out whether it
-// still reaches that.
-type Detector struct {
-	opts Options
-	*log.Transitions
-
-	// sem is held while what is noted is read and changed.
-	sem chan struct{}
-	// checked is the revision of the last publication before the last start: what it told
-	// of the data is checked already. Below sem.
-	checked int64
-}
-
-// Options is what a Detector needs.
+// Options configures a Detector.
 type Options struct {
 	Transitions *log.Transitions
-	Store       *store.Client
 	Cluster     *clusterview.Reader
 	Saved       *statefile.Store
 	Publisher   *publish.Publisher
-	Published   mono.Signal // rings after each publication
-	// Reaches reports whether the data directory, which no postmaster uses, holds every record
-	// that ends at or before position.
+	Published   mono.Signal // notified after each publication
+	// HasWALUpTo is datadir.Dir.HasWALUpTo.
 	HasWALUpTo func(ctx context.Context, position wal.LSN) (bool, error)
 }
 
-// New returns a Detector that has noted nothing yet.
-func New(o Options) *Detector {
-	return &Detector{opts: o, Transitions: o.Transitions, sem: make(chan struct{}, 1)}
+// Detector stores the highest replay position that the keeper has published, and checks before each
+// start that the data still reaches it. LostPosition may be called concurrently with Run.
+type Detector struct {
+	opts Options
+
+	lock *semaphore.Weighted // guards state.State.Reached and checkedRevision
+	// checkedRevision is that of the last publication before the latest check. Its position has been
+	// checked already, and must not be stored again.
+	checkedRevision int64
 }
 
-// LostPosition returns the position that the db was published to have replayed, when the
-// data directory doesn't reach it any more: its disk was restored from an older state,
-// or has lost writes (doc/protocol.md K14). It returns 0 when all is there. The
-// keeper's own files may have gone back together with the data, so what the sentinels
-// have recorded is compared as well.
+// New returns a Detector. It does no I/O.
+func New(o Options) *Detector { return &Detector{opts: o, lock: semaphore.NewWeighted(1)} }
+
+// LostPosition returns the DB's published replay position if the stopped data directory no longer
+// reaches it, and 0 otherwise. The keeper's own files may have been rolled back together with the data,
+// so it also checks the position that the sentinels have recorded.
 func (d *Detector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
 	if c := run.Config.Recovery; c != nil && c.RestoreCommand != nil && *c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
-	select {
-	case d.sem <- struct{}{}:
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := d.lock.Acquire(ctx, 1); err != nil {
+		return 0, err
 	}
-	defer func() { <-d.sem }()
-	d.checked = d.opts.Publisher.Last().Revision
-	known, stored := d.opts.Saved.State().Reached, cluster.Replayed{}
-	if known.DB != run.DB.UID {
-		known = state.Reached{DB: run.DB.UID}
-	}
-	stored, err := d.stored(ctx, run.DB.UID)
+	defer d.lock.Release(1)
+	d.checkedRevision = d.opts.Publisher.Last().Revision
+
+	local := d.load(run.DB.UID)
+	recorded, err := d.recordedBySentinels(ctx, run.DB.UID)
 	if err != nil {
 		return 0, err
 	}
-	if next := withoutRecorded(known, stored); next != known {
-		known = next
-		if err := d.opts.Saved.Update(func(s *state.State) { s.Reached = known }); err != nil {
+	if next := withoutRecordedLoss(local, recorded); next != local {
+		local = next
+		if err := d.save(local); err != nil {
 			return 0, err
 		}
 	}
-	position := max(known.Position, stored.Position, stored.Attested)
+	position := max(local.Position, recorded.Position, recorded.Attested)
 	if position == 0 {
 		return 0, nil
 	}
+
 	complete, err := d.opts.HasWALUpTo(ctx, position)
-	if err != nil && ctx.Err() == nil {
-		d.Logger.Warn("cannot tell whether the data directory is complete, taking it for so", zap.Error(err))
-		return 0, nil
-	}
-	if err != nil {
+	switch {
+	case err != nil && ctx.Err() != nil:
 		return 0, err
-	}
-	if complete {
-		if known.Lost != 0 && position >= known.Lost {
-			known.Lost, known.Losses = 0, 0 // it is all there, be it again
-			return 0, d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
-		}
+	case err != nil:
+		d.opts.Transitions.Logger.Warn("cannot verify the WAL; assuming that it is complete", zap.Error(err))
+		return 0, nil
+	case complete && local.Lost != 0 && position >= local.Lost: // the lost WAL is back
+		local.Lost, local.Losses = 0, 0
+		return 0, d.save(local)
+	case complete:
 		return 0, nil
 	}
-	d.Logger.Error("the data directory has lost WAL: its disk was restored from an older state, or has lost writes",
+
+	d.opts.Transitions.Logger.Error(
+		"the data directory has lost WAL: its disk was restored from an older state, or has lost writes",
 		zap.String("db", run.DB.UID), zap.Stringer("reported", position))
-	known.Lost, known.Losses = position, stored.Losses
+	local.Lost, local.Losses = position, recorded.Losses
 	if !master {
-		known.Position = 0 // from here on it counts from the beginning
+		local.Position = 0 // a standby continues from where it is now
 	}
-	return position, d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
+	return position, d.save(local)
 }
 
-// stored returns what the sentinels recorded of the db.
-func (d *Detector) stored(ctx context.Context, dbUID string) (cluster.Replayed, error) {
-	kv, err := d.opts.Cluster.ReadKey(ctx, d.opts.Store.ExtKey(cluster.ExtReplayed))
-	if err != nil || kv == nil {
-		return cluster.Replayed{}, err
-	}
-	var all cluster.ReplayedRecord
-	if err := json.Unmarshal(kv.Value, &all); err != nil {
-		return cluster.Replayed{}, fmt.Errorf("read how far the dbs had come: %w", err)
-	}
-	master := ""
-	if cd := d.opts.Cluster.View().Data; cd != nil {
-		master = cd.Cluster.Status.Master
-	}
-	return all.ValidUnder(master)[dbUID], nil
-}
-
-// Run records after each publication what was published last. No publication waits
-// for it: a disk that stalls would silence the keeper.
+// Run stores the published position after each publication, until ctx ends. It is a separate loop so
+// that a stalled disk can't delay publications.
 func (d *Detector) Run(ctx context.Context) {
 	for {
 		select {
@@ -136,58 +107,77 @@ func (d *Detector) Run(ctx context.Context) {
 			return
 		case <-d.opts.Published:
 		}
-		d.recordPublished(ctx)
-	}
-}
-
-// recordPublished records what was published last, for the next start.
-func (d *Detector) recordPublished(ctx context.Context) {
-	select {
-	case d.sem <- struct{}{}:
-	case <-ctx.Done():
-		return
-	}
-	defer func() { <-d.sem }()
-	published := d.opts.Publisher.Last()
-	if published.Revision <= d.checked {
-		return
-	}
-	st, cd := published.Info.PostgresState, d.opts.Cluster.View().Data
-	if st == nil || st.ReplayPos == 0 || cd != nil && clusterview.RouteCut(cd) {
-		return // an election must not wait for the disk
-	}
-	known, err := d.withPublished(ctx, st)
-	if err == nil {
-		err = d.opts.Saved.Update(func(s *state.State) { s.Reached = known })
-	}
-	if err != nil && ctx.Err() == nil {
-		d.LogTransition("reached", err.Error(), zap.WarnLevel, "cannot note how far the data has come", zap.Error(err))
-	}
-}
-
-// withPublished adds what was published to what is known. A loss is published until
-// a sentinel has recorded it.
-func (d *Detector) withPublished(ctx context.Context, st *cluster.PostgresState) (state.Reached, error) {
-	known := d.opts.Saved.State().Reached
-	if known.DB != st.UID {
-		known = state.Reached{DB: st.UID}
-	}
-	known.Position = max(known.Position, st.ReplayPos)
-	if known.Lost != 0 && st.LostWAL != 0 {
-		stored, err := d.stored(ctx, st.UID)
-		if err != nil {
-			return known, err
+		if err := d.savePublished(ctx); err != nil && ctx.Err() == nil {
+			d.opts.Transitions.LogTransition("reached", err.Error(), zap.WarnLevel,
+				"cannot store the replay position", zap.Error(err))
 		}
-		known = withoutRecorded(known, stored)
 	}
-	return known, nil
 }
 
-// withoutRecorded returns known without a loss that a sentinel has recorded. Told again it
-// would count as another one.
-func withoutRecorded(known state.Reached, stored cluster.Replayed) state.Reached {
-	if stored.Losses > known.Losses {
-		known.Lost, known.Losses = 0, 0
+func (d *Detector) savePublished(ctx context.Context) error {
+	if err := d.lock.Acquire(ctx, 1); err != nil {
+		return err
 	}
-	return known
+	defer d.lock.Release(1)
+
+	published := d.opts.Publisher.Last()
+	if published.Revision <= d.checkedRevision {
+		return nil
+	}
+	pg := published.Info.PostgresState
+	if pg == nil || pg.ReplayPos == 0 {
+		return nil
+	}
+	if cd := d.opts.Cluster.View().Data; cd != nil && clusterview.RouteCut(cd) {
+		return nil // an election must not wait for the disk
+	}
+
+	local := d.load(pg.UID)
+	local.Position = max(local.Position, pg.ReplayPos)
+	// A loss is published until a sentinel has recorded it.
+	if local.Lost != 0 && pg.LostWAL != 0 {
+		recorded, err := d.recordedBySentinels(ctx, pg.UID)
+		if err != nil {
+			return err
+		}
+		local = withoutRecordedLoss(local, recorded)
+	}
+	return d.save(local)
+}
+
+// load returns the stored position if it is this DB's, and otherwise an empty one.
+func (d *Detector) load(dbUID string) state.Reached {
+	if reached := d.opts.Saved.State().Reached; reached.DB == dbUID {
+		return reached
+	}
+	return state.Reached{DB: dbUID}
+}
+
+func (d *Detector) save(reached state.Reached) error {
+	return d.opts.Saved.Update(func(s *state.State) { s.Reached = reached })
+}
+
+func (d *Detector) recordedBySentinels(ctx context.Context, dbUID string) (cluster.Replayed, error) {
+	record, err := d.opts.Cluster.Store().ReplayedRecord().Get(ctx)
+	if err != nil || !record.Exists() {
+		return cluster.Replayed{}, err
+	}
+	if record.Unusable != nil {
+		return cluster.Replayed{}, fmt.Errorf("read the recorded replay positions: %w", record.Unusable)
+	}
+
+	master := ""
+	if cd := d.opts.Cluster.View().Data; cd != nil {
+		master = cd.Cluster.Status.Master
+	}
+	return record.Value.ValidUnder(master)[dbUID], nil
+}
+
+// withoutRecordedLoss removes a loss that a sentinel has recorded. If it were published again, it would
+// count as another one.
+func withoutRecordedLoss(local state.Reached, recorded cluster.Replayed) state.Reached {
+	if recorded.Losses > local.Losses {
+		local.Lost, local.Losses = 0, 0
+	}
+	return local
 }

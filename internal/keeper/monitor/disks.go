@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -19,68 +20,55 @@ import (
 )
 
 const (
-	// measureEvery is how often the disks are measured.
-	measureEvery = 5 * time.Second
-	// hangsAfter is how long a write may take before it counts as one that doesn't return.
-	hangsAfter = 10 * time.Second
+	// diskInterval is the time between two measurements of the disks.
+	diskInterval = 5 * time.Second
+	// diskHangTimeout is how long a write may take before its disk is considered hung.
+	diskHangTimeout = 10 * time.Second
 )
 
-// Disks measures the disks of the instance. A write to one that hangs doesn't return, and
-// nothing ends it: so it is made by a goroutine of its own, of which there is at most one,
-// and that no loop waits for.
+// MeasureFunc measures the disks of an instance. See datadir.Dir.MeasureDisks.
+type MeasureFunc = func(begin func(path string)) ([]postgresql.Disk, error)
+
+// Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk
+// can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most
+// one. Degraded and Volumes may be called concurrently with Run.
 type Disks struct {
-	*log.Transitions
-	reader  *clusterview.Reader
-	measure func(begin func(path string)) ([]postgresql.Disk, error)
-	news    mono.Signal // there is another state
-	metrics metrics
+	transitions *log.Transitions
+	reader      *clusterview.Reader
+	measure     MeasureFunc
+	changed     mono.Signal
+	metrics     diskMetrics
+	trends      map[string]diskhealth.Trend // by path; used only by Run
 
-	mu      sync.Mutex
-	next    string    // the disk that is being measured
-	since   mono.Time // for how long it has been
-	known   map[string]diskhealth.Health
-	volumes []cluster.Volume
-
-	fill map[string]diskhealth.Trend // of take alone
+	mu           sync.Mutex // guards what follows
+	current      string     // the disk that is being measured
+	currentSince mono.Time
+	health       map[string]diskhealth.Health // by path; replaced, never modified
+	volumes      []cluster.Volume
 }
 
-// New returns the disks that measure measures, nil for none: see keeper.Options.
-func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure func(begin func(path string)) ([]postgresql.Disk, error), news mono.Signal) *Disks {
-	return &Disks{Transitions: t, reader: reader, measure: measure, news: news}
+// NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
+// when the result of Degraded changes.
+func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
+	return &Disks{transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics()}
 }
 
-// metrics are those of doc/metrics.md, by path.
-type metrics struct {
-	free, size *prometheus.GaugeVec
-	fsync      *prometheus.HistogramVec
-	degraded   *prometheus.GaugeVec
+// Degraded lists the disks that are not healthy.
+func (d *Disks) Degraded() []cluster.DegradedDisk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return degradedDisks(d.health)
 }
 
-// Register makes the metrics of the disks, and registers them unless r is nil.
-func (d *Disks) Register(r prometheus.Registerer) error {
-	m := &d.metrics
-	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "stolon_keeper_disk_" + name, Help: help}, labels)
-	}
-	m.free = gauge("free_bytes", "Free space of a disk that holds the instance's data, WAL or a tablespace.", "path")
-	m.size = gauge("size_bytes", "Size of a disk that holds the instance's data, WAL or a tablespace.", "path")
-	m.degraded = gauge("degraded", "1 while the disk is in this state: slow, full, fails or hangs.", "path", "state")
-	m.fsync = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "stolon_keeper_disk_fsync_seconds", Help: "How long the disk took to store a new block.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
-	}, []string{"path"})
-	if r == nil {
-		return nil
-	}
-	for _, c := range []prometheus.Collector{m.free, m.size, m.degraded, m.fsync} {
-		if err := r.Register(c); err != nil {
-			return err
-		}
-	}
-	return nil
+// Volumes returns the latest measurements.
+func (d *Disks) Volumes() []cluster.Volume {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.volumes
 }
 
-// measured is the outcome of measuring all disks once.
-type measured struct {
+// measurement is the result of a MeasureFunc.
+type measurement struct {
 	disks []postgresql.Disk
 	err   error
 }
@@ -90,126 +78,151 @@ func (d *Disks) Run(ctx context.Context) {
 	if d.measure == nil {
 		return
 	}
-	ticker := time.NewTicker(measureEvery)
+	ticker := time.NewTicker(diskInterval)
 	defer ticker.Stop()
-	done := make(chan measured, 1) // the goroutine may outlive this loop
-	d.start(done)
-	for busy := true; ; {
+
+	pending := d.startMeasurement() // nil while none is running
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case m := <-done:
-			busy = false
-			d.take(m)
+		case m := <-pending:
+			pending = nil
+			d.recordMeasurement(m)
 		case <-ticker.C:
-			if busy {
-				d.noteHanging()
-				continue
+			if pending == nil {
+				pending = d.startMeasurement()
+			} else {
+				d.detectHang()
 			}
-			busy = true
-			d.start(done)
 		}
 	}
 }
 
-func (d *Disks) start(done chan<- measured) {
-	d.begin("")
+func (d *Disks) startMeasurement() <-chan measurement {
+	d.setCurrent("")
+	result := make(chan measurement, 1) // the goroutine may outlive Run
 	go func() {
-		disks, err := d.measure(d.begin)
-		done <- measured{disks, err}
+		disks, err := d.measure(d.setCurrent)
+		result <- measurement{disks, err}
 	}()
+	return result
 }
 
-func (d *Disks) begin(path string) {
+func (d *Disks) setCurrent(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.next, d.since = path, d.Clock()
+	d.current, d.currentSince = path, d.transitions.Clock()
 }
 
-// take notes what was measured. A disk that is gone, such as that of a tablespace, is
-// forgotten.
-func (d *Disks) take(m measured) {
+// recordMeasurement updates the health of the disks. It forgets those that are gone, such as the disk
+// of a dropped tablespace.
+func (d *Disks) recordMeasurement(m measurement) {
 	if m.err != nil {
-		d.Logger.Debug("some disks could not be measured", zap.Error(m.err))
+		d.transitions.Logger.Debug("some disks could not be measured", zap.Error(m.err))
 	}
-	set, known, fill := d.reader.View().Settings(), map[string]diskhealth.Health{}, map[string]diskhealth.Trend{}
+	settings := d.reader.View().Settings()
+	health := map[string]diskhealth.Health{}
+	trends := map[string]diskhealth.Trend{}
 	var volumes []cluster.Volume
+
 	d.metrics.free.Reset()
 	d.metrics.size.Reset()
 	for _, disk := range m.disks {
-		found := disk.WriteFailure
-		if found == "" {
-			found = diskhealth.Classify(disk.Volume, set)
+		state := disk.WriteFailure
+		if state == "" {
+			state = diskhealth.Classify(disk.Volume, settings)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
-		known[disk.Path] = d.known[disk.Path].Next(found)
-		fill[disk.Path] = d.fill[disk.Path].Next(d.Clock(), disk.Free)
-		disk.FullIn = fill[disk.Path].FullIn()
+		health[disk.Path] = d.health[disk.Path].Next(state)
+		trends[disk.Path] = d.trends[disk.Path].Next(d.transitions.Clock(), disk.Free)
+
+		disk.FullIn = trends[disk.Path].FullIn()
 		volumes = append(volumes, disk.Volume)
 		d.metrics.free.WithLabelValues(disk.Path).Set(float64(disk.Free))
 		d.metrics.size.WithLabelValues(disk.Path).Set(float64(disk.Total))
 	}
-	d.fill = fill
-	d.change(known, volumes)
+
+	d.trends = trends
+	d.update(health, volumes)
 }
 
-// noteHanging notes the disk whose write has not returned for long.
-func (d *Disks) noteHanging() {
+// detectHang records the current disk as hung if its measurement has timed out.
+func (d *Disks) detectHang() {
 	d.mu.Lock()
-	path, lasts, known, volumes := d.next, d.Clock.Since(d.since), maps.Clone(d.known), d.volumes
+	path, elapsed := d.current, d.transitions.Clock.Since(d.currentSince)
 	d.mu.Unlock()
-	if path == "" || lasts < hangsAfter {
+	if path == "" || elapsed < diskHangTimeout {
 		return
 	}
-	if known == nil {
-		known = map[string]diskhealth.Health{}
-	}
-	known[path] = known[path].Next(cluster.DiskStalled)
-	d.change(known, volumes)
+
+	health := map[string]diskhealth.Health{}
+	maps.Copy(health, d.health)
+	health[path] = health[path].Next(cluster.DiskStalled)
+	d.update(health, d.volumes)
 }
 
-// change replaces what is known, and reports which disks have another state.
-func (d *Disks) change(known map[string]diskhealth.Health, volumes []cluster.Volume) {
+// update replaces the state of all disks, and reports the changes. Only Run calls it, so Run may read
+// that state without the lock.
+func (d *Disks) update(health map[string]diskhealth.Health, volumes []cluster.Volume) {
 	d.mu.Lock()
-	before := d.known
-	d.known, d.volumes = known, volumes
+	previous := d.health
+	d.health, d.volumes = health, volumes
 	d.mu.Unlock()
+
 	d.metrics.degraded.Reset()
-	for path, disk := range known {
+	for path, disk := range health {
 		topic, state := "disk "+path, string(disk.State)
 		if state == "" {
-			d.LogTransition(topic, "", zap.InfoLevel, "the disk is well again", zap.String("path", path))
+			d.transitions.LogTransition(topic, "", zap.InfoLevel, "the disk is healthy again", zap.String("path", path))
 			continue
 		}
 		d.metrics.degraded.WithLabelValues(path, state).Set(1)
-		d.LogTransition(topic, state, zap.WarnLevel, "a disk is degraded", zap.String("path", path), zap.String("state", state))
+		d.transitions.LogTransition(topic, state, zap.WarnLevel, "a disk is degraded",
+			zap.String("path", path), zap.String("state", state))
 	}
-	if !slices.Equal(listDegraded(before), listDegraded(known)) {
-		d.news.Notify()
+	if !slices.Equal(degradedDisks(previous), degradedDisks(health)) {
+		d.changed.Notify()
 	}
 }
 
-// listDegraded lists the disks that are not as they should be.
-func listDegraded(known map[string]diskhealth.Health) []cluster.DegradedDisk {
-	var out []cluster.DegradedDisk
-	for _, path := range cluster.SortedKeys(known) {
-		if s := known[path].State; s != "" {
-			out = append(out, cluster.DegradedDisk{Path: path, State: s})
+func degradedDisks(health map[string]diskhealth.Health) []cluster.DegradedDisk {
+	var degraded []cluster.DegradedDisk
+	for _, path := range slices.Sorted(maps.Keys(health)) {
+		if state := health[path].State; state != "" {
+			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: state})
 		}
 	}
-	return out
+	return degraded
 }
 
-// Degraded lists the disks that are not as they should be.
-func (d *Disks) Degraded() []cluster.DegradedDisk {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return listDegraded(d.known)
+// diskMetrics are described in doc/metrics.md.
+type diskMetrics struct {
+	free, size, degraded *prometheus.GaugeVec
+	fsync                *prometheus.HistogramVec
 }
 
-// Last returns what was last measured.
-func (d *Disks) Volumes() []cluster.Volume {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.volumes
+func newDiskMetrics() diskMetrics {
+	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
+		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "stolon_keeper_disk_" + name, Help: help}, labels)
+	}
+	return diskMetrics{
+		free:     gauge("free_bytes", "Free space of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+		size:     gauge("size_bytes", "Size of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+		degraded: gauge("degraded", "1 while the disk is in this state: slow, full, fails or hangs.", "path", "state"),
+		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "stolon_keeper_disk_fsync_seconds",
+			Help:    "How long the disk took to store a new block.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
+		}, []string{"path"}),
+	}
+}
+
+// Register registers the metrics of the disks, unless r is nil.
+func (d *Disks) Register(r prometheus.Registerer) error {
+	if r == nil {
+		return nil
+	}
+	m := d.metrics
+	return errors.Join(r.Register(m.free), r.Register(m.size), r.Register(m.degraded), r.Register(m.fsync))
 }

@@ -1,21 +1,22 @@
-// Package observe looks at the PostgreSQL instance of a keeper and knows what it has seen: its
-// position, which standbys are in sync, whether it answers. It starts, stops and changes
-// nothing, but ends sessions that hold up a switchover or confirm commits in a standby's name.
+// Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
+// standbys are in sync, whether it accepts connections, and the health of its disks.
 //
-// Start with Observer. Which standbys are in sync is found out in insync.go.
+// It never starts, stops or reconfigures the instance. It only terminates sessions that delay a
+// switchover or that confirm commits in a standby's name, and wakes a standby whose upstream is back.
+//
+// Start with Monitor, and with Observation for its results. Disks is independent of both.
 package monitor
 
 import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
-	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
@@ -23,57 +24,22 @@ import (
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/wal"
 )
 
 const (
-	// fastSample is how often the instance is looked at while a change is expected,
-	// for at most fastFor.
-	fastSample = 100 * time.Millisecond
-	fastFor    = 30 * time.Second
-	// shippingSample is how often the target of a switchover is looked at while
-	// the old master ships its last records.
-	shippingSample = 20 * time.Millisecond
-	// clearLimit bounds each attempt to end what is in the way of replay or of commits.
-	clearLimit = time.Second
+	// fastPollInterval is the sampling interval while a change is expected, for at most
+	// fastPollTimeout.
+	fastPollInterval = 100 * time.Millisecond
+	fastPollTimeout  = 30 * time.Second
+	// urgentPollInterval is the sampling interval while clients are waiting for a standby: the target
+	// of a switchover, or a synchronous standby that is switching timelines.
+	urgentPollInterval = 20 * time.Millisecond
+	// terminateTimeout bounds each attempt to terminate sessions.
+	terminateTimeout = time.Second
 )
 
-// Observer looks at the instance, and knows what it has seen. It is the one that finds
-// out who is in sync, whether the instance answers, and who has lost its master.
-type Monitor struct {
-	opts Options
-	*log.Transitions
-
-	wake mono.Signal // asks for a look
-	// lookedForMaster is when the instance was last told to look for its master, acceptedSince
-	// since when the master that it has lost accepts connections; 0 if it doesn't. Only loop
-	// reads and changes them.
-	lookedForMaster, acceptedSince mono.Time
-	// sem is held by who looks at the instance; a channel rather than a mutex, as it is
-	// held across calls.
-	sem chan struct{}
-
-	mu   sync.Mutex
-	last Observation
-}
-
-// Options is what an observer needs.
-type Options struct {
-	Transitions   *log.Transitions
-	Cluster       *clusterview.Reader
-	Saved         *statefile.Store
-	Postmaster    Postmaster
-	Client        Client
-	DataDirectory DataDirectory
-	Dial          func(ctx context.Context, address string) (net.Conn, error)
-	// Sampling and Accepting tell that the two loops go on.
-	Sampling, Accepting *health.Loop
-	// Changed and News ask others to look when something has changed, and when there is
-	// something to publish.
-	Changed, Publish mono.Signal
-	// Judged is called when it was found out whether new connections are answered.
-	OnProbe func()
-}
+// ErrExited is returned by Await if the instance is not running.
+var ErrExited = errors.New("postgres is not running any more")
 
 // DataDirectory is the part of datadir.Dir that a Monitor uses.
 type DataDirectory interface {
@@ -94,257 +60,161 @@ type Postmaster interface {
 	WakeRecovery(ctx context.Context) error
 }
 
-// New returns an observer that has seen nothing yet. created is the timeline that the
-// last promotion was to create.
-func New(o Options, created uint64) *Monitor {
+// Options configures a Monitor.
+type Options struct {
+	Transitions   *log.Transitions
+	Cluster       *clusterview.Reader
+	Saved         *statefile.Store
+	Postmaster    Postmaster
+	Client        Client
+	DataDirectory DataDirectory
+	// Dial opens a TCP connection to the followed DB.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+
+	// Sampling and Accepting get the heartbeats of the sampling loop and of the probing loop.
+	Sampling, Accepting *health.Loop
+	// Changed is notified when the instance changes in anything but its WAL position.
+	Changed mono.Signal
+	// Publish is notified when there is a new observation to publish.
+	Publish mono.Signal
+	// OnProbe is called when a connection probe has set or cleared Observation.Unresponsive.
+	OnProbe func()
+}
+
+// Monitor samples the instance periodically and on demand, and keeps the latest Observation. It is
+// safe for concurrent use.
+type Monitor struct {
+	opts  Options
+	log   *zap.Logger
+	clock mono.Clock
+
+	refreshRequested mono.Signal
+	refreshing       *semaphore.Weighted // held during Refresh
+
+	mu           sync.Mutex // guards what follows
+	report       Report
+	sync         syncTracker
+	followers    followerTracker
+	suspect      string
+	probeFailure probeFailure
+	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
+	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
+	expectedTimeline uint64
+}
+
+// New returns a Monitor without an observation. expectedTimeline is the timeline of the last
+// promotion that was requested, as for ExpectTimeline.
+func New(o Options, expectedTimeline uint64) *Monitor {
 	return &Monitor{
-		opts: o, Transitions: o.Transitions,
-		wake: mono.NewSignal(), sem: make(chan struct{}, 1), last: Observation{promoting: created},
+		opts:             o,
+		log:              o.Transitions.Logger,
+		clock:            o.Transitions.Clock,
+		refreshRequested: mono.NewSignal(),
+		refreshing:       semaphore.NewWeighted(1),
+		expectedTimeline: expectedTimeline,
 	}
 }
 
-// Run looks at the instance, and connects to it, until ctx ends.
-func (o *Monitor) Run(ctx context.Context) {
-	var g sync.WaitGroup
-	g.Go(func() { o.loop(ctx) })
-	g.Go(func() { o.acceptLoop(ctx) })
-	g.Wait()
+// Run samples and probes the instance until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { m.sampleLoop(ctx) })
+	wg.Go(func() { m.probeLoop(ctx) })
+	wg.Wait()
 }
 
-// RequestRefresh has the instance looked at now, or once more if that is under way.
-func (o *Monitor) RequestRefresh() { o.wake.Notify() }
-
-// Observation is what was seen of the instance. What its pointers lead to is never changed.
-type Observation struct {
-	Report Report
-	// promoting is the timeline that the running instance may have been told to create,
-	// and may still create although it is no longer wanted; 0 for none. Until it has, its
-	// data has no end.
-	promoting uint64
-	SyncList  pgconfig.SyncList // that commits of this primary wait for
-	listEpoch int               // moves with every change of the list
-	// Doubted are the standbys in whose name an impostor may have confirmed
-	// commits, and that were not proven in sync since; see findInSync. impostorsSeen:
-	// the last sample had an impostor.
-	Unverified    []string
-	impostorsSeen bool
-	lastImpostor  mono.Time // when any impostor was last seen
-	followers     followers // that the instance serves or has served
-	Suspect       string    // the followed DB, when it refuses connections
-	refusal       refusal
-}
-
-// Observation returns what was seen.
-func (o *Monitor) Observation() Observation {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.last
-}
-
-// update changes what was seen.
-func (o *Monitor) update(f func(*Observation)) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	f(&o.last)
-}
-
-// SetSyncList records that the instance was given another list of synchronous standbys, and
-// whether that is in force.
-func (o *Monitor) SetSyncList(l pgconfig.SyncList) {
-	o.update(func(s *Observation) { s.SyncList, s.listEpoch = l, s.listEpoch+1 })
-}
-
-// ResetInSync has standbys count as in sync only by what they flush from now on.
-func (o *Monitor) ResetInSync() {
-	o.update(func(s *Observation) { s.SyncList.Required = 0 })
-}
-
-// RecordSlotDropped records that the replication slot of that name is gone.
-func (o *Monitor) RecordSlotDropped(name string) {
-	o.update(func(s *Observation) { s.followers.forgetSlot(name) })
-}
-
-// RecordStopped records that the instance was stopped, so that its last answer is no present one.
-func (o *Monitor) RecordStopped() {
-	o.update(func(s *Observation) { s.Report.Sample = nil })
-}
-
-// RecordUnreadable records that the data can't be read, and that the instance is down.
-func (o *Monitor) RecordUnreadable() {
-	o.update(func(s *Observation) { s.Report.Sample, s.Report.DataDir.Running = nil, false })
-}
-
-// InvalidateWALEnd records that the data may get more WAL, so that its end isn't known any more.
-func (o *Monitor) InvalidateWALEnd() {
-	o.update(func(s *Observation) { s.Report.WALEnd.Exact = false })
-}
-
-// ExpectTimeline records that the instance was started, or told to promote, and the timeline that it
-// may create; 0 for none.
-func (o *Monitor) ExpectTimeline(timeline uint64) {
-	o.update(func(s *Observation) { s.Report.WALEnd.Exact, s.promoting = false, timeline })
-}
-
-// SetEnd records where the data ends that is in place now; the zero value when that isn't known.
-func (o *Monitor) SetWALEnd(e WALEnd) {
-	o.update(func(s *Observation) { s.Report.WALEnd = e })
-}
-
-// Report is the last look at the instance.
-type Report struct {
-	Began, At mono.Time // and when it ended
-	DataDir   postgresql.DataDirStatus
-	Sample    *postgresql.Sample // nil: not running, or no answer
-	// Recovered reports that the instance has replayed the WAL that it had when it was
-	// started.
-	Recovered    bool
-	LoginError   string // why it runs and answers, but lets the keeper not log in
-	InSync       []string
-	impostors    []postgresql.ReplicationRow
-	Disconnected []string           // followers that no WAL sender serves
-	Flushed      map[string]wal.LSN // up to where followers have said that they have, by DB UID
-	WALEnd       WALEnd
-	Generation   int64  // applied when the look began
-	DBUID        string // of the data directory then
-}
-
-// End is how far the data is known to reach.
-type WALEnd struct {
-	Timeline uint64
-	Position wal.LSN // at least
-	History  []cluster.TimelineHistory
-	Exact    bool // the data ends exactly there: a standby that receives no WAL
-}
-
-// Look looks at the instance, for one caller at a time, and remembers what it
-// saw. An instance that doesn't answer is no error; it has no sample.
-func (o *Monitor) Refresh(ctx context.Context) (Report, error) {
-	select {
-	case o.sem <- struct{}{}:
-	case <-ctx.Done():
-		return Report{}, ctx.Err()
+// Observation returns the latest observation.
+func (m *Monitor) Observation() Observation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return Observation{
+		Report:       m.report,
+		SyncList:     m.sync.list,
+		Unverified:   m.sync.unverified,
+		Suspect:      m.suspect,
+		probeFailure: m.probeFailure,
 	}
-	defer func() { <-o.sem }()
-	before, db := o.Observation(), o.opts.Saved.State().DB
-	r := Report{Began: o.Clock(), Generation: db.Generation, DBUID: db.UID}
-	var err error
-	if r.DataDir, err = o.opts.DataDirectory.Inspect(ctx); err != nil {
+}
+
+// RequestRefresh makes the sampling loop take a sample now, or another one if it is taking one.
+func (m *Monitor) RequestRefresh() { m.refreshRequested.Notify() }
+
+// Refresh inspects and samples the instance, and records the result. Calls are serialized. It is not
+// an error if the instance doesn't respond; the report then has no sample.
+func (m *Monitor) Refresh(ctx context.Context) (Report, error) {
+	if err := m.refreshing.Acquire(ctx, 1); err != nil {
 		return Report{}, err
 	}
-	if r.DataDir.Running {
-		if r.Sample, r.impostors, err = o.sample(ctx); err != nil && ctx.Err() == nil {
-			o.Logger.Debug("the instance does not answer", zap.Error(err))
-			r.LoginError = postgresql.LoginRejection(err)
-		}
+	defer m.refreshing.Release(1)
+
+	m.mu.Lock()
+	previous, listEpoch := m.report, m.sync.epoch
+	m.mu.Unlock()
+	r, err := m.collect(ctx)
+	if err != nil {
+		return Report{}, err
 	}
-	r.At = o.Clock()
-	v := o.opts.Cluster.View()
-	o.update(func(s *Observation) {
-		s.findInSync(&r, s.listEpoch == before.listEpoch)
-		r.Disconnected = s.followers.withoutStream(r, v.DB(), v.Settings().SleepInterval.Duration)
-		r.Flushed = s.followers.flushed(r.Sample)
-		r.Recovered = r.Sample != nil && !r.Sample.Recovering || s.Report.Recovered && s.Report.DataDir.PID == r.DataDir.PID
-		r.WALEnd = s.Report.WALEnd
-		if m := r.Sample; m != nil {
-			r.WALEnd = endOf(m, r.WALEnd)
-			r.WALEnd.Exact = r.WALEnd.Exact && m.TimelineID >= s.promoting
-		}
-		s.Report = r
-	})
-	if stateChanged(before.Report, r) {
-		o.opts.Changed.Notify()
-		o.opts.Publish.Notify()
+	m.record(&r, listEpoch)
+
+	if r.differsFrom(previous) {
+		m.opts.Changed.Notify()
+		m.opts.Publish.Notify()
 	}
 	return r, nil
 }
 
-// stateChanged reports whether a and b differ in anything but the WAL position.
-func stateChanged(a, b Report) bool {
-	if a.DataDir.PID != b.DataDir.PID || a.DataDir.Running != b.DataDir.Running || (a.Sample == nil) != (b.Sample == nil) || a.LoginError != b.LoginError {
-		return true
+// collect returns the part of a report that doesn't depend on earlier ones.
+func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
+	db := m.opts.Saved.State().DB
+	r = Report{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
+	if r.DataDir, err = m.opts.DataDirectory.Inspect(ctx); err != nil {
+		return Report{}, err
 	}
-	return b.Sample != nil && (a.Sample.Primary != b.Sample.Primary || a.Sample.TimelineID != b.Sample.TimelineID ||
-		a.Sample.ReceiverUp != b.Sample.ReceiverUp || a.Sample.PendingRestart != b.Sample.PendingRestart || !slices.Equal(a.InSync, b.InSync) ||
-		len(a.impostors) != len(b.impostors) || !slices.Equal(a.Disconnected, b.Disconnected) || !slices.Equal(a.Joined(), b.Joined()))
+	if r.DataDir.Running {
+		if r.Sample, r.impostors, err = m.sample(ctx); err != nil && ctx.Err() == nil {
+			m.log.Debug("the instance does not respond", zap.Error(err))
+			r.LoginError = postgresql.LoginRejection(err)
+		}
+	}
+	r.At = m.clock()
+	return r, nil
 }
 
-// loop looks at the instance every half sleepInterval, when asked to,
-// and often while a change is expected.
-func (o *Monitor) loop(ctx context.Context) {
-	defer o.opts.Sampling.Suspend()
-	var hurrying mono.Time   // since when; 0: not
-	var lost <-chan struct{} // closed when who streamed at the last look, the master or a standby, is lost
-	pause := fastSample      // the first look is converge's
-	for o.wake.Wait(ctx, pause, lost) {
-		r, err := o.Refresh(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			o.LogTransition("sample", err.Error(), zap.ErrorLevel, "cannot look at the instance", zap.Error(err))
-		} else {
-			o.LogTransition("sample", "", zap.InfoLevel, "")
-		}
-		lost = r.peerGone()
-		o.suspectMaster(ctx, r)
-		o.cancelReplayConflicts(ctx, r)
-		o.endImpostors(ctx, r)
-		o.opts.Publish.Notify()
-		pause = o.opts.Cluster.View().Settings().SleepInterval.Duration / 2
-		if o.pollFast(r) {
-			if hurrying == 0 {
-				hurrying = o.Clock()
-			}
-			if o.Clock.Since(hurrying) < fastFor {
-				pause = min(pause, fastSample)
-				if isJoining(o.opts.Cluster.View().DB(), r.Sample) {
-					pause = min(pause, shippingSample)
-				}
-			}
-			if v := o.opts.Cluster.View(); v.TakesOver() && v.Switchover.Stops() {
-				pause = min(pause, shippingSample)
-			}
-		} else {
-			hurrying = 0
-		}
-		o.opts.Sampling.Beat(pause + o.opts.Cluster.Turn())
+// record completes a report and makes it the latest. listEpoch is from before its sample was taken.
+func (m *Monitor) record(r *Report, listEpoch int) {
+	view := m.opts.Cluster.View()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	r.InSync = m.sync.observe(*r, listEpoch)
+	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
+	r.Flushed = m.followers.flushed(r.Sample)
+
+	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
+	r.Recovered = recoveredEarlier || (r.Sample != nil && !r.Sample.Recovering)
+
+	r.WALEnd = m.report.WALEnd
+	if r.Sample != nil {
+		r.WALEnd = walEndOf(r.Sample, r.WALEnd)
+		r.WALEnd.Exact = r.WALEnd.Exact && r.Sample.TimelineID >= m.expectedTimeline
 	}
+	m.report = *r
 }
 
-// pollFast reports whether something about the instance should change soon, and the
-// cluster waits to hear of it.
-func (o *Monitor) pollFast(r Report) bool {
-	v := o.opts.Cluster.View()
-	if v.Data == nil {
-		return false
-	}
-	if v.PositionsMatter() {
-		return true
-	}
-	db := v.DB()
-	if db == nil || r.Sample == nil || db.UID != r.DBUID {
-		return db != nil
-	}
-	if r.Sample.Primary {
-		return db.Spec.SynchronousReplication && !cluster.SameSet(cluster.Intersect(r.InSync, db.Spec.SynchronousStandbys), db.Spec.SynchronousStandbys)
-	}
-	return !r.Sample.ReceiverUp
-}
-
-var ErrExited = errors.New("postgres is not running any more")
-
-// Await looks at the instance until ok, or until it has ended.
-func (o *Monitor) Await(ctx context.Context, ok func(Report) bool) error {
-	tick := time.NewTicker(fastSample)
+// Await refreshes until a report that has a sample satisfies done. It returns ErrExited if the
+// instance is not running.
+func (m *Monitor) Await(ctx context.Context, done func(Report) bool) error {
+	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
 	for {
-		r, err := o.Refresh(ctx)
-		if err == nil && r.Sample != nil && ok(r) {
+		r, err := m.Refresh(ctx)
+		if err == nil && r.Sample != nil && done(r) {
 			return nil
 		}
 		if err == nil && !r.DataDir.Running {
 			return ErrExited
 		}
+
 		select {
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
@@ -353,11 +223,63 @@ func (o *Monitor) Await(ctx context.Context, ok func(Report) bool) error {
 	}
 }
 
-// endOf returns how far the sampled data reaches; before is what was known.
-func endOf(m *postgresql.Sample, before WALEnd) WALEnd {
-	conninfo, told := m.FileParameters["primary_conninfo"]
-	alone := !m.Primary && !m.ReceiverUp && told && conninfo == "" && m.FileParameters["restore_command"] == ""
-	e := WALEnd{Timeline: m.TimelineID, Position: m.Position, History: m.History}
-	e.Exact = alone && (m.AtEnd || before.Exact && before.Timeline == e.Timeline && before.Position == e.Position)
-	return e
+// SetSyncList records the instance's list of synchronous standbys, and whether it is in effect.
+func (m *Monitor) SetSyncList(list pgconfig.SyncList) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sync.list = list
+	m.sync.epoch++
+}
+
+// ResetInSync makes standbys count as in sync only after they have flushed the primary's next
+// sampled position.
+func (m *Monitor) ResetInSync() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sync.list.Required = 0
+}
+
+// RecordSlotDropped records that a replication slot was dropped.
+func (m *Monitor) RecordSlotDropped(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.followers.forgetSlot(name)
+}
+
+// RecordStopped records that the instance was stopped, which invalidates its last sample.
+func (m *Monitor) RecordStopped() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report.Sample = nil
+}
+
+// RecordUnreadable records that the data directory is unreadable and the instance is down.
+func (m *Monitor) RecordUnreadable() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report.Sample = nil
+	m.report.DataDir.Running = false
+}
+
+// InvalidateWALEnd records that the data may get more WAL, so that its end is no longer exact.
+func (m *Monitor) InvalidateWALEnd() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report.WALEnd.Exact = false
+}
+
+// ExpectTimeline records that the instance was started or told to promote, and the timeline that it
+// may create, or 0. It implies InvalidateWALEnd.
+func (m *Monitor) ExpectTimeline(timeline uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report.WALEnd.Exact = false
+	m.expectedTimeline = timeline
+}
+
+// SetWALEnd records the end of the WAL after the data was replaced. The zero value means unknown.
+func (m *Monitor) SetWALEnd(end WALEnd) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report.WALEnd = end
 }

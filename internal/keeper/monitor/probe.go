@@ -6,97 +6,98 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"stolon/internal/mono"
 )
 
 const (
-	// acceptLimit is how long the instance may take to answer a new connection.
-	acceptLimit = 5 * time.Second
-	// acceptRetry lies between two looks at an instance that failed the last one.
-	acceptRetry = time.Second
+	// probeTimeout is how long the instance may take to respond to a new connection.
+	probeTimeout = 5 * time.Second
+	// probeRetryInterval is the time between a failed probe and the next one.
+	probeRetryInterval = time.Second
+	// maxProbeFailures is the number of consecutive failures after which the instance is unresponsive.
+	maxProbeFailures = 2
 )
 
-// refusal is why a running instance counts as one that takes no new connections.
-type refusal struct {
-	pid int // of its postmaster; another one is not judged by it
-	why string
+// probeFailure is why a postmaster is considered unresponsive. The zero value means that it isn't.
+type probeFailure struct {
+	pid    int
+	reason string
 }
 
-// Hung returns why the running instance counts as one that answers no new connections, ""
-// when it doesn't.
-func (s Observation) Unresponsive() string {
-	if s.refusal.pid != s.Report.DataDir.PID {
+// reasonFor returns the reason if the failure is about this postmaster, and not a predecessor.
+func (f probeFailure) reasonFor(pid int) string {
+	if f.pid != pid {
 		return ""
 	}
-	return s.refusal.why
+	return f.reason
 }
 
-// acceptLoop checks once per sleepInterval whether the instance answers new
-// connections, which the session that samples it can't tell. The instance counts as
-// unhealthy after two failures in a row, or one that lasted for acceptLimit, until the
-// next success.
-func (o *Monitor) acceptLoop(ctx context.Context) {
+// probeLoop checks once per sleepInterval whether the instance responds to new connections, which the
+// sampling session can't tell. The instance is unresponsive from maxProbeFailures consecutive
+// failures, or one timeout, until the next success.
+func (m *Monitor) probeLoop(ctx context.Context) {
+	defer m.opts.Accepting.Suspend()
 	failures := 0
-	defer o.opts.Accepting.Suspend()
 	for {
-		pause := o.opts.Cluster.View().Settings().SleepInterval.Duration
+		interval := m.opts.Cluster.View().Settings().SleepInterval.Duration
 		if failures > 0 {
-			pause = min(pause, acceptRetry)
+			interval = min(interval, probeRetryInterval)
 		}
-		o.opts.Accepting.Beat(pause + acceptLimit)
-		timer := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		m.opts.Accepting.Beat(interval + probeTimeout)
+		if !mono.Sleep(ctx, interval) {
 			return
-		case <-timer.C:
 		}
-		failures = o.checkAccepts(ctx, failures)
+		failures = m.probe(ctx, failures)
 	}
 }
 
-// checkAccepts makes one new connection and returns how many have failed in a
-// row. Only an instance that still answers its sampling session is judged: any
-// other one is not healthy anyway, and may be starting.
-func (o *Monitor) checkAccepts(ctx context.Context, failures int) int {
-	before := o.Observation().Report
+// probe opens one connection and returns the new number of consecutive failures. It judges only an
+// instance that has a sample: any other is unhealthy anyway, and may be starting.
+func (m *Monitor) probe(ctx context.Context, failures int) int {
+	before := m.Observation().Report
 	if before.Sample == nil {
 		return 0
 	}
-	began := o.Clock()
-	limited, cancel := context.WithTimeout(ctx, acceptLimit)
-	err := o.opts.Client.ProbeConnection(limited)
+
+	start := m.clock()
+	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
+	err := m.opts.Client.ProbeConnection(probeCtx)
 	cancel()
-	took := o.Clock.Since(began)
-	now := o.Observation().Report
+	elapsed := m.clock.Since(start)
+
+	after := m.Observation().Report
 	switch {
 	case ctx.Err() != nil:
 		return failures
 	case err == nil:
-		o.setRefusal(refusal{})
-		o.LogTransition("accept", "", zap.InfoLevel, "postgres answers new connections again")
+		m.setProbeFailure(probeFailure{})
+		m.opts.Transitions.LogTransition("accept", "", zap.InfoLevel, "postgres answers new connections again")
 		return 0
-	case now.Sample == nil || now.DataDir.PID != before.DataDir.PID:
+	case after.Sample == nil || after.DataDir.PID != before.DataDir.PID:
 		return 0
-	case took > 2*acceptLimit:
-		return failures // this process stood still, and the instance perhaps too
+	case elapsed > 2*probeTimeout:
+		return failures // this process was suspended, and perhaps the instance too
 	}
+
 	failures++
-	if failures >= 2 || errors.Is(err, context.DeadlineExceeded) {
-		o.setRefusal(refusal{pid: now.DataDir.PID, why: err.Error()})
-		o.LogTransition("accept", "fails", zap.ErrorLevel, "postgres does not answer new connections, so it is not healthy", zap.Error(err))
+	if failures >= maxProbeFailures || errors.Is(err, context.DeadlineExceeded) {
+		m.setProbeFailure(probeFailure{pid: after.DataDir.PID, reason: err.Error()})
+		m.opts.Transitions.LogTransition("accept", "failing", zap.ErrorLevel,
+			"postgres does not answer new connections, so it is not healthy", zap.Error(err))
 	}
 	return failures
 }
 
-func (o *Monitor) setRefusal(r refusal) {
-	var before, now bool
-	o.update(func(s *Observation) {
-		before = s.Unresponsive() != ""
-		s.refusal = r
-		now = s.Unresponsive() != ""
-	})
-	o.opts.OnProbe()
-	if now != before {
-		o.opts.Publish.Notify()
+func (m *Monitor) setProbeFailure(failure probeFailure) {
+	m.mu.Lock()
+	pid := m.report.DataDir.PID
+	wasResponsive := m.probeFailure.reasonFor(pid) == ""
+	m.probeFailure = failure
+	m.mu.Unlock()
+
+	m.opts.OnProbe()
+	if isResponsive := failure.reasonFor(pid) == ""; isResponsive != wasResponsive {
+		m.opts.Publish.Notify()
 	}
 }

@@ -11,68 +11,92 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/mono"
 )
 
-// lookTimeout bounds the look at a master that was lost; one that is there, or
-// whose host is, answers at once.
-const lookTimeout = 200 * time.Millisecond
+const (
+	// upstreamDialTimeout bounds a connection attempt to a lost upstream. A live host responds at once,
+	// even if PostgreSQL is down.
+	upstreamDialTimeout = 200 * time.Millisecond
+	// reconnectInterval is the minimum time between two requests to the standby to reconnect.
+	reconnectInterval = 250 * time.Millisecond
+)
 
-// lookPause lies between two times that an instance is told to look for its master.
-const lookPause = 250 * time.Millisecond
+// upstreamChecker checks the followed DB while the standby is not streaming from it.
+type upstreamChecker struct {
+	opts Options
 
-// suspectMaster checks whether the followed db takes connections, once the instance has
-// lost it: the sentinel wants to know when it refuses them (doc/protocol.md S3). As soon as
-// the db takes them, the instance connects to it again.
-func (o *Monitor) suspectMaster(parent context.Context, r Report) {
-	suspect, accepts := "", false
-	if db, address := lostPrimary(o.opts.Cluster.View(), r); db != "" {
-		ctx, cancel := context.WithTimeout(parent, lookTimeout)
-		conn, err := o.opts.Dial(ctx, address)
-		cancel()
-		if err == nil {
-			conn.Close()
-			accepts = true
-		}
-		if errors.Is(err, syscall.ECONNREFUSED) {
-			suspect = db
-		}
-	}
-	o.update(func(s *Observation) { s.Suspect = suspect })
-	if accepts {
-		o.lookForMaster(parent)
-	} else {
-		o.acceptedSince = 0
-	}
+	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
+	lastReconnect  mono.Time
 }
 
-// lookForMaster has the instance connect to its master, unless it has just been told to. If it
-// can't stream, for example because the master has removed the WAL, it is left alone after
-// fastFor. Each time it would ask the archive too, more often than users may want.
-func (o *Monitor) lookForMaster(ctx context.Context) {
-	now := o.Clock()
-	if o.acceptedSince == 0 {
-		o.acceptedSince = now
+// upstreamState is the result of a check. It is the zero value if the upstream is not lost, or its
+// host doesn't respond.
+type upstreamState struct {
+	suspect string // the DB, if it refuses connections; the sentinel needs to know (doc/protocol.md S3)
+	accepts bool
+}
+
+// check connects to the followed DB if the standby has lost it.
+func (u *upstreamChecker) check(ctx context.Context, r Report) upstreamState {
+	followed := lostUpstream(u.opts.Cluster.View(), r)
+	if followed == nil {
+		return upstreamState{}
 	}
-	if now.Sub(o.lookedForMaster) < lookPause || now.Sub(o.acceptedSince) > fastFor {
+
+	ctx, cancel := context.WithTimeout(ctx, upstreamDialTimeout)
+	defer cancel()
+	conn, err := u.opts.Dial(ctx, net.JoinHostPort(followed.Status.ListenAddress, followed.Status.Port))
+	switch {
+	case err == nil:
+		_ = conn.Close()
+		return upstreamState{accepts: true}
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return upstreamState{suspect: followed.UID}
+	}
+	return upstreamState{}
+}
+
+// reconnect makes the standby reconnect if its upstream accepts connections. It gives up after
+// fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed, and
+// each attempt also runs restore_command.
+func (u *upstreamChecker) reconnect(ctx context.Context, state upstreamState) {
+	if !state.accepts {
+		u.acceptingSince = 0
 		return
 	}
-	o.lookedForMaster = now
-	if err := o.opts.Postmaster.WakeRecovery(ctx); err != nil && ctx.Err() == nil {
-		o.Logger.Debug("the standby looks for its master by itself only", zap.Error(err))
+	now := u.opts.Transitions.Clock()
+	if u.acceptingSince.IsZero() {
+		u.acceptingSince = now
+	}
+	if now.Sub(u.lastReconnect) < reconnectInterval || now.Sub(u.acceptingSince) > fastPollTimeout {
+		return
+	}
+
+	u.lastReconnect = now
+	if err := u.opts.Postmaster.WakeRecovery(ctx); err != nil && ctx.Err() == nil {
+		u.opts.Transitions.Logger.Debug("cannot make the standby reconnect; it will retry by itself", zap.Error(err))
 	}
 }
 
-// lostPrimary returns the db that the instance should stream from and doesn't, and its
-// address; "" when it does, or never has.
-func lostPrimary(v clusterview.View, r Report) (db, address string) {
-	own := v.DB()
-	if own == nil || r.Sample == nil || r.Sample.Primary || r.Sample.ReceiverUp || own.UID != r.DBUID ||
-		own.Spec.FollowConfig == nil || own.Spec.FollowConfig.Type != cluster.FollowInternal {
-		return "", ""
+// lostUpstream returns the DB from which the instance should be streaming but isn't, or nil. It also
+// returns nil if that DB has no address yet.
+func lostUpstream(view clusterview.View, r Report) *cluster.DB {
+	db := view.DB()
+	if db == nil || db.UID != r.DBUID {
+		return nil
 	}
-	followed := v.Data.DBs[own.Spec.FollowConfig.DBUID]
+	if !r.isStandby() || r.Sample.ReceiverUp {
+		return nil
+	}
+	follow := db.Spec.FollowConfig
+	if follow == nil || follow.Type != cluster.FollowInternal {
+		return nil
+	}
+
+	followed := view.Data.DBs[follow.DBUID]
 	if followed == nil || followed.Status.ListenAddress == "" || followed.Status.Port == "" {
-		return "", ""
+		return nil
 	}
-	return followed.UID, net.JoinHostPort(followed.Status.ListenAddress, followed.Status.Port)
+	return followed
 }

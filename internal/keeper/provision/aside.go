@@ -4,92 +4,91 @@ import (
 	"context"
 	"encoding/json"
 	"path/filepath"
-	"strings"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
-// asides are the old data directories, which are kept beside the present one.
-type asides struct {
-	*log.Transitions
+// oldData manages the data directories that were set aside (doc/protocol.md K9).
+type oldData struct {
 	opts Options
-	done bool // there are none that could go
+	log  *zap.Logger
+	// checked is set when all redundant directories have been removed since the last resync.
+	checked bool
 }
 
-// aside is what is known of data that is set aside. It is kept in the directory
-// itself.
-type aside struct {
-	DB       string  `json:"db"` // that took its place
+// asideNote describes data that is set aside. Its JSON is stored in the directory itself.
+type asideNote struct {
+	DB       string  `json:"db"` // the DB that replaced the data
 	SystemID string  `json:"systemID"`
 	Timeline uint64  `json:"timeline"`
-	Position wal.LSN `json:"position"` // that it reaches at least
-	Exact    bool    `json:"exact"`    // and at most
-	// Promotion is the last one that the data went through.
+	Position wal.LSN `json:"position"` // a lower bound of the end of its WAL
+	Exact    bool    `json:"exact"`    // the WAL ends exactly there
+	// Promotion is the last promotion of the data.
 	Promotion state.Promotion `json:"promotion"`
 }
 
-// describe returns the note for the present data, which is about to be set aside for
-// the db.
-func (o *asides) describe(ctx context.Context, dbUID string) (aside, error) {
-	look, err := o.opts.DataDirectory.Inspect(ctx)
-	if err != nil {
-		return aside{}, err
+// withEnd returns the note with the end of the WAL, if that is known to be beyond the last checkpoint.
+// A standby may have followed timeline switches since that checkpoint.
+func (n asideNote) withEnd(end monitor.WALEnd) asideNote {
+	if end.Timeline >= n.Timeline && end.Position > n.Position {
+		n.Timeline = end.Timeline
+		n.Position = end.Position
+		n.Exact = end.Exact
 	}
-	a := aside{DB: dbUID}
-	if !look.Initialized {
-		return a, nil
-	}
-	a.Promotion = o.opts.Saved.State().Promotion
-	a.SystemID, a.Timeline = look.SystemID, look.CheckpointTimeline
-	a.Position, a.Exact = look.Checkpoint, look.State == postgresql.ShutDown
-	return a.upTo(o.opts.Monitor.Observation().Report.WALEnd), nil
+	return n
 }
 
-// upTo returns the note with the end of the data, if that is known to lie behind the last
-// checkpoint. A standby may have followed changes of master since that one.
-func (a aside) upTo(e monitor.WALEnd) aside {
-	if e.Timeline >= a.Timeline && e.Position > a.Position {
-		a.Timeline, a.Position, a.Exact = e.Timeline, e.Position, e.Exact
-	}
-	return a
-}
-
-func (a aside) encode() string {
-	b, err := json.Marshal(a)
-	if err != nil {
-		panic("keeper: note of old data: " + err.Error())
-	}
+func (n asideNote) encode() string {
+	b, _ := json.Marshal(n) // can't fail for these types
 	return string(b)
 }
 
-// setAside sets the data aside for a db that is not a copy, as an operator has
-// asked for. It is kept until a person removes it: what it holds need not be in
-// the new data, whatever the positions say.
-func (o *asides) setAside(ctx context.Context, dbUID string) error {
-	a, err := o.describe(ctx, dbUID)
+// describe returns the note for the current data, which the DB's data is about to replace.
+func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error) {
+	status, err := o.opts.DataDirectory.Inspect(ctx)
+	if err != nil {
+		return asideNote{}, err
+	}
+	if !status.Initialized {
+		return asideNote{DB: dbUID}, nil
+	}
+
+	note := asideNote{
+		DB:        dbUID,
+		SystemID:  status.SystemID,
+		Timeline:  status.CheckpointTimeline,
+		Position:  status.Checkpoint,
+		Exact:     status.State == postgresql.ShutDown,
+		Promotion: o.opts.Saved.State().Promotion,
+	}
+	return note.withEnd(o.opts.Monitor.Observation().Report.WALEnd), nil
+}
+
+// setAside sets the data aside before an initdb or a restore. It is kept until an operator removes it:
+// whatever the positions say, the new data need not contain it.
+func (o *oldData) setAside(ctx context.Context, dbUID string) error {
+	note, err := o.describe(ctx, dbUID)
 	if err != nil {
 		return err
 	}
-	a.Exact = false
-	name, err := o.opts.DataDirectory.SetAside(ctx, a.encode())
+	note.Exact = false
+
+	name, err := o.opts.DataDirectory.SetAside(ctx, note.encode())
 	if name != "" {
-		o.Logger.Info("old data directory set aside", zap.String("directory", o.beside(name)))
+		o.log.Info("old data directory set aside", zap.String("directory", o.path(name)))
 	}
 	return err
 }
 
-// beside is the path of what lies beside the data directory.
-func (o *asides) beside(name string) string { return filepath.Join(o.opts.DataDir, name) }
+func (o *oldData) path(name string) string { return filepath.Join(o.opts.DataDir, name) }
 
-// lineage is the history of a db, up to where it was last seen.
+// lineage is the history of a DB, up to its last known position.
 type lineage struct {
 	systemID string
 	timeline uint64
@@ -97,9 +96,8 @@ type lineage struct {
 	history  []cluster.TimelineHistory
 }
 
-// leftAt returns where the history left the timeline; 0 when it wasn't on it, as
-// far as is known.
-func (l lineage) leftAt(timeline uint64) wal.LSN {
+// endOf returns how much of a timeline the history contains, or 0 if it isn't known to contain any.
+func (l lineage) endOf(timeline uint64) wal.LSN {
 	if timeline == l.timeline {
 		return l.position
 	}
@@ -111,68 +109,66 @@ func (l lineage) leftAt(timeline uint64) wal.LSN {
 	return 0
 }
 
-// expendable reports whether the history holds all that the data set aside
-// holds (doc/protocol.md K9).
-func (o *asides) expendable(ctx context.Context, clusterUID string, a aside, l lineage) (bool, error) {
-	if a.SystemID == "" || a.SystemID != l.systemID || !a.Exact || a.Position > l.leftAt(a.Timeline) {
+// isRedundant reports whether the history contains everything that the described data does.
+func (o *oldData) isRedundant(ctx context.Context, clusterUID string, note asideNote, l lineage) (bool, error) {
+	sameSystem := note.SystemID != "" && note.SystemID == l.systemID
+	if !sameSystem || !note.Exact || note.Position > l.endOf(note.Timeline) {
 		return false, nil
 	}
-	// A timeline that two may have created tells nothing by its number.
-	apart, err := o.opts.Timelines.Ambiguous(ctx, clusterUID, a.Timeline, a.Timeline, a.Promotion)
-	return !apart, err
+	// Positions prove nothing on a timeline that several DBs may have created.
+	ambiguous, err := o.opts.Timelines.Ambiguous(ctx, clusterUID, note.Timeline, note.Timeline, note.Promotion)
+	return !ambiguous, err
 }
 
-// dropExpendable removes the directories that were set aside and whose content the
-// history holds, and reports the others to kept.
-func (o *asides) dropExpendable(ctx context.Context, clusterUID string, l lineage, kept func(name string, a aside)) error {
+// removeRedundant removes the directories whose content the history contains, and calls kept for each
+// of the others.
+func (o *oldData) removeRedundant(
+	ctx context.Context, clusterUID string, l lineage, kept func(name string, note asideNote),
+) error {
 	asides, err := o.opts.DataDirectory.Asides(ctx)
 	if err != nil {
 		return err
 	}
-	for _, x := range asides {
-		var a aside
-		if json.Unmarshal([]byte(x.Note), &a) != nil {
-			a = aside{} // nothing is known of it
+	for _, aside := range asides {
+		var note asideNote
+		if json.Unmarshal([]byte(aside.Note), &note) != nil {
+			note = asideNote{} // nothing is known about it
 		}
-		ok, err := o.expendable(ctx, clusterUID, a, l)
+		redundant, err := o.isRedundant(ctx, clusterUID, note, l)
 		if err != nil {
 			return err
 		}
-		if !ok {
-			kept(x.Name, a)
+		if !redundant {
+			kept(aside.Name, note)
 			continue
 		}
-		if err := o.opts.DataDirectory.DropAside(ctx, x.Name); err != nil {
+
+		if err := o.opts.DataDirectory.DropAside(ctx, aside.Name); err != nil {
 			return err
 		}
-		o.Logger.Info("old data directory removed", zap.String("directory", o.beside(x.Name)), zap.String("why", "it holds nothing that the cluster has not"))
+		o.log.Info("old data directory removed",
+			zap.String("directory", o.path(aside.Name)), zap.String("why", "the cluster has all of its transactions"))
 	}
 	return nil
 }
 
-// removeUnneeded removes old data directories once the new copy streams, if nothing
-// in them can be missing from the cluster's history (doc/protocol.md K9).
-func (o *asides) removeUnneeded(ctx context.Context, in reconcile.Input) error {
+// removeOnceStreaming calls removeRedundant with the instance's own history, once after each resync.
+func (o *oldData) removeOnceStreaming(ctx context.Context, clusterUID string) error {
 	r := o.opts.Monitor.Observation().Report
-	if o.done || !r.DataDir.HasAsides || r.Sample == nil || !r.Sample.ReceiverUp {
+	isStreaming := r.Sample != nil && r.Sample.ReceiverUp
+	if o.checked || !r.DataDir.HasAsides || !isStreaming {
 		return nil
 	}
-	l := lineage{systemID: r.Sample.SystemID, timeline: r.Sample.TimelineID, position: r.Sample.Position, history: r.Sample.History}
-	err := o.dropExpendable(ctx, in.Data.Cluster.UID, l, func(name string, a aside) {
-		left := l.leftAt(a.Timeline)
-		o.Logger.Warn("keeping the old data directory: it may hold transactions that the cluster has not. Remove it when they are not needed",
-			zap.String("directory", o.beside(name)), zap.Uint64("timeline", a.Timeline), zap.Stringer("lsn", a.Position),
-			zap.Stringer("fork", left), zap.Uint64("bytes", uint64(a.Position-min(left, a.Position))))
-	})
-	o.done = err == nil
-	return err
-}
 
-// names returns the directories and how much space they take, for a message.
-func names(asides []postgresql.AsideSize) string {
-	var out []string
-	for _, a := range asides {
-		out = append(out, a.Name+" ("+megabytes(a.Bytes)+")")
-	}
-	return strings.Join(out, ", ")
+	s := r.Sample
+	l := lineage{systemID: s.SystemID, timeline: s.TimelineID, position: s.Position, history: s.History}
+	err := o.removeRedundant(ctx, clusterUID, l, func(name string, note asideNote) {
+		fork := l.endOf(note.Timeline)
+		o.log.Warn("keeping the old data directory: it may hold transactions that the cluster lacks. "+
+			"Remove it when they are not needed",
+			zap.String("directory", o.path(name)), zap.Uint64("timeline", note.Timeline), zap.Stringer("lsn", note.Position),
+			zap.Stringer("fork", fork), zap.Uint64("bytes", uint64(note.Position-min(fork, note.Position))))
+	})
+	o.checked = err == nil
+	return err
 }

@@ -4,25 +4,29 @@ import (
 	"testing"
 
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/postgresql/wal"
 )
 
-// pg_control names the timeline of the last checkpoint, which a standby may have left since.
-func TestOldDataReachesToItsKnownEnd(t *testing.T) {
-	control := aside{Timeline: 3, Position: 50}
+// pg_control has the timeline of the last checkpoint, which a standby may have left since.
+func TestAsideNoteUsesKnownWALEnd(t *testing.T) {
+	checkpoint := asideNote{Timeline: 3, Position: 50}
+	exact := func(timeline uint64, position wal.LSN) monitor.WALEnd {
+		return monitor.WALEnd{Timeline: timeline, Position: position, Exact: true}
+	}
 	for _, tt := range []struct {
 		name string
 		end  monitor.WALEnd
-		want aside
+		want asideNote
 	}{
-		{"not known", monitor.WALEnd{}, control},
-		{"of an earlier timeline", monitor.WALEnd{Timeline: 2, Position: 90, Exact: true}, control},
-		{"before the checkpoint", monitor.WALEnd{Timeline: 3, Position: 40, Exact: true}, control},
-		{"behind the checkpoint", monitor.WALEnd{Timeline: 3, Position: 60, Exact: true}, aside{Timeline: 3, Position: 60, Exact: true}},
-		{"of other data, on a later timeline", monitor.WALEnd{Timeline: 5, Position: 40, Exact: true}, control},
-		{"on a later timeline", monitor.WALEnd{Timeline: 5, Position: 60, Exact: true}, aside{Timeline: 5, Position: 60, Exact: true}},
+		{"unknown", monitor.WALEnd{}, checkpoint},
+		{"on an earlier timeline", exact(2, 90), checkpoint},
+		{"before the checkpoint", exact(3, 40), checkpoint},
+		{"after the checkpoint", exact(3, 60), asideNote{Timeline: 3, Position: 60, Exact: true}},
+		{"of other data, on a later timeline", exact(5, 40), checkpoint},
+		{"on a later timeline", exact(5, 60), asideNote{Timeline: 5, Position: 60, Exact: true}},
 	} {
-		if got := control.upTo(tt.end); got != tt.want {
-			t.Errorf("an end that is %s: the note is %+v, want %+v", tt.name, got, tt.want)
+		if got := checkpoint.withEnd(tt.end); got != tt.want {
+			t.Errorf("end %s: got %+v, want %+v", tt.name, got, tt.want)
 		}
 	}
 }

@@ -1,13 +1,14 @@
-// Package provision gives a DB its data: it initialises new data, adopts existing data,
-// restores a backup, or turns the data into that of a standby, by a copy if necessary. Data that may be the
-// only copy of something is kept beside the new one (aside.go).
+// Package provision gives a DB its data. It initializes new data (initdb.go), adopts existing data
+// (adopt.go), restores a backup (restore.go), or resyncs the data to make it a standby's (resync.go).
+// Replaced data that may be the only copy of some transactions is set aside (aside.go).
 //
-// Start with Provisioner. Which of these is right is decided in keeper/reconcile.
+// Start with Provisioner. Package reconcile decides which of these steps to take.
 package provision
 
 import (
 	"context"
-	"time"
+
+	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
@@ -18,49 +19,10 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
-
-// Provisioner gives a DB its data. Only one goroutine may use it at a time.
-type Provisioner struct {
-	opts Options
-	*log.Transitions
-	asides *asides
-
-	copies         copies
-	copyNumber     int    // of the last one that this process began
-	awaitedSlotFor string // db whose replication slot was last waited for
-}
-
-// Options is what a maker needs.
-type Options struct {
-	Transitions   *log.Transitions
-	Cluster       *clusterview.Reader
-	Saved         *statefile.Store
-	Monitor       *monitor.Monitor
-	Credentials   *credentials.Manager
-	Timelines     *timelines.Registry
-	Postmaster    Postmaster
-	Client        Client
-	DataDirectory DataDirectory
-	Runner        Runner
-	DataDir       string // absolute
-	BootUUID      string // of this process
-	// WithoutAside lets the old data go before a copy is made where there is no room for both.
-	WithoutAside bool
-}
-
-// New returns a maker that has done nothing yet.
-func New(o Options) *Provisioner {
-	return &Provisioner{opts: o, Transitions: o.Transitions, asides: &asides{opts: o, Transitions: o.Transitions}}
-}
-
-// RemoveOldData removes old data directories once the new copy streams, if nothing in them can
-// be missing from the cluster's history (doc/protocol.md K9).
-func (m *Provisioner) RemoveOldData(ctx context.Context, in reconcile.Input) error {
-	return m.asides.removeUnneeded(ctx, in)
-}
 
 // DataDirectory is the part of datadir.Dir that a Provisioner uses.
 type DataDirectory interface {
@@ -94,41 +56,102 @@ type Client interface {
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 }
 
-// Runner runs the instance for a maker, and tells others how that goes.
+// Runner is the reconciler whose step the Provisioner executes.
 type Runner interface {
+	// StartWithConfig starts the instance with the configuration of run.
 	StartWithConfig(ctx context.Context, run reconcile.Run) error
+	// Stop stops the instance.
 	Stop(ctx context.Context) error
-	// ResetInstanceState drops what was known of an instance that was stopped, or was run
-	// otherwise than by StartWithConfig.
+	// ResetInstanceState discards what is known about an instance that was stopped, or that was
+	// started without StartWithConfig.
 	ResetInstanceState()
 	// Apply passes a result to the reconciler's state.
 	Apply(reconcile.Result)
-	SetWaiting(what string)
+
+	// SetWaiting describes the current activity.
+	SetWaiting(activity string)
+	// RecordProgress records that the current activity has advanced.
 	RecordProgress()
+	// SetTransferProgress sets the progress of a base backup or rewind; nil means that none is running.
 	SetTransferProgress(*cluster.BaseBackupProgress)
+	// RecordResync records a finished attempt.
 	RecordResync(Attempt)
+	// Refuse reports why there is no space for a base backup; "" means that there is.
 	Refuse(why string)
 }
 
-// Attempt is an attempt to make the data here a standby's.
-type Attempt struct {
-	Method    reconcile.ResyncMethod
-	Succeeded bool
-	From      string // keeper of the followed db
-	Duration  time.Duration
-	Size      string // of the databases that were copied; "" if that isn't known
+// Options configures a Provisioner.
+type Options struct {
+	Transitions   *log.Transitions
+	Cluster       *clusterview.Reader
+	Saved         *statefile.Store
+	Monitor       *monitor.Monitor
+	Credentials   *credentials.Manager
+	Timelines     *timelines.Registry
+	Postmaster    Postmaster
+	Client        Client
+	DataDirectory DataDirectory
+	Runner        Runner
+	DataDir       string // the keeper's; absolute
+	BootUUID      string // of this process
+	// WithoutAside allows the old data to be removed before a base backup if both don't fit.
+	WithoutAside bool
 }
 
-func (m *Provisioner) forgotten() error { m.opts.Runner.ResetInstanceState(); return nil }
+// Provisioner gives a DB its data. It is not safe for concurrent use.
+type Provisioner struct {
+	opts    Options
+	log     *zap.Logger
+	oldData *oldData
 
-// Save changes what the local state says of the data directory, which is the present
-// cluster's from then on.
-func (m *Provisioner) Save(edit func(*state.State)) error {
-	cd := m.opts.Cluster.View().Data
-	err := m.opts.Saved.Update(func(s *state.State) {
+	backups        backupAttempts
+	awaitedSlotFor string // the DB whose replication slot was last waited for
+}
+
+// New returns a Provisioner. It does no I/O.
+func New(o Options) *Provisioner {
+	return &Provisioner{opts: o, log: o.Transitions.Logger, oldData: &oldData{opts: o, log: o.Transitions.Logger}}
+}
+
+// RemoveOldData removes the old data directories once the new data is streaming, if they contain
+// nothing that the cluster's history lacks (doc/protocol.md K9).
+func (p *Provisioner) RemoveOldData(ctx context.Context, in reconcile.Input) error {
+	return p.oldData.removeOnceStreaming(ctx, in.Data.Cluster.UID)
+}
+
+// Save edits the stored state, and records that the data directory now belongs to the current cluster.
+func (p *Provisioner) Save(edit func(*state.State)) error {
+	cd := p.opts.Cluster.View().Data
+	err := p.opts.Saved.Update(func(s *state.State) {
 		s.Origin = s.Origin.UsedIn(cd)
 		edit(s)
 	})
-	m.opts.Monitor.RequestRefresh()
+	p.opts.Monitor.RequestRefresh()
 	return err
+}
+
+// stopAndReset stops the instance, and resets the reconciler's state of it even if that fails.
+func (p *Provisioner) stopAndReset(ctx context.Context) error {
+	defer p.opts.Runner.ResetInstanceState()
+	return p.opts.Runner.Stop(ctx)
+}
+
+// withReadyTimeout bounds ctx by the cluster's dbWaitReadyTimeout.
+func (p *Provisioner) withReadyTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return mono.WithTimeout(ctx, p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
+}
+
+func (p *Provisioner) waitReady(ctx context.Context) error {
+	ctx, cancel := p.withReadyTimeout(ctx)
+	defer cancel()
+	return p.opts.Postmaster.WaitReady(ctx)
+}
+
+// removeData removes the stopped data directory without keeping it.
+func (p *Provisioner) removeData(ctx context.Context) error {
+	name, err := p.opts.DataDirectory.SetAside(ctx, "")
+	if err != nil || name == "" {
+		return err
+	}
+	return p.opts.DataDirectory.DropAside(ctx, name)
 }

@@ -8,149 +8,125 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
-// recoveryNews is how often a recovery that goes on is told of.
-const recoveryNews = time.Minute
+// recoveryLogInterval is how often a recovery in progress is logged.
+const recoveryLogInterval = time.Minute
 
-// Adopt takes the data that is here as the db's. Until that is recorded the
-// data belongs to the db that it did before: an interruption leaves nothing half done.
-func (m *Provisioner) Adopt(ctx context.Context, run reconcile.Run) error {
-	m.Logger.Info("adopting the existing data", zap.String("db", run.DB.UID))
-	defer m.opts.Runner.ResetInstanceState()
-	err := m.firstRun(ctx, run)
-	if err == nil {
-		return nil
+// Restore creates the DB's data with the restore command and recovers it. Its progress is stored, so
+// that a retry neither sets the previous data aside twice nor repeats a command that has succeeded.
+func (p *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
+	progress := p.opts.Saved.State().Restored
+	if progress.DB != run.DB.UID {
+		progress = state.Restored{DB: run.DB.UID}
 	}
-	return errors.Join(err, m.opts.DataDirectory.RollbackAdoption(context.WithoutCancel(ctx)))
-}
-
-// firstRun starts the existing data for the first time and makes it the db's. It
-// leaves nothing running.
-func (m *Provisioner) firstRun(ctx context.Context, run reconcile.Run) error {
-	if err := m.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
-		return fmt.Errorf("first start: %w", err)
-	}
-	err := m.ready(ctx)
-	if errors.Is(err, postgresql.ErrLoginRejected) {
-		err = fmt.Errorf("%w; existing data must have the superuser %s with this keeper's password (--pg-su-username): "+
-			"start it once more as it was before, give it that role, and stop it", err, m.opts.Credentials.Superuser())
-	}
-	if err != nil {
-		return errors.Join(err, m.opts.Runner.Stop(ctx))
-	}
-	return m.recordAdopted(ctx, run)
-}
-
-// recordAdopted records that the data of the instance, which runs for the first time
-// for this db, is the db's, and stops the instance.
-func (m *Provisioner) recordAdopted(ctx context.Context, run reconcile.Run) error {
-	params, err := m.previous(ctx, run)
-	if err != nil {
-		return errors.Join(err, m.opts.Runner.Stop(ctx))
-	}
-	if err := m.opts.Runner.Stop(ctx); err != nil {
-		return err
-	}
-	m.opts.Monitor.SetWALEnd(monitor.WALEnd{})
-	return m.Save(func(s *state.State) {
-		s.Promotion, s.Followed, s.Rejoin.Forced = state.Promotion{}, state.Followed{}, false
-		s.DB = state.DB{UID: run.DB.UID, InitPGParameters: params}
-	})
-}
-
-// Restore makes the db's data by the restore command and lets it recover. What
-// was here before is set aside once and stays so whatever fails; a command that
-// has succeeded is not run again.
-func (m *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
-	st := m.opts.Saved.State().Restored
-	if st.DB != run.DB.UID {
-		st = state.Restored{DB: run.DB.UID}
-	}
-	m.Logger.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("data is there", st.Data))
-	err := m.Save(func(s *state.State) {
-		s.Restored, s.DB = st, state.DB{UID: run.DB.UID, Initializing: true}
+	p.log.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("backupRestored", progress.Data))
+	err := p.Save(func(s *state.State) {
+		s.Restored = progress
+		s.DB = state.DB{UID: run.DB.UID, Initializing: true}
 	})
 	if err != nil {
 		return err
 	}
-	save := func() error { return m.opts.Saved.Update(func(s *state.State) { s.Restored = st }) }
-	if !st.Aside {
-		if err := m.asides.setAside(ctx, run.DB.UID); err != nil {
+
+	if !progress.Aside {
+		if err := p.oldData.setAside(ctx, run.DB.UID); err != nil {
 			return err
 		}
-		st.Aside = true
-		if err := save(); err != nil {
+		progress.Aside = true
+		if err := p.saveRestoreProgress(progress); err != nil {
 			return err
 		}
 	}
-	look, err := m.opts.DataDirectory.Inspect(ctx)
+
+	status, err := p.opts.DataDirectory.Inspect(ctx)
 	if err != nil {
 		return err
 	}
-	if !st.Data || !look.Initialized {
-		err := m.opts.DataDirectory.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, func(line string) {
-			m.Logger.Info("data restore command", zap.String("output", line))
-			m.opts.Runner.RecordProgress()
-		})
-		if err != nil {
-			return fmt.Errorf("data restore command: %w", err)
+	if !progress.Data || !status.Initialized {
+		if err := p.runRestoreCommand(ctx, run); err != nil {
+			return err
 		}
-		m.Logger.Info("backup restored, recovering", zap.String("db", run.DB.UID))
-		m.opts.Runner.SetWaiting("the restored data is being recovered")
-		st.Data, st.Started = true, false
-		if err := save(); err != nil {
+		progress.Data, progress.Started = true, false
+		if err := p.saveRestoreProgress(progress); err != nil {
 			return err
 		}
 	}
+
 	config := run.Config
-	if st.Started && !look.RecoverySignal && run.Mode == pgconfig.Primary {
-		config.Recovery = nil // it is over, and would not reach its target once more
+	if progress.Started && !status.RecoverySignal && run.Mode == pgconfig.Primary {
+		config.Recovery = nil // recovery has finished, and would not reach its target a second time
 	}
-	if err := m.opts.Postmaster.Start(ctx, config, true); err != nil {
+	return p.recoverRestored(ctx, run, config, progress)
+}
+
+func (p *Provisioner) saveRestoreProgress(progress state.Restored) error {
+	return p.opts.Saved.Update(func(s *state.State) { s.Restored = progress })
+}
+
+func (p *Provisioner) runRestoreCommand(ctx context.Context, run reconcile.Run) error {
+	err := p.opts.DataDirectory.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, func(line string) {
+		p.log.Info("data restore command", zap.String("output", line))
+		p.opts.Runner.RecordProgress()
+	})
+	if err != nil {
+		return fmt.Errorf("data restore command: %w", err)
+	}
+	p.log.Info("backup restored, recovering", zap.String("db", run.DB.UID))
+	p.opts.Runner.SetWaiting("the restored data is being recovered")
+	return nil
+}
+
+// recoverRestored starts the restored data with config, waits for its recovery, and adopts it.
+func (p *Provisioner) recoverRestored(
+	ctx context.Context, run reconcile.Run, config conf.Config, progress state.Restored,
+) error {
+	if err := p.opts.Postmaster.Start(ctx, config, true); err != nil {
 		return fmt.Errorf("start of the restored data: %w", err)
 	}
-	defer m.opts.Runner.ResetInstanceState()
-	st.Started = true
-	if err := save(); err != nil {
-		return errors.Join(err, m.opts.Runner.Stop(ctx))
+	defer p.opts.Runner.ResetInstanceState()
+	progress.Started = true
+	if err := p.saveRestoreProgress(progress); err != nil {
+		return errors.Join(err, p.opts.Runner.Stop(ctx))
 	}
-	if err := m.awaitRecovery(ctx); err != nil {
-		return errors.Join(fmt.Errorf("recovery of the restored data: %w", err), m.opts.Runner.Stop(ctx))
+
+	if err := p.waitForRecovery(ctx); err != nil {
+		return errors.Join(fmt.Errorf("recovery of the restored data: %w", err), p.opts.Runner.Stop(ctx))
 	}
-	if err := m.recordAdopted(ctx, run); err != nil {
+	if err := p.finishAdoption(ctx, run); err != nil {
 		return err
 	}
-	m.Logger.Info("db restored", zap.String("db", run.DB.UID))
+
+	p.log.Info("db restored", zap.String("db", run.DB.UID))
 	if run.Config.Parameters["archive_mode"] == "off" {
-		m.Logger.Warn("the new cluster does not archive its WAL: the backup's archive is another cluster's; archive_mode and archive_command in pgParameters give it one of its own")
+		p.log.Warn("the new cluster does not archive its WAL: the backup's archive is another cluster's; " +
+			"set archive_mode and archive_command in pgParameters to give it its own")
 	}
-	st = state.Restored{}
-	return save()
+	return p.saveRestoreProgress(state.Restored{})
 }
 
-// awaitRecovery waits for the end of recovery, which is when the instance takes
-// connections, for up to syncTimeout.
-func (m *Provisioner) awaitRecovery(ctx context.Context) error {
-	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().SyncTimeout.Duration)
+// waitForRecovery waits until the instance accepts connections, for at most syncTimeout.
+func (p *Provisioner) waitForRecovery(ctx context.Context) error {
+	ctx, cancel := mono.WithTimeout(ctx, p.opts.Cluster.View().Settings().SyncTimeout.Duration)
 	defer cancel()
 	for {
-		rctx, cancel := context.WithTimeout(ctx, recoveryNews)
-		err := m.opts.Postmaster.WaitReady(rctx)
+		attemptCtx, cancel := context.WithTimeout(ctx, recoveryLogInterval)
+		err := p.opts.Postmaster.WaitReady(attemptCtx)
 		cancel()
 		if err == nil || ctx.Err() != nil || errors.Is(err, postgresql.ErrLoginRejected) {
 			return err
 		}
-		look, lookErr := m.opts.DataDirectory.Inspect(ctx)
-		if lookErr != nil || !look.Running {
-			return errors.Join(err, lookErr)
+
+		status, inspectErr := p.opts.DataDirectory.Inspect(ctx)
+		if inspectErr != nil || !status.Running {
+			return errors.Join(err, inspectErr)
 		}
-		m.Logger.Info("the restored data is still recovering", zap.Error(err))
+		p.log.Info("the restored data is still recovering", zap.Error(err))
 	}
 }

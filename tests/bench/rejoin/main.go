@@ -41,7 +41,7 @@ const timeout = 3 * time.Minute
 
 // methods are the ways to rejoin, identified by the keeper's log.
 var methods = []struct{ name, log string }{
-	{"as it is", "rejoined without a copy"},
+	{"as it is", "rejoined with the existing data"},
 	{"by a rewind", "pg_rewind succeeded"},
 	{"by a full copy", "pg_basebackup"},
 }

@@ -1,0 +1,75 @@
+package monitor
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// followerTracker remembers which followers have connected to the running postmaster.
+type followerTracker struct {
+	pid   int       // of the postmaster
+	since mono.Time // when that was first seen
+
+	connected []string // followers that have streamed from it
+	reported  []string // followers that have reported a flush position
+}
+
+// disconnected returns the followers of db that have no WAL sender. Those that have not connected
+// since the instance was started are listed only after gracePeriod.
+func (f *followerTracker) disconnected(r Report, db *cluster.DB, gracePeriod time.Duration) []string {
+	if f.pid != r.DataDir.PID {
+		*f = followerTracker{pid: r.DataDir.PID, since: r.At}
+	}
+	if !r.isPrimary() || db == nil {
+		return nil
+	}
+
+	var connected, missing []string
+	for _, uid := range db.Spec.Followers {
+		streams := slices.ContainsFunc(r.Sample.Standbys, func(row postgresql.ReplicationRow) bool {
+			return row.Slot == conf.SlotName(uid) && isSending(row)
+		})
+		hasConnected := streams || slices.Contains(f.connected, uid)
+		if hasConnected {
+			connected = append(connected, uid)
+		}
+		if !streams && (hasConnected || r.At.Sub(f.since) > gracePeriod) {
+			missing = append(missing, uid)
+		}
+	}
+	f.connected = connected
+	return missing
+}
+
+// flushed returns the flush positions of the standbys, including those that have disconnected. A new
+// slot begins at the primary's last checkpoint, which its standby may never have reached, so a slot
+// counts only after its standby has reported a position.
+func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
+	positions := map[string]wal.LSN{}
+	if s == nil || !s.Primary {
+		return positions
+	}
+
+	for _, row := range s.Standbys {
+		if uid, ours := conf.DBUID(row.Slot); ours && row.Flush != 0 && !slices.Contains(f.reported, uid) {
+			f.reported = append(f.reported, uid)
+		}
+	}
+	for slot, position := range s.Flushed {
+		if uid, ours := conf.DBUID(slot); ours && slices.Contains(f.reported, uid) {
+			positions[uid] = position
+		}
+	}
+	return positions
+}
+
+// forgetSlot makes a slot of this name count as new.
+func (f *followerTracker) forgetSlot(name string) {
+	f.reported = slices.DeleteFunc(f.reported, func(uid string) bool { return conf.SlotName(uid) == name })
+}

@@ -1,0 +1,132 @@
+package monitor
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/mono"
+)
+
+// sampleLoop takes a sample every half sleepInterval, more often while a change is expected, on
+// request, and as soon as a replication connection is lost.
+func (m *Monitor) sampleLoop(ctx context.Context) {
+	defer m.opts.Sampling.Suspend()
+	upstream := upstreamChecker{opts: m.opts}
+	var schedule pollSchedule
+	var connectionLost <-chan struct{}
+
+	interval := fastPollInterval // the reconciler takes the first sample
+	for m.refreshRequested.Wait(ctx, interval, connectionLost) {
+		r, err := m.Refresh(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			m.opts.Transitions.LogTransition("sample", err.Error(), zap.ErrorLevel,
+				"cannot inspect the instance", zap.Error(err))
+		} else {
+			m.opts.Transitions.LogTransition("sample", "", zap.InfoLevel, "")
+		}
+		connectionLost = r.connectionLost()
+
+		state := upstream.check(ctx, r)
+		m.mu.Lock()
+		m.suspect = state.suspect
+		m.mu.Unlock()
+		upstream.reconnect(ctx, state)
+		m.cancelRecoveryConflicts(ctx, r)
+		m.terminateImpostors(ctx, r)
+		m.opts.Publish.Notify()
+
+		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())
+		m.opts.Sampling.Beat(interval + m.opts.Cluster.Turn())
+	}
+}
+
+// pollSchedule chooses the interval between samples.
+type pollSchedule struct {
+	fastSince mono.Time // since when a change has been expected; zero if none is
+}
+
+func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time.Duration {
+	interval := view.Settings().SleepInterval.Duration / 2
+	if !expectsChange(view, r) {
+		s.fastSince = 0
+		return interval
+	}
+	if s.fastSince.IsZero() {
+		s.fastSince = now
+	}
+
+	if now.Sub(s.fastSince) < fastPollTimeout {
+		interval = min(interval, fastPollInterval)
+		if hasJoiningSyncStandby(view.DB(), r) {
+			interval = min(interval, urgentPollInterval)
+		}
+	}
+	if view.TakesOver() && view.Switchover.Stops() {
+		interval = min(interval, urgentPollInterval)
+	}
+	return interval
+}
+
+// expectsChange reports whether the cluster is waiting for a change of the instance.
+func expectsChange(view clusterview.View, r Report) bool {
+	if view.Data == nil {
+		return false
+	}
+	if view.PositionsMatter() {
+		return true
+	}
+
+	db := view.DB()
+	switch {
+	case db == nil:
+		return false
+	case r.Sample == nil || db.UID != r.DBUID:
+		return true
+	case r.Sample.Primary:
+		wanted := db.Spec.SynchronousStandbys
+		return db.Spec.SynchronousReplication && !cluster.SameSet(cluster.Intersect(r.InSync, wanted), wanted)
+	}
+	return !r.Sample.ReceiverUp
+}
+
+// hasJoiningSyncStandby reports whether a synchronous standby is connected but has not reached the
+// primary's timeline yet. Commits are waiting for that.
+func hasJoiningSyncStandby(db *cluster.DB, r Report) bool {
+	if db == nil || !r.isPrimary() {
+		return false
+	}
+	joined := r.Joined()
+	for uid := range r.standbys() {
+		if slices.Contains(db.Spec.SynchronousStandbys, uid) && !slices.Contains(joined, uid) {
+			return true
+		}
+	}
+	return false
+}
+
+// cancelRecoveryConflicts aborts the transactions that block the replay of a switchover's target.
+// The switchover would otherwise time out (doc/protocol.md W4).
+func (m *Monitor) cancelRecoveryConflicts(ctx context.Context, r Report) {
+	hasBacklog := r.isStandby() && r.Sample.Replayed < r.Sample.Position
+	if !hasBacklog || !m.opts.Cluster.View().TakesOver() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
+	defer cancel()
+	n, err := m.opts.Client.CancelRecoveryConflicts(ctx)
+	if err != nil {
+		m.log.Debug("cannot cancel recovery conflicts", zap.Error(err))
+	}
+	if n > 0 {
+		m.log.Warn("canceled queries that blocked replay", zap.Int("transactions", n), zap.String("why", "switchover"))
+	}
+}

@@ -1,0 +1,101 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+// The backoff between failed base backups. Each one makes the source write an immediate checkpoint and
+// send all its data.
+const (
+	minBackupBackoff = time.Second
+	maxBackupBackoff = time.Minute
+)
+
+// backupAttempts counts the base backups of this process.
+type backupAttempts struct {
+	begun int
+	// failures is the number of consecutive failures under assignment.
+	failures   int
+	assignment clusterview.Aim
+}
+
+// wait delays a base backup after failures. A new assignment, such as another master or a new address
+// of it, resets the backoff; it also cancels the step that is waiting.
+func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Aim) error {
+	if b.assignment != assignment {
+		b.assignment, b.failures = assignment, 0
+	}
+	backoff := mono.Backoff{Min: minBackupBackoff, Max: maxBackupBackoff}
+	if b.failures > 0 && !mono.Sleep(ctx, backoff.Delay(b.failures)) {
+		return ctx.Err()
+	}
+	return nil
+}
+
+// baseBackup replaces the data with a base backup of the source, once that is complete.
+func (p *Provisioner) baseBackup(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
+) error {
+	p.opts.Runner.Apply(reconcile.BaseBackupBegun{})
+	if err := p.backups.wait(ctx, p.opts.Cluster.View().Aim()); err != nil {
+		return err
+	}
+	from = p.opts.Credentials.AsReplication(from) // the password may have changed meanwhile
+	space, err := p.ensureSpace(ctx, in, step, from)
+	if err != nil {
+		return err
+	}
+	from.Tablespaces = space.Tablespaces
+	meta, err := p.beginBaseBackup(ctx, step)
+	if err != nil {
+		return err
+	}
+
+	defer p.opts.Runner.SetTransferProgress(nil)
+	start := p.opts.Transitions.Clock()
+	err = p.opts.DataDirectory.BaseBackup(ctx, from, meta, func(line string) {
+		p.log.Info("pg_basebackup", zap.String("progress", line))
+		p.recordTransferProgress(line)
+	})
+	attempt := Attempt{Method: reconcile.BaseBackup, Succeeded: err == nil}
+	if !space.Estimated {
+		attempt.Size = megabytes(space.Needed)
+	}
+	p.recordAttempt(in.Data.DBs[step.FollowedDB], start, attempt)
+
+	if err != nil {
+		// If the source is down, the failure doesn't count: the next attempt follows when it is back.
+		if p.opts.Client.CheckReplicationLogin(ctx, from) == nil {
+			p.backups.failures++
+		}
+		return fmt.Errorf("base backup from %s:%s: %w", from.Host, from.Port, err)
+	}
+	p.backups.failures = 0
+	return p.finishResync(step.Run)
+}
+
+// beginBaseBackup stores the ID of a new base backup, and returns it with a description of the old data.
+func (p *Provisioner) beginBaseBackup(ctx context.Context, step reconcile.Resync) (postgresql.BackupMetadata, error) {
+	note, err := p.oldData.describe(ctx, step.DB.UID)
+	if err != nil {
+		return postgresql.BackupMetadata{}, err
+	}
+	rejoin := p.opts.Saved.State().Rejoin
+	note.Exact = note.Exact && !rejoin.KeepsOldData()
+
+	p.backups.begun++
+	rejoin.BackupID = fmt.Sprintf("%s-%d", p.opts.BootUUID, p.backups.begun)
+	rejoin.BackupSource = step.FollowedDB
+	err = p.opts.Saved.Update(func(s *state.State) { s.Rejoin = rejoin })
+	return postgresql.BackupMetadata{ID: rejoin.BackupID, AsideNote: note.encode()}, err
+}
