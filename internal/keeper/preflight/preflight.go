@@ -1,7 +1,7 @@
 // Package preflight validates a keeper's configuration and prepares its host before the keeper starts,
 // so that a mistake is reported at once and not in the middle of a failover.
 //
-// Start with Config.Run. The checks that 0.17 has run in its order, and their errors begin with its words.
+// Start with Config.Run. Checks that exist in 0.17 keep their order and the start of their messages.
 package preflight
 
 import (
