@@ -50,7 +50,7 @@ func nextUnlessPaused(in Input) Step {
 	}
 
 	stored := in.Stored.DB
-	if db.UID == stored.UID && db.Generation < stored.Generation { // K1
+	if db.UID == stored.UID && db.Generation < stored.Generation { // doc/protocol.md K1
 		return Refuse{Reason: Because(event.StoreOlder, db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {

@@ -159,15 +159,15 @@ func Changed(a, b map[string]string) []string {
 
 // The range of supported major versions.
 const (
-	OldestMajor = 13
-	NewestMajor = 19
+	MinMajor = 13
+	MaxMajor = 19
 )
 
 // CheckVersion returns an error if a major version is not supported.
 func CheckVersion(major int) error {
-	if major < OldestMajor || major > NewestMajor {
+	if major < MinMajor || major > MaxMajor {
 		return fmt.Errorf("PostgreSQL %d is not supported; use one of %d to %d (set --pg-bin-path to its programs)",
-			major, OldestMajor, NewestMajor)
+			major, MinMajor, MaxMajor)
 	}
 	return nil
 }

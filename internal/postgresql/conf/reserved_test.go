@@ -46,7 +46,7 @@ func TestTreatmentOfEveryParameter(t *testing.T) {
 func treatment(name string) string {
 	const odd = "1234"
 	out, warnings := Parameters(ParametersInput{User: map[string]string{name: odd}, UsePgrewind: true, Synchronous: true,
-		Major: OldestMajor})
+		Major: MinMajor})
 	value, given := out[name]
 	switch {
 	case len(warnings) > 0:

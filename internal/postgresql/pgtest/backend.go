@@ -37,7 +37,7 @@ func (b *backend) kill() {
 	case <-b.killed:
 	default:
 		close(b.killed)
-		b.conn.Close()
+		_ = b.conn.Close()
 	}
 }
 
@@ -54,14 +54,14 @@ func (i *Instance) Serve(conn net.Conn, name string) {
 	srv := i.srv
 	if srv == nil {
 		i.world.mu.Unlock()
-		conn.Close()
+		_ = conn.Close()
 		return
 	}
 	srv.backends = append(srv.backends, b)
 	i.world.mu.Unlock()
 	i.world.wg.Go(func() {
 		b.run(srv)
-		conn.Close()
+		_ = conn.Close()
 		i.world.mu.Lock()
 		defer i.world.mu.Unlock()
 		is := func(x *backend) bool { return x == b }
@@ -107,7 +107,7 @@ func (b *backend) run(srv *server) {
 		switch words[0] {
 		case "I":
 			var row int64
-			fmt.Sscan(words[1], &row)
+			_, _ = fmt.Sscan(words[1], &row)
 			answer = b.runInsert(srv, row)
 		case "R":
 			answer = b.read(srv)

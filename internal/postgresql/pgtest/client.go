@@ -250,10 +250,10 @@ func (c Client) TerminateStaleWALSenders(ctx context.Context) (bool, error) { re
 func (c Client) CancelRecoveryConflicts(ctx context.Context) (int, error) { return 0, ctx.Err() }
 
 // SetPassword does nothing: there is no authentication.
-func (c Client) SetPassword(now, before string) {}
+func (c Client) SetPassword(_, _ string) {}
 
 // SetRoles writes a WAL record, and fails on a standby.
-func (c Client) SetRoles(ctx context.Context, r postgresql.Roles) error {
+func (c Client) SetRoles(ctx context.Context, _ postgresql.Roles) error {
 	i := c.instance
 	return c.query(ctx, "roles", func(srv *server) error {
 		if !srv.primary {

@@ -96,7 +96,7 @@ func (dir DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error
 }
 
 // InitDB creates a data directory with a new system identifier.
-func (dir DataDir) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
+func (dir DataDir) InitDB(ctx context.Context, _ postgresql.InitDBOptions) error {
 	i := dir.instance
 	i.world.mu.Lock()
 	if i.data != nil {
@@ -180,7 +180,7 @@ func (dir DataDir) transfer(ctx context.Context, from *Instance, srv *server, d 
 
 // BaseBackup replaces the data with that of the source, and sets the old data aside.
 func (dir DataDir) BaseBackup(
-	ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, progress func(string),
+	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, _ func(string),
 ) error {
 	i := dir.instance
 	if err := i.elapse(ctx, "basebackup", 5*time.Millisecond, 30*time.Millisecond); err != nil {
@@ -210,11 +210,11 @@ func (dir DataDir) BaseBackup(
 		return errors.New("base backup: the source has exited")
 	}
 	fresh := baseBackupOf(srv.data)
-	dir.moveAside(notes.AsideNote)
-	fresh.backupID, fresh.standbySignal = notes.ID, true
+	dir.moveAside(meta.AsideNote)
+	fresh.backupID, fresh.standbySignal = meta.ID, true
 	i.data = fresh
 	i.world.mu.Unlock()
-	i.logEvent("copied from %s: timeline %d, %s", source.host, fresh.timeline.id, fresh.end())
+	i.logEvent("base backup from %s: timeline %d, %s", source.host, fresh.timeline.id, fresh.end())
 	return nil
 }
 
@@ -222,7 +222,7 @@ func (dir DataDir) BaseBackup(
 func (dir DataDir) FinishBaseBackup(string) (bool, error) { return false, nil }
 
 // EstimateSpace always finds enough space.
-func (dir DataDir) EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+func (dir DataDir) EstimateSpace(ctx context.Context, _ postgresql.Source) (postgresql.Space, error) {
 	i := dir.instance
 	err := i.elapse(ctx, "space", 5*time.Millisecond, 30*time.Millisecond)
 	return postgresql.Space{Path: "/", Needed: 1, Free: 1 << 40}, err

@@ -170,8 +170,8 @@ func (i *Instance) RejectStandbys(on bool) {
 	i.rejectsStandbys = on
 }
 
-// LoseMaster closes a standby's replication connection.
-func (i *Instance) LoseMaster() {
+// DisconnectReceiver closes a standby's replication connection.
+func (i *Instance) DisconnectReceiver() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	if i.srv != nil {
@@ -180,8 +180,8 @@ func (i *Instance) LoseMaster() {
 	}
 }
 
-// PromoteByHand promotes a running standby, as "pg_ctl promote" does.
-func (i *Instance) PromoteByHand() {
+// PromoteExternally promotes a running standby, as "pg_ctl promote" does.
+func (i *Instance) PromoteExternally() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	if srv := i.srv; srv != nil && srv.data.standbySignal && !srv.promoting {

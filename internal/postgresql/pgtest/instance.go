@@ -84,7 +84,7 @@ type State struct {
 	Position                           wal.LSN
 	SyncNames                          string
 	Waiting                            int
-	UsersIn                            bool
+	AdmitsUsers                        bool
 	// Commits reports whether it is a primary that can still commit. One that has written its shutdown
 	// checkpoint can't, although it keeps running until its WAL senders have finished.
 	Commits bool
@@ -103,7 +103,7 @@ func (i *Instance) State() State {
 		s.Primary, s.Streaming = srv.primary, srv.receiverUp
 		s.SyncNames = srv.config.Parameters[syncNames]
 		s.Waiting = len(srv.waiters)
-		s.UsersIn = admitsUsers(srv.config.HBA)
+		s.AdmitsUsers = admitsUsers(srv.config.HBA)
 		s.Commits = srv.primary && srv.data.state != postgresql.ShutDown
 	}
 	return s
@@ -116,9 +116,9 @@ func (i *Instance) Holds(c Commit) bool {
 	return i.data.hasFlushed(c.Index, c.Serial)
 }
 
-// SomewhereElse reports whether any other data directory has the commit, including those that were set
+// HeldElsewhere reports whether any other data directory has the commit, including those that were set
 // aside.
-func (w *World) SomewhereElse(c Commit, except *Instance) bool {
+func (w *World) HeldElsewhere(c Commit, except *Instance) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, i := range w.instances {

@@ -19,7 +19,7 @@ type Postmaster struct{ instance *Instance }
 func (i *Instance) Postmaster() Postmaster { return Postmaster{i} }
 
 // TerminateWALReceiver does nothing: a simulated receiver exits as soon as primary_conninfo changes.
-func (p Postmaster) TerminateWALReceiver(pid int) {}
+func (p Postmaster) TerminateWALReceiver(int) {}
 
 // ReloadCertificates does nothing: there are no certificates.
 func (p Postmaster) ReloadCertificates(context.Context, map[string]string) (bool, error) {
@@ -202,6 +202,6 @@ func (p Postmaster) Promote(ctx context.Context) error {
 	if err := i.elapse(ctx, "promote call", time.Millisecond, 10*time.Millisecond); err != nil {
 		return err
 	}
-	i.PromoteByHand()
+	i.PromoteExternally()
 	return p.waitUntil(ctx, "promote", func(srv *server) bool { return srv.primary })
 }

@@ -227,7 +227,7 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 		return nil, nil, "replication slot is active"
 	}
 	if ok, why := canStream(srv.data, remote.data); !ok {
-		if why == divergedEarlier && remote.primary && i.world.opts.ForksConfirm {
+		if why == divergedEarlier && remote.primary && i.world.opts.DivergedStandbysConfirm {
 			srv.confirmDiverged(upstream, remote, s)
 		}
 		return nil, nil, why

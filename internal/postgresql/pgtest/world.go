@@ -32,9 +32,9 @@ type Options struct {
 	// PartialRecords lets WAL be sent and flushed up to the middle of a record, as PostgreSQL does at a
 	// page boundary, so that a crash can leave an incomplete record.
 	PartialRecords bool
-	// ForksConfirm lets a standby that has diverged at a timeline switch confirm the new timeline's WAL, as
+	// DivergedStandbysConfirm lets a standby that has diverged at a timeline switch confirm the new timeline's WAL, as
 	// PostgreSQL does. Keepers of 0.17 don't guard against that.
-	ForksConfirm bool
+	DivergedStandbysConfirm bool
 }
 
 // A Watcher is notified of events at the instant that they happen. Event must not call the World.
@@ -81,7 +81,7 @@ type World struct {
 func NewWorld(o Options) *World {
 	if o.Reachable == nil {
 		never := make(chan struct{})
-		o.Reachable = func(a, b string) bool { return true }
+		o.Reachable = func(_, _ string) bool { return true }
 		o.Changed = func() <-chan struct{} { return never }
 	}
 	if o.Host == nil {

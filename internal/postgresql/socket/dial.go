@@ -110,6 +110,7 @@ func listenersOf(pid int) ([]netip.AddrPort, error) {
 	}
 
 	var listeners []netip.AddrPort
+	//nolint:staticcheck // The suggested netlink is faster, but this path is only a fallback for a missing socket.
 	for _, readTable := range []func() (procfs.NetTCP, error){procFS.NetTCP, procFS.NetTCP6} {
 		table, err := readTable()
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // IPv6 may be disabled

@@ -93,7 +93,7 @@ func allowsManualPromotion(c *world.Config) bool { return !c.StandbyCluster && c
 func promoteManually(n *Nemesis) (func(), time.Duration) {
 	if keeper := n.Pick(world.Keeper); keeper != n.World.Master() && !n.World.Config.MixedVersions {
 		n.World.Trace.Printf("fault: pg_ctl promote on %s", keeper.Name)
-		keeper.Host.Instance.PromoteByHand()
+		keeper.Host.Instance.PromoteExternally()
 	}
 	return nil, 0
 }

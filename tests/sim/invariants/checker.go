@@ -133,7 +133,7 @@ func (c *Checker) BecamePrimary(node string, promoted bool) {
 func (c *Checker) Dropped(node string, commits []pgtest.Commit) {
 	c.w.Trace.Printf("%s deletes an old data directory with %d rows", node, len(commits))
 	for _, commit := range commits {
-		if !c.w.Postgres.SomewhereElse(commit, nil) {
+		if !c.w.Postgres.HeldElsewhere(commit, nil) {
 			c.Failf(NoDataDestroyed, "%s deleted the only copy of row %d (%s)", node, commit.Row, commit.LSN)
 			return
 		}

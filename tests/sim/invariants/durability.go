@@ -177,7 +177,7 @@ func (d *durability) add(c visibleCommit) {
 		return
 	}
 	hadToWait := !d.commitsWaitSince.IsZero() && d.commitsWaitSince.Before(c.Time)
-	if !c.read && hadToWait && !d.w.Postgres.SomewhereElse(c.Commit, d.w.Host(c.Host).Instance) {
+	if !c.read && hadToWait && !d.w.Postgres.HeldElsewhere(c.Commit, d.w.Host(c.Host).Instance) {
 		d.verdict.Failf(CommitReplicated, "no standby has %s", c)
 	}
 	d.checkInSync(cd, []visibleCommit{c})
@@ -229,7 +229,7 @@ func (d *durability) checkInSync(cd *cluster.ClusterData, commits []visibleCommi
 func (d *durability) diskRolledBack(keeper string) {
 	d.rolledBack[keeper] = true
 	d.visible = slices.DeleteFunc(d.visible, func(c visibleCommit) bool {
-		return !d.w.Postgres.SomewhereElse(c.Commit, nil)
+		return !d.w.Postgres.HeldElsewhere(c.Commit, nil)
 	})
 }
 

@@ -173,7 +173,7 @@ func instancesConverged(w *world.World) error {
 	master := cd.Master()
 	instance := w.Host(master.Spec.KeeperUID).Instance
 	state := instance.State()
-	if !state.UsersIn {
+	if !state.AdmitsUsers {
 		return errors.New("the master rejects users")
 	}
 	var wantSlots []string

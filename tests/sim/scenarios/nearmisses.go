@@ -80,7 +80,7 @@ func disconnectStandbys(n *faults.Nemesis, master *world.Process) (heal func()) 
 	master.Host.Instance.RejectStandbys(true)
 	for _, h := range n.World.Hosts() {
 		if h != master.Host {
-			h.Instance.LoseMaster()
+			h.Instance.DisconnectReceiver()
 		}
 	}
 	return func() { master.Host.Instance.RejectStandbys(false) }

@@ -89,13 +89,13 @@ func (w *World) Start(observer Observer) error {
 	c := w.Config
 	w.observer = observer
 	w.Postgres = pgtest.NewWorld(pgtest.Options{
-		Seed:           uint64(w.RNG("postgres")),
-		Reachable:      w.Network.reachable,
-		Changed:        w.Network.changes,
-		Host:           hostNamed,
-		Watcher:        observer,
-		PartialRecords: c.PartialRecords,
-		ForksConfirm:   !c.MixedVersions && c.Profile != Upgrade,
+		Seed:                    uint64(w.RNG("postgres")),
+		Reachable:               w.Network.reachable,
+		Changed:                 w.Network.changes,
+		Host:                    hostNamed,
+		Watcher:                 observer,
+		PartialRecords:          c.PartialRecords,
+		DivergedStandbysConfirm: !c.MixedVersions && c.Profile != Upgrade,
 	})
 	for n := 1; n <= c.Keepers; n++ {
 		w.hosts = append(w.hosts, newHost(w, n))
