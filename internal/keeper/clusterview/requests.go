@@ -9,14 +9,6 @@ import (
 	"stolon/internal/store"
 )
 
-// PauseID returns the ID of the pause of this keeper's cluster, or "" if it is not paused.
-func (v View) PauseID() string {
-	if p := v.Requests.Pause; p.ClusterUID == v.ClusterUID {
-		return p.ID
-	}
-	return ""
-}
-
 // watchRequests follows the pause and the operations. A watch event revokes a permission at once, but every action
 // is decided on a linearizable read (doc/protocol.md C6).
 func (r *Reader) watchRequests(ctx context.Context) {
@@ -39,13 +31,13 @@ func (r *Reader) ReadRequests(ctx context.Context) error {
 // except after a reset of the watch, because the store may have been restored.
 func (r *Reader) setRequests(next store.Requests, reset bool) {
 	r.mu.Lock()
-	before := r.last
+	before := r.view
 	if next.Revision < before.Requests.Revision && !reset {
 		r.mu.Unlock()
 		return
 	}
-	r.last.Requests = next
-	after := r.last
+	r.view.Requests = next
+	after := r.view
 	r.mu.Unlock()
 
 	// Only changes are reported: the reconciler calls ReadRequests itself, so waking it each time would busy-loop.
@@ -61,9 +53,9 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	case before.PauseID():
 		return
 	case "":
-		r.Logger.Info("the cluster is no longer paused")
+		r.log.Logger.Info("the cluster is no longer paused")
 	default:
-		r.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.Pause.By))
+		r.log.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.Pause.By))
 	}
 	r.opts.Seen(true, false)
 }
@@ -72,7 +64,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 // adopts it (doc/protocol.md K3, K15). If the store is unreachable, it returns the last known state.
 func (r *Reader) IsPaused(ctx context.Context) bool {
 	if err := r.ReadRequests(ctx); err != nil {
-		r.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))
+		r.log.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))
 	}
 	return r.View().PauseID() != ""
 }

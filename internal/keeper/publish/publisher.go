@@ -1,5 +1,5 @@
-// Package publish tells the cluster what a keeper and its instance are. What it writes is the
-// keeper's heartbeat, and its answer to a sentinel that asks whether it lives.
+// Package publish writes a keeper's info to the store. The info is the keeper's heartbeat, and its answer to the
+// leading sentinel's pings. Start with Publisher.Run.
 package publish
 
 import (
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
@@ -21,237 +22,235 @@ import (
 	"stolon/internal/store"
 )
 
-// Publisher writes the keeper's info, which is its heartbeat, and answers pings.
-type Publisher struct {
-	opts Options
-	*log.Transitions
+const (
+	// retryInterval is the delay after a publication has failed.
+	retryInterval = time.Second
+	// maxAttempts limits the conflicts of one publication.
+	maxAttempts = 10
+)
 
-	// sem is held by who publishes, and has the lease of the info key.
-	sem       chan struct{}
-	heartbeat *store.Heartbeat
-	writes    store.Retrier // what a write takes says nothing of reads
-
-	mu        sync.Mutex
-	published Publication
-	revision  int64 // of the info key, as last known; 0: there is none
-}
-
-// Options is what a publisher needs.
+// Options configures a Publisher.
 type Options struct {
-	Transitions   *log.Transitions
-	Cluster       *clusterview.Reader
-	Store         *store.Client
-	Timeout       time.Duration // of each write with its repetitions
-	UID, BootUUID string        // of the keeper and its process
-	NewUID        func() string
-	Vital         *health.Loop // reports that Run goes on
-	// Info returns what there is to publish, and when the instance was last looked at.
-	Info func() (info cluster.KeeperInfo, looked mono.Time)
-	// News asks for a look whether there is something to publish. Done reports that something
-	// was published.
-	News, Done mono.Signal
-	// UpToDate is called when the cluster data that is known was found to be the store's.
+	Transitions *log.Transitions
+	Cluster     *clusterview.Reader
+	Store       *store.Client
+	Timeout     time.Duration // of each write, including its retries
+	Vital       *health.Loop  // reports that Run is making progress
+
+	UID      string // of the keeper
+	BootUUID string
+	NewUID   func() string
+
+	// Info returns the current info, and when PostgreSQL was last sampled for it.
+	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
+	// News is notified by the keeper when the info may have changed.
+	News mono.Signal
+	// Done is notified after each publication by Run.
+	Done mono.Signal
+	// UpToDate is called when a publication has shown that the view's cluster data is current.
 	UpToDate func()
 }
 
-// New returns a publisher that has published nothing yet.
+// Publisher publishes the info of one keeper. It is safe for concurrent use.
+type Publisher struct {
+	opts      Options
+	log       *log.Transitions
+	heartbeat *store.Heartbeat
+	writes    store.Retrier
+
+	// publishing serializes the calls of Publish.
+	publishing *semaphore.Weighted
+
+	mu        sync.Mutex
+	published Publication
+	revision  int64 // last known revision of the info, whoever wrote it; 0 if it doesn't exist
+}
+
+// Publication is an info that was written.
+type Publication struct {
+	Info     cluster.KeeperInfo
+	Revision int64
+}
+
+// New returns a Publisher that has published nothing yet.
 func New(o Options) *Publisher {
 	return &Publisher{
-		opts: o, Transitions: o.Transitions, heartbeat: o.Store.NewHeartbeat(),
-		sem: make(chan struct{}, 1), writes: store.Retrier{Timeout: o.Timeout},
+		opts:       o,
+		log:        o.Transitions,
+		heartbeat:  o.Store.NewHeartbeat(),
+		writes:     store.Retrier{Timeout: o.Timeout},
+		publishing: semaphore.NewWeighted(1),
 	}
 }
 
-// Run publishes and answers pings until ctx ends.
+// Run publishes the info and answers pings until ctx ends.
 func (p *Publisher) Run(ctx context.Context) {
 	var g sync.WaitGroup
-	g.Go(func() { p.loop(ctx) })
+	g.Go(func() { p.publishLoop(ctx) })
 	g.Go(func() { p.answerPings(ctx) })
 	g.Wait()
 }
 
-// Publication is what was published of the keeper, and how.
-type Publication struct {
-	Info     cluster.KeeperInfo
-	Revision int64 // of the key
-}
-
-// Last returns what was last published.
+// Last returns the last publication, or the zero value if there was none.
 func (p *Publisher) Last() Publication {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.published
 }
 
-// loop publishes when there is news, and every sleepInterval anyway.
-func (p *Publisher) loop(ctx context.Context) {
+// publishLoop publishes after each significant change, and at least once in each sleepInterval.
+func (p *Publisher) publishLoop(ctx context.Context) {
 	defer p.opts.Vital.Suspend()
-	var last cluster.KeeperInfo
-	var next, sent mono.Time
-	var pause time.Duration
-	for p.opts.News.Wait(ctx, pause, nil) {
-		v, now := p.opts.Cluster.View(), p.Clock()
-		info, looked := p.opts.Info()
-		if sent != 0 {
-			// A shorter interval counts at once: others judge silence by it.
-			next = min(next, sent.Add(v.Settings().SleepInterval.Duration))
+
+	var (
+		last   cluster.KeeperInfo
+		sentAt mono.Time // of the last publication; zero if that has failed
+		dueAt  mono.Time
+		delay  time.Duration
+	)
+	for p.opts.News.Wait(ctx, delay, nil) {
+		view, now := p.opts.Cluster.View(), p.log.Clock()
+		info, sampledAt := p.opts.Info()
+		interval := view.Settings().SleepInterval.Duration
+		if !sentAt.IsZero() {
+			// A shortened interval applies at once, because the sentinels detect failures by it.
+			dueAt = min(dueAt, sentAt.Add(interval))
 		}
-		// What an election waits for counts as news even when it is none.
-		asked := v.CutAt > sent && looked >= v.CutAt
-		if now >= next || asked || worthPublishing(last, info, v.PositionsMatter()) {
-			sent = now
+
+		// An election waits for a sample from after the fencing, even if that is unchanged.
+		awaited := view.CutAt > sentAt && sampledAt >= view.CutAt
+		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
 			err := p.Publish(ctx)
-			if ctx.Err() != nil {
+			switch {
+			case ctx.Err() != nil:
 				return
-			}
-			if err == nil {
+			case err != nil:
+				sentAt, dueAt = 0, p.log.Clock().Add(retryInterval)
+				p.log.LogTransition("publish", "down", zap.ErrorLevel, "cannot publish keeper info", zap.Error(err))
+			default:
 				last = info
+				sentAt, dueAt = now, now.Add(interval)
 				p.opts.Done.Notify()
-				next = now.Add(v.Settings().SleepInterval.Duration)
-				p.LogTransition("publish", "", zap.InfoLevel, "publishing again")
-			} else {
-				sent, next = 0, p.Clock().Add(time.Second)
-				p.LogTransition("publish", "down", zap.ErrorLevel, "cannot publish keeper info", zap.Error(err))
+				p.log.LogTransition("publish", "", zap.InfoLevel, "publishing again")
 			}
 		}
-		pause = max(0, p.Clock.Until(next))
-		p.opts.Vital.Beat(pause + p.opts.Cluster.Turn())
+
+		delay = max(0, p.log.Clock.Until(dueAt))
+		p.opts.Vital.Beat(delay + p.opts.Cluster.Turn())
 	}
 }
 
-// worthPublishing reports whether other processes wait for the change from a to b.
-// Positions move all the time and can wait, except while the route is cut: then an
-// election may compare them.
-func worthPublishing(a, b cluster.KeeperInfo, positions bool) bool {
-	strip := func(i cluster.KeeperInfo) cluster.KeeperInfo {
-		i.InfoUID, i.Activity, i.ActivitySince, i.BaseBackup, i.Checkup = "", "", time.Time{}, nil, nil // all but the first wait for the next report
-		if i.PostgresState != nil {
-			st := *i.PostgresState
-			st.OlderWalFile, st.Delays = "", nil
-			if !positions {
-				st.XLogPos, st.ReplayPos, st.Replayed, st.Flushed = 0, 0, nil, nil
-			}
-			i.PostgresState = &st
-		}
-		return i
-	}
-	a, b = strip(a), strip(b)
+// differsSignificantly reports whether other processes wait for the change from a to b. WAL positions change all the
+// time, so they count only with withPositions.
+func differsSignificantly(a, b cluster.KeeperInfo, withPositions bool) bool {
+	a, b = withoutVolatile(a, withPositions), withoutVolatile(b, withPositions)
 	return !reflect.DeepEqual(a, b) && !bytes.Equal(store.Encode(a), store.Encode(b))
 }
 
-// Publish writes the info if the cluster data is still the one that this
-// keeper knows; otherwise it reads that first. So every heartbeat makes up for an event
-// that the watch lost, without a read of its own.
-func (p *Publisher) Publish(ctx context.Context) error {
-	select {
-	case p.sem <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+// withoutVolatile clears the fields that can wait for the next heartbeat.
+func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.KeeperInfo {
+	info.InfoUID = ""
+	info.Activity, info.ActivitySince = "", time.Time{}
+	info.BaseBackup = nil
+	info.Checkup = nil
+	if info.PostgresState == nil {
+		return info
 	}
-	defer func() { <-p.sem }()
-	for range 10 {
-		v := p.opts.Cluster.View()
-		if v.ClusterUID == "" {
-			// There is no cluster to tell yet.
+
+	state := *info.PostgresState
+	state.OlderWalFile = ""
+	state.Delays = nil
+	if !keepPositions {
+		state.XLogPos, state.ReplayPos = 0, 0
+		state.Replayed, state.Flushed = nil, nil
+	}
+	info.PostgresState = &state
+	return info
+}
+
+// Publish writes the info on condition that the view's cluster data is current. Otherwise it updates the view and tries
+// again. So each heartbeat makes up for an event that the watch has missed, without a read of its own. Before there is
+// a cluster it writes nothing.
+func (p *Publisher) Publish(ctx context.Context) error {
+	if err := p.publishing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer p.publishing.Release(1)
+
+	for range maxAttempts {
+		view := p.opts.Cluster.View()
+		if view.ClusterUID == "" {
 			if err := p.opts.Cluster.ReadClusterData(ctx); err != nil || p.opts.Cluster.View().ClusterUID == "" {
 				return err
 			}
 			continue
 		}
-		err := p.writes.Do(ctx, v.Settings().SleepInterval.Duration, p.put)
-		if errors.Is(err, store.ErrLeaseLost) {
-			continue // with a new one
-		}
-		if !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrOutcome) {
-			return err
-		}
-		if err := p.opts.Cluster.ReadClusterData(ctx); err != nil {
-			return err
-		}
-		if v.PauseID() != "" { // its end is written with the cluster data
-			if err := p.opts.Cluster.ReadRequests(ctx); err != nil {
+
+		switch err := p.writes.Do(ctx, view.Settings().SleepInterval.Duration, p.write); {
+		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
+		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcome):
+			if err := p.refresh(ctx, view); err != nil {
 				return err
 			}
-		}
-		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
-		if err != nil {
+		default:
 			return err
 		}
-		p.mu.Lock()
-		p.revision = stored.Revision
-		p.mu.Unlock()
 	}
 	return errors.New("cluster data changes faster than it can be read")
 }
 
-// put publishes what there is to tell now. The write has the condition that the
-// info key is the known one, too: a write that was abandoned may arrive at any time,
-// and then it must not take the place of a later report (doc/protocol.md C7).
-func (p *Publisher) put(ctx context.Context) error {
-	v := p.opts.Cluster.View() // before the info, which may know of later cluster data
-	err := p.heartbeat.RenewIfOld(ctx, max(v.Settings().SleepInterval.Duration, cluster.MinInfoTTL), p.Clock())
-	if err != nil {
-		return fmt.Errorf("keep the lease of the keeper info: %w", err)
+// write makes one attempt to publish the current info.
+func (p *Publisher) write(ctx context.Context) error {
+	view := p.opts.Cluster.View() // before the info, which may reflect later cluster data
+	ttl := max(view.Settings().SleepInterval.Duration, cluster.MinInfoTTL)
+	if err := p.heartbeat.RenewIfOld(ctx, ttl, p.log.Clock()); err != nil {
+		return fmt.Errorf("renew the lease of the keeper info: %w", err)
 	}
+
 	info, _ := p.opts.Info()
-	info.InfoUID, info.Published = p.opts.NewUID(), cluster.Published(time.Now())
+	p.stamp(&info)
 	p.mu.Lock()
-	known := p.revision
+	previous := p.revision
 	p.mu.Unlock()
-	revision, err := p.heartbeat.PublishKeeper(ctx, info, v.Revision, known)
+
+	revision, err := p.heartbeat.PublishKeeper(ctx, info, view.Revision, previous)
 	if err != nil {
 		return fmt.Errorf("publish keeper info: %w", err)
 	}
-	if v.Data != nil {
-		p.opts.UpToDate() // the condition held: what is known is what the store has
+	if view.Data != nil {
+		p.opts.UpToDate()
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.published, p.revision = Publication{Info: info, Revision: revision}, revision
+	p.published = Publication{Info: info, Revision: revision}
+	p.revision = revision
 	return nil
 }
 
-// answerPings answers a leading sentinel that asks whether this process lives
-// (doc/protocol.md K12). It waits for nothing that has to do with PostgreSQL, nor
-// for a publication that hangs: it publishes once more what was published last.
-func (p *Publisher) answerPings(ctx context.Context) {
-	for event := range p.opts.Store.PingRecord(p.opts.UID).Watch(ctx) {
-		if event.Value == nil || event.Value.BootUUID != p.opts.BootUUID {
-			continue
-		}
-		if err := p.pong(ctx, *event.Value); err != nil && ctx.Err() == nil {
-			p.Logger.Warn("cannot answer a ping", zap.Error(err))
-		}
-	}
+// stamp makes the info a new heartbeat.
+func (p *Publisher) stamp(info *cluster.KeeperInfo) {
+	info.InfoUID = p.opts.NewUID()
+	info.Published = cluster.Published(time.Now())
 }
 
-func (p *Publisher) pong(ctx context.Context, ping cluster.PingRequest) error {
-	last := p.Last()
-	if last.Revision == 0 || last.Info.Pong == ping.Nonce || last.Info.ClusterUID != ping.ClusterUID {
-		return nil
-	}
-	last.Info.Pong, last.Info.InfoUID, last.Info.Published = ping.Nonce, p.opts.NewUID(), cluster.Published(time.Now())
-	var revision int64
-	err := p.writes.Do(ctx, p.opts.Cluster.View().Settings().SleepInterval.Duration, func(ctx context.Context) (err error) {
-		revision, err = p.heartbeat.RepublishKeeper(ctx, last.Info, last.Revision)
+// refresh reads everything that may have caused a conflict of a write that was based on view.
+func (p *Publisher) refresh(ctx context.Context, view clusterview.View) error {
+	if err := p.opts.Cluster.ReadClusterData(ctx); err != nil {
 		return err
-	})
-	if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcome) {
-		// Something newer was published meanwhile, which is as good a sign of
-		// life, or this answer was given by a call that then hung.
-		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
-		if err != nil || stored.Value == nil || stored.Value.InfoUID != last.Info.InfoUID {
+	}
+	if view.PauseID() != "" { // the end of a pause is written with the cluster data
+		if err := p.opts.Cluster.ReadRequests(ctx); err != nil {
 			return err
 		}
-		revision = stored.Revision
-	} else if err != nil {
+	}
+
+	stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
+	if err != nil {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.published.Revision < revision {
-		p.published.Info, p.published.Revision = last.Info, revision
-		p.revision = max(p.revision, revision)
-	}
+	p.revision = stored.Revision
 	return nil
 }

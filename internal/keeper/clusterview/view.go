@@ -1,0 +1,144 @@
+// Package clusterview maintains a keeper's view of the store: the cluster data, the switchover in progress, the pause
+// and the operations. It makes no decisions.
+//
+// Start with Reader. Its watches only wake the keeper, which reads linearizably before it acts (doc/protocol.md C6).
+package clusterview
+
+import (
+	"errors"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+// ErrNoLongerWanted reports that a step was canceled because its Aim has changed.
+var ErrNoLongerWanted = errors.New("the cluster data no longer asks for this step")
+
+// View is the last known state of the cluster. The values that it points to are never modified.
+type View struct {
+	KeeperUID string
+	BootUUID  string // of this process
+
+	// Data is nil if the cluster data is absent or unusable, or has not been read yet.
+	Data *cluster.ClusterData
+	// Revision is that of the cluster data.
+	Revision int64
+	// Absent reports that the store is known to have no cluster data.
+	Absent bool
+	// ClusterUID is that of the last usable cluster data.
+	ClusterUID string
+	// BootSeen reports that the cluster data has contained BootUUID.
+	BootSeen bool
+	// CutAt is when the proxies were last seen to become fenced.
+	CutAt mono.Time
+
+	Switchover *cluster.Switchover // in progress; nil if there is none
+	Requests   store.Requests
+
+	settings *cluster.Settings // of Data; nil without it
+}
+
+// Settings returns the settings of the cluster, or the defaults without cluster data.
+func (v View) Settings() cluster.Settings {
+	if v.settings == nil {
+		return (*cluster.Spec)(nil).Settings()
+	}
+	return *v.settings
+}
+
+// DB returns the DB that is assigned to the keeper, or nil.
+func (v View) DB() *cluster.DB {
+	if v.Data == nil {
+		return nil
+	}
+	return v.Data.DBOf(v.KeeperUID)
+}
+
+// PauseID returns the ID of the pause of this keeper's cluster, or "" if it is not paused.
+func (v View) PauseID() string {
+	if p := v.Requests.Pause; p.ClusterUID == v.ClusterUID {
+		return p.ID
+	}
+	return ""
+}
+
+// PositionsMatter reports whether an election or a switchover may compare this keeper's WAL positions.
+func (v View) PositionsMatter() bool { return RouteCut(v.Data) || v.TakesOver() }
+
+// TakesOver reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor is being
+// rolled back.
+func (v View) TakesOver() bool {
+	db := v.DB()
+	if v.Switchover == nil || db == nil || v.Switchover.Target != db.UID {
+		return false
+	}
+	return v.Switchover.Phase != cluster.RollingBack && v.Switchover.Phase != cluster.Electing
+}
+
+// RouteCut reports whether the proxies of an initialized cluster are fenced. cd may be nil.
+func RouteCut(cd *cluster.ClusterData) bool {
+	if cd == nil || cd.Proxy == nil {
+		return false
+	}
+	return cd.Cluster.Status.Phase == cluster.Normal && cd.IsFenced()
+}
+
+// Aim is the part of the view on which a long-running step depends. It is comparable; if it changes, the step is
+// obsolete.
+type Aim struct {
+	DB     string // UID; "" if the keeper has none
+	Role   cluster.Role
+	Master bool
+
+	// The followed DB and its address.
+	followed, address, port string
+	// switchover is the phase of a switchover away from this DB.
+	switchover cluster.SwitchoverPhase
+}
+
+// Aim returns what the cluster currently assigns to this keeper.
+func (v View) Aim() Aim {
+	db := v.DB()
+	if db == nil {
+		return Aim{}
+	}
+
+	a := Aim{DB: db.UID, Role: db.Spec.Role, Master: v.Data.Cluster.Status.Master == db.UID}
+	if v.Switchover != nil && v.Switchover.Master == db.UID {
+		a.switchover = v.Switchover.Phase
+	}
+	if follow := db.Spec.FollowConfig; follow != nil {
+		a.followed = follow.DBUID
+		if followed := v.Data.DBs[follow.DBUID]; followed != nil {
+			a.address, a.port = followed.Status.ListenAddress, followed.Status.Port
+		}
+	}
+	return a
+}
+
+// setData replaces the cluster data, and reports whether it has newly fenced the proxies.
+func (v *View) setData(data store.Versioned[*cluster.ClusterData], now mono.Time) (fenced bool) {
+	cd := data.Value
+	if data.Revision != v.Revision && RouteCut(cd) {
+		fenced = v.Data == nil || v.Data.Proxy == nil || v.Data.Proxy.Generation != cd.Proxy.Generation
+	}
+	if fenced {
+		v.CutAt = now
+	}
+
+	v.Data = cd
+	v.Revision = data.Revision
+	v.Absent = !data.Exists()
+	v.settings = nil
+	if cd == nil {
+		return fenced
+	}
+
+	v.settings = new(cd.Cluster.Spec.Settings())
+	v.ClusterUID = cd.Cluster.UID
+	if self := cd.Keepers[v.KeeperUID]; self != nil && self.Status.BootUUID == v.BootUUID {
+		v.BootSeen = true
+	}
+	return fenced
+}
