@@ -51,7 +51,7 @@ func TestCommandsWarnIfNoSentinelRuns(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, kv := range snap.KVs {
+			for _, kv := range snap.Pairs {
 				if _, err := f.store.Commit(t.Context(), nil, []store.Op{{Key: kv.Key, Delete: true}}); err != nil {
 					t.Fatal(err)
 				}

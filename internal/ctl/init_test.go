@@ -139,7 +139,7 @@ func (r *recorder) Commit(ctx context.Context, conds []store.Condition, ops []st
 	})
 	revision, err := r.Backend.Commit(ctx, conds, ops)
 	if r.dropsResponses {
-		err = store.ErrOutcome
+		err = store.ErrOutcomeUnknown
 	}
 	return revision, err
 }

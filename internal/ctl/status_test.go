@@ -70,7 +70,7 @@ func TestStatusReportsInvalidSettings(t *testing.T) {
 func TestStatusExplainsStoreOutage(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
-	f.hook = func(context.Context, memory.Request) error { return &store.NoAnswerError{Text: "etcd does not answer"} }
+	f.hook = func(context.Context, memory.Request) error { return &store.TimeoutError{Text: "etcd does not answer"} }
 	stderr := f.run("", "status").stderr
 	if !strings.HasPrefix(stderr, "cannot get cluster data: ") || !strings.Contains(stderr, "leave PostgreSQL alone") {
 		t.Errorf("status printed %s", stderr)

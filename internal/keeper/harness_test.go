@@ -134,7 +134,7 @@ func (h *harness) wantNoSecret() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	for _, kv := range snap.KVs {
+	for _, kv := range snap.Pairs {
 		if strings.Contains(string(kv.Value), passwordPrefix) {
 			h.t.Errorf("%s has a password: %s", kv.Key, kv.Value)
 		}

@@ -145,7 +145,7 @@ func (k *Keeper) createComponents() (err error) {
 		ClusterUID:       stored.Keeper.ClusterUID,
 		BootUUID:         o.BootUUID,
 		Timeout:          o.StoreTimeout,
-		Seen:             k.onClusterSeen,
+		Updated:          k.onClusterSeen,
 		OperationChanged: k.onOperationChanged,
 	})
 	k.monitor = monitor.New(monitor.Options{
@@ -163,18 +163,18 @@ func (k *Keeper) createComponents() (err error) {
 		OnProbe:       func() { k.conditions.activity.updateHealth() },
 	}, stored.Promotion.Created)
 	k.publisher = publish.New(publish.Options{
-		Transitions: k.transitions,
-		Cluster:     k.reader,
-		Store:       o.Store,
-		Timeout:     o.StoreTimeout,
-		UID:         k.uid,
-		BootUUID:    o.BootUUID,
-		NewUID:      o.NewUID,
-		Vital:       o.Health.Loop("publish"),
-		Info:        k.info,
-		News:        k.statusChanged,
-		Done:        published,
-		UpToDate:    k.metrics.lastClusterData.SetToCurrentTime,
+		Transitions:   k.transitions,
+		Cluster:       k.reader,
+		Store:         o.Store,
+		Timeout:       o.StoreTimeout,
+		UID:           k.uid,
+		BootUUID:      o.BootUUID,
+		NewUID:        o.NewUID,
+		Liveness:      o.Health.Loop("publish"),
+		Info:          k.info,
+		StatusChanged: k.statusChanged,
+		Published:     published,
+		UpToDate:      k.metrics.lastClusterData.SetToCurrentTime,
 	})
 	k.credentials, err = credentials.New(credentials.Options{
 		Transitions:          k.transitions,

@@ -69,7 +69,7 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 			return err
 		}
 		if master := r.status.load().masterDB(); master == nil || master.UID != run.DB.UID {
-			return clusterview.ErrNoLongerWanted
+			return clusterview.ErrStepObsolete
 		}
 	}
 

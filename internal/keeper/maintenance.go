@@ -101,7 +101,7 @@ func (r *reconciler) probeResyncSource(ctx context.Context, in reconcile.Input, 
 	})
 
 	switch {
-	case ctx.Err() != nil || errors.Is(err, clusterview.ErrNoLongerWanted): // it may have been elected
+	case ctx.Err() != nil || errors.Is(err, clusterview.ErrStepObsolete): // it may have been elected
 	case err != nil:
 		r.transitions.LogTransition("starvation", err.Error(), zap.ErrorLevel,
 			"the standby receives no WAL, and a new base backup is not possible",

@@ -204,8 +204,8 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 		}
 		// This is checked at each attempt, because the step may not have been canceled yet.
 		if err := h.keeper.timelines.AddMasterAsCreator(t.Context(), "cluster1", 3, "db1"); !errors.Is(err,
-			clusterview.ErrNoLongerWanted) {
-			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrNoLongerWanted)
+			clusterview.ErrStepObsolete) {
+			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrStepObsolete)
 		}
 		if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)

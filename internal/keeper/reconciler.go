@@ -189,7 +189,7 @@ func (r *reconciler) run(ctx context.Context) {
 			return
 		}
 
-		r.liveness.Beat(r.reader.Turn())
+		r.liveness.Beat(r.reader.MaxIterationTime())
 		delay = r.reconcile(ctx)
 		r.liveness.Beat(delay)
 	}
@@ -276,7 +276,7 @@ func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step recon
 
 	r.liveness.Suspend() // the duration of some steps grows with the data
 	err := r.execute(ctx, in, step)
-	r.liveness.Beat(r.reader.Turn())
+	r.liveness.Beat(r.reader.MaxIterationTime())
 
 	switch {
 	case err == nil:
@@ -286,7 +286,7 @@ func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step recon
 		return nil
 	case ctx.Err() != nil:
 		return err
-	case errors.Is(err, clusterview.ErrNoLongerWanted):
+	case errors.Is(err, clusterview.ErrStepObsolete):
 		r.log.Info("step canceled, the cluster data no longer requires it", zap.String("step", info.name))
 		return nil
 	}

@@ -89,7 +89,7 @@ func (s status) input(now mono.Time) reconcile.Input {
 		Process: reconcile.Process{
 			KeeperUID:    s.cluster.KeeperUID,
 			BootUUID:     s.cluster.BootUUID,
-			Registered:   s.cluster.BootSeen,
+			Registered:   s.cluster.Registered,
 			ShuttingDown: s.shutdown.draining,
 		},
 		Data:       s.cluster.Data,

@@ -83,11 +83,11 @@ type stepCanceler struct {
 	reader *clusterview.Reader
 
 	mu     sync.Mutex
-	cancel context.CancelFunc // nil while no such step runs
-	aim    clusterview.Aim    // for which it was started
+	cancel context.CancelFunc     // nil while no such step runs
+	aim    clusterview.Assignment // for which it was started
 }
 
-// run calls do, and returns clusterview.ErrNoLongerWanted if it was canceled by cancelIfObsolete.
+// run calls do, and returns clusterview.ErrStepObsolete if it was canceled by cancelIfObsolete.
 func (c *stepCanceler) run(ctx context.Context, do func(context.Context) error) error {
 	stepCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -96,7 +96,7 @@ func (c *stepCanceler) run(ctx context.Context, do func(context.Context) error) 
 
 	err := do(stepCtx)
 	if err != nil && stepCtx.Err() != nil && ctx.Err() == nil {
-		return clusterview.ErrNoLongerWanted
+		return clusterview.ErrStepObsolete
 	}
 	return err
 }
@@ -104,14 +104,14 @@ func (c *stepCanceler) run(ctx context.Context, do func(context.Context) error) 
 func (c *stepCanceler) setCancel(cancel context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cancel, c.aim = cancel, c.reader.View().Aim()
+	c.cancel, c.aim = cancel, c.reader.View().Assignment()
 }
 
 // cancelIfObsolete may be called from any goroutine.
 func (c *stepCanceler) cancelIfObsolete() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cancel != nil && c.reader.View().Aim() != c.aim {
+	if c.cancel != nil && c.reader.View().Assignment() != c.aim {
 		c.cancel()
 	}
 }

@@ -137,7 +137,7 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 		return p.heartbeat.PublishProxy(ctx, info, p.applied.revision)
 	})
 	switch {
-	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcome):
+	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)

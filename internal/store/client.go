@@ -26,13 +26,13 @@ var (
 	ErrConflict = kv.ErrConflict
 	// ErrLeaseLost reports that a lease or session has ended, and nothing was written.
 	ErrLeaseLost = kv.ErrLeaseLost
-	// ErrOutcome reports that a write was repeated after a lost response and then failed, possibly because the first
+	// ErrOutcomeUnknown reports that a write was repeated after a lost response and then failed, possibly because the first
 	// attempt had succeeded. Read to find out.
-	ErrOutcome = kv.ErrOutcome
+	ErrOutcomeUnknown = kv.ErrOutcomeUnknown
 )
 
-// NoAnswerError is the error of a request that the store did not answer within its timeout.
-type NoAnswerError = kv.NoAnswerError
+// TimeoutError is the error of a request that the store did not answer within its timeout.
+type TimeoutError = kv.TimeoutError
 
 // Client accesses one cluster. It is safe for concurrent use.
 type Client struct {

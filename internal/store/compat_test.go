@@ -113,7 +113,7 @@ func TestStateDecodesKeysOf017(t *testing.T) {
 	for file, kvs := range fixtures(t) {
 		var snap kv.Snapshot
 		for _, key := range cluster.SortedKeys(kvs) {
-			snap.KVs = append(snap.KVs, kv.Pair{Key: key, Value: kvs[key], Revision: int64(len(snap.KVs) + 1)})
+			snap.Pairs = append(snap.Pairs, kv.Pair{Key: key, Value: kvs[key], Revision: int64(len(snap.Pairs) + 1)})
 		}
 		c := store.NewClient(nil, "stolon/cluster", "bench")
 		st := c.Decode(snap)
@@ -149,7 +149,7 @@ func FuzzDecodeClusterData(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		st := store.NewClient(nil, "p", "c").Decode(kv.Snapshot{KVs: []kv.Pair{
+		st := store.NewClient(nil, "p", "c").Decode(kv.Snapshot{Pairs: []kv.Pair{
 			{Key: "p/c/clusterdata", Value: value, Revision: 1},
 			{Key: "p/c/keepers/info/k", Value: value},
 			{Key: "p/c/proxies/info/p", Value: value},

@@ -264,7 +264,7 @@ func (c *Client) CheckLeader(ctx context.Context) error {
 	if uid == "" {
 		// A sentinel that shuts down gracefully deletes its info.
 		infos, err := c.backend.List(ctx, c.keys.SentinelKey(""))
-		if err == nil && len(infos.KVs) == 0 {
+		if err == nil && len(infos.Pairs) == 0 {
 			return ErrNoSentinel
 		}
 		return err

@@ -56,12 +56,12 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 		Undecodable: map[string]error{},
 		Ext:         map[string]kv.Pair{},
 		keys:        c.keys,
-		pairs:       snapshot.KVs,
+		pairs:       snapshot.Pairs,
 	}
 
 	// The validity of records depends on the cluster data.
 	if pair := st.pair(c.keys.ClusterDataKey()); pair.Key != "" {
-		c.cache.trim(len(snapshot.KVs)) // a snapshot without this key may be of a part of the cluster
+		c.cache.trim(len(snapshot.Pairs)) // a snapshot without this key may be of a part of the cluster
 
 		validated, err := decodeCached(c.cache, pair.Key, pair.Value, decodeAndValidate)
 		st.Data = validated.data
@@ -71,7 +71,7 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 	}
 
 	hasCandidates := false
-	for _, pair := range snapshot.KVs {
+	for _, pair := range snapshot.Pairs {
 		st.Newest = max(st.Newest, pair.Revision)
 
 		var err error

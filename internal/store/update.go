@@ -165,7 +165,7 @@ func (c *Client) Replace(ctx context.Context, r Replacement) error {
 	for {
 		err := c.compareAndSwap(ctx, build)
 		// Only a new cluster UID shows whether a write with an unknown outcome has happened.
-		if !errors.Is(err, ErrOutcome) || uid == clusterUID(r.Old) {
+		if !errors.Is(err, ErrOutcomeUnknown) || uid == clusterUID(r.Old) {
 			return err
 		}
 		responseLost = true

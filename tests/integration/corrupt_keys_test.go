@@ -62,13 +62,13 @@ func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := n % len(snap.KVs)
-	was := snap.KVs[i]
-	m, ok := clustertest.Mutate(was.Value, n/len(snap.KVs)*5, n, n*7)
+	i := n % len(snap.Pairs)
+	was := snap.Pairs[i]
+	m, ok := clustertest.Mutate(was.Value, n/len(snap.Pairs)*5, n, n*7)
 	if !ok {
 		return false
 	}
-	snap.KVs[i].Value = m.JSON
+	snap.Pairs[i].Value = m.JSON
 	st := c.Store.Decode(snap)
 	dataBroken := was.Key == c.Store.ClusterDataKey() && (st.DataErr != nil || st.Data.Validate() != nil)
 	if !dataBroken && st.Undecodable[was.Key] == nil {

@@ -313,7 +313,7 @@ func TestConsulWithACLToken(t *testing.T) {
 	if _, err := b.Commit(t.Context(), []store.Condition{leader.Leading()}, []store.Op{{Key: "stolon/cluster/c/k", Value: []byte("2")}}); err != nil {
 		t.Errorf("a leader's Commit = %v", err)
 	}
-	if snap, err := b.List(t.Context(), "stolon/cluster/c/"); err != nil || len(snap.KVs) != 2 {
+	if snap, err := b.List(t.Context(), "stolon/cluster/c/"); err != nil || len(snap.Pairs) != 2 {
 		t.Errorf("List = %v, %v, want the key and the lead", snap, err)
 	}
 	if _, err := b.Commit(t.Context(), nil, []store.Op{{Key: "other", Value: []byte("v")}}); err == nil {

@@ -71,7 +71,7 @@ func (w within) Get(ctx context.Context, key string) (*store.KV, error) {
 
 func (w within) List(ctx context.Context, prefix string) (store.Snapshot, error) {
 	snap, err := w.Backend.List(ctx, w.prefix+prefix)
-	w.strip(snap.KVs)
+	w.strip(snap.Pairs)
 	return snap, err
 }
 
@@ -151,7 +151,7 @@ func awaitKey(t *testing.T, w <-chan store.Change, m *store.Mirror, key, value s
 	t.Helper()
 	deadline := time.After(30 * time.Second)
 	for {
-		for _, kv := range m.Snapshot().KVs {
+		for _, kv := range m.Snapshot().Pairs {
 			if kv.Key == key && string(kv.Value) == value {
 				return resets
 			}
@@ -217,8 +217,8 @@ func TestEtcdWatchSurvivesCompaction(t *testing.T) {
 	}
 	mustPut(t, b, "p/end", "1")
 	awaitKey(t, w, &m, "p/end", "1")
-	if n := len(m.Snapshot().KVs); n != 2 {
-		t.Errorf("the mirror holds %+v, want p/a and p/end", m.Snapshot().KVs)
+	if n := len(m.Snapshot().Pairs); n != 2 {
+		t.Errorf("the mirror holds %+v, want p/a and p/end", m.Snapshot().Pairs)
 	}
 }
 
@@ -310,8 +310,8 @@ func lostResponseIsNoConflict(t *testing.T, relay *servers.Relay, b store.Backen
 	rev := mustPut(t, b, "p/a", "1")
 	relay.DropResponses()
 	_, err := b.Commit(t.Context(), []store.Condition{{Key: "p/a", Revision: rev}}, []store.Op{{Key: "p/a", Value: []byte("2")}})
-	if !errors.Is(err, store.ErrOutcome) || errors.Is(err, store.ErrConflict) {
-		t.Errorf("Commit = %v, want %v", err, store.ErrOutcome)
+	if !errors.Is(err, store.ErrOutcomeUnknown) || errors.Is(err, store.ErrConflict) {
+		t.Errorf("Commit = %v, want %v", err, store.ErrOutcomeUnknown)
 	}
 	if kv, err := b.Get(t.Context(), "p/a"); err != nil || string(kv.Value) != "2" {
 		t.Errorf("p/a is %v, %v, want it written", kv, err)

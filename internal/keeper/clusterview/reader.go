@@ -23,9 +23,9 @@ type Options struct {
 	BootUUID   string
 	ClusterUID string // of the keeper's previous run; "" if there was none
 
-	// Seen is called after each update of the view, except for operations. changed reports that it differs from the one
+	// Updated is called after each update of the view, except for operations. changed reports that it differs from the one
 	// before, and positionsNeeded that the proxies were fenced or the switchover has changed.
-	Seen func(changed, positionsNeeded bool)
+	Updated func(changed, positionsNeeded bool)
 	// OperationChanged is called when an operation for keepers has been submitted or withdrawn.
 	OperationChanged func(cluster.OperationKind)
 }
@@ -66,9 +66,9 @@ func (r *Reader) View() View {
 // Store returns a client that repeats a read that hangs, so that it delays a heartbeat by less than its interval.
 func (r *Reader) Store() *store.Client { return r.store }
 
-// Turn returns the longest time that one iteration of a keeper's loop may take. It makes a few requests to PostgreSQL
+// MaxIterationTime returns the longest time that one iteration of a keeper's loop may take. It makes a few requests to PostgreSQL
 // and to the store, and may wait for another loop that does.
-func (r *Reader) Turn() time.Duration {
+func (r *Reader) MaxIterationTime() time.Duration {
 	return 3*r.View().Settings().RequestTimeout.Duration + 3*r.opts.Timeout
 }
 
@@ -89,7 +89,7 @@ func (r *Reader) watchClusterData(ctx context.Context) {
 			r.mu.Lock()
 			r.view.Absent = true
 			r.mu.Unlock()
-			r.opts.Seen(true, false)
+			r.opts.Updated(true, false)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func (r *Reader) setClusterData(data store.Versioned[*cluster.ClusterData], line
 	fenced := r.view.setData(data, now)
 	r.mu.Unlock()
 
-	r.opts.Seen(changed, fenced)
+	r.opts.Updated(changed, fenced)
 }
 
 func (r *Reader) watchSwitchover(ctx context.Context) {
@@ -137,7 +137,7 @@ func (r *Reader) watchSwitchover(ctx context.Context) {
 		r.mu.Lock()
 		r.view.Switchover = event.Value
 		r.mu.Unlock()
-		r.opts.Seen(true, true)
+		r.opts.Updated(true, true)
 	}
 }
 

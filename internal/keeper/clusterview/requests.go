@@ -57,7 +57,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	default:
 		r.log.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.Pause.By))
 	}
-	r.opts.Seen(true, false)
+	r.opts.Updated(true, false)
 }
 
 // IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the next one

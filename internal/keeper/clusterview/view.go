@@ -12,8 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// ErrNoLongerWanted reports that a step was canceled because its Aim has changed.
-var ErrNoLongerWanted = errors.New("the cluster data no longer asks for this step")
+// ErrStepObsolete reports that a step was canceled because its Assignment has changed.
+var ErrStepObsolete = errors.New("the cluster data no longer asks for this step")
 
 // View is the last known state of the cluster. The values that it points to are never modified.
 type View struct {
@@ -28,10 +28,10 @@ type View struct {
 	Absent bool
 	// ClusterUID is that of the last usable cluster data.
 	ClusterUID string
-	// BootSeen reports that the cluster data has contained BootUUID.
-	BootSeen bool
-	// CutAt is when the proxies were last seen to become fenced.
-	CutAt mono.Time
+	// Registered reports that the cluster data has contained BootUUID.
+	Registered bool
+	// FencedAt is when the proxies were last seen to become fenced.
+	FencedAt mono.Time
 
 	Switchover *cluster.Switchover // in progress; nil if there is none
 	Requests   store.Requests
@@ -64,11 +64,11 @@ func (v View) PauseID() string {
 }
 
 // PositionsMatter reports whether an election or a switchover may compare this keeper's WAL positions.
-func (v View) PositionsMatter() bool { return RouteCut(v.Data) || v.TakesOver() }
+func (v View) PositionsMatter() bool { return ProxiesFenced(v.Data) || v.IsSwitchoverTarget() }
 
-// TakesOver reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor is being
+// IsSwitchoverTarget reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor is being
 // rolled back.
-func (v View) TakesOver() bool {
+func (v View) IsSwitchoverTarget() bool {
 	db := v.DB()
 	if v.Switchover == nil || db == nil || v.Switchover.Target != db.UID {
 		return false
@@ -76,17 +76,17 @@ func (v View) TakesOver() bool {
 	return v.Switchover.Phase != cluster.RollingBack && v.Switchover.Phase != cluster.Electing
 }
 
-// RouteCut reports whether the proxies of an initialized cluster are fenced. cd may be nil.
-func RouteCut(cd *cluster.ClusterData) bool {
+// ProxiesFenced reports whether the proxies of an initialized cluster are fenced. cd may be nil.
+func ProxiesFenced(cd *cluster.ClusterData) bool {
 	if cd == nil || cd.Proxy == nil {
 		return false
 	}
 	return cd.Cluster.Status.Phase == cluster.Normal && cd.IsFenced()
 }
 
-// Aim is the part of the view on which a long-running step depends. It is comparable; if it changes, the step is
+// Assignment is the part of the view on which a long-running step depends. It is comparable; if it changes, the step is
 // obsolete.
-type Aim struct {
+type Assignment struct {
 	DB     string // UID; "" if the keeper has none
 	Role   cluster.Role
 	Master bool
@@ -97,14 +97,14 @@ type Aim struct {
 	switchover cluster.SwitchoverPhase
 }
 
-// Aim returns what the cluster currently assigns to this keeper.
-func (v View) Aim() Aim {
+// Assignment returns what the cluster currently assigns to this keeper.
+func (v View) Assignment() Assignment {
 	db := v.DB()
 	if db == nil {
-		return Aim{}
+		return Assignment{}
 	}
 
-	a := Aim{DB: db.UID, Role: db.Spec.Role, Master: v.Data.Cluster.Status.Master == db.UID}
+	a := Assignment{DB: db.UID, Role: db.Spec.Role, Master: v.Data.Cluster.Status.Master == db.UID}
 	if v.Switchover != nil && v.Switchover.Master == db.UID {
 		a.switchover = v.Switchover.Phase
 	}
@@ -120,11 +120,11 @@ func (v View) Aim() Aim {
 // setData replaces the cluster data, and reports whether it has newly fenced the proxies.
 func (v *View) setData(data store.Versioned[*cluster.ClusterData], now mono.Time) (fenced bool) {
 	cd := data.Value
-	if data.Revision != v.Revision && RouteCut(cd) {
+	if data.Revision != v.Revision && ProxiesFenced(cd) {
 		fenced = v.Data == nil || v.Data.Proxy == nil || v.Data.Proxy.Generation != cd.Proxy.Generation
 	}
 	if fenced {
-		v.CutAt = now
+		v.FencedAt = now
 	}
 
 	v.Data = cd
@@ -138,7 +138,7 @@ func (v *View) setData(data store.Versioned[*cluster.ClusterData], now mono.Time
 	v.settings = new(cd.Cluster.Spec.Settings())
 	v.ClusterUID = cd.Cluster.UID
 	if self := cd.Keepers[v.KeeperUID]; self != nil && self.Status.BootUUID == v.BootUUID {
-		v.BootSeen = true
+		v.Registered = true
 	}
 	return fenced
 }

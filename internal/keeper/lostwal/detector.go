@@ -128,7 +128,7 @@ func (d *Detector) savePublished(ctx context.Context) error {
 	if pg == nil || pg.ReplayPos == 0 {
 		return nil
 	}
-	if cd := d.opts.Cluster.View().Data; cd != nil && clusterview.RouteCut(cd) {
+	if cd := d.opts.Cluster.View().Data; cd != nil && clusterview.ProxiesFenced(cd) {
 		return nil // an election must not wait for the disk
 	}
 

@@ -44,7 +44,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		m.opts.Publish.Notify()
 
 		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())
-		m.opts.Sampling.Beat(interval + m.opts.Cluster.Turn())
+		m.opts.Sampling.Beat(interval + m.opts.Cluster.MaxIterationTime())
 	}
 }
 
@@ -69,7 +69,7 @@ func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time
 			interval = min(interval, urgentPollInterval)
 		}
 	}
-	if view.TakesOver() && view.Switchover.Stops() {
+	if view.IsSwitchoverTarget() && view.Switchover.Stops() {
 		interval = min(interval, urgentPollInterval)
 	}
 	return interval
@@ -116,7 +116,7 @@ func hasJoiningSyncStandby(db *cluster.DB, r Report) bool {
 // The switchover would otherwise time out (doc/protocol.md W4).
 func (m *Monitor) cancelRecoveryConflicts(ctx context.Context, r Report) {
 	hasBacklog := r.isStandby() && r.Sample.Replayed < r.Sample.Position
-	if !hasBacklog || !m.opts.Cluster.View().TakesOver() {
+	if !hasBacklog || !m.opts.Cluster.View().IsSwitchoverTarget() {
 		return
 	}
 

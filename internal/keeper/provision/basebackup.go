@@ -26,12 +26,12 @@ type backupAttempts struct {
 	begun int
 	// failures is the number of consecutive failures under assignment.
 	failures   int
-	assignment clusterview.Aim
+	assignment clusterview.Assignment
 }
 
 // wait delays a base backup after failures. A new assignment, such as another master or a new address
 // of it, resets the backoff; it also cancels the step that is waiting.
-func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Aim) error {
+func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assignment) error {
 	if b.assignment != assignment {
 		b.assignment, b.failures = assignment, 0
 	}
@@ -47,7 +47,7 @@ func (p *Provisioner) baseBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
 	p.opts.Runner.Apply(reconcile.BaseBackupBegun{})
-	if err := p.backups.wait(ctx, p.opts.Cluster.View().Aim()); err != nil {
+	if err := p.backups.wait(ctx, p.opts.Cluster.View().Assignment()); err != nil {
 		return err
 	}
 	from = p.opts.Credentials.AsReplication(from) // the password may have changed meanwhile

@@ -40,7 +40,7 @@ func (p *Publisher) pong(ctx context.Context, ping cluster.PingRequest) error {
 		revision, err = p.heartbeat.RepublishKeeper(ctx, info, last.Revision)
 		return err
 	})
-	if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcome) {
+	if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcomeUnknown) {
 		// Either a newer info was published, which is an answer too, or an attempt that hung has written this one.
 		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
 		if err != nil || stored.Value == nil || stored.Value.InfoUID != info.InfoUID {

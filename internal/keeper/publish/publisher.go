@@ -35,7 +35,7 @@ type Options struct {
 	Cluster     *clusterview.Reader
 	Store       *store.Client
 	Timeout     time.Duration // of each write, including its retries
-	Vital       *health.Loop  // reports that Run is making progress
+	Liveness    *health.Loop  // reports that Run is making progress
 
 	UID      string // of the keeper
 	BootUUID string
@@ -43,10 +43,10 @@ type Options struct {
 
 	// Info returns the current info, and when PostgreSQL was last sampled for it.
 	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
-	// News is notified by the keeper when the info may have changed.
-	News mono.Signal
-	// Done is notified after each publication by Run.
-	Done mono.Signal
+	// StatusChanged is notified by the keeper when the info may have changed.
+	StatusChanged mono.Signal
+	// Published is notified after each publication by Run.
+	Published mono.Signal
 	// UpToDate is called when a publication has shown that the view's cluster data is current.
 	UpToDate func()
 }
@@ -100,7 +100,7 @@ func (p *Publisher) Last() Publication {
 
 // publishLoop publishes after each significant change, and at least once in each sleepInterval.
 func (p *Publisher) publishLoop(ctx context.Context) {
-	defer p.opts.Vital.Suspend()
+	defer p.opts.Liveness.Suspend()
 
 	var (
 		last   cluster.KeeperInfo
@@ -108,7 +108,7 @@ func (p *Publisher) publishLoop(ctx context.Context) {
 		dueAt  mono.Time
 		delay  time.Duration
 	)
-	for p.opts.News.Wait(ctx, delay, nil) {
+	for p.opts.StatusChanged.Wait(ctx, delay, nil) {
 		view, now := p.opts.Cluster.View(), p.log.Clock()
 		info, sampledAt := p.opts.Info()
 		interval := view.Settings().SleepInterval.Duration
@@ -118,7 +118,7 @@ func (p *Publisher) publishLoop(ctx context.Context) {
 		}
 
 		// An election waits for a sample from after the fencing, even if that is unchanged.
-		awaited := view.CutAt > sentAt && sampledAt >= view.CutAt
+		awaited := view.FencedAt > sentAt && sampledAt >= view.FencedAt
 		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
 			err := p.Publish(ctx)
 			switch {
@@ -130,13 +130,13 @@ func (p *Publisher) publishLoop(ctx context.Context) {
 			default:
 				last = info
 				sentAt, dueAt = now, now.Add(interval)
-				p.opts.Done.Notify()
+				p.opts.Published.Notify()
 				p.log.LogTransition("publish", "", zap.InfoLevel, "publishing again")
 			}
 		}
 
 		delay = max(0, p.log.Clock.Until(dueAt))
-		p.opts.Vital.Beat(delay + p.opts.Cluster.Turn())
+		p.opts.Liveness.Beat(delay + p.opts.Cluster.MaxIterationTime())
 	}
 }
 
@@ -188,7 +188,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 
 		switch err := p.writes.Do(ctx, view.Settings().SleepInterval.Duration, p.write); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
-		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcome):
+		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
 			if err := p.refresh(ctx, view); err != nil {
 				return err
 			}

@@ -35,8 +35,8 @@ func (r *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, ti
 	record := r.store.TimelineRecord(clusterUID, timeline)
 	for {
 		view := r.reader.View()
-		if a := view.Aim(); a.DB != dbUID || !a.Master {
-			return clusterview.ErrNoLongerWanted
+		if a := view.Assignment(); a.DB != dbUID || !a.Master {
+			return clusterview.ErrStepObsolete
 		}
 
 		list, revision, err := r.withCreator(ctx, clusterUID, timeline, dbUID)

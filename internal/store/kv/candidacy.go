@@ -66,7 +66,7 @@ func DeposeFromQueue(ctx context.Context, b Backend, prefix, uid string, leaseOf
 	if err != nil {
 		return fmt.Errorf("depose %s: %w", uid, err)
 	}
-	for _, pair := range snap.KVs {
+	for _, pair := range snap.Pairs {
 		id, err := strconv.ParseInt(strings.TrimPrefix(pair.Key, prefix+"/"), 16, 64)
 		if err != nil || string(pair.Value) != uid {
 			continue
@@ -93,14 +93,14 @@ func (q *QueueCandidacy) Follow(changes <-chan Change) {
 		}
 
 		mine, older := false, false
-		for _, pair := range snap.KVs {
+		for _, pair := range snap.Pairs {
 			mine = mine || (pair.Key == q.session.key && pair.Revision == q.revision)
 			older = older || (pair.Leased && pair.Revision < q.revision)
 		}
 
 		switch {
 		case !mine:
-			q.session.Lose()
+			q.session.MarkLost()
 			return
 		case !older && !elected:
 			elected = true

@@ -18,9 +18,9 @@ var ErrConflict = errors.New("the store changed since it was read")
 // ErrLeaseLost reports that a lease has ended. Its keys are deleted, or will be.
 var ErrLeaseLost = errors.New("lease lost")
 
-// ErrOutcome reports that a write was repeated after a lost response and then failed, possibly because the first
+// ErrOutcomeUnknown reports that a write was repeated after a lost response and then failed, possibly because the first
 // attempt had succeeded. The caller reads to find out.
-var ErrOutcome = errors.New("a response was lost, so it is unknown whether the write has happened")
+var ErrOutcomeUnknown = errors.New("a response was lost, so it is unknown whether the write has happened")
 
 // A Pair is a key with its value. Revision is the key's modification revision: it increases with every write of the
 // key, and is never reused unless the store is restored.
@@ -33,7 +33,7 @@ type Pair struct {
 
 // A Snapshot is all keys below a prefix at one moment, sorted by key.
 type Snapshot struct {
-	KVs []Pair
+	Pairs []Pair
 	// Revision is that of the store. It increases from one snapshot of a prefix to the next.
 	Revision int64
 }
@@ -125,9 +125,9 @@ type Backend interface {
 	Close() error
 }
 
-// NoAnswerError is the error of a request that the store did not answer within its
+// TimeoutError is the error of a request that the store did not answer within its
 // timeout. It unwraps to context.DeadlineExceeded.
-type NoAnswerError struct{ Text string }
+type TimeoutError struct{ Text string }
 
-func (e *NoAnswerError) Error() string { return e.Text }
-func (e *NoAnswerError) Unwrap() error { return context.DeadlineExceeded }
+func (e *TimeoutError) Error() string { return e.Text }
+func (e *TimeoutError) Unwrap() error { return context.DeadlineExceeded }

@@ -38,5 +38,5 @@ func (m *Mirror) Get(key string) (Pair, bool) {
 
 // Snapshot returns what the mirror holds.
 func (m *Mirror) Snapshot() Snapshot {
-	return Snapshot{KVs: sortedKVs(m.kvs), Revision: m.revision}
+	return Snapshot{Pairs: sortedKVs(m.kvs), Revision: m.revision}
 }

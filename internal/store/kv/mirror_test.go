@@ -22,19 +22,19 @@ func TestMirror(t *testing.T) {
 		{"puts and deletes", []kv.Change{
 			{Reset: true, Puts: []kv.Pair{pair("b", "1", 1), pair("a", "1", 2)}, Revision: 2},
 			{Puts: []kv.Pair{pair("c", "1", 3)}, Deletes: []string{"b"}, Revision: 3},
-		}, kv.Snapshot{KVs: []kv.Pair{pair("a", "1", 2), pair("c", "1", 3)}, Revision: 3}},
+		}, kv.Snapshot{Pairs: []kv.Pair{pair("a", "1", 2), pair("c", "1", 3)}, Revision: 3}},
 		{"a reset forgets", []kv.Change{
 			{Reset: true, Puts: []kv.Pair{pair("a", "1", 1)}, Revision: 1},
 			{Reset: true, Puts: []kv.Pair{pair("b", "1", 5)}, Revision: 5},
-		}, kv.Snapshot{KVs: []kv.Pair{pair("b", "1", 5)}, Revision: 5}},
+		}, kv.Snapshot{Pairs: []kv.Pair{pair("b", "1", 5)}, Revision: 5}},
 		{"an older change is dropped", []kv.Change{
 			{Reset: true, Puts: []kv.Pair{pair("a", "2", 5)}, Revision: 5},
 			{Puts: []kv.Pair{pair("a", "1", 4)}, Revision: 4},
-		}, kv.Snapshot{KVs: []kv.Pair{pair("a", "2", 5)}, Revision: 5}},
+		}, kv.Snapshot{Pairs: []kv.Pair{pair("a", "2", 5)}, Revision: 5}},
 		{"a reset of a restored store is believed", []kv.Change{
 			{Reset: true, Puts: []kv.Pair{pair("a", "2", 5)}, Revision: 5},
 			{Reset: true, Puts: []kv.Pair{pair("a", "1", 2)}, Revision: 2},
-		}, kv.Snapshot{KVs: []kv.Pair{pair("a", "1", 2)}, Revision: 2}},
+		}, kv.Snapshot{Pairs: []kv.Pair{pair("a", "1", 2)}, Revision: 2}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -16,8 +16,8 @@ type Session struct {
 // NewSession returns the session of the candidate whose key is bound to lease.
 func NewSession(lease Lease, key string) *Session { return &Session{Lease: lease, key: key} }
 
-// Lose marks the session as lost because its key is gone.
-func (s *Session) Lose() { s.keyGone.Store(true) }
+// MarkLost marks the session as lost because its key is gone.
+func (s *Session) MarkLost() { s.keyGone.Store(true) }
 
 // Renew implements Lease.
 func (s *Session) Renew(ctx context.Context) error {

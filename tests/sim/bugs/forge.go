@@ -33,7 +33,7 @@ func (f forgedStore) Get(ctx context.Context, key string) (*kv.Pair, error) {
 
 func (f forgedStore) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
 	snapshot, err := f.Backend.List(ctx, prefix)
-	snapshot.KVs = f.forge(snapshot.KVs)
+	snapshot.Pairs = f.forge(snapshot.Pairs)
 	return snapshot, err
 }
 
@@ -43,7 +43,7 @@ func (f forgedStore) Watch(ctx context.Context, prefix string) <-chan kv.Change 
 	return mapChanges(f.Backend.Watch(ctx, prefix), func(change kv.Change) kv.Change {
 		mirror.Apply(change)
 		snapshot := mirror.Snapshot()
-		return kv.Change{Reset: true, Puts: f.forge(snapshot.KVs), Revision: snapshot.Revision}
+		return kv.Change{Reset: true, Puts: f.forge(snapshot.Pairs), Revision: snapshot.Revision}
 	})
 }
 

@@ -87,7 +87,7 @@ func (s *Store) State() *store.State { return s.Client.Decode(s.Server.Dump()) }
 
 // Decisions returns the recorded decisions that the store holds now.
 func (s *Store) Decisions() cluster.RecordedDecisions {
-	for _, pair := range s.Server.Dump().KVs {
+	for _, pair := range s.Server.Dump().Pairs {
 		if decisions := Decode[cluster.RecordedDecisions](pair, s.Keys.ExtKey(store.ExtDecisions)); decisions != nil {
 			return *decisions
 		}
@@ -98,7 +98,7 @@ func (s *Store) Decisions() cluster.RecordedDecisions {
 // Leader returns the UID of the leading sentinel, or "" if there is none.
 func (s *Store) Leader() string {
 	var oldest kv.Pair
-	for _, pair := range s.Server.Dump().KVs {
+	for _, pair := range s.Server.Dump().Pairs {
 		isCandidate := strings.HasPrefix(pair.Key, s.Keys.ElectionKey()+"/")
 		if isCandidate && (oldest.Key == "" || pair.Revision < oldest.Revision) {
 			oldest = pair

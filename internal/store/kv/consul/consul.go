@@ -92,7 +92,7 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 		return err
 	})
 	if lost && errors.As(err, new(*refusal)) {
-		return 0, fmt.Errorf("consul: %s: %w", what, kv.ErrOutcome)
+		return 0, fmt.Errorf("consul: %s: %w", what, kv.ErrOutcomeUnknown)
 	}
 	return revision, err
 }
@@ -205,7 +205,7 @@ func toPair(p *api.KVPair) kv.Pair {
 func toSnapshot(pairs api.KVPairs, meta *api.QueryMeta) kv.Snapshot {
 	snap := kv.Snapshot{Revision: int64(meta.LastIndex)}
 	for _, p := range pairs {
-		snap.KVs = append(snap.KVs, toPair(p))
+		snap.Pairs = append(snap.Pairs, toPair(p))
 	}
 	return snap
 }

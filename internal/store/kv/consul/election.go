@@ -97,14 +97,14 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 		mine := pair != nil && pair.Session == c.lease.id
 		switch {
 		case held && !mine:
-			c.session.Lose()
+			c.session.MarkLost()
 			return
 		case mine && !held:
 			held = true
 			close(c.elected)
 		case !mine && (pair == nil || pair.Session == ""):
 			if _, err := c.lockKey(ctx); errors.Is(err, kv.ErrLeaseLost) {
-				c.session.Lose()
+				c.session.MarkLost()
 				return
 			}
 			index = 0 // read the holder at once

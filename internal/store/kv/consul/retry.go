@@ -127,7 +127,7 @@ func (b *Backend) timeoutError(what string, after time.Duration, cause error) er
 
 	const format = "consul %s does not answer within %s%s; check --store-endpoints and that Consul has a leader (%s)"
 	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
-	return &kv.NoAnswerError{Text: fmt.Sprintf(format, b.endpoint, after, text, what)}
+	return &kv.TimeoutError{Text: fmt.Sprintf(format, b.endpoint, after, text, what)}
 }
 
 // shortReason returns the cause without the URL of the request.

@@ -35,11 +35,11 @@ func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Chan
 
 	for reset := true; ; {
 		known := map[string]int64{}
-		for _, pair := range snap.KVs {
+		for _, pair := range snap.Pairs {
 			known[pair.Key] = pair.Revision
 		}
 		if reset {
-			kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.KVs, Revision: snap.Revision})
+			kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.Pairs, Revision: snap.Revision})
 		}
 
 		var next kv.Snapshot
@@ -62,7 +62,7 @@ func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Chan
 // changeSince returns the change from known, the revisions by key, to snap.
 func changeSince(known map[string]int64, snap kv.Snapshot) kv.Change {
 	ch := kv.Change{Revision: snap.Revision}
-	for _, pair := range snap.KVs {
+	for _, pair := range snap.Pairs {
 		if known[pair.Key] != pair.Revision {
 			ch.Puts = append(ch.Puts, pair)
 		}

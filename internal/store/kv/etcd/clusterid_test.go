@@ -214,7 +214,7 @@ func TestRepeatedWriteToRestoredClusterHasUnknownOutcome(t *testing.T) {
 	b := openMembers(t, 10*time.Second, restored, restored)
 	b.identity = identity{cluster: 1, heard: time.Now(), voted: time.Now().Add(-minVoteInterval)}
 	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "k"}}, []kv.Op{{Key: "k", Value: []byte("v")}})
-	if !errors.Is(err, kv.ErrOutcome) {
-		t.Errorf("Commit: %v after %d attempts, want %v", err, restored.writes.Load(), kv.ErrOutcome)
+	if !errors.Is(err, kv.ErrOutcomeUnknown) {
+		t.Errorf("Commit: %v after %d attempts, want %v", err, restored.writes.Load(), kv.ErrOutcomeUnknown)
 	}
 }

@@ -52,7 +52,7 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 //
 // A commit whose response is lost is repeated on the next endpoint. That is safe: with a condition on a key that it
 // writes it can't be applied twice, and without one it writes the same values again. A conflict or a lost lease may
-// then be the effect of the first attempt, so it is reported as ErrOutcome.
+// then be the effect of the first attempt, so it is reported as ErrOutcomeUnknown.
 func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	what := "commit"
 	if len(ops) > 0 {
@@ -89,7 +89,7 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 	conflict := err == nil && !resp.Succeeded
 	switch {
 	case lost && (leaseLost || conflict):
-		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrOutcome)
+		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrOutcomeUnknown)
 	case leaseLost:
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrLeaseLost)
 	case err != nil:
@@ -186,7 +186,7 @@ func toPair(pair *mvccpb.KeyValue) kv.Pair {
 func toSnapshot(resp *clientv3.GetResponse) kv.Snapshot {
 	snap := kv.Snapshot{Revision: resp.Header.Revision}
 	for _, pair := range resp.Kvs {
-		snap.KVs = append(snap.KVs, toPair(pair))
+		snap.Pairs = append(snap.Pairs, toPair(pair))
 	}
 	return snap
 }

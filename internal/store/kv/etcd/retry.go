@@ -186,7 +186,7 @@ func withAdvice(err error) error {
 func (b *Backend) timeoutError(what string, after time.Duration, cause error) error {
 	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
 	advice := cmp.Or(tlsAdvice(cause), "--store-endpoints and that etcd has a quorum")
-	return &kv.NoAnswerError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
+	return &kv.TimeoutError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
 		strings.Join(b.endpoints, ","), after, dialReason(cause), advice, what)}
 }
 

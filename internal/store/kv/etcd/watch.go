@@ -78,7 +78,7 @@ func (b *Backend) streamChanges(
 	if err != nil {
 		return err
 	}
-	kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.KVs, Revision: snap.Revision})
+	kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.Pairs, Revision: snap.Revision})
 
 	last := snap.Revision
 	responses, errs := receiveResponses(ctx, stream)

@@ -301,7 +301,7 @@ func (c *client) timeoutError(r request, after time.Duration, cause error) error
 		reason = ": " + cause.Error()
 	}
 	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
-	return &kv.NoAnswerError{
+	return &kv.TimeoutError{
 		Text: fmt.Sprintf("the Kubernetes API server %s does not answer within %s%s (%s)", c.server, after, reason, r),
 	}
 }

@@ -132,7 +132,7 @@ func lostAnswerIsNoConflict(t *testing.T, n *namespace) {
 	lose.Store(true)
 	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "t/k", Revision: revision}},
 		[]kv.Op{{Key: "t/k", Value: []byte("2")}})
-	kvtest.WantErr(t, "Commit", err, kv.ErrOutcome)
+	kvtest.WantErr(t, "Commit", err, kv.ErrOutcomeUnknown)
 	kvtest.WantValue(t, b, "t/k", "2")
 }
 

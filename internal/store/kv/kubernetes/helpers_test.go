@@ -32,7 +32,7 @@ func must[T any](v T, err error) func(*testing.T) T {
 
 func list(t *testing.T, b kv.Backend) []kv.Pair {
 	t.Helper()
-	return must(b.List(t.Context(), "t/"))(t).KVs
+	return must(b.List(t.Context(), "t/"))(t).Pairs
 }
 
 func tryPut(t *testing.T, b kv.Backend, key, value string) error {

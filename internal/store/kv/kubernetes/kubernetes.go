@@ -54,7 +54,7 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 	if err != nil {
 		return kv.Snapshot{}, err
 	}
-	return kv.Snapshot{KVs: s.keysBelow(b.root, prefix), Revision: s.revision}, nil
+	return kv.Snapshot{Pairs: s.keysBelow(b.root, prefix), Revision: s.revision}, nil
 }
 
 func (b *Backend) readPrefix(ctx context.Context, prefix string) (*snapshot, error) {
@@ -122,7 +122,7 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 	})
 	refused := errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrLeaseLost)
 	if lost && refused {
-		return 0, fmt.Errorf("kubernetes: patch configmaps %s: %w", b.name, kv.ErrOutcome)
+		return 0, fmt.Errorf("kubernetes: patch configmaps %s: %w", b.name, kv.ErrOutcomeUnknown)
 	}
 	if err != nil {
 		return 0, err

@@ -16,7 +16,7 @@ func electionOrder(t *testing.T, b kv.Backend) {
 	if IsElected(c) {
 		t.Error("two leaders")
 	}
-	keys := listKeys(t, b, "t/e").KVs
+	keys := listKeys(t, b, "t/e").Pairs
 	if len(keys) == 0 {
 		t.Error("the election has no key")
 	}
@@ -97,7 +97,7 @@ func electionSkip(t *testing.T, b kv.Backend) {
 func electionKeyGone(t *testing.T, b kv.Backend) {
 	a := campaign(t, b, "a")
 	awaitElected(t, a)
-	for _, pair := range listKeys(t, b, "t/e").KVs {
+	for _, pair := range listKeys(t, b, "t/e").Pairs {
 		del(t, b, pair.Key)
 	}
 	Eventually(t, "the session counts as lost", func() bool {

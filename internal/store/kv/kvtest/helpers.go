@@ -146,7 +146,7 @@ func wantLeader(t *testing.T, b kv.Backend, want string) {
 func wantKeys(t *testing.T, snap kv.Snapshot, want ...string) {
 	t.Helper()
 	var got []string
-	for _, pair := range snap.KVs {
+	for _, pair := range snap.Pairs {
 		got = append(got, pair.Key+"="+string(pair.Value))
 	}
 	if !slices.Equal(got, want) {

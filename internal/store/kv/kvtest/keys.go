@@ -13,7 +13,7 @@ func missing(t *testing.T, b kv.Backend) {
 	if pair := Get(t, b, "t/none"); pair != nil {
 		t.Errorf("Get(t/none) = %+v, want nil", pair)
 	}
-	if snap := listKeys(t, b, "t/none/"); len(snap.KVs) != 0 {
+	if snap := listKeys(t, b, "t/none/"); len(snap.Pairs) != 0 {
 		t.Errorf("List(t/none/) = %+v, want nothing", snap)
 	}
 }
@@ -106,7 +106,7 @@ func mixedCommit(t *testing.T, b kv.Backend) {
 	}
 	snap := listKeys(t, b, "t/")
 	wantKeys(t, snap, "t/new=1", "t/other=2")
-	for _, pair := range snap.KVs {
+	for _, pair := range snap.Pairs {
 		if pair.Revision != rev {
 			t.Errorf("%s has revision %d, want the commit's %d", pair.Key, pair.Revision, rev)
 		}

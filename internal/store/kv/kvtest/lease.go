@@ -13,7 +13,7 @@ func leaseExpires(t *testing.T, b kv.Backend) {
 	putWithLease(t, b, l, "t/b", "1")
 	Put(t, b, "t/c", "1")
 	wantKeys(t, listKeys(t, b, "t/"), "t/a=1", "t/b=1", "t/c=1")
-	Eventually(t, "the leased keys are deleted", func() bool { return len(listKeys(t, b, "t/").KVs) == 1 })
+	Eventually(t, "the leased keys are deleted", func() bool { return len(listKeys(t, b, "t/").Pairs) == 1 })
 	WantErr(t, "Renew of an ended lease", l.Renew(t.Context()), kv.ErrLeaseLost)
 	if err := l.Revoke(t.Context()); err != nil {
 		t.Errorf("Revoke of an ended lease = %v, want nil", err)

@@ -17,7 +17,7 @@ func watchReset(t *testing.T, b kv.Backend) {
 	if !ch.Reset || len(ch.Deletes) != 0 {
 		t.Errorf("first change = %+v, want a reset", ch)
 	}
-	wantKeys(t, kv.Snapshot{KVs: ch.Puts}, "t/w/a=2", "t/w/b=1")
+	wantKeys(t, kv.Snapshot{Pairs: ch.Puts}, "t/w/a=2", "t/w/b=1")
 	if snap := listKeys(t, b, "t/w/"); snap.Revision < ch.Revision || ch.Revision == 0 {
 		t.Errorf("reset has revision %d, a later list %d", ch.Revision, snap.Revision)
 	}
@@ -74,7 +74,7 @@ func watchAtomic(t *testing.T, b kv.Backend) {
 		t.Fatal(err)
 	}
 	ch := next(t, w)
-	wantKeys(t, kv.Snapshot{KVs: ch.Puts}, "t/w/a=1", "t/w/c=1")
+	wantKeys(t, kv.Snapshot{Pairs: ch.Puts}, "t/w/a=1", "t/w/c=1")
 	if ch.Reset || ch.Revision != rev || !slices.Equal(ch.Deletes, []string{"t/w/old"}) {
 		t.Errorf("change = %+v, want t/w/old deleted at %d", ch, rev)
 	}
@@ -104,7 +104,7 @@ func watchSiblings(t *testing.T, b kv.Backend) {
 	Put(t, b, "t/w0/k", "1")
 	Put(t, b, "t/w/k", "1")
 	ch := next(t, w)
-	wantKeys(t, kv.Snapshot{KVs: ch.Puts}, "t/w/k=1")
+	wantKeys(t, kv.Snapshot{Pairs: ch.Puts}, "t/w/k=1")
 }
 
 func watchSlow(t *testing.T, b kv.Backend) {

@@ -29,7 +29,7 @@ func (c *Client) Leader(ctx context.Context, prefix string) (string, error) {
 
 	// The oldest key with a lease wins, or else the oldest key.
 	var leader kv.Pair
-	for _, pair := range snap.KVs {
+	for _, pair := range snap.Pairs {
 		precedes := pair.Revision < leader.Revision
 		if pair.Leased != leader.Leased {
 			precedes = pair.Leased

@@ -98,10 +98,10 @@ func (s *Server) snapshot(prefix string) kv.Snapshot {
 	snap := kv.Snapshot{Revision: s.revision}
 	for key, e := range s.kvs {
 		if strings.HasPrefix(key, prefix) {
-			snap.KVs = append(snap.KVs, e.pair(key))
+			snap.Pairs = append(snap.Pairs, e.pair(key))
 		}
 	}
-	slices.SortFunc(snap.KVs, func(a, b kv.Pair) int { return cmp.Compare(a.Key, b.Key) })
+	slices.SortFunc(snap.Pairs, func(a, b kv.Pair) int { return cmp.Compare(a.Key, b.Key) })
 	return snap
 }
 
@@ -262,7 +262,7 @@ func (s *Server) addWatcher(prefix string) *watcher {
 	s.endExpiredLeases()
 	snap := s.snapshot(prefix)
 	w := &watcher{prefix: prefix, hasPending: make(chan struct{}, 1)}
-	w.addPending(kv.Change{Reset: true, Puts: snap.KVs, Revision: snap.Revision})
+	w.addPending(kv.Change{Reset: true, Puts: snap.Pairs, Revision: snap.Revision})
 	s.watchers = append(s.watchers, w)
 	return w
 }
