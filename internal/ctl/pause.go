@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -89,7 +88,7 @@ func (o *pauseOptions) pause(e *env) error {
 }
 
 func checkPausable(st *store.State) error {
-	if reason := plan.WhyNotPaused(sentinel.View(st), st.Sentinels); reason != "" {
+	if reason := plan.WhyNotPausable(st.View, st.Sentinels); reason != "" {
 		return errors.New("not paused: " + cluster.Printable(reason))
 	}
 	return nil

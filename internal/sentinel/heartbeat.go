@@ -3,12 +3,10 @@ package sentinel
 import (
 	"context"
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
-	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -44,7 +42,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 	if written {
 		s.pingBackoff.Reset() // the store accepts writes, so a ping would succeed too
 		s.checkStoreRecovered()
-		s.mem = plan.WriteSucceeded(s.mem, s.settings, time.Duration(sent))
+		s.evidence.RecordWrite(s.settings, sent)
 	}
 }
 
@@ -102,5 +100,5 @@ func (s *Sentinel) writeDueAt() mono.Time {
 	if !s.session.leads() {
 		return s.heartbeat.dueAt
 	}
-	return max(mono.Time(s.mem.WriteDue(s.settings)), s.heartbeat.retryAt)
+	return max(s.evidence.WriteDue(s.settings), s.heartbeat.retryAt)
 }

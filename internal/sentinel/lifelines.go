@@ -3,13 +3,12 @@ package sentinel
 import (
 	"context"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/lifeline"
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/store"
 )
 
@@ -86,9 +85,7 @@ func (s *Sentinel) handleLifeline(ctx context.Context, e lifeline.Event) {
 		return
 	}
 
-	var isProxy bool
-	s.mem, isProxy = plan.Exited(s.mem, e.UID)
-	if isProxy {
+	if isProxy := s.evidence.RecordExit(e.UID); isProxy {
 		s.log.Info("proxy has exited", zap.String("proxy", e.UID))
 		return
 	}
@@ -102,13 +99,13 @@ func (s *Sentinel) handleLifeline(ctx context.Context, e lifeline.Event) {
 
 // recordContainer records the state of a keeper's container.
 func (s *Sentinel) recordContainer(keeper string, e lifeline.Event) {
-	state := plan.ContainerRuns
+	state := detector.ContainerRunning
 	switch e.State {
 	case lifeline.Closed:
-		state = plan.ContainerSuspected
+		state = detector.ContainerSuspected
 	case lifeline.Exited:
-		state = plan.ContainerEnded
+		state = detector.ContainerEnded
 		s.log.Info("the container of a keeper has ended", zap.String("keeper", keeper))
 	}
-	s.mem = plan.ContainerIs(s.mem, keeper, e.UID, state, time.Duration(s.opts.Clock()))
+	s.evidence.RecordContainer(keeper, e.UID, state, s.opts.Clock())
 }

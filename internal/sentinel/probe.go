@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/sentinel/plan"
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/store"
 )
 
@@ -16,7 +16,7 @@ import (
 const dialTimeout = 200 * time.Millisecond
 
 // probe carries out the probe of a decision, which may be nil, and records the results for the next decision.
-func (s *Sentinel) probe(ctx context.Context, probe *plan.Probe, dataRevision int64) {
+func (s *Sentinel) probe(ctx context.Context, probe *detector.ProbeRequest, dataRevision int64) {
 	if probe == nil {
 		return
 	}
@@ -39,7 +39,7 @@ func (s *Sentinel) probe(ctx context.Context, probe *plan.Probe, dataRevision in
 	s.reconcileAt = s.opts.Clock()
 }
 
-func (s *Sentinel) ping(ctx context.Context, probe plan.Probe, dataRevision int64) error {
+func (s *Sentinel) ping(ctx context.Context, probe detector.ProbeRequest, dataRevision int64) error {
 	ping := *probe.Ping
 	ping.Nonce = s.opts.NewUID()
 
@@ -51,7 +51,7 @@ func (s *Sentinel) ping(ctx context.Context, probe plan.Probe, dataRevision int6
 		return err
 	}
 
-	s.mem = plan.PingWritten(s.mem, probe, time.Duration(s.opts.Clock()))
+	s.evidence.RecordPing(probe, s.opts.Clock())
 	s.recordLatency(sent)
 	return nil
 }
@@ -81,5 +81,5 @@ func (s *Sentinel) dialMaster(ctx context.Context, address string) {
 	if !refused {
 		s.log.Info("the suspected master may be alive", zap.String("address", address), zap.NamedError("dial", err))
 	}
-	s.mem = plan.Dialled(s.mem, refused, time.Duration(s.opts.Clock()))
+	s.evidence.RecordDial(refused, s.opts.Clock())
 }

@@ -127,27 +127,28 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 		s.log.Debug("ignoring an undecodable key", zap.String("key", key), zap.Error(st.Undecodable[key]))
 	}
 	s.metrics.recordPaused(st.Pause != nil)
-	s.mem = plan.Observe(s.mem, View(st), time.Duration(s.opts.Clock()), linearizable)
+	s.evidence.Observe(st.View, s.opts.Clock(), linearizable)
 	return true
 }
 
 func (s *Sentinel) decide(st *store.State, now mono.Time, readLatency time.Duration) (plan.Decision, *plan.Recording) {
 	d, recording := plan.NextRecorded(plan.Input{
-		View:         View(st),
-		Moment:       plan.Moment{Now: time.Duration(now), Wall: s.opts.Wall()},
+		View:         st.View,
+		Now:          now,
+		Wall:         s.opts.Wall(),
 		StoreTimeout: s.opts.StoreTimeout,
 		NewLeader:    s.session.role == newLeader,
-		ReadTook:     readLatency,
+		ReadLatency:  readLatency,
 		NewUID:       s.opts.NewUID,
 		Pick:         s.opts.Pick,
-	}, s.mem)
-	return d.Usable(), recording
+	}, s.evidence)
+	return d.Validated(), recording
 }
 
 // commit writes a decision that is based on st, and reports its events once they are true.
 func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
 	entries := historyEntries(st.Data, d.Events, s.opts.UID, recording.Input.Wall)
-	decision := store.Decision{Data: d.Data, Records: recordsAfter(st.Records, d), History: nextHistory(st, entries)}
+	decision := store.Decision{Data: d.Data, Records: d.Records, History: nextHistory(st, entries)}
 	err := s.writeOnce(ctx, func(ctx context.Context) error { return s.session.candidate.Commit(ctx, st, decision) })
 	if err != nil {
 		s.reporter.commitFailed(d.Waiting, s.settings)
@@ -155,8 +156,8 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision,
 	}
 
 	s.session.role = leader
-	if d.Death {
-		s.mem = plan.DeathRecorded(s.mem)
+	if d.DeathConfirmed {
+		s.evidence.RecordDeath()
 	}
 
 	s.reporter.events(d.Events)
@@ -177,7 +178,7 @@ func (s *Sentinel) recordWaiting(d plan.Decision) {
 		s.heartbeat.dueAt = s.opts.Clock() // for "stolonctl status"
 	}
 	if d.Wake != 0 {
-		s.reconcileAt = min(s.reconcileAt, mono.Time(d.Wake))
+		s.reconcileAt = min(s.reconcileAt, d.Wake)
 	}
 }
 

@@ -186,17 +186,17 @@ func TestWatchOlderThanLastReadIsNotObserved(t *testing.T) {
 		s.session.role = follower
 		synctest.Wait()
 		s.watcher.Drain()
-		initial := s.mem
+		initial := s.evidence
 
 		s.newestRead = f.state().Newest + 1
 		s.reconcile(t.Context(), false)
-		if !reflect.DeepEqual(s.mem, initial) {
-			t.Errorf("a stale watch was observed: %+v", s.mem)
+		if !reflect.DeepEqual(s.evidence, initial) {
+			t.Errorf("a stale watch was observed: %+v", s.evidence)
 		}
 
 		s.newestRead = 0
 		s.reconcile(t.Context(), false)
-		if reflect.DeepEqual(s.mem, initial) {
+		if reflect.DeepEqual(s.evidence, initial) {
 			t.Error("a current watch was not observed")
 		}
 	})

@@ -81,7 +81,7 @@ func UnpackRecording(d cluster.RecordedDecision) (*plan.Recording, error) {
 // Replay repeats a recorded decision and returns the differences. Texts with a secret can't
 // be compared, because the recording lacks the secret.
 func Replay(r *plan.Recording) []cluster.Difference {
-	return slices.DeleteFunc(cluster.Diff(r.Outcome, r.Again()), func(d cluster.Difference) bool {
+	return slices.DeleteFunc(cluster.Diff(r.Outcome, r.Replay()), func(d cluster.Difference) bool {
 		return slices.ContainsFunc(d.Removed, func(v string) bool { return strings.Contains(v, redact.Placeholder) })
 	})
 }

@@ -66,7 +66,7 @@ func TestStoredRecordingHasNoSecretsAndReplays(t *testing.T) {
 		if text := string(store.Encode(unpacked)); strings.Contains(text, "hunter2") || !strings.Contains(text, "4MB") {
 			t.Errorf("stored %s, want work_mem but no secret", text)
 		}
-		if got, want := unpacked.Outcome.Did, recording.Outcome.Did; !slices.Equal(got, want) {
+		if got, want := unpacked.Outcome.Events, recording.Outcome.Events; !slices.Equal(got, want) {
 			t.Errorf("stored outcome = %q, want %q", got, want)
 		}
 		if differences := Replay(unpacked); len(differences) > 0 {
@@ -75,7 +75,7 @@ func TestStoredRecordingHasNoSecretsAndReplays(t *testing.T) {
 
 		unpacked.Input.Data.Keepers["k"].Status.Healthy = false
 		unpacked.Input.StoreTimeout = 0
-		unpacked.Outcome.Did = nil
+		unpacked.Outcome.Events = nil
 		if differences := Replay(unpacked); len(differences) == 0 {
 			t.Error("Replay() of a modified recording found no difference")
 		}

@@ -17,6 +17,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/lifeline"
 	"stolon/internal/mono"
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -49,7 +50,7 @@ type Sentinel struct {
 	lifelines *lifelines
 
 	// mem has the observations from which package plan detects failures.
-	mem         plan.Memory
+	evidence    detector.State
 	reconcileAt mono.Time
 	// Each kind of store call has its own backoff, because reads may succeed while writes fail.
 	reconcileBackoff, pingBackoff mono.Backoff
@@ -200,7 +201,7 @@ func (s *Sentinel) writeOnce(ctx context.Context, f func(context.Context) error)
 // recordLatency records and returns the latency of a store call that has just returned.
 func (s *Sentinel) recordLatency(sent mono.Time) time.Duration {
 	now := s.opts.Clock()
-	s.mem = plan.StoreCallTook(s.mem, now.Sub(sent), time.Duration(now))
+	s.evidence.RecordStoreCall(now.Sub(sent), now)
 	return now.Sub(sent)
 }
 

@@ -6,7 +6,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/sentinel/plan"
 	"stolon/internal/status"
 )
 
@@ -29,7 +28,7 @@ func newFixture() *fixture {
 	}
 	s := &fixture{
 		Input: status.Input{
-			View:         plan.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
+			View:         cluster.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
 			ClusterName:  "prod",
 			Sentinels:    map[string]cluster.SentinelInfo{},
 			Leader:       "db1-5a1c07de",

@@ -32,10 +32,10 @@ func (b *builder) forecast() Failover {
 		}
 	}
 
-	in := plan.Input{View: b.View, Moment: plan.Moment{Wall: b.Now}, StoreTimeout: b.StoreTimeout}
+	in := plan.Input{View: b.View, Wall: b.Now, StoreTimeout: b.StoreTimeout}
 	absent := absentProcesses(b.report)
-	ifKilled := plan.Foresee(in, absent, plan.Killed)
-	ifSilent := plan.Foresee(in, absent, plan.Silence)
+	ifKilled := plan.SimulateFailover(in, absent, plan.Crash)
+	ifSilent := plan.SimulateFailover(in, absent, plan.Partition)
 
 	f := Failover{Synchronous: b.master.Spec.SynchronousReplication, Why: ifKilled.Why}
 	if ifKilled.Keeper != "" {

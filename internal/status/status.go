@@ -13,12 +13,11 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel/plan"
 )
 
 // Input is what a Report is built from.
 type Input struct {
-	plan.View // Data must not be nil
+	cluster.View // Data must not be nil
 
 	ClusterName string
 	Sentinels   map[string]cluster.SentinelInfo

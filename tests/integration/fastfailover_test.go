@@ -71,7 +71,7 @@ func mustReplayDecision(t *testing.T, c *harness.Cluster) {
 	}
 	for _, r := range recordings {
 		if differs := sentinel.Replay(r); len(differs) > 0 {
-			t.Errorf("%q would be decided otherwise now: %v", r.Outcome.Did, differs)
+			t.Errorf("%q would be decided otherwise now: %v", r.Outcome.Events, differs)
 		}
 	}
 }

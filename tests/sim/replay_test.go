@@ -30,7 +30,7 @@ func TestRecordedDecisionsReplay(t *testing.T) {
 	}
 
 	for _, r := range readRecordings(t, file) {
-		t.Logf("%s: %q", r.Input.Wall.Format("2006-01-02 15:04:05.000"), r.Outcome.Did)
+		t.Logf("%s: %q", r.Input.Wall.Format("2006-01-02 15:04:05.000"), r.Outcome.Events)
 		for _, d := range sentinel.Replay(r) {
 			t.Errorf("%s: got %v, recorded %v", d.Path, d.Added, d.Removed)
 		}
@@ -68,7 +68,7 @@ func updateOutcomes(t *testing.T, file string) {
 
 	recordings := readRecordings(t, file)
 	for _, r := range recordings {
-		r.Outcome = r.Again()
+		r.Outcome = r.Replay()
 	}
 	write(recordings)
 	write(readRecordings(t, file)) // an export has been decoded once, which normalizes it

@@ -7,17 +7,15 @@ import (
 	"stolon/internal/sentinel/plan/plantest"
 )
 
-// The work of a decision grows with the keepers, not with their square: seen by
-// the bytes it allocates, which other work on the machine doesn't change. What
-// it takes is printed by
-//
-//	go run ./tests/bench/decide
-func TestADecisionIsLinearInTheKeepers(t *testing.T) {
-	each := func(keepers int) uint64 {
-		c, err := plantest.AtRest(keepers)
+// The cost of a decision is measured in allocated bytes, which don't depend on the machine's load.
+// "go run ./tests/bench/decide" measures its duration.
+func TestDecisionCostIsLinearInKeepers(t *testing.T) {
+	bytesPerKeeper := func(keepers int) uint64 {
+		c, err := plantest.Idle(keepers)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		const runs = 5
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -27,7 +25,8 @@ func TestADecisionIsLinearInTheKeepers(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return (after.TotalAlloc - before.TotalAlloc) / uint64(runs*keepers)
 	}
-	if few, many := each(30), each(300); many > few*3/2 {
+
+	if few, many := bytesPerKeeper(30), bytesPerKeeper(300); many > few*3/2 {
 		t.Errorf("a decision allocates %d bytes per keeper for 30 keepers and %d for 300", few, many)
 	}
 }

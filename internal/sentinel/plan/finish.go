@@ -8,172 +8,229 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/sentinel/election"
 )
 
-// copySpec copies the cluster's settings to the spec of each DB.
-func (p *pass) copySpec() {
-	for _, uid := range cluster.SortedKeys(p.cd.DBs) {
-		db := p.cd.DBs[uid]
-		s := db.Spec
-		s.RequestTimeout = p.settings.RequestTimeout
-		s.MaxStandbys = p.settings.MaxStandbys
-		s.UsePgrewind = p.settings.UsePgrewind
-		s.PGParameters = p.settings.PGParameters
-		s.PGHBA = p.settings.PGHBA
-		s.AdditionalWalSenders = p.settings.AdditionalWalSenders
-		s.AdditionalReplicationSlots = nil
-		if isMasterType(db) {
-			s.AdditionalReplicationSlots = p.settings.AdditionalMasterReplicationSlots
+// maxHealthyTimeAge limits the age of a healthy keeper's recorded LastHealthyTime.
+const maxHealthyTimeAge = 10 * time.Minute
+
+// finish updates everything that is derived from the steps' changes, and returns the decision.
+func finish(d *draft) Decision {
+	copySettings(d)
+	updateFollowers(d.data)
+	bumpGenerations(d)
+	dropObsoleteMarks(d)
+	updateElectionRecord(d)
+	updateLastRoute(d)
+
+	if mustWrite(d) {
+		updateReplayedRecord(d)
+		setChangeTimes(d.data, d.in.Data, d.timer.Wall)
+		d.out.Data, d.out.Records = d.data, d.records
+	}
+	d.out.Wake = d.timer.Wake()
+	return d.out
+}
+
+// copySettings copies the cluster's settings to the spec of each DB.
+func copySettings(d *draft) {
+	for _, db := range d.data.DBs {
+		spec := db.Spec
+		spec.RequestTimeout = d.settings.RequestTimeout
+		spec.MaxStandbys = d.settings.MaxStandbys
+		spec.UsePgrewind = d.settings.UsePgrewind
+		spec.PGParameters = d.settings.PGParameters
+		spec.PGHBA = d.settings.PGHBA
+		spec.AdditionalWalSenders = d.settings.AdditionalWalSenders
+		spec.AdditionalReplicationSlots = nil
+		if election.HasMasterRole(db) {
+			spec.AdditionalReplicationSlots = d.settings.AdditionalMasterReplicationSlots
 		}
 	}
 }
 
-// bumpGenerations increases the generation of every DB whose spec has changed. An elected DB
-// always gets a new generation: a former master may have the same spec as before, but must show
-// that it has become a primary again. The master also gets one if it must report again which
-// standbys are in sync.
-func (p *pass) bumpGenerations() {
-	for uid, db := range p.cd.DBs {
-		old := p.old.DBs[uid]
-		elected := p.elected != nil && p.elected.DB == uid
-		proves := p.proveAgain && uid == p.cd.Cluster.Status.Master
-		if old != nil && db.Generation == old.Generation && (elected || proves || !equalJSON(db.Spec, old.Spec)) {
+// updateFollowers lists the DBs that follow the master in its spec.
+func updateFollowers(cd *cluster.ClusterData) {
+	master := cd.Master()
+	if master == nil || cd.Cluster.Status.Phase != cluster.Normal {
+		return
+	}
+
+	master.Spec.Followers = []string{}
+	for _, uid := range cluster.SortedKeys(cd.DBs) {
+		f := cd.DBs[uid].Spec.FollowConfig
+		followsMaster := f != nil && f.Type == cluster.FollowInternal && f.DBUID == master.UID
+		if followsMaster && uid != master.UID {
+			master.Spec.Followers = append(master.Spec.Followers, uid)
+		}
+	}
+}
+
+// bumpGenerations increases the generation of every DB whose spec has changed. An elected DB always gets
+// a new one: a former master may have the same spec as before, but must show that it is a primary again.
+func bumpGenerations(d *draft) {
+	for uid, db := range d.data.DBs {
+		stored := d.in.Data.DBs[uid]
+		if stored == nil || db.Generation != stored.Generation {
+			continue
+		}
+
+		elected := d.elected != nil && d.elected.DB == uid
+		mustProveSync := d.wal.syncStandbyLost && uid == d.data.Cluster.Status.Master
+		if elected || mustProveSync || !equalJSON(db.Spec, stored.Spec) {
 			db.Generation++
 		}
 	}
 }
 
-// keepRecords keeps the record of the last election while it is valid, and the marks of forked
-// DBs while these exist. If another WAL client may have confirmed commits of clients in the name of
-// a listed standby, that standby may lack them, and the record would say otherwise to a leader that
-// hasn't heard of the master.
-func (p *pass) keepRecords() {
-	for _, uid := range p.Forked {
-		if p.cd.DBs[uid] == nil {
-			p.out.Ext = append(p.out.Ext, ExtWrite{Name: ExtForked + uid})
-		}
+// dropObsoleteMarks deletes the records about DBs that were removed, and forced resyncs that are done.
+func dropObsoleteMarks(d *draft) {
+	maps.DeleteFunc(d.records.Forked, func(uid string, _ cluster.ForkedRecord) bool { return d.data.DBs[uid] == nil })
+	maps.DeleteFunc(d.records.ForceResync, func(uid string, _ cluster.ForceResync) bool {
+		db := d.data.DBs[uid]
+		return db == nil || db.Spec.InitMode != cluster.InitResync
+	})
+}
+
+// updateElectionRecord keeps the record of the last election for as long as it is true (doc/protocol.md S11).
+func updateElectionRecord(d *draft) {
+	current := d.elected
+	if current == nil {
+		current = d.electionRecord()
 	}
-	p.dropCopyOrders()
-	master := p.cd.Master()
-	r := p.elected
-	if r == nil && master != nil {
-		r = p.validElection(master)
-	}
-	// A sentinel of 0.17 that routes clients changes no record.
-	routed := r != nil && (r.Routed || p.cd.Proxy.Spec.MasterDBUID == master.UID || p.routeBefore() == master.UID)
-	if r == nil || !cluster.SameSet(r.SynchronousStandbys, master.Spec.SynchronousStandbys) || routed && p.isAnyDoubted(r.SynchronousStandbys, master) {
-		if p.Election != nil {
-			p.out.Ext = append(p.out.Ext, ExtWrite{Name: ExtElection})
-		}
+	d.records.Election = nil
+
+	master := d.data.Master()
+	if current == nil || master == nil || !cluster.SameSet(current.SynchronousStandbys, master.Spec.SynchronousStandbys) {
 		return
 	}
-	next := *r
-	next.Generation, next.Routed = master.Generation, routed
-	next.AlwaysWaited = (p.elected != nil || r.AlwaysWaited) && len(master.Spec.SynchronousStandbys)+len(master.Spec.ExternalSynchronousStandbys) > 0 &&
-		(p.runsOurKeeper(master) || !p.isHeardOf(master))
-	if !equalJSON(&next, p.Election) {
-		p.out.Ext = append(p.out.Ext, ExtWrite{Name: ExtElection, Value: next})
-	}
-}
 
-// refreshAfter returns how old the recorded time of health may become. It is short enough that no
-// keeper is removed earlier than deadKeeperRemovalInterval says.
-func (p *pass) refreshAfter() time.Duration {
-	return min(10*time.Minute, p.settings.DeadKeeperRemovalInterval.Duration/4)
-}
+	next := *current
+	next.Generation = master.Generation
+	// The stored route counts too, because a sentinel of 0.17 routes without updating the record.
+	next.Routed = current.Routed || d.data.IsMasterRouted() || d.in.Data.RoutedDB() == master.UID
 
-// finish decides whether there is anything to write. Changed positions alone are written once per
-// sleepInterval, and times of health alone only when they are old. So a healthy idle cluster
-// writes only heartbeats.
-func (p *pass) finish() {
-	refresh := p.isRecordStale() || p.NewLeader && len(p.cd.DBs) > 0
-	if len(p.out.Ext) == 0 && !p.lossNoted && !refresh && equalJSON(withoutVolatile(p.cd), withoutVolatile(p.old)) {
+	// If another WAL client may have confirmed commits in a standby's name, the record would mislead a
+	// leader that has no report of the master.
+	report := d.detector.State.Report(master)
+	if next.Routed && report != nil && len(cluster.Intersect(next.SynchronousStandbys, report.UnverifiedStandbys)) > 0 {
 		return
 	}
-	p.keepReplayed()
-	p.setChangeTimes()
-	p.out.Data = p.cd
+
+	keeper := d.detector.State.Keepers[master.Spec.KeeperUID]
+	knownLegacy := keeper.IsLegacy() && keeper.HeartbeatSeen
+	waits := len(master.Spec.SynchronousStandbys)+len(master.Spec.ExternalSynchronousStandbys) > 0
+	waitedSoFar := d.elected != nil || current.AlwaysWaited
+	next.AlwaysWaited = waitedSoFar && waits && !knownLegacy
+
+	d.records.Election = &next
 }
 
-// withoutVolatile returns cd without the parts that change all the time. The result shares the
-// rest with cd.
-func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
-	out, cl := *cd, *cd.Cluster
-	out.ChangeTime, cl.ChangeTime, out.Cluster = time.Time{}, time.Time{}, &cl
-	out.Keepers, out.DBs = maps.Clone(cd.Keepers), maps.Clone(cd.DBs)
-	for uid, k := range cd.Keepers {
-		if k != nil {
-			k := *k
-			// This is written together with the decision that it causes.
-			k.ChangeTime, k.Status.LastHealthyTime, k.Status.Ended, k.Status.DiedAfter, out.Keepers[uid] = time.Time{}, time.Time{}, "", "", &k
-		}
+// mustWrite reports whether the draft is worth a write. Positions alone are written once per sleepInterval,
+// and times of health only when they are old, so the sentinel of an idle cluster writes nothing.
+func mustWrite(d *draft) bool {
+	switch {
+	case d.wal.urgent, !d.records.Equal(d.in.Records):
+		return true
+	case d.in.NewLeader && len(d.data.DBs) > 0, healthyTimesStale(d), positionsStale(d):
+		return true
 	}
-	for uid, db := range cd.DBs {
-		if db != nil {
-			db := *db
-			db.ChangeTime, db.Status.XLogPos, db.Status.OlderWalFile, out.DBs[uid] = time.Time{}, 0, "", &db
-		}
-	}
-	return &out
+	return !equalJSON(withoutVolatile(d.data), withoutVolatile(d.in.Data))
 }
 
-// isRecordStale reports whether the records are too old for the next leader, for tools, or for
-// sentinels of 0.17. These compare the positions of DBs in the cluster data, which must be from
-// about the same moment.
-func (p *pass) isRecordStale() bool {
-	for uid, k := range p.cd.Keepers {
-		if old := p.old.Keepers[uid]; old != nil && k.Status.Healthy && k.Status.LastHealthyTime.Sub(old.Status.LastHealthyTime) > p.refreshAfter() {
-			return true
-		}
-	}
-	age := p.Wall.Sub(p.old.ChangeTime)
-	if age >= 0 && age < p.settings.SleepInterval.Duration {
-		return false
-	}
-	for uid, db := range p.cd.DBs {
-		if old := p.old.DBs[uid]; old != nil && (db.Status.XLogPos != old.Status.XLogPos || db.Status.OlderWalFile != old.Status.OlderWalFile) {
+// healthyTimesStale reports whether a LastHealthyTime is so old that its keeper could be removed too early.
+func healthyTimesStale(d *draft) bool {
+	maxAge := min(maxHealthyTimeAge, d.settings.DeadKeeperRemovalInterval.Duration/4)
+	for uid, k := range d.data.Keepers {
+		stored := d.in.Data.Keepers[uid]
+		if stored != nil && k.Status.Healthy && k.Status.LastHealthyTime.Sub(stored.Status.LastHealthyTime) > maxAge {
 			return true
 		}
 	}
 	return false
 }
 
-// setChangeTimes sets the change time of each part that has changed.
-func (p *pass) setChangeTimes() {
-	p.cd.ChangeTime = p.Wall
-	if !equalJSON(p.cd.Cluster, p.old.Cluster) {
-		p.cd.Cluster.ChangeTime = p.Wall
+// positionsStale reports whether the stored positions are too old for the next leader, for tools, or for a
+// sentinel of 0.17, which compares them as if they were from the same moment.
+func positionsStale(d *draft) bool {
+	if age := d.timer.Wall.Sub(d.in.Data.ChangeTime); age >= 0 && age < d.settings.SleepInterval.Duration {
+		return false
 	}
-	if !equalJSON(p.cd.Proxy, p.old.Proxy) {
-		p.cd.Proxy.ChangeTime = p.Wall
-	}
-	for uid, k := range p.cd.Keepers {
-		if !equalJSON(k, p.old.Keepers[uid]) {
-			k.ChangeTime = p.Wall
+
+	for uid, db := range d.data.DBs {
+		stored := d.in.Data.DBs[uid]
+		if stored == nil {
+			continue
+		}
+		if db.Status.XLogPos != stored.Status.XLogPos || db.Status.OlderWalFile != stored.Status.OlderWalFile {
+			return true
 		}
 	}
-	for uid, db := range p.cd.DBs {
-		if !equalJSON(db, p.old.DBs[uid]) {
-			db.ChangeTime = p.Wall
+	return false
+}
+
+// withoutVolatile returns a shallow copy of cd without the fields that don't cause a write by themselves.
+func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
+	stable, stableCluster := *cd, *cd.Cluster
+	stable.ChangeTime = time.Time{}
+	stableCluster.ChangeTime = time.Time{}
+	stable.Cluster = &stableCluster
+
+	stable.Keepers = maps.Clone(cd.Keepers)
+	for uid, keeper := range cd.Keepers {
+		if keeper != nil {
+			k := *keeper
+			k.ChangeTime, k.Status.LastHealthyTime = time.Time{}, time.Time{}
+			k.Status.Ended, k.Status.DiedAfter = "", "" // written with the decision that they cause
+			stable.Keepers[uid] = &k
+		}
+	}
+
+	stable.DBs = maps.Clone(cd.DBs)
+	for uid, original := range cd.DBs {
+		if original != nil {
+			db := *original
+			db.ChangeTime = time.Time{}
+			db.Status.XLogPos, db.Status.OlderWalFile = 0, ""
+			stable.DBs[uid] = &db
+		}
+	}
+	return &stable
+}
+
+// setChangeTimes sets the change time of each part of cd that differs from stored.
+func setChangeTimes(cd, stored *cluster.ClusterData, now time.Time) {
+	cd.ChangeTime = now
+	if !equalJSON(cd.Cluster, stored.Cluster) {
+		cd.Cluster.ChangeTime = now
+	}
+	if !equalJSON(cd.Proxy, stored.Proxy) {
+		cd.Proxy.ChangeTime = now
+	}
+	for uid, k := range cd.Keepers {
+		if !equalJSON(k, stored.Keepers[uid]) {
+			k.ChangeTime = now
+		}
+	}
+	for uid, db := range cd.DBs {
+		if !equalJSON(db, stored.DBs[uid]) {
+			db.ChangeTime = now
 		}
 	}
 }
 
-// equalJSON compares the JSON of two values. For 0.17, null and an empty list differ.
+// equalJSON reports whether two values have the same stored form. For 0.17, null and an empty list differ.
 func equalJSON[T any](a, b *T) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
 	if reflect.DeepEqual(a, b) {
 		return true // the usual case, and much cheaper to check
 	}
-	x, err := json.Marshal(a)
+	return bytes.Equal(mustMarshal(a), mustMarshal(b))
+}
+
+func mustMarshal(v any) []byte {
+	b, err := json.Marshal(v)
 	if err != nil {
-		panic("decide: compare: " + err.Error())
+		panic("plan: encode cluster data: " + err.Error())
 	}
-	y, err := json.Marshal(b)
-	if err != nil {
-		panic("decide: compare: " + err.Error())
-	}
-	return bytes.Equal(x, y)
+	return b
 }

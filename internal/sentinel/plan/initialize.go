@@ -3,109 +3,119 @@ package plan
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 )
 
-// initialize creates the first master.
-func (p *pass) initialize() {
-	p.consumeForced(nil)
-	cl := p.cd.Cluster
-	if cl.Status.Master == "" {
-		p.chooseFirstMaster()
-		return
-	}
-	db := p.cd.Master()
-	if db == nil || p.convergenceFailed(db) {
-		p.addEvent(event.InitTimedOut, event.Event{DB: cl.Status.Master})
-		p.cd.DBs = map[string]*cluster.DB{}
-		cl.Status.Master = ""
-		if p.cd.Proxy.Spec.MasterDBUID != "" { // an operator has edited it
-			p.cutProxies()
+// initialize chooses the initial master, and waits until it has its data.
+func initialize(d *draft) {
+	clearForceFail(d, nil)
+
+	status, master := &d.data.Cluster.Status, d.data.Master()
+	switch {
+	case status.Master == "":
+		chooseInitialMaster(d)
+
+	case master == nil || d.detector.ConvergenceTimedOut(master):
+		d.emit(event.Event{Code: event.InitTimedOut, DB: status.Master})
+		d.data.DBs = map[string]*cluster.DB{}
+		status.Master = ""
+		if !d.data.IsFenced() { // only an operator's edit leads here
+			fence(d)
 		}
-		return
+
+	default:
+		awaitInitialMaster(d, master)
 	}
-	rep := p.report(db)
-	if !converged(db) || !db.Status.Healthy || rep == nil || !rep.Healthy {
-		if db.Spec.InitMode != cluster.InitNew && !p.keeperOf(db).Status.Healthy {
-			p.addWaiting(event.InitialKeeperUnreachable, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
-			return
-		}
-		p.addWaiting(event.WaitingForInitialMaster, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
-		return
-	}
-	p.addEvent(event.ClusterInitialized, event.Event{DB: db.UID, Keeper: db.Spec.KeeperUID})
-	db.Spec.InitMode = cluster.InitNone
-	db.Spec.IncludePreviousConfig = false
-	if p.settings.MergePgParameters {
-		cl.Spec.PGParameters = rep.PGParameters
-		p.settings = cl.Spec.Settings()
-	}
-	cl.Status.Phase = cluster.Normal
 }
 
-// chooseFirstMaster chooses the keeper that creates the first data.
-func (p *pass) chooseFirstMaster() {
-	if len(p.cd.DBs) > 0 {
-		// There are no DBs before the first master. If there are some, an initdb could destroy
-		// their data.
-		p.addWaiting(event.InconsistentClusterData, event.Event{})
+func awaitInitialMaster(d *draft, master *cluster.DB) {
+	report := d.detector.State.Report(master)
+	running := report != nil && report.Healthy
+	if !running || !detector.Converged(master) || !master.Status.Healthy {
+		code := event.WaitingForInitialMaster
+		if master.Spec.InitMode != cluster.InitNew && !d.keeperOf(master).Status.Healthy {
+			code = event.InitialKeeperUnreachable
+		}
+		d.wait(dbEvent(code, master, ""))
 		return
 	}
-	mode := *p.settings.InitMode
-	if p.foreignData(mode) {
+
+	d.emit(dbEvent(event.ClusterInitialized, master, ""))
+	master.Spec.InitMode = cluster.InitNone
+	master.Spec.IncludePreviousConfig = false
+	if spec := d.data.Cluster.Spec; d.settings.MergePgParameters {
+		spec.PGParameters = report.PGParameters
+		*d.settings = spec.Settings()
+	}
+	d.data.Cluster.Status.Phase = cluster.Normal
+}
+
+func chooseInitialMaster(d *draft) {
+	if len(d.data.DBs) > 0 {
+		// There are no DBs before the initial master. An initdb could destroy their data.
+		d.wait(event.Event{Code: event.InconsistentClusterData})
 		return
 	}
-	keeperUID := p.firstKeeper(mode)
+
+	mode := *d.settings.InitMode
+	if hasForeignData(d, mode) {
+		return
+	}
+	keeperUID := chooseInitialKeeper(d, mode)
 	if keeperUID == "" {
 		return
 	}
-	spec := p.cd.Cluster.Spec
-	db := &cluster.DB{
-		UID:        p.NewUID(),
+
+	master := &cluster.DB{
+		UID:        d.in.NewUID(),
 		Generation: 1,
 		Spec: &cluster.DBSpec{
 			KeeperUID:             keeperUID,
 			InitMode:              mode,
 			Followers:             []string{},
-			IncludePreviousConfig: p.settings.MergePgParameters,
+			IncludePreviousConfig: d.settings.MergePgParameters,
 		},
 	}
-	switch mode {
-	case cluster.InitNew:
-		db.Spec.NewConfig = spec.NewConfig
-	case cluster.InitPITR:
-		db.Spec.PITRConfig = spec.PITRConfig
+	if mode == cluster.InitNew {
+		master.Spec.NewConfig = d.data.Cluster.Spec.NewConfig
 	}
-	p.assignMasterRole(db, p.settings.Role)
-	p.cd.DBs[db.UID] = db
-	p.cd.Cluster.Status.Master = db.UID
-	p.addEvent(event.ClusterInitializing, event.Event{DB: db.UID, Keeper: keeperUID})
+	if mode == cluster.InitPITR {
+		master.Spec.PITRConfig = d.data.Cluster.Spec.PITRConfig
+	}
+	assignMasterRole(master, d.settings.Role, d.settings)
+
+	d.data.DBs[master.UID] = master
+	d.data.Cluster.Status.Master = master.UID
+	d.emit(dbEvent(event.ClusterInitializing, master, ""))
 }
 
-// firstKeeper returns the keeper that creates the first data: the one that the spec names, or any
-// running keeper that may be master, because there is no data yet that could differ. It returns
-// "" if there is none for now.
-func (p *pass) firstKeeper(mode cluster.InitMode) string {
+// chooseInitialKeeper returns the keeper that the spec names, or a random one that can be master. It
+// returns "" if there is none yet.
+func chooseInitialKeeper(d *draft, mode cluster.InitMode) string {
+	keepers := d.data.Keepers
 	if mode == cluster.InitExisting {
-		uid := p.settings.ExistingConfig.KeeperUID
-		if k := p.cd.Keepers[uid]; k == nil || !k.Status.Healthy {
-			p.addWaiting(event.ExistingKeeperUnreachable, event.Event{Keeper: uid})
+		uid := d.settings.ExistingConfig.KeeperUID
+		if k := keepers[uid]; k == nil || !k.Status.Healthy {
+			d.wait(event.Event{Code: event.ExistingKeeperUnreachable, Keeper: uid})
 			return ""
 		}
 		return uid
 	}
-	if len(p.cd.Keepers) == 0 {
-		p.addWaiting(event.NoKeepersRegistered, event.Event{})
+
+	if len(keepers) == 0 {
+		d.wait(event.Event{Code: event.NoKeepersRegistered})
 		return ""
 	}
-	var able []string
-	for _, uid := range cluster.SortedKeys(p.cd.Keepers) {
-		if k := p.cd.Keepers[uid]; p.isAvailable(k) && canBeMaster(k) {
-			able = append(able, uid)
+	var eligible []string
+	for _, uid := range cluster.SortedKeys(keepers) {
+		if isAvailable(d, keepers[uid]) && election.CanBeMaster(keepers[uid]) {
+			eligible = append(eligible, uid)
 		}
 	}
-	if len(able) == 0 {
-		p.addWaiting(event.NoEligibleInitialMaster, event.Event{})
+	if len(eligible) == 0 {
+		d.wait(event.Event{Code: event.NoEligibleInitialMaster})
 		return ""
 	}
-	return able[p.Pick(len(able))]
+	return eligible[d.in.Pick(len(eligible))]
 }

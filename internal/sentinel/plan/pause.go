@@ -6,84 +6,86 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/switchover"
 )
 
-// While the cluster is paused, no DB is elected, added or removed, and none changes its role.
-// Protection of commits and clients continues: a route to another DB than the master is cut, the
-// list of synchronous standbys is kept up to date, and losses of WAL are recorded
-// (doc/protocol.md S18).
-
-// WhyNotPaused returns why the cluster can't be paused now; "" if it can. Each process that could
-// elect a master, or start and stop PostgreSQL, must support pauses.
-func WhyNotPaused(v View, sentinels map[string]cluster.SentinelInfo) string {
+// WhyNotPausable returns why the cluster can't be paused now, or "". Each process that could elect a
+// master, or start and stop PostgreSQL, must support pauses.
+func WhyNotPausable(v cluster.View, sentinels map[string]cluster.SentinelInfo) string {
 	if v.Data.Cluster.Status.Phase != cluster.Normal || v.Data.Master() == nil {
 		return "the cluster has no master yet"
 	}
 	if v.Request != nil || v.Switchover != nil {
-		return "a switchover is under way; wait for its end"
+		return "a switchover is in progress; wait for its end"
 	}
-	const old = "%s %s runs a version without pauses, and would ignore this one; upgrade it, or stop it and wait 20 s"
+
+	const unsupported = "%s %s runs a version without pauses, and would ignore this one; " +
+		"upgrade it, or stop it and wait 20 s"
 	for _, uid := range cluster.SortedKeys(sentinels) {
 		if !sentinels[uid].Features.Has(cluster.Pausing) {
-			return fmt.Sprintf(old, "sentinel", uid)
+			return fmt.Sprintf(unsupported, "sentinel", uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(v.Keepers) {
 		if info := v.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.Pausing) {
-			return fmt.Sprintf(old, "keeper", uid)
+			return fmt.Sprintf(unsupported, "keeper", uid)
 		}
 	}
 	return ""
 }
 
-// refuseForced removes the marks of failkeeper while the cluster is paused.
-func (p *pass) refuseForced() {
-	if p.Pause == nil {
+// reconcilePaused is reconcile for a paused cluster. No DB is elected, added or removed, and none changes
+// its role. Commits and clients stay protected: a route to another DB than the master is fenced, the
+// synchronous standbys are maintained, and losses of WAL are recorded (doc/protocol.md S18).
+func reconcilePaused(d *draft) {
+	pause := d.in.Pause
+	if pause.Expired(d.timer.Wall) {
+		// The pass ends here, because timeouts start again at the end of a pause.
+		d.data.ResetMasterHealth()
+		d.records.Pause = nil
+		until := pause.Until.UTC().Format(time.DateTime)
+		d.emit(event.Event{Code: event.PauseExpired, Why: "it was set to end at " + until + " UTC"})
 		return
 	}
-	for _, uid := range cluster.SortedKeys(p.cd.Keepers) {
-		if k := p.cd.Keepers[uid]; k.Status.ForceFail {
-			k.Status.ForceFail = false
-			p.addEvent(event.FailkeeperRefused, event.Event{Keeper: uid, Why: cluster.PausedBy(p.Pause.By)})
-		}
+	if !pause.Until.IsZero() {
+		d.timer.WakeAfter(d.timer.Now.Add(pause.Until.Sub(d.timer.Wall)))
 	}
+
+	if d.records.Request != nil {
+		adoptStep(d, switchover.Refuse(d.records, cluster.PausedBy(pause.By)))
+	}
+	if d.records.Reinit != nil {
+		refuseReinit(d, cluster.PausedBy(pause.By))
+	}
+	if d.data.Master() == nil {
+		return
+	}
+
+	recordWALProgress(d)
+	reportProxyProblems(d)
+
+	c := d.members()
+	failure := masterFailure(c)
+	reportUnappliedSpec(d, c, failure)
+	if failure != "" {
+		d.wait(c.Master.Event(event.FailoverPaused,
+			failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
+	}
+	if updateRoute(d, c) || !c.MasterServing() {
+		return
+	}
+
+	completeProvisioning(c)
+	updateSyncStandbys(d, c)
+	reportBlockedWrites(d)
 }
 
-// stepPaused does what must continue while the cluster is paused.
-func (p *pass) stepPaused() {
-	if p.Pause.Expired(p.Wall) {
-		// The pass ends here, because silence counts only from the end of the pause.
-		p.cd.ResetMasterHealth()
-		p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtPause})
-		p.addEvent(event.PauseExpired, event.Event{Why: "it was set to end at " + p.Pause.Until.UTC().Format(time.DateTime) + " UTC"})
-		return
+// refuseForceFail removes the marks of "stolonctl failkeeper" from a paused cluster.
+func refuseForceFail(d *draft) {
+	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
+		if k := d.data.Keepers[uid]; k.Status.ForceFail {
+			k.Status.ForceFail = false
+			d.emit(event.Event{Code: event.FailkeeperRefused, Keeper: uid, Why: cluster.PausedBy(d.in.Pause.By)})
+		}
 	}
-	if !p.Pause.Until.IsZero() {
-		p.wakeAt(p.Now + p.Pause.Until.Sub(p.Wall))
-	}
-	if p.Request != nil {
-		p.addEvent(event.SwitchoverRefused, event.Event{Why: cluster.PausedBy(p.Pause.By)})
-		p.endSwitchover(p.Request.ID, false, cluster.PausedBy(p.Pause.By))
-	}
-	if p.Reinit != nil {
-		p.refuseReinit(cluster.PausedBy(p.Pause.By))
-	}
-	master := p.cd.Master()
-	if master == nil {
-		return
-	}
-	p.recordFlushed(master)
-	p.noteLostWAL(master)
-	p.tellUnanswered(master)
-	p.tellSilentProxies()
-	if why := p.masterFailed(master); why != "" {
-		p.addWaiting(event.FailoverPaused, event.Event{DB: master.UID, Keeper: master.Spec.KeeperUID,
-			Why: why + "; after \"stolonctl resume\" its keeper starts it, or another master is elected"})
-	}
-	if p.routeProxies(master) || !p.isServing(master) {
-		return
-	}
-	p.settleStandbys(master)
-	p.syncStandbys(master)
-	p.tellWhoIsAwaited(master)
 }

@@ -6,113 +6,99 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/syncrep"
 )
 
-// reinit replaces a standby's data with a new copy, as requested by an operator. A new DB
-// replaces the standby's, and its keeper must not use the present data (doc/protocol.md S19).
-//
-//	asked -> no commit waits for it, and another one could take over -> replaced, in one write
-//
-// The request is deleted by that write, or by a refusal.
-func (p *pass) reinit(master *cluster.DB) {
-	req := p.Reinit
-	if req == nil {
+// reinit serves "stolonctl reinit". It waits until no commit waits for the standby and another one could
+// take over. Then, in one write, it replaces the standby by a new DB that must take a base backup
+// (doc/protocol.md S19).
+func reinit(d *draft, c *election.Cluster) {
+	request := d.records.Reinit
+	m := c.MemberOf(request.Keeper)
+	if why := reinitRefusal(c, m, request); why != "" {
+		refuseReinit(d, why)
 		return
 	}
-	db := p.cd.DBOf(req.Keeper)
-	if why := p.whyNotReinit(db, master, req); why != "" {
-		p.refuseReinit(why)
+	if why := reinitDelay(c, m); why != "" && (!request.Last || isReplaceable(c, m)) {
+		d.wait(m.Event(event.ReinitPending, why))
 		return
 	}
-	if why := p.reinitWaitsFor(db, master); why != "" && (!req.Last || p.isSpareable(db, master)) {
-		p.addWaiting(event.ReinitPending, event.Event{DB: db.UID, Keeper: req.Keeper, Why: why})
-		return
-	}
-	p.removeDB(db, event.ReinitStarted, "an operator asked for it")
-	next := p.addStandby(req.Keeper, master)
-	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtForceResync + next.UID, Value: cluster.ForceResync{ClusterUID: p.cd.Cluster.UID, DB: next.UID, Replaces: db.UID}})
-	p.endReinit(cluster.ReinitOutcome{ID: req.ID, DB: next.UID})
+
+	removeDB(d, m.DB, event.ReinitStarted, "an operator asked for it")
+	db := addStandby(d, request.Keeper)
+	d.records.ForceResync[db.UID] = cluster.ForceResync{ClusterUID: d.data.Cluster.UID, DB: db.UID, Replaces: m.UID}
+	d.records.ReinitOutcome = &cluster.ReinitOutcome{ID: request.ID, DB: db.UID}
+	d.records.Reinit = nil
 }
 
-func (p *pass) refuseReinit(why string) {
-	p.addEvent(event.ReinitRefused, event.Event{Keeper: p.Reinit.Keeper, Why: why})
-	p.endReinit(cluster.ReinitOutcome{ID: p.Reinit.ID, Why: why})
+func refuseReinit(d *draft, why string) {
+	request := d.records.Reinit
+	d.emit(event.Event{Code: event.ReinitRefused, Keeper: request.Keeper, Why: why})
+	d.records.ReinitOutcome = &cluster.ReinitOutcome{ID: request.ID, Why: why}
+	d.records.Reinit = nil
 }
 
-// endReinit writes the outcome and deletes the request, also for the rest of the pass.
-func (p *pass) endReinit(o cluster.ReinitOutcome) {
-	p.Reinit = nil
-	p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtReinitRequest}, ExtWrite{Name: cluster.ExtReinitOutcome, Value: o})
-}
-
-// whyNotReinit returns why the DB's data can't be copied again; "" if it can.
-func (p *pass) whyNotReinit(db, master *cluster.DB, req *cluster.ReinitRequest) string {
+// reinitRefusal returns why the member, which may be nil, can't be reinitialized, or "".
+func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.ReinitRequest) string {
+	var format string
 	switch {
-	case db == nil || db.UID != req.DB || db.Generation != req.Generation:
-		return fmt.Sprintf("the DB of keeper %s has changed since the request; try again", req.Keeper)
-	case db.UID == master.UID:
-		return fmt.Sprintf("keeper %s has the master; run \"stolonctl switchover\" first", req.Keeper)
-	case isMasterType(db):
-		return fmt.Sprintf("keeper %s had the master, and may have to take over again until the new master's standbys are in sync; try again then", req.Keeper)
-	case !p.keeperOf(db).Status.Healthy || p.mem.keepers[req.Keeper].info.Stopping:
-		return fmt.Sprintf("keeper %s is not running; start it first", req.Keeper)
-	case p.isHeardOf(db) && !p.mem.keepers[req.Keeper].info.Features.Has(cluster.Copying):
-		return fmt.Sprintf("keeper %s runs a version that doesn't support this; upgrade it", req.Keeper)
-	case p.standingOf(db, master) == initialising:
-		return fmt.Sprintf("keeper %s is already getting new data", req.Keeper)
-	case !req.Last && p.isOfUse(db, master) && !p.isSpareable(db, master):
-		return fmt.Sprintf("without keeper %s, no standby could take over if the master failed during the copy; start another keeper first, or use --last-standby", req.Keeper)
-	}
-	return ""
-}
-
-// reinitWaitsFor returns what must happen before a DB that is still useful may be replaced; ""
-// for nothing. If commits wait for it, another standby takes its place first, by the steps of S8.
-func (p *pass) reinitWaitsFor(db, master *cluster.DB) string {
-	listed := slices.Contains(master.Spec.SynchronousStandbys, db.UID) || slices.Contains(master.Status.SynchronousStandbys, db.UID)
-	switch {
-	case !p.isHeardOf(db):
-		return "its keeper has not reported yet"
-	case !p.isOfUse(db, master):
+	case m == nil || m.UID != request.DB || m.DB.Generation != request.Generation:
+		format = "the DB of keeper %s has changed since the request; try again"
+	case m == c.Master:
+		format = `keeper %s has the master; run "stolonctl switchover" first`
+	case !m.IsStandby:
+		format = "keeper %s had the master, and may have to take over again until the new master's standbys are " +
+			"in sync; try again then"
+	case !c.Data.Keepers[m.KeeperUID].Status.Healthy || m.Keeper.Info.Stopping:
+		format = "keeper %s is not running; start it first"
+	case m.Keeper.HeartbeatSeen && !m.Keeper.Info.Features.Has(cluster.Copying):
+		format = "keeper %s runs a version that doesn't support this; upgrade it"
+	case m.State == election.Initializing:
+		format = "keeper %s is already getting new data"
+	case !request.Last && isUsable(c, m) && !isReplaceable(c, m):
+		format = "without keeper %s, no standby could take over if the master failed during the base backup; " +
+			"start another keeper first, or use --last-standby"
+	default:
 		return ""
-	case listed || !p.anotherTakesOver(db, master):
+	}
+	return fmt.Sprintf(format, request.Keeper)
+}
+
+// reinitDelay returns what must happen before the member is replaced, or "". If commits wait for it,
+// another standby takes its place first (doc/protocol.md S8).
+func reinitDelay(c *election.Cluster, m *election.Member) string {
+	master := c.Master.DB
+	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID) ||
+		slices.Contains(master.Status.SynchronousStandbys, m.UID)
+
+	switch {
+	case !m.Keeper.HeartbeatSeen:
+		return "its keeper has not reported yet"
+	case isUsable(c, m) && (listed || !hasOtherCandidate(c, m)):
 		return "another standby must take its place first"
 	}
 	return ""
 }
 
-// isOfUse reports whether the standby may be needed if the master fails: it is healthy, or was
-// until a moment ago.
-func (p *pass) isOfUse(db, master *cluster.DB) bool {
-	s := p.mem.dbs[db.UID]
-	if s.missing && p.Now > s.missingSince+p.settings.FailInterval.Duration {
+// isUsable reports whether the standby may be needed if the master fails: it works, or did until recently.
+func isUsable(c *election.Cluster, m *election.Member) bool {
+	if m.Observed.Missing.HeldFor(c.Settings.FailInterval.Duration, c.Timer) {
 		return false
 	}
-	st := p.standingOf(db, master)
-	return st == good || st == converging
+	return m.State == election.Ready || m.State == election.Converging
 }
 
-// isSpareable reports whether another standby can take the place of db, now or in a moment.
-func (p *pass) isSpareable(db, master *cluster.DB) bool {
-	if !master.Spec.SynchronousReplication {
-		return p.anotherTakesOver(db, master)
+// isReplaceable reports whether another standby can take the place of m, now or once it is in sync.
+func isReplaceable(c *election.Cluster, m *election.Member) bool {
+	if !c.Synchronous() {
+		return hasOtherCandidate(c, m)
 	}
-	return p.enoughWithout(db, master) && slices.ContainsFunc(p.standbys(master)[good], func(o *cluster.DB) bool {
-		return o.UID != db.UID && canBeMaster(p.keeperOf(o)) && p.canConfirmCommits(o, master)
+	return syncrep.EnoughWithout(c, m) && slices.ContainsFunc(c.Standbys(election.Ready), func(o *election.Member) bool {
+		return o != m && o.Promotable() && o.CanConfirmCommits
 	})
 }
 
-// anotherTakesOver reports whether a standby other than db could be elected now.
-func (p *pass) anotherTakesOver(db, master *cluster.DB) bool {
-	return slices.ContainsFunc(p.candidates(master), func(o *cluster.DB) bool { return o.UID != db.UID })
-}
-
-// dropCopyOrders deletes orders to copy a DB's data if they were carried out, or if the DB no
-// longer exists.
-func (p *pass) dropCopyOrders() {
-	for _, uid := range p.CopyAnew {
-		if db := p.cd.DBs[uid]; db == nil || db.Spec.InitMode != cluster.InitResync {
-			p.out.Ext = append(p.out.Ext, ExtWrite{Name: cluster.ExtForceResync + uid})
-		}
-	}
+func hasOtherCandidate(c *election.Cluster, m *election.Member) bool {
+	return slices.ContainsFunc(c.Members, func(o *election.Member) bool { return o != m && o.Eligible() })
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel"
 	"stolon/internal/status"
 	"stolon/internal/store"
 )
@@ -62,7 +61,7 @@ func Load(ctx context.Context, election Election, state *store.State, opts Optio
 	}
 
 	in := status.Input{
-		View:           sentinel.View(state),
+		View:           state.View,
 		ClusterName:    opts.ClusterName,
 		Sentinels:      state.Sentinels,
 		Leader:         s.Leader,

@@ -254,11 +254,11 @@ func checkReplay(w *world.World, verdict *Verdict) {
 // to an election within the limit.
 func ForecastsFailover(w *world.World, limit time.Duration) error {
 	input := plan.Input{
-		View:         sentinel.View(w.Store.State()),
-		Moment:       plan.Moment{Wall: time.Now()},
+		View:         w.Store.State().View,
+		Wall:         time.Now(),
 		StoreTimeout: world.StoreTimeout,
 	}
-	if forecast := plan.Foresee(input, nil, plan.Killed); forecast.Keeper == "" || forecast.After > limit {
+	if forecast := plan.SimulateFailover(input, nil, plan.Crash); forecast.Keeper == "" || forecast.After > limit {
 		return fmt.Errorf("the forecast for the master's death is %+v, want an election within %s", forecast, limit)
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
@@ -167,7 +166,7 @@ func (o *Operator) Pause(expiry time.Duration) bool {
 
 	errRefused := errors.New("precondition failed")
 	err := client.Pause(o.w.ctx, pause, func(state *store.State) error {
-		if why := plan.WhyNotPaused(sentinel.View(state), state.Sentinels); why != "" {
+		if why := plan.WhyNotPausable(state.View, state.Sentinels); why != "" {
 			return fmt.Errorf("%w: %s", errRefused, why)
 		}
 		return nil

@@ -1,0 +1,233 @@
+// Package detector is the sentinel's failure detector. It collects evidence about keepers, DBs,
+// proxies and the store, and derives verdicts from it. It is pure, and decides no actions.
+//
+// [State] is the evidence; [State.Observe] and the Record methods add to it. A [Detector] evaluates
+// a State at one instant: start with [Detector.Keeper] and [Detector.DB]. Deadlines are compared
+// through a [Timer], which tells the sentinel when a verdict may change.
+package detector
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// rollbackTimeout is how long the old master may take to serve again after an aborted switchover.
+// It may need an immediate shutdown and crash recovery.
+const rollbackTimeout = 10 * time.Second
+
+// Detector evaluates evidence at one instant. It modifies only its Timer.
+type Detector struct {
+	State State
+	// Data is the cluster data. It has no nil entries, and every DB has a keeper.
+	Data *cluster.ClusterData
+	// Records are the records in the store.
+	Records      *cluster.Records
+	Settings     cluster.Settings
+	StoreTimeout time.Duration
+	Timer        *Timer
+}
+
+// Liveness is the state of a keeper or a DB.
+type Liveness int
+
+const (
+	// Unknown means that there is no current evidence. The recorded health stays.
+	Unknown Liveness = iota
+	// Alive means that a recent heartbeat reports it as healthy.
+	Alive
+	// Suspect means that it is not reported as healthy, but its timeout has not expired.
+	Suspect
+	// Failed means that its timeout has expired, or that waiting for the timeout is pointless.
+	Failed
+	// Dead means that a probe has confirmed its death (doc/protocol.md S3).
+	Dead
+)
+
+// Verdict is the detector's conclusion about a keeper or a DB.
+type Verdict struct {
+	Liveness Liveness
+	// Since is the last heartbeat of a keeper, or the start of a DB's failure.
+	Since mono.Time
+}
+
+// Healthy returns the health to record, given the recorded one.
+func (v Verdict) Healthy(recorded bool) bool {
+	if v.Liveness == Unknown {
+		return recorded
+	}
+	return v.Liveness == Alive || v.Liveness == Suspect
+}
+
+// Keeper returns the verdict about a keeper.
+func (d *Detector) Keeper(uid string) Verdict {
+	k := d.State.Keepers[uid]
+	v := Verdict{Since: k.HeartbeatAt}
+	switch {
+	case k.Dead:
+		v.Liveness = Dead
+	case d.Timer.Expired(d.HeartbeatDeadline(k)):
+		if !d.StoreRejectsWrites() {
+			v.Liveness = Failed
+		}
+	case k.HeartbeatSeen:
+		v.Liveness = Alive
+	}
+	return v
+}
+
+// HeartbeatDeadline returns when the keeper fails without another heartbeat (doc/protocol.md S7).
+func (d *Detector) HeartbeatDeadline(k KeeperObservation) mono.Time {
+	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
+	switch {
+	case k.IsLegacy():
+		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
+	case k.Info.Stopping:
+		return k.HeartbeatAt.Add(fail) // no further heartbeat can be delayed (doc/protocol.md S14)
+	}
+	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()))
+}
+
+// ReportTimeout returns how long a running keeper may take to publish a current report.
+func (d *Detector) ReportTimeout() time.Duration {
+	return 2*d.Settings.SleepInterval.Duration + d.StoreTimeout
+}
+
+// DB returns the verdict about a DB. The verdict about its keeper must be recorded in Data.
+func (d *Detector) DB(db *cluster.DB) Verdict {
+	return Verdict{Liveness: d.dbLiveness(db), Since: d.State.DBs[db.UID].Failing.Since}
+}
+
+func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
+	keeper, obs := d.Data.Keepers[db.Spec.KeeperUID], d.State.DBs[db.UID]
+	switch {
+	case !keeper.Status.Healthy || keeper.Status.ForceFail:
+		return Failed
+	case d.ConfirmedDead(db):
+		return Dead
+	case !obs.Failing.Active && d.State.Keepers[keeper.UID].HeartbeatSeen:
+		return Alive
+	case !obs.Failing.Active, d.StoreRejectsWrites(), d.loginFailsEverywhere(db):
+		return Unknown
+	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer):
+		return Failed
+	case obs.DeathRefuted || db.Status.CurrentGeneration == 0:
+		return Suspect // it is being started, so it gets failInterval even if it is recorded as unhealthy
+	case db.Status.Healthy:
+		return Suspect
+	}
+	return Failed
+}
+
+// failInterval returns how long the DB may be reported as unhealthy.
+func (d *Detector) failInterval(db *cluster.DB) time.Duration {
+	if sw := d.Records.Switchover; sw != nil && sw.Phase == cluster.RollingBack && sw.Master == db.UID {
+		return max(d.Settings.FailInterval.Duration, rollbackTimeout)
+	}
+	return d.Settings.FailInterval.Duration
+}
+
+// currentMasterReport returns the DB's report if it is the master and its keeper was seen alive.
+func (d *Detector) currentMasterReport(db *cluster.DB) *cluster.PostgresState {
+	if db.UID != d.Data.Cluster.Status.Master || !d.State.Keepers[db.Spec.KeeperUID].HeartbeatSeen {
+		return nil
+	}
+	return d.State.Report(db)
+}
+
+// masterFailsToStart reports whether the failing DB is a master that its keeper can't start. There
+// is no point in waiting for failInterval then (doc/protocol.md S13).
+func (d *Detector) masterFailsToStart(db *cluster.DB) bool {
+	report := d.currentMasterReport(db)
+	return report != nil && report.StartFailures >= cluster.MaxStartFailures
+}
+
+// loginFailsEverywhere reports whether the failing DB is a master that only rejects its keeper's
+// login, and no other DB has accepted logins for failInterval. Roles, passwords and databases are
+// replicated, so a failover would disconnect clients without solving the problem.
+func (d *Detector) loginFailsEverywhere(db *cluster.DB) bool {
+	report := d.currentMasterReport(db)
+	if report == nil || report.LoginError == "" || !db.Status.Healthy {
+		return false
+	}
+
+	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
+		other := d.Data.DBs[uid]
+		r := d.State.Report(other)
+		// A report that is healthy despite a login error comes from an old connection.
+		acceptsLogins := r != nil && r.Healthy && r.LoginError == ""
+		if !acceptsLogins || !d.Data.Keepers[other.Spec.KeeperUID].Status.Healthy {
+			continue
+		}
+		// A corrected password may reach the master's keeper slightly later than a standby's.
+		if d.Timer.Expired(d.State.DBs[uid].HealthySince.Add(d.Settings.FailInterval.Duration)) {
+			return false
+		}
+	}
+	return true
+}
+
+// Cause is the reason why a DB is unhealthy.
+type Cause int
+
+// The causes, in the order in which Diagnose checks them.
+const (
+	ForceFailed      Cause = iota // its keeper has the mark of "stolonctl failkeeper"
+	DeathConfirmed                // a probe has confirmed its death
+	KeeperStopped                 // its keeper has shut down gracefully
+	KeeperSilent                  // its keeper sends no heartbeats
+	KilledForDrill                // its keeper has killed PostgreSQL on request
+	StartFailed                   // PostgreSQL doesn't start
+	LoginRejected                 // its keeper can't log in
+	ConnectionsStall              // PostgreSQL answers no new connections
+	Unresponsive                  // PostgreSQL doesn't answer
+)
+
+// Diagnose returns why an unhealthy DB is unhealthy.
+func (d *Detector) Diagnose(db *cluster.DB) Cause {
+	keeper, report := d.Data.Keepers[db.Spec.KeeperUID].Status, d.State.Report(db)
+	switch {
+	case keeper.ForceFail:
+		return ForceFailed
+	case d.ConfirmedDead(db):
+		return DeathConfirmed
+	case !keeper.Healthy && keeper.Ended == cluster.Stopped:
+		return KeeperStopped
+	case !keeper.Healthy:
+		return KeeperSilent
+	case report == nil:
+		return Unresponsive
+	case report.Killed:
+		return KilledForDrill
+	case report.StartFailures >= cluster.MaxStartFailures:
+		return StartFailed
+	case report.LoginError != "":
+		return LoginRejected
+	case report.Hung:
+		return ConnectionsStall
+	}
+	return Unresponsive
+}
+
+// Converged reports whether the DB has applied its current generation.
+func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.Generation }
+
+// ConvergenceTimedOut reports whether the DB has taken too long to apply its generation.
+func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
+	timeout := d.convergenceTimeout(db)
+	return !Converged(db) && timeout != 0 && d.Timer.Expired(d.State.DBs[db.UID].Generation.Since.Add(timeout))
+}
+
+// convergenceTimeout returns how long the DB may take to apply its generation, or 0 for no limit.
+func (d *Detector) convergenceTimeout(db *cluster.DB) time.Duration {
+	switch mode := db.Spec.InitMode; {
+	case mode == cluster.InitExisting || mode == cluster.InitPITR:
+		return 0 // a restore takes long, and no other keeper would be faster
+	case db.Generation == 1 && mode == cluster.InitNew:
+		return d.Settings.InitTimeout.Duration
+	case db.Generation == 1 && mode == cluster.InitResync:
+		return d.Settings.SyncTimeout.Duration
+	}
+	return d.Settings.ConvergenceTimeout.Duration
+}

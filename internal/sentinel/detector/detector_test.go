@@ -1,0 +1,204 @@
+package detector_test
+
+import (
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/fixture"
+)
+
+// The defaults of the cluster spec.
+const (
+	sleepInterval = 5 * time.Second
+	failInterval  = 20 * time.Second
+)
+
+func TestTimerWakesAfterTheEarliestPendingDeadline(t *testing.T) {
+	timer := detector.Timer{Now: 100}
+	if !timer.Expired(99) || !timer.Wake().IsZero() {
+		t.Errorf("a past deadline must be expired and schedule nothing; wake is %d", timer.Wake())
+	}
+	if timer.Expired(300) || timer.Expired(100) || timer.Expired(200) {
+		t.Error("a deadline that is not past is expired")
+	}
+	if got, want := timer.Wake(), timer.Now.Add(time.Millisecond); got != want {
+		t.Errorf("wake is %d, want %d", got, want)
+	}
+	if (detector.Condition{Since: 1}).HeldFor(0, &timer) {
+		t.Error("an inactive condition has held")
+	}
+}
+
+func TestKeeperVerdict(t *testing.T) {
+	dead := func(f *fixture.Cluster) { f.A.Heartbeat.Dead = true }
+	shortFailInterval := func(f *fixture.Cluster) { f.Settings.FailInterval.Duration = time.Second }
+	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
+
+	for _, tt := range []struct {
+		name  string
+		edit  fixture.Edit
+		after time.Duration
+		want  detector.Liveness
+	}{
+		{"heartbeat", fixture.All(), failInterval, detector.Alive},
+		{"timeout", fixture.All(), failInterval + 1, detector.Failed},
+		{"confirmed death", dead, 0, detector.Dead},
+		{"info of unknown age", fixture.NoHeartbeat("a"), failInterval, detector.Unknown},
+		{"info of unknown age times out", fixture.NoHeartbeat("a"), failInterval + 1, detector.Failed},
+		{"heartbeat before a store outage", fixture.StoreRejectsWrites, failInterval, detector.Alive},
+		{"timeout in a store outage", fixture.StoreRejectsWrites, failInterval + 1, detector.Unknown},
+		{"0.17 gets another sleepInterval", fixture.Legacy("a"), failInterval + sleepInterval, detector.Alive},
+		{"0.17 times out", fixture.Legacy("a"), failInterval + sleepInterval + 1, detector.Failed},
+		{"short failInterval", shortFailInterval, reportTimeout, detector.Alive},
+		{"short failInterval times out", shortFailInterval, reportTimeout + 1, detector.Failed},
+		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},
+		{"stopped gets no margin", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second + 1, detector.Failed},
+	} {
+		if got := fixture.New(tt.edit, fixture.After(tt.after)).Detector().Keeper("ka"); got.Liveness != tt.want {
+			t.Errorf("%s: liveness is %d, want %d", tt.name, got.Liveness, tt.want)
+		}
+	}
+}
+
+// failing makes a DB fail from the fence until the given time after it.
+func failing(uid string, after time.Duration) fixture.Edit {
+	return fixture.All(fixture.ReportedUnhealthy(uid), fixture.After(after), func(f *fixture.Cluster) {
+		node := map[string]*fixture.Node{"m": f.M, "a": f.A}[uid]
+		node.Observed.Failing = detector.Condition{Active: true, Since: fixture.FencedAt}
+	})
+}
+
+func isHealthy(uid string) func(*fixture.Cluster) bool {
+	return func(f *fixture.Cluster) bool {
+		db := f.Data.DBs[uid]
+		return f.Detector().DB(db).Healthy(db.Status.Healthy)
+	}
+}
+
+func TestDBVerdict(t *testing.T) {
+	p := fixture.Check(t, isHealthy("a"))
+	p.True("reported healthy")
+	p.True("recovered", fixture.Unhealthy("a"))
+	p.False("recovered according to an info of unknown age", fixture.Unhealthy("a"), fixture.NoHeartbeat("a"))
+	p.False("keeper unhealthy", fixture.KeeperUnhealthy("a"))
+	p.False("failkeeper", fixture.ForceFailed("a"))
+	p.False("confirmed dead", fixture.ConfirmedDead("a"))
+	p.True("failing for failInterval", failing("a", failInterval))
+	p.False("failing for longer", failing("a", failInterval+1))
+	p.True("failing during a store outage", failing("a", failInterval+1), fixture.StoreRejectsWrites)
+
+	p = fixture.Check(t, isHealthy("a"), fixture.Unhealthy("a"), failing("a", 1))
+	p.False("recorded unhealthy and failing")
+	p.True("never started", fixture.Initializing("a"))
+	p.True("death refuted", func(f *fixture.Cluster) { f.A.Observed.DeathRefuted = true })
+}
+
+func TestMasterThatDoesNotStartFailsAtOnce(t *testing.T) {
+	failures := func(n int) fixture.Edit { return func(f *fixture.Cluster) { f.M.Report.StartFailures = n } }
+
+	p := fixture.Check(t, isHealthy("m"), failing("m", 1), failures(cluster.MaxStartFailures))
+	p.False("too many failed starts")
+	p.True("one fewer", failures(cluster.MaxStartFailures-1))
+	p.True("info of unknown age", fixture.NoHeartbeat("m"))
+	p.True("report about another DB", func(f *fixture.Cluster) { f.M.Report.UID = "other" })
+	p.True("no longer the master", fixture.MasterIs("a"))
+}
+
+func TestMasterGetsTimeToRollBackASwitchover(t *testing.T) {
+	p := fixture.Check(t, isHealthy("m"), failing("m", 10*time.Second), func(f *fixture.Cluster) {
+		f.Settings.FailInterval.Duration = time.Second
+		f.Records.Switchover = &cluster.Switchover{Master: "m", Phase: cluster.RollingBack}
+	})
+	p.True("within the timeout")
+	p.False("after it", fixture.After(10*time.Second+1))
+	p.False("no switchover", func(f *fixture.Cluster) { f.Records.Switchover = nil })
+	p.False("switchover from another master", func(f *fixture.Cluster) { f.Records.Switchover.Master = "a" })
+	p.False("no rollback", func(f *fixture.Cluster) { f.Records.Switchover.Phase = cluster.Preparing })
+}
+
+func TestMasterStaysHealthyWhileLoginFailsEverywhere(t *testing.T) {
+	standbyAcceptsLogins := func(after time.Duration) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.A.Report.Healthy, f.A.Report.LoginError = true, ""
+			f.A.Observed.HealthySince = fixture.FencedAt.Add(after)
+		}
+	}
+
+	p := fixture.Check(t, isHealthy("m"), failing("m", failInterval+1), func(f *fixture.Cluster) {
+		for _, n := range []*fixture.Node{f.M, f.A, f.B} {
+			n.Report.Healthy, n.Report.LoginError = false, "no role"
+		}
+	})
+	p.True("all reject logins")
+	p.False("no report", fixture.NoReport("m"))
+	p.False("master is down", func(f *fixture.Cluster) { f.M.Report.LoginError = "" })
+	p.False("already unhealthy", fixture.Unhealthy("m"))
+	p.False("not the master", fixture.MasterIs("a"))
+	p.False("info of unknown age", fixture.NoHeartbeat("m"))
+	p.False("a standby has accepted logins for long", standbyAcceptsLogins(0))
+	p.True("a standby has accepted logins for failInterval", standbyAcceptsLogins(1))
+	p.True("a standby has no report", fixture.NoReport("a"))
+	p.True("that standby's keeper is unhealthy", standbyAcceptsLogins(0), fixture.KeeperUnhealthy("a"))
+	p.True("that standby has an old connection", standbyAcceptsLogins(0), func(f *fixture.Cluster) {
+		f.A.Report.LoginError = "no role"
+	})
+}
+
+func TestConvergenceTimeout(t *testing.T) {
+	settings := fixture.New().Settings
+	const syncTimeout, forever = time.Hour, 1000 * time.Hour
+
+	for _, tt := range []struct {
+		name       string
+		mode       cluster.InitMode
+		generation int64
+		timeout    time.Duration
+	}{
+		{"change", cluster.InitNone, 2, settings.ConvergenceTimeout.Duration},
+		{"change after initdb", cluster.InitNew, 2, settings.ConvergenceTimeout.Duration},
+		{"change after a resync", cluster.InitResync, 2, settings.ConvergenceTimeout.Duration},
+		{"initdb", cluster.InitNew, 1, settings.InitTimeout.Duration},
+		{"resync", cluster.InitResync, 1, syncTimeout},
+		{"restore", cluster.InitPITR, 1, forever},
+		{"adoption", cluster.InitExisting, 1, forever},
+	} {
+		timedOut := func(f *fixture.Cluster) bool { return f.Detector().ConvergenceTimedOut(f.A.DB) }
+		p := fixture.Check(t, timedOut, fixture.After(tt.timeout+1), func(f *fixture.Cluster) {
+			f.Settings.SyncTimeout.Duration = syncTimeout
+			f.A.Spec.InitMode = tt.mode
+			f.A.Generation, f.A.Status.CurrentGeneration = tt.generation, tt.generation-1
+			f.A.Observed.Generation.Since = fixture.FencedAt
+		})
+		p.False(tt.name+" at the deadline", fixture.After(tt.timeout))
+		p.False(tt.name+" applied", func(f *fixture.Cluster) { f.A.Status.CurrentGeneration = f.A.Generation })
+		if tt.timeout == forever {
+			p.False(tt.name + " has no timeout")
+		} else {
+			p.True(tt.name + " after the deadline")
+		}
+		if tt.timeout == syncTimeout {
+			p.False("resync without syncTimeout", func(f *fixture.Cluster) { f.Settings.SyncTimeout.Duration = 0 })
+		}
+	}
+}
+
+func TestDisksCountAsDegradedForAnHourAfterRecovery(t *testing.T) {
+	recovered := func(f *fixture.Cluster) { f.A.Heartbeat.DiskDegraded.Since = fixture.FencedAt }
+
+	p := fixture.Check(t, func(f *fixture.Cluster) bool { return f.Detector().DisksHealthy("ka") })
+	p.True("never degraded")
+	p.False("slow", fixture.Disk(cluster.DiskSlow, "a"), fixture.After(2*detector.DiskRecoveryInterval))
+	p.False("recovered an hour ago", recovered, fixture.After(detector.DiskRecoveryInterval))
+	p.True("recovered before that", recovered, fixture.After(detector.DiskRecoveryInterval+1))
+}
+
+func TestStoreRejectsWritesAfterAGap(t *testing.T) {
+	const gap = sleepInterval * 3 / 2
+
+	p := fixture.Check(t, func(f *fixture.Cluster) bool { return f.Detector().StoreRejectsWrites() })
+	p.False("no write observed yet", fixture.After(time.Hour))
+	p.False("within the gap", fixture.StoreRejectsWrites, fixture.After(gap))
+	p.True("after the gap", fixture.StoreRejectsWrites, fixture.After(gap+1))
+}

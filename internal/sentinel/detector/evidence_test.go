@@ -1,0 +1,139 @@
+package detector_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/fixture"
+)
+
+func withWallClock(f *fixture.Cluster) { f.Wall = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
+
+func TestFailureEvidenceFacts(t *testing.T) {
+	const refused = "that its connections were refused"
+	down := fixture.ReportedUnhealthy("m")
+	report := func(edit func(*cluster.PostgresState)) fixture.Edit {
+		return func(f *fixture.Cluster) { down(f); edit(f.M.Report) }
+	}
+	proxy := func(edit func(*detector.ProxyObservation)) fixture.Edit {
+		return func(f *fixture.Cluster) { f.Proxy().Info.Suspect = "m"; edit(f.Proxy()) }
+	}
+
+	for _, tt := range []struct {
+		edit         fixture.Edit
+		want, absent string
+	}{
+		{fixture.All(), "its keeper last reported 100ms earlier", "PostgreSQL"},
+		{fixture.All(), "standby ka reported 100ms earlier that it received nothing", "was open"},
+		{down, "reported that PostgreSQL had not answered for", "failed to start"},
+		{report(func(r *cluster.PostgresState) { r.Hung = true }), "had answered no new connections for", "not answered"},
+		{report(func(r *cluster.PostgresState) { r.StartFailures = 1 }), "failed to start 1 times;", "not answered"},
+		{report(func(r *cluster.PostgresState) { r.StartFailures, r.Killed = 2, true }), "for a drill", "failed to start"},
+		{fixture.NoHeartbeat("m"), "had not reported for at least 100ms", "last reported"},
+		{fixture.All(down, fixture.Stopping("m")), "stopped normally 100ms earlier, and not started again", "PostgreSQL"},
+		{fixture.All(fixture.Stopping("m"), fixture.NoHeartbeat("m")), "stopped normally at least 100ms", "last reported"},
+		{proxy(func(*detector.ProxyObservation) {}), refused, "ping"},
+		{proxy(func(p *detector.ProxyObservation) { p.Present = false }), "", refused},
+		{proxy(func(p *detector.ProxyObservation) { p.HeartbeatSeen = false }), "", refused},
+		{fixture.WithProxy, "", "proxy"},
+		{func(f *fixture.Cluster) { f.Proxy().Info.Unanswered = "m" }, "accepted connections, but did not answer", refused},
+		{fixture.NoHeartbeat("a"), "standby kb", "standby ka"},
+		{fixture.NoReport("a"), "standby kb", "standby ka"},
+	} {
+		f := fixture.New(tt.edit)
+		got := strings.Join(f.Detector().FailureEvidence(f.M.DB, false).Facts, "; ")
+		if !strings.Contains(got, tt.want) || strings.Contains(got, tt.absent) {
+			t.Errorf("got %q, want %q and not %q", got, tt.want, tt.absent)
+		}
+	}
+}
+
+// "stolonctl history" derives the duration of an outage from these times.
+func TestFailureEvidenceTimes(t *testing.T) {
+	suspect := func(a, b mono.Time) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.A.Heartbeat.Info.Suspect, f.A.Heartbeat.SuspectSince = "m", a
+			f.B.Heartbeat.Info.Suspect, f.B.Heartbeat.SuspectSince = "m", b
+		}
+	}
+	failing := func(active bool, since mono.Time) fixture.Edit {
+		return func(f *fixture.Cluster) { f.M.Observed.Failing = detector.Condition{Active: active, Since: since} }
+	}
+
+	for _, tt := range []struct {
+		name        string
+		edit        fixture.Edit
+		heard, lost mono.Time
+	}{
+		{"keeper silent", fixture.All(), fencedAt, 0},
+		{"PostgreSQL reported down", failing(true, fencedAt-3), fencedAt - 3, 0},
+		{"PostgreSQL recovered", failing(false, fencedAt-3), fencedAt, 0},
+		{"down on purpose since the last heartbeat", failing(true, fencedAt+1), fencedAt, 0},
+		{"no heartbeat seen", fixture.NoHeartbeat("m"), 0, 0},
+		{"a lost it first", suspect(fencedAt-2, fencedAt-1), fencedAt, fencedAt - 2},
+		{"b lost it first", suspect(fencedAt-1, fencedAt-2), fencedAt, fencedAt - 2},
+		{"suspicions of unhealthy keepers", fixture.All(suspect(1, 1), fixture.KeeperUnhealthy("a", "b")), fencedAt, 0},
+	} {
+		f := fixture.New(withWallClock, tt.edit)
+		d := f.Detector()
+		wall := func(at mono.Time) time.Time {
+			if at.IsZero() {
+				return time.Time{}
+			}
+			return f.Wall.Add(at.Sub(f.Now))
+		}
+		if got := d.FailureEvidence(f.M.DB, false); !got.Heard.Equal(wall(tt.heard)) || !got.Lost.Equal(wall(tt.lost)) {
+			t.Errorf("%s: heard %s, lost %s; want %s and %s", tt.name, got.Heard, got.Lost, wall(tt.heard), wall(tt.lost))
+		}
+	}
+}
+
+func TestFailureEvidenceListsEveryObserver(t *testing.T) {
+	f := fixture.New(withWallClock, fixture.ReportedUnhealthy("m"), fixture.Streaming("a"))
+	f.M.Heartbeat.HeartbeatAt = fencedAt.Add(-3 * time.Second)
+	f.M.Report.StartFailures, f.M.Report.StartError = 2, "no space"
+	f.B.Heartbeat.Info.Suspect, f.B.Heartbeat.SuspectSince = "m", fencedAt
+	refused := *f.Proxy()
+	refused.Info.Suspect, refused.SuspectSince = "m", fencedAt.Add(-time.Second)
+	f.Proxies["q"] = &refused
+	f.Proxy().Info.MasterSeen = time.Second
+
+	got := f.Detector().FailureEvidence(f.M.DB, true)
+	want := []string{
+		"its keeper last reported 3.1s earlier",
+		"its keeper reported that PostgreSQL had failed to start 2 times: no space",
+		"its keeper did not answer a ping for 500ms, and its PostgreSQL refused the sentinel's connections",
+		"proxy p last connected to it or received data from it 1.1s earlier",
+		"proxy q reported 100ms earlier that its connections were refused",
+		"standby ka reported 100ms earlier that its connection to the master was open",
+		"standby kb reported 100ms earlier that it had lost the master, and that its connections were refused",
+	}
+	if !slices.Equal(got.Facts, want) {
+		t.Errorf("facts are %q, want %q", got.Facts, want)
+	}
+	if f.Wall.Sub(got.Heard) != 3100*time.Millisecond || f.Wall.Sub(got.Lost) != 1100*time.Millisecond || got.Stopped {
+		t.Errorf("heard %s, lost %s, stopped %t; want 3.1s and 1.1s before %s", got.Heard, got.Lost, got.Stopped, f.Wall)
+	}
+
+	d := f.Detector()
+	d.State.RecordContainer("km", "boot", detector.ContainerSuspected, fencedAt.Add(-2*time.Second))
+	d.State.RecordContainer("km", "boot", detector.ContainerEnded, fencedAt)
+	got = d.FailureEvidence(f.M.DB, true)
+	if !strings.HasPrefix(got.Facts[2], "its container had ended") || f.Wall.Sub(got.Lost) != 2100*time.Millisecond {
+		t.Errorf("after the container has ended, facts are %q, lost %s", got.Facts, got.Lost)
+	}
+
+	fixture.Stopping("m")(f)
+	for i := range 20 {
+		f.Proxies[strings.Repeat("x", i+1)] = &refused
+	}
+	got = f.Detector().FailureEvidence(f.M.DB, false)
+	if !got.Stopped || len(got.Facts) != 13 || got.Facts[12] != "13 more" {
+		t.Errorf("with a stopped keeper and many proxies, stopped is %t and the facts are %q", got.Stopped, got.Facts)
+	}
+}

@@ -1,0 +1,337 @@
+package detector
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// MaxCatchUpLag is the largest lag, in bytes, that a standby can make up in a moment.
+const MaxCatchUpLag = 16 << 20
+
+// Observe adds a view of the store to the evidence. linearizable distinguishes a read of the store
+// from the copy of a watch, which may be stale.
+//
+// After an outage of the store, and after a pause, all timeouts start again, because no process
+// could report or start PostgreSQL (doc/protocol.md S7).
+func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
+	if v.Data == nil {
+		s.observeEmptyStore(now, linearizable)
+		return
+	}
+
+	o := observer{previous: *s, next: s, view: v, now: now}
+	storeRecovered := s.Store.observe(v, now, linearizable)
+	resumed := s.Paused && v.Pause == nil
+	o.reset = storeRecovered || resumed
+	if o.reset {
+		s.Probe = DeathProbe{}
+	}
+
+	o.observeRecords()
+	o.observeKeepers()
+	s.cancelProbeOnHeartbeat(now)
+	s.adoptConfirmedDeaths(v.Data, now)
+	o.observeDBs()
+	o.observeProxies()
+}
+
+// observeEmptyStore forgets the cluster. Proxies may still have clients, so they are kept.
+func (s *State) observeEmptyStore(now mono.Time, linearizable bool) {
+	*s = State{Store: s.Store, Proxies: s.Proxies, Route: s.Route, Probe: s.Probe, NextProbe: s.NextProbe}
+	if linearizable {
+		s.Store.HasRead, s.Store.LastResponse = true, now
+	}
+}
+
+// observer derives the next State from the previous one and a view.
+type observer struct {
+	previous State
+	next     *State
+	view     cluster.View
+	now      mono.Time
+	reset    bool // all timeouts start again
+}
+
+// observeRecords tracks the age of the records on which timeouts depend.
+func (o *observer) observeRecords() {
+	s, v := o.next, o.view
+	s.Paused = v.Pause != nil
+
+	var generation int64
+	if v.Data.Proxy != nil {
+		generation = v.Data.Proxy.Generation
+	}
+	s.Route.update(generation, o.now)
+	s.Route.Since = cmp.Or(s.Route.Since, o.now)
+
+	var stage SwitchoverStage
+	switch {
+	case v.Switchover != nil:
+		stage = SwitchoverStage{ID: v.Switchover.Attempt, Phase: v.Switchover.Phase}
+	case v.Request != nil:
+		stage = SwitchoverStage{ID: v.Request.ID}
+	}
+	s.Switchover.update(stage, o.now)
+
+	if v.Planned == nil {
+		s.Planned = Tracked[PlannedStage]{}
+		return
+	}
+	s.Planned.update(PlannedStage{ID: v.Planned.ID, Disconnected: v.Planned.Disconnected}, o.now)
+	if v.Switchover != nil {
+		s.Planned.Since = o.now
+	}
+}
+
+// observeKeepers observes the registered keepers, and others that have published info for this cluster.
+func (o *observer) observeKeepers() {
+	o.next.Keepers = make(map[string]KeeperObservation, len(o.view.Data.Keepers))
+	for uid := range o.view.Data.Keepers {
+		o.next.Keepers[uid] = o.observeKeeper(uid)
+	}
+	for uid, info := range o.view.Keepers {
+		if _, done := o.next.Keepers[uid]; !done && info.ClusterUID == o.view.Data.Cluster.UID {
+			o.next.Keepers[uid] = o.observeKeeper(uid)
+		}
+	}
+}
+
+func (o *observer) observeKeeper(uid string) KeeperObservation {
+	before, known := o.previous.Keepers[uid]
+	k := before
+	if !known || o.reset {
+		k.HeartbeatAt, k.HeartbeatSeen = o.now, false
+	}
+
+	info := o.view.Keepers[uid]
+	if info.ClusterUID == o.view.Data.Cluster.UID && info.InfoUID != before.Info.InfoUID {
+		k = KeeperObservation{
+			Info:          info,
+			HeartbeatAt:   o.now,
+			HeartbeatSeen: known || o.previous.Store.HasRead,
+			SuspectSince:  before.SuspectSince,
+			ForceFailed:   before.ForceFailed,
+			DiskDegraded:  before.DiskDegraded,
+		}
+		if info.Suspect != before.Info.Suspect {
+			k.SuspectSince = o.now
+		}
+	}
+
+	stored := o.view.Data.Keepers[uid]
+	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
+
+	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)
+	if k.DiskRejectsWrites() && !before.DiskRejectsWrites() {
+		k.DiskDegraded.Since = o.now // a slow disk stalls for moments, which must not count as a long stall
+	}
+	return k
+}
+
+func (o *observer) observeDBs() {
+	var masterReport *cluster.PostgresState
+	if master := o.view.Data.Master(); master != nil && master.Spec != nil {
+		masterReport = o.next.Report(master)
+	}
+
+	o.next.DBs = make(map[string]DBObservation, len(o.view.Data.DBs))
+	for uid, db := range o.view.Data.DBs {
+		if db == nil || db.Spec == nil {
+			continue
+		}
+
+		obs, known := o.previous.DBs[uid]
+		if !known || o.reset {
+			obs.resetTimeouts(o.now)
+		}
+		o.extendTimeoutsUntilRegistered(&obs, db)
+		o.observeHealth(&obs, db, !known || o.reset)
+		o.observeReplication(&obs, db, masterReport)
+		o.observePosition(&obs, db)
+		o.next.DBs[uid] = obs
+	}
+}
+
+// extendTimeoutsUntilRegistered excludes the time in which a restarted keeper waits for a leader to
+// record its process. Without a leader, the delay is no fault of the keeper or its instance.
+func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster.DB) {
+	if obs.AwaitingRegistration {
+		waited := o.now.Sub(obs.ObservedAt)
+		obs.Failing.Since = min(obs.Failing.Since.Add(waited), o.now)
+		obs.Generation.Since = min(obs.Generation.Since.Add(waited), o.now)
+	}
+
+	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
+	obs.AwaitingRegistration = stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID
+	obs.ObservedAt = o.now
+}
+
+func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB, wasReset bool) {
+	report := o.next.Report(db)
+	if report != nil && report.Healthy {
+		if obs.Failing.Active || wasReset || report.LoginError != "" {
+			obs.HealthySince = o.now
+		}
+		obs.Failing.update(false, o.now)
+		obs.DeathRefuted = false
+		return
+	}
+
+	obs.Failing.update(true, o.now)
+	if sw := o.view.Switchover; sw.Stops() && sw.Master == db.UID {
+		obs.Failing.Since = o.now // it is down on purpose
+	}
+
+	keeper := db.Spec.KeeperUID
+	isMaster := db.UID == o.view.Data.Cluster.Status.Master
+	if isMaster && refutesDeath(o.previous.Keepers[keeper], o.next.Keepers[keeper], o.view.Data) {
+		obs.DeathRefuted = true
+	}
+}
+
+// observeReplication observes the DB's connection to the master. master is nil if the master's
+// keeper has not reported.
+func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master *cluster.PostgresState) {
+	report := o.next.Report(db)
+	healthy := !obs.Failing.Active
+
+	obs.Disconnected.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
+	obs.Missing.update(master != nil && master.Healthy && slices.Contains(master.Missing, db.UID), o.now)
+
+	caughtUp := false
+	if healthy && report.ReceiverUp && master != nil {
+		// The master's report has both positions from the same moment.
+		caughtUp = master.XLogPos <= max(report.ReplayPos, master.Replayed[db.UID])+MaxCatchUpLag
+	}
+	obs.CaughtUp.update(caughtUp, o.now)
+}
+
+func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
+	report := o.next.Report(db)
+	healthy := !obs.Failing.Active
+
+	if obs.Generation.Value != db.Generation {
+		obs.GenerationStart = 0
+	}
+	obs.Generation.update(db.Generation, o.now)
+	if healthy {
+		obs.Position.update(report.XLogPos, o.now)
+		if report.Generation == db.Generation && obs.GenerationStart == 0 {
+			obs.GenerationStart = report.XLogPos
+		}
+	}
+
+	if o.view.Newest < o.previous.Store.Revision {
+		// The watch is stale, or the store was restored. Older positions don't prove a loss of WAL.
+		obs.Replay.Position = 0
+	}
+
+	// A report whose key has expired may be older than what another sentinel has recorded.
+	stored := o.view.Replayed.DBs[db.UID]
+	if _, present := o.view.Keepers[db.Spec.KeeperUID]; healthy && present {
+		obs.LastHealthy = report
+		obs.Replay = obs.Replay.update(report, stored)
+		return
+	}
+	if obs.LastHealthy != nil && hasLaterPosition(db, obs.LastHealthy) {
+		obs.LastHealthy = nil
+	}
+	obs.Replay = obs.Replay.update(nil, stored)
+}
+
+// hasLaterPosition reports whether the cluster data has a later position of the DB than the report,
+// because a previous leader has observed a later one. With a report from before the DB's promotion,
+// none of its standbys would seem to be on its timeline, and no DB could be elected.
+func hasLaterPosition(db *cluster.DB, report *cluster.PostgresState) bool {
+	return cmp.Or(
+		cmp.Compare(db.Status.TimelineID, report.TimelineID),
+		cmp.Compare(db.Status.XLogPos, report.XLogPos),
+	) > 0
+}
+
+func (o *observer) observeProxies() {
+	var enabled []string
+	if o.view.Data.Proxy != nil {
+		enabled = o.view.Data.Proxy.Spec.EnabledProxies
+	}
+
+	proxies := make(map[string]ProxyObservation, len(o.view.Proxies))
+	for uid, p := range o.previous.Proxies {
+		if slices.Contains(enabled, uid) || o.now <= p.RetainUntil() {
+			p.Present = false
+			proxies[uid] = p
+		}
+	}
+	for uid, info := range o.view.Proxies {
+		proxies[uid] = o.observeProxy(uid, info)
+	}
+	for _, uid := range enabled {
+		if _, known := proxies[uid]; !known {
+			proxies[uid] = ProxyObservation{HeartbeatAt: o.now}
+		}
+	}
+
+	// A proxy that has shut down gracefully has no clients, even if its info is still there.
+	for _, uid := range o.view.Withdrawn {
+		delete(proxies, uid)
+	}
+	o.next.Proxies = proxies
+}
+
+func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObservation {
+	before, known := o.previous.Proxies[uid]
+	if info.InfoUID == before.Info.InfoUID {
+		before.Present = true
+		return before
+	}
+
+	p := ProxyObservation{
+		Info:          info,
+		HeartbeatAt:   o.now,
+		HeartbeatSeen: known || o.previous.Store.HasRead,
+		Present:       true,
+		SuspectSince:  before.SuspectSince,
+	}
+	if info.Suspect != before.Info.Suspect {
+		p.SuspectSince = o.now
+	}
+	return p
+}
+
+// RecordExit records that a process has exited according to its lifeline, and reports whether it is
+// a proxy. A later heartbeat overrides this.
+func (s *State) RecordExit(uid string) (isProxy bool) {
+	p, isProxy := s.Proxies[uid]
+	if isProxy {
+		p.Exited = true
+		s.Proxies = withEntry(s.Proxies, uid, p)
+	}
+	return isProxy
+}
+
+// RecordContainer records the state of the container of the keeper process with that boot UUID. A
+// later heartbeat overrides this.
+func (s *State) RecordContainer(keeperUID, bootUUID string, state ContainerState, now mono.Time) {
+	k := s.Keepers[keeperUID]
+	if k.Info.BootUUID != bootUUID {
+		return
+	}
+
+	if k.Container == ContainerRunning {
+		k.ContainerLostAt = now
+	}
+	k.Container = state
+	s.Keepers = withEntry(s.Keepers, keeperUID, k)
+}
+
+// withEntry returns a copy of m in which key has the value.
+func withEntry[V any](m map[string]V, key string, value V) map[string]V {
+	next := make(map[string]V, len(m)+1)
+	maps.Copy(next, m)
+	next[key] = value
+	return next
+}

@@ -1,0 +1,53 @@
+package detector
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// clockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C3).
+func clockMargin(d time.Duration) time.Duration { return max(500*time.Millisecond, d/20) }
+
+// LegacyProxyTimeout returns how long a silent proxy of 0.17 with that proxyTimeout may forward
+// clients. It reads the cluster data before it publishes, and its timeout starts at the end of its
+// check (doc/protocol.md S4).
+func LegacyProxyTimeout(proxyTimeout time.Duration) time.Duration {
+	return max(2*proxyTimeout, proxyTimeout+10*time.Second)
+}
+
+// FenceDeadline returns when the proxy has certainly fenced its clients by its own timeout, unless
+// it sends another heartbeat.
+func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
+	timeout := p.Info.ProxyTimeout
+	switch {
+	case p.Info.InfoUID == "":
+		timeout = d.Settings.ProxyTimeout.Duration // it is enabled, but was never observed
+	case !p.IsLegacy():
+		return p.HeartbeatAt.Add(timeout + clockMargin(timeout))
+	}
+	return max(p.HeartbeatAt, d.State.Route.Since).Add(LegacyProxyTimeout(timeout))
+}
+
+// ProxySilent reports whether the proxy has missed two heartbeats, with a margin of one second.
+func (d *Detector) ProxySilent(p ProxyObservation) bool {
+	return d.Timer.Now > d.proxyReportExpiry(p).Add(time.Second)
+}
+
+// ProxiesReporting returns the sorted UIDs of the live proxies whose current info matches.
+func (d *Detector) ProxiesReporting(match func(cluster.ProxyInfo) bool) []string {
+	var uids []string
+	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
+		p := d.State.Proxies[uid]
+		current := p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyReportExpiry(p)
+		if current && match(p.Info) {
+			uids = append(uids, uid)
+		}
+	}
+	return uids
+}
+
+func (d *Detector) proxyReportExpiry(p ProxyObservation) mono.Time {
+	return p.HeartbeatAt.Add(2 * d.Settings.ProxyCheckInterval.Duration)
+}

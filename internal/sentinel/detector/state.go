@@ -1,0 +1,181 @@
+package detector
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// State is the evidence that one sentinel has collected, with times from its own clock
+// (doc/protocol.md C2). Followers collect it too, so that a new leader doesn't restart every timeout.
+//
+// State holds observations and no decisions, so nothing must be undone if a write fails. It can be
+// stored as JSON. Its methods replace maps and slices instead of modifying them, so a copy of a
+// State is a snapshot. The zero value is a sentinel that has observed nothing.
+type State struct {
+	Store   StoreObservation
+	Keepers map[string]KeeperObservation
+	DBs     map[string]DBObservation
+	Proxies map[string]ProxyObservation
+
+	// Probe is the running or successful probe of a suspected master.
+	Probe DeathProbe `json:",omitzero"`
+	// NextProbe is the earliest start of another probe.
+	NextProbe mono.Time `json:",omitempty"`
+
+	// Route is the generation of the proxies' route. While they are fenced, Route.Since is the time
+	// of the fence.
+	Route Tracked[int64]
+	// Switchover is the current phase of a switchover, or the pending request for one.
+	Switchover Tracked[SwitchoverStage] `json:",omitzero"`
+	// Planned identifies the record of the last planned switchover. Planned.Since advances until
+	// that switchover has ended.
+	Planned Tracked[PlannedStage] `json:",omitzero"`
+	// Paused is true if the cluster was paused at the last observation.
+	Paused bool `json:",omitempty"`
+}
+
+// SwitchoverStage identifies a phase of a switchover attempt, or a request if Phase is empty.
+type SwitchoverStage struct {
+	ID    string
+	Phase cluster.SwitchoverPhase
+}
+
+// PlannedStage identifies a version of a cluster.PlannedSwitchover.
+type PlannedStage struct {
+	ID           string
+	Disconnected bool
+}
+
+// StoreObservation is the evidence that the store works.
+type StoreObservation struct {
+	// HasRead is true once a linearizable read has succeeded. Any info that appears after that is a
+	// heartbeat.
+	HasRead bool
+	// LastResponse is when the store last answered a linearizable read or a write of this sentinel.
+	LastResponse mono.Time
+	// LastWrite is when a write of any process was last observed.
+	LastWrite mono.Time
+	// Revision is that of the newest key.
+	Revision int64
+}
+
+// KeeperObservation is the evidence about a keeper.
+type KeeperObservation struct {
+	// Info is the keeper's last heartbeat. It is kept after its key has expired.
+	Info cluster.KeeperInfo
+	// HeartbeatAt is when Info was first observed, or when the timeouts were last reset.
+	HeartbeatAt mono.Time
+	// HeartbeatSeen is true if Info was seen to change or to appear, so the keeper was alive at
+	// HeartbeatAt. Otherwise Info may have been left by a dead process.
+	HeartbeatSeen bool
+	// SuspectSince is when the keeper first reported Info.Suspect.
+	SuspectSince mono.Time `json:",omitempty"`
+	// Dead is true if the keeper's death was confirmed after its last heartbeat.
+	Dead bool `json:",omitempty"`
+	// Container is the state of the keeper's container since its last heartbeat. ContainerLostAt is
+	// when it stopped being ContainerRunning.
+	Container       ContainerState `json:",omitempty"`
+	ContainerLostAt mono.Time      `json:",omitempty"`
+
+	// ForceFailed holds while the cluster data has the mark of "stolonctl failkeeper".
+	ForceFailed Condition `json:",omitzero"`
+	// DiskDegraded holds while the keeper reports a degraded disk.
+	DiskDegraded Condition `json:",omitzero"`
+}
+
+// IsLegacy reports whether the keeper runs 0.17, judging by its features (doc/protocol.md V1).
+func (k KeeperObservation) IsLegacy() bool {
+	return !k.Info.Features.Has(cluster.FailClosedPromotion)
+}
+
+// ContainerState says whether a keeper's container runs, and so whether its PostgreSQL can run.
+type ContainerState string
+
+const (
+	// ContainerRunning means that nothing suggests that the container has ended.
+	ContainerRunning ContainerState = ""
+	// ContainerSuspected means that its lifeline was closed, and the cause is being checked.
+	ContainerSuspected ContainerState = "suspected"
+	// ContainerEnded means that it has ended, and the kernel has killed PostgreSQL with it.
+	ContainerEnded ContainerState = "ended"
+)
+
+// DBObservation is the evidence about a DB.
+type DBObservation struct {
+	// Failing holds while its keeper doesn't report it as healthy.
+	Failing Condition
+	// Missing holds while the master reports that it has no WAL sender for it.
+	Missing Condition
+	// Disconnected holds while it is a healthy standby without a WAL receiver.
+	Disconnected Condition
+	// CaughtUp holds while it streams from the master and lags by at most MaxCatchUpLag.
+	CaughtUp Condition
+
+	// HealthySince is when it became healthy, or when its keeper last failed to log in.
+	HealthySince mono.Time
+	// DeathRefuted is true if its keeper has sent a heartbeat after its death was confirmed, but has
+	// not reported it as healthy yet. It then gets failInterval, like any DB that is restarted.
+	DeathRefuted bool `json:",omitempty"`
+	// LastHealthy is its last healthy report, or nil.
+	LastHealthy *cluster.PostgresState
+
+	// Generation is the generation of its spec.
+	Generation Tracked[int64]
+	// GenerationStart is its WAL position in the first report of that generation, or 0 before that.
+	GenerationStart wal.LSN
+	// Position is its WAL position.
+	Position Tracked[wal.LSN]
+	Replay   ReplayObservation
+
+	// AwaitingRegistration is true if its keeper has restarted, and no leader had recorded the new
+	// process at ObservedAt. The keeper doesn't start PostgreSQL before that.
+	AwaitingRegistration bool `json:",omitempty"`
+	ObservedAt           mono.Time
+}
+
+// resetTimeouts restarts every timeout of the DB.
+func (o *DBObservation) resetTimeouts(now mono.Time) {
+	o.Failing.Since = now
+	o.Missing.Since = now
+	o.Disconnected.Since = now
+	o.CaughtUp.Since = now
+	o.Generation.Since = now
+	o.Position.Since = now
+}
+
+// ProxyObservation is the evidence about a proxy. It is kept after the proxy's key has expired,
+// because a missing key doesn't prove that the proxy has fenced its clients (doc/protocol.md S4).
+type ProxyObservation struct {
+	// Info is the proxy's last heartbeat. It is empty for an enabled proxy that was never observed.
+	Info cluster.ProxyInfo
+	// HeartbeatAt is when Info was first observed.
+	HeartbeatAt mono.Time
+	// HeartbeatSeen is true if Info was seen to change or to appear.
+	HeartbeatSeen bool
+	// Present is true while the proxy's key exists.
+	Present bool
+	// Exited is true if its lifeline has shown that the process has exited.
+	Exited bool `json:",omitempty"`
+	// SuspectSince is when the proxy first reported Info.Suspect.
+	SuspectSince mono.Time `json:",omitempty"`
+}
+
+// IsLegacy reports whether the proxy runs 0.17 or was never observed.
+func (p ProxyObservation) IsLegacy() bool { return !p.Info.Features.Has(cluster.AtomicCheck) }
+
+// RetainUntil returns when a proxy that has no key and is not enabled certainly has no clients.
+func (p ProxyObservation) RetainUntil() mono.Time {
+	return p.HeartbeatAt.Add(2*p.Info.ProxyTimeout + 20*time.Second)
+}
+
+// Report returns the last report of the DB's keeper, or nil if that is not about this DB.
+func (s *State) Report(db *cluster.DB) *cluster.PostgresState {
+	report := s.Keepers[db.Spec.KeeperUID].Info.PostgresState
+	if report == nil || report.UID != db.UID {
+		return nil
+	}
+	return report
+}

@@ -1,0 +1,80 @@
+package detector
+
+import (
+	"maps"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// A missing heartbeat is evidence only while the store works (doc/protocol.md S7). A store can
+// answer reads and reject writes: etcd does so when it is out of space, when its disk stalls, or
+// when a role was lost. A write by any process shows that writes work. If there is none, the
+// leading sentinel writes its own info.
+
+// MaxHeartbeatGap returns the longest interval between two heartbeats, or two reads of the store,
+// that is not an outage. They are one sleepInterval apart, and may be late.
+func MaxHeartbeatGap(settings *cluster.Settings) time.Duration {
+	return settings.SleepInterval.Duration * 3 / 2
+}
+
+// WriteDue returns when the leading sentinel must write, unless it observes another write before.
+// In a healthy cluster it always does.
+func (s *State) WriteDue(settings cluster.Settings) mono.Time {
+	return s.Store.LastWrite.Add(settings.SleepInterval.Duration * 11 / 10)
+}
+
+// RecordWrite records that the store has accepted a write of this sentinel. If that ends an outage
+// of the store, all timeouts start again.
+func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
+	if s.Store.responseOverdue(&settings, now) || s.Store.writeOverdue(&settings, now) {
+		s.resetTimeouts(now)
+	}
+	s.Store.LastResponse = now
+	s.Store.LastWrite = now
+}
+
+func (s *State) resetTimeouts(now mono.Time) {
+	s.Probe = DeathProbe{}
+
+	s.Keepers = maps.Clone(s.Keepers)
+	for uid, k := range s.Keepers {
+		k.HeartbeatAt, k.HeartbeatSeen = now, false
+		s.Keepers[uid] = k
+	}
+
+	s.DBs = maps.Clone(s.DBs)
+	for uid, db := range s.DBs {
+		db.resetTimeouts(now)
+		s.DBs[uid] = db
+	}
+}
+
+// observe adds a view of the store, and reports whether it ends an outage.
+func (o *StoreObservation) observe(v cluster.View, now mono.Time, linearizable bool) (recovered bool) {
+	settings := v.Data.Cluster.Spec.Settings()
+	if v.Newest != o.Revision {
+		recovered = o.writeOverdue(&settings, now)
+		o.Revision, o.LastWrite = v.Newest, now
+	}
+	if linearizable {
+		recovered = recovered || o.responseOverdue(&settings, now)
+		o.HasRead, o.LastResponse = true, now
+	}
+	return recovered
+}
+
+func (o *StoreObservation) responseOverdue(settings *cluster.Settings, now mono.Time) bool {
+	return !o.LastResponse.IsZero() && now.Sub(o.LastResponse) > MaxHeartbeatGap(settings)
+}
+
+func (o *StoreObservation) writeOverdue(settings *cluster.Settings, now mono.Time) bool {
+	return !o.LastWrite.IsZero() && now.Sub(o.LastWrite) > MaxHeartbeatGap(settings)
+}
+
+// StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats
+// are no evidence.
+func (d *Detector) StoreRejectsWrites() bool {
+	return d.State.Store.writeOverdue(&d.Settings, d.Timer.Now)
+}

@@ -1,0 +1,132 @@
+// Package election decides which DB can replace the master, which one is the best, and when the
+// election may take place. It is pure.
+//
+// Start with [New], which builds one [Member] for each DB. eligibility.go has the reasons that
+// disqualify a member. They are computed once, so failover, switchover, reinit and their
+// explanations can't disagree. rank.go orders the candidates, and gate.go delays the election until
+// their positions are final.
+package election
+
+import (
+	"cmp"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/detector"
+)
+
+// Input is what a Cluster is built from.
+type Input struct {
+	// Detector has the cluster data, which must have a master and the recorded health of all DBs.
+	Detector *detector.Detector
+	// Record is the result of ValidRecord.
+	Record *cluster.ElectionRecord
+	// Progress has the recorded WAL positions and losses, by DB UID.
+	Progress map[string]cluster.Replayed
+	// Reinit is the pending request to reinitialize a standby, or nil.
+	Reinit *cluster.ReinitRequest
+}
+
+// Cluster is a snapshot of the DBs in relation to the master. It must be built again after the
+// cluster data has changed.
+type Cluster struct {
+	Master *Member
+	// Members has all DBs including the master, sorted by UID.
+	Members []*Member
+	// Record is the record of the master's election while it is valid, or nil (doc/protocol.md S11).
+	Record *cluster.ElectionRecord
+
+	Detector *detector.Detector
+	// Data, Settings and Timer are those of Detector.
+	Data     *cluster.ClusterData
+	Settings *cluster.Settings
+	Timer    *detector.Timer
+}
+
+// New builds the members and evaluates their eligibility.
+func New(in Input) *Cluster {
+	d := in.Detector
+	c := &Cluster{Record: in.Record, Detector: d, Data: d.Data, Settings: &d.Settings, Timer: d.Timer}
+
+	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
+		c.Members = append(c.Members, newMember(in, d.Data.DBs[uid]))
+	}
+	c.Master = c.Member(d.Data.Cluster.Status.Master)
+
+	c.evaluateEligibility()
+	return c
+}
+
+// ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
+// otherwise. A sentinel of 0.17 changes the synchronous standbys without updating the record
+// (doc/protocol.md V4). stored is the cluster data in the store, from which cd is derived.
+func ValidRecord(r *cluster.ElectionRecord, stored, cd *cluster.ClusterData) *cluster.ElectionRecord {
+	if r == nil || r.ClusterUID != cd.Cluster.UID || r.DB != cd.Cluster.Status.Master {
+		return nil
+	}
+	if db := stored.DBs[r.DB]; db == nil || db.Generation != r.Generation {
+		return nil
+	}
+	return r
+}
+
+// Member returns the member with that DB UID, or nil.
+func (c *Cluster) Member(uid string) *Member {
+	i, found := slices.BinarySearchFunc(c.Members, uid, func(m *Member, uid string) int { return cmp.Compare(m.UID, uid) })
+	if !found {
+		return nil
+	}
+	return c.Members[i]
+}
+
+// MemberOf returns the member of that keeper, or nil.
+func (c *Cluster) MemberOf(keeperUID string) *Member {
+	if db := c.Data.DBOf(keeperUID); db != nil {
+		return c.Member(db.UID)
+	}
+	return nil
+}
+
+// Select returns the members that match, sorted by UID.
+func (c *Cluster) Select(match func(*Member) bool) []*Member {
+	var members []*Member
+	for _, m := range c.Members {
+		if match(m) {
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
+// Standbys returns the standbys in that state, sorted by UID. Former masters are not standbys.
+func (c *Cluster) Standbys(state State) []*Member {
+	return c.Select(func(m *Member) bool { return m.IsStandby && m.State == state })
+}
+
+// Candidates returns the members that can replace the master, the best first.
+func (c *Cluster) Candidates() []*Member {
+	candidates := c.Select((*Member).Eligible)
+	SortByProgress(candidates)
+	return candidates
+}
+
+// Synchronous reports whether the master's own spec has synchronous replication. The cluster spec
+// may differ while a change is being applied.
+func (c *Cluster) Synchronous() bool { return c.Master.DB.Spec.SynchronousReplication }
+
+// Routed reports whether the proxies are told to forward clients to the master.
+func (c *Cluster) Routed() bool { return c.Data.IsMasterRouted() }
+
+// Fenced reports whether the proxies are told to forward no clients.
+func (c *Cluster) Fenced() bool { return c.Data.IsFenced() }
+
+// MasterServing reports whether the master runs in its role and has applied its current generation
+// (doc/protocol.md S12). Its role is primary, or standby in a standby cluster.
+func (c *Cluster) MasterServing() bool {
+	m := c.Master
+	if !m.Healthy || !m.Converged || !m.ReportedHealthy() {
+		return false
+	}
+	inRole := m.Legacy || m.Report.Primary == (m.DB.Spec.Role == cluster.RoleMaster) // 0.17 doesn't report its role
+	return inRole && m.Report.Generation == m.DB.Generation
+}

@@ -1,0 +1,223 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/detector"
+)
+
+// Reason is a reason why a member can't become the master. Its value is its description.
+//
+// To add one, declare it here and return it from the function that the comment of its group names.
+type Reason string
+
+// Reasons that concern the instance and its keeper; see InstanceDisqualifiers.
+const (
+	Unhealthy      Reason = "unhealthy"
+	NotConverged   Reason = "latest change not applied"
+	CannotBeMaster Reason = "started with --can-be-master=false"
+)
+
+// Reasons that concern its WAL; see checkWAL.
+const (
+	IsMaster      Reason = "already the master"
+	Forked        Reason = "timeline may differ from the master's despite the same number"
+	Diverged      Reason = "data diverged from the master's"
+	NotInSync     Reason = "not known to have every acknowledged commit"
+	Lagging       Reason = "lag exceeds maxStandbyLag"
+	OtherTimeline Reason = "not on the master's timeline"
+	Superseded    Reason = "another standby is on a later timeline"
+)
+
+// Reasons that only prevent a switchover to it; see targetDisqualifiers.
+const (
+	Leaving             Reason = "keeper has stopped or is stopping"
+	NoSwitchoverSupport Reason = "keeper doesn't support switchovers (does it run 0.17?)"
+	NotStreaming        Reason = "not streaming from the master"
+	ReplayLagging       Reason = "too far behind"
+)
+
+// Reasons is a list of reasons. It is empty if nothing disqualifies the member.
+type Reasons []Reason
+
+// Has reports whether the list contains the reason.
+func (r Reasons) Has(reason Reason) bool { return slices.Contains(r, reason) }
+
+// String joins the descriptions.
+func (r Reasons) String() string {
+	texts := make([]string, len(r))
+	for i, reason := range r {
+		texts[i] = string(reason)
+	}
+	return strings.Join(texts, ", ")
+}
+
+// Eligible reports whether the member can be elected in a failover.
+func (m *Member) Eligible() bool { return len(m.Disqualifiers) == 0 }
+
+// Promotable reports whether the member could be elected if it had the necessary WAL.
+func (m *Member) Promotable() bool { return len(m.InstanceDisqualifiers()) == 0 }
+
+// InstanceDisqualifiers returns those of Disqualifiers that more WAL would not remove.
+func (m *Member) InstanceDisqualifiers() Reasons {
+	var reasons Reasons
+	if !m.Healthy { // this includes a keeper that is silent, or was failed by an operator
+		reasons = append(reasons, Unhealthy)
+	}
+	if !m.Converged {
+		reasons = append(reasons, NotConverged)
+	}
+	if !m.CanBeMaster {
+		reasons = append(reasons, CannotBeMaster)
+	}
+	return reasons
+}
+
+// lineage says how a member's timeline relates to the master's. Only the members with the best
+// lineage are candidates, because the others lack what these have.
+type lineage int
+
+const (
+	previousTimeline lineage = iota // it had not followed the master onto its timeline
+	masterTimeline                  // it is on the master's recorded timeline, or may return as the previous master
+	unseenTimeline                  // it followed the master onto a timeline that no sentinel saw the master on
+)
+
+// evaluateEligibility sets the disqualifiers of all members.
+func (c *Cluster) evaluateEligibility() {
+	lineages := make([]lineage, len(c.Members))
+	best := previousTimeline
+	for i, m := range c.Members {
+		var reason Reason
+		lineages[i], reason = c.checkWAL(m)
+
+		m.Disqualifiers = m.InstanceDisqualifiers()
+		if reason != "" && !m.Disqualifiers.Has(reason) {
+			m.Disqualifiers = append(m.Disqualifiers, reason)
+		}
+		m.TargetDisqualifiers = c.targetDisqualifiers(m)
+
+		if m.Eligible() {
+			best = max(best, lineages[i])
+		}
+	}
+
+	for i, m := range c.Members {
+		if m.Eligible() && lineages[i] < best {
+			m.Disqualifiers = Reasons{Superseded}
+		}
+	}
+}
+
+// checkWAL returns the member's lineage, or the reason why its WAL disqualifies it.
+func (c *Cluster) checkWAL(m *Member) (lineage, Reason) {
+	switch {
+	case m == c.Master:
+		return 0, IsMaster
+	case m.Forked:
+		return 0, Forked
+	}
+
+	l, reason := c.checkHistory(m)
+	if reason == "" && c.Synchronous() && m.mayLackConfirmedCommits() {
+		return 0, NotInSync
+	}
+	return l, reason
+}
+
+// checkHistory applies the rules for timelines and positions.
+//
+// Without synchronous replication, a standby must have the master's history and an acceptable lag.
+//
+// With synchronous replication, it must have every acknowledged commit: the master had to wait for
+// it and it was known to be in sync (doc/protocol.md S9), or it followed the master onto its
+// timeline (S11). In a standby cluster that was just promoted, the rule about lag applies to the
+// standbys that have every commit since the promotion.
+func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
+	sync := c.Synchronous()
+	lagDecides := !sync || c.hasAllCommitsSincePromotion(m)
+
+	switch {
+	case c.followedUnseenPromotion(m):
+		if sync && !c.wasListedAtElection(m) {
+			return 0, NotInSync
+		}
+		return unseenTimeline, ""
+	case c.isRestorablePreviousMaster(m):
+		return masterTimeline, ""
+	case m.State == Invalid:
+		return 0, Diverged
+	case m.State != Ready && !m.Converged:
+		return 0, NotConverged
+	case m.State != Ready:
+		return 0, Unhealthy
+	case lagDecides && c.isOnPreviousTimeline(m) && c.lagAcceptable(m):
+		return previousTimeline, ""
+	case m.Timeline != c.Master.Timeline:
+		return 0, OtherTimeline
+	case sync && (m.InSync || c.followedBeforeSeenInSync(m)):
+		return masterTimeline, ""
+	case !lagDecides:
+		return 0, NotInSync
+	case !c.lagAcceptable(m):
+		return 0, Lagging
+	}
+	return masterTimeline, ""
+}
+
+// targetDisqualifiers returns why the member can't be the target of a switchover, even if it is eligible.
+func (c *Cluster) targetDisqualifiers(m *Member) Reasons {
+	var reasons Reasons
+	if m.Leaving {
+		reasons = append(reasons, Leaving)
+	}
+	if !m.SupportsSwitchover() {
+		reasons = append(reasons, NoSwitchoverSupport)
+	}
+	if !m.ReportedHealthy() || !m.Report.ReceiverUp {
+		reasons = append(reasons, NotStreaming)
+	}
+	if c.ReplayLag(m) > detector.MaxCatchUpLag {
+		reasons = append(reasons, ReplayLagging)
+	}
+	return reasons
+}
+
+// Describe returns the description of one of the member's reasons, with its figures.
+func (c *Cluster) Describe(m *Member, reason Reason) string {
+	if reason == ReplayLagging {
+		return fmt.Sprintf("%d MiB behind, and at most %d are allowed", c.ReplayLag(m)>>20, detector.MaxCatchUpLag>>20)
+	}
+	return string(reason)
+}
+
+// ReplayLag returns how many bytes of the master's WAL the member has not replayed, according to
+// their last reports. It is 0 if the master has not reported.
+func (c *Cluster) ReplayLag(m *Member) wal.LSN {
+	if c.Master.Report == nil {
+		return 0
+	}
+	return max(c.Master.Report.XLogPos, m.ReplayPosition) - m.ReplayPosition
+}
+
+// mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
+// missing from its data.
+func (m *Member) mayLackConfirmedCommits() bool {
+	// 0.17 doesn't report whether its disk was restored or it still replays WAL (doc/protocol.md V6).
+	legacyWentBack := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
+	return m.Unverified || m.LostFrom != 0 || legacyWentBack
+}
+
+// lagAcceptable reports whether electing the member would lose at most maxStandbyLag. After the
+// fence the master's report may be newer than the member's, which then gets time to report.
+func (c *Cluster) lagAcceptable(m *Member) bool {
+	if c.Fenced() && c.Timer.Now <= c.reportDeadline() {
+		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline()) {
+			return true
+		}
+	}
+	return int64(c.Master.Position)-int64(m.Position) <= int64(c.Settings.MaxStandbyLag)
+}

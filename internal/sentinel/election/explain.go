@@ -1,0 +1,145 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+)
+
+// MasterLostCommits reports whether the master has lost WAL that a synchronous standby may have
+// confirmed.
+func (c *Cluster) MasterLostCommits() bool { return c.Synchronous() && c.Master.LostFrom != 0 }
+
+// ExplainNoCandidates returns why there is no candidate, and which keepers must return.
+func (c *Cluster) ExplainNoCandidates() string {
+	switch {
+	case !c.Synchronous():
+		return "no other healthy standby is close enough to it"
+	case c.MasterLostCommits():
+		return "it may lack acknowledged commits, so its data replaces no other data"
+	}
+
+	holders := "its synchronous standbys hold"
+	uids := append(slices.Clone(c.Master.DB.Spec.SynchronousStandbys), c.Master.UID)
+	if c.masterNeverRouted() {
+		holders, uids = "it and the master before it hold", []string{c.Master.UID, c.Record.Previous}
+	}
+
+	var keepers []string
+	for _, uid := range uids {
+		switch m := c.Member(uid); {
+		case m == nil || !c.holdsAllCommits(m):
+		case m.CanBeMaster:
+			keepers = append(keepers, m.KeeperUID)
+		default:
+			keepers = append(keepers, m.KeeperUID+" (restarted with --can-be-master)")
+		}
+	}
+	return fmt.Sprintf("only %s every acknowledged commit: one of these keepers must return: %s",
+		holders, strings.Join(keepers, ", "))
+}
+
+// holdsAllCommits reports whether the member may turn out to have every acknowledged commit when it returns.
+func (c *Cluster) holdsAllCommits(m *Member) bool {
+	if m.mayLackConfirmedCommits() {
+		return false
+	}
+	inRecord := c.wasListedAtElection(m) || (c.Record != nil && m.UID == c.Record.Previous)
+	return m == c.Master || m.InSync || inRecord
+}
+
+// LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
+// with a leading full stop, about the WAL that this would lose. There is no last resort while the
+// master runs, or for a standby cluster, whose data exists elsewhere.
+func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
+	master := c.Master
+	if c.MasterLostCommits() {
+		return "", c.lostCommitsRemedy()
+	}
+	if master.Healthy || master.ForceFailed || c.Settings.Role != cluster.RoleMaster {
+		return "", nil
+	}
+
+	usable := c.Select(func(m *Member) bool {
+		hasData := m.DB.Status.CurrentGeneration != 0 && !m.NeedsResync && !m.Diverged
+		return hasData && m.Healthy && m.CanBeMaster
+	})
+	if len(usable) == 0 {
+		return "", nil
+	}
+	SortByProgress(usable)
+	best := usable[0]
+
+	condition := "if the master is gone for good"
+	if c.Synchronous() {
+		condition = "if none of these keepers can return"
+	}
+	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
+		best.KeeperUID, best.Position, master.Position)
+	return loss, []event.Action{{
+		Do:      "continue with this data and lose all later commits, " + condition,
+		Command: event.AdoptCommand(best.KeeperUID),
+	}}
+}
+
+// lostCommitsRemedy returns the choices if the master lacks acknowledged commits. Until an operator
+// chooses, no data is replaced by a base backup, because it may be the only data with these commits.
+func (c *Cluster) lostCommitsRemedy() []event.Action {
+	remedy := []event.Action{{Do: "continue without these commits", Command: event.AdoptCommand(c.Master.KeeperUID)}}
+
+	intact := c.Select(func(m *Member) bool { return m.LostFrom == 0 })
+	if len(intact) == 0 {
+		return remedy
+	}
+	SortByProgress(intact)
+	best := intact[0]
+	return append(remedy, event.Action{
+		Do:      fmt.Sprintf("continue with the data of keeper %s, which ends at %s", best.KeeperUID, best.Position),
+		Command: event.AdoptCommand(best.KeeperUID),
+	})
+}
+
+// Evidence summarizes the election of winner for the history.
+func (c *Cluster) Evidence(winner *Member) *event.Evidence {
+	evidence := &event.Evidence{
+		Facts:       []string{fmt.Sprintf("%s had WAL up to %s and was elected", winner.KeeperUID, winner.Position)},
+		Synchronous: c.Synchronous(),
+		Behind:      uint64(max(c.Master.Position, winner.Position) - winner.Position),
+	}
+	if shutdown := c.shutdownPosition(); shutdown != 0 {
+		evidence.Complete = winner.ReplayPosition > shutdown
+	}
+
+	for _, m := range c.Members {
+		if m == winner || m == c.Master {
+			continue
+		}
+
+		fact := m.KeeperUID + " "
+		if m.Position != 0 {
+			fact += fmt.Sprintf("had WAL up to %s and ", m.Position)
+		}
+		if m.Eligible() {
+			fact += "could have been elected too"
+		} else {
+			fact += "could not be elected: " + c.Describe(m, m.Disqualifiers[0])
+		}
+		evidence.Facts = append(evidence.Facts, fact)
+	}
+	return evidence.Bounded()
+}
+
+// shutdownPosition returns the start of the master's shutdown checkpoint, or 0 if it is not known
+// to have shut down cleanly.
+func (c *Cluster) shutdownPosition() wal.LSN {
+	if sw := c.Detector.Records.Switchover; sw != nil && sw.Master == c.Master.UID {
+		if h := c.Master.Handover(sw); h != nil && h.Stopped {
+			return h.Position
+		}
+	}
+	return c.Master.Keeper.Info.ShutDownAt
+}

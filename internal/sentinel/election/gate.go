@@ -1,0 +1,197 @@
+package election
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// All timeouts count from the fence.
+const (
+	// receiverTimeout is how long an election waits for WAL receivers to end, so that the standbys'
+	// positions are final (doc/protocol.md S9).
+	receiverTimeout = 300 * time.Millisecond
+	// lastWALTimeout is how long an election waits for the last WAL of a running master that an
+	// operator has failed.
+	lastWALTimeout = 5 * time.Second
+	// followerTimeout is how long an election waits for reports of the winner's future synchronous
+	// standbys. They report as soon as they see the fence.
+	followerTimeout = 100 * time.Millisecond
+)
+
+// Gate is a condition that delays an election.
+type Gate int
+
+// The gates, in the order in which an election passes them.
+const (
+	// FinalPositions waits until the candidates' positions can be compared.
+	FinalPositions Gate = iota + 1
+	// LastWAL waits until the best candidate has received the WAL of a master that still runs.
+	LastWAL
+	// FollowerReports waits for the standbys that could confirm the best candidate's commits.
+	FollowerReports
+)
+
+// Choice is the state of an election.
+type Choice struct {
+	// Best is the best candidate. It is nil while Gate is FinalPositions.
+	Best *Member
+	// Gate is what the election waits for. If it is 0, Best can be elected.
+	Gate Gate
+	// Impersonated has the candidates that have not replayed what was confirmed in their name, and
+	// have had time to do so.
+	Impersonated []*Member
+}
+
+// Choose elects one of the candidates, or says what to wait for. The proxies must be fenced.
+func (c *Cluster) Choose() Choice {
+	var choice Choice
+	candidates := c.Candidates()
+	if c.Timer.Now > c.reportDeadline() {
+		for _, m := range candidates {
+			if !c.positionPending(m) && c.isImpersonated(m) {
+				choice.Impersonated = append(choice.Impersonated, m)
+			}
+		}
+	}
+
+	reported := c.comparableCandidates(candidates)
+	if len(reported) == 0 {
+		c.Timer.WakeAfter(c.receiverDeadline())
+		c.Timer.WakeAfter(c.reportDeadline())
+		choice.Gate = FinalPositions
+		return choice
+	}
+
+	choice.Best = reported[0]
+	switch {
+	case c.awaitsLastWAL(choice.Best):
+		choice.Gate = LastWAL
+	case c.awaitsFollowers(choice.Best):
+		choice.Gate = FollowerReports
+	}
+	return choice
+}
+
+func (c *Cluster) fencedAt() mono.Time { return c.Detector.State.Route.Since }
+
+// receiverDeadline returns when the WAL receivers should have ended.
+func (c *Cluster) receiverDeadline() mono.Time { return c.fencedAt().Add(receiverTimeout) }
+
+// reportDeadline returns when every running keeper must have reported since the fence.
+func (c *Cluster) reportDeadline() mono.Time { return c.fencedAt().Add(c.Detector.ReportTimeout()) }
+
+// comparableCandidates returns the candidates that have reported since the fence. It returns nil
+// while waiting may produce a better one.
+func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
+	var (
+		reported      []*Member
+		pending       wal.LSN // the highest earlier position of those whose current one is unknown
+		allFinal      = true
+		silentAreDead = true
+	)
+	for _, m := range candidates {
+		switch {
+		case c.positionPending(m) || c.isImpersonated(m):
+			pending = max(pending, m.Observed.Replay.Position)
+		case m.ReportedSinceFence:
+			reported = append(reported, m)
+			allFinal = allFinal && m.hasFinalPosition()
+		default:
+			silentAreDead = silentAreDead && c.Detector.PingTimedOut(m.KeeperUID)
+		}
+	}
+
+	switch {
+	case len(reported) == 0:
+		return nil
+	case len(reported) == len(candidates) && allFinal, c.Timer.Now > c.reportDeadline():
+		return reported
+	case c.Timer.Now <= c.receiverDeadline():
+		return nil
+	case c.Synchronous():
+		return reported // each has every acknowledged commit
+	}
+
+	best := reported[0]
+	aheadOfPending := max(best.Position, best.ReplayPosition) >= pending
+	if aheadOfPending && (best == candidates[0] || silentAreDead) {
+		return reported
+	}
+	return nil
+}
+
+// positionPending reports whether the member is down or still replays the WAL from before its
+// start. Its earlier position proves little, because its disk may have been restored. Without
+// synchronous replication, a running member is accepted after the report deadline.
+func (c *Cluster) positionPending(m *Member) bool {
+	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
+		return false
+	}
+	return c.Synchronous() || c.Timer.Now <= c.reportDeadline() || !m.Report.Healthy
+}
+
+// isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its
+// name. Unless it is still replaying, a clone with its replication slot has confirmed commits that
+// it lacks.
+func (c *Cluster) isImpersonated(m *Member) bool {
+	if !c.Synchronous() || c.Master.Report == nil {
+		return false
+	}
+	return !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < c.Master.Report.Replayed[m.UID]
+}
+
+// hasFinalPosition reports whether the member receives no WAL and has replayed what it has.
+func (m *Member) hasFinalPosition() bool {
+	return !m.Report.ReceiverUp && (m.Legacy || m.ReplayPosition >= m.Report.XLogPos)
+}
+
+// awaitsLastWAL reports whether an operator has failed a running master, and best still receives
+// commits that were acknowledged before the fence. A synchronous standby already has them.
+func (c *Cluster) awaitsLastWAL(best *Member) bool {
+	master := c.Master
+	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
+		return false
+	}
+	if !best.Report.ReceiverUp || (master.Report.Healthy && best.Position >= master.Position) {
+		return false
+	}
+
+	// A graceful shutdown may have been tried since the fence.
+	since := max(c.fencedAt(), c.Detector.State.Switchover.Since)
+	return !c.Timer.Expired(since.Add(lastWALTimeout))
+}
+
+// awaitsFollowers reports whether a standby that is needed to confirm the commits of best has not
+// reported since the fence. If best were elected without it, no commit would be acknowledged, and
+// no DB could replace best, until another list of synchronous standbys is in force.
+func (c *Cluster) awaitsFollowers(best *Member) bool {
+	missing, running := 0, 0
+	for _, m := range c.Standbys(Ready) {
+		switch {
+		case m == best || !m.CanBeSynchronous || c.Detector.PingTimedOut(m.KeeperUID):
+		case !m.ReportedSinceFence:
+			missing++
+		case m.Running():
+			running++
+		}
+	}
+
+	needed := c.Settings.Synchronous() && running < int(c.Settings.MaxSynchronousStandbys)
+	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt().Add(followerTimeout))
+}
+
+// AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator
+// has just failed the master, and a standby only seems to lag. Under load, every standby seems to
+// lag until it has reported after the master.
+func (c *Cluster) AwaitsCatchUp() bool {
+	forced := c.Master.Keeper.ForceFailed
+	if !forced.Active || c.Synchronous() || forced.HeldFor(2*c.Settings.SleepInterval.Duration, c.Timer) {
+		return false
+	}
+	return slices.ContainsFunc(c.Standbys(Ready), func(m *Member) bool {
+		return m.Promotable() && m.Timeline == c.Master.Timeline && !m.Forked
+	})
+}

@@ -1,0 +1,227 @@
+package election
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/detector"
+)
+
+// State is the state of a DB in relation to the master.
+type State int
+
+const (
+	// Ready means that it is healthy and has applied its generation.
+	Ready State = iota
+	// Converging means that it has not applied its generation yet, and still has time to.
+	Converging
+	// Failed means that it is unhealthy, or has not applied its generation in time.
+	Failed
+	// Initializing means that it has not applied its first generation, so its data is unknown.
+	Initializing
+	// Invalid means that its data can't follow the master.
+	Invalid
+)
+
+// Member is everything that is known about one DB and its keeper.
+type Member struct {
+	UID       string
+	KeeperUID string
+	DB        *cluster.DB
+	// Report is the keeper's last report about this DB, or nil.
+	Report   *cluster.PostgresState
+	Keeper   detector.KeeperObservation
+	Observed detector.DBObservation
+
+	State State
+	// IsStandby is false for the master and for former masters.
+	IsStandby bool
+
+	// Timeline and Position are where its WAL ended in its last healthy report.
+	Timeline uint64
+	Position wal.LSN
+	// ReplayPosition is from Report. It is 0 for 0.17, and until the WAL from before a start is replayed.
+	ReplayPosition wal.LSN
+	// LostFrom is the position before a loss of WAL, until it is known to be in sync again; otherwise 0.
+	LostFrom wal.LSN
+
+	Healthy             bool
+	Converged           bool
+	ConvergenceTimedOut bool
+	ForceFailed         bool
+	DisksHealthy        bool
+	CanBeMaster         bool
+	CanBeSynchronous    bool
+	// Legacy is true if its keeper runs 0.17, which reports less and doesn't guard its promotion.
+	Legacy bool
+	// Leaving is true if its keeper is stopping or has stopped, or an operator wants the DB replaced.
+	Leaving bool
+	// Streaming is true if its WAL receiver is connected. That is assumed for 0.17.
+	Streaming bool
+	// ReportedSinceFence is true if its keeper has reported this DB since the route last changed. Its
+	// disk may have been swapped since an earlier report.
+	ReportedSinceFence bool
+
+	// Forked is true if it may have created another timeline with the number of the master's
+	// (doc/protocol.md K7).
+	Forked bool
+	// NeedsResync is true if its keeper reports that its data can't follow the master.
+	NeedsResync bool
+	// Diverged is true if it has WAL that is not in the master's history.
+	Diverged bool
+
+	// InSync is true if the master waits for it, and it was seen in sync since (doc/protocol.md S8).
+	InSync bool
+	// Unverified is true if another WAL client may have confirmed commits in its name.
+	Unverified bool
+	// CanConfirmCommits is true if commits could wait for it without blocking.
+	CanConfirmCommits bool
+
+	// Disqualifiers has the reasons why it can't be elected, the most fundamental first.
+	Disqualifiers Reasons
+	// TargetDisqualifiers has the additional reasons why it can't be the target of a switchover.
+	TargetDisqualifiers Reasons
+}
+
+func newMember(in Input, db *cluster.DB) *Member {
+	d := in.Detector
+	master, keeper := d.Data.Master(), d.Data.Keepers[db.Spec.KeeperUID]
+	obs, report := d.State.Keepers[db.Spec.KeeperUID], d.State.Report(db)
+	_, forked := d.Records.Forked[db.UID]
+	reinitializing := in.Reinit != nil && in.Reinit.DB == db.UID
+
+	m := &Member{
+		UID:       db.UID,
+		KeeperUID: db.Spec.KeeperUID,
+		DB:        db,
+		Report:    report,
+		Keeper:    obs,
+		Observed:  d.State.DBs[db.UID],
+		IsStandby: db != master && !HasMasterRole(db),
+
+		Timeline: db.Status.TimelineID,
+		Position: db.Status.XLogPos,
+		LostFrom: in.Progress[db.UID].LostFrom,
+
+		Healthy:             db.Status.Healthy,
+		Converged:           detector.Converged(db),
+		ConvergenceTimedOut: d.ConvergenceTimedOut(db),
+		ForceFailed:         keeper.Status.ForceFail,
+		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
+		CanBeMaster:         CanBeMaster(keeper),
+		CanBeSynchronous:    keeper.Status.CanBeSynchronousReplica == nil || *keeper.Status.CanBeSynchronousReplica,
+		Legacy:              obs.IsLegacy(),
+		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
+		Streaming:           obs.IsLegacy(),
+		Forked:              forked,
+	}
+	if report != nil {
+		m.ReplayPosition = report.ReplayPos
+		m.Streaming = m.Streaming || report.ReceiverUp
+		m.ReportedSinceFence = obs.HeartbeatSeen && obs.HeartbeatAt >= d.State.Route.Since
+		m.NeedsResync = report.Forked
+	}
+
+	m.relateTo(master, d.State.Report(master))
+	m.State = m.deriveState(keeper, db == master)
+	return m
+}
+
+// relateTo sets the fields that depend on the master. masterReport may be nil.
+func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresState) {
+	m.Diverged = m.DB != master && m.divergesFrom(master)
+	m.InSync = slices.Contains(master.Spec.SynchronousStandbys, m.UID) &&
+		slices.Contains(master.Status.SynchronousStandbys, m.UID)
+	m.Unverified = masterReport != nil && slices.Contains(masterReport.UnverifiedStandbys, m.UID)
+
+	connected := m.Streaming && !m.Observed.Missing.Active && m.Timeline == master.Status.TimelineID
+	suitable := m.CanBeSynchronous && !m.Leaving && !m.Unverified
+	m.CanConfirmCommits = connected && suitable
+}
+
+func (m *Member) deriveState(keeper *cluster.Keeper, isMaster bool) State {
+	failed := !keeper.Status.Healthy || m.ForceFailed || m.ConvergenceTimedOut
+	initializing := m.DB.Status.CurrentGeneration == 0
+	switch {
+	case m.NeedsResync && !isMaster: // this is possible before its first generation
+		return Invalid
+	case m.Diverged && !initializing:
+		return Invalid
+	case failed:
+		return Failed
+	case initializing:
+		return Initializing
+	case !m.Converged:
+		return Converging
+	case !m.Healthy:
+		return Failed
+	}
+	return Ready
+}
+
+func (m *Member) divergesFrom(master *cluster.DB) bool {
+	own, masters := m.DB.Status.SystemID, master.Status.SystemID
+	if own != "" && masters != "" && own != masters {
+		return true
+	}
+
+	branch := branchOf(m.DB)
+	if last := m.Observed.LastHealthy; last != nil && !last.Primary && last.ReplayPos != 0 {
+		// WAL that was received but not replayed may be an incomplete record, which PostgreSQL
+		// discards, or may come from the previous master (doc/protocol.md S9).
+		branch.Position = min(branch.Position, last.ReplayPos)
+	}
+	return wal.Diverged(branchOf(master), branch)
+}
+
+func branchOf(db *cluster.DB) wal.Branch {
+	b := wal.Branch{Timeline: db.Status.TimelineID, Position: db.Status.XLogPos}
+	for _, h := range db.Status.TimelinesHistory {
+		b.History = append(b.History, wal.HistoryEntry{Timeline: h.TimelineID, SwitchPoint: h.SwitchPoint})
+	}
+	return b
+}
+
+// ReportedHealthy reports whether the last report says that the DB is healthy. Unlike Healthy, it
+// doesn't allow for failInterval.
+func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Healthy }
+
+// Running reports whether PostgreSQL runs according to the last report, even if it rejects its
+// keeper's login.
+func (m *Member) Running() bool {
+	return m.Report != nil && (m.Report.Healthy || m.Report.LoginError != "")
+}
+
+// Priority returns how much operators prefer its keeper as the master.
+func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }
+
+// SupportsSwitchover reports whether its keeper is known to run and to support switchovers.
+func (m *Member) SupportsSwitchover() bool {
+	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && m.Keeper.Info.Features.Has(cluster.SwitchoverSupport)
+}
+
+// Handover returns what its keeper has done for this attempt of the switchover, or nil.
+func (m *Member) Handover(sw *cluster.Switchover) *cluster.Handover {
+	if h := m.Keeper.Info.Handover; h != nil && h.Attempt == sw.Attempt {
+		return h
+	}
+	return nil
+}
+
+// Event returns an event about the member.
+func (m *Member) Event(code event.Code, why string) event.Event {
+	return event.Event{Code: code, DB: m.UID, Keeper: m.KeeperUID, Why: why}
+}
+
+// HasMasterRole reports whether the DB is or was a master, of a standby cluster too.
+func HasMasterRole(db *cluster.DB) bool {
+	follow := db.Spec.FollowConfig
+	return db.Spec.Role == cluster.RoleMaster || (follow != nil && follow.Type == cluster.FollowExternal)
+}
+
+// CanBeMaster reports whether the keeper's flags allow it to run the master.
+func CanBeMaster(k *cluster.Keeper) bool {
+	return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster
+}

@@ -1,0 +1,48 @@
+package election
+
+import (
+	"cmp"
+	"slices"
+
+	"stolon/internal/sentinel/detector"
+)
+
+// SortByProgress sorts members by their WAL position, the most advanced first. Preferences only
+// break ties (doc/protocol.md S17).
+func SortByProgress(members []*Member) {
+	slices.SortFunc(members, func(a, b *Member) int {
+		return cmp.Or(
+			cmp.Compare(b.Position, a.Position),
+			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion (doc/protocol.md V3)
+			trueFirst(a.DisksHealthy, b.DisksHealthy),
+			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
+			cmp.Compare(b.Priority(), a.Priority()),
+			cmp.Compare(b.ReplayPosition, a.ReplayPosition),
+			cmp.Compare(a.UID, b.UID), // so that all sentinels agree
+		)
+	})
+}
+
+// SortByPreference sorts members that can all take over without loss: those with healthy disks
+// first, then by priority. It is stable.
+func SortByPreference(members []*Member) {
+	slices.SortStableFunc(members, func(a, b *Member) int {
+		return cmp.Or(trueFirst(a.DisksHealthy, b.DisksHealthy), cmp.Compare(b.Priority(), a.Priority()))
+	})
+}
+
+// promotesQuickly reports whether the member has so little WAL to replay that clients won't notice
+// the delay. Keepers of 0.17 don't report this, but they are only compared with each other.
+func (m *Member) promotesQuickly() bool {
+	return m.Position <= m.ReplayPosition+detector.MaxCatchUpLag
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}

@@ -1,0 +1,94 @@
+package election
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+)
+
+// A master may fail before a sentinel has seen its new timeline, or its standbys in sync. The record
+// of its election then shows which DBs have every acknowledged commit (doc/protocol.md S11).
+
+// wasListedAtElection reports whether the member was among the master's first synchronous standbys.
+func (c *Cluster) wasListedAtElection(m *Member) bool {
+	return c.Record != nil && slices.Contains(c.Record.SynchronousStandbys, m.UID)
+}
+
+// followedUnseenPromotion reports whether the member has WAL of the master's new timeline, although
+// the master was never seen on it.
+func (c *Cluster) followedUnseenPromotion(m *Member) bool {
+	if c.Record == nil || !m.ReportedSinceFence || c.Master.Timeline > c.Record.Timeline {
+		return false
+	}
+
+	history := m.Report.TimelinesHistory
+	if len(history) == 0 {
+		return false
+	}
+	last := history[len(history)-1]
+	return last.TimelineID == c.Record.Timeline && m.Report.XLogPos > last.SwitchPoint
+}
+
+// followedBeforeSeenInSync reports whether the member is one of the master's first synchronous
+// standbys, and has followed it onto its timeline.
+func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
+	return c.wasListedAtElection(m) && m.ReportedSinceFence && m.Timeline > c.Record.Timeline
+}
+
+// isRestorablePreviousMaster reports whether the member is the previous master, and its successor
+// can't have acknowledged anything. WAL beyond the start of the successor's timeline is not
+// divergent then.
+func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
+	if !c.masterNeverRouted() || m.UID != c.Record.Previous {
+		return false
+	}
+	return m.Timeline == c.Record.Timeline && m.ReportedSinceFence && !m.NeedsResync
+}
+
+// masterNeverRouted reports whether no client can have reached the master since its election. Like
+// 0.17, it returns false for an election without synchronous standbys.
+func (c *Cluster) masterNeverRouted() bool {
+	r := c.Record
+	if r == nil || len(r.SynchronousStandbys) == 0 {
+		return false
+	}
+	// After a switchover, a proxy that was not fenced may still have the address of the master's
+	// keeper. A sentinel of 0.17 doesn't set Routed, but it increases the route's generation.
+	return r.AllCut && !r.Routed && r.Route == c.Data.Proxy.Generation
+}
+
+// hasAllCommitsSincePromotion reports whether the master is that of a promoted standby cluster, and
+// each of its commits has waited for the member, or for the placeholder, which nothing confirms.
+func (c *Cluster) hasAllCommitsSincePromotion(m *Member) bool {
+	r := c.Record
+	if r == nil || r.Previous != "" || !r.AlwaysWaited {
+		return false
+	}
+	return len(r.SynchronousStandbys) == 0 || c.wasListedAtElection(m)
+}
+
+// isOnPreviousTimeline reports whether the member is a standby on the timeline that the master
+// left. One on an even earlier timeline is no candidate: its new timeline would have a lower number
+// than the master's, which is how a restored store is recognized.
+func (c *Cluster) isOnPreviousTimeline(m *Member) bool {
+	return m.IsStandby && m.Timeline+1 == c.Master.Timeline && c.masterSeenPromoted()
+}
+
+// masterSeenPromoted reports whether the master's recorded timeline is from after its promotion.
+func (c *Cluster) masterSeenPromoted() bool {
+	if c.Record != nil {
+		return c.Master.Timeline > c.Record.Timeline
+	}
+	last := c.Master.Observed.LastHealthy // a sentinel of 0.17 writes no record
+	return last != nil && last.Primary
+}
+
+// MayHaveForked reports whether the master may have created a timeline whose number its successor
+// will use too (doc/protocol.md K7). That is possible if it was told to promote, and is replaced
+// before clients were routed to it, or by a DB that has not reached its timeline.
+func (c *Cluster) MayHaveForked(successor *Member) bool {
+	if c.Record == nil || c.Master.DB.Spec.Role != cluster.RoleMaster {
+		return false
+	}
+	return !c.Record.Routed || successor.Timeline <= c.Record.Timeline
+}

@@ -1,0 +1,117 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// The store may have been wiped, swapped or restored from a backup. The checks in this file compare it
+// with the keepers' data, so that the sentinel destroys nothing on the basis of wrong cluster data.
+
+// liveKeepers returns the infos of the keepers that are known to run, sorted by UID.
+func liveKeepers(d *draft) []cluster.KeeperInfo {
+	var infos []cluster.KeeperInfo
+	observed := d.detector.State.Keepers
+	for _, uid := range cluster.SortedKeys(observed) {
+		if k := observed[uid]; k.HeartbeatSeen && !k.Info.Stopping && d.timer.Now <= d.detector.HeartbeatDeadline(k) {
+			infos = append(infos, k.Info)
+		}
+	}
+	return infos
+}
+
+// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was
+// written. To continue would stop the real master and elect one with older data.
+func storeContradicted(d *draft) bool {
+	master := d.data.Master()
+	if d.data.Cluster.Status.Phase != cluster.Normal || master == nil {
+		return false
+	}
+
+	for _, info := range liveKeepers(d) {
+		report := info.PostgresState
+		if report == nil || info.Foreign != nil || !isNewerPrimary(report, master, d.in.Data) {
+			continue
+		}
+		d.wait(event.Event{Code: event.StoreContradictsData, DB: report.UID, Keeper: info.UID, Why: fmt.Sprintf(
+			"keeper %s runs a primary on timeline %d at %s, but the store names db %s of keeper %s on timeline %d "+
+				"as master: was the store restored or swapped? The sentinel changes nothing until this is resolved",
+			info.UID, report.TimelineID, report.XLogPos, master.UID, master.Spec.KeeperUID, master.Status.TimelineID)})
+		return true
+	}
+	return false
+}
+
+func isNewerPrimary(report *cluster.PostgresState, master *cluster.DB, stored *cluster.ClusterData) bool {
+	isOtherPrimary := report.Healthy && report.Primary && report.UID != master.UID
+	if !isOtherPrimary || report.SystemID != master.Status.SystemID {
+		return false
+	}
+	if db := stored.DBs[report.UID]; db != nil {
+		return report.Generation > db.Generation
+	}
+	return report.TimelineID > master.Status.TimelineID
+}
+
+// freeze discards the draft and only fences the proxies. The master that the store names would accept
+// writes beside the real one.
+func freeze(d *draft) Decision {
+	decision := Decision{Waiting: d.out.Waiting, Wake: d.timer.Wake()}
+	if d.in.Data.IsFenced() {
+		return decision
+	}
+
+	d.data = d.in.Data.Clone()
+	fence(d)
+	setChangeTimes(d.data, d.in.Data, d.timer.Wall)
+
+	decision.Data, decision.Records = d.data, d.in.Records.Clone()
+	decision.Events = []event.Event{{Code: event.ProxiesFenced, Why: "store and data contradict each other"}}
+	return decision
+}
+
+// hasForeignData reports whether a keeper holds data that prevents the initialization, because no
+// operator has allowed it to be discarded. A spec that restores or adopts data can't come from a wiped
+// store. With such a spec only data of this cluster counts, because that has been in use.
+func hasForeignData(d *draft, mode cluster.InitMode) bool {
+	clusterUID := d.data.Cluster.UID
+	holders := slices.DeleteFunc(liveKeepers(d), func(info cluster.KeeperInfo) bool {
+		f := info.Foreign
+		if f == nil || (mode != cluster.InitNew && f.ClusterUID != clusterUID) {
+			return true
+		}
+		data := cluster.DataIdentity{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}
+		return d.in.Init.AllowsDiscard(clusterUID, data)
+	})
+	if len(holders) == 0 {
+		return false
+	}
+
+	var names []string
+	for _, info := range holders {
+		names = append(names, info.UID)
+	}
+	newest := slices.MaxFunc(holders, func(a, b cluster.KeeperInfo) int { return compareForeign(a.Foreign, b.Foreign) })
+	d.wait(event.Event{Code: event.ForeignData, Keeper: newest.UID, Why: fmt.Sprintf(
+		"so no new database is created. Was the store wiped or swapped? Keepers with data: %s; "+
+			"that of keeper %s looks newest, on timeline %d",
+		strings.Join(names, " "), newest.UID, newest.Foreign.TimelineID)})
+	return true
+}
+
+// compareForeign orders data directories by age. At the same checkpoint, a primary's is the newer one.
+func compareForeign(a, b *cluster.ForeignData) int {
+	order := cmp.Or(cmp.Compare(a.TimelineID, b.TimelineID), cmp.Compare(a.Checkpoint, b.Checkpoint))
+	switch {
+	case order != 0 || a.Standby == b.Standby:
+		return order
+	case a.Standby:
+		return -1
+	}
+	return 1
+}

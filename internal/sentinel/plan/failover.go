@@ -1,0 +1,193 @@
+package plan
+
+import (
+	"fmt"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/switchover"
+	"stolon/internal/sentinel/syncrep"
+)
+
+const masterIsDead = "the master is dead"
+
+// masterFailure returns why the master must be replaced, or "". The text contains no times, so that
+// it is the same in each pass.
+func masterFailure(c *election.Cluster) string {
+	master := c.Master
+	switch {
+	case !master.Healthy:
+		return explainMasterUnhealthy(c)
+	case c.MasterLostCommits():
+		return "the master has lost WAL"
+	case c.Routed() && master.DB.Status.CurrentGeneration > 0:
+		return "" // replacing a master that serves, but can't apply a change, would cause an outage
+	case master.ConvergenceTimedOut:
+		return "the master has not become a primary in time"
+	}
+	return ""
+}
+
+func explainMasterUnhealthy(c *election.Cluster) string {
+	switch c.Detector.Diagnose(c.Master.DB) {
+	case detector.ForceFailed:
+		return switchover.ExplainForceFail(c.Detector, c.Master.KeeperUID)
+	case detector.DeathConfirmed:
+		return masterIsDead
+	case detector.KeeperStopped:
+		return "the master's keeper was stopped"
+	case detector.KeeperSilent:
+		return "the master's keeper is silent"
+	case detector.KilledForDrill:
+		return "the master's PostgreSQL was killed for a drill"
+	case detector.StartFailed:
+		return "the master's PostgreSQL does not start"
+	case detector.LoginRejected:
+		return "the master's keeper can't log in to PostgreSQL"
+	case detector.ConnectionsStall:
+		return "the master's PostgreSQL answers no new connections"
+	default:
+		return "the master's PostgreSQL does not answer"
+	}
+}
+
+// probeMaster advances the probe of a suspected master, and reports whether its death is confirmed.
+func probeMaster(d *draft, c *election.Cluster) bool {
+	if len(c.Candidates()) == 0 {
+		return false // the remaining connections may be all that clients have
+	}
+
+	status := d.detector.ProbeMaster(c.Master.DB, d.in.ReadLatency)
+	if status.Suspicion != "" {
+		d.wait(c.Master.Event(event.MasterSuspected, status.Suspicion+"; pinging its keeper"))
+	}
+	if status.SignOfLife != "" {
+		d.wait(c.Master.Event(event.MasterDeathUnconfirmed, status.SignOfLife))
+	}
+	d.out.Probe = status.Request
+	return status.Dead
+}
+
+// failOver takes the next step to replace a failed master: fence the proxies, wait until all are
+// fenced, elect. The order is the same for every failure, because even a backend of a dead master may
+// still acknowledge a commit (doc/protocol.md S2).
+func failOver(d *draft, c *election.Cluster, why string) {
+	master := c.Master
+	switch {
+	case len(c.Candidates()) == 0:
+		reportNoCandidates(d, c, why)
+
+	case !c.Fenced():
+		fence(d)
+		failed := master.Event(event.MasterFailed, why)
+		failed.Evidence = d.detector.FailureEvidence(master.DB, d.detector.ConfirmedDead(master.DB) || d.out.DeathConfirmed)
+		d.emit(failed)
+
+	case awaitFence(d, c):
+		choice := c.Choose()
+		reportGate(d, c, choice)
+		if choice.Gate == 0 {
+			elect(d, c, choice.Best, why)
+		}
+	}
+}
+
+func reportNoCandidates(d *draft, c *election.Cluster, why string) {
+	if c.AwaitsCatchUp() {
+		d.wait(c.Master.Event(event.WaitingForCatchUp, why))
+		return
+	}
+
+	d.out.WhyNotReplaced = c.ExplainNoCandidates()
+	loss, remedy := c.LastResort()
+	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+d.out.WhyNotReplaced+loss)
+	problem.Remedy = remedy
+	d.wait(problem)
+}
+
+func reportGate(d *draft, c *election.Cluster, choice election.Choice) {
+	for _, m := range choice.Impersonated {
+		d.wait(m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
+			"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
+				"Only the master and that copy have the commits in between",
+			m.ReplayPosition, c.Master.Report.Replayed[m.UID])))
+	}
+
+	switch choice.Gate {
+	case election.FinalPositions:
+		d.wait(event.Event{Code: event.WaitingForPositions})
+	case election.LastWAL:
+		d.wait(event.Event{Code: event.WaitingForLastWAL, DB: choice.Best.UID})
+	case election.FollowerReports: // too short to be worth a log line
+	}
+}
+
+// elect makes winner the master. c is stale afterwards.
+func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
+	old, clusterUID := c.Master, d.data.Cluster.UID
+	elected := winner.Event(event.MasterElected, fmt.Sprintf(
+		"replaces keeper %s (%s); position %s, the old master's last known position %s",
+		old.KeeperUID, why, winner.Position, old.Position))
+	elected.Evidence = c.Evidence(winner)
+	d.emit(elected)
+
+	record := &cluster.ElectionRecord{
+		ClusterUID: clusterUID,
+		DB:         winner.UID,
+		Timeline:   winner.Timeline,
+		Previous:   old.UID,
+		Route:      d.data.Proxy.Generation,
+		AllCut:     len(unfencedProxies(c)) == 0,
+	}
+	if c.MayHaveForked(winner) {
+		d.records.Forked[old.UID] = cluster.ForkedRecord{ClusterUID: clusterUID, DB: old.UID, ReplacedBy: winner.UID}
+	}
+	d.wal.forgetAttested()
+
+	role := d.settings.Role
+	if old.DB.Spec.Role == cluster.RoleMaster {
+		role = cluster.RoleMaster // a primary is never replaced by the master of a standby cluster
+	}
+	old.DB.Spec.Followers = []string{}
+	assignMasterRole(winner.DB, role, d.settings)
+	winner.DB.Spec.InitMode = cluster.InitNone
+	d.data.Cluster.Status.Master = winner.UID
+
+	c = d.members()
+	followers := firstFollowers(c)
+	for _, m := range followers {
+		follow(m.DB, winner.DB)
+	}
+	preparePromotion(d, c, record, followers)
+}
+
+// firstFollowers returns the standbys that follow a newly elected master at once. Those that are ahead
+// of it do so only if its keeper fetches their WAL before the promotion (doc/protocol.md K17). Otherwise
+// they wait until it has a timeline to compare with: under a keeper of 0.17 they would confirm commits
+// that they don't have (K5).
+func firstFollowers(c *election.Cluster) []*election.Member {
+	master := c.Master
+	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.Legacy
+	return c.Select(func(m *election.Member) bool {
+		running := m.State == election.Ready || m.State == election.Converging
+		notAhead := m.Position <= master.Position || fetchesWAL
+		canFollow := !m.Forked && m.Timeline == master.Timeline && notAhead
+		return m.IsStandby && running && canFollow
+	})
+}
+
+// preparePromotion gives a DB that is about to be promoted its first synchronous standbys, none of which is known
+// to be in sync yet (doc/protocol.md S10), and completes the record of its election.
+func preparePromotion(d *draft, c *election.Cluster, record *cluster.ElectionRecord, followers []*election.Member) {
+	master := c.Master.DB
+	if d.settings.Synchronous() {
+		syncrep.Apply(master, syncrep.Initial(c, followers), nil, d.settings)
+	} else {
+		syncrep.Disable(master)
+	}
+
+	record.SynchronousStandbys = master.Spec.SynchronousStandbys
+	d.elected = record
+}

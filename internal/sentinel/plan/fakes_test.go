@@ -1,0 +1,278 @@
+package plan
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// fakeKeeper is a keeper that applies the cluster data within one heartbeat. The commands in script_test.go
+// explain its fields.
+type fakeKeeper struct {
+	// Its flags.
+	legacy, neverMaster, neverSynchronous bool
+	zone                                  string
+	priority                              int
+
+	// Its faults.
+	silent, dead, draining, holding, swapped        bool
+	unhealthy, loginFails, downtime, replayPaused   bool
+	partitioned, outOfSync, impostor, alwaysStreams bool
+	suspects, answersPings, refusesDials            bool
+	ignoresSwitchover, shutdownFails, shutdownHangs bool
+
+	disk          cluster.DiskState
+	foreign       *cluster.ForeignData
+	needsResync   string // the UID of the DB that can't follow
+	override      string
+	restarts      int
+	startFailures int
+	cloneReplayed wal.LSN
+
+	// Its WAL.
+	position, torn wal.LSN
+	timeline       uint64
+	history        []cluster.TimelineHistory
+	oldestSegment  string
+	segmentSize    uint64
+
+	report    *cluster.PostgresState
+	handover  *cluster.Handover
+	down      bool   // for a switchover
+	primaryOf string // the UID of the DB that it may run as a primary
+}
+
+func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
+	info := cluster.KeeperInfo{
+		InfoUID:    w.newUID("i"),
+		UID:        uid,
+		ClusterUID: w.cd.Cluster.UID,
+		BootUUID:   fmt.Sprintf("boot-%s-%d", uid, k.restarts),
+		Draining:   k.draining,
+		Foreign:    k.foreign,
+		Zone:       k.zone,
+		Priority:   k.priority,
+	}
+	if k.disk != "" {
+		info.DegradedDisks = []cluster.DegradedDisk{{Path: "/data", State: k.disk}}
+	}
+	if k.neverMaster {
+		info.CanBeMaster = new(false)
+	}
+	if k.neverSynchronous {
+		info.CanBeSynchronousReplica = new(false)
+	}
+	if !k.legacy {
+		info.Features = cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Copying}
+	}
+	if k.suspects {
+		info.Suspect = w.cd.Cluster.Status.Master
+	}
+	if k.downtime {
+		info.Downtime = "restart for a parameter"
+	}
+
+	if db := w.cd.DBOf(uid); db != nil {
+		k.followSwitchover(w, db)
+		k.apply(w, db, w.cd.Keepers[uid].Status.BootUUID == info.BootUUID)
+		info.Handover, info.PostgresState = k.handover, k.publishedReport()
+	}
+	if k.override != "" {
+		if err := json.Unmarshal([]byte(k.override), &info); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	return info
+}
+
+func (k *fakeKeeper) publishedReport() *cluster.PostgresState {
+	r := *k.report
+	if k.swapped {
+		r = cluster.PostgresState{UID: "another"}
+	}
+	if !k.legacy {
+		return &r
+	}
+	return &cluster.PostgresState{
+		UID: r.UID, Generation: r.Generation, ListenAddress: r.ListenAddress, Port: r.Port, Healthy: r.Healthy,
+		SystemID: r.SystemID, TimelineID: r.TimelineID, XLogPos: r.XLogPos, TimelinesHistory: r.TimelinesHistory,
+		SynchronousStandbys: r.SynchronousStandbys, OlderWalFile: r.OlderWalFile,
+	}
+}
+
+// followSwitchover does the part of the master's keeper. It keeps reporting its last handover afterwards.
+func (k *fakeKeeper) followSwitchover(w *world, db *cluster.DB) {
+	sw := w.records.Switchover
+	involved := sw != nil && sw.Master == db.UID && w.cd.Cluster.Status.Master == db.UID
+	if !involved || k.ignoresSwitchover {
+		k.down = false
+		return
+	}
+
+	k.handover = &cluster.Handover{Attempt: sw.Attempt, Prepared: true, Position: k.position + 1}
+	switch {
+	case !sw.Stops():
+		k.down = false
+	case k.shutdownHangs:
+		k.down = true
+	case k.shutdownFails:
+		k.handover.Failed = "it hangs"
+	default:
+		k.down = true
+		k.handover.Stopped, k.handover.Position = true, k.position
+	}
+}
+
+func (k *fakeKeeper) switchTimeline(timeline uint64, at wal.LSN) {
+	k.history = append(k.history, cluster.TimelineHistory{TimelineID: k.timeline, SwitchPoint: at})
+	k.timeline = timeline
+}
+
+// apply updates the report. PostgreSQL runs only once a leader has registered the keeper's process.
+func (k *fakeKeeper) apply(w *world, db *cluster.DB, registered bool) {
+	if k.report == nil || k.report.UID != db.UID {
+		k.provision(w, db)
+	}
+	r := k.report
+
+	if !k.holding {
+		primary := w.cd.Cluster.Status.Master == db.UID && db.Spec.Role == cluster.RoleMaster
+		if primary && !r.Primary && r.Generation != 0 {
+			k.switchTimeline(k.timeline+1, k.position)
+		}
+		r.Primary = primary
+		r.Generation, r.SyncGeneration = db.Generation, db.Generation
+	}
+
+	r.Healthy = registered && !k.unhealthy && !k.down
+	r.StartFailures = k.startFailures
+	r.Forked = k.needsResync == db.UID
+	if r.LoginError = ""; k.loginFails {
+		r.LoginError = "role does not exist"
+	}
+	if k.primaryOf = ""; r.Primary && r.Healthy {
+		k.primaryOf = db.UID
+	}
+
+	switch {
+	case k.replayPaused:
+	case k.torn != 0:
+		r.ReplayPos = k.position
+	default:
+		r.ReplayPos = k.position + 1
+	}
+	r.XLogPos = k.position + k.torn
+	r.TimelineID, r.TimelinesHistory = k.timeline, k.history
+	r.OlderWalFile, r.WALSegmentSize = k.oldestSegment, k.segmentSize
+
+	connected := k.followUpstream(w, db)
+	r.ReceiverUp = (connected || k.alwaysStreams) && !k.partitioned
+	k.reportStandbys(w, db)
+}
+
+func (k *fakeKeeper) provision(w *world, db *cluster.DB) {
+	k.report = &cluster.PostgresState{
+		UID: db.UID, ListenAddress: "addr-" + db.Spec.KeeperUID, Port: "5432", SystemID: "system1",
+	}
+	if db.Spec.InitMode == cluster.InitResync {
+		master := w.keeperOf(w.cd.Cluster.Status.Master)
+		k.position = master.position
+		k.timeline, k.history = master.timeline, slices.Clone(master.history)
+	}
+}
+
+// followUpstream follows the upstream DB onto its timeline if possible, and reports whether that DB runs.
+func (k *fakeKeeper) followUpstream(w *world, db *cluster.DB) bool {
+	if db.Spec.FollowConfig == nil {
+		return false
+	}
+	upstream := w.keeperOf(db.Spec.FollowConfig.DBUID)
+	if upstream == nil || upstream.silent || upstream.unhealthy {
+		return false
+	}
+
+	promoted := upstream.timeline > k.timeline && upstream.report != nil && upstream.report.Primary
+	canFollow := promoted && upstream.history[len(upstream.history)-1].SwitchPoint >= k.position
+	if canFollow && !k.holding && !k.partitioned {
+		k.timeline, k.history = upstream.timeline, slices.Clone(upstream.history)
+	}
+	return true
+}
+
+func (k *fakeKeeper) reportStandbys(w *world, db *cluster.DB) {
+	r := k.report
+	r.Missing = nil
+	for _, uid := range db.Spec.Followers {
+		switch standby := w.keeperOf(uid); {
+		case standby == nil:
+		case standby.cloneReplayed != 0:
+			r.Replayed = map[string]wal.LSN{uid: standby.cloneReplayed}
+		case standby.dead:
+			r.Missing = append(r.Missing, uid)
+		}
+	}
+
+	r.SynchronousStandbys, r.UnverifiedStandbys = nil, nil
+	for _, uid := range db.Spec.SynchronousStandbys {
+		switch standby := w.keeperOf(uid); {
+		case standby == nil:
+		case standby.impostor:
+			r.UnverifiedStandbys = append(r.UnverifiedStandbys, uid)
+		case standby.silent, standby.outOfSync, standby.unhealthy, standby.partitioned:
+		default:
+			r.SynchronousStandbys = append(r.SynchronousStandbys, uid)
+		}
+	}
+}
+
+// keeperOf returns the keeper of the DB, or nil.
+func (w *world) keeperOf(dbUID string) *fakeKeeper {
+	if db := w.cd.DBs[dbUID]; db != nil {
+		return w.keepers[db.Spec.KeeperUID]
+	}
+	return nil
+}
+
+// fakeProxy is a proxy that applies the route within one heartbeat.
+type fakeProxy struct {
+	legacy, silent, exited        bool
+	suspects, unanswered, traffic bool
+	receivedAt                    mono.Time
+	staleGeneration               int64
+
+	route       string // the DB of the route that it has applied
+	publishedAt mono.Time
+}
+
+func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
+	info := cluster.ProxyInfo{InfoUID: w.newUID("i"), UID: uid, Generation: w.cd.Proxy.Generation, ProxyTimeout: proxyTimeout}
+	if !p.legacy {
+		info.Features = cluster.Features{cluster.AtomicCheck}
+	}
+	if p.staleGeneration != 0 {
+		info.Generation = p.staleGeneration
+	}
+	if p.suspects {
+		info.Suspect = w.cd.RoutedDB()
+	}
+	if p.unanswered {
+		info.Unanswered = w.cd.RoutedDB()
+	}
+	if !p.receivedAt.IsZero() {
+		info.MasterSeen = max(w.now.Sub(p.receivedAt), 1)
+	}
+	if p.traffic {
+		info.MasterSeen = 10 * time.Millisecond
+	}
+
+	if info.Generation == w.cd.Proxy.Generation {
+		p.route = w.cd.RoutedDB()
+	}
+	p.publishedAt = w.now
+	return info
+}

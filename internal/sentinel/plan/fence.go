@@ -1,0 +1,105 @@
+package plan
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
+)
+
+// The fence is the barrier between two masters: no DB is elected or routed while a proxy may still
+// forward clients to another primary (doc/protocol.md S2, S4).
+
+// fence tells the proxies to disconnect all clients.
+func fence(d *draft) {
+	d.data.Proxy.Spec.MasterDBUID = ""
+	bumpRoute(d)
+}
+
+// bumpRoute gives the route a generation that no proxy has applied. After a restore of older cluster
+// data, proxies may be ahead of the store (doc/protocol.md S4).
+func bumpRoute(d *draft) {
+	proxy := d.data.Proxy
+	for _, p := range d.detector.State.Proxies {
+		proxy.Generation = max(proxy.Generation, p.Info.Generation)
+	}
+	proxy.Generation++
+}
+
+// awaitFence reports whether all proxies are fenced, and reports those that are not. It waits
+// indefinitely for a running proxy that doesn't apply the route.
+func awaitFence(d *draft, c *election.Cluster) bool {
+	code := event.WaitingForFence
+	if d.timer.Now.Sub(d.detector.State.Route.Since) > detector.LegacyProxyTimeout(d.settings.ProxyTimeout.Duration) {
+		code = event.FenceOverdue
+	}
+
+	pending := unfencedProxies(c)
+	for _, uid := range pending {
+		d.wait(event.Event{Code: code, Proxy: uid})
+	}
+	return len(pending) == 0
+}
+
+// unfencedProxies returns the sorted UIDs of the proxies that may still forward clients to an old
+// primary. The route must be empty.
+func unfencedProxies(c *election.Cluster) []string {
+	var uids []string
+	proxies := c.Detector.State.Proxies
+	for _, uid := range cluster.SortedKeys(proxies) {
+		p := proxies[uid]
+		acknowledged := p.Present && p.Info.Generation == c.Data.Proxy.Generation
+		if !acknowledged && !isHarmless(c, p) && !c.Timer.Expired(c.Detector.FenceDeadline(p)) {
+			uids = append(uids, uid)
+		}
+	}
+	return uids
+}
+
+// isHarmless reports whether the proxy can't reach an old primary, whatever it does.
+func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
+	if p.Exited && c.Detector.ConfirmedDead(c.Master.DB) {
+		return true // doc/protocol.md S5
+	}
+	// It was fenced at the last election, under the same route. Unlike 0.17, it never returns to an older one.
+	return electedUnderCurrentRoute(c) && c.Record.AllCut && !p.IsLegacy()
+}
+
+// mayRouteUnfenced reports whether the master can be routed without waiting for the fence, because a
+// proxy with an older route reaches no other primary. That is so in two cases:
+//
+//   - The master is the one from before the fence, and no other one was elected since.
+//   - Its predecessor had been shut down before its election (doc/protocol.md S6). Another election
+//     must still wait, because it could make the predecessor a primary again.
+func mayRouteUnfenced(d *draft, c *election.Cluster) bool {
+	if last := d.in.LastRoute; last != nil && *last == routeRecord(d.data) {
+		return true
+	}
+	return electedUnderCurrentRoute(c) && c.Record.PreviousDown
+}
+
+func electedUnderCurrentRoute(c *election.Cluster) bool {
+	return c.Record != nil && c.Record.Route == c.Data.Proxy.Generation
+}
+
+// updateLastRoute records the routed master together with the fence, until there is a route again.
+func updateLastRoute(d *draft) {
+	master := d.data.Master()
+	switch {
+	case !d.data.IsFenced():
+		d.records.LastRoute = nil
+	case master != nil && d.in.Data.RoutedDB() == master.UID:
+		record := routeRecord(d.data)
+		d.records.LastRoute = &record
+	}
+}
+
+func routeRecord(cd *cluster.ClusterData) cluster.LastRoute {
+	master := cd.Master()
+	return cluster.LastRoute{
+		ClusterUID:   cd.Cluster.UID,
+		DB:           master.UID,
+		DBGeneration: master.Generation,
+		Generation:   cd.Proxy.Generation,
+	}
+}

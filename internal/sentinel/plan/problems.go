@@ -1,0 +1,79 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/election"
+)
+
+// The functions in this file report conditions that the sentinel can't resolve. They change nothing.
+
+// reportRefusals reports the keepers that refuse to apply the cluster data.
+func reportRefusals(d *draft) {
+	for _, info := range liveKeepers(d) {
+		if info.Refuses != nil {
+			d.wait(event.Event{Code: event.RefusalReported, Keeper: info.UID, Why: info.Refuses.String()})
+		}
+	}
+}
+
+// reportUnappliedSpec reports a master that has not applied its generation in time, but is not replaced.
+func reportUnappliedSpec(d *draft, c *election.Cluster, masterFailure string) {
+	if masterFailure == "" && c.Master.ConvergenceTimedOut {
+		d.wait(c.Master.Event(event.MasterNotConverged, ""))
+	}
+}
+
+func reportProxyProblems(d *draft) {
+	// This doesn't prove that the master has failed: a firewall may drop some packets. Its keeper decides.
+	master := d.data.Master()
+	unanswered := d.detector.ProxiesReporting(func(info cluster.ProxyInfo) bool { return info.Unanswered == master.UID })
+	if len(unanswered) > 0 {
+		d.wait(dbEvent(event.MasterUnresponsive, master, "reported by proxies "+strings.Join(unanswered, ", ")))
+	}
+
+	// A proxy of 0.17 also falls silent when it is stopped normally.
+	proxies := d.detector.State.Proxies
+	for _, uid := range cluster.SortedKeys(proxies) {
+		p := proxies[uid]
+		until := d.detector.FenceDeadline(p)
+		if p.Info.InfoUID != "" && p.IsLegacy() {
+			until = p.RetainUntil() // each change of the route postpones its deadline
+		}
+		if d.timer.Now > until || !d.detector.ProxySilent(p) {
+			continue
+		}
+
+		remaining := (until.Sub(d.timer.Now) + time.Second).Truncate(time.Second)
+		d.wait(event.Event{Code: event.ProxySilent, Proxy: uid, Why: fmt.Sprintf(
+			"for another %s, a failover waits for it and a switchover is refused; "+
+				"if it was stopped on purpose, there is nothing to do", remaining)})
+	}
+}
+
+// reportBlockedWrites reports that commits wait for a standby that is missing.
+func reportBlockedWrites(d *draft) {
+	master := d.data.Master()
+	var missing []string
+	for _, uid := range master.Spec.SynchronousStandbys {
+		if db := d.data.DBs[uid]; db != nil && d.detector.State.DBs[uid].Missing.Active {
+			missing = append(missing, db.Spec.KeeperUID)
+		}
+	}
+
+	var why string
+	switch standbys, required := len(d.data.DBs)-1, int(d.settings.MinSynchronousStandbys); {
+	case len(missing) > 0:
+		why = fmt.Sprintf("the master sends nothing to the standby of %s; "+
+			"writes continue when it is back, or when another standby has taken its place", strings.Join(missing, ", "))
+	case len(master.Spec.ExternalSynchronousStandbys) > 0 && standbys < required:
+		why = fmt.Sprintf("minSynchronousStandbys is %d, and there are %d standbys: start another keeper", required, standbys)
+	default:
+		return
+	}
+	d.wait(event.Event{Code: event.WritesBlocked, DB: master.UID, Why: why})
+}

@@ -1,0 +1,84 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/switchover"
+	"stolon/internal/sentinel/syncrep"
+)
+
+// updateSyncStandbys moves the master's synchronous standbys one step (doc/protocol.md S8).
+func updateSyncStandbys(d *draft, c *election.Cluster) {
+	master := c.Master.DB
+	if !d.settings.Synchronous() {
+		syncrep.Disable(master)
+		return
+	}
+
+	before := master.Spec.SynchronousStandbys
+	current := before
+	if !cluster.SameSet(master.Status.SynchronousStandbys, before) {
+		confirmation := confirmSyncStandbys(d, c)
+		if !confirmation.Complete() {
+			return
+		}
+		current, c = confirmation.Listed, d.members()
+	}
+
+	// A switchover that has ended in this pass still counts, but a schedule that was dropped doesn't.
+	intents := d.in.Records
+	intents.Scheduled = d.records.Scheduled
+
+	next := syncrep.Transition(c, current, syncrep.Desired(c, current, switchover.NextMaster(c, intents)))
+	if !cluster.SameSet(next, before) {
+		d.emit(event.Event{
+			Code: event.SyncStandbysChanged,
+			DB:   master.UID,
+			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(c, before), keeperUIDs(c, next)),
+			Args: []any{before, next},
+		})
+	}
+	syncrep.Apply(master, next, master.Status.SynchronousStandbys, d.settings)
+}
+
+// confirmSyncStandbys records which of the listed standbys are in sync.
+func confirmSyncStandbys(d *draft, c *election.Cluster) syncrep.Confirmation {
+	master := c.Master.DB
+	confirmation := syncrep.Confirm(c, d.wal.syncStandbyLost)
+	master.Status.SynchronousStandbys = confirmation.InSync
+	for _, uid := range confirmation.Proven {
+		d.wal.markIntact(uid)
+	}
+
+	for _, uid := range master.Spec.SynchronousStandbys {
+		if m := c.Member(uid); m != nil && m.Unverified {
+			d.wait(m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
+				"another WAL client uses its application_name %s and may have confirmed commits that the standby lacks: "+
+					"give that client another name", conf.ApplicationName(uid))))
+		}
+	}
+	if !confirmation.Complete() {
+		d.wait(event.Event{
+			Code: event.WaitingForSyncStandbys,
+			DB:   master.UID,
+			Args: []any{confirmation.Listed, confirmation.InSync},
+		})
+	}
+	return confirmation
+}
+
+// keeperUIDs maps DB UIDs to keeper UIDs, which are what operators know. A removed DB keeps its UID.
+func keeperUIDs(c *election.Cluster, dbUIDs []string) []string {
+	names := slices.Clone(dbUIDs)
+	for i, uid := range dbUIDs {
+		if m := c.Member(uid); m != nil {
+			names[i] = m.KeeperUID
+		}
+	}
+	return names
+}

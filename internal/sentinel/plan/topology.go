@@ -1,0 +1,274 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/syncrep"
+)
+
+// stuckIntervals is the number of sleepIntervals without progress after which a standby is removed if
+// the master no longer has the WAL that it needs.
+const stuckIntervals = 10
+
+// maintain routes clients to a working master, and gives it the standbys that the spec asks for. A
+// promotion and a change of the route are each written on their own.
+func maintain(d *draft, c *election.Cluster) {
+	if applyClusterRole(d, c) || updateRoute(d, c) || !c.MasterServing() {
+		return
+	}
+
+	retireOldMasters(d, c)
+	removeInvalidStandbys(d, d.members())
+	removeStuckStandbys(d)
+	removeUnprovisionedStandbys(d)
+
+	c = d.members()
+	completeProvisioning(c)
+	if d.records.Reinit != nil {
+		reinit(d, c)
+		c = d.members()
+	}
+	updateSyncStandbys(d, c)
+	adjustStandbyCount(d, c)
+	pointStandbysAtMaster(d)
+	reportBlockedWrites(d)
+}
+
+// assignMasterRole makes the DB a primary or, in a standby cluster, a standby of the external primary.
+func assignMasterRole(master *cluster.DB, role cluster.Role, settings *cluster.Settings) {
+	if role == cluster.RoleMaster {
+		master.Spec.Role, master.Spec.FollowConfig = cluster.RoleMaster, nil
+		return
+	}
+
+	master.Spec.Role = cluster.RoleStandby
+	master.Spec.FollowConfig = &cluster.FollowConfig{
+		Type:                    cluster.FollowExternal,
+		StandbySettings:         settings.StandbyConfig.StandbySettings,
+		ArchiveRecoverySettings: settings.StandbyConfig.ArchiveRecoverySettings,
+	}
+}
+
+// applyClusterRole applies the cluster's role and external primary to the master. It reports whether it
+// has promoted a standby cluster. That is like an election which the same DB wins: its standbys follow it
+// to a new timeline, and synchronous commits wait for them from the start (doc/protocol.md K5, S10).
+func applyClusterRole(d *draft, c *election.Cluster) (promoted bool) {
+	master, role := c.Master, d.settings.Role
+	if master.DB.Spec.Role == role {
+		assignMasterRole(master.DB, role, d.settings)
+		return false
+	}
+	if role != cluster.RoleMaster {
+		d.wait(master.Event(event.InvalidRoleChange,
+			`its master accepts writes; create a new standby cluster with "stolonctl init"`))
+		return false
+	}
+
+	assignMasterRole(master.DB, role, d.settings)
+	d.emit(master.Event(event.StandbyClusterPromoted, ""))
+
+	followers := slices.DeleteFunc(c.Standbys(election.Ready), func(m *election.Member) bool {
+		return m.Position > master.Position
+	})
+	record := &cluster.ElectionRecord{ClusterUID: d.data.Cluster.UID, DB: master.UID, Timeline: master.Timeline}
+	preparePromotion(d, c, record, followers)
+	return true
+}
+
+// removeDeadKeepers removes keepers that have no DB and have been unhealthy for long. It uses the wall
+// clock, because the interval must outlive sentinels.
+func removeDeadKeepers(d *draft) {
+	for _, k := range unassignedKeepers(d.data) {
+		lastHealthy := k.Status.LastHealthyTime
+		if !k.Status.Healthy && d.timer.Wall.After(lastHealthy.Add(d.settings.DeadKeeperRemovalInterval.Duration)) {
+			delete(d.data.Keepers, k.UID)
+			d.emit(event.Event{Code: event.DeadKeeperRemoved, Keeper: k.UID, Why: "not healthy since " + lastHealthy.String()})
+		}
+	}
+}
+
+// unassignedKeepers returns the keepers without a DB, sorted by UID.
+func unassignedKeepers(cd *cluster.ClusterData) []*cluster.Keeper {
+	assigned := make(map[string]bool, len(cd.DBs))
+	for _, db := range cd.DBs {
+		assigned[db.Spec.KeeperUID] = true
+	}
+
+	var keepers []*cluster.Keeper
+	for _, uid := range cluster.SortedKeys(cd.Keepers) {
+		if !assigned[uid] {
+			keepers = append(keepers, cd.Keepers[uid])
+		}
+	}
+	return keepers
+}
+
+// isAvailable reports whether the keeper can be given a DB. One that is stopping or has stopped may still
+// count as healthy (doc/protocol.md S14), but would never use the DB's replication slot.
+func isAvailable(d *draft, k *cluster.Keeper) bool {
+	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !d.detector.State.Keepers[k.UID].Info.Draining
+}
+
+// retireOldMasters removes the DBs of former masters, so that their keepers can get standbys. Until the
+// new master is routed, the previous one may have to return (doc/protocol.md S11).
+func retireOldMasters(d *draft, c *election.Cluster) {
+	if !c.Routed() || awaitsFirstSyncStandby(c) {
+		return
+	}
+
+	for _, m := range c.Members {
+		switch {
+		case m.IsStandby || m == c.Master:
+		case m.DB.Spec.Role == cluster.RoleStandby:
+			// The master of a standby cluster has written no WAL of its own, so it can simply follow.
+			d.emit(m.Event(event.OldMasterDemoted, ""))
+			follow(m.DB, c.Master.DB)
+		default:
+			removeDB(d, m.DB, event.OldMasterRemoved, "")
+		}
+	}
+}
+
+// awaitsFirstSyncStandby reports whether the master was elected within failInterval, and none of its
+// standbys is known to be in sync yet. The previous master may then be the only other DB with the last
+// commits, and an operator's last resort. After failInterval, its keeper is needed for a standby.
+func awaitsFirstSyncStandby(c *election.Cluster) bool {
+	master := c.Master
+	noneInSync := len(master.DB.Spec.SynchronousStandbys) > 0 && len(master.DB.Status.SynchronousStandbys) == 0
+	if !c.Synchronous() || !noneInSync || c.Record == nil {
+		return false
+	}
+	electedAt := master.Observed.Generation.Since
+	return !c.Timer.Expired(electedAt.Add(c.Settings.FailInterval.Duration))
+}
+
+// removeInvalidStandbys removes standbys whose data can't follow the master.
+func removeInvalidStandbys(d *draft, c *election.Cluster) {
+	for _, m := range c.Standbys(election.Invalid) {
+		removeDB(d, m.DB, event.DivergedDBRemoved,
+			fmt.Sprintf("system %s, timeline %d, position %s", m.DB.Status.SystemID, m.Timeline, m.Position))
+	}
+}
+
+// removeStuckStandbys removes standbys that need WAL that the master no longer has.
+func removeStuckStandbys(d *draft) {
+	master := d.data.Master()
+	segmentSize := d.in.Keepers[master.Spec.KeeperUID].PostgresState.SegmentSize()
+	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, segmentSize)
+	if err != nil {
+		return // the master has not reported its oldest segment
+	}
+
+	for _, uid := range cluster.SortedKeys(d.data.DBs) {
+		db, position := d.data.DBs[uid], d.detector.State.DBs[uid].Position
+		running := db.Generation != 1 && db.Status.Healthy && position.Value != 0
+		needsLostWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
+		if election.HasMasterRole(db) || !running || !needsLostWAL {
+			continue
+		}
+		if d.timer.Expired(position.Since.Add(stuckIntervals * d.settings.SleepInterval.Duration)) {
+			removeDB(d, db, event.StuckDBRemoved, "the master no longer has the WAL that it needs")
+		}
+	}
+}
+
+// removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that
+// their replication slots retain no WAL. One with a forced resync stays, or that order would be lost.
+func removeUnprovisionedStandbys(d *draft) {
+	listed := d.data.Master().Spec.SynchronousStandbys
+	for _, uid := range cluster.SortedKeys(d.data.DBs) {
+		db := d.data.DBs[uid]
+		_, forced := d.records.ForceResync[uid]
+		needed := forced || slices.Contains(listed, uid)
+		unprovisioned := db.Spec.InitMode == cluster.InitResync && db.Status.CurrentGeneration == 0
+		if unprovisioned && !needed && d.keeperOf(db).Status.Ended == cluster.Stopped {
+			removeDB(d, db, event.StandbyRemoved, "its keeper stopped before the standby was created")
+		}
+	}
+}
+
+// completeProvisioning records which standbys have their data. They are never resynchronized again under
+// the same UID, so that the loss of a data directory is noticed.
+func completeProvisioning(c *election.Cluster) {
+	for _, m := range c.Standbys(election.Ready) {
+		m.DB.Spec.InitMode = cluster.InitNone
+	}
+}
+
+// adjustStandbyCount adds and removes standbys until maxStandbysPerSender of them are ready.
+func adjustStandbyCount(d *draft, c *election.Cluster) {
+	missing := int(d.settings.MaxStandbysPerSender) - len(c.Standbys(election.Ready))
+	if missing <= 0 {
+		removeSurplusStandbys(d, c, -missing)
+		return
+	}
+
+	// Without counting those in progress, each pass would add more until their first reports arrive.
+	missing -= len(c.Standbys(election.Converging)) + len(c.Standbys(election.Initializing))
+	for _, k := range unassignedKeepers(d.data) {
+		if missing > 0 && isAvailable(d, k) && !k.Status.ForceFail {
+			addStandby(d, k.UID)
+			missing--
+		}
+	}
+}
+
+// removeSurplusStandbys removes all standbys that are not ready, and up to surplus of those that are, the
+// least advanced first. Standbys that commits wait for stay.
+func removeSurplusStandbys(d *draft, c *election.Cluster, surplus int) {
+	unlisted := func(state election.State) []*election.Member {
+		return slices.DeleteFunc(c.Standbys(state), func(m *election.Member) bool {
+			return slices.Contains(c.Master.DB.Spec.SynchronousStandbys, m.UID)
+		})
+	}
+
+	notReady := slices.Concat(unlisted(election.Failed), unlisted(election.Converging), unlisted(election.Initializing))
+	for _, m := range notReady {
+		removeDB(d, m.DB, event.StandbyRemoved, "there are enough other standbys")
+	}
+
+	ready := unlisted(election.Ready)
+	election.SortByProgress(ready)
+	slices.Reverse(ready)
+	for _, m := range ready[:min(surplus, len(ready))] {
+		removeDB(d, m.DB, event.StandbyRemoved, "more than maxStandbysPerSender")
+	}
+}
+
+func addStandby(d *draft, keeperUID string) *cluster.DB {
+	db := &cluster.DB{
+		UID:        d.in.NewUID(),
+		Generation: 1,
+		Spec:       &cluster.DBSpec{KeeperUID: keeperUID, InitMode: cluster.InitResync, Role: cluster.RoleStandby},
+	}
+	follow(db, d.data.Master())
+	d.data.DBs[db.UID] = db
+	d.emit(dbEvent(event.StandbyAdded, db, ""))
+	return db
+}
+
+func removeDB(d *draft, db *cluster.DB, code event.Code, why string) {
+	delete(d.data.DBs, db.UID)
+	d.emit(dbEvent(code, db, why))
+}
+
+func pointStandbysAtMaster(d *draft) {
+	master := d.data.Master()
+	for _, db := range d.data.DBs {
+		if db != master && !election.HasMasterRole(db) {
+			db.Spec.Role = cluster.RoleStandby
+			follow(db, master)
+			syncrep.Disable(db)
+		}
+	}
+}
+
+func follow(standby, master *cluster.DB) {
+	standby.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: master.UID}
+	standby.Spec.Followers = []string{}
+}

@@ -1,0 +1,293 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/detector"
+)
+
+// farLag exceeds every limit on lag, in bytes.
+const farLag = 20 << 20
+
+// variation changes one thing about a T. See TestSituations.
+type variation[T any] struct {
+	name  string
+	apply func(*T)
+}
+
+// variations returns all variations of a situation.
+func variations(in Input, state detector.State) []variation[situation] {
+	all := slices.Concat(
+		generalVariations,
+		recordVariations("election", func(s *situation) **cluster.ElectionRecord { return &s.in.Election }, ofElection),
+		recordVariations("switchover", func(s *situation) **cluster.Switchover { return &s.in.Switchover }, ofSwitchover),
+		recordVariations("request", func(s *situation) **cluster.SwitchoverRequest { return &s.in.Request }, ofRequest),
+	)
+	for _, v := range ofSpec {
+		all = append(all, variation[situation]{v.name, func(s *situation) { v.apply(s.in.Data.Cluster.Spec) }})
+	}
+
+	for _, uid := range cluster.SortedKeys(in.Data.DBs) {
+		for _, v := range ofReport {
+			all = append(all, nodeVariation(uid, v.name, func(n *node) { n.editReport(v.apply) }))
+		}
+		for _, v := range ofNode {
+			all = append(all, nodeVariation(uid, v.name, v.apply))
+		}
+	}
+
+	for _, uid := range cluster.SortedKeys(state.Proxies) {
+		for _, v := range ofProxy {
+			all = append(all, variation[situation]{uid + " " + v.name, func(s *situation) {
+				p := proxy{ProxyObservation: s.state.Proxies[uid], in: &s.in}
+				v.apply(&p)
+				s.state.Proxies[uid] = p.ProxyObservation
+			}})
+		}
+	}
+	return all
+}
+
+// recordVariations returns the variation that removes a record, and those that edit it if it exists.
+func recordVariations[T any](name string, field func(*situation) **T, edits []variation[T]) []variation[situation] {
+	all := []variation[situation]{{"no " + name, func(s *situation) { *field(s) = nil }}}
+	for _, edit := range edits {
+		all = append(all, variation[situation]{name + " " + edit.name, func(s *situation) {
+			if record := field(s); *record != nil {
+				*record = new(**record)
+				edit.apply(*record)
+			}
+		}})
+	}
+	return all
+}
+
+// node is one DB of a situation, with the evidence about it and its keeper.
+type node struct {
+	*situation
+	db       *cluster.DB
+	status   *cluster.KeeperStatus
+	keeper   detector.KeeperObservation
+	observed detector.DBObservation
+}
+
+func nodeVariation(uid, name string, apply func(*node)) variation[situation] {
+	return variation[situation]{uid + " " + name, func(s *situation) {
+		db := s.in.Data.DBs[uid]
+		keeper := db.Spec.KeeperUID
+		n := node{s, db, &s.in.Data.Keepers[keeper].Status, s.state.Keepers[keeper], s.state.DBs[uid]}
+		apply(&n)
+		s.state.Keepers[keeper], s.state.DBs[uid] = n.keeper, n.observed
+	}}
+}
+
+func (n *node) editReport(edit func(*cluster.PostgresState)) {
+	if n.keeper.Info.PostgresState == nil {
+		return
+	}
+	report := *n.keeper.Info.PostgresState
+	edit(&report)
+	n.keeper.Info.PostgresState = &report
+	if n.observed.LastHealthy != nil && report.Healthy {
+		n.observed.LastHealthy = &report
+	}
+}
+
+func (n *node) editHandover(edit func(*cluster.Handover)) {
+	if h := n.keeper.Info.Handover; h != nil {
+		n.keeper.Info.Handover = new(*h)
+		edit(n.keeper.Info.Handover)
+	}
+}
+
+// proxy is one proxy of a situation.
+type proxy struct {
+	detector.ProxyObservation
+	in *Input
+}
+
+// move shifts the reported position. A keeper of 0.17 reports no replay position.
+func move(bytes int64) func(*cluster.PostgresState) {
+	return func(r *cluster.PostgresState) {
+		r.XLogPos += wal.LSN(bytes)
+		if r.ReplayPos != 0 {
+			r.ReplayPos += wal.LSN(bytes)
+		}
+	}
+}
+
+var ofReport = []variation[cluster.PostgresState]{
+	{"of another db", func(r *cluster.PostgresState) { r.UID = "another" }},
+	{"sick", func(r *cluster.PostgresState) { r.Healthy = false }},
+	{"with failed starts", func(r *cluster.PostgresState) { r.Healthy, r.StartFailures = false, 2 }},
+	{"primary or not", func(r *cluster.PostgresState) { r.Primary = !r.Primary }},
+	{"of another system", func(r *cluster.PostgresState) { r.SystemID = "another" }},
+	{"on the next timeline", func(r *cluster.PostgresState) {
+		entry := cluster.TimelineHistory{TimelineID: r.TimelineID, SwitchPoint: r.XLogPos - 1}
+		r.TimelineID, r.TimelinesHistory = r.TimelineID+1, append(slices.Clone(r.TimelinesHistory), entry)
+	}},
+	{"on the timeline before", func(r *cluster.PostgresState) { r.TimelineID, r.TimelinesHistory = r.TimelineID-1, nil }},
+	{"a byte ahead", move(1)},
+	{"a byte behind", move(-1)},
+	{"far ahead", move(farLag)},
+	{"recovering", func(r *cluster.PostgresState) { r.ReplayPos = 0 }},
+	{"with WAL to replay", func(r *cluster.PostgresState) { r.ReplayPos -= 2 }},
+	{"receiving or not", func(r *cluster.PostgresState) { r.ReceiverUp = !r.ReceiverUp }},
+	{"of the generation before", func(r *cluster.PostgresState) { r.Generation-- }},
+	{"of a later generation", func(r *cluster.PostgresState) { r.Generation++ }},
+	{"with the list before", func(r *cluster.PostgresState) { r.SyncGeneration-- }},
+	{"with nobody in sync", func(r *cluster.PostgresState) { r.SynchronousStandbys = nil }},
+	{"in doubt of its list", func(r *cluster.PostgresState) { r.UnverifiedStandbys = r.SynchronousStandbys }},
+	{"in need of a copy", func(r *cluster.PostgresState) { r.Forked = true }},
+	{"without a login", func(r *cluster.PostgresState) { r.Healthy, r.LoginError = false, "no role" }},
+}
+
+var ofNode = []variation[node]{
+	{"unreported", func(n *node) { n.keeper.Info.PostgresState = nil }},
+	{"of 0.17", func(n *node) { n.keeper.Info.Features, n.observed.Replay.Position = nil, 0 }},
+	{"silent", func(n *node) { n.keeper.HeartbeatAt = 0 }},
+	{"unheard", func(n *node) { n.keeper.HeartbeatSeen = false }},
+	{"unheard since the cut", func(n *node) { n.keeper.HeartbeatAt = n.state.Route.Since - 1 }},
+	{"heard again", func(n *node) {
+		n.keeper.HeartbeatAt, n.keeper.HeartbeatSeen = n.in.Now, true
+		n.keeper.Dead = false
+	}},
+	{"dead", func(n *node) { n.keeper.Dead = true }},
+	{"stopping", func(n *node) { n.keeper.Info.Stopping = true }},
+	{"leaving", func(n *node) { n.keeper.Info.Draining = true }},
+	{"to restart", func(n *node) { n.keeper.Info.Downtime = "restart" }},
+	{"of another process", func(n *node) { n.keeper.Info.BootUUID = "another" }},
+	{"suspecting", func(n *node) { n.keeper.Info.Suspect = n.in.Data.Cluster.Status.Master }},
+	{"no master", func(n *node) { n.keeper.Info.CanBeMaster, n.status.CanBeMaster = new(false), new(false) }},
+	{"never synchronous", func(n *node) {
+		n.keeper.Info.CanBeSynchronousReplica, n.status.CanBeSynchronousReplica = new(false), new(false)
+	}},
+	{"failed by an operator", func(n *node) { n.status.ForceFail = true }},
+	{"handed over or not", func(n *node) {
+		n.editHandover(func(h *cluster.Handover) { h.Stopped, h.Position = !h.Stopped, 1000 })
+	}},
+	{"handed over elsewhere", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Position++ }) }},
+	{"of an earlier attempt", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Attempt = "earlier" }) }},
+	{"failing for long", func(n *node) { n.observed.Failing = detector.Condition{Active: true} }},
+	{"failing just now", func(n *node) { n.observed.Failing = detector.Condition{Active: true, Since: n.in.Now} }},
+	{"cut off", func(n *node) { n.observed.Disconnected = detector.Condition{Active: true} }},
+	{"sent nothing", func(n *node) { n.observed.Missing = detector.Condition{Active: true} }},
+	{"sent nothing just now", func(n *node) { n.observed.Missing = detector.Condition{Active: true, Since: n.in.Now} }},
+	{"late with its generation", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, 0 }},
+	{"with a new generation", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, n.in.Now }},
+	{"without a first generation", func(n *node) {
+		n.db.Status.CurrentGeneration = 0
+		n.keeper.Info.PostgresState, n.observed.LastHealthy = nil, nil
+	}},
+	{"recorded as sick", func(n *node) { n.db.Status.Healthy = false }},
+	{"with lost WAL", func(n *node) {
+		replayed := map[string]cluster.Replayed{}
+		maps.Copy(replayed, n.in.Replayed.DBs)
+		replayed[n.db.UID] = cluster.Replayed{Position: 900, LostFrom: 1 << 40, Losses: 1}
+		n.in.Replayed.DBs = replayed
+	}},
+	{"forked", func(n *node) { n.in.Forked[n.db.UID] = cluster.ForkedRecord{} }},
+	{"gone", func(n *node) { delete(n.in.Data.DBs, n.db.UID) }},
+}
+
+var ofProxy = []variation[proxy]{
+	{"behind", func(p *proxy) { p.Info.Generation = 1 }},
+	{"up to date", func(p *proxy) { p.Info.Generation = p.in.Data.Proxy.Generation }},
+	{"gone", func(p *proxy) { p.Present = false }},
+	{"gone for long", func(p *proxy) { p.Present, p.HeartbeatAt = false, 0 }},
+	{"of 0.17", func(p *proxy) { p.Info.Features = nil }},
+	{"of 0.17, behind", func(p *proxy) { p.Info.Features, p.Info.Generation = nil, 1 }},
+	{"behind and exited", func(p *proxy) { p.Exited, p.Info.Generation = true, 1 }},
+	{"silent", func(p *proxy) { p.HeartbeatAt = p.in.Now.Add(-10 * time.Second) }},
+	{"unheard", func(p *proxy) { p.HeartbeatSeen = false }},
+	{"never seen", func(p *proxy) { p.ProxyObservation = detector.ProxyObservation{HeartbeatAt: p.in.Now} }},
+	{"trusting", func(p *proxy) { p.Info.Suspect = "" }},
+	{"suspecting", func(p *proxy) { p.Info.Suspect = p.in.Data.Cluster.Status.Master }},
+	{"hearing of the master", func(p *proxy) { p.HeartbeatAt, p.Info.MasterSeen = p.in.Now, time.Millisecond }},
+	{"not hearing from it", func(p *proxy) { p.Info.Unanswered = p.in.Data.Cluster.Status.Master }},
+}
+
+var generalVariations = []variation[situation]{
+	{"300ms later", func(s *situation) { s.in.Now = s.in.Now.Add(300 * time.Millisecond) }},
+	{"5s later", func(s *situation) { s.in.Now = s.in.Now.Add(5 * time.Second) }},
+	{"a minute later", func(s *situation) { s.in.Now = s.in.Now.Add(time.Minute) }},
+	{"route changed just now", func(s *situation) { s.state.Route.Since = s.in.Now }},
+	{"route changed long ago", func(s *situation) { s.state.Route.Since = 1 }},
+	{"another route", func(s *situation) { s.in.Data.Proxy.Generation++ }},
+	{"led elsewhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "another" }},
+	{"led nowhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "" }},
+	{"no writes", func(s *situation) { s.state.Store.LastWrite = 1 }},
+	{"slow read", func(s *situation) { s.in.ReadLatency = detector.MaxStoreLatency }},
+	{"new leader", func(s *situation) { s.in.NewLeader = true }},
+	{"no last route", func(s *situation) { s.in.LastRoute = nil }},
+	{"no inquiry", func(s *situation) { s.state.Probe = detector.DeathProbe{} }},
+	{"inquiry into another db", func(s *situation) { s.state.Probe.DB = "another" }},
+	{"inquiry into another process", func(s *situation) { s.state.Probe.BootUUID = "another" }},
+	{"inquiry of just now", func(s *situation) { s.state.Probe.Since = s.in.Now }},
+	{"no dial refused", func(s *situation) { s.state.Probe.Refusals = nil }},
+	{"inquiry after a doubt", func(s *situation) { s.state.NextProbe = s.in.Now }},
+	{"death confirmed", func(s *situation) {
+		s.state.Probe = detector.DeathProbe{DB: s.in.Data.Cluster.Status.Master, Since: s.in.Now, Confirmed: true}
+	}},
+}
+
+var ofElection = []variation[cluster.ElectionRecord]{
+	{"of another cluster", func(r *cluster.ElectionRecord) { r.ClusterUID = "another" }},
+	{"of another db", func(r *cluster.ElectionRecord) { r.DB = "another" }},
+	{"of another generation", func(r *cluster.ElectionRecord) { r.Generation-- }},
+	{"without standbys", func(r *cluster.ElectionRecord) { r.SynchronousStandbys = nil }},
+	{"with another standby", func(r *cluster.ElectionRecord) {
+		r.SynchronousStandbys = append([]string{"another"}, r.SynchronousStandbys...)
+	}},
+	{"from another timeline", func(r *cluster.ElectionRecord) { r.Timeline++ }},
+	{"from the timeline before", func(r *cluster.ElectionRecord) { r.Timeline-- }},
+	{"after another master", func(r *cluster.ElectionRecord) { r.Previous = "another" }},
+	{"routed or not", func(r *cluster.ElectionRecord) { r.Routed = !r.Routed }},
+	{"under another route", func(r *cluster.ElectionRecord) { r.Route++ }},
+	{"with all cut or not", func(r *cluster.ElectionRecord) { r.AllCut = !r.AllCut }},
+	{"with the old master down or not", func(r *cluster.ElectionRecord) { r.PreviousDown = !r.PreviousDown }},
+}
+
+var ofSwitchover = []variation[cluster.Switchover]{
+	{"of another cluster", func(s *cluster.Switchover) { s.ClusterUID = "another" }},
+	{"from another master", func(s *cluster.Switchover) { s.Master = "another" }},
+	{"to nobody", func(s *cluster.Switchover) { s.Target = "another" }},
+	{"to the master", func(s *cluster.Switchover) { s.Target = s.Master }},
+	{"preparing", func(s *cluster.Switchover) { s.Phase = cluster.Preparing }},
+	{"cutting", func(s *cluster.Switchover) { s.Phase = cluster.Cutting }},
+	{"stopping", func(s *cluster.Switchover) { s.Phase = cluster.Stopping }},
+	{"shipping", func(s *cluster.Switchover) { s.Phase = cluster.Shipping }},
+	{"electing", func(s *cluster.Switchover) { s.Phase = cluster.Electing }},
+	{"rolling back", func(s *cluster.Switchover) { s.Phase = cluster.RollingBack }},
+	{"of a failed master or not", func(s *cluster.Switchover) { s.Failed = !s.Failed }},
+	{"at another position", func(s *cluster.Switchover) { s.Position++ }},
+	{"at a later position", func(s *cluster.Switchover) { s.Position += farLag }},
+}
+
+var ofRequest = []variation[cluster.SwitchoverRequest]{
+	{"of another cluster", func(r *cluster.SwitchoverRequest) { r.ClusterUID = "another" }},
+	{"from another master", func(r *cluster.SwitchoverRequest) { r.Master = "another" }},
+	{"of another time", func(r *cluster.SwitchoverRequest) { r.ID = "another" }},
+	{"to nobody", func(r *cluster.SwitchoverRequest) { r.Target = "another" }},
+	{"to k1", func(r *cluster.SwitchoverRequest) { r.Target = "k1" }},
+	{"to k3", func(r *cluster.SwitchoverRequest) { r.Target = "k3" }},
+	{"with force", func(r *cluster.SwitchoverRequest) { r.Force = true }},
+}
+
+var ofSpec = []variation[cluster.Spec]{
+	{"synchronous or not", func(s *cluster.Spec) { s.SynchronousReplication = new(!s.Settings().SynchronousReplication) }},
+	{"no minimum", func(s *cluster.Spec) { s.MinSynchronousStandbys = new(uint16) }},
+	{"two at least", func(s *cluster.Spec) {
+		s.MinSynchronousStandbys, s.MaxSynchronousStandbys = new(uint16(2)), new(uint16(2))
+	}},
+	{"two at most", func(s *cluster.Spec) { s.MaxSynchronousStandbys = new(uint16(2)) }},
+	{"one standby only", func(s *cluster.Spec) { s.MaxStandbysPerSender = new(uint16(1)) }},
+	{"no lag", func(s *cluster.Spec) { s.MaxStandbyLag = new(uint32) }},
+	{"a standby cluster", func(s *cluster.Spec) { s.Role, s.StandbyConfig = new(cluster.RoleStandby), &cluster.StandbyConfig{} }},
+	{"delayed replay", func(s *cluster.Spec) { s.PGParameters = map[string]string{"recovery_min_apply_delay": "1h"} }},
+	{"no fast failover", func(s *cluster.Spec) { s.FastFailover = new(false) }},
+}

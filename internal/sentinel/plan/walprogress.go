@@ -1,0 +1,149 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/election"
+)
+
+// walProgress is the next cluster.ReplayedRecord. It lets a new leader, and a keeper whose disk was
+// restored, notice a loss of WAL. A standby's confirmations are void from such a loss until the master
+// has seen it in sync again (doc/protocol.md S9).
+type walProgress struct {
+	dbs map[string]cluster.Replayed
+	// urgent is true if dbs must be written now, and not only with the next change.
+	urgent bool
+	// syncStandbyLost is true if a listed standby has lost WAL in this pass. The master then gets a
+	// new generation, so that only a later report can prove the standby to be in sync.
+	syncStandbyLost bool
+}
+
+// markIntact records that the DB has every acknowledged commit.
+func (w *walProgress) markIntact(uid string) {
+	r := w.dbs[uid]
+	r.LostFrom = 0
+	w.dbs[uid] = r
+}
+
+// attest records that the DB has flushed its WAL up to the position, and reports whether that is new.
+func (w *walProgress) attest(uid string, position wal.LSN) bool {
+	r := w.dbs[uid]
+	if position <= r.Attested {
+		return false
+	}
+	r.Attested = position
+	w.dbs[uid] = r
+	return true
+}
+
+// forgetAttested drops the attested positions, which refer to the WAL of a master that was replaced.
+func (w *walProgress) forgetAttested() {
+	for uid, r := range w.dbs {
+		r.Attested = 0
+		w.dbs[uid] = r
+	}
+}
+
+// recordWALProgress records how far each DB has come, and which DBs have lost WAL.
+func recordWALProgress(d *draft) {
+	c := d.members()
+	if c.Master.Report != nil {
+		recordAttested(d, c)
+	}
+
+	for _, m := range c.Members {
+		if m.Observed.Replay.LostFrom != 0 {
+			recordLoss(d, c, m)
+		}
+		if !c.Synchronous() {
+			d.wal.markIntact(m.UID) // it confirms no commits, so its position says everything
+		}
+	}
+}
+
+// recordAttested records each DB's position according to others, because a restored disk has also lost
+// what its own keeper knew. The master attests its standbys, and they attest the master.
+func recordAttested(d *draft, c *election.Cluster) {
+	for _, m := range c.Members {
+		if m == c.Master {
+			d.wal.attest(m.UID, replayedFromMaster(c))
+		} else if d.wal.attest(m.UID, c.Master.Report.Flushed[m.UID]) && m.Observed.Missing.Active {
+			d.wal.urgent = true // it is down, and may be started before the next write
+		}
+	}
+}
+
+// replayedFromMaster returns how far the standbys have replayed the master's WAL. It omits those that
+// never streamed from the master, which may be on another timeline with the same number
+// (doc/protocol.md K7).
+func replayedFromMaster(c *election.Cluster) wal.LSN {
+	master := c.Master.Report
+	if !master.Primary {
+		return 0
+	}
+
+	var furthest wal.LSN
+	for _, m := range c.Members {
+		if _, streamed := master.Flushed[m.UID]; !streamed || m.Report == nil {
+			continue
+		}
+		sameHistory := m.Report.TimelineID == master.TimelineID && !m.Diverged
+		follows := m.DB.Spec.FollowConfig != nil && m.DB.Spec.FollowConfig.DBUID == c.Master.UID
+		if sameHistory && follows && !m.Report.Primary {
+			furthest = max(furthest, m.ReplayPosition)
+		}
+	}
+	return furthest
+}
+
+func recordLoss(d *draft, c *election.Cluster, m *election.Member) {
+	replay, before := m.Observed.Replay, d.wal.dbs[m.UID]
+	d.wal.dbs[m.UID] = cluster.Replayed{
+		Position: replay.Position,
+		LostFrom: max(replay.LostFrom, before.LostFrom),
+		Losses:   before.Losses + 1,
+	}
+	d.wal.urgent = true
+
+	where := "at " + replay.Position.String()
+	if replay.Position == 0 {
+		where = "replaying the WAL that is left"
+	}
+	why := fmt.Sprintf("it is %s, but had reached %s: its disk was restored from an older state, or has lost writes",
+		where, replay.LostFrom)
+	if c.Synchronous() && m != c.Master {
+		why += "; it can't be elected until it is known to be in sync again"
+	}
+	d.emit(m.Event(event.DBLostWAL, why))
+
+	if master := c.Master.DB; slices.Contains(master.Spec.SynchronousStandbys, m.UID) {
+		master.Status.SynchronousStandbys = without(master.Status.SynchronousStandbys, m.UID)
+		d.wal.syncStandbyLost = true
+	}
+}
+
+// updateReplayedRecord adds the current positions to a write.
+func updateReplayedRecord(d *draft) {
+	next := cluster.ReplayedRecord{
+		ClusterUID: d.data.Cluster.UID,
+		Master:     d.data.Cluster.Status.Master,
+		DBs:        map[string]cluster.Replayed{},
+	}
+	for uid := range d.data.DBs {
+		r := d.wal.dbs[uid]
+		r.Position = d.detector.State.DBs[uid].Replay.Position
+		if r != (cluster.Replayed{}) {
+			next.DBs[uid] = r
+		}
+	}
+
+	stored := d.records.Replayed
+	if len(next.DBs) > 0 && (next.Master != stored.Master || !maps.Equal(next.DBs, stored.DBs)) {
+		d.records.Replayed = next
+	}
+}

@@ -1,0 +1,285 @@
+package plan
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/mono"
+	"stolon/internal/sentinel/detector"
+)
+
+const (
+	// start is the time at which every script begins.
+	start = mono.Time(time.Hour)
+	// proxyTimeout is that of every fake proxy.
+	proxyTimeout = 15 * time.Second
+)
+
+// epoch is the origin of the monotonic clock on the wall clock.
+var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// world is a store, a leading sentinel and fake keepers and proxies. It checks invariants after each decision.
+type world struct {
+	t          testing.TB
+	transcript strings.Builder
+	now        mono.Time
+	uids       int
+
+	keepers map[string]*fakeKeeper
+	proxies map[string]*fakeProxy
+
+	// The store.
+	cd          *cluster.ClusterData
+	records     cluster.Records
+	keeperInfos map[string]cluster.KeeperInfo
+	proxyInfos  map[string]cluster.ProxyInfo
+	revision    int64
+	latency     time.Duration
+	writesFail  bool
+	saved       cluster.View
+
+	// The sentinels.
+	state    detector.State
+	follower detector.State
+	wake     mono.Time
+	waiting  map[string]bool // what the last pass waited for
+	// onStep, if set, is called for each pass that does or reports something new.
+	onStep func(Input, detector.State)
+}
+
+func newWorld(t testing.TB) *world {
+	return &world{
+		t:           t,
+		now:         start,
+		keepers:     map[string]*fakeKeeper{},
+		proxies:     map[string]*fakeProxy{},
+		cd:          cluster.New("cluster1", &cluster.Spec{InitMode: new(cluster.InitNew)}, epoch),
+		keeperInfos: map[string]cluster.KeeperInfo{},
+		proxyInfos:  map[string]cluster.ProxyInfo{},
+	}
+}
+
+func (w *world) wall() time.Time { return epoch.Add(time.Duration(w.now)) }
+
+func (w *world) newUID(prefix string) string {
+	w.uids++
+	return prefix + strconv.Itoa(w.uids)
+}
+
+// input returns the input of the next pass.
+func (w *world) input() Input {
+	return Input{
+		View: cluster.View{
+			Newest:  w.revision,
+			Data:    w.cd.Clone(),
+			Keepers: w.keeperInfos,
+			Proxies: w.proxyInfos,
+			Records: w.records.Clone(),
+		},
+		Now:          w.now,
+		Wall:         w.wall(),
+		StoreTimeout: 5 * time.Second,
+		ReadLatency:  w.latency,
+		NewUID:       func() string { return w.newUID("db") },
+		Pick:         func(int) int { return 0 },
+	}
+}
+
+// publish lets every running process apply the cluster data and send a heartbeat.
+func (w *world) publish() {
+	if w.writesFail {
+		return
+	}
+
+	before := w.uids
+	for _, uid := range cluster.SortedKeys(w.keepers) {
+		if k := w.keepers[uid]; !k.silent {
+			w.keeperInfos[uid] = k.heartbeat(w, uid)
+		}
+	}
+	for _, uid := range cluster.SortedKeys(w.proxies) {
+		if p := w.proxies[uid]; !p.silent {
+			w.proxyInfos[uid] = p.heartbeat(w, uid)
+		}
+	}
+	if w.uids > before {
+		w.revision++
+	}
+}
+
+// decide runs passes until there is nothing more to do, as the sentinel's loop does.
+func (w *world) decide() {
+	settings := w.cd.Cluster.Spec.Settings()
+	if !w.state.Store.LastResponse.IsZero() && !w.writesFail && w.now >= w.state.WriteDue(settings) {
+		w.state.RecordWrite(settings, w.now)
+	}
+
+	for range 20 {
+		in, d := w.pass()
+		switch {
+		case d.Data == nil && d.Probe == nil:
+			w.checkWake(in, d)
+			w.wake = d.Wake
+			return
+		case d.Data == nil:
+			w.probe(*d.Probe)
+		case w.writesFail:
+			w.printf("      the store refuses that\n")
+			return
+		default:
+			w.commit(d)
+		}
+	}
+	w.t.Fatalf("the sentinel doesn't converge; transcript:\n%s", w.transcript.String())
+}
+
+// pass reads the store, decides, and prints what is new.
+func (w *world) pass() (Input, Decision) {
+	// Timeouts are evaluated as of the request, and observations count as of the response.
+	in := w.input()
+	w.now = w.now.Add(w.latency)
+	w.state.Observe(in.View, w.now, true)
+	w.state.RecordStoreCall(w.latency, w.now)
+
+	d, recording := NextRecorded(in, w.state)
+	if len(d.Events) > 0 {
+		checkReplay(w.t, recording)
+	}
+	for _, e := range d.Events {
+		w.printEvent(e)
+	}
+
+	changed := len(d.Events) > 0 || d.Probe != nil
+	waiting := map[string]bool{}
+	for _, e := range d.Waiting {
+		key := string(e.Code) + e.DB + e.Proxy
+		waiting[key] = true
+		changed = changed || !w.waiting[key]
+		if !w.waiting[key] && e.Code.Severity() > event.Debug {
+			w.printEvent(e)
+		}
+	}
+	w.waiting = waiting
+
+	if changed && w.onStep != nil {
+		w.onStep(in, w.state)
+	}
+	return in, d
+}
+
+func (w *world) commit(d Decision) {
+	if d.DeathConfirmed {
+		w.state.RecordDeath()
+	}
+	checkWrite(w.t, w.cd, d.Data)
+	w.checkSinglePrimary(d.Data)
+	w.cd, w.records = d.Data.Clone(), d.Records
+}
+
+func (w *world) probe(r detector.ProbeRequest) {
+	if r.Keeper != "" {
+		w.state.RecordPing(r, w.now)
+		if w.keepers[r.Keeper].answersPings {
+			info := w.keeperInfos[r.Keeper]
+			info.InfoUID = w.newUID("i")
+			w.keeperInfos[r.Keeper] = info
+		}
+	}
+	if uid, ok := strings.CutPrefix(r.Dial, "addr-"); ok {
+		w.state.RecordDial(w.keepers[strings.TrimSuffix(uid, ":5432")].refusesDials, w.now)
+	}
+}
+
+// checkWake checks that, without new observations, there is nothing to do before the decision's wake-up time
+// or the next regular pass.
+func (w *world) checkWake(in Input, d Decision) {
+	w.t.Helper()
+	if w.latency != 0 {
+		return // the latency of the next call is a new observation
+	}
+
+	in.Now = w.now.Add(w.cd.Cluster.Spec.Settings().SleepInterval.Duration)
+	if !d.Wake.IsZero() {
+		in.Now = min(in.Now, d.Wake.Add(-time.Millisecond))
+	}
+	in.NewUID = func() string { return "early" }
+	if early := Next(in, w.state); early.Data != nil || early.Probe != nil {
+		w.t.Errorf("at %s the sentinel sleeps for %s, but after %s it has this to do: %+v, %+v",
+			w.now.Sub(start), d.Wake.Sub(w.now), in.Now.Sub(w.now), early.Events, early.Probe)
+	}
+}
+
+// checkSinglePrimary checks that clients reach at most one primary. A proxy keeps its last route until its
+// timeout. An elected DB may become a primary even if its keeper never reports again.
+func (w *world) checkSinglePrimary(next *cluster.ClusterData) {
+	w.t.Helper()
+	if uid := next.Cluster.Status.Master; uid != "" && uid != w.cd.Cluster.Status.Master {
+		w.keepers[next.DBs[uid].Spec.KeeperUID].primaryOf = uid
+	}
+	routed := next.RoutedDB()
+	if routed == "" || routed == w.cd.RoutedDB() {
+		return
+	}
+
+	for uid, p := range w.proxies {
+		fenced := p.exited || p.route == "" || w.now > p.publishedAt.Add(proxyTimeout)
+		if fenced || p.route == routed {
+			continue
+		}
+		for name, k := range w.keepers {
+			if k.primaryOf == p.route && !k.refusesDials {
+				w.t.Errorf("at %s the route is set to %s while proxy %s forwards to %s, which keeper %s may run as a primary",
+					w.now.Sub(start), routed, uid, p.route, name)
+			}
+		}
+	}
+}
+
+// checkWrite checks the invariants of every single write.
+func checkWrite(t testing.TB, old, next *cluster.ClusterData) {
+	t.Helper()
+	if err := next.Validate(); err != nil && old.Validate() == nil {
+		t.Errorf("wrote invalid cluster data: %v", err)
+	}
+
+	if old.Cluster.Status.Master != next.Cluster.Status.Master && old.Cluster.Status.Phase == cluster.Normal {
+		master := next.Master()
+		if !old.IsFenced() || !next.IsFenced() {
+			t.Errorf("elected %s while the proxies were routed to %q", master.UID, old.RoutedDB())
+		}
+		if len(master.Status.SynchronousStandbys) > 0 {
+			t.Errorf("elected %s with standbys known to be in sync: %v", master.UID, master.Status.SynchronousStandbys)
+		}
+	}
+	if old.RoutedDB() != next.RoutedDB() && next.Proxy.Generation <= old.Proxy.Generation {
+		t.Errorf("route changed from generation %d to %d", old.Proxy.Generation, next.Proxy.Generation)
+	}
+
+	for uid, db := range next.DBs {
+		if before := old.DBs[uid]; before != nil && !equalJSON(before.Spec, db.Spec) && db.Generation != before.Generation+1 {
+			t.Errorf("db %s: spec changed, generation %d -> %d", uid, before.Generation, db.Generation)
+		}
+	}
+}
+
+// checkReplay checks that a recording has the same outcome after it was stored.
+func checkReplay(t testing.TB, r *Recording) {
+	t.Helper()
+	var stored Recording
+	if err := json.Unmarshal(mustMarshal(r), &stored); err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range cluster.Diff(stored.Outcome, stored.Replay()) {
+		t.Errorf("replay of %v: %s was %v, is %v", stored.Outcome.Events, d.Path, d.Removed, d.Added)
+	}
+}
+
+func hasCode(events []event.Event, code event.Code) bool {
+	return slices.ContainsFunc(events, func(e event.Event) bool { return e.Code == code })
+}

@@ -1,0 +1,385 @@
+// Package switchover changes the master while it still runs, without losing an acknowledged commit
+// even under asynchronous replication (doc/protocol.md, "The switchover"). It is pure.
+//
+// The policies in policy.go say whether there should be a switchover, as an [Intent]. target.go
+// checks whether one is possible. One state machine, [Advance], carries out every intent:
+//
+//	Preparing -> Cutting -> Stopping -> Shipping -> Electing
+//	                 \__________\___________\_____> RollingBack
+//
+// The master makes a checkpoint, the proxies are fenced, the master shuts down and so sends all its
+// WAL, the target replays the last record, and only then is it elected. Until the election the old
+// master can take over again, and does so if a phase fails or times out.
+package switchover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/election"
+)
+
+const (
+	// maxCutoverLag is the target's largest replay lag, in bytes, at which the proxies are fenced.
+	maxCutoverLag = 1 << 20
+
+	fenceTimeout    = time.Second
+	shutdownTimeout = 7 * time.Second // the keeper gives up after 5 s, and reports that
+	responseTimeout = time.Second     // for the first response of the master's keeper
+	replayTimeout   = 5 * time.Second
+)
+
+// Input is the input of Advance.
+type Input struct {
+	Cluster *election.Cluster
+	// Records are the records as the pass has edited them so far. Advance doesn't modify them.
+	Records cluster.Records
+	// MasterFailure says why the master must be replaced, or is "".
+	MasterFailure string
+	Checks        Checks
+	NewUID        func() string
+}
+
+// Checks are the parts of a failover that a switchover uses too. They may request probes and
+// report what they wait for, so they are called only when the answer matters.
+type Checks interface {
+	// ConfirmMasterDeath advances the probe of the master, and reports whether it is dead.
+	ConfirmMasterDeath() bool
+	// ProxiesFenced reports whether no proxy can forward clients to the master any more.
+	ProxiesFenced() bool
+}
+
+// Action is what the caller must do to the cluster data. After any Action except Continue, it must
+// change nothing else in this pass.
+type Action int
+
+const (
+	// Continue means that no switchover restricts this pass.
+	Continue Action = iota
+	// Hold means that the cluster data must stay as it is.
+	Hold
+	// Fence means that the proxies must be fenced.
+	Fence
+	// Elect means that Step.Target must be elected. The old master is down.
+	Elect
+	// ForceFail means that the master's keeper must be marked as "stolonctl failkeeper" does.
+	ForceFail
+)
+
+// Step is the result of Advance.
+type Step struct {
+	Action Action
+	// Target and Why are set for Elect.
+	Target *election.Member
+	Why    string
+	// Records replace Input.Records.
+	Records cluster.Records
+	// Events describe the step, and Waiting what it waits for.
+	Events, Waiting []event.Event
+}
+
+// Advance takes the next step of the switchover in progress, or starts one if a policy asks for it.
+func Advance(in Input) Step {
+	m := newMachine(in)
+	if m.sw == nil {
+		m.step.Action = m.start(m.selectIntent())
+	} else {
+		m.step.Action = m.advance()
+	}
+	return m.step
+}
+
+// Refuse ends the pending request with the reason, and the switchover in progress if there is one.
+func Refuse(records cluster.Records, why string) Step {
+	m := machine{sw: records.Switchover, step: Step{Records: records}}
+	m.emit(event.Event{Code: event.SwitchoverRefused, Why: why})
+	m.fail(records.Request.ID, why)
+	return m.step
+}
+
+// machine computes one Step.
+type machine struct {
+	in     Input
+	c      *election.Cluster
+	sw     *cluster.Switchover // the switchover in progress, or nil
+	target *election.Member    // its target, or nil
+	step   Step
+}
+
+func newMachine(in Input) *machine {
+	m := &machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
+	if m.sw != nil {
+		m.target = m.c.Member(m.sw.Target)
+	}
+	return m
+}
+
+func (m *machine) advance() Action {
+	sw, c := m.sw, m.c
+	if why := m.superseded(); why != "" {
+		return m.fail(sw.ID, why)
+	}
+	if m.target == c.Master {
+		if c.Routed() {
+			m.end(cluster.SwitchoverOutcome{ID: sw.ID, Done: true})
+		}
+		return Continue
+	}
+	if m.target == nil && sw.Phase != cluster.RollingBack {
+		return m.rollBack("the target's db was removed")
+	}
+
+	// A clean shutdown is faster than responseTimeout, so the master is probed only if it is late.
+	if sw.Stops() && m.phaseAge() > responseTimeout && m.in.Checks.ConfirmMasterDeath() {
+		return m.fail(sw.ID, "the old master died in the meantime")
+	}
+
+	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
+	// clients to the old master again. No DB is elected while there is a route (doc/protocol.md S2).
+	if !c.Fenced() && (sw.Phase == cluster.Cutting || sw.Stops()) {
+		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
+		return Fence
+	}
+
+	switch sw.Phase {
+	case cluster.Preparing:
+		return m.prepare()
+	case cluster.Cutting:
+		return m.awaitFence()
+	case cluster.Stopping:
+		return m.awaitShutdown()
+	case cluster.Shipping:
+		return m.awaitReplay()
+	case cluster.RollingBack:
+		if c.Routed() && c.MasterServing() {
+			return m.fail(sw.ID, sw.Why)
+		}
+	}
+	return Continue
+}
+
+// superseded returns why a failover has overtaken the switchover, or "".
+func (m *machine) superseded() string {
+	sw, master := m.sw, m.c.Master
+	targetElected := sw.Target == master.UID
+	switch {
+	case sw.ClusterUID != m.c.Data.Cluster.UID:
+		return "another master was elected in the meantime"
+	case targetElected && sw.Phase == cluster.Electing:
+		return ""
+	case targetElected:
+		return sw.Why + "; then the old master failed, and the target was elected in a failover"
+	case sw.Master != master.UID || sw.Phase == cluster.Electing:
+		return "another master was elected in the meantime"
+	case !m.c.Data.Keepers[master.KeeperUID].Status.Healthy || master.ForceFailed != sw.Failed:
+		return "the old master failed in the meantime"
+	}
+	return ""
+}
+
+// prepare waits for the master's checkpoint and for the target to catch up. Clients are served meanwhile.
+func (m *machine) prepare() Action {
+	sw, c := m.sw, m.c
+	if why := m.cancellation(); why != "" {
+		return m.fail(sw.ID, why)
+	}
+	if why := m.targetLoss(); why != "" {
+		if sw.Cause != "" || m.in.Records.Request.Target != "" {
+			return m.fail(sw.ID, why)
+		}
+		m.emit(m.target.Event(event.SwitchoverRetargeted, why))
+		m.step.Records.Switchover = nil // the request stays, and starts another attempt
+		return Continue
+	}
+	if m.phaseExpired(sw.Timeout) {
+		return m.fail(sw.ID, fmt.Sprintf(
+			"the preparation (a checkpoint, and the target catching up) took longer than %s (--timeout)", sw.Timeout))
+	}
+
+	if !m.prepared() {
+		m.wait(event.Event{Code: event.WaitingForPreparation, DB: m.target.UID})
+		return Continue
+	}
+	if !c.Routed() {
+		return Continue
+	}
+
+	m.emit(c.Master.Event(event.SwitchoverFenced, ""))
+	m.enter(*sw, cluster.Cutting)
+	recordDisconnect(&m.step.Records, sw)
+	return Fence
+}
+
+// cancellation returns why the preparation should end regardless of its target, or "".
+func (m *machine) cancellation() string {
+	master := m.c.Master
+	switch {
+	case m.in.MasterFailure != "":
+		return m.in.MasterFailure
+	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
+		return "the request was withdrawn"
+	case m.sw.Cause == cluster.CauseDegradedDisk && master.Keeper.DiskRejectsWrites() && diskToLeave(m.c) != "":
+		return "the disk accepts no more writes"
+	}
+	return ""
+}
+
+// targetLoss returns why waiting for the target is pointless, or "".
+func (m *machine) targetLoss() string {
+	switch {
+	case !m.target.Promotable():
+		return "the target can't be elected any more"
+	case m.target.Leaving:
+		return "the target's keeper is stopping"
+	case m.c.Synchronous() && !slices.Contains(m.c.Master.DB.Spec.SynchronousStandbys, m.target.UID):
+		return "the target is no longer a synchronous standby"
+	}
+	return ""
+}
+
+// prepared reports whether the target has replayed the master's checkpoint and lags little. A frozen
+// target looks healthy for a while, and would delay the master's shutdown.
+func (m *machine) prepared() bool {
+	master, target := m.c.Master, m.target
+	if master.Report == nil || target.Report == nil {
+		return false
+	}
+
+	h := master.Handover(m.sw)
+	replayedCheckpoint := h != nil && h.Prepared && target.ReplayPosition >= h.Position
+	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
+}
+
+// awaitFence waits for the proxies, but only briefly: once the old master is down, a proxy that is not
+// fenced reaches nothing. The keeper starts it as a primary again only if the leader says so or has
+// lost its leadership, and in both cases this leader no longer elects the target (doc/protocol.md S6, W1).
+func (m *machine) awaitFence() Action {
+	if m.in.Checks.ProxiesFenced() || m.phaseExpired(fenceTimeout) {
+		m.enter(*m.sw, cluster.Stopping)
+	}
+	return Hold
+}
+
+func (m *machine) awaitShutdown() Action {
+	h := m.c.Master.Handover(m.sw)
+	switch {
+	case h != nil && h.Failed != "":
+		return m.rollBack("the old master could not be shut down: " + h.Failed)
+	case h != nil && h.Stopped:
+		stopped := *m.sw
+		stopped.Position = h.Position
+		if m.canElect(stopped) {
+			return m.elect(stopped)
+		}
+		m.enter(stopped, cluster.Shipping)
+	case m.phaseExpired(shutdownTimeout):
+		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", shutdownTimeout))
+	case m.phaseExpired(responseTimeout) && m.sw.Failed && h == nil:
+		return m.rollBack("the keeper of the failed master does not answer")
+	}
+	return Hold
+}
+
+func (m *machine) awaitReplay() Action {
+	switch {
+	case m.canElect(*m.sw):
+		return m.elect(*m.sw)
+	case m.phaseExpired(replayTimeout):
+		return m.rollBack(fmt.Sprintf("the target did not replay the old master's last record within %s", replayTimeout))
+	}
+	return Hold
+}
+
+// canElect reports whether the target has replayed the old master's last record, and the old master's
+// keeper still reports that it is down. Another process of that keeper, perhaps of 0.17, would start it.
+func (m *machine) canElect(sw cluster.Switchover) bool {
+	master := m.c.Master
+	h := master.Handover(&sw)
+	stopped := h != nil && h.Stopped && h.Position == sw.Position
+	if !stopped || master.ReportedHealthy() {
+		return false
+	}
+	if m.c.Settings.SynchronousReplication && !m.c.Synchronous() {
+		return false
+	}
+	return m.target.ReplayPosition > sw.Position && m.target.Eligible()
+}
+
+func (m *machine) elect(sw cluster.Switchover) Action {
+	if inventory := m.c.Master.Handover(&sw).Inventory; inventory != nil {
+		if losses := inventory.Losses(m.target.Keeper.Info.SyncedSlots); len(losses) > 0 {
+			m.emit(m.c.Master.Event(event.UnreplicatedDataLost, strings.Join(losses, "; ")))
+		}
+	}
+
+	m.step.Target = m.target
+	m.step.Why = fmt.Sprintf("the old master was shut down at %s", sw.Position)
+	m.enter(sw, cluster.Electing)
+	suspendFailback(m.c, &m.step.Records, &sw)
+	return Elect
+}
+
+// rollBack lets the old master serve again. A master that was failed on purpose is replaced by a
+// failover instead.
+func (m *machine) rollBack(why string) Action {
+	if m.sw.Failed {
+		return m.fail(m.sw.ID, why)
+	}
+
+	m.emit(event.Event{Code: event.SwitchoverAborted, DB: m.sw.Target, Why: why})
+	aborted := *m.sw
+	aborted.Why = why
+	m.enter(aborted, cluster.RollingBack)
+	return Hold
+}
+
+// fail ends the switchover or the request with that ID without success.
+func (m *machine) fail(id, why string) Action {
+	m.end(cluster.SwitchoverOutcome{ID: id, Why: why})
+	return Continue
+}
+
+// end deletes the switchover and its request, and records the outcome.
+func (m *machine) end(outcome cluster.SwitchoverOutcome) {
+	records := &m.step.Records
+	records.Switchover = nil
+	if records.Request != nil && records.Request.ID == outcome.ID {
+		records.Request = nil
+	}
+
+	if m.sw != nil && m.sw.Failed { // no command waits for the outcome
+		if !outcome.Done {
+			m.emit(event.Event{Code: event.UncleanMasterShutdown, Why: outcome.Why})
+		}
+		return
+	}
+
+	records.SwitchoverOutcome = &outcome
+	if outcome.Done {
+		m.emit(event.Event{Code: event.SwitchoverDone})
+	} else {
+		m.emit(event.Event{Code: event.SwitchoverFailed, Why: outcome.Why})
+	}
+}
+
+func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
+	sw.Phase = phase
+	m.step.Records.Switchover = &sw
+}
+
+// phaseAge returns for how long the current phase, or the pending request, has been observed.
+func (m *machine) phaseAge() time.Duration {
+	return m.c.Timer.Now.Sub(m.c.Detector.State.Switchover.Since)
+}
+
+func (m *machine) phaseExpired(timeout time.Duration) bool {
+	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
+}
+
+func (m *machine) emit(e event.Event) { m.step.Events = append(m.step.Events, e) }
+
+func (m *machine) wait(e event.Event) { m.step.Waiting = append(m.step.Waiting, e) }

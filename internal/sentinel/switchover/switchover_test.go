@@ -1,0 +1,231 @@
+package switchover
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/fixture"
+)
+
+func build(f *fixture.Cluster) *election.Cluster {
+	return election.New(election.Input{Detector: f.Detector(), Record: f.Records.Election, Progress: f.Progress})
+}
+
+// fakeChecks counts all proxies of the fixture as not fenced, and a master with a probe as dead.
+type fakeChecks struct{ f *fixture.Cluster }
+
+func (c fakeChecks) ConfirmMasterDeath() bool { return c.f.State.Probe.Confirmed }
+func (c fakeChecks) ProxiesFenced() bool      { return len(c.f.Proxies) == 0 }
+
+func advance(f *fixture.Cluster) Step {
+	return Advance(Input{Cluster: build(f), Records: f.Records, Checks: fakeChecks{f}, NewUID: func() string { return "new" }})
+}
+
+// enters reports whether the switchover is in that phase after the step. "" means that there is none.
+func enters(phase cluster.SwitchoverPhase) func(*fixture.Cluster) bool {
+	return func(f *fixture.Cluster) bool {
+		if sw := advance(f).Records.Switchover; sw != nil {
+			return sw.Phase == phase
+		}
+		return phase == ""
+	}
+}
+
+func emits(code event.Code) func(*fixture.Cluster) bool {
+	return func(f *fixture.Cluster) bool {
+		return slices.ContainsFunc(advance(f).Events, func(e event.Event) bool { return e.Code == code })
+	}
+}
+
+// inPhase has a requested switchover from m to a enter the phase at the fence. The master's keeper reports h.
+func inPhase(phase cluster.SwitchoverPhase, h cluster.Handover) fixture.Edit {
+	return func(f *fixture.Cluster) {
+		fixture.Streaming("a", "b")(f)
+		f.Records.Request = &cluster.SwitchoverRequest{ID: "r", ClusterUID: "c", Master: "m"}
+		f.Records.Switchover = &cluster.Switchover{
+			ID: "r", Attempt: "t", ClusterUID: "c", Master: "m", Target: "a",
+			Phase: phase, Timeout: time.Minute, Position: h.Position,
+		}
+		f.State.Switchover.Since = fixture.FencedAt
+
+		reported := h
+		reported.Attempt = "t"
+		f.M.Heartbeat.Info.Handover = &reported
+	}
+}
+
+func prepared(f *fixture.Cluster) {
+	fixture.All(inPhase(cluster.Preparing, cluster.Handover{Prepared: true, Position: 1000}), fixture.Serving)(f)
+}
+
+func shutDown(phase cluster.SwitchoverPhase) fixture.Edit {
+	return fixture.All(inPhase(phase, cluster.Handover{Stopped: true, Position: 1000}), fixture.ReportedUnhealthy("m"))
+}
+
+func handover(edit func(*cluster.Handover)) fixture.Edit {
+	return func(f *fixture.Cluster) { edit(f.M.Heartbeat.Info.Handover) }
+}
+
+func causedBy(cause cluster.SwitchoverCause) fixture.Edit {
+	return func(f *fixture.Cluster) { f.Records.Switchover.Cause, f.Records.Request = cause, nil }
+}
+
+func noHandover(f *fixture.Cluster)         { f.M.Heartbeat.Info.Handover = nil }
+func shutdownFailed(f *fixture.Cluster)     { f.M.Heartbeat.Info.Handover.Failed = "it hangs" }
+func lastRecordMissing(f *fixture.Cluster)  { f.A.Report.ReplayPos = 1000 }
+func requestWithdrawn(f *fixture.Cluster)   { f.Records.Request = nil }
+func leaveDegradedDisks(f *fixture.Cluster) { f.Settings.SwitchoverOnDegraded = true }
+
+func TestPreparingEndsWithTheFence(t *testing.T) {
+	lag := func(bytes wal.LSN) fixture.Edit {
+		return func(f *fixture.Cluster) { f.M.Report.XLogPos = 1001 + bytes }
+	}
+
+	p := fixture.Check(t, enters(cluster.Cutting), prepared)
+	p.True("prepared")
+	p.False("no checkpoint", handover(func(h *cluster.Handover) { h.Prepared = false }))
+	p.False("checkpoint of another attempt", handover(func(h *cluster.Handover) { h.Attempt = "other" }))
+	p.True("checkpoint just replayed", handover(func(h *cluster.Handover) { h.Position = 1001 }))
+	p.False("checkpoint not replayed", handover(func(h *cluster.Handover) { h.Position = 1002 }))
+	p.False("no report of the target", fixture.NoReport("a"), handover(func(h *cluster.Handover) { h.Position = 0 }))
+	p.False("no report of the master", fixture.NoReport("m"))
+	p.True("largest lag", lag(maxCutoverLag))
+	p.False("too much lag", lag(maxCutoverLag+1))
+	p.False("target not eligible", fixture.Forked("a"))
+	p.False("master not routed", fixture.RoutedTo(""))
+	p.True("at the deadline", fixture.After(time.Minute))
+}
+
+func TestPreparingIsCanceled(t *testing.T) {
+	p := fixture.Check(t, enters(""), prepared)
+	p.False("prepared")
+	p.True("another cluster", func(f *fixture.Cluster) { f.Records.Switchover.ClusterUID = "other" })
+	p.True("another master", func(f *fixture.Cluster) { f.Records.Switchover.Master = "other" })
+	p.True("target unhealthy", fixture.Unhealthy("a"))
+	p.True("request withdrawn", requestWithdrawn)
+	p.True("another request", func(f *fixture.Cluster) { f.Records.Request.ID = "other" })
+	p.True("timeout", fixture.After(time.Minute+1))
+	p.True("master's keeper unhealthy", fixture.KeeperUnhealthy("m"))
+	p.True("failkeeper", fixture.ForceFailed("m"))
+
+	stalled := fixture.All(leaveDegradedDisks, fixture.Disk(cluster.DiskStalled, "m"))
+	p = fixture.Check(t, emits(event.SwitchoverFailed), prepared)
+	p.False("requested")
+	p.True("request withdrawn", requestWithdrawn)
+	p.False("requested, another target is chosen", fixture.Unhealthy("a"))
+	p.True("requested for this target", fixture.Unhealthy("a"), func(f *fixture.Cluster) { f.Records.Request.Target = "ka" })
+	p.False("requested, the disk stalls", stalled)
+	p.False("automatic", causedBy(cluster.CauseDegradedDisk))
+	p.True("automatic, target unhealthy", causedBy(cluster.CauseDegradedDisk), fixture.Unhealthy("a"))
+	p.True("automatic, no checkpoint is possible", causedBy(cluster.CauseDegradedDisk), stalled)
+}
+
+func TestFenceIsRecordedForTheCooldown(t *testing.T) {
+	planned := func(id string) fixture.Edit {
+		return func(f *fixture.Cluster) { f.Records.Planned = &cluster.PlannedSwitchover{ID: id} }
+	}
+
+	disconnected := func(f *fixture.Cluster) bool { return advance(f).Records.Planned.Disconnected }
+	p := fixture.Check(t, disconnected, prepared, causedBy(cluster.CauseDegradedDisk))
+	p.True("this switchover", planned("r"))
+	p.False("an earlier switchover", planned("earlier"))
+}
+
+func TestCuttingWaitsBrieflyForProxies(t *testing.T) {
+	p := fixture.Check(t, enters(cluster.Stopping), inPhase(cluster.Cutting, cluster.Handover{}))
+	p.True("all fenced")
+	p.False("one is not, until the deadline", fixture.WithProxy, fixture.After(fenceTimeout))
+	p.True("one is not, after the deadline", fixture.WithProxy, fixture.After(fenceTimeout+1))
+}
+
+func TestTargetIsElectedWithTheLastRecord(t *testing.T) {
+	notStopped := handover(func(h *cluster.Handover) { h.Stopped = false })
+
+	p := fixture.Check(t, enters(cluster.Electing), shutDown(cluster.Stopping))
+	p.True("stopped and replayed")
+	p.False("not stopped", notStopped)
+	p.False("not replayed", lastRecordMissing)
+	p.False("master runs again", func(f *fixture.Cluster) { f.M.Report.Healthy = true })
+	p.True("no report of the master", fixture.NoReport("m"))
+	p.False("no report of the target", fixture.NoReport("a"))
+	p.False("target not eligible", fixture.Forked("a"))
+	p.False("target removed", fixture.Removed("a"))
+	p.False("shutdown failed", shutdownFailed)
+	p.False("synchronous replication turned on", func(f *fixture.Cluster) { f.Settings.SynchronousReplication = true })
+
+	fixture.Check(t, enters(cluster.Shipping), shutDown(cluster.Stopping)).True("not replayed", lastRecordMissing)
+
+	p = fixture.Check(t, enters(cluster.Electing), shutDown(cluster.Shipping))
+	p.True("replayed")
+	p.True("replayed late", fixture.After(replayTimeout+1))
+	p.False("stopped at another position", handover(func(h *cluster.Handover) { h.Position = 999 }))
+	p.False("no handover", noHandover)
+	p.False("no longer stopped", notStopped)
+}
+
+func TestRollback(t *testing.T) {
+	p := fixture.Check(t, enters(cluster.RollingBack), inPhase(cluster.Stopping, cluster.Handover{}))
+	p.False("stopping, until the deadline", fixture.After(shutdownTimeout))
+	p.True("stopping, after the deadline", fixture.After(shutdownTimeout+1))
+	p.True("shutdown failed", shutdownFailed)
+	p.True("target removed", fixture.Removed("a"))
+	p.False("keeper responds slowly", noHandover, fixture.After(responseTimeout+1))
+
+	p = fixture.Check(t, enters(cluster.RollingBack), shutDown(cluster.Shipping), lastRecordMissing)
+	p.False("shipping, until the deadline", fixture.After(replayTimeout))
+	p.True("shipping, after the deadline", fixture.After(replayTimeout+1))
+
+	p = fixture.Check(t, enters(""), inPhase(cluster.RollingBack, cluster.Handover{}), fixture.Serving)
+	p.True("the old master serves again")
+	p.False("not routed", fixture.RoutedTo(""))
+	p.False("not serving", fixture.ReportedUnhealthy("m"))
+}
+
+func TestFailoverTakesOver(t *testing.T) {
+	stopping := inPhase(cluster.Stopping, cluster.Handover{})
+
+	p := fixture.Check(t, enters(""), stopping, fixture.ForceFailed("m"), func(f *fixture.Cluster) {
+		f.Records.Switchover.Failed = true
+	})
+	p.True("failed master doesn't respond", noHandover, fixture.After(responseTimeout+1))
+	p.False("it may still respond", noHandover, fixture.After(responseTimeout))
+	p.False("it has responded", fixture.After(responseTimeout+1))
+
+	p = fixture.Check(t, enters(""), stopping, fixture.ConfirmedDead("m"))
+	p.True("master died", fixture.After(responseTimeout+1))
+	p.False("not probed during a normal shutdown", fixture.After(responseTimeout))
+}
+
+func TestUnreplicatedDataIsReported(t *testing.T) {
+	inventory := func(i *cluster.Inventory) fixture.Edit {
+		return handover(func(h *cluster.Handover) { h.Inventory = i })
+	}
+
+	p := fixture.Check(t, emits(event.UnreplicatedDataLost),
+		shutDown(cluster.Shipping), inventory(&cluster.Inventory{Slots: []string{"app"}}))
+	p.True("a replication slot")
+	p.False("no inventory", inventory(nil))
+	p.False("synchronized to the target", func(f *fixture.Cluster) { f.A.Heartbeat.Info.SyncedSlots = []string{"app"} })
+	p.True("synchronized to another one", func(f *fixture.Cluster) { f.B.Heartbeat.Info.SyncedSlots = []string{"app"} })
+}
+
+func TestOperatorsSwitchoverSuspendsFailback(t *testing.T) {
+	suspended := func(f *fixture.Cluster) bool {
+		step := advance(f)
+		return step.Action == Elect && step.Records.Planned != f.Records.Planned
+	}
+
+	p := fixture.Check(t, suspended, shutDown(cluster.Shipping), func(f *fixture.Cluster) {
+		f.Settings.FailbackWindow = "02:00-04:00"
+	})
+	p.True("requested")
+	p.True("scheduled", causedBy(cluster.CauseScheduled))
+	p.False("automatic", causedBy(cluster.CauseFailback))
+	p.False("no failback window", func(f *fixture.Cluster) { f.Settings.FailbackWindow = "" })
+	p.False("failed for its disk", planned(cluster.PlannedSwitchover{Failed: true, Keeper: "km"}, 0))
+}

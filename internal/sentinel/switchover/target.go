@@ -1,0 +1,141 @@
+package switchover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/election"
+)
+
+// Obstacle is the reason why a switchover is not possible.
+type Obstacle struct {
+	Why string
+	// Temporary is true if waiting may remove it. For example, a standby seems to lag while its
+	// report is older than the master's.
+	Temporary bool
+}
+
+func permanent(format string, args ...any) *Obstacle {
+	return &Obstacle{Why: fmt.Sprintf(format, args...)}
+}
+
+func temporary(format string, args ...any) *Obstacle {
+	return &Obstacle{Why: fmt.Sprintf(format, args...), Temporary: true}
+}
+
+// chooseTarget returns the target for the request, or the obstacle.
+func chooseTarget(c *election.Cluster, r cluster.SwitchoverRequest) (*election.Member, *Obstacle) {
+	if r.ClusterUID != c.Data.Cluster.UID || r.Master != c.Master.UID {
+		return nil, permanent("the master has changed since the request; try again")
+	}
+	if r.Target != "" {
+		if obstacle := checkKeeper(c, r.Target, r.Force); obstacle != nil {
+			return nil, obstacle
+		}
+		return c.MemberOf(r.Target), nil
+	}
+	if obstacle := checkCluster(c, r.Force); obstacle != nil {
+		return nil, obstacle
+	}
+
+	// Progress doesn't matter: any target replays the last record before it is elected.
+	candidates := c.Candidates()
+	election.SortByPreference(candidates)
+	for _, m := range candidates {
+		if len(m.TargetDisqualifiers) == 0 {
+			return m, nil
+		}
+	}
+
+	anyStays := slices.ContainsFunc(c.Members, func(m *election.Member) bool {
+		return m != c.Master && c.Data.Keepers[m.KeeperUID].Status.Healthy && !m.Leaving
+	})
+	if !anyStays {
+		return nil, permanent("the keepers of all standbys have stopped or are stopping")
+	}
+	loss, remedy := c.LastResort()
+	return nil, temporary("no standby can take over; %s", event.WithRemedy(c.ExplainNoCandidates()+loss, remedy))
+}
+
+// checkCluster returns what prevents a switchover to any target, or nil. force ignores slow proxies.
+func checkCluster(c *election.Cluster, force bool) *Obstacle {
+	master := c.Master
+	switch {
+	case c.Settings.Role != cluster.RoleMaster || master.DB.Spec.Role != cluster.RoleMaster:
+		return permanent("a standby cluster accepts no writes, so it needs no switchover; use stolonctl failkeeper")
+	case !c.Routed() || !c.MasterServing():
+		// A routed master may just be applying a change, such as other synchronous standbys.
+		return &Obstacle{Why: "the master is not ready; see stolonctl status", Temporary: c.Routed()}
+	case !master.SupportsSwitchover():
+		why := fmt.Sprintf("the master's keeper, %s, doesn't support switchovers (does it run 0.17?); "+
+			"use stolonctl failkeeper", master.KeeperUID)
+		return &Obstacle{Why: why, Temporary: !master.Keeper.HeartbeatSeen}
+	}
+
+	if delay := c.Settings.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
+		return permanent("recovery_min_apply_delay (%s) delays the replay, and all writes would wait for it; "+
+			"set it to 0 first", delay)
+	}
+	if uid := slowProxy(c); uid != "" && !force {
+		return permanent("proxy %s is silent or runs 0.17: its clients would wait until it reads the store again; "+
+			"use --force to switch over anyway", uid)
+	}
+	return nil
+}
+
+// slowProxy returns a proxy that may have clients and would notice a new route late, or "".
+func slowProxy(c *election.Cluster) string {
+	d := c.Detector
+	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
+		p := d.State.Proxies[uid]
+		slow := !p.Present || p.IsLegacy() || d.ProxySilent(p)
+		if slow && c.Timer.Now <= d.FenceDeadline(p) {
+			return uid
+		}
+	}
+	return ""
+}
+
+// checkKeeper returns what prevents a switchover to the keeper, or nil.
+func checkKeeper(c *election.Cluster, keeperUID string, force bool) *Obstacle {
+	if obstacle := checkCluster(c, force); obstacle != nil {
+		return obstacle
+	}
+
+	switch m := c.MemberOf(keeperUID); {
+	case c.Data.Keepers[keeperUID] == nil:
+		return permanent("keeper %q doesn't exist; stolonctl status lists the keepers", keeperUID)
+	case m == nil:
+		return permanent("keeper %s has no db", keeperUID)
+	case m == c.Master:
+		return permanent("keeper %s already has the master", keeperUID)
+	default:
+		return checkStandby(c, m)
+	}
+}
+
+func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
+	disqualified := func(description string, mayChange bool) *Obstacle {
+		return &Obstacle{Why: fmt.Sprintf("keeper %s can't take over: %s", m.KeeperUID, description), Temporary: mayChange}
+	}
+
+	switch needsSync := c.Synchronous() && !m.InSync; {
+	case !m.Promotable():
+		return disqualified(m.InstanceDisqualifiers().String(), false)
+	case len(m.TargetDisqualifiers) > 0:
+		// A new leader doesn't rely on a keeper's features before its next heartbeat.
+		maySupport := m.SupportsSwitchover() || !m.Keeper.HeartbeatSeen
+		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), maySupport && !m.Leaving)
+	case needsSync && !m.CanBeSynchronous:
+		return disqualified("started with --can-be-synchronous-replica=false, "+
+			"and only synchronous standbys have every commit", false)
+	case needsSync: // NextMaster has it listed
+		return temporary("commits don't wait for the db of keeper %s yet, so it may lack some", m.KeeperUID)
+	case !m.Eligible():
+		return disqualified(m.Disqualifiers.String(), true)
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package syncrep
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/sentinel/election"
+)
+
+// While a listed standby is gone, every commit waits, whether the standby has died, restarts or is
+// partitioned. The master's keeper sees at once that its WAL sender has ended. So another streaming
+// standby replaces it before failInterval has passed (doc/protocol.md S16). That is safe whatever the
+// first one does, because the replacement goes through Transition.
+
+// reconnectTimeout is how long a standby that is in sync may have no WAL sender. Other standbys get
+// one sleepInterval, because after an election they must connect to their new master first.
+const reconnectTimeout = 300 * time.Millisecond
+
+// shouldEvict reports whether the standby can't be in sync, or should be replaced by another one.
+func shouldEvict(c *election.Cluster, uid string) bool {
+	m := c.Member(uid)
+	switch {
+	case m == nil || !m.Healthy:
+		return true
+	case m.State == election.Failed || m.State == election.Invalid:
+		return true
+	case isPartitioned(c, m) || reconnectTimedOut(c, m):
+		return true
+	}
+	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)
+}
+
+// isPartitioned reports whether a running standby has not reached the master for failInterval, while
+// another one has. If none has, the master may be at fault, and the standby must stay electable.
+func isPartitioned(c *election.Cluster, m *election.Member) bool {
+	if m.Legacy { // 0.17 doesn't report its WAL receiver
+		return false
+	}
+	return m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer) && alternatives(c, m) > 0
+}
+
+// isReplaceablyMissing reports whether the standby has no WAL sender, while another one could confirm commits.
+func isReplaceablyMissing(c *election.Cluster, m *election.Member) bool {
+	return m.Observed.Missing.Active && alternatives(c, m) > 0
+}
+
+func reconnectTimedOut(c *election.Cluster, m *election.Member) bool {
+	timeout := c.Settings.SleepInterval.Duration
+	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
+		timeout = reconnectTimeout
+	}
+	return isReplaceablyMissing(c, m) && m.Observed.Missing.HeldFor(timeout, c.Timer)
+}
+
+// partitionByConnection divides the standbys that are not to be evicted into those that are connected,
+// and those that have just lost their connection. Both lists are sorted, and nil only if uids is.
+func partitionByConnection(c *election.Cluster, uids []string) (connected, missing []string) {
+	connected = slices.DeleteFunc(slices.Clone(uids), func(uid string) bool { return shouldEvict(c, uid) })
+	slices.Sort(connected)
+
+	missing = slices.DeleteFunc(slices.Clone(connected), func(uid string) bool {
+		return !isReplaceablyMissing(c, c.Member(uid))
+	})
+	return slices.DeleteFunc(connected, func(uid string) bool { return slices.Contains(missing, uid) }), missing
+}
+
+// EnoughWithout reports whether as many other standbys as the spec requires can confirm commits.
+func EnoughWithout(c *election.Cluster, m *election.Member) bool {
+	return alternatives(c, m) >= required(c)
+}
+
+// alternatives returns the number of standbys other than m that can confirm commits.
+func alternatives(c *election.Cluster, m *election.Member) int {
+	n := 0
+	for _, other := range c.Standbys(election.Ready) {
+		if other != m && other.CanConfirmCommits {
+			n++
+		}
+	}
+	return n
+}
+
+// required returns how many standbys must remain when one is removed voluntarily.
+func required(c *election.Cluster) int { return max(1, int(c.Settings.MinSynchronousStandbys)) }

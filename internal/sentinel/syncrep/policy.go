@@ -1,0 +1,147 @@
+package syncrep
+
+import (
+	"slices"
+
+	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
+)
+
+// maxJoinLag is the largest lag, in bytes, of a standby that replaces one that works. Commits wait
+// until it has caught up.
+const maxJoinLag = 1 << 20
+
+// Initial returns the sorted list of a new master: the most advanced of its followers that run, so
+// that it can acknowledge commits as soon as they stream from it (doc/protocol.md S10).
+func Initial(c *election.Cluster, followers []*election.Member) []string {
+	followers = slices.Clone(followers)
+	election.SortByProgress(followers)
+
+	list := []string{}
+	for _, m := range followers {
+		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Running()
+		if available && len(list) < int(c.Settings.MaxSynchronousStandbys) {
+			list = append(list, m.UID)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Desired returns the standbys that commits should wait for, given the current list. nextMaster is
+// the target of a switchover, or nil. Pass the result through Transition.
+func Desired(c *election.Cluster, current []string, nextMaster *election.Member) []string {
+	minimum, maximum := int(c.Settings.MinSynchronousStandbys), int(c.Settings.MaxSynchronousStandbys)
+	available := slices.DeleteFunc(c.Standbys(election.Ready), func(m *election.Member) bool {
+		return !m.CanConfirmCommits
+	})
+	election.SortByProgress(available)
+
+	// Keep the standbys that work. If there are too many, one that can be master stays.
+	list, missing := partitionByConnection(c, current)
+	if i := slices.IndexFunc(list, func(uid string) bool { return c.Member(uid).CanBeMaster }); i >= maximum {
+		list[0] = list[i]
+	}
+	list = list[:min(len(list), maximum)]
+
+	if successor := successorToList(c, list, available); successor != nil {
+		list = append(list[:min(len(list), maximum-1)], successor.UID)
+	}
+
+	// Fill the list. Beyond the minimum, commits must not wait for a standby to catch up.
+	for _, m := range available {
+		delaysCommits := len(list) >= minimum && lagsBy(c, m, detector.MaxCatchUpLag)
+		if len(list) < maximum && !slices.Contains(list, m.UID) && !delaysCommits {
+			list = append(list, m.UID)
+		}
+	}
+
+	list = spreadOverZones(c, list, current, available)
+	list = includeNextMaster(c, list, nextMaster)
+
+	// A standby that has just lost its connection stays, unless another one has taken its place.
+	list = append(list, missing[:min(len(missing), maximum-len(list))]...)
+
+	// Below the minimum even a failed standby stays, so that commits wait instead of being unconfirmed.
+	for _, uid := range current {
+		if len(list) < minimum && c.Member(uid) != nil && !slices.Contains(list, uid) {
+			list = append(list, uid)
+		}
+	}
+	return list
+}
+
+// successorToList returns a standby that can be master if none of the list can, and otherwise nil.
+// Without one, no DB could be elected after the master's death.
+func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
+	if anyCanBeMaster(c, list) {
+		return nil
+	}
+	for _, m := range available {
+		if m.CanBeMaster && (len(list) == 0 || isClose(c, m)) {
+			return m
+		}
+	}
+	return nil
+}
+
+// spreadOverZones replaces one standby that shares its zone with the master or another listed
+// standby by one in a new zone (doc/protocol.md S17).
+func spreadOverZones(c *election.Cluster, list, current []string, available []*election.Member) []string {
+	redundant := slices.IndexFunc(list, func(uid string) bool { return !addsZone(c, c.Member(uid), list) })
+	if redundant < 0 {
+		return list
+	}
+
+	for _, m := range available {
+		// A standby of the current list is in sync. It only seems to lag if its report is older
+		// than the master's.
+		caughtUp := slices.Contains(current, m.UID) || isClose(c, m)
+		if slices.Contains(list, m.UID) || !addsZone(c, m, list) || !caughtUp {
+			continue
+		}
+
+		next := slices.Clone(list)
+		next[redundant] = m.UID
+		if anyCanBeMaster(c, next) || !anyCanBeMaster(c, list) {
+			return next
+		}
+	}
+	return list
+}
+
+// addsZone reports whether the standby is in another zone than the master and the rest of the list.
+func addsZone(c *election.Cluster, m *election.Member, list []string) bool {
+	zone := m.Keeper.Info.Zone
+	if zone == "" || zone == c.Master.Keeper.Info.Zone {
+		return false
+	}
+	return !slices.ContainsFunc(list, func(uid string) bool {
+		return uid != m.UID && c.Member(uid).Keeper.Info.Zone == zone
+	})
+}
+
+// includeNextMaster lists the target of a switchover in place of another standby, because only a
+// listed standby can be elected (doc/protocol.md W4).
+func includeNextMaster(c *election.Cluster, list []string, m *election.Member) []string {
+	if m == nil || len(list) == 0 || c.Master.Report == nil {
+		return list
+	}
+
+	suitable := m.State == election.Ready && m.CanBeMaster && m.CanConfirmCommits
+	if !suitable || m == c.Master || slices.Contains(list, m.UID) {
+		return list
+	}
+	return append(slices.Clone(list[:len(list)-1]), m.UID)
+}
+
+func isClose(c *election.Cluster, m *election.Member) bool {
+	return m.Position+maxJoinLag > c.Master.Position
+}
+
+func anyCanBeMaster(c *election.Cluster, uids []string) bool {
+	return slices.ContainsFunc(uids, func(uid string) bool {
+		m := c.Member(uid)
+		return m != nil && m.CanBeMaster
+	})
+}
