@@ -87,6 +87,9 @@ func TestCheckFindsViolations(t *testing.T) {
 	}{
 		{"internal/cluster", `import "time"; var _ time.Duration`, ""},
 		{"internal/cluster", `import "os"`, "may do I/O"},
+		{"internal/sentinel", `import "stolon/internal/store/kv"`, "only the store"},
+		{"internal/sentinel", `func f() { c.Raw() }`, "the store's keys"},
+		{"internal/sentinel", `const name = store.ExtHistory`, "the store's keys"},
 		{"internal/cluster", `import "go.uber.org/zap"`, "may do I/O"},
 		{"internal/cluster", `import t "time"`, "rename the import"},
 		{"internal/cluster", `import "net"; var _ = net.JoinHostPort`, ""},

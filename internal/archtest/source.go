@@ -2,6 +2,7 @@
 //
 //   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
 //   - no package variable is mutable (variables.go);
+//   - only package store knows keys and transactions (rawstore.go);
 //   - integration tests wait for conditions instead of sleeping (sleeps.go);
 //   - the documentation agrees with the code, and each rule of doc/protocol.md has a test.
 //
@@ -86,6 +87,7 @@ func Check(files []File) []Finding {
 			findings = append(findings, checkSleeps(f)...)
 		case !f.Test:
 			findings = append(findings, checkPurity(f)...)
+			findings = append(findings, checkRawStore(f)...)
 			shipped[f.Package] = append(shipped[f.Package], f)
 		}
 	}

@@ -29,7 +29,7 @@ func TestCorruptClusterDataCanBeReplaced(t *testing.T) {
 		"a standby as master": string(store.Encode(standby)),
 	} {
 		f := newFixture(t)
-		f.put(f.store.ClusterDataKey(), damaged)
+		f.put(f.store.Raw().ClusterDataKey(), damaged)
 		for _, args := range []string{
 			"status", "spec", "update -p {}", "promote --yes", "switchover --yes", "failkeeper keeper0", "removekeeper keeper0",
 		} {
@@ -52,7 +52,7 @@ func TestCorruptClusterDataCanBeReplaced(t *testing.T) {
 			f.mustRun("", "clusterdata", "read") != good {
 			t.Errorf("%s: clusterdata write printed %s", name, out)
 		}
-		f.put(f.store.ClusterDataKey(), damaged)
+		f.put(f.store.Raw().ClusterDataKey(), damaged)
 		if f.mustRun("", "init", "--yes"); f.data().Cluster.Status.Phase != cluster.Initializing {
 			t.Errorf("%s: init made %+v", name, f.data().Cluster.Status)
 		}

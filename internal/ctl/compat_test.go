@@ -69,7 +69,7 @@ func TestErrorsWithoutClusterDataMatch017(t *testing.T) {
 			}
 			f := newFixture(t)
 			if data != "" {
-				f.put(f.store.ClusterDataKey(), data)
+				f.put(f.store.Raw().ClusterDataKey(), data)
 			}
 			r := f.run("", strings.Fields(tt.command)...)
 			isWantedLine := strings.HasPrefix(r.stderr, want) && strings.Count(r.stderr, "\n") == 1
@@ -97,7 +97,7 @@ func TestFieldsDroppedBy017AreRestored(t *testing.T) {
 	old := func() {
 		cd := f.data()
 		cd.Cluster.Spec.FastFailover = nil
-		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	}
 	old()
 	if out := f.mustRun("", "spec"); !strings.Contains(out, `"fastFailover": false`) {

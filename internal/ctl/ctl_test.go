@@ -76,7 +76,7 @@ func TestUpdatesAreRetriedAfterConflicts(t *testing.T) {
 				writes++
 				cd := f.data()
 				cd.Proxy.Generation++
-				f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+				f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 			}
 			return nil
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 func TestFailkeeperAndRemovekeeper(t *testing.T) {
@@ -46,13 +46,13 @@ func TestCommandsWarnIfNoSentinelRuns(t *testing.T) {
 			f.mustRun("", "init", "-y", `{"initMode":"pitr","role":"standby","pitrConfig":{"dataRestoreCommand":"x"},`+
 				`"standbyConfig":{},"pgParameters":{"archive_mode":"off"}}`)
 		}
-		for _, prefix := range []string{f.store.SentinelKey(""), f.store.ElectionKey()} {
-			snap, err := f.store.List(t.Context(), prefix)
+		for _, prefix := range []string{f.store.Raw().SentinelKey(""), f.store.Raw().ElectionKey()} {
+			snap, err := f.store.Raw().List(t.Context(), prefix)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, kv := range snap.Pairs {
-				if _, err := f.store.Commit(t.Context(), nil, []store.Op{{Key: kv.Key, Delete: true}}); err != nil {
+			for _, pair := range snap.Pairs {
+				if _, err := f.store.Raw().Commit(t.Context(), nil, []kv.Op{{Key: pair.Key, Delete: true}}); err != nil {
 					t.Fatal(err)
 				}
 			}

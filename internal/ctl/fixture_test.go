@@ -15,6 +15,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/flagutil"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -117,7 +118,7 @@ func (f *fixture) mustFail(message string, stdin string, args ...string) result 
 
 func (f *fixture) put(key, value string) {
 	f.t.Helper()
-	if _, err := f.store.Commit(f.t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}}); err != nil {
+	if _, err := f.store.Raw().Commit(f.t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}}); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -149,7 +150,7 @@ func (f *fixture) load(name string) {
 
 // awaitOperation returns the operation of that kind once it is submitted. It reports false if the test ends first.
 func (f *fixture) awaitOperation(kind cluster.OperationKind) (cluster.Operation, bool) {
-	for requests := range f.store.WatchRequests(f.t.Context()) {
+	for requests := range f.store.Operations().WatchRequests(f.t.Context()) {
 		if op, ok := requests.Operations[kind]; ok {
 			return op, true
 		}
@@ -160,7 +161,7 @@ func (f *fixture) awaitOperation(kind cluster.OperationKind) (cluster.Operation,
 // putResult writes a result as the leading sentinel does.
 func (f *fixture) putResult(kind cluster.OperationKind, result cluster.Result) {
 	f.t.Helper()
-	f.put(f.store.ResultKey(kind), string(store.Encode(result)))
+	f.put(f.store.Raw().ResultKey(kind), string(store.Encode(result)))
 }
 
 func containsAll(text string, parts ...string) bool {
@@ -189,7 +190,7 @@ func (f *fixture) publishHeartbeats(keepers ...string) (stop func()) {
 				if uid == "keeper0" {
 					info.Published = info.Published.Add(3 * time.Second)
 				}
-				_, _ = f.store.Commit(ctx, nil, []store.Op{{Key: f.store.KeeperKey(uid), Value: store.Encode(info)}})
+				_, _ = f.store.Raw().Commit(ctx, nil, []kv.Op{{Key: f.store.Raw().KeeperKey(uid), Value: store.Encode(info)}})
 			}
 			select {
 			case written <- struct{}{}:
@@ -214,14 +215,14 @@ func (f *fixture) upgradeProcesses() {
 	}
 	for uid, info := range st.Sentinels {
 		info.InfoUID, info.Features = "i", cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling}
-		f.put(f.store.SentinelKey(uid), string(store.Encode(info)))
+		f.put(f.store.Raw().SentinelKey(uid), string(store.Encode(info)))
 	}
 	for uid, info := range st.Keepers {
 		info.Features = cluster.Features{
 			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting,
 			cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying,
 		}
-		f.put(f.store.KeeperKey(uid), string(store.Encode(info)))
+		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}
 }
 
@@ -246,7 +247,7 @@ func (f *fixture) updateKeeperInfo(keeper string, change func(*cluster.KeeperInf
 	}
 	info := st.Keepers[keeper]
 	change(&info)
-	f.put(f.store.KeeperKey(keeper), string(store.Encode(info)))
+	f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
 }
 
 // elect makes the keeper's DB the master.
@@ -256,7 +257,7 @@ func (f *fixture) elect(keeper string) {
 	db := cd.DBOf(keeper)
 	db.Spec.Role, db.Spec.FollowConfig = cluster.RoleMaster, nil
 	cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = db.UID, db.UID
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 }
 
 // delayedAnswer is a standard input that calls do before it answers a prompt.

@@ -33,7 +33,7 @@ func TestHistoryShowsChangesAndUsers(t *testing.T) {
 	if err := json.Unmarshal([]byte(f.mustRun("", "history", "-f", "json")), &stored); err != nil || len(stored) != 2 {
 		t.Fatalf("%d entries as JSON, %v", len(stored), err)
 	}
-	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(stored.With(
+	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(stored.With(
 		cluster.HistoryEntry{Time: at, What: event.MasterFailed, Keeper: "db1", Why: "dead", By: "sentinel s"},
 		cluster.HistoryEntry{
 			Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "db2", By: "sentinel s",
@@ -83,13 +83,13 @@ func TestHistoryExportsDecisions(t *testing.T) {
 		}
 		stored = stored.With(cluster.RecordedDecision{Time: at.Add(time.Duration(n) * time.Second), Recording: z.Bytes()})
 	}
-	f.put(f.store.ExtKey(cluster.ExtDecisions), string(store.Encode(stored)))
+	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(stored)))
 	var h cluster.History
 	for _, from := range []time.Time{at.Add(-time.Hour), at} {
 		h = h.With(cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
 			cluster.HistoryEntry{Time: from.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"})
 	}
-	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(h)))
+	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(h)))
 
 	if got := f.mustRun("", "history", "--export", "1", "-o", "-"); got != string(want) {
 		t.Errorf("exported %d bytes, want the %d that were recorded", len(got), len(want))

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/flagutil"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -109,7 +110,7 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
 	theirs := cluster.New("another", f.data().Cluster.Spec, f.system(nil, nil, nil).Now())
-	f.stdin = yesAfter(func() { f.put(f.store.ClusterDataKey(), string(store.Encode(theirs))) })
+	f.stdin = yesAfter(func() { f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(theirs))) })
 	r := f.run("", "init")
 	if r.code != 1 || !strings.Contains(r.stderr,
 		"the cluster data was created or replaced in the meantime; nothing was written") {
@@ -119,7 +120,7 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 		t.Errorf("the cluster data is that of %s", uid)
 	}
 	// Writes of the same cluster's sentinel during the prompt are no obstacle.
-	f.stdin = yesAfter(func() { f.put(f.store.ClusterDataKey(), string(store.Encode(theirs))) })
+	f.stdin = yesAfter(func() { f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(theirs))) })
 	if r := f.run("", "init"); r.code != 0 || f.data().Cluster.UID != "0badcafe" {
 		t.Errorf("init when the same cluster has changed before the answer: %+v", r)
 	}
@@ -127,12 +128,12 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 
 // recorder is a backend that records each write, so that it can be replayed.
 type recorder struct {
-	store.Backend
+	kv.Backend
 	replays        []func(context.Context) error
 	dropsResponses bool
 }
 
-func (r *recorder) Commit(ctx context.Context, conds []store.Condition, ops []store.Op) (int64, error) {
+func (r *recorder) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	r.replays = append(r.replays, func(ctx context.Context) error {
 		_, err := r.Backend.Commit(ctx, conds, ops)
 		return err
@@ -151,7 +152,7 @@ func (f *fixture) runRecorded(stdin, args string, dropResponses bool) (r result,
 	open := w.OpenStore
 	w.OpenStore = func(c *flagutil.Common) (*store.Client, error) {
 		st, err := open(c)
-		sent = &recorder{Backend: st.Backend, dropsResponses: dropResponses}
+		sent = &recorder{Backend: st.Raw().Backend, dropsResponses: dropResponses}
 		return st.With(sent), err
 	}
 	code := Run(strings.Fields(args), w)
@@ -175,7 +176,7 @@ func TestDelayedWriteDoesNotReplaceCluster(t *testing.T) {
 		}
 		cd := f.data()
 		cd.Cluster.ChangeTime = cd.Cluster.ChangeTime.Add(1)
-		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 		for _, write := range sent.replays {
 			if err := write(t.Context()); !errors.Is(err, store.ErrConflict) {
 				t.Errorf("%s: replaying the write after a later one: %v, want a conflict", args, err)

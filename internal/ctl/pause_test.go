@@ -9,6 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // ackPause makes all keepers acknowledge the pause.
@@ -20,8 +21,8 @@ func (f *fixture) ackPause(id string) {
 	}
 	for uid, info := range st.Keepers {
 		info.Paused = id
-		if _, err := f.store.Commit(f.t.Context(), nil, []store.Op{
-			{Key: f.store.KeeperKey(uid), Value: store.Encode(info)},
+		if _, err := f.store.Raw().Commit(f.t.Context(), nil, []kv.Op{
+			{Key: f.store.Raw().KeeperKey(uid), Value: store.Encode(info)},
 		}); err != nil {
 			f.t.Error(err)
 		}
@@ -96,7 +97,7 @@ func TestResumeIsRejectedIfItWouldCauseFailover(t *testing.T) {
 		}
 		info := st.Keepers[master]
 		info.Stopping = true
-		f.put(f.store.KeeperKey(master), string(store.Encode(info)))
+		f.put(f.store.Raw().KeeperKey(master), string(store.Encode(info)))
 		f.mustFail("not resumed: the master's keeper, "+master+", is not running", "", "resume")
 		f.mustRun("", "resume", "--yes")
 	})

@@ -18,7 +18,7 @@ func supports(info cluster.KeeperInfo, kind cluster.OperationKind) bool {
 func (e *env) checkLeader() error {
 	ctx, cancel := e.requestContext()
 	defer cancel()
-	return e.store.CheckLeader(ctx)
+	return e.store.Operations().CheckLeader(ctx)
 }
 
 // warnIfNoSentinel warns if no sentinel is running that could act on a change, and reports whether it has.

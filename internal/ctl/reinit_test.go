@@ -32,7 +32,7 @@ func (f *fixture) setDiskUsage(size int64, free uint64) {
 	}
 	for uid, info := range st.Keepers {
 		info.Checkup = &cluster.Checkup{DataSize: size, Volumes: []cluster.Volume{{Free: free, Total: 100e9}}}
-		f.put(f.store.KeeperKey(uid), string(store.Encode(info)))
+		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}
 }
 
@@ -77,12 +77,12 @@ func (f *fixture) replaceDB(db *cluster.DB) {
 	}
 	info := st.Keepers[keeper]
 	info.BaseBackup = &cluster.BaseBackupProgress{Done: 35, Total: 100}
-	f.put(f.store.KeeperKey(keeper), string(store.Encode(info)))
+	f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
 	go func() {
 		time.Sleep(time.Minute)
 		info.BaseBackup = nil
 		info.PostgresState.UID, info.PostgresState.ReceiverUp = "new-db", true
-		f.put(f.store.KeeperKey(keeper), string(store.Encode(info)))
+		f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
 	}()
 }
 

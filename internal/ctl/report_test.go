@@ -97,15 +97,15 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		db.Spec.PGHBA = hba
 		db.Spec.PITRConfig = spec.PITRConfig
 	}
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	f.put(f.store.KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
+	f.put(f.store.Raw().KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
 		UID: "keeper0", Published: now, Refuses: &event.Problem{
 			Text: "the backup command failed: " + secretMarker + "data is wrong",
 		}, Problems: []event.Problem{{Text: "pgParameters: " + secretMarker + " is refused"}},
 		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: program,
 	})))
-	f.put(f.store.ExtKey(cluster.ExtHistory), string(store.Encode(cluster.History{
+	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(cluster.History{
 		{
 			Time: now, What: "failed", Why: "postgres://me:" + secretMarker + "x@db/x and PGPASSWORD=" + secretMarker + "y",
 			By: "s",
@@ -153,8 +153,8 @@ func TestReportContainsNoSecrets(t *testing.T) {
 func TestReportOfInvalidClusterData(t *testing.T) {
 	f := newFixture(t)
 	f.mustFail("nil cluster data: <nil>; ", "", "report", "-o", "-")
-	f.put(f.store.ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
-	f.put(f.store.SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{
+	f.put(f.store.Raw().ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
+	f.put(f.store.Raw().SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{
 		UID: "sentinel0", Program: startDaemon(t, map[string]string{"/logs": "cluster data can't be used\n"}),
 	})))
 	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
@@ -182,11 +182,11 @@ func TestReportExplainsMissingLogs(t *testing.T) {
 		"hangs": daemon.Program(hangs.Addr().String()),
 	}
 	for uid, p := range programs {
-		f.put(f.store.KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
+		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
 	}
 	cd := f.data()
 	cd.Keepers["gone"] = cd.Keepers["keeper0"]
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
 	for uid, want := range map[string]string{
 		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known",

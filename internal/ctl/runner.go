@@ -168,7 +168,7 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 
 	ctx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
 	defer cancel()
-	err = e.store.Execute(ctx, x.op, func(p store.Progress) bool {
+	err = e.store.Operations().Execute(ctx, x.op, func(p store.Progress) bool {
 		last = p
 		return x.done(p)
 	})

@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 func TestStatusShowsInconsistentData(t *testing.T) {
@@ -21,8 +22,8 @@ func TestStatusShowsInconsistentData(t *testing.T) {
 		},
 	}
 	cd.DBs[master].Spec.Followers = []string{"gone", "new", master}
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
-	f.put(f.store.KeeperKey("bad"), "{")
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().KeeperKey("bad"), "{")
 	out := f.mustRun("", "status")
 	for _, want := range []string{
 		"\nlater\tfalse\t(no db assigned)\tfalse\t0\t0\t\n", "\nnew\tfalse\t(unknown)\tfalse\t1\t0\t\n",
@@ -33,7 +34,7 @@ func TestStatusShowsInconsistentData(t *testing.T) {
 		}
 	}
 	cd.Cluster.Status.Master = "gone"
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	out = f.mustRun("", "status")
 	for _, want := range []string{
 		"\nNo cluster available\n",
@@ -56,7 +57,7 @@ func TestStatusEscapesControlCharacters(t *testing.T) {
 	for _, db := range cd.DBs {
 		db.Status.ListenAddress = odd
 	}
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	out := f.mustRun("", "status")
 	if strings.Contains(out, "\x1b") || strings.Contains(out, "\nkeeper9") ||
 		!strings.Contains(out, "\nk\\x1b[2J\\nkeeper9 (master)\n") {
@@ -85,8 +86,8 @@ func TestFollowerTreeIsIndented(t *testing.T) {
 func TestLegacyStatusIgnoresAbsenceOfProxies(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
-	if _, err := f.store.Commit(t.Context(), nil, []store.Op{
-		{Key: f.store.ProxyKey("d7297857"), Delete: true},
+	if _, err := f.store.Raw().Commit(t.Context(), nil, []kv.Op{
+		{Key: f.store.Raw().ProxyKey("d7297857"), Delete: true},
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -32,11 +32,11 @@ func TestStatusOfUninitializedCluster(t *testing.T) {
 
 func TestStatusErrors(t *testing.T) {
 	f := newFixture(t)
-	f.put(f.store.ClusterDataKey(), `{"formatVersion":2}`)
+	f.put(f.store.Raw().ClusterDataKey(), `{"formatVersion":2}`)
 	f.mustFail("unsupported cluster data format version 2", "", "status")
-	f.put(f.store.ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}}}`)
+	f.put(f.store.Raw().ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}}}`)
 	f.mustFail("clusterdata validation failed: initMode undefined", "", "status")
-	f.put(f.store.ClusterDataKey(), `{`)
+	f.put(f.store.Raw().ClusterDataKey(), `{`)
 	f.mustFail("cannot get cluster data: ", "", "status")
 	f.load("async")
 	f.mustFail("unrecognised output format xml", "", "status", "-f", "xml")
@@ -57,7 +57,7 @@ func TestStatusReportsInvalidSettings(t *testing.T) {
 	f.load("async")
 	cd := f.data()
 	cd.Cluster.Spec.SleepInterval = &cluster.Duration{}
-	f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	out := f.mustRun("", "status")
 	if !strings.Contains(out, "cluster spec: sleepInterval must be between 100ms and 24h, not 0s; using the default, 5s") {
 		t.Errorf("status printed\n%s", out)
@@ -131,21 +131,21 @@ func TestStatusDistinguishesFullStoreFromClockSkew(t *testing.T) {
 		f.load("async")
 		cd := f.data()
 		cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: 200 * time.Millisecond}
-		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 		publish := func(at time.Time) {
 			for uid := range cd.Keepers {
 				var info cluster.KeeperInfo
-				kv, err := f.store.Get(t.Context(), f.store.KeeperKey(uid))
+				kv, err := f.store.Raw().Get(t.Context(), f.store.Raw().KeeperKey(uid))
 				if err != nil || json.Unmarshal(kv.Value, &info) != nil {
 					t.Fatal(err)
 				}
 				info.Published = at
-				f.put(f.store.KeeperKey(uid), string(store.Encode(info)))
+				f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 			}
 		}
 		now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) // stolonctl's
 		for _, uid := range []string{"d7297857"} {
-			f.put(f.store.ProxyKey(uid), string(store.Encode(cluster.ProxyInfo{
+			f.put(f.store.Raw().ProxyKey(uid), string(store.Encode(cluster.ProxyInfo{
 				UID: uid, Generation: cd.Proxy.Generation, ProxyTimeout: 15 * time.Second, Published: now.Add(-time.Minute),
 			})))
 		}

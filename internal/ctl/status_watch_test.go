@@ -52,7 +52,7 @@ func TestWatchShowsChanges(t *testing.T) {
 			cd := f.data()
 			cd.Keepers["keeper2"].Status.Ended = cluster.Died
 			out.at, out.then = " dead ", cancel
-			f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+			f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 		}
 		f.stdout = out
 		if r := f.run("", "status", "--watch", "-f", "table"); r.code != 0 || r.stderr != "" {

@@ -97,7 +97,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	}
 	ctx, cancel := e.requestContext()
 	defer cancel()
-	if err := e.store.CheckExecutor(ctx, op.Kind); err != nil {
+	if err := e.store.Operations().CheckExecutor(ctx, op.Kind); err != nil {
 		return err
 	}
 
@@ -197,7 +197,7 @@ func awaitWithdrawn(e *env, op cluster.Operation, phases *phaseLog, withdrawn *s
 
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawnTimeout)
 	defer cancel()
-	if e.store.Observe(ctx, op, phases.observe) != nil {
+	if e.store.Operations().Observe(ctx, op, phases.observe) != nil {
 		return fmt.Errorf(`the outcome of the switchover is unknown: %w; see "stolonctl status"`, withdrawn)
 	}
 	return nil

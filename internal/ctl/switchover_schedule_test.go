@@ -28,9 +28,8 @@ func TestScheduleAndCancelSwitchover(t *testing.T) {
 			t.Errorf("switchover --at printed %q", out)
 		}
 		st, err := f.store.State(t.Context())
-		if err != nil || !strings.Contains(string(st.Ext[cluster.ExtScheduled].Value),
-			`"master":"`+f.data().Cluster.Status.Master+`"`) {
-			t.Errorf("stored is %s, %v", st.Ext[cluster.ExtScheduled].Value, err)
+		if err != nil || st.Scheduled == nil || st.Scheduled.Master != f.data().Cluster.Status.Master {
+			t.Errorf("state = %+v, %v, want a switchover that is scheduled for the master", st, err)
 		}
 		out = f.mustRun("", "status", "-f", "table")
 		if !strings.Contains(strings.Join(strings.Fields(out), " "),
@@ -67,7 +66,7 @@ func TestScheduleFailsIfMasterHasMoved(t *testing.T) {
 				break
 			}
 		}
-		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	})
 	r := f.run("", "switchover", "--at=3099-01-01T03:00:00Z")
 	if r.code != 1 || !strings.Contains(r.stderr, "not scheduled: the master has moved in the meantime") {

@@ -10,21 +10,22 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
 
 // electSentinel makes a sentinel of this version the leader.
 func (f *fixture) electSentinel() {
 	f.t.Helper()
-	f.put(f.store.SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
-	if _, err := f.store.Campaign(f.t.Context(), f.store.ElectionKey(), "new", 2*time.Hour); err != nil {
+	f.put(f.store.Raw().SentinelKey("new"), `{"UID":"new","infoUID":"1"}`)
+	if _, err := f.store.Raw().Campaign(f.t.Context(), f.store.Raw().ElectionKey(), "new", 2*time.Hour); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
 func (f *fixture) hasSwitchover() bool {
 	f.t.Helper()
-	requests, err := f.store.Requests(f.t.Context())
+	requests, err := f.store.Operations().Requests(f.t.Context())
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -35,7 +36,7 @@ func (f *fixture) hasSwitchover() bool {
 func TestSwitchoverIsRejectedUnderLeaderOf017(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
-	leader, err := f.store.Leader(t.Context(), f.store.ElectionKey())
+	leader, err := f.store.Raw().Leader(t.Context(), f.store.Raw().ElectionKey())
 	if err != nil || leader == "" {
 		t.Fatalf("leader %q, %v", leader, err)
 	}
@@ -94,7 +95,7 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 					t.Fatal("the request is gone while stolonctl waits")
 				}
 				if tt.accepted {
-					f.put(f.store.ExtKey(cluster.ExtSwitchover), `{"id":"0badcafe","phase":"preparing"}`)
+					f.put(f.store.Raw().ExtKey(store.ExtSwitchover), `{"id":"0badcafe","phase":"preparing"}`)
 					synctest.Wait()
 				}
 				if tt.interrupted {

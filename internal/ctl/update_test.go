@@ -96,9 +96,9 @@ func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
 			if db.Spec.PGParameters["wrok_mem"] != "" {
 				info.Problems = []event.Problem{{Code: event.RefusedSetting, Text: "pgParameters: PostgreSQL refuses wrok_mem"}}
 			}
-			f.put(f.store.KeeperKey(info.UID), string(store.Encode(info)))
+			f.put(f.store.Raw().KeeperKey(info.UID), string(store.Encode(info)))
 		}
-		f.put(f.store.ClusterDataKey(), string(store.Encode(cd)))
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 		return nil
 	}
 	r := f.run("", "update", "-p", `{"pgParameters":{"wrok_mem":"1","hba_file":"/x"}}`)

@@ -12,6 +12,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // createResync writes cluster data in which db1 is to be resynchronized from db2, the master.
@@ -178,8 +179,8 @@ func TestCompleteBaseBackupRemembersItsSource(t *testing.T) {
 		h.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
 		h.save("rejoinstate", string(store.Encode(state.Rejoin{BackupID: h.pg.dataDir.BackupID, BackupSource: "db2"})))
 		h.save("followedstate", `{"db":""}`)
-		if _, err := h.client.Commit(t.Context(), nil,
-			[]store.Op{{Key: h.client.ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
+		if _, err := h.client.Raw().Commit(t.Context(), nil,
+			[]kv.Op{{Key: h.client.Raw().ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
 			t.Fatal(err)
 		}
 		h.edit(func(cd *cluster.ClusterData) {
@@ -296,8 +297,8 @@ func TestForcedResyncTakesBaseBackup(t *testing.T) {
 				h := runningStandby(t, false)
 				defer h.stop()
 				h.pg.takeCalls()
-				if _, err := h.client.Commit(t.Context(), nil,
-					[]store.Op{{Key: h.client.ExtKey(cluster.ExtForceResync + "db4"), Value: store.Encode(tt.order)}}); err != nil {
+				if _, err := h.client.Raw().Commit(t.Context(), nil,
+					[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtForceResync + "db4"), Value: store.Encode(tt.order)}}); err != nil {
 					t.Fatal(err)
 				}
 				h.pg.set(func() { h.pg.block = tt.breaks })

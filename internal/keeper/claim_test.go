@@ -13,6 +13,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -20,8 +21,8 @@ import (
 func (h *harness) publishAs(info cluster.KeeperInfo) {
 	h.t.Helper()
 	info.UID = "keeper1"
-	if _, err := h.client.Commit(context.Background(), nil,
-		[]store.Op{{Key: h.client.KeeperKey("keeper1"), Value: store.Encode(info)}}); err != nil {
+	if _, err := h.client.Raw().Commit(context.Background(), nil,
+		[]kv.Op{{Key: h.client.Raw().KeeperKey("keeper1"), Value: store.Encode(info)}}); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 func TestFollowedDBIsChangedByReload(t *testing.T) {
@@ -67,9 +67,9 @@ func TestAmbiguousTimelineIsNotFollowed(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := runningStandby(t, false)
 				defer h.stop()
-				if _, err := h.client.Commit(context.Background(), nil, []store.Op{
-					{Key: h.client.ExtKey("timelines/cluster1/2"), Value: []byte(tt.second)},
-					{Key: h.client.ExtKey("timelines/cluster1/3"), Value: []byte(tt.third)},
+				if _, err := h.client.Raw().Commit(context.Background(), nil, []kv.Op{
+					{Key: h.client.Raw().ExtKey("timelines/cluster1/2"), Value: []byte(tt.second)},
+					{Key: h.client.Raw().ExtKey("timelines/cluster1/3"), Value: []byte(tt.third)},
 				}); err != nil {
 					t.Fatal(err)
 				}
@@ -98,8 +98,8 @@ func TestFollowingInvalidatesEndOfWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
-		h.put(h.client.ExtKey("timelines/cluster1/2"), `{"db2":""}`)
-		h.put(h.client.ExtKey("timelines/cluster1/3"), `{"db2":""}`)
+		h.put(h.client.Raw().ExtKey("timelines/cluster1/2"), `{"db2":""}`)
+		h.put(h.client.Raw().ExtKey("timelines/cluster1/3"), `{"db2":""}`)
 		h.pg.set(func() { h.pg.silentAfterReload = true })
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = "db3", ""

@@ -25,13 +25,14 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
 // put writes a key of the cluster, as another process would.
 func (h *harness) put(key, value string) {
 	h.t.Helper()
-	if _, err := h.client.Commit(h.t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}}); err != nil {
+	if _, err := h.client.Raw().Commit(h.t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}}); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -130,13 +131,13 @@ const passwordPrefix = "secret-"
 // wantNoSecret checks that no password is in the store or in the log.
 func (h *harness) wantNoSecret() {
 	h.t.Helper()
-	snap, err := h.client.List(context.Background(), h.client.Base())
+	snap, err := h.client.Raw().List(context.Background(), h.client.Raw().Base())
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	for _, kv := range snap.Pairs {
-		if strings.Contains(string(kv.Value), passwordPrefix) {
-			h.t.Errorf("%s has a password: %s", kv.Key, kv.Value)
+	for _, pair := range snap.Pairs {
+		if strings.Contains(string(pair.Value), passwordPrefix) {
+			h.t.Errorf("%s has a password: %s", pair.Key, pair.Value)
 		}
 	}
 	for _, e := range h.logs.All() {
@@ -184,19 +185,19 @@ func (h *harness) create(db1 *cluster.DBSpec, edit func(*cluster.ClusterData)) {
 	if edit != nil {
 		edit(cd)
 	}
-	if _, err := h.client.PutClusterData(context.Background(), clustertest.Complete(cd), 0, nil); err != nil {
+	if _, err := h.client.PutClusterData(context.Background(), clustertest.Complete(cd), 0); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
 func (h *harness) info() cluster.KeeperInfo {
 	h.t.Helper()
-	kv, err := h.client.Get(context.Background(), h.client.KeeperKey("keeper1"))
-	if err != nil || kv == nil {
-		h.t.Fatalf("keeper info: %v, %v", kv, err)
+	pair, err := h.client.Raw().Get(context.Background(), h.client.Raw().KeeperKey("keeper1"))
+	if err != nil || pair == nil {
+		h.t.Fatalf("keeper info: %v, %v", pair, err)
 	}
 	var i cluster.KeeperInfo
-	if err := json.Unmarshal(kv.Value, &i); err != nil {
+	if err := json.Unmarshal(pair.Value, &i); err != nil {
 		h.t.Fatal(err)
 	}
 	return i

@@ -14,6 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -40,7 +41,7 @@ func (h *harness) heartbeats(d time.Duration) []time.Time {
 	ctx, cancel := context.WithTimeout(h.t.Context(), d)
 	defer cancel()
 	var at []time.Time
-	for ch := range h.client.Watch(ctx, h.client.KeeperKey("keeper1")) {
+	for ch := range h.client.Raw().Watch(ctx, h.client.Raw().KeeperKey("keeper1")) {
 		if !ch.Reset && len(ch.Puts) > 0 {
 			at = append(at, time.Now())
 		}
@@ -53,17 +54,17 @@ func (h *harness) ping(nonce, boot string) string {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
 	defer cancel()
-	infos := h.client.Watch(ctx, h.client.KeeperKey("keeper1"))
+	infos := h.client.Raw().Watch(ctx, h.client.Raw().KeeperKey("keeper1"))
 	<-infos
 	p := cluster.PingRequest{ClusterUID: "cluster1", DB: "db1", BootUUID: boot, Nonce: nonce}
-	if _, err := h.client.Commit(context.Background(), nil,
-		[]store.Op{{Key: h.client.ExtKey(cluster.ExtPings + "keeper1"), Value: store.Encode(p)}}); err != nil {
+	if _, err := h.client.Raw().Commit(context.Background(), nil,
+		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtPings + "keeper1"), Value: store.Encode(p)}}); err != nil {
 		h.t.Fatal(err)
 	}
 	for ch := range infos {
-		for _, kv := range ch.Puts {
+		for _, pair := range ch.Puts {
 			var info cluster.KeeperInfo
-			if err := json.Unmarshal(kv.Value, &info); err != nil {
+			if err := json.Unmarshal(pair.Value, &info); err != nil {
 				h.t.Fatal(err)
 			}
 			if info.Pong != "" {
@@ -119,7 +120,7 @@ func TestLateHeartbeatIsRejected(t *testing.T) {
 		armed := make(chan struct{}, 1)
 		var late atomic.Pointer[[]byte]
 		h.hook = func(_ context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.KeeperKey("keeper1") {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1") {
 				select {
 				case <-armed:
 					late.Store(&r.Ops[0].Value)
@@ -214,7 +215,7 @@ func TestKeeperAnswersPings(t *testing.T) {
 		h := newHarness(t)
 		var armed, stuck atomic.Bool
 		h.hook = func(ctx context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.KeeperKey("keeper1") &&
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1") &&
 				armed.CompareAndSwap(true, false) {
 				stuck.Store(true)
 				<-ctx.Done()

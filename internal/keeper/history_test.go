@@ -101,12 +101,12 @@ func TestEventIsPublishedAtOnce(t *testing.T) {
 		if got := h.events(); !slices.Equal(got, []string{"x: y"}) {
 			t.Errorf("published %q", got)
 		}
-		kv, err := h.client.Get(context.Background(), h.client.KeeperKey("keeper1"))
+		kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().KeeperKey("keeper1"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		settle(4 * time.Second) // less than a sleepInterval
-		if again, err := h.client.Get(context.Background(), h.client.KeeperKey("keeper1")); err != nil ||
+		if again, err := h.client.Raw().Get(context.Background(), h.client.Raw().KeeperKey("keeper1")); err != nil ||
 			again.Revision != kv.Revision {
 			t.Errorf("published again before the next heartbeat: %v", err)
 		}

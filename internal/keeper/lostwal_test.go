@@ -11,6 +11,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // recordReplayed records db1's replay position under a master, as the sentinel does. With "" it writes the earlier
@@ -20,8 +21,8 @@ func (h *harness) recordReplayed(master string, r cluster.Replayed) {
 	value := store.Encode(cluster.ReplayedRecord{
 		ClusterUID: "cluster1", Master: master, DBs: map[string]cluster.Replayed{"db1": r},
 	})
-	if _, err := h.client.Commit(context.Background(), nil,
-		[]store.Op{{Key: h.client.ExtKey(cluster.ExtReplayed), Value: value}}); err != nil {
+	if _, err := h.client.Raw().Commit(context.Background(), nil,
+		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtReplayed), Value: value}}); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -24,7 +25,7 @@ func operationOn(kind cluster.OperationKind, id, db string) cluster.Operation {
 // submit submits the operation as stolonctl would.
 func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
 	h.t.Helper()
-	submission, err := h.client.Submit(h.t.Context(), op)
+	submission, err := h.client.Operations().Submit(h.t.Context(), op)
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -34,8 +35,8 @@ func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
 // requestCrash submits a drill for the keeper process with that boot UUID, under a running sentinel.
 func (h *harness) requestCrash(boot string) (withdraw func() error) {
 	h.t.Helper()
-	if _, err := h.client.Commit(h.t.Context(), nil,
-		[]store.Op{{Key: h.client.SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})}}); err != nil {
+	if _, err := h.client.Raw().Commit(h.t.Context(), nil,
+		[]kv.Op{{Key: h.client.Raw().SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})}}); err != nil {
 		h.t.Fatal(err)
 	}
 	op := operationOn(cluster.OpCrash, "r", "db1")
@@ -58,7 +59,7 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 		withdraw := ask("db9")
 		h.wantCalls("requested for another db")
 		second := operationOn(cluster.OpRestart, "second", "db1")
-		if _, err := h.client.Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
+		if _, err := h.client.Operations().Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
 			t.Errorf("a second request: %v", err)
 		}
 		_ = withdraw()

@@ -10,6 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -149,7 +150,7 @@ func TestPostgreSQLOutlivesKeeperPausedDuringShutdown(t *testing.T) {
 		h.pg.takeCalls()
 		var writes atomic.Int32
 		h.hook = func(_ context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.After && r.Key == h.client.KeeperKey("keeper1") &&
+			if r.Kind == memory.Commit && r.Stage == memory.After && r.Key == h.client.Raw().KeeperKey("keeper1") &&
 				writes.Add(1) == 1 {
 				h.pause()
 			}
@@ -182,9 +183,9 @@ func TestPauseOfAnotherClusterIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		if _, err := h.client.Commit(t.Context(), nil,
-			[]store.Op{
-				{Key: h.client.ExtKey(cluster.ExtPause), Value: store.Encode(cluster.Pause{ID: "p1", ClusterUID: "old"})},
+		if _, err := h.client.Raw().Commit(t.Context(), nil,
+			[]kv.Op{
+				{Key: h.client.Raw().ExtKey(store.ExtPause), Value: store.Encode(cluster.Pause{ID: "p1", ClusterUID: "old"})},
 			}); err != nil {
 			t.Fatal(err)
 		}

@@ -103,7 +103,7 @@ func (r *reconciler) createTimeline(
 func leaderRuns017(ctx context.Context, client *store.Client, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return errors.Is(client.CheckLeader(ctx), store.ErrOldLeader)
+	return errors.Is(client.Operations().CheckLeader(ctx), store.ErrOldLeader)
 }
 
 // awaitLastWAL waits until the old master has sent all of its WAL. Its keeper, if it is of this version, shuts

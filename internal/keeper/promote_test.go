@@ -26,14 +26,14 @@ func TestStandbyElectedBy017WaitsForLastWAL(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := runningStandby(t, false)
 				defer h.stop()
-				if _, err := h.client.Campaign(t.Context(), h.client.ElectionKey(), "s", time.Hour); err != nil {
+				if _, err := h.client.Raw().Campaign(t.Context(), h.client.Raw().ElectionKey(), "s", time.Hour); err != nil {
 					t.Fatal(err)
 				}
 				info := `{"uid":"s"}`
 				if !old {
 					info = `{"uid":"s","infoUID":"1"}`
 				}
-				h.put(h.client.SentinelKey("s"), info)
+				h.put(h.client.Raw().SentinelKey("s"), info)
 				h.elect()
 				settle(lastWALTimeout / 2)
 				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted == old {
@@ -63,7 +63,7 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 		if !s.Primary || s.Generation != 2 || s.SyncGeneration != 2 || len(s.SynchronousStandbys) != 0 {
 			t.Errorf("reported %+v", s)
 		}
-		if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv == nil ||
+		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv == nil ||
 			string(kv.Value) != `{"db1":"db2"}` {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)
 		}
@@ -173,7 +173,7 @@ func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
 				if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 					t.Errorf("calls = %q", got)
 				}
-				if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+				if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
 					t.Errorf("creators of timeline 3: %v, %v", kv, err)
 				}
 				if p := h.file("promotionstate"); p != "" {
@@ -207,7 +207,7 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 			clusterview.ErrStepObsolete) {
 			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrStepObsolete)
 		}
-		if kv, err := h.client.Get(context.Background(), h.client.ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)
 		}
 	})

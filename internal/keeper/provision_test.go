@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/store"
 )
 
 // addAsides adds old data directories on timeline 1, which the master left at position 19.
@@ -107,7 +108,7 @@ func TestForeignDataIsReplacedOnlyWithPermission(t *testing.T) {
 		if got := h.pg.takeCalls(); slices.Contains(got, "initdb") {
 			t.Fatalf("calls = %q, but nobody has allowed discarding the data", got)
 		}
-		h.put(h.client.ExtKey(cluster.ExtInit), `{"clusterUID":"cluster2","givenUp":[{"clusterUID":"cluster1"}]}`)
+		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","givenUp":[{"clusterUID":"cluster1"}]}`)
 		settle(time.Minute)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "initdb") {
 			t.Errorf("calls after the permission = %q, want a new database", got)

@@ -15,7 +15,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // returnedMaster starts the keeper of an old master after db2 was elected, with a new DB to resynchronize.
@@ -34,8 +34,8 @@ func returnedMaster(t *testing.T, parked bool, edit func(*harness, *cluster.Clus
 			Status:     cluster.DBStatus{ListenAddress: "host2", Port: "5432", SystemID: "7", TimelineID: 2, XLogPos: 100},
 		}
 	})
-	if _, err := h.client.Commit(context.Background(), nil,
-		[]store.Op{{Key: h.client.ExtKey("timelines/cluster1/2"), Value: []byte(creators)}}); err != nil {
+	if _, err := h.client.Raw().Commit(context.Background(), nil,
+		[]kv.Op{{Key: h.client.Raw().ExtKey("timelines/cluster1/2"), Value: []byte(creators)}}); err != nil {
 		t.Fatal(err)
 	}
 	if parked {

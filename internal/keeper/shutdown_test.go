@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -178,7 +178,7 @@ func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
 					}
 				})
 				if tt.leader != "" {
-					if _, err := h.client.Campaign(t.Context(), h.client.ElectionKey(), "s", time.Hour); err != nil {
+					if _, err := h.client.Raw().Campaign(t.Context(), h.client.Raw().ElectionKey(), "s", time.Hour); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -186,8 +186,8 @@ func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
 					if info == "" {
 						continue
 					}
-					if _, err := h.client.Commit(t.Context(), nil,
-						[]store.Op{{Key: h.client.SentinelKey(uid), Value: []byte(info)}}); err != nil {
+					if _, err := h.client.Raw().Commit(t.Context(), nil,
+						[]kv.Op{{Key: h.client.Raw().SentinelKey(uid), Value: []byte(info)}}); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -207,8 +207,8 @@ func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
 				if tt.away {
 					return // the operation expires with its lease
 				}
-				if kv, err := h.client.Get(t.Context(), h.client.OperationKey(cluster.OpSwitchover)); kv != nil || err != nil {
-					t.Errorf("operation left behind: %v, %v", kv, err)
+				if pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover)); pair != nil || err != nil {
+					t.Errorf("operation left behind: %v, %v", pair, err)
 				}
 			})
 		})
@@ -234,8 +234,8 @@ func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
 							FollowConfig: &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db1"}},
 					}
 				})
-				if _, err := h.client.Commit(t.Context(), nil,
-					[]store.Op{{Key: h.client.SentinelKey("s"), Value: []byte(`{"UID":"s"}`)}}); err != nil {
+				if _, err := h.client.Raw().Commit(t.Context(), nil,
+					[]kv.Op{{Key: h.client.Raw().SentinelKey("s"), Value: []byte(`{"UID":"s"}`)}}); err != nil {
 					t.Fatal(err)
 				}
 				h.start()
@@ -256,9 +256,9 @@ func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
 					t.Fatal(err)
 				}
 				settle(time.Second)
-				kv, err := h.client.Get(t.Context(), h.client.OperationKey(cluster.OpSwitchover))
-				if err != nil || (kv != nil) == moves {
-					t.Errorf("after that its own request is %v, %v; the master has moved: %t", kv, err, moves)
+				pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover))
+				if err != nil || (pair != nil) == moves {
+					t.Errorf("after that its own request is %v, %v; the master has moved: %t", pair, err, moves)
 				}
 				<-stopped
 			})

@@ -82,9 +82,9 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 type stepCanceler struct {
 	reader *clusterview.Reader
 
-	mu     sync.Mutex
-	cancel context.CancelFunc     // nil while no such step runs
-	aim    clusterview.Assignment // for which it was started
+	mu         sync.Mutex
+	cancel     context.CancelFunc     // nil while no such step runs
+	assignment clusterview.Assignment // for which it was started
 }
 
 // run calls do, and returns clusterview.ErrStepObsolete if it was canceled by cancelIfObsolete.
@@ -104,14 +104,14 @@ func (c *stepCanceler) run(ctx context.Context, do func(context.Context) error) 
 func (c *stepCanceler) setCancel(cancel context.CancelFunc) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cancel, c.aim = cancel, c.reader.View().Assignment()
+	c.cancel, c.assignment = cancel, c.reader.View().Assignment()
 }
 
 // cancelIfObsolete may be called from any goroutine.
 func (c *stepCanceler) cancelIfObsolete() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cancel != nil && c.reader.View().Assignment() != c.aim {
+	if c.cancel != nil && c.reader.View().Assignment() != c.assignment {
 		c.cancel()
 	}
 }

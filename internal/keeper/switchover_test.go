@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // Otherwise a target that froze before the checkpoint would appear to have replayed it.
@@ -21,8 +22,8 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 		st := cluster.Switchover{
 			ID: "s", Attempt: "1", ClusterUID: "cluster1", Master: "db1", Target: "db2", Phase: cluster.Preparing,
 		}
-		if _, err := h.client.Commit(t.Context(), nil,
-			[]store.Op{{Key: h.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
+		if _, err := h.client.Raw().Commit(t.Context(), nil,
+			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
 		settle(checkpointPositionTimeout / 2)
@@ -47,8 +48,8 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 		settle(30 * time.Second)
 		h.wantCalls("no switchover")
 		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Shipping}
-		if _, err := h.client.Commit(context.Background(), nil,
-			[]store.Op{{Key: h.client.ExtKey(cluster.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
+		if _, err := h.client.Raw().Commit(context.Background(), nil,
+			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
 		settle(100 * time.Millisecond)

@@ -17,6 +17,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -387,8 +388,8 @@ func TestCheckIsAtomic(t *testing.T) {
 				return frozen(ctx, r)
 			case r.Kind == memory.Commit && r.Stage == memory.Before && !changed:
 				changed = true
-				put := store.Op{Key: w.admin.ClusterDataKey(), Value: store.Encode(data(2, routedTo("")))}
-				_, err := w.admin.Commit(context.Background(), nil, []store.Op{put})
+				put := kv.Op{Key: w.admin.Raw().ClusterDataKey(), Value: store.Encode(data(2, routedTo("")))}
+				_, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{put})
 				return err
 			}
 			return nil
@@ -428,13 +429,13 @@ func TestWatchDoesNotExtendDeadline(t *testing.T) {
 func TestOutdatedEventIsDropped(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1, routedTo("")))
-		old, err := w.admin.Get(context.Background(), w.admin.ClusterDataKey())
+		old, err := w.admin.Raw().Get(context.Background(), w.admin.Raw().ClusterDataKey())
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.put(data(2))
 		c := w.wantForwardedTo(m1)
-		w.backend.injected <- store.Change{Reset: true, Puts: []store.KV{*old}, Revision: old.Revision}
+		w.backend.injected <- kv.Change{Reset: true, Puts: []kv.Pair{*old}, Revision: old.Revision}
 		w.wantAlive(c, true)
 		w.wantPublished(2)
 		w.advanceTo(time.Minute)
@@ -533,8 +534,8 @@ func TestDeletedClusterDataFencesImmediately(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
 		c := w.wantForwardedTo(m1)
-		remove := store.Op{Key: w.admin.ClusterDataKey(), Delete: true}
-		if _, err := w.admin.Commit(context.Background(), nil, []store.Op{remove}); err != nil {
+		remove := kv.Op{Key: w.admin.Raw().ClusterDataKey(), Delete: true}
+		if _, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{remove}); err != nil {
 			t.Fatal(err)
 		}
 		w.wantAlive(c, false)
@@ -558,9 +559,9 @@ func TestShutdownFencesBeforeWithdrawing(t *testing.T) {
 		<-w.ended
 		w.wantAlive(c, false)
 		w.wantPublished(-1)
-		kv, err := w.admin.Get(context.Background(), w.admin.ExtKey(cluster.ExtWithdrawn+uid))
-		if err != nil || kv == nil {
-			t.Errorf("no withdrawal record: %v, %v", kv, err)
+		pair, err := w.admin.Raw().Get(context.Background(), w.admin.Raw().ExtKey(store.ExtWithdrawn+uid))
+		if err != nil || pair == nil {
+			t.Errorf("no withdrawal record: %v, %v", pair, err)
 		}
 	})
 }

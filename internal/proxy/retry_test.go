@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -32,7 +32,7 @@ func TestOneHangingStoreCallKeepsConnections(t *testing.T) {
 					})
 					if kind == memory.Get {
 						// The watch no longer has the key, so the proxy must read it.
-						w.backend.injected <- store.Change{Reset: true, Revision: w.server.Revision()}
+						w.backend.injected <- kv.Change{Reset: true, Revision: w.server.Revision()}
 					}
 					before := w.info().InfoUID
 					w.advance(2 * time.Second)

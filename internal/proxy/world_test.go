@@ -25,6 +25,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/mono"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -83,7 +84,7 @@ func newWorld(t *testing.T, edits ...func(*Options)) *world {
 	}
 	w.admin = store.NewClient(w.server.Client("admin", nil), "stolon/cluster", "c")
 	inner := w.server.Client("proxy", w.request)
-	w.backend = &backend{Backend: inner, now: inner, injected: make(chan store.Change)}
+	w.backend = &backend{Backend: inner, now: inner, injected: make(chan kv.Change)}
 	core, log := observer.New(zap.DebugLevel)
 	w.log = log
 	n := 0
@@ -147,39 +148,39 @@ func (w *world) advanceTo(at time.Duration) {
 
 // backend is the proxy's store. Tests can replace it, and inject watch events.
 type backend struct {
-	store.Backend
-	injected chan store.Change
+	kv.Backend
+	injected chan kv.Change
 
 	mu  sync.Mutex
-	now store.Backend // serves everything but the watch
+	now kv.Backend // serves everything but the watch
 }
 
-func (b *backend) replace(by store.Backend) {
+func (b *backend) replace(by kv.Backend) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.now = by
 }
 
-func (b *backend) current() store.Backend {
+func (b *backend) current() kv.Backend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.now
 }
 
-func (b *backend) Get(ctx context.Context, key string) (*store.KV, error) {
+func (b *backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	return b.current().Get(ctx, key)
 }
 
-func (b *backend) Grant(ctx context.Context, ttl time.Duration) (store.Lease, error) {
+func (b *backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	return b.current().Grant(ctx, ttl)
 }
 
-func (b *backend) Commit(ctx context.Context, conds []store.Condition, ops []store.Op) (int64, error) {
+func (b *backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	return b.current().Commit(ctx, conds, ops)
 }
 
-func (b *backend) Watch(ctx context.Context, prefix string) <-chan store.Change {
-	inner, out := b.Backend.Watch(ctx, prefix), make(chan store.Change, 1)
+func (b *backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+	inner, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
 	go func() {
 		defer close(out)
 		for {
@@ -188,9 +189,9 @@ func (b *backend) Watch(ctx context.Context, prefix string) <-chan store.Change 
 				if !ok {
 					return
 				}
-				store.SendMerged(out, ch)
+				kv.SendMerged(out, ch)
 			case ch := <-b.injected:
-				store.SendMerged(out, ch)
+				kv.SendMerged(out, ch)
 			}
 		}
 	}()
@@ -425,7 +426,7 @@ func (w *world) put(cd *cluster.ClusterData) {
 
 func (w *world) putValue(value string) {
 	w.t.Helper()
-	_, err := w.admin.Commit(context.Background(), nil, []store.Op{{Key: w.admin.ClusterDataKey(), Value: []byte(value)}})
+	_, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{{Key: w.admin.Raw().ClusterDataKey(), Value: []byte(value)}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -434,15 +435,15 @@ func (w *world) putValue(value string) {
 
 func (w *world) info() *cluster.ProxyInfo {
 	w.t.Helper()
-	kv, err := w.admin.Get(context.Background(), w.admin.ProxyKey(uid))
+	pair, err := w.admin.Raw().Get(context.Background(), w.admin.Raw().ProxyKey(uid))
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if kv == nil {
+	if pair == nil {
 		return nil
 	}
 	var info cluster.ProxyInfo
-	if err := json.Unmarshal(kv.Value, &info); err != nil {
+	if err := json.Unmarshal(pair.Value, &info); err != nil {
 		w.t.Fatal(err)
 	}
 	return &info

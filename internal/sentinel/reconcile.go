@@ -192,7 +192,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 
 	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())
 	err := s.writeOnce(ctx, func(ctx context.Context) error {
-		_, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision, nil)
+		_, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision)
 		return err
 	})
 	if err != nil {

@@ -7,7 +7,7 @@
 //   - To read everything, use Client.State or a Watcher; for one value, a Record.
 //   - Each daemon publishes its info with a Heartbeat.
 //   - The leading sentinel writes through its Candidate.
-//   - Operators' changes are in update.go.
+//   - Operators change the cluster data with the methods in update.go, and request actions with Client.Operations.
 //
 // Reads are linearizable unless they come from a watch. A write that fails with an error other than ErrConflict or
 // ErrLeaseLost may or may not have happened (doc/protocol.md C7).
@@ -36,9 +36,6 @@ type TimeoutError = kv.TimeoutError
 
 // Client accesses one cluster. It is safe for concurrent use.
 type Client struct {
-	kv.Backend // Deprecated: tests use Raw.
-	layout
-
 	backend kv.Backend
 	keys    layout
 	cache   *decodeCache
@@ -46,13 +43,12 @@ type Client struct {
 
 // NewClient returns a client for the cluster below prefix, such as "stolon/cluster".
 func NewClient(backend kv.Backend, prefix, clusterName string) *Client {
-	keys := newLayout(prefix, clusterName)
-	return &Client{Backend: backend, layout: keys, backend: backend, keys: keys, cache: &decodeCache{}}
+	return &Client{backend: backend, keys: newLayout(prefix, clusterName), cache: &decodeCache{}}
 }
 
 // With returns a client of the same cluster that uses another backend. Both share their decoded values.
 func (c *Client) With(backend kv.Backend) *Client {
-	return &Client{Backend: backend, layout: c.keys, backend: backend, keys: c.keys, cache: c.cache}
+	return &Client{backend: backend, keys: c.keys, cache: c.cache}
 }
 
 // Close ends all watches and candidacies, without resigning, and closes the connections.

@@ -141,13 +141,12 @@ func TestPutClusterData(t *testing.T) {
 	}
 
 	first := cluster.New("uid", &cluster.Spec{}, time.Time{})
-	other := c.Raw().ExtKey("x")
-	written, err := c.PutClusterData(t.Context(), first, 0, nil, kv.Op{Key: other, Value: []byte("1")})
+	written, err := c.PutClusterData(t.Context(), first, 0)
 	must(t, err)
-	_, err = c.PutClusterData(t.Context(), first, 0, nil)
+	_, err = c.PutClusterData(t.Context(), first, 0)
 	kvtest.WantErr(t, "a second creation", err, store.ErrConflict)
-	_, err = c.PutClusterData(t.Context(), first, written, []kv.Condition{{Key: other}})
-	kvtest.WantErr(t, "a write with a false condition", err, store.ErrConflict)
+	_, err = c.PutClusterData(t.Context(), first, written+1)
+	kvtest.WantErr(t, "a write with another revision", err, store.ErrConflict)
 
 	cd, revision, err := c.ClusterData(t.Context())
 	if err != nil || revision != written || cd.Cluster.UID != "uid" {
@@ -184,12 +183,12 @@ func TestOperationIsWithdrawnAfterLostResponse(t *testing.T) {
 	raw := c.Raw()
 	op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}
 
-	_, err := c.Submit(t.Context(), op)
+	_, err := c.Operations().Submit(t.Context(), op)
 	kvtest.WantErr(t, "Submit() without a sentinel", err, store.ErrNoSentinel)
 
 	_, err = raw.Commit(t.Context(), nil, []kv.Op{{Key: raw.SentinelKey("s"), Value: []byte("{}")}})
 	kvtest.WantErr(t, "the sentinel's heartbeat", err, lost)
-	_, err = c.Submit(t.Context(), op)
+	_, err = c.Operations().Submit(t.Context(), op)
 	kvtest.WantErr(t, "Submit()", err, lost)
 	if pair := kvtest.Get(t, raw, raw.OperationKey(op.Kind)); pair != nil {
 		t.Errorf("the operation still exists: %s", pair.Value)

@@ -116,7 +116,7 @@ func TestStateDecodesKeysOf017(t *testing.T) {
 			snap.Pairs = append(snap.Pairs, kv.Pair{Key: key, Value: kvs[key], Revision: int64(len(snap.Pairs) + 1)})
 		}
 		c := store.NewClient(nil, "stolon/cluster", "bench")
-		st := c.Decode(snap)
+		st := c.Raw().Decode(snap)
 		if st.Data == nil || st.DataErr != nil || st.DataRevision != 1 {
 			t.Fatalf("%s: data = %v, %v at %d", file, st.Data, st.DataErr, st.DataRevision)
 		}
@@ -149,7 +149,7 @@ func FuzzDecodeClusterData(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		st := store.NewClient(nil, "p", "c").Decode(kv.Snapshot{Pairs: []kv.Pair{
+		st := store.NewClient(nil, "p", "c").Raw().Decode(kv.Snapshot{Pairs: []kv.Pair{
 			{Key: "p/c/clusterdata", Value: value, Revision: 1},
 			{Key: "p/c/keepers/info/k", Value: value},
 			{Key: "p/c/proxies/info/p", Value: value},

@@ -70,7 +70,7 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 		ops = append(ops, kv.Op{Key: keys.ExtKey(ExtHistory), Value: Encode(d.History)})
 	}
 
-	_, err := c.client.PutClusterData(ctx, d.Data, st.DataRevision, []kv.Condition{c.candidacy.Leading()}, ops...)
+	_, err := commitData(ctx, c.client, d.Data, st.DataRevision, ops, c.candidacy.Leading())
 	return err
 }
 

@@ -100,11 +100,20 @@ func (l layout) put(name string, value any) kv.Op {
 // delete returns the deletion of a record below ext/.
 func (l layout) delete(name string) kv.Op { return kv.Op{Key: l.ExtKey(name), Delete: true} }
 
-// Raw is the backend of a Client with the cluster's keys.
+// Raw is the backend of a Client, with the cluster's keys.
 type Raw struct {
 	kv.Backend
 	layout
+	client *Client
 }
 
 // Raw gives tests access to keys and values. Programs must not call it, which internal/archtest checks.
-func (c *Client) Raw() Raw { return Raw{Backend: c.backend, layout: c.keys} }
+func (c *Client) Raw() Raw { return Raw{Backend: c.backend, layout: c.keys, client: c} }
+
+// Decode returns the State of a snapshot of the cluster's keys.
+func (r Raw) Decode(snapshot kv.Snapshot) *State { return r.client.decode(snapshot) }
+
+// Usable decodes a value of the cluster data as Client.DataRecord does.
+func (r Raw) Usable(value []byte) (*cluster.ClusterData, error) {
+	return r.client.DataRecord().decode(value)
+}

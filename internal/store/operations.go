@@ -24,6 +24,14 @@ var (
 	ErrNoSentinel = errors.New("no sentinel runs; start one")
 )
 
+// OperationClient submits and reads the operations of a cluster.
+type OperationClient struct {
+	client *Client
+}
+
+// Operations returns the client for operations.
+func (c *Client) Operations() OperationClient { return OperationClient{client: c} }
+
 // Requests is the part of the store that keepers follow: the operations and the pause.
 type Requests struct {
 	Operations cluster.Operations
@@ -34,35 +42,35 @@ type Requests struct {
 }
 
 // Requests reads the operations and the pause linearizably.
-func (c *Client) Requests(ctx context.Context) (Requests, error) {
-	snap, err := c.backend.List(ctx, c.keys.ExtKey(ExtOperations))
+func (o OperationClient) Requests(ctx context.Context) (Requests, error) {
+	snap, err := o.client.backend.List(ctx, o.client.keys.ExtKey(ExtOperations))
 	if err != nil {
 		return Requests{}, err
 	}
-	return c.decodeRequests(snap), nil
+	return o.decodeRequests(snap), nil
 }
 
 // WatchRequests yields the operations and the pause whenever they change, until ctx ends. The second value reports a
 // reset of the watch, after which the revision may be lower than before.
-func (c *Client) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
+func (o OperationClient) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
 	return func(yield func(Requests, bool) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
 		var mirror kv.Mirror
-		for change := range c.backend.Watch(ctx, c.keys.ExtKey(ExtOperations)) {
+		for change := range o.client.backend.Watch(ctx, o.client.keys.ExtKey(ExtOperations)) {
 			mirror.Apply(change)
-			if !yield(c.decodeRequests(mirror.Snapshot()), change.Reset) {
+			if !yield(o.decodeRequests(mirror.Snapshot()), change.Reset) {
 				return
 			}
 		}
 	}
 }
 
-func (c *Client) decodeRequests(snapshot kv.Snapshot) Requests {
+func (o OperationClient) decodeRequests(snapshot kv.Snapshot) Requests {
 	// Without the cluster data, the Records would lack the pause.
-	st := c.Decode(snapshot)
-	pause, _ := decodeJSON[cluster.Pause](st.pair(c.keys.ExtKey(ExtPause)).Value) // an undecodable one is none
+	st := o.client.decode(snapshot)
+	pause, _ := decodeJSON[cluster.Pause](st.pair(o.client.keys.ExtKey(ExtPause)).Value) // an undecodable one is none
 	return Requests{Operations: st.Operations, Pause: pause, Revision: snapshot.Revision}
 }
 
@@ -78,18 +86,18 @@ type Progress struct {
 
 // Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
 // returns nil once done reports true, an error of Submit, or a *WithdrawnError.
-func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+func (o OperationClient) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	// The watch starts first, so that it sees the first phase of a switchover.
-	changes := c.backend.Watch(ctx, c.progressPrefix(op))
-	submission, err := c.submit(ctx, op, cancel)
+	changes := o.client.backend.Watch(ctx, o.progressPrefix(op))
+	submission, err := o.submit(ctx, op, cancel)
 	if err != nil {
 		return err
 	}
 
-	finished := c.follow(changes, op, done)
+	finished := o.follow(changes, op, done)
 	cause := context.Cause(ctx)
 	err = submission.Withdraw()
 	if finished {
@@ -100,11 +108,11 @@ func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Pr
 
 // Observe is Execute for an operation that was submitted earlier, and may have been withdrawn. It returns the cause
 // of ctx if that ends before done reports true.
-func (c *Client) Observe(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+func (o OperationClient) Observe(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	if c.follow(c.backend.Watch(ctx, c.progressPrefix(op)), op, done) {
+	if o.follow(o.client.backend.Watch(ctx, o.progressPrefix(op)), op, done) {
 		return nil
 	}
 	return context.Cause(ctx)
@@ -129,19 +137,19 @@ func (e *WithdrawnError) Error() string {
 func (e *WithdrawnError) Unwrap() error { return e.Cause }
 
 // progressPrefix returns the prefix of the keys that the executors of op write.
-func (c *Client) progressPrefix(op cluster.Operation) string {
+func (o OperationClient) progressPrefix(op cluster.Operation) string {
 	if op.Kind.Traits().Executor == cluster.LeadingSentinel {
-		return c.keys.ExtKey("")
+		return o.client.keys.ExtKey("")
 	}
-	return c.keys.KeeperKey(op.Target.KeeperUID)
+	return o.client.keys.KeeperKey(op.Target.KeeperUID)
 }
 
 // follow calls done after each change, and reports whether it returned true before the watch ended.
-func (c *Client) follow(changes <-chan kv.Change, op cluster.Operation, done func(Progress) bool) bool {
+func (o OperationClient) follow(changes <-chan kv.Change, op cluster.Operation, done func(Progress) bool) bool {
 	var mirror kv.Mirror
 	for change := range changes {
 		mirror.Apply(change)
-		if done(c.Decode(mirror.Snapshot()).progress(op)) {
+		if done(o.client.decode(mirror.Snapshot()).progress(op)) {
 			return true
 		}
 	}
@@ -172,16 +180,16 @@ func (s *Submission) Withdraw() error { return s.withdraw() }
 
 // Submit stores op, and keeps it until ctx ends, the store is unreachable for seconds, or CheckExecutor fails. The
 // caller must call Withdraw in any case. Submit returns the errors of CheckExecutor, and ErrInProgress.
-func (c *Client) Submit(ctx context.Context, op cluster.Operation) (*Submission, error) {
-	return c.submit(ctx, op, func(error) {})
+func (o OperationClient) Submit(ctx context.Context, op cluster.Operation) (*Submission, error) {
+	return o.submit(ctx, op, func(error) {})
 }
 
 // submit is Submit. It calls abandoned with the reason if it stops keeping the operation before ctx ends.
-func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (*Submission, error) {
-	if err := c.CheckExecutor(ctx, op.Kind); err != nil {
+func (o OperationClient) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (*Submission, error) {
+	if err := o.CheckExecutor(ctx, op.Kind); err != nil {
 		return nil, err
 	}
-	lease, err := c.backend.Grant(ctx, operationTTL)
+	lease, err := o.client.backend.Grant(ctx, operationTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -191,9 +199,9 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 		return lease.Revoke(ctx)
 	}
 
-	key := c.keys.OperationKey(op.Kind)
+	key := o.client.keys.OperationKey(op.Kind)
 	put := kv.Op{Key: key, Value: Encode(op), Lease: lease}
-	if _, err := c.backend.Commit(ctx, []kv.Condition{{Key: key}}, []kv.Op{put}); err != nil {
+	if _, err := o.client.backend.Commit(ctx, []kv.Condition{{Key: key}}, []kv.Op{put}); err != nil {
 		_ = revoke() // the write may have succeeded
 		if errors.Is(err, ErrConflict) {
 			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
@@ -205,7 +213,7 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		if err := c.renewOperation(renewCtx, lease, op.Kind); err != nil {
+		if err := o.renewOperation(renewCtx, lease, op.Kind); err != nil {
 			abandoned(err)
 		}
 	}()
@@ -217,7 +225,7 @@ func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned fun
 }
 
 // renewOperation renews the lease until ctx ends. It returns an error if the operation can no longer succeed.
-func (c *Client) renewOperation(ctx context.Context, lease kv.Lease, kind cluster.OperationKind) error {
+func (o OperationClient) renewOperation(ctx context.Context, lease kv.Lease, kind cluster.OperationKind) error {
 	ticker := time.NewTicker(operationTTL / 5)
 	defer ticker.Stop()
 
@@ -235,19 +243,19 @@ func (c *Client) renewOperation(ctx context.Context, lease kv.Lease, kind cluste
 		case errors.Is(err, ErrLeaseLost), time.Since(renewed) > operationTTL:
 			return fmt.Errorf("the store was unreachable: %w", err)
 		}
-		if err := c.CheckExecutor(ctx, kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
+		if err := o.CheckExecutor(ctx, kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
 			return err
 		}
 	}
 }
 
 // CheckExecutor returns the error of CheckLeader if operations of that kind need a leader, and nil otherwise.
-func (c *Client) CheckExecutor(ctx context.Context, kind cluster.OperationKind) error {
+func (o OperationClient) CheckExecutor(ctx context.Context, kind cluster.OperationKind) error {
 	traits := kind.Traits()
 	if !traits.NeedsLeader {
 		return nil
 	}
-	err := c.CheckLeader(ctx)
+	err := o.CheckLeader(ctx)
 	if errors.Is(err, ErrOldLeader) && traits.Alternative != "" {
 		return fmt.Errorf("%w, or use %q", err, traits.Alternative)
 	}
@@ -256,21 +264,21 @@ func (c *Client) CheckExecutor(ctx context.Context, kind cluster.OperationKind) 
 
 // CheckLeader returns ErrOldLeader, with the sentinel's UID, if a sentinel of 0.17 leads, and ErrNoSentinel if no
 // sentinel leads and none is running that could.
-func (c *Client) CheckLeader(ctx context.Context) error {
-	uid, err := c.LeaderUID(ctx)
+func (o OperationClient) CheckLeader(ctx context.Context) error {
+	uid, err := o.client.LeaderUID(ctx)
 	if err != nil {
 		return err
 	}
 	if uid == "" {
 		// A sentinel that shuts down gracefully deletes its info.
-		infos, err := c.backend.List(ctx, c.keys.SentinelKey(""))
+		infos, err := o.client.backend.List(ctx, o.client.keys.SentinelKey(""))
 		if err == nil && len(infos.Pairs) == 0 {
 			return ErrNoSentinel
 		}
 		return err
 	}
 
-	info, err := jsonRecord[*cluster.SentinelInfo](c, c.keys.SentinelKey(uid)).Get(ctx)
+	info, err := jsonRecord[*cluster.SentinelInfo](o.client, o.client.keys.SentinelKey(uid)).Get(ctx)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 					defer cancel()
-					got := c.Execute(ctx, cluster.Operation{ID: "1", Kind: kind}, func(store.Progress) bool { return false })
+					got := c.Operations().Execute(ctx, cluster.Operation{ID: "1", Kind: kind}, func(store.Progress) bool { return false })
 					want := context.DeadlineExceeded
 					if needsLeader[kind] {
 						want = refusal
@@ -50,14 +50,14 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 	put(
 		t,
 		c,
-		c.OperationKey(cluster.OpSwitchover),
+		c.Raw().OperationKey(cluster.OpSwitchover),
 		string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpCrash})),
 	)
-	put(t, c, c.OperationKey(cluster.OpRestart), `{"kind":"restart"}`)
-	put(t, c, c.OperationKey(cluster.OpQuit), `{"id":`)
-	put(t, c, c.OperationKey(cluster.OpReload), string(store.Encode(reload)))
+	put(t, c, c.Raw().OperationKey(cluster.OpRestart), `{"kind":"restart"}`)
+	put(t, c, c.Raw().OperationKey(cluster.OpQuit), `{"id":`)
+	put(t, c, c.Raw().OperationKey(cluster.OpReload), string(store.Encode(reload)))
 
-	got, err := c.Requests(t.Context())
+	got, err := c.Operations().Requests(t.Context())
 	if want := (cluster.Operations{cluster.OpReload: reload}); err != nil || !reflect.DeepEqual(got.Operations, want) {
 		t.Errorf("got %v, %v; want %v", got.Operations, err, want)
 	}
@@ -65,8 +65,8 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 
 func leadAs017(t *testing.T, c *store.Client) {
 	t.Helper()
-	if _, err := c.Campaign(t.Context(), c.ElectionKey(), "old", time.Minute); err != nil {
+	if _, err := c.Raw().Campaign(t.Context(), c.Raw().ElectionKey(), "old", time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	put(t, c, c.SentinelKey("old"), string(store.Encode(cluster.SentinelInfo{UID: "old"})))
+	put(t, c, c.Raw().SentinelKey("old"), string(store.Encode(cluster.SentinelInfo{UID: "old"})))
 }

@@ -73,7 +73,7 @@ func decodeRecords(clusterUID string, values map[string]string) cluster.Records 
 	for _, name := range cluster.SortedKeys(values) {
 		pairs = append(pairs, kv.Pair{Key: c.keys.ExtKey(name), Value: []byte(values[name])})
 	}
-	return c.Decode(kv.Snapshot{Pairs: pairs}).Records
+	return c.Raw().Decode(kv.Snapshot{Pairs: pairs}).Records
 }
 
 // A field without a definition would silently never be stored.

@@ -32,8 +32,6 @@ type State struct {
 	// Undecodable has the errors of the infos that were left out, by key.
 	Undecodable map[string]error
 
-	Ext map[string]kv.Pair // Deprecated: use Records.
-
 	keys  layout
 	pairs []kv.Pair
 }
@@ -44,17 +42,16 @@ func (c *Client) State(ctx context.Context) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", c.keys.Base(), err)
 	}
-	return c.Decode(snapshot), nil
+	return c.decode(snapshot), nil
 }
 
-// Decode returns the State of a snapshot of the cluster's keys.
-func (c *Client) Decode(snapshot kv.Snapshot) *State {
+// decode returns the State of a snapshot of the cluster's keys.
+func (c *Client) decode(snapshot kv.Snapshot) *State {
 	st := &State{
 		View:        cluster.View{Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
 		Sentinels:   map[string]cluster.SentinelInfo{},
 		Revision:    snapshot.Revision,
 		Undecodable: map[string]error{},
-		Ext:         map[string]kv.Pair{},
 		keys:        c.keys,
 		pairs:       snapshot.Pairs,
 	}
@@ -87,7 +84,6 @@ func (c *Client) Decode(snapshot kv.Snapshot) *State {
 		case strings.HasPrefix(name, electionName+"/"):
 			st.Strays = append(st.Strays, pair.Key)
 		case strings.HasPrefix(name, extDir):
-			st.Ext[strings.TrimPrefix(name, extDir)] = pair
 			if def, id := lookup(strings.TrimPrefix(name, extDir)); def.field != nil {
 				def.field.decode(&st.Records, id, pair.Value, clusterUID(st.Data))
 			}

@@ -47,7 +47,7 @@ func (c *Client) compareAndSwap(ctx context.Context, build func(*State) (transac
 		if len(tx.history) > 0 {
 			tx.ops = append(tx.ops, c.keys.put(ExtHistory, st.History().With(tx.history...)))
 		}
-		if _, err := c.PutClusterData(ctx, tx.data, st.DataRevision, nil, tx.ops...); !errors.Is(err, ErrConflict) {
+		if _, err := commitData(ctx, c, tx.data, st.DataRevision, tx.ops); !errors.Is(err, ErrConflict) {
 			return err
 		}
 	}
@@ -228,10 +228,15 @@ func (tx *transaction) add(op kv.Op, entry cluster.HistoryEntry) {
 	tx.history = append(tx.history, entry)
 }
 
-// PutClusterData writes the cluster data if it still has revision (0: does not exist) and the other conditions hold,
-// together with ops. It returns the new revision, or ErrConflict.
-func (c *Client) PutClusterData(
-	ctx context.Context, cd *cluster.ClusterData, revision int64, conds []kv.Condition, ops ...kv.Op,
+// PutClusterData writes the cluster data and nothing else, if it has the given revision; 0 means that it must not exist.
+// It returns the new revision, or ErrConflict.
+func (c *Client) PutClusterData(ctx context.Context, cd *cluster.ClusterData, revision int64) (int64, error) {
+	return commitData(ctx, c, cd, revision, nil)
+}
+
+// commitData is PutClusterData with further writes and conditions in the same transaction.
+func commitData(
+	ctx context.Context, c *Client, cd *cluster.ClusterData, revision int64, ops []kv.Op, conds ...kv.Condition,
 ) (int64, error) {
 	conds = append([]kv.Condition{c.keys.dataUnchanged(revision)}, conds...)
 	ops = append([]kv.Op{{Key: c.keys.ClusterDataKey(), Value: Encode(cd)}}, ops...)

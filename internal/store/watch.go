@@ -58,7 +58,7 @@ func (w *Watcher) State() *State {
 	if !w.mirror.Synced() {
 		return nil
 	}
-	return w.client.Decode(w.mirror.Snapshot())
+	return w.client.decode(w.mirror.Snapshot())
 }
 
 // Data returns the cluster data of the copy, or nil if it is absent or unusable. It is cheaper than State.
@@ -84,7 +84,7 @@ func (c *Client) WatchKeepers(ctx context.Context) iter.Seq[map[string]cluster.K
 		var mirror kv.Mirror
 		for change := range changes {
 			mirror.Apply(change)
-			if !yield(c.Decode(mirror.Snapshot()).Keepers) {
+			if !yield(c.decode(mirror.Snapshot()).Keepers) {
 				return
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // Patch updates the spec with stolonctl.
@@ -286,7 +287,7 @@ func (c *Cluster) Leader() *Sentinel {
 	Await(c.t, 20*time.Second, "one of the sentinels leads", func() (string, bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		uid, err := c.Store.Leader(ctx, c.Store.ElectionKey())
+		uid, err := c.Store.Raw().Leader(ctx, c.Store.Raw().ElectionKey())
 		for _, s := range c.Sentinels {
 			if err == nil && uid != "" && s.UID() == uid {
 				leader = s
@@ -301,9 +302,9 @@ func (c *Cluster) Leader() *Sentinel {
 // it resigns. No other sentinel may run.
 func (c *Cluster) LeadAs017(uid string) (resign func()) {
 	c.t.Helper()
-	candidacy, err := c.Store.Campaign(c.t.Context(), c.Store.ElectionKey(), uid, time.Minute)
+	candidacy, err := c.Store.Raw().Campaign(c.t.Context(), c.Store.Raw().ElectionKey(), uid, time.Minute)
 	if err == nil {
-		_, err = c.Store.Commit(c.t.Context(), nil, []store.Op{{Key: c.Store.SentinelKey(uid), Value: store.Encode(cluster.SentinelInfo{UID: uid})}})
+		_, err = c.Store.Raw().Commit(c.t.Context(), nil, []kv.Op{{Key: c.Store.Raw().SentinelKey(uid), Value: store.Encode(cluster.SentinelInfo{UID: uid})}})
 	}
 	if err != nil {
 		c.t.Fatal(err)

@@ -185,7 +185,7 @@ func (c *Cluster) Sibling(name string) *Cluster {
 	}
 	other := newOn(c.t, c.Members, &TLS{})
 	other.Name = name
-	other.Store = store.NewClient(other.Store.Backend, "stolon/cluster", name)
+	other.Store = store.NewClient(other.Store.Raw().Backend, "stolon/cluster", name)
 	return other
 }
 

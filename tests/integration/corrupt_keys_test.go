@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster/clustertest"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -58,7 +58,7 @@ func identities(c *harness.Cluster) string {
 // if the key was written meanwhile.
 func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 	t.Helper()
-	snap, err := c.Store.List(t.Context(), c.Store.Base())
+	snap, err := c.Store.Raw().List(t.Context(), c.Store.Raw().Base())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,12 +69,12 @@ func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 		return false
 	}
 	snap.Pairs[i].Value = m.JSON
-	st := c.Store.Decode(snap)
-	dataBroken := was.Key == c.Store.ClusterDataKey() && (st.DataErr != nil || st.Data.Validate() != nil)
+	st := c.Store.Raw().Decode(snap)
+	dataBroken := was.Key == c.Store.Raw().ClusterDataKey() && (st.DataErr != nil || st.Data.Validate() != nil)
 	if !dataBroken && st.Undecodable[was.Key] == nil {
 		return false
 	}
-	revision, err := c.Store.Commit(t.Context(), []store.Condition{{Key: was.Key, Revision: was.Revision}}, []store.Op{{Key: was.Key, Value: m.JSON}})
+	revision, err := c.Store.Raw().Commit(t.Context(), []kv.Condition{{Key: was.Key, Revision: was.Revision}}, []kv.Op{{Key: was.Key, Value: m.JSON}})
 	if err != nil {
 		return false
 	}
@@ -82,7 +82,7 @@ func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 		time.Sleep(5 * time.Millisecond)
 	}
 	// A process may have written its own info again.
-	_, err = c.Store.Commit(t.Context(), []store.Condition{{Key: was.Key, Revision: revision}}, []store.Op{{Key: was.Key, Value: was.Value}})
+	_, err = c.Store.Raw().Commit(t.Context(), []kv.Condition{{Key: was.Key, Revision: revision}}, []kv.Op{{Key: was.Key, Value: was.Value}})
 	if err != nil && dataBroken {
 		t.Fatalf("%s: cluster data that can't be used was written over: %v", m.Path, err)
 	}

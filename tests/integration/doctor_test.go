@@ -12,12 +12,13 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
 
-func examine(t *testing.T, b store.Backend) []store.Member {
+func examine(t *testing.T, b kv.Backend) []store.Member {
 	t.Helper()
 	members, err := store.NewClient(b, "", "").Members(short(t))
 	if err != nil {

@@ -100,7 +100,7 @@ func TestIdleClusterIsQuiet(t *testing.T) {
 				wantQuietPostgres(t, k, marks[k.Process])
 			}
 			for key, n := range writes {
-				name := strings.TrimPrefix(key, c.Store.Base())
+				name := strings.TrimPrefix(key, c.Store.Raw().Base())
 				kind, _, _ := strings.Cut(name, "/")
 				most, ok := map[string]int{
 					"keepers":   int(rest/(2*time.Second)) + 2,
@@ -150,7 +150,7 @@ func watchWrites(c *harness.Cluster, d time.Duration) map[string]int {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	writes := map[string]int{}
-	for ch := range c.Store.Watch(ctx, c.Store.Base()) {
+	for ch := range c.Store.Raw().Watch(ctx, c.Store.Raw().Base()) {
 		if ch.Reset {
 			continue
 		}

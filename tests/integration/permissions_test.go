@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/open"
 	"stolon/tests/harness"
@@ -38,7 +39,7 @@ func (c credentials) flags(user string) []string {
 	return []string{"--store-username=" + conf.Username, "--store-password-file=" + conf.Password.File}
 }
 
-func (c credentials) open(t *testing.T, server *servers.Store, user string) store.Backend {
+func (c credentials) open(t *testing.T, server *servers.Store, user string) kv.Backend {
 	t.Helper()
 	conf := c[user]
 	conf.Backend = server.Backend
@@ -207,7 +208,7 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 		}
 	}
 	for _, prefix := range []string{"ext/withdrawn/", "ext/timelines/", "ext/decisions"} {
-		if snap, err := c.Store.List(t.Context(), testBase+prefix); err != nil || len(snap.Pairs) == 0 {
+		if snap, err := c.Store.Raw().List(t.Context(), testBase+prefix); err != nil || len(snap.Pairs) == 0 {
 			t.Errorf("no key %s was written: %v", prefix, err)
 		}
 	}
@@ -216,8 +217,8 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 // wantAbsenceConflicts sends the write of a restarted keeper that has not read the cluster data yet.
 func wantAbsenceConflicts(t *testing.T, server *servers.Store, users credentials) {
 	_, err := users.open(t, server, "stolon-keeper").Commit(t.Context(),
-		[]store.Condition{{Key: testBase + "clusterdata"}},
-		[]store.Op{{Key: testBase + "keepers/info/other", Value: []byte("{}")}})
+		[]kv.Condition{{Key: testBase + "clusterdata"}},
+		[]kv.Op{{Key: testBase + "keepers/info/other", Value: []byte("{}")}})
 	if !errors.Is(err, store.ErrConflict) {
 		t.Errorf("a write on condition that the cluster data is absent: error %v, want %v", err, store.ErrConflict)
 	}
@@ -242,8 +243,8 @@ func wantWritesDenied(t *testing.T, server *servers.Store, users credentials) {
 			paths = append(paths, testBase+key)
 		}
 		for _, path := range paths {
-			for _, op := range []store.Op{{Key: path, Value: []byte("{}")}, {Key: path, Delete: true}} {
-				if _, err := b.Commit(t.Context(), nil, []store.Op{op}); err == nil || !isDenial(err.Error()) {
+			for _, op := range []kv.Op{{Key: path, Value: []byte("{}")}, {Key: path, Delete: true}} {
+				if _, err := b.Commit(t.Context(), nil, []kv.Op{op}); err == nil || !isDenial(err.Error()) {
 					t.Errorf("%s writes %s (delete: %t): error %v, want a denial", user, path, op.Delete, err)
 				}
 			}

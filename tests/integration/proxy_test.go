@@ -15,6 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -94,7 +95,7 @@ func putData(t *testing.T, c *harness.Cluster, cd *cluster.ClusterData) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	if _, err := c.Store.Commit(ctx, nil, []store.Op{{Key: c.Store.ClusterDataKey(), Value: value}}); err != nil {
+	if _, err := c.Store.Raw().Commit(ctx, nil, []kv.Op{{Key: c.Store.Raw().ClusterDataKey(), Value: value}}); err != nil {
 		t.Fatal(err)
 	}
 }

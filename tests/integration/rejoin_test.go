@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -86,8 +86,8 @@ func TestStandbysFollowDespiteHungPromotion(t *testing.T) {
 	old, standbys := c.Roles()
 	next, other := standbys[0], standbys[1]
 	old.SQL().Query("create table rows (n int)")
-	key := c.Store.ExtKey("timelines/" + c.Data().Cluster.UID + "/2")
-	if _, err := c.Store.Commit(t.Context(), nil, []store.Op{{Key: key, Value: []byte(`{"hung":""}`)}}); err != nil {
+	key := c.Store.Raw().ExtKey("timelines/" + c.Data().Cluster.UID + "/2")
+	if _, err := c.Store.Raw().Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(`{"hung":""}`)}}); err != nil {
 		t.Fatal(err)
 	}
 	mark := other.Mark()

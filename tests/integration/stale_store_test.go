@@ -13,6 +13,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -218,14 +219,16 @@ func wipe(t *testing.T, c *harness.Cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ops := []store.Op{{Key: c.Store.ClusterDataKey(), Delete: true}}
+	ops := []kv.Op{{Key: c.Store.Raw().ClusterDataKey(), Delete: true}}
 	for uid := range st.Keepers {
-		ops = append(ops, store.Op{Key: c.Store.KeeperKey(uid), Delete: true})
+		ops = append(ops, kv.Op{Key: c.Store.Raw().KeeperKey(uid), Delete: true})
 	}
-	for name := range st.Ext {
-		ops = append(ops, store.Op{Key: c.Store.ExtKey(name), Delete: true})
+	for name := range c.Store.Dump(ctx, st) {
+		if record, ok := strings.CutPrefix(name, "ext/"); ok && record != store.ExtDecisions {
+			ops = append(ops, kv.Op{Key: c.Store.Raw().ExtKey(record), Delete: true})
+		}
 	}
-	if _, err := c.Store.Commit(ctx, nil, ops); err != nil {
+	if _, err := c.Store.Raw().Commit(ctx, nil, ops); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
@@ -91,7 +92,7 @@ func writeSecret(t *testing.T, file, password string) {
 }
 
 // asUser opens the store as our user.
-func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration) store.Backend {
+func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration) kv.Backend {
 	t.Helper()
 	b, err := open.Backend(open.Config{
 		Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout, Username: etcdUser, Password: connconfig.Password{File: passwordFile},
@@ -109,7 +110,7 @@ func TestEtcdConformanceAsAUser(t *testing.T) {
 			members := servers.StartEtcdCluster(t, n)
 			enableAuth(t, members[0].Endpoint, t.Name())
 			file := secretFile(t, etcdPassword)
-			kvtest.Run(t, func(t *testing.T) store.Backend {
+			kvtest.Run(t, func(t *testing.T) kv.Backend {
 				return within{asUser(t, servers.Endpoints(members), file, 10*time.Second), t.Name() + ": "}
 			})
 		})
@@ -135,7 +136,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	defer c.Close()
 	admitUsersBy(t, c, t.Name())
 	as := open.Config{Backend: "etcdv3", Endpoints: e.Endpoint, Timeout: 10 * time.Second, CAFile: ca.File, CertFile: cert, KeyFile: key}
-	kvtest.Run(t, func(t *testing.T) store.Backend {
+	kvtest.Run(t, func(t *testing.T) kv.Backend {
 		b, err := open.Backend(as)
 		if err != nil {
 			t.Fatal(err)
@@ -194,7 +195,7 @@ func TestEtcdTokensExpire(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var m store.Mirror
+			var m kv.Mirror
 			w := b.Watch(t.Context(), "p/k/")
 			mustPut(t, b, "p/k/a", "1")
 			awaitKey(t, w, &m, "p/k/a", "1")
@@ -209,7 +210,7 @@ func TestEtcdTokensExpire(t *testing.T) {
 					func() error { return lease.Renew(t.Context()) },
 					func() error { _, err := b.List(t.Context(), "p/k/"); return err },
 					func() error {
-						_, err := b.Commit(t.Context(), []store.Condition{cand.Leading()}, []store.Op{{Key: "p/k/a", Value: fmt.Append(nil, "later ", i), Lease: lease}})
+						_, err := b.Commit(t.Context(), []kv.Condition{cand.Leading()}, []kv.Op{{Key: "p/k/a", Value: fmt.Append(nil, "later ", i), Lease: lease}})
 						return err
 					},
 				}

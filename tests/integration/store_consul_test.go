@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
 	"stolon/tests/certs"
@@ -25,7 +26,7 @@ import (
 // shortSessions lowers Consul's minimum session TTL from 10 s. A session expires after twice its TTL.
 var shortSessions = map[string]any{"session_ttl_min": "1s"}
 
-func openConsul(t *testing.T, conf open.Config) store.Backend {
+func openConsul(t *testing.T, conf open.Config) kv.Backend {
 	t.Helper()
 	conf.Backend, conf.Timeout = "consul", 10*time.Second
 	b, err := open.Backend(conf)
@@ -38,7 +39,7 @@ func openConsul(t *testing.T, conf open.Config) store.Backend {
 func TestConsulConformance(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, shortSessions)
-	kvtest.Run(t, func(t *testing.T) store.Backend {
+	kvtest.Run(t, func(t *testing.T) kv.Backend {
 		return within{openConsul(t, open.Config{Endpoints: consul.Endpoint}), t.Name() + ": "}
 	})
 }
@@ -60,7 +61,7 @@ func rawConsul(t *testing.T, consul *servers.Store, token string) *api.Client {
 }
 
 // closing closes the backend with the test.
-func closing(t *testing.T, b store.Backend) store.Backend {
+func closing(t *testing.T, b kv.Backend) kv.Backend {
 	t.Helper()
 	t.Cleanup(func() {
 		if err := b.Close(); err != nil {
@@ -158,9 +159,9 @@ func TestConsulKeysOf017(t *testing.T) {
 	}
 	holds := func(want string) {
 		t.Helper()
-		kv, err := b.Get(t.Context(), "c/keepers/info/k")
-		if err != nil || kv == nil || string(kv.Value) != want {
-			t.Fatalf("the key is %v, %v, want %s", kv, err, want)
+		pair, err := b.Get(t.Context(), "c/keepers/info/k")
+		if err != nil || pair == nil || string(pair.Value) != want {
+			t.Fatalf("the key is %v, %v, want %s", pair, err, want)
 		}
 	}
 	write017("old")
@@ -169,7 +170,7 @@ func TestConsulKeysOf017(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Commit(t.Context(), nil, []store.Op{{Key: "c/keepers/info/k", Value: []byte("new"), Lease: l}}); err != nil {
+	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "c/keepers/info/k", Value: []byte("new"), Lease: l}}); err != nil {
 		t.Fatal(err)
 	}
 	holds("new")
@@ -181,8 +182,8 @@ func TestConsulKeysOf017(t *testing.T) {
 	if err := l.Revoke(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if kv, err := b.Get(t.Context(), "c/keepers/info/k"); kv != nil || err != nil {
-		t.Errorf("after the end of our lease the key is %v, %v; want it gone", kv, err)
+	if pair, err := b.Get(t.Context(), "c/keepers/info/k"); pair != nil || err != nil {
+		t.Errorf("after the end of our lease the key is %v, %v; want it gone", pair, err)
 	}
 	// A compare-and-swap by 0.17 of what we wrote, and the other way round.
 	rev := mustPut(t, b, "c/clusterdata", "ours")
@@ -190,7 +191,7 @@ func TestConsulKeysOf017(t *testing.T) {
 	if ok, _, err := raw.KV().CAS(pair, nil); !ok || err != nil {
 		t.Errorf("0.17's compare-and-swap of our revision = %t, %v", ok, err)
 	}
-	if _, err := b.Commit(t.Context(), []store.Condition{{Key: "c/clusterdata", Revision: rev}}, []store.Op{{Key: "c/clusterdata", Value: []byte("lost")}}); !errors.Is(err, store.ErrConflict) {
+	if _, err := b.Commit(t.Context(), []kv.Condition{{Key: "c/clusterdata", Revision: rev}}, []kv.Op{{Key: "c/clusterdata", Value: []byte("lost")}}); !errors.Is(err, store.ErrConflict) {
 		t.Errorf("Commit over what 0.17 wrote = %v, want a conflict", err)
 	}
 }
@@ -200,7 +201,7 @@ func TestConsulWatchSurvives(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, nil)
 	b := closing(t, openConsul(t, open.Config{Endpoints: consul.Endpoint}))
-	var m store.Mirror
+	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
 	awaitKey(t, w, &m, "p/a", "1")
@@ -217,10 +218,10 @@ func TestConsulWatchSurvives(t *testing.T) {
 }
 
 // putSoon retries a put until the store accepts it.
-func putSoon(t *testing.T, b store.Backend, key, value string) {
+func putSoon(t *testing.T, b kv.Backend, key, value string) {
 	t.Helper()
 	harness.Await(t, waitTimeout, "the store takes a write", func() (string, bool) {
-		_, err := b.Commit(t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}})
+		_, err := b.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}})
 		return fmt.Sprint(err), err == nil
 	})
 }
@@ -229,7 +230,7 @@ func TestConsulNoCallHangs(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, nil)
 	nobody := fmt.Sprintf("http://127.0.0.1:%d", servers.Port(t))
-	backend := func(endpoint string) store.Backend {
+	backend := func(endpoint string) kv.Backend {
 		b, err := open.Backend(open.Config{Backend: "consul", Endpoints: endpoint, Timeout: time.Second})
 		if err != nil {
 			t.Fatal(err)
@@ -273,7 +274,7 @@ func TestConsulWithACLToken(t *testing.T) {
 		conf.Endpoints = consul.Endpoint
 		b := closing(t, openConsul(t, conf))
 		start := time.Now()
-		_, err := b.Commit(t.Context(), nil, []store.Op{{Key: "k", Value: []byte("v")}})
+		_, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "k", Value: []byte("v")}})
 		if err == nil || !strings.Contains(err.Error(), "--store-token-file") || strings.Contains(err.Error(), "dead0000-") {
 			t.Errorf("%s: a write = %v, want an error that names --store-token-file and no token", name, err)
 		}
@@ -303,20 +304,20 @@ func TestConsulWithACLToken(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Grant = %v", err)
 	}
-	if _, err := b.Commit(t.Context(), nil, []store.Op{{Key: "stolon/cluster/c/k", Value: []byte("v"), Lease: l}}); err != nil {
+	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("v"), Lease: l}}); err != nil {
 		t.Errorf("Commit = %v", err)
 	}
 	leader, err := b.Campaign(t.Context(), "stolon/cluster/c/sentinel-leader", "uid", 10*time.Second)
 	if err != nil {
 		t.Fatalf("Campaign = %v", err)
 	}
-	if _, err := b.Commit(t.Context(), []store.Condition{leader.Leading()}, []store.Op{{Key: "stolon/cluster/c/k", Value: []byte("2")}}); err != nil {
+	if _, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, []kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("2")}}); err != nil {
 		t.Errorf("a leader's Commit = %v", err)
 	}
 	if snap, err := b.List(t.Context(), "stolon/cluster/c/"); err != nil || len(snap.Pairs) != 2 {
 		t.Errorf("List = %v, %v, want the key and the lead", snap, err)
 	}
-	if _, err := b.Commit(t.Context(), nil, []store.Op{{Key: "other", Value: []byte("v")}}); err == nil {
+	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "other", Value: []byte("v")}}); err == nil {
 		t.Error("the token may write elsewhere: the test's policy is not in force")
 	}
 }

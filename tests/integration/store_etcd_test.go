@@ -17,12 +17,13 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
 	"stolon/tests/servers"
 )
 
-func openStore(t *testing.T, endpoints string, timeout time.Duration) store.Backend {
+func openStore(t *testing.T, endpoints string, timeout time.Duration) kv.Backend {
 	t.Helper()
 	b, err := open.Backend(open.Config{Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout})
 	if err != nil {
@@ -32,7 +33,7 @@ func openStore(t *testing.T, endpoints string, timeout time.Duration) store.Back
 }
 
 // openOwn is openStore with a Close at the end of the test.
-func openOwn(t *testing.T, endpoints string, timeout time.Duration) store.Backend {
+func openOwn(t *testing.T, endpoints string, timeout time.Duration) kv.Backend {
 	t.Helper()
 	b := openStore(t, endpoints, timeout)
 	t.Cleanup(func() {
@@ -57,33 +58,33 @@ func rawEtcd(t *testing.T, endpoint string) *clientv3.Client {
 // within places every key of a backend below a prefix of its own, so that the
 // tests of the suite share a server.
 type within struct {
-	store.Backend
+	kv.Backend
 	prefix string
 }
 
-func (w within) Get(ctx context.Context, key string) (*store.KV, error) {
-	kv, err := w.Backend.Get(ctx, w.prefix+key)
-	if kv != nil {
-		kv.Key = strings.TrimPrefix(kv.Key, w.prefix)
+func (w within) Get(ctx context.Context, key string) (*kv.Pair, error) {
+	pair, err := w.Backend.Get(ctx, w.prefix+key)
+	if pair != nil {
+		pair.Key = strings.TrimPrefix(pair.Key, w.prefix)
 	}
-	return kv, err
+	return pair, err
 }
 
-func (w within) List(ctx context.Context, prefix string) (store.Snapshot, error) {
+func (w within) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
 	snap, err := w.Backend.List(ctx, w.prefix+prefix)
 	w.strip(snap.Pairs)
 	return snap, err
 }
 
-func (w within) Commit(ctx context.Context, conds []store.Condition, ops []store.Op) (int64, error) {
-	var cs []store.Condition
+func (w within) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+	var cs []kv.Condition
 	for _, c := range conds {
 		if !strings.HasPrefix(c.Key, w.prefix) { // that of a candidacy has it
 			c.Key = w.prefix + c.Key
 		}
 		cs = append(cs, c)
 	}
-	var os []store.Op
+	var os []kv.Op
 	for _, o := range ops {
 		o.Key = w.prefix + o.Key
 		os = append(os, o)
@@ -91,8 +92,8 @@ func (w within) Commit(ctx context.Context, conds []store.Condition, ops []store
 	return w.Backend.Commit(ctx, cs, os)
 }
 
-func (w within) Watch(ctx context.Context, prefix string) <-chan store.Change {
-	out := make(chan store.Change, 1)
+func (w within) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+	out := make(chan kv.Change, 1)
 	in := w.Backend.Watch(ctx, w.prefix+prefix)
 	go func() {
 		defer close(out)
@@ -101,13 +102,13 @@ func (w within) Watch(ctx context.Context, prefix string) <-chan store.Change {
 			for i := range ch.Deletes {
 				ch.Deletes[i] = strings.TrimPrefix(ch.Deletes[i], w.prefix)
 			}
-			store.SendMerged(out, ch)
+			kv.SendMerged(out, ch)
 		}
 	}()
 	return out
 }
 
-func (w within) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (store.Candidacy, error) {
+func (w within) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
 	return w.Backend.Campaign(ctx, w.prefix+prefix, uid, ttl)
 }
 
@@ -119,7 +120,7 @@ func (w within) Leader(ctx context.Context, prefix string) (string, error) {
 	return w.Backend.Leader(ctx, w.prefix+prefix)
 }
 
-func (w within) strip(kvs []store.KV) {
+func (w within) strip(kvs []kv.Pair) {
 	for i := range kvs {
 		kvs[i].Key = strings.TrimPrefix(kvs[i].Key, w.prefix)
 	}
@@ -130,16 +131,16 @@ func TestEtcdConformance(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
 			endpoints := servers.Endpoints(servers.StartEtcdCluster(t, n))
-			kvtest.Run(t, func(t *testing.T) store.Backend {
+			kvtest.Run(t, func(t *testing.T) kv.Backend {
 				return within{openStore(t, endpoints, 10*time.Second), t.Name() + ": "}
 			})
 		})
 	}
 }
 
-func mustPut(t *testing.T, b store.Backend, key, value string) int64 {
+func mustPut(t *testing.T, b kv.Backend, key, value string) int64 {
 	t.Helper()
-	rev, err := b.Commit(t.Context(), nil, []store.Op{{Key: key, Value: []byte(value)}})
+	rev, err := b.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,12 +148,12 @@ func mustPut(t *testing.T, b store.Backend, key, value string) int64 {
 }
 
 // awaitKey applies changes until key has value.
-func awaitKey(t *testing.T, w <-chan store.Change, m *store.Mirror, key, value string) (resets int) {
+func awaitKey(t *testing.T, w <-chan kv.Change, m *kv.Mirror, key, value string) (resets int) {
 	t.Helper()
 	deadline := time.After(30 * time.Second)
 	for {
-		for _, kv := range m.Snapshot().Pairs {
-			if kv.Key == key && string(kv.Value) == value {
+		for _, pair := range m.Snapshot().Pairs {
+			if pair.Key == key && string(pair.Value) == value {
 				return resets
 			}
 		}
@@ -172,7 +173,7 @@ func TestEtcdWatchSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
 	b := openOwn(t, e.Endpoint, 5*time.Second)
-	var m store.Mirror
+	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
 	awaitKey(t, w, &m, "p/a", "1")
@@ -191,7 +192,7 @@ func TestEtcdWatchSurvivesCompaction(t *testing.T) {
 	t.Parallel()
 	e := servers.StartEtcd(t)
 	b, raw := openOwn(t, e.Endpoint, 5*time.Second), rawEtcd(t, e.Endpoint)
-	var m store.Mirror
+	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
 	mustPut(t, b, "p/gone", "1")
@@ -236,9 +237,9 @@ func TestEtcdFrozenMemberCostsOneAttemptWithAuth(t *testing.T) {
 	frozenMemberCostsOneAttempt(t, members, closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)))
 }
 
-func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b store.Backend) {
+func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b kv.Backend) {
 	t.Helper()
-	var m store.Mirror
+	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	rev := mustPut(t, b, "p/a", "1")
 	l, err := b.Grant(t.Context(), 5*time.Second)
@@ -264,7 +265,7 @@ func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b store
 	if d := time.Since(start); d > 6*time.Second {
 		t.Errorf("20 reads took %s: the frozen member is still asked", d)
 	}
-	if _, err := b.Commit(t.Context(), []store.Condition{{Key: "p/a", Revision: rev}}, []store.Op{{Key: "p/a", Value: []byte("2")}}); err != nil {
+	if _, err := b.Commit(t.Context(), []kv.Condition{{Key: "p/a", Revision: rev}}, []kv.Op{{Key: "p/a", Value: []byte("2")}}); err != nil {
 		t.Errorf("Commit = %v", err)
 	}
 	awaitKey(t, w, &m, "p/a", "2")
@@ -279,19 +280,19 @@ func TestEtcdWriteToFrozenMemberIsAppliedOnce(t *testing.T) {
 	b := openOwn(t, servers.Endpoints(members), 6*time.Second)
 	rev := mustPut(t, b, "p/a", "1")
 	members[0].Freeze()
-	next, err := b.Commit(t.Context(), []store.Condition{{Key: "p/a", Revision: rev}}, []store.Op{{Key: "p/a", Value: []byte("2")}})
+	next, err := b.Commit(t.Context(), []kv.Condition{{Key: "p/a", Revision: rev}}, []kv.Op{{Key: "p/a", Value: []byte("2")}})
 	if err != nil {
 		t.Fatalf("Commit = %v", err)
 	}
 	members[0].Resume()
 	// Requests that are still queued in the frozen member's socket must have no effect.
 	for deadline := time.Now().Add(3 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		kv, err := b.Get(t.Context(), "p/a")
+		pair, err := b.Get(t.Context(), "p/a")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if kv.Revision != next {
-			t.Fatalf("p/a was written again at %d, after %d", kv.Revision, next)
+		if pair.Revision != next {
+			t.Fatalf("p/a was written again at %d, after %d", pair.Revision, next)
 		}
 	}
 }
@@ -305,16 +306,16 @@ func TestEtcdLostResponseIsNoConflict(t *testing.T) {
 
 // lostResponseIsNoConflict drops the response to a write, so that the retry finds its own result.
 // Reporting that as a conflict would imply that nothing was written.
-func lostResponseIsNoConflict(t *testing.T, relay *servers.Relay, b store.Backend) {
+func lostResponseIsNoConflict(t *testing.T, relay *servers.Relay, b kv.Backend) {
 	t.Helper()
 	rev := mustPut(t, b, "p/a", "1")
 	relay.DropResponses()
-	_, err := b.Commit(t.Context(), []store.Condition{{Key: "p/a", Revision: rev}}, []store.Op{{Key: "p/a", Value: []byte("2")}})
+	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "p/a", Revision: rev}}, []kv.Op{{Key: "p/a", Value: []byte("2")}})
 	if !errors.Is(err, store.ErrOutcomeUnknown) || errors.Is(err, store.ErrConflict) {
 		t.Errorf("Commit = %v, want %v", err, store.ErrOutcomeUnknown)
 	}
-	if kv, err := b.Get(t.Context(), "p/a"); err != nil || string(kv.Value) != "2" {
-		t.Errorf("p/a is %v, %v, want it written", kv, err)
+	if pair, err := b.Get(t.Context(), "p/a"); err != nil || string(pair.Value) != "2" {
+		t.Errorf("p/a is %v, %v, want it written", pair, err)
 	}
 }
 
@@ -341,9 +342,9 @@ func TestEtcdNoCallHangs(t *testing.T) {
 
 // unanswered is a backend with a timeout of 1 s whose store doesn't respond.
 type unanswered struct {
-	b     store.Backend
-	lease store.Lease // nil, or one to renew and revoke
-	names string      // what the error must name
+	b     kv.Backend
+	lease kv.Lease // nil, or one to renew and revoke
+	names string   // what the error must name
 	why   string
 }
 
@@ -355,7 +356,7 @@ func noCallHangs(t *testing.T, backends map[string]unanswered) {
 		calls := map[string]func() error{
 			"Get":      func() error { _, err := tt.b.Get(t.Context(), "k"); return err },
 			"List":     func() error { _, err := tt.b.List(t.Context(), "k"); return err },
-			"Commit":   func() error { _, err := tt.b.Commit(t.Context(), nil, []store.Op{{Key: "k"}}); return err },
+			"Commit":   func() error { _, err := tt.b.Commit(t.Context(), nil, []kv.Op{{Key: "k"}}); return err },
 			"Grant":    func() error { _, err := tt.b.Grant(t.Context(), time.Minute); return err },
 			"Leader":   func() error { _, err := tt.b.Leader(t.Context(), "e"); return err },
 			"Campaign": func() error { _, err := tt.b.Campaign(t.Context(), "e", "uid", time.Minute); return err },
@@ -386,7 +387,7 @@ func noCallHangs(t *testing.T, backends map[string]unanswered) {
 	wg.Wait()
 }
 
-func eventuallyGet(t *testing.T, b store.Backend) {
+func eventuallyGet(t *testing.T, b kv.Backend) {
 	t.Helper()
 	var err error
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {

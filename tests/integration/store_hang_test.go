@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -127,7 +127,7 @@ func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	closing(t, b)
-	var m store.Mirror
+	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
 	awaitKey(t, w, &m, "p/a", "1")

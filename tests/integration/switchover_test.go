@@ -10,6 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -98,23 +99,23 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	// A request that was submitted without a leader expires with its stolonctl.
 	c.Sentinels[0].Stop()
 	refuse("no sentinel runs")
-	starting := store.Op{Key: c.Store.SentinelKey("starting"), Value: store.Encode(cluster.SentinelInfo{UID: "starting", InfoUID: "1"})}
-	if _, err := c.Store.Commit(t.Context(), nil, []store.Op{starting}); err != nil {
+	starting := kv.Op{Key: c.Store.Raw().SentinelKey("starting"), Value: store.Encode(cluster.SentinelInfo{UID: "starting", InfoUID: "1"})}
+	if _, err := c.Store.Raw().Commit(t.Context(), nil, []kv.Op{starting}); err != nil {
 		t.Fatal(err)
 	}
 	for _, end := range []func(*harness.Process){(*harness.Process).Stop, (*harness.Process).Kill} {
 		ctl := c.StartCtl("switchover", "--yes")
 		asked := func(yes bool) func() (string, bool) {
 			return func() (string, bool) {
-				kv, err := c.Store.Get(t.Context(), c.Store.OperationKey(cluster.OpSwitchover))
-				return fmt.Sprint(kv, err), err == nil && (kv != nil) == yes
+				pair, err := c.Store.Raw().Get(t.Context(), c.Store.Raw().OperationKey(cluster.OpSwitchover))
+				return fmt.Sprint(pair, err), err == nil && (pair != nil) == yes
 			}
 		}
 		harness.Await(t, waitTimeout, "a switchover is asked for", asked(true))
 		end(ctl)
 		harness.Await(t, waitTimeout, "the request is gone", asked(false))
 	}
-	if _, err := c.Store.Commit(t.Context(), nil, []store.Op{{Key: starting.Key, Delete: true}}); err != nil {
+	if _, err := c.Store.Raw().Commit(t.Context(), nil, []kv.Op{{Key: starting.Key, Delete: true}}); err != nil {
 		t.Fatal(err)
 	}
 	resign := c.LeadAs017("old")

@@ -348,7 +348,7 @@ func (s *simulation) publish() {
 	}
 
 	var err error
-	s.revision, err = s.store.PutClusterData(s.t.Context(), &cluster.ClusterData{}, s.revision, nil)
+	s.revision, err = s.store.PutClusterData(s.t.Context(), &cluster.ClusterData{}, s.revision)
 	if err != nil {
 		s.t.Fatal(err)
 	}

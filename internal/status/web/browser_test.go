@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 )
 
 // browser is a headless Chromium, controlled through the DevTools protocol on a pipe.
@@ -212,7 +213,7 @@ func TestPageRendersInChromium(t *testing.T) {
 	}
 	b.open(url, 390, 844, true)
 	b.await(`document.body.innerText.includes("7ea486eb")`)
-	if _, err := st.Commit(t.Context(), nil, []store.Op{{Key: st.ProxyKey("7ea486eb"), Delete: true}}); err != nil {
+	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}}); err != nil {
 		t.Fatal(err)
 	}
 	b.await(`document.body.innerText.includes("No proxy is known")`)

@@ -15,6 +15,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -23,7 +24,7 @@ func serve(t *testing.T, values map[string][]byte) (string, *store.Client) {
 	t.Helper()
 	st := store.NewClient(memory.New().Client("page", nil), "stolon/cluster", "bench")
 	for key, value := range values {
-		if _, err := st.Commit(t.Context(), nil, []store.Op{{Key: key, Value: value}}); err != nil {
+		if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: key, Value: value}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -171,7 +172,7 @@ func TestEventStreamSendsChanges(t *testing.T) {
 	if !seen("<h3>7ea486eb</h3>") {
 		t.Fatalf("the proxy is not shown: %v", lines.Err())
 	}
-	if _, err := st.Commit(t.Context(), nil, []store.Op{{Key: st.ProxyKey("7ea486eb"), Delete: true}}); err != nil {
+	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}}); err != nil {
 		t.Fatal(err)
 	}
 	if !seen("No proxy is known") {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
 
@@ -41,13 +42,13 @@ func record(t *harness.Script, c *harness.Cluster) *history {
 	h := &history{}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	changes := c.Store.Watch(ctx, c.Store.Base())
+	changes := c.Store.Raw().Watch(ctx, c.Store.Raw().Base())
 	go func() {
 		defer close(done)
-		var m store.Mirror
+		var m kv.Mirror
 		for ch := range changes {
 			m.Apply(ch)
-			h.add(c.Store.Decode(m.Snapshot()))
+			h.add(c.Store.Raw().Decode(m.Snapshot()))
 		}
 	}()
 	t.Cleanup(func() { cancel(); <-done })

@@ -102,7 +102,7 @@ func (s *sentinel) check(ctx context.Context) time.Duration {
 	}
 	next.ChangeTime = time.Now()
 
-	_, err = s.store.PutClusterData(ctx, next, revision, nil)
+	_, err = s.store.PutClusterData(ctx, next, revision)
 	s.debug(err)
 	leader.trackConvergence(next)
 	return interval

@@ -83,7 +83,7 @@ func (s *Store) decodeChange(raw kv.Change) Change {
 	for _, pair := range raw.Puts {
 		switch pair.Key {
 		case s.Keys.ClusterDataKey():
-			cd, err := s.Client.Usable(pair.Value)
+			cd, err := s.Client.Raw().Usable(pair.Value)
 			if ch.Invalid = err; cd != nil && err == nil {
 				ch.After = cd
 			}
@@ -138,7 +138,7 @@ func (s *Store) decodeWrite(ops []kv.Op) Write {
 	for _, op := range ops {
 		switch op.Key {
 		case s.Keys.ClusterDataKey():
-			write.Data, _ = s.Client.Usable(op.Value) // Change.Invalid reports the error
+			write.Data, _ = s.Client.Raw().Usable(op.Value) // Change.Invalid reports the error
 		case s.Keys.ExtKey(store.ExtSwitchover):
 			write.WritesSwitchover = !op.Delete
 		case s.Keys.ExtKey(store.ExtReplayed):

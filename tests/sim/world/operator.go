@@ -110,7 +110,7 @@ func (o *Operator) submit(op *cluster.Operation, db *cluster.DB) (withdraw func(
 	o.w.Trace.Printf("operator: %s %s of db %s, %+v", op.Kind, op.ID, db.UID, op.Args)
 
 	client, disconnect := o.connect()
-	submission, err := client.Submit(o.w.ctx, *op)
+	submission, err := client.Operations().Submit(o.w.ctx, *op)
 	if !o.check(string(op.Kind), err, store.ErrInProgress, store.ErrOldLeader, store.ErrNoSentinel) {
 		disconnect()
 		return nil

@@ -83,7 +83,7 @@ func (s *Store) SetFaults(edit func(*StoreFaults)) {
 }
 
 // State returns what the store holds now.
-func (s *Store) State() *store.State { return s.Client.Decode(s.Server.Dump()) }
+func (s *Store) State() *store.State { return s.Client.Raw().Decode(s.Server.Dump()) }
 
 // Decisions returns the recorded decisions that the store holds now.
 func (s *Store) Decisions() cluster.RecordedDecisions {

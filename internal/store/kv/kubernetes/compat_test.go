@@ -78,11 +78,11 @@ func readsLegacyObjects(t *testing.T, n *namespace) {
 	if !slices.Equal(got, want) {
 		t.Errorf("processes = %q, want %q", got, want)
 	}
-	if err := store.NewClient(n.open(), "", "t").CheckLeader(t.Context()); !errors.Is(err, store.ErrOldLeader) {
+	if err := store.NewClient(n.open(), "", "t").Operations().CheckLeader(t.Context()); !errors.Is(err, store.ErrOldLeader) {
 		t.Errorf("CheckLeader() = %v, want %v", err, store.ErrOldLeader)
 	}
 
-	if _, err := c.PutClusterData(t.Context(), st.Data, st.DataRevision, nil); err != nil {
+	if _, err := c.PutClusterData(t.Context(), st.Data, st.DataRevision); err != nil {
 		t.Fatal(err)
 	}
 	if got := n.get(configMap).Metadata.Annotations; !maps.Equal(got, recorded.Metadata.Annotations) {

@@ -3,14 +3,13 @@ package kubernetes
 import (
 	"context"
 
-	"stolon/internal/cluster"
 	"stolon/internal/store/kv"
 )
 
 // decisionsName is the one key that has a ConfigMap of its own. It is large, can't be compressed,
 // and decides nothing; in the cluster's ConfigMap it would triple the cost of each write. Get and
 // a Commit of this key alone reach it; List and Watch don't.
-const decisionsName = "ext/" + cluster.ExtDecisions
+const decisionsName = "ext/decisions"
 
 // isDecisions reports whether the key is in b.decisions.
 func (b *Backend) isDecisions(key string) bool {

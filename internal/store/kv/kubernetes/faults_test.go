@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/mono"
+	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kubernetes"
 	"stolon/internal/store/kv/kubernetes/fakeapi"
@@ -398,7 +399,7 @@ func recordsEvents(t *testing.T, n *namespace) {
 }
 
 func keepsDecisionsApart(t *testing.T, n *namespace) {
-	const key = "t/ext/decisions"
+	const key = "t/ext/" + store.ExtDecisions
 	b := n.open()
 	leader := campaign(t, b, "a")
 	write := func(value string) error {
