@@ -149,7 +149,7 @@ var table = []Bug{
 	},
 	{ // K14, S9
 		"partial-record-counts", by(invariants.Recovery),
-		when(profile(world.Crashes), synchronous, fault(faults.PartialRecords)), editSamples(claimReplayed),
+		when(scenario("master-dies-within-record")), editSamples(claimReplayed),
 	},
 	{"old-data-always-deleted", destroyedData, when(profile(world.Partitions), asynchronous), hideAsideCommits}, // K9
 	{ // K7
@@ -157,7 +157,7 @@ var table = []Bug{
 		all(claimAllTimelines, hideRecords(store.ExtForked)),
 	},
 	{ // K7
-		"pending-timeline-ignored", destroyedData, when(profile(world.HungPromotions), threeKeepers),
+		"pending-timeline-ignored", destroyedData, when(scenario("promotion-completes-late")),
 		hideSoleTimelineCreator,
 	},
 	{ // K17
@@ -197,7 +197,7 @@ var table = []Bug{
 		all(editReports(func(state *cluster.PostgresState) { state.ReplayPos = 1 << 60 }), forgeForSentinels(claimStopped)),
 	},
 	{ // S6
-		"shutdown-assumed-complete", slices.Concat(splitBrain, lostCommit), when(profile(world.SlowProxies), asynchronous),
+		"shutdown-assumed-complete", slices.Concat(splitBrain, lostCommit), when(scenario("proxy-paused-in-failover")),
 		forgeForSentinels(claimStopped),
 	},
 
@@ -219,7 +219,7 @@ var table = []Bug{
 	},
 	{ // S20
 		"stalled-disk-failover-loses-wal", lostCommit,
-		when(profile(world.DegradedDisks), asynchronous, twoKeepers, fault(faults.DegradedDisk)),
+		when(scenario("disk-stalls-while-standbys-lag")),
 		editKeeperInfos(understateDegradedMaster),
 	},
 }

@@ -12,10 +12,9 @@ import (
 	"stolon/tests/sim/world"
 )
 
-// monitorDisks has the master leave a degraded disk. That takes three measurements, hence the time.
+// monitorDisks leaves time for the three measurements that it takes to notice a degraded disk.
 func monitorDisks(c *world.Config) {
-	c.MonitorDisks = true
-	c.Spec.SwitchoverOnDegraded = new(true)
+	c.UseDiskMonitoring()
 	c.FaultPeriod += 2 * time.Minute
 }
 
@@ -30,7 +29,12 @@ func degradeDisk(n *Nemesis) (func(), time.Duration) {
 	}
 
 	state := rng.Pick(n.RNG, cluster.DiskSlow, cluster.DiskFull, cluster.DiskFailing, cluster.DiskStalled)
-	repair := func() {}
+	return n.DegradeDisk(keeper, state), n.RNG.Duration(10*time.Second, 90*time.Second)
+}
+
+// DegradeDisk changes the state of a keeper's disk, with the effect that this has on its instance.
+func (n *Nemesis) DegradeDisk(keeper *world.Process, state cluster.DiskState) (repair func()) {
+	repair = func() {}
 	switch state {
 	case cluster.DiskStalled:
 		repair = keeper.Host.Instance.HangDisk()
@@ -40,8 +44,7 @@ func degradeDisk(n *Nemesis) (func(), time.Duration) {
 	keeper.Host.SetDiskState(state)
 
 	undo := sequence(repair, func() { keeper.Host.SetDiskState("") })
-	return n.traced(fmt.Sprintf("the disk of %s is %q", keeper.Name, state), undo),
-		n.RNG.Duration(10*time.Second, 90*time.Second)
+	return n.traced(fmt.Sprintf("the disk of %s is %q", keeper.Name, state), undo)
 }
 
 func rollBackDisk(n *Nemesis) (func(), time.Duration) {

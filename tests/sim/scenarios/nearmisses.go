@@ -55,6 +55,9 @@ var nearMisses = []Scenario{
 	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},
 	{"standby-disk-rolled-back", standbyDiskRolledBack, requires(synchronous, candidate, fullReports)},
 	{"promotion-never-reported", promotionNeverReported, requires(asynchronous, twoStandbys, anyMaster, fullReports)},
+	{"promotion-completes-late", promotionCompletesLate, requires(selected, asynchronous, threeStandbys)},
+	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
+	{"disk-stalls-while-standbys-lag", diskStallsWhileStandbysLag, requires(monitoredDisks, asynchronous)},
 
 	// A standby that can't be elected is ahead of all that can (catchup.go).
 	{"standby-ahead", withStandbyAhead(masterDies), requiresStandbyAhead},

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/tests/sim/faults"
 	"stolon/tests/sim/world"
 )
@@ -79,4 +80,70 @@ func promotionNeverReported(n *faults.Nemesis) {
 	defer n.KillHost(second)()
 	awaitFailover(n, second, timeout)
 	w.Sleep(n.RNG.Duration(time.Second, 3*time.Second))
+}
+
+// promotionCompletesLate lets a hung promotion complete after another standby has been elected. A
+// third one receives the start of the wrong timeline before it is told to switch (doc/protocol.md K7).
+func promotionCompletesLate(n *faults.Nemesis) {
+	w := n.World
+	timeout := 4 * w.Config.SilenceTimeout()
+	defer n.Check.AllowElection()()
+	elected := w.Events.Next(world.OfKind(world.Elected))
+	defer n.KillHost(w.Master())()
+	if !awaitEvent(elected, timeout) {
+		return
+	}
+
+	elected = w.Events.Next(world.OfKind(world.Elected))
+	completePromotion := n.FreezePostgres(w.Master())
+	if !awaitEvent(elected, timeout) {
+		completePromotion()
+		return
+	}
+
+	// No keeper reacts to the election until the promotion is complete, and the new master's last.
+	var reconnect []func()
+	for _, keeper := range w.Processes(world.Keeper) {
+		if keeper == w.Master() {
+			defer n.DisconnectFromStore(keeper)()
+		} else {
+			reconnect = append(reconnect, n.DisconnectFromStore(keeper))
+		}
+	}
+	completePromotion()
+	w.Sleep(n.RNG.Duration(100*time.Millisecond, time.Second))
+	for _, heal := range reconnect {
+		heal()
+	}
+	w.Sleep(500 * time.Millisecond)
+}
+
+// masterDiesWithinRecord leaves the standbys with the first part of a WAL record, which the next
+// master discards. That must not count as lost WAL when it restarts (doc/protocol.md K14).
+func masterDiesWithinRecord(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer n.Check.AllowElection()()
+	repair := master.Host.Instance.HangDisk()
+	w.Sleep(n.RNG.Duration(200*time.Millisecond, 2*time.Second))
+	defer n.KillHost(master)()
+	repair()
+
+	w.Sleep(n.RNG.Duration(100*time.Millisecond, 1500*time.Millisecond))
+	for _, keeper := range w.Processes(world.Keeper) {
+		if keeper != master {
+			defer n.KillHost(keeper)()
+		}
+	}
+}
+
+// diskStallsWhileStandbysLag expects that no standby replaces the master unless it has all WAL
+// (doc/protocol.md S20).
+func diskStallsWhileStandbysLag(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer n.Check.AllowElection()()
+	defer w.Network.Partition(n.ReplicationLinks(master)...)()
+	w.Sleep(n.RNG.Duration(500*time.Millisecond, 2*time.Second))
+
+	defer n.DegradeDisk(master, cluster.DiskStalled)()
+	awaitFailover(n, master, 45*time.Second)
 }

@@ -48,6 +48,18 @@ var (
 		Holds:     func(w *world.World) bool { return w.Config.Containers },
 		Configure: func(c *world.Config) { c.Containers = true },
 	}
+	partialRecords = Requirement{
+		Holds:     func(w *world.World) bool { return w.Config.PartialRecords },
+		Configure: func(c *world.Config) { c.PartialRecords = true },
+	}
+	monitoredDisks = Requirement{
+		Holds:     func(w *world.World) bool { return w.Config.MonitorDisks },
+		Configure: (*world.Config).UseDiskMonitoring,
+	}
+	threeStandbys = Requirement{
+		Holds:     func(w *world.World) bool { return len(standbys(w)) >= 3 },
+		Configure: func(c *world.Config) { c.Keepers = 4 },
+	}
 	noRewind = Requirement{
 		Holds:     func(w *world.World) bool { return !*w.Config.Spec.UsePgrewind },
 		Configure: func(c *world.Config) { c.Spec.UsePgrewind = new(false) },

@@ -175,6 +175,12 @@ func (c *Config) UseSynchronous(minStandbys, maxStandbys uint16) {
 // UseAsynchronous disables synchronous replication.
 func (c *Config) UseAsynchronous() { c.Spec.SynchronousReplication = new(false) }
 
+// UseDiskMonitoring makes keepers measure their volumes, and the master leave a degraded one.
+func (c *Config) UseDiskMonitoring() {
+	c.MonitorDisks = true
+	c.Spec.SwitchoverOnDegraded = new(true)
+}
+
 // Synchronous reports whether the cluster starts with synchronous replication.
 func (c *Config) Synchronous() bool { return c.Spec.Settings().Synchronous() }
 
