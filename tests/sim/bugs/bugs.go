@@ -258,7 +258,6 @@ var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
 	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
-	threeKeepers     = set(func(c *world.Config) { c.Keepers = 3 })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })
 	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })
 	legacyProxies    = set(func(c *world.Config) { c.LegacyProxies = true })

@@ -35,109 +35,106 @@ type Optional struct {
 
 // The names of the optional faults that other packages refer to.
 const (
-	AddressChange  = "address-change"
-	DegradedDisk   = "degraded-disk"
-	LegacyProxies  = "legacy-proxies"
-	MixedVersions  = "mixed-versions"
-	PartialRecords = "partial-records"
-	ClusterPause   = "cluster-pause"
-	Reinit         = "reinit"
+	AddressChange = "address-change"
+	DegradedDisk  = "degraded-disk"
+	ClusterPause  = "cluster-pause"
+	Reinit        = "reinit"
 )
 
 // All returns the table of faults.
 func All() []Fault { return slices.Clone(table) }
 
-// The columns of weights are: Mixed, Crashes, Partitions, Transitions, Transient, SlowProxies.
+// The columns of weights are: Mixed, Crashes, Partitions, Transitions, Transient.
 var table = []Fault{
 	// Keepers and PostgreSQL (crashes.go).
-	{Name: "kill-host", Weights: weights(6, 14, 3, 6, 0, 0), Inject: killHost},
-	{Name: "kill-keeper-and-postmaster", Weights: weights(3, 8, 1, 0, 0, 0), Inject: killKeeperAndPostmaster},
-	{Name: "kill-postgres", Weights: weights(4, 8, 2, 0, 6, 0), Inject: killPostgres},
-	{Name: "kill-keeper", Weights: weights(5, 5, 5, 0, 5, 0), Inject: kill(world.Keeper)},
-	{Name: "terminate-keeper", Weights: weights(4, 4, 2, 0, 0, 0), Inject: terminate(world.Keeper)},
-	{Name: "pause-keeper", Weights: weights(5, 5, 5, 0, 5, 0), Inject: pause(world.Keeper)},
-	{Name: "freeze-postgres", Weights: weights(4, 4, 4, 0, 4, 0), Inject: freezePostgres},
-	{Name: "freeze-host", Weights: weights(4, 4, 4, 0, 4, 0), Inject: freezeHost},
-	{Name: "start-failure", Weights: weights(2, 4, 1, 0, 0, 0), Inject: breakPostgres},
-	{Name: "kill-machine", Weights: weights(3, 8, 2, 3, 0, 0), Inject: killMachine},
-	{Name: "partial-crash", Weights: weights(2, 3, 2, 0, 0, 0).and(world.PartialCrashes, 10), Inject: partialCrash},
+	{Name: "kill-host", Weights: weights(6, 14, 3, 6, 0), Inject: killHost},
+	{Name: "kill-keeper-and-postmaster", Weights: weights(3, 8, 1, 0, 0), Inject: killKeeperAndPostmaster},
+	{Name: "kill-postgres", Weights: weights(4, 8, 2, 0, 6), Inject: killPostgres},
+	{Name: "kill-keeper", Weights: weights(5, 5, 5, 0, 5), Inject: kill(world.Keeper)},
+	{Name: "terminate-keeper", Weights: weights(4, 4, 2, 0, 0), Inject: terminate(world.Keeper)},
+	{Name: "pause-keeper", Weights: weights(5, 5, 5, 0, 5), Inject: pause(world.Keeper)},
+	{Name: "freeze-postgres", Weights: weights(4, 4, 4, 0, 4), Inject: freezePostgres},
+	{Name: "freeze-host", Weights: weights(4, 4, 4, 0, 4), Inject: freezeHost},
+	{Name: "start-failure", Weights: weights(2, 4, 1, 0, 0), Inject: breakPostgres},
+	{Name: "kill-machine", Weights: weights(3, 8, 2, 3, 0), Inject: killMachine},
+	{Name: "partial-crash", Weights: weights(2, 3, 2, 0, 0).and(world.PartialCrashes, 10), Inject: partialCrash},
 	{
-		Name: "hung-postmaster", Weights: weights(10, 10, 10, 10, 0, 10), Inject: hangPostmaster,
+		Name: "hung-postmaster", Weights: weights(10, 10, 10, 10, 0), Inject: hangPostmaster,
 		Optional: &Optional{Percent: 30},
 	},
 	{
-		Name: "container", Weights: weights(15, 20, 10, 10, 0, 0), Inject: failContainer,
+		Name: "container", Weights: weights(15, 20, 10, 10, 0), Inject: failContainer,
 		Optional: &Optional{Percent: 20, Configure: func(c *world.Config) { c.Containers = true }},
 	},
 	{
-		Name: AddressChange, Weights: weights(14, 14, 14, 14, 0, 14), Inject: changeAddress,
+		Name: AddressChange, Weights: weights(14, 14, 14, 14, 0), Inject: changeAddress,
 		Optional: &Optional{Percent: 20, Configure: func(c *world.Config) { c.Hostnames = true }},
 	},
 
 	// Sentinels and proxies (crashes.go).
-	{Name: "kill-sentinel", Weights: weights(3, 3, 3, 0, 3, 0), Inject: kill(world.Sentinel)},
-	{Name: "terminate-sentinel", Weights: weights(2, 2, 2, 0, 2, 0), Inject: terminate(world.Sentinel)},
-	{Name: "pause-sentinel", Weights: weights(4, 4, 4, 0, 4, 0), Inject: pause(world.Sentinel)},
-	{Name: "kill-proxy", Weights: weights(3, 3, 3, 0, 3, 0), Inject: kill(world.Proxy)},
-	{Name: "terminate-proxy", Weights: weights(2, 2, 2, 0, 2, 0), Inject: terminate(world.Proxy)},
-	{Name: "pause-proxy", Weights: weights(6, 6, 6, 0, 6, 0), Inject: pause(world.Proxy)},
+	{Name: "kill-sentinel", Weights: weights(3, 3, 3, 0, 3), Inject: kill(world.Sentinel)},
+	{Name: "terminate-sentinel", Weights: weights(2, 2, 2, 0, 2), Inject: terminate(world.Sentinel)},
+	{Name: "pause-sentinel", Weights: weights(4, 4, 4, 0, 4), Inject: pause(world.Sentinel)},
+	{Name: "kill-proxy", Weights: weights(3, 3, 3, 0, 3), Inject: kill(world.Proxy)},
+	{Name: "terminate-proxy", Weights: weights(2, 2, 2, 0, 2), Inject: terminate(world.Proxy)},
+	{Name: "pause-proxy", Weights: weights(6, 6, 6, 0, 6), Inject: pause(world.Proxy)},
 
 	// Faults that are timed to hit a transition (transitions.go).
-	{Name: "during-transition", Weights: weights(14, 12, 14, 20, 0, 0), Inject: failDuringTransition},
-	{Name: "hung-promotion", Weights: Weights{world.HungPromotions: 10}, Inject: hangPromotion},
+	{Name: "during-transition", Weights: weights(14, 12, 14, 20, 0), Inject: failDuringTransition},
+	{Name: "hung-promotion", Weights: weights(1, 1, 1, 4, 0), Inject: hangPromotion},
 	{
-		Name: "double-failure", Weights: weights(10, 10, 10, 10, 0, 0), Inject: failTwice,
+		Name: "double-failure", Weights: weights(10, 10, 10, 10, 0), Inject: failTwice,
 		Optional: &Optional{Percent: 20, Applies: func(c *world.Config) bool { return c.Keepers > 2 }},
 	},
 
 	// The network (network.go).
-	{Name: "partition-proxy-store", Weights: weights(4, 4, 4, 0, 4, 0), Inject: disconnect(world.Proxy)},
-	{Name: "partition-sentinel-store", Weights: weights(3, 3, 3, 0, 3, 0), Inject: disconnect(world.Sentinel)},
-	{Name: "partition-keeper-store", Weights: weights(5, 2, 8, 4, 0, 40), Inject: disconnect(world.Keeper)},
-	{Name: "partition-keeper-and-proxy-store", Weights: weights(4, 2, 8, 0, 0, 0), Inject: disconnectKeeperAndProxy},
+	{Name: "partition-proxy-store", Weights: weights(4, 4, 4, 0, 4), Inject: disconnect(world.Proxy)},
+	{Name: "partition-sentinel-store", Weights: weights(3, 3, 3, 0, 3), Inject: disconnect(world.Sentinel)},
+	{Name: "partition-keeper-store", Weights: weights(5, 2, 8, 4, 0), Inject: disconnect(world.Keeper)},
+	{Name: "partition-keeper-and-proxy-store", Weights: weights(4, 2, 8, 0, 0), Inject: disconnectKeeperAndProxy},
 	{
-		Name: "partition-replication", Weights: weights(4, 2, 8, 0, 3, 0).and(world.DegradedDisks, 5),
+		Name: "partition-replication", Weights: weights(4, 2, 8, 0, 3).and(world.DegradedDisks, 5),
 		Inject: partitionReplication,
 	},
-	{Name: "partition-proxy-postgres", Weights: weights(3, 1, 6, 0, 3, 0), Inject: partitionProxyFromPostgres},
-	{Name: "partition-client-proxy", Weights: weights(1, 1, 1, 0, 1, 0), Inject: partitionClient},
-	{Name: "isolate-host", Weights: weights(4, 3, 8, 0, 0, 0), Inject: isolateHost},
-	{Name: "middlebox-between-sentinels", Weights: weights(3, 2, 5, 0, 2, 0), Inject: interceptSentinels},
+	{Name: "partition-proxy-postgres", Weights: weights(3, 1, 6, 0, 3), Inject: partitionProxyFromPostgres},
+	{Name: "partition-client-proxy", Weights: weights(1, 1, 1, 0, 1), Inject: partitionClient},
+	{Name: "isolate-host", Weights: weights(4, 3, 8, 0, 0), Inject: isolateHost},
+	{Name: "middlebox-between-sentinels", Weights: weights(3, 2, 5, 0, 2), Inject: interceptSentinels},
 
 	// The store (store.go).
-	{Name: "store-outage", Weights: weights(4, 4, 4, 0, 4, 0), Inject: stopStore},
-	{Name: "store-jitter", Weights: weights(3, 2, 3, 0, 0, 30), Inject: slowStore},
-	{Name: "store-message-loss", Weights: weights(3, 2, 3, 0, 0, 0), Inject: loseMessages},
-	{Name: "watch-lag", Weights: weights(5, 5, 5, 0, 5, 30), Inject: delayWatches},
-	{Name: "watch-break", Weights: weights(4, 4, 4, 0, 4, 0), Inject: breakWatches},
-	{Name: "lease-expiry", Weights: weights(1, 1, 1, 0, 0, 0), Inject: expireLeases},
+	{Name: "store-outage", Weights: weights(4, 4, 4, 0, 4), Inject: stopStore},
+	{Name: "store-jitter", Weights: weights(3, 2, 3, 0, 0), Inject: slowStore},
+	{Name: "store-message-loss", Weights: weights(3, 2, 3, 0, 0), Inject: loseMessages},
+	{Name: "watch-lag", Weights: weights(5, 5, 5, 0, 5), Inject: delayWatches},
+	{Name: "watch-break", Weights: weights(4, 4, 4, 0, 4), Inject: breakWatches},
+	{Name: "lease-expiry", Weights: weights(1, 1, 1, 0, 0), Inject: expireLeases},
 	{
-		Name: "store-read-only", Weights: weights(10, 10, 10, 10, 10, 10), Inject: breakWrites,
+		Name: "store-read-only", Weights: weights(10, 10, 10, 10, 10), Inject: breakWrites,
 		Optional: &Optional{Percent: 30},
 	},
 
 	// Disks (disks.go).
 	{
-		Name: "disk-rollback", Weights: weights(10, 10, 10, 10, 0, 10), Inject: rollBackDisk,
+		Name: "disk-rollback", Weights: weights(10, 10, 10, 10, 0), Inject: rollBackDisk,
 		Optional: &Optional{Percent: 20},
 	},
 	{
-		Name: DegradedDisk, Weights: weights(15, 15, 15, 0, 0, 0).and(world.DegradedDisks, 10), Inject: degradeDisk,
+		Name: DegradedDisk, Weights: weights(15, 15, 15, 0, 0).and(world.DegradedDisks, 10), Inject: degradeDisk,
 		Optional: &Optional{Percent: 3, Applies: allowsFailover, Configure: monitorDisks},
 	},
 	{
-		Name:     PartialRecords,
+		Name:     "partial-records",
 		Optional: &Optional{Percent: 40, Configure: func(c *world.Config) { c.PartialRecords = true }},
 	},
 
 	// The operator (operator.go).
-	{Name: "failkeeper", Weights: weights(3, 3, 2, 8, 0, 15), Inject: failKeeper},
-	{Name: "switchover", Weights: weights(6, 6, 6, 20, 8, 0), Inject: switchOver},
-	{Name: "spec-change", Weights: weights(5, 3, 3, 0, 4, 0), Inject: changeSpec},
-	{Name: ClusterPause, Weights: weights(12, 12, 12, 12, 12, 12), Inject: pauseCluster, Optional: &Optional{Percent: 20}},
-	{Name: Reinit, Weights: weights(12, 12, 12, 12, 12, 12), Inject: reinit, Optional: &Optional{Percent: 15}},
+	{Name: "failkeeper", Weights: weights(3, 3, 2, 8, 0), Inject: failKeeper},
+	{Name: "switchover", Weights: weights(6, 6, 6, 20, 8), Inject: switchOver},
+	{Name: "spec-change", Weights: weights(5, 3, 3, 0, 4), Inject: changeSpec},
+	{Name: ClusterPause, Weights: weights(12, 12, 12, 12, 12), Inject: pauseCluster, Optional: &Optional{Percent: 20}},
+	{Name: Reinit, Weights: weights(12, 12, 12, 12, 12), Inject: reinit, Optional: &Optional{Percent: 15}},
 	{
-		Name: "manual-promotion", Weights: weights(8, 8, 8, 8, 8, 8), Inject: promoteManually,
+		Name: "manual-promotion", Weights: weights(8, 8, 8, 8, 8), Inject: promoteManually,
 		Optional: &Optional{Percent: 15, Applies: allowsManualPromotion},
 	},
 	{
@@ -147,23 +144,22 @@ var table = []Fault{
 
 	// Stolon 0.17 (versions.go).
 	{
-		Name:     LegacyProxies,
+		Name:     "legacy-proxies",
 		Optional: &Optional{Percent: 20, Applies: allowsLegacyProxies, Configure: useLegacyProxies},
 	},
 	{
-		Name: MixedVersions, Weights: weights(30, 30, 30, 30, 0, 30), Inject: changeVersion,
+		Name: "mixed-versions", Weights: weights(30, 30, 30, 30, 0), Inject: changeVersion,
 		Optional: &Optional{Percent: 15, Applies: allowsMixedVersions, Configure: mixVersions},
 	},
 }
 
-func weights(mixed, crashes, partitions, transitions, transient, slowProxies int) Weights {
+func weights(mixed, crashes, partitions, transitions, transient int) Weights {
 	return Weights{
 		world.Mixed:       mixed,
 		world.Crashes:     crashes,
 		world.Partitions:  partitions,
 		world.Transitions: transitions,
 		world.Transient:   transient,
-		world.SlowProxies: slowProxies,
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/event"
+	"stolon/tests/sim/rng"
 	"stolon/tests/sim/world"
 )
 
@@ -27,10 +28,7 @@ func mixVersions(c *world.Config) {
 
 // changeVersion restarts processes, each of which may come back as the other version.
 func changeVersion(n *Nemesis) (func(), time.Duration) {
-	kind := []world.Kind{world.Proxy, world.Sentinel, world.Keeper, world.Keeper}[n.RNG.IntN(4)]
-	if n.World.Config.Profile == world.SlowProxies {
-		kind = world.Proxy // any other process of 0.17 would suspend the invariants
-	}
+	kind := rng.Pick(n.RNG, world.Proxy, world.Sentinel, world.Keeper, world.Keeper)
 	processes := []*world.Process{n.Pick(kind)}
 	if kind == world.Sentinel {
 		processes = n.World.Processes(kind) // all of them, so that one of 0.17 may become the leader

@@ -17,7 +17,7 @@ func proxyPartitioned(n *faults.Nemesis) {
 	master, proxy := w.Master(), n.Pick(world.Proxy)
 	silenceTimeout, proxyTimeout := w.Config.SilenceTimeout(), w.Config.Spec.Settings().ProxyTimeout.Duration
 
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 	defer n.DisconnectFromStore(master)()
 	w.Sleep(silenceTimeout - w.Config.SleepInterval() - n.RNG.Duration(0, proxyTimeout/2))
 	defer n.DisconnectFromStore(proxy)()
@@ -73,7 +73,7 @@ func proxyWatchesStallInFailover(n *faults.Nemesis) {
 // failOverRunningMaster replaces a master that doesn't learn of it, and calls elected afterwards.
 func failOverRunningMaster(n *faults.Nemesis, elected func()) {
 	w, master := n.World, n.World.Master()
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 	defer n.DisconnectFromStore(master)()
 	w.Operator.FailKeeper(master.Name)
 

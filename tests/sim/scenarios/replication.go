@@ -34,7 +34,7 @@ func syncReplicationToggled(n *faults.Nemesis) {
 // serve without the commits that it has lost (doc/protocol.md K14).
 func masterDiskRolledBack(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 
 	rollBack := n.SnapshotDisk(master.Host)
 	w.Sleep(n.RNG.Duration(2*time.Second, 8*time.Second))
@@ -47,7 +47,7 @@ func masterDiskRolledBack(n *faults.Nemesis) {
 func standbyDiskRolledBack(n *faults.Nemesis) {
 	w := n.World
 	master, standby := w.Master(), candidates(w)[0]
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 
 	rollBack := n.SnapshotDisk(standby.Host)
 	w.Sleep(n.RNG.Duration(2*time.Second, 8*time.Second))
@@ -61,14 +61,16 @@ func standbyDiskRolledBack(n *faults.Nemesis) {
 }
 
 // promotionNeverReported kills the master, and its successor at the instant of the promotion. The
-// next master creates another timeline with the same ID (doc/protocol.md K7).
+// next master creates another timeline with the same ID (doc/protocol.md K7). By the time that the
+// successor returns, a switchover has made that timeline history.
 func promotionNeverReported(n *faults.Nemesis) {
-	w, first := n.World, n.World.Master()
+	w := n.World
 	timeout := 2 * w.Config.SilenceTimeout()
-	defer n.Check.AllowElection()()
-	elected := w.Events.Next(world.OfKind(world.Elected))
+	defer allowFailover(n)()
+	promoting := w.Events.Next(world.OfKind(world.PromotionStarted))
+	first := w.Master()
 	defer n.KillHost(first)()
-	if !awaitEvent(elected, timeout) {
+	if !awaitEvent(promoting, timeout) {
 		return
 	}
 
@@ -79,50 +81,54 @@ func promotionNeverReported(n *faults.Nemesis) {
 	second.Host.Instance.WriteWAL()
 	defer n.KillHost(second)()
 	awaitFailover(n, second, timeout)
-	w.Sleep(n.RNG.Duration(time.Second, 3*time.Second))
+
+	third := w.Master()
+	first.Restart()
+	n.Check.Await(timeout, func() bool { return first.Host.Instance.State().Streaming })
+	w.Sleep(w.Config.SleepInterval())
+	w.Operator.SwitchoverTo(first.Name)
+	awaitFailover(n, third, timeout)
+	w.Sleep(time.Second)
 }
 
 // promotionCompletesLate lets a hung promotion complete after another standby has been elected. A
-// third one receives the start of the wrong timeline before it is told to switch (doc/protocol.md K7).
+// third one may receive the start of the wrong timeline just before it switches (doc/protocol.md K7).
 func promotionCompletesLate(n *faults.Nemesis) {
+	const latency = 200 * time.Millisecond
+
 	w := n.World
 	timeout := 4 * w.Config.SilenceTimeout()
-	defer n.Check.AllowElection()()
-	elected := w.Events.Next(world.OfKind(world.Elected))
+	defer allowFailover(n)()
+	promoting := w.Events.Next(world.OfKind(world.PromotionStarted))
 	defer n.KillHost(w.Master())()
-	if !awaitEvent(elected, timeout) {
+	if !awaitEvent(promoting, timeout) {
 		return
 	}
 
-	elected = w.Events.Next(world.OfKind(world.Elected))
-	completePromotion := n.FreezePostgres(w.Master())
+	w.Sleep(5 * time.Millisecond) // until PostgreSQL has the request
+	hung := w.Master()
+	elected := w.Events.Next(world.OfKind(world.Elected))
+	completePromotion := n.FreezePostgres(hung)
+	defer n.DisconnectFromStore(hung)()
 	if !awaitEvent(elected, timeout) {
 		completePromotion()
 		return
 	}
 
-	// No keeper reacts to the election until the promotion is complete, and the new master's last.
-	var reconnect []func()
-	for _, keeper := range w.Processes(world.Keeper) {
-		if keeper == w.Master() {
-			defer n.DisconnectFromStore(keeper)()
-		} else {
-			reconnect = append(reconnect, n.DisconnectFromStore(keeper))
-		}
-	}
+	// The third keeper takes long between sampling its instance and reconfiguring it. The new
+	// master's has not registered its timeline by then.
+	defer n.DisconnectFromStore(w.Master())()
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.Latency }, latency)()
+	w.Sleep(n.RNG.Duration(0, 6*latency))
 	completePromotion()
-	w.Sleep(n.RNG.Duration(100*time.Millisecond, time.Second))
-	for _, heal := range reconnect {
-		heal()
-	}
-	w.Sleep(500 * time.Millisecond)
+	w.Sleep(10 * latency)
 }
 
 // masterDiesWithinRecord leaves the standbys with the first part of a WAL record, which the next
 // master discards. That must not count as lost WAL when it restarts (doc/protocol.md K14).
 func masterDiesWithinRecord(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 	repair := master.Host.Instance.HangDisk()
 	w.Sleep(n.RNG.Duration(200*time.Millisecond, 2*time.Second))
 	defer n.KillHost(master)()
@@ -140,7 +146,7 @@ func masterDiesWithinRecord(n *faults.Nemesis) {
 // (doc/protocol.md S20).
 func diskStallsWhileStandbysLag(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
-	defer n.Check.AllowElection()()
+	defer allowFailover(n)()
 	defer w.Network.Partition(n.ReplicationLinks(master)...)()
 	w.Sleep(n.RNG.Duration(500*time.Millisecond, 2*time.Second))
 

@@ -8,6 +8,7 @@
 package scenarios
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -151,6 +152,21 @@ func candidateAndOther(w *world.World) (candidate, other *world.Process) {
 	candidate = candidates(w)[0]
 	others := slices.DeleteFunc(standbys(w), func(p *world.Process) bool { return p == candidate })
 	return candidate, others[len(others)-1]
+}
+
+// allowFailover suspends I9. end waits until the cluster has recovered, which may take more elections.
+func allowFailover(n *faults.Nemesis) (end func()) {
+	w, forbid := n.World, n.Check.AllowElection()
+	return func() {
+		defer forbid()
+		healed := time.Now()
+		n.Check.Eventually(invariants.Recovery, "a near miss", func() error {
+			if !n.Check.AckedSince(healed) || !w.ClusterData().Master().Status.Healthy {
+				return errors.New("the master is unhealthy or has acknowledged no write")
+			}
+			return invariants.Healthy(w)
+		})
+	}
 }
 
 // awaitEvent returns whether the event arrives within the timeout.

@@ -28,9 +28,7 @@ const (
 // The profiles that tests select explicitly.
 const (
 	Upgrade        Profile = "upgrade" // no faults; processes are replaced by the other version
-	SlowProxies    Profile = "slow-proxies"
 	PartialCrashes Profile = "partial-crashes"
-	HungPromotions Profile = "hung-promotions"
 	DegradedDisks  Profile = "degraded-disks"
 )
 

@@ -24,6 +24,7 @@ const (
 // The other events.
 const (
 	KeeperPinged      EventKind = "ping"
+	PromotionStarted  EventKind = "start of a promotion"
 	DowntimeAnnounced EventKind = "announced downtime"
 )
 
@@ -31,7 +32,7 @@ const (
 type Event struct {
 	Kind EventKind
 	// Keeper is the master's keeper after a transition, the target of a switchover, or the keeper
-	// that announces a downtime.
+	// that announces a downtime or promotes its instance.
 	Keeper string
 	// Previous is the master's keeper before a transition.
 	Previous string

@@ -141,7 +141,10 @@ func (i instance) Reload(ctx context.Context, config conf.Config) error {
 }
 
 func (i instance) Promote(ctx context.Context) error {
-	return i.operate(ctx, OpPromote, i.Instance.Promote)
+	return i.operate(ctx, OpPromote, func(ctx context.Context) error {
+		i.p.World.Events.publish(Event{Kind: PromotionStarted, Keeper: i.p.Name})
+		return i.Instance.Promote(ctx)
+	})
 }
 
 // SQL.

@@ -173,8 +173,7 @@ func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, rand
 	if p.Kind == Proxy && r.Kind == memory.Commit && r.Stage == memory.After {
 		latency += faults.ProxyCommitLatency
 	}
-	hasJitter := faults.Jitter > 0 && (p.Kind == Proxy || s.w.Config.Profile != SlowProxies)
-	if hasJitter && random.Chance(50) {
+	if faults.Jitter > 0 && random.Chance(50) {
 		latency += random.Duration(0, faults.Jitter)
 	}
 	if r.Kind == memory.Event && faults.WatchLag > 0 {

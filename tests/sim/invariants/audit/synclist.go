@@ -102,6 +102,9 @@ func (u *update) checkListedStandby(db *cluster.DB) error {
 	report, listed := u.report(before), after.Spec.SynchronousStandbys
 	wasInSync := slices.Contains(before.Status.SynchronousStandbys, db.UID)
 	dropped := !slices.Contains(listed, db.UID) && len(listed) < len(before.Spec.SynchronousStandbys)
+	if !wasInSync && u.abandonsListChange() {
+		return nil
+	}
 
 	// A standby that was in sync needs a replacement that is. For any other, one that streams is
 	// enough, or one that was in sync and may reconnect too.
@@ -126,4 +129,13 @@ func (u *update) checkListedStandby(db *cluster.DB) error {
 		return fmt.Errorf("the streaming %s is unlisted without a replacement", db.UID)
 	}
 	return nil
+}
+
+// abandonsListChange reports whether several standbys were about to get in sync, and the list falls
+// back to those that are. One of them that fails is enough for that; the others are added again.
+func (u *update) abandonsListChange() bool {
+	before, after := u.before.Master(), u.after.Master()
+	inSync := after.Status.SynchronousStandbys
+	pending := len(before.Spec.SynchronousStandbys) - len(cluster.Intersect(before.Spec.SynchronousStandbys, inSync))
+	return pending > 1 && cluster.SameSet(after.Spec.SynchronousStandbys, inSync)
 }
