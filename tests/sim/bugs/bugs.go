@@ -153,7 +153,7 @@ var table = []Bug{
 	},
 	{"old-data-always-deleted", destroyedData, when(profile(world.Partitions), asynchronous), hideAsideCommits}, // K9
 	{ // K7
-		"timeline-creator-ignored", destroyedData, when(scenario("promotion-never-reported")),
+		"timeline-creator-ignored", destroyedData, when(scenario("promotion-never-reported"), rewind),
 		all(claimAllTimelines, hideRecords(store.ExtForked)),
 	},
 	{ // K7
@@ -258,6 +258,7 @@ var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
 	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
+	rewind           = set(func(c *world.Config) { c.Spec.UsePgrewind = new(true) })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })
 	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })
 	legacyProxies    = set(func(c *world.Config) { c.LegacyProxies = true })

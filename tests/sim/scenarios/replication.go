@@ -78,7 +78,9 @@ func promotionNeverReported(n *faults.Nemesis) {
 	for deadline := time.Now().Add(timeout); !second.Host.Instance.State().Primary && time.Now().Before(deadline); {
 		w.Sleep(500 * time.Microsecond)
 	}
-	second.Host.Instance.WriteWAL()
+	for range 200 { // more than the next master writes, or this would look like a disk rollback
+		second.Host.Instance.WriteWAL()
+	}
 	defer n.KillHost(second)()
 	awaitFailover(n, second, timeout)
 
@@ -118,6 +120,7 @@ func promotionCompletesLate(n *faults.Nemesis) {
 	// The third keeper takes long between sampling its instance and reconfiguring it. The new
 	// master's has not registered its timeline by then.
 	defer n.DisconnectFromStore(w.Master())()
+	defer w.Network.Partition(world.NewLink(w.Master().Host.Node, hung.Host.Node))()
 	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.Latency }, latency)()
 	w.Sleep(n.RNG.Duration(0, 6*latency))
 	completePromotion()
