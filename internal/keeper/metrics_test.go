@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -135,6 +136,14 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 		h.pg.set(func() { delete(h.pg.fails, "reload") })
 		settle(10 * time.Second)
 		want("when it succeeds", 0)
+
+		h.pg.set(func() { h.pg.fails["log in"] = &postgresql.LoginError{Cause: errors.New("wrong password")} })
+		settle(loginInterval + 10*time.Second)
+		change(map[string]string{"work_mem": "11MB"})
+		if problems := h.info().Problems; !event.Contains(problems, event.NoLogin) {
+			t.Fatalf("problems = %v, want %s", problems, event.NoLogin)
+		}
+		want("a problem that is not about settings", 0)
 	})
 }
 

@@ -180,7 +180,7 @@ func (c *Cluster) AwaitHealthy(timeout time.Duration, n int) {
 // isHealthy reports whether the cluster data has n healthy DBs and a route.
 func isHealthy(cd *cluster.ClusterData, n int) bool {
 	master := cd.Master()
-	if master == nil || cd.Proxy.Spec.MasterDBUID != master.UID || len(cd.DBs) != n {
+	if !cd.IsMasterRouted() || len(cd.DBs) != n {
 		return false
 	}
 	for _, db := range cd.DBs {
@@ -212,7 +212,7 @@ func (c *Cluster) AwaitNewMaster(timeout time.Duration, than *Keeper) *Keeper {
 	c.t.Helper()
 	c.AwaitData(timeout, "another is master", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
-		return m != nil && m.Spec.KeeperUID != than.UID && cd.Proxy.Spec.MasterDBUID == m.UID
+		return m != nil && m.Spec.KeeperUID != than.UID && cd.IsMasterRouted()
 	})
 	master, _ := c.Roles()
 	return master
@@ -224,7 +224,7 @@ func WantSameMaster(t testing.TB, c *Cluster, d time.Duration) {
 	was := c.Data().Cluster.Status.Master
 	Consistently(t, d, "the master stays", func() (string, bool) {
 		cd := c.Data()
-		return Summary(cd), cd.Cluster.Status.Master == was && cd.Proxy.Spec.MasterDBUID == was
+		return Summary(cd), cd.Cluster.Status.Master == was && cd.IsMasterRouted()
 	})
 }
 

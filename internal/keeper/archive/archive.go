@@ -172,8 +172,8 @@ func (s State) isStandbyCluster() bool {
 
 // routed returns the master if clients are routed to it, or else nil.
 func (s State) routed() *cluster.DB {
-	if master := s.Data.Master(); master != nil && s.Data.Proxy.Spec.MasterDBUID == master.UID {
-		return master
+	if s.Data.IsMasterRouted() {
+		return s.Data.Master()
 	}
 	return nil
 }

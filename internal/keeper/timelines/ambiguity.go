@@ -160,7 +160,7 @@ func (c comparison) ambiguous(ctx context.Context, first, last uint64) (bool, er
 
 func (c comparison) promotion() state.Promotion { return c.registry.saved.State().Promotion }
 
-func (c comparison) followedIsRouted() bool { return c.in.Data.Proxy.Spec.MasterDBUID == c.followed }
+func (c comparison) followedIsRouted() bool { return c.in.Data.RoutedDB() == c.followed }
 
 // hasCreated reports whether a promotion has happened and has created the timeline.
 func hasCreated(p state.Promotion, timeline uint64) bool { return p.DB != "" && p.Created == timeline }
