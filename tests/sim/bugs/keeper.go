@@ -3,10 +3,13 @@ package bugs
 import (
 	"context"
 	"encoding/json"
+	"path"
+	"strconv"
 	"strings"
 	"sync"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/tests/sim/world"
@@ -28,8 +31,8 @@ var treatMasterAsPrimary = wrapStore(world.Keeper, func(_ *world.Process, b kv.B
 	}}
 })
 
-// claimAllTimelines tells each keeper that its db is the only creator of every timeline.
-var claimAllTimelines = wrapStore(world.Keeper, func(p *world.Process, b kv.Backend) kv.Backend {
+// hideOtherTimelineCreators hides all creators of timelines from each keeper, except its own db.
+var hideOtherTimelineCreators = wrapStore(world.Keeper, func(p *world.Process, b kv.Backend) kv.Backend {
 	return &soleCreator{Backend: b, host: p.Host}
 })
 
@@ -44,9 +47,9 @@ func (b *soleCreator) Get(ctx context.Context, key string) (*kv.Pair, error) {
 		return pair, err
 	}
 
-	var promotion struct{ DB string }
+	var promotion state.Promotion
 	_ = json.Unmarshal(b.host.StateFiles()["promotionstate"], &promotion) // it may not exist
-	if promotion.DB == "" {
+	if promotion.DB == "" || path.Base(key) != strconv.FormatUint(promotion.Created, 10) {
 		return nil, nil
 	}
 	return &kv.Pair{Key: key, Value: store.Encode(map[string]string{promotion.DB: ""}), Revision: 1}, nil
