@@ -151,9 +151,6 @@ func (c *Checker) Event(node, what string) {
 	if !strings.HasPrefix(what, "streaming") {
 		c.activity(time.Now(), "%s was %s", node, what)
 	}
-	if strings.HasPrefix(what, "copied") && c.expectations().resyncForbidden {
-		c.Failf(NoNeedlessResync, "%s was %s although its data was complete", node, what)
-	}
 }
 
 // ProcessStarted implements [world.Observer].
@@ -184,6 +181,10 @@ func (c *Checker) InstanceOperated(p *world.Process, op world.Operation) {
 	switch op {
 	case world.OpStart, world.OpStop, world.OpHandOver:
 		c.maintenance.checkPauseHonored(p, op)
+	case world.OpBaseBackup:
+		if c.expectations().resyncForbidden {
+			c.Failf(NoNeedlessResync, "%s began a %s although its data was complete", p.ID, op)
+		}
 	case world.OpStartPrimary, world.OpPromote:
 		c.w.Trace.Printf("%s: %s", p.ID, op)
 		if read := p.LastRead(); !c.durability.wasMasterSince(p.Name, read) {

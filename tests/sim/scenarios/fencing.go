@@ -33,6 +33,7 @@ func proxyPartitioned(n *faults.Nemesis) {
 // proxyPausedInFailover resumes a proxy, with requests in its buffers, after the election
 // (doc/protocol.md P3 and C3).
 func proxyPausedInFailover(n *faults.Nemesis) {
+	defer allowFailover(n)()
 	resume := n.Pause(n.Pick(world.Proxy))
 	failOverRunningMaster(n, resume)
 }
@@ -40,6 +41,7 @@ func proxyPausedInFailover(n *faults.Nemesis) {
 // proxySlowInFailover partitions the proxies after checks whose responses were slow (doc/protocol.md P2).
 func proxySlowInFailover(n *faults.Nemesis) {
 	w := n.World
+	defer allowFailover(n)()
 	latency := n.RNG.Duration(time.Second, 3*time.Second)
 	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.ProxyCommitLatency }, latency)()
 	w.Sleep(n.RNG.Duration(2*latency, 4*latency))
@@ -66,6 +68,7 @@ func proxyDowngradedBeforeFailover(n *faults.Nemesis) {
 // proxyWatchesStallInFailover leaves the proxies to learn of the fencing from their checks
 // (doc/protocol.md P1).
 func proxyWatchesStallInFailover(n *faults.Nemesis) {
+	defer allowFailover(n)()
 	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *bool { return &f.ProxyWatchesStall }, true)()
 	failOverRunningMaster(n, func() {})
 }
@@ -73,7 +76,6 @@ func proxyWatchesStallInFailover(n *faults.Nemesis) {
 // failOverRunningMaster replaces a master that doesn't learn of it, and calls elected afterwards.
 func failOverRunningMaster(n *faults.Nemesis, elected func()) {
 	w, master := n.World, n.World.Master()
-	defer allowFailover(n)()
 	defer n.DisconnectFromStore(master)()
 	w.Operator.FailKeeper(master.Name)
 

@@ -15,10 +15,11 @@ type Operation string
 
 // The operations that invariants refer to. The others appear only in messages.
 const (
-	OpStart    Operation = "start"
-	OpStop     Operation = "stop"
-	OpHandOver Operation = "shutdown for a switchover"
-	OpPromote  Operation = "promotion"
+	OpStart      Operation = "start"
+	OpStop       Operation = "stop"
+	OpHandOver   Operation = "shutdown for a switchover"
+	OpBaseBackup Operation = "base backup"
+	OpPromote    Operation = "promotion"
 
 	// OpStartPrimary follows OpStart if existing data is started as a primary.
 	OpStartPrimary Operation = "start as a primary"
@@ -228,7 +229,7 @@ func (i instance) InitDB(ctx context.Context, opts postgresql.InitDBOptions) err
 func (i instance) BaseBackup(
 	ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, progress func(string),
 ) error {
-	return i.operate(ctx, "base backup", func(ctx context.Context) error {
+	return i.operate(ctx, OpBaseBackup, func(ctx context.Context) error {
 		return i.Instance.BaseBackup(ctx, from, notes, progress)
 	})
 }

@@ -79,7 +79,9 @@ func (u *update) checkDBHealth() error {
 		report := u.report(db)
 		reportedFailed := report != nil && !report.Healthy
 		if db.Status.Healthy {
-			keeperJustReturned := time.Since(u.keeperFailedAt[db.Spec.KeeperUID]) <= failInterval
+			// After a refuted death the db has failInterval, which starts again after a gap.
+			failedAt := u.keeperFailedAt[db.Spec.KeeperUID]
+			keeperJustReturned := !failedAt.IsZero() && time.Since(latest(failedAt, u.continuousSince)) <= failInterval
 			excused := before.Status.CurrentGeneration == 0 || keeperJustReturned || u.view.Pause != nil
 			if reportedFailed && !excused {
 				return fmt.Errorf("db %s counts as healthy again but is reported as failed", db.UID)
