@@ -7,12 +7,12 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
 
-// Where nothing but SCRAM was ever used md5 isn't offered. A cluster that has
-// passwords stored as md5 would lose its users.
-func TestANewClusterWithScramHasNoMD5Lines(t *testing.T) {
+// A cluster that has only ever used SCRAM doesn't offer md5. One with MD5 hashes would lock its users out.
+func TestSCRAMClusterHasNoMD5Lines(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		scram      bool
@@ -20,49 +20,54 @@ func TestANewClusterWithScramHasNoMD5Lines(t *testing.T) {
 		encryption string
 		want       string
 	}{
-		{"made with scram-sha-256", true, 15, "", "scram-sha-256"},
-		{"made before, or with md5", false, 15, "", "md5"},
-		{"passwords are stored as md5 all the same", true, 15, "md5", "md5"},
+		{"initialized with scram-sha-256", true, 15, "", "scram-sha-256"},
+		{"initialized with md5", false, 15, "", "md5"},
+		{"password_encryption is md5", true, 15, "md5", "md5"},
 		{"PostgreSQL 13 stores md5 by default", true, 13, "", "md5"},
-		{"PostgreSQL 14 is the first that does not", true, 14, "", "scram-sha-256"},
-		{"unless it is told", true, 13, "scram-sha-256", "scram-sha-256"},
+		{"PostgreSQL 14 stores SCRAM by default", true, 14, "", "scram-sha-256"},
+		{"PostgreSQL 13 with password_encryption", true, 13, "scram-sha-256", "scram-sha-256"},
 	} {
-		in := world()
+		in := masterInput()
 		in.Observed.SCRAM, in.Observed.MajorVersion = tt.scram, tt.major
 		db := in.Data.DBs["db1"]
 		if tt.encryption != "" {
 			db.Spec.PGParameters = map[string]string{"password_encryption": tt.encryption}
 		}
-		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).HBA; !slices.Contains(got, "host all all 0.0.0.0/0 "+tt.want) {
-			t.Errorf("%s: pg_hba.conf is %q, want users asked by %s", tt.name, got, tt.want)
+		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).HBA; !slices.Contains(got,
+			"host all all 0.0.0.0/0 "+tt.want) {
+			t.Errorf("%s: pg_hba.conf = %q, want the method %s for users", tt.name, got, tt.want)
 		}
 	}
 }
 
-// A stop for a switchover waits for standbys no longer than the leader does, where
-// PostgreSQL can be told so; any other stop waits until they have everything.
-func TestASwitchoverBoundsTheEndOfWALSenders(t *testing.T) {
+// If PostgreSQL supports it, the shutdown for a switchover waits for standbys no longer than the leader does. Any other
+// shutdown waits until they have all WAL.
+func TestSwitchoverLimitsShutdownOfWALSenders(t *testing.T) {
 	for _, tt := range []struct {
 		major int
 		phase cluster.SwitchoverPhase // "": none
 		mode  pgconfig.Mode
 		want  string
 	}{
-		{19, cluster.Preparing, pgconfig.Primary, "5s"}, {19, cluster.Stopping, pgconfig.Primary, "5s"}, {19, cluster.RollingBack, pgconfig.Primary, ""},
-		{19, "", pgconfig.Primary, ""}, {18, cluster.Preparing, pgconfig.Primary, ""}, {19, cluster.Stopping, pgconfig.Parked, ""},
+		{19, cluster.Preparing, pgconfig.Primary, "5s"}, {19, cluster.Stopping, pgconfig.Primary, "5s"},
+		{19, cluster.RollingBack, pgconfig.Primary, ""},
+		{19, "", pgconfig.Primary, ""}, {18, cluster.Preparing, pgconfig.Primary, ""},
+		{19, cluster.Stopping, pgconfig.Parked, ""},
 	} {
-		in := world()
+		in := masterInput()
 		in.Observed.MajorVersion = tt.major
 		if tt.phase != "" {
 			in.Switchover = &cluster.Switchover{ClusterUID: "c", Master: "db1", Target: "db2", Phase: tt.phase}
 		}
-		if got := in.Renderer(in.Data.DBs["db1"]).Render(tt.mode, pgconfig.AllUsers).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
-			t.Errorf("PostgreSQL %d, switchover %q, %s: wal_sender_shutdown_timeout = %q, want %q", tt.major, tt.phase, tt.mode, got, tt.want)
+		if got := in.Renderer(in.Data.DBs["db1"]).Render(tt.mode,
+			pgconfig.AllUsers).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
+			t.Errorf("PostgreSQL %d, switchover %q, %s: wal_sender_shutdown_timeout = %q, want %q", tt.major, tt.phase, tt.mode,
+				got, tt.want)
 		}
 	}
 }
 
-func TestWhoFindsNoWALSeldomLooksForIt(t *testing.T) {
+func TestInstanceWithoutWALSourceRetriesSlowly(t *testing.T) {
 	deserted := func(in *Input) {
 		in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
 		in.Data.DBs["db1"].Status.Healthy = false
@@ -73,32 +78,52 @@ func TestWhoFindsNoWALSeldomLooksForIt(t *testing.T) {
 		edit func(in *Input, db *cluster.DB)
 		want string
 	}{
-		{"a standby that its master has left for long", pgconfig.Standby, func(*Input, *cluster.DB) {}, pgconfig.SlowRetry},
-		{"one that it has just left", pgconfig.Standby, func(in *Input, _ *cluster.DB) { in.State.NoReceiverSince = in.Now }, "2s"},
-		{"one whose master is well", pgconfig.Standby, func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Status.Healthy = true }, "2s"},
-		{"one that follows nobody", pgconfig.Standby, func(_ *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }, "2s"},
-		{"one that follows a db that has gone", pgconfig.Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
-		{"a master, which looks for none", pgconfig.Primary, func(in *Input, db *cluster.DB) {
+		{"standby that has long been disconnected", pgconfig.Standby, func(*Input, *cluster.DB) {}, pgconfig.SlowRetry},
+		{
+			"standby that was just disconnected",
+			pgconfig.Standby,
+			func(in *Input, _ *cluster.DB) { in.State.NoReceiverSince = in.Now },
+			"2s",
+		},
+		{
+			"standby of a healthy master",
+			pgconfig.Standby,
+			func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Status.Healthy = true },
+			"2s",
+		},
+		{
+			"standby without a followed db",
+			pgconfig.Standby,
+			func(_ *Input, db *cluster.DB) { db.Spec.FollowConfig = nil },
+			"2s",
+		},
+		{"standby of a removed db", pgconfig.Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
+		{"master", pgconfig.Primary, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
-		{"an elected standby that is promoted", pgconfig.Parked, func(in *Input, db *cluster.DB) {
+		{"elected standby before its promotion", pgconfig.Parked, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
-		{"where the user says how often", pgconfig.Standby, func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{pgconfig.RetryInterval: "3s"} }, "3s"},
+		{
+			"interval set by the user",
+			pgconfig.Standby,
+			func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{pgconfig.RetryInterval: "3s"} },
+			"3s",
+		},
 	} {
-		in := standbyWorld()
+		in := standbyInput()
 		deserted(&in)
 		db := in.Data.DBs["db2"]
 		tt.edit(&in, db)
 		if got := in.Renderer(db).Render(tt.mode, pgconfig.AllUsers).Parameters[pgconfig.RetryInterval]; got != tt.want {
-			t.Errorf("%s: looks every %q, want %q", tt.name, got, tt.want)
+			t.Errorf("%s: retry interval = %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }
 
-// With strict access stolon's roles come from the cluster's other instances only, and
-// only to the one that these follow.
-func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
+// With strict access, stolon's roles may connect only from the cluster's other instances, and only to the one that
+// these follow.
+func TestStrictAccessAdmitsOnlyFollowers(t *testing.T) {
 	strict := cluster.AccessStrict
 	const from2, from3 = "host replication repl 10.0.0.2/32 md5", "host replication repl 10.0.0.3/32 md5"
 	for _, tt := range []struct {
@@ -107,19 +132,25 @@ func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
 		want []string
 	}{
 		{"a master", func(*Input) {}, []string{from2, from3}},
-		{"one that follows from nowhere yet", func(in *Input) { in.Data.DBs["db3"].Status.ListenAddress = "" }, []string{from2}},
+		{"a follower has no address yet", func(in *Input) { in.Data.DBs["db3"].Status.ListenAddress = "" }, []string{from2}},
 		{"a standby", func(in *Input) { in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby }, nil},
-		{"a standby while the route is cut", func(in *Input) {
+		{"a standby while the proxies are fenced", func(in *Input) {
 			in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby
 			in.Data.Proxy.Spec.MasterDBUID = ""
 		}, []string{from2, from3}},
 		{"the master of a standby cluster", func(in *Input) {
 			in.Data.DBs["db1"].Spec.Role = cluster.RoleStandby
-			in.Data.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"}}
+			in.Data.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{
+				Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"},
+			}
 		}, []string{from2, from3}},
-		{"where access is not strict", func(in *Input) { in.Data.Cluster.Spec.DefaultSUReplAccessMode = nil }, []string{"host replication repl 0.0.0.0/0 md5", "host replication repl ::0/0 md5"}},
+		{
+			"access is not strict",
+			func(in *Input) { in.Data.Cluster.Spec.DefaultSUReplAccessMode = nil },
+			[]string{"host replication repl 0.0.0.0/0 md5", "host replication repl ::0/0 md5"},
+		},
 	} {
-		in := world()
+		in := masterInput()
 		in.Data.Cluster.Spec.DefaultSUReplAccessMode = &strict
 		in.Data.Proxy.Spec.MasterDBUID = "db1"
 		in.Data.DBs["db3"] = &cluster.DB{UID: "db3", Spec: &cluster.DBSpec{KeeperUID: "keeper3", Role: cluster.RoleStandby}}
@@ -139,22 +170,24 @@ func TestStrictAccessLetsTheFollowersInOnly(t *testing.T) {
 	}
 }
 
-func TestLogicalSlotsThatAreLostAreTold(t *testing.T) {
+func TestUnsupportedSlotSyncCausesWarning(t *testing.T) {
 	for _, tt := range []struct {
 		asked bool
 		major int
 		want  bool
 	}{{true, 16, true}, {true, 17, false}, {true, 0, false}, {false, 16, false}} {
-		in := world()
+		in := masterInput()
 		in.Data.Cluster.Spec.SyncLogicalSlots, in.Observed.MajorVersion = &tt.asked, tt.major
-		got := slices.ContainsFunc(in.Renderer(in.Data.DBs["db1"]).Warnings(), func(w conf.Warning) bool { return w.Parameter == "syncLogicalSlots" })
+		got := slices.ContainsFunc(in.Renderer(in.Data.DBs["db1"]).Warnings(), func(w conf.Warning) bool {
+			return w.Parameter == "syncLogicalSlots"
+		})
 		if got != tt.want {
-			t.Errorf("PostgreSQL %d, asked for %t: told %t, want %t", tt.major, tt.asked, got, tt.want)
+			t.Errorf("PostgreSQL %d, syncLogicalSlots %t: warning %t, want %t", tt.major, tt.asked, got, tt.want)
 		}
 	}
 }
 
-func TestWhichStandbysConsumersOfLogicalSlotsWaitFor(t *testing.T) {
+func TestSynchronizedStandbySlots(t *testing.T) {
 	async := func(in *Input) {
 		in.Data.DBs["db1"].Spec.SynchronousReplication = false
 		in.Data.DBs["db2"].Status = cluster.DBStatus{Healthy: true, CurrentGeneration: 3}
@@ -164,40 +197,45 @@ func TestWhichStandbysConsumersOfLogicalSlotsWaitFor(t *testing.T) {
 		edit func(*Input)
 		want string
 	}{
-		{"the synchronous one", func(*Input) {}, "stolon_db2"},
-		{"none that is not listed", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, ""},
-		{"none that has gone", func(in *Input) { delete(in.Data.DBs, "db2") }, ""},
-		{"none without a slot", func(in *Input) { in.Observed.Slots = []Slot{} }, ""},
-		{"none whose slot is missing among others", func(in *Input) { in.Observed.Slots = []Slot{{Name: "mine"}} }, ""},
-		{"none where that isn't asked for", func(in *Input) { in.Data.Cluster.Spec.SyncLogicalSlots = nil }, ""},
-		{"without synchronous replication one that lives", async, "stolon_db2"},
-		{"not a sick one", func(in *Input) { async(in); in.Data.DBs["db2"].Status.Healthy = false }, ""},
-		{"nor one that is still copied", func(in *Input) { async(in); in.Data.DBs["db2"].Status.CurrentGeneration = 0 }, ""},
-		{"those of before, while nobody can look", func(in *Input) {
+		{"synchronous standby", func(*Input) {}, "stolon_db2"},
+		{"standby is not listed", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, ""},
+		{"standby was removed", func(in *Input) { delete(in.Data.DBs, "db2") }, ""},
+		{"no slots", func(in *Input) { in.Observed.Slots = []Slot{} }, ""},
+		{"only other slots", func(in *Input) { in.Observed.Slots = []Slot{{Name: "mine"}} }, ""},
+		{"syncLogicalSlots is off", func(in *Input) { in.Data.Cluster.Spec.SyncLogicalSlots = nil }, ""},
+		{"healthy asynchronous standby", async, "stolon_db2"},
+		{"unhealthy asynchronous standby", func(in *Input) { async(in); in.Data.DBs["db2"].Status.Healthy = false }, ""},
+		{
+			"asynchronous standby without data",
+			func(in *Input) { async(in); in.Data.DBs["db2"].Status.CurrentGeneration = 0 },
+			"",
+		},
+		{"unknown slots keep the applied value", func(in *Input) {
 			in.Observed.Slots, in.State.Applied.Parameters[pgconfig.SyncStandbySlots] = nil, "stolon_db9"
 		}, "stolon_db9"},
-		{"none where those are not known either", func(in *Input) { in.Observed.Slots, in.State.Applied = nil, nil }, ""},
+		{"unknown slots and unknown configuration", func(in *Input) { in.Observed.Slots, in.State.Applied = nil, nil }, ""},
 	} {
-		in := world()
-		logical(&in)
+		in := masterInput()
+		syncLogicalSlots(&in)
 		tt.edit(&in)
-		if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers).Parameters[pgconfig.SyncStandbySlots]; got != tt.want {
+		if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary,
+			pgconfig.AllUsers).Parameters[pgconfig.SyncStandbySlots]; got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }
 
-func TestParametersOfBeforeStayWhereThatIsAskedFor(t *testing.T) {
+func TestInitParametersAreInheritedOnRequest(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		edit func(*Input, *cluster.DB)
 		want string
 	}{
-		{"asked for", func(*Input, *cluster.DB) {}, "9MB"},
-		{"not asked for", func(_ *Input, db *cluster.DB) { db.Spec.IncludePreviousConfig = false }, ""},
-		{"another db's", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db7" }, ""},
+		{"included", func(*Input, *cluster.DB) {}, "9MB"},
+		{"not included", func(_ *Input, db *cluster.DB) { db.Spec.IncludePreviousConfig = false }, ""},
+		{"of another db", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db7" }, ""},
 	} {
-		in := world()
+		in := masterInput()
 		db := in.Data.DBs["db1"]
 		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"work_mem": "9MB"}
 		tt.edit(&in, db)
@@ -207,37 +245,96 @@ func TestParametersOfBeforeStayWhereThatIsAskedFor(t *testing.T) {
 	}
 }
 
-// A running instance keeps what it would need a restart for and that is worth none.
-func TestWhatARunningInstanceWasStartedWithStays(t *testing.T) {
-	in := standbyWorld()
+// A change of recovery_target_timeline would need a restart, which it isn't worth.
+func TestReloadKeepsTargetTimeline(t *testing.T) {
+	in := standbyInput()
 	in.Observed.TargetTimeline = "current"
 	got := in.Renderer(in.Data.DBs["db2"]).RenderForReload(pgconfig.Standby, pgconfig.AllUsers)
 	if got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
-		t.Errorf("a standby recovers to %q", got.Recovery.TargetTimeline)
+		t.Errorf("recovery_target_timeline = %q, want current", got.Recovery.TargetTimeline)
 	}
 }
 
-// A standby streams only once it has replayed what it had at its start.
-func TestAReplayThatCommitsWaitForIsNotDelayed(t *testing.T) {
+// A standby streams only after it has replayed its local WAL.
+func TestReplayThatBlocksCommitsIsNotDelayed(t *testing.T) {
 	const applyDelay = "recovery_min_apply_delay"
 	tests := []struct {
 		name string
 		edit func(*Input)
 		want string
 	}{
-		{"it is listed", func(*Input) {}, "0"},
-		{"it has replayed that", func(in *Input) { in.Observed.Recovering = false }, "1h"},
-		{"nobody waits for it", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, "1h"},
-		{"there is no master whose commits could wait", func(in *Input) { in.Data.Cluster.Status.Master = "" }, "1h"},
-		{"there is no delay", func(in *Input) { in.Data.DBs["db2"].Spec.PGParameters = nil }, ""},
+		{"synchronous standby in local recovery", func(*Input) {}, "0"},
+		{"local recovery has finished", func(in *Input) { in.Observed.Recovering = false }, "1h"},
+		{"asynchronous standby", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, "1h"},
+		{"cluster without a master", func(in *Input) { in.Data.Cluster.Status.Master = "" }, "1h"},
+		{"no delay is set", func(in *Input) { in.Data.DBs["db2"].Spec.PGParameters = nil }, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			in := standbyWorld()
+			in := standbyInput()
 			in.Observed.Recovering, in.Data.DBs["db2"].Spec.PGParameters = true, map[string]string{applyDelay: "1h"}
 			tt.edit(&in)
-			if got := in.Renderer(in.Data.DBs["db2"]).Render(pgconfig.Standby, pgconfig.AllUsers).Parameters[applyDelay]; got != tt.want {
+			if got := in.Renderer(in.Data.DBs["db2"]).Render(pgconfig.Standby,
+				pgconfig.AllUsers).Parameters[applyDelay]; got != tt.want {
 				t.Errorf("%s is %q, want %q", applyDelay, got, tt.want)
+			}
+		})
+	}
+}
+
+// A standby may have WAL past the fork on the previous timeline. PostgreSQL would take its position for a confirmation
+// of what the primary writes at the same position.
+func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
+	tests := []struct {
+		name string
+		edit func(in *Input, standby *cluster.DB)
+		want string
+	}{
+		{"it may still be on the previous timeline", func(*Input, *cluster.DB) {}, conf.FakeStandby},
+		{"it streams the new timeline", func(in *Input, _ *cluster.DB) { in.Observed.Joined = []string{"db2"} }, db2Name},
+		{
+			"it had joined before it was disconnected",
+			func(_ *Input, standby *cluster.DB) { standby.Status.TimelineID = 2 },
+			db2Name,
+		},
+		{"one of two has joined", func(in *Input, _ *cluster.DB) {
+			in.Observed.Joined, in.Data.DBs["db1"].Spec.SynchronousStandbys = []string{"db2"}, []string{"db2", "db3"}
+		}, "2 (stolon_db2,stolonfakestandby)"},
+		{"neither of two has joined", func(in *Input, _ *cluster.DB) {
+			in.Data.DBs["db1"].Spec.SynchronousStandbys = []string{"db2", "db3"}
+		}, conf.FakeStandby},
+		{"there is only the first timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 1 }, db2Name},
+		{"the primary has died before its first checkpoint", func(in *Input, _ *cluster.DB) {
+			down(in)
+			in.Observed.Timeline = 1
+			in.Stored.Promotion = state.Promotion{DB: "db1", Created: 2}
+		}, conf.FakeStandby},
+		{"it was removed while it was listed", func(in *Input, _ *cluster.DB) {
+			delete(in.Data.DBs, "db2")
+			setActiveList(in, "2 (stolon_db9,stolon_db2)")
+		}, db2Name},
+		{"it was removed, and the applied list is unknown", func(in *Input, _ *cluster.DB) {
+			delete(in.Data.DBs, "db2")
+			in.State.Applied = nil
+		}, conf.FakeStandby},
+		{"it was removed before it joined", func(in *Input, _ *cluster.DB) {
+			delete(in.Data.DBs, "db2")
+			setActiveList(in, conf.FakeStandby)
+		}, conf.FakeStandby},
+		{
+			"asynchronous replication",
+			func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Spec.SynchronousReplication = false },
+			"",
+		},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			in := masterInput()
+			in.Observed.Timeline, in.Observed.Joined = 2, nil
+			tt.edit(&in, in.Data.DBs["db2"])
+			if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary,
+				pgconfig.AllUsers).Parameters[pgconfig.SyncStandbyNames]; got != tt.want {
+				t.Errorf("synchronous_standby_names is %q, want %q", got, tt.want)
 			}
 		})
 	}

@@ -7,7 +7,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-func TestWhichDataIsForeign(t *testing.T) {
+func TestHasForeignData(t *testing.T) {
 	initializing := func(in *Input) {
 		in.Data.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Initializing, Master: "db9"}
 	}
@@ -18,9 +18,9 @@ func TestWhichDataIsForeign(t *testing.T) {
 	}{
 		{"a db of the cluster", func(*Input) {}, false},
 		{"without cluster data nobody can tell", func(in *Input) { in.Data = nil }, false},
-		{"a db that the cluster does not know", func(in *Input) { in.Stored.DB.UID, in.Stored.Origin.ClusterUID = "db7", "old" }, true},
-		{"a db of the cluster whose keeper noted no cluster", func(in *Input) { in.Stored.Origin.ClusterUID = "" }, false},
-		{"one that it has removed", func(in *Input) { in.Stored.DB.UID = "db7" }, false},
+		{"a db of another cluster", func(in *Input) { in.Stored.DB.UID, in.Stored.Origin.ClusterUID = "db7", "old" }, true},
+		{"a db of the cluster without a recorded origin", func(in *Input) { in.Stored.Origin.ClusterUID = "" }, false},
+		{"a db that the cluster has removed", func(in *Input) { in.Stored.DB.UID = "db7" }, false},
 		{"no data", func(in *Input) {
 			in.Stored.DB.UID = "db7"
 			in.Stored.Origin.ClusterUID = "old"
@@ -32,12 +32,16 @@ func TestWhichDataIsForeign(t *testing.T) {
 			in.Observed.Initialized = false
 			in.Observed.Damaged = true
 		}, true},
-		{"data in use when the cluster is to be made", initializing, true},
-		{"unless it is that of the first master", func(in *Input) { initializing(in); in.Data.Cluster.Status.Master = "db1" }, false},
-		{"or was never in use", func(in *Input) { initializing(in); in.Stored.DB.Generation = 0 }, false},
-		{"or was made for this cluster", func(in *Input) { initializing(in); in.Stored.Origin.New = true }, false},
+		{"used data while the cluster is initializing", initializing, true},
+		{
+			"data of the first master while initializing",
+			func(in *Input) { initializing(in); in.Data.Cluster.Status.Master = "db1" },
+			false,
+		},
+		{"unused data while initializing", func(in *Input) { initializing(in); in.Stored.DB.Generation = 0 }, false},
+		{"data created for this initialization", func(in *Input) { initializing(in); in.Stored.Origin.New = true }, false},
 	} {
-		in := world()
+		in := masterInput()
 		tt.edit(&in)
 		if got := in.HasForeignData(); got != tt.want {
 			t.Errorf("%s: %t, want %t", tt.name, got, tt.want)
@@ -45,13 +49,15 @@ func TestWhichDataIsForeign(t *testing.T) {
 	}
 }
 
-func TestASwappedDirectoryIsToldFromASwappedStore(t *testing.T) {
-	for origin, want := range map[string]string{"old": "was the store swapped?", "": "it was lost or swapped", "c": "it was lost or swapped"} {
-		in := world()
+func TestSwappedDirectoryIsDistinguishedFromSwappedStore(t *testing.T) {
+	for origin, want := range map[string]string{
+		"old": "was the store swapped?", "": "it was lost or swapped", "c": "it was lost or swapped",
+	} {
+		in := masterInput()
 		down(&in)
 		in.Stored.DB.UID, in.Stored.Origin.ClusterUID = "db7", origin
-		if got := Next(in); !is[Refuse]().holds(got) || !strings.Contains(got.Why().String(), want) {
-			t.Errorf("data of cluster %q: %T: %s, want it refused as %q", origin, got, got.Why(), want)
+		if got := Next(in); !is[Refuse]().matches(got) || !strings.Contains(got.Why().String(), want) {
+			t.Errorf("data of cluster %q: got %T: %s, want Refuse with %q", origin, got, got.Why(), want)
 		}
 	}
 }

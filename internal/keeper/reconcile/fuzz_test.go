@@ -8,17 +8,16 @@ import (
 	"stolon/internal/cluster/clustertest"
 )
 
-// FuzzNext changes one or two places of the cluster data while all is well.
-// Either no process acts on that, or the keeper neither promotes its standby nor
-// replaces data because of it.
+// FuzzNext changes one or two places in the cluster data of a converged cluster. Either validation rejects the result,
+// or the keeper neither promotes its standby nor replaces data because of it.
 func FuzzNext(f *testing.F) {
 	for n := range 300 {
 		f.Add(n%2 == 0, n/2, n, n*7, -1, 0)
 	}
-	f.Fuzz(func(t *testing.T, standby bool, place, how, other, place2, how2 int) {
-		in := world()
-		if standby {
-			in = standbyWorld()
+	f.Fuzz(func(t *testing.T, ofStandby bool, place, how, other, place2, how2 int) {
+		in := masterInput()
+		if ofStandby {
+			in = standbyInput()
 		}
 		data, err := json.Marshal(in.Data)
 		if err != nil {

@@ -15,33 +15,28 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-var update = flag.Bool("update", false, "write testdata/situations.txt anew")
+var update = flag.Bool("update", false, "rewrite testdata/situations.txt")
 
-// TestSituations holds what a keeper does in each of the situations below, alone and
-// in pairs: a condition that is dropped or turned around shows somewhere. The outcome
-// is testdata/situations.txt. It lists the pairs that come to something else than
-// either of the two alone, those that cancel each other, and which one prevails. After
-// a change of the decisions, write it again by
-//
-//	go test ./internal/keeper/reconcile -update
-//
-// and read the diff: each line is a sentence about what keepers do now.
+// TestSituations compares the steps for each situation, alone and in pairs, with testdata/situations.txt. So a
+// condition that is removed or inverted shows somewhere. The file lists the pairs whose step differs from both single
+// ones, those that cancel each other, and which situation prevails. After a change of the decisions, regenerate it with
+// "go test ./internal/keeper/reconcile -update" and review the diff.
 func TestSituations(t *testing.T) {
 	const file = "testdata/situations.txt"
 	var out strings.Builder
-	for _, w := range worlds {
+	for _, w := range baselines {
 		alone := map[string]string{}
-		play := func(apply ...situation) string {
+		decide := func(deviations ...situation) string {
 			in := w.in()
-			for _, s := range apply {
-				s.is(&in, in.Data.DBs[w.db])
+			for _, s := range deviations {
+				s.apply(&in, in.Data.DBs[w.db])
 			}
-			return told(Next(in))
+			return describeStep(Next(in))
 		}
-		normal := play()
+		normal := decide()
 		fmt.Fprintf(&out, "%s: %s\n", w.name, normal)
 		for _, s := range situations {
-			if alone[s.name] = play(s); alone[s.name] != normal {
+			if alone[s.name] = decide(s); alone[s.name] != normal {
 				fmt.Fprintf(&out, "\t%s: %s\n", s.name, alone[s.name])
 			}
 		}
@@ -49,7 +44,7 @@ func TestSituations(t *testing.T) {
 		for i, a := range situations {
 			for _, b := range situations[i+1:] {
 				one, other := alone[a.name], alone[b.name]
-				switch got := play(a, b); {
+				switch got := decide(a, b); {
 				case got != one && got != other, got == normal && one != other:
 					fmt.Fprintf(&out, "\t%s, %s: %s\n", a.name, b.name, got)
 				case one == normal || other == normal || one == other:
@@ -79,7 +74,8 @@ func TestSituations(t *testing.T) {
 	got, want := strings.Split(out.String(), "\n"), strings.Split(string(b), "\n")
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {
-			t.Fatalf("%s:%d: got\n%s\nwant\n%s\nIf that is meant, run this test with -update and read the diff", file, i+1, got[i], want[i])
+			t.Fatalf("%s:%d: got\n%s\nwant\n%s\nIf that is intended, run this test with -update and review the diff", file, i+1,
+				got[i], want[i])
 		}
 	}
 	if len(got) != len(want) {
@@ -87,44 +83,56 @@ func TestSituations(t *testing.T) {
 	}
 }
 
-// worlds are where the situations arise, and the db that they are about.
-var worlds = []struct {
+// baselines are the inputs to which the situations are applied, and the DB that they concern.
+var baselines = []struct {
 	name, db string
 	in       func() Input
 }{
-	{"a master", "db1", world},
-	{"a standby", "db2", standbyWorld},
-	{"an elected standby", "db2", func() Input { in := standbyWorld(); elect(&in); return in }},
-	{"an instance to start as master", "db1", func() Input { in := world(); down(&in); return in }},
-	{"an old master to become a standby", "db4", func() Input { in := world(); assignResync(&in); ends(&in, 100); return in }},
-	{"a keeper with a db to make", "db1", func() Input { in := world(); made(&in); in.Stored.Origin.ClusterUID = "c"; return in }},
+	{"a master", "db1", masterInput},
+	{"a standby", "db2", standbyInput},
+	{"an elected standby", "db2", func() Input { in := standbyInput(); elect(&in); return in }},
+	{"an instance to start as master", "db1", func() Input { in := masterInput(); down(&in); return in }},
+	{
+		"an old master to become a standby",
+		"db4",
+		func() Input { in := masterInput(); assignResync(&in); setWALEnd(&in, 100); return in },
+	},
+	{
+		"a keeper with a db to initialize",
+		"db1",
+		func() Input { in := masterInput(); assignInit(&in); in.Stored.Origin.ClusterUID = "c"; return in },
+	},
 	{"a standby cluster's master", "db1", func() Input {
-		return outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "fetch %f")
+		return standbyClusterInput(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "fetch %f")
 	}},
-	{"a master of a limit that was raised", "db1", func() Input { in := world(); raised(&in); return in }},
-	{"a standby of a limit that was lowered", "db2", func() Input { in := standbyWorld(); raised(&in); lowered(&in, 200); return in }},
+	{"a master with a raised limit", "db1", func() Input { in := masterInput(); raiseLimit(&in); return in }},
+	{
+		"a standby with a lowered limit",
+		"db2",
+		func() Input { in := standbyInput(); raiseLimit(&in); lowerLimit(&in, 200); return in },
+	},
 }
 
-// situation is one thing that is other than usual, by itself or with another.
+// situation is one deviation from a baseline.
 type situation struct {
-	name string
-	is   func(in *Input, db *cluster.DB)
+	name  string
+	apply func(in *Input, db *cluster.DB)
 }
 
 var situations = []situation{
 	{"down", func(in *Input, _ *cluster.DB) { down(in) }},
 	{"running", func(in *Input, _ *cluster.DB) { in.Observed.Running = true }},
 	{"listening elsewhere", func(in *Input, _ *cluster.DB) { in.Observed.Address, in.Observed.Port = "host9", "5432" }},
-	{"unanswering", func(in *Input, _ *cluster.DB) { in.Observed.Sampled, in.Observed.Primary = false, false }},
+	{"not answering", func(in *Input, _ *cluster.DB) { in.Observed.Sampled, in.Observed.Primary = false, false }},
 	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Observed.StandbySignal = !in.Observed.StandbySignal }},
 	{"no data", func(in *Input, _ *cluster.DB) { in.Observed.Initialized = false }},
 	{"damaged", func(in *Input, _ *cluster.DB) { in.Observed.Initialized, in.Observed.Damaged = false, true }},
-	{"lingering", func(in *Input, _ *cluster.DB) { in.State.Zombie = Zombie{PID: 7, Since: in.Now} }},
+	{"zombie postmaster", func(in *Input, _ *cluster.DB) { in.State.Zombie = Zombie{PID: 7, Since: in.Now} }},
 	{"new process", func(in *Input, _ *cluster.DB) { in.Process.BootUUID, in.Process.Registered = "new", false }},
 	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Process.KeeperUID) }},
 	{"another db's data", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db9" }},
-	{"begun", func(in *Input, db *cluster.DB) { in.Stored.DB = state.DB{UID: db.UID, Initializing: true} }},
-	{"untouched", func(in *Input, _ *cluster.DB) { in.Stored.Rejoin.DB = in.Stored.DB.UID }},
+	{"initializing", func(in *Input, db *cluster.DB) { in.Stored.DB = state.DB{UID: db.UID, Initializing: true} }},
+	{"data intact", func(in *Input, _ *cluster.DB) { in.Stored.Rejoin.DB = in.Stored.DB.UID }},
 	{"later generation applied", func(in *Input, db *cluster.DB) { in.Stored.DB.Generation = db.Generation + 1 }},
 	{"no generation applied", func(in *Input, _ *cluster.DB) { in.Stored.DB.Generation = 0 }},
 	{"new generation", func(_ *Input, db *cluster.DB) { db.Generation++ }},
@@ -136,22 +144,24 @@ var situations = []situation{
 		db.Spec.InitMode, db.Spec.PITRConfig = cluster.InitPITR, &cluster.PITRConfig{}
 	}},
 	{"unknown configuration", func(in *Input, _ *cluster.DB) { in.State.Applied = nil }},
-	{"unseen configuration", func(in *Input, _ *cluster.DB) {
+	{"unconfirmed list", func(in *Input, _ *cluster.DB) {
 		if in.State.Applied != nil {
 			in.State.Applied.ListState = pgconfig.ListUnknown
 		}
 	}},
-	{"empty list", func(in *Input, _ *cluster.DB) { inForce(in, "") }},
-	{"another list", func(in *Input, _ *cluster.DB) { inForce(in, "stolon_db9") }},
-	{"users out", func(in *Input, _ *cluster.DB) { in.State.UsersLockedOut = true }},
+	{"empty list", func(in *Input, _ *cluster.DB) { setActiveList(in, "") }},
+	{"another list", func(in *Input, _ *cluster.DB) { setActiveList(in, "stolon_db9") }},
+	{"users locked out", func(in *Input, _ *cluster.DB) { in.State.UsersLockedOut = true }},
 	{"nobody in sync", func(in *Input, _ *cluster.DB) { in.Observed.InSync = nil }},
-	{"elected another", func(in *Input, _ *cluster.DB) {
+	{"another db elected", func(in *Input, _ *cluster.DB) {
 		if in.Process.KeeperUID == "keeper1" && in.Data.DBs["db1"] != nil {
 			elect(in)
 		}
 	}},
-	{"another role asked for", func(_ *Input, db *cluster.DB) {
-		db.Spec.Role = map[cluster.Role]cluster.Role{cluster.RoleMaster: cluster.RoleStandby, cluster.RoleStandby: cluster.RoleMaster}[db.Spec.Role]
+	{"opposite role", func(_ *Input, db *cluster.DB) {
+		db.Spec.Role = map[cluster.Role]cluster.Role{
+			cluster.RoleMaster: cluster.RoleStandby, cluster.RoleStandby: cluster.RoleMaster,
+		}[db.Spec.Role]
 	}},
 	{"archive_mode on", func(_ *Input, db *cluster.DB) {
 		db.Spec.PGParameters = map[string]string{"archive_mode": "on", "restore_command": "get %f"}
@@ -159,11 +169,11 @@ var situations = []situation{
 	{"a limit lowered", func(in *Input, _ *cluster.DB) {
 		in.Observed.StandbyMinimums = map[string]int{"max_connections": 300}
 	}},
-	{"files of before", func(in *Input, _ *cluster.DB) { in.Observed.TargetTimeline = "latest" }},
-	{"its parameters of before", func(in *Input, db *cluster.DB) {
+	{"target timeline in files", func(in *Input, _ *cluster.DB) { in.Observed.TargetTimeline = "latest" }},
+	{"inherited parameters", func(in *Input, db *cluster.DB) {
 		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"archive_mode": "before"}
 	}},
-	{"a follower gone", func(in *Input, db *cluster.DB) {
+	{"removed follower", func(in *Input, db *cluster.DB) {
 		db.Spec.Followers = append(db.Spec.Followers, "db7")
 		in.Observed.Slots = append(in.Observed.Slots, Slot{Name: "stolon_db7", Active: true})
 	}},
@@ -176,44 +186,46 @@ var situations = []situation{
 	}},
 	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Observed.Slots = nil }},
 	{"other slots", func(in *Input, _ *cluster.DB) {
-		in.Observed.Slots = []Slot{{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true}}
+		in.Observed.Slots = []Slot{
+			{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true},
+		}
 	}},
 	{"slots of a master", func(in *Input, _ *cluster.DB) {
 		in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
 	}},
-	{"own slot asked for", func(_ *Input, db *cluster.DB) {
+	{"own slot requested", func(_ *Input, db *cluster.DB) {
 		db.Spec.Followers, db.Spec.AdditionalReplicationSlots = append(db.Spec.Followers, db.UID), []string{"more"}
 	}},
 	{"restart due", func(in *Input, _ *cluster.DB) { in.Observed.PendingRestart = true }},
 	{"restarted", func(in *Input, _ *cluster.DB) { in.State.Restart = RestartComplete }},
 	{"automatic restarts", func(in *Input, _ *cluster.DB) { on := true; in.Data.Cluster.Spec.AutomaticPgRestart = &on }},
-	{"standbys well", func(in *Input, _ *cluster.DB) {
+	{"standbys healthy", func(in *Input, _ *cluster.DB) {
 		for _, db := range in.Data.DBs {
 			db.Status.Healthy, db.Status.CurrentGeneration = true, db.Generation
 		}
 	}},
-	{"standbys sick", func(in *Input, _ *cluster.DB) {
+	{"standbys unhealthy", func(in *Input, _ *cluster.DB) {
 		for _, db := range in.Data.DBs {
 			db.Status.Healthy = false
 		}
 	}},
 	{"just promoted", func(in *Input, db *cluster.DB) { in.Stored.Promotion.DB = db.UID }},
-	{"timeline noted", func(in *Input, _ *cluster.DB) { in.State.RegisteredTimeline = in.Observed.Timeline }},
-	{"short data", func(in *Input, db *cluster.DB) { in.State.LostWALDB = db.UID }},
+	{"timeline registered", func(in *Input, _ *cluster.DB) { in.State.RegisteredTimeline = in.Observed.Timeline }},
+	{"lost WAL", func(in *Input, db *cluster.DB) { in.State.LostWALDB = db.UID }},
 	{"followed another", func(in *Input, _ *cluster.DB) { in.Stored.Followed.DB = "db0" }},
 	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.Records.AmbiguousTimeline = true }},
 	{"unknown end", func(in *Input, _ *cluster.DB) { forgetWALEnd(in) }},
 	{"end past the fork", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 1, Position: 101} }},
 	{"end on the same timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 2, Position: 100} }},
 	{"end of a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 3, Position: 100} }},
-	{"no end to be found", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinEndNotFound) }},
+	{"end not found", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinEndNotFound) }},
 	{"did not stream", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinFollowFailed) }},
-	{"copied", func(in *Input, _ *cluster.DB) { in.Observed.BackupComplete = true }},
-	{"the followed one is further", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db2", true) }},
-	{"the followed one is sick", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db2", false) }},
-	{"news of a third one", func(in *Input, _ *cluster.DB) { in.Records.Followed = followed("db3", true) }},
-	{"nobody to follow", func(in *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }},
-	{"an unknown one to follow", func(_ *Input, db *cluster.DB) {
+	{"base backup complete", func(in *Input, _ *cluster.DB) { in.Observed.BackupComplete = true }},
+	{"later report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", true) }},
+	{"unhealthy report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", false) }},
+	{"report of a third db", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db3", true) }},
+	{"no followConfig", func(in *Input, db *cluster.DB) { db.Spec.FollowConfig = nil }},
+	{"unknown followed db", func(_ *Input, db *cluster.DB) {
 		db.Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db7"}
 	}},
 	{"addresses unknown", func(in *Input, _ *cluster.DB) {
@@ -232,12 +244,15 @@ var situations = []situation{
 	{"another cluster's data", func(in *Input, _ *cluster.DB) { in.Stored.Origin.ClusterUID = "old" }},
 	{"of an unknown cluster", func(in *Input, _ *cluster.DB) { in.Stored.Origin.ClusterUID = "" }},
 	{"of a cluster never used", func(in *Input, _ *cluster.DB) { in.Stored.Origin.New = true }},
-	{"given up", func(in *Input, _ *cluster.DB) { in.Records.DiscardAllowed = true }},
+	{"discard allowed", func(in *Input, _ *cluster.DB) { in.Records.DiscardAllowed = true }},
 	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 3 }},
 	{"preparing a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Preparing) }},
 	{"stopping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Stopping) }},
 	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Shipping) }},
-	{"giving a switchover up", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.RollingBack) }},
+	{
+		"rolling back a switchover",
+		func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.RollingBack) },
+	},
 	{"another cluster's switchover", func(in *Input, db *cluster.DB) {
 		in.Switchover = handingOver(db, cluster.Stopping)
 		in.Switchover.ClusterUID = "old"
@@ -246,55 +261,67 @@ var situations = []situation{
 		in.Switchover = handingOver(db, cluster.Stopping)
 		in.Switchover.Master = "db7"
 	}},
-	{"done for it", func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a1", Stopped: true} }},
-	{"failed for it", func(in *Input, _ *cluster.DB) {
+	{
+		"handover done",
+		func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a1", Stopped: true} },
+	},
+	{"handover failed", func(in *Input, _ *cluster.DB) {
 		in.State.Handover = cluster.Handover{Attempt: "a1", Failed: "it hangs"}
 	}},
-	{"done for another attempt", func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a0", Stopped: true} }},
-	{"to be killed for a drill", func(in *Input, _ *cluster.DB) { request(in, cluster.OpCrash) }},
+	{
+		"handover of another attempt",
+		func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a0", Stopped: true} },
+	},
+	{"drill requested", func(in *Input, _ *cluster.DB) { request(in, cluster.OpCrash) }},
 	{"killed for a drill", func(in *Input, _ *cluster.DB) { killForDrill(in) }},
-	{"told to shut down", func(in *Input, _ *cluster.DB) { in.State.StopCause = StoppedForSwitchover }},
+	{"stopped for a switchover", func(in *Input, _ *cluster.DB) { in.State.StopCause = StoppedForSwitchover }},
 	{"logical slots", func(in *Input, _ *cluster.DB) {
 		on := true
 		in.Observed.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
 	}},
 	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Observed.MajorVersion = 16 }},
 	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
-	{"refused pgHBA", func(in *Input, _ *cluster.DB) {
+	{"rejected pgHBA", func(in *Input, _ *cluster.DB) {
 		in.State.Rollouts.HBA.Rejected = &pgconfig.Rejection[[]string]{Value: []string{"host a", "host b"}, Index: 1}
 	}},
 	{"old pgHBA", func(in *Input, _ *cluster.DB) {
 		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host old"})
 	}},
-	{"taken pgHBA", func(in *Input, _ *cluster.DB) {
+	{"accepted pgHBA", func(in *Input, _ *cluster.DB) {
 		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host a", "host b"})
 	}},
 }
 
-func inForce(in *Input, names string) {
+func setActiveList(in *Input, names string) {
 	if in.State.Applied != nil {
 		in.State.Applied.Parameters[pgconfig.SyncStandbyNames], in.State.Applied.ListState = names, pgconfig.ListActive
 	}
 }
 
-func followed(uid string, healthy bool) *cluster.PostgresState {
-	return &cluster.PostgresState{UID: uid, Healthy: healthy, TimelineID: 2, XLogPos: 200, TimelinesHistory: []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 101}}}
+func followedReport(uid string, healthy bool) *cluster.PostgresState {
+	return &cluster.PostgresState{
+		UID:              uid,
+		Healthy:          healthy,
+		TimelineID:       2,
+		XLogPos:          200,
+		TimelinesHistory: []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 101}},
+	}
 }
 
 func handingOver(db *cluster.DB, phase cluster.SwitchoverPhase) *cluster.Switchover {
 	return &cluster.Switchover{Attempt: "a1", ClusterUID: "c", Master: db.UID, Target: "db3", Phase: phase}
 }
 
-// names are those of the steps in testdata/situations.txt, where they differ from the types'.
-var names = map[string]string{
+// stepNames are the names in testdata/situations.txt that differ from the lower-case type names.
+var stepNames = map[string]string{
 	"Done": "none", "Idle": "none", "InitNew": "initdb", "FindWALEnd": "end", "ChangeSlots": "slots",
-	"RegisterTimeline": "note", "RecordGeneration": "record", "PrepareSwitchover": "prepare",
+	"RegisterTimeline": "register", "RecordGeneration": "record", "PrepareSwitchover": "prepare",
 }
 
-// told is a step in words: what is done, how, and why.
-func told(step Step) string {
+// describeStep returns what a step does, how, and why.
+func describeStep(step Step) string {
 	name := strings.TrimPrefix(kind(step), "reconcile.")
-	out := []string{cmp.Or(names[name], strings.ToLower(name))}
+	out := []string{cmp.Or(stepNames[name], strings.ToLower(name))}
 	add := func(is bool, format string, args ...any) {
 		if is {
 			out = append(out, fmt.Sprintf(format, args...))
@@ -311,10 +338,10 @@ func told(step Step) string {
 	case Resync:
 		add(tries(s, Follow), "as it is")
 		add(tries(s, Rewind), "by a rewind")
-		add(len(s.Methods) == 0, "with the copy")
+		add(len(s.Methods) == 0, "with the base backup")
 		add(true, "of %s", s.FollowedDB)
 	case Refuse:
-		add(s.Forked, "for a new copy")
+		add(s.Forked, "for a resync")
 	case Promote:
 		add(true, "as primary")
 		slots = s.Slots
@@ -326,25 +353,33 @@ func told(step Step) string {
 	add(len(slots.Create) > 0, "+%v", slots.Create)
 	add(len(slots.Drop) > 0, "-%v", slots.Drop)
 	if run.Config.Parameters != nil {
-		add(true, "(%s)", configured(run.Config))
+		add(true, "(%s)", describeConfig(run.Config))
 	}
 	why := []rune(step.Why().String())
 	if strings.Contains(string(why), "%!") {
-		return "a reason with other facts than its text names: " + string(why)
+		return "the arguments of a reason don't match its text: " + string(why)
 	}
 	return strings.Join(out, " ") + cmp.Or("; "+string(why[:min(len(why), 70)]), "")
 }
 
-// configured returns what is special about a configuration.
-func configured(c conf.Config) string {
+// describeConfig returns the notable settings of a configuration.
+func describeConfig(c conf.Config) string {
 	out := []string{fmt.Sprintf("waits for %q", c.Parameters[pgconfig.SyncStandbyNames])}
-	if lets(c) {
-		out = append(out, "users in")
+	if admitsUsers(c) {
+		out = append(out, "users admitted")
 	}
 	if r := c.Recovery; r != nil {
 		out = append(out, fmt.Sprintf("follows %t to %s", r.PrimaryConninfo != "", r.TargetTimeline))
 	}
-	for name, usual := range map[string]string{pgconfig.RetryInterval: "2s", "wal_keep_size": "128", "hot_standby": "on", "sync_replication_slots": "", "hot_standby_feedback": "", pgconfig.SyncStandbySlots: "", "archive_mode": ""} {
+	for name, usual := range map[string]string{
+		pgconfig.RetryInterval:    "2s",
+		"wal_keep_size":           "128",
+		"hot_standby":             "on",
+		"sync_replication_slots":  "",
+		"hot_standby_feedback":    "",
+		pgconfig.SyncStandbySlots: "",
+		"archive_mode":            "",
+	} {
 		if v := c.Parameters[name]; v != usual {
 			out = append(out, name+" "+v)
 		}

@@ -7,9 +7,9 @@ import (
 	"stolon/internal/keeper/pgconfig"
 )
 
-// outsideWorld is keeper2's world in a standby cluster that db2 leads.
-func outsideWorld(s *cluster.StandbySettings, restore string) Input {
-	in := standbyWorld()
+// standbyClusterInput returns the input of keeper2, whose db2 is the master of a standby cluster.
+func standbyClusterInput(s *cluster.StandbySettings, restore string) Input {
+	in := standbyInput()
 	role := cluster.RoleStandby
 	in.Data.Cluster.Spec.Role = &role
 	in.Data.Cluster.Spec.StandbyConfig = &cluster.StandbyConfig{}
@@ -20,26 +20,28 @@ func outsideWorld(s *cluster.StandbySettings, restore string) Input {
 	}
 	in.Data.DBs["db2"].Spec.FollowConfig = f
 	in.Stored.Followed.DB = ""
-	apply(&in, pgconfig.Standby, false)
+	setApplied(&in, pgconfig.Standby, false)
 	return in
 }
 
-func TestAPrimaryOutsideIsFollowed(t *testing.T) {
-	stream := &cluster.StandbySettings{PrimaryConninfo: "host=outside", PrimarySlotName: "slot", RecoveryMinApplyDelay: "5s"}
-	in := outsideWorld(stream, "fetch %f %p")
-	if got := Next(in); !is[Done]().holds(got) {
-		t.Errorf("as it should be: %T (%s)", got, got.Why())
+func TestExternalPrimaryIsFollowed(t *testing.T) {
+	stream := &cluster.StandbySettings{
+		PrimaryConninfo: "host=outside", PrimarySlotName: "slot", RecoveryMinApplyDelay: "5s",
 	}
-	if got := Next(outsideWorld(nil, "fetch %f %p")); !is[Done]().holds(got) {
-		t.Errorf("from the archive alone: %T (%s)", got, got.Why())
+	in := standbyClusterInput(stream, "fetch %f %p")
+	if got := Next(in); !is[Done]().matches(got) {
+		t.Errorf("streaming: %T (%s), want Done", got, got.Why())
+	}
+	if got := Next(standbyClusterInput(nil, "fetch %f %p")); !is[Done]().matches(got) {
+		t.Errorf("from the archive only: %T (%s), want Done", got, got.Why())
 	}
 	in.Stored.Followed.DB, in.Records.AmbiguousTimeline = "db0", true
-	if got := Next(in); !is[Done]().holds(got) {
-		t.Errorf("whatever db it followed before: %T (%s), want nothing", got, got.Why())
+	if got := Next(in); !is[Done]().matches(got) {
+		t.Errorf("after following another db: %T (%s), want Done", got, got.Why())
 	}
 	starve(&in)
-	if got := Next(in); !is[Done]().holds(got) {
-		t.Errorf("without new WAL: %T (%s), want it to go on: there is no db to copy", got, got.Why())
+	if got := Next(in); !is[Done]().matches(got) {
+		t.Errorf("starved: %T (%s), want Done, because there is no db to resynchronize from", got, got.Why())
 	}
 	down(&in)
 	start, ok := Next(in).(Start)
@@ -55,52 +57,69 @@ func TestAPrimaryOutsideIsFollowed(t *testing.T) {
 	}
 }
 
-func TestAStandbyClusterIsPromotedFailClosed(t *testing.T) {
-	in := outsideWorld(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "")
+func TestStandbyClusterPromotionIsFailClosed(t *testing.T) {
+	in := standbyClusterInput(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "")
 	in.Data.Cluster.Spec.Role = nil
 	db := in.Data.DBs["db2"]
 	db.Spec.Role = cluster.RoleMaster
 	db.Spec.FollowConfig = nil
 	db.Generation = 4
 	step, ok := Next(in).(Reload)
-	if !ok || step.Config.Parameters[pgconfig.SyncStandbyNames] != "stolonfakestandby" || step.Config.Recovery.PrimaryConninfo != "" {
-		t.Fatalf("%T with %q, want first a list that nobody can confirm", Next(in), step.Config.Parameters[pgconfig.SyncStandbyNames])
+	if !ok || step.Config.Parameters[pgconfig.SyncStandbyNames] != "stolonfakestandby" ||
+		step.Config.Recovery.PrimaryConninfo != "" {
+		t.Fatalf("%T with %q, want a reload with the placeholder first", Next(in),
+			step.Config.Parameters[pgconfig.SyncStandbyNames])
 	}
 	in.State.Applied = &pgconfig.Applied{Config: step.Config, ListState: pgconfig.ListActive}
-	if got := Next(in); !is[Promote]().holds(got) {
+	if got := Next(in); !is[Promote]().matches(got) {
 		t.Errorf("then %T (%s), want a promotion", got, got.Why())
 	}
 }
 
-// The data of a standby cluster comes with the archive of the primary outside.
-func TestDataOfAPrimaryOutsideIsAdoptedOrRestored(t *testing.T) {
-	outside := func(restore string) func(*Input, *cluster.DBSpec) {
+// The data of a standby cluster has the archive settings of the external primary.
+func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
+	external := func(restore string) func(*Input, *cluster.DBSpec) {
 		return func(in *Input, s *cluster.DBSpec) {
 			in.Observed.StandbySignal = true
 			s.Role = cluster.RoleStandby
-			s.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"}}
+			s.FollowConfig = &cluster.FollowConfig{
+				Type: cluster.FollowExternal, StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=outside"},
+			}
 			s.PITRConfig.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: "from the backup's"}
 			if restore != "" {
 				s.FollowConfig.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: restore}
 			}
 		}
 	}
-	bare := func(in *Input, s *cluster.DBSpec) { outside("")(in, s); s.PITRConfig.ArchiveRecoverySettings = nil }
+	bare := func(in *Input, s *cluster.DBSpec) { external("")(in, s); s.PITRConfig.ArchiveRecoverySettings = nil }
 	for _, tt := range []struct {
 		name    string
 		in      Input
-		kind    wanted
+		kind    matcher
 		restore string
 	}{
-		{"adopted", first(cluster.InitExisting, outside("")), is[Adopt](), ""},
-		{"restored, it goes on from the archive of the backup", first(cluster.InitPITR, outside("")), is[Restore](), "from the backup's"},
-		{"unless it has one of its own", first(cluster.InitPITR, outside("from its own")), is[Restore](), "from its own"},
-		{"or there is none", first(cluster.InitPITR, bare), is[Restore](), ""},
+		{"adopted", initInput(cluster.InitExisting, external("")), is[Adopt](), ""},
+		{
+			"restored, and follows the backup's archive",
+			initInput(cluster.InitPITR, external("")),
+			is[Restore](),
+			"from the backup's",
+		},
+		{
+			"restored, and follows its own archive",
+			initInput(cluster.InitPITR, external("from its own")),
+			is[Restore](),
+			"from its own",
+		},
+		{"restored without an archive", initInput(cluster.InitPITR, bare), is[Restore](), ""},
 	} {
 		got := runOf(Next(tt.in))
-		if !tt.kind.holds(Next(tt.in)) || got.Mode != pgconfig.Standby || !got.ForeignArchive || got.Config.Parameters["archive_mode"] != "off" {
-			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in), got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
-		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore || r["primary_conninfo"] != "host=outside" {
+		if !tt.kind.matches(Next(tt.in)) || got.Mode != pgconfig.Standby || !got.ForeignArchive ||
+			got.Config.Parameters["archive_mode"] != "off" {
+			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in),
+				got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
+		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore ||
+			r["primary_conninfo"] != "host=outside" {
 			t.Errorf("%s: recovers by %q and %q, want %q", tt.name, r["restore_command"], r["primary_conninfo"], tt.restore)
 		}
 	}

@@ -1,0 +1,307 @@
+package reconcile
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
+)
+
+func applyAll(s State, results ...Result) State {
+	for _, result := range results {
+		s = Apply(s, result)
+	}
+	return s
+}
+
+// inspected returns an inspection of db1's data.
+func inspected(observed Observed) Inspected {
+	observed.Initialized = true
+	return Inspected{Now: 100, Observed: observed, Stored: state.State{DB: state.DB{UID: "db1"}}}
+}
+
+// runWith returns a Run of a primary with the given parameters.
+func runWith(params map[string]string) Run {
+	db := &cluster.DB{UID: "db1", Spec: &cluster.DBSpec{PGParameters: params}}
+	return Run{DB: db, Mode: pgconfig.Primary, Config: conf.Config{Parameters: params}}
+}
+
+func TestLifecycle(t *testing.T) {
+	isDown, silent := inspected(Observed{}), inspected(Observed{Running: true})
+	answers := inspected(Observed{Running: true, Sampled: true})
+	started := Started{Run: runWith(nil)}
+	initializing := isDown
+	unassigned := isDown
+	empty := isDown
+	initializing.Stored.DB.Initializing = true
+	unassigned.Stored.DB.UID = ""
+	empty.Observed.Initialized = false
+
+	tests := []struct {
+		name         string
+		results      []Result
+		want         Lifecycle
+		wantFailures int
+		wantOutage   event.Code
+	}{
+		{"found down", []Result{isDown}, Down, 0, event.PostgresStarted},
+		{"found down during an initialization", []Result{initializing}, Down, 0, ""},
+		{"found down without a db", []Result{unassigned}, Down, 0, ""},
+		{"found without data", []Result{empty}, Down, 0, ""},
+		{"found running", []Result{silent}, Running, 0, ""},
+		{"started", []Result{started}, Launched, 0, ""},
+		{"starting", []Result{started, silent, silent}, Starting, 0, ""},
+		{"answers", []Result{started, silent, answers}, Running, 0, ""},
+		{"exits before an inspection", []Result{started, isDown}, Down, 1, ""},
+		{"exits while starting", []Result{started, silent, isDown, isDown}, Down, 1, event.PostgresStartedAgain},
+		{"exits after it has answered", []Result{started, answers, isDown}, Down, 0, event.PostgresStartedAgain},
+		{"stopped by the keeper", []Result{answers, StopBegun{Step: Stop{}}, Stopped{}, isDown}, Down, 0, ""},
+		{"restarted", []Result{answers, StopBegun{Step: Restart{}}, isDown}, Down, 0, event.PostgresRestarted},
+		{"an answer resets the failures", []Result{StartFailed{}, started, answers}, Running, 0, ""},
+		{"failures add up", []Result{StartFailed{}, DataUnreadable{}}, Uninspected, 2, ""},
+		{"a pause resets the failures", []Result{StartFailed{}, DataUnreadable{Paused: true}}, Uninspected, 0, ""},
+		{"lost WAL", []Result{MasterLostWAL{}}, Uninspected, cluster.MaxStartFailures, ""},
+	}
+	for _, tt := range tests {
+		got := applyAll(State{}, tt.results...)
+		if got.Lifecycle != tt.want || got.StartFailures.Count != tt.wantFailures || got.Outage.Code != tt.wantOutage {
+			t.Errorf("%s: got lifecycle %d, %d failures, outage %q; want %d, %d, %q", tt.name,
+				got.Lifecycle, got.StartFailures.Count, got.Outage.Code, tt.want, tt.wantFailures, tt.wantOutage)
+		}
+		if got.Lifecycle == Down && got.Applied != nil {
+			t.Errorf("%s: an instance that is down has an applied configuration", tt.name)
+		}
+	}
+}
+
+func TestUserLockoutIsRestoredForItsDB(t *testing.T) {
+	tests := []struct {
+		closedFor, db string
+		want          bool
+	}{{"db1", "db1", true}, {"db0", "db1", false}, {"", "", false}}
+	for _, tt := range tests {
+		s := NewState(state.State{DB: state.DB{UID: tt.db}, UserAccess: state.UserAccess{ClosedFor: tt.closedFor}}, true)
+		if got := Apply(s, inspected(Observed{})).UsersLockedOut; got != tt.want {
+			t.Errorf("closed for %q with db %q: UsersLockedOut = %t, want %t", tt.closedFor, tt.db, got, tt.want)
+		}
+	}
+}
+
+func TestRevertedParametersAreRetriedOnlyIfKeeperFindsInstanceDown(t *testing.T) {
+	run := runWith(map[string]string{"shared_buffers": "9TB"})
+	s := applyAll(State{},
+		PendingRestartListed{DB: run.DB, InEffect: map[string]string{"shared_buffers": "1GB"}}, StartFailed{Run: &run})
+
+	for _, running := range []bool{true, false} {
+		reverted := NewState(state.State{Rollouts: s.Rollouts.Durable()}, running).Rollouts.Reverted(run.DB)
+		if (len(reverted) > 0) != running {
+			t.Errorf("running %t: reverted parameters = %v", running, reverted)
+		}
+	}
+}
+
+func TestStopCause(t *testing.T) {
+	stopping, handingOver := StopBegun{Step: Stop{}}, StopBegun{Step: StopForSwitchover{}}
+	tests := []struct {
+		name    string
+		results []Result
+		want    StopCause
+	}{
+		{"stop", []Result{stopping, Stopped{}}, StoppedByStep},
+		{"switchover", []Result{stopping, handingOver}, StoppedForSwitchover},
+		{"stop after a switchover", []Result{handingOver, stopping}, StoppedForSwitchover},
+		{"failed start", []Result{stopping, StartFailed{}}, StoppedByStep},
+		{"start", []Result{handingOver, Started{}}, NotStopped},
+	}
+	for _, tt := range tests {
+		if got := applyAll(State{}, tt.results...).StopCause; got != tt.want {
+			t.Errorf("%s: StopCause = %d, want %d", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestRestartPhase(t *testing.T) {
+	run, changed := runWith(map[string]string{"a": "1"}), runWith(map[string]string{"a": "2"})
+	restarting, started := StopBegun{Step: Restart{}}, Started{Run: run}
+	tests := []struct {
+		name    string
+		results []Result
+		want    RestartPhase
+	}{
+		{"start", []Result{started}, NotRestarted},
+		{"stopped for a restart", []Result{restarting}, RestartInProgress},
+		{"restarted", []Result{restarting, started}, RestartComplete},
+		{"restarted again", []Result{restarting, started, restarting}, RestartComplete},
+		{"reload without a change", []Result{restarting, started, ReloadBegun{run}}, RestartComplete},
+		{"changed parameter", []Result{restarting, started, ReloadBegun{changed}}, NotRestarted},
+		{"unknown configuration", []Result{restarting, ReloadBegun{run}}, NotRestarted},
+		{"unconfirmed list", []Result{restarting, started, Reloaded{Run: run}, ReloadBegun{run}}, NotRestarted},
+	}
+	for _, tt := range tests {
+		if got := applyAll(State{}, tt.results...).Restart; got != tt.want {
+			t.Errorf("%s: Restart = %d, want %d", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestCanceledRestartLeavesOperationPending(t *testing.T) {
+	op := cluster.Operation{ID: "op1", Kind: cluster.OpRestart}
+	s := applyAll(State{}, DrainBegun{}, RestartAnnounced{Reason: Because(event.OperatorRestart), Operation: op})
+	if !s.Results.Has(op) || s.Downtime.Reason == "" || !s.Downtime.Draining {
+		t.Errorf("after the announcement: results %v, downtime %+v; want both", s.Results, s.Downtime)
+	}
+	if s = Apply(s, RestartCanceled{op}); s.Results.Has(op) || s.Downtime != (Downtime{}) {
+		t.Errorf("after the cancellation: results %v, downtime %+v; want neither", s.Results, s.Downtime)
+	}
+	if s = Apply(State{}, RestartAnnounced{}); len(s.Results) != 0 {
+		t.Errorf("results of an automatic restart = %v, want none", s.Results)
+	}
+}
+
+func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
+	settled := func(step Step) Result { return Settled{Input: masterInput(), Step: step} }
+	refused := settled(Refuse{Reason: Because(event.DataMissing, "db1", "keeper1")})
+	other := settled(Refuse{Reason: Because(event.DataMissing, "db2", "keeper1")})
+	forked := settled(Refuse{Reason: Because(event.WALStarved), Forked: true})
+	tests := []struct {
+		name          string
+		results       []Result
+		wantPublished bool
+		wantForked    string
+	}{
+		{"once", []Result{refused}, false, ""},
+		{"twice", []Result{refused, refused}, true, ""},
+		{"with other arguments", []Result{refused, other}, false, ""},
+		{"interrupted", []Result{refused, settled(Done{}), refused}, false, ""},
+		{"a fork is published at once", []Result{forked}, false, "db1"},
+		{"resolved", []Result{forked, forked, settled(Done{})}, false, ""},
+	}
+	for _, tt := range tests {
+		got := applyAll(State{}, tt.results...).Refusal
+		if (got.Problem != nil) != tt.wantPublished || got.ForkedDB != tt.wantForked {
+			t.Errorf("%s: got %+v, want published %t and forked %q", tt.name, got, tt.wantPublished, tt.wantForked)
+		}
+	}
+}
+
+func TestPauseIsAcknowledgedWhenNothingIsLeftToStart(t *testing.T) {
+	tests := []struct {
+		cause StopCause
+		hasDB bool
+		want  string
+	}{{NotStopped, true, "pause1"}, {StoppedByStep, true, ""}, {StoppedByStep, false, "pause1"}}
+	for _, tt := range tests {
+		in := masterInput()
+		in.PauseID = "pause1"
+		if !tt.hasDB {
+			delete(in.Data.DBs, "db1")
+		}
+		if got := Apply(State{StopCause: tt.cause}, Settled{Input: in, Step: Idle{}}).AckedPauseID; got != tt.want {
+			t.Errorf("cause %d, has a db %t: AckedPauseID = %q, want %q", tt.cause, tt.hasDB, got, tt.want)
+		}
+	}
+}
+
+func TestRejectedReloadIsRewritten(t *testing.T) {
+	before := runWith(map[string]string{"work_mem": "8MB", pgconfig.SyncStandbyNames: "old"})
+	run := runWith(map[string]string{"work_mem": "8MBB", pgconfig.SyncStandbyNames: "new"})
+	run.DB.Spec.PGHBA = []string{"host a", "wrong"}
+	run.Config.HBA = []string{"local", "host a", "wrong"}
+	s := Apply(State{}, Started{Run: before})
+
+	rejected := map[string]conf.Refusal{"work_mem": {Value: "8MBB"}}
+	got := Apply(s, ParametersChecked{Rejected: rejected, Written: &run.Config})
+	want := map[string]string{"work_mem": "8MBB", pgconfig.SyncStandbyNames: "old"}
+	if !maps.Equal(got.Applied.Parameters, want) || got.ParametersValidated {
+		t.Errorf("applied parameters = %v, validated %t; want %v", got.Applied.Parameters, got.ParametersValidated, want)
+	}
+
+	got = Apply(s, HBAChecked{Run: run, InvalidLine: 3})
+	if !slices.Equal(got.Applied.HBA, run.Config.HBA) || got.Rollouts.HBA.Rejected.Index != 1 {
+		t.Errorf("applied HBA = %q with %+v, want the written lines and index 1", got.Applied.HBA, got.Rollouts.HBA.Rejected)
+	}
+
+	if !reflect.DeepEqual(s, Apply(State{}, Started{Run: before})) || before.Config.Parameters["work_mem"] != "8MB" {
+		t.Errorf("Apply modified its argument: %+v", s)
+	}
+}
+
+func TestArchivingIsSuspendedUntilClientsAreRouted(t *testing.T) {
+	in := masterInput()
+	seen := ClusterSeen{Data: in.Data, KeeperUID: "keeper1"}
+	run := runWith(map[string]string{"archive_command": "cp"})
+
+	s := Apply(State{}, Started{Run: run})
+	if !s.MustSuspendArchiving() || Apply(State{}, Started{Run: runWith(nil)}).MustSuspendArchiving() {
+		t.Error("MustSuspendArchiving must be true exactly if there is an archive_command")
+	}
+
+	in.State = applyAll(s, ArchivingSuspended{}, seen)
+	written := PlanReload(in, Reload{Run: run}).Config.Parameters["archive_command"]
+	if written != "" || in.State.MustSuspendArchiving() {
+		t.Errorf("while suspended, a reload writes archive_command %q", written)
+	}
+
+	in.Data.Proxy.Spec.MasterDBUID = "db1"
+	if s = Apply(in.State, seen); s.ArchivingSuspended || pgconfig.Equal(s.Applied.Config, run.Config) {
+		t.Errorf("once routed: suspended %t with %v, want a reload to be due", s.ArchivingSuspended, s.Applied.Parameters)
+	}
+}
+
+func TestBaseBackupAllowsAnotherAttemptToFollow(t *testing.T) {
+	db := &cluster.DB{UID: "db1"}
+	for phase, want := range map[RejoinPhase]RejoinPhase{
+		RejoinFollowFailed: RejoinUntried,
+		RejoinEndNotFound:  RejoinEndNotFound,
+	} {
+		s := applyAll(State{}, RejoinFailed{DB: "db1", Phase: phase}, BaseBackupBegun{})
+		if got := s.Rejoin.phaseOf(db); got != want {
+			t.Errorf("after phase %d: got %d, want %d", phase, got, want)
+		}
+		if got := s.Rejoin.phaseOf(&cluster.DB{UID: "db2"}); got != RejoinUntried {
+			t.Errorf("phase of another db = %d, want RejoinUntried", got)
+		}
+	}
+}
+
+func TestTimeouts(t *testing.T) {
+	tests := []struct {
+		name          string
+		in            Input
+		timeout       time.Duration
+		before, after matcher
+	}{
+		{
+			"zombie", master(func(in *Input) { down(in); in.State.Zombie = Zombie{PID: 7, Since: in.Now} }),
+			ZombieTimeout, is[Wait](), is[Start](),
+		},
+		{"drill", master(func(in *Input) { down(in); killForDrill(in) }), drillTimeout, is[Idle](), is[Start]()},
+		{
+			"local recovery", standby(func(in *Input) { runIsolated(in); forgetWALEnd(in) }),
+			LocalRecoveryTimeout + 1, is[Wait](), is[Refuse](),
+		},
+		{
+			"disconnected standby",
+			standby(func(in *Input) { in.Data.DBs["db1"].Status.Healthy, in.State.NoReceiverSince = false, in.Now }),
+			disconnectedTimeout + 1, is[Done](), is[Reload](),
+		},
+	}
+	for _, tt := range tests {
+		in := tt.in
+		in.Now = in.Now.Add(tt.timeout - 1)
+		if got := Next(in); !tt.before.matches(got) {
+			t.Errorf("%s: just before the timeout got %T, want %s", tt.name, got, tt.before.kind)
+		}
+		in.Now = in.Now.Add(1)
+		if got := Next(in); !tt.after.matches(got) {
+			t.Errorf("%s: at the timeout got %T, want %s", tt.name, got, tt.after.kind)
+		}
+	}
+}

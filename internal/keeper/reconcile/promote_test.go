@@ -1,0 +1,222 @@
+package reconcile
+
+import (
+	"slices"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
+)
+
+func promotedSync(in *Input) {
+	setApplied(in, pgconfig.Standby, false)
+	elect(in)
+	in.Observed.Primary = true
+	in.Observed.StandbySignal = false
+	in.Observed.ReceiverUp = false
+	in.Observed.Timeline, in.Observed.TargetTimeline = 2, "latest"
+	in.Stored.Promotion.DB, in.State.RegisteredTimeline = "db2", 2
+}
+
+func promotedAsync(in *Input) {
+	async(in)
+	promotedSync(in)
+	async(in)
+}
+
+// See doc/protocol.md K5, K6.
+func TestNextPromotes(t *testing.T) {
+	checkNext(t, []nextCase{
+		{"an elected standby is promoted", standby(elect), is[Promote]()},
+		{
+			"an elected standby that is down is started as a standby first",
+			standby(func(in *Input) { elect(in); down(in) }),
+			is(func(s Start) bool {
+				return s.Mode == pgconfig.Parked && s.Config.Recovery != nil &&
+					s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby
+			}),
+		},
+		{
+			"the list becomes the placeholder before a promotion",
+			standby(func(in *Input) { elect(in); in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "" }),
+			is(func(s Reload) bool {
+				return s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+			}),
+		},
+		{
+			"an adopted standby gets the placeholder before a promotion",
+			standby(func(in *Input) { elect(in); in.State.Applied = nil }),
+			is(func(s Reload) bool {
+				return s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+			}),
+		},
+		{"an unconfirmed empty list is reloaded before a promotion", standby(func(in *Input) {
+			async(in)
+			setApplied(in, pgconfig.Standby, false)
+			elect(in)
+			async(in)
+			in.State.Applied.ListState = pgconfig.ListUnknown
+		}), is(func(s Reload) bool { return !s.Checkpoint })},
+		{
+			"before an asynchronous promotion the list is emptied",
+			standby(func(in *Input) { elect(in); async(in) }),
+			is(func(s Reload) bool { return s.Config.Parameters[pgconfig.SyncStandbyNames] == "" }),
+		},
+		{
+			"an asynchronous master records its generation before it removes the recovery settings",
+			standby(promotedAsync),
+			is[RecordGeneration](),
+		},
+		{
+			"a promoted master ends a lockout before it records its generation",
+			standby(func(in *Input) { promotedAsync(in); in.State.UsersLockedOut = true }),
+			is[Reload](),
+		},
+		{"a synchronous master records its generation with the placeholder", standby(promotedSync), is[RecordGeneration]()},
+		{
+			"a synchronous master keeps the recovery settings until its list changes",
+			standby(func(in *Input) { promotedSync(in); in.Stored.DB.Generation = 4 }),
+			is[Done](),
+		},
+		{"the list changes when a standby has joined", standby(func(in *Input) {
+			promotedSync(in)
+			in.Stored.DB.Generation = 4
+			in.Observed.Joined = []string{"db3"}
+		}), is(func(s Reload) bool {
+			return s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" && s.Config.Recovery == nil
+		})},
+		{"a requested reload removes the recovery settings at once", standby(func(in *Input) {
+			promotedSync(in)
+			in.Stored.DB.Generation = 4
+			request(in, cluster.OpReload)
+		}), is(func(s Reload) bool { return s.Config.Recovery == nil })},
+		{"the recovery settings are removed at once without internal synchronous standbys", standby(func(in *Input) {
+			promotedSync(in)
+			db := in.Data.DBs["db2"]
+			db.Spec.SynchronousStandbys, db.Spec.ExternalSynchronousStandbys = nil, []string{conf.FakeStandby}
+			in.Stored.DB.Generation = 4
+		}), is(func(s Reload) bool { return s.Config.Recovery == nil })},
+		{
+			"a master that was not just promoted removes the recovery settings at once",
+			standby(func(in *Input) { promotedAsync(in); in.Stored.Promotion.DB = "" }),
+			is[Reload](),
+		},
+		{
+			"an asynchronous master removes the recovery settings after recording its generation",
+			standby(func(in *Input) { promotedAsync(in); in.Stored.DB.Generation = 4 }),
+			is(func(s Reload) bool { return s.Config.Recovery == nil }),
+		},
+		{"other changes are applied before a promoted master records its generation", standby(func(in *Input) {
+			promotedAsync(in)
+			in.Data.DBs["db2"].Spec.PGParameters = map[string]string{"work_mem": "8MB"}
+		}), is(func(s Reload) bool { return s.Config.Parameters["work_mem"] == "8MB" })},
+		{
+			"the followers' slots are created with the promotion",
+			standby(func(in *Input) { elect(in); in.Data.DBs["db2"].Spec.Followers = []string{"db3"} }),
+			is(func(s Promote) bool {
+				return slices.Equal(s.Slots.Create, []string{"stolon_db3"})
+			}),
+		},
+		{
+			"the desired list is set after the promotion",
+			standby(func(in *Input) { elect(in); in.Observed.Primary = true; in.Observed.StandbySignal = false }),
+			is(func(s Reload) bool {
+				return s.Mode == pgconfig.Primary && s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" &&
+					!s.Checkpoint && s.Config.Recovery == nil
+			}),
+		},
+		{
+			"a list after an empty one needs a checkpoint",
+			master(func(in *Input) { in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "" }),
+			is(func(s Reload) bool { return s.Checkpoint }),
+		},
+		{
+			"a list after a non-empty one needs no checkpoint",
+			master(func(in *Input) { in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "stolon_db9" }),
+			is(func(s Reload) bool { return !s.Checkpoint }),
+		},
+		{
+			"an unconfirmed list is reloaded again",
+			master(func(in *Input) { in.State.Applied = in.State.Applied.WhileChangingSyncList("stolon_db9") }),
+			is(func(s Reload) bool { return !s.Checkpoint }),
+		},
+		{
+			"an unconfirmed change to an empty list needs a checkpoint",
+			master(func(in *Input) { in.State.Applied = in.State.Applied.WhileChangingSyncList("") }),
+			is(func(s Reload) bool { return s.Checkpoint }),
+		},
+		{"an unconfirmed change from an empty list needs a checkpoint", master(func(in *Input) {
+			in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = ""
+			in.State.Applied = in.State.Applied.WhileChangingSyncList(db2Name)
+		}), is(func(s Reload) bool { return s.Checkpoint })},
+		{
+			"an empty list needs no checkpoint",
+			master(func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }),
+			is(func(s Reload) bool { return !s.Checkpoint && s.Config.Parameters[pgconfig.SyncStandbyNames] == "" }),
+		},
+		{"the timeline target of the running instance stays", standby(func(in *Input) {
+			elect(in)
+			in.Observed.Primary = true
+			in.Observed.StandbySignal = false
+			in.Observed.TargetTimeline = "latest"
+		}), is(func(s Reload) bool { return s.Config.Parameters["recovery_target_timeline"] == "latest" })},
+		{
+			"a generation is recorded last",
+			master(func(in *Input) { in.Data.DBs["db1"].Generation = 6 }),
+			is(func(s RecordGeneration) bool { return s.Generation == 6 }),
+		},
+		{"a generation is not recorded before its list is in effect", master(func(in *Input) {
+			in.Data.DBs["db1"].Generation = 6
+			in.Data.DBs["db1"].Spec.SynchronousStandbys = []string{"db3"}
+		}), is[Reload]()},
+	})
+}
+
+func TestOnlyElectedMasterAwaitsRoute(t *testing.T) {
+	data := func(master, routed string) *cluster.ClusterData {
+		return &cluster.ClusterData{
+			Cluster: &cluster.Cluster{Status: cluster.ClusterStatus{Master: master}},
+			Proxy:   &cluster.Proxy{Spec: cluster.ProxySpec{MasterDBUID: routed}},
+			DBs: map[string]*cluster.DB{
+				"own":   {UID: "own", Spec: &cluster.DBSpec{KeeperUID: "keeper0"}},
+				"other": {UID: "other", Spec: &cluster.DBSpec{KeeperUID: "keeper1"}},
+			},
+		}
+	}
+	for _, c := range []struct {
+		name string
+		data *cluster.ClusterData
+		want bool
+	}{
+		{"elected", data("own", ""), true},
+		{"routed", data("own", "own"), false},
+		{"replaced", data("other", ""), false},
+		{"no master", data("", ""), false},
+		{"no cluster data", nil, false},
+	} {
+		if got := awaitsRoute(c.data, "keeper0"); got != c.want {
+			t.Errorf("%s: got %t, want %t", c.name, got, c.want)
+		}
+	}
+}
+
+func TestPromotionIsPreparedOnce(t *testing.T) {
+	prepares := func(awaitLastWAL, catchUp bool) matcher {
+		return is(func(s Promote) bool { return s.MayAwaitLastWAL == awaitLastWAL && s.CatchUp == catchUp })
+	}
+	after := func(result func(*cluster.DB) Result) Input {
+		return standby(func(in *Input) { elect(in); in.State = Apply(in.State, result(in.DB())) })
+	}
+	checkNext(t, []nextCase{
+		{"streaming standby", standby(elect), prepares(true, true)},
+		{"no receiver", standby(func(in *Input) { elect(in); in.Observed.ReceiverUp = false }), prepares(false, true)},
+		{"has waited", after(func(db *cluster.DB) Result { return LastWALAwaited{db} }), prepares(false, true)},
+		{"has caught up", after(func(db *cluster.DB) Result { return CaughtUp{db} }), prepares(false, false)},
+		{
+			"caught up for an earlier election",
+			after(func(db *cluster.DB) Result { return CaughtUp{&cluster.DB{UID: db.UID}} }),
+			prepares(true, true),
+		},
+	})
+}
