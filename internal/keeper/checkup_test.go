@@ -17,10 +17,10 @@ import (
 func TestCheckupsArePublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
-		var looks, sizes atomic.Int32
+		var checkups, sizes atomic.Int32
 		var up atomic.Bool
 		h.checkup = func(_ context.Context, size bool) (cluster.Checkup, error) {
-			looks.Add(1)
+			checkups.Add(1)
 			c := cluster.Checkup{}
 			if !up.Load() {
 				return c, errors.New("it is starting")
@@ -43,9 +43,10 @@ func TestCheckupsArePublished(t *testing.T) {
 		}
 		up.Store(true)
 		settle(30 * time.Minute)
-		if c := h.info().Checkup; c.DataSize != 30e9 || sizes.Load() != 1 || looks.Load() > 35 ||
-			time.Since(c.Time) > 2*time.Minute {
-			t.Errorf("after half an hour: %+v, %d checkups, %d with the size", c, looks.Load(), sizes.Load())
+		c := h.info().Checkup
+		measuredOnce := c.DataSize == 30e9 && sizes.Load() == 1
+		if !measuredOnce || checkups.Load() > 35 || time.Since(c.Time) > 2*time.Minute {
+			t.Errorf("after half an hour: %+v, %d checkups, %d with the size", c, checkups.Load(), sizes.Load())
 		}
 		settle(time.Hour)
 		if sizes.Load() != 2 {

@@ -80,7 +80,8 @@ func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
 				select {
 				case err := <-h.done:
 					if err == nil || !strings.Contains(err.Error(),
-						`uid "keeper1" belongs to a keeper that runs with another data directory (its PostgreSQL is at host9 port 5432)`) {
+						`uid "keeper1" belongs to a keeper that runs with another data directory `+
+							`(its PostgreSQL is at host9 port 5432)`) {
 						t.Errorf("Run = %v", err)
 					}
 				default:
@@ -100,7 +101,7 @@ func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
 func TestNewRejectsAnotherUID(t *testing.T) {
 	files := newFiles()
 	o := Options{Store: store.NewClient(memory.New().Client("k", nil), "p", "c"),
-		Postmaster: newFake(), Client: newFake(), DataDirectory: newFake(),
+		Postmaster: fakePostmaster{newFake()}, Client: fakeClient{newFake()}, DataDirectory: fakeDataDir{newFake()},
 		Files: files, Clock: func() mono.Time { return 0 },
 		NewUID: func() string { return "0a0b0c0d" }, BootUUID: "b", Log: zap.NewNop(), StoreTimeout: time.Second}
 	if _, err := New(o); err != nil {

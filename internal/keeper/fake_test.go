@@ -19,7 +19,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// fake implements Postmaster, Client and DataDirectory in memory.
+// fake is the state of a PostgreSQL instance, in memory.
 type fake struct {
 	mu sync.Mutex
 
@@ -101,57 +101,6 @@ func (f *fake) down() {
 	}
 }
 
-func (f *fake) Version(context.Context) (int, int, error) { return 15, 3, nil }
-
-func (f *fake) Inspect(context.Context) (postgresql.DataDirStatus, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.dataDir, f.fails["inspect"]
-}
-
-func (f *fake) Exited() <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.exited == nil {
-		return nil
-	}
-	return f.exited
-}
-
-func (f *fake) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
-	f.mu.Lock()
-	reading := f.onReadWAL
-	f.mu.Unlock()
-	if reading != nil {
-		reading()
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.sample.Position >= position, nil
-}
-
-func (f *fake) StopForSwitchover(context.Context, string) (wal.LSN, error) {
-	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
-}
-
-func (f *fake) InitDB(context.Context, postgresql.InitDBOptions) error {
-	return f.do("initdb", func() {
-		f.dataDir = postgresql.DataDirStatus{
-			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown,
-		}
-		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
-	})
-}
-
-func (f *fake) Restore(context.Context, string, func(string)) error {
-	return f.do("restore", func() {
-		f.dataDir = postgresql.DataDirStatus{
-			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
-		}
-		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
-	})
-}
-
 func (f *fake) blocked(ctx context.Context) error {
 	f.mu.Lock()
 	block := f.block
@@ -161,18 +110,6 @@ func (f *fake) blocked(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	return ctx.Err()
-}
-
-func (f *fake) BaseBackup(ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, _ func(string)) error {
-	if err := f.blocked(ctx); err != nil {
-		return err
-	}
-	f.set(func() { f.attempts++ })
-	return f.do("basebackup "+from.Host, func() {
-		f.cannotStream, f.unfinishedBackupID = false, ""
-		f.setAside(notes.AsideNote)
-		f.placeBackup(notes.ID)
-	})
 }
 
 func (f *fake) placeBackup(note string) {
@@ -188,63 +125,6 @@ func (f *fake) placeBackup(note string) {
 	f.sample = postgresql.Sample{SystemID: "7", TimelineID: 2, Position: 100, History: f.history}
 }
 
-func (f *fake) FinishBaseBackup(note string) (bool, error) {
-	f.mu.Lock()
-	finishes := note == f.unfinishedBackupID && !f.dataDir.Initialized
-	f.mu.Unlock()
-	if !finishes {
-		return false, nil
-	}
-	return true, f.do("finish basebackup", func() { f.placeBackup(note) })
-}
-
-func (f *fake) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := postgresql.Space{Path: "/data", Needed: 10, Estimated: f.sizeEstimated, Free: f.free, Current: 5}
-	for _, a := range f.asides {
-		s.Asides = append(s.Asides, postgresql.AsideSize{Name: a.Name, Bytes: 5})
-	}
-	return s, f.fails["space"]
-}
-
-func (f *fake) CheckLogin(context.Context) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.fails["log in"]
-}
-
-// InspectPeer finds standbys that have no more WAL than the instance.
-func (f *fake) InspectPeer(context.Context, postgresql.Source) (postgresql.PeerState, error) {
-	return postgresql.PeerState{}, nil
-}
-
-func (f *fake) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sample) (bool, error) {
-	return false, nil
-}
-
-func (f *fake) ResumeReplay(context.Context) error { return nil }
-
-func (f *fake) TerminateWALReceiver(int) {}
-
-func (f *fake) CheckReplicationLogin(context.Context, postgresql.Source) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.fails["replication login"]
-}
-
-func (f *fake) PrepareRewind(context.Context, postgresql.Source) error {
-	return f.do("prepare", func() {})
-}
-
-func (f *fake) Rewind(context.Context, postgresql.Source, func(string)) error {
-	return f.do("rewind", func() {
-		f.dataDir.CheckpointTimeline = 2
-		f.sample.TimelineID = 2
-		f.sample.Position = 100
-	})
-}
-
 // setAside returns the name of the directory, or "" if there is no data.
 func (f *fake) setAside(note string) (name string) {
 	if f.dataDir.Initialized {
@@ -256,25 +136,51 @@ func (f *fake) setAside(note string) (name string) {
 	return name
 }
 
-func (f *fake) SetAside(_ context.Context, note string) (name string, err error) {
-	err = f.do("aside", func() { name = f.setAside(note) })
-	return name, err
+func (f *fake) configured() {
+	f.sample.Primary = !f.dataDir.StandbySignal
+	f.sample.AtEnd = f.dataDir.StandbySignal
+	f.sample.SyncNames = f.config.Parameters[pgconfig.SyncStandbyNames]
+	f.sample.FileParameters = maps.Clone(f.config.Parameters)
+	f.sample.ReceiverUp = false
+	if r := f.config.Recovery; r != nil {
+		maps.Copy(f.sample.FileParameters, r.Parameters())
+		f.sample.ReceiverUp = r.PrimaryConninfo != "" && !f.sample.Primary && !f.cannotStream
+	}
 }
 
-func (f *fake) Asides(context.Context) ([]postgresql.Aside, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.Clone(f.asides), nil
-}
-
-func (f *fake) DropAside(_ context.Context, name string) error {
-	return f.do("dropaside", func() {
-		f.asides = slices.DeleteFunc(f.asides, func(a postgresql.Aside) bool { return a.Name == name })
-		f.dataDir.HasAsides = len(f.asides) > 0
+// stream connects the standbys with those DB UIDs, which have flushed WAL up to flush.
+func (f *fake) stream(flush wal.LSN, dbs ...string) {
+	f.set(func() {
+		f.sample.Standbys = nil
+		for i, db := range dbs {
+			f.sample.Standbys = append(f.sample.Standbys, postgresql.ReplicationRow{
+				ApplicationName: conf.ApplicationName(db), State: "streaming", SyncState: "sync", Sent: flush, Flush: flush,
+				PID: 1000 + i, Slot: conf.SlotName(db)})
+		}
 	})
 }
 
-func (f *fake) Start(_ context.Context, c conf.Config, _ bool) error {
+// fakePostmaster implements Postmaster on the state of a fake.
+type fakePostmaster struct{ *fake }
+
+func (f fakePostmaster) Version(context.Context) (int, int, error) { return 15, 3, nil }
+
+func (f fakePostmaster) Exited() <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.exited == nil {
+		return nil
+	}
+	return f.exited
+}
+
+func (f fakePostmaster) StopForSwitchover(context.Context, string) (wal.LSN, error) {
+	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
+}
+
+func (f fakePostmaster) TerminateWALReceiver(int) {}
+
+func (f fakePostmaster) Start(_ context.Context, c conf.Config, _ bool) error {
 	if c.Parameters["shared_buffers"] == tooLarge {
 		return errors.New("postgres exited unexpectedly")
 	}
@@ -295,20 +201,8 @@ func (f *fake) Start(_ context.Context, c conf.Config, _ bool) error {
 	})
 }
 
-func (f *fake) configured() {
-	f.sample.Primary = !f.dataDir.StandbySignal
-	f.sample.AtEnd = f.dataDir.StandbySignal
-	f.sample.SyncNames = f.config.Parameters[pgconfig.SyncStandbyNames]
-	f.sample.FileParameters = maps.Clone(f.config.Parameters)
-	f.sample.ReceiverUp = false
-	if r := f.config.Recovery; r != nil {
-		maps.Copy(f.sample.FileParameters, r.Parameters())
-		f.sample.ReceiverUp = r.PrimaryConninfo != "" && !f.sample.Primary && !f.cannotStream
-	}
-}
-
 // WaitReady finishes a recovery to a target.
-func (f *fake) WaitReady(context.Context) error {
+func (f fakePostmaster) WaitReady(context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dataDir.Running && f.dataDir.RecoverySignal {
@@ -319,15 +213,7 @@ func (f *fake) WaitReady(context.Context) error {
 	return f.fails["ready"]
 }
 
-func (f *fake) ExistingConfig(context.Context) (postgresql.ExistingConfig, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.existing, nil
-}
-
-func (f *fake) RollbackAdoption(context.Context) error { return f.do("roll back", func() {}) }
-
-func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
+func (f fakePostmaster) Stop(_ context.Context, mode postgresql.StopMode) error {
 	f.mu.Lock()
 	running := f.dataDir.Running
 	f.mu.Unlock()
@@ -346,12 +232,12 @@ func (f *fake) Stop(_ context.Context, mode postgresql.StopMode) error {
 	})
 }
 
-func (f *fake) Reload(_ context.Context, c conf.Config) error {
+func (f fakePostmaster) Reload(_ context.Context, c conf.Config) error {
 	return f.do("reload", func() { f.config, f.silent = c, f.silent || f.silentAfterReload; f.configured() })
 }
 
 // ValidateParameters rejects the parameter "wrong", and a work_mem that ends with f.typo.
-func (f *fake) ValidateParameters(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
+func (f fakePostmaster) ValidateParameters(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]conf.Refusal{}
@@ -364,11 +250,55 @@ func (f *fake) ValidateParameters(_ context.Context, parameters map[string]strin
 	return out, nil
 }
 
-func (f *fake) RestartOnlyParameters(context.Context) ([]string, error) {
+func (f fakePostmaster) ReloadCertificates(context.Context, map[string]string) (bool, error) {
+	return false, nil
+}
+
+func (f fakePostmaster) Promote(context.Context) error {
+	return f.do("promote", func() {
+		f.dataDir.StandbySignal = false
+		f.sample.Primary = true
+		f.sample.ReceiverUp = false
+		f.sample.TimelineID++
+		f.dataDir.CheckpointTimeline = f.sample.TimelineID
+	})
+}
+
+func (f fakePostmaster) WakeRecovery(context.Context) error {
+	return f.do("wake recovery", func() {})
+}
+
+// fakeClient implements Client on the state of a fake.
+type fakeClient struct{ *fake }
+
+func (f fakeClient) CheckLogin(context.Context) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fails["log in"]
+}
+
+// InspectPeer finds standbys that have no more WAL than the instance.
+func (f fakeClient) InspectPeer(context.Context, postgresql.Source) (postgresql.PeerState, error) {
+	return postgresql.PeerState{}, nil
+}
+
+func (f fakeClient) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sample) (bool, error) {
+	return false, nil
+}
+
+func (f fakeClient) ResumeReplay(context.Context) error { return nil }
+
+func (f fakeClient) CheckReplicationLogin(context.Context, postgresql.Source) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fails["replication login"]
+}
+
+func (f fakeClient) RestartOnlyParameters(context.Context) ([]string, error) {
 	return []string{"fixed"}, nil
 }
 
-func (f *fake) ConfigFileErrors(context.Context) (map[string]string, error) {
+func (f fakeClient) ConfigFileErrors(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]string{}
@@ -380,35 +310,21 @@ func (f *fake) ConfigFileErrors(context.Context) (map[string]string, error) {
 	return out, nil
 }
 
-func (f *fake) PendingRestart(context.Context) (map[string]string, error) {
+func (f fakeClient) PendingRestart(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.pending), nil
 }
 
 // HBAFileError rejects a line that begins with "wrong".
-func (f *fake) HBAFileError(context.Context) (int, string, error) {
+func (f fakeClient) HBAFileError(context.Context) (int, string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := slices.IndexFunc(f.config.HBA, func(l string) bool { return strings.HasPrefix(l, "wrong") })
 	return n + 1, "invalid connection type \"wrong\"", nil
 }
 
-func (f *fake) ReloadCertificates(context.Context, map[string]string) (bool, error) {
-	return false, nil
-}
-
-func (f *fake) Promote(context.Context) error {
-	return f.do("promote", func() {
-		f.dataDir.StandbySignal = false
-		f.sample.Primary = true
-		f.sample.ReceiverUp = false
-		f.sample.TimelineID++
-		f.dataDir.CheckpointTimeline = f.sample.TimelineID
-	})
-}
-
-func (f *fake) Sample(context.Context) (postgresql.Sample, error) {
+func (f fakeClient) Sample(context.Context) (postgresql.Sample, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.dataDir.Running || f.silent {
@@ -422,7 +338,7 @@ func (f *fake) Sample(context.Context) (postgresql.Sample, error) {
 	return s, nil
 }
 
-func (f *fake) ProbeConnection(ctx context.Context) error {
+func (f fakeClient) ProbeConnection(ctx context.Context) error {
 	f.mu.Lock()
 	running := f.dataDir.Running
 	hung := f.hung
@@ -438,7 +354,7 @@ func (f *fake) ProbeConnection(ctx context.Context) error {
 	return fails
 }
 
-func (f *fake) Show(_ context.Context, name string) (string, error) {
+func (f fakeClient) Show(_ context.Context, name string) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if name == pgconfig.SyncStandbyNames && f.staleShows > 0 {
@@ -448,14 +364,7 @@ func (f *fake) Show(_ context.Context, name string) (string, error) {
 	return f.config.Parameters[name], nil
 }
 
-func (f *fake) StandbyMinimums(context.Context) (map[string]int, error) {
-	return map[string]int{
-		"max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,
-		"max_prepared_transactions": 0, "max_locks_per_transaction": 64,
-	}, nil
-}
-
-func (f *fake) Checkpoint(context.Context, bool) error {
+func (f fakeClient) Checkpoint(context.Context, bool) error {
 	return f.do("checkpoint", func() {
 		if f.staleShows > 0 {
 			f.calls = append(f.calls, "before its list was shown")
@@ -463,7 +372,7 @@ func (f *fake) Checkpoint(context.Context, bool) error {
 	})
 }
 
-func (f *fake) TerminateStaleWALSenders(context.Context) (bool, error) {
+func (f fakeClient) TerminateStaleWALSenders(context.Context) (bool, error) {
 	f.mu.Lock()
 	torn := f.discardsWAL
 	f.mu.Unlock()
@@ -479,11 +388,11 @@ func (f *fake) TerminateStaleWALSenders(context.Context) (bool, error) {
 }
 
 // CancelRecoveryConflicts lets replay continue.
-func (f *fake) CancelRecoveryConflicts(context.Context) (int, error) {
+func (f fakeClient) CancelRecoveryConflicts(context.Context) (int, error) {
 	return 1, f.do("cancel conflicts", func() { f.sample.Replayed = f.sample.Position })
 }
 
-func (f *fake) TerminateWALSender(_ context.Context, pid int) error {
+func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 	return f.do("terminate sender", func() {
 		f.sample.Standbys = slices.DeleteFunc(slices.Clone(f.sample.Standbys), func(r postgresql.ReplicationRow) bool {
 			return r.PID == pid
@@ -491,51 +400,156 @@ func (f *fake) TerminateWALSender(_ context.Context, pid int) error {
 	})
 }
 
-func (f *fake) RequestStandbyFeedback(context.Context) error {
+func (f fakeClient) RequestStandbyFeedback(context.Context) error {
 	return f.do("request feedback", func() {})
 }
-func (f *fake) WakeRecovery(context.Context) error {
-	return f.do("wake recovery", func() {})
-}
 
-func (f *fake) SetPassword(string, string) {}
+func (f fakeClient) SetPassword(string, string) {}
 
-func (f *fake) SetRoles(context.Context, postgresql.Roles) error {
+func (f fakeClient) SetRoles(context.Context, postgresql.Roles) error {
 	return f.do("roles", func() {})
 }
 
-func (f *fake) Slots(context.Context) ([]postgresql.Slot, error) {
+func (f fakeClient) Slots(context.Context) ([]postgresql.Slot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.slots), nil
 }
 
-func (f *fake) CreateSlot(ctx context.Context, name string) error {
+func (f fakeClient) CreateSlot(ctx context.Context, name string) error {
 	if err := f.blocked(ctx); err != nil {
 		return err
 	}
 	return f.do("slot "+name, func() { f.slots = append(f.slots, postgresql.Slot{Name: name, Physical: true}) })
 }
 
-func (f *fake) DropSlot(_ context.Context, name string) error {
+func (f fakeClient) DropSlot(_ context.Context, name string) error {
 	return f.do("drop "+name, func() {
 		f.slots = slices.DeleteFunc(f.slots, func(s postgresql.Slot) bool { return s.Name == name })
 	})
 }
 
-// stream connects the standbys with those DB UIDs, which have flushed WAL up to flush.
-func (f *fake) stream(flush wal.LSN, dbs ...string) {
-	f.set(func() {
-		f.sample.Standbys = nil
-		for i, db := range dbs {
-			f.sample.Standbys = append(f.sample.Standbys, postgresql.ReplicationRow{
-				ApplicationName: conf.ApplicationName(db), State: "streaming", SyncState: "sync", Sent: flush, Flush: flush,
-				PID: 1000 + i, Slot: conf.SlotName(db)})
+func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
+
+// fakeDataDir implements DataDirectory on the state of a fake.
+type fakeDataDir struct{ *fake }
+
+func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.dataDir, f.fails["inspect"]
+}
+
+func (f fakeDataDir) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
+	f.mu.Lock()
+	reading := f.onReadWAL
+	f.mu.Unlock()
+	if reading != nil {
+		reading()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sample.Position >= position, nil
+}
+
+func (f fakeDataDir) InitDB(context.Context, postgresql.InitDBOptions) error {
+	return f.do("initdb", func() {
+		f.dataDir = postgresql.DataDirStatus{
+			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown,
 		}
+		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
 
-func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
+func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
+	return f.do("restore", func() {
+		f.dataDir = postgresql.DataDirStatus{
+			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
+		}
+		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
+	})
+}
+
+func (f fakeDataDir) BaseBackup(
+	ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, _ func(string),
+) error {
+	if err := f.blocked(ctx); err != nil {
+		return err
+	}
+	f.set(func() { f.attempts++ })
+	return f.do("basebackup "+from.Host, func() {
+		f.cannotStream, f.unfinishedBackupID = false, ""
+		f.setAside(notes.AsideNote)
+		f.placeBackup(notes.ID)
+	})
+}
+
+func (f fakeDataDir) FinishBaseBackup(note string) (bool, error) {
+	f.mu.Lock()
+	finishes := note == f.unfinishedBackupID && !f.dataDir.Initialized
+	f.mu.Unlock()
+	if !finishes {
+		return false, nil
+	}
+	return true, f.do("finish basebackup", func() { f.placeBackup(note) })
+}
+
+func (f fakeDataDir) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := postgresql.Space{Path: "/data", Needed: 10, Estimated: f.sizeEstimated, Free: f.free, Current: 5}
+	for _, a := range f.asides {
+		s.Asides = append(s.Asides, postgresql.AsideSize{Name: a.Name, Bytes: 5})
+	}
+	return s, f.fails["space"]
+}
+
+func (f fakeDataDir) PrepareRewind(context.Context, postgresql.Source) error {
+	return f.do("prepare", func() {})
+}
+
+func (f fakeDataDir) Rewind(context.Context, postgresql.Source, func(string)) error {
+	return f.do("rewind", func() {
+		f.dataDir.CheckpointTimeline = 2
+		f.sample.TimelineID = 2
+		f.sample.Position = 100
+	})
+}
+
+func (f fakeDataDir) SetAside(_ context.Context, note string) (name string, err error) {
+	err = f.do("aside", func() { name = f.setAside(note) })
+	return name, err
+}
+
+func (f fakeDataDir) Asides(context.Context) ([]postgresql.Aside, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.asides), nil
+}
+
+func (f fakeDataDir) DropAside(_ context.Context, name string) error {
+	return f.do("dropaside", func() {
+		f.asides = slices.DeleteFunc(f.asides, func(a postgresql.Aside) bool { return a.Name == name })
+		f.dataDir.HasAsides = len(f.asides) > 0
+	})
+}
+
+func (f fakeDataDir) ExistingConfig(context.Context) (postgresql.ExistingConfig, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.existing, nil
+}
+
+func (f fakeDataDir) RollbackAdoption(context.Context) error { return f.do("roll back", func() {}) }
+
+func (f fakeDataDir) StandbyMinimums(context.Context) (map[string]int, error) {
+	return map[string]int{
+		"max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,
+		"max_prepared_transactions": 0, "max_locks_per_transaction": 64,
+	}, nil
+}
+
+func (f fakeDataDir) RemoveUserSlots(context.Context) (removed []string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dataDir.Running {
@@ -550,8 +564,6 @@ func (f *fake) RemoveUserSlots(context.Context) (removed []string, err error) {
 	})
 	return removed, nil
 }
-
-func (f *fake) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // memFiles implements statefile.Files in memory.
 type memFiles struct {

@@ -88,7 +88,7 @@ func (h *harness) start() {
 			}
 			return h.hook(ctx, r)
 		}), "stolon/cluster", "c"),
-		Postmaster: h.pg, Client: h.pg, DataDirectory: h.pg,
+		Postmaster: fakePostmaster{h.pg}, Client: fakeClient{h.pg}, DataDirectory: fakeDataDir{h.pg},
 		Files: h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", h.boots, uids.Add(1)) },
 		Dial:     h.dial,

@@ -55,7 +55,9 @@ func TestStaleSampleIsNotPublished(t *testing.T) {
 		settle(time.Second)
 		h.pg.set(func() { h.pg.silent = true })
 		settle(6 * time.Second)
-		if s := h.info().PostgresState; s.Healthy || s.XLogPos != 0 || s.UID != "db1" || s.SynchronousStandbys != nil {
+		s := h.info().PostgresState
+		hasSample := s.Healthy || s.XLogPos != 0 || s.SynchronousStandbys != nil
+		if hasSample || s.UID != "db1" {
 			t.Errorf("reported %+v", s)
 		}
 		h.pg.set(func() { h.pg.silent = false })

@@ -179,8 +179,8 @@ func TestIdleKeeperLogsNothingAndOnlyWritesHeartbeats(t *testing.T) {
 		if n := h.logs.FilterLevelExact(zap.InfoLevel).Len() - logged; n != 0 {
 			t.Errorf("%d lines logged: %v", n, h.logs.All()[logged:])
 		}
-		if requests[memory.Commit] != 10 || requests[memory.Renew] != 5 || requests[memory.Get] != 0 ||
-			requests[memory.List] != 0 || requests[memory.Grant] != 0 {
+		others := requests[memory.Get] + requests[memory.List] + requests[memory.Grant]
+		if requests[memory.Commit] != 10 || requests[memory.Renew] != 5 || others != 0 {
 			t.Errorf("in 50 s: %v, want 10 commits, half as many renewals and no reads", requests)
 		}
 		if h.info().InfoUID == first {
@@ -215,8 +215,8 @@ func TestKeeperAnswersPings(t *testing.T) {
 		h := newHarness(t)
 		var armed, stuck atomic.Bool
 		h.hook = func(ctx context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1") &&
-				armed.CompareAndSwap(true, false) {
+			publishes := r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1")
+			if publishes && armed.CompareAndSwap(true, false) {
 				stuck.Store(true)
 				<-ctx.Done()
 				return ctx.Err()

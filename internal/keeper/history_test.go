@@ -46,7 +46,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 
 		h.pause()
 		settle(time.Second)
-		_ = h.pg.Stop(t.Context(), postgresql.Fast)
+		_ = fakePostmaster{h.pg}.Stop(t.Context(), postgresql.Fast)
 		settle(time.Minute)
 		h.resume()
 		last("stopped by an operator",

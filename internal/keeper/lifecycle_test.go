@@ -181,7 +181,8 @@ func TestRestartIsAnnounced(t *testing.T) {
 					downtime.Store(true)
 				}
 				h.pg.set(func() {
-					if err == nil && i.Downtime == "" && downtime.Load() && !h.pg.dataDir.Running {
+					isDown := downtime.Load() && !h.pg.dataDir.Running
+					if err == nil && isDown && i.Downtime == "" {
 						unannounced.Store(true)
 					}
 				})

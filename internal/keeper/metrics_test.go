@@ -67,8 +67,8 @@ func TestResyncsAreCounted(t *testing.T) {
 		count := func(way reconcile.ResyncMethod, outcome string) float64 {
 			return testutil.ToFloat64(h.keeper.metrics.resyncs.WithLabelValues(string(way), outcome))
 		}
-		if done, failed, rewound := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed"),
-			count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
+		done, failed := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed")
+		if rewound := count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
 			t.Errorf("%v base backups succeeded, %v failed, %v rewinds succeeded; want 1, 1, 0", done, failed, rewound)
 		}
 	})

@@ -163,8 +163,14 @@ func TestDrillKeepsMasterDownUntilFailover(t *testing.T) {
 				settle(20 * time.Second)
 				h.wantCalls("requested", tt.before...)
 				down := len(tt.before) > 0
-				if i := h.info(); (i.Results[cluster.OpCrash].ID == "r") != down || i.PostgresState.Killed != down ||
-					i.PostgresState.Healthy == down || (i.PostgresState.StartFailures >= cluster.MaxStartFailures) != down {
+				i := h.info()
+				signs := []bool{
+					i.Results[cluster.OpCrash].ID == "r",
+					i.PostgresState.Killed,
+					!i.PostgresState.Healthy,
+					i.PostgresState.StartFailures >= cluster.MaxStartFailures,
+				}
+				if slices.Contains(signs, !down) {
 					t.Errorf("reported %+v, %+v", i, i.PostgresState)
 				}
 				if tt.then != nil {
@@ -189,7 +195,7 @@ func TestPauseEndsDrill(t *testing.T) {
 		h.pg.takeCalls()
 		var paused atomic.Bool
 		h.hook = func(context.Context, memory.Request) error {
-			if look, _ := h.pg.Inspect(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
+			if look, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
 				h.pause()
 			}
 			return nil
@@ -209,8 +215,8 @@ func TestUnannouncedRestartIsRetried(t *testing.T) {
 		away.Store(true)
 		h := newHarness(t)
 		h.hook = func(_ context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "keepers/info") &&
-				strings.Contains(string(r.Ops[0].Value), `"downtime"`) && away.Load() {
+			publishes := r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "keepers/info")
+			if publishes && strings.Contains(string(r.Ops[0].Value), `"downtime"`) && away.Load() {
 				return errors.New("away")
 			}
 			return nil

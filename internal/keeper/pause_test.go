@@ -150,8 +150,8 @@ func TestPostgreSQLOutlivesKeeperPausedDuringShutdown(t *testing.T) {
 		h.pg.takeCalls()
 		var writes atomic.Int32
 		h.hook = func(_ context.Context, r memory.Request) error {
-			if r.Kind == memory.Commit && r.Stage == memory.After && r.Key == h.client.Raw().KeeperKey("keeper1") &&
-				writes.Add(1) == 1 {
+			published := r.Kind == memory.Commit && r.Stage == memory.After && r.Key == h.client.Raw().KeeperKey("keeper1")
+			if published && writes.Add(1) == 1 {
 				h.pause()
 			}
 			return nil

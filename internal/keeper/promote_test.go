@@ -60,7 +60,8 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 		settle(50 * time.Millisecond)
 		h.wantCalls("elected", "slot stolon_db3", "promote", "reload", "request feedback")
 		s := h.info().PostgresState
-		if !s.Primary || s.Generation != 2 || s.SyncGeneration != 2 || len(s.SynchronousStandbys) != 0 {
+		applied := s.Generation == 2 && s.SyncGeneration == 2
+		if !s.Primary || !applied || len(s.SynchronousStandbys) != 0 {
 			t.Errorf("reported %+v", s)
 		}
 		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv == nil ||

@@ -53,8 +53,10 @@ func TestNewDBIsInitializedStartedAndReported(t *testing.T) {
 			t.Errorf("keeperstate is %s, want %s", got, want)
 		}
 		i := h.info()
-		if s := i.PostgresState; !s.Healthy || !s.Primary || s.UID != "db1" || s.Generation != 1 || s.XLogPos != 20 ||
-			s.ListenAddress != "host1" {
+		s := i.PostgresState
+		isDB1 := s.UID == "db1" && s.Generation == 1 && s.ListenAddress == "host1"
+		serves := s.Healthy && s.Primary && s.XLogPos == 20
+		if !isDB1 || !serves {
 			t.Errorf("reported %+v", s)
 		}
 		if i.BootUUID != "boot1" || i.PostgresBinaryVersion.Maj != 15 || !i.Features.Has(cluster.FailClosedPromotion) {

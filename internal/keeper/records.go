@@ -48,7 +48,9 @@ func (r *reconciler) readForAction(ctx context.Context, observed reconcile.Obser
 
 // readFollowedReport reads the latest report of the DB from which a resync would copy. Without one, the status in the
 // cluster data is used.
-func readFollowedReport(ctx context.Context, records *store.Client, in reconcile.Input) (*cluster.PostgresState, error) {
+func readFollowedReport(
+	ctx context.Context, records *store.Client, in reconcile.Input,
+) (*cluster.PostgresState, error) {
 	db := in.DB()
 	if db == nil || in.Stored.DB.Holds(db.UID) {
 		return nil, nil

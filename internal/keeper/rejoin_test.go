@@ -97,7 +97,7 @@ func TestManuallyPromotedStandbyIsNotReportedAsPrimary(t *testing.T) {
 		})
 		settle(3 * time.Second)
 		h.wantCalls("assigned another DB", "basebackup host2", "start")
-		asides, err := h.pg.Asides(t.Context())
+		asides, err := (fakeDataDir{h.pg}).Asides(t.Context())
 		if err != nil || len(asides) != 1 || !strings.Contains(asides[0].Note, `"exact":false`) {
 			t.Errorf("old data directories = %+v, %v; want the promoted data to be kept", asides, err)
 		}

@@ -40,8 +40,9 @@ func TestRejectedSettingsAreOmittedAndReported(t *testing.T) {
 			}
 			h.pg.set(func() {
 				c := h.pg.config
-				if _, ok := c.Parameters["wrong"]; ok || c.Parameters["work_mem"] != "9MB" || !slices.Contains(c.HBA, good) ||
-					strings.Contains(strings.Join(c.HBA, "\n"), "wrong line") {
+				_, hasInvalid := c.Parameters["wrong"]
+				hasInvalid = hasInvalid || strings.Contains(strings.Join(c.HBA, " "), "wrong line")
+				if hasInvalid || c.Parameters["work_mem"] != "9MB" || !slices.Contains(c.HBA, good) {
 					t.Errorf("crash %t: configured with %v, %q", crash, c.Parameters, c.HBA)
 				}
 			})
@@ -84,7 +85,8 @@ func TestRejectedParameterFallsBackToLastGoodValue(t *testing.T) {
 					t.Errorf("%s: running: %t, with work_mem %q, want %q", when, h.pg.dataDir.Running, got, value)
 				}
 			})
-			if reported := problemTexts(h.info().Problems); instead == "" && reported != "" || !strings.Contains(reported, instead) {
+			reported := problemTexts(h.info().Problems)
+			if (instead == "" && reported != "") || !strings.Contains(reported, instead) {
 				t.Errorf("%s: problems = %q, want %q", when, reported, instead)
 			}
 		}
@@ -177,8 +179,9 @@ func TestLastGoodValuesAreNotUsedForAnotherCluster(t *testing.T) {
 		settle(time.Minute)
 		h.pg.set(func() {
 			value, set := h.pg.config.Parameters["work_mem"]
-			if hba := h.pg.config.HBA; !h.pg.dataDir.Running || set || slices.Contains(hba, "host old") ||
-				!slices.Contains(hba, "host new") {
+			hba := h.pg.config.HBA
+			inherited := set || slices.Contains(hba, "host old")
+			if !h.pg.dataDir.Running || inherited || !slices.Contains(hba, "host new") {
 				t.Errorf("running: %t, with work_mem %q and %q", h.pg.dataDir.Running, value, hba)
 			}
 		})

@@ -295,3 +295,10 @@ func runOf(s Step) Run {
 }
 
 func tries(s Resync, method ResyncMethod) bool { return slices.Contains(s.Methods, method) }
+
+// isParked reports whether the instance runs as a standby without a source.
+func isParked(run Run) bool {
+	r := run.Config.Recovery
+	staysOnTimeline := r.PrimaryConninfo == "" && r.TargetTimeline == "current"
+	return run.Mode == pgconfig.Parked && r.Standby && staysOnTimeline
+}

@@ -15,7 +15,8 @@ func (in Input) HasForeignData() bool {
 		return false
 	}
 
-	status, db, origin := in.Data.Cluster.Status, in.Stored.DB, in.Stored.Origin
+	status := in.Data.Cluster.Status
+	db, origin := in.Stored.DB, in.Stored.Origin
 	wasInUse := db.Generation > 0 && !origin.New
 	if status.Phase == cluster.Initializing && wasInUse && status.Master != db.UID {
 		return true
@@ -76,7 +77,8 @@ func dataOwner(in Input) string {
 // checkPrimaryIsNewer reports whether the running primary was elected after the cluster data was written. It is then
 // left alone, whatever the cluster data says. The leading sentinel detects it too, and fences the proxies.
 func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
-	master, observed, local := in.Data.Master(), in.Observed, in.Stored.DB
+	master := in.Data.Master()
+	observed, local := in.Observed, in.Stored.DB
 	if master == nil || master.UID == local.UID {
 		return Reason{}, false
 	}

@@ -13,13 +13,14 @@ import (
 func TestNextStartsInstance(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a master is started with users locked out", master(down), is(func(s Start) bool {
-			return s.Mode == pgconfig.Primary && s.UsersLockedOut && s.Config.Recovery == nil &&
-				s.Config.Parameters[pgconfig.SyncStandbyNames] == db2Name && !admitsUsers(s.Config)
+			isPrimary := s.Mode == pgconfig.Primary && s.Config.Recovery == nil
+			lockedOut := s.UsersLockedOut && !admitsUsers(s.Config)
+			return isPrimary && lockedOut && s.Config.Parameters[pgconfig.SyncStandbyNames] == db2Name
 		})},
 		{"a standby is started", standby(down), is(func(s Start) bool {
-			return s.Mode == pgconfig.Standby && strings.Contains(s.Config.Recovery.PrimaryConninfo, "host1") &&
-				s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby &&
-				s.Config.Recovery.PrimarySlotName == "stolon_db2"
+			r := s.Config.Recovery
+			follows := strings.Contains(r.PrimaryConninfo, "host1") && r.PrimarySlotName == "stolon_db2"
+			return s.Mode == pgconfig.Standby && follows && s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby
 		})},
 		{
 			"a lost data directory starts nothing",

@@ -20,10 +20,12 @@ type Outage struct {
 
 // outageAtStartup returns the outage that a new keeper process finds.
 func outageAtStartup(exit Exit) Outage {
-	if !exit.Clean {
-		return Outage{Code: event.PostgresStarted, Cause: "it had not been shut down normally"}
+	outage := Outage{Code: event.PostgresStarted, Cause: "it had not been shut down normally"}
+	if exit.Clean {
+		outage.Cause = "it had been shut down normally"
+		outage.Since, outage.Approximate = exit.Time, true
 	}
-	return Outage{Code: event.PostgresStarted, Cause: "it had been shut down normally", Since: exit.Time, Approximate: true}
+	return outage
 }
 
 // unexpectedOutage returns the outage of an instance that the keeper has not stopped.

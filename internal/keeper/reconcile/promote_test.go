@@ -122,8 +122,8 @@ func TestNextPromotes(t *testing.T) {
 			"the desired list is set after the promotion",
 			standby(func(in *Input) { elect(in); in.Observed.Primary = true; in.Observed.StandbySignal = false }),
 			is(func(s Reload) bool {
-				return s.Mode == pgconfig.Primary && s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" &&
-					!s.Checkpoint && s.Config.Recovery == nil
+				isPrimary := s.Mode == pgconfig.Primary && s.Config.Recovery == nil
+				return isPrimary && s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" && !s.Checkpoint
 			}),
 		},
 		{

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/wal"
 )
@@ -29,8 +28,7 @@ func TestNextResyncs(t *testing.T) {
 			is[Wait](),
 		},
 		{"the end of an old master's WAL is sought", master(assignResync), is(func(s FindWALEnd) bool {
-			return s.Mode == pgconfig.Parked && s.Config.Recovery.PrimaryConninfo == "" &&
-				s.Config.Recovery.TargetTimeline == "current" && !admitsUsers(s.Config) &&
+			return isParked(s.Run) && !admitsUsers(s.Config) &&
 				s.Config.Parameters["wal_keep_size"] == keepAllWAL
 		})},
 		{

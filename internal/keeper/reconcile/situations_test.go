@@ -386,7 +386,7 @@ func describeConfig(c conf.Config) string {
 	}
 	slices.Sort(out)
 	if i := slices.IndexFunc(c.HBA, func(l string) bool {
-		return strings.HasPrefix(l, "host a") && !strings.HasPrefix(l, "host all") || l == "host b" || l == "host old"
+		return l == "host a" || l == "host b" || l == "host old"
 	}); i >= 0 {
 		out = append(out, fmt.Sprint(c.HBA[i:]))
 	}

@@ -15,9 +15,7 @@ func TestNextParksReplacedMaster(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a running master that was replaced is stopped", master(elect), is[Stop]()},
 		{"a replaced master is parked", master(func(in *Input) { elect(in); down(in) }), is(func(s Start) bool {
-			r := s.Config.Recovery
-			return s.Mode == pgconfig.Parked && r.Standby && r.PrimaryConninfo == "" && r.TargetTimeline == "current" &&
-				r.Parameters()["restore_command"] == ""
+			return isParked(s.Run) && s.Config.Recovery.Parameters()["restore_command"] == ""
 		})},
 		{
 			"a parked master retries WAL retrieval slowly",

@@ -114,8 +114,8 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 		{"restored without an archive", initInput(cluster.InitPITR, bare), is[Restore](), ""},
 	} {
 		got := runOf(Next(tt.in))
-		if !tt.kind.matches(Next(tt.in)) || got.Mode != pgconfig.Standby || !got.ForeignArchive ||
-			got.Config.Parameters["archive_mode"] != "off" {
+		archiveDisabled := got.ForeignArchive && got.Config.Parameters["archive_mode"] == "off"
+		if !tt.kind.matches(Next(tt.in)) || got.Mode != pgconfig.Standby || !archiveDisabled {
 			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in),
 				got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
 		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore ||
