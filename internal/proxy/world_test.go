@@ -426,7 +426,8 @@ func (w *world) put(cd *cluster.ClusterData) {
 
 func (w *world) putValue(value string) {
 	w.t.Helper()
-	_, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{{Key: w.admin.Raw().ClusterDataKey(), Value: []byte(value)}})
+	put := kv.Op{Key: w.admin.Raw().ClusterDataKey(), Value: []byte(value)}
+	_, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{put})
 	if err != nil {
 		w.t.Fatal(err)
 	}
