@@ -14,7 +14,8 @@ var kvImporters = []string{"internal/flagutil"}
 
 // checkRawStore returns the places where shipped code bypasses the typed interface of package store.
 func checkRawStore(f File) []Finding {
-	if strings.HasPrefix(f.Package, storePackage) {
+	// Consul's client has a method Raw of its own.
+	if strings.HasPrefix(f.Package, storePackage) || strings.HasSuffix(f.Package, "/consul") {
 		return nil
 	}
 

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/json"
 	"slices"
 	"time"
 )
@@ -16,15 +15,6 @@ type RecordedDecisions []RecordedDecision
 type RecordedDecision struct {
 	Time      time.Time `json:"time"`      // that of its HistoryEntry
 	Recording []byte    `json:"recording"` // see package sentinel
-}
-
-// ParseRecordedDecisions decodes stored RecordedDecisions. It returns nil if they are invalid.
-func ParseRecordedDecisions(value []byte) RecordedDecisions {
-	var r RecordedDecisions
-	if json.Unmarshal(value, &r) != nil {
-		return nil
-	}
-	return r
 }
 
 // With returns the recordings followed by more, without the oldest ones that exceed the size limit.

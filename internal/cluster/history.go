@@ -9,12 +9,6 @@ import (
 	"stolon/internal/event"
 )
 
-// ExtHistory is the name of the record below ext/.
-const ExtHistory = "history"
-
-// ExtDecisions is the name of the record below ext/.
-const ExtDecisions = "decisions"
-
 // Limits of a History. Every sentinel reads it once per sleepInterval, so it must stay small.
 const (
 	maxHistoryEntries = 200

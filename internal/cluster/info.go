@@ -150,10 +150,6 @@ type BaseBackupProgress struct {
 	Total int64 `json:"total"`
 }
 
-// ExtPings is followed by a keeper's UID: the name below ext/ of the PingRequest that
-// it has to answer.
-const ExtPings = "pings/"
-
 // PingRequest asks a keeper for an immediate heartbeat, regardless of PostgreSQL's state.
 type PingRequest struct {
 	ClusterUID string `json:"clusterUID"`
@@ -289,11 +285,6 @@ type Lifeline struct {
 	Address string `json:"address"`        // IP address and port
 	Host    string `json:"host,omitempty"` // on which machine and in which network namespace
 }
-
-// ExtWithdrawn is followed by the UID of a proxy that has stopped normally: it
-// closed all its connections before it wrote this, and never forwards a client again.
-// Its UID is never used by another process.
-const ExtWithdrawn = "withdrawn/"
 
 // ProxyInfo is a proxy's heartbeat. It guarantees that the proxy has applied Generation, and that it
 // stops forwarding ProxyTimeout after this check unless another one succeeds.

@@ -17,9 +17,6 @@ type DataIdentity struct {
 	SystemID   string `json:"systemID,omitempty"`   // "" for any
 }
 
-// ExtInit is the name below ext/ of the InitRecord.
-const ExtInit = "init"
-
 // AllowsDiscard reports whether the data may be replaced for the cluster.
 func (r *InitRecord) AllowsDiscard(clusterUID string, data DataIdentity) bool {
 	if r == nil || r.ClusterUID != clusterUID {

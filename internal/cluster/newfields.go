@@ -4,9 +4,6 @@ import (
 	"encoding/json"
 )
 
-// ExtNewFields is the name below ext/ of the NewFields.
-const ExtNewFields = "spec"
-
 // NewFields is a backup of the extensions that a cluster's Spec sets. 0.17 drops them when it writes
 // the cluster data. A program of this version writes the Spec and this record in one transaction, so
 // a field that only the record has was dropped by 0.17.

@@ -5,14 +5,6 @@ import (
 	"time"
 )
 
-const (
-	// ExtRequests is the prefix, below ext/, of what operators ask of keepers.
-	ExtRequests = "requests/"
-	// ExtPause is the name below ext/ of a Pause, which is there while the cluster is
-	// paused.
-	ExtPause = ExtRequests + "pause"
-)
-
 // Pause puts the cluster into maintenance mode: no master is elected, and keepers neither start nor
 // stop PostgreSQL (doc/protocol.md S18, K15). It applies only to the cluster with this UID.
 type Pause struct {

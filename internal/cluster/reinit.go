@@ -1,14 +1,5 @@
 package cluster
 
-const (
-	// ExtReinitRequest is the name below ext/ of a ReinitRequest.
-	ExtReinitRequest = ExtRequests + "reinit"
-	// ExtReinitOutcome is the name below ext/ of the ReinitOutcome of the last one.
-	ExtReinitOutcome = "reinit/outcome"
-	// ExtForceResync is followed by the UID of a DB: the name below ext/ of its CopyAnew.
-	ExtForceResync = "reinit/db/"
-)
-
 // ReinitRequest asks the leading sentinel to have a standby's data copied again. It is void
 // once its cluster has another UID, or the keeper another DB or another generation of it.
 type ReinitRequest struct {

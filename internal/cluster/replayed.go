@@ -2,9 +2,6 @@ package cluster
 
 import "stolon/internal/postgresql/wal"
 
-// ExtReplayed is the name below ext/ of the ReplayedRecord.
-const ExtReplayed = "replayed"
-
 // ReplayedRecord holds the highest WAL positions that the sentinels observed for each DB. A new
 // leader, or a keeper whose disk was restored from a snapshot, has no other source for them.
 type ReplayedRecord struct {

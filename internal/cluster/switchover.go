@@ -6,15 +6,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Names below ext/ of a switchover's records (doc/protocol.md, the switchover).
-const (
-	ExtSwitchoverRequest = "switchover/request"   // a SwitchoverRequest
-	ExtSwitchover        = "switchover/state"     // a Switchover, bound to the session of the leading sentinel
-	ExtSwitchoverOutcome = "switchover/outcome"   // a SwitchoverOutcome, of the last one
-	ExtScheduled         = "switchover/scheduled" // a ScheduledSwitchover, until clients are cut off for it
-	ExtPlanned           = "switchover/planned"   // a PlannedSwitchover, the last one for as long as it keeps others from beginning
-)
-
 // SwitchoverRequest asks for another master. It is void once its cluster has
 // another UID or another master.
 type SwitchoverRequest struct {
