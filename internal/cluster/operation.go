@@ -119,7 +119,8 @@ type OperationArgs struct {
 	// LastStandby lets an OpReinit proceed although no other standby could take over from the master.
 	LastStandby bool `json:"lastStandby,omitempty"`
 	// SetParameters and RemovedParameters are the change that an OpCheckParameters validates.
-	SetParameters     map[string]string `json:"setParameters,omitempty"`
+	// The JSON name of the former makes package redact hide secrets in it.
+	SetParameters     map[string]string `json:"pgParameters,omitempty"`
 	RemovedParameters []string          `json:"removedParameters,omitempty"`
 }
 

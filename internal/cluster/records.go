@@ -48,22 +48,14 @@ type Records struct {
 	// Results has the leading sentinel's last result of each kind of operation.
 	Results Results `json:",omitempty"`
 
-	// Request is a requested switchover.
-	Request *SwitchoverRequest
 	// Switchover is the switchover in progress.
 	Switchover *Switchover
-	// SwitchoverOutcome is the result of the last switchover.
-	SwitchoverOutcome *SwitchoverOutcome `json:",omitempty"`
 	// Planned is the last switchover that a sentinel began by itself, during its cooldown.
 	Planned *PlannedSwitchover `json:",omitempty"`
 	// Scheduled is a switchover that an operator has scheduled.
 	Scheduled *ScheduledSwitchover `json:",omitempty"`
 
-	// Reinit is a request to replace a standby's data with a base backup.
-	Reinit *ReinitRequest `json:",omitempty"`
-	// ReinitOutcome is the result of the last such request.
-	ReinitOutcome *ReinitOutcome `json:",omitempty"`
-	// ForceResync has the DBs that were added for such requests, by UID.
+	// ForceResync has the DBs that were added by an OpReinit, by UID.
 	ForceResync map[string]ForceResync `json:",omitempty"`
 }
 
@@ -74,6 +66,29 @@ func (r Records) Clone() Records {
 	r.Operations = cloneMap(r.Operations)
 	r.Results = cloneMap(r.Results)
 	return r
+}
+
+// Operation returns a copy of the operation of that kind, or nil if there is none.
+func (r Records) Operation(kind OperationKind) *Operation {
+	op, ok := r.Operations[kind]
+	if !ok {
+		return nil
+	}
+	return &op
+}
+
+// DeleteOperation deletes the operation of that kind if it has that ID. It doesn't affect copies of r.
+func (r *Records) DeleteOperation(kind OperationKind, id string) {
+	if op, ok := r.Operations[kind]; ok && op.ID == id {
+		r.Operations = maps.Clone(r.Operations)
+		delete(r.Operations, kind)
+	}
+}
+
+// FinishOperation records a result, and deletes its operation if that still exists. It doesn't affect copies of r.
+func (r *Records) FinishOperation(kind OperationKind, result Result) {
+	r.DeleteOperation(kind, result.ID)
+	r.Results = r.Results.With(Operation{ID: result.ID, Kind: kind}, result)
 }
 
 // Equal reports whether r and other have the same stored form.

@@ -6,21 +6,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// SwitchoverRequest asks for another master. It is void once its cluster has
-// another UID or another master.
-type SwitchoverRequest struct {
-	ID         string        `json:"id"`
-	ClusterUID string        `json:"clusterUID"`
-	Master     string        `json:"master"`           // DB UID
-	Target     string        `json:"target,omitempty"` // keeper UID; "" the best
-	Timeout    time.Duration `json:"timeout"`          // nanoseconds in JSON; until clients are cut
-	// Force asks for the switchover also while proxies are silent or of 0.17. Their clients
-	// see the change late.
-	Force bool `json:"force,omitempty"`
-	// By is who asked for it, for the history.
-	By string `json:"by,omitempty"`
-}
-
 // SwitchoverPhase is the stage of a switchover.
 type SwitchoverPhase string
 
@@ -89,13 +74,6 @@ type PlannedSwitchover struct {
 	Disconnected bool `json:"disconnected,omitempty"`
 	// Failed reports that the keeper was failed, as by failkeeper, because its disk rejects writes.
 	Failed bool `json:"failed,omitempty"`
-}
-
-// SwitchoverOutcome reports how the switchover ended that was asked for by ID.
-type SwitchoverOutcome struct {
-	ID   string `json:"id"`
-	Done bool   `json:"done"`
-	Why  string `json:"why,omitempty"` // it wasn't done
 }
 
 // Handover is the progress of the master's keeper in a switchover.

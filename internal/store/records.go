@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"reflect"
-	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -215,7 +214,7 @@ func lookup(name string) (def definition, id string) {
 // ext/, or nil if it is deleted.
 func ChangedRecords(before, after cluster.Records) map[string][]byte {
 	changed := map[string][]byte{}
-	for _, def := range slices.Concat(definitions, requestDefinitions) {
+	for _, def := range definitions {
 		if def.field == nil {
 			continue
 		}

@@ -81,7 +81,7 @@ func TestEveryFieldOfRecordsIsStored(t *testing.T) {
 	records := reflect.ValueOf(decodeRecords("c", storedRecords))
 	for i := range records.NumField() {
 		name := records.Type().Field(i).Name
-		if records.Field(i).IsZero() && !strings.HasSuffix(name, "Outcome") {
+		if records.Field(i).IsZero() {
 			t.Errorf("Records.%s is not decoded; add it to definitions and to storedRecords", name)
 		}
 	}

@@ -93,7 +93,6 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		}
 	}
 
-	operationsToRequests(&st.Records, clusterUID(st.Data))
 	if !hasCandidates {
 		st.Strays = nil // no sentinel waits for them
 	}

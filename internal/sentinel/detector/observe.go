@@ -69,11 +69,11 @@ func (o *observer) observeRecords() {
 	s.Route.Since = cmp.Or(s.Route.Since, o.now)
 
 	var stage SwitchoverStage
-	switch {
+	switch request := v.Operation(cluster.OpSwitchover); {
 	case v.Switchover != nil:
 		stage = SwitchoverStage{ID: v.Switchover.Attempt, Phase: v.Switchover.Phase}
-	case v.Request != nil:
-		stage = SwitchoverStage{ID: v.Request.ID}
+	case request != nil:
+		stage = SwitchoverStage{ID: request.ID}
 	}
 	s.Switchover.update(stage, o.now)
 

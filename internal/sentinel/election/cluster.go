@@ -24,7 +24,7 @@ type Input struct {
 	// Progress has the recorded WAL positions and losses, by DB UID.
 	Progress map[string]cluster.Replayed
 	// Reinit is the pending request to reinitialize a standby, or nil.
-	Reinit *cluster.ReinitRequest
+	Reinit *cluster.Operation
 }
 
 // Cluster is a snapshot of the DBs in relation to the master. It must be built again after the

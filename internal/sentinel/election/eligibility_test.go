@@ -19,7 +19,10 @@ const (
 )
 
 func build(f *fixture.Cluster) *Cluster {
-	return New(Input{Detector: f.Detector(), Record: f.Records.Election, Progress: f.Progress, Reinit: f.Records.Reinit})
+	return New(Input{
+		Detector: f.Detector(), Record: f.Records.Election, Progress: f.Progress,
+		Reinit: f.Records.Operation(cluster.OpReinit),
+	})
 }
 
 // about turns a question about a member into a predicate of the fixture.
@@ -85,7 +88,9 @@ func TestTargetDisqualifiers(t *testing.T) {
 		return func(f *fixture.Cluster) { f.M.Report.XLogPos = 1001 + bytes }
 	}
 	reinit := func(uid string) fixture.Edit {
-		return func(f *fixture.Cluster) { f.Records.Reinit = &cluster.ReinitRequest{DB: uid} }
+		return func(f *fixture.Cluster) {
+			f.Records.Operations = cluster.Operations{cluster.OpReinit: {Target: cluster.OperationTarget{DBUID: uid}}}
+		}
 	}
 
 	for _, tt := range []struct {

@@ -90,7 +90,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 	master, keeper := d.Data.Master(), d.Data.Keepers[db.Spec.KeeperUID]
 	obs, report := d.State.Keepers[db.Spec.KeeperUID], d.State.Report(db)
 	_, forked := d.Records.Forked[db.UID]
-	reinitializing := in.Reinit != nil && in.Reinit.DB == db.UID
+	reinitializing := in.Reinit != nil && in.Reinit.Target.DBUID == db.UID
 
 	m := &Member{
 		UID:       db.UID,

@@ -59,7 +59,7 @@ func (d *draft) members() *election.Cluster {
 		Detector: d.detector,
 		Record:   d.electionRecord(),
 		Progress: d.wal.dbs,
-		Reinit:   d.records.Reinit,
+		Reinit:   pendingReinit(d),
 	})
 }
 

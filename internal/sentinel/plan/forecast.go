@@ -99,8 +99,8 @@ func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) 
 	in.Pick = func(int) int { return 0 }
 
 	// Nothing but the failure may change the master.
-	in.Request, in.Switchover = nil, nil
-	in.Scheduled, in.Reinit = nil, nil
+	in.Operations = nil
+	in.Switchover, in.Scheduled = nil, nil
 	in.Data.Cluster.Spec.SwitchoverOnDegraded = new(bool)
 	in.Data.Cluster.Spec.FailbackWindow = new(string)
 	for _, k := range in.Data.Keepers {

@@ -101,9 +101,10 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 	changedSpec := func(f *failure) { f.Data.Cluster.Spec.PGParameters = map[string]string{"work_mem": "8MB"} }
 	requests := func(f *failure) {
 		f.Data.Keepers["keeper1"].Status.ForceFail = true
-		f.Request = &cluster.SwitchoverRequest{
-			ID: "r", ClusterUID: f.Data.Cluster.UID, Master: f.Data.Cluster.Status.Master, Target: "keeper2",
-		}
+		f.Operations = cluster.Operations{cluster.OpSwitchover: {
+			ID: "r", Kind: cluster.OpSwitchover, Target: f.Data.TargetOf(f.Data.Master()),
+			Args: cluster.OperationArgs{To: "keeper2"},
+		}}
 	}
 	laterReport := report(func(r *cluster.PostgresState) { r.XLogPos++ }, "keeper1")
 	removedDB := report(func(r *cluster.PostgresState) { r.UID = "gone" }, "keeper1")

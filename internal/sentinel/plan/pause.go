@@ -15,7 +15,7 @@ func WhyNotPausable(v cluster.View, sentinels map[string]cluster.SentinelInfo) s
 	if v.Data.Cluster.Status.Phase != cluster.Normal || v.Data.Master() == nil {
 		return "the cluster has no master yet"
 	}
-	if v.Request != nil || v.Switchover != nil {
+	if v.Operation(cluster.OpSwitchover) != nil || v.Switchover != nil {
 		return "a switchover is in progress; wait for its end"
 	}
 
@@ -51,10 +51,10 @@ func reconcilePaused(d *draft) {
 		d.timer.WakeAfter(d.timer.Now.Add(pause.Until.Sub(d.timer.Wall)))
 	}
 
-	if d.records.Request != nil {
+	if d.records.Operation(cluster.OpSwitchover) != nil {
 		adoptStep(d, switchover.Refuse(d.records, cluster.PausedBy(pause.By)))
 	}
-	if d.records.Reinit != nil {
+	if pendingReinit(d) != nil {
 		refuseReinit(d, cluster.PausedBy(pause.By))
 	}
 	if d.data.Master() == nil {

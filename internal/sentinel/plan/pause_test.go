@@ -24,7 +24,10 @@ func TestWhyNotPausable(t *testing.T) {
 		{"healthy", func(*state) {}, ""},
 		{"initializing", func(s *state) { s.Data.Cluster.Status.Phase = cluster.Initializing }, "no master yet"},
 		{"no master", func(s *state) { s.Data.Cluster.Status.Master = "" }, "no master yet"},
-		{"switchover requested", func(s *state) { s.Request = &cluster.SwitchoverRequest{} }, "a switchover is in progress"},
+		{
+			"switchover requested", func(s *state) { s.Operations = cluster.Operations{cluster.OpSwitchover: {}} },
+			"a switchover is in progress",
+		},
 		{"switchover started", func(s *state) { s.Switchover = &cluster.Switchover{} }, "a switchover is in progress"},
 		{"old sentinel", func(s *state) { s.sentinels["s2"] = cluster.SentinelInfo{} }, "sentinel s2 runs a version"},
 		{"old keeper", func(s *state) { s.Keepers["k2"] = cluster.KeeperInfo{} }, "keeper k2 runs a version"},

@@ -10,40 +10,49 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
+// pendingReinit returns the operation of "stolonctl reinit", or nil. One for another cluster is ignored.
+func pendingReinit(d *draft) *cluster.Operation {
+	op := d.records.Operation(cluster.OpReinit)
+	if op == nil || op.Target.ClusterUID != d.data.Cluster.UID {
+		return nil
+	}
+	return op
+}
+
 // reinit serves "stolonctl reinit". It waits until no commit waits for the standby and another one could
 // take over. Then, in one write, it replaces the standby by a new DB that must take a base backup
 // (doc/protocol.md S19).
 func reinit(d *draft, c *election.Cluster) {
-	request := d.records.Reinit
-	m := c.MemberOf(request.Keeper)
+	request := pendingReinit(d)
+	m := c.MemberOf(request.Target.KeeperUID)
 	if why := reinitRefusal(c, m, request); why != "" {
 		refuseReinit(d, why)
 		return
 	}
-	if why := reinitDelay(c, m); why != "" && (!request.Last || isReplaceable(c, m)) {
+	if why := reinitDelay(c, m); why != "" && (!request.Args.LastStandby || isReplaceable(c, m)) {
 		d.wait(m.Event(event.ReinitPending, why))
 		return
 	}
 
 	removeDB(d, m.DB, event.ReinitStarted, "an operator asked for it")
-	db := addStandby(d, request.Keeper)
+	db := addStandby(d, request.Target.KeeperUID)
 	d.records.ForceResync[db.UID] = cluster.ForceResync{ClusterUID: d.data.Cluster.UID, DB: db.UID, Replaces: m.UID}
-	d.records.ReinitOutcome = &cluster.ReinitOutcome{ID: request.ID, DB: db.UID}
-	d.records.Reinit = nil
+	d.records.FinishOperation(request.Kind, cluster.Result{
+		ID: request.ID, State: cluster.OperationSucceeded, DBUID: db.UID,
+	})
 }
 
 func refuseReinit(d *draft, why string) {
-	request := d.records.Reinit
-	d.emit(event.Event{Code: event.ReinitRefused, Keeper: request.Keeper, Why: why})
-	d.records.ReinitOutcome = &cluster.ReinitOutcome{ID: request.ID, Why: why}
-	d.records.Reinit = nil
+	request := pendingReinit(d)
+	d.emit(event.Event{Code: event.ReinitRefused, Keeper: request.Target.KeeperUID, Why: why})
+	d.records.FinishOperation(request.Kind, cluster.Result{ID: request.ID, State: cluster.OperationFailed, Reason: why})
 }
 
 // reinitRefusal returns why the member, which may be nil, can't be reinitialized, or "".
-func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.ReinitRequest) string {
+func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.Operation) string {
 	var format string
 	switch {
-	case m == nil || m.UID != request.DB || m.DB.Generation != request.Generation:
+	case m == nil || m.UID != request.Target.DBUID || m.DB.Generation != request.Target.Generation:
 		format = "the DB of keeper %s has changed since the request; try again"
 	case m == c.Master:
 		format = `keeper %s has the master; run "stolonctl switchover" first`
@@ -56,13 +65,13 @@ func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.Rei
 		format = "keeper %s runs a version that doesn't support this; upgrade it"
 	case m.State == election.Initializing:
 		format = "keeper %s is already getting new data"
-	case !request.Last && isUsable(c, m) && !isReplaceable(c, m):
+	case !request.Args.LastStandby && isUsable(c, m) && !isReplaceable(c, m):
 		format = "without keeper %s, no standby could take over if the master failed during the base backup; " +
 			"start another keeper first, or use --last-standby"
 	default:
 		return ""
 	}
-	return fmt.Sprintf(format, request.Keeper)
+	return fmt.Sprintf(format, request.Target.KeeperUID)
 }
 
 // reinitDelay returns what must happen before the member is replaced, or "". If commits wait for it,

@@ -340,12 +340,17 @@ func (w *world) proxyFaults() commands {
 // operatorCommands do what stolonctl does.
 func (w *world) operatorCommands() commands {
 	const operator = "ann@db1"
+	submit := func(op cluster.Operation) {
+		w.records = w.records.Clone()
+		w.records.Operations[op.Kind] = op
+	}
 	switchover := func(force bool) func(arguments) {
 		return func(a arguments) {
-			w.records.Request = &cluster.SwitchoverRequest{
-				ID: w.newUID("s"), ClusterUID: w.cd.Cluster.UID, Master: w.cd.Cluster.Status.Master,
-				Target: a.optional(0), Timeout: 10 * time.Second, Force: force,
-			}
+			submit(cluster.Operation{
+				ID: w.newUID("s"), Kind: cluster.OpSwitchover,
+				Target: cluster.OperationTarget{ClusterUID: w.cd.Cluster.UID, DBUID: w.cd.Cluster.Status.Master},
+				Args:   cluster.OperationArgs{To: a.optional(0), Timeout: 10 * time.Second, Force: force},
+			})
 		}
 	}
 
@@ -376,14 +381,13 @@ func (w *world) operatorCommands() commands {
 
 		// reinit UID [last]: last is --last-standby.
 		"reinit": func(a arguments) {
-			db := w.cd.DBOf(a[0])
-			w.records.Reinit = &cluster.ReinitRequest{
-				ID: w.newUID("r"), ClusterUID: w.cd.Cluster.UID, Keeper: a[0],
-				DB: db.UID, Generation: db.Generation, Last: len(a) > 1,
-			}
+			submit(cluster.Operation{
+				ID: w.newUID("r"), Kind: cluster.OpReinit, Target: w.cd.TargetOf(w.cd.DBOf(a[0])),
+				Args: cluster.OperationArgs{LastStandby: len(a) > 1},
+			})
 		},
 		// interrupt: stolonctl ends, and its request with it.
-		"interrupt": func(arguments) { w.records.Request, w.records.Reinit = nil, nil },
+		"interrupt": func(arguments) { w.records.Operations = nil },
 
 		// pause [D]
 		"pause": func(a arguments) {
@@ -542,16 +546,18 @@ func encodeRecords(r cluster.Records) map[string]string {
 		"lastroute":            r.LastRoute,
 		"spec":                 r.NewFields,
 		"requests/pause":       r.Pause,
-		"requests/reinit":      r.Reinit,
-		"reinit/outcome":       r.ReinitOutcome,
-		"switchover/request":   r.Request,
 		"switchover/state":     r.Switchover,
-		"switchover/outcome":   r.SwitchoverOutcome,
 		"switchover/planned":   r.Planned,
 		"switchover/scheduled": r.Scheduled,
 	}
 	if r.Replayed.DBs != nil {
 		values["replayed"] = r.Replayed
+	}
+	for kind, op := range r.Operations {
+		values["requests/"+string(kind)] = op
+	}
+	for kind, result := range r.Results {
+		values["results/"+string(kind)] = result
 	}
 	for uid, record := range r.Forked {
 		values["forked/"+uid] = record

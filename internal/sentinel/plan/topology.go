@@ -29,7 +29,7 @@ func maintain(d *draft, c *election.Cluster) {
 
 	c = d.members()
 	completeProvisioning(c)
-	if d.records.Reinit != nil {
+	if pendingReinit(d) != nil {
 		reinit(d, c)
 		c = d.members()
 	}

@@ -25,7 +25,7 @@ func variations(in Input, state detector.State) []variation[situation] {
 		generalVariations,
 		recordVariations("election", func(s *situation) **cluster.ElectionRecord { return &s.in.Election }, ofElection),
 		recordVariations("switchover", func(s *situation) **cluster.Switchover { return &s.in.Switchover }, ofSwitchover),
-		recordVariations("request", func(s *situation) **cluster.SwitchoverRequest { return &s.in.Request }, ofRequest),
+		requestVariations(),
 	)
 	for _, v := range ofSpec {
 		all = append(all, variation[situation]{v.name, func(s *situation) { v.apply(s.in.Data.Cluster.Spec) }})
@@ -60,6 +60,24 @@ func recordVariations[T any](name string, field func(*situation) **T, edits []va
 			if record := field(s); *record != nil {
 				*record = new(**record)
 				edit.apply(*record)
+			}
+		}})
+	}
+	return all
+}
+
+// requestVariations is recordVariations for the operation that requests a switchover.
+func requestVariations() []variation[situation] {
+	all := []variation[situation]{{"no request", func(s *situation) {
+		s.in.Records = s.in.Clone()
+		delete(s.in.Operations, cluster.OpSwitchover)
+	}}}
+	for _, edit := range ofRequest {
+		all = append(all, variation[situation]{"request " + edit.name, func(s *situation) {
+			if op := s.in.Operation(cluster.OpSwitchover); op != nil {
+				edit.apply(op)
+				s.in.Records = s.in.Clone()
+				s.in.Operations[op.Kind] = *op
 			}
 		}})
 	}
@@ -268,14 +286,14 @@ var ofSwitchover = []variation[cluster.Switchover]{
 	{"at a later position", func(s *cluster.Switchover) { s.Position += farLag }},
 }
 
-var ofRequest = []variation[cluster.SwitchoverRequest]{
-	{"of another cluster", func(r *cluster.SwitchoverRequest) { r.ClusterUID = "another" }},
-	{"from another master", func(r *cluster.SwitchoverRequest) { r.Master = "another" }},
-	{"of another time", func(r *cluster.SwitchoverRequest) { r.ID = "another" }},
-	{"to nobody", func(r *cluster.SwitchoverRequest) { r.Target = "another" }},
-	{"to k1", func(r *cluster.SwitchoverRequest) { r.Target = "k1" }},
-	{"to k3", func(r *cluster.SwitchoverRequest) { r.Target = "k3" }},
-	{"with force", func(r *cluster.SwitchoverRequest) { r.Force = true }},
+var ofRequest = []variation[cluster.Operation]{
+	{"of another cluster", func(r *cluster.Operation) { r.Target.ClusterUID = "another" }},
+	{"from another master", func(r *cluster.Operation) { r.Target.DBUID = "another" }},
+	{"of another time", func(r *cluster.Operation) { r.ID = "another" }},
+	{"to nobody", func(r *cluster.Operation) { r.Args.To = "another" }},
+	{"to k1", func(r *cluster.Operation) { r.Args.To = "k1" }},
+	{"to k3", func(r *cluster.Operation) { r.Args.To = "k3" }},
+	{"with force", func(r *cluster.Operation) { r.Args.Force = true }},
 }
 
 var ofSpec = []variation[cluster.Spec]{

@@ -30,7 +30,7 @@ type Intent struct {
 	Method Method
 	Target *election.Member
 	// Request is the request that it fulfills, or nil.
-	Request *cluster.SwitchoverRequest
+	Request *cluster.Operation
 	// Cause is set if the sentinel starts it by itself.
 	Cause cluster.SwitchoverCause
 	// Why is a clause for the history.
@@ -44,8 +44,8 @@ func (m *machine) selectIntent() *Intent {
 	if c.Master.ForceFailed {
 		return failkeeperPolicy(c)
 	}
-	if records.Request != nil {
-		return m.considerRequest(records.Request)
+	if request := records.Operation(cluster.OpSwitchover); request != nil {
+		return m.considerRequest(request)
 	}
 	if intent := m.considerSchedule(records.Scheduled); intent != nil {
 		return intent
@@ -76,7 +76,7 @@ func (m *machine) selectIntent() *Intent {
 }
 
 // considerRequest returns the intent of the request, or delays or refuses it.
-func (m *machine) considerRequest(request *cluster.SwitchoverRequest) *Intent {
+func (m *machine) considerRequest(request *cluster.Operation) *Intent {
 	if m.in.MasterFailure != "" {
 		m.fail(request.ID, "the master has failed")
 		return nil
@@ -157,7 +157,7 @@ func (m *machine) start(intent *Intent) Action {
 
 	sw.Timeout = unattendedTimeout
 	if intent.Request != nil {
-		sw.ID, sw.Timeout = intent.Request.ID, intent.Request.Timeout
+		sw.ID, sw.Timeout = intent.Request.ID, intent.Request.Args.Timeout
 	}
 	m.enter(sw, cluster.Preparing)
 	return Hold
@@ -166,10 +166,10 @@ func (m *machine) start(intent *Intent) Action {
 // isWanted reports whether the intent of a switchover in preparation still exists. A request
 // takes precedence over all other intents.
 func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bool {
-	switch {
+	switch request := records.Operation(cluster.OpSwitchover); {
 	case sw.Cause == "":
-		return records.Request != nil && records.Request.ID == sw.ID
-	case records.Request != nil:
+		return request != nil && request.ID == sw.ID
+	case request != nil:
 		return false
 	}
 	return sw.Cause != cluster.CauseScheduled || isDue(records.Scheduled, now)

@@ -20,12 +20,12 @@ import (
 const failbackDelay = 10 * time.Minute
 
 // requestPolicy serves "stolonctl switchover", and a master's keeper that is shutting down.
-func requestPolicy(c *election.Cluster, r *cluster.SwitchoverRequest) (*Intent, *Obstacle) {
-	target, obstacle := chooseTarget(c, *r)
+func requestPolicy(c *election.Cluster, r *cluster.Operation) (*Intent, *Obstacle) {
+	target, obstacle := chooseTarget(c, r.Target, r.Args)
 	if obstacle != nil {
 		return nil, obstacle
 	}
-	return &Intent{Target: target, Request: r, Why: "requested by " + cmp.Or(r.By, "an operator or keeper")}, nil
+	return &Intent{Target: target, Request: r, Why: "requested by " + cmp.Or(r.Args.By, "an operator or keeper")}, nil
 }
 
 // failkeeperPolicy shuts a failed master down cleanly if its keeper still answers, so that nothing is
@@ -56,11 +56,8 @@ func schedulePolicy(c *election.Cluster, s *cluster.ScheduledSwitchover) (*Inten
 		return nil, nil
 	}
 
-	target, obstacle := chooseTarget(c, cluster.SwitchoverRequest{
-		ClusterUID: s.ClusterUID,
-		Master:     s.Master,
-		Target:     s.Target,
-	})
+	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
+	target, obstacle := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
 	obsolete := s.Master != c.Master.UID || c.Timer.Expired(due.Add(cluster.MaxScheduleDelay))
 	switch {
 	case obstacle != nil:
@@ -177,11 +174,11 @@ func preferredStandby(c *election.Cluster) *election.Member {
 // nil. With synchronous replication, commits must wait for that standby first (doc/protocol.md W4).
 func NextMaster(c *election.Cluster, records cluster.Records) *election.Member {
 	var named string
-	switch {
+	switch request := records.Operation(cluster.OpSwitchover); {
 	case records.Switchover != nil:
 		return c.Member(records.Switchover.Target)
-	case records.Request != nil:
-		named = records.Request.Target
+	case request != nil:
+		named = request.Args.To
 	case isDue(records.Scheduled, c.Timer.Wall):
 		named = records.Scheduled.Target
 	}

@@ -97,7 +97,7 @@ func Advance(in Input) Step {
 func Refuse(records cluster.Records, why string) Step {
 	m := machine{sw: records.Switchover, step: Step{Records: records}}
 	m.emit(event.Event{Code: event.SwitchoverRefused, Why: why})
-	m.fail(records.Request.ID, why)
+	m.fail(records.Operation(cluster.OpSwitchover).ID, why)
 	return m.step
 }
 
@@ -125,7 +125,7 @@ func (m *machine) advance() Action {
 	}
 	if m.target == c.Master {
 		if c.Routed() {
-			m.end(cluster.SwitchoverOutcome{ID: sw.ID, Done: true})
+			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded})
 		}
 		return Continue
 	}
@@ -188,7 +188,7 @@ func (m *machine) prepare() Action {
 		return m.fail(sw.ID, why)
 	}
 	if why := m.targetLoss(); why != "" {
-		if sw.Cause != "" || m.in.Records.Request.Target != "" {
+		if sw.Cause != "" || m.in.Records.Operation(cluster.OpSwitchover).Args.To != "" {
 			return m.fail(sw.ID, why)
 		}
 		m.emit(m.target.Event(event.SwitchoverRetargeted, why))
@@ -339,30 +339,28 @@ func (m *machine) rollBack(why string) Action {
 
 // fail ends the switchover or the request with that ID without success.
 func (m *machine) fail(id, why string) Action {
-	m.end(cluster.SwitchoverOutcome{ID: id, Why: why})
+	m.end(cluster.Result{ID: id, State: cluster.OperationFailed, Reason: why})
 	return Continue
 }
 
-// end deletes the switchover and its request, and records the outcome.
-func (m *machine) end(outcome cluster.SwitchoverOutcome) {
+// end deletes the switchover and its request, and records the result.
+func (m *machine) end(result cluster.Result) {
 	records := &m.step.Records
 	records.Switchover = nil
-	if records.Request != nil && records.Request.ID == outcome.ID {
-		records.Request = nil
-	}
 
-	if m.sw != nil && m.sw.Failed { // no command waits for the outcome
-		if !outcome.Done {
-			m.emit(event.Event{Code: event.UncleanMasterShutdown, Why: outcome.Why})
+	if m.sw != nil && m.sw.Failed { // no command waits for the result
+		records.DeleteOperation(cluster.OpSwitchover, result.ID)
+		if result.State == cluster.OperationFailed {
+			m.emit(event.Event{Code: event.UncleanMasterShutdown, Why: result.Reason})
 		}
 		return
 	}
 
-	records.SwitchoverOutcome = &outcome
-	if outcome.Done {
+	records.FinishOperation(cluster.OpSwitchover, result)
+	if result.State == cluster.OperationSucceeded {
 		m.emit(event.Event{Code: event.SwitchoverDone})
 	} else {
-		m.emit(event.Event{Code: event.SwitchoverFailed, Why: outcome.Why})
+		m.emit(event.Event{Code: event.SwitchoverFailed, Why: result.Reason})
 	}
 }
 

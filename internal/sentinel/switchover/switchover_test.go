@@ -46,7 +46,7 @@ func emits(code event.Code) func(*fixture.Cluster) bool {
 func inPhase(phase cluster.SwitchoverPhase, h cluster.Handover) fixture.Edit {
 	return func(f *fixture.Cluster) {
 		fixture.Streaming("a", "b")(f)
-		f.Records.Request = &cluster.SwitchoverRequest{ID: "r", ClusterUID: "c", Master: "m"}
+		submitRequest(f, "")
 		f.Records.Switchover = &cluster.Switchover{
 			ID: "r", Attempt: "t", ClusterUID: "c", Master: "m", Target: "a",
 			Phase: phase, Timeout: time.Minute, Position: h.Position,
@@ -72,13 +72,13 @@ func handover(edit func(*cluster.Handover)) fixture.Edit {
 }
 
 func causedBy(cause cluster.SwitchoverCause) fixture.Edit {
-	return func(f *fixture.Cluster) { f.Records.Switchover.Cause, f.Records.Request = cause, nil }
+	return func(f *fixture.Cluster) { f.Records.Switchover.Cause, f.Records.Operations = cause, nil }
 }
 
 func noHandover(f *fixture.Cluster)         { f.M.Heartbeat.Info.Handover = nil }
 func shutdownFailed(f *fixture.Cluster)     { f.M.Heartbeat.Info.Handover.Failed = "it hangs" }
 func lastRecordMissing(f *fixture.Cluster)  { f.A.Report.ReplayPos = 1000 }
-func requestWithdrawn(f *fixture.Cluster)   { f.Records.Request = nil }
+func requestWithdrawn(f *fixture.Cluster)   { f.Records.Operations = nil }
 func leaveDegradedDisks(f *fixture.Cluster) { f.Settings.SwitchoverOnDegraded = true }
 
 func TestPreparingEndsWithTheFence(t *testing.T) {
@@ -108,7 +108,7 @@ func TestPreparingIsCanceled(t *testing.T) {
 	p.True("another master", func(f *fixture.Cluster) { f.Records.Switchover.Master = "other" })
 	p.True("target unhealthy", fixture.Unhealthy("a"))
 	p.True("request withdrawn", requestWithdrawn)
-	p.True("another request", func(f *fixture.Cluster) { f.Records.Request.ID = "other" })
+	p.True("another request", editRequest(func(op *cluster.Operation) { op.ID = "other" }))
 	p.True("timeout", fixture.After(time.Minute+1))
 	p.True("master's keeper unhealthy", fixture.KeeperUnhealthy("m"))
 	p.True("failkeeper", fixture.ForceFailed("m"))
@@ -118,7 +118,8 @@ func TestPreparingIsCanceled(t *testing.T) {
 	p.False("requested")
 	p.True("request withdrawn", requestWithdrawn)
 	p.False("requested, another target is chosen", fixture.Unhealthy("a"))
-	p.True("requested for this target", fixture.Unhealthy("a"), func(f *fixture.Cluster) { f.Records.Request.Target = "ka" })
+	p.True("requested for this target", fixture.Unhealthy("a"),
+		editRequest(func(op *cluster.Operation) { op.Args.To = "ka" }))
 	p.False("requested, the disk stalls", stalled)
 	p.False("automatic", causedBy(cluster.CauseDegradedDisk))
 	p.True("automatic, target unhealthy", causedBy(cluster.CauseDegradedDisk), fixture.Unhealthy("a"))

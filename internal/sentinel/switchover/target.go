@@ -26,18 +26,20 @@ func temporary(format string, args ...any) *Obstacle {
 	return &Obstacle{Why: fmt.Sprintf(format, args...), Temporary: true}
 }
 
-// chooseTarget returns the target for the request, or the obstacle.
-func chooseTarget(c *election.Cluster, r cluster.SwitchoverRequest) (*election.Member, *Obstacle) {
-	if r.ClusterUID != c.Data.Cluster.UID || r.Master != c.Master.UID {
+// chooseTarget returns the standby that takes over from master, or the obstacle.
+func chooseTarget(
+	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
+) (*election.Member, *Obstacle) {
+	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
 		return nil, permanent("the master has changed since the request; try again")
 	}
-	if r.Target != "" {
-		if obstacle := checkKeeper(c, r.Target, r.Force); obstacle != nil {
+	if args.To != "" {
+		if obstacle := checkKeeper(c, args.To, args.Force); obstacle != nil {
 			return nil, obstacle
 		}
-		return c.MemberOf(r.Target), nil
+		return c.MemberOf(args.To), nil
 	}
-	if obstacle := checkCluster(c, r.Force); obstacle != nil {
+	if obstacle := checkCluster(c, args.Force); obstacle != nil {
 		return nil, obstacle
 	}
 

@@ -7,12 +7,13 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
 )
 
 func requested(keeper string) fixture.Edit {
 	return func(f *fixture.Cluster) {
-		f.Records.Request = &cluster.SwitchoverRequest{ID: "r", ClusterUID: "c", Master: "m", Target: keeper}
+		submitRequest(f, keeper)
 	}
 }
 
@@ -24,7 +25,7 @@ func TestChooseTarget(t *testing.T) {
 		}
 	}
 	silentProxy := func(f *fixture.Cluster) { f.Proxy().HeartbeatAt = fixture.FencedAt.Add(-12 * time.Second) }
-	forced := func(f *fixture.Cluster) { f.Records.Request.Force = true }
+	forced := editRequest(func(op *cluster.Operation) { op.Args.Force = true })
 	lagging := func(f *fixture.Cluster) { f.M.Report.XLogPos = 1001 + detector.MaxCatchUpLag + 1 }
 
 	for _, tt := range []struct {
@@ -33,8 +34,8 @@ func TestChooseTarget(t *testing.T) {
 		want string
 	}{
 		{"named target", fixture.All(), possible},
-		{"another cluster", func(f *fixture.Cluster) { f.Records.Request.ClusterUID = "other" }, permanent},
-		{"another master", func(f *fixture.Cluster) { f.Records.Request.Master = "a" }, permanent},
+		{"another cluster", editRequest(func(op *cluster.Operation) { op.Target.ClusterUID = "other" }), permanent},
+		{"another master", editRequest(func(op *cluster.Operation) { op.Target.DBUID = "a" }), permanent},
 		{"spec of a standby cluster", func(f *fixture.Cluster) { f.Settings.Role = cluster.RoleStandby }, permanent},
 		{"master of a standby cluster", func(f *fixture.Cluster) { f.M.Spec.Role = cluster.RoleStandby }, permanent},
 		{"master not routed", fixture.RoutedTo(""), permanent},
@@ -74,7 +75,7 @@ func TestChooseTarget(t *testing.T) {
 		{"any target, silent proxy", fixture.All(requested(""), silentProxy), permanent},
 	} {
 		f := fixture.New(fixture.Serving, requested("ka"), tt.edit)
-		target, obstacle := chooseTarget(build(f), *f.Records.Request)
+		target, obstacle := chooseRequestedTarget(f)
 
 		got := permanent
 		switch {
@@ -93,7 +94,7 @@ func TestChooseTarget(t *testing.T) {
 
 func TestRefusalWithoutAnyTargetSaysSo(t *testing.T) {
 	f := fixture.New(fixture.RoutedTo("m"), requested(""))
-	if _, obstacle := chooseTarget(build(f), *f.Records.Request); !strings.Contains(obstacle.Why, "no standby") {
+	if _, obstacle := chooseRequestedTarget(f); !strings.Contains(obstacle.Why, "no standby") {
 		t.Errorf("got %q, want a reason about the standbys", obstacle.Why)
 	}
 }
@@ -108,4 +109,26 @@ func TestSlowProxy(t *testing.T) {
 	p.False("fenced by its timeout", fixture.After(fencedAfter+1))
 	p.True("0.17", func(f *fixture.Cluster) { f.Proxy().Info.Features = nil })
 	p.True("key expired", func(f *fixture.Cluster) { f.Proxy().Present = false })
+}
+
+// submitRequest requests a switchover to the keeper, or to the best standby if it is "".
+func submitRequest(f *fixture.Cluster, keeper string) {
+	f.Records.Operations = cluster.Operations{cluster.OpSwitchover: {
+		ID: "r", Kind: cluster.OpSwitchover,
+		Target: cluster.OperationTarget{ClusterUID: "c", DBUID: "m"},
+		Args:   cluster.OperationArgs{To: keeper},
+	}}
+}
+
+func editRequest(edit func(*cluster.Operation)) func(*fixture.Cluster) {
+	return func(f *fixture.Cluster) {
+		op := f.Records.Operation(cluster.OpSwitchover)
+		edit(op)
+		f.Records.Operations = cluster.Operations{op.Kind: *op}
+	}
+}
+
+func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *Obstacle) {
+	op := f.Records.Operation(cluster.OpSwitchover)
+	return chooseTarget(build(f), op.Target, op.Args)
 }
