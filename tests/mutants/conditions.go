@@ -1,14 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"go/ast"
 	"go/build"
 	"go/parser"
 	"go/token"
-	"io/fs"
 	"os"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -21,30 +21,27 @@ const (
 )
 
 // findPurePackages returns the directories in which every condition is mutated: the packages of the
-// three daemons, and the one for WAL, that import nothing for I/O or concurrency.
-func findPurePackages() ([]string, error) {
-	roots := []string{"internal/keeper", "internal/postgresql/wal", "internal/proxy", "internal/sentinel"}
-	impure := []string{"context", "os", "sync", "go.uber.org/zap"}
+// three daemons, and the one for WAL, that ship and import nothing for I/O or concurrency.
+func findPurePackages(ctx context.Context) ([]string, error) {
+	candidate := regexp.MustCompile(`^internal/(keeper|proxy|sentinel|postgresql/wal)(/|$)`)
+	isImpure := func(path string) bool {
+		return slices.Contains([]string{"context", "os", "sync", "go.uber.org/zap"}, path)
+	}
+
+	out, err := command(ctx, ".", nil, "go", "list", "-deps", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./cmd/...")
+	if err != nil {
+		return nil, fmt.Errorf("list the packages (run this in the repository's root): %w\n%s", err, out)
+	}
 
 	var dirs []string
-	visit := func(dir string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.IsDir() {
-			return err
-		}
-		if entry.Name() == "testdata" || strings.HasSuffix(entry.Name(), "test") {
-			return fs.SkipDir
-		}
-		pkg, err := build.ImportDir(dir, 0)
-		if err == nil && !slices.ContainsFunc(pkg.Imports, func(path string) bool { return slices.Contains(impure, path) }) {
-			dirs = append(dirs, filepath.ToSlash(dir))
-		}
-		return err
-	}
-	for _, root := range roots {
-		if err := filepath.WalkDir(root, visit); err != nil {
-			return nil, fmt.Errorf("find the pure packages (run this in the repository's root): %w", err)
+	for line := range strings.Lines(out) {
+		importPath, imports, _ := strings.Cut(line, " ")
+		dir := strings.TrimPrefix(importPath, modulePrefix)
+		if candidate.MatchString(dir) && !slices.ContainsFunc(strings.Fields(imports), isImpure) {
+			dirs = append(dirs, dir)
 		}
 	}
+	slices.Sort(dirs)
 	return dirs, nil
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,7 +11,10 @@ import (
 	"strings"
 )
 
-const listDir = "tests/mutants/list"
+const (
+	listDir      = "tests/mutants/list"
+	modulePrefix = "stolon/"
+)
 
 // A mutant is one small, wrong change to a function.
 type mutant struct {
@@ -40,8 +44,8 @@ func (m mutant) String() string {
 func (m mutant) isGenerated() bool { return m.end > 0 }
 
 // loadMutants returns the generated and the listed mutants.
-func loadMutants() ([]mutant, error) {
-	packages, err := findPurePackages()
+func loadMutants(ctx context.Context) ([]mutant, error) {
+	packages, err := findPurePackages(ctx)
 	if err != nil {
 		return nil, err
 	}

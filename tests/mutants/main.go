@@ -73,7 +73,7 @@ func main() {
 }
 
 func run(ctx context.Context, o options) error {
-	all, err := loadMutants()
+	all, err := loadMutants(ctx)
 	if err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func TestGeneratedMutantWrapsItsCondition(t *testing.T) {
 
 func TestListsMatchCode(t *testing.T) {
 	t.Chdir("../..")
-	all, err := loadMutants()
+	all, err := loadMutants(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func TestInvalidListIsRejected(t *testing.T) {
 // The packages that internal/archtest keeps pure must all be found, without reading its list.
 func TestPurePackagesAreFound(t *testing.T) {
 	t.Chdir("../..")
-	found, err := findPurePackages()
+	found, err := findPurePackages(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

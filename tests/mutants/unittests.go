@@ -158,8 +158,6 @@ func (p *program) profileTest(ctx context.Context, name, pattern string) (test u
 // listDependents returns for each package those whose tests import it, directly or not. The ones
 // with the fewest dependencies come first: they are the closest to it, and build fastest.
 func listDependents(ctx context.Context) (map[string][]string, error) {
-	const module = "stolon/"
-
 	out, err := command(ctx, ".", nil, "go", "list", "-test", "-f", `{{.ImportPath}}{{range .Deps}} {{.}}{{end}}`,
 		"./cmd/...", "./internal/...")
 	if err != nil {
@@ -176,9 +174,9 @@ func listDependents(ctx context.Context) (map[string][]string, error) {
 
 	dependents := map[string][]string{}
 	for _, fields := range binaries {
-		tested := "./" + strings.TrimPrefix(strings.TrimSuffix(fields[0], ".test"), module)
+		tested := "./" + strings.TrimPrefix(strings.TrimSuffix(fields[0], ".test"), modulePrefix)
 		for _, importPath := range fields[1:] {
-			dir, ok := strings.CutPrefix(importPath, module)
+			dir, ok := strings.CutPrefix(importPath, modulePrefix)
 			if pkg := "./" + dir; ok && pkg != tested && !slices.Contains(dependents[pkg], tested) {
 				dependents[pkg] = append(dependents[pkg], tested)
 			}

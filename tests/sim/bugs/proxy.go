@@ -52,7 +52,8 @@ func (b readThenWrite) Commit(ctx context.Context, conds []kv.Condition, ops []k
 		}
 	}
 
-	defer b.setBack(time.Since(start))
+	untilWrite := time.Since(start)
+	defer b.setBack(untilWrite)
 	return b.Backend.Commit(ctx, nil, ops)
 }
 
