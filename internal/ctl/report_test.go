@@ -159,7 +159,8 @@ func TestReportContainsNoSecrets(t *testing.T) {
 func TestReportOfInvalidClusterData(t *testing.T) {
 	f := newFixture(t)
 	f.mustFail("nil cluster data: <nil>; ", "", "report", "-o", "-")
-	f.put(f.store.Raw().ClusterDataKey(), `{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
+	f.put(f.store.Raw().ClusterDataKey(),
+		`{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
 	f.put(f.store.Raw().SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{
 		UID: "sentinel0", Program: startDaemon(t, map[string]string{"/logs": "cluster data can't be used\n"}),
 	})))

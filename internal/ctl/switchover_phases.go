@@ -18,11 +18,11 @@ const (
 
 // phaseNames has the names of the phases in the output.
 var phaseNames = map[cluster.SwitchoverPhase]string{
-	phaseSubmitted:      "ask",
+	phaseSubmitted:      "submit",
 	cluster.Preparing:   "prepare",
-	cluster.Cutting:     "cut",
+	cluster.Cutting:     "fence",
 	cluster.Stopping:    "stop",
-	cluster.Shipping:    "ship",
+	cluster.Shipping:    "replay",
 	cluster.Electing:    "promote",
 	cluster.RollingBack: "roll back",
 	phaseSynchronizing:  "sync",
