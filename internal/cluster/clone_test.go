@@ -11,7 +11,11 @@ func TestCloneSharesNothing(t *testing.T) {
 	sleep := &Duration{Duration: time.Second}
 	cd := New("c", &Spec{SleepInterval: sleep, PGParameters: map[string]string{"a": "b"}, PGHBA: []string{}}, time.Now())
 	cd.Keepers["k"] = &Keeper{UID: "k", Spec: &KeeperSpec{}}
-	cd.DBs["db"] = &DB{UID: "db", Spec: &DBSpec{KeeperUID: "k", Followers: []string{"x"}}, Status: DBStatus{TimelinesHistory: []TimelineHistory{{TimelineID: 1}}}}
+	cd.DBs["db"] = &DB{
+		UID:    "db",
+		Spec:   &DBSpec{KeeperUID: "k", Followers: []string{"x"}},
+		Status: DBStatus{TimelinesHistory: []TimelineHistory{{TimelineID: 1}}},
+	}
 	before, err := json.Marshal(cd)
 	if err != nil {
 		t.Fatal(err)

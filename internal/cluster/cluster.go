@@ -150,7 +150,7 @@ type DBSpec struct {
 	FollowConfig                *FollowConfig     `json:"followConfig,omitempty"`
 	Followers                   []string          `json:"followers"` // DB UIDs, sorted; never nil
 	IncludePreviousConfig       bool              `json:"includePreviousConfig,omitempty"`
-	SynchronousStandbys         []string          `json:"synchronousStandbys"`         // sorted DB UIDs; nil if asynchronous
+	SynchronousStandbys         []string          `json:"synchronousStandbys"`         // sorted UIDs; nil if async
 	ExternalSynchronousStandbys []string          `json:"externalSynchronousStandbys"` // verbatim names; nil likewise
 }
 

@@ -55,7 +55,8 @@ func invalidField(data []byte, t reflect.Type, path string) string {
 		return path
 	}
 	for _, key := range SortedKeys(parts) {
-		inner, name := t, ""
+		var inner reflect.Type
+		var name string
 		switch t.Kind() {
 		case reflect.Map:
 			inner, name = t.Elem(), fmt.Sprintf("%s[%q]", path, key)

@@ -3,7 +3,10 @@ package cluster
 import "testing"
 
 func TestInitRecordAllowsDiscardingPreviousData(t *testing.T) {
-	old := &ClusterData{Cluster: &Cluster{UID: "old", Status: ClusterStatus{Master: "db1"}}, DBs: map[string]*DB{"db1": {Status: DBStatus{SystemID: "7"}}}}
+	old := &ClusterData{
+		Cluster: &Cluster{UID: "old", Status: ClusterStatus{Master: "db1"}},
+		DBs:     map[string]*DB{"db1": {Status: DBStatus{SystemID: "7"}}},
+	}
 	before := NewInitRecord("old", nil, nil, map[string]KeeperInfo{"away": {ClusterUID: "oldest"}})
 	r := NewInitRecord("new", old, &before, map[string]KeeperInfo{
 		"k1": {ClusterUID: "old"},

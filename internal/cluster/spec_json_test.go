@@ -19,7 +19,10 @@ func stored(t *testing.T, s *cluster.Spec) string {
 		t.Fatal(err)
 	}
 	out := string(b)
-	for _, unset := range []string{`"additionalWalSenders":null`, `"additionalMasterReplicationSlots":null`, `"pgHBA":null`, `"automaticPgRestart":null`} {
+	for _, unset := range []string{
+		`"additionalWalSenders":null`, `"additionalMasterReplicationSlots":null`,
+		`"pgHBA":null`, `"automaticPgRestart":null`,
+	} {
 		out = strings.Replace(out, unset, "", 1)
 	}
 	for strings.Contains(out, ",,") {
@@ -33,19 +36,44 @@ func TestPatch(t *testing.T) {
 		{"a scalar is set", `{"initMode":"new"}`, `{"maxStandbys":3}`, `{"maxStandbys":3,"initMode":"new"}`},
 		{"a scalar is replaced", `{"sleepInterval":"5s"}`, `{"sleepInterval":"1m"}`, `{"sleepInterval":"1m0s"}`},
 		{"null unsets", `{"sleepInterval":"5s","initMode":"new"}`, `{"sleepInterval":null}`, `{"initMode":"new"}`},
-		{"maps merge", `{"pgParameters":{"a":"1","b":"2"}}`, `{"pgParameters":{"a":null,"c":"3"}}`, `{"pgParameters":{"b":"2","c":"3"}}`},
+		{
+			"maps merge",
+			`{"pgParameters":{"a":"1","b":"2"}}`,
+			`{"pgParameters":{"a":null,"c":"3"}}`,
+			`{"pgParameters":{"b":"2","c":"3"}}`,
+		},
 		{"a null map is emptied", `{"pgParameters":{"a":"1"}}`, `{"pgParameters":null}`, `{}`},
-		{"parameter names keep their case", `{"pgParameters":{"a":"1"}}`, `{"pgParameters":{"A":"2"}}`, `{"pgParameters":{"A":"2","a":"1"}}`},
+		{
+			"parameter names keep their case",
+			`{"pgParameters":{"a":"1"}}`,
+			`{"pgParameters":{"A":"2"}}`,
+			`{"pgParameters":{"A":"2","a":"1"}}`,
+		},
 		{"lists are replaced", `{"pgHBA":["a","b"]}`, `{"pgHBA":["c"]}`, `{"pgHBA":["c"]}`},
 		{"a null list is unset", `{"pgHBA":["a"]}`, `{"pgHBA":null}`, `{}`},
 		{"an empty list is kept empty", `{"pgHBA":["a"]}`, `{"pgHBA":[]}`, `{"pgHBA":[]}`},
 		{"an unset list can become empty", `{}`, `{"pgHBA":[]}`, `{"pgHBA":[]}`},
 		{"a list stays empty", `{"pgHBA":[]}`, `{"maxStandbys":3}`, `{"maxStandbys":3,"pgHBA":[]}`},
-		{"an object is made", `{}`, `{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`, `{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`},
-		{"objects merge", `{"newConfig":{"locale":"C","encoding":"UTF8"}}`, `{"newConfig":{"locale":null,"dataChecksums":true}}`, `{"newConfig":{"encoding":"UTF8","dataChecksums":true}}`},
+		{
+			"an object is made",
+			`{}`,
+			`{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`,
+			`{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`,
+		},
+		{
+			"objects merge",
+			`{"newConfig":{"locale":"C","encoding":"UTF8"}}`,
+			`{"newConfig":{"locale":null,"dataChecksums":true}}`,
+			`{"newConfig":{"encoding":"UTF8","dataChecksums":true}}`,
+		},
 		{"a key in another case replaces", `{"maxStandbys":3}`, `{"MaxStandbys":4}`, `{"maxStandbys":4}`},
 		{"a key in another case unsets", `{"maxStandbys":3}`, `{"MAXSTANDBYS":null}`, `{}`},
-		{"a nested key in another case replaces", `{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`, `{"standbyConfig":{"standbySettings":{"primaryConnInfo":"y"}}}`, `{"standbyConfig":{"standbySettings":{"primaryConninfo":"y"}}}`},
+		{
+			"a nested key in another case replaces",
+			`{"standbyConfig":{"standbySettings":{"primaryConninfo":"x"}}}`,
+			`{"standbyConfig":{"standbySettings":{"primaryConnInfo":"y"}}}`,
+			`{"standbyConfig":{"standbySettings":{"primaryConninfo":"y"}}}`,
+		},
 		{"null changes nothing", `{"initMode":"new"}`, `null`, `{"initMode":"new"}`},
 		{"an empty patch changes nothing", `{"initMode":"new","pgHBA":[]}`, `{}`, `{"initMode":"new","pgHBA":[]}`},
 		{"an unknown field is ignored", `{"initMode":"new"}`, `{"later":1}`, `{"initMode":"new"}`},
@@ -75,13 +103,25 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 		{`{`, "failed to merge patch cluster spec: invalid JSON document"},
 		{`[]`, "failed to merge patch cluster spec: invalid JSON document: not an object"},
 		{`1`, "failed to merge patch cluster spec: invalid JSON document: not an object"},
-		{`{"maxStandbys":"3"}`, "failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go struct field Spec.maxStandbys"},
+		{
+			`{"maxStandbys":"3"}`,
+			"failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go struct field Spec.maxStandbys",
+		},
 		{`{"MaxStandbys":70000}`, "Spec.maxStandbys"},
 		{`{"pgParameters":{"a":1}}`, "Spec.pgParameters"},
-		{`{"SleepInterval":5}`, `failed to unmarshal patched cluster spec: sleepInterval: duration: time: missing unit in duration "5"`},
+		{
+			`{"SleepInterval":5}`,
+			`failed to unmarshal patched cluster spec: sleepInterval: duration: time: missing unit in duration "5"`,
+		},
 	}
 	for _, tt := range patches {
-		if _, err := parse(t, `{"initMode":"new"}`).Patch([]byte(tt.patch)); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := parse(
+			t,
+			`{"initMode":"new"}`,
+		).Patch(
+			[]byte(tt.patch),
+		); err == nil ||
+			!strings.Contains(err.Error(), tt.want) {
 			t.Errorf("Patch(%s): error %v, want %q", tt.patch, err, tt.want)
 		}
 	}
@@ -103,7 +143,10 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 }
 
 func TestUnknownFields(t *testing.T) {
-	got := cluster.UnknownFields([]byte(`{"initmode":"new","sleepIntervall":"1s","newConfig":{"local":"C","locale":"C"},"pgParameters":{"any":"1"},"standbyConfig":{"standbySettings":{"x":1}}}`))
+	got := cluster.UnknownFields([]byte(
+		`{"initmode":"new","sleepIntervall":"1s","newConfig":{"local":"C","locale":"C"},` +
+			`"pgParameters":{"any":"1"},"standbyConfig":{"standbySettings":{"x":1}}}`,
+	))
 	if want := []string{"newConfig.local", "sleepIntervall", "standbyConfig.standbySettings.x"}; !slices.Equal(got, want) {
 		t.Errorf("UnknownFields = %q, want %q", got, want)
 	}
@@ -139,7 +182,10 @@ func TestPrintedSpecsAreThoseOf017(t *testing.T) {
 }
 
 func TestUnsetFieldsAreNotPrinted(t *testing.T) {
-	got, err := parse(t, `{"pgHBA":[],"pgParameters":{},"additionalMasterReplicationSlots":null,"newConfig":{},"automaticPgRestart":false}`).MarshalSet()
+	got, err := parse(
+		t,
+		`{"pgHBA":[],"pgParameters":{},"additionalMasterReplicationSlots":null,"newConfig":{},"automaticPgRestart":false}`,
+	).MarshalSet()
 	if want := "{\n\t\"newConfig\": {},\n\t\"automaticPgRestart\": false\n}"; err != nil || string(got) != want {
 		t.Errorf("SetOnly = %s, %v, want %s", got, err, want)
 	}
@@ -159,8 +205,14 @@ func file(t *testing.T, name string) []byte {
 }
 
 var specSeeds = []string{
-	`null`, `{}`, `[]`, `{"initMode":"new"}`, `{"InitMode":"new","initmode":null}`, `{"sleepInterval":0,"failInterval":"1h"}`,
-	`{"pgHBA":[],"pgParameters":{"a":"1","A":"2"}}`, `{"pgHBA":[null],"additionalMasterReplicationSlots":["a"]}`,
+	`null`,
+	`{}`,
+	`[]`,
+	`{"initMode":"new"}`,
+	`{"InitMode":"new","initmode":null}`,
+	`{"sleepInterval":0,"failInterval":"1h"}`,
+	`{"pgHBA":[],"pgParameters":{"a":"1","A":"2"}}`,
+	`{"pgHBA":[null],"additionalMasterReplicationSlots":["a"]}`,
 	`{"standbyConfig":{"standbySettings":{"primaryConnInfo":"x"}},"maxStandbys":65535}`,
 }
 

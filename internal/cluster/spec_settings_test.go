@@ -17,7 +17,9 @@ func TestParameterNamesAreLowerCased(t *testing.T) {
 			t.Errorf("%v became %v, want %v", tt.spec, got, tt.want)
 		}
 	}
-	if set := (&Spec{InitMode: new(InitPITR), PGParameters: map[string]string{"Archive_Mode": "on"}}).Settings(); set.ArchiveOff() != "" {
+	if set := (&Spec{
+		InitMode: new(InitPITR), PGParameters: map[string]string{"Archive_Mode": "on"},
+	}).Settings(); set.ArchiveOff() != "" {
 		t.Errorf("an archive that is asked for in capitals is said to be off: %s", set.ArchiveOff())
 	}
 }

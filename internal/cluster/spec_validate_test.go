@@ -49,16 +49,28 @@ func TestValidate(t *testing.T) {
 		{`{"initMode":"new","maxStandbys":0}`, "maxStandbys must be at least 1"},
 		{`{"initMode":"new","maxStandbysPerSender":0}`, "maxStandbysPerSender must be at least 1"},
 		{`{"initMode":"new","maxSynchronousStandbys":0}`, "maxSynchronousStandbys must be at least 1"},
-		{`{"initMode":"new","minSynchronousStandbys":2}`, "maxSynchronousStandbys must be greater or equal to minSynchronousStandbys"},
+		{
+			`{"initMode":"new","minSynchronousStandbys":2}`,
+			"maxSynchronousStandbys must be greater or equal to minSynchronousStandbys",
+		},
 		{`{"initMode":"new","minSynchronousStandbys":0}`, ""},
 		{`{}`, "initMode undefined"},
 		{`{"additionalMasterReplicationSlots":["A"]}`, "initMode undefined"},
 		{`{"initMode":"new","additionalMasterReplicationSlots":["a_1","A"]}`, `wrong replication slot name: "A"`},
 		{`{"initMode":"new","additionalMasterReplicationSlots":["a\n"]}`, `wrong replication slot name: "a\n"`},
-		{`{"initMode":"new","additionalMasterReplicationSlots":["stolon_a"]}`, `replication slot name is reserved: "stolon_a"`},
+		{
+			`{"initMode":"new","additionalMasterReplicationSlots":["stolon_a"]}`,
+			`replication slot name is reserved: "stolon_a"`,
+		},
 		{`{"initMode":"new","additionalMasterReplicationSlots":["` + strings.Repeat("a", 56) + `"]}`, ""},
-		{`{"initMode":"new","additionalMasterReplicationSlots":["` + strings.Repeat("a", 57) + `"]}`, `wrong replication slot name: "` + strings.Repeat("a", 57) + `": it has 57 bytes, the maximum is 56`},
-		{`{` + pitr + `,"role":"standby","standbyConfig":{"standbySettings":{"primarySlotName":"a-b"}}}`, `standbyConfig.standbySettings.primarySlotName "a-b": use at most 63 lower-case letters, digits and underscores`},
+		{
+			`{"initMode":"new","additionalMasterReplicationSlots":["` + strings.Repeat("a", 57) + `"]}`,
+			`wrong replication slot name: "` + strings.Repeat("a", 57) + `": it has 57 bytes, the maximum is 56`,
+		},
+		{
+			`{` + pitr + `,"role":"standby","standbyConfig":{"standbySettings":{"primarySlotName":"a-b"}}}`,
+			`standbyConfig.standbySettings.primarySlotName "a-b": use at most 63 lower-case letters, digits and underscores`,
+		},
 		{`{"initMode":"new","syncLogicalSlots":true}`, `syncLogicalSlots needs "wal_level": "logical" in pgParameters`},
 		{`{"initMode":"new","syncLogicalSlots":true,"pgParameters":{"wal_level":"logical"}}`, ""},
 		{`{"initMode":"new","syncLogicalSlots":false}`, ""},
@@ -70,7 +82,10 @@ func TestValidate(t *testing.T) {
 		{`{"initMode":"pitr"}`, `pitrConfig undefined. Required when initMode is "pitr"`},
 		{`{"initMode":"pitr","pitrConfig":{}}`, "pitrConfig.DataRestoreCommand undefined"},
 		{`{` + pitr + `}`, ""},
-		{`{"initMode":"pitr","role":"standby","pitrConfig":{"dataRestoreCommand":"x","recoveryTargetSettings":{}}}`, "cannot define pitrConfig.RecoveryTargetSettings when required cluster role is standby"},
+		{
+			`{"initMode":"pitr","role":"standby","pitrConfig":{"dataRestoreCommand":"x","recoveryTargetSettings":{}}}`,
+			"cannot define pitrConfig.RecoveryTargetSettings when required cluster role is standby",
+		},
 		{`{"initMode":"never"}`, `unknown initMode: "never"`},
 		{`{"initMode":""}`, `unknown initMode: ""`},
 		{`{"initMode":"new","defaultSUReplAccessMode":"some"}`, `unknown defaultSUReplAccessMode: "some"`},
@@ -78,7 +93,10 @@ func TestValidate(t *testing.T) {
 		{`{` + pitr + `,"role":"standby"}`, `standbyConfig undefined. Required when cluster role is "standby"`},
 		{`{` + pitr + `,"role":"standby","standbyConfig":{}}`, ""},
 		{`{"initMode":"new","role":"undefined"}`, `unknown role: "undefined"`},
-		{`{"initMode":"new","role":"primary","defaultSUReplAccessMode":"some","pgHBA":["\n"]}`, "pgHBA entries cannot contain newline characters"},
+		{
+			`{"initMode":"new","role":"primary","defaultSUReplAccessMode":"some","pgHBA":["\n"]}`,
+			"pgHBA entries cannot contain newline characters",
+		},
 	}
 	for _, tt := range tests {
 		wantError(t, "Validate "+tt.spec, parse(t, tt.spec).Validate(), tt.want)
@@ -89,7 +107,8 @@ func TestValidate(t *testing.T) {
 // An invalid value that 0.17 has stored doesn't prevent updates of other fields.
 func TestUpdateToleratesStoredInvalidValues(t *testing.T) {
 	long := strings.Repeat("b", 100)
-	stored := `{"initMode":"new","deadKeeperRemovalInterval":"0s","maxStandbys":20000,"additionalMasterReplicationSlots":["` + long + `"]}`
+	stored := `{"initMode":"new","deadKeeperRemovalInterval":"0s","maxStandbys":20000,` +
+		`"additionalMasterReplicationSlots":["` + long + `"]}`
 	for patch, want := range map[string]string{
 		`{"sleepInterval":"3s"}`:                                    "",
 		`{"deadKeeperRemovalInterval":"1ns"}`:                       "deadKeeperRemovalInterval must be",
@@ -113,7 +132,8 @@ func TestUpdateToleratesStoredInvalidValues(t *testing.T) {
 // One that 0.17 has stored already is left out, and the others are kept.
 func TestOverlongSlotNameIsSkipped(t *testing.T) {
 	s := parse(t, `{"initMode":"new","additionalMasterReplicationSlots":["a","`+strings.Repeat("b", 100)+`"]}`)
-	if got := s.Settings().AdditionalMasterReplicationSlots; len(got) != 1 || got[0] != "a" || len(s.AdditionalMasterReplicationSlots) != 2 {
+	if got := s.Settings().AdditionalMasterReplicationSlots; len(got) != 1 || got[0] != "a" ||
+		len(s.AdditionalMasterReplicationSlots) != 2 {
 		t.Errorf("slots %q of %q", got, s.AdditionalMasterReplicationSlots)
 	}
 	if got := s.Overrides(); len(got) != 1 || !strings.Contains(got[0], "the slot is not created") {
@@ -133,7 +153,12 @@ func TestTooManySlotsAreRejectedAndReported(t *testing.T) {
 	if got := s.Overrides(); len(got) != 1 || got[0] != want || len(s.Settings().AdditionalMasterReplicationSlots) != 3 {
 		t.Errorf("Overrides = %q, slots %q", got, s.Settings().AdditionalMasterReplicationSlots)
 	}
-	wantError(t, "Validate of as many as fit", parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b"]}`).Validate(), "")
+	wantError(
+		t,
+		"Validate of as many as fit",
+		parse(t, `{"initMode":"new","maxStandbys":2,"additionalMasterReplicationSlots":["a","b"]}`).Validate(),
+		"",
+	)
 }
 
 func TestUpdateSpec(t *testing.T) {
@@ -172,10 +197,22 @@ func TestMalformedClusterDataIsRejected(t *testing.T) {
 		{"format", func(c *cluster.ClusterData) { c.FormatVersion = 2 }, "unsupported cluster data format version 2"},
 		{"cluster", func(c *cluster.ClusterData) { c.Cluster = nil }, "no cluster in the cluster data"},
 		{"spec", func(c *cluster.ClusterData) { c.Cluster.Spec = nil }, "no cluster spec available"},
-		{"invalid spec", func(c *cluster.ClusterData) { c.Cluster.Spec.InitMode = nil }, "clusterdata validation failed: initMode undefined"},
+		{
+			"invalid spec",
+			func(c *cluster.ClusterData) { c.Cluster.Spec.InitMode = nil },
+			"clusterdata validation failed: initMode undefined",
+		},
 		{"nil db", func(c *cluster.ClusterData) { c.DBs["a"] = nil }, `clusterdata validation failed: db "a" has no spec`},
-		{"db without spec", func(c *cluster.ClusterData) { c.DBs["a"] = &cluster.DB{} }, `clusterdata validation failed: db "a" has no spec`},
-		{"nil keeper", func(c *cluster.ClusterData) { c.Keepers["a"] = nil }, `clusterdata validation failed: keeper "a" is null`},
+		{
+			"db without spec",
+			func(c *cluster.ClusterData) { c.DBs["a"] = &cluster.DB{} },
+			`clusterdata validation failed: db "a" has no spec`,
+		},
+		{
+			"nil keeper",
+			func(c *cluster.ClusterData) { c.Keepers["a"] = nil },
+			`clusterdata validation failed: keeper "a" is null`,
+		},
 		{"no maps", func(c *cluster.ClusterData) { c.Keepers, c.DBs = nil, nil }, ""},
 	}
 	for _, tt := range tests {

@@ -9,6 +9,7 @@ import (
 // SwitchoverPhase is the stage of a switchover.
 type SwitchoverPhase string
 
+// Phases of a switchover, in order.
 const (
 	Preparing   SwitchoverPhase = "preparing" // the master checkpoints and serves
 	Cutting     SwitchoverPhase = "cutting"   // the proxies fence the master

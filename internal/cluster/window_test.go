@@ -33,7 +33,10 @@ func TestWindows(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []string{"", "02:00", "2:00-4:00", "02:00-02:00", "02:00-24:01", "02:60-04:00", "always", "02-00-04:00", "+2:00-04:00", "02:00-04:00 "} {
+	for _, bad := range []string{
+		"", "02:00", "2:00-4:00", "02:00-02:00", "02:00-24:01", "02:60-04:00", "always",
+		"02-00-04:00", "+2:00-04:00", "02:00-04:00 ",
+	} {
 		if w, err := cluster.ParseWindow(bad); err == nil {
 			t.Errorf("ParseWindow(%q) = %v", bad, w)
 		}

@@ -118,7 +118,8 @@ func awaitHealthy(c *harness.Cluster) {
 	c.AwaitHealthy(timeout, 3)
 	c.AwaitData(timeout, "both standbys are known in sync", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
-		return m != nil && len(m.Spec.SynchronousStandbys) == 2 && slices.Equal(m.Spec.SynchronousStandbys, m.Status.SynchronousStandbys)
+		return m != nil && len(m.Spec.SynchronousStandbys) == 2 &&
+			slices.Equal(m.Spec.SynchronousStandbys, m.Status.SynchronousStandbys)
 	})
 }
 
@@ -154,7 +155,10 @@ func targets(c *harness.Cluster) []target {
 		}}
 		if k == master {
 			v.name = "master " + k.UID
-			v.faults = append(v.faults, fault{"failkeeper", func() { c.RunCtl("", "failkeeper", k.UID) }, func() {}}) // it fails without a store
+			v.faults = append(
+				v.faults,
+				fault{"failkeeper", func() { c.RunCtl("", "failkeeper", k.UID) }, func() {}},
+			) // it fails without a store
 			// Keepers are only three of ten targets. Without this, most rounds would not affect the master.
 			out = append(out, v, v)
 		}

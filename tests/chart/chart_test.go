@@ -102,8 +102,9 @@ func TestValuesTakeEffect(t *testing.T) {
 			absent:  []string{"kind: Role", "automountServiceAccountToken: true"},
 		},
 		{
-			name:    "optional objects",
-			values:  "networkPolicy.enabled=true networkPolicy.monitoring[0].podSelector.matchLabels.a=b podMonitor.enabled=true",
+			name: "optional objects",
+			values: "networkPolicy.enabled=true networkPolicy.monitoring[0].podSelector.matchLabels.a=b " +
+				"podMonitor.enabled=true",
 			present: []string{"kind: NetworkPolicy", "a: b", "kind: PodMonitor"},
 		},
 		{

@@ -74,7 +74,8 @@ func (e *example) docker(args ...string) string {
 // container returns a container of the service.
 func (e *example) container(service string) string {
 	e.t.Helper()
-	ids := e.docker("ps", "-q", "--filter", "label=com.docker.compose.project="+e.project, "--filter", "label=com.docker.compose.service="+service)
+	ids := e.docker("ps", "-q", "--filter", "label=com.docker.compose.project="+e.project, "--filter",
+		"label=com.docker.compose.service="+service)
 	id, _, _ := strings.Cut(ids, "\n")
 	return id
 }
@@ -130,10 +131,17 @@ func start(t *testing.T) *example {
 	data := t.TempDir()
 	e := &example{t: t, project: fmt.Sprintf("stolontest%d", os.Getpid()), tag: images(t)}
 	e.certs = filepath.Join(data, "secrets", "store")
-	e.env = []string{"DATA=" + data, "STOLON_TAG=" + e.tag, "COMPOSE_PROJECT_NAME=" + e.project, fmt.Sprint("PORT=", ports[0]), fmt.Sprint("PORT2=", ports[1])}
+	e.env = []string{
+		"DATA=" + data,
+		"STOLON_TAG=" + e.tag,
+		"COMPOSE_PROJECT_NAME=" + e.project,
+		fmt.Sprint("PORT=", ports[0]),
+		fmt.Sprint("PORT2=", ports[1]),
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _ := exec.Command("docker", "ps", "-a", "--filter", "label=com.docker.compose.project="+e.project).CombinedOutput()
+			out, _ := exec.Command("docker", "ps", "-a", "--filter",
+				"label=com.docker.compose.project="+e.project).CombinedOutput()
 			t.Logf("containers:\n%s", out)
 			e.logs()
 		}
@@ -224,7 +232,9 @@ func TestComposeExample(t *testing.T) {
 	if got := e.settings(); !reflect.DeepEqual(got, settings) {
 		t.Errorf("after a restore the settings are\n%v\nwant\n%v", got, settings)
 	}
-	if got := e.proxies[1].Query("select count(*) from pg_hba_file_rules where address = '0.0.0.0' and 'all' = any(user_name)"); got != "0" {
+	if got := e.proxies[1].Query(
+		"select count(*) from pg_hba_file_rules where address = '0.0.0.0' and 'all' = any(user_name)",
+	); got != "0" {
 		t.Errorf("after a restore %s rules admit all users from every address, want 0", got)
 	}
 	if got := e.proxies[1].Query("select count(*) from written"); got != rows {
@@ -249,7 +259,8 @@ func (e *example) wantVersion(want string) {
 	e.t.Helper()
 	for _, image := range []string{"stolon:" + e.tag, "stolon-keeper:" + e.tag} {
 		label := e.docker("inspect", "-f", `{{index .Config.Labels "org.opencontainers.image.version"}}`, image)
-		if program := e.docker("run", "--rm", image, "stolonctl", "--version"); label != want || !strings.Contains(program, want) {
+		if program := e.docker("run", "--rm", image, "stolonctl", "--version"); label != want ||
+			!strings.Contains(program, want) {
 			e.t.Errorf("%s has the label %q and the version %q, want %q", image, label, program, want)
 		}
 	}
@@ -258,7 +269,8 @@ func (e *example) wantVersion(want string) {
 // awaitStandbys waits until both stream from the master.
 func (e *example) awaitStandbys() {
 	e.t.Helper()
-	e.proxies[0].AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'stolon_%'", "2")
+	e.proxies[0].AwaitQuery(waitTimeout,
+		"select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'stolon_%'", "2")
 }
 
 // Invalid input starts nothing and writes nothing.
@@ -274,7 +286,8 @@ func TestInvalidInputIsReportedInOneLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The state of a cluster that was created earlier.
-	const made = "umask 077; mkdir -p $DATA/secrets; echo x >$DATA/secrets/superuser; echo x >$DATA/secrets/replication; chmod 444 $DATA/secrets/*; " +
+	const made = "umask 077; mkdir -p $DATA/secrets; echo x >$DATA/secrets/superuser; " +
+		"echo x >$DATA/secrets/replication; chmod 444 $DATA/secrets/*; " +
 		"printf 'COMPOSE_PROJECT_NAME=stolontestnone\nSTOLON_PORT1=%s\nSTOLON_PORT2=1\nSTOLON_TAG=none\n' $USED >$DATA/.env; "
 	for _, tt := range []struct{ before, env, arg, want string }{
 		{"", "PORT=x", "up", "PORT=x is not a port"},
@@ -321,7 +334,9 @@ func TestComposeFileReportsMissingSetup(t *testing.T) {
 	if err := os.WriteFile(settings, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(tool[0], append(tool[1:], "--env-file", settings, "-f", "../../examples/docker-compose/compose.yaml", "up", "-d")...)
+	cmd := exec.Command(
+		tool[0],
+		append(tool[1:], "--env-file", settings, "-f", "../../examples/docker-compose/compose.yaml", "up", "-d")...)
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "call ./run first, which makes passwords and settings") {
 		t.Errorf("%v, %s", err, out)

@@ -28,7 +28,8 @@ func TestMeasureWritePauses(t *testing.T) {
 		do   func(master string)
 	}{
 		{"crash", func(master string) {
-			e.docker("exec", master, "sh", "-c", "kill -9 $(cat /proc/1/task/*/children) $(head -n 1 /stolon-data/postgres/postmaster.pid)")
+			e.docker("exec", master, "sh", "-c",
+				"kill -9 $(cat /proc/1/task/*/children) $(head -n 1 /stolon-data/postgres/postmaster.pid)")
 		}},
 		{"kill", func(master string) { e.docker("kill", master) }},
 		{"stop", func(master string) { e.docker("stop", "-t", "120", master) }},
@@ -45,7 +46,8 @@ func TestMeasureWritePauses(t *testing.T) {
 			fault.do(master)
 			w.AwaitRowsSince(t, waitTimeout, time.Now(), 50)
 			gaps = append(gaps, w.Gap(began).Round(time.Millisecond))
-			t.Logf("%s at %s: %s\n%s", fault.name, began.UTC().Format("05.000"), gaps[len(gaps)-1], e.ctl("history", "--last", "12"))
+			t.Logf("%s at %s: %s\n%s", fault.name, began.UTC().Format("05.000"), gaps[len(gaps)-1],
+				e.ctl("history", "--last", "12"))
 			e.docker("start", master)
 		}
 		slices.Sort(gaps)

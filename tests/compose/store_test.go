@@ -45,7 +45,10 @@ func (e *example) wantCertificateRequired(ip string) {
 			}
 			conf.Certificates = []tls.Certificate{pair}
 		}
-		client := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
+		client := &http.Client{
+			Timeout:   waitTimeout,
+			Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true},
+		}
 		url := tt.scheme + "://" + ip + ":" + tt.port + "/version"
 		resp, err := client.Get(url)
 		if err == nil {

@@ -39,11 +39,14 @@ func TestSwarmExample(t *testing.T) {
 		_ = exec.Command("docker", "swarm", "leave", "--force").Run()
 		// The engine removes the containers when it has left.
 		harness.Await(t, waitTimeout, "its volumes can be removed", func() (string, bool) {
-			volumes, _ := exec.Command("docker", "volume", "ls", "-q", "--filter", "label=com.docker.stack.namespace="+stack).Output()
+			volumes, _ := exec.Command("docker", "volume", "ls", "-q", "--filter",
+				"label=com.docker.stack.namespace="+stack).Output()
 			if len(volumes) == 0 {
 				return "", true
 			}
-			out, _ := exec.Command("docker", append([]string{"volume", "rm"}, strings.Fields(string(volumes))...)...).CombinedOutput()
+			out, _ := exec.Command(
+				"docker",
+				append([]string{"volume", "rm"}, strings.Fields(string(volumes))...)...).CombinedOutput()
 			return string(out), false
 		})
 		// The engine made it for the swarm, and leaves it.
@@ -73,13 +76,15 @@ func TestSwarmExample(t *testing.T) {
 		e.docker("secret", "create", "stolon_store_"+file.Name(), filepath.Join(e.certs, file.Name()))
 	}
 	port := servers.Port(t)
-	deploy := exec.Command("docker", "stack", "deploy", "--resolve-image", "never", "-c", "../../examples/swarm/stack.yaml", stack)
+	deploy := exec.Command("docker", "stack", "deploy", "--resolve-image", "never", "-c",
+		"../../examples/swarm/stack.yaml", stack)
 	deploy.Env = append(os.Environ(), "STOLON_TAG="+tag, fmt.Sprint("STOLON_PORT=", port))
 	if out, err := deploy.CombinedOutput(); err != nil {
 		t.Fatalf("docker stack deploy: %v\n%s", err, out)
 	}
 	p := harness.ServerAt(t, port, "postgres").As("postgres", "secret of stolon_superuser")
-	p.AwaitQuery(5*waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
+	p.AwaitQuery(5*waitTimeout,
+		"select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
 
 	etcd := e.docker("ps", "-q", "--no-trunc", "--filter", "name="+stack+"_etcd1")
 	roles := exec.Command("../../examples/etcd/roles", "stolon/cluster/main", "docker", "exec", etcd, "etcdctl")

@@ -52,7 +52,19 @@ func build(t *testing.T, target, image, version string) {
 		network = "default"
 	}
 	// Use the arguments of examples/docker-compose/run, to reuse its layers.
-	args := []string{"build", "--network", network, "--target", target, "--build-arg", "PGVERSION=" + version, "--build-arg", "VERSION=" + sources(t), "-t", image}
+	args := []string{
+		"build",
+		"--network",
+		network,
+		"--target",
+		target,
+		"--build-arg",
+		"PGVERSION=" + version,
+		"--build-arg",
+		"VERSION=" + sources(t),
+		"-t",
+		image,
+	}
 	if release := os.Getenv("DEBIAN"); release != "" {
 		args = append(args, "--build-arg", "DEBIAN="+release)
 	}
@@ -74,8 +86,20 @@ func (e *example) serve(tag, version string) {
 	e.t.Cleanup(func() { _ = exec.Command("docker", "network", "rm", net).Run() })
 	start := func(name string, args ...string) {
 		e.t.Helper()
-		id := e.docker(append([]string{"run", "-d", "--network", net, "--network-alias", name,
-			"-e", "STOLON_CLUSTER_NAME=main", "-e", "STOLON_STORE_BACKEND=etcdv3", "-e", "STOLON_STORE_ENDPOINTS=http://etcd:2379"}, args...)...)
+		id := e.docker(append([]string{
+			"run",
+			"-d",
+			"--network",
+			net,
+			"--network-alias",
+			name,
+			"-e",
+			"STOLON_CLUSTER_NAME=main",
+			"-e",
+			"STOLON_STORE_BACKEND=etcdv3",
+			"-e",
+			"STOLON_STORE_ENDPOINTS=http://etcd:2379",
+		}, args...)...)
 		e.t.Cleanup(func() {
 			if e.t.Failed() {
 				out, _ := exec.Command("docker", "logs", "--tail", "30", id).CombinedOutput()
@@ -93,9 +117,21 @@ func (e *example) serve(tag, version string) {
 	}
 	start("sentinel", "-v", spec+":/spec.json:ro", "stolon:"+tag, "stolon-sentinel", "--initial-cluster-spec=/spec.json")
 	start("proxy", "-p", fmt.Sprintf("127.0.0.1:%d:5432", port), "stolon:"+tag, "stolon-proxy", "--listen-address=0.0.0.0")
-	start("keeper", "--memory=400m", "stolon-keeper:"+tag, "stolon-keeper", "--uid=keeper1", "--pg-listen-address=0.0.0.0", "--pg-advertise-address=keeper",
-		"--pg-su-username=postgres", "--pg-su-auth-method=scram-sha-256", "--pg-su-password="+password,
-		"--pg-repl-username=replication", "--pg-repl-auth-method=scram-sha-256", "--pg-repl-password="+password)
+	start(
+		"keeper",
+		"--memory=400m",
+		"stolon-keeper:"+tag,
+		"stolon-keeper",
+		"--uid=keeper1",
+		"--pg-listen-address=0.0.0.0",
+		"--pg-advertise-address=keeper",
+		"--pg-su-username=postgres",
+		"--pg-su-auth-method=scram-sha-256",
+		"--pg-su-password="+password,
+		"--pg-repl-username=replication",
+		"--pg-repl-auth-method=scram-sha-256",
+		"--pg-repl-password="+password,
+	)
 	p := harness.ServerAt(e.t, port, "postgres").As("postgres", password)
 	p.AwaitQuery(waitTimeout, "select current_setting('server_version_num')::int / 10000", version)
 	p.Query("create table written as select 1 as n")

@@ -93,7 +93,17 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 			end(t, master)
 			now := c.AwaitNewMaster(waitTimeout, master)
 			w.AwaitRowsSince(t, waitTimeout, at, 20)
-			c.WantExplained(t, w, at, master, now, "the master's PostgreSQL does not start", "PostgreSQL had failed to start 2 times", "no space left on device", "No acknowledged commit.")
+			c.WantExplained(
+				t,
+				w,
+				at,
+				master,
+				now,
+				"the master's PostgreSQL does not start",
+				"PostgreSQL had failed to start 2 times",
+				"no space left on device",
+				"No acknowledged commit.",
+			)
 			w.WantAll(t, c.Proxies[0].SQL())
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
@@ -130,7 +140,16 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	at := time.Now()
 	now := c.AwaitNewMaster(waitTimeout, master)
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
-	c.WantExplained(t, w, at, master, now, "a disk of keeper "+master.UID+" is nearly full", "in a switchover.", "Nothing.")
+	c.WantExplained(
+		t,
+		w,
+		at,
+		master,
+		now,
+		"a disk of keeper "+master.UID+" is nearly full",
+		"in a switchover.",
+		"Nothing.",
+	)
 	w.WantAll(t, c.Proxies[0].SQL())
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)

@@ -167,7 +167,12 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c, net := start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+			c, net := start(t, harness.Options{
+				Keepers:   3,
+				Sentinels: 2,
+				Proxies:   2,
+				Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+			})
 			c.AwaitSynchronous(waitTimeout)
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			other := harness.StartWriterFrom(1_000_000, c.Proxies[1].SQL())
@@ -217,7 +222,10 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 // master becomes the synchronous standby (doc/protocol.md S11).
 func TestPreviousMasterBecomesSyncStandby(t *testing.T) {
 	t.Parallel()
-	c, net := start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c, net := start(
+		t,
+		harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")

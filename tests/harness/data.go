@@ -69,14 +69,17 @@ func (c *Cluster) checkData(ok func(*cluster.ClusterData) bool) (cd *cluster.Clu
 // Summary formats the cluster data on one line.
 func Summary(cd *cluster.ClusterData) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "phase %s, master %s, route %q to %d proxies, generation %d", cd.Cluster.Status.Phase, cd.Cluster.Status.Master,
-		cd.Proxy.Spec.MasterDBUID, len(cd.Proxy.Spec.EnabledProxies), cd.Proxy.Generation)
+	fmt.Fprintf(&b, "phase %s, master %s, route %q to %d proxies, generation %d", cd.Cluster.Status.Phase,
+		cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID, len(cd.Proxy.Spec.EnabledProxies), cd.Proxy.Generation)
 	for _, uid := range cluster.SortedKeys(cd.Keepers) {
 		fmt.Fprintf(&b, "; %s healthy=%t", uid, cd.Keepers[uid].Status.Healthy)
 		if db := cd.DBOf(uid); db != nil {
-			fmt.Fprintf(&b, " %s %s %d/%d healthy=%t", db.UID, db.Spec.Role, db.Generation, db.Status.CurrentGeneration, db.Status.Healthy)
+			fmt.Fprintf(&b, " %s %s %d/%d healthy=%t", db.UID, db.Spec.Role, db.Generation, db.Status.CurrentGeneration,
+				db.Status.Healthy)
 			if db.Spec.SynchronousReplication {
-				fmt.Fprintf(&b, " sync=%v known=%v", append(slices.Clone(db.Spec.SynchronousStandbys), db.Spec.ExternalSynchronousStandbys...), db.Status.SynchronousStandbys)
+				fmt.Fprintf(&b, " sync=%v known=%v",
+					append(slices.Clone(db.Spec.SynchronousStandbys), db.Spec.ExternalSynchronousStandbys...),
+					db.Status.SynchronousStandbys)
 			}
 		}
 	}
@@ -304,7 +307,11 @@ func (c *Cluster) LeadAs017(uid string) (resign func()) {
 	c.t.Helper()
 	candidacy, err := c.Store.Raw().Campaign(c.t.Context(), c.Store.Raw().ElectionKey(), uid, time.Minute)
 	if err == nil {
-		_, err = c.Store.Raw().Commit(c.t.Context(), nil, []kv.Op{{Key: c.Store.Raw().SentinelKey(uid), Value: store.Encode(cluster.SentinelInfo{UID: uid})}})
+		_, err = c.Store.Raw().Commit(
+			c.t.Context(),
+			nil,
+			[]kv.Op{{Key: c.Store.Raw().SentinelKey(uid), Value: store.Encode(cluster.SentinelInfo{UID: uid})}},
+		)
 	}
 	if err != nil {
 		c.t.Fatal(err)

@@ -192,8 +192,14 @@ func (c *Cluster) Sibling(name string) *Cluster {
 func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 	t.Helper()
 	c := &Cluster{
-		Name: "test", Password: SuperuserPassword, Dir: t.TempDir(), t: t, Server: members[0], Members: members, flags: []string{"--store-timeout=1s"},
-		place: func(string) servers.Place { return servers.Here },
+		Name:     "test",
+		Password: SuperuserPassword,
+		Dir:      t.TempDir(),
+		t:        t,
+		Server:   members[0],
+		Members:  members,
+		flags:    []string{"--store-timeout=1s"},
+		place:    func(string) servers.Place { return servers.Here },
 	}
 	for role, password := range map[string]string{"su": SuperuserPassword, "repl": ReplicationPassword} {
 		if err := os.WriteFile(c.passwordFile(role), []byte(password), 0o600); err != nil {
@@ -284,7 +290,12 @@ func (o Options) cluster(t testing.TB) *Cluster {
 		c.flags = o.Flags
 	}
 	if o.TLS != nil {
-		c.flags = append(slices.Clone(c.flags), "--store-ca-file="+o.TLS.CAFile, "--store-cert-file="+o.TLS.CertFile, "--store-key="+o.TLS.KeyFile)
+		c.flags = append(
+			slices.Clone(c.flags),
+			"--store-ca-file="+o.TLS.CAFile,
+			"--store-cert-file="+o.TLS.CertFile,
+			"--store-key="+o.TLS.KeyFile,
+		)
 	}
 	return c
 }
@@ -305,7 +316,11 @@ func (c *Cluster) WriteSpec(s Spec) string {
 // AddSentinel adds a sentinel without starting it.
 func (c *Cluster) AddSentinel(initialSpec string) *Sentinel {
 	name := "sentinel" + strconv.Itoa(len(c.Sentinels))
-	s := &Sentinel{Process: newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STSENTINEL_BIN")), InitialSpec: initialSpec, c: c}
+	s := &Sentinel{
+		Process:     newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STSENTINEL_BIN")),
+		InitialSpec: initialSpec,
+		c:           c,
+	}
 	s.Relay = c.relay()
 	c.createPod(s.Process, "sentinel")
 	c.Sentinels = append(c.Sentinels, s)
@@ -331,7 +346,11 @@ func (c *Cluster) AddKeeper() *Keeper {
 func (c *Cluster) AddProxy() *Proxy {
 	c.t.Helper()
 	name := "proxy" + strconv.Itoa(len(c.Proxies))
-	p := &Proxy{Process: newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STPROXY_BIN")), Port: strconv.Itoa(servers.Port(c.t)), c: c}
+	p := &Proxy{
+		Process: newProcess(c.t, c.Dir, c.place(name), name, os.Getenv("STPROXY_BIN")),
+		Port:    strconv.Itoa(servers.Port(c.t)),
+		c:       c,
+	}
 	p.Relay = c.relay()
 	c.createPod(p.Process, "proxy")
 	c.Proxies = append(c.Proxies, p)
@@ -361,7 +380,11 @@ func (c *Cluster) storeFlags(by *servers.Relay) []string {
 
 // Environment returns the variables that point stolonctl in a script to the cluster.
 func (c *Cluster) Environment() []string {
-	env := []string{"STOLONCTL_CLUSTER_NAME=" + c.Name, "STOLONCTL_STORE_BACKEND=" + c.Server.Backend, "STOLONCTL_STORE_ENDPOINTS=" + servers.Endpoints(c.Members)}
+	env := []string{
+		"STOLONCTL_CLUSTER_NAME=" + c.Name,
+		"STOLONCTL_STORE_BACKEND=" + c.Server.Backend,
+		"STOLONCTL_STORE_ENDPOINTS=" + servers.Endpoints(c.Members),
+	}
 	if c.Server.Backend == servers.Kubernetes {
 		env = append(env, "STOLONCTL_KUBE_RESOURCE_KIND=configmap", "STOLONCTL_KUBECONFIG="+c.kubeconfig(nil))
 	}

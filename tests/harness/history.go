@@ -20,7 +20,9 @@ func (c *Cluster) AwaitHistory(timeout time.Duration, text string) (rest string)
 }
 
 // outagePattern matches the duration of the outage in an explanation: one value, or a range.
-var outagePattern = regexp.MustCompile(`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`)
+var outagePattern = regexp.MustCompile(
+	`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`,
+)
 
 // reconnectMargin is how much longer than reported clients may take to reconnect on a loaded machine.
 const reconnectMargin = 5 * time.Second
@@ -28,7 +30,14 @@ const reconnectMargin = 5 * time.Second
 // WantExplained checks "stolonctl history --explain 1" against the failover that w observed after
 // since: from old to now, for the reason why. The text must also contain parts. It stops w, to
 // determine which rows were lost.
-func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, now *Keeper, why string, parts ...string) {
+func (c *Cluster) WantExplained(
+	t testing.TB,
+	w *Writer,
+	since time.Time,
+	old, now *Keeper,
+	why string,
+	parts ...string,
+) {
 	t.Helper()
 	gap := w.Gap(since)
 	w.Stop()
@@ -38,7 +47,8 @@ func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, n
 		text = c.Ctl("history", "--explain", "1")
 		return text, !strings.Contains(text, "commits wait for a synchronous standby")
 	})
-	t.Logf("%s without an acknowledgement, %d of %d rows lost, explained as:\n%s", gap.Round(time.Millisecond), len(lost), w.Acked(), text)
+	t.Logf("%s without an acknowledgement, %d of %d rows lost, explained as:\n%s", gap.Round(time.Millisecond),
+		len(lost), w.Acked(), text)
 	flat := strings.Join(strings.Fields(text), " ") // without the line breaks
 	for _, part := range append(parts, now.UID+" took over from "+old.UID, "Reason: "+why) {
 		if !strings.Contains(flat, part) {
@@ -58,7 +68,11 @@ func (c *Cluster) WantExplained(t testing.TB, w *Writer, since time.Time, old, n
 	if err != nil || gap < least-time.Second || gap > most+reconnectMargin {
 		t.Errorf("clients had no master for %s, and the explanation says %q (%v)", gap, found[0], err)
 	}
-	if _, loss, _ := strings.Cut(flat, "What may be lost: "); len(lost) > 0 && (strings.HasPrefix(loss, "Nothing") || strings.HasPrefix(loss, "No ")) {
+	if _, loss, _ := strings.Cut(
+		flat,
+		"What may be lost: ",
+	); len(lost) > 0 &&
+		(strings.HasPrefix(loss, "Nothing") || strings.HasPrefix(loss, "No ")) {
 		t.Errorf("%d rows are lost, and the explanation says: %s", len(lost), loss)
 	}
 }

@@ -218,5 +218,6 @@ func (p *Process) showLog() {
 		}
 	}
 	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
-	p.t.Logf("log of %s, last of %d lines:\n%s", p.Name, len(lines), bytes.Join(lines[max(0, len(lines)-60):], []byte("\n")))
+	p.t.Logf("log of %s, last of %d lines:\n%s", p.Name, len(lines),
+		bytes.Join(lines[max(0, len(lines)-60):], []byte("\n")))
 }

@@ -56,7 +56,8 @@ func (s Server) ConnInfo() string { return s.dsn() }
 
 func (s Server) dsn() string {
 	password := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s.Password)
-	return fmt.Sprintf("host=%s port=%s user=%s password='%s' dbname=postgres sslmode=%s connect_timeout=5", s.Host, s.Port, s.User, password, cmp.Or(s.mode, "disable"))
+	return fmt.Sprintf("host=%s port=%s user=%s password='%s' dbname=postgres sslmode=%s connect_timeout=5", s.Host,
+		s.Port, s.User, password, cmp.Or(s.mode, "disable"))
 }
 
 // Try runs one statement on a new connection and returns its rows, columns

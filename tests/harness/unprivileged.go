@@ -85,12 +85,18 @@ func reexec(scratch string, apart bool) (int, error) {
 	}
 	who, err := user.Lookup(name)
 	if err != nil {
-		return 0, fmt.Errorf("%w; PostgreSQL refuses to run as root: make this user or name another with STOLON_TEST_USER", err)
+		return 0, fmt.Errorf("%w; PostgreSQL refuses to run as root: make this user or name another with STOLON_TEST_USER",
+			err)
 	}
 	uid, _ := strconv.Atoi(who.Uid) // numbers on Linux
 	gid, _ := strconv.Atoi(who.Gid)
 	bin, tmp := filepath.Join(scratch, "bin"), filepath.Join(scratch, "tmp")
-	if err := errors.Join(os.Chmod(scratch, 0o755), os.Mkdir(bin, 0o755), os.Mkdir(tmp, 0o700), os.Chown(tmp, uid, gid)); err != nil {
+	if err := errors.Join(
+		os.Chmod(scratch, 0o755),
+		os.Mkdir(bin, 0o755),
+		os.Mkdir(tmp, 0o700),
+		os.Chown(tmp, uid, gid),
+	); err != nil {
 		return 0, err
 	}
 	self := filepath.Join(bin, "test")
@@ -201,7 +207,11 @@ func scratchParent() string {
 	}
 	const memory = "/dev/shm"
 	var st unix.Statfs_t
-	if err := unix.Statfs(memory, &st); err == nil && st.Bavail*uint64(st.Bsize) > minTmpfsSpace && unix.Access(memory, unix.W_OK) == nil {
+	if err := unix.Statfs(
+		memory,
+		&st,
+	); err == nil && st.Bavail*uint64(st.Bsize) > minTmpfsSpace &&
+		unix.Access(memory, unix.W_OK) == nil {
 		return memory
 	}
 	return "" // TMPDIR or /tmp

@@ -14,8 +14,13 @@ import (
 // DBs, which suffices for base backups, streaming and failover. "all" admits any address again.
 func TestStrictAccess(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"defaultSUReplAccessMode": "strict", "usePgrewind": true})})
-	const rules = `select coalesce(string_agg(user_name[1] || ' ' || database[1] || ' ' || address, ', ' order by line_number), '')
+	c := harness.Start(t, harness.Options{
+		Keepers: 2,
+		Proxies: 1,
+		Spec:    harness.FastSpec(harness.Spec{"defaultSUReplAccessMode": "strict", "usePgrewind": true}),
+	})
+	const rules = `select coalesce(string_agg(user_name[1] || ' ' || database[1] || ' ' || address,
+		', ' order by line_number), '')
 		from pg_hba_file_rules where type = 'host' and user_name[1] <> 'all'`
 	strict := fmt.Sprintf("%s all 127.0.0.1, %s replication 127.0.0.1", harness.Superuser, harness.Replication)
 	master, standbys := c.Roles()
@@ -33,7 +38,8 @@ func TestStrictAccess(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, rules, "")
 
 	c.Patch(`{"defaultSUReplAccessMode":"all"}`)
-	all := fmt.Sprintf("%[1]s all 0.0.0.0, %[1]s all ::, %[2]s replication 0.0.0.0, %[2]s replication ::", harness.Superuser, harness.Replication)
+	all := fmt.Sprintf("%[1]s all 0.0.0.0, %[1]s all ::, %[2]s replication 0.0.0.0, %[2]s replication ::",
+		harness.Superuser, harness.Replication)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, rules, all)
 	}

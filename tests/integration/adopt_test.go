@@ -45,14 +45,20 @@ func TestDebianClusterIsAdopted(t *testing.T) {
 
 	c.AwaitMaster(2*time.Minute, k)
 	k.SQL().Query("commit prepared 'kept'")
-	got := old.psql("select string_agg(n::text, ',' order by n), current_setting('work_mem'), current_setting('wal_keep_size'), current_setting('max_prepared_transactions') from t")
+	got := old.psql(
+		"select string_agg(n::text, ',' order by n), current_setting('work_mem'), " +
+			"current_setting('wal_keep_size'), current_setting('max_prepared_transactions') from t",
+	)
 	if want := "1,2|7MB|32MB|3"; got != want {
 		t.Errorf("by the old socket, as a local user: %q, want %q", got, want)
 	}
 	other.Start()
 	c.AwaitHealthy(2*time.Minute, 2)
 	params := c.Data().Cluster.Spec.PGParameters
-	for name, want := range map[string]string{"max_prepared_transactions": "3", "work_mem": "7MB", "wal_keep_size": "32MB", "data_directory": "", "port": ""} {
+	for name, want := range map[string]string{
+		"max_prepared_transactions": "3", "work_mem": "7MB", "wal_keep_size": "32MB",
+		"data_directory": "", "port": "",
+	} {
 		if params[name] != want {
 			t.Errorf("pgParameters: %s is %q, want %q", name, params[name], want)
 		}
@@ -90,7 +96,13 @@ func newDebian(t *testing.T, dir, port string) *debian {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(sockets) })
-	d := &debian{t: t, dir: dir, data: filepath.Join(dir, "var", "main"), config: filepath.Join(dir, "etc", version, "main"), sockets: sockets}
+	d := &debian{
+		t:       t,
+		dir:     dir,
+		data:    filepath.Join(dir, "var", "main"),
+		config:  filepath.Join(dir, "etc", version, "main"),
+		sockets: sockets,
+	}
 	own := filepath.Join(dir, "bin")
 	if err := os.Mkdir(own, 0o700); err != nil {
 		t.Fatal(err)
@@ -98,8 +110,15 @@ func newDebian(t *testing.T, dir, port string) *debian {
 	if err := os.Symlink(programs.ctl, filepath.Join(own, "stolonctl")); err != nil {
 		t.Fatal(err)
 	}
-	d.env = append(os.Environ(), "PATH="+own+":"+programs.pgbin+":"+os.Getenv("PATH"), "PG_CLUSTER_CONF_ROOT="+filepath.Join(dir, "etc"),
-		"PGHOST="+d.sockets, "PGPORT="+port, "version="+version, "cluster=main")
+	d.env = append(
+		os.Environ(),
+		"PATH="+own+":"+programs.pgbin+":"+os.Getenv("PATH"),
+		"PG_CLUSTER_CONF_ROOT="+filepath.Join(dir, "etc"),
+		"PGHOST="+d.sockets,
+		"PGPORT="+port,
+		"version="+version,
+		"cluster=main",
+	)
 	t.Cleanup(func() {
 		if _, err := os.Stat(filepath.Join(d.data, "postmaster.pid")); err == nil {
 			d.ctl("stop")

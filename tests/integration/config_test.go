@@ -25,15 +25,22 @@ const waitTimeout = 45 * time.Second
 func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2})
-	if _, output, code := c.RunCtl("", "update", "-p", `{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 || !strings.Contains(output, "not a valid parameter name") {
+	if _, output, code := c.RunCtl("", "update", "-p",
+		`{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 ||
+		!strings.Contains(output, "not a valid parameter name") {
 		t.Errorf("update takes a name that is none: exit status %d, %s", code, output)
 	}
 	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
-		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p", `{"pgParameters":{"wrok_mem":"1MB","max_locks_per_transaction":"many","work_mem":"5MB"}}`)
-		return out + output, strings.Count(output, "PostgreSQL refuses ") == 2 && !strings.Contains(output, "not asked") && !strings.Contains(out, "must be restarted")
+		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p",
+			`{"pgParameters":{"wrok_mem":"1MB","max_locks_per_transaction":"many","work_mem":"5MB"}}`)
+		return out + output, strings.Count(output, "PostgreSQL refuses ") == 2 && !strings.Contains(output, "not asked") &&
+			!strings.Contains(out, "must be restarted")
 	})
 	// update reports PostgreSQL's verdict only if it arrives in time, which it may not under load.
-	c.Patch(`{"pgParameters":{"wrok_mem":"1MB","max_connections":"many","work_mem":"5MB"},"pgHBA":["host all all 127.0.0.1/32 md5","host all all myhost.example.com/32 md5"]}`)
+	c.Patch(
+		`{"pgParameters":{"wrok_mem":"1MB","max_connections":"many","work_mem":"5MB"},"pgHBA":["host all all ` +
+			`127.0.0.1/32 md5","host all all myhost.example.com/32 md5"]}`,
+	)
 	problems := []string{"refuses wrok_mem: ", "refuses max_connections: ", "refuses \"host all all myhost"}
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
@@ -52,7 +59,8 @@ func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 			t.Errorf("%s: PostgreSQL was started with what it refuses", k.UID)
 		}
 	}
-	if _, output, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`); strings.Contains(output, "WARNING") {
+	if _, output, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`); strings.Contains(output,
+		"WARNING") {
 		t.Errorf("update still complains when all is taken back: %s", output)
 	}
 	noProblems := func() {
@@ -67,12 +75,21 @@ func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 	master, _ := pair(c)
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library","work_mem":"6MB"}}`)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(waitTimeout, "select pending_restart, current_setting('work_mem') from pg_settings where name = 'shared_preload_libraries'", "true|6MB")
+		k.SQL().AwaitQuery(waitTimeout,
+			"select pending_restart, current_setting('work_mem') from pg_settings where name = 'shared_preload_libraries'",
+			"true|6MB")
 	}
 	for _, k := range c.Keepers {
 		k.KillPostgres()
-		k.SQL().AwaitQuery(waitTimeout, "select current_setting('shared_preload_libraries'), current_setting('work_mem'), now() - pg_postmaster_start_time() < '1min'", "|6MB|true")
-		output := regexp.MustCompile("keepers? .*" + k.UID + ".*: pgParameters: PostgreSQL did not start with the change of .*shared_preload_libraries")
+		k.SQL().AwaitQuery(
+			waitTimeout,
+			"select current_setting('shared_preload_libraries'), current_setting('work_mem'), "+
+				"now() - pg_postmaster_start_time() < '1min'",
+			"|6MB|true",
+		)
+		output := regexp.MustCompile(
+			"keepers? .*" + k.UID + ".*: pgParameters: PostgreSQL did not start with the change of .*shared_preload_libraries",
+		)
 		harness.Await(t, waitTimeout, "status tells what "+k.UID+" did not start with", func() (string, bool) {
 			status := c.Ctl("status")
 			return status, output.MatchString(status)
@@ -107,7 +124,10 @@ func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 	typo := `{"pgParameters":{"shared_buffers":"9GBB"}}`
 	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
 		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p", typo)
-		return out + output, strings.Contains(output, "PostgreSQL refuses shared_buffers: ") && strings.Contains(output, "; its last accepted value stays in use: 24MB") && !strings.Contains(output, "not asked") && !strings.Contains(out, "must be restarted")
+		return out + output, strings.Contains(output, "PostgreSQL refuses shared_buffers: ") &&
+			strings.Contains(output, "; its last accepted value stays in use: 24MB") &&
+			!strings.Contains(output, "not asked") &&
+			!strings.Contains(out, "must be restarted")
 	})
 	c.Patch(typo)
 	wantReported(all, "shared_buffers", stays+"24MB")
@@ -151,7 +171,8 @@ func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 	k.Restart()
 	k.SQL().AwaitQuery(waitTimeout, "show wal_level", "replica")
 	c.Patch(`{"pgParameters":{"wal_level":"logical"}}`)
-	k.SQL().AwaitQuery(waitTimeout, "select setting, pending_restart from pg_settings where name = 'wal_level'", "replica|true")
+	k.SQL().AwaitQuery(waitTimeout, "select setting, pending_restart from pg_settings where name = 'wal_level'",
+		"replica|true")
 	k.Restart()
 	k.SQL().AwaitQuery(waitTimeout, "show wal_level", "logical")
 }
@@ -159,7 +180,9 @@ func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 // ALTER SYSTEM fails and has no effect (CFG-4).
 func TestAlterSystemFails(t *testing.T) {
 	t.Parallel()
-	spec := harness.FastSpec(harness.Spec{"failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"fsync": "on"})})
+	spec := harness.FastSpec(
+		harness.Spec{"failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"fsync": "on"})},
+	)
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: spec})
 	k := c.Keepers[0]
 	before := k.SQL().Query("show work_mem")
@@ -184,7 +207,8 @@ func TestAdditionalReplicationSlots(t *testing.T) {
 	wantSlots := func(k *harness.Keeper, names ...string) {
 		t.Helper()
 		slices.Sort(names)
-		k.SQL().AwaitQuery(waitTimeout, "select slot_name from pg_replication_slots order by slot_name collate \"C\"", strings.Join(names, "\n"))
+		k.SQL().AwaitQuery(waitTimeout, "select slot_name from pg_replication_slots order by slot_name collate \"C\"",
+			strings.Join(names, "\n"))
 	}
 	own := "stolon_" + c.DB(standby).UID
 	wantSlots(master, own)
@@ -236,7 +260,10 @@ func TestAutomaticRestart(t *testing.T) {
 func TestRollingRestartOrder(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"automaticPgRestart": true, "failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"max_connections": "100"})})})
+		"automaticPgRestart": true,
+		"failInterval":       "20s",
+		"pgParameters":       harness.Parameters(map[string]string{"max_connections": "100"}),
+	})})
 	master, _ := c.Roles()
 	started := func(k *harness.Keeper) string {
 		return k.SQL().Query("select extract(epoch from pg_postmaster_start_time())::numeric(20,3)")
@@ -245,9 +272,13 @@ func TestRollingRestartOrder(t *testing.T) {
 		connections, workers string
 		masterFirst          bool
 	}{{"150", "8", false}, {"120", "8", true}, {"100", "12", true}} {
-		c.Patch(fmt.Sprintf(`{"pgParameters":{"max_connections":%q,"max_worker_processes":%q}}`, step.connections, step.workers))
+		c.Patch(
+			fmt.Sprintf(`{"pgParameters":{"max_connections":%q,"max_worker_processes":%q}}`, step.connections, step.workers),
+		)
 		for _, k := range c.Keepers {
-			k.SQL().AwaitQuery(4*waitTimeout, "select current_setting('max_connections'), current_setting('max_worker_processes')", step.connections+"|"+step.workers)
+			k.SQL().AwaitQuery(4*waitTimeout,
+				"select current_setting('max_connections'), current_setting('max_worker_processes')",
+				step.connections+"|"+step.workers)
 		}
 		c.AwaitHealthy(2*waitTimeout, 3)
 		for _, k := range c.Keepers {
@@ -293,7 +324,8 @@ func TestRollingRestartOrder(t *testing.T) {
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library"}}`)
 	harness.Await(t, 2*waitTimeout, "status tells that a standby does not start", func() (string, bool) {
 		status := c.Ctl("status")
-		return status, strings.Contains(status, "keeper "+standbys[0].UID+": pgParameters: PostgreSQL did not start with the change of shared_preload_libraries")
+		return status, strings.Contains(status,
+			"keeper "+standbys[0].UID+": pgParameters: PostgreSQL did not start with the change of shared_preload_libraries")
 	})
 	c.AwaitHealthy(2*waitTimeout, 3) // it is back, without them
 	c.AwaitData(waitTimeout, "the others have taken what needs no restart", func(cd *cluster.ClusterData) bool {
@@ -331,7 +363,8 @@ func TestParametersReachEveryInstance(t *testing.T) {
 	c.Patch(`{"pgParameters":{"work_mem":"5MB"},"pgHBA":["host all all 127.0.0.1/32 md5"]}`)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
-		k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_hba_file_rules where address = '127.0.0.1' and user_name = '{all}'", "1")
+		k.SQL().AwaitQuery(waitTimeout,
+			"select count(*) from pg_hba_file_rules where address = '127.0.0.1' and user_name = '{all}'", "1")
 	}
 	c.AwaitHealthy(waitTimeout, 2) // a standby that has not applied its spec is ineligible
 	c.AwaitCaughtUp(waitTimeout, master, standby)
@@ -346,7 +379,10 @@ func TestParametersReachEveryInstance(t *testing.T) {
 // HA-8 for a proxy's client: the route moves with the master's address.
 func TestRouteFollowsChangedPort(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})},
+	)
 	k := c.Keepers[0]
 	k.Stop()
 	k.Port = strconv.Itoa(servers.Port(t))

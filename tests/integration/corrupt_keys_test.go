@@ -46,10 +46,21 @@ func TestCorruptKeysChangeNothing(t *testing.T) {
 // DBs, timelines and clients.
 func identities(c *harness.Cluster) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "master %s, sentinel %t, proxy %t", c.Data().Cluster.Status.Master, c.Sentinels[0].Running(), c.Proxies[0].Running())
+	fmt.Fprintf(&out, "master %s, sentinel %t, proxy %t", c.Data().Cluster.Status.Master, c.Sentinels[0].Running(),
+		c.Proxies[0].Running())
 	for _, k := range c.Keepers {
-		fmt.Fprintf(&out, "; %s %t, db %s, postmaster %d, timeline %s", k.UID, k.Running(), c.DB(k).UID, k.Postmaster(),
-			k.SQL().Query("select timeline_id, pg_is_in_recovery(), (select count(*) from pg_stat_activity where application_name = 'held') from pg_control_checkpoint()"))
+		fmt.Fprintf(
+			&out,
+			"; %s %t, db %s, postmaster %d, timeline %s",
+			k.UID,
+			k.Running(),
+			c.DB(k).UID,
+			k.Postmaster(),
+			k.SQL().Query(
+				"select timeline_id, pg_is_in_recovery(), (select count(*) from pg_stat_activity where application_name "+
+					"= 'held') from pg_control_checkpoint()",
+			),
+		)
 	}
 	return out.String()
 }
@@ -74,7 +85,11 @@ func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 	if !dataBroken && st.Undecodable[was.Key] == nil {
 		return false
 	}
-	revision, err := c.Store.Raw().Commit(t.Context(), []kv.Condition{{Key: was.Key, Revision: was.Revision}}, []kv.Op{{Key: was.Key, Value: m.JSON}})
+	revision, err := c.Store.Raw().Commit(
+		t.Context(),
+		[]kv.Condition{{Key: was.Key, Revision: was.Revision}},
+		[]kv.Op{{Key: was.Key, Value: m.JSON}},
+	)
 	if err != nil {
 		return false
 	}
@@ -82,7 +97,11 @@ func corruptKey(t *testing.T, c *harness.Cluster, n int) bool {
 		time.Sleep(5 * time.Millisecond)
 	}
 	// A process may have written its own info again.
-	_, err = c.Store.Raw().Commit(t.Context(), []kv.Condition{{Key: was.Key, Revision: revision}}, []kv.Op{{Key: was.Key, Value: was.Value}})
+	_, err = c.Store.Raw().Commit(
+		t.Context(),
+		[]kv.Condition{{Key: was.Key, Revision: revision}},
+		[]kv.Op{{Key: was.Key, Value: was.Value}},
+	)
 	if err != nil && dataBroken {
 		t.Fatalf("%s: cluster data that can't be used was written over: %v", m.Path, err)
 	}

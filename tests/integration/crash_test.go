@@ -23,7 +23,12 @@ func TestKillsLoseNoAcknowledgedRow(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("STOLON_TEST_KILLS")); err == nil {
 		kills = n
 	}
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(t, harness.Options{
+		Keepers:   3,
+		Sentinels: 2,
+		Proxies:   2,
+		Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
 	for i := range kills {
 		w.AwaitRows(t, waitTimeout, 20)
@@ -69,9 +74,16 @@ func killedPostgresIsStartedInPlace(t *testing.T, sync bool) {
 	if cd := c.Data(); cd.Cluster.Status.Master != was || cd.Proxy.Spec.MasterDBUID != was {
 		t.Errorf("the master was %s, and now: %s", was, harness.Summary(cd))
 	}
-	output, _, _ := strings.Cut(c.AwaitHistory(waitTimeout, master.UID+": PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for "), " ")
+	output, _, _ := strings.Cut(
+		c.AwaitHistory(waitTimeout,
+			master.UID+": PostgreSQL started again: it had ended unexpectedly (signal: killed). Clients had no master for "),
+		" ",
+	)
 	// The backends of a killed postmaster may serve their clients a little longer.
-	if took, err := time.ParseDuration(strings.TrimSuffix(output, ".")); err != nil || took <= 0 || took > gap+time.Second {
+	if took, err := time.ParseDuration(
+		strings.TrimSuffix(output, "."),
+	); err != nil || took <= 0 ||
+		took > gap+time.Second {
 		t.Errorf("clients waited %s, and the history printed %q", gap, output)
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
@@ -109,7 +121,11 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"})})
+			c := harness.Start(t, harness.Options{
+				Keepers: 3,
+				Proxies: 1,
+				Spec:    harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+			})
 			c.AwaitSynchronous(waitTimeout)
 			master, _ := c.Roles()
 			w := harness.StartWriter(c.Proxies[0].SQL())
@@ -119,7 +135,16 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 			master.KillPostgres()
 			now := c.AwaitNewMaster(waitTimeout, master)
 			w.AwaitRowsSince(t, waitTimeout, at, 20)
-			c.WantExplained(t, w, at, master, now, "the master's PostgreSQL does not start", "its keeper reported that PostgreSQL had failed to start 2 times", "No acknowledged commit.")
+			c.WantExplained(
+				t,
+				w,
+				at,
+				master,
+				now,
+				"the master's PostgreSQL does not start",
+				"its keeper reported that PostgreSQL had failed to start 2 times",
+				"No acknowledged commit.",
+			)
 			w.WantAll(t, c.Proxies[0].SQL())
 			c.AwaitHealthy(2*waitTimeout, 3)
 		})
@@ -174,7 +199,9 @@ func TestAdoptedInstanceMovesToNewAddress(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Sentinels: 1, Proxies: 1, Spec: harness.FastSpec(nil)})
 	k, client := c.Keepers[0], c.Proxies[0].SQL()
-	for _, at := range []struct{ address, port string }{{"127.0.0.1", strconv.Itoa(servers.Port(t))}, {"127.0.0.2", k.Port}} {
+	for _, at := range []struct{ address, port string }{
+		{"127.0.0.1", strconv.Itoa(servers.Port(t))}, {"127.0.0.2", k.Port},
+	} {
 		client.AwaitQuery(waitTimeout, "select 1", "1")
 		k.Kill()
 		k.Flags = []string{"--pg-listen-address=" + at.address, "--pg-port=" + at.port}

@@ -59,22 +59,40 @@ func TestCheckup(t *testing.T) {
 	if !asPostgres(t) {
 		return
 	}
-	n := newNode(t, "checkup", postgresql.Roles{Superuser: "postgres", SuperuserPassword: "s", Replication: "repl", ReplicationPassword: "r", Scram: true}, "scram-sha-256")
+	n := newNode(
+		t,
+		"checkup",
+		postgresql.Roles{
+			Superuser:           "postgres",
+			SuperuserPassword:   "s",
+			Replication:         "repl",
+			ReplicationPassword: "r",
+			Scram:               true,
+		},
+		"scram-sha-256",
+	)
 	n.user = map[string]string{"archive_mode": "on", "archive_command": "", "max_connections": "37"}
 	if c, err := n.client.Checkup(short(t), true); err == nil {
 		t.Errorf("before there is data: %+v", c)
 	}
-	if disks, err := n.dataDir.MeasureDisks(func(string) {}); err != nil || len(disks) != 1 || disks[0].Free == 0 || disks[0].Fsync == 0 {
+	if disks, err := n.dataDir.MeasureDisks(
+		func(string) {},
+	); err != nil || len(disks) != 1 || disks[0].Free == 0 ||
+		disks[0].Fsync == 0 {
 		t.Errorf("before there is data the disks are %+v, %v", disks, err)
 	}
 	n.initialise(cluster.NewConfig{DataChecksums: true})
 	n.query("set password_encryption = 'md5'; create role old login password 'x'")
 	c, err := n.client.Checkup(short(t), true)
-	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" || len(c.Settings) != len(cluster.CheckupSettings()) ||
-		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 || len(c.InactiveSlots) != 0 || c.MD5Passwords != 1 {
+	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" ||
+		len(c.Settings) != len(cluster.CheckupSettings()) ||
+		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 ||
+		len(c.InactiveSlots) != 0 ||
+		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
 	}
-	for name := range strings.FieldsSeq(n.query("select string_agg(name, ' ') from pg_settings where context = 'postmaster'")) {
+	for name := range strings.FieldsSeq(n.query("select string_agg(name, " +
+		"' ') from pg_settings where context = 'postmaster'")) {
 		if !conf.NeedsRestart(name) {
 			t.Errorf("a change of %s needs a restart, which conf doesn't know", name)
 		}

@@ -13,7 +13,10 @@ import (
 // reports how long writes paused. PostgreSQL is restarted even if the command is killed.
 func TestDrillWithoutFailoverRestartsMaster(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	master, _ := c.Roles()
 	db := c.Proxies[0].SQL()
 	for _, killed := range []bool{false, true} {
@@ -21,7 +24,9 @@ func TestDrillWithoutFailoverRestartsMaster(t *testing.T) {
 		pid := master.Postmaster()
 		c.Sentinels[0].Freeze()
 		drill := c.StartCtl("drill", "--kill", "--connect", db.ConnInfo())
-		harness.Await(t, waitTimeout, "PostgreSQL is killed", func() (string, bool) { return drill.Log(), master.Postmaster() == 0 })
+		harness.Await(t, waitTimeout, "PostgreSQL is killed", func() (string, bool) {
+			return drill.Log(), master.Postmaster() == 0
+		})
 		if killed {
 			drill.Kill()
 		}
@@ -35,7 +40,9 @@ func TestDrillWithoutFailoverRestartsMaster(t *testing.T) {
 			continue
 		}
 		code, output := drill.AwaitExit(waitTimeout), drill.Log()
-		if code != 1 || !strings.Contains(output, "no failover was seen: ") || !strings.Contains(output, "no acknowledged row is missing") || strings.Contains(output, "the longest pause was 0.") {
+		if code != 1 || !strings.Contains(output, "no failover was seen: ") ||
+			!strings.Contains(output, "no acknowledged row is missing") ||
+			strings.Contains(output, "the longest pause was 0.") {
 			t.Errorf("stolonctl drill ends with %d: %s", code, output)
 		}
 	}

@@ -32,7 +32,10 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})})
+			c := harness.Start(
+				t,
+				harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})},
+			)
 			if sync {
 				c.AwaitSynchronous(waitTimeout)
 			}
@@ -50,7 +53,17 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 			mustReplayDecision(t, c)
 			now, _ := c.Roles()
 			loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[sync]
-			c.WantExplained(t, w, at, master, now, "the master is dead", "its keeper did not answer a ping", "from when other processes lost "+master.UID, loss)
+			c.WantExplained(
+				t,
+				w,
+				at,
+				master,
+				now,
+				"the master is dead",
+				"its keeper did not answer a ping",
+				"from when other processes lost "+master.UID,
+				loss,
+			)
 			if lost := w.Lost(c.Proxies[0].SQL()); sync && len(lost) > 0 {
 				t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 			}
@@ -142,7 +155,9 @@ func TestLiveMasterIsNotConfirmedDead(t *testing.T) {
 			_, err := master.SQL().Try(time.Second, "select 1")
 			return "", err != nil
 		})
-		harness.Await(t, waitTimeout, "the keeper has missed the store", func() (string, bool) { return "", master.Logged(0, "does not answer within") })
+		harness.Await(t, waitTimeout, "the keeper has missed the store", func() (string, bool) {
+			return "", master.Logged(0, "does not answer within")
+		})
 		c.Server.Resume()
 		w.AwaitRowsSince(t, waitTimeout, time.Now(), 20) // restarted in place
 		if now := c.Data().Cluster.Status.Master; now != was {
@@ -224,11 +239,14 @@ func (g *gate) reject() { g.listener.Close() }
 func rejectable(t *testing.T) (*harness.Cluster, *gate) {
 	t.Helper()
 	gates := map[string]*gate{}
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), NoWait: true, Keeper: func(k *harness.Keeper) {
-		gates[k.UID] = newGate(t, k.Port)
-		_, port, _ := net.SplitHostPort(gates[k.UID].listener.Addr().String()) // a TCP listener
-		k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+port)
-	}})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), NoWait: true, Keeper: func(k *harness.Keeper) {
+			gates[k.UID] = newGate(t, k.Port)
+			_, port, _ := net.SplitHostPort(gates[k.UID].listener.Addr().String()) // a TCP listener
+			k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+port)
+		}},
+	)
 	c.AwaitData(2*waitTimeout, "two dbs are healthy and one is routed", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
 		return m != nil && cd.Proxy.Spec.MasterDBUID == m.UID && len(cd.DBs) == 2 && len(m.Spec.Followers) == 1 &&

@@ -169,7 +169,10 @@ func TestFailedFailover(t *testing.T) {
 // synchronous, the previous master is elected again (doc/protocol.md S11).
 func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
@@ -217,7 +220,9 @@ func TestOperatorChoosesOlderOfTwoDeadMasters(t *testing.T) {
 	standbys[0].KillBoth()
 	first.Start()
 
-	spec := harness.FastSpec(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": first.UID}})
+	spec := harness.FastSpec(
+		harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": first.UID}},
+	)
 	c.Leader().AwaitLog(waitTimeout, 0, "no eligible masters")
 	c.Ctl("init", "-y", "-f", c.WriteSpec(spec))
 	c.AwaitMaster(2*waitTimeout, first)
@@ -294,34 +299,40 @@ func TestPartition(t *testing.T) {
 // asynchronous replication it takes over, and the other standby later follows its timeline. With
 // synchronous replication it must not take over (HA-7).
 func TestTimelineFork(t *testing.T) {
-	forEachVariant(t, []variant{asyncOnly, asyncRewind, syncOnly}, 3, harness.Spec{"maxStandbyLag": 100 << 20}, func(c scenario, v variant) {
-		master, standbys := c.Roles()
-		behind, ahead := standbys[0], standbys[1]
-		if v.sync() && c.DB(behind).UID == c.DB(master).Spec.SynchronousStandbys[0] {
-			behind, ahead = ahead, behind
-		}
-		c.insert(1)
-		c.AwaitCaughtUp(waitTimeout, master, behind)
-		behind.KillBoth()
-		c.insert(2)
-		c.AwaitCaughtUp(waitTimeout, master, ahead)
-		// At once, so that the better one is not elected meanwhile.
-		master.Freeze()
-		ahead.KillBoth()
-		master.Resume()
-		master.KillBoth()
-		behind.Start()
-		if v.sync() {
-			c.neverElected(behind)
-			return
-		}
-		c.AwaitMaster(2*waitTimeout, behind)
-		c.insert(3)
-		ahead.Start()
-		c.awaitRows(ahead, "1 3")
-		c.insert(4)
-		c.awaitRows(ahead, "1 3 4")
-	})
+	forEachVariant(
+		t,
+		[]variant{asyncOnly, asyncRewind, syncOnly},
+		3,
+		harness.Spec{"maxStandbyLag": 100 << 20},
+		func(c scenario, v variant) {
+			master, standbys := c.Roles()
+			behind, ahead := standbys[0], standbys[1]
+			if v.sync() && c.DB(behind).UID == c.DB(master).Spec.SynchronousStandbys[0] {
+				behind, ahead = ahead, behind
+			}
+			c.insert(1)
+			c.AwaitCaughtUp(waitTimeout, master, behind)
+			behind.KillBoth()
+			c.insert(2)
+			c.AwaitCaughtUp(waitTimeout, master, ahead)
+			// At once, so that the better one is not elected meanwhile.
+			master.Freeze()
+			ahead.KillBoth()
+			master.Resume()
+			master.KillBoth()
+			behind.Start()
+			if v.sync() {
+				c.neverElected(behind)
+				return
+			}
+			c.AwaitMaster(2*waitTimeout, behind)
+			c.insert(3)
+			ahead.Start()
+			c.awaitRows(ahead, "1 3")
+			c.insert(4)
+			c.awaitRows(ahead, "1 3 4")
+		},
+	)
 }
 
 // The master's keeper restarts with another port within failInterval. It stays master, and the standby
@@ -335,7 +346,8 @@ func TestChangedAddress(t *testing.T) {
 		c.AwaitMaster(2*waitTimeout, master)
 		c.insert(1)
 		c.awaitRows(standbys[0], "1")
-		c.AwaitHistory(waitTimeout, master.UID+": PostgreSQL started by a new keeper process: it had been shut down normally. ")
+		c.AwaitHistory(waitTimeout,
+			master.UID+": PostgreSQL started by a new keeper process: it had been shut down normally. ")
 	})
 }
 
@@ -385,9 +397,13 @@ func TestFailedStandbyIsReplaced(t *testing.T) {
 func TestDeadKeeperIsRemoved(t *testing.T) {
 	c, standby, spare := oneStandby(t, harness.Spec{"deadKeeperRemovalInterval": "10s"})
 	spare.Stop()
-	c.AwaitData(2*waitTimeout, "the spare keeper is forgotten", func(cd *cluster.ClusterData) bool { return cd.Keepers[spare.UID] == nil })
+	c.AwaitData(2*waitTimeout, "the spare keeper is forgotten", func(cd *cluster.ClusterData) bool {
+		return cd.Keepers[spare.UID] == nil
+	})
 	standby.Stop()
-	c.AwaitData(waitTimeout, "the standby's keeper is known to be gone", func(cd *cluster.ClusterData) bool { return !cd.Keepers[standby.UID].Status.Healthy })
+	c.AwaitData(waitTimeout, "the standby's keeper is known to be gone", func(cd *cluster.ClusterData) bool {
+		return !cd.Keepers[standby.UID].Status.Healthy
+	})
 	// The spare keeper was removed after 10 s.
 	harness.Consistently(t, 10*time.Second+2*sleepInterval, "a keeper with a db is not forgotten", func() (string, bool) {
 		cd := c.Data()
@@ -433,34 +449,42 @@ func TestRemoveKeeper(t *testing.T) {
 // A standby whose required WAL no longer exists is resynced as a new DB (HA-13).
 func TestStandbyThatCannotSync(t *testing.T) {
 	wal := harness.Parameters(map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "wal_keep_size": "0"})
-	forEachVariant(t, []variant{asyncOnly}, 3, harness.Spec{"sleepInterval": "1s", "pgParameters": wal}, func(c scenario, _ variant) {
-		master, standbys := c.Roles()
-		behind, other := standbys[0], standbys[1]
-		c.AwaitCaughtUp(waitTimeout, master, standbys...)
-		old := c.DB(behind).UID
-		behind.KillBoth()
-		master.KillBoth()
-		c.AwaitMaster(2*waitTimeout, other)
-		// The new master retains WAL for it through its slot, so drop the slot.
-		harness.Await(c.t, 2*waitTimeout, "the WAL is recycled", func() (string, bool) {
-			for _, q := range []string{
-				"select pg_drop_replication_slot(slot_name) from pg_replication_slots where not active",
-				"select pg_switch_wal()", "checkpoint", "insert into rows select coalesce(max(n),0)+1 from rows",
-			} {
-				if _, err := other.SQL().Try(waitTimeout, q); err != nil {
-					return err.Error(), false
+	forEachVariant(
+		t,
+		[]variant{asyncOnly},
+		3,
+		harness.Spec{"sleepInterval": "1s", "pgParameters": wal},
+		func(c scenario, _ variant) {
+			master, standbys := c.Roles()
+			behind, other := standbys[0], standbys[1]
+			c.AwaitCaughtUp(waitTimeout, master, standbys...)
+			old := c.DB(behind).UID
+			behind.KillBoth()
+			master.KillBoth()
+			c.AwaitMaster(2*waitTimeout, other)
+			// The new master retains WAL for it through its slot, so drop the slot.
+			harness.Await(c.t, 2*waitTimeout, "the WAL is recycled", func() (string, bool) {
+				for _, q := range []string{
+					"select pg_drop_replication_slot(slot_name) from pg_replication_slots where not active",
+					"select pg_switch_wal()", "checkpoint", "insert into rows select coalesce(max(n),0)+1 from rows",
+				} {
+					if _, err := other.SQL().Try(waitTimeout, q); err != nil {
+						return err.Error(), false
+					}
 				}
-			}
-			left := other.SQL().Query("select count(*) from pg_ls_waldir() where length(name) = 24 and name < '000000020000000000000008'")
-			return left + " old files", left == "0"
-		})
-		behind.Start()
-		c.AwaitData(2*waitTimeout, "the standby is resynced", func(cd *cluster.ClusterData) bool {
-			db := cd.DBOf(behind.UID)
-			return db != nil && db.UID != old
-		})
-		c.awaitRows(behind, c.sql(selectRows))
-	})
+				left := other.SQL().Query(
+					"select count(*) from pg_ls_waldir() where length(name) = 24 and name < '000000020000000000000008'",
+				)
+				return left + " old files", left == "0"
+			})
+			behind.Start()
+			c.AwaitData(2*waitTimeout, "the standby is resynced", func(cd *cluster.ClusterData) bool {
+				db := cd.DBOf(behind.UID)
+				return db != nil && db.UID != old
+			})
+			c.awaitRows(behind, c.sql(selectRows))
+		},
+	)
 }
 
 // The master's data directory is gone: it must not serve; the standby does (HA-14).

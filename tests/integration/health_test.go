@@ -78,28 +78,34 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	_, keepers, sentinel, proxy := startChecked(t, harness.FastSpec(harness.Spec{
 		"synchronousReplication": true, "pgParameters": map[string]string{"archive_mode": "on", "archive_command": "true"},
 	}))
-	harness.Await(t, waitTimeout, "the daemons have each metric of the alert rules and the dashboard", func() (string, bool) {
-		var all strings.Builder
-		for _, d := range append([]checked{sentinel, proxy}, keepers...) {
-			resp, err := http.Get("http://" + d.address + "/metrics")
-			if err != nil {
-				return err.Error(), false
+	harness.Await(
+		t,
+		waitTimeout,
+		"the daemons have each metric of the alert rules and the dashboard",
+		func() (string, bool) {
+			var all strings.Builder
+			for _, d := range append([]checked{sentinel, proxy}, keepers...) {
+				resp, err := http.Get("http://" + d.address + "/metrics")
+				if err != nil {
+					return err.Error(), false
+				}
+				_, err = io.Copy(&all, resp.Body)
+				resp.Body.Close()
+				if err != nil {
+					return err.Error(), false
+				}
 			}
-			_, err = io.Copy(&all, resp.Body)
-			resp.Body.Close()
-			if err != nil {
-				return err.Error(), false
+			var missing []string
+			for _, name := range names {
+				// This metric exists only while a disk is degraded.
+				if name != "stolon_keeper_disk_degraded" && !strings.Contains(all.String(), "\n"+name+"{") &&
+					!strings.Contains(all.String(), "\n"+name+" ") {
+					missing = append(missing, name)
+				}
 			}
-		}
-		var missing []string
-		for _, name := range names {
-			// This metric exists only while a disk is degraded.
-			if name != "stolon_keeper_disk_degraded" && !strings.Contains(all.String(), "\n"+name+"{") && !strings.Contains(all.String(), "\n"+name+" ") {
-				missing = append(missing, name)
-			}
-		}
-		return fmt.Sprintf("missing: %v", missing), len(missing) == 0
-	})
+			return fmt.Sprintf("missing: %v", missing), len(missing) == 0
+		},
+	)
 }
 
 func TestDaemonsReportReadiness(t *testing.T) {
@@ -148,7 +154,8 @@ func TestStalledLoopFailsLiveness(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command(d.program, d.flag(), "--serve-log", "--cluster-name=test", "--store-backend="+c.Server.Backend, "--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
+	cmd := exec.Command(d.program, d.flag(), "--serve-log", "--cluster-name=test", "--store-backend="+c.Server.Backend,
+		"--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
 	cmd.Stderr = write
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -39,6 +39,14 @@ func TestHungPostmasterIsReplaced(t *testing.T) {
 	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("replaced after %s", time.Since(at).Round(time.Millisecond))
 	master.WantLog("postgres does not answer new connections")
-	c.WantExplained(t, w, at, master, other, "the master's PostgreSQL answers no new connections", "its keeper reported that PostgreSQL had answered no new connections for ")
+	c.WantExplained(
+		t,
+		w,
+		at,
+		master,
+		other,
+		"the master's PostgreSQL answers no new connections",
+		"its keeper reported that PostgreSQL had answered no new connections for ",
+	)
 	c.AwaitHealthy(3*waitTimeout, 2)
 }

@@ -24,7 +24,10 @@ var postgresLine = regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\d .* \[\d+\] (LOG|WARN
 // canceledQuery matches what PostgreSQL logs about the keeper's queries on a loaded machine: the
 // keeper cancels a slow one, a shutdown interrupts one, or its connection arrives just after the
 // shutdown began.
-var canceledQuery = regexp.MustCompile(`^(connection to client lost|terminating connection due to administrator command|the database system is shutting down)$`)
+var canceledQuery = regexp.MustCompile(
+	`^(connection to client lost|terminating connection due to administrator command|the database system is ` +
+		`shutting down)$`,
+)
 
 // wantQuietPostgres checks what an instance has logged since its first start, and since mark, when the
 // cluster became idle.
@@ -32,13 +35,14 @@ func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 	t.Helper()
 	for _, line := range postgresLine.FindAllStringSubmatch(k.Log(), -1) {
 		// Before PostgreSQL 17 a base backup warns about the symbolic link that disables ALTER SYSTEM.
-		if line[1] != "LOG" && !strings.Contains(line[2], `skipping special file "./postgresql.auto.conf"`) && !canceledQuery.MatchString(line[2]) {
+		if line[1] != "LOG" && !strings.Contains(line[2], `skipping special file "./postgresql.auto.conf"`) &&
+			!canceledQuery.MatchString(line[2]) {
 			t.Errorf("%s: PostgreSQL has logged %s", k.UID, line[0])
 		}
 	}
 	for _, line := range postgresLine.FindAllStringSubmatch(k.Log()[mark:], -1) {
 		if !strings.Contains(line[2], "checkpoint") && !strings.Contains(line[2], "restart") {
-			t.Errorf("%s: PostgreSQL has logged at rest: %s", k.UID, line[0])
+			t.Errorf("%s: PostgreSQL has logged while idle: %s", k.UID, line[0])
 		}
 	}
 }
@@ -47,78 +51,61 @@ func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 // makes at most a tenth of 0.17's store reads, and no more writes than 0.17.
 func TestIdleClusterIsQuiet(t *testing.T) {
 	t.Parallel()
-	forEachVariant := map[string]bool{"async": false, "sync": true}
-	for name, sync := range forEachVariant {
+	for name, sync := range map[string]bool{"async": false, "sync": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": sync})})
-			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+			c := harness.Start(t, harness.Options{
+				Keepers:   3,
+				Sentinels: 3,
+				Proxies:   2,
+				Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": sync}),
+			})
+			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
+				return len(cd.Proxy.Spec.EnabledProxies) == 2
+			})
 			if sync {
-				c.AwaitData(waitTimeout, "a standby is known in sync", func(cd *cluster.ClusterData) bool { return len(cd.Master().Status.SynchronousStandbys) == 1 })
+				c.AwaitData(waitTimeout, "a standby is known in sync", func(cd *cluster.ClusterData) bool {
+					return len(cd.Master().Status.SynchronousStandbys) == 1
+				})
 			}
 			// The background writer logs one more WAL record after the last change: within 15 s, plus up
 			// to 10 s of hibernation. Reporting and recording that position take a sleepInterval each,
 			// and then every process reads the cluster data once.
 			time.Sleep(32 * time.Second)
-			var all []*harness.Process
-			for _, p := range c.Keepers {
-				all = append(all, p.Process)
-			}
-			for _, p := range c.Sentinels {
-				all = append(all, p.Process)
-			}
-			for _, p := range c.Proxies {
-				all = append(all, p.Process)
-			}
+			all := daemonsOf(c)
 			marks := map[*harness.Process]int{}
 			for _, p := range all {
 				marks[p] = p.Mark()
 			}
-			const rest = 15 * time.Second
+			const period = 15 * time.Second
 			before := c.Data()
 			counted := counter(t, c)
-			writes := watchWrites(c, rest)
+			writes := watchWrites(c, period)
 			reads, commits := counted()
 			// What 0.17 does in an interval: a keeper reads and writes once, a
 			// sentinel reads three times and writes once, the leading one twice,
 			// a proxy reads and writes once. (And each of these writes but the
 			// leader's second grants a lease, which isn't counted here.)
-			const sleeps, checks = int(rest / (2 * time.Second)), int(rest / time.Second)
+			const sleeps, checks = int(period / (2 * time.Second)), int(period / time.Second)
 			if most := (sleeps*(3*1+3*3) + checks*2*1) / 10; reads > most {
-				t.Errorf("%d reads in %s, more than a tenth of 0.17's, %d", reads, rest, most)
+				t.Errorf("%d reads in %s, more than a tenth of 0.17's, %d", reads, period, most)
 			}
 			if most := sleeps*(3+3+1) + checks*2; commits > most {
-				t.Errorf("%d writes in %s, more than 0.17's %d", commits, rest, most)
+				t.Errorf("%d writes in %s, more than 0.17's %d", commits, period, most)
 			}
-			t.Logf("%d reads and %d writes in %s", reads, commits, rest)
+			t.Logf("%d reads and %d writes in %s", reads, commits, period)
 			for _, p := range all {
 				if lines := ourLine.FindAllString(p.Log()[marks[p]:], -1); len(lines) > 0 {
-					t.Errorf("%s has logged at rest:\n%s", p.Name, strings.Join(lines, "\n"))
+					t.Errorf("%s has logged while idle:\n%s", p.Name, strings.Join(lines, "\n"))
 				}
 			}
 			for _, k := range c.Keepers {
 				wantQuietPostgres(t, k, marks[k.Process])
 			}
-			for key, n := range writes {
-				name := strings.TrimPrefix(key, c.Store.Raw().Base())
-				kind, _, _ := strings.Cut(name, "/")
-				most, ok := map[string]int{
-					"keepers":   int(rest/(2*time.Second)) + 2,
-					"sentinels": int(rest/(2*time.Second)) + 2,
-					"proxies":   int(rest/time.Second) + 2,
-				}[kind]
-				switch {
-				case !ok:
-					t.Errorf("%s was written %d times at rest", name, n)
-				case n > most:
-					t.Errorf("%s was written %d times in %s, more than its heartbeat", name, n, rest)
-				}
-			}
-			if len(writes) < 7 { // all but the leader
-				t.Errorf("only %d keys were written: %v", len(writes), writes)
-			}
-			if after := c.Data(); after.Proxy.Generation != before.Proxy.Generation || after.Cluster.Status.Master != before.Cluster.Status.Master {
-				t.Errorf("the cluster was not at rest: %s, then %s", harness.Summary(before), harness.Summary(after))
+			wantOnlyHeartbeats(t, c, writes, period)
+			if after := c.Data(); after.Proxy.Generation != before.Proxy.Generation ||
+				after.Cluster.Status.Master != before.Cluster.Status.Master {
+				t.Errorf("the cluster was not idle: %s, then %s", harness.Summary(before), harness.Summary(after))
 			}
 		})
 	}
@@ -162,4 +149,41 @@ func watchWrites(c *harness.Cluster, d time.Duration) map[string]int {
 		}
 	}
 	return writes
+}
+
+func daemonsOf(c *harness.Cluster) []*harness.Process {
+	var all []*harness.Process
+	for _, p := range c.Keepers {
+		all = append(all, p.Process)
+	}
+	for _, p := range c.Sentinels {
+		all = append(all, p.Process)
+	}
+	for _, p := range c.Proxies {
+		all = append(all, p.Process)
+	}
+	return all
+}
+
+// wantOnlyHeartbeats checks the number of writes to each key during the idle period.
+func wantOnlyHeartbeats(t *testing.T, c *harness.Cluster, writes map[string]int, period time.Duration) {
+	t.Helper()
+	for key, n := range writes {
+		name := strings.TrimPrefix(key, c.Store.Raw().Base())
+		kind, _, _ := strings.Cut(name, "/")
+		most, ok := map[string]int{
+			"keepers":   int(period/(2*time.Second)) + 2,
+			"sentinels": int(period/(2*time.Second)) + 2,
+			"proxies":   int(period/time.Second) + 2,
+		}[kind]
+		switch {
+		case !ok:
+			t.Errorf("%s was written %d times while idle", name, n)
+		case n > most:
+			t.Errorf("%s was written %d times in %s, more than its heartbeat", name, n, period)
+		}
+	}
+	if len(writes) < 7 { // all but the leader
+		t.Errorf("only %d keys were written: %v", len(writes), writes)
+	}
 }

@@ -40,10 +40,15 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 	if err := os.WriteFile(socket+".lock", fmt.Appendf(nil, "%d\n/elsewhere\n", os.Getpid()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	harness.Await(t, waitTimeout, "the standby's keeper and WAL receiver have reached the impostor", func() (string, bool) {
-		all := strings.Join(onPort.Startups(), "\n")
-		return all, strings.Contains(all, "stolon keeper") && strings.Contains(all, "stolon_"+c.DB(standbys[0]).UID)
-	})
+	harness.Await(
+		t,
+		waitTimeout,
+		"the standby's keeper and WAL receiver have reached the impostor",
+		func() (string, bool) {
+			all := strings.Join(onPort.Startups(), "\n")
+			return all, strings.Contains(all, "stolon keeper") && strings.Contains(all, "stolon_"+c.DB(standbys[0]).UID)
+		},
+	)
 
 	if got := onSocket.Startups(); len(got) > 0 {
 		t.Errorf("the impostor on the socket received %q", got)

@@ -29,16 +29,12 @@ func TestInitOnRunningCluster(t *testing.T) {
 				spec["existingConfig"] = harness.Spec{"keeperUID": master.UID}
 			}
 			file := c.WriteSpec(harness.FastSpec(spec))
-			if out, _, code := c.RunCtl("no\n", "init", "-f", file); code != 0 || !strings.Contains(out, "exiting") || c.Data().Cluster.UID != old.Cluster.UID {
-				t.Fatalf("init that is answered by no: status %d, cluster %s: %s", code, c.Data().Cluster.UID, out)
-			}
-			out, _, code := c.RunCtl("yes\n", "init", "-f", file)
-			if code != 0 || !strings.Contains(out, "WARNING: The current cluster data will be removed\nWARNING: The databases managed by the keepers will be overwritten") {
-				t.Fatalf("init: status %d: %s", code, out)
-			}
+			initAfterDeclining(t, c, file)
 			awaitNormal(c, old.Cluster.UID)
 			c.AwaitHealthy(2*waitTimeout, 3)
-			harness.Await(t, waitTimeout, "the clients of before are cut off", func() (string, bool) { return "", w.Connections() > 0 })
+			harness.Await(t, waitTimeout, "the previous clients are disconnected", func() (string, bool) {
+				return "", w.Connections() > 0
+			})
 			w.Stop()
 
 			cd := c.Data()
@@ -55,9 +51,9 @@ func TestInitOnRunningCluster(t *testing.T) {
 				}
 			}
 			if keeps {
-				unheard := w.Lost(c.Proxies[1].SQL())
-				if now, _ := c.Roles(); now != master || len(unheard) > 0 {
-					t.Errorf("%s is master instead of %s, rows %v are lost", now.UID, master.UID, unheard)
+				lost := w.Lost(c.Proxies[1].SQL())
+				if now, _ := c.Roles(); now != master || len(lost) > 0 {
+					t.Errorf("%s is master instead of %s, rows %v are lost", now.UID, master.UID, lost)
 				}
 				return
 			}
@@ -68,5 +64,23 @@ func TestInitOnRunningCluster(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// initAfterDeclining runs "stolonctl init" twice: first it answers no, then yes.
+func initAfterDeclining(t *testing.T, c *harness.Cluster, specFile string) {
+	t.Helper()
+	uid := c.Data().Cluster.UID
+
+	out, _, code := c.RunCtl("no\n", "init", "-f", specFile)
+	if code != 0 || !strings.Contains(out, "exiting") || c.Data().Cluster.UID != uid {
+		t.Fatalf("declined init: status %d, cluster %s: %s", code, c.Data().Cluster.UID, out)
+	}
+
+	const warnings = "WARNING: The current cluster data will be removed\n" +
+		"WARNING: The databases managed by the keepers will be overwritten"
+	out, _, code = c.RunCtl("yes\n", "init", "-f", specFile)
+	if code != 0 || !strings.Contains(out, warnings) {
+		t.Fatalf("init: status %d: %s", code, out)
 	}
 }

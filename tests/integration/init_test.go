@@ -89,9 +89,16 @@ func TestOneUserWithTwoPasswordsIsRefused(t *testing.T) {
 // Superuser and replication user are one (INIT-4b).
 func TestOneUserIsSuperuserAndReplicates(t *testing.T) {
 	t.Parallel()
-	k := rolesSet(t, "--pg-repl-username="+harness.Superuser, "--pg-repl-passwordfile", "--pg-repl-password="+harness.SuperuserPassword)
+	k := rolesSet(
+		t,
+		"--pg-repl-username="+harness.Superuser,
+		"--pg-repl-passwordfile",
+		"--pg-repl-password="+harness.SuperuserPassword,
+	)
 	k.WantLog("replication role added to superuser")
-	if got := k.SQL().Query("select rolreplication, rolsuper from pg_roles where rolname = '" + harness.Superuser + "'"); got != "true|true" {
+	if got := k.SQL().Query(
+		"select rolreplication, rolsuper from pg_roles where rolname = '" + harness.Superuser + "'",
+	); got != "true|true" {
 		t.Errorf("replicates, superuser = %s", got)
 	}
 }
@@ -102,7 +109,9 @@ func TestReplicationUserIsCreated(t *testing.T) {
 	k := rolesSet(t, "--pg-repl-username=user02")
 	k.WantLog("superuser password set")
 	k.WantLog("replication role created\t" + `{"role": "user02"}`)
-	if got := k.SQL().Query("select rolreplication, rolsuper from pg_roles where rolname = 'user02'"); got != "true|false" {
+	if got := k.SQL().Query(
+		"select rolreplication, rolsuper from pg_roles where rolname = 'user02'",
+	); got != "true|false" {
 		t.Errorf("replicates, superuser = %s", got)
 	}
 }
@@ -115,7 +124,9 @@ func TestSentinelCreatesClusterData(t *testing.T) {
 	c.AwaitData(20*time.Second, "there is cluster data", func(cd *cluster.ClusterData) bool { return true })
 	cl := c.Data().Cluster
 	set := cl.Spec.Settings()
-	if cl.Status.Phase != cluster.Initializing || *cl.Spec.InitMode != cluster.InitNew || !set.SynchronousReplication || set.MaxStandbys != 7 || set.SleepInterval.Duration != 2*time.Second {
+	if cl.Status.Phase != cluster.Initializing || *cl.Spec.InitMode != cluster.InitNew || !set.SynchronousReplication ||
+		set.MaxStandbys != 7 ||
+		set.SleepInterval.Duration != 2*time.Second {
 		t.Errorf("phase %s, spec %s", cl.Status.Phase, store.Encode(cl.Spec))
 	}
 }

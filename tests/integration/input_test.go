@@ -29,9 +29,23 @@ func TestInvalidCommandLineIsRejected(t *testing.T) {
 		return path
 	}
 	const keeper, sentinel, proxy, ctl = "STKEEPER_BIN", "STSENTINEL_BIN", "STPROXY_BIN", "STCTL_BIN"
-	store := []string{"--cluster-name=test", "--store-backend=etcdv3", "--store-endpoints=http://127.0.0.1:1", "--store-timeout=1s"}
-	kept := append([]string{"--data-dir=" + filepath.Join(dir, "keeper"), "--pg-listen-address=127.0.0.1", "--pg-bin-path=" + harness.PGBin(),
-		"--pg-su-username=su", "--pg-su-password=x", "--pg-repl-username=repl", "--pg-repl-password=y"}, store...)
+	store := []string{
+		"--cluster-name=test",
+		"--store-backend=etcdv3",
+		"--store-endpoints=http://127.0.0.1:1",
+		"--store-timeout=1s",
+	}
+	kept := append(
+		[]string{
+			"--data-dir=" + filepath.Join(dir, "keeper"),
+			"--pg-listen-address=127.0.0.1",
+			"--pg-bin-path=" + harness.PGBin(),
+			"--pg-su-username=su",
+			"--pg-su-password=x",
+			"--pg-repl-username=repl",
+			"--pg-repl-password=y",
+		},
+		store...)
 	without := func(flags []string, name string) []string {
 		var out []string
 		for _, f := range flags {
@@ -50,30 +64,100 @@ func TestInvalidCommandLineIsRejected(t *testing.T) {
 		want    string
 	}{
 		{"unknown flag", proxy, with(store, "--no-such-flag"), "unknown flag: --no-such-flag"},
-		{"unknown backend", proxy, with(without(store, "--store-backend"), "--store-backend=paper"), `Unknown store backend: "paper"`},
-		{"backend that is gone", sentinel, with(without(store, "--store-backend"), "--store-backend=etcdv2"), "use --store-backend etcdv3"},
+		{
+			"unknown backend",
+			proxy,
+			with(without(store, "--store-backend"), "--store-backend=paper"),
+			`Unknown store backend: "paper"`,
+		},
+		{
+			"backend that is gone",
+			sentinel,
+			with(without(store, "--store-backend"), "--store-backend=etcdv2"),
+			"use --store-backend etcdv3",
+		},
 		{"no backend", sentinel, without(store, "--store-backend"), "store backend type required"},
 		{"no cluster name", proxy, without(store, "--cluster-name"), "cluster name required"},
 		{"bad duration", proxy, with(store, "--store-timeout=soon"), "--store-timeout"},
-		{"endpoints of two schemes", proxy, with(without(store, "--store-endpoints"), "--store-endpoints=http://a:1,https://b:1"), "all the endpoints must have the same scheme"},
-		{"endpoint of no scheme that we know", proxy, with(without(store, "--store-endpoints"), "--store-endpoints=ftp://a:1"), "endpoints scheme must be http or https"},
+		{
+			"endpoints of two schemes",
+			proxy,
+			with(without(store, "--store-endpoints"), "--store-endpoints=http://a:1,https://b:1"),
+			"all the endpoints must have the same scheme",
+		},
+		{
+			"endpoint of no scheme that we know",
+			proxy,
+			with(without(store, "--store-endpoints"), "--store-endpoints=ftp://a:1"),
+			"endpoints scheme must be http or https",
+		},
 		{"log level", proxy, with(store, "--log-level=loud"), "invalid log level: loud"},
-		{"negative keepalive", proxy, with(store, "--tcp-keepalive-idle=-1"), "tcp keepalive idle value must be greater or equal to 0"},
-		{"no initial spec", sentinel, with(store, "--initial-cluster-spec="+filepath.Join(dir, "none")), "cannot read provided initial cluster config file"},
-		{"initial spec that is no JSON", sentinel, with(store, "--initial-cluster-spec="+spec("broken", "{")), "cannot parse provided initial cluster config"},
-		{"initial spec that is wrong", sentinel, with(store, "--initial-cluster-spec="+spec("wrong", `{"initMode":"new","failInterval":"-1s"}`)), "failInterval must be positive"},
-		{"initial spec without a mode", sentinel, with(store, "--initial-cluster-spec="+spec("no mode", `{}`)), "initMode undefined"},
+		{
+			"negative keepalive",
+			proxy,
+			with(store, "--tcp-keepalive-idle=-1"),
+			"tcp keepalive idle value must be greater or equal to 0",
+		},
+		{
+			"no initial spec",
+			sentinel,
+			with(store, "--initial-cluster-spec="+filepath.Join(dir, "none")),
+			"cannot read provided initial cluster config file",
+		},
+		{
+			"initial spec that is no JSON",
+			sentinel,
+			with(store, "--initial-cluster-spec="+spec("broken", "{")),
+			"cannot parse provided initial cluster config",
+		},
+		{
+			"initial spec that is wrong",
+			sentinel,
+			with(store, "--initial-cluster-spec="+spec("wrong", `{"initMode":"new","failInterval":"-1s"}`)),
+			"failInterval must be positive",
+		},
+		{
+			"initial spec without a mode",
+			sentinel,
+			with(store, "--initial-cluster-spec="+spec("no mode", `{}`)),
+			"initMode undefined",
+		},
 		{"no data dir", keeper, without(kept, "--data-dir"), "data dir required"},
 		{"no listen address", keeper, without(kept, "--pg-listen-address"), "--pg-listen-address is required"},
 		{"no replication user", keeper, without(kept, "--pg-repl-username"), "--pg-repl-username is required"},
 		{"auth method", keeper, with(kept, "--pg-su-auth-method=plain"), "--pg-su-auth-method must be one of"},
-		{"no password", keeper, without(kept, "--pg-su-password"), "one of --pg-su-password or --pg-su-passwordfile is required"},
-		{"two passwords", keeper, with(kept, "--pg-su-passwordfile=x"), "only one of --pg-su-password or --pg-su-passwordfile must be provided"},
-		{"trust and a password", keeper, with(kept, "--pg-repl-auth-method=trust"), "can not utilize --pg-repl-auth-method trust together with --pg-repl-password"},
-		{"password file that isn't there", keeper, with(without(kept, "--pg-su-password"), "--pg-su-passwordfile="+filepath.Join(dir, "none")), "cannot read pg superuser password"},
+		{
+			"no password",
+			keeper,
+			without(kept, "--pg-su-password"),
+			"one of --pg-su-password or --pg-su-passwordfile is required",
+		},
+		{
+			"two passwords",
+			keeper,
+			with(kept, "--pg-su-passwordfile=x"),
+			"only one of --pg-su-password or --pg-su-passwordfile must be provided",
+		},
+		{
+			"trust and a password",
+			keeper,
+			with(kept, "--pg-repl-auth-method=trust"),
+			"can not utilize --pg-repl-auth-method trust together with --pg-repl-password",
+		},
+		{
+			"password file that isn't there",
+			keeper,
+			with(without(kept, "--pg-su-password"), "--pg-su-passwordfile="+filepath.Join(dir, "none")),
+			"cannot read pg superuser password",
+		},
 		{"uid", keeper, with(kept, "--uid=Keeper-1"), `keeper uid "Keeper-1" not valid`},
 		{"PostgreSQL missing", keeper, with(without(kept, "--pg-bin-path"), "--pg-bin-path="+empty), "--pg-bin-path"},
-		{"PostgreSQL of another time", keeper, with(without(kept, "--pg-bin-path"), "--pg-bin-path="+fakePostgres(t, "9.4.1")), "PostgreSQL 9 is not supported"},
+		{
+			"PostgreSQL of another time",
+			keeper,
+			with(without(kept, "--pg-bin-path"), "--pg-bin-path="+fakePostgres(t, "9.4.1")),
+			"PostgreSQL 9 is not supported",
+		},
 		{"data dir of somebody else", keeper, with(without(kept, "--data-dir"), "--data-dir=/"), "chown"},
 		{"store that isn't there", ctl, with(store, "status"), "127.0.0.1:1"},
 		{"status in no format that we know", ctl, with(store, "status", "-f", "xml"), ""},
@@ -157,14 +241,20 @@ func TestStolonctlRejectsInvalidInput(t *testing.T) {
 		want  string
 	}{
 		{args: []string{"update", "--patch", `{"failInterval":"-1s"}`}, want: "failInterval must be positive"},
-		{args: []string{"update", "--patch", `{"initMode":"existing","existingConfig":{"keeperUID":"x"}}`}, want: "cannot change cluster init mode"},
+		{
+			args: []string{"update", "--patch", `{"initMode":"existing","existingConfig":{"keeperUID":"x"}}`},
+			want: "cannot change cluster init mode",
+		},
 		{args: []string{"update", "--patch", `[]`}, want: "failed to patch cluster spec"},
 		{args: []string{"update", "--patch", `{"pgParameters":{"a":1}}`}, want: "failed to"},
 		{args: []string{"update", "--patch", `{"maxStandbys":-1}`}, want: "failed to"},
 		{args: []string{"update", `{"failInterval":"10s"}`}, want: "initMode undefined"},
 		{args: []string{"update"}, want: "no cluster spec provided as argument and no file provided"},
 		{args: []string{"update", "-f", "/none"}, want: "cannot read file"},
-		{args: []string{"init", "-y", `{"initMode":"new","sleepInterval":"never"}`}, want: "failed to unmarshal cluster spec"},
+		{
+			args: []string{"init", "-y", `{"initMode":"new","sleepInterval":"never"}`},
+			want: "failed to unmarshal cluster spec",
+		},
 		{args: []string{"init", "-y", `null`}, want: ""},
 		{args: []string{"init", "-y", ``}, want: ""},
 		{args: []string{"init", `{"initMode":"new"}`}, stdin: "maybe\n", want: "error reading input"},
@@ -214,7 +304,9 @@ func TestUnknownFormatVersionIsNotModified(t *testing.T) {
 	mark := s.Mark()
 	putData(t, c, other)
 	s.AwaitLog(waitTimeout, mark, "unsupported cluster data format version")
-	if _, stderr, code := c.RunCtl("", "status"); code != 1 || !strings.Contains(stderr, "unsupported cluster data format version 2; a newer version of stolon has written it: upgrade this program") {
+	if _, stderr, code := c.RunCtl("", "status"); code != 1 ||
+		!strings.Contains(stderr,
+			"unsupported cluster data format version 2; a newer version of stolon has written it: upgrade this program") {
 		t.Errorf("status: exit status %d, %q", code, stderr)
 	}
 	time.Sleep(5 * time.Second)
@@ -222,6 +314,8 @@ func TestUnknownFormatVersionIsNotModified(t *testing.T) {
 		t.Errorf("the postmaster is %d, no longer %d", got, pid)
 	}
 	putData(t, c, good)
-	c.AwaitData(waitTimeout, "the format is ours again", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID != "" })
+	c.AwaitData(waitTimeout, "the format is ours again", func(cd *cluster.ClusterData) bool {
+		return cd.Proxy.Spec.MasterDBUID != ""
+	})
 	c.AwaitHealthy(waitTimeout, 1)
 }

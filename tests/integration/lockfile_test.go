@@ -45,7 +45,10 @@ func TestPostgresStartsDespiteReusedPID(t *testing.T) {
 		if text != "" {
 			text += "\n" + n.options.DataDir + "\n1700000000\n" + n.options.Port + "\n" + n.options.SocketDir + "\n127.0.0.1\n"
 		}
-		for _, file := range []string{filepath.Join(n.options.DataDir, "postmaster.pid"), filepath.Join(n.options.SocketDir, ".s.PGSQL."+n.options.Port+".lock")} {
+		for _, file := range []string{
+			filepath.Join(n.options.DataDir, "postmaster.pid"),
+			filepath.Join(n.options.SocketDir, ".s.PGSQL."+n.options.Port+".lock"),
+		} {
 			n.must(os.WriteFile(file, []byte(text), 0o600))
 		}
 		n.start(nil)

@@ -49,7 +49,9 @@ func TestFastFailoverOfLostMachine(t *testing.T) {
 func notYetElected(t *testing.T, c *harness.Cluster, d time.Duration) {
 	t.Helper()
 	was := c.Data().Cluster.Status.Master
-	c.AwaitData(waitTimeout, "the proxies are led nowhere", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID == "" })
+	c.AwaitData(waitTimeout, "the proxies are led nowhere", func(cd *cluster.ClusterData) bool {
+		return cd.Proxy.Spec.MasterDBUID == ""
+	})
 	harness.Consistently(t, d, "no master is elected", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Cluster.Status.Master == was
@@ -80,7 +82,9 @@ func TestFailoverWaitsForDeadProxyWithoutLifeline(t *testing.T) {
 	px := c.AddProxy()
 	px.Flags = []string{"--lifeline-address=off"}
 	px.Start()
-	c.AwaitData(waitTimeout, "both proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+	c.AwaitData(waitTimeout, "both proxies are enabled", func(cd *cluster.ClusterData) bool {
+		return len(cd.Proxy.Spec.EnabledProxies) == 2
+	})
 	master, _ := c.Roles()
 	px.Kill()
 	master.KillBoth()
@@ -93,7 +97,10 @@ func TestFailoverWaitsForDeadProxyWithoutLifeline(t *testing.T) {
 // it is not elected, and the master's return ends the outage with every row.
 func TestStandbyRestoredFromSnapshotIsNotElected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	back := standbys[0]

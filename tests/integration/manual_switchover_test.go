@@ -26,8 +26,16 @@ func TestManualSwitchoverLosesNothing(t *testing.T) {
 	w := harness.StartWriter(p)
 	w.AwaitRows(t, waitTimeout, 20)
 	cmd := exec.Command("bash", "-c", manualSwitchoverScript)
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+harness.PGBin()+":"+os.Getenv("PATH"), "master="+master.UID,
-		"PGHOST="+p.Host, "PGPORT="+p.Port, "PGUSER="+p.User, "PGPASSWORD="+p.Password, "PGDATABASE=postgres")
+	cmd.Env = append(
+		os.Environ(),
+		"PATH="+filepath.Dir(programs.ctl)+":"+harness.PGBin()+":"+os.Getenv("PATH"),
+		"master="+master.UID,
+		"PGHOST="+p.Host,
+		"PGPORT="+p.Port,
+		"PGUSER="+p.User,
+		"PGPASSWORD="+p.Password,
+		"PGDATABASE=postgres",
+	)
 	cmd.Env = append(cmd.Env, c.Environment()...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

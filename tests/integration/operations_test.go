@@ -29,9 +29,15 @@ type operation struct {
 // each. tests/SCENARIOS.md names the tests for the other rows.
 func TestOperationsRunbook(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true}), Keeper: func(k *harness.Keeper) {
-		k.Flags = append(k.Flags, "--switchover-on-stop=true")
-	}})
+	c := harness.Start(t, harness.Options{
+		Keepers:   3,
+		Sentinels: 2,
+		Proxies:   2,
+		Spec:      defaults(harness.Spec{"synchronousReplication": true}),
+		Keeper: func(k *harness.Keeper) {
+			k.Flags = append(k.Flags, "--switchover-on-stop=true")
+		},
+	})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
 	runCommand := func(command string) { // as an operator would type it
 		t.Helper()

@@ -14,7 +14,10 @@ import (
 // notices; a master that dies is neither replaced nor started before the cluster is resumed.
 func TestPausedClusterIsNotReconciled(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	w := harness.StartWriter(c.Proxies[0].SQL())
@@ -22,7 +25,10 @@ func TestPausedClusterIsNotReconciled(t *testing.T) {
 	if output := c.Ctl("pause", "--yes"); !strings.Contains(output, "paused") {
 		t.Errorf("stolonctl pause printed %q", output)
 	}
-	connections, before := w.Connections(), map[*harness.Keeper]int{master: master.Postmaster(), standbys[0]: standbys[0].Postmaster()}
+	connections, before := w.Connections(), map[*harness.Keeper]int{
+		master:      master.Postmaster(),
+		standbys[0]: standbys[0].Postmaster(),
+	}
 	for k, pid := range before {
 		at := time.Now()
 		k.Restart()
@@ -40,11 +46,14 @@ func TestPausedClusterIsNotReconciled(t *testing.T) {
 	}
 
 	master.KillPostgres()
-	harness.Await(t, 2*waitTimeout, "the master is known to be down", func() (string, bool) { return "", !c.DB(master).Status.Healthy })
+	harness.Await(t, 2*waitTimeout, "the master is known to be down", func() (string, bool) {
+		return "", !c.DB(master).Status.Healthy
+	})
 	if now, _ := c.Roles(); now != master || master.Postmaster() != 0 {
 		t.Errorf("%s is master, and process %d its PostgreSQL, though the cluster is paused", now.UID, master.Postmaster())
 	}
-	if _, stderr, code := c.RunCtl("", "switchover", "--yes"); code != 1 || !strings.Contains(stderr, "the cluster is paused") {
+	if _, stderr, code := c.RunCtl("", "switchover", "--yes"); code != 1 ||
+		!strings.Contains(stderr, "the cluster is paused") {
 		t.Errorf("switchover of a paused cluster: exit status %d, %q", code, stderr)
 	}
 	at := time.Now()

@@ -71,9 +71,11 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 2)
 	pgbackrest("check")
 	pgbackrest("backup")
-	onStandby := exec.Command("pgbackrest", "--config="+config, "--stanza=main", "--pg1-path="+standby.PGDir(), "--pg1-port="+standby.Port, "backup")
+	onStandby := exec.Command("pgbackrest", "--config="+config, "--stanza=main", "--pg1-path="+standby.PGDir(),
+		"--pg1-port="+standby.Port, "backup")
 	onStandby.Env = env(c)
-	if out, err := onStandby.CombinedOutput(); err == nil || !strings.Contains(string(out), "unable to find primary cluster") {
+	if out, err := onStandby.CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), "unable to find primary cluster") {
 		t.Errorf("backup on a standby's host: %v\n%s", err, out)
 	}
 

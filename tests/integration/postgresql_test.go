@@ -190,8 +190,15 @@ func (n *node) behind(name string) *conf.Recovery {
 }
 
 func (n *node) source(superuser bool, slot string) postgresql.Source {
-	s := postgresql.Source{Host: "127.0.0.1", Port: n.options.Port, User: n.roles.Replication, Password: n.roles.ReplicationPassword,
-		Method: n.method, ApplicationName: "stolon_copy", Slot: slot}
+	s := postgresql.Source{
+		Host:            "127.0.0.1",
+		Port:            n.options.Port,
+		User:            n.roles.Replication,
+		Password:        n.roles.ReplicationPassword,
+		Method:          n.method,
+		ApplicationName: "stolon_copy",
+		Slot:            slot,
+	}
 	if superuser {
 		s.User, s.Password, s.Slot = n.roles.Superuser, n.roles.SuperuserPassword, ""
 	}
@@ -235,7 +242,12 @@ func (n *node) start(r *conf.Recovery) {
 func (n *node) initialise(c cluster.NewConfig) {
 	n.t.Helper()
 	ctx := short(n.t)
-	n.must(n.dataDir.InitDB(ctx, postgresql.InitDBOptions{Superuser: n.roles.Superuser, Password: n.roles.SuperuserPassword, Scram: n.roles.Scram, Config: c}))
+	n.must(n.dataDir.InitDB(ctx, postgresql.InitDBOptions{
+		Superuser: n.roles.Superuser,
+		Password:  n.roles.SuperuserPassword,
+		Scram:     n.roles.Scram,
+		Config:    c,
+	}))
 	n.must(n.postmaster.Start(ctx, n.config(nil), true))
 	n.must(n.postmaster.WaitReady(ctx))
 	n.must(n.client.SetRoles(ctx, n.roles))
@@ -295,11 +307,11 @@ func TestInstanceLifecycle(t *testing.T) {
 		return
 	}
 	for _, method := range []string{"md5", "scram-sha-256", "trust"} {
-		t.Run(method, func(t *testing.T) { live(t, method) })
+		t.Run(method, func(t *testing.T) { testLifecycle(t, method) })
 	}
 }
 
-func live(t *testing.T, method string) {
+func testLifecycle(t *testing.T, method string) {
 	roles := postgresql.Roles{Superuser: `su per`, Replication: `re pl'1`, Scram: method == "scram-sha-256"}
 	if method != "trust" {
 		roles.SuperuserPassword = specialCharacters + "1"
@@ -313,7 +325,7 @@ func live(t *testing.T, method string) {
 	}
 
 	if l := a.look(); l != (postgresql.DataDirStatus{}) {
-		t.Errorf("Look at nothing = %+v", l)
+		t.Errorf("Inspect of nothing = %+v", l)
 	}
 	if a.postmaster.Exited() != nil {
 		t.Error("Exited is not nil when nothing runs")
@@ -331,11 +343,13 @@ func live(t *testing.T, method string) {
 
 	l := a.look()
 	if !l.Running || !l.Initialized || l.StandbySignal || l.State != postgresql.InProduction || l.CheckpointTimeline != 1 {
-		t.Errorf("Look at a primary = %+v", l)
+		t.Errorf("Inspect of a primary = %+v", l)
 	}
 	controlData(t, a, l)
 	s := a.sample()
-	if !s.Primary || s.TimelineID != 1 || s.SystemID != l.SystemID || s.Position == 0 || s.Replayed > s.Position || s.OldestWAL == "" || s.History != nil {
+	if !s.Primary || s.TimelineID != 1 || s.SystemID != l.SystemID || s.Position == 0 || s.Replayed > s.Position ||
+		s.OldestWAL == "" ||
+		s.History != nil {
 		t.Errorf("Sample of a primary = %+v", s)
 	}
 	if got := s.FileParameters["log_line_prefix"]; got != a.user["log_line_prefix"] {
@@ -348,7 +362,16 @@ func live(t *testing.T, method string) {
 		t.Errorf("postgresql.conf: %v, %v", fi.Mode(), err)
 	}
 
-	// Slots.
+	testSlots(t, a)
+	b := newNode(t, "b", roles, method)
+	testStandby(t, a, b)
+	testSynchronousAndCrash(t, a, b)
+	testPromoteAndRewind(t, a, b)
+}
+
+// testSlots leaves a slot for the standby b.
+func testSlots(t *testing.T, a *node) {
+	ctx := short(t)
 	a.must(a.client.CreateSlot(ctx, conf.SlotName("b")))
 	a.must(a.client.CreateSlot(ctx, conf.SlotName("c")))
 	a.must(a.client.DropSlot(ctx, conf.SlotName("c")))
@@ -365,31 +388,39 @@ func live(t *testing.T, method string) {
 	if err := a.client.CreateSlot(ctx, conf.SlotName("b")); err == nil {
 		t.Error("CreateSlot of one that exists succeeds")
 	}
+}
 
-	// A standby.
+// testStandby makes b a standby of a.
+func testStandby(t *testing.T, a, b *node) {
+	ctx := short(t)
+	systemID := a.look().SystemID
 	a.query("create table t (i int)")
 	a.query("insert into t values (1)")
-	b := newNode(t, "b", roles, method)
 	var progress []string
 	b.must(os.MkdirAll(b.options.DataDir+".new/junk", 0o700)) // of an attempt before
-	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(s string) { progress = append(progress, s) }))
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(s string) {
+		progress = append(progress, s)
+	}))
 	if len(progress) == 0 {
-		t.Error("a base backup tells nothing")
+		t.Error("the base backup reported no progress")
 	}
 	b.start(a.behind("b"))
 	if l := b.look(); !l.StandbySignal || l.State != postgresql.InArchiveRecovery || !l.Running {
-		t.Errorf("Look at a standby = %+v", l)
+		t.Errorf("Inspect of a standby = %+v", l)
 	}
 	b.caughtUp(a)
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
-	if s := b.sample(); s.Primary || s.TimelineID != 1 || s.SystemID != l.SystemID || s.OldestWAL == "" {
+	if s := b.sample(); s.Primary || s.TimelineID != 1 || s.SystemID != systemID || s.OldestWAL == "" {
 		t.Errorf("Sample of a standby = %+v", s)
 	}
 	if err := b.postmaster.Start(ctx, b.config(nil), false); err == nil {
 		t.Error("Start of a running instance succeeds")
 	}
+}
 
-	// Synchronous: the list comes into force by a reload.
+// testSynchronousAndCrash changes the synchronous list, then stops b and kills a.
+func testSynchronousAndCrash(t *testing.T, a, b *node) {
+	ctx := short(t)
 	a.sync = conf.SyncNames([]string{"b"}, nil)
 	a.must(a.postmaster.Reload(ctx, a.config(nil)))
 	a.await("a synchronous standby", func() bool {
@@ -405,7 +436,7 @@ func live(t *testing.T, method string) {
 		t.Error("a reload is not over when Reload returns")
 	}
 	if got, err := a.dataDir.StandbyMinimums(ctx); err != nil || got["max_connections"] != 100 || len(got) != 5 {
-		t.Errorf("Needed = %v, %v", got, err)
+		t.Errorf("StandbyMinimums = %v, %v", got, err)
 	}
 	delete(a.user, "max_connections")
 
@@ -447,10 +478,13 @@ func live(t *testing.T, method string) {
 	}
 	t.Logf("noticed the end of the postmaster after %v", time.Since(killed))
 	if l := a.look(); l.Running || l.State != postgresql.InProduction {
-		t.Errorf("Look after a crash = %+v", l)
+		t.Errorf("Inspect after a crash = %+v", l)
 	}
+}
 
-	// Promotion.
+// testPromoteAndRewind promotes b, and rewinds the crashed primary a to follow it.
+func testPromoteAndRewind(t *testing.T, a, b *node) {
+	ctx := short(t)
 	b.start(&conf.Recovery{Standby: true, TargetTimeline: "latest"})
 	began := time.Now()
 	b.must(b.postmaster.Promote(ctx))
@@ -460,8 +494,9 @@ func live(t *testing.T, method string) {
 		t.Errorf("TerminateStaleWALSenders after a promotion at the end of a record = %t, %v", dropped, err)
 	}
 	b.must(b.postmaster.Reload(ctx, b.config(nil)))
-	s = b.sample()
-	if !s.Primary || s.TimelineID != 2 || len(s.History) != 1 || s.History[0].TimelineID != 1 || s.History[0].SwitchPoint == 0 {
+	s := b.sample()
+	if !s.Primary || s.TimelineID != 2 || len(s.History) != 1 || s.History[0].TimelineID != 1 ||
+		s.History[0].SwitchPoint == 0 {
 		t.Errorf("Sample after promotion = %+v", s)
 	}
 	b.query("insert into t values (3)")
@@ -480,7 +515,7 @@ func live(t *testing.T, method string) {
 	rewound := ""
 	a.must(a.dataDir.Rewind(ctx, b.source(true, ""), func(line string) { rewound = line }))
 	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
-		t.Errorf("the last word on the progress of pg_rewind is %q", rewound)
+		t.Errorf("the last progress line of pg_rewind is %q", rewound)
 	}
 	a.start(b.behind("a"))
 	a.caughtUp(b)
@@ -579,7 +614,9 @@ func wantUnloggedTablesWritten(t *testing.T, n *node) {
 		return count
 	}
 	ctx := short(t)
-	n.must(n.try(ctx, "create unlogged table scratch as select repeat('x', 1000) from generate_series(1, 4000)")) // about 500 buffers
+	n.must(
+		n.try(ctx, "create unlogged table scratch as select repeat('x', 1000) from generate_series(1, 4000)"),
+	) // about 500 buffers
 	n.must(n.client.Checkpoint(ctx, false))
 	before := written()
 	n.must(n.client.Checkpoint(ctx, true))
@@ -668,8 +705,8 @@ func TestRestartTerminatesOrphanedBackends(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		cmd := exec.Command(filepath.Join(n.options.BinDir, "psql"), "-h", n.options.SocketDir, "-p", n.options.Port, "-U", "su",
-			"-c", "do $$ begin for i in 1..2000000000 loop end loop; end $$", "postgres")
+		cmd := exec.Command(filepath.Join(n.options.BinDir, "psql"), "-h", n.options.SocketDir, "-p", n.options.Port,
+			"-U", "su", "-c", "do $$ begin for i in 1..2000000000 loop end loop; end $$", "postgres")
 		_ = cmd.Run()
 	}()
 	n.await("busy", func() bool {
@@ -756,7 +793,13 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 	}
 	b.must(b.postmaster.Stop(ctx, postgresql.Fast))
 	old := b.look()
-	if err := b.dataDir.BaseBackup(ctx, a.source(false, "no_such_slot"), postgresql.BackupMetadata{}, nil); err == nil || !strings.Contains(err.Error(), "no_such_slot") {
+	if err := b.dataDir.BaseBackup(
+		ctx,
+		a.source(false, "no_such_slot"),
+		postgresql.BackupMetadata{},
+		nil,
+	); err == nil ||
+		!strings.Contains(err.Error(), "no_such_slot") {
 		t.Errorf("BaseBackup with a slot that isn't there = %v", err)
 	}
 	if l := b.look(); l != old {

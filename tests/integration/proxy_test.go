@@ -71,7 +71,12 @@ func routed(spec *cluster.Spec, host, port string) *cluster.ClusterData {
 	spec.InitMode = &mode
 	cd := cluster.New("cluster1", spec, time.Now())
 	cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Normal, Master: "db1"}
-	cd.Keepers["keeper1"] = &cluster.Keeper{UID: "keeper1", Generation: 1, Spec: &cluster.KeeperSpec{}, Status: cluster.KeeperStatus{Healthy: true}}
+	cd.Keepers["keeper1"] = &cluster.Keeper{
+		UID:        "keeper1",
+		Generation: 1,
+		Spec:       &cluster.KeeperSpec{},
+		Status:     cluster.KeeperStatus{Healthy: true},
+	}
 	cd.DBs["db1"] = &cluster.DB{UID: "db1", Generation: 1,
 		Spec:   &cluster.DBSpec{KeeperUID: "keeper1", Role: cluster.RoleMaster, Followers: []string{}},
 		Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 1, ListenAddress: host, Port: port}}
@@ -81,7 +86,10 @@ func routed(spec *cluster.Spec, host, port string) *cluster.ClusterData {
 
 // shortProxyTimeout is a spec with a proxyTimeout that tests can wait for.
 func shortProxyTimeout() *cluster.Spec {
-	return &cluster.Spec{ProxyCheckInterval: &cluster.Duration{Duration: time.Second}, ProxyTimeout: &cluster.Duration{Duration: proxyTimeout}}
+	return &cluster.Spec{
+		ProxyCheckInterval: &cluster.Duration{Duration: time.Second},
+		ProxyTimeout:       &cluster.Duration{Duration: proxyTimeout},
+	}
 }
 
 const proxyTimeout = 4 * time.Second
@@ -110,7 +118,9 @@ func TestProxyListensOnceStoreIsReachable(t *testing.T) {
 	c.Server.Stop()
 	p := c.AddProxy()
 	p.Start()
-	harness.Consistently(t, 5*time.Second, "the proxy doesn't listen", func() (string, bool) { return "", p.Running() && !listening(p) })
+	harness.Consistently(t, 5*time.Second, "the proxy doesn't listen", func() (string, bool) {
+		return "", p.Running() && !listening(p)
+	})
 	c.Server.Restart()
 	awaitListening(t, 10*time.Second, p, true)
 }

@@ -15,9 +15,12 @@ import (
 // that were restarted earlier.
 func TestGracefulHostReboot(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
-		k.Flags = append(k.Flags, "--switchover-on-stop=true")
-	}})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
+			k.Flags = append(k.Flags, "--switchover-on-stop=true")
+		}},
+	)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	type daemon interface {

@@ -22,7 +22,12 @@ type conflict struct {
 
 // vacuumed returns a conflict with VACUUM, which removes no rows while an older transaction runs on
 // the master.
-var vacuumed = conflict{read: "select count(*), pg_sleep(600) from old", deed: "delete from old", again: "vacuum old", wait: "RecoveryConflictSnapshot"}
+var vacuumed = conflict{
+	read:  "select count(*), pg_sleep(600) from old",
+	deed:  "delete from old",
+	again: "vacuum old",
+	wait:  "RecoveryConflictSnapshot",
+}
 
 // conflicting starts a cluster of two whose standby's replay waits indefinitely for a transaction.
 func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Writer, master, standby *harness.Keeper) {
@@ -30,7 +35,9 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 	var reading sync.WaitGroup
 	t.Cleanup(reading.Wait) // at the latest when the instance ends, which is before
 	c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1"}),
+		"pgParameters": harness.Parameters(
+			map[string]string{"max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1"},
+		),
 	})})
 	master, standbys := c.Roles()
 	standby = standbys[0]
@@ -62,7 +69,10 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 			read: "begin isolation level repeatable read; select count(*) from old", idle: true,
 			deed: vacuumed.deed, again: vacuumed.again, wait: vacuumed.wait,
 		},
-		"a lock": {read: "begin; select count(*) from old; select pg_sleep(600)", deed: "alter table old add m int", again: "select 1", wait: "relation"},
+		"a lock": {
+			read: "begin; select count(*) from old; select pg_sleep(600)",
+			deed: "alter table old add m int", again: "select 1", wait: "relation",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

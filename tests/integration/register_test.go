@@ -20,7 +20,8 @@ func TestDBsAreRegistered(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, nil)
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
-	r := c.StartCtl("register", "--register-endpoints="+consul.Endpoint, "--register-master", "--sleep-interval=1", "--tag-slave-as=reads,old")
+	r := c.StartCtl("register", "--register-endpoints="+consul.Endpoint, "--register-master", "--sleep-interval=1",
+		"--tag-slave-as=reads,old")
 	await := func(what string, want ...string) {
 		t.Helper()
 		slices.Sort(want)
@@ -64,7 +65,10 @@ func registered(endpoint, name string) ([]string, error) {
 	}
 	var out []string
 	for _, s := range services {
-		out = append(out, fmt.Sprintf("%s %s:%d %s", s.ServiceID, s.ServiceAddress, s.ServicePort, strings.Join(s.ServiceTags, ",")))
+		out = append(
+			out,
+			fmt.Sprintf("%s %s:%d %s", s.ServiceID, s.ServiceAddress, s.ServicePort, strings.Join(s.ServiceTags, ",")),
+		)
 	}
 	slices.Sort(out)
 	return out, nil

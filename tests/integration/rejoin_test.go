@@ -26,22 +26,41 @@ func TestKilledMasterRejoins(t *testing.T) {
 		aside    bool
 		history  string
 	}{
-		{"as it is", false, `{}`, false, []string{"rejoined with the existing data"}, false, "became a standby with its existing data: it follows "},
-		{"by a rewind", true, `{}`, true, []string{"pg_rewind succeeded"}, false, "became a standby after pg_rewind: it follows "},
-		{"by a copy", true, `{}`, false, []string{"pg_basebackup", "keeping the old data directory"}, true, "became a standby from a base backup: of "},
+		{
+			"as it is", false, `{}`, false, []string{"rejoined with the existing data"}, false,
+			"became a standby with its existing data: it follows ",
+		},
+		{
+			"by a rewind", true, `{}`, true, []string{"pg_rewind succeeded"}, false,
+			"became a standby after pg_rewind: it follows ",
+		},
+		{
+			"by a copy", true, `{}`, false,
+			[]string{"pg_basebackup", "keeping the old data directory"}, true,
+			"became a standby from a base backup: of ",
+		},
 		{"by a copy, as it wrote no hints", true, `{"usePgrewind":true}`, false,
-			[]string{"pg_rewind can't be used", "neither data checksums nor wal_log_hints", "pg_basebackup", "keeping the old data directory"}, true, "became a standby from a base backup: of "},
+			[]string{
+				"pg_rewind can't be used", "neither data checksums nor wal_log_hints",
+				"pg_basebackup", "keeping the old data directory",
+			}, true, "became a standby from a base backup: of "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30})})
+			c := harness.Start(t, harness.Options{
+				Keepers: 2,
+				Proxies: 1,
+				Spec:    harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30}),
+			})
 			old, standbys := c.Roles()
 			if tt.name == "by a copy, as it wrote no hints" && old.SQL().Query("show data_checksums") == "on" {
 				t.Skip("initdb of PostgreSQL 18 and later turns data checksums on")
 			}
 			successor := standbys[0]
 			if tt.spec != "{}" && old.SQL().Query("show data_checksums") == "on" { // initdb's default since 18
-				tt.logs, tt.aside, tt.history = []string{"pg_rewind succeeded"}, false, "became a standby after pg_rewind: it follows "
+				tt.logs, tt.aside, tt.history = []string{
+					"pg_rewind succeeded",
+				}, false, "became a standby after pg_rewind: it follows "
 			}
 			old.SQL().Query("create table rows (n int)")
 			old.SQL().Query(insert(1))
@@ -72,7 +91,8 @@ func TestKilledMasterRejoins(t *testing.T) {
 				t.Errorf("old data kept: %t, want %t", err == nil, tt.aside)
 			}
 			c.AwaitHistory(waitTimeout, old.UID+": "+tt.history+successor.UID)
-			c.AwaitHistory(waitTimeout, old.UID+": PostgreSQL started by a new keeper process: it had not been shut down normally.")
+			c.AwaitHistory(waitTimeout,
+				old.UID+": PostgreSQL started by a new keeper process: it had not been shut down normally.")
 			t.Log(c.Ctl("history", "--last", "0"))
 		})
 	}

@@ -25,7 +25,9 @@ func TestReportHasLogsWithoutSecrets(t *testing.T) {
 	}})
 	k := c.Keepers[0]
 	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
-		"dataRestoreCommand": `PGPASSWORD=planted-$((1+1)); set -x; PGPASSWORD=$PGPASSWORD true; : get backup with planted-key; exit 3`}})))
+		"dataRestoreCommand": `PGPASSWORD=planted-$((1+1)); set -x; PGPASSWORD=$PGPASSWORD true; ` +
+			`: get backup with planted-key; exit 3`,
+	}})))
 	k.AwaitLog(30*time.Second, 0, "exit status 3: ")
 	k.WantLog("get backup with planted-key")
 	if strings.Contains(k.Log(), "planted-2") || !strings.Contains(k.Log(), "PGPASSWORD=***") {
@@ -44,7 +46,11 @@ func TestReportHasLogsWithoutSecrets(t *testing.T) {
 		return string(out)
 	}
 	names, texts := unpack("-tz"), unpack("-xzO")
-	for _, want := range []string{"/logs/keeper-" + k.UID + ".txt\n", "/logs/sentinel-" + c.Sentinels[0].UID() + ".txt.missing\n", "/logs/proxy-" + c.Proxies[0].UID() + ".txt.missing\n"} {
+	for _, want := range []string{
+		"/logs/keeper-" + k.UID + ".txt\n",
+		"/logs/sentinel-" + c.Sentinels[0].UID() + ".txt.missing\n",
+		"/logs/proxy-" + c.Proxies[0].UID() + ".txt.missing\n",
+	} {
 		if !strings.Contains(names, want) {
 			t.Errorf("the report has the files\n%s, want %s", names, want)
 		}

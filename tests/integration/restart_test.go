@@ -20,7 +20,10 @@ import (
 // nothing; in place the same keeper stays the master.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
@@ -47,7 +50,8 @@ func TestRollingRestart(t *testing.T) {
 	if after, _ := c.Roles(); after != now {
 		t.Errorf("%s is master after a restart of %s in place", after.UID, now.UID)
 	}
-	c.AwaitHistory(waitTimeout, now.UID+": PostgreSQL restarted: an operator requested a restart. Clients had no master for ")
+	c.AwaitHistory(waitTimeout,
+		now.UID+": PostgreSQL restarted: an operator requested a restart. Clients had no master for ")
 	loaded := now.SQL().Query("select pg_conf_load_time()")
 	c.Ctl("reload", "--yes", now.UID)
 	if again := now.SQL().Query("select pg_conf_load_time()"); again == loaded {
@@ -79,7 +83,8 @@ func switchToUnlisted(t *testing.T, c *harness.Cluster) {
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	target := standbys[1-inSync(t, c, master, standbys)]
-	if output := c.Ctl("switchover", "--yes", "--to", target.UID); !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper "+target.UID) {
+	if output := c.Ctl("switchover", "--yes", "--to", target.UID); !strings.Contains(output,
+		"switched over from keeper "+master.UID+" to keeper "+target.UID) {
 		t.Errorf("stolonctl switchover --to %s printed %q", target.UID, output)
 	}
 }
@@ -96,11 +101,13 @@ func drill(t *testing.T, c *harness.Cluster) {
 		pid := master.Postmaster()
 		output := c.Ctl(append(args, "--yes", "--connect", proxy.ConnInfo())...)
 		t.Logf("%v: %s", args, output)
-		if !strings.Contains(output, "the longest pause was ") || !strings.Contains(output, "no acknowledged row is missing") {
+		if !strings.Contains(output, "the longest pause was ") ||
+			!strings.Contains(output, "no acknowledged row is missing") {
 			t.Errorf("stolonctl %v printed %q", args, output)
 		}
 		now, _ := c.Roles()
-		if now == master || !strings.Contains(output, " keeper "+master.UID) || !strings.Contains(output, " keeper "+now.UID) {
+		if now == master || !strings.Contains(output, " keeper "+master.UID) ||
+			!strings.Contains(output, " keeper "+now.UID) {
 			t.Errorf("stolonctl %v: %s was the master, and %s is; it printed %q", args, master.UID, now.UID, output)
 		}
 		c.AwaitHealthy(waitTimeout, 3)
@@ -111,7 +118,9 @@ func drill(t *testing.T, c *harness.Cluster) {
 			t.Errorf("stolonctl %v: the table is left: %q", args, left)
 		}
 	}
-	if output := c.Ctl("history", "--explain", "1"); !strings.Contains(output, "its keeper reported that it had killed PostgreSQL for a drill") || !strings.Contains(output, "No acknowledged commit.") {
+	if output := c.Ctl("history", "--explain",
+		"1"); !strings.Contains(output, "its keeper reported that it had killed PostgreSQL for a drill") ||
+		!strings.Contains(output, "No acknowledged commit.") {
 		t.Errorf("stolonctl explains the drill by %q", output)
 	}
 }
@@ -129,7 +138,9 @@ func reinit(t *testing.T, c *harness.Cluster) {
 	if err := os.WriteFile(mark, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if output := c.Ctl("reinit", "--yes", standby.UID); !strings.Contains(output, "a new copy of the data of "+master.UID) || !strings.Contains(output, "copied in") {
+	if output := c.Ctl("reinit", "--yes",
+		standby.UID); !strings.Contains(output, "a new copy of the data of "+master.UID) ||
+		!strings.Contains(output, "copied in") {
 		t.Errorf("stolonctl reinit printed %q", output)
 	}
 	if _, err := os.Stat(mark); !errors.Is(err, fs.ErrNotExist) {
@@ -144,10 +155,13 @@ func reinit(t *testing.T, c *harness.Cluster) {
 	}
 	standbys[1-i].Stop()
 	c.AwaitSynchronous(waitTimeout)
-	if _, stderr, code := c.RunCtl("", "reinit", "--yes", standby.UID); code != 1 || !strings.Contains(stderr, "no standby could take over if the master failed during the copy") {
+	if _, stderr, code := c.RunCtl("", "reinit", "--yes", standby.UID); code != 1 ||
+		!strings.Contains(stderr, "no standby could take over if the master failed during the copy") {
 		t.Errorf("reinit of the last standby: exit status %d, %q", code, stderr)
 	}
-	if output := c.Ctl("reinit", "--last-standby", "--yes", standby.UID); !strings.Contains(output, "no keeper can take over from "+master.UID+". ALL WRITES WAIT") || !strings.Contains(output, "copied in") {
+	if output := c.Ctl("reinit", "--last-standby", "--yes",
+		standby.UID); !strings.Contains(output, "no keeper can take over from "+master.UID+". ALL WRITES WAIT") ||
+		!strings.Contains(output, "copied in") {
 		t.Errorf("reinit --last-standby printed %q", output)
 	}
 	standbys[1-i].Start()

@@ -20,7 +20,8 @@ import (
 func awaitNormal(c *harness.Cluster, old string) {
 	c.AwaitData(120*time.Second, "the new cluster is initialised", func(cd *cluster.ClusterData) bool {
 		m := cd.Master()
-		return cd.Cluster.UID != old && cd.Cluster.Status.Phase == cluster.Normal && m != nil && m.Status.Healthy && m.Status.CurrentGeneration == m.Generation
+		return cd.Cluster.UID != old && cd.Cluster.Status.Phase == cluster.Normal && m != nil && m.Status.Healthy &&
+			m.Status.CurrentGeneration == m.Generation
 	})
 }
 
@@ -32,7 +33,10 @@ func TestInitFromExistingData(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-				"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": "/bin/true", "max_prepared_transactions": "2"})})})
+				"pgParameters": harness.Parameters(
+					map[string]string{"archive_mode": "on", "archive_command": "/bin/true", "max_prepared_transactions": "2"},
+				),
+			})})
 			k := c.Keepers[0]
 			k.SQL().Query("create table rows (n int)")
 			k.SQL().Query("begin; insert into rows values (1); prepare transaction 'kept'")
@@ -45,7 +49,8 @@ func TestInitFromExistingData(t *testing.T) {
 			if !merge {
 				harness.Await(t, waitTimeout, "status says why the data can't be adopted", func() (string, bool) {
 					status := c.Ctl("status")
-					return status, strings.Contains(status, "prepared transactions in the data: 1, but max_prepared_transactions would be 0")
+					return status, strings.Contains(status,
+						"prepared transactions in the data: 1, but max_prepared_transactions would be 0")
 				})
 				adopt(map[string]string{"max_prepared_transactions": "1"})
 			}
@@ -88,7 +93,8 @@ func archived(t *testing.T) (c *harness.Cluster, backup, archive string) {
 	c.AwaitHealthy(60*time.Second, 1)
 	k.SQL().Query("create table rows (n int)")
 	k.SQL().Query("insert into rows values (1)")
-	out, err := exec.Command(filepath.Join(harness.PGBin(), "pg_basebackup"), "-X", "none", "-F", "tar", "-c", "fast", "-D", backup, "-d",
+	out, err := exec.Command(filepath.Join(harness.PGBin(), "pg_basebackup"), "-X", "none", "-F", "tar", "-c", "fast",
+		"-D", backup, "-d",
 		"host=127.0.0.1 port="+k.Port+" user="+harness.Replication+" password="+harness.ReplicationPassword).CombinedOutput()
 	if err != nil {
 		t.Fatalf("pg_basebackup: %v: %s", err, out)
@@ -121,7 +127,8 @@ func archiveAll(k *harness.Keeper) {
 	k.SQL().Query("select pg_logical_emit_message(false, 'test', '')")
 	last := k.SQL().Query("select pg_walfile_name(pg_current_wal_insert_lsn())")
 	k.SQL().Query("select pg_switch_wal()")
-	k.SQL().AwaitQuery(30*time.Second, "select failed_count = 0 and coalesce(last_archived_wal >= '"+last+"', false) from pg_stat_archiver", "true")
+	k.SQL().AwaitQuery(30*time.Second,
+		"select failed_count = 0 and coalesce(last_archived_wal >= '"+last+"', false) from pg_stat_archiver", "true")
 }
 
 // A backup is restored and recovers all that the archive has (PITR-1).
@@ -193,7 +200,8 @@ func TestRestoreStopsWithItsKeeper(t *testing.T) {
 	begun, old := filepath.Join(t.TempDir(), "begun"), c.Data().Cluster.UID
 	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
 		"dataRestoreCommand": "if [ -e " + begun + " ]; then rmdir %d && exec cp -a %d.aside %d; fi; " +
-			"while sleep 0.1; do echo damaged >%d/global/pg_control; done 2>/dev/null & touch " + begun + "; echo it has begun; wait"}})))
+			"while sleep 0.1; do echo damaged >%d/global/pg_control; done 2>/dev/null & touch " + begun +
+			"; echo it has begun; wait"}})))
 	k.AwaitLog(30*time.Second, 0, "it has begun")
 	k.Kill()
 	k.Start()
@@ -207,7 +215,10 @@ func TestNewConfigReachesInitdb(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1", "dataChecksums": true}})})
-	got := c.Keepers[0].SQL().Query("select current_setting('data_checksums'), current_setting('server_encoding'), datcollate from pg_database where datname = 'template1'")
+	got := c.Keepers[0].SQL().Query(
+		"select current_setting('data_checksums'), current_setting('server_encoding'), " +
+			"datcollate from pg_database where datname = 'template1'",
+	)
 	if got != "on|LATIN1|C" {
 		t.Errorf("checksums, encoding, locale = %s", got)
 	}
@@ -222,18 +233,37 @@ func TestRestoreSparesTablespacesOfRunningServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(space) })
-	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(t, harness.Options{Keepers: 1})
+	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(
+		t,
+		harness.Options{Keepers: 1},
+	)
 	original.SQL().Query("create tablespace apart location '" + space + "'")
 	original.SQL().Query("create table rows tablespace apart as select generate_series(1, 1000) as n")
 	backup := filepath.Join(t.TempDir(), "backup")
-	out, err := exec.Command(filepath.Join(harness.PGBin(), "pg_basebackup"), "-F", "tar", "-c", "fast", "-X", "fetch", "-D", backup, "-d",
-		"host=127.0.0.1 port="+original.Port+" user="+harness.Replication+" password="+harness.ReplicationPassword).CombinedOutput()
+	out, err := exec.Command(
+		filepath.Join(harness.PGBin(), "pg_basebackup"),
+		"-F",
+		"tar",
+		"-c",
+		"fast",
+		"-X",
+		"fetch",
+		"-D",
+		backup,
+		"-d",
+		"host=127.0.0.1 port="+original.Port+" user="+harness.Replication+" password="+harness.ReplicationPassword,
+	).CombinedOutput()
 	if err != nil {
 		t.Fatalf("pg_basebackup: %v: %s", err, out)
 	}
 	k := trial.Keepers[0]
-	trial.Ctl("init", "-y", "-f", trial.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
-		"dataRestoreCommand": "tar -C %d -xf " + backup + "/base.tar"}})))
+	trial.Ctl(
+		"init",
+		"-y",
+		"-f",
+		trial.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+			"dataRestoreCommand": "tar -C %d -xf " + backup + "/base.tar"}})),
+	)
 	k.AwaitLog(30*time.Second, 0, "which another PostgreSQL uses, with data directory "+original.PGDir())
 	original.KillPostgres()
 	original.SQL().AwaitQuery(30*time.Second, "select count(*) from rows", "1000")

@@ -106,7 +106,10 @@ func TestFormerLeaderDoesNotAct(t *testing.T) {
 	master, _ := pair(c)
 	harness.Consistently(t, 5*time.Second, "nothing changes", func() (string, bool) {
 		cd := c.Data()
-		return harness.Summary(cd), cd.Proxy.Spec.MasterDBUID == cd.Cluster.Status.Master && cd.DBOf(master.UID).UID == cd.Cluster.Status.Master
+		return harness.Summary(
+				cd,
+			), cd.Proxy.Spec.MasterDBUID == cd.Cluster.Status.Master &&
+				cd.DBOf(master.UID).UID == cd.Cluster.Status.Master
 	})
 	if leader := c.Leader(); leader == old {
 		t.Error("the former leader leads again, though the other lives")

@@ -32,15 +32,24 @@ func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
 	n.must(b.dataDir.BaseBackup(ctx, n.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, nil))
 	b.start(n.behind("b"))
 	b.caughtUp(n)
-	n.query("create role nobody; create schema shadow; create function shadow.pg_is_in_recovery() returns bool language sql as 'select null::bool'")
+	n.query(
+		"create role nobody; create schema shadow; create function shadow.pg_is_in_recovery() returns bool " +
+			"language sql as 'select null::bool'",
+	)
 
 	// The session that changes the settings must not be affected by them.
-	db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port))
+	db, err := sql.Open(
+		"postgres",
+		fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port),
+	)
 	n.must(err)
 	defer db.Close()
 	n.query("create role admin superuser login")
-	rows, err := db.Query(`select name, vartype, coalesce(min_val, ''), coalesce(max_val, ''), coalesce(array_to_string(enumvals, ','), ''), boot_val
-		from pg_settings where context in ('user', 'superuser', 'superuser-backend', 'backend') order by name`)
+	rows, err := db.Query(
+		`select name, vartype, coalesce(min_val, ''), coalesce(max_val, ''),
+			coalesce(array_to_string(enumvals, ','), ''), boot_val
+		from pg_settings where context in ('user', 'superuser', 'superuser-backend', 'backend') order by name`,
+	)
 	n.must(err)
 	odd := map[string][]string{ // values that pg_settings doesn't list
 		"role": {"nobody"}, "search_path": {"shadow, pg_catalog"}, "DateStyle": {"German"},
@@ -105,7 +114,10 @@ func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
 // ask runs a query as another superuser, whom the settings don't affect.
 func (n *node) ask(query string) string {
 	n.t.Helper()
-	db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port))
+	db, err := sql.Open(
+		"postgres",
+		fmt.Sprintf("host=127.0.0.1 port=%s user=admin dbname=template1 sslmode=disable", n.options.Port),
+	)
 	n.must(err)
 	defer db.Close()
 	var v string
@@ -116,7 +128,10 @@ func (n *node) ask(query string) string {
 // as runs a statement as another superuser.
 func (n *node) as(user, statement string) {
 	n.t.Helper()
-	db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%s user=%s dbname=template1 sslmode=disable", n.options.Port, user))
+	db, err := sql.Open(
+		"postgres",
+		fmt.Sprintf("host=127.0.0.1 port=%s user=%s dbname=template1 sslmode=disable", n.options.Port, user),
+	)
 	n.must(err)
 	defer db.Close()
 	_, err = db.Exec(statement)
@@ -134,7 +149,8 @@ func reset(t *testing.T, db *sql.DB) {
 // the primary has.
 func workAsKeeper(primary, standby *node, roles postgresql.Roles) error {
 	position := primary.ask("select pg_current_wal_flush_lsn()")
-	for deadline := time.Now().Add(30 * time.Second); standby.ask("select pg_last_wal_replay_lsn() >= '"+position+"'") != "true"; time.Sleep(10 * time.Millisecond) {
+	replayed := func() bool { return standby.ask("select pg_last_wal_replay_lsn() >= '"+position+"'") == "true" }
+	for deadline := time.Now().Add(30 * time.Second); !replayed(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			return errors.New("the standby doesn't catch up")
 		}

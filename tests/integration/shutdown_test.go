@@ -43,9 +43,15 @@ func TestLastKeeperStopsWithoutSwitchover(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true}), Keeper: func(k *harness.Keeper) {
-				k.Flags = append(k.Flags, "--switchover-on-stop=true")
-			}})
+			c := harness.Start(t, harness.Options{
+				Keepers:   3,
+				Sentinels: 2,
+				Proxies:   1,
+				Spec:      defaults(harness.Spec{"synchronousReplication": true}),
+				Keeper: func(k *harness.Keeper) {
+					k.Flags = append(k.Flags, "--switchover-on-stop=true")
+				},
+			})
 			c.AwaitSynchronous(waitTimeout)
 			if took := stop(c); took > atMost {
 				t.Errorf("stopped after %s, want at most %s", took.Round(time.Millisecond), atMost)

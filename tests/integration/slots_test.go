@@ -91,7 +91,10 @@ func testLogicalSlots(t *testing.T, v variant) {
 	master.KillBoth()
 	harness.Await(t, waitTimeout, "another master serves", func() (string, bool) {
 		m := c.Data().Master()
-		return harness.Summary(c.Data()), m != nil && c.Data().Proxy.Spec.MasterDBUID == m.UID && m.Spec.KeeperUID != master.UID
+		return harness.Summary(
+				c.Data(),
+			), m != nil && c.Data().Proxy.Spec.MasterDBUID == m.UID &&
+				m.Spec.KeeperUID != master.UID
 	})
 	next, _ := c.Roles()
 	next.SQL().Query("insert into t values (3)")

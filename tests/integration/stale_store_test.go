@@ -95,7 +95,9 @@ func TestStaleClusterDataIsRestored(t *testing.T) {
 	for name, goOn := range map[string]func(c *harness.Cluster, newest string, master *harness.Keeper){
 		"restored": func(c *harness.Cluster, newest string, _ *harness.Keeper) { write(t, c, newest) },
 		"adopted": func(c *harness.Cluster, _ string, master *harness.Keeper) {
-			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "existing", "existingConfig": map[string]string{"keeperUID": master.UID}})))
+			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{
+				"initMode": "existing", "existingConfig": map[string]string{"keeperUID": master.UID},
+			})))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -122,13 +124,29 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 	pid := second.Postmaster()
 
 	write(t, c, old)
-	awaitProblem(t, c, "store and data contradict each other", "stolonctl clusterdata write", event.AdoptCommand(second.UID),
-		"keeper "+second.UID+": the primary here, on timeline 2, is newer", "keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; or the store was restored")
+	awaitProblem(
+		t,
+		c,
+		"store and data contradict each other",
+		"stolonctl clusterdata write",
+		event.AdoptCommand(second.UID),
+		"keeper "+second.UID+": the primary here, on timeline 2, is newer",
+		"keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; "+
+			"or the store was restored",
+	)
 	c.Sentinels[0].WantLog("store and data contradict each other")
-	harness.Consistently(t, 12*time.Second, "the newer master runs untouched and nobody else is elected", func() (string, bool) {
-		cd := c.Data()
-		return harness.Summary(cd), second.Postmaster() == pid && cd.Proxy.Spec.MasterDBUID == "" && cd.DBOf(first.UID).UID == cd.Cluster.Status.Master
-	})
+	harness.Consistently(
+		t,
+		12*time.Second,
+		"the newer master runs untouched and nobody else is elected",
+		func() (string, bool) {
+			cd := c.Data()
+			return harness.Summary(
+					cd,
+				), second.Postmaster() == pid && cd.Proxy.Spec.MasterDBUID == "" &&
+					cd.DBOf(first.UID).UID == cd.Cluster.Status.Master
+		},
+	)
 	second.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "false|2")
 	untouched(t, c)
 
@@ -161,7 +179,14 @@ func TestWipedStore(t *testing.T) {
 			c, _ := contradicted(t)
 			data := c.Ctl("clusterdata", "read")
 			wipe(t, c)
-			awaitProblem(t, c, "keepers hold data of another cluster", "an empty database: stolonctl init", "stolonctl init --patch '{", "stolonctl clusterdata write")
+			awaitProblem(
+				t,
+				c,
+				"keepers hold data of another cluster",
+				"an empty database: stolonctl init",
+				"stolonctl init --patch '{",
+				"stolonctl clusterdata write",
+			)
 			harness.Consistently(t, 10*time.Second, "nothing is made", func() (string, bool) {
 				cd := c.Data()
 				return harness.Summary(cd), cd.Cluster.Status.Phase == cluster.Initializing && len(cd.DBs) == 0
@@ -248,7 +273,13 @@ func TestStoreOfAnotherCluster(t *testing.T) {
 	}
 	write(t, c, other)
 	for _, k := range c.Keepers {
-		awaitProblem(t, c, "keeper "+k.UID+": the data directory belongs to db", "was the store swapped?", event.AdoptCommand(k.UID))
+		awaitProblem(
+			t,
+			c,
+			"keeper "+k.UID+": the data directory belongs to db",
+			"was the store swapped?",
+			event.AdoptCommand(k.UID),
+		)
 	}
 	harness.Consistently(t, 12*time.Second, "nobody is elected or added", func() (string, bool) {
 		cd := c.Data()

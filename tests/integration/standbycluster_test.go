@@ -20,7 +20,10 @@ const allRows = "select string_agg(n::text, ',' order by n) from rows"
 
 // externalPrimary starts a primary in a separate cluster, with one row.
 func externalPrimary(t *testing.T, parameters map[string]string) *harness.Keeper {
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})},
+	)
 	k := c.Keepers[0]
 	k.SQL().Query("create table rows (n int)")
 	k.SQL().Query("insert into rows values (1)")
@@ -29,11 +32,21 @@ func externalPrimary(t *testing.T, parameters map[string]string) *harness.Keeper
 
 // standbyCluster is a cluster that was restored from the primary and follows it
 // as config says.
-func standbyCluster(t *testing.T, primary *harness.Keeper, keepers int, config harness.Spec, more harness.Spec) *harness.Cluster {
+func standbyCluster(
+	t *testing.T,
+	primary *harness.Keeper,
+	keepers int,
+	config harness.Spec,
+	more harness.Spec,
+) *harness.Cluster {
 	spec := harness.FastSpec(harness.Spec{
-		"initMode": "pitr", "role": "standby", "standbyConfig": config,
-		"pitrConfig": harness.Spec{"dataRestoreCommand": fmt.Sprintf("PGPASSWORD=%s %s -D %%d -c fast -h 127.0.0.1 -p %s -U %s",
-			harness.ReplicationPassword, filepath.Join(harness.PGBin(), "pg_basebackup"), primary.Port, harness.Replication)},
+		"initMode":      "pitr",
+		"role":          "standby",
+		"standbyConfig": config,
+		"pitrConfig": harness.Spec{
+			"dataRestoreCommand": fmt.Sprintf("PGPASSWORD=%s %s -D %%d -c fast -h 127.0.0.1 -p %s -U %s",
+				harness.ReplicationPassword, filepath.Join(harness.PGBin(), "pg_basebackup"), primary.Port, harness.Replication),
+		},
 	})
 	for name, v := range more {
 		spec[name] = v
@@ -42,8 +55,12 @@ func standbyCluster(t *testing.T, primary *harness.Keeper, keepers int, config h
 }
 
 func streaming(primary *harness.Keeper) harness.Spec {
-	return harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s sslmode=disable",
-		primary.Port, harness.Replication, harness.ReplicationPassword)}}
+	return harness.Spec{
+		"standbySettings": harness.Spec{
+			"primaryConninfo": fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s sslmode=disable",
+				primary.Port, harness.Replication, harness.ReplicationPassword),
+		},
+	}
 }
 
 // awaitStandbyLeader waits until the keeper's instance follows the external primary and the proxies
@@ -51,7 +68,8 @@ func streaming(primary *harness.Keeper) harness.Spec {
 func awaitStandbyLeader(c *harness.Cluster, k *harness.Keeper) {
 	c.AwaitData(60*time.Second, k.UID+" leads the standby cluster", func(cd *cluster.ClusterData) bool {
 		db := cd.DBOf(k.UID)
-		return db != nil && cd.Cluster.Status.Master == db.UID && cd.Proxy.Spec.MasterDBUID == db.UID && db.Status.CurrentGeneration == db.Generation
+		return db != nil && cd.Cluster.Status.Master == db.UID && cd.Proxy.Spec.MasterDBUID == db.UID &&
+			db.Status.CurrentGeneration == db.Generation
 	})
 	c.Proxies[0].SQL().AwaitQuery(30*time.Second, "show port", k.Port)
 }
@@ -102,8 +120,13 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": "cp %p " + archive + "/%f"})
-	c := standbyCluster(t, primary, 1, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"}},
-		harness.Spec{"mergePgParameters": false})
+	c := standbyCluster(
+		t,
+		primary,
+		1,
+		harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"}},
+		harness.Spec{"mergePgParameters": false},
+	)
 	primary.SQL().Query("insert into rows values (2)")
 	primary.SQL().Query("select pg_switch_wal()")
 	c.Keepers[0].SQL().AwaitQuery(60*time.Second, allRows, "1,2")
@@ -118,7 +141,13 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 func TestStandbyClusterFailover(t *testing.T) {
 	t.Parallel()
 	primary := externalPrimary(t, nil)
-	c := standbyCluster(t, primary, 2, streaming(primary), harness.Spec{"synchronousReplication": true, "usePgrewind": true})
+	c := standbyCluster(
+		t,
+		primary,
+		2,
+		streaming(primary),
+		harness.Spec{"synchronousReplication": true, "usePgrewind": true},
+	)
 	old, standbys := c.Roles()
 	next := standbys[0]
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1")
@@ -170,7 +199,9 @@ func TestStandbyClusterReelectsOldMaster(t *testing.T) {
 	next.SQL().AwaitQuery(30*time.Second, allRows, "1")
 	old.KillBoth()
 	uid := c.DB(next).UID
-	c.AwaitData(60*time.Second, "the standby is elected", func(cd *cluster.ClusterData) bool { return cd.Cluster.Status.Master == uid })
+	c.AwaitData(60*time.Second, "the standby is elected", func(cd *cluster.ClusterData) bool {
+		return cd.Cluster.Status.Master == uid
+	})
 	next.KillBoth()
 	old.Start()
 	awaitStandbyLeader(c, old)
@@ -193,10 +224,14 @@ func TestStandbyClusterSkipsLaggingStandby(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.AwaitData(30*time.Second, "the master's position is recorded", func(cd *cluster.ClusterData) bool { return wal.LSN(cd.Master().Status.XLogPos) >= far })
+	c.AwaitData(30*time.Second, "the master's position is recorded", func(cd *cluster.ClusterData) bool {
+		return wal.LSN(cd.Master().Status.XLogPos) >= far
+	})
 	master.KillBoth()
 	next.Start()
-	c.AwaitData(30*time.Second, "nobody is eligible", func(cd *cluster.ClusterData) bool { return c.Leader().Logged(0, "no eligible masters") })
+	c.AwaitData(30*time.Second, "nobody is eligible", func(cd *cluster.ClusterData) bool {
+		return c.Leader().Logged(0, "no eligible masters")
+	})
 	harness.Consistently(t, 10*time.Second, "the lagging standby is not elected", func() (string, bool) {
 		uid := c.Data().Cluster.Status.Master
 		return uid, uid == c.DB(master).UID

@@ -63,9 +63,14 @@ func awaitStatus(t *testing.T, c *harness.Cluster, limit time.Duration, what str
 // status shows a failed process as soon as its interval has passed, predicts the right successor, and
 // names what blocks writes.
 func TestStatusReportsFailedProcesses(t *testing.T) {
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
-	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" && s.Failover.Successor != "" })
+	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool {
+		return s.Condition == "healthy" && s.Failover.Successor != ""
+	})
 	// The target is 100 ms, but on a loaded machine "stolonctl version" alone takes that long.
 	best := map[string]time.Duration{"status": time.Hour, "version": time.Hour}
 	for range 20 {
@@ -143,7 +148,17 @@ func TestHistoryExplainsAStop(t *testing.T) {
 	master.Stop()
 	now := c.AwaitNewMaster(waitTimeout, master)
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
-	c.WantExplained(t, w, at, master, now, "the master's keeper was stopped", "its keeper was stopped normally ", "from when "+master.UID+" was stopped until", "Nothing. "+master.UID+" was shut down normally")
+	c.WantExplained(
+		t,
+		w,
+		at,
+		master,
+		now,
+		"the master's keeper was stopped",
+		"its keeper was stopped normally ",
+		"from when "+master.UID+" was stopped until",
+		"Nothing. "+master.UID+" was shut down normally",
+	)
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
@@ -160,8 +175,18 @@ func TestStatusReportsSilentMaster(t *testing.T) {
 	})
 	c.AwaitNewMaster(2*waitTimeout, master)
 	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
-	c.WantExplained(t, w, at, master, standbys[0], "the master's keeper is silent", "its connection to the master was open")
-	awaitStatus(t, c, waitTimeout, "it is silent after the failover too", func(s status) bool { return s.state(master) == "silent" && s.Condition == "impaired" })
+	c.WantExplained(
+		t,
+		w,
+		at,
+		master,
+		standbys[0],
+		"the master's keeper is silent",
+		"its connection to the master was open",
+	)
+	awaitStatus(t, c, waitTimeout, "it is silent after the failover too", func(s status) bool {
+		return s.state(master) == "silent" && s.Condition == "impaired"
+	})
 	master.Resume()
 	awaitStatus(t, c, 2*waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
@@ -207,7 +232,13 @@ func TestStatusReportsChangedPassword(t *testing.T) {
 	master, standbys := c.Roles()
 	master.SQL().Query("alter role " + harness.Replication + " password 'another'")
 	standbys[0].KillPostgres()
-	awaitProblem(t, c, "refuses new connections of the replication role", "password authentication failed", "--pg-repl-passwordfile")
+	awaitProblem(
+		t,
+		c,
+		"refuses new connections of the replication role",
+		"password authentication failed",
+		"--pg-repl-passwordfile",
+	)
 	if err := os.WriteFile(filepath.Join(c.Dir, "repl.password"), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}

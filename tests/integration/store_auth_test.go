@@ -39,7 +39,9 @@ const (
 // asRoot returns a root client of an etcd with authentication enabled.
 func asRoot(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Username: "root", Password: rootPassword, Logger: zap.NewNop()})
+	c, err := clientv3.New(
+		clientv3.Config{Endpoints: []string{endpoint}, Username: "root", Password: rootPassword, Logger: zap.NewNop()},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +66,10 @@ func admitUsersBy(t *testing.T, c *clientv3.Client, prefix string) {
 		func() error { _, err := c.UserAdd(ctx, etcdUser, etcdPassword); return err },
 		func() error { _, err := c.RoleAdd(ctx, "stolon"); return err },
 		func() error {
-			_, err := c.RoleGrantPermission(ctx, "stolon", prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite))
+			_, err := c.RoleGrantPermission(
+				ctx, "stolon", prefix, clientv3.GetPrefixRangeEnd(prefix),
+				clientv3.PermissionType(clientv3.PermReadWrite),
+			)
 			return err
 		},
 		func() error { _, err := c.UserGrantRole(ctx, etcdUser, "stolon"); return err },
@@ -95,7 +100,11 @@ func writeSecret(t *testing.T, file, password string) {
 func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration) kv.Backend {
 	t.Helper()
 	b, err := open.Backend(open.Config{
-		Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout, Username: etcdUser, Password: connconfig.Password{File: passwordFile},
+		Backend:   "etcdv3",
+		Endpoints: endpoints,
+		Timeout:   timeout,
+		Username:  etcdUser,
+		Password:  connconfig.Password{File: passwordFile},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +144,14 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	}
 	defer c.Close()
 	admitUsersBy(t, c, t.Name())
-	as := open.Config{Backend: "etcdv3", Endpoints: e.Endpoint, Timeout: 10 * time.Second, CAFile: ca.File, CertFile: cert, KeyFile: key}
+	as := open.Config{
+		Backend:   "etcdv3",
+		Endpoints: e.Endpoint,
+		Timeout:   10 * time.Second,
+		CAFile:    ca.File,
+		CertFile:  cert,
+		KeyFile:   key,
+	}
 	kvtest.Run(t, func(t *testing.T) kv.Backend {
 		b, err := open.Backend(as)
 		if err != nil {
@@ -161,7 +177,9 @@ func jwt(t *testing.T, ttl time.Duration) string {
 	}
 	dir := t.TempDir()
 	for name, block := range map[string]*pem.Block{
-		"key": {Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}, "public": {Type: "PUBLIC KEY", Bytes: public},
+		"key": {
+			Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key),
+		}, "public": {Type: "PUBLIC KEY", Bytes: public},
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
@@ -210,7 +228,11 @@ func TestEtcdTokensExpire(t *testing.T) {
 					func() error { return lease.Renew(t.Context()) },
 					func() error { _, err := b.List(t.Context(), "p/k/"); return err },
 					func() error {
-						_, err := b.Commit(t.Context(), []kv.Condition{cand.Leading()}, []kv.Op{{Key: "p/k/a", Value: fmt.Append(nil, "later ", i), Lease: lease}})
+						_, err := b.Commit(
+							t.Context(),
+							[]kv.Condition{cand.Leading()},
+							[]kv.Op{{Key: "p/k/a", Value: fmt.Append(nil, "later ", i), Lease: lease}},
+						)
 						return err
 					},
 				}
@@ -303,16 +325,32 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 		want string
 	}{
 		{"nobody", open.Config{}, "give --store-username and --store-password-file"},
-		{"an unknown user", open.Config{Username: "whoever", Password: connconfig.Password{File: file}}, `etcd refuses user "whoever" with the password given; check --store-username and --store-password-file ` + file},
-		{"a wrong password of the environment", open.Config{Username: etcdUser, Password: connconfig.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"}}, "check --store-username and STX_STORE_PASSWORD"},
-		{"who may not", open.Config{Username: etcdUser, Password: connconfig.Password{File: file}}, "the keys below --store-prefix"},
+		{
+			"an unknown user",
+			open.Config{Username: "whoever", Password: connconfig.Password{File: file}},
+			`etcd refuses user "whoever" with the password given; check --store-username and --store-password-file ` + file,
+		},
+		{
+			"a wrong password of the environment",
+			open.Config{
+				Username: etcdUser,
+				Password: connconfig.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"},
+			},
+			"check --store-username and STX_STORE_PASSWORD",
+		},
+		{
+			"who may not",
+			open.Config{Username: etcdUser, Password: connconfig.Password{File: file}},
+			"the keys below --store-prefix",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.conf.Backend, tt.conf.Endpoints, tt.conf.Timeout = "etcdv3", e.Endpoint, 5*time.Second
 			start := time.Now()
 			err := getOver(t, tt.conf)
-			if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "secret") || errors.Is(err, context.DeadlineExceeded) {
+			if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "secret") ||
+				errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("a read = %v, want at once an error with %q and no password", err, tt.want)
 			}
 			if took := time.Since(start); took > 4500*time.Millisecond {
@@ -381,7 +419,10 @@ func TestClusterWithEtcdAuth(t *testing.T) {
 			if err != nil {
 				return err.Error(), false
 			}
-			return harness.Summary(cd), cd.Cluster.Status.Master == before.Cluster.Status.Master && cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
+			return harness.Summary(
+					cd,
+				), cd.Cluster.Status.Master == before.Cluster.Status.Master &&
+					cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
 		})
 	}
 	if n := w.Connections(); n > 0 {
@@ -396,8 +437,13 @@ func TestClusterWithEtcdAuth(t *testing.T) {
 	c.AwaitMaster(2*waitTimeout, standbys[0])
 	c.AwaitRoute(waitTimeout, standbys[0])
 
-	args := append([]string{"status", "--cluster-name=" + c.Name, "--store-backend=etcdv3", "--store-endpoints=" + c.Server.Endpoint}, flags...)
-	for password, want := range map[string]string{changed: "Master Keeper: " + standbys[0].UID, "a wrong: secret": "check --store-username and STOLONCTL_STORE_PASSWORD"} {
+	args := append(
+		[]string{"status", "--cluster-name=" + c.Name, "--store-backend=etcdv3", "--store-endpoints=" + c.Server.Endpoint},
+		flags...)
+	for password, want := range map[string]string{
+		changed:           "Master Keeper: " + standbys[0].UID,
+		"a wrong: secret": "check --store-username and STOLONCTL_STORE_PASSWORD",
+	} {
 		cmd := exec.Command(os.Getenv("STCTL_BIN"), args...)
 		cmd.Env = append(os.Environ(), "STOLONCTL_STORE_PASSWORD="+password)
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) || strings.Contains(string(out), "secret") {

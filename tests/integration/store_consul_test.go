@@ -143,7 +143,10 @@ func TestConsulKeysOf017(t *testing.T) {
 			t.Fatal(err)
 		}
 		if pair == nil || pair.Session == "" {
-			id, _, err := raw.Session().Create(&api.SessionEntry{Behavior: api.SessionBehaviorDelete, TTL: "2s", LockDelay: time.Millisecond}, nil)
+			id, _, err := raw.Session().Create(
+				&api.SessionEntry{Behavior: api.SessionBehaviorDelete, TTL: "2s", LockDelay: time.Millisecond},
+				nil,
+			)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -153,7 +156,10 @@ func TestConsulKeysOf017(t *testing.T) {
 		} else if entry, _, err := raw.Session().Renew(pair.Session, nil); err != nil || entry == nil {
 			t.Fatalf("0.17 can't renew our session: %v, %v", entry, err)
 		}
-		if _, err := raw.KV().Put(&api.KVPair{Key: "c/keepers/info/k", Flags: api.LockFlagValue, Value: []byte(value)}, nil); err != nil {
+		if _, err := raw.KV().Put(
+			&api.KVPair{Key: "c/keepers/info/k", Flags: api.LockFlagValue, Value: []byte(value)},
+			nil,
+		); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -170,11 +176,19 @@ func TestConsulKeysOf017(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "c/keepers/info/k", Value: []byte("new"), Lease: l}}); err != nil {
+	if _, err := b.Commit(
+		t.Context(),
+		nil,
+		[]kv.Op{{Key: "c/keepers/info/k", Value: []byte("new"), Lease: l}},
+	); err != nil {
 		t.Fatal(err)
 	}
 	holds("new")
-	if pair, _, err := raw.KV().Get("c/keepers/info/k", nil); err != nil || pair.Flags != api.LockFlagValue || pair.Session == "" {
+	if pair, _, err := raw.KV().Get(
+		"c/keepers/info/k",
+		nil,
+	); err != nil || pair.Flags != api.LockFlagValue ||
+		pair.Session == "" {
 		t.Errorf("0.17 sees %+v, %v, want a key with a session and the lock's flag", pair, err)
 	}
 	write017("old again")
@@ -191,7 +205,14 @@ func TestConsulKeysOf017(t *testing.T) {
 	if ok, _, err := raw.KV().CAS(pair, nil); !ok || err != nil {
 		t.Errorf("0.17's compare-and-swap of our revision = %t, %v", ok, err)
 	}
-	if _, err := b.Commit(t.Context(), []kv.Condition{{Key: "c/clusterdata", Revision: rev}}, []kv.Op{{Key: "c/clusterdata", Value: []byte("lost")}}); !errors.Is(err, store.ErrConflict) {
+	if _, err := b.Commit(
+		t.Context(),
+		[]kv.Condition{{Key: "c/clusterdata", Revision: rev}},
+		[]kv.Op{{Key: "c/clusterdata", Value: []byte("lost")}},
+	); !errors.Is(
+		err,
+		store.ErrConflict,
+	) {
 		t.Errorf("Commit over what 0.17 wrote = %v, want a conflict", err)
 	}
 }
@@ -256,7 +277,11 @@ func TestConsulWithACLToken(t *testing.T) {
 	t.Parallel()
 	const root = "c9a1d2ab-1111-4222-8333-444455556666"
 	consul := servers.StartConsul(t, map[string]any{
-		"acl": map[string]any{"enabled": true, "default_policy": "deny", "tokens": map[string]any{"master": root, "agent": root}},
+		"acl": map[string]any{
+			"enabled":        true,
+			"default_policy": "deny",
+			"tokens":         map[string]any{"master": root, "agent": root},
+		},
 	})
 	harness.Await(t, waitTimeout, "Consul knows its token", func() (string, bool) {
 		_, err := rawConsul(t, consul, root).KV().Put(&api.KVPair{Key: "x", Value: []byte("v")}, nil)
@@ -282,7 +307,11 @@ func TestConsulWithACLToken(t *testing.T) {
 			t.Errorf("%s: the refusal took %s", name, d)
 		}
 		// Consul answers a list with what the token may read, and that is nothing.
-		if snap, err := b.List(t.Context(), "stolon/cluster/c/"); err == nil || !strings.Contains(err.Error(), "--store-token-file") {
+		if snap, err := b.List(
+			t.Context(),
+			"stolon/cluster/c/",
+		); err == nil ||
+			!strings.Contains(err.Error(), "--store-token-file") {
 			t.Errorf("%s: a list = %v, %v, want an error that names --store-token-file", name, snap, err)
 		}
 	}
@@ -304,14 +333,22 @@ func TestConsulWithACLToken(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Grant = %v", err)
 	}
-	if _, err := b.Commit(t.Context(), nil, []kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("v"), Lease: l}}); err != nil {
+	if _, err := b.Commit(
+		t.Context(),
+		nil,
+		[]kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("v"), Lease: l}},
+	); err != nil {
 		t.Errorf("Commit = %v", err)
 	}
 	leader, err := b.Campaign(t.Context(), "stolon/cluster/c/sentinel-leader", "uid", 10*time.Second)
 	if err != nil {
 		t.Fatalf("Campaign = %v", err)
 	}
-	if _, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, []kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("2")}}); err != nil {
+	if _, err := b.Commit(
+		t.Context(),
+		[]kv.Condition{leader.Leading()},
+		[]kv.Op{{Key: "stolon/cluster/c/k", Value: []byte("2")}},
+	); err != nil {
 		t.Errorf("a leader's Commit = %v", err)
 	}
 	if snap, err := b.List(t.Context(), "stolon/cluster/c/"); err != nil || len(snap.Pairs) != 2 {

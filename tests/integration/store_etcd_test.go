@@ -234,7 +234,11 @@ func TestEtcdFrozenMemberCostsOneAttemptWithAuth(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
 	enableAuth(t, members[0].Endpoint, "p/")
-	frozenMemberCostsOneAttempt(t, members, closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)))
+	frozenMemberCostsOneAttempt(
+		t,
+		members,
+		closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)),
+	)
 }
 
 func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b kv.Backend) {
@@ -265,7 +269,11 @@ func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b kv.Ba
 	if d := time.Since(start); d > 6*time.Second {
 		t.Errorf("20 reads took %s: the frozen member is still asked", d)
 	}
-	if _, err := b.Commit(t.Context(), []kv.Condition{{Key: "p/a", Revision: rev}}, []kv.Op{{Key: "p/a", Value: []byte("2")}}); err != nil {
+	if _, err := b.Commit(
+		t.Context(),
+		[]kv.Condition{{Key: "p/a", Revision: rev}},
+		[]kv.Op{{Key: "p/a", Value: []byte("2")}},
+	); err != nil {
 		t.Errorf("Commit = %v", err)
 	}
 	awaitKey(t, w, &m, "p/a", "2")
@@ -280,7 +288,11 @@ func TestEtcdWriteToFrozenMemberIsAppliedOnce(t *testing.T) {
 	b := openOwn(t, servers.Endpoints(members), 6*time.Second)
 	rev := mustPut(t, b, "p/a", "1")
 	members[0].Freeze()
-	next, err := b.Commit(t.Context(), []kv.Condition{{Key: "p/a", Revision: rev}}, []kv.Op{{Key: "p/a", Value: []byte("2")}})
+	next, err := b.Commit(
+		t.Context(),
+		[]kv.Condition{{Key: "p/a", Revision: rev}},
+		[]kv.Op{{Key: "p/a", Value: []byte("2")}},
+	)
 	if err != nil {
 		t.Fatalf("Commit = %v", err)
 	}
@@ -334,7 +346,10 @@ func TestEtcdNoCallHangs(t *testing.T) {
 		"frozen":                {b: frozen, lease: l, names: e.Endpoint},
 		"frozen, not connected": {b: openOwn(t, e.Endpoint, time.Second), names: e.Endpoint},
 		"nobody listens":        {b: openOwn(t, nobody, time.Second), names: "http://" + nobody, why: "connection refused"},
-		"two dead ones":         {b: openOwn(t, nobody+","+e.Endpoint, time.Second), names: "http://" + nobody + "," + e.Endpoint},
+		"two dead ones": {
+			b:     openOwn(t, nobody+","+e.Endpoint, time.Second),
+			names: "http://" + nobody + "," + e.Endpoint,
+		},
 	})
 	e.Resume()
 	eventuallyGet(t, frozen)

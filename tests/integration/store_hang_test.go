@@ -27,13 +27,18 @@ func TestHungStoreConnectionHasNoEffect(t *testing.T) {
 	spec := harness.Spec{"sleepInterval": "1s", "failInterval": "4s", "proxyCheckInterval": "1s", "proxyTimeout": "4s"}
 	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 2, Proxies: 1, Spec: harness.FastSpec(spec), Relays: true,
 		Flags: []string{"--store-timeout=5s"}})
-	c.AwaitData(waitTimeout, "the proxy is enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 1 })
+	c.AwaitData(waitTimeout, "the proxy is enabled", func(cd *cluster.ClusterData) bool {
+		return len(cd.Proxy.Spec.EnabledProxies) == 1
+	})
 	before := c.Data()
 	master, _ := c.Roles()
 	leader := c.Leader()
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
-	for name, relay := range map[string]*servers.Relay{"the master's keeper": master.Relay, "the proxy": c.Proxies[0].Relay, "the leading sentinel": leader.Relay} {
+	for name, relay := range map[string]*servers.Relay{
+		"the master's keeper": master.Relay, "the proxy": c.Proxies[0].Relay,
+		"the leading sentinel": leader.Relay,
+	} {
 		at := time.Now()
 		if relay.Blackhole() == 0 {
 			t.Fatalf("%s has no connection", name)

@@ -231,7 +231,9 @@ func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
 	master, _ := c.Roles()
 	frozen.Store(true)
 	master.KillBoth()
-	c.AwaitData(waitTimeout, "the route is cut", func(cd *cluster.ClusterData) bool { return cd.Proxy.Spec.MasterDBUID == "" })
+	c.AwaitData(waitTimeout, "the route is cut", func(cd *cluster.ClusterData) bool {
+		return cd.Proxy.Spec.MasterDBUID == ""
+	})
 	harness.Consistently(t, 3*time.Second, "no master is elected", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Master().Spec.KeeperUID == master.UID
@@ -271,7 +273,9 @@ func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 	uid := c.Data().Cluster.UID
 
 	c.Server.Admin(http.MethodDelete, kubeConfigMap, nil)
-	c.AwaitData(waitTimeout, "there is another cluster", func(cd *cluster.ClusterData) bool { return cd.Cluster.UID != uid })
+	c.AwaitData(waitTimeout, "there is another cluster", func(cd *cluster.ClusterData) bool {
+		return cd.Cluster.UID != uid
+	})
 	harness.Consistently(t, 6*time.Second, "it gets no master", func() (string, bool) {
 		cd := c.Data()
 		return harness.Summary(cd), cd.Cluster.Status.Master == ""

@@ -23,7 +23,11 @@ func alarm(t *testing.T, m *servers.Store, action etcdserverpb.AlarmRequest_Alar
 	if err != nil {
 		t.Fatal(err)
 	}
-	req := &etcdserverpb.AlarmRequest{Action: action, MemberID: status.Header.MemberId, Alarm: etcdserverpb.AlarmType_NOSPACE}
+	req := &etcdserverpb.AlarmRequest{
+		Action:   action,
+		MemberID: status.Header.MemberId,
+		Alarm:    etcdserverpb.AlarmType_NOSPACE,
+	}
 	if _, err := etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, req); err != nil {
 		t.Fatal(err)
 	}
@@ -62,12 +66,16 @@ func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	old := infoUID()
 	master.Process.Freeze()
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_DEACTIVATE)
-	harness.Await(t, waitTimeout, "the standby's keeper reports", func() (string, bool) { now := infoUID(); return now, now != old })
+	harness.Await(t, waitTimeout, "the standby's keeper reports", func() (string, bool) {
+		now := infoUID()
+		return now, now != old
+	})
 	harness.WantSameMaster(t, c, 2*time.Second) // the leading sentinel has observed it
 	master.Process.Resume()
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	leader.AwaitLog(waitTimeout, mark, "store reachable again")
 	if now := c.Data().Cluster.Status.Master; now != before || leader.Logged(mark, "master db is failed") {
-		t.Errorf("the master was %s and is %s; log of the leading sentinel since the alarm:\n%s", before, now, leader.Log()[mark:])
+		t.Errorf("the master was %s and is %s; log of the leading sentinel since the alarm:\n%s", before, now,
+			leader.Log()[mark:])
 	}
 }

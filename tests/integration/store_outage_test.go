@@ -44,8 +44,13 @@ func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Members: 3, Keepers: 2, Sentinels: 2, Proxies: 2, Flags: []string{"--store-timeout=5s"}})
-			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+			c := harness.Start(
+				t,
+				harness.Options{Members: 3, Keepers: 2, Sentinels: 2, Proxies: 2, Flags: []string{"--store-timeout=5s"}},
+			)
+			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
+				return len(cd.Proxy.Spec.EnabledProxies) == 2
+			})
 			before := c.Data()
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			other := harness.StartWriterFrom(1_000_000, c.Proxies[1].SQL())
@@ -130,7 +135,10 @@ func TestClusterRecoversFromStoreOutage(t *testing.T) {
 			t.Logf("traffic %s after the store was read", time.Since(back))
 			harness.Consistently(t, 12*time.Second, "the master stays", func() (string, bool) {
 				cd := c.Data()
-				return harness.Summary(cd), cd.Cluster.Status.Master == before.Cluster.Status.Master && cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
+				return harness.Summary(
+						cd,
+					), cd.Cluster.Status.Master == before.Cluster.Status.Master &&
+						cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
 			})
 			wantNoFailover(t, c, before, w)
 		})

@@ -46,12 +46,24 @@ func requiresCertificates(t *testing.T, server *servers.Store, ours *certs.Autho
 		conf  open.Config
 		names string // the flag at fault; "" when the read succeeds
 	}{
-		{"the client's certificate and the right authority", open.Config{CAFile: ours.File, CertFile: cert, KeyFile: key}, ""},
-		{"an authority that did not sign the server's", open.Config{CAFile: theirs.File, CertFile: cert, KeyFile: key}, "--store-ca-file"},
+		{
+			"the client's certificate and the right authority",
+			open.Config{CAFile: ours.File, CertFile: cert, KeyFile: key},
+			"",
+		},
+		{
+			"an authority that did not sign the server's",
+			open.Config{CAFile: theirs.File, CertFile: cert, KeyFile: key},
+			"--store-ca-file",
+		},
 		{"the system's authorities", open.Config{CertFile: cert, KeyFile: key}, "--store-ca-file"},
 		{"any server is trusted", open.Config{SkipTLSVerify: true, CertFile: cert, KeyFile: key}, ""},
 		{"no client certificate", open.Config{CAFile: ours.File}, "--store-cert-file"},
-		{"a client certificate that nobody knows", open.Config{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey}, "--store-cert-file"},
+		{
+			"a client certificate that nobody knows",
+			open.Config{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey},
+			"--store-cert-file",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -79,7 +91,14 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 			cert, key := ours.Sign("client")
 			etcd := servers.StartEtcdTLS(t, serverCert, serverKey, ours.File)
 			otherCert, otherKey := theirs.Sign("client")
-			conf := open.Config{Backend: "etcdv3", Endpoints: etcd.Endpoint, Timeout: 5 * time.Second, CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey}
+			conf := open.Config{
+				Backend:   "etcdv3",
+				Endpoints: etcd.Endpoint,
+				Timeout:   5 * time.Second,
+				CAFile:    ours.File,
+				CertFile:  otherCert,
+				KeyFile:   otherKey,
+			}
 			renewed := map[string]string{otherCert: cert, otherKey: key}
 			if wrong == "--store-ca-file" {
 				conf.CAFile, conf.CertFile, conf.KeyFile = theirs.File, cert, key
@@ -98,7 +117,10 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventuallyNil(t, "a read with what was renewed", func() error { _, err := b.Get(t.Context(), "some key"); return err })
+			eventuallyNil(t, "a read with what was renewed", func() error {
+				_, err := b.Get(t.Context(), "some key")
+				return err
+			})
 		})
 	}
 }
@@ -108,7 +130,9 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 // daemon needs a restart.
 func TestClusterWithStoreTLS(t *testing.T) {
 	t.Parallel()
-	for backend, start := range map[string]func(testing.TB, string, string, string) *servers.Store{"etcd": servers.StartEtcdTLS, "consul": servers.StartConsulTLS} {
+	for backend, start := range map[string]func(testing.TB, string, string, string) *servers.Store{
+		"etcd": servers.StartEtcdTLS, "consul": servers.StartConsulTLS,
+	} {
 		t.Run(backend, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
@@ -151,13 +175,23 @@ func renewClients(t *testing.T, server *servers.Store, old *certs.Authority, cer
 	next := certs.New(t, dir, "clients")
 	nextCert, nextKey := next.Sign("client")
 	wasCert, wasKey := filepath.Join(dir, "was.crt"), filepath.Join(dir, "was.key")
-	for _, move := range [][2]string{{cert, wasCert}, {key, wasKey}, {nextCert, cert}, {nextKey, key}, {next.File, old.File}} {
+	for _, move := range [][2]string{
+		{cert, wasCert}, {key, wasKey}, {nextCert, cert}, {nextKey, key},
+		{next.File, old.File},
+	} {
 		if err := os.Rename(move[0], move[1]); err != nil {
 			t.Fatal(err)
 		}
 	}
 	server.Restart()
-	conf := open.Config{Backend: server.Backend, Endpoints: server.Endpoint, Timeout: 2 * time.Second, CAFile: serverCA, CertFile: wasCert, KeyFile: wasKey}
+	conf := open.Config{
+		Backend:   server.Backend,
+		Endpoints: server.Endpoint,
+		Timeout:   2 * time.Second,
+		CAFile:    serverCA,
+		CertFile:  wasCert,
+		KeyFile:   wasKey,
+	}
 	if err := getOver(t, conf); err == nil {
 		t.Errorf("a read with the certificate of before succeeds")
 	}

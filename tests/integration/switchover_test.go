@@ -20,7 +20,10 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})})
+			c := harness.Start(
+				t,
+				harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})},
+			)
 			if sync {
 				c.AwaitSynchronous(waitTimeout)
 			}
@@ -54,7 +57,16 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 			c.Ctl("switchover", "--yes")
 			w.AwaitRowsSince(t, waitTimeout, at, 20)
 			now, _ := c.Roles()
-			c.WantExplained(t, w, at, master, now, "requested by ", "in a switchover.", "Nothing. "+master.UID+" was shut down normally")
+			c.WantExplained(
+				t,
+				w,
+				at,
+				master,
+				now,
+				"requested by ",
+				"in a switchover.",
+				"Nothing. "+master.UID+" was shut down normally",
+			)
 			if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 				t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 			}
@@ -91,7 +103,9 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	refuse("can't be master", "--to=keeper2")
 	refuse("--timeout must be positive", "--timeout=0s")
 	other.Freeze()
-	harness.Await(t, 2*waitTimeout, "the standby is unhealthy", func() (string, bool) { return "", !c.DB(other).Status.Healthy })
+	harness.Await(t, 2*waitTimeout, "the standby is unhealthy", func() (string, bool) {
+		return "", !c.DB(other).Status.Healthy
+	})
 	refuse("is unhealthy", "--to="+other.UID)
 	refuse("no standby can take over")
 	other.Resume()
@@ -99,7 +113,10 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	// A request that was submitted without a leader expires with its stolonctl.
 	c.Sentinels[0].Stop()
 	refuse("no sentinel runs")
-	starting := kv.Op{Key: c.Store.Raw().SentinelKey("starting"), Value: store.Encode(cluster.SentinelInfo{UID: "starting", InfoUID: "1"})}
+	starting := kv.Op{
+		Key:   c.Store.Raw().SentinelKey("starting"),
+		Value: store.Encode(cluster.SentinelInfo{UID: "starting", InfoUID: "1"}),
+	}
 	if _, err := c.Store.Raw().Commit(t.Context(), nil, []kv.Op{starting}); err != nil {
 		t.Fatal(err)
 	}
@@ -135,10 +152,22 @@ func TestSwitchoverSurvivesCrashes(t *testing.T) {
 		after string // what the master's keeper says just before
 		kill  func(c *harness.Cluster, master, target *harness.Keeper)
 	}{
-		"the target":                {"stopping postgres for a switchover", func(_ *harness.Cluster, _, target *harness.Keeper) { target.KillBoth() }},
-		"the master's keeper":       {"postgres has shut down for a switchover", func(_ *harness.Cluster, master, _ *harness.Keeper) { master.Kill() }},
-		"the leading sentinel":      {"stopping postgres for a switchover", func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() }},
-		"the leader, in checkpoint": {"preparing a switchover", func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() }},
+		"the target": {
+			"stopping postgres for a switchover",
+			func(_ *harness.Cluster, _, target *harness.Keeper) { target.KillBoth() },
+		},
+		"the master's keeper": {
+			"postgres has shut down for a switchover",
+			func(_ *harness.Cluster, master, _ *harness.Keeper) { master.Kill() },
+		},
+		"the leading sentinel": {
+			"stopping postgres for a switchover",
+			func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() },
+		},
+		"the leader, in checkpoint": {
+			"preparing a switchover",
+			func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() },
+		},
 	}
 	for name, death := range deaths {
 		t.Run(name, func(t *testing.T) {
@@ -194,7 +223,10 @@ func TestFrozenStandbyDoesNotDelaySwitchover(t *testing.T) {
 // rollback.
 func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 2, Spec: defaults(harness.Spec{"sleepInterval": "1s", "failInterval": "3s"})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Proxies: 2, Spec: defaults(harness.Spec{"sleepInterval": "1s", "failInterval": "3s"})},
+	)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()
@@ -228,9 +260,11 @@ func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	if now, _ := c.Roles(); now != master {
 		t.Errorf("%s is master after a switchover from %s that was given up", now.UID, master.UID)
 	}
-	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 7 s on an idle machine, 6 s of them timeouts
+	t.Logf("%s without an acknowledgement",
+		w.Gap(at).Round(time.Millisecond)) // 7 s on an idle machine, 6 s of them timeouts
 	if master.SQL().Query("select current_setting('server_version_num')::int >= 190000") == "true" {
-		if !master.Logged(masters, "terminating walsender process due to replication shutdown timeout") || master.Logged(masters, "postgres did not stop in time") {
+		if !master.Logged(masters, "terminating walsender process due to replication shutdown timeout") ||
+			master.Logged(masters, "postgres did not stop in time") {
 			t.Error("PostgreSQL 19 did not end by itself for a standby that is frozen")
 		}
 		master.SQL().AwaitQuery(waitTimeout, "show wal_sender_shutdown_timeout", "-1") // later shutdowns wait as usual
@@ -260,7 +294,15 @@ func TestFailKeeperLosesNothing(t *testing.T) {
 		c.AwaitData(2*waitTimeout, "all are well again", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 3 })
 		c.AwaitHealthy(2*waitTimeout, 3)
 	}
-	c.WantExplained(t, w, at, old, now, "the master was failed by an operator (", "Nothing. "+old.UID+" was shut down normally")
+	c.WantExplained(
+		t,
+		w,
+		at,
+		old,
+		now,
+		"the master was failed by an operator (",
+		"Nothing. "+old.UID+" was shut down normally",
+	)
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
@@ -281,7 +323,16 @@ func TestSwitchoverOnStop(t *testing.T) {
 	master.WantLog("the master is handed over, stopping")
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	now, _ := c.Roles()
-	c.WantExplained(t, w, at, master, now, "requested by keeper "+master.UID+", which was being stopped", "in a switchover.", "Nothing.") // 0.3 s on an idle machine
+	c.WantExplained(
+		t,
+		w,
+		at,
+		master,
+		now,
+		"requested by keeper "+master.UID+", which was being stopped",
+		"in a switchover.",
+		"Nothing.",
+	) // 0.3 s on an idle machine
 	master.Start()
 	c.AwaitHealthy(2*waitTimeout, 3)
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {

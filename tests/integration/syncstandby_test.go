@@ -17,7 +17,10 @@ import (
 // real standby may lack the commits that such a client confirmed, so it must not be elected.
 func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	standby, leader := standbys[0], c.Leader()
@@ -25,8 +28,15 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	w.AwaitRows(t, waitTimeout, 20)
 
 	name := conf.ApplicationName(c.DB(standby).UID)
-	client := exec.Command(filepath.Join(harness.PGBin(), "pg_receivewal"), "--synchronous", "-D", t.TempDir(), "-d",
-		fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s application_name=%s", master.Port, harness.Replication, harness.ReplicationPassword, name))
+	client := exec.Command(
+		filepath.Join(harness.PGBin(), "pg_receivewal"),
+		"--synchronous",
+		"-D",
+		t.TempDir(),
+		"-d",
+		fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s application_name=%s", master.Port, harness.Replication,
+			harness.ReplicationPassword, name),
+	)
 	if err := client.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +52,10 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	standby.Start()
 	harness.Await(t, 2*waitTimeout, "it is decided who may be master", func() (string, bool) {
 		now := c.Data()
-		return harness.Summary(now), now.Cluster.Status.Master == c.DB(standby).UID || leader.Logged(mark, "no eligible masters")
+		return harness.Summary(
+				now,
+			), now.Cluster.Status.Master == c.DB(standby).UID ||
+				leader.Logged(mark, "no eligible masters")
 	})
 	master.Start()
 	w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
@@ -53,7 +66,10 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 // failInterval (20 s).
 func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true})})
+	c := harness.Start(
+		t,
+		harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true})},
+	)
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	for _, fault := range []struct {

@@ -31,7 +31,12 @@ func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 		}
 		k.Flags = []string{"--wal-dir=" + walDir(k)}
 	}
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: prepare, Spec: harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30})})
+	c := harness.Start(t, harness.Options{
+		Keepers: 1,
+		Proxies: 1,
+		Keeper:  prepare,
+		Spec:    harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30}),
+	})
 	old, _ := c.Roles()
 	old.SQL().Query("create tablespace apart location '" + space + "'")
 	old.SQL().Query("create table t (n int) tablespace apart")

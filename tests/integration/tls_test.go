@@ -24,10 +24,14 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	cert, key := ca.Sign("server")
 	suCert, suKey := ca.Sign(harness.Superuser)
 	replCert, replKey := ca.Sign(harness.Replication)
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1,
-		Spec: harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": harness.Parameters(map[string]string{
-			"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key, "ssl_ca_file": ca.File,
-		})}),
+	c := harness.Start(t, harness.Options{
+		Keepers: 3,
+		Proxies: 1,
+		Spec: harness.FastSpec(
+			harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": harness.Parameters(map[string]string{
+				"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key, "ssl_ca_file": ca.File,
+			})},
+		),
 		Keeper: func(k *harness.Keeper) {
 			k.Flags = []string{
 				"--pg-advertise-address=localhost", "--pg-sslmode=verify-full", "--pg-sslrootcert=" + ca.File,
@@ -37,7 +41,8 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 			}
 		},
 	})
-	const certified = "select count(*) from pg_stat_replication r join pg_stat_ssl s using (pid) where s.ssl and s.client_dn = '/CN=" + harness.Replication + "'"
+	const certified = "select count(*) from pg_stat_replication r join pg_stat_ssl s using (pid) where s.ssl " +
+		"and s.client_dn = '/CN=" + harness.Replication + "'"
 	master, standbys := c.Roles()
 	master.SQL().AwaitQuery(waitTimeout, certified, "2")
 	master.SQL().Query("create table t (n int)")
@@ -94,7 +99,8 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	}
 	harness.Await(t, waitTimeout, "status tells of a key that PostgreSQL would not start with", func() (string, bool) {
 		status := c.Ctl("status")
-		return status, strings.Contains(status, "PostgreSQL would not start again with the current ssl_cert_file and ssl_key_file")
+		return status, strings.Contains(status,
+			"PostgreSQL would not start again with the current ssl_cert_file and ssl_key_file")
 	})
 }
 
@@ -151,7 +157,13 @@ func TestPasswordsAreChangedWhileRunning(t *testing.T) {
 		}
 	}
 	// Whatever PostgreSQL is told to log, no password is in it.
-	logEverything := harness.FastSpec(harness.Spec{"pgParameters": map[string]string{"log_statement": "all", "log_min_duration_sample": "0", "log_statement_sample_rate": "1"}})
+	logEverything := harness.FastSpec(harness.Spec{
+		"pgParameters": map[string]string{
+			"log_statement":             "all",
+			"log_min_duration_sample":   "0",
+			"log_statement_sample_rate": "1",
+		},
+	})
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: logEverything, Keeper: func(k *harness.Keeper) {
 		write(k, harness.SuperuserPassword, harness.ReplicationPassword)
 		k.Flags = []string{

@@ -117,7 +117,10 @@ func TestMajorUpgradeByPgUpgrade(t *testing.T) {
 	if now := p.SQL().Query(majorVersion); now != before {
 		t.Errorf("back again PostgreSQL is %s, not %s", now, before)
 	}
-	if rows := p.SQL().Query("select count(*) from written"); strings.TrimLeft(rows, "0") == "" || len(rows) > len(upgraded) {
+	if rows := p.SQL().Query(
+		"select count(*) from written",
+	); strings.TrimLeft(rows, "0") == "" ||
+		len(rows) > len(upgraded) {
 		t.Errorf("back again there are %s rows, of %s", rows, upgraded)
 	}
 }
@@ -162,13 +165,18 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	}
 	from, to := "from="+conninfo(older), "to="+conninfo(newMaster)
 	steps(t, c, newMaster, replicateScript, from, to)
-	newMaster.SQL().AwaitQuery(4*waitTimeout, "select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
+	newMaster.SQL().AwaitQuery(4*waitTimeout,
+		"select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
 
 	// move has the keepers, which are another cluster's, serve this one.
 	move := func(to *harness.Cluster, bin string, keepers ...*harness.Keeper) {
 		steps(t, to, keepers[0], takeScript)
 		for _, k := range keepers {
-			k.Flags = []string{"--pg-bin-path=" + bin, "--cluster-name=" + to.Name, "--store-endpoints=" + servers.Endpoints(to.Members)}
+			k.Flags = []string{
+				"--pg-bin-path=" + bin,
+				"--cluster-name=" + to.Name,
+				"--store-endpoints=" + servers.Endpoints(to.Members),
+			}
 			k.Start()
 		}
 	}

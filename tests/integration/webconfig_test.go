@@ -81,9 +81,12 @@ basic_auth: {username: monitor, password: secret}`)
 	if pem, err := os.ReadFile(ca.File); err != nil || !roots.AppendCertsFromPEM(pem) {
 		t.Fatalf("read %s: %v", ca.File, err)
 	}
-	servedSerial := func(url string, certificates ...tls.Certificate) bool {
+	served := func(url string, certificates ...tls.Certificate) bool {
 		conf := &tls.Config{RootCAs: roots, Certificates: certificates}
-		client := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
+		client := &http.Client{
+			Timeout:   waitTimeout,
+			Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true},
+		}
 		resp, err := client.Get(url)
 		if err != nil {
 			return false
@@ -103,14 +106,14 @@ basic_auth: {username: monitor, password: secret}`)
 		}
 		for _, path := range paths {
 			target := d.address + path
-			if !servedSerial("https://monitor:secret@"+target, pair) {
+			if !served("https://monitor:secret@"+target, pair) {
 				t.Errorf("%s doesn't serve %s with all credentials", d.name, path)
 			}
 			for lacking, got := range map[string]bool{
-				"TLS":                  servedSerial("http://monitor:secret@" + target),
-				"a client certificate": servedSerial("https://monitor:secret@" + target),
-				"a password":           servedSerial("https://"+target, pair),
-				"the right password":   servedSerial("https://monitor:wrong@"+target, pair),
+				"TLS":                  served("http://monitor:secret@" + target),
+				"a client certificate": served("https://monitor:secret@" + target),
+				"a password":           served("https://"+target, pair),
+				"the right password":   served("https://monitor:wrong@"+target, pair),
 			} {
 				if got {
 					t.Errorf("%s serves %s without %s", d.name, path, lacking)
@@ -119,6 +122,20 @@ basic_auth: {username: monitor, password: secret}`)
 		}
 	}
 
+	wantReportNeedsCredentials(t, c, httpConfig, len(daemons))
+
+	// An invalid file closes the port, and must not get the daemons restarted.
+	write("web.yaml", "basic_auth_user: {}")
+	for _, d := range daemons {
+		if served("https://monitor:secret@"+d.address+"/metrics", pair) {
+			t.Errorf("%s serves /metrics with an invalid web configuration", d.name)
+		}
+		awaitReady(d)
+	}
+}
+
+func wantReportNeedsCredentials(t *testing.T, c *harness.Cluster, httpConfig string, daemons int) {
+	t.Helper()
 	report := func(tarFlag string, args ...string) string {
 		t.Helper()
 		archive := filepath.Join(t.TempDir(), "report.tar.gz")
@@ -130,19 +147,10 @@ basic_auth: {username: monitor, password: secret}`)
 		return string(out)
 	}
 	names := report("-tz", "--http-config-file", httpConfig)
-	if strings.Contains(names, ".missing") || strings.Count(names, "/logs/") != len(daemons) {
+	if strings.Contains(names, ".missing") || strings.Count(names, "/logs/") != daemons {
 		t.Errorf("the report has the files\n%s\nwant the metrics and logs of all daemons", names)
 	}
 	if !strings.Contains(report("-xzO"), "--http-config-file") {
 		t.Error("a report without credentials doesn't name --http-config-file")
-	}
-
-	// An invalid file closes the port, and must not get the daemons restarted.
-	write("web.yaml", "basic_auth_user: {}")
-	for _, d := range daemons {
-		if servedSerial("https://monitor:secret@"+d.address+"/metrics", pair) {
-			t.Errorf("%s serves /metrics with an invalid web configuration", d.name)
-		}
-		awaitReady(d)
 	}
 }

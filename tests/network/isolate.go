@@ -13,11 +13,13 @@ import (
 
 // isolationVariable is "yes" in a process that has its own namespaces, or the reason why it could not
 // get them.
-const isolationVariable = "STOLON_TEST_APART"
+const isolationVariable = "STOLON_TEST_ISOLATED"
 
 const advice = `these tests make networks and mount file systems of their own, in namespaces. ` +
-	`Run ./test as root, or let users have them: sysctl -w user.max_user_namespaces=10000 and, where there are such settings, ` +
-	`kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0. A container has to be run with --privileged`
+	`Run ./test as root, or let users have them: sysctl -w user.max_user_namespaces=10000 and, ` +
+	`where there are such settings, ` +
+	`kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0. A container has to ` +
+	`be run with --privileged`
 
 // IsIsolated reports whether Isolate was called for this process.
 func IsIsolated() bool { return os.Getenv(isolationVariable) != "" }

@@ -37,7 +37,14 @@ func startConsul(t testing.TB, at Place, more map[string]int, settings map[strin
 		t.Fatal("CONSUL_BIN names no consul; ./test fetches one")
 	}
 	dir, port := t.TempDir(), Port(t)
-	ports := map[string]int{"http": port, "server": Port(t), "serf_lan": Port(t), "serf_wan": Port(t), "dns": -1, "grpc": -1}
+	ports := map[string]int{
+		"http":     port,
+		"server":   Port(t),
+		"serf_lan": Port(t),
+		"serf_wan": Port(t),
+		"dns":      -1,
+		"grpc":     -1,
+	}
 	maps.Copy(ports, more)
 	conf := map[string]any{
 		// Consul's recommendation for production; the default of 5 is for small machines.

@@ -71,6 +71,8 @@ func (c Counts) Since(before Counts) Counts {
 
 // Reads counts the requests that read through a quorum.
 func (c Counts) Reads() float64 { return c.Requests["Range"] }
+
+// Writes counts the requests that the members write to disk.
 func (c Counts) Writes() float64 {
 	sum := 0.0
 	for _, method := range []string{"Txn", "Put", "DeleteRange", "LeaseGrant", "LeaseRevoke"} {

@@ -39,7 +39,11 @@ var (
 	runs        = flag.Int("n", 10, "number of runs of each fault")
 	synchronous = flag.Bool("sync", false, "use synchronous replication")
 	duration    = flag.Duration("duration", 100*time.Second, "how long a fault lasts, unless the cluster recovers earlier")
-	selected    = flag.String("fault", "host", "comma-separated list of "+strings.Join(slices.Sorted(maps.Keys(faults)), ", "))
+	selected    = flag.String(
+		"fault",
+		"host",
+		"comma-separated list of "+strings.Join(slices.Sorted(maps.Keys(faults)), ", "),
+	)
 )
 
 func main() {

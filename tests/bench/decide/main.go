@@ -22,7 +22,8 @@ func main() {
 }
 
 func measure(sizes ...int) error {
-	fmt.Printf("%7s %12s %9s %8s %11s %10s %11s\n", "keepers", "ns/decision", "bytes", "allocs", "ns/keeper", "bytes/k.", "allocs/k.")
+	fmt.Printf("%7s %12s %9s %8s %11s %10s %11s\n", "keepers", "ns/decision", "bytes", "allocs", "ns/keeper",
+		"bytes/k.", "allocs/k.")
 	for _, keepers := range sizes {
 		c, err := plantest.Idle(keepers)
 		if err != nil {

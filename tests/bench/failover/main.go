@@ -55,7 +55,8 @@ func main() {
 	if *kinds == "all" {
 		wanted = names()
 	}
-	if slices.ContainsFunc(wanted, func(k string) bool { return faults[k].do == nil }) || loads[*load] == nil || *runs < 1 {
+	if slices.ContainsFunc(wanted, func(k string) bool { return faults[k].do == nil }) || loads[*load] == nil ||
+		*runs < 1 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -117,8 +118,20 @@ func measure(t *harness.Script, kind string) {
 		fmt.Printf("%s: the last failed connect: %v\n", kind, why)
 	}
 	slices.Sort(gaps)
-	fmt.Printf("%s, sync %t, load %s: n %d, median %s, longest %s, %d failed connects, %d of %d acknowledged rows lost; medians: %s\n",
-		kind, *inSync, *load, *runs, median(gaps), gaps[len(gaps)-1].Round(time.Millisecond), failed-before, len(lost), w.Acked(), tell(medians(phases)))
+	fmt.Printf(
+		"%s, sync %t, load %s: n %d, median %s, longest %s, %d failed connects, %d of %d acknowledged rows lost; "+
+			"medians: %s\n",
+		kind,
+		*inSync,
+		*load,
+		*runs,
+		median(gaps),
+		gaps[len(gaps)-1].Round(time.Millisecond),
+		failed-before,
+		len(lost),
+		w.Acked(),
+		tell(medians(phases)),
+	)
 	fmt.Printf("%s: another standby was ahead in %d of %d runs; %d standbys were rewound or copied\n",
 		kind, standbys.fetches, *runs, standbys.replaced)
 	if standbys.replaced > 0 {

@@ -59,7 +59,12 @@ func (h *history) add(st *store.State) {
 	if st.Data == nil || st.Data.Cluster == nil {
 		return
 	}
-	m := sample{at: time.Now(), suspects: map[string]bool{}, elected: st.Data.Cluster.Status.Master, routed: st.Data.Proxy.Spec.MasterDBUID}
+	m := sample{
+		at:       time.Now(),
+		suspects: map[string]bool{},
+		elected:  st.Data.Cluster.Status.Master,
+		routed:   st.Data.Proxy.Spec.MasterDBUID,
+	}
 	for _, k := range st.Keepers {
 		m.suspects[k.Suspect] = true
 	}

@@ -38,10 +38,12 @@ func main() {
 func measure(t *harness.Script) {
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Flags: []string{"--store-timeout=5s"},
 		Spec: harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}})
-	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool { return len(cd.Proxy.Spec.EnabledProxies) == 2 })
+	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
+		return len(cd.Proxy.Spec.EnabledProxies) == 2
+	})
 	time.Sleep(20 * time.Second) // let the last changes settle
 	if c.Server.Backend == servers.Kubernetes {
-		measureConfigMap(t, c)
+		measureConfigMap(c)
 		return
 	}
 	start, before := time.Now(), count(t, c)
@@ -63,13 +65,14 @@ func measure(t *harness.Script) {
 
 // measureConfigMap prints the load on a Kubernetes API server, before and after failovers have
 // filled the history.
-func measureConfigMap(t *harness.Script, c *harness.Cluster) {
+func measureConfigMap(c *harness.Cluster) {
 	measure := func(when string) {
 		query := fmt.Sprintf("?watch=true&fieldSelector=metadata.name=stolon-cluster-%s&timeoutSeconds=%.0f",
 			c.Name, rest.Seconds())
 		events := c.Server.Admin(http.MethodGet, "/api/v1/namespaces/"+harness.Namespace+"/configmaps"+query, nil)
 		versions := bytes.Count(events, []byte("\n")) // the first is the initial state
-		fmt.Printf("%-30s %9.2f writes/s of %d bytes as JSON\n", when, float64(versions-1)/rest.Seconds(), len(events)/versions)
+		fmt.Printf("%-30s %9.2f writes/s of %d bytes as JSON\n", when, float64(versions-1)/rest.Seconds(),
+			len(events)/versions)
 	}
 	measure("new cluster")
 	for range 3 {

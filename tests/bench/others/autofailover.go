@@ -27,10 +27,32 @@ func startAutoFailover(t testing.TB) system {
 	dir := t.TempDir()
 	a := &autoFailover{t: t, monitor: dir + "/monitor/data", nodes: map[string]*autoNode{}}
 	// It stores its own files in these directories.
-	a.env = []string{"XDG_CONFIG_HOME=" + mkdir(t, dir, "config"), "XDG_DATA_HOME=" + mkdir(t, dir, "share"), "XDG_RUNTIME_DIR=" + mkdir(t, dir, "run"), "PATH=" + harness.PGBin() + ":/usr/bin:/bin", "PG_CONFIG=" + harness.PGBin() + "/pg_config"}
+	a.env = []string{
+		"XDG_CONFIG_HOME=" + mkdir(t, dir, "config"),
+		"XDG_DATA_HOME=" + mkdir(t, dir, "share"),
+		"XDG_RUNTIME_DIR=" + mkdir(t, dir, "run"),
+		"PATH=" + harness.PGBin() + ":/usr/bin:/bin",
+		"PG_CONFIG=" + harness.PGBin() + "/pg_config",
+	}
 	port := servers.Port(t)
-	launch(t, mkdir(t, dir, "monitor"), a.env, "pg_autoctl", "create", "monitor", "--pgdata", a.monitor, "--pgport", fmt.Sprint(port),
-		"--hostname", "127.0.0.1", "--auth", "trust", "--no-ssl", "--run")
+	launch(
+		t,
+		mkdir(t, dir, "monitor"),
+		a.env,
+		"pg_autoctl",
+		"create",
+		"monitor",
+		"--pgdata",
+		a.monitor,
+		"--pgport",
+		fmt.Sprint(port),
+		"--hostname",
+		"127.0.0.1",
+		"--auth",
+		"trust",
+		"--no-ssl",
+		"--run",
+	)
 	monitor := harness.ServerAt(t, port, "autoctl_node")
 	harness.Await(t, timeout, "the monitor serves", func() (string, bool) {
 		_, err := monitor.Try(timeout, "select 1")
@@ -40,9 +62,31 @@ func startAutoFailover(t testing.TB) system {
 		name := fmt.Sprintf("node%d", i)
 		node := &autoNode{dir: mkdir(t, dir, name)}
 		pg := servers.Port(t)
-		node.manager = launch(t, node.dir, a.env, "pg_autoctl", "create", "postgres", "--pgdata", node.dir+"/data", "--pgport", fmt.Sprint(pg),
-			"--name", name, "--hostname", "127.0.0.1", "--auth", "trust", "--no-ssl", "--username", "postgres", "--pg-hba-lan",
-			"--monitor", fmt.Sprintf("postgres://autoctl_node@127.0.0.1:%d/pg_auto_failover", port), "--run")
+		node.manager = launch(
+			t,
+			node.dir,
+			a.env,
+			"pg_autoctl",
+			"create",
+			"postgres",
+			"--pgdata",
+			node.dir+"/data",
+			"--pgport",
+			fmt.Sprint(pg),
+			"--name",
+			name,
+			"--hostname",
+			"127.0.0.1",
+			"--auth",
+			"trust",
+			"--no-ssl",
+			"--username",
+			"postgres",
+			"--pg-hba-lan",
+			"--monitor",
+			fmt.Sprintf("postgres://autoctl_node@127.0.0.1:%d/pg_auto_failover", port),
+			"--run",
+		)
 		a.nodes[name] = node
 		a.all = append(a.all, harness.ServerAt(t, pg, "postgres"))
 		if i == 0 {
@@ -62,7 +106,10 @@ func (a *autoFailover) states() (states []struct {
 	Current  string `json:"current_group_state"`
 	Assigned string `json:"assigned_group_state"`
 }) {
-	if err := json.Unmarshal([]byte(run(a.t, a.env, "pg_autoctl", "show", "state", "--pgdata", a.monitor, "--json")), &states); err != nil {
+	if err := json.Unmarshal(
+		[]byte(run(a.t, a.env, "pg_autoctl", "show", "state", "--pgdata", a.monitor, "--json")),
+		&states,
+	); err != nil {
 		a.t.Fatal(err)
 	}
 	return states

@@ -30,7 +30,11 @@ import (
 var (
 	runs  = flag.Int("n", 5, "number of faults of each kind, one after the other")
 	which = flag.String("system", "patroni", "which one: "+strings.Join(slices.Sorted(maps.Keys(systems)), ", "))
-	kinds = flag.String("fault", "kill,switchover", "faults, separated by commas: kill (the master's manager and PostgreSQL), switchover")
+	kinds = flag.String(
+		"fault",
+		"kill,switchover",
+		"faults, separated by commas: kill (the master's manager and PostgreSQL), switchover",
+	)
 )
 
 // instances is the number of PostgreSQL instances of a system.
@@ -62,7 +66,8 @@ func main() {
 	flag.Parse()
 	start := systems[*which]
 	wanted := strings.Split(*kinds, ",")
-	if start == nil || *runs < 1 || slices.ContainsFunc(wanted, func(k string) bool { return k != "kill" && k != "switchover" }) {
+	if start == nil || *runs < 1 ||
+		slices.ContainsFunc(wanted, func(k string) bool { return k != "kill" && k != "switchover" }) {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -204,7 +209,10 @@ func mkdir(t testing.TB, elements ...string) string {
 func following(servers []harness.Server) (string, bool) {
 	var saw string
 	for _, s := range servers {
-		got, err := s.Try(5*time.Second, "select pg_is_in_recovery(), count(*) from pg_stat_replication where state = 'streaming'")
+		got, err := s.Try(
+			5*time.Second,
+			"select pg_is_in_recovery(), count(*) from pg_stat_replication where state = 'streaming'",
+		)
 		if err != nil {
 			saw += fmt.Sprintf("%s: %v; ", s.Port, err)
 			continue

@@ -35,14 +35,26 @@ func startPatroni(t testing.TB) system {
 		name := fmt.Sprintf("node%d", i)
 		node := &patroniNode{dir: mkdir(t, dir, name)}
 		pg, rest := servers.Port(t), servers.Port(t)
-		node.config = write(t, node.dir+".yml", fmt.Sprintf(patroniConfig, name, rest, strings.Join(hosts, ","), pg, node.dir, harness.PGBin()))
+		node.config = write(
+			t,
+			node.dir+".yml",
+			fmt.Sprintf(patroniConfig, name, rest, strings.Join(hosts, ","), pg, node.dir, harness.PGBin()),
+		)
 		node.manager = launch(t, node.dir, nil, "patroni", node.config)
 		p.nodes[name] = node
 		backends += fmt.Sprintf("    server %s 127.0.0.1:%d maxconn 100 check port %d\n", name, pg, rest)
 	}
 	port := servers.Port(t)
 	front := mkdir(t, dir, "haproxy")
-	launch(t, front, nil, "/usr/sbin/haproxy", "-db", "-f", write(t, front+".cfg", fmt.Sprintf(haproxyConfig, port, backends)))
+	launch(
+		t,
+		front,
+		nil,
+		"/usr/sbin/haproxy",
+		"-db",
+		"-f",
+		write(t, front+".cfg", fmt.Sprintf(haproxyConfig, port, backends)),
+	)
 	p.front = harness.ServerAt(t, port, "postgres")
 	return p
 }
@@ -100,7 +112,10 @@ func (p *patroni) healthy() (string, bool) { return following(p.servers()) }
 // members lists the nodes and finds the master.
 func (p *patroni) master() (name string) {
 	var members []struct{ Member, Role string }
-	if err := json.Unmarshal([]byte(run(p.t, nil, "patronictl", "-c", p.nodes["node0"].config, "list", "-f", "json")), &members); err != nil {
+	if err := json.Unmarshal(
+		[]byte(run(p.t, nil, "patronictl", "-c", p.nodes["node0"].config, "list", "-f", "json")),
+		&members,
+	); err != nil {
 		p.t.Fatal(err)
 	}
 	for _, m := range members {

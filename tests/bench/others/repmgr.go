@@ -35,7 +35,11 @@ func startRepmgr(t testing.TB) system {
 		n.config = write(t, n.dir+".conf", fmt.Sprintf(repmgrConfig, i+1, dsn, data, harness.PGBin(), n.dir, n.options))
 		if i == 0 {
 			run(t, nil, harness.PGBin()+"/initdb", "-D", data, "-U", "repmgr", "-A", "trust")
-			write(t, data+"/postgresql.auto.conf", "listen_addresses = '127.0.0.1'\nwal_log_hints = on\nshared_preload_libraries = 'repmgr'\n")
+			write(
+				t,
+				data+"/postgresql.auto.conf",
+				"listen_addresses = '127.0.0.1'\nwal_log_hints = on\nshared_preload_libraries = 'repmgr'\n",
+			)
 			n.startPostgres(t)
 			n.command(t, "primary", "register")
 		} else {
@@ -107,8 +111,8 @@ func (r *repmgr) kill() func() {
 		port := r.master().server.Port
 		// It is refused until the new primary has been registered as such.
 		harness.Await(r.t, timeout, "the old primary follows the new one", func() (string, bool) {
-			out, err := exec.Command(harness.PGBin()+"/repmgr", "-f", old.config, "-h", "127.0.0.1", "-p", port, "-U", "repmgr", "-d", "postgres",
-				"node", "rejoin", "--force-rewind").CombinedOutput()
+			out, err := exec.Command(harness.PGBin()+"/repmgr", "-f", old.config, "-h", "127.0.0.1", "-p", port, "-U",
+				"repmgr", "-d", "postgres", "node", "rejoin", "--force-rewind").CombinedOutput()
 			return string(out), err == nil || strings.Contains(string(out), "on a running node") // by the attempt before
 		})
 		old.daemon.start(old.dir, harness.PGBin()+"/repmgrd", "-f", old.config, "--daemonize=false")

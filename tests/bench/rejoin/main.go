@@ -83,8 +83,16 @@ func main() {
 func measure(t *harness.Script) {
 	draw := rand.New(rand.NewPCG(*seed, 1))
 	fmt.Printf("seed %d\n", *seed)
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2,
-		Spec: harness.FastSpec(harness.Spec{"usePgrewind": !*plain, "pgParameters": harness.Parameters(map[string]string{"max_wal_size": "64MB"}), "synchronousReplication": *sync})})
+	c := harness.Start(t, harness.Options{
+		Keepers:   3,
+		Sentinels: 2,
+		Proxies:   2,
+		Spec: harness.FastSpec(harness.Spec{
+			"usePgrewind":            !*plain,
+			"pgParameters":           harness.Parameters(map[string]string{"max_wal_size": "64MB"}),
+			"synchronousReplication": *sync,
+		}),
+	})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
 	stop := startLoad(c)
 	defer stop()
@@ -105,7 +113,8 @@ func measure(t *harness.Script) {
 		}
 		way := rejoinMethod(master, mark)
 		count[way]++
-		fmt.Printf("run %d: %s of %s: it rejoined %s, whole again after %s\n", n+1, fault.name, master.UID, name(way), time.Since(back).Round(time.Millisecond))
+		fmt.Printf("run %d: %s of %s: it rejoined %s, whole again after %s\n", n+1, fault.name, master.UID, name(way),
+			time.Since(back).Round(time.Millisecond))
 	}
 	w.Stop()
 	fmt.Printf("of %d old masters rejoined", *runs)
@@ -136,7 +145,8 @@ func startLoad(c *harness.Cluster) (stop func()) {
 			}
 			// It fails while there is no master.
 			_, _ = c.Proxies[0].SQL().Try(5*time.Second, fmt.Sprintf("create table if not exists poured (b text); "+
-				"truncate poured; insert into poured select string_agg(md5(random()::text), '') from generate_series(1, %d) n group by n %% 100", *load*30000))
+				"truncate poured; insert into poured select string_agg(md5(random()::text), '') from generate_series(1, "+
+				"%d) n group by n %% 100", *load*30000))
 		}
 	}()
 	return func() { close(end); <-done }
