@@ -36,7 +36,9 @@ func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
 func (h *harness) requestCrash(boot string) (withdraw func() error) {
 	h.t.Helper()
 	if _, err := h.client.Raw().Commit(h.t.Context(), nil,
-		[]kv.Op{{Key: h.client.Raw().SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})}}); err != nil {
+		[]kv.Op{
+			{Key: h.client.Raw().SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})},
+		}); err != nil {
 		h.t.Fatal(err)
 	}
 	op := operationOn(cluster.OpCrash, "r", "db1")
@@ -195,7 +197,8 @@ func TestPauseEndsDrill(t *testing.T) {
 		h.pg.takeCalls()
 		var paused atomic.Bool
 		h.hook = func(context.Context, memory.Request) error {
-			if look, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !look.Running && paused.CompareAndSwap(false, true) {
+			if look, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !look.Running &&
+				paused.CompareAndSwap(false, true) {
 				h.pause()
 			}
 			return nil

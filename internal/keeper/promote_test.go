@@ -64,7 +64,8 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 		if !s.Primary || !applied || len(s.SynchronousStandbys) != 0 {
 			t.Errorf("reported %+v", s)
 		}
-		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv == nil ||
+		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil ||
+			kv == nil ||
 			string(kv.Value) != `{"db1":"db2"}` {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)
 		}
@@ -174,7 +175,8 @@ func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
 				if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 					t.Errorf("calls = %q", got)
 				}
-				if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+				if kv, err := h.client.Raw().Get(context.Background(),
+					h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
 					t.Errorf("creators of timeline 3: %v, %v", kv, err)
 				}
 				if p := h.file("promotionstate"); p != "" {
@@ -208,7 +210,8 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 			clusterview.ErrStepObsolete) {
 			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrStepObsolete)
 		}
-		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
+		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil ||
+			kv != nil {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)
 		}
 	})

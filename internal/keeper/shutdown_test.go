@@ -207,7 +207,8 @@ func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
 				if tt.away {
 					return // the operation expires with its lease
 				}
-				if pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover)); pair != nil || err != nil {
+				if pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover)); pair != nil ||
+					err != nil {
 					t.Errorf("operation left behind: %v, %v", pair, err)
 				}
 			})
