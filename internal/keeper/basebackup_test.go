@@ -271,7 +271,7 @@ func TestForcedResyncTakesBaseBackup(t *testing.T) {
 	}{
 		{name: "not requested", want: []string{"stop fast", "start", "stop fast", "start"}},
 		{
-			name:  "asked",
+			name:  "requested",
 			order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db4"},
 			want:  []string{"stop fast", "start", "stop fast", "basebackup host2", "start", "dropaside"},
 		},

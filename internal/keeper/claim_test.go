@@ -27,15 +27,17 @@ func (h *harness) publishAs(info cluster.KeeperInfo) {
 	}
 }
 
+type claimCase struct {
+	name      string
+	directory string // published by the other keeper
+	own       string // state of this keeper's data directory
+	lives     bool
+	refused   bool
+	after     time.Duration // when the keeper starts its loops
+}
+
 func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
-	for _, tt := range []struct {
-		name      string
-		directory string // published by the other keeper
-		own       string // state of this keeper's data directory
-		lives     bool
-		refused   bool
-		after     time.Duration // when the keeper starts its loops
-	}{
+	for _, tt := range []claimCase{
 		{"new directory, other keeper alive", "there", "", true, true, 0},
 		{"new directory, other keeper of 0.17 alive", "", "", true, true, 0},
 		{"used directory, other keeper alive", "there", `{"id":"here"}`, true, true, 0},
@@ -44,57 +46,59 @@ func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
 		{"next process of the same keeper after an upgrade", "", `{"id":"here"}`, false, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				h := newHarness(t)
-				h.create(nil, func(*cluster.ClusterData) {})
-				if tt.own != "" {
-					h.files.m["identitystate"], h.files.m["keeperstate"] = []byte(tt.own),
-						[]byte(`{"UID":"keeper1","ClusterUID":"cluster1"}`)
-				}
-				other := cluster.KeeperInfo{
-					InfoUID:       "0",
-					DataDirectory: tt.directory,
-					BootUUID:      "other",
-					PostgresState: &cluster.PostgresState{ListenAddress: "host9", Port: "5432"},
-				}
-				h.publishAs(other)
-				began := time.Now()
-				h.start()
-				for n := range 20 {
-					settle(time.Second)
-					if tt.lives && n%5 == 4 {
-						other.InfoUID = fmt.Sprint(n)
-						h.publishAs(other)
-					}
-					if !tt.refused && h.info().BootUUID == "boot1" {
-						break
-					}
-				}
-				if !tt.refused {
-					if took := time.Since(began); took < tt.after || took > tt.after+2*time.Second {
-						t.Errorf("started after %s, want %s", took, tt.after)
-					}
-					h.stop()
-					return
-				}
-				select {
-				case err := <-h.done:
-					if err == nil || !strings.Contains(err.Error(),
-						`uid "keeper1" belongs to a keeper that runs with another data directory `+
-							`(its PostgreSQL is at host9 port 5432)`) {
-						t.Errorf("Run = %v", err)
-					}
-				default:
-					t.Fatal("the keeper is running")
-				}
-				if h.info().BootUUID != "other" {
-					t.Error("the keeper has published its info")
-				}
-				if tt.own == "" && h.files.m["keeperstate"] != nil {
-					t.Error("the UID was saved in the data directory")
-				}
-			})
+			synctest.Test(t, func(t *testing.T) { checkClaim(t, tt) })
 		})
+	}
+}
+
+func checkClaim(t *testing.T, tt claimCase) {
+	h := newHarness(t)
+	h.create(nil, func(*cluster.ClusterData) {})
+	if tt.own != "" {
+		h.files.m["identitystate"], h.files.m["keeperstate"] = []byte(tt.own),
+			[]byte(`{"UID":"keeper1","ClusterUID":"cluster1"}`)
+	}
+	other := cluster.KeeperInfo{
+		InfoUID:       "0",
+		DataDirectory: tt.directory,
+		BootUUID:      "other",
+		PostgresState: &cluster.PostgresState{ListenAddress: "host9", Port: "5432"},
+	}
+	h.publishAs(other)
+	began := time.Now()
+	h.start()
+	for n := range 20 {
+		settle(time.Second)
+		if tt.lives && n%5 == 4 {
+			other.InfoUID = fmt.Sprint(n)
+			h.publishAs(other)
+		}
+		if !tt.refused && h.info().BootUUID == "boot1" {
+			break
+		}
+	}
+	if !tt.refused {
+		if took := time.Since(began); took < tt.after || took > tt.after+2*time.Second {
+			t.Errorf("started after %s, want %s", took, tt.after)
+		}
+		h.stop()
+		return
+	}
+	select {
+	case err := <-h.done:
+		if err == nil || !strings.Contains(err.Error(),
+			`uid "keeper1" belongs to a keeper that runs with another data directory `+
+				`(its PostgreSQL is at host9 port 5432)`) {
+			t.Errorf("Run = %v", err)
+		}
+	default:
+		t.Fatal("the keeper is running")
+	}
+	if h.info().BootUUID != "other" {
+		t.Error("the keeper has published its info")
+	}
+	if tt.own == "" && h.files.m["keeperstate"] != nil {
+		t.Error("the UID was saved in the data directory")
 	}
 }
 

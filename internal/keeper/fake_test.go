@@ -112,7 +112,7 @@ func (f *fake) blocked(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (f *fake) placeBackup(note string) {
+func (f *fake) placeBackup(id string) {
 	f.dataDir = postgresql.DataDirStatus{
 		Initialized:        true,
 		StandbySignal:      true,
@@ -120,7 +120,7 @@ func (f *fake) placeBackup(note string) {
 		Checkpoint:         90,
 		CheckpointTimeline: 2,
 		HasAsides:          len(f.asides) > 0,
-		BackupID:           note,
+		BackupID:           id,
 	}
 	f.sample = postgresql.Sample{SystemID: "7", TimelineID: 2, Position: 100, History: f.history}
 }
@@ -237,7 +237,9 @@ func (f fakePostmaster) Reload(_ context.Context, c conf.Config) error {
 }
 
 // ValidateParameters rejects the parameter "wrong", and a work_mem that ends with f.typo.
-func (f fakePostmaster) ValidateParameters(_ context.Context, parameters map[string]string) (map[string]conf.Refusal, error) {
+func (f fakePostmaster) ValidateParameters(
+	_ context.Context, parameters map[string]string,
+) (map[string]conf.Refusal, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := map[string]conf.Refusal{}
@@ -471,7 +473,7 @@ func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
 }
 
 func (f fakeDataDir) BaseBackup(
-	ctx context.Context, from postgresql.Source, notes postgresql.BackupMetadata, _ func(string),
+	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, _ func(string),
 ) error {
 	if err := f.blocked(ctx); err != nil {
 		return err
@@ -479,19 +481,19 @@ func (f fakeDataDir) BaseBackup(
 	f.set(func() { f.attempts++ })
 	return f.do("basebackup "+from.Host, func() {
 		f.cannotStream, f.unfinishedBackupID = false, ""
-		f.setAside(notes.AsideNote)
-		f.placeBackup(notes.ID)
+		f.setAside(meta.AsideNote)
+		f.placeBackup(meta.ID)
 	})
 }
 
-func (f fakeDataDir) FinishBaseBackup(note string) (bool, error) {
+func (f fakeDataDir) FinishBaseBackup(id string) (bool, error) {
 	f.mu.Lock()
-	finishes := note == f.unfinishedBackupID && !f.dataDir.Initialized
+	finishes := id == f.unfinishedBackupID && !f.dataDir.Initialized
 	f.mu.Unlock()
 	if !finishes {
 		return false, nil
 	}
-	return true, f.do("finish basebackup", func() { f.placeBackup(note) })
+	return true, f.do("finish basebackup", func() { f.placeBackup(id) })
 }
 
 func (f fakeDataDir) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {

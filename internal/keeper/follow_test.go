@@ -132,25 +132,25 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
-		looks := func(d time.Duration) int {
+		wakeups := func(d time.Duration) int {
 			h.pg.takeCalls()
 			settle(d)
 			return len(slices.DeleteFunc(h.pg.takeCalls(), func(call string) bool { return call != "wake recovery" }))
 		}
 		h.pg.set(func() { h.dials, h.pg.sample.ReceiverUp = syscall.ECONNREFUSED, false })
-		if n := looks(5 * time.Second); n != 0 || h.info().Suspect != "db2" {
+		if n := wakeups(5 * time.Second); n != 0 || h.info().Suspect != "db2" {
 			t.Errorf("while the master refuses connections: recovery woken %d times, suspect %q", n, h.info().Suspect)
 		}
 		h.pg.set(func() { h.dials = nil })
-		if n := looks(200 * time.Millisecond); n != 1 {
+		if n := wakeups(200 * time.Millisecond); n != 1 {
 			t.Errorf("when the master accepts connections again: recovery woken %d times, want once", n)
 		}
-		if n := looks(time.Second); n < 2 || n > 5 {
+		if n := wakeups(time.Second); n < 2 || n > 5 {
 			t.Errorf("in the next second: recovery woken %d times, want 2 to 5", n)
 		}
 		h.pg.set(func() { h.pg.sample.ReceiverUp = true })
 		settle(200 * time.Millisecond)
-		if n := looks(5 * time.Second); n != 0 {
+		if n := wakeups(5 * time.Second); n != 0 {
 			t.Errorf("while it streams: recovery woken %d times", n)
 		}
 	})

@@ -81,35 +81,37 @@ func TestHangingStoreCallDelaysNoHeartbeat(t *testing.T) {
 		for _, kind := range []memory.Kind{memory.Commit, memory.Renew, memory.Get} {
 			for stage, name := range map[memory.Stage]string{memory.Before: "not applied", memory.After: "done"} {
 				t.Run(fmt.Sprintf("%s, %s, %s", interval, kind, name), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
-						h := newHarness(t)
-						armed := h.hang(kind, stage)
-						h.create(master(), func(cd *cluster.ClusterData) {
-							cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: interval}
-						})
-						h.start()
-						defer h.stop()
-						settle(3 * interval)
-						armed <- struct{}{}
-						// This causes a step, and so a read.
-						h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Generation++ })
-						last := time.Now()
-						for _, at := range h.heartbeats(10 * interval) {
-							if silent, most := at.Sub(last), 3*interval/2+10*time.Millisecond; silent > most {
-								t.Errorf("no heartbeat for %s, want at most %s", silent, most)
-							}
-							last = at
-						}
-						if time.Since(last) > 3*interval/2 {
-							t.Errorf("no heartbeat in the last %s", time.Since(last))
-						}
-						if len(armed) > 0 {
-							t.Errorf("no %s hung", kind)
-						}
-					})
+					synctest.Test(t, func(t *testing.T) { checkHeartbeatsDuringHang(t, interval, kind, stage) })
 				})
 			}
 		}
+	}
+}
+
+func checkHeartbeatsDuringHang(t *testing.T, interval time.Duration, kind memory.Kind, stage memory.Stage) {
+	h := newHarness(t)
+	armed := h.hang(kind, stage)
+	h.create(master(), func(cd *cluster.ClusterData) {
+		cd.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: interval}
+	})
+	h.start()
+	defer h.stop()
+	settle(3 * interval)
+	armed <- struct{}{}
+	// This causes a step, and so a read.
+	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Generation++ })
+	last := time.Now()
+	for _, at := range h.heartbeats(10 * interval) {
+		if silent, most := at.Sub(last), 3*interval/2+10*time.Millisecond; silent > most {
+			t.Errorf("no heartbeat for %s, want at most %s", silent, most)
+		}
+		last = at
+	}
+	if time.Since(last) > 3*interval/2 {
+		t.Errorf("no heartbeat in the last %s", time.Since(last))
+	}
+	if len(armed) > 0 {
+		t.Errorf("no %s hung", kind)
 	}
 }
 

@@ -53,19 +53,19 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 		defer func() { h.stop() }()
 		settle(time.Second)
 		h.pg.takeCalls()
-		ask := func(db string) (withdraw func() error) {
+		request := func(db string) (withdraw func() error) {
 			withdraw = h.submit(operationOn(cluster.OpRestart, "r-"+db, db))
 			settle(time.Second)
 			return withdraw
 		}
-		withdraw := ask("db9")
+		withdraw := request("db9")
 		h.wantCalls("requested for another db")
 		second := operationOn(cluster.OpRestart, "second", "db1")
 		if _, err := h.client.Operations().Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
 			t.Errorf("a second request: %v", err)
 		}
 		_ = withdraw()
-		withdraw = ask("db1")
+		withdraw = request("db1")
 		h.wantCalls("requested", "checkpoint", "stop fast", "start", "reload")
 		if i := h.info(); i.Results[cluster.OpRestart].ID != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
 			t.Errorf("reported %+v", i)
@@ -88,7 +88,7 @@ func TestReloadOperationIsExecutedOnce(t *testing.T) {
 		}{{"db9", nil}, {"db1", []string{"reload"}}} {
 			withdraw := h.submit(operationOn(cluster.OpReload, "r-"+tt.db, tt.db))
 			settle(time.Minute)
-			h.wantCalls(tt.db+" is asked for", tt.want...)
+			h.wantCalls(tt.db+" is targeted", tt.want...)
 			if i := h.info(); (i.Results[cluster.OpReload].ID == "r-db1") != (tt.db == "db1") {
 				t.Errorf("reported %+v", i)
 			}
@@ -197,7 +197,7 @@ func TestPauseEndsDrill(t *testing.T) {
 		h.pg.takeCalls()
 		var paused atomic.Bool
 		h.hook = func(context.Context, memory.Request) error {
-			if look, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !look.Running &&
+			if dir, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !dir.Running &&
 				paused.CompareAndSwap(false, true) {
 				h.pause()
 			}

@@ -245,10 +245,10 @@ func TestEndOfWALIsUnknownWhilePromotionMayHappen(t *testing.T) {
 			h.pg.sample.ReceiverUp = false
 			h.pg.sample.FileParameters = map[string]string{"primary_conninfo": ""}
 		})
-		for told, want := range map[uint64]bool{0: true, 2: true, 3: false} { // it is on timeline 2
-			o.ExpectTimeline(told)
+		for expected, want := range map[uint64]bool{0: true, 2: true, 3: false} { // it is on timeline 2
+			o.ExpectTimeline(expected)
 			if r, err := o.Refresh(t.Context()); err != nil || r.WALEnd.Exact != want {
-				t.Errorf("expected timeline %d: end known = %t, %v, want %t", told, r.WALEnd.Exact, err, want)
+				t.Errorf("expected timeline %d: end known = %t, %v, want %t", expected, r.WALEnd.Exact, err, want)
 			}
 		}
 	})

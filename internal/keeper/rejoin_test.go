@@ -120,18 +120,26 @@ func TestOldMasterIsOnItsOwnTimeline(t *testing.T) {
 	})
 }
 
+type rejoinCase struct {
+	name         string
+	parked       bool
+	fork         wal.LSN
+	creators     string
+	cannotStream bool
+	fails        string
+	rewind       bool
+	want         string
+}
+
 func TestOldMasterRejoins(t *testing.T) {
-	const running, end, follow, backup, drop = "stop fast", "start,stop fast", "start", "basebackup host2", "dropaside"
-	for _, tt := range []struct {
-		name     string
-		parked   bool
-		fork     wal.LSN
-		creators string
-		unfit    bool
-		fails    string
-		rewind   bool
-		want     string
-	}{
+	const (
+		running = "stop fast"
+		end     = "start,stop fast"
+		follow  = "start"
+		backup  = "basebackup host2"
+		drop    = "dropaside"
+	)
+	for _, tt := range []rejoinCase{
 		{"known end before the fork: follows", true, 20, `{"db2":""}`, false, "", false, running + "," + follow},
 		{"end is found before the fork: follows", false, 20, `{"db2":""}`, false, "", false, end + "," + follow},
 		{
@@ -154,46 +162,48 @@ func TestOldMasterRejoins(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				h := returnedMaster(t, tt.parked, func(h *harness, cd *cluster.ClusterData) {
-					h.pg.set(func() {
-						h.pg.history, h.pg.cannotStream = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: tt.fork}}, tt.unfit
-						if tt.fails != "" {
-							h.pg.fails[tt.fails] = errors.New("broken")
-						}
-					})
-					cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: tt.fork}}
-					if db := cd.DBs["db4"]; db != nil {
-						db.Spec.UsePgrewind = tt.rewind
-					}
-				}, tt.creators)
-				defer h.stop()
-				settle(2 * time.Minute)
-				calls := h.pg.takeCalls()
-				if got := strings.Join(calls, ","); got != tt.want {
-					t.Errorf("calls %s, want %s", got, tt.want)
-				}
-				copied, dropped := slices.Contains(calls, backup), slices.Contains(calls, drop)
-				want := string(event.StandbyKeptData) + ": it follows keeper2"
-				if copied {
-					want = string(event.StandbyCopied) + ": of keeper2, 0.0 MB in 0s"
-				} else if slices.Contains(calls, "rewind") {
-					want = string(event.StandbyRewound) + ": it follows keeper2. That took 0s"
-				}
-				if !slices.Contains(h.events(), want) {
-					t.Errorf("history entries = %q, want %q", h.events(), want)
-				}
-				var kept int
-				h.pg.set(func() { kept = len(h.pg.asides) })
-				if (kept == 1) != (copied && !dropped) {
-					t.Errorf("%d data directories are set aside", kept)
-				}
-				var st state.DB
-				if err := json.Unmarshal(h.files.m["dbstate"], &st); err != nil || st.UID != "db4" || st.Initializing {
-					t.Errorf("dbstate %+v, %v", st, err)
-				}
-			})
+			synctest.Test(t, func(t *testing.T) { checkRejoin(t, tt) })
 		})
+	}
+}
+
+func checkRejoin(t *testing.T, tt rejoinCase) {
+	h := returnedMaster(t, tt.parked, func(h *harness, cd *cluster.ClusterData) {
+		h.pg.set(func() {
+			h.pg.history, h.pg.cannotStream = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: tt.fork}}, tt.cannotStream
+			if tt.fails != "" {
+				h.pg.fails[tt.fails] = errors.New("broken")
+			}
+		})
+		cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: tt.fork}}
+		if db := cd.DBs["db4"]; db != nil {
+			db.Spec.UsePgrewind = tt.rewind
+		}
+	}, tt.creators)
+	defer h.stop()
+	settle(2 * time.Minute)
+	calls := h.pg.takeCalls()
+	if got := strings.Join(calls, ","); got != tt.want {
+		t.Errorf("calls %s, want %s", got, tt.want)
+	}
+	copied, dropped := slices.Contains(calls, "basebackup host2"), slices.Contains(calls, "dropaside")
+	want := string(event.StandbyKeptData) + ": it follows keeper2"
+	if copied {
+		want = string(event.StandbyCopied) + ": of keeper2, 0.0 MB in 0s"
+	} else if slices.Contains(calls, "rewind") {
+		want = string(event.StandbyRewound) + ": it follows keeper2. That took 0s"
+	}
+	if !slices.Contains(h.events(), want) {
+		t.Errorf("history entries = %q, want %q", h.events(), want)
+	}
+	var kept int
+	h.pg.set(func() { kept = len(h.pg.asides) })
+	if (kept == 1) != (copied && !dropped) {
+		t.Errorf("%d data directories are set aside", kept)
+	}
+	var st state.DB
+	if err := json.Unmarshal(h.files.m["dbstate"], &st); err != nil || st.UID != "db4" || st.Initializing {
+		t.Errorf("dbstate %+v, %v", st, err)
 	}
 }
 

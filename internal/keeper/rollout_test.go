@@ -194,9 +194,9 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		ask := func(value, inForce string) {
+		setSharedBuffers := func(value, inEffect string) {
 			h.pg.set(func() {
-				h.pg.pending, h.pg.sample.PendingRestart = map[string]string{"shared_buffers": inForce}, inForce != ""
+				h.pg.pending, h.pg.sample.PendingRestart = map[string]string{"shared_buffers": inEffect}, inEffect != ""
 			})
 			h.edit(func(cd *cluster.ClusterData) {
 				db := cd.DBs["db1"]
@@ -205,7 +205,7 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 			})
 			settle(20 * time.Second)
 		}
-		ask(tooLarge, "16384")
+		setSharedBuffers(tooLarge, "16384")
 		for range 2 {
 			h.pg.kill()
 			settle(20 * time.Second)
@@ -230,7 +230,7 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 		if got := h.pg.config.Parameters["shared_buffers"]; got != "16384" || !h.info().PostgresState.Reverted {
 			t.Errorf("after a crash of the keeper, the running instance was given %s", got)
 		}
-		ask("1GB", "16384")
+		setSharedBuffers("1GB", "16384")
 		h.pg.kill()
 		settle(20 * time.Second)
 		if i := h.info(); len(i.Problems) > 0 || i.PostgresState.Reverted ||

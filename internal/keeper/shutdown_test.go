@@ -154,65 +154,69 @@ func TestStandbyThatCannotBeDrainedStopsAnyway(t *testing.T) {
 	}
 }
 
+type impossibleSwitchoverCase struct {
+	leader string // its info
+	other  string // the info of a sentinel that doesn't lead
+	away   bool   // the store, from a second later
+	want   time.Duration
+}
+
 // --switchover-on-stop waits only while a sentinel can respond, and leaves no operation behind.
 func TestMasterStopsIfSwitchoverIsImpossible(t *testing.T) {
-	for name, tt := range map[string]struct {
-		leader string // its info
-		other  string // the info of a sentinel that doesn't lead
-		away   bool   // the store, from a second later
-		want   time.Duration
-	}{
+	for name, tt := range map[string]impossibleSwitchoverCase{
 		"no sentinel runs":         {want: 0},
 		"a sentinel never leads":   {other: `{"UID":"other"}`, want: switchoverOnStopTimeout},
 		"a sentinel of 0.17 leads": {leader: `{"UID":"s"}`, want: 0},
 		"the store is shut down":   {other: `{"UID":"other"}`, away: true, want: 7 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				h := newHarness(t)
-				h.onStop = true
-				h.create(master(), func(cd *cluster.ClusterData) {
-					cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
-					cd.DBs["db2"] = &cluster.DB{
-						UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby},
-					}
-				})
-				if tt.leader != "" {
-					if _, err := h.client.Raw().Campaign(t.Context(), h.client.Raw().ElectionKey(), "s", time.Hour); err != nil {
-						t.Fatal(err)
-					}
-				}
-				for uid, info := range map[string]string{"s": tt.leader, "other": tt.other} {
-					if info == "" {
-						continue
-					}
-					if _, err := h.client.Raw().Commit(t.Context(), nil,
-						[]kv.Op{{Key: h.client.Raw().SentinelKey(uid), Value: []byte(info)}}); err != nil {
-						t.Fatal(err)
-					}
-				}
-				began := time.Now().Add(5 * time.Second)
-				h.hook = func(context.Context, memory.Request) error {
-					if tt.away && time.Since(began) > time.Second {
-						return errors.New("no answer")
-					}
-					return nil
-				}
-				h.start()
-				settle(time.Until(began))
-				h.stop()
-				if got := time.Since(began); got.Round(time.Second) != tt.want {
-					t.Errorf("stopped after %s, want %s", got, tt.want)
-				}
-				if tt.away {
-					return // the operation expires with its lease
-				}
-				if pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover)); pair != nil ||
-					err != nil {
-					t.Errorf("operation left behind: %v, %v", pair, err)
-				}
-			})
+			synctest.Test(t, func(t *testing.T) { checkMasterStops(t, tt) })
 		})
+	}
+}
+
+func checkMasterStops(t *testing.T, tt impossibleSwitchoverCase) {
+	h := newHarness(t)
+	h.onStop = true
+	h.create(master(), func(cd *cluster.ClusterData) {
+		cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
+		cd.DBs["db2"] = &cluster.DB{
+			UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby},
+		}
+	})
+	if tt.leader != "" {
+		if _, err := h.client.Raw().Campaign(t.Context(), h.client.Raw().ElectionKey(), "s", time.Hour); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for uid, info := range map[string]string{"s": tt.leader, "other": tt.other} {
+		if info == "" {
+			continue
+		}
+		if _, err := h.client.Raw().Commit(t.Context(), nil,
+			[]kv.Op{{Key: h.client.Raw().SentinelKey(uid), Value: []byte(info)}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	began := time.Now().Add(5 * time.Second)
+	h.hook = func(context.Context, memory.Request) error {
+		if tt.away && time.Since(began) > time.Second {
+			return errors.New("no answer")
+		}
+		return nil
+	}
+	h.start()
+	settle(time.Until(began))
+	h.stop()
+	if got := time.Since(began); got.Round(time.Second) != tt.want {
+		t.Errorf("stopped after %s, want %s", got, tt.want)
+	}
+	if tt.away {
+		return // the operation expires with its lease
+	}
+	if pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover)); pair != nil ||
+		err != nil {
+		t.Errorf("operation left behind: %v, %v", pair, err)
 	}
 }
 

@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// handOverLimit is how long the instance may take to write its shutdown checkpoint.
-	handOverLimit = 5 * time.Second
 	// checkpointPositionTimeout is how long the preparation waits for the end of a record after its checkpoint.
 	checkpointPositionTimeout = time.Second
 
@@ -75,7 +73,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 
 	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
 	r.apply(reconcile.StopBegun{Step: step})
-	stopCtx, cancel := context.WithTimeout(ctx, handOverLimit)
+	stopCtx, cancel := context.WithTimeout(ctx, cluster.ShutdownCheckpointTimeout)
 	position, err := r.process.StopForSwitchover(stopCtx, conf.ApplicationName(sw.Target))
 	cancel()
 	r.resetInstance()

@@ -17,7 +17,7 @@ func TestHasForeignData(t *testing.T) {
 		want bool
 	}{
 		{"a db of the cluster", func(*Input) {}, false},
-		{"without cluster data nobody can tell", func(in *Input) { in.Data = nil }, false},
+		{"no cluster data", func(in *Input) { in.Data = nil }, false},
 		{"a db of another cluster", func(in *Input) { in.Stored.DB.UID, in.Stored.Origin.ClusterUID = "db7", "old" }, true},
 		{"a db of the cluster without a recorded origin", func(in *Input) { in.Stored.Origin.ClusterUID = "" }, false},
 		{"a db that the cluster has removed", func(in *Input) { in.Stored.DB.UID = "db7" }, false},

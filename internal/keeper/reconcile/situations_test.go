@@ -25,41 +25,7 @@ func TestSituations(t *testing.T) {
 	const file = "testdata/situations.txt"
 	var out strings.Builder
 	for _, w := range baselines {
-		alone := map[string]string{}
-		decide := func(deviations ...situation) string {
-			in := w.in()
-			for _, s := range deviations {
-				s.apply(&in, in.Data.DBs[w.db])
-			}
-			return describeStep(Next(in))
-		}
-		normal := decide()
-		fmt.Fprintf(&out, "%s: %s\n", w.name, normal)
-		for _, s := range situations {
-			if alone[s.name] = decide(s); alone[s.name] != normal {
-				fmt.Fprintf(&out, "\t%s: %s\n", s.name, alone[s.name])
-			}
-		}
-		prevails := map[string][]string{}
-		for i, a := range situations {
-			for _, b := range situations[i+1:] {
-				one, other := alone[a.name], alone[b.name]
-				switch got := decide(a, b); {
-				case got != one && got != other, got == normal && one != other:
-					fmt.Fprintf(&out, "\t%s, %s: %s\n", a.name, b.name, got)
-				case one == normal || other == normal || one == other:
-				case got == one:
-					prevails[a.name] = append(prevails[a.name], b.name)
-				default:
-					prevails[b.name] = append(prevails[b.name], a.name)
-				}
-			}
-		}
-		for _, s := range situations {
-			if over := prevails[s.name]; len(over) > 0 {
-				fmt.Fprintf(&out, "\t%s prevails over: %s\n", s.name, strings.Join(over, ", "))
-			}
-		}
+		w.describe(&out)
 	}
 	if *update {
 		if err := os.WriteFile(file, []byte(out.String()), 0o644); err != nil {
@@ -83,11 +49,52 @@ func TestSituations(t *testing.T) {
 	}
 }
 
-// baselines are the inputs to which the situations are applied, and the DB that they concern.
-var baselines = []struct {
+// baseline is an input to which the situations are applied, and the DB that they concern.
+type baseline struct {
 	name, db string
 	in       func() Input
-}{
+}
+
+// describe writes the steps for all situations and pairs.
+func (w baseline) describe(out *strings.Builder) {
+	alone := map[string]string{}
+	decide := func(deviations ...situation) string {
+		in := w.in()
+		for _, s := range deviations {
+			s.apply(&in, in.Data.DBs[w.db])
+		}
+		return describeStep(Next(in))
+	}
+	normal := decide()
+	fmt.Fprintf(out, "%s: %s\n", w.name, normal)
+	for _, s := range situations {
+		if alone[s.name] = decide(s); alone[s.name] != normal {
+			fmt.Fprintf(out, "\t%s: %s\n", s.name, alone[s.name])
+		}
+	}
+	prevails := map[string][]string{}
+	for i, a := range situations {
+		for _, b := range situations[i+1:] {
+			one, other := alone[a.name], alone[b.name]
+			switch got := decide(a, b); {
+			case got != one && got != other, got == normal && one != other:
+				fmt.Fprintf(out, "\t%s, %s: %s\n", a.name, b.name, got)
+			case one == normal || other == normal || one == other:
+			case got == one:
+				prevails[a.name] = append(prevails[a.name], b.name)
+			default:
+				prevails[b.name] = append(prevails[b.name], a.name)
+			}
+		}
+	}
+	for _, s := range situations {
+		if over := prevails[s.name]; len(over) > 0 {
+			fmt.Fprintf(out, "\t%s prevails over: %s\n", s.name, strings.Join(over, ", "))
+		}
+	}
+}
+
+var baselines = []baseline{
 	{"a master", "db1", masterInput},
 	{"a standby", "db2", standbyInput},
 	{"an elected standby", "db2", func() Input { in := standbyInput(); elect(&in); return in }},

@@ -28,8 +28,7 @@ const (
 	maxCutoverLag = 1 << 20
 
 	fenceTimeout    = time.Second
-	shutdownTimeout = 7 * time.Second // the keeper gives up after 5 s, and reports that
-	responseTimeout = time.Second     // for the first response of the master's keeper
+	responseTimeout = time.Second // for the first response of the master's keeper
 	replayTimeout   = 5 * time.Second
 )
 
@@ -276,8 +275,8 @@ func (m *machine) awaitShutdown() Action {
 			return m.elect(stopped)
 		}
 		m.enter(stopped, cluster.Shipping)
-	case m.phaseExpired(shutdownTimeout):
-		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", shutdownTimeout))
+	case m.phaseExpired(cluster.SwitchoverShutdownTimeout):
+		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
 	case m.phaseExpired(responseTimeout) && m.sw.Failed && h == nil:
 		return m.rollBack("the keeper of the failed master does not answer")
 	}

@@ -171,8 +171,8 @@ func TestTargetIsElectedWithTheLastRecord(t *testing.T) {
 
 func TestRollback(t *testing.T) {
 	p := fixture.Check(t, enters(cluster.RollingBack), inPhase(cluster.Stopping, cluster.Handover{}))
-	p.False("stopping, until the deadline", fixture.After(shutdownTimeout))
-	p.True("stopping, after the deadline", fixture.After(shutdownTimeout+1))
+	p.False("stopping, until the deadline", fixture.After(cluster.SwitchoverShutdownTimeout))
+	p.True("stopping, after the deadline", fixture.After(cluster.SwitchoverShutdownTimeout+1))
 	p.True("shutdown failed", shutdownFailed)
 	p.True("target removed", fixture.Removed("a"))
 	p.False("keeper responds slowly", noHandover, fixture.After(responseTimeout+1))
