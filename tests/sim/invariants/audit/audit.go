@@ -28,10 +28,11 @@ type Auditor struct {
 
 // history is what has really happened in the store.
 type history struct {
-	reportedAt map[string]time.Time  // by keeper
-	leases     map[string]proxyLease // by the proxy's UID
-	reroutedAt time.Time             // when the generation of the proxies last changed
-	resumedAt  time.Time             // when the store last accepted a write after a gap
+	reportedAt map[string]time.Time          // by keeper
+	lastInfos  map[string]cluster.KeeperInfo // by keeper, even if its lease has expired since
+	leases     map[string]proxyLease         // by the proxy's UID
+	reroutedAt time.Time                     // when the generation of the proxies last changed
+	resumedAt  time.Time                     // when the store last accepted a write after a gap
 }
 
 // A proxyLease is for how long a proxy may forward according to a generation.
@@ -49,9 +50,13 @@ type sentinelState struct {
 // New returns an Auditor that calls fail for each wrong or overdue decision.
 func New(w *world.World, fail func(message string)) *Auditor {
 	return &Auditor{
-		w:         w,
-		fail:      fail,
-		history:   history{reportedAt: map[string]time.Time{}, leases: map[string]proxyLease{}},
+		w:    w,
+		fail: fail,
+		history: history{
+			reportedAt: map[string]time.Time{},
+			lastInfos:  map[string]cluster.KeeperInfo{},
+			leases:     map[string]proxyLease{},
+		},
 		proxies:   map[string]*world.Process{},
 		sentinels: map[*world.Process]*sentinelState{},
 	}
@@ -86,6 +91,7 @@ func (a *Auditor) StoreChanged(ch world.Change) {
 	}
 	for _, info := range ch.Keepers {
 		h.reportedAt[info.UID] = now
+		h.lastInfos[info.UID] = *info
 	}
 	for _, info := range ch.Proxies {
 		h.leases[info.UID] = proxyLease{a.proxies[info.UID], info.Generation, now.Add(info.ProxyTimeout)}
@@ -103,6 +109,7 @@ func (a *Auditor) Snapshot() Snapshot {
 		leader:     a.w.Store.Leader(),
 	}
 	s.reportedAt = maps.Clone(s.reportedAt)
+	s.lastInfos = maps.Clone(s.lastInfos)
 	s.leases = maps.Clone(s.leases)
 	return s
 }

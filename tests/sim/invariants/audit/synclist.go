@@ -109,10 +109,12 @@ func (u *update) checkListedStandby(db *cluster.DB) error {
 	// A standby that was in sync needs a replacement that is. For any other, one that streams is
 	// enough, or one that was in sync and may reconnect too.
 	isReplacement := func(uid string) bool {
+		streams, inSync := u.streams(u.after.DBs[uid], before), slices.Contains(after.Status.SynchronousStandbys, uid)
 		if wasInSync {
-			return slices.Contains(report.SynchronousStandbys, uid)
+			// A master that has just restarted reports none as in sync yet.
+			return slices.Contains(report.SynchronousStandbys, uid) || (streams && inSync)
 		}
-		return u.streams(u.after.DBs[uid], before) || slices.Contains(after.Status.SynchronousStandbys, uid)
+		return streams || inSync
 	}
 	mayReconnect := db.Status.Healthy && report != nil && slices.Contains(report.Missing, db.UID)
 	if dropped && mayReconnect && !slices.ContainsFunc(listed, isReplacement) {

@@ -155,7 +155,10 @@ func (u *update) checkRoute() error {
 	if route == "" || route == u.before.Proxy.Spec.MasterDBUID {
 		return nil
 	}
-	if !u.serves(u.after.Master(), u.before.DBs[route].Generation) {
+
+	remembered := *u.Snapshot // the sentinel remembers a report whose lease has expired
+	remembered.view.Keepers = u.lastInfos
+	if !remembered.serves(u.after.Master(), u.before.DBs[route].Generation) {
 		return fmt.Errorf("clients are routed to %s, which is not ready", route)
 	}
 	return nil
