@@ -271,6 +271,30 @@ func (c *Cluster) AwaitCaughtUp(timeout time.Duration, master *Keeper, standbys 
 	})
 }
 
+// AwaitHeartbeats waits until each of the keepers has published another heartbeat.
+func (c *Cluster) AwaitHeartbeats(timeout time.Duration, keepers ...*Keeper) {
+	c.t.Helper()
+	var before map[string]cluster.KeeperInfo
+	Await(c.t, timeout, "the keepers publish a heartbeat", func() (string, bool) {
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		defer cancel()
+		st, err := c.Store.State(ctx)
+		if err != nil {
+			return err.Error(), false
+		}
+
+		if before == nil {
+			before = st.Keepers
+		}
+		for _, k := range keepers {
+			if st.Keepers[k.UID].InfoUID == before[k.UID].InfoUID {
+				return k.UID + " has not", false
+			}
+		}
+		return "", true
+	})
+}
+
 // AwaitSynchronous waits until the master has synchronous standbys and all of
 // them are known in sync.
 func (c *Cluster) AwaitSynchronous(timeout time.Duration) {

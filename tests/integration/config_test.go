@@ -379,10 +379,9 @@ func TestParametersReachEveryInstance(t *testing.T) {
 // HA-8 for a proxy's client: the route moves with the master's address.
 func TestRouteFollowsChangedPort(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"}),
+	})
 	k := c.Keepers[0]
 	k.Stop()
 	k.Port = strconv.Itoa(servers.Port(t))

@@ -13,10 +13,9 @@ import (
 // reports how long writes paused. PostgreSQL is restarted even if the command is killed.
 func TestDrillWithoutFailoverRestartsMaster(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	master, _ := c.Roles()
 	db := c.Proxies[0].SQL()
 	for _, killed := range []bool{false, true} {

@@ -32,10 +32,9 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(
-				t,
-				harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})},
-			)
+			c := harness.Start(t, harness.Options{
+				Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync}),
+			})
 			if sync {
 				c.AwaitSynchronous(waitTimeout)
 			}

@@ -169,10 +169,9 @@ func TestFailedFailover(t *testing.T) {
 // synchronous, the previous master is elected again (doc/protocol.md S11).
 func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	first, standbys := c.Roles()
 	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
@@ -183,7 +182,15 @@ func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 			t.Fatalf("%d startup processes instead of 1", len(pids))
 		}
 	}
+
+	// The election lists the other standby only if that has reported since the fence, and waits just
+	// 100 ms for it. A frozen proxy delays the election until it has.
+	c.Proxies[0].Freeze()
 	first.KillBoth()
+	c.AwaitData(waitTimeout, "the master is fenced", (*cluster.ClusterData).IsFenced)
+	c.AwaitHeartbeats(waitTimeout, standbys...)
+	c.Proxies[0].Resume()
+
 	elected := ""
 	c.AwaitData(waitTimeout, "a standby is elected", func(cd *cluster.ClusterData) bool {
 		if m := cd.Master(); m != nil {

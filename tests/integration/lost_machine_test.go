@@ -97,10 +97,9 @@ func TestFailoverWaitsForDeadProxyWithoutLifeline(t *testing.T) {
 // it is not elected, and the master's return ends the outage with every row.
 func TestStandbyRestoredFromSnapshotIsNotElected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	back := standbys[0]

@@ -14,10 +14,9 @@ import (
 // notices; a master that dies is neither replaced nor started before the cluster is resumed.
 func TestPausedClusterIsNotReconciled(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	w := harness.StartWriter(c.Proxies[0].SQL())

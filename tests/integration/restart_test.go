@@ -20,10 +20,9 @@ import (
 // nothing; in place the same keeper stays the master.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)

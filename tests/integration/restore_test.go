@@ -233,10 +233,9 @@ func TestRestoreSparesTablespacesOfRunningServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(space) })
-	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(
-		t,
-		harness.Options{Keepers: 1},
-	)
+	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(t, harness.Options{
+		Keepers: 1,
+	})
 	original.SQL().Query("create tablespace apart location '" + space + "'")
 	original.SQL().Query("create table rows tablespace apart as select generate_series(1, 1000) as n")
 	backup := filepath.Join(t.TempDir(), "backup")

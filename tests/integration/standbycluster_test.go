@@ -20,10 +20,9 @@ const allRows = "select string_agg(n::text, ',' order by n) from rows"
 
 // externalPrimary starts a primary in a separate cluster, with one row.
 func externalPrimary(t *testing.T, parameters map[string]string) *harness.Keeper {
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)}),
+	})
 	k := c.Keepers[0]
 	k.SQL().Query("create table rows (n int)")
 	k.SQL().Query("insert into rows values (1)")

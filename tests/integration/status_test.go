@@ -63,10 +63,9 @@ func awaitStatus(t *testing.T, c *harness.Cluster, limit time.Duration, what str
 // status shows a failed process as soon as its interval has passed, predicts the right successor, and
 // names what blocks writes.
 func TestStatusReportsFailedProcesses(t *testing.T) {
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool {
 		return s.Condition == "healthy" && s.Failover.Successor != ""

@@ -44,10 +44,9 @@ func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(
-				t,
-				harness.Options{Members: 3, Keepers: 2, Sentinels: 2, Proxies: 2, Flags: []string{"--store-timeout=5s"}},
-			)
+			c := harness.Start(t, harness.Options{
+				Members: 3, Keepers: 2, Sentinels: 2, Proxies: 2, Flags: []string{"--store-timeout=5s"},
+			})
 			c.AwaitData(waitTimeout, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
 				return len(cd.Proxy.Spec.EnabledProxies) == 2
 			})

@@ -20,10 +20,9 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(
-				t,
-				harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync})},
-			)
+			c := harness.Start(t, harness.Options{
+				Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync}),
+			})
 			if sync {
 				c.AwaitSynchronous(waitTimeout)
 			}
@@ -223,10 +222,9 @@ func TestFrozenStandbyDoesNotDelaySwitchover(t *testing.T) {
 // rollback.
 func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 3, Proxies: 2, Spec: defaults(harness.Spec{"sleepInterval": "1s", "failInterval": "3s"})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 2, Spec: defaults(harness.Spec{"sleepInterval": "1s", "failInterval": "3s"}),
+	})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	master, standbys := c.Roles()

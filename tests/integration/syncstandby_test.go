@@ -17,10 +17,9 @@ import (
 // real standby may lack the commits that such a client confirmed, so it must not be elected.
 func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
 	standby, leader := standbys[0], c.Leader()
@@ -66,10 +65,9 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 // failInterval (20 s).
 func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: defaults(harness.Spec{"synchronousReplication": true}),
+	})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	for _, fault := range []struct {

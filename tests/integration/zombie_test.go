@@ -69,10 +69,9 @@ func TestKeeperWaitsForZombiePostmaster(t *testing.T) {
 // a base backup because it couldn't start the instance.
 func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(
-		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"fastFailover": false})},
-	)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"fastFailover": false}),
+	})
 	old, standbys := c.Roles()
 	old.Kill()
 	reap := ourPostmaster(t, old)
