@@ -21,8 +21,8 @@ import (
 // maxQueuedRecordings limits the recordings that wait for the end of a change of master.
 const maxQueuedRecordings = 10
 
-// queueRecording queues the recording of a decision that has fenced the proxies or elected a master. It is stored later,
-// so that the failover doesn't wait for it.
+// queueRecording queues the recording of a decision that has fenced the proxies or elected a master. It is stored
+// later, so that the failover doesn't wait for it.
 func (s *Sentinel) queueRecording(r *plan.Recording, events []event.Event) {
 	changesMaster := func(e event.Event) bool { return e.Code == event.MasterElected || e.Code.Fences() }
 	if slices.ContainsFunc(events, changesMaster) {

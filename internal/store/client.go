@@ -26,8 +26,8 @@ var (
 	ErrConflict = kv.ErrConflict
 	// ErrLeaseLost reports that a lease or session has ended, and nothing was written.
 	ErrLeaseLost = kv.ErrLeaseLost
-	// ErrOutcomeUnknown reports that a write was repeated after a lost response and then failed, possibly because the first
-	// attempt had succeeded. Read to find out.
+	// ErrOutcomeUnknown reports that a write was repeated after a lost response and then failed, possibly because the
+	// first attempt had succeeded. Read to find out.
 	ErrOutcomeUnknown = kv.ErrOutcomeUnknown
 )
 

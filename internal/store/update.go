@@ -228,8 +228,8 @@ func (tx *transaction) add(op kv.Op, entry cluster.HistoryEntry) {
 	tx.history = append(tx.history, entry)
 }
 
-// PutClusterData writes the cluster data and nothing else, if it has the given revision; 0 means that it must not exist.
-// It returns the new revision, or ErrConflict.
+// PutClusterData writes the cluster data and nothing else, if it has the given revision; 0 means that it must not
+// exist. It returns the new revision, or ErrConflict.
 func (c *Client) PutClusterData(ctx context.Context, cd *cluster.ClusterData, revision int64) (int64, error) {
 	return commitData(ctx, c, cd, revision, nil)
 }

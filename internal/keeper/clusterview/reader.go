@@ -66,8 +66,8 @@ func (r *Reader) View() View {
 // Store returns a client that repeats a read that hangs, so that it delays a heartbeat by less than its interval.
 func (r *Reader) Store() *store.Client { return r.store }
 
-// MaxIterationTime returns the longest time that one iteration of a keeper's loop may take. It makes a few requests to PostgreSQL
-// and to the store, and may wait for another loop that does.
+// MaxIterationTime returns the longest time that one iteration of a keeper's loop may take. It makes a few requests to
+// PostgreSQL and to the store, and may wait for another loop that does.
 func (r *Reader) MaxIterationTime() time.Duration {
 	return 3*r.View().Settings().RequestTimeout.Duration + 3*r.opts.Timeout
 }

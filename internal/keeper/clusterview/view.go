@@ -66,8 +66,8 @@ func (v View) PauseID() string {
 // PositionsMatter reports whether an election or a switchover may compare this keeper's WAL positions.
 func (v View) PositionsMatter() bool { return ProxiesFenced(v.Data) || v.IsSwitchoverTarget() }
 
-// IsSwitchoverTarget reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor is being
-// rolled back.
+// IsSwitchoverTarget reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor
+// is being rolled back.
 func (v View) IsSwitchoverTarget() bool {
 	db := v.DB()
 	if v.Switchover == nil || db == nil || v.Switchover.Target != db.UID {
