@@ -62,7 +62,7 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	keys := c.client.keys
 
 	var ops []kv.Op
-	changed := ChangedRecords(st.Records, d.Records)
+	changed := changedRecords(st.Records, d.Records)
 	for _, name := range cluster.SortedKeys(changed) {
 		ops = append(ops, c.recordOp(name, changed[name]))
 	}

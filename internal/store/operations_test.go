@@ -29,7 +29,8 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 					defer cancel()
-					got := c.Operations().Execute(ctx, cluster.Operation{ID: "1", Kind: kind}, func(store.Progress) bool { return false })
+					op := cluster.Operation{ID: "1", Kind: kind}
+					got := c.Operations().Execute(ctx, op, func(store.Progress) bool { return false })
 					want := context.DeadlineExceeded
 					if needsLeader[kind] {
 						want = refusal

@@ -106,7 +106,7 @@ var definitions = []definition{
 		name:     ExtInit,
 		content:  "the data that `stolonctl init` allowed to be discarded",
 		writer:   byCtl,
-		lifetime: "`stolonctl clusterdata write`",
+		lifetime: "`stolonctl clusterdata write` is run",
 		validFor: "its cluster",
 		field:    single(func(r *cluster.Records) **cluster.InitRecord { return &r.Init }, nil),
 	},
@@ -121,7 +121,7 @@ var definitions = []definition{
 		name:     ExtPause,
 		content:  "that an operator has paused the cluster, and until when",
 		writer:   byCtl,
-		lifetime: "`stolonctl resume`, or it expires",
+		lifetime: "`stolonctl resume` is run, or it expires",
 		validFor: "its cluster",
 		field: single(func(r *cluster.Records) **cluster.Pause { return &r.Pause },
 			func(v *cluster.Pause, clusterUID string) bool { return v.ClusterUID == clusterUID }),
@@ -210,9 +210,9 @@ func lookup(name string) (def definition, id string) {
 	return def, id
 }
 
-// ChangedRecords returns the writes that turn before into after: the JSON of each changed record by its name below
+// changedRecords returns the writes that turn before into after: the JSON of each changed record by its name below
 // ext/, or nil if it is deleted.
-func ChangedRecords(before, after cluster.Records) map[string][]byte {
+func changedRecords(before, after cluster.Records) map[string][]byte {
 	changed := map[string][]byte{}
 	for _, def := range definitions {
 		if def.field == nil {

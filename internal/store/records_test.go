@@ -114,7 +114,7 @@ func TestUndecodableRecordsAreAbsentExceptMarks(t *testing.T) {
 func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 	before := decodeRecords("c", storedRecords)
 	after := before.Clone()
-	if changed := ChangedRecords(before, after); len(changed) != 0 || !before.Equal(after) {
+	if changed := changedRecords(before, after); len(changed) != 0 || !before.Equal(after) {
 		t.Errorf("a clone differs in %q", changed)
 	}
 
@@ -124,7 +124,7 @@ func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 	delete(after.Forked, "a")
 
 	var got []string
-	changed := ChangedRecords(before, after)
+	changed := changedRecords(before, after)
 	for _, name := range cluster.SortedKeys(changed) {
 		got = append(got, fmt.Sprintf("%s deleted=%t", name, changed[name] == nil))
 	}

@@ -126,7 +126,7 @@ func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 				return b, got
 			}
 		}
-		t.Fatal("the endpoints never told which cluster they belong to")
+		t.Fatal("the endpoints never reported their cluster ID")
 		return nil, ""
 	}
 	if _, got := first(5*time.Second, foreign, ours[0], ours[1]); got != "v" {
@@ -182,7 +182,7 @@ func TestRestoredClusterIsAccepted(t *testing.T) {
 		if i.accepts(2) {
 			t.Error("another cluster is believed while the known one may answer")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if !i.accepts(2) || i.accepts(1) {
 			t.Error("another cluster is not believed though the known one is gone")
 		}

@@ -90,7 +90,10 @@ func (f *follower) next(awaited string) kv.Change {
 
 func (f *follower) awaitReset() {
 	f.t.Helper()
-	for !f.next("a Reset").Reset {
+	for {
+		if f.next("a Reset").Reset {
+			return
+		}
 	}
 }
 

@@ -96,7 +96,7 @@ func TestHook(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		}, context.DeadlineExceeded, "", memory.DefaultTimeout},
-		{"a late request is done after the caller has given up", func(_ context.Context, r memory.Request) error {
+		{"a late request is applied after its call has failed", func(_ context.Context, r memory.Request) error {
 			return fmt.Errorf("%w: %w", errDown, memory.Late{After: time.Second})
 		}, errDown, "v", 0},
 		{"a late request waits for a server that is stuck", func(_ context.Context, r memory.Request) error {
@@ -219,7 +219,7 @@ func TestLeaseExpiresExactlyAtTTL(t *testing.T) {
 		if got := value(t, b, "k"); got != "v" {
 			t.Errorf("value before the end = %q", got)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if got := value(t, b, "k"); got != "" {
 			t.Errorf("value at the end = %q", got)
 		}
