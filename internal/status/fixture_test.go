@@ -28,7 +28,11 @@ func newFixture() *fixture {
 	}
 	s := &fixture{
 		Input: status.Input{
-			View:         cluster.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
+			View: cluster.View{
+				Data:    cd,
+				Keepers: map[string]cluster.KeeperInfo{},
+				Proxies: map[string]cluster.ProxyInfo{},
+			},
 			ClusterName:  "prod",
 			Sentinels:    map[string]cluster.SentinelInfo{},
 			Leader:       "db1-5a1c07de",

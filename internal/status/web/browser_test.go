@@ -213,7 +213,8 @@ func TestPageRendersInChromium(t *testing.T) {
 	}
 	b.open(url, 390, 844, true)
 	b.await(`document.body.innerText.includes("7ea486eb")`)
-	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}}); err != nil {
+	deleteProxy := kv.Op{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}
+	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{deleteProxy}); err != nil {
 		t.Fatal(err)
 	}
 	b.await(`document.body.innerText.includes("No proxy is known")`)

@@ -172,7 +172,8 @@ func TestEventStreamSendsChanges(t *testing.T) {
 	if !seen("<h3>7ea486eb</h3>") {
 		t.Fatalf("the proxy is not shown: %v", lines.Err())
 	}
-	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}}); err != nil {
+	deleteProxy := kv.Op{Key: st.Raw().ProxyKey("7ea486eb"), Delete: true}
+	if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{deleteProxy}); err != nil {
 		t.Fatal(err)
 	}
 	if !seen("No proxy is known") {
