@@ -99,13 +99,13 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	}
 	refuse("doesn't exist", "--to=keeper9")
 	refuse("already has the master", "--to="+master.UID)
-	refuse("can't be master", "--to=keeper2")
+	refuse("can't take over: started with --can-be-master=false", "--to=keeper2")
 	refuse("--timeout must be positive", "--timeout=0s")
 	other.Freeze()
 	harness.Await(t, 2*waitTimeout, "the standby is unhealthy", func() (string, bool) {
 		return "", !c.DB(other).Status.Healthy
 	})
-	refuse("is unhealthy", "--to="+other.UID)
+	refuse("can't take over: unhealthy", "--to="+other.UID)
 	refuse("no standby can take over")
 	other.Resume()
 
