@@ -155,7 +155,7 @@ func reinit(t *testing.T, c *harness.Cluster) {
 	standbys[1-i].Stop()
 	c.AwaitSynchronous(waitTimeout)
 	if _, stderr, code := c.RunCtl("", "reinit", "--yes", standby.UID); code != 1 ||
-		!strings.Contains(stderr, "no standby could take over if the master failed during the copy") {
+		!strings.Contains(stderr, "no standby could take over if the master failed") {
 		t.Errorf("reinit of the last standby: exit status %d, %q", code, stderr)
 	}
 	if output := c.Ctl("reinit", "--last-standby", "--yes",

@@ -21,7 +21,8 @@ func (d *Detector) DisksHealthy(keeperUID string) bool {
 
 // WorstDisk returns the most serious state among the keeper's disks, or "" if none is degraded.
 func (k KeeperObservation) WorstDisk() cluster.DiskState {
-	for _, state := range []cluster.DiskState{cluster.DiskStalled, cluster.DiskFailing, cluster.DiskFull, cluster.DiskSlow} {
+	worstFirst := []cluster.DiskState{cluster.DiskStalled, cluster.DiskFailing, cluster.DiskFull, cluster.DiskSlow}
+	for _, state := range worstFirst {
 		if slices.ContainsFunc(k.Info.DegradedDisks, func(d cluster.DegradedDisk) bool { return d.State == state }) {
 			return state
 		}

@@ -65,7 +65,8 @@ func TestProbeConfirmsDeath(t *testing.T) {
 	p.True("a refused proxy received a backend's last data", proxyReceived(detector.PingTimeout+1, "m"))
 
 	f := fixture.New(probed)
-	for latency, want := range map[time.Duration]bool{detector.MaxStoreLatency - 1: true, detector.MaxStoreLatency: false} {
+	const limit = detector.MaxStoreLatency
+	for latency, want := range map[time.Duration]bool{limit - 1: true, limit: false} {
 		if got := f.Detector().ProbeMaster(f.M.DB, latency).Dead; got != want {
 			t.Errorf("after a read of %s, dead is %t, want %t", latency, got, want)
 		}

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -41,12 +42,19 @@ type Cluster struct {
 	Data     *cluster.ClusterData
 	Settings *cluster.Settings
 	Timer    *detector.Timer
+
+	// fencedAt is when the route last changed. If it is empty, the WAL receivers should have ended by
+	// receiverDeadline, and every running keeper must have reported by reportDeadline.
+	fencedAt, receiverDeadline, reportDeadline mono.Time
 }
 
 // New builds the members and evaluates their eligibility.
 func New(in Input) *Cluster {
 	d := in.Detector
 	c := &Cluster{Record: in.Record, Detector: d, Data: d.Data, Settings: &d.Settings, Timer: d.Timer}
+	c.fencedAt = d.State.Route.Since
+	c.receiverDeadline = c.fencedAt.Add(receiverTimeout)
+	c.reportDeadline = c.fencedAt.Add(d.ReportTimeout())
 
 	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
 		c.Members = append(c.Members, newMember(in, d.Data.DBs[uid]))

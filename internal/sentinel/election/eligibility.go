@@ -214,8 +214,8 @@ func (m *Member) mayLackConfirmedCommits() bool {
 // lagAcceptable reports whether electing the member would lose at most maxStandbyLag. After the
 // fence the master's report may be newer than the member's, which then gets time to report.
 func (c *Cluster) lagAcceptable(m *Member) bool {
-	if c.Fenced() && c.Timer.Now <= c.reportDeadline() {
-		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline()) {
+	if c.Fenced() && c.Timer.Now <= c.reportDeadline {
+		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline) {
 			return true
 		}
 	}

@@ -54,7 +54,7 @@ func TestDisqualifiers(t *testing.T) {
 		{"the master", fixture.MasterIs("a"), Reasons{IsMaster}},
 
 		{"lagging", farBehind, Reasons{Lagging}},
-		{"lagging, with lists from earlier", fixture.All(farBehind, fixture.Listed("a"), fixture.InSync("a")), Reasons{Lagging}},
+		{"lagging, stale lists", fixture.All(farBehind, fixture.Listed("a"), fixture.InSync("a")), Reasons{Lagging}},
 		{"lagging before the fence", fixture.All(farBehind, fixture.ReportBeforeFence("a")), nil},
 		{"lagging, still receiving", fixture.All(farBehind, fixture.Streaming("a")), nil},
 		{"unverified", fixture.Unverified("a"), nil},

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -49,7 +48,7 @@ type Choice struct {
 func (c *Cluster) Choose() Choice {
 	var choice Choice
 	candidates := c.Candidates()
-	if c.Timer.Now > c.reportDeadline() {
+	if c.Timer.Now > c.reportDeadline {
 		for _, m := range candidates {
 			if !c.positionPending(m) && c.isImpersonated(m) {
 				choice.Impersonated = append(choice.Impersonated, m)
@@ -59,8 +58,8 @@ func (c *Cluster) Choose() Choice {
 
 	reported := c.comparableCandidates(candidates)
 	if len(reported) == 0 {
-		c.Timer.WakeAfter(c.receiverDeadline())
-		c.Timer.WakeAfter(c.reportDeadline())
+		c.Timer.WakeAfter(c.receiverDeadline)
+		c.Timer.WakeAfter(c.reportDeadline)
 		choice.Gate = FinalPositions
 		return choice
 	}
@@ -74,14 +73,6 @@ func (c *Cluster) Choose() Choice {
 	}
 	return choice
 }
-
-func (c *Cluster) fencedAt() mono.Time { return c.Detector.State.Route.Since }
-
-// receiverDeadline returns when the WAL receivers should have ended.
-func (c *Cluster) receiverDeadline() mono.Time { return c.fencedAt().Add(receiverTimeout) }
-
-// reportDeadline returns when every running keeper must have reported since the fence.
-func (c *Cluster) reportDeadline() mono.Time { return c.fencedAt().Add(c.Detector.ReportTimeout()) }
 
 // comparableCandidates returns the candidates that have reported since the fence. It returns nil
 // while waiting may produce a better one.
@@ -107,9 +98,9 @@ func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
 	switch {
 	case len(reported) == 0:
 		return nil
-	case len(reported) == len(candidates) && allFinal, c.Timer.Now > c.reportDeadline():
+	case len(reported) == len(candidates) && allFinal, c.Timer.Now > c.reportDeadline:
 		return reported
-	case c.Timer.Now <= c.receiverDeadline():
+	case c.Timer.Now <= c.receiverDeadline:
 		return nil
 	case c.Synchronous():
 		return reported // each has every acknowledged commit
@@ -130,7 +121,7 @@ func (c *Cluster) positionPending(m *Member) bool {
 	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
 		return false
 	}
-	return c.Synchronous() || c.Timer.Now <= c.reportDeadline() || !m.Report.Healthy
+	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy
 }
 
 // isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its
@@ -160,7 +151,7 @@ func (c *Cluster) awaitsLastWAL(best *Member) bool {
 	}
 
 	// A graceful shutdown may have been tried since the fence.
-	since := max(c.fencedAt(), c.Detector.State.Switchover.Since)
+	since := max(c.fencedAt, c.Detector.State.Switchover.Since)
 	return !c.Timer.Expired(since.Add(lastWALTimeout))
 }
 
@@ -180,7 +171,7 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 	}
 
 	needed := c.Settings.Synchronous() && running < int(c.Settings.MaxSynchronousStandbys)
-	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt().Add(followerTimeout))
+	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt.Add(followerTimeout))
 }
 
 // AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator

@@ -68,7 +68,9 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		info.CanBeSynchronousReplica = new(false)
 	}
 	if !k.legacy {
-		info.Features = cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Copying}
+		info.Features = cluster.Features{
+			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Copying,
+		}
 	}
 	if k.suspects {
 		info.Suspect = w.cd.Cluster.Status.Master
@@ -250,7 +252,9 @@ type fakeProxy struct {
 }
 
 func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
-	info := cluster.ProxyInfo{InfoUID: w.newUID("i"), UID: uid, Generation: w.cd.Proxy.Generation, ProxyTimeout: proxyTimeout}
+	info := cluster.ProxyInfo{
+		InfoUID: w.newUID("i"), UID: uid, Generation: w.cd.Proxy.Generation, ProxyTimeout: proxyTimeout,
+	}
 	if !p.legacy {
 		info.Features = cluster.Features{cluster.AtomicCheck}
 	}

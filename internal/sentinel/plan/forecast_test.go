@@ -122,7 +122,7 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 	}{
 		{"crash", nil, "keeper1", probe, 0},
 		{"partition", []edit{partitioned}, "keeper1", timeout, 0},
-		{"already silent", []edit{partitioned, silent("keeper0", 7*second)}, "keeper1", interval{13 * second, 14 * second}, 0},
+		{"silent", []edit{partitioned, silent("keeper0", 7*second)}, "keeper1", interval{13 * second, 14 * second}, 0},
 		{"silent proxy", []edit{silent("proxy1", 7*second)}, "keeper1", interval{8 * second, 10 * second}, 0},
 		{"silent standby", []edit{silent("keeper1", 7*second)}, "keeper2", probe, 0},
 		{"standby about to time out", []edit{silent("keeper1", 20*second-second/5)}, "keeper2", probe, 0},

@@ -8,7 +8,7 @@ import (
 )
 
 // SENT-01, SENT-14: the cluster spec, with its defaults, reaches every DB in one new generation.
-func TestTheSpecReachesEveryDB(t *testing.T) {
+func TestSpecReachesEveryDB(t *testing.T) {
 	type settings struct {
 		requestTimeout          time.Duration
 		maxStandbys, walSenders uint16
@@ -49,7 +49,7 @@ func TestTheSpecReachesEveryDB(t *testing.T) {
 	}
 }
 
-func TestTheSpecReachesTheInitialMaster(t *testing.T) {
+func TestSpecReachesInitialMaster(t *testing.T) {
 	w := newWorld(t)
 	w.run(`
 		spec {"maxStandbys":40,"synchronousReplication":true,"mergePgParameters":true,"pgParameters":{"work_mem":"8MB"}}

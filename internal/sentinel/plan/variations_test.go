@@ -140,7 +140,7 @@ func move(bytes int64) func(*cluster.PostgresState) {
 
 var ofReport = []variation[cluster.PostgresState]{
 	{"of another db", func(r *cluster.PostgresState) { r.UID = "another" }},
-	{"sick", func(r *cluster.PostgresState) { r.Healthy = false }},
+	{"unhealthy", func(r *cluster.PostgresState) { r.Healthy = false }},
 	{"with failed starts", func(r *cluster.PostgresState) { r.Healthy, r.StartFailures = false, 2 }},
 	{"primary or not", func(r *cluster.PostgresState) { r.Primary = !r.Primary }},
 	{"of another system", func(r *cluster.PostgresState) { r.SystemID = "another" }},
@@ -148,60 +148,64 @@ var ofReport = []variation[cluster.PostgresState]{
 		entry := cluster.TimelineHistory{TimelineID: r.TimelineID, SwitchPoint: r.XLogPos - 1}
 		r.TimelineID, r.TimelinesHistory = r.TimelineID+1, append(slices.Clone(r.TimelinesHistory), entry)
 	}},
-	{"on the timeline before", func(r *cluster.PostgresState) { r.TimelineID, r.TimelinesHistory = r.TimelineID-1, nil }},
+	{"on the previous timeline", func(r *cluster.PostgresState) {
+		r.TimelineID, r.TimelinesHistory = r.TimelineID-1, nil
+	}},
 	{"a byte ahead", move(1)},
 	{"a byte behind", move(-1)},
 	{"far ahead", move(farLag)},
 	{"recovering", func(r *cluster.PostgresState) { r.ReplayPos = 0 }},
 	{"with WAL to replay", func(r *cluster.PostgresState) { r.ReplayPos -= 2 }},
 	{"receiving or not", func(r *cluster.PostgresState) { r.ReceiverUp = !r.ReceiverUp }},
-	{"of the generation before", func(r *cluster.PostgresState) { r.Generation-- }},
+	{"of the previous generation", func(r *cluster.PostgresState) { r.Generation-- }},
 	{"of a later generation", func(r *cluster.PostgresState) { r.Generation++ }},
-	{"with the list before", func(r *cluster.PostgresState) { r.SyncGeneration-- }},
-	{"with nobody in sync", func(r *cluster.PostgresState) { r.SynchronousStandbys = nil }},
-	{"in doubt of its list", func(r *cluster.PostgresState) { r.UnverifiedStandbys = r.SynchronousStandbys }},
-	{"in need of a copy", func(r *cluster.PostgresState) { r.Forked = true }},
-	{"without a login", func(r *cluster.PostgresState) { r.Healthy, r.LoginError = false, "no role" }},
+	{"sampled under the previous list", func(r *cluster.PostgresState) { r.SyncGeneration-- }},
+	{"with none in sync", func(r *cluster.PostgresState) { r.SynchronousStandbys = nil }},
+	{"with unverified standbys", func(r *cluster.PostgresState) { r.UnverifiedStandbys = r.SynchronousStandbys }},
+	{"needs a resync", func(r *cluster.PostgresState) { r.Forked = true }},
+	{"login rejected", func(r *cluster.PostgresState) { r.Healthy, r.LoginError = false, "no role" }},
 }
 
 var ofNode = []variation[node]{
 	{"unreported", func(n *node) { n.keeper.Info.PostgresState = nil }},
 	{"of 0.17", func(n *node) { n.keeper.Info.Features, n.observed.Replay.Position = nil, 0 }},
 	{"silent", func(n *node) { n.keeper.HeartbeatAt = 0 }},
-	{"unheard", func(n *node) { n.keeper.HeartbeatSeen = false }},
-	{"unheard since the cut", func(n *node) { n.keeper.HeartbeatAt = n.state.Route.Since - 1 }},
-	{"heard again", func(n *node) {
+	{"without a heartbeat", func(n *node) { n.keeper.HeartbeatSeen = false }},
+	{"silent since the fence", func(n *node) { n.keeper.HeartbeatAt = n.state.Route.Since - 1 }},
+	{"with a new heartbeat", func(n *node) {
 		n.keeper.HeartbeatAt, n.keeper.HeartbeatSeen = n.in.Now, true
 		n.keeper.Dead = false
 	}},
 	{"dead", func(n *node) { n.keeper.Dead = true }},
 	{"stopping", func(n *node) { n.keeper.Info.Stopping = true }},
-	{"leaving", func(n *node) { n.keeper.Info.Draining = true }},
-	{"to restart", func(n *node) { n.keeper.Info.Downtime = "restart" }},
+	{"draining", func(n *node) { n.keeper.Info.Draining = true }},
+	{"in downtime", func(n *node) { n.keeper.Info.Downtime = "restart" }},
 	{"of another process", func(n *node) { n.keeper.Info.BootUUID = "another" }},
 	{"suspecting", func(n *node) { n.keeper.Info.Suspect = n.in.Data.Cluster.Status.Master }},
-	{"no master", func(n *node) { n.keeper.Info.CanBeMaster, n.status.CanBeMaster = new(false), new(false) }},
+	{"never master", func(n *node) { n.keeper.Info.CanBeMaster, n.status.CanBeMaster = new(false), new(false) }},
 	{"never synchronous", func(n *node) {
 		n.keeper.Info.CanBeSynchronousReplica, n.status.CanBeSynchronousReplica = new(false), new(false)
 	}},
 	{"failed by an operator", func(n *node) { n.status.ForceFail = true }},
-	{"handed over or not", func(n *node) {
+	{"stopped or not", func(n *node) {
 		n.editHandover(func(h *cluster.Handover) { h.Stopped, h.Position = !h.Stopped, 1000 })
 	}},
-	{"handed over elsewhere", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Position++ }) }},
+	{"stopped elsewhere", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Position++ }) }},
 	{"of an earlier attempt", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Attempt = "earlier" }) }},
 	{"failing for long", func(n *node) { n.observed.Failing = detector.Condition{Active: true} }},
 	{"failing just now", func(n *node) { n.observed.Failing = detector.Condition{Active: true, Since: n.in.Now} }},
-	{"cut off", func(n *node) { n.observed.Disconnected = detector.Condition{Active: true} }},
-	{"sent nothing", func(n *node) { n.observed.Missing = detector.Condition{Active: true} }},
-	{"sent nothing just now", func(n *node) { n.observed.Missing = detector.Condition{Active: true, Since: n.in.Now} }},
-	{"late with its generation", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, 0 }},
-	{"with a new generation", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, n.in.Now }},
+	{"disconnected", func(n *node) { n.observed.Disconnected = detector.Condition{Active: true} }},
+	{"missing", func(n *node) { n.observed.Missing = detector.Condition{Active: true} }},
+	{"missing just now", func(n *node) { n.observed.Missing = detector.Condition{Active: true, Since: n.in.Now} }},
+	{"not converged in time", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, 0 }},
+	{"with a new generation", func(n *node) {
+		n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, n.in.Now
+	}},
 	{"without a first generation", func(n *node) {
 		n.db.Status.CurrentGeneration = 0
 		n.keeper.Info.PostgresState, n.observed.LastHealthy = nil, nil
 	}},
-	{"recorded as sick", func(n *node) { n.db.Status.Healthy = false }},
+	{"recorded as unhealthy", func(n *node) { n.db.Status.Healthy = false }},
 	{"with lost WAL", func(n *node) {
 		replayed := map[string]cluster.Replayed{}
 		maps.Copy(replayed, n.in.Replayed.DBs)
@@ -209,24 +213,24 @@ var ofNode = []variation[node]{
 		n.in.Replayed.DBs = replayed
 	}},
 	{"forked", func(n *node) { n.in.Forked[n.db.UID] = cluster.ForkedRecord{} }},
-	{"gone", func(n *node) { delete(n.in.Data.DBs, n.db.UID) }},
+	{"removed", func(n *node) { delete(n.in.Data.DBs, n.db.UID) }},
 }
 
 var ofProxy = []variation[proxy]{
 	{"behind", func(p *proxy) { p.Info.Generation = 1 }},
 	{"up to date", func(p *proxy) { p.Info.Generation = p.in.Data.Proxy.Generation }},
-	{"gone", func(p *proxy) { p.Present = false }},
-	{"gone for long", func(p *proxy) { p.Present, p.HeartbeatAt = false, 0 }},
+	{"removed", func(p *proxy) { p.Present = false }},
+	{"removed long ago", func(p *proxy) { p.Present, p.HeartbeatAt = false, 0 }},
 	{"of 0.17", func(p *proxy) { p.Info.Features = nil }},
-	{"of 0.17, behind", func(p *proxy) { p.Info.Features, p.Info.Generation = nil, 1 }},
+	{"of 0.17 and behind", func(p *proxy) { p.Info.Features, p.Info.Generation = nil, 1 }},
 	{"behind and exited", func(p *proxy) { p.Exited, p.Info.Generation = true, 1 }},
 	{"silent", func(p *proxy) { p.HeartbeatAt = p.in.Now.Add(-10 * time.Second) }},
-	{"unheard", func(p *proxy) { p.HeartbeatSeen = false }},
+	{"without a heartbeat", func(p *proxy) { p.HeartbeatSeen = false }},
 	{"never seen", func(p *proxy) { p.ProxyObservation = detector.ProxyObservation{HeartbeatAt: p.in.Now} }},
-	{"trusting", func(p *proxy) { p.Info.Suspect = "" }},
+	{"not suspecting", func(p *proxy) { p.Info.Suspect = "" }},
 	{"suspecting", func(p *proxy) { p.Info.Suspect = p.in.Data.Cluster.Status.Master }},
-	{"hearing of the master", func(p *proxy) { p.HeartbeatAt, p.Info.MasterSeen = p.in.Now, time.Millisecond }},
-	{"not hearing from it", func(p *proxy) { p.Info.Unanswered = p.in.Data.Cluster.Status.Master }},
+	{"receiving data", func(p *proxy) { p.HeartbeatAt, p.Info.MasterSeen = p.in.Now, time.Millisecond }},
+	{"unanswered", func(p *proxy) { p.Info.Unanswered = p.in.Data.Cluster.Status.Master }},
 }
 
 var generalVariations = []variation[situation]{
@@ -236,18 +240,18 @@ var generalVariations = []variation[situation]{
 	{"route changed just now", func(s *situation) { s.state.Route.Since = s.in.Now }},
 	{"route changed long ago", func(s *situation) { s.state.Route.Since = 1 }},
 	{"another route", func(s *situation) { s.in.Data.Proxy.Generation++ }},
-	{"led elsewhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "another" }},
-	{"led nowhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "" }},
+	{"routed elsewhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "another" }},
+	{"fenced", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "" }},
 	{"no writes", func(s *situation) { s.state.Store.LastWrite = 1 }},
 	{"slow read", func(s *situation) { s.in.ReadLatency = detector.MaxStoreLatency }},
 	{"new leader", func(s *situation) { s.in.NewLeader = true }},
 	{"no last route", func(s *situation) { s.in.LastRoute = nil }},
-	{"no inquiry", func(s *situation) { s.state.Probe = detector.DeathProbe{} }},
-	{"inquiry into another db", func(s *situation) { s.state.Probe.DB = "another" }},
-	{"inquiry into another process", func(s *situation) { s.state.Probe.BootUUID = "another" }},
-	{"inquiry of just now", func(s *situation) { s.state.Probe.Since = s.in.Now }},
+	{"no probe", func(s *situation) { s.state.Probe = detector.DeathProbe{} }},
+	{"probe of another db", func(s *situation) { s.state.Probe.DB = "another" }},
+	{"probe of another process", func(s *situation) { s.state.Probe.BootUUID = "another" }},
+	{"probe just started", func(s *situation) { s.state.Probe.Since = s.in.Now }},
 	{"no dial refused", func(s *situation) { s.state.Probe.Refusals = nil }},
-	{"inquiry after a doubt", func(s *situation) { s.state.NextProbe = s.in.Now }},
+	{"probe backoff", func(s *situation) { s.state.NextProbe = s.in.Now }},
 	{"death confirmed", func(s *situation) {
 		s.state.Probe = detector.DeathProbe{DB: s.in.Data.Cluster.Status.Master, Since: s.in.Now, Confirmed: true}
 	}},
@@ -262,18 +266,18 @@ var ofElection = []variation[cluster.ElectionRecord]{
 		r.SynchronousStandbys = append([]string{"another"}, r.SynchronousStandbys...)
 	}},
 	{"from another timeline", func(r *cluster.ElectionRecord) { r.Timeline++ }},
-	{"from the timeline before", func(r *cluster.ElectionRecord) { r.Timeline-- }},
+	{"from the previous timeline", func(r *cluster.ElectionRecord) { r.Timeline-- }},
 	{"after another master", func(r *cluster.ElectionRecord) { r.Previous = "another" }},
 	{"routed or not", func(r *cluster.ElectionRecord) { r.Routed = !r.Routed }},
 	{"under another route", func(r *cluster.ElectionRecord) { r.Route++ }},
-	{"with all cut or not", func(r *cluster.ElectionRecord) { r.AllCut = !r.AllCut }},
+	{"with all fenced or not", func(r *cluster.ElectionRecord) { r.AllCut = !r.AllCut }},
 	{"with the old master down or not", func(r *cluster.ElectionRecord) { r.PreviousDown = !r.PreviousDown }},
 }
 
 var ofSwitchover = []variation[cluster.Switchover]{
 	{"of another cluster", func(s *cluster.Switchover) { s.ClusterUID = "another" }},
 	{"from another master", func(s *cluster.Switchover) { s.Master = "another" }},
-	{"to nobody", func(s *cluster.Switchover) { s.Target = "another" }},
+	{"to an unknown target", func(s *cluster.Switchover) { s.Target = "another" }},
 	{"to the master", func(s *cluster.Switchover) { s.Target = s.Master }},
 	{"preparing", func(s *cluster.Switchover) { s.Phase = cluster.Preparing }},
 	{"cutting", func(s *cluster.Switchover) { s.Phase = cluster.Cutting }},
@@ -289,8 +293,8 @@ var ofSwitchover = []variation[cluster.Switchover]{
 var ofRequest = []variation[cluster.Operation]{
 	{"of another cluster", func(r *cluster.Operation) { r.Target.ClusterUID = "another" }},
 	{"from another master", func(r *cluster.Operation) { r.Target.DBUID = "another" }},
-	{"of another time", func(r *cluster.Operation) { r.ID = "another" }},
-	{"to nobody", func(r *cluster.Operation) { r.Args.To = "another" }},
+	{"with another ID", func(r *cluster.Operation) { r.ID = "another" }},
+	{"to an unknown target", func(r *cluster.Operation) { r.Args.To = "another" }},
 	{"to k1", func(r *cluster.Operation) { r.Args.To = "k1" }},
 	{"to k3", func(r *cluster.Operation) { r.Args.To = "k3" }},
 	{"with force", func(r *cluster.Operation) { r.Args.Force = true }},
@@ -305,7 +309,9 @@ var ofSpec = []variation[cluster.Spec]{
 	{"two at most", func(s *cluster.Spec) { s.MaxSynchronousStandbys = new(uint16(2)) }},
 	{"one standby only", func(s *cluster.Spec) { s.MaxStandbysPerSender = new(uint16(1)) }},
 	{"no lag", func(s *cluster.Spec) { s.MaxStandbyLag = new(uint32) }},
-	{"a standby cluster", func(s *cluster.Spec) { s.Role, s.StandbyConfig = new(cluster.RoleStandby), &cluster.StandbyConfig{} }},
+	{"a standby cluster", func(s *cluster.Spec) {
+		s.Role, s.StandbyConfig = new(cluster.RoleStandby), &cluster.StandbyConfig{}
+	}},
 	{"delayed replay", func(s *cluster.Spec) { s.PGParameters = map[string]string{"recovery_min_apply_delay": "1h"} }},
 	{"no fast failover", func(s *cluster.Spec) { s.FastFailover = new(false) }},
 }

@@ -57,8 +57,8 @@ func (m *machine) selectIntent() *Intent {
 		return nil
 	}
 
-	if state := diskToLeave(c); state != "" {
-		intent, obstacle := diskPolicy(c, state, cooldown)
+	if shouldLeaveDisk(c) {
+		intent, obstacle := diskPolicy(c, cooldown)
 		if obstacle != nil {
 			m.wait(c.Master.Event(event.DiskSwitchoverBlocked, obstacle.Why))
 		}

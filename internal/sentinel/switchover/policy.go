@@ -70,16 +70,16 @@ func schedulePolicy(c *election.Cluster, s *cluster.ScheduledSwitchover) (*Inten
 
 func isDue(s *cluster.ScheduledSwitchover, now time.Time) bool { return s != nil && !now.Before(s.At) }
 
-// diskPolicy moves the master away from a disk in that state. A master whose disk rejects writes can
+// diskPolicy moves the master away from a degraded disk. A master whose disk rejects writes can
 // neither make a checkpoint nor shut down cleanly, so it is failed. That loses nothing if the successor
 // has all its WAL, because no more WAL can be written.
-func diskPolicy(c *election.Cluster, state cluster.DiskState, cooldown *cluster.PlannedSwitchover) (*Intent, *Obstacle) {
+func diskPolicy(c *election.Cluster, cooldown *cluster.PlannedSwitchover) (*Intent, *Obstacle) {
 	rejectsWrites := c.Master.Keeper.DiskRejectsWrites()
 	if !mayLeaveDisk(c, cooldown, rejectsWrites) {
 		return nil, nil
 	}
 
-	why := fmt.Sprintf("a disk of keeper %s %s", c.Master.KeeperUID, detector.DescribeDisk(state))
+	why := fmt.Sprintf("a disk of keeper %s %s", c.Master.KeeperUID, detector.DescribeDisk(c.Master.Keeper.WorstDisk()))
 	target := diskSuccessor(c, rejectsWrites)
 	if target == nil {
 		return nil, temporary("%s, and %s", why, explainNoDiskSuccessor(c))
@@ -92,13 +92,14 @@ func diskPolicy(c *election.Cluster, state cluster.DiskState, cooldown *cluster.
 	return intent, nil
 }
 
-// diskToLeave returns the state of the master's worst disk if it should leave that disk, and otherwise "".
-func diskToLeave(c *election.Cluster) cluster.DiskState {
+// shouldLeaveDisk reports whether the master has had a degraded disk for failInterval, and the spec asks
+// for a switchover then.
+func shouldLeaveDisk(c *election.Cluster) bool {
 	keeper := &c.Master.Keeper
-	if c.Settings.SwitchoverOnDegraded && keeper.DiskDegraded.HeldFor(c.Settings.FailInterval.Duration, c.Timer) {
-		return keeper.WorstDisk()
+	if !c.Settings.SwitchoverOnDegraded || keeper.WorstDisk() == "" {
+		return false
 	}
-	return ""
+	return keeper.DiskDegraded.HeldFor(c.Settings.FailInterval.Duration, c.Timer)
 }
 
 // diskSuccessor returns the preferred possible target with healthy disks, or nil. If the master can't
@@ -191,7 +192,7 @@ func NextMaster(c *election.Cluster, records cluster.Records) *election.Member {
 		return nil
 	case records.Planned != nil:
 		return nil
-	case diskToLeave(c) != "" && !c.Master.Keeper.DiskRejectsWrites():
+	case shouldLeaveDisk(c) && !c.Master.Keeper.DiskRejectsWrites():
 		return futureDiskSuccessor(c)
 	}
 	return preferredStandby(c)

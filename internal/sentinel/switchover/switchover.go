@@ -221,7 +221,7 @@ func (m *machine) cancellation() string {
 		return m.in.MasterFailure
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
-	case m.sw.Cause == cluster.CauseDegradedDisk && master.Keeper.DiskRejectsWrites() && diskToLeave(m.c) != "":
+	case m.sw.Cause == cluster.CauseDegradedDisk && master.Keeper.DiskRejectsWrites() && shouldLeaveDisk(m.c):
 		return "the disk accepts no more writes"
 	}
 	return ""

@@ -23,7 +23,8 @@ func (c fakeChecks) ConfirmMasterDeath() bool { return c.f.State.Probe.Confirmed
 func (c fakeChecks) ProxiesFenced() bool      { return len(c.f.Proxies) == 0 }
 
 func advance(f *fixture.Cluster) Step {
-	return Advance(Input{Cluster: build(f), Records: f.Records, Checks: fakeChecks{f}, NewUID: func() string { return "new" }})
+	newUID := func() string { return "new" }
+	return Advance(Input{Cluster: build(f), Records: f.Records, Checks: fakeChecks{f}, NewUID: newUID})
 }
 
 // enters reports whether the switchover is in that phase after the step. "" means that there is none.

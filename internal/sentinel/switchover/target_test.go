@@ -66,7 +66,7 @@ func TestChooseTarget(t *testing.T) {
 		{"sync", fixture.Synchronous, possible},
 		{"sync, not listed", fixture.All(fixture.Synchronous, fixture.Listed("b")), temporary},
 		{"sync, not seen in sync", fixture.All(fixture.Synchronous, fixture.InSync("b")), temporary},
-		{"sync, never listed", fixture.All(fixture.Synchronous, fixture.Listed("b"), fixture.NeverSynchronous("a")), permanent},
+		{"never sync", fixture.All(fixture.Synchronous, fixture.Listed("b"), fixture.NeverSynchronous("a")), permanent},
 
 		{"any target", requested(""), possible},
 		{"any target, b is not streaming", fixture.All(requested(""), fixture.NotStreaming("b")), possible},

@@ -157,7 +157,7 @@ func TestReplacementUnnecessary(t *testing.T) {
 	p.False("a is unhealthy", fixture.Unhealthy("a"))
 	p.False("a has no WAL sender", fixture.Missing("a"))
 	p.False("only b can be master", fixture.NeverMaster("a"))
-	p.True("only b can be master, but lags", fixture.NeverMaster("a"), fixture.AtPosition(1000+detector.MaxCatchUpLag, "m"))
+	p.True("the same, but b lags", fixture.NeverMaster("a"), fixture.AtPosition(1000+detector.MaxCatchUpLag, "m"))
 
 	p = check(t, unnecessary(list("a", "b", "c"), list("a", "b")))
 	p.True("two are in sync")

@@ -1,0 +1,82 @@
+package plan
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/fixture"
+)
+
+func TestNewerPrimaryContradictsTheStore(t *testing.T) {
+	unknownDB := func(timeline uint64) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.A.Report.UID, f.A.Report.Generation = "other", 1
+			f.A.Report.TimelineID = timeline
+		}
+	}
+
+	p := check(t, storeContradicted, func(f *fixture.Cluster) { f.A.Report.Primary, f.A.Report.Generation = true, 3 })
+	p.True("later generation")
+	p.False("stored generation", func(f *fixture.Cluster) { f.A.Report.Generation = 2 })
+	p.True("unknown DB on a later timeline", unknownDB(2))
+	p.False("unknown DB on the master's timeline", unknownDB(1))
+	p.False("standby", func(f *fixture.Cluster) { f.A.Report.Primary = false })
+	p.False("unhealthy", fixture.ReportedUnhealthy("a"))
+	p.False("other system", func(f *fixture.Cluster) { f.A.Report.SystemID = "2" })
+	p.False("other cluster", foreign("a", cluster.ForeignData{}))
+	p.False("the master itself", fixture.MasterIs("a"))
+	p.False("no master", fixture.MasterIs(""))
+	p.False("initializing", initializing)
+	p.False("info of unknown age", fixture.NoHeartbeat("a"))
+	p.False("stopped", fixture.Stopping("a"))
+	p.True("heartbeat about to time out", fixture.After(failInterval))
+	p.False("heartbeat timed out", fixture.After(failInterval+1))
+	p.False("no report", fixture.NoReport("a"))
+}
+
+func TestFreezeOnlyFences(t *testing.T) {
+	p := check(t, func(d *draft) bool {
+		cd := freeze(d).Data
+		return cd != nil && cd.IsFenced() && cd.Proxy.Generation == d.in.Data.Proxy.Generation+1
+	})
+	p.True("routed", storedRoute("m"))
+	p.False("already fenced")
+	p.False("no proxy object", noStoredProxy)
+}
+
+func foreign(uid string, data cluster.ForeignData) fixture.Edit {
+	return func(f *fixture.Cluster) {
+		map[string]*fixture.Node{"a": f.A, "b": f.B}[uid].Heartbeat.Info.Foreign = &data
+	}
+}
+
+func TestForeignDataPreventsInitialization(t *testing.T) {
+	prevents := func(mode cluster.InitMode) func(*draft) bool {
+		return func(d *draft) bool { return hasForeignData(d, mode) }
+	}
+	other := foreign("a", cluster.ForeignData{ClusterUID: "other", SystemID: "9"})
+
+	p := check(t, prevents(cluster.InitNew))
+	p.False("none")
+	p.True("of another cluster", other)
+	p.False("may be discarded", other, func(f *fixture.Cluster) {
+		f.Records.Init = &cluster.InitRecord{ClusterUID: "c", Discardable: []cluster.DataIdentity{{ClusterUID: "other"}}}
+	})
+
+	p = check(t, prevents(cluster.InitPITR))
+	p.False("a restore replaces that of another cluster", other)
+	p.True("but not that of this cluster", foreign("a", cluster.ForeignData{ClusterUID: "c", SystemID: "9"}))
+}
+
+func TestNewestForeignDataIsNamed(t *testing.T) {
+	base := cluster.ForeignData{ClusterUID: "other", TimelineID: 2, Checkpoint: 100}
+	standby := cluster.ForeignData{ClusterUID: "other", TimelineID: 2, Checkpoint: 100, Standby: true}
+	namesA := func(d *draft) bool { return hasForeignData(d, cluster.InitNew) && d.out.Waiting[0].Keeper == "ka" }
+
+	p := check(t, namesA, foreign("a", base), foreign("b", base))
+	p.True("the first of equals")
+	p.False("a is a standby's", foreign("a", standby))
+	p.True("b is a standby's", foreign("b", standby))
+	p.False("b is further", foreign("b", cluster.ForeignData{ClusterUID: "other", TimelineID: 2, Checkpoint: 101}))
+	p.False("b is on a later timeline", foreign("b", cluster.ForeignData{ClusterUID: "other", TimelineID: 3}))
+}

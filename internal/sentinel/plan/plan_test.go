@@ -1,0 +1,152 @@
+package plan
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/fixture"
+)
+
+// The defaults of the cluster spec.
+const (
+	sleepInterval = 5 * time.Second
+	failInterval  = 20 * time.Second
+)
+
+func inputOf(f *fixture.Cluster) Input {
+	return Input{
+		View:         cluster.View{Data: f.Stored, Records: f.Records},
+		Now:          f.Now,
+		Wall:         f.Wall,
+		StoreTimeout: fixture.StoreTimeout,
+		NewUID:       func() string { return "new" },
+		Pick:         func(int) int { return 0 },
+	}
+}
+
+// draftOf returns a draft whose steps so far have turned f.Stored into f.Data. It edits f.Data and f.Progress.
+func draftOf(f *fixture.Cluster) *draft {
+	det := f.Detector()
+	return &draft{
+		in:       inputOf(f),
+		data:     f.Data,
+		records:  f.Records.Clone(),
+		wal:      walProgress{dbs: f.Progress},
+		detector: det,
+		settings: &det.Settings,
+		timer:    det.Timer,
+	}
+}
+
+// check is fixture.Check for a predicate of a draft.
+func check(t *testing.T, eval func(*draft) bool, setup ...fixture.Edit) fixture.Predicate {
+	return fixture.Check(t, func(f *fixture.Cluster) bool { return eval(draftOf(f)) }, setup...)
+}
+
+// next runs a whole pass on f.Data.
+func next(f *fixture.Cluster) Decision {
+	in := inputOf(f)
+	in.Data = f.Data
+	return Next(in, f.Detector().State)
+}
+
+func initializing(f *fixture.Cluster) { f.Data.Cluster.Status.Phase = cluster.Initializing }
+
+func storedRoute(uid string) fixture.Edit {
+	return func(f *fixture.Cluster) { f.Stored.Proxy.Spec.MasterDBUID = uid }
+}
+
+func noStoredProxy(f *fixture.Cluster) { f.Stored.Proxy = nil }
+
+func TestInvalidDecisionIsNotWritten(t *testing.T) {
+	w := newWorld(t)
+	w.run("keeper k1 k2\ntick 10s")
+	invalid := w.cd.Clone()
+	invalid.Cluster.Status.Master = "gone"
+
+	for _, tt := range []struct {
+		name                  string
+		data                  *cluster.ClusterData
+		wantWrite, wantReport bool
+	}{
+		{"no data", nil, false, false},
+		{"valid data", w.cd, true, false},
+		{"unknown master", invalid, false, true},
+	} {
+		d := Decision{Data: tt.data}.Validated()
+		write, report := d.Data != nil, hasCode(d.Waiting, event.InvalidDecision)
+		if write != tt.wantWrite || report != tt.wantReport {
+			t.Errorf("%s: write %t, report %t; want %t and %t", tt.name, write, report, tt.wantWrite, tt.wantReport)
+		}
+	}
+}
+
+func TestIncompleteClusterDataIsNormalized(t *testing.T) {
+	f := fixture.New()
+	f.Data.Keepers["ka"], f.Data.DBs["b"] = nil, nil
+	f.Data.DBs["c"], f.Data.Proxy = &cluster.DB{UID: "c"}, nil
+
+	cd := next(f).Data
+	if got := cluster.SortedKeys(cd.Keepers); !slices.Equal(got, []string{"ka", "kb", "km"}) {
+		t.Errorf("keepers are %q, want ka registered again", got)
+	}
+	if got := cluster.SortedKeys(cd.DBs); !slices.Equal(got, []string{"m"}) || cd.Proxy == nil {
+		t.Errorf("dbs are %q and the proxy is %v, want only the master, and a proxy", got, cd.Proxy)
+	}
+
+	f.Data.Keepers, f.Data.DBs = nil, nil
+	if normalize(draftOf(f)); f.Data.Keepers == nil || f.Data.DBs == nil {
+		t.Error("the maps are still nil")
+	}
+}
+
+func TestSpecFieldsOfALaterVersionAreKept(t *testing.T) {
+	kept := func(d *draft) bool {
+		restoreSpecFields(d)
+		fields := d.records.NewFields.Fields
+		return string(fields["later"]) == "1" && string(fields["fastFailover"]) == "false"
+	}
+
+	p := check(t, kept, func(f *fixture.Cluster) {
+		f.Data.Cluster.Spec.FastFailover = new(false)
+		fields := map[string]json.RawMessage{"later": json.RawMessage("1"), "fastFailover": json.RawMessage("true")}
+		f.Records.NewFields = &cluster.NewFields{ClusterUID: "c", Fields: fields}
+	})
+	p.True("beside a changed field")
+	p.False("of another cluster", func(f *fixture.Cluster) { f.Records.NewFields.ClusterUID = "old" })
+	p.False("none stored", func(f *fixture.Cluster) { f.Records.NewFields = nil })
+}
+
+func TestReplayUsesRecordedUIDsAndPicks(t *testing.T) {
+	w := newWorld(t)
+	w.run("keeper k1 k2 k3\ntick 1s")
+	w.now = w.now.Add(time.Second)
+	w.publish()
+
+	in := w.input()
+	in.Pick = func(n int) int { return n - 1 }
+	w.state.Observe(in.View, w.now, true)
+	_, r := NextRecorded(in, w.state)
+
+	expect := func(o Outcome, db, keeper string) {
+		t.Helper()
+		want := strings.Join([]string{string(event.ClusterInitializing), db, keeper}, " ")
+		if !slices.Contains(o.Events, want) {
+			t.Errorf("events are %q, want %q", o.Events, want)
+		}
+	}
+	if len(r.UIDs) != 1 {
+		t.Fatalf("recorded the UIDs %q, want one", r.UIDs)
+	}
+	expect(r.Outcome, r.UIDs[0], "k3")
+	expect(r.Replay(), r.UIDs[0], "k3")
+
+	// Another version may need a UID or a pick that the recorded decision did not.
+	r.UIDs, r.Picks = nil, nil
+	expect(r.Replay(), "new0", "k1")
+}
