@@ -130,7 +130,7 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 		"store and data contradict each other",
 		"stolonctl clusterdata write",
 		event.AdoptCommand(second.UID),
-		"keeper "+second.UID+": the primary here, on timeline 2, is newer",
+		"keeper "+second.UID+": the local primary, on timeline 2, is newer",
 		"keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; "+
 			"or the store was restored",
 	)

@@ -324,7 +324,7 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 		conf open.Config
 		want string
 	}{
-		{"nobody", open.Config{}, "give --store-username and --store-password-file"},
+		{"nobody", open.Config{}, "set --store-username and --store-password-file"},
 		{
 			"an unknown user",
 			open.Config{Username: "whoever", Password: connconfig.Password{File: file}},
@@ -373,7 +373,7 @@ func TestEtcdAuthEnabledAfterStart(t *testing.T) {
 	e.Restart()
 	eventuallyNil(t, "etcd is there and asks for no user", get)
 	enableAuth(t, e.Endpoint, "p/")
-	eventuallyNil(t, "etcd asks for users", get)
+	eventuallyNil(t, "etcd requires authentication", get)
 	if _, err := asRoot(t, e.Endpoint).AuthDisable(t.Context()); err != nil {
 		t.Fatal(err)
 	}

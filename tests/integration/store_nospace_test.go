@@ -57,7 +57,7 @@ func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	w.AwaitRows(t, waitTimeout, 20)
 	alarm(t, c.Server, etcdserverpb.AlarmRequest_ACTIVATE)
 	w.Stop()
-	leader.AwaitLog(waitTimeout, mark, "the store takes no writes")
+	leader.AwaitLog(waitTimeout, mark, "store rejects writes")
 	// Longer than any silence that counts: 2 sleepIntervals and the store's timeout.
 	harness.WantSameMaster(t, c, 12*time.Second)
 	if leader.Logged(mark, "store reachable again") {
