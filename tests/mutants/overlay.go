@@ -92,6 +92,10 @@ func writeOverlay(dir string, mutants []mutant) (string, error) {
 			stale = append(stale, err)
 			continue
 		}
+		// A listed text may match only part of an identifier, after a rename.
+		if _, err := parser.ParseFile(token.NewFileSet(), file, mutated, parser.SkipObjectResolution); err != nil {
+			stale = append(stale, err)
+		}
 		sources[file] = mutated
 		sources[filepath.Dir(file)+"/mutant_support.go"] = fmt.Sprintf(supportFile, pkg, activeEnv, reachedEnv)
 	}

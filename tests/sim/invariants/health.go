@@ -144,9 +144,14 @@ func syncListConverged(w *world.World) error {
 
 func processesConverged(w *world.World) error {
 	cd := w.ClusterData()
-	if enabled := cd.Proxy.Spec.EnabledProxies; len(enabled) != w.Config.Proxies {
-		return fmt.Errorf("the enabled proxies are %v", enabled)
+	var running []string
+	for _, proxy := range w.Processes(world.Proxy) {
+		running = append(running, proxy.UID)
 	}
+	if enabled := cd.Proxy.Spec.EnabledProxies; !cluster.SameSet(enabled, running) {
+		return fmt.Errorf("the enabled proxies are %v, want %v", enabled, running)
+	}
+
 	for _, uid := range cluster.SortedKeys(cd.Keepers) {
 		status := cd.Keepers[uid].Status
 		if !status.Healthy || status.ForceFail || status.Ended != "" {
