@@ -4,17 +4,16 @@
 #   docker build --target stolon -t stolon .          (sentinel, proxy, stolonctl)
 #   docker build --target kubernetes -t stolon-kubernetes:pg15 .    (all four, and PostgreSQL)
 #
-# DEBIAN is the release of Debian below the keeper. A PGVERSION (13 to 18) that is
-# not this release's own comes from apt.postgresql.org, or where that isn't reached
-# from the release that has it. VERSION is what --version says; "./build version" has
-# that of this commit.
-# ./tests/setup/images makes the base images where there is no registry.
+# DEBIAN is the Debian release of the keeper's image. If that release doesn't ship PGVERSION (13 to
+# 18), it comes from apt.postgresql.org or, if that is unreachable, from the release that ships it.
+# VERSION is what --version prints; "./build version" prints that of this commit.
+# ./tests/setup/images builds the base images if no registry is reachable.
 ARG DEBIAN=bookworm
 ARG PGVERSION=15
 ARG VERSION=v0.19.0-dev
 
-# A PGVERSION that can't be had ends the build here: Docker before 23 builds one stage
-# after the other, and would compile the programs first.
+# Fail early if PGVERSION is unavailable: Docker before 23 builds the stages sequentially, and would
+# compile the programs first.
 FROM debian:${DEBIAN}-slim AS version
 ARG PGVERSION
 COPY tests/setup/install-postgres /tmp/
@@ -28,19 +27,17 @@ COPY . .
 ARG VERSION
 RUN ./build
 
-# In what follows the programs come last, so that new ones cost few steps.
+# The following stages add the programs last, so that a new build reuses most layers.
 
-# No shell, no packages: only the programs and the certificates that others are
-# verified with.
+# No shell and no packages: only the programs and the CA certificates.
 FROM scratch AS stolon
-# Within the container only, for the health check. To let Prometheus in set both
-# variables: the check knows no flags, and asks a sentinel at the proxy's address.
+# Loopback only, for the health check. To admit Prometheus, set both variables: the check has no
+# flags, and queries a sentinel at the proxy's address.
 ENV PATH=/usr/local/bin STSENTINEL_METRICS_LISTEN_ADDRESS=127.0.0.1:8080 STPROXY_METRICS_LISTEN_ADDRESS=127.0.0.1:8080
 USER 1500:1500
 STOPSIGNAL SIGTERM
-# Either program asks whichever daemon runs here, since both listen at one address.
-# It asks whether the daemon lives, not whether it is ready: swarm replaces those
-# that fail this.
+# The check works for either daemon, because both listen at the same address. It tests liveness, not
+# readiness, because swarm replaces containers that fail it.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10s CMD ["stolon-proxy", "--healthcheck"]
 CMD ["stolonctl", "--help"]
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
@@ -57,8 +54,8 @@ RUN /tmp/install-postgres "$PGVERSION" && rm /tmp/install-postgres
 
 FROM postgres AS keeper
 ARG PGVERSION
-# An orderly stop. PostgreSQL writes a checkpoint then: give it more than the 10 s
-# after which docker kills by default (docker stop -t 120, stop_grace_period).
+# A graceful shutdown. PostgreSQL writes a checkpoint, so allow more than Docker's default of 10 s
+# (docker stop -t 120, stop_grace_period).
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10s CMD ["stolon-keeper", "--healthcheck"]
 CMD ["stolon-keeper"]

@@ -1,18 +1,18 @@
 # A cluster on one Docker host: etcd, keepers with PostgreSQL, sentinels, proxies.
-# ./run starts it and makes what it needs first: the passwords, the certificates and
-# the file .env, by which "docker compose ps", "logs" and so on work here too.
+# ./run starts it, after creating the passwords, the certificates and the file .env, with which
+# "docker compose ps", "logs" and so on work here too.
 
 x-common: &common
   restart: unless-stopped
   networks: [private]
-  # The name of a container that has ended is looked up for 10 s by default, as the
-  # engine asks outside of this network, where nobody answers. PostgreSQL can't be
-  # promoted while it looks for its old master.
+  # By default, resolving the name of a stopped container takes 10 s, because the engine forwards
+  # the query outside of this network, where nothing answers. PostgreSQL can't be promoted while it
+  # resolves its old master.
   dns_opt: ["timeout:1", "attempts:1"]
   security_opt: ["no-new-privileges:true"]
   cap_drop: [ALL]
 
-# For the order: what needs the store waits for it by itself, and is stopped before it.
+# Only for the stop order: the daemons wait for the store themselves, and must stop before it.
 x-needs-store: &needs-store [etcd1, etcd2, etcd3]
 
 x-etcd: &etcd
@@ -20,7 +20,7 @@ x-etcd: &etcd
   image: quay.io/coreos/etcd:v3.7.3
   secrets: [store-ca, store-etcd, store-root]
   mem_limit: 512m
-  # A leader that waits for its turn behind others is a store that doesn't answer.
+  # An etcd leader that is starved of CPU makes the store unavailable.
   cpu_shares: 2048
 
 x-etcd-environment: &etcd-environment
@@ -50,7 +50,7 @@ x-etcd-environment: &etcd-environment
   ETCDCTL_KEY: /run/secrets/store-root
   ETCD_AUTO_COMPACTION_MODE: periodic
   ETCD_AUTO_COMPACTION_RETENTION: 1h
-  # Three members share one machine: a busy moment is no reason for an election.
+  # Three members share one machine: a load peak must not trigger an election.
   ETCD_HEARTBEAT_INTERVAL: 250
   ETCD_ELECTION_TIMEOUT: 2500
 
@@ -72,9 +72,9 @@ x-keeper: &keeper
   mem_limit: ${KEEPER_MEMORY:-1g}
   # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
   shm_size: 256m
-  # Room for a handover (30 s) and a long checkpoint; Docker's default kills after 10 s.
+  # Time for a switchover (30 s) and a long checkpoint; Docker's default is 10 s.
   stop_grace_period: 2m
-  # A standby that copies the database is alive and not ready: nothing restarts it.
+  # A standby is live but not ready during its base backup, so nothing restarts it.
   healthcheck:
     test: [CMD, stolon-keeper, "--healthcheck=ready"]
     interval: 10s
@@ -95,7 +95,7 @@ x-keeper-environment: &keeper-environment
   STKEEPER_PG_REPL_USERNAME: replication
   STKEEPER_PG_REPL_AUTH_METHOD: scram-sha-256
   STKEEPER_PG_REPL_PASSWORDFILE: /run/secrets/replication
-  # "docker stop" of the master's keeper hands over first: writes pause, no client errs for long.
+  # "docker stop" of the master's keeper does a switchover first, so writes pause only briefly.
   STKEEPER_SWITCHOVER_ON_STOP: "true"
 
 x-stolon: &stolon
@@ -182,7 +182,7 @@ services:
     <<: *proxy
     hostname: proxy2
     ports: ["127.0.0.1:${STOLON_PORT2:?is not set; call ./run first, which makes passwords and settings}:5432"]
-  # More of them, by "./run scale N".
+  # Additional proxies, started by "./run scale N".
   proxy:
     <<: *proxy
     scale: ${STOLON_MORE_PROXIES:-0}
@@ -197,7 +197,7 @@ services:
     networks: [private, clients]
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-29090}:9090"]
     mem_limit: 512m
-  # Declared, not tested: where this was written there is no image of it.
+  # Not tested: the image was unavailable in the test environment.
   grafana:
     <<: *common
     profiles: [grafana]

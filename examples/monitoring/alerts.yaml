@@ -1,6 +1,6 @@
-# What an operator should hear of. The metrics are those of doc/metrics.md; the jobs
-# are named as in prometheus.yaml, and "cluster" is a label that it gives to the
-# daemons of one cluster. alerts_test.yaml shows when each of them fires.
+# Alerts for operators, on the metrics of doc/metrics.md. The jobs are named as in prometheus.yaml,
+# which also adds the label "cluster" to the daemons of each cluster. alerts_test.yaml shows when
+# each alert fires.
 groups:
   - name: stolon
     rules:
@@ -41,30 +41,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer."
-      # Above proxyTimeout a proxy leads no client anywhere.
+      # After proxyTimeout a proxy forwards no clients.
       - alert: StolonProxyWithoutStore
         expr: stolon_proxy_last_check_success_age_seconds > 15
         for: 30s
         labels: {severity: warning}
         annotations:
           summary: "The proxy {{ $labels.instance }} doesn't know the current master, so it forwards no clients."
-      # As when etcd is full: then every keeper still has the role that it had.
+      # For example when etcd is full. Every keeper then keeps its role.
       - alert: StolonClientsCutOff
         expr: min by (cluster) (stolon_proxy_last_check_success_age_seconds) > 15
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "No proxy of cluster {{ $labels.cluster }} forwards clients. Check whether the store answers and accepts writes."
-      # Beyond its quota etcd takes no writes until somebody makes room.
+      # Above its quota etcd rejects writes until space is freed.
       - alert: StolonStoreNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "etcd on {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its space. When it is full, all clients are disconnected."
-      # A copy of a large database takes as long as it takes: raise the 5m above it.
+      # Raise the 5m above the duration of a base backup of your database.
       - alert: StolonInstanceNotAsAsked
-        expr: time() - stolon_keeper_last_sync_success_seconds > 60 # also when it has only started
+        expr: time() - stolon_keeper_last_sync_success_seconds > 60 # also right after its start
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -15,11 +15,11 @@ tests:
       - {series: 'stolon_keeper_local_role{role="master",cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_synchronous_standbys{cluster="main",instance="k1"}', values: 1x200}
       - {series: 'stolon_keeper_commit_wait_seconds{cluster="main",instance="k1"}', values: 0.01x200}
-      # Files that come and are archived.
+      # Files that are archived promptly.
       - {series: 'stolon_keeper_wal_files_to_archive{cluster="main",instance="k1"}', values: '1x80 0 1x80 0 1x30'}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k1",standby="k2"}', values: 1000x200}
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k1"}', values: 0+10x200}
-      # A new keeper that copies the data for four minutes.
+      # A new keeper whose base backup takes four minutes.
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k2"}', values: '-100000x23 240+10x170'}
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k1"}', values: 0x200}
       - {series: 'stolon_keeper_needs_reload{cluster="main",instance="k1"}', values: 0x200}
@@ -35,8 +35,8 @@ tests:
     interval: 10s
     input_series:
       - {series: 'up{job="stolon-keeper",cluster="main",instance="k1"}', values: 0x200}
-      # A keeper that was told to be master and isn't, one that is and shall not, and one
-      # whose PostgreSQL doesn't start.
+      # A keeper that should be master and isn't, one that is master and shouldn't be, and one whose
+      # PostgreSQL doesn't start.
       - {series: 'stolon_keeper_local_role{role="master",cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_target_role{role="master",cluster="main",instance="k2"}', values: 1x200}
       - {series: 'stolon_keeper_local_role{role="master",cluster="main",instance="k3"}', values: 1x200}
@@ -75,7 +75,7 @@ tests:
           - {labels: '{alertname="StolonDiskDegraded"}', value: 1}
           - {labels: '{alertname="StolonPendingRestart"}', value: 1}
           - {labels: '{alertname="StolonReloadFails"}', value: 1}
-      # A failover is no alert, nor is what mends itself in a moment.
+      # Neither a failover nor a transient fault fires an alert.
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20s, exp_samples: []}
     alert_rule_test:
       - eval_time: 20m

@@ -1,7 +1,7 @@
 # The cluster of examples/docker-compose as a stack on a Docker swarm: README.md.
 #
-# Labels of nodes say where the parts with data run, which stay where their data is:
-# etcd1, etcd2, etcd3, keeper1, keeper2, keeper3. Three machines have one of each.
+# Node labels pin the services that have data: etcd1, etcd2, etcd3, keeper1, keeper2, keeper3. Each
+# of three machines has one etcd member and one keeper.
 version: "3.8"
 
 x-etcd: &etcd
@@ -44,7 +44,7 @@ x-store-credentials: &store-credentials
 x-keeper: &keeper
   image: ${STOLON_REGISTRY:-}stolon-keeper:${STOLON_TAG:-latest}
   networks: [private]
-  # Room for a handover (30 s) and a long checkpoint.
+  # Time for a switchover (30 s) and a long checkpoint.
   stop_grace_period: 2m
   cap_drop: [ALL]
   secrets:
@@ -66,7 +66,7 @@ x-keeper-environment: &keeper-environment
   STKEEPER_PG_REPL_USERNAME: replication
   STKEEPER_PG_REPL_AUTH_METHOD: scram-sha-256
   STKEEPER_PG_REPL_PASSWORDFILE: /run/secrets/replication
-  # An update of the service hands the master over first.
+  # An update of the service does a switchover first.
   STKEEPER_SWITCHOVER_ON_STOP: "true"
 
 # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
@@ -77,12 +77,12 @@ x-stolon-environment: &stolon-environment
   STOLON_CLUSTER_NAME: *name
   STOLON_STORE_BACKEND: *backend
   STOLON_STORE_ENDPOINTS: *endpoints
-  # The image's health check, one for both, asks where the second one says.
+  # The image's health check serves both daemons, and uses the second address.
   STSENTINEL_METRICS_LISTEN_ADDRESS: ":8080"
   STPROXY_METRICS_LISTEN_ADDRESS: ":8080"
 
-# With dnsrr the name is the container's own address. Behind a virtual one a dead process
-# could not be told from a silent one.
+# With dnsrr the name resolves to the container's own address. Behind a virtual address a dead
+# process could not be distinguished from a silent one.
 services:
   etcd1:
     <<: *etcd
@@ -119,7 +119,7 @@ services:
   sentinel:
     image: &stolon "${STOLON_REGISTRY:-}stolon:${STOLON_TAG:-latest}"
     command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
-    hostname: &node "{{.Node.Hostname}}" # by which "stolonctl status" names it
+    hostname: &node "{{.Node.Hostname}}" # its name in "stolonctl status"
     networks: [private]
     environment: *stolon-environment
     secrets:
@@ -160,7 +160,7 @@ volumes: {etcd1: , etcd2: , etcd3: , keeper1: , keeper2: , keeper3: }
 configs:
   cluster-spec: {file: ../docker-compose/cluster-spec.json}
 
-# "docker secret create" makes them, before the stack.
+# Create them with "docker secret create" before you deploy the stack.
 secrets:
   superuser: {external: true, name: stolon_superuser}
   replication: {external: true, name: stolon_replication}

@@ -1,12 +1,11 @@
-# PostgreSQL of other versions than this machine's, for the tests: unpacked
-# from Debian's packages into .test/pgN, beside the libraries that they were
-# built with. Nothing is installed and nobody has to be root. To be sourced
-# after lib.sh.
+# Other versions of PostgreSQL for the tests. They are unpacked from Debian's packages into
+# .test/pgN, with the libraries that they were built against. This installs nothing and needs no
+# root. Source this file after lib.sh.
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # root is the script's that sources this
+# shellcheck disable=SC2154 # root is set by the caller
 
-# suite_of names the Debian suite that carries PostgreSQL $1, and the one that has the
-# rest where that isn't complete.
+# suite_of prints the Debian suite that ships PostgreSQL $1 and, if that suite is incomplete, the
+# one that has the dependencies.
 suite_of() {
 	case $1 in
 	13) echo bullseye ;;
@@ -44,7 +43,7 @@ need_pgbackrest() {
 }
 
 # fetch_whole unpacks the packages $4... of the suites $2 into .test/$1, beside the
-# libraries that they need, and ties the programs in its directory $3 to these.
+# libraries that they need, and links the programs in its directory $3 against them.
 fetch_whole() {
 	local log=$root/.test/$1.log result=0
 	begin_fetch
@@ -56,7 +55,7 @@ fetch_whole() {
 
 fetch_now() {
 	local dir bin=$3 suite=$2 tool
-	# Programs name the directory that they lie in, whoever it is shared with.
+	# The programs contain their directory's path, which must be valid for all worktrees that share it.
 	dir=$(cd "$root/.test" && pwd -P)/$1
 	shift 3
 	[ ! -e "$dir/ready" ] || return 0
@@ -76,7 +75,7 @@ unpack_whole() {
 	apt=$dir/apt
 	mkdir -p "$apt/packages"
 	apt_of "$suite" "$apt" || return
-	# Of a suite that isn't complete apt takes nothing by itself.
+	# apt selects nothing from an incomplete suite unless it is requested.
 	printf 'Package: src:%s\nPin: release a=experimental\nPin-Priority: 600\n' "$1" >"$apt/preferences"
 	own+=(-o "Dir::Etc::preferences=$apt/preferences")
 	names=$(IFS='|' && echo "$*")
@@ -84,7 +83,7 @@ unpack_whole() {
 	# PostgreSQL's just-in-time compiler and PL/Perl need.
 	packages=$(apt-get "${own[@]}" -s --no-install-recommends install "$@" patchelf | awk '$1 == "Inst" { print $2 }' |
 		grep -E "^(lib.*|zlib1g|patchelf|$names)\$" | grep -Ev -- '-perl$|^libperl|^libllvm|^libz3')
-	# shellcheck disable=SC2086 # one word a package
+	# shellcheck disable=SC2086 # one word per package
 	(cd "$apt/packages" && apt-get "${own[@]}" download $packages) || return
 	for package in "$apt"/packages/*.deb; do
 		dpkg-deb -x "$package" "$dir" || return
@@ -92,15 +91,15 @@ unpack_whole() {
 	rm -rf "$apt" "$dir"/usr/lib/postgresql/*/lib/{llvmjit.so,bitcode}
 }
 
-# link_programs ties the programs in $1/$2 to the libraries in $1. The keeper tells a
-# postmaster by its program, so that can't be a script.
+# link_programs links the programs in $1/$2 against the libraries in $1. A wrapper script would not
+# do, because the keeper identifies a postmaster by its executable.
 link_programs() {
 	local dir=$1 loader libraries program
 	loader=$(find "$dir"/lib* "$dir"/usr/lib* -name 'ld-linux*.so.*' 2>/dev/null | head -n 1)
 	libraries=$(find "$dir"/lib "$dir"/usr/lib -name 'libc.so.6' -o -name 'libpq.so.5' 2>/dev/null | sed 's|/[^/]*$||' | sort -u | paste -sd :)
 	for program in "$dir/$2"/*; do
 		if [ "$(head -c 4 "$program")" != $'\177ELF' ] || [ "${program##*/}" = patchelf ]; then continue; fi
-		# An old-style path: it serves the libraries of libraries too.
+		# RPATH, unlike RUNPATH, also applies to indirect dependencies.
 		"$loader" --library-path "$libraries" "$dir/usr/bin/patchelf" --set-interpreter "$loader" --force-rpath --set-rpath "$libraries" "$program" || return
 	done
 }

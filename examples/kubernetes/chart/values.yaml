@@ -53,7 +53,7 @@ keeper:
     className: ""
   # The size of /dev/shm, which parallel queries use. It counts towards the memory of the pod.
   sharedMemory: 256Mi
-  # How long a terminating keeper goes on before it hands the master over. In a drain, the other nodes first start the
+  # How long a terminating keeper waits before it starts the switchover. In a drain, the other nodes first start the
   # replacements of the evicted pods, which would slow the switchover down. Keep it below the sentinels' delay.
   shutdownDelaySeconds: 3
   # A switchover takes up to 30 s, and the shutdown of PostgreSQL up to 60 s.
@@ -76,7 +76,7 @@ keeper:
 
 sentinel:
   replicas: 2
-  # How long a terminating sentinel goes on, so that it completes the switchover of a keeper that is evicted with it.
+  # How long a terminating sentinel keeps running, so that it completes the switchover of a keeper that is evicted with it.
   shutdownDelaySeconds: 8
   resources:
     requests: {cpu: 50m, memory: 64Mi}
@@ -90,7 +90,7 @@ sentinel:
 
 proxy:
   replicas: 2
-  # How long a terminating proxy goes on, so that every node has removed it from the Service before it stops listening.
+  # How long a terminating proxy keeps running, so that every node has removed it from the Service before it stops listening.
   shutdownDelaySeconds: 8
   service:
     type: ClusterIP
