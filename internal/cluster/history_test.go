@@ -181,15 +181,3 @@ func TestHistoryKeepsItsStoredForm(t *testing.T) {
 		t.Errorf("encoded as %s, %v, want %s", got, err, stored)
 	}
 }
-
-func TestInfoWithProblemsAsStringsIsReadable(t *testing.T) {
-	const stored = `{"uid":"k1","refuses":"no data","problems":["no login"],"problemCodes":["no-login"]}`
-
-	var info KeeperInfo
-	if err := json.Unmarshal([]byte(stored), &info); err != nil {
-		t.Fatal(err)
-	}
-	if info.Refuses.Text != "no data" || len(info.Problems) != 1 || info.Problems[0].Text != "no login" {
-		t.Errorf("refuses %+v with the problems %+v, want their texts", info.Refuses, info.Problems)
-	}
-}

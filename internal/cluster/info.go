@@ -94,10 +94,11 @@ type KeeperInfo struct {
 	// Downtime is the reason for a planned restart of the healthy instance (doc/protocol.md K11); "" if
 	// none is imminent.
 	Downtime string `json:"downtime,omitempty"`
-	// Refuses is why the keeper does not apply the cluster data; nil if it does.
-	Refuses *event.Problem `json:"refuses,omitempty"`
+	// Refuses is why the keeper does not apply the cluster data; nil if it does. Earlier versions decode the JSON names
+	// "refuses" and "problems" as strings, and would discard the whole info if these held objects.
+	Refuses *event.Problem `json:"refusal,omitempty"`
 	// Problems are the conditions that an operator should fix.
-	Problems []event.Problem `json:"problems,omitempty"`
+	Problems []event.Problem `json:"activeProblems,omitempty"`
 	// Events are the latest events of the instance, at most MaxPublishedEvents. The leading sentinel adds
 	// them to the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
@@ -270,7 +271,7 @@ type SentinelInfo struct {
 	// LeadingSince is when it became the leader, by its wall clock; zero if it isn't the leader.
 	LeadingSince time.Time `json:"leadingSince,omitzero"`
 	// Problems are the conditions that an operator should fix.
-	Problems []event.Problem `json:"problems,omitempty"`
+	Problems []event.Problem `json:"activeProblems,omitempty"`
 	Features Features        `json:"features,omitempty"`
 	// Lifeline, unless nil, closes when this sentinel exits.
 	Lifeline *Lifeline `json:"lifeline,omitempty"`

@@ -90,7 +90,7 @@ func TestWithRemedyEndsWithTheCommand(t *testing.T) {
 	}
 }
 
-func TestProblemDecodesEveryPublishedForm(t *testing.T) {
+func TestProblemDecodesKnownAndUnknownCodes(t *testing.T) {
 	current := DiskHangs.Problem("k1", "/wal")
 	encoded, err := json.Marshal(current)
 	if err != nil {
@@ -99,7 +99,6 @@ func TestProblemDecodesEveryPublishedForm(t *testing.T) {
 
 	for data, want := range map[string]Problem{
 		string(encoded):                  current,
-		`"a plain string"`:               {Text: "a plain string"},
 		`{"severity":"new","code":"xy"}`: {Severity: Warning, Code: "xy"},
 	} {
 		var got Problem

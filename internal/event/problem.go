@@ -1,7 +1,6 @@
 package event
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 	"unicode"
@@ -65,17 +64,6 @@ func (p Problem) Equal(other Problem) bool {
 
 // String returns the text and the remedy in one line.
 func (p Problem) String() string { return WithRemedy(p.Text, p.Remedy) }
-
-// UnmarshalJSON also accepts a plain string, which is how problems were published before they had
-// a remedy. Such a problem has no code.
-func (p *Problem) UnmarshalJSON(data []byte) error {
-	if len(data) > 0 && data[0] == '"' {
-		*p = Problem{}
-		return json.Unmarshal(data, &p.Text)
-	}
-	type plain Problem
-	return json.Unmarshal(data, (*plain)(p))
-}
 
 // String returns the action as a sentence. It has no full stop, which would be copied with the command.
 func (a Action) String() string {
