@@ -24,26 +24,26 @@ const (
 	Ping Feature = "ping"
 	// SwitchoverSupport means that the keeper takes part in switchovers.
 	SwitchoverSupport Feature = "switchover"
-	// Pausing means that the keeper or sentinel honors a Pause.
-	Pausing Feature = "pause"
-	// Restarting means that the keeper restarts PostgreSQL on request.
-	Restarting Feature = "restart"
-	// Reloading means that the keeper reloads PostgreSQL's configuration on request.
-	Reloading Feature = "reload"
-	// Crashing means that the keeper kills PostgreSQL on request, for a failover drill.
-	Crashing Feature = "crash"
-	// Quitting means that the keeper shuts down on request.
-	Quitting Feature = "quit"
-	// Checking means that the keeper validates parameters on request.
-	Checking Feature = "parameters"
-	// Copying means that the keeper resyncs on request, or that the sentinel orders such a resync.
-	Copying Feature = "reinit"
+	// PauseSupport means that the keeper or sentinel honors a Pause.
+	PauseSupport Feature = "pause"
+	// RestartSupport means that the keeper restarts PostgreSQL on request.
+	RestartSupport Feature = "restart"
+	// ReloadSupport means that the keeper reloads PostgreSQL's configuration on request.
+	ReloadSupport Feature = "reload"
+	// CrashSupport means that the keeper kills PostgreSQL on request, for a failover drill.
+	CrashSupport Feature = "crash"
+	// QuitSupport means that the keeper shuts down on request.
+	QuitSupport Feature = "quit"
+	// ParameterCheckSupport means that the keeper validates parameters on request.
+	ParameterCheckSupport Feature = "parameters"
+	// ReinitSupport means that the keeper resyncs on request, or that the sentinel orders such a resync.
+	ReinitSupport Feature = "reinit"
 	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
-	// TakingInventory means that the keeper executes OpInventory.
-	TakingInventory Feature = "inventory"
-	// Scheduling means that the sentinel starts a ScheduledSwitchover.
-	Scheduling Feature = "schedule"
+	// InventorySupport means that the keeper executes OpInventory.
+	InventorySupport Feature = "inventory"
+	// ScheduleSupport means that the sentinel starts a ScheduledSwitchover.
+	ScheduleSupport Feature = "schedule"
 )
 
 // Features is the set of features that a process announces.
@@ -113,8 +113,8 @@ type KeeperInfo struct {
 	// Suspect is the followed DB if the WAL receiver has lost its connection and the DB refuses new ones;
 	// otherwise "".
 	Suspect string `json:"suspect,omitempty"`
-	// Handover is the keeper's progress in the current or the last switchover.
-	Handover *Handover `json:"handover,omitempty"`
+	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
+	SwitchoverProgress *SwitchoverProgress `json:"handover,omitempty"`
 	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the
 	// keeper neither starts nor stops PostgreSQL.
 	Paused string `json:"paused,omitempty"`

@@ -71,13 +71,13 @@ var operationKinds = map[OperationKind]OperationTraits{
 		Name: "switchover", Executor: LeadingSentinel, Feature: SwitchoverSupport, NeedsLeader: true,
 		Alternative: "stolonctl failkeeper",
 	},
-	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, Feature: Copying, NeedsLeader: true},
-	OpRestart:         {Name: "restart", Executor: KeeperOfDB, Feature: Restarting},
-	OpReload:          {Name: "reload", Executor: KeeperOfDB, Feature: Reloading},
-	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, Feature: Crashing, NeedsLeader: true},
-	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess, Feature: Quitting},
-	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers, Feature: Checking},
-	OpInventory:       {Name: "inventory", Executor: AllKeepers, Feature: TakingInventory},
+	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, Feature: ReinitSupport, NeedsLeader: true},
+	OpRestart:         {Name: "restart", Executor: KeeperOfDB, Feature: RestartSupport},
+	OpReload:          {Name: "reload", Executor: KeeperOfDB, Feature: ReloadSupport},
+	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, Feature: CrashSupport, NeedsLeader: true},
+	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess, Feature: QuitSupport},
+	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers, Feature: ParameterCheckSupport},
+	OpInventory:       {Name: "inventory", Executor: AllKeepers, Feature: InventorySupport},
 }
 
 // Traits returns the description of the kind, or the zero value if the kind is unknown.

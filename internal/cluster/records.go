@@ -35,8 +35,8 @@ type Records struct {
 	Replayed ReplayedRecord
 	// Init says which data an operator allowed to be discarded for a new cluster.
 	Init *InitRecord
-	// NewFields has the last known values of the spec's fields that programs of 0.17 remove.
-	NewFields *NewFields
+	// SpecExtensions has the last known values of the spec's fields that programs of 0.17 remove.
+	SpecExtensions *SpecExtensions `json:"NewFields"` // the name in stored recordings
 	// Withdrawn has the UIDs of the proxies that have shut down, sorted. Only proxies write it.
 	Withdrawn []string
 	// Pause exists while an operator has paused the cluster.
@@ -128,9 +128,9 @@ type ElectionRecord struct {
 
 	// Route is the proxies' generation at the election. Its route is empty.
 	Route int64 `json:"route,omitempty"`
-	// AllCut reports that every proxy had published that generation, had passed its deadline or had exited. This
+	// AllFenced reports that every proxy had published that generation, had passed its deadline or had exited. This
 	// also holds for later elections, until the route changes.
-	AllCut bool `json:"allCut,omitempty"`
+	AllFenced bool `json:"allCut,omitempty"`
 	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
 	// primary. This holds only for this election, because the previous master could be elected next.
 	PreviousDown bool `json:"previousDown,omitempty"`

@@ -35,7 +35,7 @@ type Spec struct {
 	PGHBA                            []string          `json:"pgHBA"` // nil: the two default lines; empty: none
 	AutomaticPgRestart               *bool             `json:"automaticPgRestart"`
 
-	// Extensions: 0.17 drops these fields when it writes the cluster data. See NewFields.
+	// Extensions: 0.17 drops these fields when it writes the cluster data. See SpecExtensions.
 
 	SyncLogicalSlots     *bool     `json:"syncLogicalSlots,omitempty"`
 	FastFailover         *bool     `json:"fastFailover,omitempty"`

@@ -12,9 +12,9 @@ type SwitchoverPhase string
 // Phases of a switchover, in order.
 const (
 	Preparing   SwitchoverPhase = "preparing" // the master checkpoints and serves
-	Cutting     SwitchoverPhase = "cutting"   // the proxies fence the master
+	Fencing     SwitchoverPhase = "cutting"   // the proxies fence the master
 	Stopping    SwitchoverPhase = "stopping"  // the master shuts down
-	Shipping    SwitchoverPhase = "shipping"  // the target replays the master's last record
+	Replaying   SwitchoverPhase = "shipping"  // the target replays the master's last record
 	Electing    SwitchoverPhase = "electing"  // the target is elected; irreversible
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )
@@ -29,7 +29,7 @@ type Switchover struct {
 	Phase      SwitchoverPhase `json:"phase"`
 	Timeout    time.Duration   `json:"timeout"` // nanoseconds in JSON, of Preparing
 	// Position is where the master's last record begins; known from
-	// Shipping on.
+	// Replaying on.
 	Position wal.LSN `json:"position,omitempty"`
 	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
 	Failed bool `json:"failed,omitempty"`
@@ -77,8 +77,8 @@ type PlannedSwitchover struct {
 	Failed bool `json:"failed,omitempty"`
 }
 
-// Handover is the progress of the master's keeper in a switchover.
-type Handover struct {
+// SwitchoverProgress is the progress of the master's keeper in a switchover.
+type SwitchoverProgress struct {
 	Attempt  string  `json:"attempt"`            // a new leader retries a request with a new attempt
 	Prepared bool    `json:"prepared,omitempty"` // the checkpoint, whose record ends at or before Position
 	Stopped  bool    `json:"stopped,omitempty"`  // pg_control says so, at Position
@@ -93,5 +93,5 @@ func (s *Switchover) Stops() bool {
 	if s == nil {
 		return false
 	}
-	return s.Phase == Stopping || s.Phase == Shipping || s.Phase == Electing
+	return s.Phase == Stopping || s.Phase == Replaying || s.Phase == Electing
 }

@@ -66,17 +66,17 @@ func (l *Limiter) Remove(conn net.Conn) {
 // victim returns the index of the connection to evict.
 func (l *Limiter) victim() int {
 	idle := map[netip.Addr]int{}
-	var greediest netip.Addr
+	var topPeer netip.Addr
 	for _, e := range l.open {
 		if e.busy {
 			continue
 		}
 		idle[e.peer]++
-		if idle[e.peer] > idle[greediest] {
-			greediest = e.peer
+		if idle[e.peer] > idle[topPeer] {
+			topPeer = e.peer
 		}
 	}
-	return max(0, slices.IndexFunc(l.open, func(e entry) bool { return !e.busy && e.peer == greediest }))
+	return max(0, slices.IndexFunc(l.open, func(e entry) bool { return !e.busy && e.peer == topPeer }))
 }
 
 // peerAddress returns the IP address of the remote end, or the zero value if it has none.

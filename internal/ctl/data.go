@@ -94,11 +94,11 @@ func (e *env) readDataWithFullSpec() (*cluster.ClusterData, error) {
 
 	ctx, cancel := e.requestContext()
 	defer cancel()
-	fields, err := e.store.NewFieldsRecord().Get(ctx)
+	fields, err := e.store.SpecExtensionsRecord().Get(ctx)
 	if err != nil {
 		return nil, readError(err)
 	}
-	cd.Cluster.RestoreNewFields(fields.Value)
+	cd.Cluster.RestoreExtensions(fields.Value)
 	return cd, nil
 }
 

@@ -214,13 +214,15 @@ func (f *fixture) upgradeProcesses() {
 		f.t.Fatal(err)
 	}
 	for uid, info := range st.Sentinels {
-		info.InfoUID, info.Features = "i", cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling}
+		info.InfoUID, info.Features = "i", cluster.Features{cluster.PauseSupport, cluster.ReinitSupport,
+			cluster.ScheduleSupport}
 		f.put(f.store.Raw().SentinelKey(uid), string(store.Encode(info)))
 	}
 	for uid, info := range st.Keepers {
 		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing, cluster.Restarting,
-			cluster.Reloading, cluster.Crashing, cluster.Quitting, cluster.Checking, cluster.Copying,
+			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.PauseSupport, cluster.RestartSupport,
+			cluster.ReloadSupport, cluster.CrashSupport, cluster.QuitSupport, cluster.ParameterCheckSupport,
+			cluster.ReinitSupport,
 		}
 		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}

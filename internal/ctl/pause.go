@@ -88,7 +88,7 @@ func (o *pauseOptions) pause(e *env) error {
 }
 
 func checkPausable(st *store.State) error {
-	if reason := plan.WhyNotPausable(st.View, st.Sentinels); reason != "" {
+	if reason := plan.PauseRefusal(st.View, st.Sentinels); reason != "" {
 		return errors.New("not paused: " + cluster.Printable(reason))
 	}
 	return nil

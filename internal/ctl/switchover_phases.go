@@ -20,9 +20,9 @@ const (
 var phaseNames = map[cluster.SwitchoverPhase]string{
 	phaseSubmitted:      "submit",
 	cluster.Preparing:   "prepare",
-	cluster.Cutting:     "fence",
+	cluster.Fencing:     "fence",
 	cluster.Stopping:    "stop",
-	cluster.Shipping:    "replay",
+	cluster.Replaying:   "replay",
 	cluster.Electing:    "promote",
 	cluster.RollingBack: "roll back",
 	phaseSynchronizing:  "sync",

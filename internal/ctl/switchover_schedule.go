@@ -24,7 +24,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 	if err != nil {
 		return err
 	}
-	if !s.State.Sentinels[s.Leader].Features.Has(cluster.Scheduling) {
+	if !s.State.Sentinels[s.Leader].Features.Has(cluster.ScheduleSupport) {
 		return fmt.Errorf("not scheduled: %w", errUnsupportedLeader)
 	}
 

@@ -24,7 +24,7 @@ const (
 // Problems that only "stolonctl doctor" finds: PostgreSQL.
 const (
 	DiskFillsUp           Code = "disk-fills-up"
-	NoRoomForCopy         Code = "no-room-for-a-copy"
+	LowSpaceForBaseBackup Code = "no-room-for-a-copy"
 	NoArchiveCommand      Code = "no-archive-command"
 	ArchivingFails        Code = "archiving-fails"
 	SlotHoldsWAL          Code = "slot-holds-wal"
@@ -163,7 +163,7 @@ var doctorProblems = []Definition{
 		},
 	},
 	{
-		Code: NoRoomForCopy, Class: ClassProblem, Severity: Warning,
+		Code: LowSpaceForBaseBackup, Class: ClassProblem, Severity: Warning,
 		Text: "a keeper has no space for a base backup next to its own data",
 		Message: "These keepers have no space for a copy of the master's data ({size}) beside their own: " +
 			"{keepers}. If they need a copy after a failover, they can't rejoin.",

@@ -2,13 +2,13 @@ package event
 
 // Events of the keeper that the leading sentinel adds to the history.
 const (
-	PostgresStarted      Code = "postgres-started"
-	PostgresStartedAgain Code = "postgres-started-again"
-	PostgresRestarted    Code = "postgres-restarted"
-	FetchedWAL           Code = "fetched-wal"
-	StandbyKeptData      Code = "standby-kept-data"
-	StandbyRewound       Code = "standby-rewound"
-	StandbyCopied        Code = "standby-copied"
+	PostgresStarted       Code = "postgres-started"
+	PostgresStartedAgain  Code = "postgres-started-again"
+	PostgresRestarted     Code = "postgres-restarted"
+	FetchedWAL            Code = "fetched-wal"
+	StandbyKeptData       Code = "standby-kept-data"
+	StandbyRewound        Code = "standby-rewound"
+	StandbyFromBaseBackup Code = "standby-copied"
 )
 
 // Problems that the keeper publishes.
@@ -45,7 +45,7 @@ const (
 // Reasons why the keeper waits.
 const (
 	ProcessNotRecorded      Code = "process-not-recorded"
-	HandoverPending         Code = "handover-pending"
+	MasterSwitchoverPending Code = "handover-pending"
 	PostmasterNotReaped     Code = "postmaster-not-reaped"
 	NotAcceptingConnections Code = "not-accepting-connections"
 	SyncStandbysBehind      Code = "sync-standbys-behind"
@@ -62,15 +62,15 @@ const (
 
 // Reasons why the keeper stops PostgreSQL.
 const (
-	ProcessReplaced     Code = "process-replaced"
-	MasterReplaced      Code = "master-replaced"
-	OtherClustersData   Code = "other-clusters-data"
-	OtherDBsData        Code = "other-dbs-data"
-	UnknownInitMode     Code = "unknown-init-mode"
-	ResyncPending       Code = "resync-pending"
-	HandoverAborted     Code = "handover-aborted"
-	FormerMasterSlots   Code = "former-master-slots"
-	TimelinesMayCollide Code = "timelines-may-collide"
+	ProcessReplaced         Code = "process-replaced"
+	MasterReplaced          Code = "master-replaced"
+	OtherClustersData       Code = "other-clusters-data"
+	OtherDBsData            Code = "other-dbs-data"
+	UnknownInitMode         Code = "unknown-init-mode"
+	ResyncPending           Code = "resync-pending"
+	MasterSwitchoverAborted Code = "handover-aborted"
+	FormerMasterSlots       Code = "former-master-slots"
+	TimelinesMayCollide     Code = "timelines-may-collide"
 )
 
 // Reasons why the keeper starts or reconfigures PostgreSQL.
@@ -78,7 +78,7 @@ const (
 	NewDB                Code = "new-db"
 	ExistingData         Code = "existing-data"
 	FromBackup           Code = "from-backup"
-	CopyOfFollowed       Code = "copy-of-followed"
+	ResyncFromFollowed   Code = "copy-of-followed"
 	EndOfWALUnknown      Code = "end-of-wal-unknown"
 	TimelineUnknown      Code = "timeline-unknown"
 	IsMaster             Code = "is-master"
@@ -114,7 +114,7 @@ const (
 	NoSpaceForBaseBackup     Code = "no-space-for-base-backup"
 	NoPITRConfig             Code = "no-pitr-config"
 	InitModeTooNew           Code = "init-mode-too-new"
-	NothingToCopy            Code = "nothing-to-copy"
+	NoResyncSource           Code = "nothing-to-copy"
 	NothingToFollow          Code = "nothing-to-follow"
 	WasMaster                Code = "was-master"
 	RestartNeedsSyncStandbys Code = "restart-needs-sync-standbys"
@@ -130,7 +130,7 @@ var keeperEvents = []Definition{
 	{Code: FetchedWAL, Class: ClassHistory, Severity: Info, Text: "fetched WAL before its promotion"},
 	{Code: StandbyKeptData, Class: ClassHistory, Severity: Info, Text: "became a standby with its existing data"},
 	{Code: StandbyRewound, Class: ClassHistory, Severity: Info, Text: "became a standby after pg_rewind"},
-	{Code: StandbyCopied, Class: ClassHistory, Severity: Info, Text: "became a standby from a base backup"},
+	{Code: StandbyFromBaseBackup, Class: ClassHistory, Severity: Info, Text: "became a standby from a base backup"},
 
 	{
 		Code: StepFails, Class: ClassProblem, Severity: Error,
@@ -198,7 +198,10 @@ var keeperEvents = []Definition{
 		Code: ProcessNotRecorded, Class: ClassReason, Severity: Info,
 		Text: "waiting for the leading sentinel to record this keeper process",
 	},
-	{Code: HandoverPending, Class: ClassReason, Severity: Info, Text: "a switchover of this master is in progress"},
+	{
+		Code: MasterSwitchoverPending, Class: ClassReason, Severity: Info,
+		Text: "a switchover of this master is in progress",
+	},
 	{
 		Code: PostmasterNotReaped, Class: ClassReason, Severity: Info,
 		Text: "waiting for the parent process to reap the postmaster",
@@ -269,7 +272,7 @@ var keeperEvents = []Definition{
 		Params: []string{"newDB"},
 	},
 	{
-		Code: HandoverAborted, Class: ClassReason, Severity: Info,
+		Code: MasterSwitchoverAborted, Class: ClassReason, Severity: Info,
 		Text: "the switchover was aborted during the shutdown; it is started again",
 	},
 	{
@@ -299,7 +302,7 @@ var keeperEvents = []Definition{
 		Params: []string{"newDB"},
 	},
 	{
-		Code: CopyOfFollowed, Class: ClassReason, Severity: Info,
+		Code: ResyncFromFollowed, Class: ClassReason, Severity: Info,
 		Text:   "db {newDB} must be resynchronized from db {followed}",
 		Params: []string{"newDB", "followed"},
 	},
@@ -456,7 +459,7 @@ var keeperEvents = []Definition{
 		Params: []string{"mode"},
 	},
 	{
-		Code: NothingToCopy, Class: ClassReason, Severity: Error,
+		Code: NoResyncSource, Class: ClassReason, Severity: Error,
 		Text: "the db to copy is not in the cluster data or has no address",
 	},
 	{

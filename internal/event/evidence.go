@@ -14,10 +14,10 @@ type Evidence struct {
 	// Facts are sentences without a full stop, about the master or the candidates.
 	Facts []string `json:"facts"`
 
-	// Heard is when the failed master was last known to be healthy: the time of its keeper's last
+	// LastHealthy is when the failed master was last known to be healthy: the time of its keeper's last
 	// heartbeat, or of the first report that PostgreSQL is unhealthy.
-	Heard time.Time `json:"heard,omitzero"`
-	// Stopped is true if the failed master's keeper was shut down gracefully. Heard is then the time
+	LastHealthy time.Time `json:"heard,omitzero"`
+	// Stopped is true if the failed master's keeper was shut down gracefully. LastHealthy is then the time
 	// of its final report.
 	Stopped bool `json:"stopped,omitempty"`
 	// Lost is when another process first reported that the failed master had closed its connections

@@ -68,7 +68,7 @@ var storedNames = map[Code]string{
 	FetchedWAL:                 "fetched WAL before its promotion",
 	StandbyKeptData:            "became a standby with the data it had",
 	StandbyRewound:             "became a standby after pg_rewind",
-	StandbyCopied:              "became a standby by a copy",
+	StandbyFromBaseBackup:      "became a standby by a copy",
 }
 
 var codesByStoredName = invert(storedNames)

@@ -54,8 +54,8 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: k.disks.Degraded(),
 		Archive:       k.archiver.Status(),
 	}
-	if handover := s.reconciler.Handover; handover.Attempt != "" {
-		info.Handover = &handover
+	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
+		info.SwitchoverProgress = &progress
 	}
 	if s.instance.Unresponsive() != "" {
 		info.Activity = "it does not answer new connections"
@@ -65,9 +65,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 func supportedFeatures() []cluster.Feature {
 	return []cluster.Feature{
-		cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Pausing,
-		cluster.Restarting, cluster.Reloading, cluster.Crashing, cluster.Quitting,
-		cluster.Checking, cluster.Copying, cluster.ArchiveLedger, cluster.TakingInventory,
+		cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.PauseSupport,
+		cluster.RestartSupport, cluster.ReloadSupport, cluster.CrashSupport, cluster.QuitSupport,
+		cluster.ParameterCheckSupport, cluster.ReinitSupport, cluster.ArchiveLedger, cluster.InventorySupport,
 	}
 }
 

@@ -64,6 +64,6 @@ func (p provisionRunner) RecordResync(a provision.Attempt) {
 		if a.Size != "" {
 			source += ", " + a.Size
 		}
-		p.r.addToHistory(event.StandbyCopied, fmt.Sprintf("of %s in %s", source, duration))
+		p.r.addToHistory(event.StandbyFromBaseBackup, fmt.Sprintf("of %s in %s", source, duration))
 	}
 }

@@ -189,7 +189,7 @@ func checkRejoin(t *testing.T, tt rejoinCase) {
 	copied, dropped := slices.Contains(calls, "basebackup host2"), slices.Contains(calls, "dropaside")
 	want := string(event.StandbyKeptData) + ": it follows keeper2"
 	if copied {
-		want = string(event.StandbyCopied) + ": of keeper2, 0.0 MB in 0s"
+		want = string(event.StandbyFromBaseBackup) + ": of keeper2, 0.0 MB in 0s"
 	} else if slices.Contains(calls, "rewind") {
 		want = string(event.StandbyRewound) + ": it follows keeper2. That took 0s"
 	}

@@ -47,8 +47,8 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 		return fmt.Errorf("read the position of the checkpoint: %w", err)
 	}
 
-	handover := cluster.Handover{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
-	r.apply(reconcile.HandoverUpdated{Handover: handover})
+	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
+	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress})
 	return r.publisher.Publish(ctx)
 }
 
@@ -56,19 +56,19 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 // and reports the position only once the shutdown checkpoint is written (doc/protocol.md K13).
 func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
 	sw := step.Switchover
-	handover := cluster.Handover{Attempt: sw.Attempt, Prepared: true}
-	if prepared := r.state.get().Handover; prepared.Attempt == sw.Attempt {
-		handover.Inventory = prepared.Inventory
+	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}
+	if prepared := r.state.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
+		progress.Inventory = prepared.Inventory
 	}
 
-	r.apply(reconcile.HandoverUpdated{Handover: handover, ShuttingDown: true})
+	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
 	if err := r.publisher.Publish(ctx); err != nil {
-		r.apply(reconcile.HandoverUpdated{})
+		r.apply(reconcile.SwitchoverProgressed{})
 		return fmt.Errorf("not handing over: announce the shutdown: %w", err)
 	}
-	if handover.Inventory == nil { // the switchover of a failed keeper has no preparation
+	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
 		inventory := takeInventory(ctx, r.sql, unpreparedInventoryTimeout, maxRecordedNames)
-		handover.Inventory = &inventory
+		progress.Inventory = &inventory
 	}
 
 	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
@@ -78,15 +78,15 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	cancel()
 	r.resetInstance()
 	if err != nil {
-		handover.Failed = err.Error()
+		progress.Failed = err.Error()
 		r.log.Error("postgres could not be stopped for a switchover", zap.Error(err))
 	} else {
-		handover.Stopped, handover.Position = true, position
+		progress.Stopped, progress.Position = true, position
 		r.log.Info("postgres has shut down for a switchover", zap.Stringer("lsn", position))
 	}
 
 	r.monitor.RecordStopped() // before the outcome can be published
-	r.apply(reconcile.HandoverUpdated{Handover: handover, ShuttingDown: true})
-	defer r.apply(reconcile.HandoverUpdated{Handover: handover})
+	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
+	defer r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress})
 	return r.publisher.Publish(ctx)
 }

@@ -27,12 +27,12 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		settle(checkpointPositionTimeout / 2)
-		if got := h.info().Handover; got != nil {
+		if got := h.info().SwitchoverProgress; got != nil {
 			t.Errorf("before a later record is known, it reports %+v", got)
 		}
 		h.pg.set(func() { h.pg.sample.Replayed = 170 })
 		settle(checkpointPositionTimeout / 4)
-		if got := h.info().Handover; got == nil || !got.Prepared || got.Position != 170 {
+		if got := h.info().SwitchoverProgress; got == nil || !got.Prepared || got.Position != 170 {
 			t.Errorf("with a record at 170 it reports %+v", got)
 		}
 	})
@@ -47,7 +47,7 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
 		settle(30 * time.Second)
 		h.wantCalls("no switchover")
-		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Shipping}
+		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Replaying}
 		if _, err := h.client.Raw().Commit(context.Background(), nil,
 			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)

@@ -110,7 +110,7 @@ func (h *Holder) Holds(uid string) bool {
 // Events returns the channel on which the ends of established lifelines are reported.
 func (h *Holder) Events() <-chan Event { return h.events }
 
-// Unconnected returns the sorted UIDs of the processes peerUIDse lifelines repeatedly couldn't be established.
+// Unconnected returns the sorted UIDs of the processes whose lifelines repeatedly couldn't be established.
 func (h *Holder) Unconnected() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -189,7 +189,7 @@ func (h *Holder) holdOnce(ctx context.Context, uid, address string) (closed bool
 	return errors.Is(err, io.EOF), nil
 }
 
-// hasExited reports whether the process, peerUIDse lifeline has ended, has exited.
+// hasExited reports whether the process, whose lifeline has ended, has exited.
 func (h *Holder) hasExited(ctx context.Context, uid, address string) bool {
 	gone := 0
 	for range maxProbes {

@@ -56,7 +56,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 	info := cluster.SentinelInfo{
 		UID:             s.opts.UID,
 		Program:         s.opts.Program,
-		Features:        cluster.Features{cluster.Pausing, cluster.Copying, cluster.Scheduling},
+		Features:        cluster.Features{cluster.PauseSupport, cluster.ReinitSupport, cluster.ScheduleSupport},
 		Lifeline:        s.opts.Lifeline,
 		UnheldLifelines: s.lifelines.unheld(),
 		LeadingSince:    s.session.leadingSince,

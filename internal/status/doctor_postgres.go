@@ -58,7 +58,7 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 	if len(keepers) == 0 {
 		return nil
 	}
-	return []event.Problem{event.NoRoomForCopy.Problem(FormatBytes(needed), commaList(keepers))}
+	return []event.Problem{event.LowSpaceForBaseBackup.Problem(FormatBytes(needed), commaList(keepers))}
 }
 
 // checkArchiving reports that the master doesn't archive its WAL, although it should.

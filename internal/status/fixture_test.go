@@ -217,10 +217,10 @@ func (s *fixture) pause() {
 		By:         "ann@db1",
 	}
 	for uid := range s.Keepers {
-		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Features, k.Paused = append(k.Features, cluster.Pausing), "p" })
+		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Features, k.Paused = append(k.Features, cluster.PauseSupport), "p" })
 	}
 	for uid, info := range s.Sentinels {
-		info.Features = cluster.Features{cluster.Pausing}
+		info.Features = cluster.Features{cluster.PauseSupport}
 		s.Sentinels[uid] = info
 	}
 }

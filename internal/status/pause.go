@@ -29,12 +29,12 @@ func pauseProblems(b *builder) []event.Problem {
 
 	var ignoring []string
 	for _, uid := range cluster.SortedKeys(b.Sentinels) {
-		if !b.Sentinels[uid].Features.Has(cluster.Pausing) {
+		if !b.Sentinels[uid].Features.Has(cluster.PauseSupport) {
 			ignoring = append(ignoring, "sentinel "+uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		if info := b.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.Pausing) {
+		if info := b.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.PauseSupport) {
 			ignoring = append(ignoring, "keeper "+uid)
 		}
 	}

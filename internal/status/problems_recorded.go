@@ -41,7 +41,7 @@ func specProblems(in Input) []event.Problem {
 	if why := spec.Settings().ArchiveOff(); why != "" {
 		problems = append(problems, event.NewProblem(event.NotArchiving, why))
 	}
-	if dropped := in.Data.Clone().Cluster.RestoreNewFields(in.NewFields); len(dropped) > 0 {
+	if dropped := in.Data.Clone().Cluster.RestoreExtensions(in.SpecExtensions); len(dropped) > 0 {
 		why := "a program of 0.17 has removed " + commaList(dropped) +
 			". It applies again once a sentinel of this version leads"
 		problems = append(problems, event.SpecProblem.Problem(why))

@@ -12,9 +12,9 @@ import (
 
 var switchoverPhases = map[cluster.SwitchoverPhase]string{
 	cluster.Preparing:   "the master is writing a checkpoint, and still serves clients",
-	cluster.Cutting:     "clients are being disconnected",
+	cluster.Fencing:     "clients are being disconnected",
 	cluster.Stopping:    "the old master is shutting down",
-	cluster.Shipping:    "the new master is receiving the last commits",
+	cluster.Replaying:   "the new master is receiving the last commits",
 	cluster.Electing:    "the new master is being promoted",
 	cluster.RollingBack: "it was aborted, and the old master is starting again",
 }

@@ -142,9 +142,9 @@ func (c *Client) InitRecord() Record[*cluster.InitRecord] {
 	return jsonRecord[*cluster.InitRecord](c, c.keys.ExtKey(ExtInit))
 }
 
-// NewFieldsRecord returns the fields of the spec that 0.17 drops. They may be another cluster's.
-func (c *Client) NewFieldsRecord() Record[*cluster.NewFields] {
-	return jsonRecord[*cluster.NewFields](c, c.keys.ExtKey(ExtNewFields))
+// SpecExtensionsRecord returns the fields of the spec that 0.17 drops. They may be another cluster's.
+func (c *Client) SpecExtensionsRecord() Record[*cluster.SpecExtensions] {
+	return jsonRecord[*cluster.SpecExtensions](c, c.keys.ExtKey(ExtSpecExtensions))
 }
 
 // ForceResyncRecord returns the order to give a DB its data by a base backup. It may be another cluster's.

@@ -111,11 +111,11 @@ var definitions = []definition{
 		field:    single(func(r *cluster.Records) **cluster.InitRecord { return &r.Init }, nil),
 	},
 	{
-		name:     ExtNewFields,
+		name:     ExtSpecExtensions,
 		content:  "the settings that 0.17 doesn't know and drops when it writes the cluster data",
 		writer:   byCtlOrLeader,
 		validFor: "its cluster",
-		field:    single(func(r *cluster.Records) **cluster.NewFields { return &r.NewFields }, nil),
+		field:    single(func(r *cluster.Records) **cluster.SpecExtensions { return &r.SpecExtensions }, nil),
 	},
 	{
 		name:     ExtPause,

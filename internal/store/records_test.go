@@ -53,7 +53,7 @@ var storedRecords = map[string]string{
 	ExtLastRoute:                 `{"clusterUID":"c","db":"a"}`,
 	ExtReplayed:                  `{"clusterUID":"c"}`,
 	ExtInit:                      `{"clusterUID":"c"}`,
-	ExtNewFields:                 `{"clusterUID":"c"}`,
+	ExtSpecExtensions:            `{"clusterUID":"c"}`,
 	ExtWithdrawn + "p":           `{}`,
 	ExtPause:                     `{"clusterUID":"c","id":"1"}`,
 	ExtOperations + "reinit":     `{"id":"1","kind":"reinit","target":{"clusterUID":"c"}}`,

@@ -63,7 +63,7 @@ func (c *Client) modify(ctx context.Context, edit func(*State, *transaction) err
 			}
 		}
 		if hasSpec(tx.data) {
-			tx.data.Cluster.RestoreNewFields(st.NewFields)
+			tx.data.Cluster.RestoreExtensions(st.SpecExtensions)
 		}
 
 		if err := edit(st, &tx); err != nil {
@@ -71,8 +71,8 @@ func (c *Client) modify(ctx context.Context, edit func(*State, *transaction) err
 		}
 
 		if hasSpec(tx.data) {
-			if fields := tx.data.Cluster.NewFields(); newFieldsChanged(st.NewFields, fields) {
-				tx.ops = append(tx.ops, c.keys.put(ExtNewFields, fields))
+			if fields := tx.data.Cluster.SpecExtensions(); extensionsChanged(st.SpecExtensions, fields) {
+				tx.ops = append(tx.ops, c.keys.put(ExtSpecExtensions, fields))
 			}
 		}
 		return tx, nil
@@ -96,7 +96,7 @@ func hasSpec(cd *cluster.ClusterData) bool {
 	return cd != nil && cd.Cluster != nil && cd.Cluster.Spec != nil
 }
 
-func newFieldsChanged(stored *cluster.NewFields, next cluster.NewFields) bool {
+func extensionsChanged(stored *cluster.SpecExtensions, next cluster.SpecExtensions) bool {
 	if stored == nil {
 		return len(next.Fields) > 0
 	}
@@ -157,7 +157,7 @@ func (c *Client) Replace(ctx context.Context, r Replacement) error {
 		}
 		return transaction{
 			data:    r.Data,
-			ops:     []kv.Op{c.keys.put(ExtNewFields, r.Data.Cluster.NewFields()), initOp},
+			ops:     []kv.Op{c.keys.put(ExtSpecExtensions, r.Data.Cluster.SpecExtensions()), initOp},
 			history: []cluster.HistoryEntry{r.Entry},
 		}, nil
 	}

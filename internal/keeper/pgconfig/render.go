@@ -135,7 +135,7 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 	if r.blocksCommits() {
 		disableApplyDelay(params)
 	}
-	if mode == Primary && r.isHandingOver() && r.Instance.MajorVersion >= senderShutdownMajor {
+	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
 	}
 	if r.syncsSlots() {
@@ -235,7 +235,7 @@ func (r Renderer) blocksCommits() bool {
 	return r.Instance.Recovering && master != nil && slices.Contains(master.Spec.SynchronousStandbys, r.DB.UID)
 }
 
-func (r Renderer) isHandingOver() bool {
+func (r Renderer) isSwitchoverSource() bool {
 	return r.Switchover != nil && r.Switchover.Phase != cluster.RollingBack
 }
 

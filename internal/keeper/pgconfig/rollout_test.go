@@ -130,7 +130,7 @@ func TestWhenRevertedParametersAreRetried(t *testing.T) {
 	}
 }
 
-func TestWhatRolloutsKeep(t *testing.T) {
+func TestRolloutsRetainState(t *testing.T) {
 	startup, _ := failedStart()
 	goodParameters := ParameterRollouts{}.Accept(params{"a": "1"})
 	rejected := map[string]conf.Refusal{"a": {Value: "x"}}

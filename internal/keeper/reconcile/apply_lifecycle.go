@@ -135,15 +135,15 @@ type DowntimeEnded struct{}
 
 func (DowntimeEnded) applyTo(s *State) { s.Downtime = Downtime{} }
 
-// HandoverUpdated is the progress of a switchover on its master.
-type HandoverUpdated struct {
-	Handover cluster.Handover
+// SwitchoverProgressed is the progress of a switchover on its master.
+type SwitchoverProgressed struct {
+	SwitchoverProgress cluster.SwitchoverProgress
 	// ShuttingDown is true from the announcement of the shutdown until its outcome has been published.
 	ShuttingDown bool
 }
 
-func (r HandoverUpdated) applyTo(s *State) {
-	s.Handover = r.Handover
+func (r SwitchoverProgressed) applyTo(s *State) {
+	s.SwitchoverProgress = r.SwitchoverProgress
 	s.Downtime.Reason = ""
 	if r.ShuttingDown {
 		s.Downtime.Reason = "switchover"

@@ -21,7 +21,7 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	case !observed.Running:
 		return startMaster(in, db)
 	case in.State.StopCause == StoppedForSwitchover:
-		return stop(in, Because(event.HandoverAborted))
+		return stop(in, Because(event.MasterSwitchoverAborted))
 	case listensElsewhere(in):
 		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
 	case !observed.Sampled:
@@ -75,7 +75,7 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	}
 
 	sw := in.switchoverOf(db)
-	if sw != nil && sw.Phase == cluster.Preparing && in.State.Handover.Attempt != sw.Attempt {
+	if sw != nil && sw.Phase == cluster.Preparing && in.State.SwitchoverProgress.Attempt != sw.Attempt {
 		return PrepareSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
 	}
 
@@ -112,10 +112,10 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 // on the switchover can elect no DB, and the elected master starts as usual (doc/protocol.md W1). The record expires
 // with the leader's session, so that takes no new leader (doc/protocol.md W2).
 func handOver(in Input, sw *cluster.Switchover) Step {
-	handover := in.State.Handover
-	attempted := handover.Attempt == sw.Attempt && (handover.Stopped || handover.Failed != "")
+	progress := in.State.SwitchoverProgress
+	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
 	if attempted || !in.Observed.Running || sw.Phase != cluster.Stopping {
-		return Idle{Because(event.HandoverPending)}
+		return Idle{Because(event.MasterSwitchoverPending)}
 	}
 	return StopForSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
 }

@@ -70,7 +70,9 @@ func TestNextStartsInstance(t *testing.T) {
 }
 
 func TestMasterStepsInSwitchover(t *testing.T) {
-	done := func(h cluster.Handover) func(*Input) { return func(in *Input) { in.State.Handover = h } }
+	done := func(h cluster.SwitchoverProgress) func(*Input) {
+		return func(in *Input) { in.State.SwitchoverProgress = h }
+	}
 	for _, tt := range []struct {
 		name  string
 		phase cluster.SwitchoverPhase
@@ -78,27 +80,28 @@ func TestMasterStepsInSwitchover(t *testing.T) {
 		want  matcher
 	}{
 		{"it prepares", cluster.Preparing, nil, is[PrepareSwitchover]()},
-		{"once", cluster.Preparing, done(cluster.Handover{Attempt: "a1"}), is[Done]()},
-		{"for each attempt", cluster.Preparing, done(cluster.Handover{Attempt: "a0"}), is[PrepareSwitchover]()},
-		{"it serves until the proxies are fenced", cluster.Cutting, nil, is[Done]()},
+		{"once", cluster.Preparing, done(cluster.SwitchoverProgress{Attempt: "a1"}), is[Done]()},
+		{"for each attempt", cluster.Preparing, done(cluster.SwitchoverProgress{Attempt: "a0"}), is[PrepareSwitchover]()},
+		{"it serves until the proxies are fenced", cluster.Fencing, nil, is[Done]()},
 		{"it is shut down", cluster.Stopping, nil, is[StopForSwitchover]()},
-		{"once", cluster.Stopping, done(cluster.Handover{Attempt: "a1", Stopped: true}), is[Idle]()},
+		{"once", cluster.Stopping, done(cluster.SwitchoverProgress{Attempt: "a1", Stopped: true}), is[Idle]()},
 		{
 			"not again after a failure",
 			cluster.Stopping,
-			done(cluster.Handover{Attempt: "a1", Failed: "it hangs"}),
+			done(cluster.SwitchoverProgress{Attempt: "a1", Failed: "it hangs"}),
 			is[Idle](),
 		},
 		{
 			"after the preparation",
 			cluster.Stopping,
-			done(cluster.Handover{Attempt: "a1", Prepared: true}),
+			done(cluster.SwitchoverProgress{Attempt: "a1", Prepared: true}),
 			is[StopForSwitchover](),
 		},
-		{"for each attempt", cluster.Stopping, done(cluster.Handover{Attempt: "a0", Stopped: true}), is[StopForSwitchover]()},
+		{"for each attempt", cluster.Stopping, done(cluster.SwitchoverProgress{Attempt: "a0", Stopped: true}),
+			is[StopForSwitchover]()},
 		{"it stays down", cluster.Stopping, down, is[Idle]()},
-		{"it stays down while WAL is shipped", cluster.Shipping, down, is[Idle]()},
-		{"it is not shut down while WAL is shipped", cluster.Shipping, nil, is[Idle]()},
+		{"it stays down while WAL is shipped", cluster.Replaying, down, is[Idle]()},
+		{"it is not shut down while WAL is shipped", cluster.Replaying, nil, is[Idle]()},
 		{"it starts again after a rollback", cluster.RollingBack, down, is[Start]()},
 		{"it starts again when the record expires", "", down, is[Start]()},
 		{

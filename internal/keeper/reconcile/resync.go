@@ -17,12 +17,12 @@ const keepAllWAL = "2147483647"
 func resync(in Input, db *cluster.DB) Step {
 	followed := pgconfig.Followed(in.Data, db)
 	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
-		return Refuse{Reason: Because(event.NothingToCopy)}
+		return Refuse{Reason: Because(event.NoResyncSource)}
 	}
 
 	config := in.Renderer(db).Render(pgconfig.Standby, pgconfig.AllUsers)
 	step := Resync{
-		Reason:     Because(event.CopyOfFollowed, db.UID, followed.UID),
+		Reason:     Because(event.ResyncFromFollowed, db.UID, followed.UID),
 		Run:        Run{DB: db, Mode: pgconfig.Standby, Config: config},
 		FollowedDB: followed.UID,
 	}

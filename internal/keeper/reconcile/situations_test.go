@@ -255,7 +255,7 @@ var situations = []situation{
 	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 3 }},
 	{"preparing a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Preparing) }},
 	{"stopping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Stopping) }},
-	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Shipping) }},
+	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Replaying) }},
 	{
 		"rolling back a switchover",
 		func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.RollingBack) },
@@ -270,14 +270,18 @@ var situations = []situation{
 	}},
 	{
 		"handover done",
-		func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a1", Stopped: true} },
+		func(in *Input, _ *cluster.DB) {
+			in.State.SwitchoverProgress = cluster.SwitchoverProgress{Attempt: "a1", Stopped: true}
+		},
 	},
 	{"handover failed", func(in *Input, _ *cluster.DB) {
-		in.State.Handover = cluster.Handover{Attempt: "a1", Failed: "it hangs"}
+		in.State.SwitchoverProgress = cluster.SwitchoverProgress{Attempt: "a1", Failed: "it hangs"}
 	}},
 	{
 		"handover of another attempt",
-		func(in *Input, _ *cluster.DB) { in.State.Handover = cluster.Handover{Attempt: "a0", Stopped: true} },
+		func(in *Input, _ *cluster.DB) {
+			in.State.SwitchoverProgress = cluster.SwitchoverProgress{Attempt: "a0", Stopped: true}
+		},
 	},
 	{"drill requested", func(in *Input, _ *cluster.DB) { request(in, cluster.OpCrash) }},
 	{"killed for a drill", func(in *Input, _ *cluster.DB) { killForDrill(in) }},

@@ -49,8 +49,8 @@ type State struct {
 	Downtime      Downtime
 	Outage        Outage
 	Refusal       Refusal
-	// Handover is the progress of the last switchover in which this DB was the master.
-	Handover cluster.Handover
+	// SwitchoverProgress is the progress of the last switchover in which this DB was the master.
+	SwitchoverProgress cluster.SwitchoverProgress
 	// AckedPauseID is the ID of the pause once the keeper has nothing left to finish, and otherwise "".
 	AckedPauseID string
 	// Results holds the results of the operations that are executed as steps.

@@ -55,7 +55,7 @@ func (s *summary) addHeartbeat() {
 		if failing := s.detector.State.DBs[s.master.UID].Failing; failing.Active && !k.Info.Stopping {
 			healthyUntil = min(healthyUntil, failing.Since)
 		}
-		s.evidence.Heard = s.detector.Timer.WallAt(healthyUntil)
+		s.evidence.LastHealthy = s.detector.Timer.WallAt(healthyUntil)
 	}
 
 	switch age := s.age(k.HeartbeatAt); {

@@ -87,8 +87,8 @@ func TestFailureEvidenceTimes(t *testing.T) {
 			}
 			return f.Wall.Add(at.Sub(f.Now))
 		}
-		if got := d.FailureEvidence(f.M.DB, false); !got.Heard.Equal(wall(tt.heard)) || !got.Lost.Equal(wall(tt.lost)) {
-			t.Errorf("%s: heard %s, lost %s; want %s and %s", tt.name, got.Heard, got.Lost, wall(tt.heard), wall(tt.lost))
+		if got := d.FailureEvidence(f.M.DB, false); !got.LastHealthy.Equal(wall(tt.heard)) || !got.Lost.Equal(wall(tt.lost)) {
+			t.Errorf("%s: heard %s, lost %s; want %s and %s", tt.name, got.LastHealthy, got.Lost, wall(tt.heard), wall(tt.lost))
 		}
 	}
 }
@@ -116,8 +116,10 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	if !slices.Equal(got.Facts, want) {
 		t.Errorf("facts are %q, want %q", got.Facts, want)
 	}
-	if f.Wall.Sub(got.Heard) != 3100*time.Millisecond || f.Wall.Sub(got.Lost) != 1100*time.Millisecond || got.Stopped {
-		t.Errorf("heard %s, lost %s, stopped %t; want 3.1s and 1.1s before %s", got.Heard, got.Lost, got.Stopped, f.Wall)
+	if f.Wall.Sub(got.LastHealthy) != 3100*time.Millisecond || f.Wall.Sub(got.Lost) != 1100*time.Millisecond ||
+		got.Stopped {
+		t.Errorf("heard %s, lost %s, stopped %t; want 3.1s and 1.1s before %s", got.LastHealthy, got.Lost,
+			got.Stopped, f.Wall)
 	}
 
 	d := f.Detector()

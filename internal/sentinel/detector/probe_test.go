@@ -81,7 +81,7 @@ func TestAnnouncedDowntimeIsProbedOnlyInASwitchover(t *testing.T) {
 	p := fixture.Check(t, isDead, probed, func(f *fixture.Cluster) { f.M.Heartbeat.Info.Downtime = "restart" })
 	p.False("restart")
 	p.True("stopping", switchover("m", cluster.Stopping))
-	p.True("shipping", switchover("m", cluster.Shipping))
+	p.True("shipping", switchover("m", cluster.Replaying))
 	p.True("rolling back", switchover("m", cluster.RollingBack))
 	p.False("preparing", switchover("m", cluster.Preparing))
 	p.False("switchover from another master", switchover("a", cluster.Stopping))

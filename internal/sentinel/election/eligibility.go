@@ -207,8 +207,8 @@ func (c *Cluster) ReplayLag(m *Member) wal.LSN {
 // missing from its data.
 func (m *Member) mayLackConfirmedCommits() bool {
 	// 0.17 doesn't report whether its disk was restored or it still replays WAL (doc/protocol.md V6).
-	legacyWentBack := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
-	return m.Unverified || m.LostFrom != 0 || legacyWentBack
+	legacyRegressed := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
+	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
 
 // lagAcceptable reports whether electing the member would lose at most maxStandbyLag. After the

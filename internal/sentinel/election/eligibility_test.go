@@ -36,7 +36,7 @@ func about(uid string, question func(*Cluster, *Member) bool) func(*fixture.Clus
 func TestDisqualifiers(t *testing.T) {
 	sync := fixture.Synchronous
 	farBehind := fixture.AtPosition(1000+maxStandbyLag+1, "m")
-	legacyWentBack := fixture.All(fixture.Legacy("a"), fixture.AtPosition(1000, "a"))
+	legacyRegressed := fixture.All(fixture.Legacy("a"), fixture.AtPosition(1000, "a"))
 
 	for _, tt := range []struct {
 		name string
@@ -73,9 +73,9 @@ func TestDisqualifiers(t *testing.T) {
 		{"sync, not seen in sync", fixture.All(sync, fixture.InSync("b")), Reasons{NotInSync}},
 		{"sync, unverified", fixture.All(sync, fixture.Unverified("a")), Reasons{NotInSync}},
 		{"sync, lost WAL", fixture.All(sync, fixture.LostWAL(1, "a")), Reasons{NotInSync}},
-		{"sync, 0.17 behind itself", fixture.All(sync, legacyWentBack), Reasons{NotInSync}},
-		{"sync, 0.17 back again", fixture.All(sync, legacyWentBack, fixture.AtPosition(1001, "a", "m")), nil},
-		{"sync, 0.17 without a report", fixture.All(sync, legacyWentBack, fixture.NoReport("a")), nil},
+		{"sync, 0.17 behind itself", fixture.All(sync, legacyRegressed), Reasons{NotInSync}},
+		{"sync, 0.17 back again", fixture.All(sync, legacyRegressed, fixture.AtPosition(1001, "a", "m")), nil},
+		{"sync, 0.17 without a report", fixture.All(sync, legacyRegressed, fixture.NoReport("a")), nil},
 	} {
 		if got := build(fixture.New(tt.edit)).Member("a").Disqualifiers; !slices.Equal(got, tt.want) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
@@ -182,7 +182,7 @@ func TestRestorablePreviousMaster(t *testing.T) {
 	p := fixture.Check(t, about("b", (*Cluster).isRestorablePreviousMaster), fixture.Elected, func(f *fixture.Cluster) {
 		r := f.Records.Election
 		r.Previous, r.SynchronousStandbys = "b", []string{"a"}
-		r.Route, r.AllCut = 3, true
+		r.Route, r.AllFenced = 3, true
 		f.Data.Proxy.Generation = 3
 	})
 	p.True("successor never routed")
@@ -192,7 +192,7 @@ func TestRestorablePreviousMaster(t *testing.T) {
 	p.False("needs a resync", fixture.NeedsResync("b"))
 	p.False("no record", noRecord)
 	p.False("election without standbys", listedAtElection())
-	p.False("a proxy was not fenced", func(f *fixture.Cluster) { f.Records.Election.AllCut = false })
+	p.False("a proxy was not fenced", func(f *fixture.Cluster) { f.Records.Election.AllFenced = false })
 	p.False("successor routed", func(f *fixture.Cluster) { f.Records.Election.Routed = true })
 	p.False("successor perhaps routed by 0.17", func(f *fixture.Cluster) { f.Data.Proxy.Generation = 4 })
 }

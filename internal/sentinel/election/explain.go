@@ -137,7 +137,7 @@ func (c *Cluster) Evidence(winner *Member) *event.Evidence {
 // to have shut down cleanly.
 func (c *Cluster) shutdownPosition() wal.LSN {
 	if sw := c.Detector.Records.Switchover; sw != nil && sw.Master == c.Master.UID {
-		if h := c.Master.Handover(sw); h != nil && h.Stopped {
+		if h := c.Master.SwitchoverProgress(sw); h != nil && h.Stopped {
 			return h.Position
 		}
 	}

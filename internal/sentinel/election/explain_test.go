@@ -108,12 +108,12 @@ func TestEvidenceIsCompleteAfterACleanShutdown(t *testing.T) {
 
 	p = fixture.Check(t, complete, func(f *fixture.Cluster) {
 		f.Records.Switchover = &cluster.Switchover{Attempt: "1", Master: "m"}
-		f.M.Heartbeat.Info.Handover = &cluster.Handover{Attempt: "1", Stopped: true, Position: 1000}
+		f.M.Heartbeat.Info.SwitchoverProgress = &cluster.SwitchoverProgress{Attempt: "1", Stopped: true, Position: 1000}
 	})
 	p.True("switchover")
 	p.False("no switchover", func(f *fixture.Cluster) { f.Records.Switchover = nil })
 	p.False("switchover from another master", func(f *fixture.Cluster) { f.Records.Switchover.Master = "b" })
-	p.False("only a checkpoint", func(f *fixture.Cluster) { f.M.Heartbeat.Info.Handover.Stopped = false })
-	p.False("earlier attempt", func(f *fixture.Cluster) { f.M.Heartbeat.Info.Handover.Attempt = "0" })
-	p.False("last record missing", func(f *fixture.Cluster) { f.M.Heartbeat.Info.Handover.Position = 1001 })
+	p.False("only a checkpoint", func(f *fixture.Cluster) { f.M.Heartbeat.Info.SwitchoverProgress.Stopped = false })
+	p.False("earlier attempt", func(f *fixture.Cluster) { f.M.Heartbeat.Info.SwitchoverProgress.Attempt = "0" })
+	p.False("last record missing", func(f *fixture.Cluster) { f.M.Heartbeat.Info.SwitchoverProgress.Position = 1001 })
 }

@@ -202,9 +202,9 @@ func (m *Member) SupportsSwitchover() bool {
 	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && m.Keeper.Info.Features.Has(cluster.SwitchoverSupport)
 }
 
-// Handover returns what its keeper has done for this attempt of the switchover, or nil.
-func (m *Member) Handover(sw *cluster.Switchover) *cluster.Handover {
-	if h := m.Keeper.Info.Handover; h != nil && h.Attempt == sw.Attempt {
+// SwitchoverProgress returns what its keeper has done for this attempt of the switchover, or nil.
+func (m *Member) SwitchoverProgress(sw *cluster.Switchover) *cluster.SwitchoverProgress {
+	if h := m.Keeper.Info.SwitchoverProgress; h != nil && h.Attempt == sw.Attempt {
 		return h
 	}
 	return nil

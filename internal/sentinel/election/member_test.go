@@ -92,11 +92,11 @@ func TestMasterServing(t *testing.T) {
 }
 
 // A request outlives its leader, and the next one tries again.
-func TestHandoverOfAnotherAttemptIsIgnored(t *testing.T) {
-	stopped := &cluster.Handover{Attempt: "first", Stopped: true, Position: 10}
-	master := build(fixture.New(func(f *fixture.Cluster) { f.M.Heartbeat.Info.Handover = stopped })).Master
-	for attempt, want := range map[string]*cluster.Handover{"first": stopped, "second": nil} {
-		if got := master.Handover(&cluster.Switchover{ID: "request", Attempt: attempt}); got != want {
+func TestSwitchoverProgressOfAnotherAttemptIsIgnored(t *testing.T) {
+	stopped := &cluster.SwitchoverProgress{Attempt: "first", Stopped: true, Position: 10}
+	master := build(fixture.New(func(f *fixture.Cluster) { f.M.Heartbeat.Info.SwitchoverProgress = stopped })).Master
+	for attempt, want := range map[string]*cluster.SwitchoverProgress{"first": stopped, "second": nil} {
+		if got := master.SwitchoverProgress(&cluster.Switchover{ID: "request", Attempt: attempt}); got != want {
 			t.Errorf("%s attempt: got %+v, want %+v", attempt, got, want)
 		}
 	}

@@ -54,7 +54,7 @@ func (c *Cluster) masterNeverRouted() bool {
 	}
 	// After a switchover, a proxy that was not fenced may still have the address of the master's
 	// keeper. A sentinel of 0.17 doesn't set Routed, but it increases the route's generation.
-	return r.AllCut && !r.Routed && r.Route == c.Data.Proxy.Generation
+	return r.AllFenced && !r.Routed && r.Route == c.Data.Proxy.Generation
 }
 
 // hasAllCommitsSincePromotion reports whether the master is that of a promoted standby cluster, and

@@ -83,15 +83,15 @@ func dbEvent(code event.Code, db *cluster.DB, why string) event.Event {
 // restoreSpecFields restores the fields of the cluster spec that a program of 0.17 has dropped, and
 // records their current values.
 func restoreSpecFields(d *draft) {
-	stored := d.records.NewFields
-	if restored := d.data.Cluster.RestoreNewFields(stored); len(restored) > 0 {
+	stored := d.records.SpecExtensions
+	if restored := d.data.Cluster.RestoreExtensions(stored); len(restored) > 0 {
 		d.emit(event.Event{
 			Code: event.SpecFieldsRestored,
 			Why:  "a program of 0.17 had left them out: " + strings.Join(restored, ", "),
 		})
 	}
 
-	current := d.data.Cluster.NewFields()
+	current := d.data.Cluster.SpecExtensions()
 	if stored != nil && stored.ClusterUID == current.ClusterUID {
 		for name, value := range stored.Fields {
 			if _, ok := current.Fields[name]; !ok {
@@ -100,7 +100,7 @@ func restoreSpecFields(d *draft) {
 		}
 	}
 	if len(current.Fields) > 0 {
-		d.records.NewFields = &current
+		d.records.SpecExtensions = &current
 	}
 }
 

@@ -139,7 +139,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 		Timeline:   winner.Timeline,
 		Previous:   old.UID,
 		Route:      d.data.Proxy.Generation,
-		AllCut:     len(unfencedProxies(c)) == 0,
+		AllFenced:  len(unfencedProxies(c)) == 0,
 	}
 	if c.MayHaveForked(winner) {
 		d.records.Forked[old.UID] = cluster.ForkedRecord{ClusterUID: clusterUID, DB: old.UID, ReplacedBy: winner.UID}

@@ -42,7 +42,7 @@ type fakeKeeper struct {
 	segmentSize    uint64
 
 	report    *cluster.PostgresState
-	handover  *cluster.Handover
+	handover  *cluster.SwitchoverProgress
 	down      bool   // for a switchover
 	primaryOf string // the UID of the DB that it may run as a primary
 }
@@ -69,7 +69,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 	}
 	if !k.legacy {
 		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.Copying,
+			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.ReinitSupport,
 		}
 	}
 	if k.suspects {
@@ -82,7 +82,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 	if db := w.cd.DBOf(uid); db != nil {
 		k.followSwitchover(w, db)
 		k.apply(w, db, w.cd.Keepers[uid].Status.BootUUID == info.BootUUID)
-		info.Handover, info.PostgresState = k.handover, k.publishedReport()
+		info.SwitchoverProgress, info.PostgresState = k.handover, k.publishedReport()
 	}
 	if k.override != "" {
 		if err := json.Unmarshal([]byte(k.override), &info); err != nil {
@@ -116,7 +116,7 @@ func (k *fakeKeeper) followSwitchover(w *world, db *cluster.DB) {
 		return
 	}
 
-	k.handover = &cluster.Handover{Attempt: sw.Attempt, Prepared: true, Position: k.position + 1}
+	k.handover = &cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: k.position + 1}
 	switch {
 	case !sw.Stops():
 		k.down = false

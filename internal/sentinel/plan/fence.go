@@ -62,7 +62,7 @@ func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
 		return true // doc/protocol.md S5
 	}
 	// It was fenced at the last election, under the same route. Unlike 0.17, it never returns to an older one.
-	return electedUnderCurrentRoute(c) && c.Record.AllCut && !p.IsLegacy()
+	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.IsLegacy()
 }
 
 // mayRouteUnfenced reports whether the master can be routed without waiting for the fence, because a

@@ -40,7 +40,7 @@ func TestUnfencedProxies(t *testing.T) {
 	timeout := func(d time.Duration) fixture.Edit {
 		return func(f *fixture.Cluster) { f.Proxy().Info.ProxyTimeout = d }
 	}
-	allFenced := func(r *cluster.ElectionRecord) { r.AllCut = true }
+	allFenced := func(r *cluster.ElectionRecord) { r.AllFenced = true }
 
 	p := check(t, func(d *draft) bool { return len(unfencedProxies(d.members())) > 0 }, secondRoute, fixture.WithProxy)
 	p.True("old route")

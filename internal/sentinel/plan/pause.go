@@ -9,9 +9,9 @@ import (
 	"stolon/internal/sentinel/switchover"
 )
 
-// WhyNotPausable returns why the cluster can't be paused now, or "". Each process that could elect a
+// PauseRefusal returns why the cluster can't be paused now, or "". Each process that could elect a
 // master, or start and stop PostgreSQL, must support pauses.
-func WhyNotPausable(v cluster.View, sentinels map[string]cluster.SentinelInfo) string {
+func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) string {
 	if v.Data.Cluster.Status.Phase != cluster.Normal || v.Data.Master() == nil {
 		return "the cluster has no master yet"
 	}
@@ -22,12 +22,12 @@ func WhyNotPausable(v cluster.View, sentinels map[string]cluster.SentinelInfo) s
 	const unsupported = "%s %s runs a version without pauses, and would ignore this one; " +
 		"upgrade it, or stop it and wait 20 s"
 	for _, uid := range cluster.SortedKeys(sentinels) {
-		if !sentinels[uid].Features.Has(cluster.Pausing) {
+		if !sentinels[uid].Features.Has(cluster.PauseSupport) {
 			return fmt.Sprintf(unsupported, "sentinel", uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(v.Keepers) {
-		if info := v.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.Pausing) {
+		if info := v.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.PauseSupport) {
 			return fmt.Sprintf(unsupported, "keeper", uid)
 		}
 	}

@@ -14,7 +14,7 @@ func TestWhyNotPausable(t *testing.T) {
 		cluster.View
 		sentinels map[string]cluster.SentinelInfo
 	}
-	pausing := cluster.Features{cluster.Pausing}
+	pausing := cluster.Features{cluster.PauseSupport}
 
 	for _, tt := range []struct {
 		name string
@@ -38,7 +38,7 @@ func TestWhyNotPausable(t *testing.T) {
 			sentinels: map[string]cluster.SentinelInfo{"s1": {Features: pausing}},
 		}
 		tt.edit(&s)
-		if got := WhyNotPausable(s.View, s.sentinels); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
+		if got := PauseRefusal(s.View, s.sentinels); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}

@@ -108,18 +108,18 @@ func TestIncompleteClusterDataIsNormalized(t *testing.T) {
 func TestSpecFieldsOfALaterVersionAreKept(t *testing.T) {
 	kept := func(d *draft) bool {
 		restoreSpecFields(d)
-		fields := d.records.NewFields.Fields
+		fields := d.records.SpecExtensions.Fields
 		return string(fields["later"]) == "1" && string(fields["fastFailover"]) == "false"
 	}
 
 	p := check(t, kept, func(f *fixture.Cluster) {
 		f.Data.Cluster.Spec.FastFailover = new(false)
 		fields := map[string]json.RawMessage{"later": json.RawMessage("1"), "fastFailover": json.RawMessage("true")}
-		f.Records.NewFields = &cluster.NewFields{ClusterUID: "c", Fields: fields}
+		f.Records.SpecExtensions = &cluster.SpecExtensions{ClusterUID: "c", Fields: fields}
 	})
 	p.True("beside a changed field")
-	p.False("of another cluster", func(f *fixture.Cluster) { f.Records.NewFields.ClusterUID = "old" })
-	p.False("none stored", func(f *fixture.Cluster) { f.Records.NewFields = nil })
+	p.False("of another cluster", func(f *fixture.Cluster) { f.Records.SpecExtensions.ClusterUID = "old" })
+	p.False("none stored", func(f *fixture.Cluster) { f.Records.SpecExtensions = nil })
 }
 
 func TestReplayUsesRecordedUIDsAndPicks(t *testing.T) {

@@ -544,7 +544,7 @@ func encodeRecords(r cluster.Records) map[string]string {
 	values := map[string]any{
 		"election":             r.Election,
 		"lastroute":            r.LastRoute,
-		"spec":                 r.NewFields,
+		"spec":                 r.SpecExtensions,
 		"requests/pause":       r.Pause,
 		"switchover/state":     r.Switchover,
 		"switchover/planned":   r.Planned,

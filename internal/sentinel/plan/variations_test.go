@@ -115,10 +115,10 @@ func (n *node) editReport(edit func(*cluster.PostgresState)) {
 	}
 }
 
-func (n *node) editHandover(edit func(*cluster.Handover)) {
-	if h := n.keeper.Info.Handover; h != nil {
-		n.keeper.Info.Handover = new(*h)
-		edit(n.keeper.Info.Handover)
+func (n *node) editProgress(edit func(*cluster.SwitchoverProgress)) {
+	if h := n.keeper.Info.SwitchoverProgress; h != nil {
+		n.keeper.Info.SwitchoverProgress = new(*h)
+		edit(n.keeper.Info.SwitchoverProgress)
 	}
 }
 
@@ -188,10 +188,11 @@ var ofNode = []variation[node]{
 	}},
 	{"failed by an operator", func(n *node) { n.status.ForceFail = true }},
 	{"stopped or not", func(n *node) {
-		n.editHandover(func(h *cluster.Handover) { h.Stopped, h.Position = !h.Stopped, 1000 })
+		n.editProgress(func(h *cluster.SwitchoverProgress) { h.Stopped, h.Position = !h.Stopped, 1000 })
 	}},
-	{"stopped elsewhere", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Position++ }) }},
-	{"of an earlier attempt", func(n *node) { n.editHandover(func(h *cluster.Handover) { h.Attempt = "earlier" }) }},
+	{"stopped elsewhere", func(n *node) { n.editProgress(func(h *cluster.SwitchoverProgress) { h.Position++ }) }},
+	{"of an earlier attempt",
+		func(n *node) { n.editProgress(func(h *cluster.SwitchoverProgress) { h.Attempt = "earlier" }) }},
 	{"failing for long", func(n *node) { n.observed.Failing = detector.Condition{Active: true} }},
 	{"failing just now", func(n *node) { n.observed.Failing = detector.Condition{Active: true, Since: n.in.Now} }},
 	{"disconnected", func(n *node) { n.observed.Disconnected = detector.Condition{Active: true} }},
@@ -270,7 +271,7 @@ var ofElection = []variation[cluster.ElectionRecord]{
 	{"after another master", func(r *cluster.ElectionRecord) { r.Previous = "another" }},
 	{"routed or not", func(r *cluster.ElectionRecord) { r.Routed = !r.Routed }},
 	{"under another route", func(r *cluster.ElectionRecord) { r.Route++ }},
-	{"with all fenced or not", func(r *cluster.ElectionRecord) { r.AllCut = !r.AllCut }},
+	{"with all fenced or not", func(r *cluster.ElectionRecord) { r.AllFenced = !r.AllFenced }},
 	{"with the old master down or not", func(r *cluster.ElectionRecord) { r.PreviousDown = !r.PreviousDown }},
 }
 
@@ -280,9 +281,9 @@ var ofSwitchover = []variation[cluster.Switchover]{
 	{"to an unknown target", func(s *cluster.Switchover) { s.Target = "another" }},
 	{"to the master", func(s *cluster.Switchover) { s.Target = s.Master }},
 	{"preparing", func(s *cluster.Switchover) { s.Phase = cluster.Preparing }},
-	{"cutting", func(s *cluster.Switchover) { s.Phase = cluster.Cutting }},
+	{"cutting", func(s *cluster.Switchover) { s.Phase = cluster.Fencing }},
 	{"stopping", func(s *cluster.Switchover) { s.Phase = cluster.Stopping }},
-	{"shipping", func(s *cluster.Switchover) { s.Phase = cluster.Shipping }},
+	{"shipping", func(s *cluster.Switchover) { s.Phase = cluster.Replaying }},
 	{"electing", func(s *cluster.Switchover) { s.Phase = cluster.Electing }},
 	{"rolling back", func(s *cluster.Switchover) { s.Phase = cluster.RollingBack }},
 	{"of a failed master or not", func(s *cluster.Switchover) { s.Failed = !s.Failed }},

@@ -4,7 +4,7 @@
 // The policies in policy.go say whether there should be a switchover, as an [Intent]. target.go
 // checks whether one is possible. One state machine, [Advance], carries out every intent:
 //
-//	Preparing -> Cutting -> Stopping -> Shipping -> Electing
+//	Preparing -> Fencing -> Stopping -> Replaying -> Electing
 //	                 \__________\___________\_____> RollingBack
 //
 // The master makes a checkpoint, the proxies are fenced, the master shuts down and so sends all its
@@ -139,7 +139,7 @@ func (m *machine) advance() Action {
 
 	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
 	// clients to the old master again. No DB is elected while there is a route (doc/protocol.md S2).
-	if !c.Fenced() && (sw.Phase == cluster.Cutting || sw.Stops()) {
+	if !c.Fenced() && (sw.Phase == cluster.Fencing || sw.Stops()) {
 		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
 		return Fence
 	}
@@ -147,11 +147,11 @@ func (m *machine) advance() Action {
 	switch sw.Phase {
 	case cluster.Preparing:
 		return m.prepare()
-	case cluster.Cutting:
+	case cluster.Fencing:
 		return m.awaitFence()
 	case cluster.Stopping:
 		return m.awaitShutdown()
-	case cluster.Shipping:
+	case cluster.Replaying:
 		return m.awaitReplay()
 	case cluster.RollingBack:
 		if c.Routed() && c.MasterServing() {
@@ -208,7 +208,7 @@ func (m *machine) prepare() Action {
 	}
 
 	m.emit(c.Master.Event(event.SwitchoverFenced, ""))
-	m.enter(*sw, cluster.Cutting)
+	m.enter(*sw, cluster.Fencing)
 	recordDisconnect(&m.step.Records, sw)
 	return Fence
 }
@@ -248,7 +248,7 @@ func (m *machine) prepared() bool {
 		return false
 	}
 
-	h := master.Handover(m.sw)
+	h := master.SwitchoverProgress(m.sw)
 	replayedCheckpoint := h != nil && h.Prepared && target.ReplayPosition >= h.Position
 	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
 }
@@ -264,7 +264,7 @@ func (m *machine) awaitFence() Action {
 }
 
 func (m *machine) awaitShutdown() Action {
-	h := m.c.Master.Handover(m.sw)
+	h := m.c.Master.SwitchoverProgress(m.sw)
 	switch {
 	case h != nil && h.Failed != "":
 		return m.rollBack("the old master could not be shut down: " + h.Failed)
@@ -274,7 +274,7 @@ func (m *machine) awaitShutdown() Action {
 		if m.canElect(stopped) {
 			return m.elect(stopped)
 		}
-		m.enter(stopped, cluster.Shipping)
+		m.enter(stopped, cluster.Replaying)
 	case m.phaseExpired(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
 	case m.phaseExpired(responseTimeout) && m.sw.Failed && h == nil:
@@ -297,7 +297,7 @@ func (m *machine) awaitReplay() Action {
 // keeper still reports that it is down. Another process of that keeper, perhaps of 0.17, would start it.
 func (m *machine) canElect(sw cluster.Switchover) bool {
 	master := m.c.Master
-	h := master.Handover(&sw)
+	h := master.SwitchoverProgress(&sw)
 	stopped := h != nil && h.Stopped && h.Position == sw.Position
 	if !stopped || master.ReportedHealthy() {
 		return false
@@ -309,7 +309,7 @@ func (m *machine) canElect(sw cluster.Switchover) bool {
 }
 
 func (m *machine) elect(sw cluster.Switchover) Action {
-	if inventory := m.c.Master.Handover(&sw).Inventory; inventory != nil {
+	if inventory := m.c.Master.SwitchoverProgress(&sw).Inventory; inventory != nil {
 		if losses := inventory.Losses(m.target.Keeper.Info.SyncedSlots); len(losses) > 0 {
 			m.emit(m.c.Master.Event(event.UnreplicatedDataLost, strings.Join(losses, "; ")))
 		}

@@ -44,7 +44,7 @@ func emits(code event.Code) func(*fixture.Cluster) bool {
 }
 
 // inPhase has a requested switchover from m to a enter the phase at the fence. The master's keeper reports h.
-func inPhase(phase cluster.SwitchoverPhase, h cluster.Handover) fixture.Edit {
+func inPhase(phase cluster.SwitchoverPhase, h cluster.SwitchoverProgress) fixture.Edit {
 	return func(f *fixture.Cluster) {
 		fixture.Streaming("a", "b")(f)
 		submitRequest(f, "")
@@ -56,28 +56,29 @@ func inPhase(phase cluster.SwitchoverPhase, h cluster.Handover) fixture.Edit {
 
 		reported := h
 		reported.Attempt = "t"
-		f.M.Heartbeat.Info.Handover = &reported
+		f.M.Heartbeat.Info.SwitchoverProgress = &reported
 	}
 }
 
 func prepared(f *fixture.Cluster) {
-	fixture.All(inPhase(cluster.Preparing, cluster.Handover{Prepared: true, Position: 1000}), fixture.Serving)(f)
+	fixture.All(inPhase(cluster.Preparing, cluster.SwitchoverProgress{Prepared: true, Position: 1000}), fixture.Serving)(f)
 }
 
 func shutDown(phase cluster.SwitchoverPhase) fixture.Edit {
-	return fixture.All(inPhase(phase, cluster.Handover{Stopped: true, Position: 1000}), fixture.ReportedUnhealthy("m"))
+	return fixture.All(inPhase(phase, cluster.SwitchoverProgress{Stopped: true, Position: 1000}),
+		fixture.ReportedUnhealthy("m"))
 }
 
-func handover(edit func(*cluster.Handover)) fixture.Edit {
-	return func(f *fixture.Cluster) { edit(f.M.Heartbeat.Info.Handover) }
+func progress(edit func(*cluster.SwitchoverProgress)) fixture.Edit {
+	return func(f *fixture.Cluster) { edit(f.M.Heartbeat.Info.SwitchoverProgress) }
 }
 
 func causedBy(cause cluster.SwitchoverCause) fixture.Edit {
 	return func(f *fixture.Cluster) { f.Records.Switchover.Cause, f.Records.Operations = cause, nil }
 }
 
-func noHandover(f *fixture.Cluster)         { f.M.Heartbeat.Info.Handover = nil }
-func shutdownFailed(f *fixture.Cluster)     { f.M.Heartbeat.Info.Handover.Failed = "it hangs" }
+func noHandover(f *fixture.Cluster)         { f.M.Heartbeat.Info.SwitchoverProgress = nil }
+func shutdownFailed(f *fixture.Cluster)     { f.M.Heartbeat.Info.SwitchoverProgress.Failed = "it hangs" }
 func lastRecordMissing(f *fixture.Cluster)  { f.A.Report.ReplayPos = 1000 }
 func requestWithdrawn(f *fixture.Cluster)   { f.Records.Operations = nil }
 func leaveDegradedDisks(f *fixture.Cluster) { f.Settings.SwitchoverOnDegraded = true }
@@ -87,13 +88,14 @@ func TestPreparingEndsWithTheFence(t *testing.T) {
 		return func(f *fixture.Cluster) { f.M.Report.XLogPos = 1001 + bytes }
 	}
 
-	p := fixture.Check(t, enters(cluster.Cutting), prepared)
+	p := fixture.Check(t, enters(cluster.Fencing), prepared)
 	p.True("prepared")
-	p.False("no checkpoint", handover(func(h *cluster.Handover) { h.Prepared = false }))
-	p.False("checkpoint of another attempt", handover(func(h *cluster.Handover) { h.Attempt = "other" }))
-	p.True("checkpoint just replayed", handover(func(h *cluster.Handover) { h.Position = 1001 }))
-	p.False("checkpoint not replayed", handover(func(h *cluster.Handover) { h.Position = 1002 }))
-	p.False("no report of the target", fixture.NoReport("a"), handover(func(h *cluster.Handover) { h.Position = 0 }))
+	p.False("no checkpoint", progress(func(h *cluster.SwitchoverProgress) { h.Prepared = false }))
+	p.False("checkpoint of another attempt", progress(func(h *cluster.SwitchoverProgress) { h.Attempt = "other" }))
+	p.True("checkpoint just replayed", progress(func(h *cluster.SwitchoverProgress) { h.Position = 1001 }))
+	p.False("checkpoint not replayed", progress(func(h *cluster.SwitchoverProgress) { h.Position = 1002 }))
+	p.False("no report of the target", fixture.NoReport("a"),
+		progress(func(h *cluster.SwitchoverProgress) { h.Position = 0 }))
 	p.False("no report of the master", fixture.NoReport("m"))
 	p.True("largest lag", lag(maxCutoverLag))
 	p.False("too much lag", lag(maxCutoverLag+1))
@@ -139,14 +141,14 @@ func TestFenceIsRecordedForTheCooldown(t *testing.T) {
 }
 
 func TestCuttingWaitsBrieflyForProxies(t *testing.T) {
-	p := fixture.Check(t, enters(cluster.Stopping), inPhase(cluster.Cutting, cluster.Handover{}))
+	p := fixture.Check(t, enters(cluster.Stopping), inPhase(cluster.Fencing, cluster.SwitchoverProgress{}))
 	p.True("all fenced")
 	p.False("one is not, until the deadline", fixture.WithProxy, fixture.After(fenceTimeout))
 	p.True("one is not, after the deadline", fixture.WithProxy, fixture.After(fenceTimeout+1))
 }
 
 func TestTargetIsElectedWithTheLastRecord(t *testing.T) {
-	notStopped := handover(func(h *cluster.Handover) { h.Stopped = false })
+	notStopped := progress(func(h *cluster.SwitchoverProgress) { h.Stopped = false })
 
 	p := fixture.Check(t, enters(cluster.Electing), shutDown(cluster.Stopping))
 	p.True("stopped and replayed")
@@ -160,36 +162,36 @@ func TestTargetIsElectedWithTheLastRecord(t *testing.T) {
 	p.False("shutdown failed", shutdownFailed)
 	p.False("synchronous replication turned on", func(f *fixture.Cluster) { f.Settings.SynchronousReplication = true })
 
-	fixture.Check(t, enters(cluster.Shipping), shutDown(cluster.Stopping)).True("not replayed", lastRecordMissing)
+	fixture.Check(t, enters(cluster.Replaying), shutDown(cluster.Stopping)).True("not replayed", lastRecordMissing)
 
-	p = fixture.Check(t, enters(cluster.Electing), shutDown(cluster.Shipping))
+	p = fixture.Check(t, enters(cluster.Electing), shutDown(cluster.Replaying))
 	p.True("replayed")
 	p.True("replayed late", fixture.After(replayTimeout+1))
-	p.False("stopped at another position", handover(func(h *cluster.Handover) { h.Position = 999 }))
+	p.False("stopped at another position", progress(func(h *cluster.SwitchoverProgress) { h.Position = 999 }))
 	p.False("no handover", noHandover)
 	p.False("no longer stopped", notStopped)
 }
 
 func TestRollback(t *testing.T) {
-	p := fixture.Check(t, enters(cluster.RollingBack), inPhase(cluster.Stopping, cluster.Handover{}))
+	p := fixture.Check(t, enters(cluster.RollingBack), inPhase(cluster.Stopping, cluster.SwitchoverProgress{}))
 	p.False("stopping, until the deadline", fixture.After(cluster.SwitchoverShutdownTimeout))
 	p.True("stopping, after the deadline", fixture.After(cluster.SwitchoverShutdownTimeout+1))
 	p.True("shutdown failed", shutdownFailed)
 	p.True("target removed", fixture.Removed("a"))
 	p.False("keeper responds slowly", noHandover, fixture.After(responseTimeout+1))
 
-	p = fixture.Check(t, enters(cluster.RollingBack), shutDown(cluster.Shipping), lastRecordMissing)
+	p = fixture.Check(t, enters(cluster.RollingBack), shutDown(cluster.Replaying), lastRecordMissing)
 	p.False("shipping, until the deadline", fixture.After(replayTimeout))
 	p.True("shipping, after the deadline", fixture.After(replayTimeout+1))
 
-	p = fixture.Check(t, enters(""), inPhase(cluster.RollingBack, cluster.Handover{}), fixture.Serving)
+	p = fixture.Check(t, enters(""), inPhase(cluster.RollingBack, cluster.SwitchoverProgress{}), fixture.Serving)
 	p.True("the old master serves again")
 	p.False("not routed", fixture.RoutedTo(""))
 	p.False("not serving", fixture.ReportedUnhealthy("m"))
 }
 
 func TestFailoverTakesOver(t *testing.T) {
-	stopping := inPhase(cluster.Stopping, cluster.Handover{})
+	stopping := inPhase(cluster.Stopping, cluster.SwitchoverProgress{})
 
 	p := fixture.Check(t, enters(""), stopping, fixture.ForceFailed("m"), func(f *fixture.Cluster) {
 		f.Records.Switchover.Failed = true
@@ -205,11 +207,11 @@ func TestFailoverTakesOver(t *testing.T) {
 
 func TestUnreplicatedDataIsReported(t *testing.T) {
 	inventory := func(i *cluster.Inventory) fixture.Edit {
-		return handover(func(h *cluster.Handover) { h.Inventory = i })
+		return progress(func(h *cluster.SwitchoverProgress) { h.Inventory = i })
 	}
 
 	p := fixture.Check(t, emits(event.UnreplicatedDataLost),
-		shutDown(cluster.Shipping), inventory(&cluster.Inventory{Slots: []string{"app"}}))
+		shutDown(cluster.Replaying), inventory(&cluster.Inventory{Slots: []string{"app"}}))
 	p.True("a replication slot")
 	p.False("no inventory", inventory(nil))
 	p.False("synchronized to the target", func(f *fixture.Cluster) { f.A.Heartbeat.Info.SyncedSlots = []string{"app"} })
@@ -222,7 +224,7 @@ func TestOperatorsSwitchoverSuspendsFailback(t *testing.T) {
 		return step.Action == Elect && step.Records.Planned != f.Records.Planned
 	}
 
-	p := fixture.Check(t, suspended, shutDown(cluster.Shipping), func(f *fixture.Cluster) {
+	p := fixture.Check(t, suspended, shutDown(cluster.Replaying), func(f *fixture.Cluster) {
 		f.Settings.FailbackWindow = "02:00-04:00"
 	})
 	p.True("requested")

@@ -92,7 +92,7 @@ func TestChooseTarget(t *testing.T) {
 	}
 }
 
-func TestRefusalWithoutAnyTargetSaysSo(t *testing.T) {
+func TestRefusalReportsMissingTarget(t *testing.T) {
 	f := fixture.New(fixture.RoutedTo("m"), requested(""))
 	if _, obstacle := chooseRequestedTarget(f); !strings.Contains(obstacle.Why, "no standby") {
 		t.Errorf("got %q, want a reason about the standbys", obstacle.Why)

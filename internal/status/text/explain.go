@@ -90,7 +90,7 @@ func (c explanation) reason() string {
 func (c explanation) knownDowntime() time.Duration {
 	switch {
 	case c.failure.Stopped:
-		return max(0, c.Failed.Time.Sub(c.failure.Heard))
+		return max(0, c.Failed.Time.Sub(c.failure.LastHealthy))
 	case c.failure.Lost.IsZero(), c.election.Complete:
 		return 0
 	}
@@ -111,8 +111,8 @@ func (c explanation) detection() (text string, uncertainty time.Duration) {
 		return "", 0
 	case downtime > 0:
 		return describe(downtime, "other processes lost "+c.oldMaster), 0
-	case !c.failure.Heard.IsZero():
-		uncertainty = c.Failed.Time.Sub(c.failure.Heard)
+	case !c.failure.LastHealthy.IsZero():
+		uncertainty = c.Failed.Time.Sub(c.failure.LastHealthy)
 		return describe(uncertainty, c.oldMaster+" was last known to be healthy"), uncertainty
 	}
 	return "", 0
@@ -197,12 +197,12 @@ func (c explanation) loss() string {
 
 // lossWindow says when the commits were made that no report covers.
 func (c explanation) lossWindow() string {
-	if c.failure.Heard.IsZero() || c.failure.Stopped {
+	if c.failure.LastHealthy.IsZero() || c.failure.Stopped {
 		return "just after those reports"
 	}
 
 	downtime := c.knownDowntime()
-	window := (c.Failed.Time.Sub(c.failure.Heard) - downtime).Round(100 * time.Millisecond)
+	window := (c.Failed.Time.Sub(c.failure.LastHealthy) - downtime).Round(100 * time.Millisecond)
 	if downtime == 0 { // nobody knows when it failed
 		return fmt.Sprintf("in the last %s before the sentinel declared %s failed", window, c.oldMaster)
 	}

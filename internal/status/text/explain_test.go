@@ -46,7 +46,7 @@ func switchoverAndFailover() cluster.History {
 		entry(60_240, event.ProxiesRouted, "keeper1"),
 	}
 	h[failed].Why = "the master is dead"
-	h[failed].Evidence.Heard = at(58_500)
+	h[failed].Evidence.LastHealthy = at(58_500)
 	h[elected].Evidence.Behind = 4096
 	return h
 }

@@ -127,7 +127,7 @@ func (b *abortedSwitchover) observe(pair *kv.Pair) {
 	if pair == nil {
 		b.masterDown = false
 	} else if s := world.Decode[cluster.Switchover](*pair, switchoverPath); s != nil {
-		b.masterDown = s.Phase == cluster.Shipping || s.Phase == cluster.Electing
+		b.masterDown = s.Phase == cluster.Replaying || s.Phase == cluster.Electing
 	}
 }
 

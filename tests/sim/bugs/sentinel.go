@@ -174,7 +174,7 @@ func hideReplayRegression(p *world.Process, deps *world.Dependencies) {
 // and the target that it has all WAL.
 func claimStopped(all pairs) pairs {
 	s := find[cluster.Switchover](all, world.RecordPath+store.ExtSwitchover)
-	if s == nil || (s.Phase != cluster.Stopping && s.Phase != cluster.Shipping) {
+	if s == nil || (s.Phase != cluster.Stopping && s.Phase != cluster.Replaying) {
 		return all
 	}
 	return edit(all, world.KeeperInfoPath, func(info *cluster.KeeperInfo) {
@@ -185,7 +185,7 @@ func claimStopped(all pairs) pairs {
 		state.ReplayPos = max(state.ReplayPos, 1)
 		if state.UID == s.Master {
 			state.Healthy = false
-			info.Handover = &cluster.Handover{Attempt: s.Attempt, Stopped: true}
+			info.SwitchoverProgress = &cluster.SwitchoverProgress{Attempt: s.Attempt, Stopped: true}
 			info.InfoUID += " stopped"
 		}
 	})

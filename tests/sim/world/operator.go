@@ -166,7 +166,7 @@ func (o *Operator) Pause(expiry time.Duration) bool {
 
 	errRefused := errors.New("precondition failed")
 	err := client.Pause(o.w.ctx, pause, func(state *store.State) error {
-		if why := plan.WhyNotPausable(state.View, state.Sentinels); why != "" {
+		if why := plan.PauseRefusal(state.View, state.Sentinels); why != "" {
 			return fmt.Errorf("%w: %s", errRefused, why)
 		}
 		return nil

@@ -54,7 +54,7 @@ func (b legacyReports) Commit(ctx context.Context, conds []kv.Condition, ops []k
 		info.Foreign = nil
 		info.Pong = ""
 		info.Suspect = ""
-		info.Handover = nil
+		info.SwitchoverProgress = nil
 		if state := info.PostgresState; state != nil {
 			state.SyncGeneration = 0
 			state.Primary = false

@@ -53,7 +53,7 @@ func TestCacheOrdersAnswersAndEvents(t *testing.T) {
 	}
 }
 
-func TestALeaseWithoutIDOwnsNoKeys(t *testing.T) {
+func TestLeaseWithoutIDOwnsNoKeys(t *testing.T) {
 	o := configMap("a", 10)
 	o.Metadata.Annotations = map[string]string{clusterDataAnnotation: "{}"}
 	o.Data = map[string]string{leasePrefix: "1"} // as after an edit by hand

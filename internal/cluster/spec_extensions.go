@@ -4,17 +4,17 @@ import (
 	"encoding/json"
 )
 
-// NewFields is a backup of the extensions that a cluster's Spec sets. 0.17 drops them when it writes
+// SpecExtensions is a backup of the extensions that a cluster's Spec sets. 0.17 drops them when it writes
 // the cluster data. A program of this version writes the Spec and this record in one transaction, so
 // a field that only the record has was dropped by 0.17.
-type NewFields struct {
+type SpecExtensions struct {
 	ClusterUID string                     `json:"clusterUID"`
 	Fields     map[string]json.RawMessage `json:"fields"` // by JSON name
 }
 
-// NewFields returns the record for the cluster's current Spec.
-func (c *Cluster) NewFields() NewFields {
-	return NewFields{ClusterUID: c.UID, Fields: c.Spec.extensions()}
+// SpecExtensions returns the record for the cluster's current Spec.
+func (c *Cluster) SpecExtensions() SpecExtensions {
+	return SpecExtensions{ClusterUID: c.UID, Fields: c.Spec.extensions()}
 }
 
 // extensions returns the fields that are set and that 0.17 doesn't know, by JSON name.
@@ -28,9 +28,9 @@ func (s *Spec) extensions() map[string]json.RawMessage {
 	return out
 }
 
-// RestoreNewFields sets the fields that backup has and the Spec lacks, and returns their names. It
+// RestoreExtensions sets the fields that backup has and the Spec lacks, and returns their names. It
 // skips fields that would make the Spec invalid, and those of later versions. backup may be nil.
-func (c *Cluster) RestoreNewFields(backup *NewFields) []string {
+func (c *Cluster) RestoreExtensions(backup *SpecExtensions) []string {
 	if backup == nil || backup.ClusterUID != c.UID {
 		return nil
 	}

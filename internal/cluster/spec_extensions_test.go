@@ -9,13 +9,13 @@ import (
 	"stolon/internal/cluster"
 )
 
-func TestNewFieldsAreRestoredWhereTheyAreMissing(t *testing.T) {
+func TestSpecExtensionsAreRestoredWhereTheyAreMissing(t *testing.T) {
 	const own = `"fastFailover":false,"syncLogicalSlots":true`
 	const logical = `"pgParameters":{"wal_level":"logical"}`
 	was := cluster.New("c", parse(t, `{"initMode":"new",`+logical+`,`+own+`}`), time.Time{}).Cluster
-	kept := was.NewFields()
+	kept := was.SpecExtensions()
 	if b, _ := json.Marshal(kept); string(b) != `{"clusterUID":"c","fields":{`+own+`}}` {
-		t.Fatalf("NewFields = %s", b)
+		t.Fatalf("SpecExtensions = %s", b)
 	}
 	tests := []struct {
 		name, uid, spec string
@@ -29,7 +29,7 @@ func TestNewFieldsAreRestoredWhereTheyAreMissing(t *testing.T) {
 	}
 	for _, tt := range tests {
 		c := cluster.New(tt.uid, parse(t, tt.spec), time.Time{}).Cluster
-		if got := c.RestoreNewFields(&kept); !slices.Equal(got, tt.want) {
+		if got := c.RestoreExtensions(&kept); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: restored %q, want %q", tt.name, got, tt.want)
 		}
 		if err := c.Spec.Validate(); err != nil {
@@ -39,7 +39,7 @@ func TestNewFieldsAreRestoredWhereTheyAreMissing(t *testing.T) {
 			t.Error("what the cluster data says was replaced")
 		}
 	}
-	if got := was.RestoreNewFields(nil); got != nil {
+	if got := was.RestoreExtensions(nil); got != nil {
 		t.Errorf("nothing was kept, restored %q", got)
 	}
 }
@@ -47,8 +47,9 @@ func TestNewFieldsAreRestoredWhereTheyAreMissing(t *testing.T) {
 // A field of a later version is ignored and preserved.
 func TestUnknownFieldIsNotRestored(t *testing.T) {
 	c := cluster.New("c", parse(t, `{"initMode":"new"}`), time.Time{}).Cluster
-	kept := &cluster.NewFields{ClusterUID: "c", Fields: map[string]json.RawMessage{"ofTomorrow": json.RawMessage("true")}}
-	if got := c.RestoreNewFields(kept); len(got) != 0 {
+	kept := &cluster.SpecExtensions{ClusterUID: "c",
+		Fields: map[string]json.RawMessage{"ofTomorrow": json.RawMessage("true")}}
+	if got := c.RestoreExtensions(kept); len(got) != 0 {
 		t.Errorf("restored %q", got)
 	}
 }
