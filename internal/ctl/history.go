@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/plan"
 	"stolon/internal/status"
 	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
@@ -153,8 +152,9 @@ func (o *historyOptions) exportDecisions(e *env, history cluster.History) error 
 	return nil
 }
 
-// readRecordings returns the recorded decisions for whose time include reports true.
-func readRecordings(e *env, include func(time.Time) bool) ([]*plan.Recording, error) {
+// readRecordings returns the recorded decisions for whose time include reports true. It doesn't decode them, which
+// would drop the fields of another version.
+func readRecordings(e *env, include func(time.Time) bool) ([]json.RawMessage, error) {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 	decisions, err := e.store.Decisions(ctx)
@@ -162,12 +162,12 @@ func readRecordings(e *env, include func(time.Time) bool) ([]*plan.Recording, er
 		return nil, fmt.Errorf("cannot read the store: %w", err)
 	}
 
-	var recordings []*plan.Recording
+	var recordings []json.RawMessage
 	for _, decision := range decisions {
 		if !include(decision.Time) {
 			continue
 		}
-		recording, err := sentinel.UnpackRecording(decision)
+		recording, err := sentinel.RecordingJSON(decision)
 		if err != nil {
 			return nil, err
 		}

@@ -106,3 +106,28 @@ func TestHistoryExportsDecisions(t *testing.T) {
 	f.mustFail("--export 3: the history has only 2 changes of master", "", "history", "--export", "3")
 	f.mustFail("--export must not be negative", "", "history", "--export=-1")
 }
+
+func TestHistoryExportsDecisionsOfAnotherVersionUnchanged(t *testing.T) {
+	const recording = `{"Input":{"Forked":["db1"]},"Memory":{"Written":true}}`
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	if _, err := w.Write([]byte(recording)); err != nil || w.Close() != nil {
+		t.Fatal(err)
+	}
+
+	f := newFixture(t)
+	f.mustRun("", "init", "--yes")
+	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
+	decisions := cluster.RecordedDecisions{{Time: at, Recording: packed.Bytes()}}
+	history := cluster.History{
+		{Time: at, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
+		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"},
+	}
+	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(decisions)))
+	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(history)))
+
+	exported := f.mustRun("", "history", "--export", "1", "-o", "-")
+	if got, want := strings.Join(strings.Fields(exported), ""), "["+recording+"]"; got != want {
+		t.Errorf("exported %s, want %s", got, want)
+	}
+}

@@ -65,15 +65,29 @@ func packRecording(r *plan.Recording) []byte {
 	return b.Bytes()
 }
 
-// UnpackRecording decodes a stored recording.
-func UnpackRecording(d cluster.RecordedDecision) (*plan.Recording, error) {
-	var r plan.Recording
+// RecordingJSON returns the JSON of a stored recording as it was written, possibly by another version.
+func RecordingJSON(d cluster.RecordedDecision) (json.RawMessage, error) {
+	var document json.RawMessage
 	z, err := gzip.NewReader(bytes.NewReader(d.Recording))
 	if err == nil {
-		err = json.NewDecoder(z).Decode(&r)
+		err = json.NewDecoder(z).Decode(&document)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the recording of a decision: %w", err)
+	}
+	return document, nil
+}
+
+// UnpackRecording decodes a recording that this version has stored.
+func UnpackRecording(d cluster.RecordedDecision) (*plan.Recording, error) {
+	document, err := RecordingJSON(d)
+	if err != nil {
+		return nil, err
+	}
+
+	var r plan.Recording
+	if err := json.Unmarshal(document, &r); err != nil {
+		return nil, fmt.Errorf("decode the recording of a decision: %w", err)
 	}
 	return &r, nil
 }
