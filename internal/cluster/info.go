@@ -12,6 +12,7 @@ import (
 // feature that it doesn't announce. One that announces none runs 0.17 (doc/protocol.md V1).
 type Feature string
 
+// Features other than those of operations, which are declared with their OperationKind.
 const (
 	// AtomicCheck means that the proxy publishes its info and verifies the cluster data in one
 	// transaction, and counts its deadline from when it sent that.
@@ -22,26 +23,10 @@ const (
 	FailClosedPromotion Feature = "failClosedPromotion"
 	// Ping means that the keeper answers pings (doc/protocol.md K12).
 	Ping Feature = "ping"
-	// SwitchoverSupport means that the keeper takes part in switchovers.
-	SwitchoverSupport Feature = "switchover"
 	// PauseSupport means that the keeper or sentinel honors a Pause.
 	PauseSupport Feature = "pause"
-	// RestartSupport means that the keeper restarts PostgreSQL on request.
-	RestartSupport Feature = "restart"
-	// ReloadSupport means that the keeper reloads PostgreSQL's configuration on request.
-	ReloadSupport Feature = "reload"
-	// CrashSupport means that the keeper kills PostgreSQL on request, for a failover drill.
-	CrashSupport Feature = "crash"
-	// QuitSupport means that the keeper shuts down on request.
-	QuitSupport Feature = "quit"
-	// ParameterCheckSupport means that the keeper validates parameters on request.
-	ParameterCheckSupport Feature = "parameters"
-	// ReinitSupport means that the keeper resyncs on request, or that the sentinel orders such a resync.
-	ReinitSupport Feature = "reinit"
 	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
 	ArchiveLedger Feature = "archiveLedger"
-	// InventorySupport means that the keeper executes OpInventory.
-	InventorySupport Feature = "inventory"
 	// ScheduleSupport means that the sentinel starts a ScheduledSwitchover.
 	ScheduleSupport Feature = "schedule"
 )

@@ -40,6 +40,26 @@ const (
 	OpInventory OperationKind = "inventory"
 )
 
+// The features of operations. A keeper announces all that operationKinds names.
+const (
+	// SwitchoverSupport means that the keeper takes part in switchovers.
+	SwitchoverSupport Feature = "switchover"
+	// ReinitSupport means that the keeper resyncs on request, or that the sentinel orders such a resync.
+	ReinitSupport Feature = "reinit"
+	// RestartSupport means that the keeper restarts PostgreSQL on request.
+	RestartSupport Feature = "restart"
+	// ReloadSupport means that the keeper reloads PostgreSQL's configuration on request.
+	ReloadSupport Feature = "reload"
+	// CrashSupport means that the keeper kills PostgreSQL on request, for a failover drill.
+	CrashSupport Feature = "crash"
+	// QuitSupport means that the keeper shuts down on request.
+	QuitSupport Feature = "quit"
+	// ParameterCheckSupport means that the keeper validates parameters on request.
+	ParameterCheckSupport Feature = "parameters"
+	// InventorySupport means that the keeper executes OpInventory.
+	InventorySupport Feature = "inventory"
+)
+
 // Executor says which processes execute a kind of operation.
 type Executor int
 

@@ -1,6 +1,6 @@
 package cluster
 
-// ForceResync tells a DB's keeper to take a base backup, even if its data could follow the master
+// ForceResync instructs a DB's keeper to take a base backup, even if its data could follow the master
 // (doc/protocol.md K16).
 type ForceResync struct {
 	ClusterUID string `json:"clusterUID"`

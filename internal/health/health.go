@@ -44,7 +44,7 @@ func (h *Health) Loop(name string) *Loop {
 	return l
 }
 
-// Beat records a heartbeat, and promises the next one within the given time. That time must cover
+// Beat records a heartbeat, and declares that the next one is due within the given time. That time must cover
 // everything that the loop may wait for until then.
 func (l *Loop) Beat(within time.Duration) { l.setDue(time.Now().Add(within)) }
 

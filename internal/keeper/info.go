@@ -64,11 +64,11 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 }
 
 func supportedFeatures() []cluster.Feature {
-	return []cluster.Feature{
-		cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.PauseSupport,
-		cluster.RestartSupport, cluster.ReloadSupport, cluster.CrashSupport, cluster.QuitSupport,
-		cluster.ParameterCheckSupport, cluster.ReinitSupport, cluster.ArchiveLedger, cluster.InventorySupport,
+	features := []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.PauseSupport, cluster.ArchiveLedger}
+	for _, kind := range cluster.OperationKinds() {
+		features = append(features, kind.Traits().Feature)
 	}
+	return features
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.

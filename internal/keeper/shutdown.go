@@ -83,13 +83,13 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 	_, withdrawn := errors.AsType[*store.WithdrawnError](err)
 	switch {
 	case withdrawn:
-		k.log.Warn("the master was not handed over in time, stopping anyway", zap.Error(err))
+		k.log.Warn("switchover timed out, stopping anyway", zap.Error(err))
 	case err != nil:
 		k.log.Warn("cannot request a switchover, stopping anyway", zap.Error(err))
 	case result.State == cluster.OperationSucceeded:
-		k.log.Info("the master is handed over, stopping")
+		k.log.Info("switchover completed, stopping")
 	default:
-		k.log.Warn("the master could not be handed over, stopping anyway", zap.String("why", result.Reason))
+		k.log.Warn("switchover failed, stopping anyway", zap.String("why", result.Reason))
 	}
 }
 

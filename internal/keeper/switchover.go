@@ -64,7 +64,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
 	if err := r.publisher.Publish(ctx); err != nil {
 		r.apply(reconcile.SwitchoverProgressed{})
-		return fmt.Errorf("not handing over: announce the shutdown: %w", err)
+		return fmt.Errorf("switchover: announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
 		inventory := takeInventory(ctx, r.sql, unpreparedInventoryTimeout, maxRecordedNames)

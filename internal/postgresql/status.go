@@ -34,7 +34,7 @@ type DataDirStatus struct {
 	PID     int
 	// Address and Port are the postmaster's first listen address. They are empty until it listens.
 	Address, Port string
-	// ExitStatus tells how the last postmaster that this process started has exited, for example
+	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string
 	// ZombiePID is the process ID of a postmaster that has exited but has not been reaped, or 0.

@@ -25,20 +25,17 @@ type fencer struct {
 	relay *relay.Relay
 	uid   string
 
-	// mu guards the fields below. It is a channel because the relay reads the clock while it is held,
+	// mu guards the fields below. The relay reads the clock while it is held,
 	// and the simulator suspends a process by blocking in its clock.
-	mu          chan struct{}
+	mu          mono.Mutex
 	revision    int64                   // of the newest cluster data seen
 	route       routing.Route           // the only one on which clients may be forwarded
 	cancelCheck context.CancelCauseFunc // nil unless a check is in progress
 }
 
 func newFencer(r *relay.Relay, uid string) *fencer {
-	return &fencer{relay: r, uid: uid, mu: make(chan struct{}, 1)}
+	return &fencer{relay: r, uid: uid, mu: mono.NewMutex()}
 }
-
-func (f *fencer) lock()   { f.mu <- struct{}{} }
-func (f *fencer) unlock() { <-f.mu }
 
 // watch fences for each event if necessary, and then sends its data on the returned channel. It never
 // waits for the receiver: an unread version is replaced. The channel is closed when the events end.
@@ -66,8 +63,8 @@ func (f *fencer) fenceIfRouteChanged(data storedData) {
 	}
 	decision := routing.Decide(data.Value, data.Unusable, f.uid)
 
-	f.lock()
-	defer f.unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if data.Revision <= f.revision {
 		return
 	}
@@ -86,16 +83,16 @@ func (f *fencer) fenceIfRouteChanged(data storedData) {
 // recordRead records the revision that the main loop has read. It can be lower than the watched one
 // after the store was restored. If the watch has delivered a newer one, the check's conditional write fails.
 func (f *fencer) recordRead(revision int64) {
-	f.lock()
-	defer f.unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.revision = revision
 }
 
 // setTargetIfCurrent sets the relay's target and deadline. It returns false instead if the watch has
 // delivered newer cluster data than the revision that the check used.
 func (f *fencer) setTargetIfCurrent(revision int64, route routing.Route, target string, deadline mono.Time) bool {
-	f.lock()
-	defer f.unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 
 	if f.revision > revision {
 		return false
@@ -108,13 +105,13 @@ func (f *fencer) setTargetIfCurrent(revision int64, route routing.Route, target 
 // beginCheck returns the context for one check, which a fence cancels with the cause errOutdated.
 func (f *fencer) beginCheck(ctx context.Context) (checkCtx context.Context, end func()) {
 	checkCtx, cancel := context.WithCancelCause(ctx)
-	f.lock()
-	defer f.unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 
 	f.cancelCheck = cancel
 	return checkCtx, func() {
-		f.lock()
-		defer f.unlock()
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		f.cancelCheck = nil
 		cancel(nil)
 	}

@@ -1,7 +1,7 @@
 // Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets package routing
 // decide on a route, applies that to the relay, and publishes what it has applied in its ProxyInfo.
 //
-// The cluster's safety rests on one guarantee: a proxy forwards nothing once proxyTimeout has passed
+// The cluster's safety depends on one guarantee: a proxy forwards nothing once proxyTimeout has passed
 // since its last successful check. A check is one store transaction that publishes the ProxyInfo only
 // if the cluster data is still the applied one, and the timeout counts from when it was sent
 // (doc/protocol.md P1, P2). Everything else in this package can only revoke that permission.

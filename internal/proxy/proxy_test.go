@@ -645,7 +645,7 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("no metric %s", name)
 			return -1
 		}
-		want := func(connections, accepted, cut, age float64) {
+		want := func(connections, accepted, fenced, age float64) {
 			t.Helper()
 			got := [...]float64{
 				value("stolon_proxy_connections"), value("stolon_proxy_connections_accepted_total"),
@@ -654,9 +654,9 @@ func TestMetrics(t *testing.T) {
 			if forwards := value("stolon_proxy_forwarding"); forwards != map[bool]float64{true: 1}[connections > 0] {
 				t.Errorf("at %s: stolon_proxy_forwarding is %v", w.now(), forwards)
 			}
-			if got != [...]float64{connections, accepted, cut, age} {
-				t.Errorf("at %s: open, accepted, cut and age are %v, want %v %v %v %v",
-					w.now(), got, connections, accepted, cut, age)
+			if got != [...]float64{connections, accepted, fenced, age} {
+				t.Errorf("at %s: open, accepted, fenced and age are %v, want %v %v %v %v",
+					w.now(), got, connections, accepted, fenced, age)
 			}
 		}
 		w.put(data(1))

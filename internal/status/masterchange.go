@@ -27,13 +27,13 @@ type MasterChange struct {
 	// Unreplicated lists the replication slots and unlogged tables that a switchover lost.
 	Unreplicated *cluster.HistoryEntry
 
-	// Fenced is when the proxies were told to disconnect all clients. It is the start of the outage.
+	// Fenced is when the route was removed. It is the start of the outage.
 	Fenced *cluster.HistoryEntry
 	// Elected is the election of the new master.
 	Elected *cluster.HistoryEntry
 	// Fetched says which WAL the new master fetched from another standby before its promotion.
 	Fetched *cluster.HistoryEntry
-	// Routed is when the proxies were told to forward clients to the new master.
+	// Routed is when the route to the new master was written.
 	Routed *cluster.HistoryEntry
 	// Writable is the end of the outage. It is Routed, unless commits had to wait for a synchronous
 	// standby.

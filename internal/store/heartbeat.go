@@ -11,12 +11,14 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// withdrawnTTL is how long the store holds that a proxy has shut down. The leading sentinel removes the proxy from the
-// enabled ones at once. A later leader that still finds it there waits for its deadline, as for any silent proxy.
+// withdrawnTTL is how long the store holds that a proxy has shut down. The leading sentinel removes
+// the proxy from the enabled ones at once. A later leader that still finds it there waits for its
+// deadline, as for any silent proxy.
 const withdrawnTTL = 10 * time.Minute
 
-// A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each publication:
-// nothing renews the lease in the background, because a stuck process must fall silent (doc/protocol.md P6).
+// A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each
+// publication: nothing renews the lease in the background, because a stuck process must fall silent
+// (doc/protocol.md P6).
 //
 // RepublishKeeper may be called concurrently with the other methods, but these not with each other.
 type Heartbeat struct {
@@ -33,8 +35,8 @@ type Heartbeat struct {
 // NewHeartbeat returns a Heartbeat that has no lease yet.
 func (c *Client) NewHeartbeat() *Heartbeat { return &Heartbeat{client: c} }
 
-// Renew ensures a lease that expires no earlier than ttl after some moment between call and return. It grants a new one
-// if there is none, if it was lost, or if ttl has changed.
+// Renew ensures a lease that expires no earlier than ttl after some moment between call and return. It
+// grants a new one if there is none, if it was lost, or if ttl has changed.
 func (h *Heartbeat) Renew(ctx context.Context, ttl time.Duration) error {
 	if lease := h.currentLease(); lease != nil && h.ttl == ttl {
 		if err := lease.Renew(ctx); !errors.Is(err, ErrLeaseLost) {
@@ -88,17 +90,18 @@ func (h *Heartbeat) PublishSentinel(ctx context.Context, info cluster.SentinelIn
 	return err
 }
 
-// PublishProxy writes a proxy's info if the cluster data has dataRevision, and otherwise returns ErrConflict. So a
-// proxy never promises a generation that is already outdated (doc/protocol.md P1).
+// PublishProxy writes a proxy's info if the cluster data has dataRevision, and otherwise returns
+// ErrConflict. So a proxy never acknowledges a generation that is already outdated (doc/protocol.md
+// P1).
 func (h *Heartbeat) PublishProxy(ctx context.Context, info cluster.ProxyInfo, dataRevision int64) error {
 	keys := h.client.keys
 	_, err := h.publish(ctx, keys.ProxyKey(info.UID), info, keys.dataUnchanged(dataRevision))
 	return err
 }
 
-// PublishKeeper writes a keeper's info and returns its revision. It returns ErrConflict unless the cluster data has
-// dataRevision and the info has the revision previous. The latter keeps a write that was abandoned, and arrives late,
-// from replacing a newer report (doc/protocol.md C7).
+// PublishKeeper writes a keeper's info and returns its revision. It returns ErrConflict unless the
+// cluster data has dataRevision and the info has the revision previous. The latter keeps a write that
+// was abandoned, and arrives late, from replacing a newer report (doc/protocol.md C7).
 func (h *Heartbeat) PublishKeeper(
 	ctx context.Context, info cluster.KeeperInfo, dataRevision, previous int64,
 ) (int64, error) {
@@ -107,8 +110,8 @@ func (h *Heartbeat) PublishKeeper(
 	return h.publish(ctx, key, info, keys.dataUnchanged(dataRevision), kv.Condition{Key: key, Revision: previous})
 }
 
-// RepublishKeeper is like PublishKeeper without the condition on the cluster data. It is for the answer to a ping,
-// which repeats the previous report (doc/protocol.md K12).
+// RepublishKeeper is like PublishKeeper without the condition on the cluster data. It is for the
+// answer to a ping, which repeats the previous report (doc/protocol.md K12).
 func (h *Heartbeat) RepublishKeeper(ctx context.Context, info cluster.KeeperInfo, previous int64) (int64, error) {
 	key := h.client.keys.KeeperKey(info.UID)
 	return h.publish(ctx, key, info, kv.Condition{Key: key, Revision: previous})
@@ -146,8 +149,8 @@ func (h *Heartbeat) setLease(lease kv.Lease) {
 	h.lease, h.revision = lease, 0
 }
 
-// WithdrawProxy records that a proxy has closed all its connections and will never forward a client again. A missing
-// info would not show that, because keys can disappear for other reasons.
+// WithdrawProxy records that a proxy has closed all its connections and will never forward a client
+// again. A missing info would not show that, because keys can disappear for other reasons.
 func (c *Client) WithdrawProxy(ctx context.Context, uid string) error {
 	lease, err := c.backend.Grant(ctx, withdrawnTTL)
 	if err != nil {

@@ -40,8 +40,8 @@ func TestGracefulHostReboot(t *testing.T) {
 			stopping.Go(d.Stop)
 		}
 		stopping.Wait()
-		if !master.Logged(mark, "the master is handed over, stopping") {
-			t.Errorf("%s: the master was not handed over", name)
+		if !master.Logged(mark, "switchover completed, stopping") {
+			t.Errorf("%s: no switchover before the shutdown", name)
 		}
 		w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
 		t.Logf("%s: %s without an acknowledgement", name, w.Gap(at).Round(time.Millisecond))

@@ -318,7 +318,7 @@ func TestSwitchoverOnStop(t *testing.T) {
 	master, _ := c.Roles()
 	at := time.Now()
 	master.Stop()
-	master.WantLog("the master is handed over, stopping")
+	master.WantLog("switchover completed, stopping")
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	now, _ := c.Roles()
 	c.WantExplained(

@@ -8,8 +8,9 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// changeSlots returns the changes that give db the physical slots of its followers and its additional slots. It never
-// touches a slot that stolon didn't create. The result is empty if the existing slots are unknown.
+// changeSlots returns the changes that give db the physical slots of its followers and its additional
+// slots. It never touches a slot that stolon didn't create. The result is empty if the existing slots
+// are unknown.
 func changeSlots(existing []Slot, db *cluster.DB) ChangeSlots {
 	var step ChangeSlots
 	if existing == nil {
@@ -64,13 +65,14 @@ func slotNames(slots []Slot) []string {
 	return names
 }
 
-// dropMasterSlots returns the next step toward removing the slots that users created while the data was a master's.
-// An instance that has none is not stopped for that.
+// dropMasterSlots returns the next step toward removing the slots that users created while the data
+// was a master's. An instance that has none is not stopped for that.
 //
-// Nobody consumes these slots once another DB is the master. On a standby they would retain WAL, hold back vacuum on
-// the new master, and keep slots with the same names from being synchronized. They are dropped when the DB can no
-// longer return as master (doc/protocol.md S11), and before the data first runs as a standby of its successor. So a
-// slot that a user creates on that standby is never mistaken for one of them.
+// No client consumes these slots once another DB is the master. On a standby they would retain WAL,
+// hold back vacuum on the new master, and keep slots with the same names from being synchronized. They
+// are dropped when the DB can no longer return as master (doc/protocol.md S11), and before the data
+// first runs as a standby of its successor. So a slot that a user creates on that standby is never
+// mistaken for one of them.
 func dropMasterSlots(in Input) Step {
 	why := Because(event.FormerMasterSlots)
 	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, Slot.isUserCreated) {
@@ -79,8 +81,8 @@ func dropMasterSlots(in Input) Step {
 	return DropMasterSlots{Reason: why, Stopped: !in.Observed.Running}
 }
 
-// canDropMasterSlotsInPlace reports whether a standby has a master's slots that can be dropped now. That is the former
-// master of a standby cluster, which becomes a standby under the same DB UID.
+// canDropMasterSlotsInPlace reports whether a standby has a master's slots that can be dropped now.
+// That is the former master of a standby cluster, which becomes a standby under the same DB UID.
 func canDropMasterSlotsInPlace(in Input) bool {
 	slotsKnown := !in.Observed.Running || in.Observed.Slots != nil
 	return in.Stored.HasMasterSlots() && slotsKnown && !in.paused()

@@ -8,8 +8,8 @@ import (
 	"stolon/internal/mono"
 )
 
-// State is what a keeper process knows about its instance from earlier inspections and steps. Only Apply changes it.
-// Whatever it refers to is never modified, so a copy is an immutable snapshot.
+// State is what a keeper process knows about its instance from earlier inspections and steps. Only
+// Apply changes it. Whatever it refers to is never modified, so a copy is an immutable snapshot.
 type State struct {
 	Lifecycle Lifecycle
 	// StartedAt is when this process last started the instance.
@@ -39,7 +39,8 @@ type State struct {
 	Promotion       PromotionProgress
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
 	RegisteredTimeline uint64
-	// LostWALDB is the UID of the DB whose data ends before a position that it has reported (doc/protocol.md K14).
+	// LostWALDB is the UID of the DB whose data ends before a position that it has reported
+	// (doc/protocol.md K14).
 	LostWALDB string
 	Drill     Drill
 
@@ -94,8 +95,8 @@ const (
 	Running
 )
 
-// StopCause says why this process has stopped the instance. It is reset by the next start, which then happens even
-// during a pause (doc/protocol.md K15).
+// StopCause says why this process has stopped the instance. It is reset by the next start, which then
+// happens even during a pause (doc/protocol.md K15).
 type StopCause int
 
 // The causes of a stop.
@@ -108,7 +109,8 @@ const (
 	StoppedForSwitchover
 )
 
-// RestartPhase says whether the instance was restarted for its current parameters. Another restart would not help.
+// RestartPhase says whether the instance was restarted for its current parameters. Another restart
+// would not help.
 //
 //	NotRestarted -> RestartInProgress -> RestartComplete -> NotRestarted, when a parameter changes
 type RestartPhase int
@@ -129,8 +131,8 @@ const (
 	RejoinUntried RejoinPhase = iota
 	// RejoinEndNotFound means that local recovery has failed or timed out. It is not tried again.
 	RejoinEndNotFound
-	// RejoinFollowFailed means that the data didn't stream as it is. That is tried again after a failed base backup,
-	// because the source may have been unavailable.
+	// RejoinFollowFailed means that the data didn't stream as it is. That is tried again after a failed
+	// base backup, because the source may have been unavailable.
 	RejoinFollowFailed
 )
 
@@ -182,7 +184,8 @@ type StartFailures struct {
 	LastError string
 }
 
-// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure (doc/protocol.md K11).
+// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure
+// (doc/protocol.md K11).
 type Downtime struct {
 	// Reason is "" if there is no planned stop.
 	Reason string
@@ -192,8 +195,8 @@ type Downtime struct {
 
 // Refusal records why the keeper doesn't apply the cluster data.
 type Refusal struct {
-	// Problem is what is published, or nil. A Refuse step is published only if the next step repeats it, because the
-	// reports on which it rests may be stale.
+	// Problem is what is published, or nil. A Refuse step is published only if the next step repeats it,
+	// because the reports on which it is based may be stale.
 	Problem *event.Problem
 	// ForkedDB is the UID of the DB that can't follow the master, or "".
 	ForkedDB string

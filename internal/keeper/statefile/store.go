@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 )
 
 // rolloutsFile replaces the files that legacy.go reads.
@@ -61,9 +62,8 @@ func (f file) encode() string {
 type Store struct {
 	files Files
 
-	// writing is held during an update. It is a channel because a stalled disk blocks it for long, and virtual time
-	// doesn't advance while a goroutine waits for a sync.Mutex.
-	writing chan struct{}
+	// writing is held during an update. A stalled disk can block it indefinitely.
+	writing mono.Mutex
 	// contents holds what each file is known to contain. It is guarded by writing.
 	contents map[string]string
 
@@ -73,7 +73,7 @@ type Store struct {
 
 // Open reads the state. A missing file stands for the zero value.
 func Open(files Files) (*Store, error) {
-	s := &Store{files: files, writing: make(chan struct{}, 1), contents: map[string]string{}}
+	s := &Store{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
 	for _, f := range filesOf(&s.state) {
 		exists, err := f.load(files)
 		if err == nil && !exists && f.name == rolloutsFile {
@@ -98,8 +98,8 @@ func (s *Store) State() state.State {
 // fails, it returns a *WriteError and the state is unchanged. The next Update then rewrites the files that may
 // already have been replaced.
 func (s *Store) Update(edit func(*state.State)) error {
-	s.writing <- struct{}{}
-	defer func() { <-s.writing }()
+	s.writing.Lock()
+	defer s.writing.Unlock()
 
 	next := s.State()
 	edit(&next)

@@ -73,7 +73,7 @@ func (d *Dir) runRestore(ctx context.Context, command string, progress func(stri
 func restoreEnv(dataDir string) string { return restoreVariable + "=" + dataDir }
 
 // TerminateRestore terminates the processes of a restore command whose keeper was killed. The shell
-// dies with the keeper, but its children would go on to write into the next data directory. Call it
+// dies with the keeper, but its children would continue to write into the next data directory. Call it
 // before any other method that writes.
 func (d *Dir) TerminateRestore(ctx context.Context) error {
 	if !exists(d.layout.incompleteMarker()) {

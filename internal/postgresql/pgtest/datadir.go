@@ -145,7 +145,7 @@ func (dir DataDir) Restore(ctx context.Context, command string, progress func(st
 func (dir DataDir) transfer(ctx context.Context, from *Instance, srv *server, d time.Duration) error {
 	i := dir.instance
 	until := time.Now().Add(d)
-	cut := time.Duration(0)
+	partitioned := time.Duration(0)
 	for {
 		changed := i.world.opts.Changed()
 		ok := i.world.opts.Reachable(i.host, from.host)
@@ -154,11 +154,11 @@ func (dir DataDir) transfer(ctx context.Context, from *Instance, srv *server, d 
 			return nil
 		}
 		if !ok {
-			if cut > 25*time.Second {
+			if partitioned > 25*time.Second {
 				return errors.New("connection timed out")
 			}
 			left = i.delay("keepalive", time.Second, 2*time.Second)
-			cut += left
+			partitioned += left
 		}
 		t := time.NewTimer(left)
 		select {

@@ -194,7 +194,7 @@ func (srv *server) reach(upstream *Instance, changed <-chan struct{}) bool {
 	return srv.instance.waitReachable(upstream.host, srv.halt, changed) && upstream.waitUnfrozen(srv.halt)
 }
 
-// isDoneReceiving reports whether the server has exited or its WAL receiver has stopped for good.
+// isDoneReceiving reports whether the server has exited or its WAL receiver has stopped permanently.
 func (srv *server) isDoneReceiving() bool { return srv.hasExited() || srv.isReceiverHalted() }
 
 func (i *Instance) logEventOnce(format, host, why string) {

@@ -24,7 +24,7 @@ type server struct {
 	data     *data
 	pid      int
 	exited   chan struct{} // closed when it exits
-	halt     chan struct{} // closed when its WAL receiver must stop for good
+	halt     chan struct{} // closed when its WAL receiver must stop permanently
 
 	ready, primary, promoting, stopping bool
 	changed                             chan struct{} // closed and replaced by broadcast

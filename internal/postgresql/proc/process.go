@@ -96,7 +96,7 @@ func (p *Process) Alive() bool {
 	}
 }
 
-// ExitStatus tells how the process has exited, for example "signal: killed". It is empty if the
+// ExitStatus describes how the process has exited, for example "signal: killed". It is empty if the
 // process is alive or is not a child of this one.
 func (p *Process) ExitStatus() string {
 	if p.Alive() {

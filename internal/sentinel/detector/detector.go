@@ -3,7 +3,7 @@
 //
 // [State] is the evidence; [State.Observe] and the Record methods add to it. A [Detector] evaluates
 // a State at one instant: start with [Detector.Keeper] and [Detector.DB]. Deadlines are compared
-// through a [Timer], which tells the sentinel when a verdict may change.
+// through a [Timer], which wakes the sentinel when a verdict may change.
 package detector
 
 import (

@@ -66,9 +66,9 @@ func TestFailureEvidenceTimes(t *testing.T) {
 	}
 
 	for _, tt := range []struct {
-		name        string
-		edit        fixture.Edit
-		heard, lost mono.Time
+		name          string
+		edit          fixture.Edit
+		healthy, lost mono.Time
 	}{
 		{"keeper silent", fixture.All(), fencedAt, 0},
 		{"PostgreSQL reported down", failing(true, fencedAt-3), fencedAt - 3, 0},
@@ -87,8 +87,10 @@ func TestFailureEvidenceTimes(t *testing.T) {
 			}
 			return f.Wall.Add(at.Sub(f.Now))
 		}
-		if got := d.FailureEvidence(f.M.DB, false); !got.LastHealthy.Equal(wall(tt.heard)) || !got.Lost.Equal(wall(tt.lost)) {
-			t.Errorf("%s: heard %s, lost %s; want %s and %s", tt.name, got.LastHealthy, got.Lost, wall(tt.heard), wall(tt.lost))
+		got := d.FailureEvidence(f.M.DB, false)
+		if !got.LastHealthy.Equal(wall(tt.healthy)) || !got.Lost.Equal(wall(tt.lost)) {
+			t.Errorf("%s: healthy %s, lost %s; want %s and %s",
+				tt.name, got.LastHealthy, got.Lost, wall(tt.healthy), wall(tt.lost))
 		}
 	}
 }
@@ -118,7 +120,7 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	}
 	if f.Wall.Sub(got.LastHealthy) != 3100*time.Millisecond || f.Wall.Sub(got.Lost) != 1100*time.Millisecond ||
 		got.Stopped {
-		t.Errorf("heard %s, lost %s, stopped %t; want 3.1s and 1.1s before %s", got.LastHealthy, got.Lost,
+		t.Errorf("healthy %s, lost %s, stopped %t; want 3.1s and 1.1s before %s", got.LastHealthy, got.Lost,
 			got.Stopped, f.Wall)
 	}
 

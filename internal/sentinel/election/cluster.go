@@ -122,10 +122,10 @@ func (c *Cluster) Candidates() []*Member {
 // may differ while a change is being applied.
 func (c *Cluster) Synchronous() bool { return c.Master.DB.Spec.SynchronousReplication }
 
-// Routed reports whether the proxies are told to forward clients to the master.
+// Routed reports whether the cluster data routes clients to the master.
 func (c *Cluster) Routed() bool { return c.Data.IsMasterRouted() }
 
-// Fenced reports whether the proxies are told to forward no clients.
+// Fenced reports whether the cluster data has no route, so that the proxies forward no clients.
 func (c *Cluster) Fenced() bool { return c.Data.IsFenced() }
 
 // MasterServing reports whether the master runs in its role and has applied its current generation

@@ -10,7 +10,7 @@ import (
 // The fence is the barrier between two masters: no DB is elected or routed while a proxy may still
 // forward clients to another primary (doc/protocol.md S2, S4).
 
-// fence tells the proxies to disconnect all clients.
+// fence removes the route, so that the proxies disconnect all clients.
 func fence(d *draft) {
 	d.data.Proxy.Spec.MasterDBUID = ""
 	bumpRoute(d)

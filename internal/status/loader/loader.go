@@ -15,7 +15,7 @@ import (
 // ErrNoCluster reports that the store has no cluster data.
 var ErrNoCluster = errors.New(`there is no cluster yet; "stolonctl init" creates one`)
 
-// Election tells which sentinel leads. *store.Client implements it.
+// Election reports which sentinel leads. *store.Client implements it.
 type Election interface {
 	// LeaderUID returns "" if no sentinel leads.
 	LeaderUID(ctx context.Context) (string, error)

@@ -98,7 +98,7 @@ func (c explanation) knownDowntime() time.Duration {
 }
 
 // detection describes the time until the sentinel declared the old master failed, or returns "".
-// uncertainty is for how much of it nobody knows whether clients were served.
+// uncertainty is for how much of it it is unknown whether clients were served.
 func (c explanation) detection() (text string, uncertainty time.Duration) {
 	describe := func(d time.Duration, start string) string {
 		return fmt.Sprintf("%s from when %s until the sentinel declared it failed", d.Round(time.Millisecond), start)
@@ -203,7 +203,7 @@ func (c explanation) lossWindow() string {
 
 	downtime := c.knownDowntime()
 	window := (c.Failed.Time.Sub(c.failure.LastHealthy) - downtime).Round(100 * time.Millisecond)
-	if downtime == 0 { // nobody knows when it failed
+	if downtime == 0 { // the time of the failure is unknown
 		return fmt.Sprintf("in the last %s before the sentinel declared %s failed", window, c.oldMaster)
 	}
 	return fmt.Sprintf("in the %s between when %s was last known to be healthy and its end", window, c.oldMaster)

@@ -92,14 +92,14 @@ func (q *QueueCandidacy) Follow(changes <-chan Change) {
 			continue // it predates the candidate's key
 		}
 
-		mine, older := false, false
+		queued, older := false, false
 		for _, pair := range snap.Pairs {
-			mine = mine || (pair.Key == q.session.key && pair.Revision == q.revision)
+			queued = queued || (pair.Key == q.session.key && pair.Revision == q.revision)
 			older = older || (pair.Leased && pair.Revision < q.revision)
 		}
 
 		switch {
-		case !mine:
+		case !queued:
 			q.session.MarkLost()
 			return
 		case !older && !elected:

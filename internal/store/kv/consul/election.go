@@ -89,20 +89,20 @@ func (c *candidate) followKey(ctx context.Context, held bool) {
 		})
 		if err != nil {
 			index = 0
-			mono.Sleep(ctx, watchRetryInterval)
+			mono.Sleep(ctx, kv.WatchRetryInterval)
 			continue
 		}
 
 		index = int64(meta.LastIndex)
-		mine := pair != nil && pair.Session == c.lease.id
+		owned := pair != nil && pair.Session == c.lease.id
 		switch {
-		case held && !mine:
+		case held && !owned:
 			c.session.MarkLost()
 			return
-		case mine && !held:
+		case owned && !held:
 			held = true
 			close(c.elected)
-		case !mine && (pair == nil || pair.Session == ""):
+		case !owned && (pair == nil || pair.Session == ""):
 			if _, err := c.lockKey(ctx); errors.Is(err, kv.ErrLeaseLost) {
 				c.session.MarkLost()
 				return

@@ -16,9 +16,6 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// retryInterval is the delay between two attempts of a request.
-const retryInterval = 100 * time.Millisecond
-
 // requestWithRetries makes a request within the request timeout, and repeats it after a transient error such as a
 // missing connection or leader. Each attempt gets half of the remaining time, and at least a tenth of the timeout,
 // because a dead connection never responds and the next attempt opens a new one.
@@ -60,7 +57,7 @@ func (b *Backend) requestWithRetries(
 			last = err // a timeout is less informative than an earlier error
 		}
 		lost = lost || !neverApplied(err)
-		mono.Sleep(ctx, retryInterval)
+		mono.Sleep(ctx, kv.RetryInterval)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return lost, b.timeoutError(what, time.Since(start), last)
 		}
@@ -126,7 +123,7 @@ func (b *Backend) timeoutError(what string, after time.Duration, cause error) er
 	}
 
 	const format = "consul %s does not answer within %s%s; check --store-endpoints and that Consul has a leader (%s)"
-	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	after = kv.RoundElapsed(after)
 	return &kv.TimeoutError{Text: fmt.Sprintf(format, b.endpoint, after, text, what)}
 }
 

@@ -11,19 +11,15 @@ import (
 	"stolon/internal/store/kv"
 )
 
-const (
-	// blockingQueryTimeout is how long a query waits for a change.
-	blockingQueryTimeout = 30 * time.Second
-	// watchRetryInterval is the delay after a watch has failed.
-	watchRetryInterval = 200 * time.Millisecond
-)
+// blockingQueryTimeout is how long a query waits for a change.
+const blockingQueryTimeout = 30 * time.Second
 
 // Watch implements kv.Backend by blocking queries. Each returns everything below the prefix, so only the index can hide
 // a change. The watch is reset after each failure, and whenever the index decreases because Consul was restored or has
 // discarded a tombstone.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	watch := func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) }
-	return b.work.Watch(ctx, watchRetryInterval, watch)
+	return b.work.Watch(ctx, kv.WatchRetryInterval, watch)
 }
 
 // watchOnce watches until ctx ends or the watch fails.

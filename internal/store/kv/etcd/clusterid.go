@@ -25,10 +25,10 @@ const (
 // belong to another one: an etcd that was reinstalled and runs alone, or one that was left out of a migration. The data
 // of such an endpoint must be ignored.
 type identity struct {
-	mu      sync.Mutex
-	cluster uint64    // 0 if it is not known yet
-	heard   time.Time // when it last responded
-	voted   time.Time
+	mu           sync.Mutex
+	cluster      uint64    // 0 if it is not known yet
+	lastResponse time.Time // when it last responded
+	voted        time.Time
 }
 
 // checkCluster returns an error if a response is from another etcd cluster than that of the majority of the endpoints.
@@ -75,7 +75,7 @@ func (i *identity) beginVote(disputed bool) (due, first bool) {
 func (i *identity) mayBeReplaced(by uint64) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.cluster != 0 && by != i.cluster && time.Since(i.heard) >= replacementTimeout
+	return i.cluster != 0 && by != i.cluster && time.Since(i.lastResponse) >= replacementTimeout
 }
 
 // accepts reports whether a response of this cluster is valid. All are while the cluster is unknown.
@@ -85,10 +85,10 @@ func (i *identity) accepts(id uint64) bool {
 	switch {
 	case i.cluster == 0:
 		return true
-	case id != i.cluster && time.Since(i.heard) < replacementTimeout:
+	case id != i.cluster && time.Since(i.lastResponse) < replacementTimeout:
 		return false
 	}
-	i.cluster, i.heard = id, time.Now()
+	i.cluster, i.lastResponse = id, time.Now()
 	return true
 }
 
@@ -112,7 +112,7 @@ func (b *Backend) vote(ctx context.Context) {
 		if votes[id]++; id != 0 && 2*votes[id] > len(b.clients) {
 			b.identity.mu.Lock()
 			defer b.identity.mu.Unlock()
-			b.identity.cluster, b.identity.heard = id, time.Now()
+			b.identity.cluster, b.identity.lastResponse = id, time.Now()
 			return
 		}
 	}

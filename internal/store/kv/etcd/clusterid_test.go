@@ -159,14 +159,14 @@ func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
 	foreign := startMember(t, 2, "")
 	b := openMembers(t, time.Second, foreign, ours[0], ours[1])
-	b.identity = identity{cluster: 1, heard: time.Now().Add(-replacementTimeout), voted: time.Now()}
+	b.identity = identity{cluster: 1, lastResponse: time.Now().Add(-replacementTimeout), voted: time.Now()}
 	if pair, err := b.Get(t.Context(), "k"); err != nil || pair == nil {
 		t.Errorf("Get = %v, %v, want what the known cluster holds", pair, err)
 	}
 	ours[0].down.Store(true)
 	ours[1].down.Store(true)
 	b.identity.mu.Lock()
-	b.identity.heard = time.Now().Add(-replacementTimeout)
+	b.identity.lastResponse = time.Now().Add(-replacementTimeout)
 	b.identity.mu.Unlock()
 	if pair, err := b.Get(t.Context(), "k"); err == nil {
 		t.Errorf("Get = %v while the known cluster has no leader, want an error", pair)
@@ -177,7 +177,7 @@ func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 // long.
 func TestRestoredClusterIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i := identity{cluster: 1, heard: time.Now()}
+		i := identity{cluster: 1, lastResponse: time.Now()}
 		time.Sleep(replacementTimeout - 1)
 		if i.accepts(2) {
 			t.Error("another cluster is believed while the known one may answer")
@@ -212,7 +212,7 @@ func (m *member) Txn(context.Context, *etcdserverpb.TxnRequest) (*etcdserverpb.T
 func TestRepeatedWriteToRestoredClusterHasUnknownOutcome(t *testing.T) {
 	restored := startMember(t, 2, "")
 	b := openMembers(t, 10*time.Second, restored, restored)
-	b.identity = identity{cluster: 1, heard: time.Now(), voted: time.Now().Add(-minVoteInterval)}
+	b.identity = identity{cluster: 1, lastResponse: time.Now(), voted: time.Now().Add(-minVoteInterval)}
 	_, err := b.Commit(t.Context(), []kv.Condition{{Key: "k"}}, []kv.Op{{Key: "k", Value: []byte("v")}})
 	if !errors.Is(err, kv.ErrOutcomeUnknown) {
 		t.Errorf("Commit: %v after %d attempts, want %v", err, restored.writes.Load(), kv.ErrOutcomeUnknown)

@@ -18,13 +18,9 @@ import (
 	"stolon/internal/store/kv"
 )
 
-const (
-	// maxAttemptTimeout limits an attempt while there are other endpoints to try, so that a frozen member doesn't make a
-	// session expire.
-	maxAttemptTimeout = time.Second
-	// retryInterval is the delay between two rounds through the endpoints.
-	retryInterval = 100 * time.Millisecond
-)
+// maxAttemptTimeout limits an attempt while there are other endpoints to try, so that a frozen member doesn't make a
+// session expire.
+const maxAttemptTimeout = time.Second
 
 // A request is one call of etcd's API through the client of an endpoint.
 type request func(context.Context, *clientv3.Client) error
@@ -68,7 +64,7 @@ func (b *Backend) requestWithRetries(ctx context.Context, what string, do reques
 		if ctx.Err() == nil {
 			b.moveToNextEndpoint(i)
 			if (n+1)%len(b.clients) == 0 {
-				mono.Sleep(ctx, retryInterval)
+				mono.Sleep(ctx, kv.RetryInterval)
 			}
 		}
 
@@ -102,7 +98,7 @@ func (b *Backend) requestOnce(ctx context.Context, n int, member int64, do reque
 	if len(b.clients) > 1 {
 		limit := min(maxAttemptTimeout, b.timeout/time.Duration(len(b.clients)))
 		if end, ok := ctx.Deadline(); ok && n >= len(b.clients) {
-			limit = max(time.Until(end)/2, retryInterval)
+			limit = max(time.Until(end)/2, kv.RetryInterval)
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
@@ -184,7 +180,7 @@ func withAdvice(err error) error {
 // timeoutError returns the error of a request that got no answer. It unwraps to
 // context.DeadlineExceeded.
 func (b *Backend) timeoutError(what string, after time.Duration, cause error) error {
-	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	after = kv.RoundElapsed(after)
 	advice := cmp.Or(tlsAdvice(cause), "--store-endpoints and that etcd has a quorum")
 	return &kv.TimeoutError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
 		strings.Join(b.endpoints, ","), after, dialReason(cause), advice, what)}

@@ -16,19 +16,16 @@ import (
 	"stolon/internal/store/kv"
 )
 
-const (
-	watchRetryInterval = 200 * time.Millisecond // after a watch has failed
-	// watchProbeInterval is how long the connection of a watch may be idle before a progress request tests it. A frozen
-	// member doesn't close its connections.
-	watchProbeInterval = 3 * time.Second
-)
+// watchProbeInterval is how long the connection of a watch may be idle before a progress request tests it. A frozen
+// member doesn't close its connections.
+const watchProbeInterval = 3 * time.Second
 
 // Watch implements kv.Backend by a list and a stream from the following revision. Whenever the stream fails (a dead
 // connection, a member without a leader, a compacted revision, a restored store), it starts again with a list, so it
 // misses nothing. clientv3's watcher would resume at a revision that a restored store has not reached.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	watch := func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) }
-	return b.work.Watch(ctx, watchRetryInterval, watch)
+	return b.work.Watch(ctx, kv.WatchRetryInterval, watch)
 }
 
 // watchOnce watches until ctx ends or the watch fails.

@@ -23,9 +23,6 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// retryInterval is the minimum delay between two attempts of a request.
-const retryInterval = 100 * time.Millisecond
-
 // A client sends requests for the core resources of one namespace. client-go provides the
 // transport with its credentials; its typed clients would add 18 MB to each program.
 type client struct {
@@ -127,7 +124,7 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 		if !errors.Is(err, context.DeadlineExceeded) {
 			cause = err
 		}
-		delay := retryInterval
+		delay := kv.RetryInterval
 		if status, ok := errors.AsType[*statusError](err); ok {
 			delay = max(delay, min(status.retryAfter, time.Until(deadline)/2))
 		} else {
@@ -300,7 +297,7 @@ func (c *client) timeoutError(r request, after time.Duration, cause error) error
 	if cause != nil {
 		reason = ": " + cause.Error()
 	}
-	after = max(after.Round(100*time.Millisecond), 100*time.Millisecond)
+	after = kv.RoundElapsed(after)
 	return &kv.TimeoutError{
 		Text: fmt.Sprintf("the Kubernetes API server %s does not answer within %s%s (%s)", c.server, after, reason, r),
 	}

@@ -21,7 +21,7 @@ const lockRefreshInterval = 4 * time.Second
 
 // A candidate competes for the lock of 0.17. It writes nothing while it waits: the patch that
 // takes the lock also creates the lease of its session. It is its own kv.Lease, because
-// renewals must change the lock record too, which is all that 0.17 looks at.
+// renewals must change the lock record too, which is all that 0.17 checks.
 type candidate struct {
 	b       *Backend
 	uid     string
@@ -207,7 +207,7 @@ func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
 }
 
 // Depose implements kv.Backend. It leaves a sentinel of 0.17 alone: the writes of that
-// version don't test the lock, so it would go on deciding if it were alive.
+// version don't test the lock, so it would continue to decide if it were alive.
 func (b *Backend) Depose(ctx context.Context, prefix, uid string) error {
 	_, _, err := b.update(ctx, func(_ context.Context, t *txn) error {
 		if prefix == b.election && t.lock.Holder == uid {

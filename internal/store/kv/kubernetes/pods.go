@@ -171,7 +171,7 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 // publishToPod writes the info of this daemon, if it is among ops, to its pod before t writes it
 // to the ConfigMap. It does so while 0.17 leads, and for the first info: a sentinel of 0.17 that
 // takes the lock later must find every proxy, to wait for it (doc/protocol.md P6). Otherwise a
-// proxy requires that the lock is unchanged, so that it extends no promise unseen by the
+// proxy requires that the lock is unchanged, so that it extends no deadline unseen by the
 // leader. For other daemons it is early enough if their next info reaches the new leader.
 func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []kv.Op) error {
 	if b.ownPod == nil {
