@@ -58,11 +58,7 @@ func TestInitOnRunningCluster(t *testing.T) {
 				return
 			}
 			c.Proxies[1].SQL().AwaitQuery(waitTimeout, "select to_regclass('written') is null", "true")
-			for _, k := range c.Keepers {
-				if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
-					t.Errorf("the old data is not kept: %v", err)
-				}
-			}
+			wantDataSetAside(t, c)
 		})
 	}
 }
@@ -82,5 +78,14 @@ func initAfterDeclining(t *testing.T, c *harness.Cluster, specFile string) {
 	out, _, code = c.RunCtl("yes\n", "init", "-f", specFile)
 	if code != 0 || !strings.Contains(out, warnings) {
 		t.Fatalf("init: status %d: %s", code, out)
+	}
+}
+
+func wantDataSetAside(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, k := range c.Keepers {
+		if _, err := os.Stat(filepath.Join(k.PGDir()+".aside", "PG_VERSION")); err != nil {
+			t.Errorf("the old data is not kept: %v", err)
+		}
 	}
 }
