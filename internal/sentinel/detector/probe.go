@@ -32,7 +32,7 @@ type DeathProbe struct {
 	DB, Keeper string
 	// BootUUID identifies the probed keeper process, and InfoUID its last heartbeat before the probe.
 	BootUUID, InfoUID string
-	// Since is the start of the interval in which there must be no sign of life.
+	// Since is the start of the interval in which there must be no evidence of liveness.
 	Since mono.Time
 	// Refusals has the times at which dials were refused.
 	Refusals []mono.Time
@@ -158,8 +158,8 @@ type ProbeStatus struct {
 	Suspicion string
 	// Request is the next step of the probe, or nil.
 	Request *ProbeRequest
-	// SignOfLife is the evidence that prevents the confirmation for now, or "".
-	SignOfLife string
+	// LivenessEvidence is the evidence that prevents the confirmation for now, or "".
+	LivenessEvidence string
 	// Dead is true if the death is confirmed.
 	Dead bool
 }
@@ -229,7 +229,7 @@ func (d *Detector) ProbeMaster(master *cluster.DB, readLatency time.Duration) Pr
 		return status
 	}
 
-	if status.SignOfLife = d.signOfLife(master); status.SignOfLife != "" {
+	if status.LivenessEvidence = d.livenessEvidence(master); status.LivenessEvidence != "" {
 		return status
 	}
 
@@ -281,14 +281,14 @@ func (d *Detector) nextDial(master *cluster.DB) (request *ProbeRequest, unreacha
 	return &ProbeRequest{Dial: net.JoinHostPort(master.Status.ListenAddress, master.Status.Port)}, false
 }
 
-// signOfLife returns evidence that the master was alive during the probe, or "".
+// livenessEvidence returns evidence that the master was alive during the probe, or "".
 //
 // A proxy whose dials are refused may just have received the last data of a backend, which exits
 // when it notices the death of its postmaster. That counts only for PingTimeout.
 //
 // The time at which a proxy last received data appears later by the latency of its heartbeat. If a
 // killed container refuses no connections, the proxy reports no suspicion that would limit this.
-func (d *Detector) signOfLife(master *cluster.DB) string {
+func (d *Detector) livenessEvidence(master *cluster.DB) string {
 	since := d.State.Probe.Since
 	if d.State.Keepers[master.Spec.KeeperUID].Container == ContainerEnded {
 		since = since.Add(MaxStoreLatency)
@@ -299,9 +299,9 @@ func (d *Detector) signOfLife(master *cluster.DB) string {
 		switch {
 		case p.Info.MasterSeen == 0 || received <= since:
 		case p.Info.Suspect != master.UID:
-			return "proxy " + uid + " has heard from it in the meantime"
+			return "proxy " + uid + " has received data from it since"
 		case !d.Timer.Expired(received.Add(PingTimeout)):
-			return "proxy " + uid + " has just heard from it"
+			return "proxy " + uid + " has just received data from it"
 		}
 	}
 

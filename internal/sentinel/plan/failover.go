@@ -63,8 +63,8 @@ func probeMaster(d *draft, c *election.Cluster) bool {
 	if status.Suspicion != "" {
 		d.wait(c.Master.Event(event.MasterSuspected, status.Suspicion+"; pinging its keeper"))
 	}
-	if status.SignOfLife != "" {
-		d.wait(c.Master.Event(event.MasterDeathUnconfirmed, status.SignOfLife))
+	if status.LivenessEvidence != "" {
+		d.wait(c.Master.Event(event.MasterDeathUnconfirmed, status.LivenessEvidence))
 	}
 	d.out.Probe = status.Request
 	return status.Dead
