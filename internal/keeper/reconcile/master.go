@@ -13,7 +13,7 @@ import (
 // nextForMaster returns the next step toward a running primary.
 func nextForMaster(in Input, db *cluster.DB) Step {
 	if sw := in.switchoverOf(db); sw.Stops() {
-		return handOver(in, sw)
+		return nextInSwitchover(in, sw)
 	}
 
 	observed := in.Observed
@@ -59,8 +59,8 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 		return step
 	}
 
-	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that promoted
-	// the instance has not registered the timeline.
+	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that
+	// promoted the instance has not registered the timeline.
 	if timeline := in.Observed.Timeline; timeline > 1 && in.State.RegisteredTimeline != timeline {
 		return RegisterTimeline{Because(event.CreatedTimeline, timeline), timeline}
 	}
@@ -108,10 +108,11 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 	return names
 }
 
-// handOver stops the master for a switchover, and keeps it down until the switchover's record is deleted. From then
-// on the switchover can elect no DB, and the elected master starts as usual (doc/protocol.md W1). The record expires
-// with the leader's session, so that takes no new leader (doc/protocol.md W2).
-func handOver(in Input, sw *cluster.Switchover) Step {
+// nextInSwitchover stops the master for a switchover, and keeps it down until the switchover's record
+// is deleted. From then on the switchover can elect no DB, and the elected master starts as usual
+// (doc/protocol.md W1). The record expires with the leader's session, so that takes no new leader
+// (doc/protocol.md W2).
+func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
 	if attempted || !in.Observed.Running || sw.Phase != cluster.Stopping {
@@ -123,8 +124,9 @@ func handOver(in Input, sw *cluster.Switchover) Step {
 // drillTimeout is how long PostgreSQL stays down after a drill has killed it.
 const drillTimeout = 30 * time.Second
 
-// IsHeldDownForDrill reports whether the master was killed for a drill and must not be started yet, so that another
-// DB is elected. That ends when the operation is withdrawn, the cluster is paused, or drillTimeout has passed.
+// IsHeldDownForDrill reports whether the master was killed for a drill and must not be started yet, so
+// that another DB is elected. That ends when the operation is withdrawn, the cluster is paused, or
+// drillTimeout has passed.
 func (in Input) IsHeldDownForDrill() bool {
 	drill := in.State.Drill
 	if drill.KilledAt.IsZero() || in.Now.Sub(drill.KilledAt) >= drillTimeout {

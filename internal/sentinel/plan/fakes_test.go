@@ -42,7 +42,7 @@ type fakeKeeper struct {
 	segmentSize    uint64
 
 	report    *cluster.PostgresState
-	handover  *cluster.SwitchoverProgress
+	progress  *cluster.SwitchoverProgress
 	down      bool   // for a switchover
 	primaryOf string // the UID of the DB that it may run as a primary
 }
@@ -82,7 +82,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 	if db := w.cd.DBOf(uid); db != nil {
 		k.followSwitchover(w, db)
 		k.apply(w, db, w.cd.Keepers[uid].Status.BootUUID == info.BootUUID)
-		info.SwitchoverProgress, info.PostgresState = k.handover, k.publishedReport()
+		info.SwitchoverProgress, info.PostgresState = k.progress, k.publishedReport()
 	}
 	if k.override != "" {
 		if err := json.Unmarshal([]byte(k.override), &info); err != nil {
@@ -107,7 +107,7 @@ func (k *fakeKeeper) publishedReport() *cluster.PostgresState {
 	}
 }
 
-// followSwitchover does the part of the master's keeper. It keeps reporting its last handover afterwards.
+// followSwitchover does the part of the master's keeper. It keeps reporting its last progress afterwards.
 func (k *fakeKeeper) followSwitchover(w *world, db *cluster.DB) {
 	sw := w.records.Switchover
 	involved := sw != nil && sw.Master == db.UID && w.cd.Cluster.Status.Master == db.UID
@@ -116,17 +116,17 @@ func (k *fakeKeeper) followSwitchover(w *world, db *cluster.DB) {
 		return
 	}
 
-	k.handover = &cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: k.position + 1}
+	k.progress = &cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: k.position + 1}
 	switch {
 	case !sw.Stops():
 		k.down = false
 	case k.shutdownHangs:
 		k.down = true
 	case k.shutdownFails:
-		k.handover.Failed = "it hangs"
+		k.progress.Failed = "it hangs"
 	default:
 		k.down = true
-		k.handover.Stopped, k.handover.Position = true, k.position
+		k.progress.Stopped, k.progress.Position = true, k.position
 	}
 }
 
