@@ -247,7 +247,12 @@ func (f *fixture) updateKeeperInfo(keeper string, change func(*cluster.KeeperInf
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	info := st.Keepers[keeper]
+
+	// The store's client shares decoded values among its readers, so change a deep copy.
+	var info cluster.KeeperInfo
+	if err := json.Unmarshal(store.Encode(st.Keepers[keeper]), &info); err != nil {
+		f.t.Fatal(err)
+	}
 	change(&info)
 	f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
 }
