@@ -48,7 +48,7 @@ func TestCrashWaitsForFailoverOrRestart(t *testing.T) {
 				flags := flagutil.Common{StorePrefix: "stolon/cluster", ClusterName: "bench", StoreTimeout: time.Second}
 				e := &env{System: f.system(nil, &out, nil), flags: flags, store: f.store}
 				target := f.data().TargetOf(f.data().Master())
-				go func() {
+				f.daemons.Go(func() {
 					time.Sleep(time.Second)
 					f.updateKeeperInfo("keeper1", func(info *cluster.KeeperInfo) {
 						info.Results = cluster.Results{cluster.OpCrash: {ID: "0badcafe", State: cluster.OperationSucceeded}}
@@ -56,7 +56,7 @@ func TestCrashWaitsForFailoverOrRestart(t *testing.T) {
 					})
 					time.Sleep(time.Second)
 					tt.then(f)
-				}()
+				})
 				began := time.Now()
 				err := crashMaster(e, target)
 				got := ""

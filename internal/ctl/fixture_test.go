@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,6 +31,10 @@ type fixture struct {
 	stdin   io.Reader // if not nil, replaces the argument of run
 	openErr error     // returned by System.OpenStore
 	editor  func(file string) error
+
+	// daemons runs the goroutines that act as keepers or sentinels. stolonctl may see their last write,
+	// and the test may end, before that write has returned.
+	daemons sync.WaitGroup
 	// signals replaces System.Signals.
 	signals func() (context.Context, func())
 	// columns is the width of the terminal on stdout; 0 if there is none.
@@ -44,7 +49,10 @@ func newFixture(t *testing.T) *fixture {
 		env:     map[string]string{"STOLONCTL_CLUSTER_NAME": "bench", "STOLONCTL_STORE_BACKEND": "etcdv3"},
 	}
 	f.store = store.NewClient(f.server.Client("test", nil), "stolon/cluster", "bench")
-	t.Cleanup(func() { _ = f.store.Close() })
+	t.Cleanup(func() {
+		f.daemons.Wait()
+		_ = f.store.Close()
+	})
 	return f
 }
 
@@ -118,7 +126,7 @@ func (f *fixture) mustFail(message string, stdin string, args ...string) result 
 
 func (f *fixture) put(key, value string) {
 	f.t.Helper()
-	if _, err := f.store.Raw().Commit(f.t.Context(), nil, []kv.Op{{Key: key, Value: []byte(value)}}); err != nil {
+	if _, err := f.store.Raw().Commit(context.Background(), nil, []kv.Op{{Key: key, Value: []byte(value)}}); err != nil {
 		f.t.Fatal(err)
 	}
 }

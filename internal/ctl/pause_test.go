@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,7 +22,7 @@ func (f *fixture) ackPause(id string) {
 	}
 	for uid, info := range st.Keepers {
 		info.Paused = id
-		if _, err := f.store.Raw().Commit(f.t.Context(), nil, []kv.Op{
+		if _, err := f.store.Raw().Commit(context.Background(), nil, []kv.Op{
 			{Key: f.store.Raw().KeeperKey(uid), Value: store.Encode(info)},
 		}); err != nil {
 			f.t.Error(err)
@@ -35,10 +36,10 @@ func TestPauseAndResume(t *testing.T) {
 		f.load("async")
 		f.mustFail("not paused: sentinel ", "", "pause")
 		f.upgradeProcesses()
-		go func() {
+		f.daemons.Go(func() {
 			time.Sleep(time.Second)
 			f.ackPause("0badcafe")
-		}()
+		})
 		if out := f.mustRun("", "pause", "--for=2h"); out != "paused for 2h0m0s, or until \"stolonctl resume\"\n" {
 			t.Errorf("pause printed %q", out)
 		}
@@ -110,12 +111,12 @@ func TestPauseFailsIfItExpiresImmediately(t *testing.T) {
 		f := newFixture(t)
 		f.load("async")
 		f.upgradeProcesses()
-		go func() { // the sentinel
+		f.daemons.Go(func() { // the sentinel
 			time.Sleep(time.Second)
-			if _, err := f.store.Resume(t.Context(), cluster.HistoryEntry{}); err != nil {
+			if _, err := f.store.Resume(context.Background(), cluster.HistoryEntry{}); err != nil {
 				t.Error(err)
 			}
-		}()
+		})
 		r := f.run("", "pause", "--for=10m")
 		if r.code != 1 || r.stdout != "" || !containsAll(r.stderr, "the pause has ended already", "2026-01-02 03:14 UTC") {
 			t.Errorf("pause: %+v", r)

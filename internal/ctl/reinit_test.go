@@ -78,12 +78,12 @@ func (f *fixture) replaceDB(db *cluster.DB) {
 	info := st.Keepers[keeper]
 	info.BaseBackup = &cluster.BaseBackupProgress{Done: 35, Total: 100}
 	f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
-	go func() {
+	f.daemons.Go(func() {
 		time.Sleep(time.Minute)
 		info.BaseBackup = nil
 		info.PostgresState.UID, info.PostgresState.ReceiverUp = "new-db", true
 		f.put(f.store.Raw().KeeperKey(keeper), string(store.Encode(info)))
-	}()
+	})
 }
 
 func TestReinitFollowsBaseBackup(t *testing.T) {
@@ -92,7 +92,7 @@ func TestReinitFollowsBaseBackup(t *testing.T) {
 		f.load("async")
 		f.upgradeProcesses()
 		f.setDiskUsage(30e9, 70e9)
-		go f.executeReinit("")
+		f.daemons.Go(func() { f.executeReinit("") })
 		r := f.run("", "reinit", "keeper0")
 		showsProgress := strings.Contains(r.stderr, "keeper0: copying 35 %\n") && !strings.Contains(r.stderr, " \n")
 		showsResult := containsAll(r.stdout, "a new copy of the data of keeper1 (30 GB)", "keeper0: copied in")
@@ -114,7 +114,7 @@ func TestReinitReportsRejectionAndTimeout(t *testing.T) {
 		if r.code != 1 || !strings.Contains(r.stderr, "not copied: no other standby has taken its place within 30s") {
 			t.Errorf("reinit without an answer: %+v", r)
 		}
-		go f.executeReinit("it is the last one")
+		f.daemons.Go(func() { f.executeReinit("it is the last one") })
 		if r := f.run("", "reinit", "keeper0"); r.code != 1 || !strings.Contains(r.stderr, "not copied: it is the last one") {
 			t.Errorf("reinit that a sentinel refuses: %+v", r)
 		}
@@ -142,7 +142,7 @@ func TestReinitWarnsAboutLastStandby(t *testing.T) {
 					f.markStopping(uid)
 				}
 			}
-			go f.executeReinit("")
+			f.daemons.Go(func() { f.executeReinit("") })
 			if r := f.run("", "reinit", "--last-standby", copied); r.code != 0 || !strings.Contains(r.stdout, tt.want) {
 				t.Errorf("reinit --last-standby %s: %+v, want %q", copied, r, tt.want)
 			}

@@ -23,7 +23,7 @@ func TestReloadWaitsForResult(t *testing.T) {
 		if r.code != 1 || !strings.Contains(r.stderr, "keeper0: not reloaded: its keeper has not answered within 30s") {
 			t.Errorf("reload without an answer: %+v", r)
 		}
-		go f.executeReload("keeper0")
+		f.daemons.Go(func() { f.executeReload("keeper0") })
 		r = f.run("", "reload", "keeper0")
 		if r.code != 0 || !strings.HasSuffix(r.stdout, "keeper0: reloaded\n") ||
 			r.stderr != "keeper0: work_mem is refused\n" {

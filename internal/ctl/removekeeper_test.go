@@ -42,7 +42,7 @@ func TestRemovekeeperStopsRunningKeeper(t *testing.T) {
 			t.Errorf("removekeeper --stop, declined: %+v", r)
 		}
 		f.columns = 0
-		go f.executeQuit("keeper2")
+		f.daemons.Go(func() { f.executeQuit("keeper2") })
 		r = f.run("", "removekeeper", "--stop", "keeper2")
 		if r.code != 0 || !strings.HasPrefix(r.stderr, "keeper keeper2 has stopped and is removed. ") ||
 			f.data().Keepers["keeper2"] != nil {

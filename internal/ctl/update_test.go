@@ -199,7 +199,7 @@ func TestDryRunChecksParametersWithPostgreSQL(t *testing.T) {
 				if !tt.old {
 					f.upgradeProcesses()
 				}
-				go f.executeParameterCheck(tt.answers)
+				f.daemons.Go(func() { f.executeParameterCheck(tt.answers) })
 				r := f.run("", "update", "--dry-run", "--patch", patch)
 				warns := strings.HasSuffix(r.stderr, tt.err) && strings.Contains(r.stderr, "hba_file is ignored")
 				if r.code != 0 || !strings.Contains(r.stdout, tt.out) || !warns {
@@ -231,8 +231,10 @@ func TestRejectedValueRequiresNoRestart(t *testing.T) {
 				f := newFixture(t)
 				f.load("async")
 				f.upgradeProcesses()
-				go f.executeParameterCheck(map[string]cluster.ParameterCheck{
-					"keeper0": refused, "keeper1": refused, "keeper2": tt.last,
+				f.daemons.Go(func() {
+					f.executeParameterCheck(map[string]cluster.ParameterCheck{
+						"keeper0": refused, "keeper1": refused, "keeper2": tt.last,
+					})
 				})
 				r := f.run("", "update", "--dry-run", "--patch",
 					`{"pgParameters":{"wrok_mem":"1GB","max_locks_per_transaction":"many","shared_buffers":"nonsense"}}`)
