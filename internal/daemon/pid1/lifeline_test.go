@@ -38,7 +38,7 @@ func offerLifeline(file string) {
 		panic(err)
 	}
 	fmt.Println(os.Getpid(), address)
-	select {}
+	time.Sleep(time.Hour) // until it is killed; the runtime would report an empty select as a deadlock
 }
 
 // PostgreSQL outlives a keeper that crashes, but not process 1. So only the exit of
