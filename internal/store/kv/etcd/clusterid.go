@@ -41,6 +41,9 @@ func (b *Backend) checkCluster(ctx context.Context, endpoint int64, answer *etcd
 
 	if b.identity.mayBeReplaced(id) {
 		b.vote(ctx)
+		if ctx.Err() != nil { // the vote was interrupted before a majority could object
+			return b.foreignClusterError(endpoint)
+		}
 	}
 	accepted := b.identity.accepts(id)
 	switch due, first := b.identity.beginVote(!accepted); {
@@ -54,6 +57,10 @@ func (b *Backend) checkCluster(ctx context.Context, endpoint int64, answer *etcd
 		return nil
 	}
 	// The request has been applied, which matters if this cluster turns out to be the right one.
+	return b.foreignClusterError(endpoint)
+}
+
+func (b *Backend) foreignClusterError(endpoint int64) error {
 	return fmt.Errorf("%s belongs to another etcd cluster than the other endpoints", b.endpoints[endpoint])
 }
 

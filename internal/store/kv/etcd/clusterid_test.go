@@ -26,6 +26,7 @@ type member struct {
 	etcdserverpb.UnimplementedMaintenanceServer
 	endpoint string
 	down     atomic.Bool // it has no leader
+	stalled  atomic.Bool // it doesn't answer a request for its status
 	writes   atomic.Int64
 
 	mu      sync.Mutex
@@ -66,7 +67,11 @@ func (m *member) header() *etcdserverpb.ResponseHeader {
 	return &etcdserverpb.ResponseHeader{ClusterId: m.cluster, Revision: 7}
 }
 
-func (m *member) Status(context.Context, *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+func (m *member) Status(ctx context.Context, _ *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+	if m.stalled.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	return &etcdserverpb.StatusResponse{Header: m.header()}, nil
 }
 
@@ -158,7 +163,7 @@ func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
 	foreign := startMember(t, 2, "")
-	b := openMembers(t, time.Second, foreign, ours[0], ours[1])
+	b := openMembers(t, time.Minute, foreign, ours[0], ours[1])
 	b.identity = identity{cluster: 1, lastResponse: time.Now().Add(-replacementTimeout), voted: time.Now()}
 	if pair, err := b.Get(t.Context(), "k"); err != nil || pair == nil {
 		t.Errorf("Get = %v, %v, want what the known cluster holds", pair, err)
@@ -168,8 +173,27 @@ func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 	b.identity.mu.Lock()
 	b.identity.lastResponse = time.Now().Add(-replacementTimeout)
 	b.identity.mu.Unlock()
-	if pair, err := b.Get(t.Context(), "k"); err == nil {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if pair, err := b.Get(ctx, "k"); err == nil {
 		t.Errorf("Get = %v while the known cluster has no leader, want an error", pair)
+	}
+}
+
+// A vote that ends with its request has decided nothing, so the other cluster is not accepted.
+func TestInterruptedVoteKeepsKnownCluster(t *testing.T) {
+	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
+	for _, m := range ours {
+		m.stalled.Store(true)
+	}
+	b := openMembers(t, time.Minute, startMember(t, 2, ""), ours[0], ours[1])
+	b.identity = identity{cluster: 1, lastResponse: time.Now().Add(-replacementTimeout), voted: time.Now()}
+
+	ctx, cancel := context.WithTimeout(t.Context(), voteTimeout/10)
+	defer cancel()
+	err := b.checkCluster(ctx, 0, &etcdserverpb.ResponseHeader{ClusterId: 2})
+	if err == nil || b.identity.cluster != 1 {
+		t.Errorf("checkCluster = %v with cluster %d, want an error and cluster 1", err, b.identity.cluster)
 	}
 }
 
