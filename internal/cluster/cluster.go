@@ -243,6 +243,11 @@ func (c *ClusterData) Clone() *ClusterData {
 	return c
 }
 
+// HasSpec reports whether c, which may be nil or invalid, contains a cluster spec.
+func (c *ClusterData) HasSpec() bool {
+	return c != nil && c.Cluster != nil && c.Cluster.Spec != nil
+}
+
 // Master returns the elected master's DB, or nil.
 func (c *ClusterData) Master() *DB { return c.DBs[c.Cluster.Status.Master] }
 

@@ -41,17 +41,13 @@ func (e *env) checkUsable(cd *cluster.ClusterData) error {
 	if cd == nil {
 		return e.noDataError()
 	}
-	if !hasSpec(cd) {
+	if !cd.HasSpec() {
 		return errors.New(`no cluster spec available; run "stolonctl init"`)
 	}
 	if err := cd.Validate(); err != nil {
 		return &unusableError{fmt.Errorf("%w; %s", err, cluster.Repair(err))}
 	}
 	return nil
-}
-
-func hasSpec(cd *cluster.ClusterData) bool {
-	return cd != nil && cd.Cluster != nil && cd.Cluster.Spec != nil
 }
 
 // readState reads everything that the store holds of the cluster.

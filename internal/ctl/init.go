@@ -79,7 +79,7 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 
 	var base *cluster.Spec
 	if o.patch {
-		if !hasSpec(old.data) {
+		if !old.data.HasSpec() {
 			return nil, errors.New("--patch: there is no cluster whose spec can be used; " +
 				"give the whole spec without --patch")
 		}

@@ -62,7 +62,7 @@ func (c *Client) modify(ctx context.Context, edit func(*State, *transaction) err
 				return tx, err
 			}
 		}
-		if hasSpec(tx.data) {
+		if tx.data.HasSpec() {
 			tx.data.Cluster.RestoreExtensions(st.SpecExtensions)
 		}
 
@@ -70,7 +70,7 @@ func (c *Client) modify(ctx context.Context, edit func(*State, *transaction) err
 			return tx, err
 		}
 
-		if hasSpec(tx.data) {
+		if tx.data.HasSpec() {
 			if fields := tx.data.Cluster.SpecExtensions(); extensionsChanged(st.SpecExtensions, fields) {
 				tx.ops = append(tx.ops, c.keys.put(ExtSpecExtensions, fields))
 			}
@@ -90,10 +90,6 @@ func (c *Client) modifyUsable(ctx context.Context, edit func(*State, *transactio
 		}
 		return edit(st, tx)
 	})
-}
-
-func hasSpec(cd *cluster.ClusterData) bool {
-	return cd != nil && cd.Cluster != nil && cd.Cluster.Spec != nil
 }
 
 func extensionsChanged(stored *cluster.SpecExtensions, next cluster.SpecExtensions) bool {
