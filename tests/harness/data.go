@@ -32,6 +32,13 @@ func (c *Cluster) TryData() (*cluster.ClusterData, error) {
 	return cd, err
 }
 
+// tryState reads everything that the store holds of the cluster.
+func (c *Cluster) tryState() (*store.State, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	return c.Store.State(ctx)
+}
+
 // Data returns the cluster data, which must exist.
 func (c *Cluster) Data() *cluster.ClusterData {
 	c.t.Helper()
@@ -255,9 +262,7 @@ func (c *Cluster) AwaitCaughtUp(timeout time.Duration, master *Keeper, standbys 
 		c.t.Fatal(err)
 	}
 	Await(c.t, timeout, "the standbys have reported the master's position, "+want, func() (string, bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-		defer cancel()
-		st, err := c.Store.State(ctx)
+		st, err := c.tryState()
 		if err != nil {
 			return err.Error(), false
 		}
@@ -276,9 +281,7 @@ func (c *Cluster) AwaitHeartbeats(timeout time.Duration, keepers ...*Keeper) {
 	c.t.Helper()
 	var before map[string]cluster.KeeperInfo
 	Await(c.t, timeout, "the keepers publish a heartbeat", func() (string, bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-		defer cancel()
-		st, err := c.Store.State(ctx)
+		st, err := c.tryState()
 		if err != nil {
 			return err.Error(), false
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-var deeper = flag.Int("deeper", 0, "allow this many more writes of the cluster data; each takes about 20 times as long")
+var deeper = flag.Int("deeper", 0, "allow this many more writes of the cluster data")
 
 func TestLeaseRulesAreSafe(t *testing.T) {
 	tests := map[string]config{

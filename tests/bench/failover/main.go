@@ -108,7 +108,7 @@ func measure(t *harness.Script, kind string) {
 		gap, parts := w.Gap(start), h.phases(start, master, w)
 		gaps, phases = append(gaps, gap), append(phases, parts)
 		outcome := standbys.afterFault(c)
-		fmt.Printf("%s %d: %s without a commit: %s%s\n", kind, i+1, gap.Round(time.Millisecond), tell(parts), outcome)
+		fmt.Printf("%s %d: %s without a commit: %s%s\n", kind, i+1, gap.Round(time.Millisecond), formatPhases(parts), outcome)
 	}
 	w.Stop()
 	settle(t, c)
@@ -130,7 +130,7 @@ func measure(t *harness.Script, kind string) {
 		failed-before,
 		len(lost),
 		w.Acked(),
-		tell(medians(phases)),
+		formatPhases(medians(phases)),
 	)
 	fmt.Printf("%s: another standby was ahead in %d of %d runs; %d standbys were rewound or copied\n",
 		kind, standbys.fetches, *runs, standbys.replaced)

@@ -135,7 +135,7 @@ func median(d []time.Duration) time.Duration {
 	return ((d[(len(d)-1)/2] + d[len(d)/2]) / 2).Round(time.Millisecond)
 }
 
-func tell(phases []time.Duration) string {
+func formatPhases(phases []time.Duration) string {
 	var out []string
 	for i, d := range phases {
 		if d >= 0 {

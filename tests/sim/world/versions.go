@@ -16,11 +16,6 @@ func (w *World) PinVersion(name string, legacy bool) {
 	w.legacy[name] = legacy
 }
 
-// RunsLegacy reports whether any process runs stolon 0.17.
-func (w *World) RunsLegacy() bool {
-	return slices.ContainsFunc(w.Processes(Keeper, Sentinel, Proxy), func(p *Process) bool { return p.Legacy })
-}
-
 // startsAsLegacy chooses the version of a new incarnation. Only a proxy can be 0.17 from the
 // beginning, because the models of 0.17 can't initialize a cluster.
 func (w *World) startsAsLegacy(p *Process) bool {
