@@ -11,6 +11,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
@@ -133,7 +134,7 @@ func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
 
 		// The write may succeed although its response is lost. The sentinel then relies on this
 		// deadline, even if the previous one was later.
-		p.relay.ShortenDeadline(deadline)
+		p.relay.ShortenDeadlines(relay.Until(deadline))
 		return p.heartbeat.PublishProxy(ctx, info, p.applied.revision)
 	})
 	switch {

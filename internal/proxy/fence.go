@@ -98,7 +98,7 @@ func (f *fencer) setTargetIfCurrent(revision int64, route routing.Route, target 
 		return false
 	}
 	f.route = route
-	f.relay.SetTarget(target, deadline)
+	f.relay.SetTarget(target, relay.Until(deadline))
 	return true
 }
 

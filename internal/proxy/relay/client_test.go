@@ -10,7 +10,7 @@ import (
 func TestDisconnectedClientIsNoLongerHeld(t *testing.T) {
 	w := newWorld(t, dialTCP)
 	w.relay.opts.HoldTimeout = time.Hour
-	w.relay.SetTarget("", w.clock.Now().Add(time.Hour))
+	w.relay.SetTarget("", Until(w.clock.Now().Add(time.Hour)))
 	client := w.connect()
 	send(t, client, userStartup)
 	w.awaitHeld(1)

@@ -33,6 +33,7 @@ const (
 	reasonChanging    = "the cluster is changing its master"
 	reasonUnreachable = "the master can't be reached"
 	reasonExpired     = "this proxy has lost contact with the store and can't tell which server is the master"
+	reasonNoLease     = "this proxy can't confirm at present which server is the master"
 	reasonStopping    = "this proxy is being stopped"
 )
 

@@ -40,7 +40,7 @@ func withHold(t *testing.T, f func(h *holdWorld)) {
 			defer close(served)
 			h.Serve(ctx, h.l)
 		}()
-		h.SetTarget("", clock().Add(time.Hour))
+		h.SetTarget("", Until(clock().Add(time.Hour)))
 		f(h)
 		cancel()
 		h.l.Close()
@@ -75,7 +75,9 @@ func (h *holdWorld) dial(_ context.Context, address string) (net.Conn, error) {
 }
 
 // routeTo forwards to address for an hour.
-func (h *holdWorld) routeTo(address string) { h.SetTarget(address, h.opts.Clock().Add(time.Hour)) }
+func (h *holdWorld) routeTo(address string) {
+	h.SetTarget(address, Until(h.opts.Clock().Add(time.Hour)))
+}
 
 // wantForwarded expects the client to be forwarded now, without losing any bytes.
 func (h *holdWorld) wantForwarded(client net.Conn) {
@@ -256,7 +258,7 @@ func TestNoClientIsHeldAfterTheDeadline(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
 		waiting := h.l.connect()
 		time.Sleep(time.Second)
-		h.ShortenDeadline(h.opts.Clock().Add(4 * time.Second))
+		h.ShortenDeadlines(Until(h.opts.Clock().Add(4 * time.Second)))
 		h.wantRejected(waiting, 4*time.Second, "lost contact with the store")
 		h.wantRejected(h.l.connect(), 0, "lost contact with the store")
 	})

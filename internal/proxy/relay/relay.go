@@ -65,7 +65,9 @@ type Options struct {
 type Relay struct {
 	opts     Options
 	epoch    atomic.Uint64 // incremented by each fence
-	deadline atomic.Int64  // a mono.Time; no byte is forwarded from then on
+	deadline atomic.Int64  // a mono.Time; see Deadlines.Disconnect
+
+	leaseExpiry atomic.Int64 // a mono.Time; no byte is forwarded from then on
 
 	group      sync.WaitGroup // every goroutine, and the timer while it is armed
 	closing    chan struct{}  // closed by Close
@@ -82,6 +84,7 @@ type Relay struct {
 	mu            sync.Mutex
 	target        string        // "" for none
 	changed       chan struct{} // closed and replaced by a fence, and when target or health changes
+	renewed       chan struct{} // closed and replaced by a fence and by SetTarget
 	health        targetHealth
 	probing       bool
 	sessions      map[*session]struct{}
@@ -104,6 +107,7 @@ func New(o Options) *Relay {
 		closing:    make(chan struct{}),
 		connecting: make(chan struct{}, maxConnecting),
 		changed:    make(chan struct{}),
+		renewed:    make(chan struct{}),
 		sessions:   map[*session]struct{}{},
 	}
 }
@@ -135,20 +139,40 @@ func (r *Relay) Target() string {
 	return r.target
 }
 
-// Deadline returns the time until which bytes may be forwarded.
+// Deadlines limit the permission to forward. From Lease on, the data of sessions is held and new clients
+// wait. At Disconnect the relay is fenced. A Lease after Disconnect counts as Disconnect.
+type Deadlines struct {
+	Lease      mono.Time
+	Disconnect mono.Time
+}
+
+// Until returns deadlines that hold no data: both are t.
+func Until(t mono.Time) Deadlines { return Deadlines{Lease: t, Disconnect: t} }
+
+// Deadline returns the time at which sessions are disconnected.
 func (r *Relay) Deadline() mono.Time { return mono.Time(r.deadline.Load()) }
 
-// BeforeDeadline reports whether bytes may be forwarded. It reads the deadline before the
+// BeforeDeadline reports whether sessions may stay connected. It reads the deadline before the
 // clock, so a suspension in between errs on the safe side.
 func (r *Relay) BeforeDeadline() bool {
 	deadline := r.Deadline()
 	return r.opts.Clock() < deadline
 }
 
-// SetTarget sets the address for new clients, "" for none, and the deadline of all sessions.
-// It fences first if the target changes or the previous deadline has passed: sessions that
+// LeaseExpiry returns the time until which bytes may be forwarded. It is never after Deadline.
+func (r *Relay) LeaseExpiry() mono.Time { return mono.Time(r.leaseExpiry.Load()) }
+
+// HasLease reports whether bytes may be forwarded. It reads the expiry before the clock.
+func (r *Relay) HasLease() bool {
+	expiry := r.LeaseExpiry()
+	return r.opts.Clock() < expiry
+}
+
+// SetTarget sets the address for new clients, "" for none, and the deadlines of all sessions, which may
+// be earlier than the current ones. Data that was held flows again if the lease is valid.
+// It fences first if the target changes or the previous Disconnect has passed: sessions that
 // should have been fenced by then must not resume.
-func (r *Relay) SetTarget(address string, deadline mono.Time) {
+func (r *Relay) SetTarget(address string, d Deadlines) {
 	if r.Target() != address || !r.BeforeDeadline() {
 		r.Fence()
 	}
@@ -161,22 +185,39 @@ func (r *Relay) SetTarget(address string, deadline mono.Time) {
 	if changed {
 		r.resetHealthLocked()
 	}
+	resumed := now >= r.LeaseExpiry() && now < d.Lease
 	r.target = address
-	r.setDeadlineLocked(deadline, now)
-	if changed {
+	r.leaseExpiry.Store(int64(min(d.Lease, d.Disconnect)))
+	r.setDeadlineLocked(d.Disconnect, now)
+	r.wakeSessionsLocked()
+	if changed || resumed {
 		r.broadcastLocked() // last, because the clients that wake up read the deadline
 	}
 }
 
-// ShortenDeadline sets the deadline, unless the current one is earlier.
-func (r *Relay) ShortenDeadline(deadline mono.Time) {
+// ShortenDeadlines sets each of the deadlines, unless the current one is earlier.
+func (r *Relay) ShortenDeadlines(d Deadlines) {
 	now := r.opts.Clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if deadline < r.Deadline() {
-		r.setDeadlineLocked(deadline, now)
+	r.leaseExpiry.Store(int64(min(r.LeaseExpiry(), d.Lease, d.Disconnect)))
+	if d.Disconnect < r.Deadline() {
+		r.setDeadlineLocked(d.Disconnect, now)
 	}
+}
+
+// renewals returns a channel that is closed by the next SetTarget or fence.
+func (r *Relay) renewals() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.renewed
+}
+
+// wakeSessionsLocked wakes the sessions that hold data.
+func (r *Relay) wakeSessionsLocked() {
+	close(r.renewed)
+	r.renewed = make(chan struct{})
 }
 
 // setDeadlineLocked sets the deadline and arms the timer that fences at it.
@@ -236,6 +277,7 @@ func (r *Relay) fenceIf(due func() bool) bool {
 		return false
 	}
 	r.epoch.Add(1)
+	r.wakeSessionsLocked()
 	r.target = ""
 	r.resetHealthLocked()
 	r.broadcastLocked()
@@ -258,6 +300,7 @@ func (r *Relay) Close() {
 
 	r.mu.Lock()
 	r.stopTimerLocked()
+	r.leaseExpiry.Store(0)
 	r.deadline.Store(0)
 	r.mu.Unlock()
 

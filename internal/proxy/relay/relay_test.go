@@ -80,7 +80,7 @@ func listenTCP(t *testing.T) net.Listener {
 }
 
 // setTarget forwards to the master for an hour.
-func (w *world) setTarget() { w.relay.SetTarget(w.target, w.clock.Now().Add(time.Hour)) }
+func (w *world) setTarget() { w.relay.SetTarget(w.target, Until(w.clock.Now().Add(time.Hour))) }
 
 func (w *world) connect() *net.TCPConn {
 	w.t.Helper()
@@ -241,10 +241,10 @@ func TestSetTargetFencesOnlyOnChange(t *testing.T) {
 	w.setTarget()
 	client := w.connect()
 	server := w.accept()
-	w.relay.SetTarget(w.target, w.clock.Now().Add(2*time.Hour))
+	w.relay.SetTarget(w.target, Until(w.clock.Now().Add(2*time.Hour)))
 	send(t, client, "still there")
 	receive(t, server, "still there")
-	w.relay.SetTarget("127.0.0.1:1", w.clock.Now().Add(2*time.Hour))
+	w.relay.SetTarget("127.0.0.1:1", Until(w.clock.Now().Add(2*time.Hour)))
 	wantReset(t, "client", client)
 }
 
@@ -291,13 +291,13 @@ func TestNewDeadlineDoesNotReviveExpiredSessions(t *testing.T) {
 func TestSessionFromBeforeFenceMayNotForward(t *testing.T) {
 	f := New(Options{Clock: new(fakeClock).Now, Log: zap.NewNop()})
 	defer f.Close()
-	f.SetTarget("old", mono.Time(time.Hour))
+	f.SetTarget("old", Until(mono.Time(time.Hour)))
 	s, _ := f.newSession(func() {})
 	if !s.mayForward() {
 		t.Error("mayForward = false before the fence")
 	}
 	f.Fence()
-	f.SetTarget("new", mono.Time(time.Hour))
+	f.SetTarget("new", Until(mono.Time(time.Hour)))
 	if s.mayForward() {
 		t.Error("mayForward = true on the next route")
 	}
@@ -422,7 +422,7 @@ func withVirtualTime(t *testing.T, f func(t *testing.T, r *Relay, l *pipeListene
 
 func TestFenceLeaksNoGoroutines(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
-		r.SetTarget("master", mono.Time(time.Hour))
+		r.SetTarget("master", Until(mono.Time(time.Hour)))
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		clients := make([]net.Conn, 1000)
@@ -466,7 +466,7 @@ func (c *slowConn) Close() error {
 // closing.
 func TestFenceWaitsForConcurrentFence(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
-		r.SetTarget("master", mono.Time(time.Hour))
+		r.SetTarget("master", Until(mono.Time(time.Hour)))
 		_, far := net.Pipe()
 		c := &slowConn{Conn: far, closing: make(chan struct{}), closed: make(chan struct{})}
 		l.conns <- c
@@ -491,12 +491,12 @@ func TestFenceWaitsForConcurrentFence(t *testing.T) {
 
 func TestTimerFencesAtTheDeadline(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
-		r.SetTarget("master", mono.Time(10*time.Second))
+		r.SetTarget("master", Until(mono.Time(10*time.Second)))
 		c := l.connect()
 		time.Sleep(9 * time.Second)
-		r.SetTarget("master", mono.Time(20*time.Second))
-		r.ShortenDeadline(mono.Time(30 * time.Second)) // no effect
-		r.ShortenDeadline(mono.Time(15 * time.Second))
+		r.SetTarget("master", Until(mono.Time(20*time.Second)))
+		r.ShortenDeadlines(Until(mono.Time(30 * time.Second))) // no effect
+		r.ShortenDeadlines(Until(mono.Time(15 * time.Second)))
 		_, err := c.Read(make([]byte, 1))
 		if now := time.Duration(r.opts.Clock()); err != io.EOF || now != 15*time.Second {
 			t.Errorf("fenced at %s (%v), want 15s", now, err)
@@ -512,7 +512,7 @@ func TestEarlyTimerIsRearmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		r := New(Options{Clock: func() mono.Time { return mono.Time(time.Since(start) / 2) }, Log: zap.NewNop()})
-		r.SetTarget("master", mono.Time(10*time.Second))
+		r.SetTarget("master", Until(mono.Time(10*time.Second)))
 		time.Sleep(19 * time.Second)
 		if got := r.Target(); got != "master" {
 			t.Errorf("Target() = %q before the deadline, want master", got)
@@ -527,7 +527,7 @@ func TestEarlyTimerIsRearmed(t *testing.T) {
 
 func TestAcceptErrorsAreRetried(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, r *Relay, l *pipeListener) {
-		r.SetTarget("master", mono.Time(time.Hour))
+		r.SetTarget("master", Until(mono.Time(time.Hour)))
 		old := l.connect()
 		for range 20 {
 			l.errs <- &net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}
@@ -552,7 +552,7 @@ func TestHalfClosedSessionTimesOut(t *testing.T) {
 			Clock: func() mono.Time { return mono.Time(time.Since(start)) }, Log: zap.NewNop(),
 			Dial: func(context.Context, string) (net.Conn, error) { return near, nil },
 		})
-		r.SetTarget("master", mono.Time(24*time.Hour))
+		r.SetTarget("master", Until(mono.Time(24*time.Hour)))
 		l := newPipeListener()
 		served := make(chan struct{})
 		go func() {
@@ -598,4 +598,41 @@ func (p *halfPipe) CloseWrite() error           { return p.w.Close() }
 func (p *halfPipe) Close() error {
 	p.r.Close()
 	return p.w.Close()
+}
+
+func TestDataIsHeldFromLeaseExpiryUntilRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		client, far := net.Pipe()
+		near, server := net.Pipe()
+		r := New(Options{
+			Clock: func() mono.Time { return mono.Time(time.Since(start)) }, Log: zap.NewNop(),
+			Dial: func(context.Context, string) (net.Conn, error) { return near, nil },
+		})
+		defer r.Close()
+		r.SetTarget("master", Deadlines{Lease: mono.Time(3 * time.Second), Disconnect: mono.Time(15 * time.Second)})
+		r.admit(far)
+
+		time.Sleep(3 * time.Second)
+		send(t, client, "question")
+		send(t, server, "answer")
+		for _, c := range []net.Conn{client, server} {
+			c.SetReadDeadline(time.Now().Add(time.Second))
+			if n, err := c.Read(make([]byte, 10)); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatalf("read %d bytes, %v without a lease, want a timeout", n, err)
+			}
+			c.SetReadDeadline(time.Time{})
+		}
+
+		r.SetTarget("master", Deadlines{Lease: mono.Time(8 * time.Second), Disconnect: mono.Time(20 * time.Second)})
+		receive(t, server, "question")
+		receive(t, client, "answer")
+
+		time.Sleep(3 * time.Second)
+		send(t, server, "never forwarded")
+		_, err := client.Read(make([]byte, 1))
+		if now := time.Since(start); err != io.EOF || now != 20*time.Second {
+			t.Errorf("client read %v at %s, want EOF at 20s", err, now)
+		}
+	})
 }

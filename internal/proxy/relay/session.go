@@ -34,13 +34,15 @@ type session struct {
 // newSession registers a session before its dial, so that a fence finds it. It returns nil and
 // the reason if clients can't be forwarded now.
 func (r *Relay) newSession(cancelDial context.CancelFunc) (s *session, reason string) {
-	beforeDeadline := r.BeforeDeadline() // attach checks again
+	hasLease := r.HasLease() // attach checks again
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	switch {
-	case r.target == "" || !beforeDeadline:
+	case r.target == "":
 		return nil, reasonNoMaster
+	case !hasLease:
+		return nil, reasonNoLease
 	case r.health.unavailable != "":
 		return nil, r.health.unavailable
 	}
@@ -59,7 +61,21 @@ func (r *Relay) removeSession(s *session) {
 
 // mayForward reports whether bytes may be forwarded. It is called between each read and its write.
 func (s *session) mayForward() bool {
-	return s.relay.BeforeDeadline() && s.relay.epoch.Load() == s.epoch
+	return s.relay.HasLease() && s.relay.epoch.Load() == s.epoch
+}
+
+// awaitLease waits while the lease has expired. It returns false if the session must be fenced.
+func (s *session) awaitLease() bool {
+	for !s.mayForward() {
+		renewed := s.relay.renewals()
+		if !s.relay.BeforeDeadline() || s.relay.epoch.Load() != s.epoch {
+			return false
+		}
+		if !s.relay.HasLease() {
+			<-renewed
+		}
+	}
+	return true
 }
 
 // attach pairs the client with the server. If the session has been fenced, it resets the server's
@@ -134,8 +150,8 @@ func (s *session) forward(c *pendingClient) {
 	s.closeGracefully()
 }
 
-// copy forwards bytes from src to dst, and then the end of the stream. It calls onData before each
-// write. An error closes both connections, which ends the other direction too.
+// copy forwards bytes from src to dst, and then the end of the stream. It calls onData after each
+// read. An error closes both connections, which ends the other direction too.
 //
 // It doesn't use io.Copy, which splices inside the runtime, where nothing checks the clock between
 // a read and its write.
@@ -145,13 +161,15 @@ func (s *session) copy(dst net.Conn, src io.Reader, onData func()) {
 
 	for {
 		n, err := src.Read(buf[:])
-		if !s.mayForward() {
+		if n > 0 && s.relay.epoch.Load() == s.epoch {
+			onData()
+		}
+		if !s.awaitLease() {
 			s.reset()
 			return
 		}
 
 		if n > 0 {
-			onData()
 			if _, err := dst.Write(buf[:n]); err != nil {
 				s.closeGracefully()
 				return

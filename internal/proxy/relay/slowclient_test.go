@@ -66,7 +66,7 @@ func TestDirectTLSIsForwarded(t *testing.T) {
 func TestOnlySilentClientsAreEvictedAtMaxClients(t *testing.T) {
 	const limit = 10
 	w := newWorld(t, dialTCP, func(o *Options) { o.HoldTimeout, o.MaxClients = time.Minute, limit })
-	w.relay.SetTarget("", w.clock.Now().Add(time.Hour))
+	w.relay.SetTarget("", Until(w.clock.Now().Add(time.Hour)))
 	for range limit {
 		w.connect()
 	}
