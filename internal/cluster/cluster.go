@@ -74,6 +74,9 @@ type KeeperStatus struct {
 	ForceFail               bool          `json:"forceFail,omitempty"`
 	CanBeMaster             *bool         `json:"canBeMaster,omitempty"`
 	CanBeSynchronousReplica *bool         `json:"canBeSynchronousReplica,omitempty"`
+	// Peer is that of the keeper's last heartbeat. It changes with every start of the keeper. It is zero
+	// for a keeper of 0.17, and after a program of 0.17 has written the cluster data.
+	Peer Peer `json:"peer,omitzero"`
 	// Ended is how the keeper's process terminated. The next heartbeat clears it. Unknown to 0.17.
 	Ended End `json:"ended,omitempty"`
 	// DiedAfter is the InfoUID of the last heartbeat of a keeper that has died, so that each sentinel can

@@ -60,6 +60,8 @@ type KeeperInfo struct {
 	ActivitySince time.Time `json:"doingSince,omitzero"`
 	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"copy,omitempty"`
+	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
+	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
 	// a rack; "" when it isn't known.
 	Zone string `json:"zone,omitempty"`
@@ -284,6 +286,12 @@ type ProxyInfo struct {
 	Features Features `json:"features,omitempty"`
 	// Published is when this was written, see KeeperInfo.
 	Published time.Time `json:"published,omitzero"`
+	// Lease is how long the proxy forwards after this check, unless it is renewed; 0 means ProxyTimeout
+	// (doc/protocol.md L1).
+	Lease time.Duration `json:"lease,omitempty"` // nanoseconds in JSON
+	// Epoch increases whenever the process applies another generation, and when it stops forwarding for
+	// good. It releases the grants for all lower epochs (doc/protocol.md L5).
+	Epoch uint64 `json:"epoch,omitempty"`
 	// Clients counts the connections that are forwarded to the master, Waiting those
 	// that wait for one.
 	Clients int `json:"clients,omitempty"`

@@ -39,6 +39,7 @@ type Spec struct {
 
 	SyncLogicalSlots     *bool     `json:"syncLogicalSlots,omitempty"`
 	FastFailover         *bool     `json:"fastFailover,omitempty"`
+	LeaseGrants          *bool     `json:"leaseGrants,omitempty"`
 	SwitchoverOnDegraded *bool     `json:"switchoverOnDegraded,omitempty"`
 	FailbackWindow       *string   `json:"failbackWindow,omitempty"`
 	MaxFsyncLatency      *Duration `json:"maxFsyncLatency,omitempty"`
@@ -80,6 +81,7 @@ type Settings struct {
 	AutomaticPgRestart               bool
 	SyncLogicalSlots                 bool
 	FastFailover                     bool
+	LeaseGrants                      bool
 	SwitchoverOnDegraded             bool
 	FailbackWindow                   string   // "": never; see ParseWindow
 	MaxFsyncLatency                  Duration // 0: no limit

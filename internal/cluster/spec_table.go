@@ -331,6 +331,14 @@ var specTable = []specRow{
 		description:  "Whether a master whose crash is confirmed is replaced before failInterval expires.",
 	},
 	{
+		path:         "leaseGrants",
+		defaultValue: true,
+		extension:    true,
+		page:         "safety.md",
+		description: "Whether the keepers together may renew a proxy's lease, so that clients are served while " +
+			"the store is unreachable.",
+	},
+	{
 		path:         "switchoverOnDegraded",
 		defaultValue: false,
 		extension:    true,

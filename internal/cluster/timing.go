@@ -17,4 +17,17 @@ const (
 
 	// SwitchoverShutdownTimeout is how long the leading sentinel waits for that report.
 	SwitchoverShutdownTimeout = ShutdownCheckpointTimeout + 2*time.Second
+
+	// LeaseDuration is how long a proxy may forward after it has sent a request that every keeper
+	// granted, or after a check that publishes this length (doc/protocol.md L1, L3).
+	LeaseDuration = 3 * time.Second
+
+	// GrantWait is how long other processes assume that such a lease lasts: LeaseDuration and its
+	// ClockMargin.
+	GrantWait = LeaseDuration + minClockMargin
+
+	minClockMargin = 500 * time.Millisecond
 )
+
+// ClockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C3).
+func ClockMargin(d time.Duration) time.Duration { return max(minClockMargin, d/20) }

@@ -7,9 +7,6 @@ import (
 	"stolon/internal/mono"
 )
 
-// clockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C3).
-func clockMargin(d time.Duration) time.Duration { return max(500*time.Millisecond, d/20) }
-
 // LegacyProxyTimeout returns how long a silent proxy of 0.17 with that proxyTimeout may forward
 // clients. It reads the cluster data before it publishes, and its timeout starts at the end of its
 // check (doc/protocol.md S4).
@@ -25,7 +22,7 @@ func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
 	case p.Info.InfoUID == "":
 		timeout = d.Settings.ProxyTimeout.Duration // it is enabled, but was never observed
 	case !p.IsLegacy():
-		return p.HeartbeatAt.Add(timeout + clockMargin(timeout))
+		return p.HeartbeatAt.Add(timeout + cluster.ClockMargin(timeout))
 	}
 	return max(p.HeartbeatAt, d.State.Route.Since).Add(LegacyProxyTimeout(timeout))
 }

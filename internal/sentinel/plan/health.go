@@ -46,6 +46,7 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 	status, observed := &k.Status, d.detector.State.Keepers[k.UID]
 	if observed.HeartbeatSeen {
 		status.BootUUID = observed.Info.BootUUID
+		status.Peer = observed.Info.Peer
 		status.PostgresBinaryVersion = observed.Info.PostgresBinaryVersion
 		status.CanBeMaster = observed.Info.CanBeMaster
 		status.CanBeSynchronousReplica = observed.Info.CanBeSynchronousReplica

@@ -1,0 +1,30 @@
+package cluster
+
+// Peer is the peer port of one keeper process.
+type Peer struct {
+	Address string `json:"address"` // host:port; the host may be a name
+	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (doc/protocol.md L7).
+	Fingerprint string `json:"fingerprint"`
+}
+
+// IsZero reports whether the keeper has no peer port.
+func (p Peer) IsZero() bool { return p == Peer{} }
+
+// GrantRequest asks a keeper not to become a master for LeaseDuration (doc/protocol.md L3).
+type GrantRequest struct {
+	ClusterUID string `json:"clusterUID"`
+	// Proxy and Epoch are the UID and the current Epoch of the proxy's ProxyInfo.
+	Proxy string `json:"proxy"`
+	Epoch uint64 `json:"epoch"`
+	// Master is the UID of the DB to which the proxy forwards.
+	Master string `json:"master"`
+	// DBs has the UIDs of all DBs whose keepers the proxy asks, including Master.
+	DBs []string `json:"dbs"`
+}
+
+// GrantResponse is a keeper's answer to a GrantRequest.
+type GrantResponse struct {
+	Granted bool `json:"granted,omitempty"`
+	// Refusal is why the request was not granted. It is informational.
+	Refusal string `json:"refusal,omitempty"`
+}

@@ -1,0 +1,93 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/connlimit"
+	"stolon/internal/mono"
+)
+
+// These limits bound the memory and the CPU time that unauthenticated clients can consume.
+const (
+	// maxConnections bounds the open connections. Each proxy and each other keeper needs one.
+	maxConnections = 512
+	// acceptInterval is the minimum time between two handshakes.
+	acceptInterval = 2 * time.Millisecond
+	// requestInterval is the minimum time between two requests on one connection.
+	requestInterval = 100 * time.Millisecond
+	// acceptBackoff is the delay after an accept error such as EMFILE.
+	acceptBackoff = 100 * time.Millisecond
+)
+
+// Handler answers a request, whose content is untrusted. It is called concurrently, and must not block.
+type Handler func(cluster.GrantRequest) cluster.GrantResponse
+
+// Serve answers requests until ctx ends. Then it closes l and all connections, and returns.
+//
+// At the connection limit it resets an old connection, preferably one whose last request was not
+// granted. So only a closed connection followed by a refused one shows that the server has stopped.
+func Serve(ctx context.Context, l net.Listener, handle Handler) {
+	var g sync.WaitGroup
+	defer g.Wait()
+
+	// The listener is closed first, so that a client whose connection is closed can't open another.
+	connCtx, closeConns := context.WithCancel(context.WithoutCancel(ctx))
+	defer closeConns()
+	defer l.Close()
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+
+	conns := connlimit.New(maxConnections, reset)
+	for {
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+
+		delay := acceptBackoff
+		if err == nil {
+			delay = acceptInterval
+			conns.Add(conn)
+			g.Go(func() {
+				defer conns.Remove(conn)
+				serveConn(connCtx, conn, conns, handle)
+			})
+		}
+		if !mono.Sleep(ctx, delay) {
+			return
+		}
+	}
+}
+
+// serveConn answers requests until the connection fails or carries anything else.
+func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, handle Handler) {
+	s := newStream(conn)
+	defer s.close()
+	defer context.AfterFunc(ctx, s.close)()
+
+	for {
+		var request cluster.GrantRequest
+		if s.receive(&request) != nil {
+			return
+		}
+
+		response := handle(request)
+		conns.SetBusy(conn, response.Granted)
+		if s.send(response) != nil || !mono.Sleep(ctx, requestInterval) {
+			return
+		}
+	}
+}
+
+// reset closes an evicted connection with a RST.
+func reset(conn net.Conn) {
+	conn = transport(conn)
+	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
+		_ = tcp.SetLinger(0) // fails only if the connection is closed already
+	}
+	_ = conn.Close()
+}
