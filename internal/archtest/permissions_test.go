@@ -12,14 +12,15 @@ import (
 func TestStorePermissionsAgree(t *testing.T) {
 	page, script := readFile(t, "doc/store.md"), readFile(t, "examples/etcd/roles")
 
-	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write) \\| (?:all|`(.*?)`) \\|")
+	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write|readwrite) \\| (?:all|`(.*?)`) \\|")
 	grants := ""
 	policies := map[string]string{}
 	for _, m := range row.FindAllStringSubmatch(page, -1) {
 		user, permission := m[1], m[2]
 		prefix := m[3]
 		grants += strings.TrimSpace(user+" "+permission+" "+prefix) + "\n"
-		policies[user] += fmt.Sprintf("key_prefix %q { policy = %q }\n", "stolon/cluster/main/"+prefix, permission)
+		policy := strings.Replace(permission, "readwrite", "write", 1) // in Consul, write includes read
+		policies[user] += fmt.Sprintf("key_prefix %q { policy = %q }\n", "stolon/cluster/main/"+prefix, policy)
 	}
 
 	if !strings.Contains(script, "<<END\n"+grants+"END\n") {

@@ -39,6 +39,9 @@ type Records struct {
 	SpecExtensions *SpecExtensions `json:"NewFields"` // the name in stored recordings
 	// Withdrawn has the UIDs of the proxies that have shut down, sorted. Only proxies write it.
 	Withdrawn []string
+	// Suspicions has the suspicions against a master, by the UID of the keeper that wrote them. They may be outdated;
+	// see View.ConfirmedSuspicion.
+	Suspicions map[string]Suspicion `json:",omitempty"`
 	// Pause exists while an operator has paused the cluster.
 	Pause *Pause
 
@@ -62,6 +65,7 @@ type Records struct {
 // Clone returns records that can be edited without affecting r. None of their map fields is nil.
 func (r Records) Clone() Records {
 	r.Forked = cloneMap(r.Forked)
+	r.Suspicions = cloneMap(r.Suspicions)
 	r.ForceResync = cloneMap(r.ForceResync)
 	r.Operations = cloneMap(r.Operations)
 	r.Results = cloneMap(r.Results)

@@ -40,6 +40,7 @@ type Spec struct {
 	SyncLogicalSlots     *bool     `json:"syncLogicalSlots,omitempty"`
 	FastFailover         *bool     `json:"fastFailover,omitempty"`
 	LeaseGrants          *bool     `json:"leaseGrants,omitempty"`
+	SilenceTimeout       *Duration `json:"silenceTimeout,omitempty"`
 	SwitchoverOnDegraded *bool     `json:"switchoverOnDegraded,omitempty"`
 	FailbackWindow       *string   `json:"failbackWindow,omitempty"`
 	MaxFsyncLatency      *Duration `json:"maxFsyncLatency,omitempty"`
@@ -82,6 +83,7 @@ type Settings struct {
 	SyncLogicalSlots                 bool
 	FastFailover                     bool
 	LeaseGrants                      bool
+	SilenceTimeout                   Duration // 0: see EffectiveSilenceTimeout
 	SwitchoverOnDegraded             bool
 	FailbackWindow                   string   // "": never; see ParseWindow
 	MaxFsyncLatency                  Duration // 0: no limit

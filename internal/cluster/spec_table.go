@@ -9,6 +9,8 @@ import (
 // documentation says 1 MiB), because sentinels of both versions must agree on it.
 const DefaultMaxStandbyLag = 1024 * 1204
 
+const defaultFailInterval = 20 * time.Second
+
 // The ranges exclude only values that can't work, so that a spec that worked with 0.17 still does:
 // a sleepInterval of 1ns overloads the store, and a failInterval of 292 years overflows the clock.
 const (
@@ -66,7 +68,7 @@ var specTable = []specRow{
 	},
 	{
 		path:         "failInterval",
-		defaultValue: Duration{20 * time.Second},
+		defaultValue: Duration{defaultFailInterval},
 		bounds:       durationRange{min: minInterval, max: year},
 		description: "How long a keeper may be silent before it counts as failed, and a master is replaced. The " +
 			"minimum is twice sleepInterval plus the sentinels' --store-timeout; it also applies if the " +
@@ -337,6 +339,15 @@ var specTable = []specRow{
 		page:         "safety.md",
 		description: "Whether the keepers together may renew a proxy's lease, so that clients are served while " +
 			"the store is unreachable.",
+	},
+	{
+		path:         "silenceTimeout",
+		defaultValue: Duration{},
+		bounds:       durationRange{min: time.Second, max: year, zeroDisables: true},
+		extension:    true,
+		page:         "failover.md",
+		description: "How long a master may answer neither its standbys nor the store before it is replaced. 0 " +
+			"means 3s with synchronousReplication and 8s without, or failInterval if that is above 20s.",
 	},
 	{
 		path:         "switchoverOnDegraded",

@@ -18,6 +18,7 @@ const (
 	ExtSpecExtensions = "spec"
 	ExtWithdrawn      = "withdrawn/"
 	ExtPings          = "pings/"
+	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtArchive        = "archive"
 	ExtHistory        = "history"

@@ -82,6 +82,16 @@ var definitions = []definition{
 		leaderSession: true,
 	},
 	{
+		name:     ExtSuspicions,
+		id:       "<keeper>",
+		content:  "that the keeper can't reach the master, and how often it has written that",
+		writer:   byKeeper,
+		lifetime: "a keeper or proxy refutes it",
+		validFor: "its cluster, master, generation and keeper process",
+		field: family(func(r *cluster.Records) *map[string]cluster.Suspicion { return &r.Suspicions },
+			func(_ string, s cluster.Suspicion) bool { return s.Count > 0 }),
+	},
+	{
 		name:     ExtTimelines,
 		id:       "<cluster>/<n>",
 		content:  "the DBs that may have created timeline n, and the DB that each of them had followed",

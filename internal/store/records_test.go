@@ -55,6 +55,7 @@ var storedRecords = map[string]string{
 	ExtInit:                      `{"clusterUID":"c"}`,
 	ExtSpecExtensions:            `{"clusterUID":"c"}`,
 	ExtWithdrawn + "p":           `{}`,
+	ExtSuspicions + "k":          `{"clusterUID":"c","db":"a","count":1}`,
 	ExtPause:                     `{"clusterUID":"c","id":"1"}`,
 	ExtOperations + "reinit":     `{"id":"1","kind":"reinit","target":{"clusterUID":"c"}}`,
 	ExtOperations + "switchover": `{"id":"1","kind":"switchover","target":{"clusterUID":"c"}}`,

@@ -68,7 +68,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	}
 
 	users := credentials{}
-	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write) \\| (?:all|`(.*?)`) \\|")
+	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write|readwrite) \\| (?:all|`(.*?)`) \\|")
 	for _, m := range row.FindAllStringSubmatch(os.Getenv(storePage), -1) {
 		user, prefix := m[1], testBase+m[3]
 		if _, ok := users[user]; !ok {

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// Refutation means that the keeper refutes the suspicions against its master (doc/protocol.md D3). No other master is
+// suspected.
+const Refutation Feature = "refutation"
+
+// ConfirmedCount is the Count of a suspicion that nobody has refuted in time.
+const ConfirmedCount = 3
+
+// A SuspicionCause is what a keeper has observed of the master.
+type SuspicionCause string
+
+// Causes of a suspicion.
+const (
+	// CauseExited means that the master's host refuses connections to PostgreSQL, and has closed that to its keeper.
+	CauseExited SuspicionCause = "exited"
+	// CauseRefused means that the master's address refuses connections to PostgreSQL, or that another server has it.
+	CauseRefused SuspicionCause = "refused"
+	// CauseSilent means that the master's PostgreSQL doesn't answer.
+	CauseSilent SuspicionCause = "silent"
+)
+
+// A Suspicion is a keeper's record that it can't reach the master's PostgreSQL (doc/protocol.md D2). A process that
+// knows better refutes it by deleting it.
+type Suspicion struct {
+	ClusterUID string `json:"clusterUID"`
+	// DB and Generation identify the master. An election increases the generation, so a record doesn't apply to a DB
+	// that was replaced and elected again.
+	DB         string `json:"db"`
+	Generation int64  `json:"generation"`
+	// BootUUID identifies the keeper process that wrote the record. No other would withdraw it.
+	BootUUID string `json:"bootUUID"`
+	// Count is the number of consecutive writes without a refutation, from 1 to ConfirmedCount.
+	Count int            `json:"count"`
+	Cause SuspicionCause `json:"cause"`
+}
+
+// Concerns reports whether s is about the current generation of the master of cd, which may be nil.
+func (s Suspicion) Concerns(cd *ClusterData) bool {
+	if !cd.HasSpec() || cd.Cluster.UID != s.ClusterUID {
+		return false
+	}
+	master := cd.Master()
+	return master != nil && master.UID == s.DB && master.Generation == s.Generation
+}
+
+// ConfirmedSuspicion returns a suspicion by which the master has failed, and the UID of the keeper that wrote it
+// (doc/protocol.md D4). ok is false if there is none. It doesn't consider planned downtimes or a pause.
+func (v View) ConfirmedSuspicion() (s Suspicion, keeperUID string, ok bool) {
+	for _, uid := range SortedKeys(v.Suspicions) {
+		s := v.Suspicions[uid]
+		if s.Count < ConfirmedCount || !s.Concerns(v.Data) {
+			continue
+		}
+		if writer, running := v.Keepers[uid]; running && writer.BootUUID == s.BootUUID && v.masterCanBeSuspected() {
+			return s, uid, true
+		}
+	}
+	return Suspicion{}, "", false
+}
+
+// masterCanBeSuspected reports whether suspicions count against the master, which must exist. If its keeper's info has
+// expired, the writer of a suspicion has seen its features.
+func (v View) masterCanBeSuspected() bool {
+	master := v.Data.Master()
+	if master.Spec == nil || !v.Data.Cluster.Spec.Settings().FastFailover {
+		return false
+	}
+	info, published := v.Keepers[master.Spec.KeeperUID]
+	return !published || info.Features.Has(Refutation)
+}
+
+// ProxyMayRefute reports whether a proxy that reaches the master refutes the suspicion of that keeper. It doesn't if
+// the master's commits wait for that keeper's DB, and there are enough standbys for another master to acknowledge
+// commits (doc/protocol.md D5). c must be valid.
+func (c *ClusterData) ProxyMayRefute(keeperUID string) bool {
+	master, db := c.Master(), c.DBOf(keeperUID)
+	if master == nil || db == nil || !slices.Contains(master.Spec.SynchronousStandbys, db.UID) {
+		return true
+	}
+
+	standbys := 0
+	for _, other := range c.DBs {
+		if other != master && other.Status.Healthy {
+			standbys++
+		}
+	}
+	required := int(c.Cluster.Spec.Settings().MinSynchronousStandbys)
+	return required == 0 || standbys <= required // with 0, the master continues without the standby
+}
+
+// The defaults of silenceTimeout. A needless failover can lose commits only with asynchronous replication.
+const (
+	synchronousSilenceTimeout  = 3 * time.Second
+	asynchronousSilenceTimeout = 8 * time.Second
+)
+
+// EffectiveSilenceTimeout returns silenceTimeout, or its default if it is 0. An operator who has raised failInterval
+// has asked for a slower failover, so that is the default then.
+func (s Settings) EffectiveSilenceTimeout() time.Duration {
+	switch {
+	case s.SilenceTimeout.Duration != 0:
+		return s.SilenceTimeout.Duration
+	case s.FailInterval.Duration > defaultFailInterval:
+		return s.FailInterval.Duration
+	case s.SynchronousReplication:
+		return synchronousSilenceTimeout
+	default:
+		return asynchronousSilenceTimeout
+	}
+}
