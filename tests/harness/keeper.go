@@ -96,6 +96,13 @@ func postmaster(dir string) int {
 	return pid
 }
 
+// KillPostmaster kills the postmaster of a data directory that no keeper manages, if it is running.
+func KillPostmaster(dir string) {
+	if pid := postmaster(dir); pid != 0 {
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have ended
+	}
+}
+
 // KillPostgres kills the postmaster, which ends its backends too.
 func (k *Keeper) KillPostgres() {
 	k.t.Helper()

@@ -183,6 +183,20 @@ func (s Server) AwaitQuery(timeout time.Duration, statement, want string) {
 	})
 }
 
+// HasStandbys reports whether one of the servers is a primary with n streaming standbys, and describes
+// what it has observed.
+func HasStandbys(n int, servers ...Server) (observed string, ok bool) {
+	const query = "select pg_is_in_recovery(), count(*) from pg_stat_replication where state = 'streaming'"
+	for _, s := range servers {
+		answer, ok := s.answers(query, fmt.Sprint("false|", n))
+		if ok {
+			return answer, true
+		}
+		observed += answer + "; "
+	}
+	return observed, false
+}
+
 // answers runs the query once, and returns its result and whether that is want.
 func (s Server) answers(statement, want string) (observed string, ok bool) {
 	got, err := s.Try(queryTimeout, statement)

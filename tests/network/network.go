@@ -149,7 +149,13 @@ func (h *Host) Drop(port string) {
 	h.rule("tcp dport %s drop", port)
 }
 
-// Heal undoes Partition, Reject and Drop.
+// DropFrom silently drops the packets that another host sends to a TCP port of this one.
+func (h *Host) DropFrom(source *Host, port string) {
+	h.net.t.Helper()
+	h.rule("ip saddr %s tcp dport %s drop", source.Address, port)
+}
+
+// Heal undoes Partition, Reject, Drop and DropFrom.
 func (n *Network) Heal() {
 	n.t.Helper()
 	for _, h := range n.hosts {

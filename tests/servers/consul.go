@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -30,7 +32,60 @@ func StartConsulTLS(t testing.TB, cert, key, clientCA string) *Store {
 	return c
 }
 
+// StartConsulClusterAt starts one Consul server at each place, and waits until they have a leader. The
+// places must have different addresses.
+func StartConsulClusterAt(t testing.TB, places []Place) []*Store {
+	t.Helper()
+	gossipPort := Port(t)
+	var members []*Store
+	for i, at := range places {
+		members = append(members, launchConsul(t, at, map[string]int{"serf_lan": gossipPort}, map[string]any{
+			"node_name":        fmt.Sprint("consul", i),
+			"bootstrap_expect": len(places),
+			"retry_join":       []string{fmt.Sprintf("%s:%d", places[0].Address, gossipPort)},
+			"retry_interval":   "1s",
+			"session_ttl_min":  "5s",
+		}))
+	}
+	for _, m := range members {
+		m.awaitReady()
+	}
+	return members
+}
+
+// ConsulLeader returns the server that is the leader. All members must be running.
+func ConsulLeader(t testing.TB, members []*Store) *Store {
+	t.Helper()
+	resp, err := http.Get(members[0].Endpoint + "/v1/status/leader")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+
+	var address string
+	if err := json.NewDecoder(resp.Body).Decode(&address); err != nil {
+		t.Fatalf("read Consul's leader: %v", err)
+	}
+	for _, m := range members {
+		if strings.HasPrefix(address, m.at.Address+":") {
+			return m
+		}
+	}
+	t.Fatalf("Consul's leader %q is none of the members", address)
+	return nil
+}
+
 func startConsul(t testing.TB, at Place, more map[string]int, settings map[string]any) *Store {
+	t.Helper()
+	single := map[string]any{"bootstrap": true, "node_name": "test"}
+	maps.Copy(single, settings)
+	c := launchConsul(t, at, more, single)
+	c.awaitReady()
+	return c
+}
+
+// launchConsul starts a server with additional ports and settings, and doesn't wait for it.
+func launchConsul(t testing.TB, at Place, more map[string]int, settings map[string]any) *Store {
 	t.Helper()
 	bin := os.Getenv("CONSUL_BIN")
 	if bin == "" {
@@ -63,11 +118,10 @@ func startConsul(t testing.TB, at Place, more map[string]int, settings map[strin
 	c := &Store{Backend: Consul, Endpoint: fmt.Sprintf("http://%s:%d", at.Address, port)}
 	c.process = process{t: t, at: at, name: "consul " + c.Endpoint, log: filepath.Join(dir, "consul.log")}
 	c.args = []string{
-		bin, "agent", "-server", "-bootstrap", "-node", "test", "-bind", at.Address, "-client", at.Address,
+		bin, "agent", "-server", "-bind", at.Address, "-client", at.Address,
 		"-data-dir", filepath.Join(dir, "data"), "-config-file", file, "-log-level", "warn",
 	}
 	c.health = c.Endpoint + "/v1/catalog/nodes?consistent" // 500 until it leads
 	c.run()
-	c.awaitReady()
 	return c
 }

@@ -17,6 +17,14 @@ func StartProgram(t testing.TB, log string, args ...string) *Program {
 	return p
 }
 
+// StartProgramAt is like StartProgram, at a given place and with a temporary log.
+func StartProgramAt(t testing.TB, at Place, args ...string) *Program {
+	t.Helper()
+	p := &Program{process{t: t, at: at, name: args[0], log: filepath.Join(t.TempDir(), "log"), args: args}}
+	p.run()
+	return p
+}
+
 // Restart kills the program if it is running, and starts it again with the same arguments.
 func (p *Program) Restart() {
 	p.t.Helper()

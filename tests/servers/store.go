@@ -1,10 +1,12 @@
 package servers
 
 import (
+	"net/http"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The backends, by their names for --store-backend.
@@ -61,8 +63,12 @@ func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 	}
 }
 
-// Endpoints is the members' value for --store-endpoints.
+// Endpoints is the members' value for --store-endpoints. With Consul that names a single agent.
 func Endpoints(members []*Store) string {
+	if members[0].Backend == Consul {
+		return members[0].Endpoint
+	}
+
 	var urls []string
 	for _, m := range members {
 		urls = append(urls, m.Endpoint)
@@ -77,6 +83,25 @@ func (s *Store) Restart() {
 	s.Kill()
 	s.start()
 	s.awaitReady()
+}
+
+// AcceptsWrite reports whether an etcd member or a Consul server commits a write within timeout.
+func (s *Store) AcceptsWrite(timeout time.Duration) bool {
+	method, path, body := http.MethodPost, "/v3/kv/put", `{"key":"cHJvYmU="}` // "probe"
+	if s.Backend == Consul {
+		method, path = http.MethodPut, "/v1/kv/probe"
+	}
+	req, err := http.NewRequest(method, s.Endpoint+path, strings.NewReader(body))
+	if err != nil {
+		return false
+	}
+
+	resp, err := (&http.Client{Timeout: timeout}).Do(req)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode == http.StatusOK
 }
 
 func (s *Store) awaitReady() {

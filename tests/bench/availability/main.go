@@ -1,14 +1,17 @@
 // Command availability measures what faults in which no process dies cost the clients of a cluster.
 //
 //	go run ./tests/bench/availability -n 10 -sync -fault host,receiver
+//	go run ./tests/bench/availability -n 1 -fault store -duration 5m -system stolon-consul
+//	go run ./tests/bench/availability -n 10 -sync -fault host -system patroni-fastest
 //
-// It starts three hosts in network namespaces, each with a keeper, a sentinel, a proxy and an etcd
-// member, with default settings. One client per proxy commits a row every 10 ms. The result of a run
-// is the longest time in which none of them got an acknowledgement, so it doesn't depend on the
-// clients' TCP timeouts. faults.go lists the faults.
+// It starts three hosts in network namespaces, each with a member of the store and either a keeper, a
+// sentinel and a proxy, or Patroni and HAProxy. One client per proxy commits a row every 10 ms, and
+// another one logs in twice a second. The result of a run is the longest time in which no client got an
+// acknowledgement, so it doesn't depend on the clients' TCP timeouts. faults.go lists the faults.
 //
 // It needs root, or a kernel that lets ordinary users create namespaces. Package tests/harness
-// describes the variables that select other binaries.
+// describes the variables that select other binaries. The data is on tmpfs, unless STOLON_TEST_SCRATCH
+// names a directory.
 package main
 
 import (
@@ -17,172 +20,132 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 
-	"stolon/internal/cluster"
 	"stolon/tests/harness"
-	"stolon/tests/network"
-	"stolon/tests/servers"
 )
 
-const (
-	hostCount = 3
-	// timeout bounds every wait for a healthy cluster.
-	timeout = 3 * time.Minute
-	// rowsPerWriter separates the row numbers of the writers.
-	rowsPerWriter = 100_000_000
-)
+// timeout bounds every wait for a healthy cluster.
+const timeout = 3 * time.Minute
 
 var (
 	runs        = flag.Int("n", 10, "number of runs of each fault")
 	synchronous = flag.Bool("sync", false, "use synchronous replication")
 	duration    = flag.Duration("duration", 100*time.Second, "how long a fault lasts, unless the cluster recovers earlier")
-	selected    = flag.String(
-		"fault",
-		"host",
-		"comma-separated list of "+strings.Join(slices.Sorted(maps.Keys(faults)), ", "),
-	)
+	faultNames  = flag.String("fault", "host", "comma-separated list of "+names(faults))
+	systemName  = flag.String("system", "stolon", "one of "+names(systems))
+	extraSpec   = flag.String("spec", "{}", `fields of stolon's cluster spec, such as {"silenceTimeout": "3s"}`)
+	busyLoops   = flag.Int("busy-loops", 2*runtime.NumCPU(), `number of processes that saturate the CPUs during "load"`)
 )
+
+func names[T any](m map[string]T) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
 
 func main() {
 	flag.Parse()
-	names := strings.Split(*selected, ",")
-	if *runs < 1 || slices.ContainsFunc(names, func(name string) bool { return faults[name].inject == nil }) {
+	selected := strings.Split(*faultNames, ",")
+	unknownFault := slices.ContainsFunc(selected, func(name string) bool { return faults[name].inject == nil })
+	if *runs < 1 || unknownFault || systems[*systemName].start == nil {
 		flag.Usage()
 		os.Exit(2)
 	}
 
 	os.Exit(harness.RunIsolated(func() int {
 		status := 0
-		for _, name := range names {
-			status = max(status, harness.Run(func(t *harness.Script) { start(t).measure(name) }))
+		for _, name := range selected {
+			status = max(status, harness.Run(func(t *harness.Script) { measure(newSite(t), name) }))
 		}
 		return status
 	}))
 }
 
-// site is the cluster under test. Index i of hosts and writers, and of the cluster's members, keepers,
-// sentinels and proxies, belongs to the same host.
-type site struct {
-	t       *harness.Script
-	cluster *harness.Cluster
-	network *network.Network
-	hosts   []*network.Host
-	writers []*harness.Writer
+// A result is what the clients have observed in one run.
+type result struct {
+	gap          time.Duration // in which no client got an acknowledgement
+	clientGap    time.Duration // the longest of any single client
+	storeOutage  time.Duration // until the store accepted a write; 0 if not measured
+	disconnects  int
+	failedLogins int
+	failedOver   bool
 }
 
-func start(t *harness.Script) *site {
-	s := &site{t: t, network: network.New(t)}
-	var places []servers.Place
-	for i := range hostCount {
-		s.hosts = append(s.hosts, s.network.Host(fmt.Sprint("host", i)))
-		places = append(places, s.hosts[i].Place())
-	}
-
-	s.cluster = harness.Start(t, harness.Options{
-		Store:     servers.StartEtcdClusterAt(t, places),
-		Keepers:   hostCount,
-		Sentinels: hostCount,
-		Proxies:   hostCount,
-		Spec:      harness.Spec{"initMode": "new", "synchronousReplication": *synchronous, "usePgrewind": true},
-		Flags:     []string{},
-		// Processes are named by their kind and a digit.
-		Place: func(name string) servers.Place { return places[name[len(name)-1]-'0'] },
-	})
-	s.awaitHealthy()
-
-	for i, p := range s.cluster.Proxies {
-		s.writers = append(s.writers, harness.StartWriterFrom(i*rowsPerWriter, p.SQL()))
-	}
-	return s
-}
-
-func (s *site) awaitHealthy() {
-	s.cluster.AwaitHealthy(timeout, hostCount)
-	if *synchronous {
-		s.cluster.AwaitSynchronous(timeout)
-	}
-	s.cluster.AwaitData(timeout, "all proxies are enabled", func(cd *cluster.ClusterData) bool {
-		return len(cd.Proxy.Spec.EnabledProxies) == hostCount
-	})
-}
-
-// colocateLeaders moves the master and etcd's leader to the host of the leading sentinel, and returns
-// the index of that host.
-func (s *site) colocateLeaders() int {
-	c := s.cluster
-	i := slices.Index(c.Sentinels, c.Leader())
-	if master, _ := c.Roles(); master != c.Keepers[i] {
-		c.Ctl("switchover", "--yes", "--to", c.Keepers[i].UID)
-		s.awaitHealthy()
-	}
-	servers.MoveEtcdLeader(s.t, c.Members, c.Members[i])
-	return i
-}
-
-// awaitRecovery waits until a commit is acknowledged after since, or the fault's duration is over.
-func (s *site) awaitRecovery(since time.Time) {
-	// Acknowledgements that were in flight when the fault began show no recovery.
-	const inFlight = 200 * time.Millisecond
-	recovered := func(w *harness.Writer) bool { return !w.FirstSince(since.Add(inFlight)).IsZero() }
-	for time.Since(since) < *duration && !slices.ContainsFunc(s.writers, recovered) {
-		time.Sleep(50 * time.Millisecond)
-	}
-}
-
-func (s *site) disconnects() (n int) {
+// run injects a fault once, and returns when the cluster is healthy again.
+func run(s *site, f fault) result {
+	target := s.manager.colocateLeaders()
 	for _, w := range s.writers {
-		failed, _ := w.FailedConnects()
-		n += w.Connections() - failed
+		w.AwaitRows(s.t, timeout, 100)
 	}
-	return n
+	time.Sleep(rand.N(5 * time.Second)) // randomize the phase relative to the heartbeats
+
+	disconnects := s.disconnects()
+	failedLogins := s.failedLogins.Load()
+	timeline := s.timeline()
+	start := time.Now()
+	repair := f.inject(s, target)
+
+	var r result
+	if f.electsStoreLeader {
+		r.storeOutage = s.awaitStore(start, s.members[(target+1)%hostCount])
+	}
+	if f.lasting {
+		time.Sleep(*duration)
+	} else {
+		s.awaitCommit(start)
+	}
+	repair()
+	s.manager.awaitHealthy()
+	if f.lasting {
+		time.Sleep(aftermath)
+	}
+
+	r.gap = harness.Gap(start, s.writers...)
+	for _, w := range s.writers {
+		r.clientGap = max(r.clientGap, w.Gap(start))
+	}
+	r.disconnects = s.disconnects() - disconnects
+	r.failedLogins = int(s.failedLogins.Load() - failedLogins)
+	r.failedOver = s.timeline() != timeline
+	return r
 }
+
+// aftermath is how long a run continues after a lasting fault, whose end may cause a failover too.
+const aftermath = 25 * time.Second
 
 // measure prints one line for each run, and a summary.
-func (s *site) measure(name string) {
-	fault := faults[name]
-	var gaps []time.Duration
+func measure(s *site, name string) {
+	f := faults[name]
+	label := fmt.Sprintf("%s, %s, sync %t", *systemName, name, *synchronous)
+	var gaps, storeOutages []time.Duration
 	failovers := 0
 
-	for run := range *runs {
-		leader := s.colocateLeaders()
-		for _, w := range s.writers {
-			w.AwaitRows(s.t, timeout, 100)
-		}
-		time.Sleep(rand.N(5 * time.Second)) // randomize the phase relative to the heartbeats
-
-		master, disconnects := s.cluster.Data().Cluster.Status.Master, s.disconnects()
-		start := time.Now()
-		repair := fault.inject(s, leader)
-		if fault.lasting {
-			time.Sleep(*duration)
-		} else {
-			s.awaitRecovery(time.Now())
-		}
-		repair()
-		s.awaitHealthy()
-
-		gap := harness.Gap(start, s.writers...).Round(time.Millisecond)
-		gaps = append(gaps, gap)
-		failedOver := s.cluster.Data().Cluster.Status.Master != master
-		if failedOver {
+	for i := range *runs {
+		r := run(s, f)
+		gaps = append(gaps, r.gap)
+		storeOutages = append(storeOutages, r.storeOutage)
+		if r.failedOver {
 			failovers++
 		}
-		fmt.Printf("%s %d: %s without a commit, %d sessions closed, failover: %t\n",
-			name, run+1, gap, s.disconnects()-disconnects, failedOver)
+
+		fmt.Printf("%s, run %d: %.2f s without a commit, failover: %t", label, i+1, r.gap.Seconds(), r.failedOver)
+		if f.electsStoreLeader {
+			fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
+		}
+		if f.lasting {
+			fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
+				r.clientGap.Seconds(), r.disconnects, r.failedLogins)
+		}
+		fmt.Println()
 	}
 
-	lost := 0
-	for _, w := range s.writers {
-		w.Stop()
-		lost += len(w.Lost(s.cluster.Proxies[0].SQL()))
+	lost := s.lostRows()
+	fmt.Printf("%s: n %d, median %.2f s, maximum %.2f s, %d failovers, %d acknowledged rows lost",
+		label, *runs, harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lost)
+	if f.electsStoreLeader {
+		fmt.Printf(", median of the store's election %.2f s", harness.Median(storeOutages).Seconds())
 	}
-	slices.Sort(gaps)
-	median := (gaps[(len(gaps)-1)/2] + gaps[len(gaps)/2]) / 2
-	fmt.Printf("%s, sync %t: n %d, median %s, maximum %s, %d failovers, %d acknowledged rows lost\n",
-		name, *synchronous, *runs, median, gaps[len(gaps)-1], failovers, lost)
+	fmt.Println()
 	if *synchronous && lost > 0 {
 		s.t.Errorf("synchronous replication lost %d acknowledged rows", lost)
 	}

@@ -125,7 +125,7 @@ func measure(t *harness.Script, kind string) {
 		*inSync,
 		*load,
 		*runs,
-		median(gaps),
+		harness.Median(gaps).Round(time.Millisecond),
 		gaps[len(gaps)-1].Round(time.Millisecond),
 		failed-before,
 		len(lost),

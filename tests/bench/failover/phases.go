@@ -124,15 +124,10 @@ func medians(all [][]time.Duration) []time.Duration {
 		slices.Sort(of)
 		out[i] = -1
 		if len(of) > 0 {
-			out[i] = median(of)
+			out[i] = harness.Median(of)
 		}
 	}
 	return out
-}
-
-// median of sorted durations.
-func median(d []time.Duration) time.Duration {
-	return ((d[(len(d)-1)/2] + d[len(d)/2]) / 2).Round(time.Millisecond)
 }
 
 func formatPhases(phases []time.Duration) string {

@@ -78,7 +78,7 @@ func measureIdleLoad(t *harness.Script, d *kubecluster.Database, runs int, windo
 		sizes = append(sizes, float64(size)/float64(writes)/1000)
 	}
 	fmt.Printf("idle, %d processes: n %d, median %.1f writes/s of %.1f kB\n",
-		len(d.Pods()), runs, median(rates), median(sizes))
+		len(d.Pods()), runs, harness.Median(rates), harness.Median(sizes))
 }
 
 func podVersions(d *kubecluster.Database) string {
@@ -105,13 +105,8 @@ func measureFault(
 
 	lost := w.Lost(d.Service)
 	fmt.Printf("%s: n %d, median %.2f s, longest %.2f s, %d of %d acknowledged rows lost\n",
-		fault.Name, runs, median(gaps), slices.Max(gaps), len(lost), w.Acked())
+		fault.Name, runs, harness.Median(gaps), slices.Max(gaps), len(lost), w.Acked())
 	if len(lost) > 0 {
 		t.Errorf("acknowledged rows are lost: %v", lost)
 	}
-}
-
-func median(values []float64) float64 {
-	sorted := slices.Sorted(slices.Values(values))
-	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }

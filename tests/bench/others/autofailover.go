@@ -122,7 +122,7 @@ func (a *autoFailover) healthy() (string, bool) {
 			return saw, false
 		}
 	}
-	return following(a.all)
+	return harness.HasStandbys(instances-1, a.all...)
 }
 
 func (a *autoFailover) kill() func() {
@@ -130,7 +130,7 @@ func (a *autoFailover) kill() func() {
 		if s.Current == "primary" {
 			node := a.nodes[s.Name]
 			node.manager.kill()
-			killPostmaster(node.dir + "/data")
+			harness.KillPostmaster(node.dir + "/data")
 			return func() { node.manager.start(node.dir, "pg_autoctl", "run", "--pgdata", node.dir+"/data") }
 		}
 	}

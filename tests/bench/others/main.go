@@ -18,7 +18,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -106,7 +105,8 @@ func measure(t *harness.Script, s system, kind string) {
 	harness.Await(t, timeout, "all instances follow", s.healthy)
 	slices.Sort(gaps)
 	fmt.Printf("%s %s: n %d, median %s, longest %s, %d of %d acknowledged rows lost\n", *which, kind, *runs,
-		gaps[len(gaps)/2].Round(time.Millisecond), gaps[len(gaps)-1].Round(time.Millisecond), len(lost(w, s)), w.Acked())
+		harness.Median(gaps).Round(time.Millisecond),
+		gaps[len(gaps)-1].Round(time.Millisecond), len(lost(w, s)), w.Acked())
 }
 
 // lost counts the acknowledged rows that the current master lacks.
@@ -164,18 +164,6 @@ func (p *process) kill() {
 	_ = p.cmd.Wait()                                      // it was killed
 }
 
-// killPostmaster kills the postmaster of a data directory, which ends its backends.
-func killPostmaster(data string) {
-	b, err := os.ReadFile(filepath.Join(data, "postmaster.pid"))
-	if err != nil {
-		return
-	}
-	first, _, _ := strings.Cut(string(b), "\n")
-	if pid, err := strconv.Atoi(first); err == nil && pid > 1 {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
-	}
-}
-
 // run runs a command that must succeed.
 func run(t testing.TB, env []string, program string, args ...string) string {
 	t.Helper()
@@ -203,24 +191,4 @@ func mkdir(t testing.TB, elements ...string) string {
 		t.Fatal(err)
 	}
 	return dir
-}
-
-// following reports whether the master has the expected number of streaming standbys.
-func following(servers []harness.Server) (string, bool) {
-	var saw string
-	for _, s := range servers {
-		got, err := s.Try(
-			5*time.Second,
-			"select pg_is_in_recovery(), count(*) from pg_stat_replication where state = 'streaming'",
-		)
-		if err != nil {
-			saw += fmt.Sprintf("%s: %v; ", s.Port, err)
-			continue
-		}
-		saw += fmt.Sprintf("%s: %s; ", s.Port, got)
-		if got == fmt.Sprintf("false|%d", instances-1) {
-			return saw, true
-		}
-	}
-	return saw, false
 }

@@ -51,7 +51,7 @@ func startRepmgr(t testing.TB) system {
 		r.nodes = append(r.nodes, n)
 	}
 	for _, n := range r.nodes {
-		t.Cleanup(func() { killPostmaster(n.dir + "/data") })
+		t.Cleanup(func() { harness.KillPostmaster(n.dir + "/data") })
 		n.daemon = launch(t, n.dir, nil, harness.PGBin()+"/repmgrd", "-f", n.config, "--daemonize=false")
 	}
 	return r
@@ -89,7 +89,7 @@ func (r *repmgr) servers() []harness.Server {
 	return all
 }
 
-func (r *repmgr) healthy() (string, bool) { return following(r.servers()) }
+func (r *repmgr) healthy() (string, bool) { return harness.HasStandbys(instances-1, r.servers()...) }
 
 // master returns the node that is not in recovery.
 func (r *repmgr) master() *repmgrNode {
@@ -106,7 +106,7 @@ func (r *repmgr) master() *repmgrNode {
 func (r *repmgr) kill() func() {
 	old := r.master()
 	old.daemon.kill()
-	killPostmaster(old.dir + "/data")
+	harness.KillPostmaster(old.dir + "/data")
 	return func() {
 		port := r.master().server.Port
 		// It is refused until the new primary has been registered as such.

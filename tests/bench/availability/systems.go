@@ -1,0 +1,165 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/harness"
+	"stolon/tests/patroni"
+	"stolon/tests/servers"
+)
+
+type system struct {
+	store string
+	start func(*site) manager
+}
+
+var systems = map[string]system{
+	"stolon":        {servers.Etcd, startStolon},
+	"stolon-consul": {servers.Consul, startStolon},
+	"patroni": {servers.Etcd, func(s *site) manager {
+		return startPatroni(s, map[string]any{}, patroni.DefaultChecks)
+	}},
+	// The smallest values that Patroni's documentation allows.
+	"patroni-fastest": {servers.Etcd, func(s *site) manager {
+		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
+		return startPatroni(s, dcs, "inter 500ms fall 3 rise 1")
+	}},
+}
+
+// stolonManager is a keeper, a sentinel and a proxy on each host, with default settings.
+type stolonManager struct {
+	*harness.Cluster
+	t *harness.Script
+}
+
+func startStolon(s *site) manager {
+	spec := harness.Spec{"initMode": "new", "synchronousReplication": *synchronous, "usePgrewind": true}
+	if err := json.Unmarshal([]byte(*extraSpec), &spec); err != nil {
+		s.t.Fatalf("-spec: %v", err)
+	}
+	c := harness.Start(s.t, harness.Options{ // with the first sentinel
+		Store:  s.members,
+		Spec:   spec,
+		Flags:  []string{},
+		NoWait: true,
+		// Processes are named by their kind and a digit.
+		Place: func(name string) servers.Place { return s.places[name[len(name)-1]-'0'] },
+	})
+
+	for i, member := range s.members {
+		var flags []string
+		if member.Backend == servers.Consul {
+			flags = []string{"--store-endpoints=" + member.Endpoint} // the local agent
+		}
+		if i > 0 {
+			sentinel := c.AddSentinel("")
+			sentinel.Flags = flags
+			sentinel.Start()
+		}
+		keeper := c.AddKeeper()
+		keeper.Flags = flags
+		keeper.Start()
+		proxy := c.AddProxy()
+		proxy.Flags = flags
+		proxy.Start()
+	}
+	return stolonManager{Cluster: c, t: s.t}
+}
+
+func (m stolonManager) proxies() (all []harness.Server) {
+	for _, p := range m.Proxies {
+		all = append(all, p.SQL())
+	}
+	return all
+}
+
+func (m stolonManager) awaitHealthy() {
+	m.AwaitHealthy(timeout, hostCount)
+	if *synchronous {
+		m.AwaitSynchronous(timeout)
+	}
+	m.AwaitData(timeout, "all proxies are enabled", func(cd *cluster.ClusterData) bool {
+		return len(cd.Proxy.Spec.EnabledProxies) == hostCount
+	})
+}
+
+func (m stolonManager) colocateLeaders() int {
+	i := slices.Index(m.Sentinels, m.Leader())
+	if m.Server.Backend == servers.Consul {
+		i = slices.Index(m.Members, servers.ConsulLeader(m.t, m.Members)) // it can't be moved
+		m.moveLeadingSentinel(m.Sentinels[i])
+	} else {
+		servers.MoveEtcdLeader(m.t, m.Members, m.Members[i])
+	}
+
+	if master, _ := m.Roles(); master != m.Keepers[i] {
+		m.Ctl("switchover", "--yes", "--to", m.Keepers[i].UID)
+		m.awaitHealthy()
+	}
+	return i
+}
+
+// moveLeadingSentinel restarts the other sentinels, so that target is elected.
+func (m stolonManager) moveLeadingSentinel(target *harness.Sentinel) {
+	if m.Leader() == target {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(m.Sentinels), func(s *harness.Sentinel) bool { return s == target })
+	for _, s := range others {
+		s.Stop()
+	}
+	harness.Await(m.t, timeout, target.Name+" leads", func() (string, bool) {
+		leader := m.Leader()
+		return leader.Name, leader == target
+	})
+	for _, s := range others {
+		s.Start()
+	}
+	time.Sleep(m.Data().Cluster.Spec.Settings().SleepInterval.Duration) // until they have seen a heartbeat of each process
+}
+
+// patroniManager is Patroni and HAProxy on each host.
+type patroniManager struct {
+	site    *site
+	cluster *patroni.Cluster
+	fronts  []harness.Server
+}
+
+func startPatroni(s *site, dcs map[string]any, checks string) manager {
+	dcs["synchronous_mode"] = *synchronous
+	dcs["synchronous_mode_strict"] = *synchronous
+	m := patroniManager{site: s, cluster: patroni.Start(s.t, patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs})}
+	for _, at := range s.places {
+		m.fronts = append(m.fronts, m.cluster.StartHAProxy(at, checks))
+	}
+	return m
+}
+
+func (m patroniManager) proxies() []harness.Server { return m.fronts }
+
+func (m patroniManager) awaitHealthy() {
+	m.cluster.AwaitHealthy(timeout)
+	for _, front := range m.fronts {
+		// HAProxy balances over all nodes until their first checks have failed.
+		front.AwaitQuery(timeout, "select count(*) from pg_stat_replication", "2")
+		if *synchronous {
+			front.AwaitQuery(timeout, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
+		}
+	}
+}
+
+func (m patroniManager) colocateLeaders() int {
+	i := slices.Index(m.cluster.Nodes, m.cluster.Leader())
+	servers.MoveEtcdLeader(m.site.t, m.site.members, m.site.members[i])
+	if *synchronous {
+		harness.Await(m.site.t, timeout, "Patroni has recorded its synchronous standby", func() (string, bool) {
+			list := m.cluster.Ctl("list")
+			return list, strings.Contains(list, "Sync Standby")
+		})
+	}
+	return i
+}
