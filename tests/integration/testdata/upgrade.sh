@@ -1,12 +1,18 @@
 set -eu
 cd "$keeper"
-# 1. An empty cluster of the new version, with checksums if the old one has them.
+# 1. An empty cluster of the new version, with the encoding, locale and checksums of the old one.
 # From 18 on initdb makes them unless told not to.
 checksums=--data-checksums
 if LC_ALL=C "$old/pg_controldata" postgres | grep -q 'checksum version: *0$'; then
 	checksums=$("$new/initdb" --help | grep -o -e --no-data-checksums || true)
 fi
-"$new/initdb" --pgdata upgraded --username "$su" --auth trust $checksums >/dev/null
+"$old/postgres" --single -D postgres template1 >/dev/null <<SQL
+copy (select pg_encoding_to_char(encoding), datcollate, datctype from pg_database where datname = 'template0') to '$PWD/locale'
+SQL
+IFS=$'\t' read -r encoding collate ctype <locale
+rm locale
+"$new/initdb" --pgdata upgraded --username "$su" --auth trust $checksums \
+	--encoding "$encoding" --lc-collate "$collate" --lc-ctype "$ctype" >/dev/null
 # 2. Everything into it. Both servers run for a moment, for this user alone.
 echo "local all all trust" >postgres/pg_hba.conf
 "$new/pg_upgrade" --link --username "$su" --socketdir "$sockets" \
