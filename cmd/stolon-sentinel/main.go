@@ -130,9 +130,16 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read provided initial cluster config file: %w", err)
 	}
-	spec, err := cluster.ParseSpec(content)
+	var spec *cluster.Spec
+	if content, err = cluster.SpecJSON(content); err == nil {
+		spec, err = cluster.ParseSpec(content)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w", err)
+	}
+	for _, field := range cluster.UnknownFields(content) {
+		log.Warn("the initial cluster spec has an unknown field, which is ignored",
+			zap.String("field", field), zap.String("nearestField", cluster.NearestField(field)))
 	}
 
 	if err := cmp.Or(spec.ValidateStored(), conf.CheckNames(spec.PGParameters, nil)); err != nil {

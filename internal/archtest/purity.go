@@ -33,6 +33,7 @@ var impureMembers = map[string][]string{
 
 // pureMembers are the only members of other packages that a pure package may use, by package name.
 var pureMembers = map[string][]string{
+	"io":   {"EOF"},
 	"net":  {"JoinHostPort"},
 	"mono": {"Time", "Backoff"},
 }

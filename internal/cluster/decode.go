@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,26 +10,41 @@ import (
 	"strings"
 )
 
-// Unmarshal is like json.Unmarshal, but its errors always name the invalid field.
+// Unmarshal is like json.Unmarshal, but its errors name the invalid field, and no Go types.
 func Unmarshal(data []byte, v any) error {
 	err := json.Unmarshal(data, v)
-	var mistyped *json.UnmarshalTypeError // names the field itself
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.As(err, &mistyped) && strings.HasPrefix(mistyped.Value, "number"):
-		switch mistyped.Type.Kind() {
-		case reflect.Uint16:
-			return fmt.Errorf("%w; it takes whole numbers from 0 to %d", err, maxSenders)
-		case reflect.Uint32:
-			return fmt.Errorf("%w; it takes whole numbers from 0 to %d", err, math.MaxUint32)
-		}
-	case mistyped == nil:
-		if field := invalidField(data, reflect.TypeOf(v).Elem(), ""); field != "" {
-			return fmt.Errorf("%s: %w", field, err)
-		}
 	}
-	return err
+
+	field, fieldErr := invalidField(data, reflect.TypeOf(v).Elem(), "")
+	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](fieldErr); ok {
+		fieldErr = fmt.Errorf("expected %s, found %s", describeType(mistyped.Type), mistyped.Value)
+	}
+	if field == "" {
+		return cmp.Or(fieldErr, err)
+	}
+	return fmt.Errorf("%s: %w", field, fieldErr)
+}
+
+// describeType says how a value of t is written in JSON.
+func describeType(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.String:
+		return "a string in double quotes"
+	case reflect.Bool:
+		return "true or false, without quotes"
+	case reflect.Uint16:
+		return fmt.Sprintf("a whole number from 0 to %d", maxSenders)
+	case reflect.Uint32:
+		return fmt.Sprintf("a whole number from 0 to %d", uint32(math.MaxUint32))
+	case reflect.Slice:
+		return "an array"
+	case reflect.Map, reflect.Struct:
+		return "an object"
+	default:
+		return "a whole number"
+	}
 }
 
 // mustMarshal encodes a value of one of this package's types, which can't fail.
@@ -40,38 +56,47 @@ func mustMarshal(v any) []byte {
 	return b
 }
 
-// invalidField returns the path of the first field that prevents decoding data into a t, such as
-// dbs["a"].changeTime, or path if data is invalid as a whole. encoding/json doesn't report where a
-// type's own UnmarshalJSON failed.
-func invalidField(data []byte, t reflect.Type, path string) string {
-	if json.Unmarshal(data, reflect.New(t).Interface()) == nil {
-		return ""
+// invalidField returns the path and the error of the first field that prevents decoding data into a t,
+// such as dbs["a"].changeTime. It returns path if data is invalid as a whole, and no error if it is valid.
+// encoding/json reports neither keys of maps nor where a type's own UnmarshalJSON failed.
+func invalidField(data []byte, t reflect.Type, path string) (string, error) {
+	err := json.Unmarshal(data, reflect.New(t).Interface())
+	if err == nil {
+		return "", nil
 	}
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	var parts map[string]json.RawMessage
 	if json.Unmarshal(data, &parts) != nil {
-		return path
+		return path, err
 	}
+
 	for _, key := range SortedKeys(parts) {
-		var inner reflect.Type
-		var name string
-		switch t.Kind() {
-		case reflect.Map:
-			inner, name = t.Elem(), fmt.Sprintf("%s[%q]", path, key)
-		case reflect.Struct:
-			f, ok := fieldNamed(t, key)
-			if !ok {
-				continue
-			}
-			inner, name = f.Type, strings.TrimPrefix(path+"."+f.name, ".")
-		default:
-			return path
+		member, known := memberType(t, key)
+		if !known {
+			continue
 		}
-		if invalid := invalidField(parts[key], inner, name); invalid != "" {
-			return invalid
+		name := strings.TrimPrefix(path+"."+key, ".")
+		if t.Kind() == reflect.Map {
+			name = fmt.Sprintf("%s[%q]", path, key)
+		}
+		if invalid, err := invalidField(parts[key], member, name); err != nil {
+			return invalid, err
 		}
 	}
-	return path
+	return path, err
+}
+
+// memberType returns the type of the member of a map or struct that has this key in JSON.
+func memberType(t reflect.Type, key string) (member reflect.Type, known bool) {
+	switch t.Kind() {
+	case reflect.Map:
+		return t.Elem(), true
+	case reflect.Struct:
+		field, known := fieldNamed(t, key)
+		return field.Type, known
+	default:
+		return nil, false
+	}
 }

@@ -105,10 +105,10 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 		{`1`, "failed to merge patch cluster spec: invalid JSON document: not an object"},
 		{
 			`{"maxStandbys":"3"}`,
-			"failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go struct field Spec.maxStandbys",
+			"failed to unmarshal patched cluster spec: maxStandbys: expected a whole number from 0 to 10000, found string",
 		},
-		{`{"MaxStandbys":70000}`, "Spec.maxStandbys"},
-		{`{"pgParameters":{"a":1}}`, "Spec.pgParameters"},
+		{`{"MaxStandbys":70000}`, "maxStandbys"},
+		{`{"pgParameters":{"a":1}}`, "pgParameters"},
 		{
 			`{"SleepInterval":5}`,
 			`failed to unmarshal patched cluster spec: sleepInterval: duration: time: missing unit in duration "5"`,
@@ -128,12 +128,13 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 	specs := []struct{ spec, want string }{
 		{``, "unexpected end of JSON input"},
 		{`null`, "the spec is null"},
-		{`[]`, "cannot unmarshal array"},
+		{`[]`, "expected an object, found array"},
 		{`{"failInterval":"20"}`, `failInterval: duration: time: missing unit in duration "20"`},
-		{`{"maxStandbyLag":4294967296}`, "Spec.maxStandbyLag"},
-		{`{"maxStandbys":-1}`, "Spec.maxStandbys of type uint16; it takes whole numbers from 0 to 10000"},
-		{`{"maxStandbyLag":-1}`, "it takes whole numbers from 0 to 4294967295"},
-		{`{"synchronousReplication":"yes"}`, "Spec.synchronousReplication"},
+		{`{"maxStandbyLag":4294967296}`, "maxStandbyLag"},
+		{`{"maxStandbys":-1}`, "maxStandbys: expected a whole number from 0 to 10000, found number -1"},
+		{`{"pgParameters":{"work_mem":4096}}`, `pgParameters["work_mem"]: expected a string in double quotes`},
+		{`{"maxStandbyLag":-1}`, "a whole number from 0 to 4294967295"},
+		{`{"synchronousReplication":"yes"}`, "synchronousReplication"},
 	}
 	for _, tt := range specs {
 		if _, err := cluster.ParseSpec([]byte(tt.spec)); err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -222,6 +223,7 @@ func FuzzParseSpec(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		cluster.UnknownFields(data)
+		_, _ = cluster.SpecJSON(data)
 		s, err := cluster.ParseSpec(data)
 		if err != nil {
 			return

@@ -103,7 +103,7 @@ func TestClusterDataReadAndWrite(t *testing.T) {
 		`{"formatVersion":2}`:              "invalid cluster data: unsupported cluster data format version 2",
 		`{"formatVersion":1}`:              "invalid cluster data: no cluster in the cluster data",
 		`{"formatVersion":1,"cluster":{}}`: "invalid cluster data: no cluster spec available",
-		`{"formatVersion":1,"cluster":{"spec":1}}`: "invalid cluster data: json: ",
+		`{"formatVersion":1,"cluster":{"spec":1}}`: "invalid cluster data: cluster.spec: expected an object",
 	} {
 		to.mustFail(message, stdin, "clusterdata", "write", "-y")
 	}

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -71,42 +72,61 @@ func newRootCommand(e *env) *cobra.Command {
 	completeFlag(root, "store-backend", fixedValues("etcdv3", "consul", "kubernetes"))
 	completeFlag(root, "log-level", fixedValues("debug", "info", "warn", "error"))
 
+	addSection(root, "Inspect the cluster:",
+		newStatusCommand(e),
+		newWaitCommand(e),
+		newDoctorCommand(e),
+		newHistoryCommand(e),
+		newReportCommand(e),
+	)
+	addSection(root, "Configure it:",
+		newInitCommand(e),
+		newSpecCommand(e),
+		newEditCommand(e),
+		newUpdateCommand(e),
+	)
+	addSection(root, "Change its master:",
+		newSwitchoverCommand(e),
+		newFailKeeperCommand(e),
+		newDrillCommand(e),
+		newPromoteCommand(e),
+	)
+	addSection(root, "Maintain it:",
+		newPauseCommand(e),
+		newResumeCommand(e),
+		newReloadCommand(e),
+		newRestartCommand(e),
+		newReinitCommand(e),
+		newRemoveKeeperCommand(e),
+	)
 	root.AddCommand(
 		newClusterDataCommand(e),
 		newCompletionCommand(e),
-		newDoctorCommand(e),
-		newDrillCommand(e),
-		newEditCommand(e),
-		newFailKeeperCommand(e),
-		newHistoryCommand(e),
-		newInitCommand(e),
-		newPauseCommand(e),
-		newPromoteCommand(e),
 		newRegisterCommand(e),
-		newReinitCommand(e),
-		newReloadCommand(e),
-		newRemoveKeeperCommand(e),
-		newReportCommand(e),
-		newRestartCommand(e),
-		newResumeCommand(e),
-		newSpecCommand(e),
-		newStatusCommand(e),
-		newSwitchoverCommand(e),
-		newUpdateCommand(e),
 		newVersionCommand(e),
 	)
 	return root
 }
 
+// addSection adds commands that the help lists under a heading.
+func addSection(root *cobra.Command, heading string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: heading, Title: heading})
+	for _, cmd := range commands {
+		cmd.GroupID = heading
+	}
+	root.AddCommand(commands...)
+}
+
 // newCommandGroup makes cmd a command that only has subcommands: it prints its help, and rejects any argument.
 func newCommandGroup(cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	cmd.SuggestionsMinimumDistance = 2 // despite its name, the maximum edit distance
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
 		}
 		suggestion := ""
-		if names := cmd.SuggestionsFor(args[0]); len(names) > 0 {
+		if names := slices.Compact(cmd.SuggestionsFor(args[0])); len(names) > 0 {
 			suggestion = fmt.Sprintf("\nDid you mean %s?", strings.Join(names, " or "))
 		}
 		return legacyError(fmt.Sprintf("Error: unknown command %[1]q for %[2]q%[3]s\nRun '%[2]s --help' for usage.",

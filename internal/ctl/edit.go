@@ -22,10 +22,11 @@ type editOptions struct {
 func newEditCommand(e *env) *cobra.Command {
 	o := &editOptions{}
 	cmd := &cobra.Command{
-		Use:     "edit",
-		Short:   "change the cluster spec in an editor",
-		Example: examples("stolonctl edit", `EDITOR="code --wait" stolonctl edit --dry-run`),
-		RunE:    e.withStore(0, o.run),
+		Use:        "edit",
+		SuggestFor: []string{"edit-config"},
+		Short:      "change the cluster spec in an editor",
+		Example:    examples("stolonctl edit", `EDITOR="code --wait" stolonctl edit --dry-run`),
+		RunE:       e.withStore(0, o.run),
 	}
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage+" after showing the changes")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, specDryRunUsage)
@@ -113,12 +114,16 @@ func editUntilValid(e *env, cd *cluster.ClusterData, file string, original []byt
 
 // parseEditedSpec returns the spec in the text if it is a valid change of cd. Unknown fields are an error.
 func parseEditedSpec(e *env, cd *cluster.ClusterData, text []byte) (*cluster.Spec, error) {
+	text, err := cluster.SpecJSON(text)
+	if err != nil {
+		return nil, err
+	}
 	next, err := cluster.ParseSpec(text)
 	if err != nil {
 		return nil, err
 	}
 	if unknown := cluster.UnknownFields(text); len(unknown) > 0 {
-		return nil, fmt.Errorf(`unknown field %s; "stolonctl spec --explain all" lists all fields`, unknown[0])
+		return nil, fmt.Errorf("unknown field %s; %s", unknown[0], fieldHint(unknown[0]))
 	}
 	return next, setSpec(cd.Clone(), next, e.Now())
 }
@@ -130,7 +135,8 @@ func errorLine(text []byte, err error) int {
 	}
 
 	// Other errors name a field, so search for its key.
-	words := strings.FieldsFunc(err.Error(), func(r rune) bool { return strings.ContainsRune(` .:,;"'`, r) })
+	problem, _, _ := strings.Cut(err.Error(), "; did you mean")
+	words := strings.FieldsFunc(problem, func(r rune) bool { return strings.ContainsRune(` .:,;"'`, r) })
 	for i, line := range strings.Split(string(text), "\n") {
 		_, rest, _ := strings.Cut(line, `"`)
 		key, _, quoted := strings.Cut(rest, `"`)

@@ -18,6 +18,7 @@ func newFailKeeperCommand(e *env) *cobra.Command {
 	o := &failKeeperOptions{}
 	cmd := &cobra.Command{
 		Use:               "failkeeper <keeper uid>",
+		SuggestFor:        []string{"failover"},
 		Short:             "treat a keeper as failed once, so that another keeper becomes the master",
 		Example:           examples("stolonctl failkeeper --dry-run keeper1", "stolonctl failkeeper keeper1"),
 		ValidArgsFunction: keeperNames(e, allKeepers),

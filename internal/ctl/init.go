@@ -25,7 +25,7 @@ type initOptions struct {
 func newInitCommand(e *env) *cobra.Command {
 	o := &initOptions{}
 	cmd := &cobra.Command{
-		Use:   "init [cluster spec as JSON]",
+		Use:   "init [cluster spec as JSON or YAML]",
 		Short: "create a new cluster, which replaces an existing one",
 		Long: "Create a new cluster from a cluster spec, by default " + defaultInitSpec + ". " +
 			"It replaces an existing cluster.\nDepending on the spec, the keepers' databases will be overwritten.",
@@ -34,7 +34,7 @@ func newInitCommand(e *env) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec, "-" for standard input`)
-	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given JSON into the present cluster's spec (RFC 7386)")
+	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given fields into the present cluster's spec (RFC 7386)")
 	flags.BoolVarP(&o.yes, "yes", "y", false, yesUsage)
 	return cmd
 }

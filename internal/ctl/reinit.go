@@ -30,6 +30,7 @@ func newReinitCommand(e *env) *cobra.Command {
 	o := &reinitOptions{}
 	cmd := &cobra.Command{
 		Use:               "reinit <keeper uid>",
+		SuggestFor:        []string{"resync"},
 		Short:             "replace a standby's data with a new copy of the master's",
 		Example:           examples("stolonctl reinit keeper1", "stolonctl reinit --last-standby keeper1"),
 		ValidArgsFunction: keeperNames(e, exceptMaster),

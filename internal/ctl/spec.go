@@ -19,9 +19,10 @@ type specOptions struct {
 func newSpecCommand(e *env) *cobra.Command {
 	o := &specOptions{}
 	cmd := &cobra.Command{
-		Use:     "spec",
-		Short:   "print the cluster spec",
-		Example: examples("stolonctl spec", "stolonctl spec --defaults", "stolonctl spec --explain failInterval"),
+		Use:        "spec",
+		SuggestFor: []string{"show-config", "config"},
+		Short:      "print the cluster spec",
+		Example:    examples("stolonctl spec", "stolonctl spec --defaults", "stolonctl spec --explain failInterval"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch { // the first two need no cluster
 			case o.explain != "":
@@ -92,6 +93,6 @@ func explainField(e *env, name string) error {
 	case len(similar) > 0:
 		return fmt.Errorf("the cluster spec has no field %q; did you mean %s?", name, strings.Join(similar, ", "))
 	default:
-		return fmt.Errorf(`the cluster spec has no field %q; "stolonctl spec --explain all" lists all fields`, name)
+		return fmt.Errorf("the cluster spec has no field %q; %s", name, fieldHint(name))
 	}
 }

@@ -18,9 +18,21 @@ import (
 // This file has what init, update, edit and promote share: reading a spec, applying it, and warnings about it. Its
 // errors are as in 0.17.
 
-// readSpecInput returns the spec or patch that is the command's argument, or the content of file. The file "-" is
-// standard input.
+// readSpecInput returns the spec or patch that is the command's argument, or the content of file, as JSON. The file
+// "-" is standard input.
 func readSpecInput(e *env, args []string, file string) ([]byte, error) {
+	text, err := readSpecText(e, args, file)
+	if err != nil {
+		return nil, err
+	}
+	input, err := cluster.SpecJSON(text)
+	if err != nil {
+		return nil, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
+	}
+	return input, nil
+}
+
+func readSpecText(e *env, args []string, file string) ([]byte, error) {
 	switch {
 	case len(args) == 0 && file == "":
 		return nil, errors.New("no cluster spec provided as argument and no file provided (--file/-f option)")
@@ -103,8 +115,16 @@ func warnIgnoredParameters(e *env, before, after cluster.Settings) {
 // warnUnknownFields warns about fields that don't exist, which are usually misspelled.
 func warnUnknownFields(e *env, input []byte) {
 	for _, field := range cluster.UnknownFields(input) {
-		e.warnf("the cluster spec has no field %q; it is ignored", field)
+		e.warnf("the cluster spec has no field %q; it is ignored; %s", field, fieldHint(field))
 	}
+}
+
+// fieldHint says what to try instead of a field that doesn't exist.
+func fieldHint(path string) string {
+	if nearest := cluster.NearestField(path); nearest != "" {
+		return "did you mean " + nearest + "?"
+	}
+	return `"stolonctl spec --explain all" lists all fields`
 }
 
 // warnShortFailInterval warns if failInterval is so short that sentinels use a longer one, because a keeper might not

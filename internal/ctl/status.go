@@ -26,8 +26,9 @@ type statusOptions struct {
 func newStatusCommand(e *env) *cobra.Command {
 	o := &statusOptions{}
 	cmd := &cobra.Command{
-		Use:   "status",
-		Short: "show the state of the cluster, what is wrong, and what to do about it",
+		Use:        "status",
+		SuggestFor: []string{"list", "ls", "topology", "members"},
+		Short:      "show the state of the cluster, what is wrong, and what to do about it",
 		Example: examples(
 			"stolonctl status",
 			"stolonctl status --watch",

@@ -37,8 +37,9 @@ type switchoverOptions struct {
 func newSwitchoverCommand(e *env) *cobra.Command {
 	o := &switchoverOptions{}
 	cmd := &cobra.Command{
-		Use:   "switchover",
-		Short: "move the master to another keeper without losing a commit",
+		Use:        "switchover",
+		SuggestFor: []string{"failover"},
+		Short:      "move the master to another keeper without losing a commit",
 		Example: examples(
 			"stolonctl switchover",
 			"stolonctl switchover --dry-run",

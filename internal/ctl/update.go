@@ -28,18 +28,19 @@ type updateOptions struct {
 func newUpdateCommand(e *env) *cobra.Command {
 	o := &updateOptions{}
 	cmd := &cobra.Command{
-		Use:   "update [cluster spec as JSON]",
+		Use:   "update [cluster spec as JSON or YAML]",
 		Short: "replace or patch the cluster spec",
 		Example: examples(
 			`stolonctl update --patch '{"failInterval": "10s"}'`,
 			`stolonctl update --patch --dry-run '{"pgParameters": {"max_connections": "300"}}'`,
-			"stolonctl update --file spec.json",
+			"stolonctl update --patch 'pgParameters: {work_mem: 16MB}'",
+			"stolonctl update --file spec.yaml",
 		),
 		RunE: e.withStore(1, o.run),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec or patch, "-" for standard input`)
-	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given JSON into the spec (RFC 7386) instead of replacing it")
+	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the fields into the spec (RFC 7386) instead of replacing it")
 	flags.BoolVar(&o.noWait, "no-wait", false, "do not wait until PostgreSQL has accepted changed pgParameters and pgHBA")
 	flags.BoolVar(&o.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd

@@ -56,8 +56,8 @@ func TestUpdate(t *testing.T) {
 		"cannot read file: open testdata/none: ":                                                  {"-f", "testdata/none"},
 		"failed to unmarshal cluster spec: ":                                                      {"{"},
 		"failed to patch cluster spec: failed to merge patch cluster spec: invalid JSON document": {"-p", "[]"},
-		"failed to patch cluster spec: failed to unmarshal patched cluster spec: json: cannot unmarshal string into Go " +
-			"struct field Spec.maxStand": {"-p", `{"maxStandbys":"3"}`},
+		"failed to patch cluster spec: failed to unmarshal patched cluster spec: maxStandbys: expected a whole " +
+			"number": {"-p", `{"maxStandbys":"3"}`},
 		"Cannot update cluster spec: invalid cluster spec: initMode undefined": {"{}"},
 		`Cannot update cluster spec: pgParameters: "work mem" is not a valid parameter name`: {"-p",
 			`{"pgParameters":{"work mem":"1"}}`},

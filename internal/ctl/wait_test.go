@@ -1,0 +1,45 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+func TestWaitOutlastsAStoreOutage(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	failures := 0
+	f.hook = func(context.Context, memory.Request) error {
+		if failures == 2 {
+			return nil
+		}
+		failures++
+		return errors.New("store unreachable")
+	}
+
+	r := f.run("", "wait", "--timeout", "1m")
+	if r.code != 0 || !strings.HasPrefix(r.stdout, "The cluster is healthy. ") || failures != 2 {
+		t.Errorf("after %d failed reads: got %+v, want a healthy cluster", failures, r)
+	}
+}
+
+func TestWaitSaysWhyItTimedOut(t *testing.T) {
+	f := newFixture(t)
+	if r := f.run("", "wait", "--timeout", "1ms"); r.code != 1 || !strings.Contains(r.stderr, "stolonctl init") {
+		t.Errorf("without a cluster: got %+v, want code 1 and the advice to create one", r)
+	}
+
+	f.load("async")
+	cd := f.data()
+	cd.Keepers["keeper2"].Status.Ended = cluster.Died
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+	if r := f.run("", "wait", "--timeout", "1ms"); r.code != 1 || !containsAll(r.stderr, " dead ", "it is impaired") {
+		t.Errorf("with a dead keeper: got %+v, want code 1 and the status", r)
+	}
+}
