@@ -47,7 +47,7 @@ find_postgres() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, compose, debootstrap, jq, openssl, network (iproute2 and nftables),
+# needs), postgres, compose, debootstrap, jdbc, jq, openssl, network (iproute2 and nftables),
 # kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -57,6 +57,10 @@ need() {
 		cc) command -v gcc >/dev/null || command -v cc >/dev/null || packages+=(gcc libc6-dev) ;;
 		postgres) find_postgres || packages+=(postgresql) ;;
 		compose) docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || packages+=(docker-compose) ;;
+		jdbc)
+			command -v javac >/dev/null || packages+=(default-jdk-headless)
+			[ -e /usr/share/java/postgresql.jar ] || packages+=(libpostgresql-jdbc-java)
+			;;
 		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)

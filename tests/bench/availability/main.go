@@ -93,11 +93,12 @@ func run(s *site, f fault) result {
 		time.Sleep(*duration)
 	} else {
 		s.awaitCommit(start)
+		time.Sleep(repairDelay)
 	}
 	repair()
 	s.manager.awaitHealthy()
 	if f.lasting {
-		time.Sleep(aftermath)
+		time.Sleep(observation)
 	}
 
 	r.gap = harness.Gap(start, s.writers...)
@@ -110,8 +111,13 @@ func run(s *site, f fault) result {
 	return r
 }
 
-// aftermath is how long a run continues after a lasting fault, whose end may cause a failover too.
-const aftermath = 25 * time.Second
+const (
+	// repairDelay is how long a fault continues after commits have resumed, so that the repair doesn't
+	// interfere with the failover.
+	repairDelay = 5 * time.Second
+	// observation is how long a run continues after a lasting fault, whose end may cause a failover too.
+	observation = 25 * time.Second
+)
 
 // measure prints one line for each run, and a summary.
 func measure(s *site, name string) {
