@@ -192,6 +192,8 @@ type PostgresState struct {
 	Delays map[string]Delay `json:"delays,omitempty"`
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
+	// Stages has the stages of the WAL that have work or have stalled.
+	Stages Stages `json:"stages,omitempty"`
 	// Primary reports that pg_is_in_recovery() is false.
 	Primary bool `json:"primary,omitempty"`
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a

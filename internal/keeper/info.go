@@ -189,6 +189,7 @@ func addSample(st *cluster.PostgresState, s status) {
 	st.Replayed = report.Replayed()
 	st.Flushed = report.Flushed
 	st.Delays = report.Delays()
+	st.Stages = report.Stages
 }
 
 // relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where

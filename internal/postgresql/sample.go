@@ -29,11 +29,17 @@ type Sample struct {
 	AwaitsWAL bool
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
+	// ReplayWait is what a standby's replay waits for, other than WAL. ReplayCommand names the parameter
+	// if that is a command, which PostgreSQL shows since version 15.
+	ReplayWait    cluster.StallCause
+	ReplayCommand string
 
 	// ReceiverUp reports whether a standby's WAL receiver is streaming, and ReceiverPID is its
 	// process ID.
 	ReceiverUp  bool
 	ReceiverPID int
+	// ReceiverSilent reports that it has received nothing for wal_receiver_timeout and has not exited.
+	ReceiverSilent bool
 	// ReceiverExited is closed when that WAL receiver exits. It is nil if there is none.
 	ReceiverExited <-chan struct{}
 
@@ -49,6 +55,10 @@ type Sample struct {
 	// CommitWait is the age of the oldest statement whose commit is waiting for a synchronous
 	// standby, or 0.
 	CommitWait time.Duration
+	// AwaitsDisk reports whether a process is waiting for WAL to be written or flushed.
+	AwaitsDisk bool
+	// ReadOnly reports whether the configuration files set default_transaction_read_only.
+	ReadOnly bool
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string
@@ -59,6 +69,9 @@ type Sample struct {
 	SegmentSize uint64 // in bytes
 	// Unarchived is the number of WAL files that a primary has yet to archive.
 	Unarchived int
+	// Archived counts the files that the archiver has stored. ArchivingFails reports that its last attempt failed.
+	Archived       uint64
+	ArchivingFails bool
 	// ArchiveMode is the current archive_mode: "off", "on" or "always".
 	ArchiveMode string
 }

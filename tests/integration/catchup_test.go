@@ -66,6 +66,7 @@ func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluste
 	if c.stoppedSender, err = strconv.Atoi(pid); err != nil {
 		t.Fatal(err)
 	}
+	c.old.Process.Freeze() // it would report the stall, and the electable standby would leave the list
 	if err := unix.Kill(c.stoppedSender, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/postgresql/conf"
 	"stolon/tests/harness"
 )
@@ -61,8 +63,8 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// If there is a spare, a synchronous standby that dies or is stopped doesn't block writes for
-// failInterval (20 s).
+// If there is a spare, a synchronous standby that dies, is stopped or confirms nothing doesn't block writes
+// for failInterval (20 s).
 func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{
@@ -70,10 +72,22 @@ func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
+	start := func(k *harness.Keeper) { k.Start() }
+	signalReceiver := func(signal unix.Signal) func(*harness.Keeper) {
+		return func(k *harness.Keeper) {
+			if len(k.SignalServer("walreceiver", signal)) == 0 {
+				t.Fatalf("%s has no WAL receiver", k.UID)
+			}
+		}
+	}
 	for _, fault := range []struct {
-		name string
-		do   func(*harness.Keeper)
-	}{{"killed", (*harness.Keeper).KillBoth}, {"stopped", (*harness.Keeper).Stop}} {
+		name     string
+		do, undo func(*harness.Keeper)
+	}{
+		{"killed", (*harness.Keeper).KillBoth, start},
+		{"stopped", (*harness.Keeper).Stop, start},
+		{"WAL receiver frozen", signalReceiver(unix.SIGSTOP), signalReceiver(unix.SIGCONT)},
+	} {
 		w.AwaitRows(t, waitTimeout, 20)
 		master, standbys := c.Roles()
 		listed := standbys[0]
@@ -84,7 +98,7 @@ func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 		fault.do(listed)
 		w.AwaitRowsSince(t, 15*time.Second, at, 20)
 		t.Logf("%s: %s without an acknowledgement", fault.name, w.Gap(at).Round(time.Millisecond))
-		listed.Start()
+		fault.undo(listed)
 		c.AwaitHealthy(2*waitTimeout, 3)
 		c.AwaitSynchronous(waitTimeout)
 	}

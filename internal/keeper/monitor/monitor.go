@@ -20,6 +20,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/stages"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -34,6 +35,9 @@ const (
 	// urgentPollInterval is the sampling interval while clients are waiting for a standby: the target
 	// of a switchover, or a synchronous standby that is switching timelines.
 	urgentPollInterval = 20 * time.Millisecond
+	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall
+	// (doc/protocol.md S16).
+	syncPollInterval = 500 * time.Millisecond
 	// terminateTimeout bounds each attempt to terminate sessions.
 	terminateTimeout = time.Second
 )
@@ -95,6 +99,7 @@ type Monitor struct {
 	report       Report
 	sync         syncTracker
 	followers    followerTracker
+	stages       stages.Tracker
 	suspect      string
 	probeFailure probeFailure
 	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
@@ -189,6 +194,13 @@ func (m *Monitor) record(r *Report, listEpoch int) {
 	r.InSync = m.sync.observe(*r, listEpoch)
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
 	r.Flushed = m.followers.flushed(r.Sample)
+
+	if m.report.DataDir.PID != r.DataDir.PID {
+		m.stages = stages.Tracker{}
+	}
+	if r.Sample != nil {
+		m.stages, r.Stages = m.stages.Observe(r.Sample, r.At)
+	}
 
 	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
 	r.Recovered = recoveredEarlier || (r.Sample != nil && !r.Sample.Recovering)

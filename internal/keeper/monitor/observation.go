@@ -53,6 +53,8 @@ type Report struct {
 	Disconnected []string
 	// Flushed is the flush position that each follower has last reported.
 	Flushed map[string]wal.LSN
+	// Stages has the stages of the WAL that have work or have stalled.
+	Stages cluster.Stages
 
 	impostors []postgresql.ReplicationRow
 }

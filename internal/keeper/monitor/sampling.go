@@ -12,8 +12,8 @@ import (
 	"stolon/internal/mono"
 )
 
-// sampleLoop takes a sample every half sleepInterval, more often while a change is expected, on
-// request, and as soon as a replication connection is lost.
+// sampleLoop takes a sample every half sleepInterval, more often while a change is expected or commits
+// wait for standbys, on request, and as soon as a replication connection is lost.
 func (m *Monitor) sampleLoop(ctx context.Context) {
 	defer m.opts.Sampling.Suspend()
 	upstream := upstreamChecker{opts: m.opts}
@@ -55,6 +55,9 @@ type pollSchedule struct {
 
 func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time.Duration {
 	interval := view.Settings().SleepInterval.Duration / 2
+	if r.isPrimary() && r.Sample.SyncNames != "" {
+		interval = min(interval, syncPollInterval)
+	}
 	if !expectsChange(view, r) {
 		s.fastSince = 0
 		return interval

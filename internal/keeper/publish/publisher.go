@@ -160,6 +160,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state := *info.PostgresState
 	state.OlderWalFile = ""
 	state.Delays = nil
+	state.Stages = state.Stages.States()
 	if !keepPositions {
 		state.XLogPos, state.ReplayPos = 0, 0
 		state.Replayed, state.Flushed = nil, nil

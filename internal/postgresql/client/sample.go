@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -60,7 +62,12 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		PendingRestart: state.pendingRestart,
 		CommitWait:     fromSeconds(state.commitWait),
 		SegmentSize:    state.segmentSize,
+		AwaitsDisk:     state.awaitsDisk,
+		ReceiverSilent: state.receiverSilent,
+		Archived:       state.archived,
+		ArchivingFails: state.archivingFails,
 	}
+	s.ReplayWait, s.ReplayCommand = classifyReplayWait(state.replayWait)
 
 	segments, err := m.walDir.Segments(state.segmentSize)
 	if err != nil {
@@ -89,7 +96,28 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	s.FileParameters, err = queryMap(ctx, conn, `
 		select name, setting from pg_file_settings
 		where name is not null and setting is not null order by seqno`)
+	// The keeper's own session overrides it.
+	readOnly := strings.ToLower(s.FileParameters["default_transaction_read_only"])
+	s.ReadOnly = slices.Contains([]string{"on", "true", "yes", "1"}, readOnly)
 	return s, err
+}
+
+// classifyReplayWait returns Sample.ReplayWait and ReplayCommand for the startup process's wait event, which
+// is given as "type:name".
+func classifyReplayWait(event string) (cause cluster.StallCause, command string) {
+	switch kind, name, _ := strings.Cut(event, ":"); {
+	case name == "RecoveryPause":
+		return cluster.ReplayPaused, ""
+	case name == "RecoveryApplyDelay":
+		return cluster.ReplayDelayed, ""
+	case name == "RestoreCommand":
+		return cluster.WaitsForCommand, "restore_command"
+	case strings.HasPrefix(name, "RecoveryConflict"), kind == "Lock", kind == "BufferPin", name == "BufferCleanup":
+		return cluster.ReplayConflict, ""
+	case kind == "IO":
+		return cluster.WaitsForDisk, ""
+	}
+	return "", ""
 }
 
 func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, conn *connection) (err error) {
@@ -150,13 +178,18 @@ type serverState struct {
 	// On a primary.
 	inserted, flushed nullLSN
 	segment           sql.NullString // name of the current segment
+	awaitsDisk        bool
+	archived          uint64
+	archivingFails    bool
 
 	// On a standby.
 	received, replayed  nullLSN
 	receivedTimeline    uint64 // 0 without a WAL receiver
 	minRecoveryTimeline uint64
 	receiverPID         int // 0 unless the WAL receiver is streaming
+	receiverSilent      bool
 	awaitsWAL           bool
+	replayWait          string // the startup process's wait event, as "type:name"
 }
 
 // startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL.
@@ -184,18 +217,27 @@ func queryState(ctx context.Context, q querier) (serverState, error) {
 			current_setting('archive_mode'),
 			exists (select 1 from pg_settings where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
-				from pg_stat_activity where wait_event = 'SyncRep'), 0)`,
+				from pg_stat_activity where wait_event = 'SyncRep'), 0),
+			exists (select 1 from pg_stat_activity where lower(wait_event) in
+				('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walinsert', 'walbufmapping')),
+			coalesce((select clock_timestamp() - last_msg_receipt_time >
+				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
+			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_activity
+				where backend_type = 'startup'), ''),
+			archived_count, coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false)
+		from pg_stat_archiver`,
 		func(rows *sql.Rows) (s serverState, err error) {
 			err = rows.Scan(&s.inRecovery, &s.systemID, &s.segmentSize, &s.receiverPID, &s.awaitsWAL,
 				&s.inserted, &s.flushed, &s.segment, &s.received, &s.replayed,
 				&s.receivedTimeline, &s.minRecoveryTimeline, &s.checkpointTimeline,
-				&s.syncNames, &s.archiveMode, &s.pendingRestart, &s.commitWait)
+				&s.syncNames, &s.archiveMode, &s.pendingRestart, &s.commitWait,
+				&s.awaitsDisk, &s.receiverSilent, &s.replayWait, &s.archived, &s.archivingFails)
 			return s, err
 		})
 	if err != nil {
 		return serverState{}, err
 	}
-	return rows[0], nil // the query has no FROM clause
+	return rows[0], nil // pg_stat_archiver has one row
 }
 
 func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow, error) {

@@ -76,7 +76,10 @@ type Member struct {
 	InSync bool
 	// Unverified is true if another WAL client may have confirmed commits in its name.
 	Unverified bool
-	// CanConfirmCommits is true if commits could wait for it without blocking.
+	// Flush is how it confirms the master's WAL, according to the master's report.
+	Flush cluster.Stage
+	// CanConfirmCommits is true if commits could wait for it without blocking. A listed standby that has
+	// stalled counts, because it may only be slow; package syncrep compares it with the others.
 	CanConfirmCommits bool
 
 	// Disqualifiers has the reasons why it can't be elected, the most fundamental first.
@@ -132,13 +135,17 @@ func newMember(in Input, db *cluster.DB) *Member {
 // relateTo sets the fields that depend on the master. masterReport may be nil.
 func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresState) {
 	m.Diverged = m.DB != master && m.divergesFrom(master)
-	m.InSync = slices.Contains(master.Spec.SynchronousStandbys, m.UID) &&
-		slices.Contains(master.Status.SynchronousStandbys, m.UID)
-	m.Unverified = masterReport != nil && slices.Contains(masterReport.UnverifiedStandbys, m.UID)
+	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID)
+	m.InSync = listed && slices.Contains(master.Status.SynchronousStandbys, m.UID)
+	if masterReport != nil {
+		m.Unverified = slices.Contains(masterReport.UnverifiedStandbys, m.UID)
+		m.Flush = masterReport.Stages.Flush(m.UID)
+	}
 
 	connected := m.Streaming && !m.Observed.Missing.Active && m.Timeline == master.Status.TimelineID
 	suitable := m.CanBeSynchronous && !m.Leaving && !m.Unverified
-	m.CanConfirmCommits = connected && suitable
+	advances := listed || m.Flush.State != cluster.Stalled
+	m.CanConfirmCommits = connected && suitable && advances
 }
 
 func (m *Member) deriveState(keeper *cluster.Keeper, isMaster bool) State {

@@ -4,13 +4,14 @@ import (
 	"slices"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/election"
 )
 
-// While a listed standby is gone, every commit waits, whether the standby has died, restarts or is
-// partitioned. The master's keeper sees at once that its WAL sender has ended. So another streaming
-// standby replaces it before failInterval has passed (doc/protocol.md S16). That is safe whatever the
-// first one does, because the replacement goes through Transition.
+// While a listed standby confirms nothing, every commit waits, whether the standby has died, hangs or is
+// partitioned. The master's keeper sees that its WAL sender has ended, or that its flush position has
+// stalled. So another streaming standby replaces it before failInterval has passed (doc/protocol.md S16).
+// That is safe whatever the first one does, because the replacement goes through Transition.
 
 // reconnectTimeout is how long a standby that is in sync may have no WAL sender. Other standbys get
 // one sleepInterval, because after an election they must connect to their new master first.
@@ -24,7 +25,7 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
-	case isPartitioned(c, m) || reconnectTimedOut(c, m):
+	case isPartitioned(c, m) || reconnectTimedOut(c, m) || isOutpaced(c, m):
 		return true
 	}
 	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)
@@ -38,6 +39,29 @@ func isPartitioned(c *election.Cluster, m *election.Member) bool {
 	}
 	return m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer) && alternatives(c, m) > 0
 }
+
+// isOutpaced reports whether the standby has stalled, while enough others do better: they have more WAL and
+// have not stalled lately. If all standbys are slow, none does, and the list stays. After failInterval
+// any standby that advances at all does better.
+func isOutpaced(c *election.Cluster, m *election.Member) bool {
+	if m.Flush.State != cluster.Stalled {
+		return false
+	}
+
+	timeout := max(c.Settings.FailInterval.Duration, cluster.SteadyAfter)
+	better := 0
+	for _, other := range c.Standbys(election.Ready) {
+		keepsUp := isSteady(other) && other.Flush.Backlog < m.Flush.Backlog
+		outlasts := m.Flush.Idle >= timeout && other.Flush.Idle < timeout/2
+		if other.CanConfirmCommits && (keepsUp || outlasts) {
+			better++
+		}
+	}
+	return better >= required(c)
+}
+
+// isSteady reports whether the standby has confirmed WAL without a stall for cluster.SteadyAfter.
+func isSteady(m *election.Member) bool { return m.Flush.State == cluster.Steady }
 
 // isReplaceablyMissing reports whether the standby has no WAL sender, while another one could confirm commits.
 func isReplaceablyMissing(c *election.Cluster, m *election.Member) bool {

@@ -3,6 +3,7 @@ package syncrep
 import (
 	"slices"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
@@ -32,10 +33,7 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 // the target of a switchover, or nil. Pass the result through Transition.
 func Desired(c *election.Cluster, current []string, nextMaster *election.Member) []string {
 	minimum, maximum := int(c.Settings.MinSynchronousStandbys), int(c.Settings.MaxSynchronousStandbys)
-	available := slices.DeleteFunc(c.Standbys(election.Ready), func(m *election.Member) bool {
-		return !m.CanConfirmCommits
-	})
-	election.SortByProgress(available)
+	available := availableStandbys(c)
 
 	// Keep the standbys that work. If there are too many, one that can be master stays.
 	list, missing := partitionByConnection(c, current)
@@ -48,9 +46,10 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 		list = append(list[:min(len(list), maximum-1)], successor.UID)
 	}
 
-	// Fill the list. Beyond the minimum, commits must not wait for a standby to catch up.
+	// Fill the list. Beyond the minimum, commits must not wait for a standby to catch up, or to
+	// stall again.
 	for _, m := range available {
-		delaysCommits := len(list) >= minimum && lagsBy(c, m, detector.MaxCatchUpLag)
+		delaysCommits := len(list) >= minimum && (lagsBy(c, m, detector.MaxCatchUpLag) || !isSteady(m))
 		if len(list) < maximum && !slices.Contains(list, m.UID) && !delaysCommits {
 			list = append(list, m.UID)
 		}
@@ -69,6 +68,23 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 		}
 	}
 	return list
+}
+
+// availableStandbys returns the standbys that may be added to the list: the steady ones, and then those that
+// have resumed after a stall. In each group the most advanced is first.
+func availableStandbys(c *election.Cluster) []*election.Member {
+	standbys := c.Standbys(election.Ready)
+	election.SortByProgress(standbys)
+
+	var available []*election.Member
+	for _, state := range []cluster.StageState{cluster.Steady, cluster.Resumed} {
+		for _, m := range standbys {
+			if m.CanConfirmCommits && m.Flush.State == state {
+				available = append(available, m)
+			}
+		}
+	}
+	return available
 }
 
 // successorToList returns a standby that can be master if none of the list can, and otherwise nil.
@@ -128,15 +144,16 @@ func includeNextMaster(c *election.Cluster, list []string, m *election.Member) [
 		return list
 	}
 
-	suitable := m.State == election.Ready && m.CanBeMaster && m.CanConfirmCommits
-	if !suitable || m == c.Master || slices.Contains(list, m.UID) {
+	suitable := m.CanBeMaster && slices.Contains(availableStandbys(c), m)
+	if !suitable || slices.Contains(list, m.UID) {
 		return list
 	}
 	return append(slices.Clone(list[:len(list)-1]), m.UID)
 }
 
+// isClose reports whether commits would hardly notice if the standby replaced one that works.
 func isClose(c *election.Cluster, m *election.Member) bool {
-	return m.Position+maxJoinLag > c.Master.Position
+	return isSteady(m) && m.Position+maxJoinLag > c.Master.Position
 }
 
 func anyCanBeMaster(c *election.Cluster, uids []string) bool {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
@@ -266,4 +267,42 @@ func TestDesiredIncludesTheNextMaster(t *testing.T) {
 
 	p = check(t, func(c *election.Cluster) bool { return len(includeNextMaster(c, nil, c.Member("b"))) == 0 })
 	p.True("an empty list has no place for it")
+}
+
+func TestStalledStandbyIsReplacedOnlyByABetterOne(t *testing.T) {
+	stalled := cluster.Stage{State: cluster.Stalled, Backlog: 100, Idle: 2 * time.Second}
+	stuck := cluster.Stage{State: cluster.Stalled, Backlog: 100, Idle: time.Minute}
+	resumed := cluster.Stage{State: cluster.Resumed}
+	onlyA := fixture.All(fixture.Listed("a"), fixture.InSync("a"))
+	desires := func(want ...string) func(*election.Cluster) bool {
+		return func(c *election.Cluster) bool {
+			return cluster.SameSet(Desired(c, c.Master.DB.Spec.SynchronousStandbys, nil), want)
+		}
+	}
+	limits := func(minimum, maximum uint16) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.Settings.MinSynchronousStandbys, f.Settings.MaxSynchronousStandbys = minimum, maximum
+		}
+	}
+
+	p := check(t, desires("b"), onlyA, limits(1, 1), fixture.Flushing(stalled, "a"))
+	p.True("the other one keeps up")
+	p.False("it has resumed", fixture.Flushing(resumed, "a"))
+	p.False("both have stalled", fixture.Flushing(stalled, "b"))
+	p.False("the other one has stalled lately", fixture.Flushing(resumed, "b"))
+	p.False("the other one has no more WAL", fixture.Flushing(cluster.Stage{Backlog: 100}, "b"))
+	p.False("the other one is disconnected", fixture.Missing("b"))
+	p.True("after failInterval a slow one is better", fixture.Flushing(stuck, "a"), fixture.Flushing(resumed, "b"))
+	p.False("but not one that is stuck too", fixture.Flushing(stuck, "a", "b"))
+
+	both := fixture.All(fixture.Listed("a", "b"), fixture.InSync("a", "b"), fixture.Flushing(stuck, "a"))
+	check(t, desires("b"), both, limits(1, 2)).True("the list shrinks to the minimum")
+	check(t, desires("a", "b"), both, limits(2, 2)).True("but not below it")
+
+	p = check(t, desires("a", "b"), onlyA, limits(1, 2))
+	p.True("a steady standby is added")
+	p.False("a stalled one isn't", fixture.Flushing(stalled, "b"))
+	p.False("nor one that has stalled lately", fixture.Flushing(resumed, "b"))
+	p.True("unless the minimum needs it", fixture.Flushing(resumed, "b"), limits(2, 2))
+	p.False("a stalled one isn't even then", fixture.Flushing(stalled, "b"), limits(2, 2))
 }

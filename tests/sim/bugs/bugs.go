@@ -141,6 +141,16 @@ var table = []Bug{
 		"users-admitted-after-crash", by(invariants.InSyncHasCommits, invariants.ReadDurability),
 		when(profile(world.Mixed), synchronous), admitUsers,
 	},
+	{ // S16
+		"stalled-standby-stays-listed", by(invariants.BoundedOutage), when(scenario("sync-standby-stalls")),
+		editReports(func(state *cluster.PostgresState) { state.Stages = nil }),
+	},
+	{ // S16
+		"slow-standby-counts-as-steady", by(invariants.StableSyncList), when(scenario("standbys-slow")),
+		editReports(func(state *cluster.PostgresState) {
+			state.Stages = slices.DeleteFunc(state.Stages, func(s cluster.Stage) bool { return s.State == cluster.Resumed })
+		}),
+	},
 
 	// WAL and timelines.
 	{ // K14

@@ -211,6 +211,9 @@ func noComplaints(w *world.World) error {
 		if state.Keepers[uid].Suspect == master {
 			return fmt.Errorf("%s reports that the master refuses connections", uid)
 		}
+		if report := state.Keepers[uid].PostgresState; report != nil && len(report.Stages.States()) > 0 {
+			return fmt.Errorf("%s reports a stall: %+v", uid, report.Stages)
+		}
 		if len(state.Keepers[uid].DegradedDisks) > 0 {
 			return fmt.Errorf("%s reports a degraded disk", uid)
 		}

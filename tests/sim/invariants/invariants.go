@@ -32,6 +32,7 @@ const (
 	ElectionOrder        ID = "S2"
 	SynchronousAllowed   ID = "S10"
 	FastStartFailover    ID = "S13"
+	StableSyncList       ID = "S16"
 	NoElectionInPause    ID = "S18"
 	ReinitKeepsStandby   ID = "S19"
 	NoFlapping           ID = "S20"
@@ -77,6 +78,7 @@ func All() []Invariant {
 		{ElectionOrder, "proxies are fenced before an election, which honors --can-be-master", false},
 		{SynchronousAllowed, "the synchronous standbys honor --can-be-synchronous-replica", false},
 		{FastStartFailover, "a master that can't start is replaced before failInterval", false},
+		{StableSyncList, "standbys that are all slow do not replace each other", false},
 		{NoElectionInPause, "no master is elected while the cluster is paused", false},
 		{ReinitKeepsStandby, "reinit does not discard the last standby that could take over", false},
 		{NoFlapping, "degraded disks do not move the master back and forth", false},

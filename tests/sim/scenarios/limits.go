@@ -15,6 +15,8 @@ const (
 	finalPositionTimeout = 300 * time.Millisecond // S9: for standbys that still receive WAL
 	followerTimeout      = 100 * time.Millisecond // S10: for the reports of the other standbys
 	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
+	stallTimeout         = 2 * time.Second        // S16: before a standby that confirms nothing is replaced
+	stallPollInterval    = 500 * time.Millisecond // S16
 	missingTimeout       = 300 * time.Millisecond // S16: before a disconnected standby is replaced
 )
 
@@ -49,6 +51,8 @@ const (
 	promotionLimit = peerTimeout + pgPromotion + pgReceiverRetry + writeLimit
 	// syncChangeLimit is from the loss of a synchronous standby to the first write.
 	syncChangeLimit = missingTimeout + 2*pgCheckpoint + writeLimit
+	// stallLimit is from the last confirmation of a synchronous standby that stays connected to the first write.
+	stallLimit = 2*stallPollInterval + stallTimeout + 2*roundTrips + writeLimit
 	// syncToggleLimit is from a change of synchronousReplication to the first write. Commits wait
 	// until the checkpointer has noticed that the list is empty.
 	syncToggleLimit = pgBusyCheckpointer + writeLimit

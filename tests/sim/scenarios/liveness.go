@@ -23,6 +23,7 @@ func LivenessChecks() []Scenario {
 		{"master-postgres-dies", masterPostgresDies, requires(slowStartTolerated)},
 		{"master-restarts-without-leader", masterRestartsWithoutLeader, requires(slowStartTolerated)},
 		{"standby-dies", standbyDies, nil},
+		{"sync-standby-stalls", syncStandbyStalls, requires(synchronous, twoStandbys)},
 		{"keeper-dies", keeperDies, nil},
 		{"sentinel-dies", sentinelDies, nil},
 		{"proxy-restarts", proxyRestarts, nil},

@@ -59,6 +59,10 @@ var nearMisses = []Scenario{
 	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
 	{"disk-stalls-while-standbys-lag", diskStallsWhileStandbysLag, requires(monitoredDisks, asynchronous)},
 
+	// Standbys are connected, but confirm nothing for a while (stalls.go).
+	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},
+	{"standbys-slow", standbysSlow, requires(selected, synchronous, twoStandbys)},
+
 	// A standby that can't be elected is ahead of all that can (catchup.go).
 	{"standby-ahead", withStandbyAhead(masterDies), requiresStandbyAhead},
 	{"standby-ahead-keeps-streaming", withStandbyAhead(masterKeepsStreaming), requiresStandbyAhead},

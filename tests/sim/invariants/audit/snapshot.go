@@ -114,7 +114,8 @@ func (s *Snapshot) isForked(db *cluster.DB) bool {
 // reinitTarget returns the db whose resync is requested, or "".
 func (s *Snapshot) reinitTarget() string { return s.operations[cluster.OpReinit].Target.DBUID }
 
-// streams reports whether both the standby and the master report that it streams from the master.
+// streams reports whether both the standby and the master report that it streams from the master, and
+// has not stalled lately.
 func (s *Snapshot) streams(db, master *cluster.DB) bool {
 	standby, primary := s.report(db), s.report(master)
 	if standby == nil || primary == nil || !follows(db, master) {
@@ -124,7 +125,7 @@ func (s *Snapshot) streams(db, master *cluster.DB) bool {
 	receives := standby.ReceiverUp && standby.TimelineID == primary.TimelineID
 	isListed := !slices.Contains(primary.Missing, db.UID) && !slices.Contains(primary.UnverifiedStandbys, db.UID)
 	sends := primary.Healthy && primary.Primary && isListed
-	return receives && sends
+	return receives && sends && primary.Stages.Flush(db.UID).State == cluster.Steady
 }
 
 // serves reports whether the master reports that it runs in its role, with that generation.

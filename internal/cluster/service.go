@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// StageKind names a stage through which WAL passes.
+type StageKind string
+
+// The stages.
+const (
+	// StageCommit is a primary's wait for its own disk and for its synchronous standbys.
+	StageCommit StageKind = "commit"
+	// StageFlush is one standby's confirmation of WAL, as its primary sees it.
+	StageFlush StageKind = "flush"
+	// StageReceive is a standby's streaming from its upstream.
+	StageReceive StageKind = "receive"
+	// StageReplay is a standby's replay of the WAL that it has.
+	StageReplay StageKind = "replay"
+	// StageArchive is a primary's archiver.
+	StageArchive StageKind = "archive"
+)
+
+// StallTimeout returns how long the stage may have work without advancing before it is Stalled.
+func (k StageKind) StallTimeout() time.Duration {
+	switch k {
+	case StageFlush:
+		return 2 * time.Second // doc/protocol.md S16
+	case StageArchive:
+		return time.Minute
+	}
+	return 5 * time.Second
+}
+
+// SteadyAfter is how long a stage is Resumed after a stall.
+const SteadyAfter = 10 * time.Second
+
+// StageState says whether a stage advances. A keeper publishes each change at once.
+type StageState string
+
+// The states. A stage goes from Steady to Stalled to Resumed, and from there to either of the others.
+const (
+	Steady  StageState = ""
+	Stalled StageState = "stalled" // it has had work for its StallTimeout without advancing
+	Resumed StageState = "resumed" // it was Stalled less than SteadyAfter ago
+)
+
+// StallCause is what a stage waits for. It is "" if that is unknown.
+type StallCause string
+
+// The causes.
+const (
+	WaitsForStandby  StallCause = "standby"  // Stage.DB, or any standby if that is ""
+	WaitsForDisk     StallCause = "disk"     // the write or fsync of WAL
+	WaitsForUpstream StallCause = "upstream" // the connection to it is closed or silent
+	WaitsForCommand  StallCause = "command"  // Stage.Command runs
+	CommandFails     StallCause = "failure"  // Stage.Command failed at its last attempt
+	ReplayPaused     StallCause = "paused"   // by pg_wal_replay_pause, a recovery target or a parameter that is too low
+	ReplayConflict   StallCause = "conflict" // a query on the standby
+	ReplayDelayed    StallCause = "delay"    // recovery_min_apply_delay; this is never a stall
+	ReadOnly         StallCause = "readOnly" // default_transaction_read_only
+)
+
+// Stage is a keeper's measurement of one stage of the WAL.
+type Stage struct {
+	Kind StageKind `json:"kind"`
+	// DB is the standby of a StageFlush, or the one that a StageCommit waits for.
+	DB    string     `json:"db,omitempty"`
+	State StageState `json:"state,omitempty"`
+	// Backlog is the WAL that waits for the stage, in bytes; 0 if that is unknown.
+	Backlog uint64 `json:"backlog,omitempty"`
+	// Idle is how long the stage has had work without advancing. For StageCommit it is at least the wait of
+	// the oldest commit.
+	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
+	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
+	Rate  uint64     `json:"rate,omitempty"`
+	Cause StallCause `json:"cause,omitempty"`
+	// Command is the name of a parameter, such as "restore_command". Its value may contain secrets.
+	Command string `json:"command,omitempty"`
+}
+
+// Stages lists the stages of an instance that have work or are not Steady.
+type Stages []Stage
+
+// Get returns the stage of that kind, which is not StageFlush. It is zero if it is not listed.
+func (s Stages) Get(kind StageKind) Stage {
+	return s.find(func(stage Stage) bool { return stage.Kind == kind })
+}
+
+// Flush returns the StageFlush of a standby. It is zero if it is not listed.
+func (s Stages) Flush(dbUID string) Stage {
+	return s.find(func(stage Stage) bool { return stage.Kind == StageFlush && stage.DB == dbUID })
+}
+
+func (s Stages) find(match func(Stage) bool) Stage {
+	if i := slices.IndexFunc(s, match); i >= 0 {
+		return s[i]
+	}
+	return Stage{}
+}
+
+// States returns the stages that are not Steady, without their measurements and causes.
+func (s Stages) States() Stages {
+	var states Stages
+	for _, stage := range s {
+		if stage.State != Steady {
+			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State})
+		}
+	}
+	return states
+}

@@ -1,0 +1,126 @@
+package stages
+
+import (
+	"cmp"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// maxPartialRecord is the largest backlog, in bytes, that a replay which waits for WAL is assumed to have
+// because the end of a record has not arrived.
+const maxPartialRecord = 1 << 20
+
+// A reading is what one sample shows of a stage.
+type reading struct {
+	stage     cluster.Stage // without State and Rate
+	senderPID int           // of a StageFlush
+	busy      bool          // the stage has work
+	position  uint64        // in bytes; it changes when the stage advances
+}
+
+// readings returns the stages that the instance has in its role, in the order in which WAL passes them.
+func readings(s *postgresql.Sample, commitWait time.Duration) []reading {
+	if !s.Primary {
+		return []reading{receive(s), replay(s)}
+	}
+
+	all := []reading{commit(s, commitWait)}
+	for _, row := range s.Standbys {
+		if uid, ours := conf.DBUID(row.Slot); ours && row.ApplicationName == conf.ApplicationName(uid) {
+			all = append(all, flush(s, uid, row))
+		}
+	}
+	return append(all, archive(s))
+}
+
+// commit is busy if a commit waits, or would wait if a client made one.
+func commit(s *postgresql.Sample, commitWait time.Duration) reading {
+	r := reading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
+	switch slowest, confirmed := slowestSyncStandby(s); {
+	case s.ReadOnly:
+		r.stage.Cause = cluster.ReadOnly
+		r.position = 0
+	case confirmed < s.Position || commitWait > 0:
+		r.stage.Cause, r.stage.DB = cluster.WaitsForStandby, slowest
+		r.position = uint64(confirmed)
+		if confirmed != 0 {
+			r.stage.Backlog = distance(confirmed, s.Position)
+		}
+	case s.AwaitsDisk:
+		r.stage.Cause = cluster.WaitsForDisk
+	}
+	r.busy = r.stage.Cause != ""
+	return r
+}
+
+// slowestSyncStandby returns the position up to which all synchronous standbys have confirmed the WAL, and the
+// DB that limits it, if any. The position is 0 if a standby is not connected.
+func slowestSyncStandby(s *postgresql.Sample) (dbUID string, confirmed wal.LSN) {
+	confirmed = s.Position
+	names, _ := conf.ParseSyncNames(s.SyncNames) // PostgreSQL has accepted it
+	for _, name := range names {
+		var flushed wal.LSN
+		for _, row := range s.Standbys {
+			if row.ApplicationName == name && row.State == "streaming" {
+				flushed = max(flushed, row.Flush)
+			}
+		}
+		if flushed < confirmed {
+			dbUID, _ = conf.DBUID(name)
+			confirmed = flushed
+		}
+	}
+	return dbUID, confirmed
+}
+
+func flush(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) reading {
+	return reading{
+		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: distance(row.Flush, s.Position)},
+		senderPID: row.PID,
+		busy:      row.Flush < s.Position,
+		position:  uint64(row.Flush),
+	}
+}
+
+// receive is busy while the standby should be streaming and isn't. Its backlog is unknown then.
+func receive(s *postgresql.Sample) reading {
+	disconnected := s.FileParameters["primary_conninfo"] != "" && !s.ReceiverUp
+	stage := cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream}
+	if disconnected {
+		// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
+		stage.Cause, stage.Command = cmp.Or(s.ReplayWait, stage.Cause), s.ReplayCommand
+	}
+	return reading{stage: stage, busy: disconnected || s.ReceiverSilent, position: uint64(s.Position)}
+}
+
+func replay(s *postgresql.Sample) reading {
+	backlog := distance(s.Replayed, s.Position)
+	return reading{
+		stage:    cluster.Stage{Kind: cluster.StageReplay, Backlog: backlog, Cause: s.ReplayWait, Command: s.ReplayCommand},
+		busy:     backlog > maxPartialRecord || (backlog > 0 && !s.AwaitsWAL),
+		position: uint64(s.Replayed),
+	}
+}
+
+func archive(s *postgresql.Sample) reading {
+	stage := cluster.Stage{
+		Kind:    cluster.StageArchive,
+		Backlog: uint64(s.Unarchived) * s.SegmentSize,
+		Cause:   cluster.WaitsForCommand,
+		Command: "archive_command",
+	}
+	if s.FileParameters["archive_library"] != "" {
+		stage.Command = "archive_library"
+	}
+	if s.ArchivingFails {
+		stage.Cause = cluster.CommandFails
+	}
+	return reading{stage: stage, busy: s.Unarchived > 0 && s.ArchiveMode != "off", position: s.Archived * s.SegmentSize}
+}
+
+// distance returns the bytes of WAL between two positions, or 0 if from is the later one.
+func distance(from, to wal.LSN) uint64 { return uint64(to - min(from, to)) }

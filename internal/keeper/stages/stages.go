@@ -1,0 +1,91 @@
+// Package stages measures the stages through which an instance's WAL passes: the backlog of each, when
+// it last advanced, and what it waits for. It uses no clock and does no I/O.
+//
+// Start with Tracker.Observe. readings.go says what work and progress are for each stage; the rest is the
+// same for all of them.
+package stages
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+// Tracker is what is remembered of earlier samples of one postmaster. The zero value has seen none.
+type Tracker struct {
+	at      mono.Time // of the last sample
+	history map[identity]history
+	// commitWait is how long the oldest commit had waited for a standby, as far as the samples prove that.
+	commitWait time.Duration
+	hadWaiters bool
+}
+
+// identity distinguishes the stages of an instance. A new WAL sender starts a new StageFlush.
+type identity struct {
+	kind      cluster.StageKind
+	senderPID int
+}
+
+// history is the past of one stage.
+type history struct {
+	position   uint64
+	busy       bool
+	advancedAt mono.Time // or when the stage got work
+	stalledAt  mono.Time // when it was last seen stalled; zero if never
+
+	// busySince is when it got work, and busyFrom its position then.
+	busySince mono.Time
+	busyFrom  uint64
+}
+
+// Observe returns the tracker after a sample that was taken at now, and the stages to publish.
+func (t Tracker) Observe(s *postgresql.Sample, now mono.Time) (Tracker, cluster.Stages) {
+	next := Tracker{at: now, history: map[identity]history{}, hadWaiters: s.CommitWait > 0}
+	if t.hadWaiters {
+		// CommitWait includes the time for which the statement ran before its commit.
+		next.commitWait = min(s.CommitWait, t.commitWait+now.Sub(t.at))
+	}
+
+	var stages cluster.Stages
+	for _, r := range readings(s, next.commitWait) {
+		id := identity{kind: r.stage.Kind, senderPID: r.senderPID}
+		h, stage := t.history[id].update(r, now)
+		next.history[id] = h
+		if r.busy || stage.State != cluster.Steady {
+			stages = append(stages, stage)
+		}
+	}
+	return next, stages
+}
+
+// update returns the history after a reading, and the measurement. Time counts from the first sample that
+// shows work, because the work may have arrived just before it.
+func (h history) update(r reading, now mono.Time) (history, cluster.Stage) {
+	if !h.busy || r.position < h.position {
+		h.busySince, h.busyFrom = now, r.position
+	}
+	if !h.busy || r.position != h.position || r.stage.Cause == cluster.ReplayDelayed {
+		h.advancedAt = now
+	}
+	h.position, h.busy = r.position, r.busy
+
+	stage := cluster.Stage{Kind: r.stage.Kind, DB: r.stage.DB}
+	if r.busy {
+		stage = r.stage
+		stage.Idle = max(stage.Idle, now.Sub(h.advancedAt))
+		if elapsed := now.Sub(h.busySince); elapsed >= time.Second {
+			stage.Rate = uint64(float64(r.position-h.busyFrom) / elapsed.Seconds())
+		}
+	}
+
+	switch {
+	case stage.Idle >= stage.Kind.StallTimeout():
+		stage.State = cluster.Stalled
+		h.stalledAt = now
+	case !h.stalledAt.IsZero() && now.Sub(h.stalledAt) < cluster.SteadyAfter:
+		stage.State = cluster.Resumed
+	}
+	return h, stage
+}

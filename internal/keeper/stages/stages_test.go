@@ -1,0 +1,166 @@
+package stages
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+type sample = postgresql.Sample
+
+// run observes one sample per second, from second 0 to second last, and returns the final stages.
+func run(last int, at func(second int) sample) (stages cluster.Stages) {
+	var tracker Tracker
+	for second := range last + 1 {
+		s := at(second)
+		tracker, stages = tracker.Observe(&s, mono.Time(1).Add(time.Duration(second)*time.Second))
+	}
+	return stages
+}
+
+// primary returns a primary at position 1000 whose standby "a" has flushed that position.
+func primary(flushed wal.LSN) sample {
+	return sample{Primary: true, Position: 1000, SegmentSize: 16, Standbys: []postgresql.ReplicationRow{
+		{ApplicationName: conf.ApplicationName("a"), Slot: conf.SlotName("a"), State: "streaming", Flush: flushed, PID: 1},
+	}}
+}
+
+func TestStandbyStallsOnlyWithABacklogThatDoesNotMove(t *testing.T) {
+	until := func(second int, before, after wal.LSN) func(int) sample {
+		return func(now int) sample {
+			if now < second {
+				return primary(before)
+			}
+			return primary(after)
+		}
+	}
+	for _, tt := range []struct {
+		name string
+		last int
+		at   func(int) sample
+		want cluster.StageState
+	}{
+		{"no backlog", 60, until(0, 0, 1000), cluster.Steady},
+		{"slow", 60, func(second int) sample { return primary(wal.LSN(second + 1)) }, cluster.Steady},
+		{"idle time before the backlog doesn't count", 61, until(60, 1000, 900), cluster.Steady},
+		{"two seconds", 62, until(60, 1000, 900), cluster.Stalled},
+		{"has moved again", 11, until(3, 900, 1000), cluster.Resumed},
+		{"ten seconds later", 12, until(3, 900, 1000), cluster.Steady},
+		{"has reconnected", 3, func(second int) sample {
+			s := primary(900)
+			s.Standbys[0].PID += second / 3
+			return s
+		}, cluster.Steady},
+	} {
+		if got := run(tt.last, tt.at).Flush("a"); got.State != tt.want {
+			t.Errorf("%s: got %+v, want the state %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestStalledStagesNameTheirCause(t *testing.T) {
+	const last = 60
+	streaming := map[string]string{"primary_conninfo": "host=m"}
+	stalled := func(s cluster.Stage) cluster.Stage {
+		s.State, s.Idle = cluster.Stalled, last*time.Second
+		return s
+	}
+	for _, tt := range []struct {
+		name   string
+		sample sample
+		want   cluster.Stage // without State and Idle; zero if nothing stalls
+	}{
+		{"idle primary", primary(1000), cluster.Stage{}},
+		{
+			"synchronous standby is disconnected",
+			sample{Primary: true, Position: 9, SyncNames: conf.ApplicationName("a")},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "a"},
+		},
+		{
+			"placeholder",
+			sample{Primary: true, Position: 9, SyncNames: conf.FakeStandby},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby},
+		},
+		{
+			"disk",
+			sample{Primary: true, AwaitsDisk: true},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk},
+		},
+		{
+			"read-only",
+			sample{Primary: true, ReadOnly: true},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.ReadOnly},
+		},
+		{
+			"archive",
+			sample{Primary: true, Unarchived: 2, SegmentSize: 16, ArchivingFails: true},
+			cluster.Stage{Kind: cluster.StageArchive, Backlog: 32, Cause: cluster.CommandFails, Command: "archive_command"},
+		},
+		{"standby without an upstream", sample{AwaitsWAL: true}, cluster.Stage{}},
+		{"incomplete record", sample{ReceiverUp: true, AwaitsWAL: true, Position: 9}, cluster.Stage{}},
+		{"delayed standby", sample{ReceiverUp: true, Position: 9, ReplayWait: cluster.ReplayDelayed}, cluster.Stage{}},
+		{
+			"no receiver",
+			sample{FileParameters: streaming},
+			cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream},
+		},
+		{
+			"silent receiver",
+			sample{FileParameters: streaming, ReceiverUp: true, ReceiverSilent: true},
+			cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream},
+		},
+		{
+			"restore_command",
+			sample{FileParameters: streaming, ReplayWait: cluster.WaitsForCommand, ReplayCommand: "restore_command"},
+			cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForCommand, Command: "restore_command"},
+		},
+		{
+			"conflict",
+			sample{ReceiverUp: true, Position: 9, ReplayWait: cluster.ReplayConflict},
+			cluster.Stage{Kind: cluster.StageReplay, Backlog: 9, Cause: cluster.ReplayConflict},
+		},
+	} {
+		var want cluster.Stages
+		if tt.want.Kind != "" {
+			want = cluster.Stages{stalled(tt.want)}
+		}
+		got := run(last, func(int) sample { return tt.sample })
+		got = slices.DeleteFunc(got, func(s cluster.Stage) bool { return s.State == cluster.Steady })
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %+v, want %+v", tt.name, got, want)
+		}
+	}
+}
+
+func TestCommitsStallIfTheyWaitLongAlthoughWALAdvances(t *testing.T) {
+	waiting := func(wait func(second int) time.Duration) cluster.StageState {
+		return run(10, func(second int) sample {
+			return sample{Primary: true, Position: wal.LSN(second + 1), CommitWait: wait(second)}
+		}).Get(cluster.StageCommit).State
+	}
+	if got := waiting(func(int) time.Duration { return 20 * time.Second }); got != cluster.Stalled {
+		t.Errorf("every commit waits 20 s: got %q, want stalled", got)
+	}
+	longStatement := func(second int) time.Duration { return time.Millisecond + time.Duration(second/10)*time.Hour }
+	if got := waiting(longStatement); got != cluster.Steady {
+		t.Errorf("a long statement has just begun to commit: got %q, want steady", got)
+	}
+}
+
+func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
+	got := run(20, func(second int) sample {
+		if second < 10 {
+			return sample{ReceiverUp: true, AwaitsWAL: true}
+		}
+		return sample{ReceiverUp: true, Position: 5000, Replayed: wal.LSN(100 * (second - 10))}
+	}).Get(cluster.StageReplay)
+	if got.Rate != 100 || got.Backlog != 4000 {
+		t.Errorf("got %+v, want 100 bytes per second and a backlog of 4000", got)
+	}
+}

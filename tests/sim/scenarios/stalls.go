@@ -1,0 +1,67 @@
+package scenarios
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
+	"stolon/tests/sim/rng"
+	"stolon/tests/sim/world"
+)
+
+// syncStandbyStalls makes a synchronous standby stop confirming WAL while its connection stays open. Another
+// one must replace it (doc/protocol.md S16).
+func syncStandbyStalls(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	expectConvergence(n, "the last stall")
+	cd := w.ClusterData()
+	listed := cd.Master().Spec.SynchronousStandbys
+	if len(listed) == 0 {
+		return
+	}
+
+	standby := w.Process(cd.DBs[rng.Pick(n.RNG, listed...)].Spec.KeeperUID)
+	defer forbidResync(n)()
+	if n.RNG.Chance(50) {
+		defer standby.Host.Instance.HangDisk()()
+	} else {
+		defer w.Network.Partition(world.NewLink(master.Host.Node, standby.Host.Node))()
+	}
+	w.Sleep(roundTrips) // until the confirmations that were on their way have arrived
+	if canCommitWithout(w, standby) {
+		expectWrite(n, "a synchronous standby has stalled", stallLimit)
+	}
+	expectNoFailover(n, master, "a standby has stalled")
+}
+
+// standbysSlow makes each flush of every standby take longer than stallTimeout, at different moments. Once
+// each has stalled, the synchronous standbys must stay the same (doc/protocol.md S16).
+func standbysSlow(n *faults.Nemesis) {
+	const flushTime, rounds = 4 * time.Second, 8
+
+	w := n.World
+	defer w.StartWriteProbes()()
+	for _, standby := range standbys(w) {
+		offset := n.RNG.Duration(0, flushTime)
+		w.Go(func() {
+			w.Sleep(offset)
+			for range rounds {
+				repair := standby.Host.Instance.HangDisk()
+				w.Sleep(flushTime)
+				repair()
+				w.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+
+	listed := func() []string { return slices.Clone(w.ClusterData().Master().Spec.SynchronousStandbys) }
+	w.Sleep(3 * flushTime)
+	before := listed()
+	if n.Check.Await((rounds-3)*flushTime, func() bool { return !cluster.SameSet(listed(), before) }) {
+		n.Check.Failf(invariants.StableSyncList, "the list changed from %v to %v while all standbys were slow",
+			before, listed())
+	}
+	w.Sleep(2 * flushTime)
+}
