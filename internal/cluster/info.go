@@ -294,6 +294,9 @@ type ProxyInfo struct {
 	// Epoch increases whenever the process applies another generation, and when it stops forwarding for
 	// good. It releases the grants for all lower epochs (doc/protocol.md L5).
 	Epoch uint64 `json:"epoch,omitempty"`
+	// LeaseMode explains Lease. Withheld has the keepers that don't grant the lease.
+	LeaseMode LeaseMode `json:"leaseMode,omitempty"`
+	Withheld  []string  `json:"withheld,omitempty"`
 	// Clients counts the connections that are forwarded to the master, Waiting those
 	// that wait for one.
 	Clients int `json:"clients,omitempty"`

@@ -10,164 +10,306 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/relay"
+	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
 
-// maxConflicts is how often one check starts again because the cluster data has changed.
-const maxConflicts = 10
+const (
+	// maxConflicts is how often one check starts again because the cluster data has changed.
+	maxConflicts = 10
+	// maxRetryInterval bounds the delay after a failed check.
+	maxRetryInterval = time.Second
+	// heldRecheckInterval bounds the delay after a check that reported held clients and enabled a
+	// route. The clients are then no longer held, so the report is outdated.
+	heldRecheckInterval = time.Second
+	// minStatusInterval limits how often changes of the master's status are published.
+	minStatusInterval = 100 * time.Millisecond
+	// never is later than any other time.
+	never = mono.Time(1<<63 - 1)
+)
 
-// check applies the current cluster data and extends the deadline. Only a successful check enables
-// forwarding and opens the listener.
-func (p *Proxy) check(ctx context.Context) error {
+// errOutdated is the cause with which a new epoch cancels the check in progress.
+var errOutdated = errors.New("the cluster data has changed")
+
+// checker renews the lease by checks of the store. Proxy.mu guards its fields. The goroutine of run
+// holds that mutex, except while it sleeps or calls the store.
+type checker struct {
+	p    *Proxy
+	wake mono.Signal
+
+	publisher *publisher
+	// Reads and writes have separate retriers, because their latencies are unrelated.
+	reads, writes store.Retrier
+
+	lastStart     mono.Time
+	scheduled     mono.Time               // of a check that precedes the lease's next one, or never
+	statusCheckAt mono.Time               // of the last or the scheduled check for a change of the master's status
+	cancel        context.CancelCauseFunc // of the latest check
+	failing       *log.Throttle           // nil unless the last check failed
+	publishedHeld int                     // the number of held clients in the last ProxyInfo
+}
+
+func newChecker(p *Proxy) *checker {
+	return &checker{
+		p:         p,
+		wake:      mono.NewSignal(),
+		publisher: newPublisher(p.opts.Store),
+		reads:     store.Retrier{Timeout: p.opts.StoreTimeout},
+		writes:    store.Retrier{Timeout: p.opts.StoreTimeout},
+		scheduled: p.opts.Clock(),
+		cancel:    func(error) {},
+	}
+}
+
+// run makes each check when it is due, until ctx ends.
+func (c *checker) run(ctx context.Context) {
+	p := c.p
+	loop := p.opts.Health.Loop("check")
+	defer loop.Suspend()
+
+	for ctx.Err() == nil {
+		var delay time.Duration
+		p.locked(func() {
+			if c.delay() <= 0 {
+				c.runCheck(ctx)
+			}
+			delay = max(0, c.delay())
+		})
+		loop.Beat(delay + 3*p.opts.StoreTimeout) // a check reads, renews its key's lease and writes
+		c.wake.Wait(ctx, delay, nil)
+	}
+}
+
+// delay returns the time until the next check is due.
+func (c *checker) delay() time.Duration {
+	now := c.p.opts.Clock()
+	return min(c.scheduled, c.p.lease.NextCheck(c.lastStart, now)).Sub(now)
+}
+
+// schedule makes a check due at that time, unless one is due earlier.
+func (c *checker) schedule(at mono.Time) {
+	c.scheduled = min(c.scheduled, at)
+	c.wake.Notify()
+}
+
+// scheduleStatusCheck schedules a check that publishes the master's status: now, or minStatusInterval
+// after the last such check.
+func (c *checker) scheduleStatusCheck() {
+	now := c.p.opts.Clock()
+	switch earliest := c.statusCheckAt.Add(minStatusInterval); {
+	case c.statusCheckAt.IsZero() || now >= earliest:
+		c.statusCheckAt = now
+	case now >= c.statusCheckAt:
+		c.statusCheckAt = earliest
+	}
+	c.schedule(c.statusCheckAt)
+}
+
+// abandon cancels the check in progress, if there is one.
+func (c *checker) abandon() { c.cancel(errOutdated) }
+
+// runCheck runs one check and reports its result.
+func (c *checker) runCheck(ctx context.Context) {
+	p := c.p
+	start := p.opts.Clock()
+	c.lastStart = start
+	c.scheduled = never
+
+	checkCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	c.cancel = cancel
+	err := c.check(checkCtx)
+	if err == nil && !p.expired {
+		err = p.listener.open(ctx, p.relay.Serve)
+	}
+	p.resolveMaster(ctx)
+
+	switch {
+	case context.Cause(checkCtx) != nil: // the next check is scheduled, or the proxy is stopping
+
+	case err == nil:
+		if c.failing != nil {
+			p.log.Info("check function succeeds again")
+		}
+		c.failing = nil
+		if p.route().Enabled && c.publishedHeld > 0 {
+			c.schedule(start.Add(heldRecheckInterval))
+		}
+
+	default:
+		if c.failing == nil {
+			c.failing = &log.Throttle{}
+		}
+		if p.expired {
+			p.opts.Health.SetWaiting(err.Error())
+		}
+		if c.failing.Due(start) {
+			log.Event(p.log, event.Event{Code: event.CheckFailed}, zap.Error(err))
+		}
+		c.schedule(p.opts.Clock().Add(maxRetryInterval))
+	}
+}
+
+// call makes a store call without Proxy.mu, and repeats it if it hangs.
+func (c *checker) call(ctx context.Context, retrier *store.Retrier, f func(context.Context) error) error {
+	interval := c.p.lease.CheckInterval()
+	c.p.mu.Unlock()
+	defer c.p.mu.Lock()
+	return retrier.Do(ctx, interval, f)
+}
+
+// check applies the current cluster data and renews the lease. Only a successful check enables a route.
+func (c *checker) check(ctx context.Context) error {
+	p := c.p
 	for range maxConflicts {
 		sent := p.opts.Clock()
-		if p.mustRead() {
-			if err := p.readClusterData(ctx); err != nil {
+		if c.mustRead() {
+			if err := c.readClusterData(ctx); err != nil {
 				return err
 			}
 		}
 
-		switch p.applied.Data {
-		case routing.DataUnusable:
-			p.logRoute(p.applied.Reason)
-			return fmt.Errorf("cannot use cluster data: %w", p.applied.unusable)
-		case routing.DataAbsent:
-			p.logRoute(p.applied.Reason)
-			return p.finishWithoutPublishing(ctx, sent)
-		}
-
+		terms := p.lease.Terms()
 		p.useAddressIfIP()
-		if p.isResolving() {
-			// The generation doesn't count as applied yet. But the store has responded, and
-			// no client is forwarded.
-			return p.finishWithoutPublishing(ctx, sent)
+		if terms.Reason != "" && !p.isResolving() {
+			p.logRoute(terms.Reason)
 		}
-		if p.applied.Reason != "" {
-			p.logRoute(p.applied.Reason)
+		switch {
+		case terms.Data == routing.DataUnusable:
+			return fmt.Errorf("cannot use cluster data: %w", p.applied.unusable)
+		case terms.Data == routing.DataAbsent || p.isResolving():
+			// No generation counts as applied. But the store has responded, and no client is forwarded.
+			p.lease.CompleteRead(sent)
+			c.succeed(ctx, sent)
+			return nil
 		}
 
-		done, err := p.publishAndForward(ctx)
-		if done || err != nil {
+		if done, err := c.publishAndForward(ctx); done || err != nil {
 			return err
 		}
-		p.applied.current = false
 	}
 	return errors.New("cluster data changes faster than it can be applied")
 }
 
 // mustRead reports whether a check must read the cluster data. Normally it only publishes, because
 // that transaction compares the revision.
-func (p *Proxy) mustRead() bool {
-	return !p.applied.current || p.applied.Data != routing.DataValid || p.isResolving()
+func (c *checker) mustRead() bool {
+	p := c.p
+	return !p.applied.current || p.lease.Terms().Data != routing.DataValid || p.isResolving()
 }
 
 // readClusterData reads the cluster data and applies it.
-func (p *Proxy) readClusterData(ctx context.Context) error {
+func (c *checker) readClusterData(ctx context.Context) error {
+	p := c.p
+	before := p.applied.revision
 	var data storedData
-	err := p.reads.Do(ctx, p.interval, func(ctx context.Context) (err error) {
+	err := c.call(ctx, &c.reads, func(ctx context.Context) (err error) {
 		data, err = p.opts.Store.DataRecord().Get(ctx)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("cannot get cluster data: %w", err)
 	}
-
-	// The published generation must not decrease while anything depends on it. So a restored store
-	// is followed only after the deadline.
-	if data.Exists() && data.Revision < p.applied.revision && p.relay.BeforeDeadline() {
-		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?",
-			p.applied.revision, data.Revision)
+	if p.applied.revision != before && data.Revision <= p.applied.revision {
+		return nil // the watch has delivered this version meanwhile, or a later one
 	}
 
-	p.applyClusterData(data)
-	p.fencer.recordRead(p.applied.revision)
+	// The published generation must not decrease while anything depends on it. So a restored store
+	// is followed only when the lease has expired.
+	if data.Exists() && data.Revision < before && p.relay.HasLease() {
+		p.lease.Suspend()
+		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?",
+			before, data.Revision)
+	}
+
+	p.applyClusterData(ctx, data)
 	return nil
 }
 
-// applyClusterData applies a version of the cluster data, which may be absent. If the route changes,
-// the old one is fenced when it returns. The new one is enabled only by a check.
-func (p *Proxy) applyClusterData(data storedData) {
-	p.applied.current = true
-	p.applied.revision = data.Revision
-
-	decision := routing.Decide(data.Value, data.Unusable, p.opts.UID)
-	if decision.Data == routing.DataUnusable && p.applied.Data == routing.DataValid {
-		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
-		// applied generation, on condition that the data is unchanged. So a sentinel that elects
-		// another master after a repair waits for this proxy (doc/protocol.md S4).
-		p.log.Error("cluster data can't be used, forwarding clients as before",
-			zap.Error(data.Unusable), zap.String("repair", cluster.Repair(data.Unusable)))
-		return
-	}
-
-	if decision.Route != p.applied.Route {
-		p.relay.Fence()
-		p.resolver.address = ""
-	}
-	p.applied.Decision = decision
-	p.applied.unusable = data.Unusable
-}
-
 // publishAndForward publishes the ProxyInfo, with the applied generation (doc/protocol.md P7), and then
-// enables the route. It returns false if the cluster data is no longer the applied one.
-func (p *Proxy) publishAndForward(ctx context.Context) (done bool, err error) {
-	timeout := p.applied.PublishedTimeout(p.timeout)
-	ttl := max(2*timeout, cluster.MinInfoTTL)
-	renewed := p.opts.Clock()
-	if err := p.renewLease(ctx, ttl); err != nil {
+// renews the lease. It returns false if the check must start again.
+func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) {
+	p := c.p
+	revision, generation := p.applied.revision, p.lease.Terms().Generation
+	check := p.lease.PlanCheck(p.opts.Clock())
+
+	ttl := max(2*check.Timeout, cluster.MinInfoTTL)
+	// A sentinel may assume that a proxy whose key has expired is gone. A tenth allows for clock drift.
+	earliestKeyExpiry := p.opts.Clock().Add(ttl - ttl/10)
+	err = c.call(ctx, &c.reads, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort()) })
+	if err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
-	// A sentinel may assume that a proxy whose key has expired is gone. A tenth allows for clock drift.
-	earliestKeyExpiry := renewed.Add(ttl - ttl/10)
 
-	var sent, deadline mono.Time
-	err = p.writes.Do(ctx, p.interval, func(ctx context.Context) error {
+	var sent mono.Time
+	err = c.call(ctx, &c.writes, func(writeCtx context.Context) error {
 		// Each attempt has its own InfoUID and deadline: the sentinel counts from when it first
 		// sees an InfoUID, and it may have seen that of an abandoned attempt.
-		info := p.proxyInfo(timeout)
-		p.publishedHeld = info.Waiting
-		sent = p.opts.Clock()
-		deadline = min(sent.Add(timeout), earliestKeyExpiry)
-
-		// The write may succeed although its response is lost. The sentinel then relies on this
-		// deadline, even if the previous one was later.
-		p.relay.ShortenDeadlines(relay.Until(deadline))
-		return p.heartbeat.PublishProxy(ctx, info, p.applied.revision)
+		var info cluster.ProxyInfo
+		p.locked(func() {
+			info = c.proxyInfo(check, generation)
+			sent = p.opts.Clock()
+			p.lease.BeginCheck(check, sent)
+			p.enforce(ctx)
+		})
+		return c.publisher.publish(writeCtx, info, revision)
 	})
 	switch {
+	case p.applied.revision != revision, errors.Is(err, errSuperseded):
+		return false, nil
 	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
+		p.applied.current = false
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
 
-	p.interval = p.applied.CheckInterval
-	p.timeout = p.applied.Timeout
-	if !p.applied.Route.Enabled {
-		return p.finish(ctx, "", sent, deadline)
+	c.recordPublished(check)
+	if p.route().Enabled {
+		p.logRoute(event.RouteOpened)
 	}
-	p.logRoute(event.RouteOpened)
-	return p.finish(ctx, p.resolver.address, sent, deadline)
+	forwarded := p.relay.Target() != ""
+	p.lease.CompleteCheck(check, sent, earliestKeyExpiry)
+	c.succeed(ctx, sent)
+	if !forwarded {
+		p.requestDue.Notify()
+	}
+	return true, nil
 }
 
-// renewLease extends the lease to ttl from now. Nothing renews it in the background, because the key
-// of a stuck proxy must expire (doc/protocol.md P6).
-func (p *Proxy) renewLease(ctx context.Context, ttl time.Duration) error {
-	return p.reads.Do(ctx, p.interval, func(ctx context.Context) error { return p.heartbeat.Renew(ctx, ttl) })
+func (c *checker) succeed(ctx context.Context, sent mono.Time) {
+	c.p.lastSuccess.Store(int64(sent))
+	c.p.enforce(ctx)
+}
+
+// recordPublished makes a check known to the metrics, and logs if it begins or ends the short lease.
+func (c *checker) recordPublished(check lease.Check) {
+	previous := c.p.published.Swap(&check)
+	if previous == nil || (previous.Mode == cluster.LeaseShort) == (check.Mode == cluster.LeaseShort) {
+		return
+	}
+	c.p.log.Info("the length of the lease has changed", zap.Duration("lease", check.Length),
+		zap.String("mode", string(check.Mode)), zap.Strings("keepersNotGranting", check.Withheld))
 }
 
 // proxyInfo returns the ProxyInfo to publish now.
-func (p *Proxy) proxyInfo(timeout time.Duration) cluster.ProxyInfo {
+func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyInfo {
+	p := c.p
 	stats := p.relay.Stats()
+	c.publishedHeld = stats.Held
 	info := cluster.ProxyInfo{
 		InfoUID:      p.opts.NewUID(),
 		UID:          p.opts.UID,
-		Generation:   p.applied.Generation,
-		ProxyTimeout: timeout,
+		Generation:   generation,
+		ProxyTimeout: check.Timeout,
 		Features:     []cluster.Feature{cluster.AtomicCheck},
+		Lease:        check.Length,
+		Epoch:        check.Epoch,
+		LeaseMode:    check.Mode,
+		Withheld:     check.Withheld,
 		Lifeline:     p.opts.Lifeline,
 		Program:      p.opts.Program,
 		Published:    cluster.Published(time.Now()),
@@ -177,7 +319,7 @@ func (p *Proxy) proxyInfo(timeout time.Duration) cluster.ProxyInfo {
 	}
 
 	refuses, sinceAlive := p.relay.TargetStatus()
-	if route := p.applied.Route; route.Enabled {
+	if route := p.route(); route.Enabled {
 		info.MasterSeen = sinceAlive
 		if refuses {
 			info.Suspect = route.DB
@@ -189,35 +331,23 @@ func (p *Proxy) proxyInfo(timeout time.Duration) cluster.ProxyInfo {
 	return info
 }
 
-// finish completes a successful check: it sets the relay's target and deadline, and opens the
-// listener. It returns false if the watch has delivered newer cluster data meanwhile.
-func (p *Proxy) finish(ctx context.Context, target string, sent, deadline mono.Time) (done bool, err error) {
-	if !p.fencer.setTargetIfCurrent(p.applied.revision, p.applied.Route, target, deadline) {
-		return false, nil
+// withdraw records in the store that this proxy no longer forwards clients: for the keepers by a last
+// epoch, and for the sentinels by a record. A missing ProxyInfo wouldn't prove that, because keys can
+// disappear for other reasons. run must have returned.
+func (c *checker) withdraw(ctx context.Context) {
+	p := c.p
+	if err := p.opts.Store.WithdrawProxy(ctx, p.opts.UID); err != nil {
+		p.log.Warn("cannot record that this proxy has stopped; sentinels will wait for its deadline", zap.Error(err))
 	}
 
-	if p.expired && !p.expiredAt.IsZero() {
-		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
+	if terms := p.lease.Terms(); len(terms.Grantors) > 0 {
+		info := c.proxyInfo(p.lease.PlanCheck(p.opts.Clock()), terms.Generation)
+		if err := c.publisher.publish(ctx, info, p.applied.revision); err != nil {
+			p.log.Debug("cannot release the keepers' grants; they will expire", zap.Error(err))
+		}
 	}
-	p.expired = false
-	p.lastSuccess.Store(int64(sent))
-	return true, p.listener.open(ctx, p.relay.Serve)
-}
 
-// finishWithoutPublishing completes a check that has read the store and has no target. If the cluster
-// data has changed meanwhile, the watch triggers the next check immediately.
-func (p *Proxy) finishWithoutPublishing(ctx context.Context, sent mono.Time) error {
-	_, err := p.finish(ctx, "", sent, sent.Add(p.timeout))
-	return err
-}
-
-// timeoutEvent describes the outage that has just ended, for the cluster's history.
-func (p *Proxy) timeoutEvent() cluster.HistoryEntry {
-	return cluster.HistoryEntry{
-		Time: cluster.Published(p.expiredAt),
-		What: event.ProxyTimedOut,
-		By:   "proxy " + p.opts.UID,
-		Why: fmt.Sprintf("proxy %s had not reached the store for %s, and reached it again %s later. "+
-			"Other proxies may have done the same", p.opts.UID, p.timeout, time.Since(p.expiredAt).Round(time.Second)),
+	if err := c.publisher.revoke(ctx); err != nil {
+		p.log.Debug("cannot revoke the lease of the proxy info; it will expire", zap.Error(err))
 	}
 }

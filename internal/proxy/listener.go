@@ -19,7 +19,7 @@ import (
 const reservedDescriptors = 128
 
 // listener is the clients' port. It can be closed and opened again.
-// Except for addr, only the goroutine of Proxy.Run uses it.
+// Except for addr, Proxy.mu guards it.
 type listener struct {
 	listen     func(ctx context.Context, address string) (net.Listener, error)
 	host, port string

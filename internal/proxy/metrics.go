@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 )
 
@@ -17,7 +18,7 @@ func (p *Proxy) registerMetrics(r prometheus.Registerer) {
 		Name: "stolon_proxy_forwarding",
 		Help: "1 while clients are forwarded to a master.",
 	}, func() float64 {
-		if p.relay.Target() != "" && p.relay.BeforeDeadline() {
+		if p.relay.Target() != "" && p.relay.HasLease() {
 			return 1
 		}
 		return 0
@@ -40,7 +41,7 @@ func (p *Proxy) registerMetrics(r prometheus.Registerer) {
 
 	factory.NewCounterFunc(prometheus.CounterOpts{
 		Name: "stolon_proxy_connections_cut_total",
-		Help: "Client connections that the proxy closed because the master changed or no check succeeded in time.",
+		Help: "Client connections that the proxy closed because the master changed or its lease was not renewed.",
 	}, func() float64 { return float64(p.relay.Stats().Fenced) })
 
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
@@ -52,5 +53,33 @@ func (p *Proxy) registerMetrics(r prometheus.Registerer) {
 			return math.Inf(1)
 		}
 		return p.opts.Clock.Since(mono.Time(last)).Seconds()
+	})
+
+	p.registerLeaseMetrics(factory)
+}
+
+// registerLeaseMetrics registers what the last successful check has published about the lease.
+func (p *Proxy) registerLeaseMetrics(factory promauto.Factory) {
+	for _, mode := range cluster.LeaseModes() {
+		factory.NewGaugeFunc(prometheus.GaugeOpts{
+			Name:        "stolon_proxy_lease_mode",
+			Help:        "1 for the mode in force: short, or the reason why a check gives proxyTimeout.",
+			ConstLabels: prometheus.Labels{"mode": string(mode)},
+		}, func() float64 {
+			if check := p.published.Load(); check != nil && check.Mode == mode {
+				return 1
+			}
+			return 0
+		})
+	}
+
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "stolon_proxy_keepers_not_granting",
+		Help: "Keepers that don't grant the lease. Unless this is 0, a store outage interrupts clients.",
+	}, func() float64 {
+		if check := p.published.Load(); check != nil {
+			return float64(len(check.Withheld))
+		}
+		return 0
 	})
 }

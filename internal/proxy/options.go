@@ -12,6 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/store"
 )
 
@@ -23,7 +24,7 @@ type Options struct {
 
 	ListenAddress string
 	Port          string
-	StopListening bool                // close the listener when the deadline passes
+	StopListening bool                // close the listener when the lease was not renewed within proxyTimeout
 	KeepAlive     net.KeepAliveConfig // for client connections
 	HoldTimeout   time.Duration       // how long clients wait for a master; 0 disables holding
 
@@ -32,6 +33,8 @@ type Options struct {
 	Listen  func(ctx context.Context, address string) (net.Listener, error)
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Resolve func(ctx context.Context, host string) ([]string, error)
+	// DialPeer connects to a keeper's peer port. The default is peer.DialTLS.
+	DialPeer peer.DialFunc
 
 	Store *store.Client
 	// StoreTimeout bounds each store call, including its retries.
@@ -66,6 +69,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Dial == nil {
 		o.Dial = dialTCP
+	}
+	if o.DialPeer == nil {
+		o.DialPeer = peer.DialTLS
 	}
 	if o.Resolve == nil {
 		o.Resolve = lookupHost

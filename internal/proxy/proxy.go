@@ -1,19 +1,19 @@
-// Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets package routing
-// decide on a route, applies that to the relay, and publishes what it has applied in its ProxyInfo.
+// Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets the packages routing
+// and lease decide where and until when clients are forwarded, applies that to the relay, and publishes
+// what it has applied in its ProxyInfo.
 //
-// The cluster's safety depends on one guarantee: a proxy forwards nothing once proxyTimeout has passed
-// since its last successful check. A check is one store transaction that publishes the ProxyInfo only
-// if the cluster data is still the applied one, and the timeout counts from when it was sent
-// (doc/protocol.md P1, P2). Everything else in this package can only revoke that permission.
+// The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. Only a check
+// (check.go) or the grants of all keepers (grants.go) renew it. Everything else in this package can
+// only revoke it (doc/protocol.md P1, P2, L1 to L3).
 //
-// Start with Proxy.Run, then read check.go and fence.go.
+// Start with Proxy.Run and Proxy.enforce.
 package proxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,21 +23,13 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
 
 const (
-	// minCheckInterval prevents a busy loop, whatever the spec says.
-	minCheckInterval = 10 * time.Millisecond
-	// maxRetryInterval bounds the delay after a failed check.
-	maxRetryInterval = time.Second
-	// heldRecheckInterval bounds the delay after a check that reported held clients and enabled a
-	// route. The clients are then no longer held, so the report is outdated.
-	heldRecheckInterval = time.Second
-	// minStatusInterval limits how often changes of the master's status are published.
-	minStatusInterval = 100 * time.Millisecond
 	// withdrawTimeout bounds the store calls at shutdown.
 	withdrawTimeout = 2 * time.Second
 
@@ -45,46 +37,43 @@ const (
 	neverChecked = math.MinInt64
 )
 
+// storedData is one version of the cluster data.
+type storedData = store.Versioned[*cluster.ClusterData]
+
 // Proxy is one proxy process.
 type Proxy struct {
-	opts     Options
-	log      *zap.Logger
-	relay    *relay.Relay
-	fencer   *fencer
+	opts    Options
+	log     *zap.Logger
+	relay   *relay.Relay
+	checker *checker
+
+	statusChanged mono.Signal // the relay has observed something new about the master
+	dialFailed    mono.Signal // the relay couldn't dial the master
+	leaseChanged  mono.Signal // wakes supervise
+	requestDue    mono.Signal // wakes requestGrants
+
+	lastSuccess atomic.Int64                // the mono.Time at which the last successful check was sent
+	published   atomic.Pointer[lease.Check] // by that check; nil before the first
+
+	// mu guards the fields below. No goroutine holds it while it waits for the network, so a fence waits
+	// for nothing (doc/protocol.md P5). The clock is read while it is held, and the simulator suspends a
+	// process by blocking in its clock.
+	mu       mono.Mutex
+	lease    *lease.Lease
+	applied  appliedData
 	listener *listener
 	resolver *resolver
 
-	statusChanged mono.Signal  // the relay has observed something new about the master
-	dialFailed    mono.Signal  // the relay couldn't dial the master
-	lastSuccess   atomic.Int64 // the mono.Time at which the last successful check was sent
-
-	// Only the goroutine of Run uses the fields below.
-
-	applied appliedData
-
-	heartbeat *store.Heartbeat
-	// Reads and writes have separate retriers, because their latencies are unrelated.
-	reads, writes store.Retrier
-
-	// interval and timeout are in force: they are those of the last successful check.
-	interval time.Duration
-	timeout  time.Duration
-
-	nextCheck       mono.Time
-	statusCheckAt   mono.Time     // of the last or the scheduled check for a change of the master's status
-	failing         *log.Throttle // nil unless the last check failed
-	expired         bool          // the deadline has passed, or no check has succeeded yet
-	expiredAt       time.Time     // zero until a deadline has passed
-	publishedHeld   int           // the number of held clients in the last ProxyInfo
+	expired         bool      // clients have been disconnected, or no check has succeeded yet
+	expiredAt       time.Time // zero until that has first happened
 	events          []cluster.HistoryEntry
 	lastLoggedRoute string
 }
 
-// appliedData is the version of the cluster data that the proxy acts on.
+// appliedData is the version of the cluster data from which the lease has its terms.
 type appliedData struct {
-	routing.Decision
 	revision int64
-	unusable error // why the decision is DataUnusable
+	unusable error // why the terms are routing.DataUnusable
 	// current is false if the next check must read the cluster data first.
 	current bool
 }
@@ -96,21 +85,20 @@ func New(o Options) (*Proxy, error) {
 	}
 	o.setDefaults()
 
-	defaults := routing.Decide(nil, nil, o.UID)
 	p := &Proxy{
 		opts:          o,
 		log:           o.Log,
-		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, log: o.Log},
 		statusChanged: mono.NewSignal(),
 		dialFailed:    mono.NewSignal(),
-		heartbeat:     o.Store.NewHeartbeat(),
-		reads:         store.Retrier{Timeout: o.StoreTimeout},
-		writes:        store.Retrier{Timeout: o.StoreTimeout},
-		interval:      defaults.CheckInterval,
-		timeout:       defaults.Timeout,
+		leaseChanged:  mono.NewSignal(),
+		requestDue:    mono.NewSignal(),
+		mu:            mono.NewMutex(),
+		lease:         lease.New(o.UID),
+		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, log: o.Log},
 		expired:       true,
 	}
 	p.lastSuccess.Store(neverChecked)
+	p.checker = newChecker(p)
 
 	dialer := &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
 	p.relay = relay.New(relay.Options{
@@ -123,7 +111,6 @@ func New(o Options) (*Proxy, error) {
 		OnDialError:    p.dialFailed.Notify,
 		Log:            o.Log,
 	})
-	p.fencer = newFencer(p.relay, o.UID)
 	p.resolver = &resolver{
 		resolve: o.Resolve,
 		dial:    dialer.Dial,
@@ -135,172 +122,189 @@ func New(o Options) (*Proxy, error) {
 	return p, nil
 }
 
-// Run forwards clients until ctx ends. It returns nil after it has closed every connection and
-// withdrawn the proxy from the store.
+// Run forwards clients until ctx ends or the store is closed. It returns nil after it has closed every
+// connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
 	log.Event(p.log, event.Event{Code: event.ProxyStarted}, zap.String("uid", p.opts.UID))
 
 	ctx, stop := context.WithCancel(ctx)
-	changes := p.fencer.watch(p.opts.Store.DataRecord().Watch(ctx))
-	defer p.shutDown()
-	defer func() {
-		stop()
-		for open := true; open; {
-			_, open = <-changes
-		}
-		p.resolver.lookups.Wait()
-	}()
+	defer stop()
+	events := p.opts.Store.DataRecord().Watch(ctx)
 
-	p.nextCheck = p.opts.Clock()
+	var loops sync.WaitGroup
+	loops.Go(func() {
+		defer stop()
+		for event := range events {
+			p.applyWatched(ctx, event.Versioned)
+		}
+	})
+	loops.Go(func() { p.checker.run(ctx) })
+	loops.Go(func() { p.requestGrants(ctx) })
+	p.supervise(ctx)
+
+	loops.Wait()
+	p.resolver.lookups.Wait()
+	p.shutDown()
+	return nil
+}
+
+// supervise handles what must not wait for the store, until ctx ends: the end of the permission, name
+// resolution, and the relay's notifications.
+func (p *Proxy) supervise(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	loop := p.opts.Health.Loop("check")
-	defer loop.Suspend()
 
 	for {
 		select {
 		case <-ctx.Done():
-		case data, ok := <-changes:
-			if ok {
-				p.applyWatched(data)
-			}
+			return
+		case <-p.leaseChanged:
 		case <-p.statusChanged:
-			p.scheduleStatusCheck()
+			p.locked(p.checker.scheduleStatusCheck)
 		case <-p.dialFailed:
-			p.resolver.verified = false
-			p.resolveMaster(ctx)
+			p.locked(func() {
+				p.resolver.verified = false
+				p.resolveMaster(ctx)
+			})
 		case result := <-p.resolver.results:
-			p.applyLookup(result)
+			p.locked(func() {
+				p.applyLookup(result)
+				p.enforce(ctx)
+			})
 		case <-timer.C:
-		}
-		if watching := p.drainNotifications(changes); !watching || ctx.Err() != nil {
-			return nil
+			p.locked(func() { p.enforce(ctx) })
 		}
 
-		p.handleExpiry()
-		if p.opts.Clock() >= p.nextCheck {
-			p.runCheck(ctx)
-		}
-
-		delay := p.opts.Clock.Until(p.nextWakeUp())
-		loop.Beat(max(0, delay) + 3*p.opts.StoreTimeout) // a check reads, renews its lease and writes
-		timer.Reset(delay)
-	}
-}
-
-// drainNotifications handles all pending notifications, so that it doesn't matter which one woke the
-// loop. It returns false if the watch has ended, which means that the store was closed.
-func (p *Proxy) drainNotifications(changes <-chan storedData) (watching bool) {
-	for {
-		select {
-		case data, ok := <-changes:
-			if !ok {
-				return false
+		p.locked(func() {
+			if p.expired {
+				timer.Stop()
+				return
 			}
-			p.applyWatched(data)
-		case <-p.statusChanged:
-			p.scheduleStatusCheck()
-		default:
-			return true
-		}
+			timer.Reset(p.opts.Clock.Until(p.relay.Deadline()))
+		})
 	}
 }
 
-// scheduleStatusCheck schedules a check that publishes the master's status: now, or minStatusInterval
-// after the last such check. A check that is already scheduled is never postponed, because the status
-// of a busy master can change with every packet.
-func (p *Proxy) scheduleStatusCheck() {
+// locked calls f while it holds mu.
+func (p *Proxy) locked(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f()
+}
+
+// route returns the applied route. The caller holds mu.
+func (p *Proxy) route() routing.Route { return p.lease.Terms().Route }
+
+// enforce applies the lease's permission to the relay, the listener and the readiness. It must follow
+// every change of the lease, before mu is released.
+func (p *Proxy) enforce(ctx context.Context) {
+	defer p.leaseChanged.Notify()
+
 	now := p.opts.Clock()
-	switch earliest := p.statusCheckAt.Add(minStatusInterval); {
-	case p.statusCheckAt.IsZero() || now >= earliest:
-		p.statusCheckAt = now
-	case now >= p.statusCheckAt:
-		p.statusCheckAt = earliest
+	permission := p.lease.Permission(now)
+	if now >= permission.Disconnect {
+		p.expire()
+		return
 	}
-	p.nextCheck = min(p.nextCheck, p.statusCheckAt)
+
+	target := ""
+	if permission.Forward {
+		target = p.resolver.address
+	}
+	p.relay.SetTarget(target, relay.Deadlines{Lease: permission.Expiry, Disconnect: permission.Disconnect})
+
+	if p.expired && !p.expiredAt.IsZero() {
+		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
+	}
+	p.expired = false
+	if err := p.listener.open(ctx, p.relay.Serve); err != nil {
+		p.opts.Health.SetWaiting(err.Error()) // the check logs it
+		return
+	}
+	p.opts.Health.SetWaiting("")
 }
 
-// applyWatched applies a change from the watch and schedules an immediate check. On its own it can
-// only revoke permission: no route is enabled and no deadline extended before that check succeeds.
-func (p *Proxy) applyWatched(data storedData) {
-	switch {
-	case data.Revision > p.applied.revision:
-		p.applyClusterData(data)
-		p.nextCheck = p.opts.Clock()
-	case !data.Exists() && p.applied.revision > 0:
-		p.applied.current = false
-		p.nextCheck = p.opts.Clock()
-	}
-}
-
-// nextWakeUp returns when the loop must run again, even without a notification.
-func (p *Proxy) nextWakeUp() mono.Time {
+// expire disconnects all clients, and closes the listener so that load balancers stop using this proxy.
+// The relay enforces its deadlines by itself too.
+func (p *Proxy) expire() {
 	if p.expired {
-		return p.nextCheck
-	}
-	return min(p.nextCheck, p.relay.Deadline())
-}
-
-// handleExpiry closes the listener once the deadline has passed, so that load balancers stop using
-// this proxy. The relay enforces the deadline by itself.
-func (p *Proxy) handleExpiry() {
-	if p.expired || p.relay.BeforeDeadline() {
 		return
 	}
 	p.expired = true
 	p.expiredAt = time.Now()
-	p.relay.Fence()
+	p.relay.SetTarget("", relay.Until(0))
 
 	p.lastLoggedRoute = ""
 	log.Event(p.log, event.Event{Code: event.CheckTimedOut})
-	p.opts.Health.SetWaiting("no check of the cluster data has succeeded within proxyTimeout")
+	p.opts.Health.SetWaiting("neither the store nor the keepers have renewed the lease within proxyTimeout")
 	if p.opts.StopListening {
 		p.listener.close()
 	}
 }
 
-// runCheck runs one check, reports its result and schedules the next one.
-func (p *Proxy) runCheck(ctx context.Context) {
-	start := p.opts.Clock()
-	checkCtx, endCheck := p.fencer.beginCheck(ctx)
-	err := p.check(checkCtx)
-	outdated := errors.Is(context.Cause(checkCtx), errOutdated)
-	endCheck()
-
-	p.resolveMaster(ctx)
-	p.nextCheck = start.Add(max(p.interval, minCheckInterval))
-
-	switch {
-	case outdated:
-		p.nextCheck = p.opts.Clock()
-
-	case err == nil:
-		if p.failing != nil {
-			p.log.Info("check function succeeds again")
-		}
-		p.failing = nil
-		p.opts.Health.SetWaiting("")
-		if p.applied.Route.Enabled && p.publishedHeld > 0 {
-			p.nextCheck = min(p.nextCheck, start.Add(heldRecheckInterval))
-		}
-
-	default:
-		if p.failing == nil {
-			p.failing = &log.Throttle{}
-		}
-		if p.expired || !p.listener.isOpen() {
-			p.opts.Health.SetWaiting(err.Error())
-		}
-		if ctx.Err() == nil && p.failing.Due(start) {
-			log.Event(p.log, event.Event{Code: event.CheckFailed}, zap.Error(err))
-		}
-		p.nextCheck = min(p.nextCheck, p.opts.Clock().Add(maxRetryInterval))
+// timeoutEvent describes the outage that has just ended, for the cluster's history.
+func (p *Proxy) timeoutEvent() cluster.HistoryEntry {
+	return cluster.HistoryEntry{
+		Time: cluster.Published(p.expiredAt),
+		What: event.ProxyTimedOut,
+		By:   "proxy " + p.opts.UID,
+		Why: fmt.Sprintf("proxy %s had not reached the store for %s, and served clients again %s later. "+
+			"Other proxies may have done the same",
+			p.opts.UID, p.lease.Timeout(), time.Since(p.expiredAt).Round(time.Second)),
 	}
 }
 
-// logRoute logs a message about the route, unless it would repeat the previous one.
+// applyWatched applies a change from the watch and schedules an immediate check. It enables no route
+// and extends no lease (doc/protocol.md C6). Deleted cluster data is only read again: no other master
+// can be elected without it.
+func (p *Proxy) applyWatched(ctx context.Context, data storedData) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	switch {
+	case data.Revision > p.applied.revision:
+		before := p.lease.Epoch()
+		p.applyClusterData(ctx, data)
+		if p.lease.Epoch() != before {
+			p.checker.abandon()
+		}
+		p.checker.schedule(p.opts.Clock())
+	case !data.Exists() && p.applied.revision > 0:
+		p.applied.current = false
+		p.checker.schedule(p.opts.Clock())
+	}
+}
+
+// applyClusterData applies a version of the cluster data, which may be absent. If the route changes,
+// the old one is fenced when it returns. The caller holds mu.
+func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
+	p.applied.current = true
+	p.applied.revision = data.Revision
+
+	before, terms := p.lease.Terms(), lease.TermsOf(data.Value, data.Unusable, p.opts.UID)
+	if terms.Data == routing.DataUnusable && before.Data == routing.DataValid {
+		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
+		// applied generation, on condition that the data is unchanged. So a sentinel that elects
+		// another master after a repair waits for this proxy (doc/protocol.md S4).
+		p.log.Error("cluster data can't be used, forwarding clients as before",
+			zap.Error(data.Unusable), zap.String("repair", cluster.Repair(data.Unusable)))
+		return
+	}
+
+	if !terms.SameMaster(before) {
+		p.resolver.address = ""
+	}
+	p.applied.unusable = data.Unusable
+	p.lease.Apply(terms)
+	p.enforce(ctx)
+	if terms.Generation != before.Generation {
+		p.requestDue.Notify()
+	}
+}
+
+// logRoute logs a message about the route, unless it would repeat the previous one. The caller holds mu.
 func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
-	route := p.applied.Route
+	route := p.route()
 	key := fmt.Sprint(code, route)
 	if key == p.lastLoggedRoute {
 		return
@@ -310,26 +314,17 @@ func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
 	log.Event(logger, event.Event{Code: code}, fields...)
 }
 
-// shutDown fences before it withdraws, because the sentinel stops waiting for a withdrawn proxy.
-// The held clients are rejected last, which can take a second.
+// shutDown fences before it withdraws, because neither the sentinel nor the keepers wait for a
+// withdrawn proxy. The held clients are rejected last, which can take a second. All loops must have ended.
 func (p *Proxy) shutDown() {
 	p.listener.close()
 	p.relay.Fence()
-	p.withdraw()
-	p.listener.wait()
-	p.relay.Close()
-}
+	p.lease.End()
 
-// withdraw records in the store that this proxy no longer forwards clients. A missing ProxyInfo
-// wouldn't prove that, because keys can disappear for other reasons.
-func (p *Proxy) withdraw() {
 	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
 	defer cancel()
+	p.checker.withdraw(ctx)
 
-	if err := p.opts.Store.WithdrawProxy(ctx, p.opts.UID); err != nil {
-		p.log.Warn("cannot record that this proxy has stopped; sentinels will wait for its deadline", zap.Error(err))
-	}
-	if err := p.heartbeat.Revoke(ctx); err != nil {
-		p.log.Debug("cannot revoke the lease of the proxy info; it will expire", zap.Error(err))
-	}
+	p.listener.wait()
+	p.relay.Close()
 }

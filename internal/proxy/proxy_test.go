@@ -50,7 +50,7 @@ func TestNewRouteIsAppliedImmediately(t *testing.T) {
 		w.wantLogged("proxy uid",
 			"no clusterdata available, closing connections to master", "Starting proxying",
 			"master address", "not proxying to master address since we aren't in the enabled proxies list",
-			"master address", "proxying to master address")
+			"proxying to master address")
 		info := w.info()
 		want := cluster.ProxyInfo{
 			InfoUID:      info.InfoUID,
@@ -58,6 +58,10 @@ func TestNewRouteIsAppliedImmediately(t *testing.T) {
 			Generation:   2,
 			ProxyTimeout: 15 * time.Second,
 			Features:     []cluster.Feature{cluster.AtomicCheck},
+			Lease:        15 * time.Second,
+			Epoch:        info.Epoch,
+			LeaseMode:    cluster.LeaseNoPeerPort,
+			Withheld:     info.Withheld,
 			Published:    info.Published,
 		}
 		if fmt.Sprint(*info) != fmt.Sprint(want) || info.InfoUID == "" {
@@ -140,7 +144,6 @@ func TestRouteIsFencedBeforePublishing(t *testing.T) {
 	}{
 		{"no master", string(store.Encode(data(2, routedTo("")))), 2, ""},
 		{"another master", string(store.Encode(data(2, routedTo("db2")))), 2, m2},
-		{"not enabled", string(store.Encode(data(2, notEnabled))), 2, ""},
 		{"another address", string(store.Encode(data(1, otherPort))), 1, "10.0.0.1:5433"},
 		{"null", "null", 1, ""}, // nothing is published: the old one stays
 	}
@@ -215,7 +218,7 @@ func TestNothingFlowsPastTheDeadline(t *testing.T) {
 				w.advance(10 * time.Second) // PRX-4
 				w.wantForwardedTo(m1)
 				w.wantLogged("proxying to master address", "Starting proxying", "check function succeeds again")
-				const why = "had not reached the store for 15s, and reached it again 4m"
+				const why = "had not reached the store for 15s, and served clients again 4m"
 				if e := w.info().Events; len(e) != 1 || e[0].What != event.ProxyTimedOut || !strings.Contains(e[0].Why, why) {
 					t.Errorf("published events %+v, want one ProxyTimedOut", e)
 				}
@@ -494,7 +497,7 @@ func TestKeyOutlivesTheDeadline(t *testing.T) {
 func TestDeadlinePrecedesLeaseExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.proxy.reads.Timeout = 10 * time.Minute // the call isn't abandoned
+		w.proxy.checker.reads.Timeout = 10 * time.Minute // the call isn't abandoned
 		w.backend.Backend.(*memory.Client).SetTimeout(time.Minute)
 		w.put(data(1))
 		w.setHook(func(_ context.Context, r memory.Request) error {

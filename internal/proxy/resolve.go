@@ -25,7 +25,7 @@ const (
 )
 
 // resolver holds the master's IP address, and looks up its name in the background.
-// Only the goroutine of Proxy.Run calls its methods.
+// Proxy.mu guards it, and the callers of the methods in this file hold that.
 type resolver struct {
 	resolve func(ctx context.Context, host string) ([]string, error)
 	dial    func(ctx context.Context, address string) (net.Conn, error)
@@ -108,12 +108,12 @@ func (r *resolver) ip() string {
 
 // isResolving reports whether the applied route has an address that isn't resolved yet.
 func (p *Proxy) isResolving() bool {
-	return p.applied.Route.Address != "" && p.resolver.address == ""
+	return p.route().Address != "" && p.resolver.address == ""
 }
 
 // useAddressIfIP resolves the master's address immediately if it is advertised as an IP address.
 func (p *Proxy) useAddressIfIP() {
-	host, port, _ := net.SplitHostPort(p.applied.Route.Address) // both are "" if it is invalid
+	host, port, _ := net.SplitHostPort(p.route().Address) // both are "" if it is invalid
 	if p.isResolving() && isIP(host) && port != "" {
 		p.setAddress(host, port)
 	}
@@ -122,7 +122,7 @@ func (p *Proxy) useAddressIfIP() {
 // resolveMaster starts a lookup of the master's name; applyLookup gets the result. It is called after
 // each check and each failed dial, because the master may have restarted with another IP address.
 func (p *Proxy) resolveMaster(ctx context.Context) {
-	advertised := p.applied.Route.Address
+	advertised := p.route().Address
 	if advertised == "" {
 		return
 	}
@@ -156,13 +156,13 @@ func (p *Proxy) addressWorks() bool {
 //
 // The current address is kept if the lookup failed. It is also kept while the name still has it,
 // unless it has never worked and another one does. Another address is another route: the old one is
-// fenced before a check enables the new one (doc/protocol.md P11).
+// fenced before the new one is used (doc/protocol.md P11).
 func (p *Proxy) applyLookup(result lookupResult) {
 	r := p.resolver
 	if r.last == result.advertised {
 		r.lastPending = false
 	}
-	if result.advertised != p.applied.Route.Address {
+	if result.advertised != p.route().Address {
 		return
 	}
 	if result.err != nil {
@@ -189,13 +189,13 @@ func (p *Proxy) applyLookup(result lookupResult) {
 	_, port, _ := net.SplitHostPort(result.advertised) // validated by resolveMaster
 	p.setAddress(cmp.Or(result.reachable, result.ips[0]), port)
 	r.verified = result.reachable != ""
-	p.nextCheck = p.opts.Clock()
+	p.checker.schedule(p.opts.Clock())
 }
 
 func (p *Proxy) setAddress(ip, port string) {
 	p.resolver.address = net.JoinHostPort(ip, port)
 	log.Event(p.log, event.Event{Code: event.MasterAddressResolved},
-		zap.String("db", p.applied.Route.DB), zap.String("address", p.resolver.address))
+		zap.String("db", p.route().DB), zap.String("address", p.resolver.address))
 }
 
 func isIP(host string) bool {

@@ -48,6 +48,7 @@ type world struct {
 	ended  chan struct{}
 
 	backend  *backend
+	keepers  keepers
 	registry *prometheus.Registry
 	health   *health.Health
 
@@ -90,7 +91,7 @@ func newWorld(t *testing.T, edits ...func(*Options)) *world {
 	n := 0
 	o := Options{
 		UID: uid, ListenAddress: "0.0.0.0", Port: "25432", StopListening: true,
-		Listen: w.listen, Dial: w.dial, Resolve: w.resolve,
+		Listen: w.listen, Dial: w.dial, Resolve: w.resolve, DialPeer: w.keepers.dial,
 		Store: store.NewClient(w.backend, "stolon/cluster", "c"),
 		Clock: func() mono.Time { return mono.Time(w.now()) },
 		NewUID: func() string {

@@ -14,9 +14,18 @@ func LegacyProxyTimeout(proxyTimeout time.Duration) time.Duration {
 	return max(2*proxyTimeout, proxyTimeout+10*time.Second)
 }
 
-// FenceDeadline returns when the proxy has certainly fenced its clients by its own timeout, unless
-// it sends another heartbeat.
+// FenceDeadline returns when the lease of the proxy's last check has certainly expired (doc/protocol.md
+// S4, L1). The keepers wait for their own grants (L5).
 func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
+	if lease := p.Info.Lease; lease > 0 && !p.IsLegacy() {
+		return p.HeartbeatAt.Add(lease + cluster.ClockMargin(lease))
+	}
+	return d.ProxyTimeoutDeadline(p)
+}
+
+// ProxyTimeoutDeadline returns when the proxy has certainly not made a check for its proxyTimeout,
+// unless it sends another heartbeat. A healthy proxy may pass its FenceDeadline, but not this one.
+func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 	timeout := p.Info.ProxyTimeout
 	switch {
 	case p.Info.InfoUID == "":

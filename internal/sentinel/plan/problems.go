@@ -40,7 +40,7 @@ func reportProxyProblems(d *draft) {
 	proxies := d.detector.State.Proxies
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
-		until := d.detector.FenceDeadline(p)
+		until := d.detector.ProxyTimeoutDeadline(p)
 		if p.Info.InfoUID != "" && p.IsLegacy() {
 			until = p.RetainUntil() // each change of the route postpones its deadline
 		}
@@ -49,9 +49,12 @@ func reportProxyProblems(d *draft) {
 		}
 
 		remaining := (until.Sub(d.timer.Now) + time.Second).Truncate(time.Second)
+		effect := "a switchover is refused"
+		if p.Info.LeaseMode != cluster.LeaseShort {
+			effect = "a failover waits for it and " + effect
+		}
 		d.wait(event.Event{Code: event.ProxySilent, Proxy: uid, Why: fmt.Sprintf(
-			"for another %s, a failover waits for it and a switchover is refused; "+
-				"if it was stopped on purpose, there is nothing to do", remaining)})
+			"for another %s, %s; if it was stopped on purpose, there is nothing to do", remaining, effect)})
 	}
 }
 

@@ -77,7 +77,7 @@ func updateEnabledProxies(d *draft) bool {
 }
 
 // liveProxies returns the proxies that should be enabled. A proxy is added when it was seen alive, and
-// stays until its timeout has fenced it.
+// stays until it has been silent for its proxyTimeout.
 func liveProxies(d *draft) []string {
 	var uids []string
 	proxies := d.detector.State.Proxies
@@ -88,7 +88,7 @@ func liveProxies(d *draft) []string {
 		alive := p.HeartbeatSeen && p.Present && recent
 
 		enabled := slices.Contains(d.data.Proxy.Spec.EnabledProxies, uid)
-		if (enabled || alive) && !d.timer.Expired(d.detector.FenceDeadline(p)) {
+		if (enabled || alive) && !d.timer.Expired(d.detector.ProxyTimeoutDeadline(p)) {
 			uids = append(uids, uid)
 		}
 	}

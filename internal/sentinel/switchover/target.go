@@ -94,7 +94,7 @@ func slowProxy(c *election.Cluster) string {
 	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
 		p := d.State.Proxies[uid]
 		slow := !p.Present || p.IsLegacy() || d.ProxySilent(p)
-		if slow && c.Timer.Now <= d.FenceDeadline(p) {
+		if slow && c.Timer.Now <= d.ProxyTimeoutDeadline(p) {
 			return uid
 		}
 	}

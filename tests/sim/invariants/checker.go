@@ -187,6 +187,7 @@ func (c *Checker) InstanceOperated(p *world.Process, op world.Operation) {
 		}
 	case world.OpStartPrimary, world.OpPromote:
 		c.w.Trace.Printf("%s: %s", p.ID, op)
+		c.durability.takeOver(p.Name)
 		if read := p.LastRead(); !c.durability.wasMasterSince(p.Name, read) {
 			c.Failf(PromotionAfterRead, "%s began a %s, but has not been master since its last read %s ago",
 				p.ID, op, time.Since(read))
@@ -221,13 +222,13 @@ func (c *Checker) ProxyForwarded(p *world.Process, to *world.Host) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	master := c.durability.currentTerm()
-	if master.keeper == "" || master.keeper == to.Keeper || p.Dead() {
+	master, replaced := c.durability.successorAt(to.Keeper, time.Now())
+	if !replaced || p.Dead() {
 		return
 	}
 	if to.Instance.State().Commits {
-		c.Failf(Fencing, "%s forwards to the primary of %s, %s after %s was elected",
-			p.ID, to.Keeper, time.Since(master.start), master.keeper)
+		c.Failf(Fencing, "%s forwards to the primary of %s, %s after %s took over",
+			p.ID, to.Keeper, time.Since(master.tookOver), master.keeper)
 	}
 }
 

@@ -69,12 +69,18 @@ func (c visibleCommit) String() string {
 type term struct {
 	start  time.Time
 	keeper string
+	// tookOver is when its promotion was requested, or else clients were routed to it; zero before.
+	// Until then the former master may serve clients on grants (doc/protocol.md L5).
+	tookOver time.Time
 	// lossless is set if the election must keep every visible commit.
 	lossless bool
 	// mayLoseExternalData is the exception for a standby cluster whose promotion is incomplete
 	// (doc/protocol.md S11).
 	mayLoseExternalData bool
 }
+
+// inForceAt reports whether the term's master had taken over before that time.
+func (t term) inForceAt(at time.Time) bool { return !t.tookOver.IsZero() && t.tookOver.Before(at) }
 
 // mayLose reports whether the election that began the term may lose the commit.
 func (t term) mayLose(c visibleCommit) bool {
@@ -118,6 +124,33 @@ func (d *durability) beginTerm(t term) {
 	d.checkMaster(t, "elected")
 }
 
+// takeOver records that the keeper carries out its latest election.
+func (d *durability) takeOver(keeper string) {
+	for i, t := range slices.Backward(d.terms) {
+		if t.keeper != keeper {
+			continue
+		}
+		if t.tookOver.IsZero() {
+			d.terms[i].tookOver = time.Now()
+		}
+		return
+	}
+}
+
+// successorAt returns the term that had replaced the keeper's at that time. replaced is false if the
+// keeper had the last master that took over, or was elected since.
+func (d *durability) successorAt(keeper string, at time.Time) (successor term, replaced bool) {
+	for _, t := range slices.Backward(d.terms) {
+		if t.keeper == keeper && !t.start.After(at) {
+			return term{}, false
+		}
+		if t.inForceAt(at) {
+			return t, true
+		}
+	}
+	return term{}, false
+}
+
 // wasMasterSince reports whether the keeper has had the master at any time since then.
 func (d *durability) wasMasterSince(keeper string, since time.Time) bool {
 	for _, t := range slices.Backward(d.terms) {
@@ -149,15 +182,13 @@ func (d *durability) acknowledged(commit pgtest.Commit) {
 	c := visibleCommit{Commit: commit}
 	d.lastAck = time.Now()
 
-	var master term // at the time of the commit
-	for _, t := range d.terms {
-		if t.start.Before(c.Time) {
-			master = t
-		}
+	var keeper string
+	if h := d.w.Host(c.Host); h != nil {
+		keeper = h.Keeper
 	}
-	if h := d.w.Host(c.Host); h == nil || h.Keeper != master.keeper {
-		d.verdict.Failf(CommitOnMaster, "%s was committed %s after %s was elected",
-			c, c.Time.Sub(master.start), master.keeper)
+	if master, replaced := d.successorAt(keeper, c.Time); replaced {
+		d.verdict.Failf(CommitOnMaster, "%s was committed %s after %s took over",
+			c, c.Time.Sub(master.tookOver), master.keeper)
 	}
 	d.add(c)
 }
@@ -165,7 +196,7 @@ func (d *durability) acknowledged(commit pgtest.Commit) {
 // add checks a commit that has just become visible. The master may have changed since it was made.
 func (d *durability) add(c visibleCommit) {
 	if keeper := d.currentTerm().keeper; !d.holds(keeper, c) {
-		if !slices.ContainsFunc(d.terms, func(t term) bool { return t.start.After(c.Time) && t.mayLose(c) }) {
+		if !slices.ContainsFunc(d.terms, func(t term) bool { return !t.inForceAt(c.Time) && t.mayLose(c) }) {
 			d.verdict.Failf(c.invariant(), "%s is the master and lacks %s", keeper, c)
 		}
 		return

@@ -42,6 +42,9 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 		c.durability.checkMaster(term{keeper: master.Spec.KeeperUID, lossless: true}, "routed to")
 	}
 
+	if master != nil && route != "" {
+		c.durability.takeOver(master.Spec.KeeperUID)
+	}
 	if master != nil {
 		c.promotion.update(c.w, previous, master)
 		c.checkRestrictions(cd)

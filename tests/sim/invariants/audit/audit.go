@@ -7,6 +7,7 @@
 package audit
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"time"
@@ -94,7 +95,7 @@ func (a *Auditor) StoreChanged(ch world.Change) {
 		h.lastInfos[info.UID] = *info
 	}
 	for _, info := range ch.Proxies {
-		h.leases[info.UID] = proxyLease{a.proxies[info.UID], info.Generation, now.Add(info.ProxyTimeout)}
+		h.leases[info.UID] = proxyLease{a.proxies[info.UID], info.Generation, now.Add(cmp.Or(info.Lease, info.ProxyTimeout))}
 	}
 }
 

@@ -1,0 +1,73 @@
+package lease
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/proxy/routing"
+)
+
+// maxShortenedTimeout is the default of proxyTimeout. An operator who sets a longer one has asked for
+// a longer lease.
+const maxShortenedTimeout = 15 * time.Second
+
+// Terms are what one version of the cluster data means for the lease.
+type Terms struct {
+	routing.Decision
+	ClusterUID string
+	// Grantors are the keepers that have a DB, in the order of their DBs' UIDs. It is empty if they
+	// can't renew the lease.
+	Grantors []Grantor
+	// Mode is cluster.LeaseShort if the cluster data allows a short lease, and otherwise the reason.
+	Mode cluster.LeaseMode
+	// WithoutPeer has the keepers that cause cluster.LeaseNoPeerPort.
+	WithoutPeer []string
+}
+
+// A Grantor is a keeper whose grant the lease needs.
+type Grantor struct {
+	Keeper string
+	DB     string
+	Peer   cluster.Peer
+}
+
+// TermsOf returns the terms for a proxy. The arguments are those of routing.Decide.
+func TermsOf(cd *cluster.ClusterData, unusable error, proxyUID string) Terms {
+	t := Terms{Decision: routing.Decide(cd, unusable, proxyUID), Mode: cluster.LeaseGrantsOff}
+	if t.Data != routing.DataValid {
+		return t
+	}
+	t.ClusterUID = cd.Cluster.UID
+	settings := cd.Cluster.Spec.Settings()
+	if !settings.LeaseGrants {
+		return t
+	}
+
+	for _, uid := range cluster.SortedKeys(cd.DBs) {
+		g := Grantor{Keeper: cd.DBs[uid].Spec.KeeperUID, DB: uid}
+		if keeper := cd.Keepers[g.Keeper]; keeper != nil {
+			g.Peer = keeper.Status.Peer
+		}
+		if g.Peer.IsZero() {
+			t.WithoutPeer = append(t.WithoutPeer, g.Keeper)
+		}
+		t.Grantors = append(t.Grantors, g)
+	}
+
+	shortenable := t.Timeout >= cluster.LeaseDuration && t.Timeout <= maxShortenedTimeout
+	switch {
+	case len(t.WithoutPeer) > 0:
+		t.Grantors = nil
+		t.Mode = cluster.LeaseNoPeerPort
+	case !shortenable || !settings.FastFailover:
+		t.Mode = cluster.LeaseConfigured
+	default:
+		t.Mode = cluster.LeaseShort
+	}
+	return t
+}
+
+// SameMaster reports whether sessions that were opened under t may continue under other.
+func (t Terms) SameMaster(other Terms) bool {
+	return t.ClusterUID == other.ClusterUID && t.Route.DB == other.Route.DB && t.Route.Address == other.Route.Address
+}

@@ -1,0 +1,66 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/store"
+)
+
+// errSuperseded means that an earlier write may have replaced the published info. No further one can.
+var errSuperseded = errors.New("the info must be published again")
+
+// publisher writes the ProxyInfo, so that a late write never announces a shorter lease than the proxy
+// has (doc/protocol.md L1).
+//
+// A write may be applied after later ones (C7), and a proxy isn't allowed to read its key, so it can't
+// compare revisions. Instead, infos with a short lease are written under a lease of the store that is
+// revoked before a longer one counts. It is not safe for concurrent use.
+type publisher struct {
+	client    *store.Client
+	heartbeat *store.Heartbeat
+	// shortTTL is the TTL of heartbeat if it may have written a short lease, and otherwise 0.
+	shortTTL time.Duration
+	retired  []*store.Heartbeat
+}
+
+func newPublisher(client *store.Client) *publisher {
+	return &publisher{client: client, heartbeat: client.NewHeartbeat()}
+}
+
+// renew extends the key's lease to ttl from now, for an info with a short lease or not. Nothing renews
+// it in the background, because the key of a stuck proxy must expire (doc/protocol.md P6).
+func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) error {
+	var shortTTL time.Duration
+	if short {
+		shortTTL = ttl
+	}
+	if p.shortTTL != 0 && p.shortTTL != shortTTL {
+		p.retired = append(p.retired, p.heartbeat)
+		p.heartbeat = p.client.NewHeartbeat()
+	}
+	p.shortTTL = shortTTL
+	return p.heartbeat.Renew(ctx, ttl)
+}
+
+// publish writes info if the cluster data has that revision. It returns errSuperseded if the caller
+// must publish again, and the errors of store.Heartbeat.PublishProxy.
+func (p *publisher) publish(ctx context.Context, info cluster.ProxyInfo, revision int64) error {
+	// This comes first, so that the key doesn't disappear with a retired lease.
+	if err := p.heartbeat.PublishProxy(ctx, info, revision); err != nil || len(p.retired) == 0 {
+		return err
+	}
+
+	for _, heartbeat := range p.retired {
+		if err := heartbeat.Revoke(ctx); err != nil {
+			return err
+		}
+	}
+	p.retired = nil
+	return errSuperseded
+}
+
+// revoke deletes the info.
+func (p *publisher) revoke(ctx context.Context) error { return p.heartbeat.Revoke(ctx) }
