@@ -166,7 +166,6 @@ func (k *Keeper) createComponents() (err error) {
 		Transitions:   k.transitions,
 		Cluster:       k.reader,
 		Store:         o.Store,
-		Timeout:       o.StoreTimeout,
 		UID:           k.uid,
 		BootUUID:      o.BootUUID,
 		NewUID:        o.NewUID,

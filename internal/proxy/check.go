@@ -41,8 +41,6 @@ type checker struct {
 	wake mono.Signal
 
 	publisher *publisher
-	// Reads and writes have separate retriers, because their latencies are unrelated.
-	reads, writes store.Retrier
 
 	lastStart     mono.Time
 	scheduled     mono.Time               // of a check that precedes the lease's next one, or never
@@ -57,8 +55,6 @@ func newChecker(p *Proxy) *checker {
 		p:         p,
 		wake:      mono.NewSignal(),
 		publisher: newPublisher(p.opts.Store),
-		reads:     store.Retrier{Timeout: p.opts.StoreTimeout},
-		writes:    store.Retrier{Timeout: p.opts.StoreTimeout},
 		scheduled: p.opts.Clock(),
 		cancel:    func(error) {},
 	}
@@ -153,12 +149,11 @@ func (c *checker) runCheck(ctx context.Context) {
 	}
 }
 
-// call makes a store call without Proxy.mu, and repeats it if it hangs.
-func (c *checker) call(ctx context.Context, retrier *store.Retrier, f func(context.Context) error) error {
-	interval := c.p.lease.CheckInterval()
+// call makes a store call without Proxy.mu.
+func (c *checker) call(ctx context.Context, f func(context.Context) error) error {
 	c.p.mu.Unlock()
 	defer c.p.mu.Lock()
-	return retrier.Do(ctx, interval, f)
+	return f(ctx)
 }
 
 // check applies the current cluster data and renews the lease. Only a successful check enables a route.
@@ -206,7 +201,7 @@ func (c *checker) readClusterData(ctx context.Context) error {
 	p := c.p
 	before := p.applied.revision
 	var data storedData
-	err := c.call(ctx, &c.reads, func(ctx context.Context) (err error) {
+	err := c.call(ctx, func(ctx context.Context) (err error) {
 		data, err = p.opts.Store.DataRecord().Get(ctx)
 		return err
 	})
@@ -239,24 +234,16 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 	ttl := max(2*check.Timeout, cluster.MinInfoTTL)
 	// A sentinel may assume that a proxy whose key has expired is gone. A tenth allows for clock drift.
 	earliestKeyExpiry := p.opts.Clock().Add(ttl - ttl/10)
-	err = c.call(ctx, &c.reads, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort()) })
+	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort()) })
 	if err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
 
-	var sent mono.Time
-	err = c.call(ctx, &c.writes, func(writeCtx context.Context) error {
-		// Each attempt has its own InfoUID and deadline: the sentinel counts from when it first
-		// sees an InfoUID, and it may have seen that of an abandoned attempt.
-		var info cluster.ProxyInfo
-		p.locked(func() {
-			info = c.proxyInfo(check, generation)
-			sent = p.opts.Clock()
-			p.lease.BeginCheck(check, sent)
-			p.enforce(ctx)
-		})
-		return c.publisher.publish(writeCtx, info, revision)
-	})
+	info := c.proxyInfo(check, generation)
+	sent := p.opts.Clock()
+	p.lease.BeginCheck(check, sent)
+	p.enforce(ctx)
+	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.publish(ctx, info, revision) })
 	switch {
 	case p.applied.revision != revision, errors.Is(err, errSuperseded):
 		return false, nil

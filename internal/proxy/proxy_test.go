@@ -497,13 +497,13 @@ func TestKeyOutlivesTheDeadline(t *testing.T) {
 func TestDeadlinePrecedesLeaseExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.proxy.checker.reads.Timeout = 10 * time.Minute // the call isn't abandoned
 		w.backend.Backend.(*memory.Client).SetTimeout(time.Minute)
 		w.put(data(1))
+		resumed := time.Now().Add(25 * time.Second)
 		w.setHook(func(_ context.Context, r memory.Request) error {
 			switch {
 			case r.Kind == memory.Grant && r.Stage == memory.After:
-				time.Sleep(25 * time.Second)
+				time.Sleep(time.Until(resumed))
 			case r.Kind == memory.Renew:
 				return errDown // no second check
 			}

@@ -27,7 +27,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 	s.heartbeat.dueAt = sent.Add(s.settings.SleepInterval.Duration)
 
 	written := false
-	_, err := s.call(ctx, &s.writes, func(ctx context.Context) (err error) {
+	_, err := s.call(ctx, func(ctx context.Context) (err error) {
 		written, err = s.publishInfo(ctx)
 		return err
 	})

@@ -91,7 +91,7 @@ func (s *Sentinel) handleLifeline(ctx context.Context, e lifeline.Event) {
 	}
 
 	s.log.Info("sentinel has exited", zap.String("sentinel", e.UID))
-	_, err := s.call(ctx, &s.writes, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, e.UID) })
+	_, err := s.call(ctx, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, e.UID) })
 	if err != nil {
 		s.reporter.storeError("end the session of a sentinel that has exited", err)
 	}

@@ -44,9 +44,7 @@ func (s *Sentinel) ping(ctx context.Context, probe detector.ProbeRequest, dataRe
 	ping.Nonce = s.opts.NewUID()
 
 	sent := s.opts.Clock()
-	err := s.writeOnce(ctx, func(ctx context.Context) error {
-		return s.session.candidate.Ping(ctx, dataRevision, probe.Keeper, ping)
-	})
+	err := s.session.candidate.Ping(ctx, dataRevision, probe.Keeper, ping)
 	if err != nil {
 		return err
 	}
@@ -59,7 +57,7 @@ func (s *Sentinel) ping(ctx context.Context, probe detector.ProbeRequest, dataRe
 // probeStore measures the store's latency. It precedes each connection attempt, because an outage that lasts exactly
 // as long as the keeper's time to answer would otherwise go unnoticed.
 func (s *Sentinel) probeStore(ctx context.Context) {
-	_, err := s.call(ctx, &s.reads, func(ctx context.Context) error {
+	_, err := s.call(ctx, func(ctx context.Context) error {
 		_, err := s.opts.Store.DataRecord().Get(ctx)
 		return err
 	})

@@ -85,7 +85,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	// on the safe side.
 	sent := s.opts.Clock()
 	var st *store.State
-	latency, err := s.call(ctx, &s.reads, func(ctx context.Context) (err error) {
+	latency, err := s.call(ctx, func(ctx context.Context) (err error) {
 		st, err = s.opts.Store.State(ctx)
 		return err
 	})
@@ -149,7 +149,7 @@ func (s *Sentinel) decide(st *store.State, now mono.Time, readLatency time.Durat
 func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
 	entries := historyEntries(st.Data, d.Events, s.opts.UID, recording.Input.Wall)
 	decision := store.Decision{Data: d.Data, Records: d.Records, History: nextHistory(st, entries)}
-	err := s.writeOnce(ctx, func(ctx context.Context) error { return s.session.candidate.Commit(ctx, st, decision) })
+	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
 		s.reporter.commitFailed(d.Waiting, s.settings)
 		return err
@@ -191,11 +191,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	}
 
 	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())
-	err := s.writeOnce(ctx, func(ctx context.Context) error {
-		_, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision)
-		return err
-	})
-	if err != nil {
+	if _, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision); err != nil {
 		return err
 	}
 	s.log.Info("cluster data created from the initial cluster spec", zap.String("cluster", cd.Cluster.UID))

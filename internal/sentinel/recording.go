@@ -43,9 +43,7 @@ func (s *Sentinel) saveRecordings(ctx context.Context, st *store.State) {
 	}
 	s.recordings = nil
 
-	err := s.writeOnce(ctx, func(ctx context.Context) error {
-		return s.session.candidate.AppendDecisions(ctx, decisions...)
-	})
+	err := s.session.candidate.AppendDecisions(ctx, decisions...)
 	if err != nil {
 		s.log.Info("cannot store the recorded decisions of the change of master", zap.Error(err))
 	}

@@ -36,9 +36,6 @@ type Sentinel struct {
 	reporter *reporter
 	metrics  *metrics
 
-	// Reads and writes have separate retriers because their latencies differ.
-	reads, writes store.Retrier
-
 	watcher *store.Watcher
 	// settings are those of the watcher's cluster data, or the defaults.
 	settings cluster.Settings
@@ -73,8 +70,6 @@ func New(o Options) (*Sentinel, error) {
 		log:              o.Log,
 		reporter:         &reporter{log: o.Log, clock: o.Clock, compat: o.LogCompat},
 		metrics:          newMetrics(o.Metrics),
-		reads:            store.Retrier{Timeout: o.StoreTimeout},
-		writes:           store.Retrier{Timeout: o.StoreTimeout},
 		settings:         settingsOf(nil),
 		session:          session{backoff: newStoreBackoff()},
 		heartbeat:        heartbeat{publisher: o.Store.NewHeartbeat(), backoff: newStoreBackoff()},
@@ -178,24 +173,12 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 	}
 }
 
-// callInterval is the argument of the retriers. A store call that hangs for longer would delay the renewal of the
-// session or the heartbeat.
-func (s *Sentinel) callInterval() time.Duration {
-	return min(s.settings.SleepInterval.Duration, renewInterval)
-}
-
-// call makes an idempotent store call, repeats it if it hangs, and returns its latency. The latency is also an input of
-// failure detection, because reports may be late by as much.
-func (s *Sentinel) call(ctx context.Context, r *store.Retrier, f func(context.Context) error) (time.Duration, error) {
+// call makes a store call and returns its latency. The latency is also an input of failure detection, because reports
+// may be late by as much.
+func (s *Sentinel) call(ctx context.Context, f func(context.Context) error) (time.Duration, error) {
 	sent := s.opts.Clock()
-	err := r.Do(ctx, s.callInterval(), f)
+	err := f(ctx)
 	return s.recordLatency(sent), err
-}
-
-// writeOnce makes a store call that must not be repeated. If it hangs it is abandoned, and the next read shows whether
-// it has happened (doc/protocol.md C7).
-func (s *Sentinel) writeOnce(ctx context.Context, f func(context.Context) error) error {
-	return s.writes.DoOnce(ctx, s.callInterval(), f)
 }
 
 // recordLatency records and returns the latency of a store call that has just returned.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
+	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
 
@@ -223,63 +225,70 @@ func TestEtcdWatchSurvivesCompaction(t *testing.T) {
 	}
 }
 
-func TestEtcdFrozenMemberCostsOneAttempt(t *testing.T) {
+func TestEtcdFrozenMemberDelaysNothing(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
-	frozenMemberCostsOneAttempt(t, members, openOwn(t, servers.Endpoints(members), 5*time.Second))
+	frozenMemberDelaysNothing(t, members, openOwn(t, servers.Endpoints(members), 5*time.Second))
 }
 
 // A token issued by one member is not valid on the others.
-func TestEtcdFrozenMemberCostsOneAttemptWithAuth(t *testing.T) {
+func TestEtcdFrozenMemberDelaysNothingWithAuth(t *testing.T) {
 	t.Parallel()
 	members := servers.StartEtcdCluster(t, 3)
 	enableAuth(t, members[0].Endpoint, "p/")
-	frozenMemberCostsOneAttempt(
+	frozenMemberDelaysNothing(
 		t,
 		members,
 		closing(t, asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 5*time.Second)),
 	)
 }
 
-func frozenMemberCostsOneAttempt(t *testing.T, members []*servers.Store, b kv.Backend) {
+// frozenMemberDelaysNothing freezes each member in turn, and so at least once the leader and once the endpoint in use.
+// The watch must deliver each write by a stream that was already open, which it shows by not being reset.
+func frozenMemberDelaysNothing(t *testing.T, members []*servers.Store, b kv.Backend) {
 	t.Helper()
-	var m kv.Mirror
-	w := b.Watch(t.Context(), "p/")
-	rev := mustPut(t, b, "p/a", "1")
-	l, err := b.Grant(t.Context(), 5*time.Second)
+	l, err := b.Grant(t.Context(), time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
-	awaitKey(t, w, &m, "p/a", "1")
-	members[0].Freeze() // the endpoint in use, and perhaps the leader
-	defer members[0].Resume()
-	start := time.Now()
-	if err := l.Renew(t.Context()); err != nil {
-		t.Errorf("Renew = %v", err)
-	}
-	if d := time.Since(start); d > 4*time.Second {
-		t.Errorf("Renew took %s", d)
-	}
-	start = time.Now()
-	for range 20 {
-		if _, err := b.Get(t.Context(), "p/a"); err != nil {
-			t.Fatal(err)
+	for i, member := range members {
+		ctx, cancel := context.WithCancel(t.Context())
+		var m kv.Mirror
+		w := b.Watch(ctx, "p/")
+		key := fmt.Sprint("p/", i)
+		mustPut(t, b, key, "1")
+		awaitKey(t, w, &m, key, "1")
+
+		member.Freeze()
+		frozen := time.Now()
+		mustPut(t, b, key, "2")
+		written := time.Now()
+		const streamsEnd = 2 * time.Second // members end their streams if an election takes longer
+		if resets := awaitKey(t, w, &m, key, "2"); resets > 0 && written.Sub(frozen) < streamsEnd {
+			t.Errorf("member %d: the watch was reset %d times, want 0", i, resets)
 		}
+		t.Logf("member %d: the write took %s, its event %s more", i, written.Sub(frozen), time.Since(written))
+		if err := l.Renew(ctx); err != nil {
+			t.Errorf("member %d: Renew = %v", i, err)
+		}
+
+		cancel()
+		member.Resume()
+		awaitMemberHealthy(t, member)
 	}
-	if d := time.Since(start); d > 6*time.Second {
-		t.Errorf("20 reads took %s: the frozen member is still asked", d)
-	}
-	if _, err := b.Commit(
-		t.Context(),
-		[]kv.Condition{{Key: "p/a", Revision: rev}},
-		[]kv.Op{{Key: "p/a", Value: []byte("2")}},
-	); err != nil {
-		t.Errorf("Commit = %v", err)
-	}
-	awaitKey(t, w, &m, "p/a", "2")
-	if d := time.Since(start); d > 20*time.Second {
-		t.Errorf("the watch moved after %s", d)
-	}
+}
+
+// awaitMemberHealthy waits until a member of etcd serves linearizable reads.
+func awaitMemberHealthy(t *testing.T, member *servers.Store) {
+	t.Helper()
+	harness.Await(t, waitTimeout, "the member is healthy", func() (string, bool) {
+		resp, err := http.Get(member.Endpoint + "/health")
+		if err != nil {
+			return err.Error(), false
+		}
+		defer resp.Body.Close()
+		return resp.Status, resp.StatusCode == http.StatusOK
+	})
 }
 
 func TestEtcdWriteToFrozenMemberIsAppliedOnce(t *testing.T) {

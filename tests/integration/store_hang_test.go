@@ -114,7 +114,7 @@ func TestSlowEtcdKeepsItsConnection(t *testing.T) {
 	}
 }
 
-// With a single endpoint, a dead connection costs the affected call half its timeout, and the watch
+// With a single endpoint, a dead connection costs the affected call at most a quarter of its timeout, and the watch
 // slightly more.
 func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
@@ -142,7 +142,7 @@ func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 	start := time.Now()
 	mustPut(t, b, "p/a", "2")
 	if d := time.Since(start); d > 3*time.Second {
-		t.Errorf("the write took %s, want half of 4s", d)
+		t.Errorf("the write took %s, want a quarter of 4s", d)
 	}
 	awaitKey(t, w, &m, "p/a", "2")
 	if d := time.Since(start); d > 4*time.Second {

@@ -45,15 +45,13 @@ type Reader struct {
 
 // New returns a Reader that has read nothing yet.
 func New(o Options) *Reader {
-	r := &Reader{
+	return &Reader{
 		opts:    o,
+		store:   o.Store,
 		log:     o.Transitions,
 		reading: semaphore.NewWeighted(1),
 		view:    View{KeeperUID: o.KeeperUID, BootUUID: o.BootUUID, ClusterUID: o.ClusterUID},
 	}
-	sleepInterval := func() time.Duration { return r.View().Settings().SleepInterval.Duration }
-	r.store = o.Store.WithReadRetries(o.Timeout, sleepInterval)
-	return r
 }
 
 // View returns the last known state.

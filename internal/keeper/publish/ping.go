@@ -34,12 +34,7 @@ func (p *Publisher) pong(ctx context.Context, ping cluster.PingRequest) error {
 	info.Pong = ping.Nonce
 	p.stamp(&info)
 
-	var revision int64
-	interval := p.opts.Cluster.View().Settings().SleepInterval.Duration
-	err := p.writes.Do(ctx, interval, func(ctx context.Context) (err error) {
-		revision, err = p.heartbeat.RepublishKeeper(ctx, info, last.Revision)
-		return err
-	})
+	revision, err := p.heartbeat.RepublishKeeper(ctx, info, last.Revision)
 	if errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcomeUnknown) {
 		// Either a newer info was published, which is an answer too, or an attempt that hung has written this one.
 		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)

@@ -34,8 +34,7 @@ type Options struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
 	Store       *store.Client
-	Timeout     time.Duration // of each write, including its retries
-	Liveness    *health.Loop  // reports that Run is making progress
+	Liveness    *health.Loop // reports that Run is making progress
 
 	UID      string // of the keeper
 	BootUUID string
@@ -56,7 +55,6 @@ type Publisher struct {
 	opts      Options
 	log       *log.Transitions
 	heartbeat *store.Heartbeat
-	writes    store.Retrier
 
 	// publishing serializes the calls of Publish.
 	publishing *semaphore.Weighted
@@ -78,7 +76,6 @@ func New(o Options) *Publisher {
 		opts:       o,
 		log:        o.Transitions,
 		heartbeat:  o.Store.NewHeartbeat(),
-		writes:     store.Retrier{Timeout: o.Timeout},
 		publishing: semaphore.NewWeighted(1),
 	}
 }
@@ -187,7 +184,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 			continue
 		}
 
-		switch err := p.writes.Do(ctx, view.Settings().SleepInterval.Duration, p.write); {
+		switch err := p.write(ctx); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
 			if err := p.refresh(ctx, view); err != nil {

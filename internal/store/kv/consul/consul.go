@@ -1,7 +1,7 @@
 // Package consul implements kv.Backend on Consul's KV store and sessions, with the layout of 0.17. It connects to one
 // agent.
 //
-// Start with Open. Every request goes through requestWithRetries in retry.go.
+// Start with Open. Every request goes through request in retry.go.
 package consul
 
 import (
@@ -27,11 +27,7 @@ func consistent(ctx context.Context) *api.QueryOptions {
 
 // Get implements kv.Backend.
 func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	var pair *api.KVPair
-	_, err := b.requestWithRetries(ctx, "get "+key, func(ctx context.Context) (err error) {
-		pair, _, err = b.client.KV().Get(key, consistent(ctx))
-		return err
-	})
+	pair, err := b.get(ctx, "get "+key, key)
 	if err != nil || pair == nil {
 		return nil, err
 	}
@@ -39,13 +35,19 @@ func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	return &found, nil
 }
 
+func (b *Backend) get(ctx context.Context, what, key string) (*api.KVPair, error) {
+	pair, _, err := request(ctx, b, kv.Read, what, func(ctx context.Context) (*api.KVPair, error) {
+		pair, _, err := b.client.KV().Get(key, consistent(ctx))
+		return pair, err
+	})
+	return pair, err
+}
+
 // List implements kv.Backend. Consul discards the tombstone of a deleted key after some minutes, and then the
 // snapshot's revision may decrease to that of the remaining keys.
 func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
-	var snap kv.Snapshot
-	_, err := b.requestWithRetries(ctx, "list "+prefix, func(ctx context.Context) (err error) {
-		snap, err = b.listReadable(prefix, consistent(ctx))
-		return err
+	snap, _, err := request(ctx, b, kv.Read, "list "+prefix, func(ctx context.Context) (kv.Snapshot, error) {
+		return b.listReadable(prefix, consistent(ctx))
 	})
 	return snap, err
 }
@@ -81,15 +83,14 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 		return 0, fmt.Errorf("consul: %s: %w", what, err)
 	}
 
-	var revision int64
-	lost, err := b.requestWithRetries(ctx, what, func(ctx context.Context) error {
-		revision, err = b.txn(ctx, txn, len(conds))
+	revision, lost, err := request(ctx, b, kv.Write, what, func(ctx context.Context) (int64, error) {
+		revision, err := b.txn(ctx, txn, len(conds))
 		var status *statusError
 		denied := errors.As(err, &status) && status.code == http.StatusForbidden
 		if denied && b.absenceFails(ctx, conds) {
-			return &refusal{kv.ErrConflict}
+			return 0, &refusal{kv.ErrConflict}
 		}
-		return err
+		return revision, err
 	})
 	if lost && errors.As(err, new(*refusal)) {
 		return 0, fmt.Errorf("consul: %s: %w", what, kv.ErrOutcomeUnknown)
@@ -245,43 +246,40 @@ func (b *Backend) newSession(ctx context.Context, ttl time.Duration, create crea
 		return nil, fmt.Errorf("consul: grant a lease: ttl %s is not positive", ttl)
 	}
 	ttl = (ttl + time.Second - 1).Truncate(time.Second)
-	l := &lease{b: b}
-	_, err := b.requestWithRetries(ctx, "grant a lease", func(ctx context.Context) (err error) {
+	id, _, err := request(ctx, b, kv.Write, "grant a lease", func(ctx context.Context) (string, error) {
 		entry := &api.SessionEntry{
 			Name:      "stolon",
 			Behavior:  api.SessionBehaviorDelete,
 			TTL:       ttl.String(),
 			LockDelay: lockDelay,
 		}
-		l.id, _, err = create(entry, (&api.WriteOptions{}).WithContext(ctx))
+		id, _, err := create(entry, (&api.WriteOptions{}).WithContext(ctx))
 		if err != nil && strings.Contains(err.Error(), shortTTL) && ttl < minTTL {
 			entry.TTL = minTTL.String()
-			l.id, _, err = create(entry, (&api.WriteOptions{}).WithContext(ctx))
+			id, _, err = create(entry, (&api.WriteOptions{}).WithContext(ctx))
 		}
-		return err
+		return id, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return l, nil
+	return &lease{b: b, id: id}, nil
 }
 
 func (l *lease) Renew(ctx context.Context) error {
-	var entry *api.SessionEntry
-	_, err := l.b.requestWithRetries(ctx, "renew a lease", func(ctx context.Context) (err error) {
-		entry, _, err = l.b.client.Session().Renew(l.id, (&api.WriteOptions{}).WithContext(ctx))
-		return err
+	exists, _, err := request(ctx, l.b, kv.Read, "renew a lease", func(ctx context.Context) (bool, error) {
+		entry, _, err := l.b.client.Session().Renew(l.id, (&api.WriteOptions{}).WithContext(ctx))
+		return entry != nil, err
 	})
-	if err == nil && entry == nil {
+	if err == nil && !exists {
 		return fmt.Errorf("consul: renew a lease: %w", kv.ErrLeaseLost)
 	}
 	return err
 }
 
 func (l *lease) Revoke(ctx context.Context) error {
-	_, err := l.b.requestWithRetries(ctx, "revoke a lease", func(ctx context.Context) error {
-		_, err := l.b.client.Session().Destroy(l.id, (&api.WriteOptions{}).WithContext(ctx))
-		return err
+	_, _, err := request(ctx, l.b, kv.Write, "revoke a lease", func(ctx context.Context) (*api.WriteMeta, error) {
+		return l.b.client.Session().Destroy(l.id, (&api.WriteOptions{}).WithContext(ctx))
 	})
 	return err
 }

@@ -64,9 +64,8 @@ func (c *candidate) lockKey(ctx context.Context) (bool, error) {
 	txn := api.TxnOps{
 		{KV: &api.KVTxnOp{Verb: api.KVLock, Key: c.key, Value: []byte(c.uid), Flags: lockFlag, Session: c.lease.id}},
 	}
-	_, err := c.b.requestWithRetries(ctx, "take "+c.key, func(ctx context.Context) error {
-		_, err := c.b.txn(ctx, txn, 0)
-		return err
+	_, _, err := request(ctx, c.b, kv.Write, "take "+c.key, func(ctx context.Context) (int64, error) {
+		return c.b.txn(ctx, txn, 0)
 	})
 	if errors.As(err, new(*refusal)) && !errors.Is(err, kv.ErrLeaseLost) {
 		return false, nil
@@ -145,11 +144,7 @@ func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
 
 // leaderKey returns the key that the leader holds, nil without a leader.
 func (b *Backend) leaderKey(ctx context.Context, prefix string) (*api.KVPair, error) {
-	var pair *api.KVPair
-	_, err := b.requestWithRetries(ctx, "read the leader at "+prefix, func(ctx context.Context) (err error) {
-		pair, _, err = b.client.KV().Get(prefix, consistent(ctx))
-		return err
-	})
+	pair, err := b.get(ctx, "read the leader at "+prefix, prefix)
 	if err != nil || pair == nil || pair.Session == "" {
 		return nil, err
 	}

@@ -15,10 +15,10 @@ const alive = 1
 // Members implements kv.MemberLister with the agent's view of the servers. The list is empty if the token may not read
 // nodes.
 func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
-	var members []*api.AgentMember
-	_, err := b.requestWithRetries(ctx, "list the members", func(ctx context.Context) (err error) {
-		_, err = b.client.Raw().Query("/v1/agent/members", &members, (&api.QueryOptions{}).WithContext(ctx))
-		return err
+	members, _, err := request(ctx, b, kv.Read, "list the members", func(ctx context.Context) ([]*api.AgentMember, error) {
+		var members []*api.AgentMember
+		_, err := b.client.Raw().Query("/v1/agent/members", &members, (&api.QueryOptions{}).WithContext(ctx))
+		return members, err
 	})
 	if err != nil {
 		return nil, err

@@ -36,9 +36,10 @@ type Backend struct {
 	client   *api.Client
 	http     *http.Client
 	timeout  time.Duration
+	hedger   kv.Hedger
 	work     kv.Background
 
-	// blockingQueries are interrupted when a request gets no response.
+	// blockingQueries are interrupted when an attempt gets no response but a later one does.
 	blockingQueries kv.Interrupter
 }
 
@@ -82,6 +83,7 @@ func Open(c Config) (*Backend, error) {
 		timeout:  c.Timeout,
 		http:     &http.Client{Transport: &transport{next: t, tokenFile: tokenFile}},
 	}
+	b.hedger = kv.Hedger{Endpoints: 1, Timeout: c.Timeout, Classify: classify, Overtaken: b.blockingQueries.Interrupt}
 
 	conf := api.DefaultConfig() // reads the environment
 	conf.Scheme, conf.Address, _ = strings.Cut(endpoints[0], "://")

@@ -8,60 +8,45 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 
-	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
-// requestWithRetries makes a request within the request timeout, and repeats it after a transient error such as a
-// missing connection or leader. Each attempt gets half of the remaining time, and at least a tenth of the timeout,
-// because a dead connection never responds and the next attempt opens a new one.
+// request makes a request within the request timeout, and repeats it while it is unanswered or fails transiently, for
+// example without a connection or a leader (kv.Hedge).
 //
-// lost reports that an earlier attempt got no response, so that it may have been applied too.
-func (b *Backend) requestWithRetries(
-	ctx context.Context,
-	what string,
-	do func(context.Context) error,
-) (lost bool, err error) {
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
-
-	var last error
-	for {
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return lost, fmt.Errorf("consul: %s: %w", what, context.Canceled)
-		}
-		end, _ := ctx.Deadline()
-		attempt, cancel := context.WithTimeout(ctx, max(time.Until(end)/2, b.timeout/10))
-		err := do(attempt)
-		cancel()
-		if err == nil {
-			return lost, nil
-		}
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return lost, fmt.Errorf("consul: %s: %w", what, context.Canceled)
-		}
-		if !isRetryable(err) {
-			return lost, fmt.Errorf("consul: %s: %w", what, withAdvice(err))
-		}
-
-		if !errors.As(err, new(*statusError)) {
-			b.blockingQueries.Interrupt()
+// lost reports that an attempt got no response, so that it may have been applied too.
+func request[T any](
+	ctx context.Context, b *Backend, access kv.Access, what string, do func(context.Context) (T, error),
+) (T, bool, error) {
+	value, lost, err := kv.Hedge(ctx, &b.hedger, access, func(ctx context.Context, a kv.Attempt) (T, error) {
+		if a.Repeated {
 			b.http.CloseIdleConnections() // they may be dead too
 		}
-		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
-			last = err // a timeout is less informative than an earlier error
-		}
-		lost = lost || !neverApplied(err)
-		mono.Sleep(ctx, kv.RetryInterval)
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return lost, b.timeoutError(what, time.Since(start), last)
-		}
+		return do(ctx)
+	})
+	if unanswered, ok := errors.AsType[*kv.UnansweredError](err); ok {
+		return value, lost, b.timeoutError(what, unanswered)
 	}
+	if err != nil {
+		return value, lost, fmt.Errorf("consul: %s: %w", what, withAdvice(err))
+	}
+	return value, lost, nil
+}
+
+// classify is the Classify function of a kv.Hedger.
+func classify(err error) kv.Failure {
+	switch {
+	case errors.As(err, new(*refusal)):
+		return kv.Refused
+	case !isRetryable(err):
+		return kv.Permanent
+	case neverApplied(err):
+		return kv.NotApplied
+	}
+	return kv.MaybeApplied
 }
 
 // isRetryable reports whether another attempt may succeed.
@@ -74,7 +59,7 @@ func isRetryable(err error) bool {
 		return transient && !strings.Contains(status.text, shortTTL)
 	case errors.Is(err, errLockDelay):
 		return true
-	case errors.As(err, new(*refusal)), errors.As(err, new(*tokenError)):
+	case errors.As(err, new(*tokenError)):
 		return false
 	case errors.As(err, new(*tls.CertificateVerificationError)), tlsAlert(err):
 		return false
@@ -116,15 +101,14 @@ func withAdvice(err error) error {
 
 // timeoutError returns the error of a request that got no answer. It unwraps to
 // context.DeadlineExceeded.
-func (b *Backend) timeoutError(what string, after time.Duration, cause error) error {
+func (b *Backend) timeoutError(what string, unanswered *kv.UnansweredError) error {
 	text := ""
-	if !errors.Is(cause, context.DeadlineExceeded) {
-		text = ": " + shortReason(cause)
+	if unanswered.Cause != nil {
+		text = ": " + shortReason(unanswered.Cause)
 	}
 
 	const format = "consul %s does not answer within %s%s; check --store-endpoints and that Consul has a leader (%s)"
-	after = kv.RoundElapsed(after)
-	return &kv.TimeoutError{Text: fmt.Sprintf(format, b.endpoint, after, text, what)}
+	return &kv.TimeoutError{Text: fmt.Sprintf(format, b.endpoint, unanswered.After, text, what)}
 }
 
 // shortReason returns the cause without the URL of the request.

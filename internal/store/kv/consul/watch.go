@@ -11,8 +11,9 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// blockingQueryTimeout is how long a query waits for a change.
-const blockingQueryTimeout = 30 * time.Second
+// blockingQueryTimeout is how long a query waits for a change. It is short because only its end shows that the query
+// was not forwarded to a server that has fallen silent.
+const blockingQueryTimeout = 2 * time.Second
 
 // Watch implements kv.Backend by blocking queries. Each returns everything below the prefix, so only the index can hide
 // a change. The watch is reset after each failure, and whenever the index decreases because Consul was restored or has
@@ -73,7 +74,7 @@ func changeSince(known map[string]int64, snap kv.Snapshot) kv.Change {
 // probably dead too.
 func (b *Backend) waitForChange(ctx context.Context, revision int64, query func(*api.QueryOptions) error) error {
 	// Consul adds a jitter of up to a sixteenth.
-	ctx, cancel := context.WithTimeout(ctx, blockingQueryTimeout+blockingQueryTimeout/16+b.timeout)
+	ctx, cancel := context.WithTimeout(ctx, blockingQueryTimeout+blockingQueryTimeout/16+b.timeout/4)
 	defer cancel()
 	defer b.blockingQueries.Register(cancel)()
 

@@ -30,7 +30,7 @@ type login struct {
 	tokenRequests []chan struct{} // by member; a semaphore for its authentication
 
 	mu           sync.Mutex
-	tokens       map[int64]string // by member; "" if authentication is disabled
+	tokens       map[int]string // by member; "" if authentication is disabled
 	lastAccepted log.Secret
 	// refusal is etcd's last rejection of refusedPasswords.
 	refusal          error
@@ -50,7 +50,7 @@ func newLogin(user string, password connconfig.Password, members int) (*login, e
 	if _, err := password.Read(); err != nil {
 		return nil, err
 	}
-	l := &login{user: user, password: password, tokens: map[int64]string{}}
+	l := &login{user: user, password: password, tokens: map[int]string{}}
 	for range members {
 		l.tokenRequests = append(l.tokenRequests, make(chan struct{}, 1))
 	}
@@ -65,13 +65,15 @@ func (e *notSentError) Unwrap() error { return e.error }
 // requestWithToken sends a request to a member with its token. If the token is rejected, which means that nothing was
 // applied, it gets a new one and repeats the request. l is nil without a user; a client that is authenticated by its
 // certificate can also be rejected while users are changed.
-func (l *login) requestWithToken(ctx context.Context, member int64, c *clientv3.Client, do request) error {
+func (l *login) requestWithToken(
+	ctx context.Context, member int, c *clientv3.Client, do func(context.Context) error,
+) error {
 	for again := false; ; again = true {
 		token, err := l.token(ctx, member, c)
 		if err != nil {
 			return &notSentError{err}
 		}
-		err = rpctypes.Error(do(withToken(ctx, token), c))
+		err = rpctypes.Error(do(withToken(ctx, token)))
 		if !isTokenRefused(err) {
 			return err
 		}
@@ -99,7 +101,7 @@ func isTokenRefused(err error) bool {
 
 // token returns the token for the member, or "" if authentication is disabled. Only one goroutine at a time
 // authenticates with a member; the others wait for it.
-func (l *login) token(ctx context.Context, member int64, c *clientv3.Client) (string, error) {
+func (l *login) token(ctx context.Context, member int, c *clientv3.Client) (string, error) {
 	if l == nil {
 		return "", nil
 	}
@@ -127,7 +129,7 @@ func (l *login) token(ctx context.Context, member int64, c *clientv3.Client) (st
 	return token, nil
 }
 
-func (l *login) knownToken(member int64) (token string, ok bool) {
+func (l *login) knownToken(member int) (token string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	token, ok = l.tokens[member]
@@ -135,7 +137,7 @@ func (l *login) knownToken(member int64) (token string, ok bool) {
 }
 
 // forgetToken removes the member's token if it is still this one.
-func (l *login) forgetToken(member int64, token string) {
+func (l *login) forgetToken(member int, token string) {
 	if l == nil {
 		return
 	}

@@ -15,9 +15,7 @@ const (
 	// replacementTimeout is how long the known cluster must not have responded before another one is accepted in its
 	// place, as after the restore of a single member. A majority of the endpoints for the known one still overrides that.
 	replacementTimeout = 30 * time.Second
-	// voteTimeout limits a vote of the endpoints.
-	voteTimeout = time.Second
-	// minVoteInterval is the shortest time between two votes.
+	// minVoteInterval is the shortest time between two votes that no request waits for.
 	minVoteInterval = 3 * time.Second
 )
 
@@ -29,60 +27,56 @@ type identity struct {
 	cluster      uint64    // 0 if it is not known yet
 	lastResponse time.Time // when it last responded
 	voted        time.Time
+	noMajority   bool // a complete vote has found none
 }
 
 // checkCluster returns an error if a response is from another etcd cluster than that of the majority of the endpoints.
 // With a single endpoint there is nothing to compare.
-func (b *Backend) checkCluster(ctx context.Context, endpoint int64, answer *etcdserverpb.ResponseHeader) error {
+func (b *Backend) checkCluster(ctx context.Context, endpoint int, answer *etcdserverpb.ResponseHeader) error {
 	id := answer.GetClusterId()
 	if len(b.clients) < 2 || id == 0 {
 		return nil
 	}
 
-	if b.identity.mayBeReplaced(id) {
-		b.vote(ctx)
-		if ctx.Err() != nil { // the vote was interrupted before a majority could object
-			return b.foreignClusterError(endpoint)
-		}
+	if b.identity.needsVote(id, len(b.clients)) && !b.vote(ctx) {
+		return fmt.Errorf("too few endpoints answer to verify that %s belongs to their etcd cluster", b.endpoints[endpoint])
 	}
 	accepted := b.identity.accepts(id)
-	switch due, first := b.identity.beginVote(!accepted); {
-	case first:
-		b.vote(ctx)
-		accepted = b.identity.accepts(id)
-	case due: // in the background, so that an unresponsive endpoint delays no request
-		b.work.Go(context.WithoutCancel(ctx), b.vote)
+	if b.identity.beginVote(!accepted) { // in the background, so that an unresponsive endpoint delays no request
+		b.work.Go(context.WithoutCancel(ctx), func(ctx context.Context) { b.vote(ctx) })
 	}
-	if accepted {
-		return nil
+	if !accepted {
+		// The request has been applied, which matters if this cluster turns out to be the right one.
+		return fmt.Errorf("%s belongs to another etcd cluster than the other endpoints", b.endpoints[endpoint])
 	}
-	// The request has been applied, which matters if this cluster turns out to be the right one.
-	return b.foreignClusterError(endpoint)
+	return nil
 }
 
-func (b *Backend) foreignClusterError(endpoint int64) error {
-	return fmt.Errorf("%s belongs to another etcd cluster than the other endpoints", b.endpoints[endpoint])
-}
-
-// beginVote reports whether a vote is due because the cluster is unknown or disputed, and whether it is the first.
-func (i *identity) beginVote(disputed bool) (due, first bool) {
+// beginVote reports whether a vote is due because the cluster is unknown or disputed.
+func (i *identity) beginVote(disputed bool) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	first = i.voted.IsZero()
 	uncertain := i.cluster == 0 || disputed
-	due = uncertain && (first || time.Since(i.voted) >= minVoteInterval)
-	if due {
-		i.voted = time.Now()
+	if !uncertain || time.Since(i.voted) < minVoteInterval {
+		return false
 	}
-	return due, first
+	i.voted = time.Now()
+	return true
 }
 
-// mayBeReplaced reports whether the given cluster would be accepted only because the known one has not responded for
-// long. That one may merely have no leader, or have had no requests.
-func (i *identity) mayBeReplaced(by uint64) bool {
+// needsVote reports whether a majority of the endpoints must have had the chance to object before the given cluster is
+// accepted: because none is known yet, or because the known one has not responded for long. That one may merely have no
+// leader, or have had no requests. One of two endpoints can't be outvoted.
+func (i *identity) needsVote(id uint64, endpoints int) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.cluster != 0 && by != i.cluster && time.Since(i.lastResponse) >= replacementTimeout
+	switch {
+	case endpoints < 3:
+		return false
+	case i.cluster == 0:
+		return !i.noMajority
+	}
+	return id != i.cluster && time.Since(i.lastResponse) >= replacementTimeout
 }
 
 // accepts reports whether a response of this cluster is valid. All are while the cluster is unknown.
@@ -99,10 +93,12 @@ func (i *identity) accepts(id uint64) bool {
 	return true
 }
 
-// vote asks all endpoints for their cluster ID, and adopts the one of the majority.
-func (b *Backend) vote(ctx context.Context) {
+// vote asks all endpoints for their cluster ID, and adopts the one of the majority. It reports whether the vote is
+// complete: there is a majority, or each endpoint has answered or failed. A silent endpoint fails once gRPC has given
+// up connecting to it.
+func (b *Backend) vote(ctx context.Context) (complete bool) {
 	// ctx carries one member's token, so only its cancellation is used.
-	voteCtx, cancel := context.WithTimeout(context.Background(), voteTimeout)
+	voteCtx, cancel := context.WithTimeout(context.Background(), b.timeout)
 	defer context.AfterFunc(ctx, cancel)()
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -110,7 +106,7 @@ func (b *Backend) vote(ctx context.Context) {
 
 	answers := make(chan uint64, len(b.clients))
 	for i, c := range b.clients {
-		group.Go(func() { answers <- b.clusterOf(voteCtx, int64(i), c) })
+		group.Go(func() { answers <- b.clusterOf(voteCtx, i, c) })
 	}
 
 	votes := map[uint64]int{}
@@ -120,13 +116,21 @@ func (b *Backend) vote(ctx context.Context) {
 			b.identity.mu.Lock()
 			defer b.identity.mu.Unlock()
 			b.identity.cluster, b.identity.lastResponse = id, time.Now()
-			return
+			return true
 		}
 	}
+	if deadline, _ := voteCtx.Deadline(); voteCtx.Err() != nil || !time.Now().Before(deadline) {
+		return false
+	}
+
+	b.identity.mu.Lock()
+	defer b.identity.mu.Unlock()
+	b.identity.noMajority = true
+	return true
 }
 
 // clusterOf returns the ID of an endpoint's cluster, or 0 if the request fails.
-func (b *Backend) clusterOf(ctx context.Context, endpoint int64, c *clientv3.Client) uint64 {
+func (b *Backend) clusterOf(ctx context.Context, endpoint int, c *clientv3.Client) uint64 {
 	token, err := b.login.token(ctx, endpoint, c)
 	if err != nil {
 		return 0

@@ -117,22 +117,9 @@ func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 			return string(pair.Value)
 		}
 	}
-	// first returns the first response of a new backend. On a busy machine the vote may exceed voteTimeout; then it tries
-	// another backend.
 	first := func(timeout time.Duration, members ...*member) (*Backend, string) {
-		t.Helper()
-		for range 10 {
-			b := openMembers(t, timeout, members...)
-			got := get(b)
-			b.identity.mu.Lock()
-			known := b.identity.cluster != 0
-			b.identity.mu.Unlock()
-			if known {
-				return b, got
-			}
-		}
-		t.Fatal("the endpoints never reported their cluster ID")
-		return nil, ""
+		b := openMembers(t, timeout, members...)
+		return b, get(b)
 	}
 	if _, got := first(5*time.Second, foreign, ours[0], ours[1]); got != "v" {
 		t.Errorf("where it is the first endpoint: %s, want v", got)
@@ -180,20 +167,19 @@ func TestVotePrecedesReplacementOfIdleCluster(t *testing.T) {
 	}
 }
 
-// A vote that ends with its request has decided nothing, so the other cluster is not accepted.
-func TestInterruptedVoteKeepsKnownCluster(t *testing.T) {
+// A vote that has timed out has decided nothing, so the other cluster is not accepted.
+func TestIncompleteVoteAcceptsNoCluster(t *testing.T) {
 	ours := []*member{startMember(t, 1, "v"), startMember(t, 1, "v")}
 	for _, m := range ours {
 		m.stalled.Store(true)
 	}
-	b := openMembers(t, time.Minute, startMember(t, 2, ""), ours[0], ours[1])
-	b.identity = identity{cluster: 1, lastResponse: time.Now().Add(-replacementTimeout), voted: time.Now()}
-
-	ctx, cancel := context.WithTimeout(t.Context(), voteTimeout/10)
-	defer cancel()
-	err := b.checkCluster(ctx, 0, &etcdserverpb.ResponseHeader{ClusterId: 2})
-	if err == nil || b.identity.cluster != 1 {
-		t.Errorf("checkCluster = %v with cluster %d, want an error and cluster 1", err, b.identity.cluster)
+	for _, known := range []uint64{0, 1} {
+		b := openMembers(t, time.Second, startMember(t, 2, ""), ours[0], ours[1])
+		b.identity = identity{cluster: known, lastResponse: time.Now().Add(-replacementTimeout), voted: time.Now()}
+		err := b.checkCluster(t.Context(), 0, &etcdserverpb.ResponseHeader{ClusterId: 2})
+		if err == nil || b.identity.cluster != known {
+			t.Errorf("checkCluster = %v with cluster %d, want an error and cluster %d", err, b.identity.cluster, known)
+		}
 	}
 }
 

@@ -41,10 +41,7 @@ func (t *trackedConn) received() traffic {
 // request, so the connection to one that is merely slow stays open.
 func (t *trackedConn) closeIfSilent(before traffic) {
 	now := t.received()
-	if now.conn == nil || now.bytes > before.bytes {
-		return
-	}
-	if now.conn != before.conn && now.bytes > 0 {
+	if now != before || now.bytes == 0 { // gRPC has its own timeout for a connection that is not yet established
 		return
 	}
 	_ = now.conn.Close() // gRPC reconnects when it needs to

@@ -25,12 +25,8 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 
 // Leader implements kv.Backend.
 func (b *Backend) Leader(ctx context.Context, prefix string) (string, error) {
-	var resp *clientv3.GetResponse
 	oldestFirst := clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend)
-	_, err := b.requestWithRetries(ctx, "read the leader", func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Get(ctx, prefix+"/", clientv3.WithPrefix(), oldestFirst)
-		return err
-	})
+	resp, err := b.read(ctx, "read the leader", prefix+"/", clientv3.WithPrefix(), oldestFirst)
 	if err != nil || len(resp.Kvs) == 0 {
 		return "", err
 	}

@@ -1,6 +1,6 @@
 // Package etcd implements kv.Backend on etcd's v3 API.
 //
-// Start with Open. Every request goes through requestWithRetries in retry.go.
+// Start with Open. Every request goes through request in retry.go.
 package etcd
 
 import (
@@ -20,11 +20,7 @@ import (
 
 // Get implements kv.Backend.
 func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	var resp *clientv3.GetResponse
-	_, err := b.requestWithRetries(ctx, "get "+key, func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Get(ctx, key)
-		return err
-	})
+	resp, err := b.read(ctx, "get "+key, key)
 	if err != nil {
 		return nil, err
 	}
@@ -37,22 +33,33 @@ func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 
 // List implements kv.Backend.
 func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
-	var resp *clientv3.GetResponse
-	_, err := b.requestWithRetries(ctx, "list "+prefix, func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByKey, clientv3.SortAscend))
-		return err
-	})
+	resp, err := b.list(ctx, prefix)
 	if err != nil {
 		return kv.Snapshot{}, err
 	}
 	return toSnapshot(resp), nil
 }
 
+func (b *Backend) list(ctx context.Context, prefix string) (*clientv3.GetResponse, error) {
+	byKey := clientv3.WithSort(clientv3.SortByKey, clientv3.SortAscend)
+	return b.read(ctx, "list "+prefix, prefix, clientv3.WithPrefix(), byKey)
+}
+
+func (b *Backend) read(
+	ctx context.Context, what, key string, opts ...clientv3.OpOption,
+) (*clientv3.GetResponse, error) {
+	get := func(ctx context.Context, c *clientv3.Client) (*clientv3.GetResponse, error) {
+		return c.Get(ctx, key, opts...)
+	}
+	resp, _, err := request(ctx, b, kv.Read, what, get)
+	return resp, err
+}
+
 // Commit implements kv.Backend.
 //
-// A commit whose response is lost is repeated on the next endpoint. That is safe: with a condition on a key that it
-// writes it can't be applied twice, and without one it writes the same values again. A conflict or a lost lease may
-// then be the effect of the first attempt, so it is reported as ErrOutcomeUnknown.
+// A commit without a response is repeated. With a condition on a key that it writes it can't be applied twice, and
+// without one it writes the same values again. A conflict or a lost lease may then be the effect of another attempt, so
+// it is reported as ErrOutcomeUnknown.
 func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	what := "commit"
 	if len(ops) > 0 {
@@ -80,24 +87,24 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 		}
 	}
 
-	var resp *clientv3.TxnResponse
-	lost, err := b.requestWithRetries(ctx, what, func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Txn(ctx).If(cmps...).Then(thens...).Commit()
-		return err
+	revision, lost, err := request(ctx, b, kv.Write, what, func(ctx context.Context, c *clientv3.Client) (int64, error) {
+		resp, err := c.Txn(ctx).If(cmps...).Then(thens...).Commit()
+		switch {
+		case err != nil:
+			return 0, err
+		case !resp.Succeeded:
+			return 0, kv.ErrConflict
+		}
+		return resp.Header.Revision, nil
 	})
 	leaseLost := errors.Is(err, rpctypes.ErrLeaseNotFound)
-	conflict := err == nil && !resp.Succeeded
 	switch {
-	case lost && (leaseLost || conflict):
+	case lost && (leaseLost || errors.Is(err, kv.ErrConflict)):
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrOutcomeUnknown)
 	case leaseLost:
 		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrLeaseLost)
-	case err != nil:
-		return 0, err
-	case conflict:
-		return 0, fmt.Errorf("etcd: %s: %w", what, kv.ErrConflict)
 	}
-	return resp.Header.Revision, nil
+	return revision, err
 }
 
 // A lease is an etcd lease. Only Renew extends it.
@@ -106,7 +113,7 @@ type lease struct {
 	id clientv3.LeaseID
 }
 
-// Grant implements kv.Backend. If a response is lost, a second lease is granted; the first has no keys and expires.
+// Grant implements kv.Backend. Each attempt may grant a lease; the unused ones have no keys and expire.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	l, err := b.newLease(ctx, ttl)
 	if err != nil {
@@ -119,11 +126,10 @@ func (b *Backend) newLease(ctx context.Context, ttl time.Duration) (*lease, erro
 	if ttl <= 0 {
 		return nil, fmt.Errorf("etcd: grant a lease: ttl %s is not positive", ttl)
 	}
-	var resp *clientv3.LeaseGrantResponse
-	_, err := b.requestWithRetries(ctx, "grant a lease", func(ctx context.Context, c *clientv3.Client) (err error) {
-		resp, err = c.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
-		return err
-	})
+	grant := func(ctx context.Context, c *clientv3.Client) (*clientv3.LeaseGrantResponse, error) {
+		return c.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	}
+	resp, _, err := request(ctx, b, kv.Write, "grant a lease", grant)
 	if err != nil {
 		return nil, err
 	}
@@ -131,40 +137,43 @@ func (b *Backend) newLease(ctx context.Context, ttl time.Duration) (*lease, erro
 }
 
 func (l *lease) Renew(ctx context.Context) error {
-	_, err := l.b.requestWithRetries(ctx, "renew a lease", func(ctx context.Context, c *clientv3.Client) error {
-		// clientv3's KeepAliveOnce would retry in a busy loop while its endpoint is down.
-		ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-		defer cancel() // ends the stream
-		stream, err := etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(ctx)
-		if err != nil {
-			return err
-		}
-		if err := stream.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(l.id)}); err != nil {
-			return err
-		}
-		resp, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		if err := l.b.checkCluster(ctx, int64(slices.Index(l.b.clients, c)), resp.Header); err != nil {
-			return err
-		}
-		if resp.TTL <= 0 {
-			return rpctypes.ErrLeaseNotFound
-		}
-		return nil
-	})
+	_, _, err := request(ctx, l.b, kv.Read, "renew a lease", l.keepAlive)
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return fmt.Errorf("etcd: renew a lease: %w", kv.ErrLeaseLost)
 	}
 	return err
 }
 
+// keepAlive renews the lease once, and returns its TTL in seconds. clientv3's KeepAliveOnce would retry in a busy loop
+// while its endpoint is down.
+func (l *lease) keepAlive(ctx context.Context, c *clientv3.Client) (int64, error) {
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+	defer cancel() // ends the stream
+	stream, err := etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := stream.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(l.id)}); err != nil {
+		return 0, err
+	}
+	resp, err := stream.Recv()
+	if err != nil {
+		return 0, err
+	}
+	if err := l.b.checkCluster(ctx, slices.Index(l.b.clients, c), resp.Header); err != nil {
+		return 0, err
+	}
+	if resp.TTL <= 0 {
+		return 0, rpctypes.ErrLeaseNotFound
+	}
+	return resp.TTL, nil
+}
+
 func (l *lease) Revoke(ctx context.Context) error {
-	_, err := l.b.requestWithRetries(ctx, "revoke a lease", func(ctx context.Context, c *clientv3.Client) error {
-		_, err := c.Revoke(ctx, l.id)
-		return err
-	})
+	revoke := func(ctx context.Context, c *clientv3.Client) (*clientv3.LeaseRevokeResponse, error) {
+		return c.Revoke(ctx, l.id)
+	}
+	_, _, err := request(ctx, l.b, kv.Write, "revoke a lease", revoke)
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return nil
 	}

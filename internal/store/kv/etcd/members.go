@@ -17,19 +17,18 @@ import (
 // Members implements kv.MemberLister. It queries each member at its advertised client URLs, even if these are not
 // endpoints.
 func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
-	var list *clientv3.MemberListResponse
-	if _, err := b.requestWithRetries(ctx, "list the members", func(ctx context.Context, c *clientv3.Client) (err error) {
-		list, err = c.MemberList(ctx)
-		return err
-	}); err != nil {
+	list, _, err := request(ctx, b, kv.Read, "list the members",
+		func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberListResponse, error) {
+			return c.MemberList(ctx)
+		})
+	if err != nil {
 		return nil, err
 	}
-
-	var alarms *clientv3.AlarmResponse
-	if _, err := b.requestWithRetries(ctx, "list the alarms", func(ctx context.Context, c *clientv3.Client) (err error) {
-		alarms, err = c.AlarmList(ctx)
-		return err
-	}); err != nil {
+	alarms, _, err := request(ctx, b, kv.Write, "list the alarms",
+		func(ctx context.Context, c *clientv3.Client) (*clientv3.AlarmResponse, error) {
+			return c.AlarmList(ctx)
+		})
+	if err != nil {
 		return nil, err
 	}
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -33,14 +32,14 @@ type Config struct {
 	Password  connconfig.Password
 }
 
-// A Backend is a client of one etcd cluster. It has a separate connection to each endpoint, and uses one until that
-// fails. So a frozen or partitioned member costs one attempt, and not every third request.
+// A Backend is a client of one etcd cluster. It has a separate connection to each endpoint. Requests use the one that
+// answered last, and watches use all of them.
 type Backend struct {
 	endpoints []string
 	clients   []*clientv3.Client // by endpoint; they connect when first used
 	conns     []trackedConn      // by endpoint
-	current   atomic.Int64       // the endpoint in use
-	login     *login             // nil without a user
+	hedger    kv.Hedger
+	login     *login // nil without a user
 	identity  identity
 	timeout   time.Duration
 	work      kv.Background
@@ -71,6 +70,7 @@ func Open(c Config) (*Backend, error) {
 	}
 
 	b := &Backend{endpoints: endpoints, login: login, timeout: c.Timeout, conns: make([]trackedConn, len(endpoints))}
+	b.hedger = kv.Hedger{Endpoints: len(endpoints), Timeout: c.Timeout, Classify: classify}
 	for i, e := range endpoints {
 		tlsConfig, err := c.TLS.Config(e)
 		if err != nil {
@@ -79,7 +79,7 @@ func Open(c Config) (*Backend, error) {
 		if !https {
 			tlsConfig = nil
 		}
-		client, err := b.newClient(int64(i), tlsConfig)
+		client, err := b.newClient(i, tlsConfig)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("endpoint %s: %w", e, err), b.Close())
 		}
@@ -89,7 +89,7 @@ func Open(c Config) (*Backend, error) {
 }
 
 // newClient returns the client of one endpoint. It connects when it is first used.
-func (b *Backend) newClient(endpoint int64, tlsConfig *tls.Config) (*clientv3.Client, error) {
+func (b *Backend) newClient(endpoint int, tlsConfig *tls.Config) (*clientv3.Client, error) {
 	intercept := func(
 		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker,
 		opts ...grpc.CallOption,
@@ -108,7 +108,7 @@ func (b *Backend) newClient(endpoint int64, tlsConfig *tls.Config) (*clientv3.Cl
 		TLS:                  tlsConfig,
 		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum, to which it also raised 0.17's 1 s
 		DialKeepAliveTimeout: b.timeout,
-		MaxUnaryRetries:      1, // requestWithRetries does the retries
+		MaxUnaryRetries:      1, // request does the retries
 		Logger:               zap.NewNop(),
 		DialOptions: []grpc.DialOption{
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: b.timeout}),

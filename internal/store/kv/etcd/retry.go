@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,114 +15,72 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
-// maxAttemptTimeout limits an attempt while there are other endpoints to try, so that a frozen member doesn't make a
-// session expire.
-const maxAttemptTimeout = time.Second
+// A call is one call of etcd's API through the client of an endpoint.
+type call[T any] func(context.Context, *clientv3.Client) (T, error)
 
-// A request is one call of etcd's API through the client of an endpoint.
-type request func(context.Context, *clientv3.Client) error
-
-// requestWithRetries makes a request within the request timeout. It starts with the current endpoint, and moves to the
-// next one after a retryable error. In the first round each endpoint gets a short timeout, and in later ones half of
-// the remaining time. During an election the live members fail at once, and a frozen member must not use up the time in
-// which they could respond.
+// request makes a request within the request timeout, through as many endpoints as it takes (kv.Hedge).
 //
-// lost reports that an earlier attempt got no response, so that it may have been applied too.
-func (b *Backend) requestWithRetries(ctx context.Context, what string, do request) (lost bool, err error) {
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
-	if err := ctx.Err(); err != nil {
-		return false, fmt.Errorf("etcd: %s: %w", what, err)
+// lost reports that an attempt got no response, so that it may have been applied too.
+func request[T any](ctx context.Context, b *Backend, access kv.Access, what string, do call[T]) (T, bool, error) {
+	var tlsFailures atomic.Int64 // consecutive
+	value, lost, err := kv.Hedge(ctx, &b.hedger, access, func(ctx context.Context, a kv.Attempt) (value T, err error) {
+		// The connection may be dead although the endpoint, which may be a load balancer, works.
+		conn := &b.conns[a.Endpoint]
+		received := conn.received()
+		defer time.AfterFunc(b.timeout/4, func() { conn.closeIfSilent(received) }).Stop()
+
+		client := b.clients[a.Endpoint]
+		err = b.login.requestWithToken(ctx, a.Endpoint, client, func(ctx context.Context) (err error) {
+			value, err = do(ctx, client)
+			return err
+		})
+		if tlsAdvice(err) == "" {
+			tlsFailures.Store(0)
+		} else if tlsFailures.Add(1) == int64(len(b.clients)) {
+			return value, &tlsError{err}
+		}
+		return value, err
+	})
+
+	if unanswered, ok := errors.AsType[*kv.UnansweredError](err); ok {
+		return value, lost, b.timeoutError(what, unanswered)
 	}
-
-	var last error
-	tlsFailures := 0 // consecutive
-	for n := 0; ; n++ {
-		i := b.current.Load()
-		err := b.requestOnce(ctx, n, i, do)
-		if err == nil {
-			return lost, nil
-		}
-		if !isRetryable(err) {
-			return lost, fmt.Errorf("etcd: %s: %w", what, withAdvice(err))
-		}
-
-		if advice := tlsAdvice(err); advice == "" {
-			tlsFailures = 0
-		} else if tlsFailures++; tlsFailures == len(b.clients) { // every endpoint has failed so
-			return lost, fmt.Errorf("etcd %s: %s: check %s%s", strings.Join(b.endpoints, ","), what, advice, dialReason(err))
-		}
-
-		if ctx.Err() == nil || last == nil {
-			last = err // a timeout is less informative than an earlier error
-		}
-		lost = lost || !neverSent(err)
-		if ctx.Err() == nil {
-			b.moveToNextEndpoint(i)
-			if (n+1)%len(b.clients) == 0 {
-				mono.Sleep(ctx, kv.RetryInterval)
-			}
-		}
-
-		switch {
-		case errors.Is(ctx.Err(), context.Canceled):
-			return lost, fmt.Errorf("etcd: %s: %w", what, context.Canceled)
-		case ctx.Err() != nil:
-			b.moveToNextEndpoint(i)
-			return lost, b.timeoutError(what, time.Since(start), last)
-		}
+	if _, ok := errors.AsType[*tlsError](err); ok {
+		endpoints := strings.Join(b.endpoints, ",")
+		return value, lost, fmt.Errorf("etcd %s: %s: check %s%s", endpoints, what, tlsAdvice(err), dialReason(err))
 	}
+	if err != nil {
+		return value, lost, fmt.Errorf("etcd: %s: %w", what, withAdvice(err))
+	}
+	return value, lost, nil
 }
 
-// requestOnce makes the nth attempt, on one endpoint. If nothing at all is received it closes the connection, so that
-// the next request and the watches reconnect. The connection may be dead although the endpoint, which may be a load
-// balancer, works.
-func (b *Backend) requestOnce(ctx context.Context, n int, member int64, do request) error {
-	start := time.Now()
-	received := b.conns[member].received()
-	minWait := b.timeout / 10
-	closeIfSilent := func() {
-		if time.Since(start) >= minWait {
-			b.conns[member].closeIfSilent(received)
-		}
-	}
+// A tlsError reports that TLS has failed with every endpoint.
+type tlsError struct{ error }
 
-	if end, ok := ctx.Deadline(); ok && len(b.clients) == 1 {
-		// There is no other endpoint, so this one gets all the time unless its connection is silent.
-		defer time.AfterFunc(max(time.Until(end)/2, minWait), closeIfSilent).Stop()
-	}
-	if len(b.clients) > 1 {
-		limit := min(maxAttemptTimeout, b.timeout/time.Duration(len(b.clients)))
-		if end, ok := ctx.Deadline(); ok && n >= len(b.clients) {
-			limit = max(time.Until(end)/2, kv.RetryInterval)
-		}
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit)
-		defer cancel()
-	}
+func (e *tlsError) Unwrap() error { return e.error }
 
-	err := b.login.requestWithToken(ctx, member, b.clients[member], do)
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		closeIfSilent()
+// classify is the Classify function of a kv.Hedger.
+func classify(err error) kv.Failure {
+	switch {
+	case errors.Is(err, kv.ErrConflict), errors.Is(err, rpctypes.ErrLeaseNotFound):
+		return kv.Refused
+	case errors.As(err, new(*tlsError)), !isRetryable(err):
+		return kv.Permanent
+	case neverSent(err):
+		return kv.NotApplied
 	}
-	return err
-}
-
-// moveToNextEndpoint makes the endpoint after i the current one, unless another goroutine has done so.
-func (b *Backend) moveToNextEndpoint(i int64) {
-	b.current.CompareAndSwap(i, (i+1)%int64(len(b.clients)))
+	return kv.MaybeApplied
 }
 
 // isRetryable reports whether another attempt may succeed: there was no connection, no response or no leader, or the
 // server is overloaded.
 func isRetryable(err error) bool {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return true // the caller checks whether its own context has ended
+		return true
 	}
 	switch code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Internal:
@@ -179,16 +138,19 @@ func withAdvice(err error) error {
 
 // timeoutError returns the error of a request that got no answer. It unwraps to
 // context.DeadlineExceeded.
-func (b *Backend) timeoutError(what string, after time.Duration, cause error) error {
-	after = kv.RoundElapsed(after)
+func (b *Backend) timeoutError(what string, unanswered *kv.UnansweredError) error {
+	cause := cmp.Or(unanswered.Cause, context.DeadlineExceeded)
 	advice := cmp.Or(tlsAdvice(cause), "--store-endpoints and that etcd has a quorum")
 	return &kv.TimeoutError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
-		strings.Join(b.endpoints, ","), after, dialReason(cause), advice, what)}
+		strings.Join(b.endpoints, ","), unanswered.After, dialReason(cause), advice, what)}
 }
 
 // tlsAdvice returns what to check when TLS failed, and "" for any other error. gRPC
 // passes TLS errors on as text only.
 func tlsAdvice(err error) string {
+	if err == nil {
+		return ""
+	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "tls: failed to verify certificate"):
 		return "--store-ca-file, and the host names of --store-endpoints: etcd's certificate is not trusted"

@@ -6,78 +6,117 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
-// watchProbeInterval is how long the connection of a watch may be idle before a progress request tests it. A frozen
-// member doesn't close its connections.
-const watchProbeInterval = 3 * time.Second
+const (
+	// watchProbeInterval is how long the connection of a watch may be idle before a progress request tests it. A frozen
+	// member doesn't close its connections.
+	watchProbeInterval = 3 * time.Second
+	// rejoinInterval is how often a watch tries a member whose stream has failed.
+	rejoinInterval = time.Second
+)
 
-// Watch implements kv.Backend by a list and a stream from the following revision. Whenever the stream fails (a dead
-// connection, a member without a leader, a compacted revision, a restored store), it starts again with a list, so it
-// misses nothing. clientv3's watcher would resume at a revision that a restored store has not reached.
+var (
+	errMemberIsBack  = errors.New("a member can be watched again")
+	errStreamsFailed = errors.New("no member can be watched")
+)
+
+// Watch implements kv.Backend by a list and, through each endpoint, a stream from the following revision. An event is
+// passed on when the first stream delivers it, so a silent member delays none (doc/protocol.md C8).
+//
+// A stream that has failed (a dead connection, a member without a leader, a compacted revision) is never resumed,
+// because the store may have been restored to an earlier revision. The watch starts again with a list when no stream is
+// left, or when the member is back.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
-	watch := func(ctx context.Context, out chan kv.Change) { _ = b.watchOnce(ctx, prefix, out) }
-	return b.work.Watch(ctx, kv.WatchRetryInterval, watch)
+	return b.work.Watch(ctx, kv.WatchRetryInterval, func(ctx context.Context, out chan kv.Change) {
+		for err := errMemberIsBack; errors.Is(err, errMemberIsBack); {
+			err = b.watchOnce(ctx, prefix, out)
+		}
+	})
 }
 
-// watchOnce watches until ctx ends or the watch fails.
+// A watch merges the streams that follow one list.
+type watch struct {
+	b      *Backend
+	prefix string
+	listed *etcdserverpb.ResponseHeader
+
+	mu      sync.Mutex
+	out     chan kv.Change
+	last    int64 // the revision that was sent to out
+	streams int   // that have not failed
+}
+
+// watchOnce watches until ctx ends or the watch must start again.
 func (b *Backend) watchOnce(ctx context.Context, prefix string, out chan kv.Change) error {
-	snap, err := b.List(ctx, prefix)
+	resp, err := b.list(ctx, prefix)
 	if err != nil {
 		return err
 	}
-	i := b.current.Load() // the one that answered
-	tokenCtx, cancel := context.WithTimeout(ctx, b.timeout)
-	token, err := b.login.token(tokenCtx, i, b.clients[i])
-	cancel()
-	if err != nil {
-		return err
-	}
-	err = b.streamChanges(withToken(ctx, token), i, prefix, snap, out)
-	if ctx.Err() == nil {
-		b.moveToNextEndpoint(i)
-	}
-	return err
-}
-
-// streamChanges sends snap and the later changes on the member to out. It also returns if the watch is idle and
-// requests have moved to another member.
-func (b *Backend) streamChanges(
-	ctx context.Context,
-	member int64,
-	prefix string,
-	snap kv.Snapshot,
-	out chan kv.Change,
-) error {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	defer cancel() // ends the stream
-
-	client := etcdserverpb.NewWatchClient(b.clients[member].ActiveConnection())
-	stream, err := client.Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
-	if err != nil {
-		return err
-	}
-	err = stream.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
-		CreateRequest: &etcdserverpb.WatchCreateRequest{
-			Key:           []byte(prefix),
-			RangeEnd:      []byte(clientv3.GetPrefixRangeEnd(prefix)),
-			StartRevision: snap.Revision + 1,
-		},
-	}})
-	if err != nil {
-		return err
-	}
+	snap := toSnapshot(resp)
 	kv.SendMerged(out, kv.Change{Reset: true, Puts: snap.Pairs, Revision: snap.Revision})
 
-	last := snap.Revision
+	w := &watch{b: b, prefix: prefix, listed: resp.Header, out: out, last: snap.Revision, streams: len(b.clients)}
+	group, ctx := errgroup.WithContext(ctx)
+	for member := range b.clients {
+		group.Go(func() error { return w.follow(ctx, member) })
+	}
+	return group.Wait()
+}
+
+// follow passes on the events of one member. It returns why the watch must start again.
+func (w *watch) follow(ctx context.Context, member int) error {
+	_ = w.stream(ctx, member, w.listed.Revision+1, w.publish) // the requests report what is wrong with the store
+
+	w.mu.Lock()
+	w.streams--
+	left := w.streams
+	w.mu.Unlock()
+	if left == 0 {
+		return errStreamsFailed
+	}
+
+	for {
+		mono.Sleep(ctx, rejoinInterval)
+		err := w.stream(ctx, member, 0, func([]*mvccpb.Event) error { return errMemberIsBack })
+		if errors.Is(err, errMemberIsBack) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// publish sends the events that no other stream has delivered yet. Each stream is complete from the list on, so they
+// leave no gap.
+func (w *watch) publish(events []*mvccpb.Event) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if events = eventsAfter(events, w.last); len(events) > 0 {
+		w.last = events[len(events)-1].Kv.ModRevision
+		kv.SendMerged(w.out, toChange(events))
+	}
+	return nil
+}
+
+// stream watches a member from a revision, or from its present one if that is 0. It calls handle for each response,
+// until that or the stream fails.
+func (w *watch) stream(ctx context.Context, member int, from int64, handle func([]*mvccpb.Event) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the stream
+	stream, token, err := w.openStream(ctx, member, from)
+	if err != nil {
+		return err
+	}
 	responses, errs := receiveResponses(ctx, stream)
 	defer func() {
 		cancel()
@@ -85,54 +124,92 @@ func (b *Backend) streamChanges(
 		}
 	}()
 
-	probed, received := false, b.conns[member].received()
-	for {
-		timer := time.NewTimer(watchProbeInterval)
+	idle := time.NewTicker(watchProbeInterval)
+	defer idle.Stop()
+	probe := streamProbe{stream: stream, conn: &w.b.conns[member], received: w.b.conns[member].received()}
+	for err == nil {
 		select {
 		case resp, ok := <-responses:
-			timer.Stop()
 			if !ok {
 				return <-errs
 			}
-			probed = false
-			if err := b.checkCluster(ctx, member, resp.Header); err != nil {
-				return err
+			probe.unanswered = false
+			if resp.Canceled {
+				w.b.login.forgetToken(member, token) // it may have expired, and no request may use this member
 			}
-			events := eventsAfter(resp.Events, last)
-			switch {
-			case resp.Canceled:
-				return fmt.Errorf("watch cancelled (compacted at %d): %s", resp.CompactRevision, resp.CancelReason)
-			case resp.Header.Revision < last:
-				return fmt.Errorf("the store went back from revision %d to %d", last, resp.Header.Revision)
-			case len(events) > 0:
-				last = events[len(events)-1].Kv.ModRevision
-				kv.SendMerged(out, toChange(events))
+			if err = w.checkResponse(ctx, member, resp); err == nil {
+				err = handle(resp.Events)
 			}
-		case <-timer.C:
-			before := received
-			received = b.conns[member].received()
-			switch {
-			case b.current.Load() != member:
-				return errors.New("requests have moved to another member")
-			case received != before:
-				// Other requests use this connection, so the member is alive. If it loses its leader, it ends its watches.
-				probed = false
-				continue
-			case probed:
-				return errors.New("the watch has timed out")
-			}
-			probed = true
-			err := stream.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{
-				ProgressRequest: &etcdserverpb.WatchProgressRequest{},
-			}})
-			if err != nil {
-				return err
-			}
-		case <-ctx.Done():
-			timer.Stop()
-			return ctx.Err()
+		case <-idle.C:
+			err = probe.check()
 		}
 	}
+	return err
+}
+
+// openStream creates a watcher on the member, and also returns the token that it has used.
+func (w *watch) openStream(
+	ctx context.Context, member int, from int64,
+) (_ etcdserverpb.Watch_WatchClient, token string, _ error) {
+	loginCtx, cancel := context.WithTimeout(ctx, w.b.timeout)
+	defer cancel()
+	token, err := w.b.login.token(loginCtx, member, w.b.clients[member])
+	if err != nil {
+		return nil, "", err
+	}
+
+	client := etcdserverpb.NewWatchClient(w.b.clients[member].ActiveConnection())
+	stream, err := client.Watch(withToken(clientv3.WithRequireLeader(ctx), token), grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return nil, "", err
+	}
+	return stream, token, stream.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
+		CreateRequest: &etcdserverpb.WatchCreateRequest{
+			Key:           []byte(w.prefix),
+			RangeEnd:      []byte(clientv3.GetPrefixRangeEnd(w.prefix)),
+			StartRevision: from,
+		},
+	}})
+}
+
+// checkResponse returns an error if the stream of a response doesn't continue the list.
+func (w *watch) checkResponse(ctx context.Context, member int, resp *etcdserverpb.WatchResponse) error {
+	// Other members may lag behind the one that has answered the list.
+	answeredList := resp.Header.GetMemberId() == w.listed.MemberId
+	switch revision := resp.Header.GetRevision(); {
+	case resp.Canceled:
+		return fmt.Errorf("watch cancelled (compacted at %d): %s", resp.CompactRevision, resp.CancelReason)
+	case resp.Header.GetClusterId() != w.listed.ClusterId:
+		return errors.New("the member belongs to another etcd cluster")
+	case answeredList && revision < w.listed.Revision:
+		return fmt.Errorf("the store went back from revision %d to %d", w.listed.Revision, revision)
+	}
+	return w.b.checkCluster(ctx, member, resp.Header)
+}
+
+// A streamProbe detects that the connection of a stream is dead.
+type streamProbe struct {
+	stream     etcdserverpb.Watch_WatchClient
+	conn       *trackedConn
+	received   traffic // at the last check
+	unanswered bool    // a progress request is pending
+}
+
+// check is called once per watchProbeInterval.
+func (p *streamProbe) check() error {
+	before := p.received
+	p.received = p.conn.received()
+	switch {
+	case p.received != before: // the member is alive; if it loses its leader, it ends its watches
+		p.unanswered = false
+		return nil
+	case p.unanswered:
+		return errors.New("the watch has timed out")
+	}
+	p.unanswered = true
+	return p.stream.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{
+		ProgressRequest: &etcdserverpb.WatchProgressRequest{},
+	}})
 }
 
 // receiveResponses forwards the stream's responses to the first channel. When the stream ends, it closes that and sends
@@ -161,7 +238,7 @@ func receiveResponses(
 	return responses, errs
 }
 
-// eventsAfter returns the events after the revision. Some versions of etcd deliver earlier ones too.
+// eventsAfter returns the events after the revision. Some versions of etcd deliver even those before the start.
 func eventsAfter(events []*mvccpb.Event, revision int64) []*mvccpb.Event {
 	return slices.DeleteFunc(events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision <= revision })
 }

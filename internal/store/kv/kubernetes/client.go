@@ -13,13 +13,11 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
-	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
@@ -30,8 +28,9 @@ type client struct {
 	server    string // URL without a trailing slash
 	namespace string
 	timeout   time.Duration
+	hedger    kv.Hedger
 
-	// streams are the watch requests. They are interrupted when a request gets no answer.
+	// streams are the watch requests. They are interrupted when an attempt gets no answer but a later one does.
 	streams kv.Interrupter
 }
 
@@ -49,12 +48,14 @@ func newClient(config *rest.Config, namespace string, timeout time.Duration) (*c
 		return nil, fmt.Errorf("credentials for the Kubernetes API server: %w", err)
 	}
 
-	return &client{
+	c := &client{
 		http:      &http.Client{Transport: transport},
 		server:    strings.TrimSuffix(server.String(), "/"),
 		namespace: namespace,
 		timeout:   timeout,
-	}, nil
+	}
+	c.hedger = kv.Hedger{Endpoints: 1, Timeout: timeout, Classify: classify, Overtaken: c.streams.Interrupt}
+	return c, nil
 }
 
 // A request is one call of the API.
@@ -82,6 +83,9 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("%s (HTTP status %d)", e.Message, e.code) }
 
+// RetryAfter implements kv.Throttled.
+func (e *statusError) RetryAfter() time.Duration { return e.retryAfter }
+
 // hasStatus reports whether err is an answer of the API server with this HTTP status.
 func hasStatus(err error, code int) bool {
 	status, ok := errors.AsType[*statusError](err)
@@ -96,100 +100,58 @@ func testFailed(err error) bool {
 	return unexplained || hasStatus(err, http.StatusConflict)
 }
 
-// do sends a request and decodes the answer into out. Within the timeout it tries again after a
-// failure that may be transient. An attempt is hedged after half of the remaining time.
+// do sends a request and decodes the answer into out. Within the timeout it repeats the request while it is unanswered
+// or fails transiently (kv.Hedge).
 //
-// lost reports that an attempt may have been executed although it failed (doc/protocol.md C7).
+// lost reports that an attempt may have been executed although it got no answer (doc/protocol.md C7).
 func (c *client) do(ctx context.Context, r request, out any) (lost bool, err error) {
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	deadline, _ := ctx.Deadline()
-
-	var cause error
-	for ctx.Err() == nil {
-		hedged, err := c.attempt(ctx, max(time.Until(deadline)/2, c.timeout/10), r, out)
-		lost = lost || hedged
-		if err == nil {
-			return lost, nil
-		}
-		if errors.Is(ctx.Err(), context.Canceled) {
-			break
-		}
-		if !isTransient(err) {
-			return lost, c.explain(r, err)
-		}
-
-		lost = lost || !neverExecuted(err)
-		if !errors.Is(err, context.DeadlineExceeded) {
-			cause = err
-		}
-		delay := kv.RetryInterval
-		if status, ok := errors.AsType[*statusError](err); ok {
-			delay = max(delay, min(status.retryAfter, time.Until(deadline)/2))
-		} else {
-			c.disconnect()
-		}
-		mono.Sleep(ctx, delay)
+	access := kv.Read
+	if r.body != nil {
+		access = kv.Write
 	}
+	body, lost, err := kv.Hedge(ctx, &c.hedger, access, func(ctx context.Context, a kv.Attempt) ([]byte, error) {
+		if a.Repeated {
+			utilnet.CloseIdleConnectionsFor(c.http.Transport) // they may be dead too
+		}
+		return c.receive(ctx, r)
+	})
 
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return lost, fmt.Errorf("kubernetes: %s: %w", r, context.Canceled)
+	if unanswered, ok := errors.AsType[*kv.UnansweredError](err); ok {
+		return lost, c.timeoutError(r, unanswered)
 	}
-	return lost, c.timeoutError(r, time.Since(start), cause)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return lost, fmt.Errorf("kubernetes: %s: %w", r, err)
+	case err != nil:
+		return lost, c.explain(r, err)
+	}
+	if err := json.Unmarshal(body, out); err != nil {
+		return lost, fmt.Errorf("kubernetes: %s: %w; check that %s is a Kubernetes API server", r, err, c.server)
+	}
+	return lost, nil
 }
 
-// An answer is the body of a successful response, or why there is none.
-type answer struct {
-	body []byte
-	err  error
-}
-
-func (a answer) decode(out any) error {
-	if a.err != nil {
-		return a.err
+// classify is the Classify function of a kv.Hedger.
+func classify(err error) kv.Failure {
+	switch {
+	case testFailed(err):
+		return kv.Refused
+	case !isTransient(err):
+		return kv.Permanent
+	case neverExecuted(err):
+		return kv.NotApplied
 	}
-	return json.Unmarshal(a.body, out)
-}
-
-// attempt sends a request. If there is no answer after delay, it sends the request again over a
-// new connection, and reports that as hedged: both may be executed. The first answer counts. So a
-// dead connection costs only the delay, and a slow API server still has all of the time.
-func (c *client) attempt(ctx context.Context, delay time.Duration, r request, out any) (hedged bool, _ error) {
-	var requests sync.WaitGroup
-	defer requests.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	first := make(chan answer, 1)
-	requests.Go(func() { first <- c.receive(ctx, r) })
-	select {
-	case a := <-first:
-		return false, a.decode(out)
-	case <-time.After(delay):
-	}
-
-	utilnet.CloseIdleConnectionsFor(c.http.Transport)
-	second := make(chan answer, 1)
-	requests.Go(func() { second <- c.receive(ctx, r) })
-	select {
-	case a := <-first:
-		return true, a.decode(out)
-	case a := <-second:
-		c.disconnect()
-		return true, a.decode(out)
-	}
+	return kv.MaybeApplied
 }
 
 // receive sends a request once, and reads the whole answer.
-func (c *client) receive(ctx context.Context, r request) answer {
+func (c *client) receive(ctx context.Context, r request) ([]byte, error) {
 	stream, err := c.send(ctx, r)
 	if err != nil {
-		return answer{err: err}
+		return nil, err
 	}
 	defer stream.Close()
-	body, err := io.ReadAll(stream)
-	return answer{body: body, err: err}
+	return io.ReadAll(stream)
 }
 
 // send sends a request once. It returns the body of a successful answer, or a *statusError.
@@ -245,8 +207,7 @@ func readStatus(resp *http.Response) error {
 	return status
 }
 
-// disconnect closes the idle connections and ends the watch streams. If one connection is dead,
-// the others probably are too.
+// disconnect closes the idle connections and ends the watch streams.
 func (c *client) disconnect() {
 	utilnet.CloseIdleConnectionsFor(c.http.Transport)
 	c.streams.Interrupt()
@@ -292,15 +253,13 @@ func (c *client) explain(r request, err error) error {
 	return fmt.Errorf("kubernetes: %s: %w%s", r, err, advice)
 }
 
-func (c *client) timeoutError(r request, after time.Duration, cause error) error {
+func (c *client) timeoutError(r request, unanswered *kv.UnansweredError) error {
 	reason := ""
-	if cause != nil {
-		reason = ": " + cause.Error()
+	if unanswered.Cause != nil {
+		reason = ": " + unanswered.Cause.Error()
 	}
-	after = kv.RoundElapsed(after)
-	return &kv.TimeoutError{
-		Text: fmt.Sprintf("the Kubernetes API server %s does not answer within %s%s (%s)", c.server, after, reason, r),
-	}
+	const format = "the Kubernetes API server %s does not answer within %s%s (%s)"
+	return &kv.TimeoutError{Text: fmt.Sprintf(format, c.server, unanswered.After, reason, r)}
 }
 
 // mustMarshal returns the JSON of a value whose type can always be encoded.

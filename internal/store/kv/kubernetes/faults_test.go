@@ -108,7 +108,7 @@ func slowHeartbeatsSucceed(t *testing.T, n *namespace) {
 	b := n.open(asProxy("p"), n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if slow.Load() {
 			time.Sleep(time.Second)
-			if err := leader.Lease().Renew(t.Context()); err != nil {
+			if err := leader.Lease().Renew(t.Context()); err != nil && t.Context().Err() == nil { // repetitions outlast it
 				t.Errorf("Renew: %v", err)
 			}
 		}

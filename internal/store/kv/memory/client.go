@@ -1,12 +1,12 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"stolon/internal/store/kv"
@@ -44,8 +44,8 @@ const (
 	After               // the server has applied it; the client has no response yet
 )
 
-// A Request is one message from a client to the server. A Campaign is a Grant,
-// a Commit and a Watch.
+// A Request is one message from a client to the server. One that is unanswered is repeated, as with the other backends
+// (kv.Hedge). A Campaign is a Grant, a Commit and a Watch.
 type Request struct {
 	Client string
 	Kind   Kind
@@ -54,9 +54,11 @@ type Request struct {
 	// deterministic test must derive each delay from (seed, Client, Kind, Key, N, Stage), and not from a shared sequence.
 	N     int
 	Stage Stage
-	Conds []kv.Condition // of a commit
-	Ops   []kv.Op        // of a commit
-	Err   error          // at stage After, the server's error
+	// Endpoint is the member to which the attempt is sent, from 0. Events arrive through all of them.
+	Endpoint int
+	Conds    []kv.Condition // of a commit
+	Ops      []kv.Op        // of a commit
+	Err      error          // at stage After, the server's error
 }
 
 // A Hook is called before and after every request of a client. It may block until ctx ends. An error at stage Before
@@ -78,22 +80,22 @@ type Late struct {
 
 func (l Late) Error() string { return fmt.Sprintf("no answer yet, arrives in %s", l.After) }
 
-func (l Late) arrive(do func() error) {
+func (l Late) arrive(do func()) {
 	time.AfterFunc(l.After, func() {
 		if l.Stuck != nil && l.Stuck() {
 			l.arrive(do)
 			return
 		}
-		_ = do()
+		do()
 	})
 }
 
 // A Client is one process's access to a Server.
 type Client struct {
-	server  *Server
-	name    string
-	hook    Hook
-	timeout time.Duration
+	server *Server
+	name   string
+	hook   Hook
+	hedger kv.Hedger
 
 	mu     sync.Mutex
 	counts map[string]int
@@ -106,39 +108,55 @@ var _ kv.Backend = (*Client)(nil)
 // Client returns a client with the given name that passes every request through hook, which may be nil.
 func (s *Server) Client(name string, hook Hook) *Client {
 	return &Client{
-		server: s, name: name, hook: hook, timeout: DefaultTimeout,
-		counts: map[string]int{},
+		server: s, name: name, hook: hook, counts: map[string]int{},
+		hedger: kv.Hedger{Endpoints: 1, Timeout: DefaultTimeout, Classify: classify},
 	}
 }
 
 // SetTimeout changes the request timeout. Call it before the first request.
-func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
+func (c *Client) SetTimeout(d time.Duration) { c.hedger.Timeout = d }
 
-// request calls the hook, applies r with do, and calls the hook again.
-func (c *Client) request(ctx context.Context, r Request, do func() error) error {
-	if err := ctx.Err(); err != nil {
-		return c.failed(r, err) // not numbered, because it may depend on scheduling whether the call is made
+// SetEndpoints changes the number of endpoints, which is 1 by default. Call it before the first request.
+func (c *Client) SetEndpoints(n int) { c.hedger.Endpoints = n }
+
+// classify lets the errors of a hook reach the caller.
+func classify(err error) kv.Failure {
+	if errors.Is(err, kv.ErrConflict) || errors.Is(err, kv.ErrLeaseLost) {
+		return kv.Refused
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	c.number(&r)
-	if err := c.call(ctx, r); err != nil {
-		var late Late
-		if errors.As(err, &late) && r.writes() {
-			late.arrive(do)
+	return kv.Permanent
+}
+
+// request sends r until it is answered. Each attempt that reaches the server is applied with do.
+func request[T any](ctx context.Context, c *Client, r Request, do func() (T, error)) (T, error) {
+	access := kv.Read
+	if r.writes() && r.Kind != Renew {
+		access = kv.Write
+	}
+	value, lost, err := kv.Hedge(ctx, &c.hedger, access, func(ctx context.Context, a kv.Attempt) (value T, _ error) {
+		attempt := r
+		attempt.Endpoint = a.Endpoint
+		c.number(&attempt)
+		if err := c.call(ctx, attempt); err != nil {
+			if late, ok := errors.AsType[Late](err); ok && r.writes() {
+				late.arrive(func() { _, _ = do() })
+			}
+			return value, err
 		}
-		return c.failed(r, err)
+
+		value, attempt.Err = do()
+		attempt.Stage = After
+		return value, cmp.Or(c.call(ctx, attempt), attempt.Err)
+	})
+	if err == nil {
+		return value, nil
 	}
 
-	r.Err = do()
-	r.Stage = After
-	if err := c.call(ctx, r); err != nil {
-		return c.failed(r, err)
+	if r.Kind == Commit && lost && classify(err) == kv.Refused {
+		err = kv.ErrOutcomeUnknown
 	}
-	if r.Err != nil {
-		return c.failed(r, r.Err)
-	}
-	return nil
+	var zero T
+	return zero, c.failed(r, err)
 }
 
 func (c *Client) call(ctx context.Context, r Request) error {
@@ -165,28 +183,13 @@ func (c *Client) failed(r Request, err error) error {
 
 // Get implements kv.Backend.
 func (c *Client) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	var pair *kv.Pair
-	err := c.request(ctx, Request{Kind: Get, Key: key}, func() error {
-		pair = c.server.get(key)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return pair, nil
+	return request(ctx, c, Request{Kind: Get, Key: key}, func() (*kv.Pair, error) { return c.server.get(key), nil })
 }
 
 // List implements kv.Backend.
 func (c *Client) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
-	var snap kv.Snapshot
-	err := c.request(ctx, Request{Kind: List, Key: prefix}, func() error {
-		snap = c.server.keysBelow(prefix)
-		return nil
-	})
-	if err != nil {
-		return kv.Snapshot{}, err
-	}
-	return snap, nil
+	list := func() (kv.Snapshot, error) { return c.server.keysBelow(prefix), nil }
+	return request(ctx, c, Request{Kind: List, Key: prefix}, list)
 }
 
 // Commit implements kv.Backend.
@@ -195,16 +198,7 @@ func (c *Client) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) 
 	if len(ops) > 0 {
 		r.Key = ops[0].Key
 	}
-	var rev atomic.Int64 // a Late commit may still write it after the return
-	err := c.request(ctx, r, func() error {
-		n, err := c.server.apply(conds, ops)
-		rev.Store(n)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	return rev.Load(), nil
+	return request(ctx, c, r, func() (int64, error) { return c.server.apply(conds, ops) })
 }
 
 // Grant implements kv.Backend.
@@ -220,15 +214,11 @@ func (c *Client) newLease(ctx context.Context, ttl time.Duration) (*clientLease,
 	if ttl <= 0 {
 		return nil, fmt.Errorf("memory store: grant: ttl %s is not positive", ttl)
 	}
-	var id atomic.Int64
-	err := c.request(ctx, Request{Kind: Grant}, func() error {
-		id.Store(c.server.addLease(ttl))
-		return nil
-	})
+	id, err := request(ctx, c, Request{Kind: Grant}, func() (int64, error) { return c.server.addLease(ttl), nil })
 	if err != nil {
 		return nil, err
 	}
-	return &clientLease{c: c, id: id.Load()}, nil
+	return &clientLease{c: c, id: id}, nil
 }
 
 type clientLease struct {
@@ -237,14 +227,16 @@ type clientLease struct {
 }
 
 func (l *clientLease) Renew(ctx context.Context) error {
-	return l.c.request(ctx, Request{Kind: Renew}, func() error { return l.c.server.extendLease(l.id) })
+	_, err := request(ctx, l.c, Request{Kind: Renew}, func() (any, error) { return nil, l.c.server.extendLease(l.id) })
+	return err
 }
 
 func (l *clientLease) Revoke(ctx context.Context) error {
-	return l.c.request(ctx, Request{Kind: Revoke}, func() error {
+	_, err := request(ctx, l.c, Request{Kind: Revoke}, func() (any, error) {
 		l.c.server.revokeLease(l.id)
-		return nil
+		return nil, nil
 	})
+	return err
 }
 
 // Watch implements kv.Backend.
@@ -255,10 +247,11 @@ func (c *Client) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 
 // watchOnce watches until ctx ends or the watch fails.
 func (c *Client) watchOnce(ctx context.Context, prefix string, out chan kv.Change) {
+	var once sync.Once // the attempts share a watcher
 	var w *watcher
-	err := c.request(ctx, Request{Kind: Watch, Key: prefix}, func() error {
-		w = c.server.addWatcher(prefix)
-		return nil
+	_, err := request(ctx, c, Request{Kind: Watch, Key: prefix}, func() (any, error) {
+		once.Do(func() { w = c.server.addWatcher(prefix) })
+		return nil, nil
 	})
 	if w != nil {
 		defer c.server.unwatch(w)

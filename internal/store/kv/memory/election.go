@@ -10,7 +10,7 @@ import (
 
 // Campaign implements kv.Backend, as etcd does.
 func (c *Client) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
-	entry, cancel := context.WithTimeout(ctx, c.timeout)
+	entry, cancel := context.WithTimeout(ctx, c.hedger.Timeout)
 	defer cancel()
 	l, err := c.newLease(entry, ttl)
 	if err != nil {
