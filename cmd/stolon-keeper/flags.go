@@ -1,11 +1,14 @@
 package main
 
 import (
+	"strconv"
+
 	"github.com/spf13/pflag"
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/keeper/preflight"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -49,6 +52,15 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"port for connections to PostgreSQL from other machines (default: --pg-port)")
 	fs.StringVar(&c.SocketDirs, "pg-socket-dir", conf.DefaultSocketDir, "directories with PostgreSQL's socket for local "+
 		"clients, separated by commas, or none; the keeper has a private socket in --data-dir")
+
+	fs.StringVar(&c.Peer.ListenAddress, "peer-listen-address", "",
+		"address of the peer port, which proxies and other keepers connect to (default: --pg-listen-address)")
+	fs.StringVar(&c.Peer.Port, "peer-port", strconv.Itoa(peer.DefaultPort),
+		"port for connections from proxies and other keepers; if it is in use, one of the next nine or any free port")
+	fs.StringVar(&c.Peer.AdvertiseAddress, "peer-advertise-address", "",
+		"address for connections to the peer port from other machines (default: --pg-advertise-address)")
+	fs.StringVar(&c.Peer.AdvertisePort, "peer-advertise-port", "",
+		"port for connections to the peer port from other machines (default: --peer-port)")
 
 	addLoginFlags(fs, &c.Replication, "required")
 	addLoginFlags(fs, &c.Superuser, "default the user that runs the keeper")

@@ -83,6 +83,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		bootUUID := daemon.NewBootUUID()
+		peerListener, peer := c.ListenPeer(ctx, s.Log)
 		k, err := keeper.New(keeper.Options{
 			UID:      o.uid,
 			BootUUID: bootUUID,
@@ -94,6 +95,8 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Port:             c.Port,
 			AdvertiseAddress: c.AdvertiseAddress,
 			AdvertisePort:    c.AdvertisePort,
+			PeerListener:     peerListener,
+			Peer:             peer,
 
 			Superuser:   c.Superuser.Credentials(),
 			Replication: c.Replication.Credentials(),

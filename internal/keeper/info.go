@@ -27,6 +27,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Features:                supportedFeatures(),
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,
+		Peer:                    k.opts.Peer,
 		Zone:                    k.opts.Zone,
 		Priority:                k.opts.Priority,
 		Lifeline:                k.opts.Lifeline,

@@ -27,6 +27,7 @@ import (
 	"stolon/internal/lifeline"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 )
 
 // ErrQuitRequested reports that an operator has stopped the keeper with "stolonctl removekeeper --stop".
@@ -50,6 +51,7 @@ type Keeper struct {
 	timelines   *timelines.Registry
 	lostWAL     *lostwal.Detector
 	archiver    *archive.Archiver
+	grantor     *grantor
 	reconciler  *reconciler
 	workers     []*operationWorker
 	compatLog   *compatLogger
@@ -219,8 +221,10 @@ func (k *Keeper) createComponents() (err error) {
 	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
 	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
 	k.workers = k.newOperationWorkers()
+	k.grantor = newGrantor(o, stored)
 	k.reconciler = newReconciler(k)
 	k.status = k.reconciler.status
+	k.grantor.status = k.status
 	return nil
 }
 
@@ -230,6 +234,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	ctx, quit := context.WithCancelCause(ctx)
 	defer quit(nil)
 	k.quit = func() { quit(ErrQuitRequested) }
+
+	defer k.servePeers(ctx)()
 
 	k.log.Info("keeper uid", zap.String("uid", k.uid)) // the field name is that of 0.17
 	if owned, err := k.claimUID(ctx); err != nil || !owned {
@@ -258,6 +264,20 @@ func (k *Keeper) Run(ctx context.Context) error {
 	return nil
 }
 
+// servePeers serves the peer port until stop is called. It outlives ctx, because other keepers take its closing for
+// the exit of this process.
+func (k *Keeper) servePeers(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var server sync.WaitGroup
+	if l := k.opts.PeerListener; l != nil {
+		server.Go(func() { peer.Serve(ctx, l, k.grantor.answer) })
+	}
+	return func() {
+		cancel()
+		server.Wait()
+	}
+}
+
 // loops returns the functions that run concurrently until their context ends.
 func (k *Keeper) loops() []func(context.Context) {
 	logins := loginProbe{
@@ -270,7 +290,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	}
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run,
-		k.lostWAL.Run, k.credentials.Run, k.disks.Run, logins.run,
+		k.lostWAL.Run, k.credentials.Run, k.disks.Run, k.grantor.run, logins.run,
 	}
 	for _, worker := range k.workers {
 		loops = append(loops, func(ctx context.Context) { worker.run(ctx, k.status, k.statusChanged) })
@@ -302,6 +322,7 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 	}
 
 	if changed {
+		k.grantor.viewChanged.Notify()
 		k.wakeReconciler.Notify()
 	}
 	if fenced {

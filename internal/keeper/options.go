@@ -55,6 +55,10 @@ type Options struct {
 	Program                 cluster.Program
 	Lifeline                *cluster.Lifeline
 
+	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
+	PeerListener net.Listener
+	Peer         cluster.Peer
+
 	// ResyncWithoutAside allows deleting the old data before a base backup if there is no space for both.
 	ResyncWithoutAside bool
 	// SwitchoverOnStop makes the keeper of the master request a switchover before it shuts down.

@@ -68,6 +68,7 @@ type reconciler struct {
 	lostWAL     *lostwal.Detector
 	archiver    *archive.Archiver
 	provisioner *provision.Provisioner
+	grantor     *grantor
 
 	status        statusSource
 	conditions    *conditions
@@ -114,6 +115,7 @@ func newReconciler(k *Keeper) *reconciler {
 		timelines:   k.timelines,
 		lostWAL:     k.lostWAL,
 		archiver:    k.archiver,
+		grantor:     k.grantor,
 
 		conditions:    &k.conditions,
 		metrics:       k.metrics,

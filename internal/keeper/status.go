@@ -158,6 +158,13 @@ func (s status) masterDB() *cluster.DB {
 	return nil
 }
 
+// hasPrimaryData reports whether the data could serve as the master's without a promotion. That holds from when a
+// promotion is recorded, and until the first inspection.
+func (s status) hasPrimaryData() bool {
+	isStandby := s.stored.Followed.Standby && s.instance.Report.DataDir.StandbySignal
+	return s.stored.DB.UID != "" && !s.stored.DB.Initializing && !isStandby
+}
+
 // streamsIfStandby reports whether the instance streams from its source, or needs none.
 func (s status) streamsIfStandby() bool {
 	if db := s.cluster.DB(); db == nil || db.Spec.Role != cluster.RoleStandby {

@@ -22,6 +22,14 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 		return cancelable(func(ctx context.Context) error { return do(ctx, run) })
 	}
 
+	if reconcile.BecomesMaster(in, step) {
+		r.grantor.setBecomingMaster(true)
+		defer r.grantor.setBecomingMaster(false) // from then on, status.hasPrimaryData has that effect
+		if reconcile.MustAwaitLeases(in) && !r.grantor.isReleased() {
+			r.conditions.activity.set("it waits for the proxies' leases to end")
+			return cancelable(r.grantor.awaitRelease)
+		}
+	}
 	if preserve, forResync := reconcile.PreservesWAL(step); preserve {
 		err := cancelable(func(ctx context.Context) error { return r.archiver.Preserve(ctx, forResync) })
 		if err != nil {
@@ -37,6 +45,8 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Restore:
 		return provision(step.Run, r.provisioner.Restore)
 	case reconcile.Resync:
+		// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (doc/protocol.md L6).
+		defer r.grantor.recordAnonymous()
 		return cancelable(func(ctx context.Context) error { return r.provisioner.Resync(ctx, in, step) })
 	case reconcile.FindWALEnd:
 		return cancelable(func(ctx context.Context) error { return r.provisioner.FindWALEnd(ctx, step.Run) })

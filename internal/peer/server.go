@@ -19,7 +19,7 @@ const (
 	// acceptInterval is the minimum time between two handshakes.
 	acceptInterval = 2 * time.Millisecond
 	// requestInterval is the minimum time between two requests on one connection.
-	requestInterval = 100 * time.Millisecond
+	requestInterval = 10 * time.Millisecond
 	// acceptBackoff is the delay after an accept error such as EMFILE.
 	acceptBackoff = 100 * time.Millisecond
 )

@@ -40,6 +40,7 @@ type Config struct {
 	Port             string
 	AdvertiseAddress string
 	AdvertisePort    string
+	Peer             PeerConfig
 
 	Superuser   Login
 	Replication Login

@@ -81,7 +81,7 @@ func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 	})
 	p.log.Info("syncing from followed db",
 		zap.String("followedDB", step.FollowedDB), zap.String("keeper", followed.Spec.KeeperUID))
-	done, err := try(reconcile.Rewind, func() (bool, error) { return p.rewind(ctx, step.Run, from) })
+	done, err := try(reconcile.Rewind, func() (bool, error) { return p.rewind(ctx, step.Run, followed, from) })
 	if done || err != nil {
 		return err
 	}

@@ -3,18 +3,22 @@ package provision
 import (
 	"context"
 	"errors"
+	"math"
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/monitor"
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 // rewind tries pg_rewind. It returns false if a base backup is needed after all. An unavailable source
 // is an error, and so is retried: a base backup would need it too.
-func (p *Provisioner) rewind(ctx context.Context, run reconcile.Run, from postgresql.Source) (bool, error) {
+func (p *Provisioner) rewind(
+	ctx context.Context, run reconcile.Run, followed *cluster.DB, from postgresql.Source,
+) (bool, error) {
 	from = p.opts.Credentials.AsSuperuser(from)
 	err := p.opts.DataDirectory.PrepareRewind(ctx, from)
 	if errors.Is(err, postgresql.ErrCannotRewind) {
@@ -44,20 +48,16 @@ func (p *Provisioner) rewind(ctx context.Context, run reconcile.Run, from postgr
 		p.log.Warn("postgres does not start after pg_rewind, falling back to a base backup", zap.Error(err))
 		return false, errors.Join(p.stopAndReset(ctx), ctx.Err())
 	}
-	// The source may have removed the WAL since the divergence.
-	if err := p.waitForStreaming(ctx); err != nil {
+	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
+	// receiver that stays up shows that the DB has joined (doc/protocol.md L6).
+	var beyond wal.LSN
+	if followed.Status.CurrentGeneration < followed.Generation {
+		beyond = math.MaxUint64
+	}
+	if err := p.waitForWAL(ctx, beyond); err != nil {
 		p.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(err))
 		return false, errors.Join(p.stopAndReset(ctx), ctx.Err())
 	}
 	p.log.Info("pg_rewind succeeded", zap.String("db", run.DB.UID))
 	return true, p.finishResync(run)
-}
-
-func (p *Provisioner) waitForStreaming(ctx context.Context) error {
-	ctx, cancel := p.withReadyTimeout(ctx)
-	defer cancel()
-	if err := p.opts.Postmaster.WaitReady(ctx); err != nil {
-		return err
-	}
-	return p.opts.Monitor.Await(ctx, func(r monitor.Report) bool { return r.Sample.ReceiverUp })
 }

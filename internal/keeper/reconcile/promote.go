@@ -34,7 +34,7 @@ func promote(in Input, db *cluster.DB) Step {
 // catchUpPeers returns the standbys that may have more WAL than the elected db (doc/protocol.md K17). After a
 // switchover there are none, because db has replayed the old master's last record.
 func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
-	if sw := in.Switchover; sw != nil && sw.Target == db.UID && sw.Phase == cluster.Electing {
+	if in.electedInSwitchover(db) {
 		return nil
 	}
 

@@ -17,8 +17,9 @@ var errReadTimeout = errors.New("i/o timeout")
 
 // An endpoint is where one end of a connection is.
 type endpoint struct {
-	node  string
-	owner *Process // nil for an instance or a client
+	node       string
+	owner      *Process // nil for an instance or a client
+	toPeerPort bool     // the connection carries no client's data
 }
 
 // A segment is data in flight, or the end of a stream.
@@ -89,7 +90,7 @@ func (c *conn) partitioned() bool { return c.n.partitioned[c.link()] > 0 }
 
 func (c *conn) Write(b []byte) (int, error) {
 	if p := c.owner; p != nil {
-		if h := c.n.w.Host(c.peer); h != nil && p.Kind == Proxy {
+		if h := c.n.w.Host(c.peer); h != nil && p.Kind == Proxy && !c.toPeerPort {
 			c.n.w.observer.ProxyForwarded(p, h)
 		}
 		if err := p.Schedule(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
 	"stolon/internal/store/kv"
@@ -20,6 +21,7 @@ type Dependencies struct {
 	Clock    mono.Clock
 	Instance Instance // of a keeper
 	Resolve  func(ctx context.Context, name string) (ip string, err error)
+	DialPeer peer.DialFunc
 }
 
 // startProcess starts the next incarnation of a keeper, sentinel or proxy.
@@ -52,7 +54,7 @@ func (w *World) startProcess(kind Kind, number int) {
 }
 
 func (w *World) dependencies(p *Process) Dependencies {
-	deps := Dependencies{Store: p.storeClient, Clock: p.now, Resolve: w.Network.Resolve}
+	deps := Dependencies{Store: p.storeClient, Clock: p.now, Resolve: w.Network.Resolve, DialPeer: p.DialPeer}
 	if p.Host != nil {
 		deps.Instance = p.Host.asInstance()
 	}
@@ -92,6 +94,9 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Dial:                    p.Dial,
 		Lifeline:                p.serveContainerLifeline(),
 		Log:                     w.Trace.logger.Named(p.ID),
+	}
+	if p.Name != config.LegacyReporter {
+		opts.PeerListener, opts.Peer = p.listenPeer()
 	}
 	if i := p.number - 1; i < len(config.Zones) {
 		opts.Zone = config.Zones[i]

@@ -1,0 +1,80 @@
+// Package grant decides which requests of proxies a keeper grants, and when it may become the master
+// despite them (doc/protocol.md L4 to L6). It is pure.
+//
+// Start with Keeper.Check, which answers a request, and then read Ledger.
+package grant
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+)
+
+// Refusal is why a request is not granted. Its value is its description.
+type Refusal string
+
+// The refusals, in the order in which they are checked.
+const (
+	NotRegistered Refusal = "the keeper has no cluster data that names its process"
+	OtherCluster  Refusal = "the keeper belongs to another cluster"
+	Disabled      Refusal = "leaseGrants is false"
+	OtherRoute    Refusal = "the route doesn't lead to that master"
+	OmitsDB       Refusal = "the request omits a db"
+	IsPrimary     Refusal = "the keeper's own instance may be a primary"
+)
+
+// Keeper is what a keeper knows when it answers a request.
+type Keeper struct {
+	UID      string
+	BootUUID string
+	// Data is the newest cluster data that it knows, or nil.
+	Data *cluster.ClusterData
+	// Primary reports that it could serve as the master without waiting for its grants: its data is a
+	// primary's, or is becoming one.
+	Primary bool
+}
+
+// Check returns why the request can't be granted, or "" if it can (L4).
+func (k Keeper) Check(request cluster.GrantRequest) Refusal {
+	cd := k.Data
+	switch {
+	case !k.isRegistered():
+		return NotRegistered
+	case request.ClusterUID != cd.Cluster.UID:
+		return OtherCluster
+	case !cd.Cluster.Spec.Settings().LeaseGrants:
+		return Disabled
+	case !cd.IsMasterRouted() || cd.RoutedDB() != request.Master:
+		return OtherRoute
+	case omitsDB(request, cd):
+		return OmitsDB
+	case k.Primary && !k.IsMaster():
+		return IsPrimary
+	}
+	return ""
+}
+
+// isRegistered reports whether the cluster data was written after the start of this process.
+func (k Keeper) isRegistered() bool {
+	if k.Data == nil {
+		return false
+	}
+	self := k.Data.Keepers[k.UID]
+	return self != nil && self.Status.BootUUID == k.BootUUID
+}
+
+// IsMaster reports whether the keeper's DB is the elected master. Data must not be nil. A grant for
+// the keeper's own DB restricts nothing, and need not be recorded.
+func (k Keeper) IsMaster() bool {
+	master := k.Data.Master()
+	return master != nil && master.Spec.KeeperUID == k.UID
+}
+
+func omitsDB(request cluster.GrantRequest, cd *cluster.ClusterData) bool {
+	for uid := range cd.DBs {
+		if !slices.Contains(request.DBs, uid) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,149 @@
+package keeper
+
+import (
+	"context"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/grant"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+// grantor answers the proxies' requests for grants, and keeps the reconciler from making the instance the master while
+// a proxy may forward to another one (doc/protocol.md L4 to L6). An answer needs only memory, so it doesn't depend on
+// PostgreSQL, the store or the reconciler. It is safe for concurrent use.
+type grantor struct {
+	store  *store.Client
+	clock  mono.Clock
+	log    *zap.Logger
+	status statusSource
+
+	viewChanged mono.Signal // wakes run
+	released    mono.Signal // wakes awaitRelease
+
+	// mu orders each answer before or after the decision to become the master.
+	mu             sync.Mutex
+	ledger         grant.Ledger
+	becomingMaster bool
+}
+
+// newGrantor returns a grantor without a status. stored is the state at the start of the process.
+func newGrantor(o Options, stored state.State) *grantor {
+	g := &grantor{store: o.Store, clock: o.Clock, log: o.Log, viewChanged: mono.NewSignal(), released: mono.NewSignal()}
+	if stored.Keeper.ClusterUID != "" { // otherwise no earlier process has had cluster data to grant by
+		g.recordAnonymous()
+	}
+	return g
+}
+
+// answer is the peer.Handler.
+func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	s := g.status.load()
+	k := grant.Keeper{UID: s.cluster.KeeperUID, BootUUID: s.cluster.BootUUID}
+	k.Primary = g.becomingMaster || s.hasPrimaryData()
+	if !s.cluster.Absent {
+		k.Data = s.cluster.Data
+	}
+	refusal := k.Check(request)
+	if refusal == "" && !k.IsMaster() {
+		g.ledger.Record(request, g.clock())
+	}
+
+	response := cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal)}
+	if report := s.instance.Report; report.DataDir.Running && s.stored.DB.Holds(report.DBUID) {
+		response.Running = report.DBUID
+	}
+	return response
+}
+
+// recordAnonymous makes the keeper wait for one lease from now on; see grant.Ledger.RecordAnonymous.
+func (g *grantor) recordAnonymous() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ledger.RecordAnonymous(g.clock())
+}
+
+// setBecomingMaster refuses all grants for other masters while it is set.
+func (g *grantor) setBecomingMaster(becoming bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.becomingMaster = becoming
+}
+
+// deadlines returns grant.Ledger.Until and grant.Ledger.ReleasableUntil.
+func (g *grantor) deadlines() (all, releasable mono.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.ledger.Until(), g.ledger.ReleasableUntil()
+}
+
+// isReleased reports whether no proxy can have a lease for another master.
+func (g *grantor) isReleased() bool {
+	until, _ := g.deadlines()
+	return until <= g.clock()
+}
+
+// awaitRelease waits until isReleased, and returns an error only if ctx ends first.
+func (g *grantor) awaitRelease(ctx context.Context) error {
+	until, _ := g.deadlines()
+	g.log.Info("waiting for the proxies' leases to end before becoming the master",
+		zap.Duration("timeout", g.clock.Until(until)))
+
+	for until > g.clock() {
+		if !g.released.Wait(ctx, g.clock.Until(until), nil) {
+			return ctx.Err()
+		}
+		until, _ = g.deadlines()
+	}
+	return nil
+}
+
+// run releases grants until ctx ends. It watches the proxies only from a fence on, which precedes every election.
+func (g *grantor) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-g.viewChanged:
+		}
+
+		if cd := g.status.load().cluster.Data; cd != nil && cd.IsFenced() {
+			g.watchProxies(ctx)
+		}
+	}
+}
+
+// watchProxies returns when the present grants are released or have expired.
+func (g *grantor) watchProxies(ctx context.Context) {
+	_, until := g.deadlines()
+	if until <= g.clock() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.clock.Until(until))
+	defer cancel()
+
+	watcher := g.store.NewWatcher(ctx)
+	for change := range watcher.Changes() {
+		watcher.Apply(change)
+		if st := watcher.State(); st != nil && g.release(st.View) {
+			return
+		}
+	}
+}
+
+// release applies what the proxies have published, and reports whether nothing is left to release.
+func (g *grantor) release(view cluster.View) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.ledger.Release(view)
+	g.released.Notify()
+	return g.ledger.ReleasableUntil() <= g.clock()
+}

@@ -1,0 +1,33 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/pgconfig"
+)
+
+// BecomesMaster reports whether the step makes the instance ready to serve as the master. No grant for another master
+// may be given while it runs (doc/protocol.md L4).
+func BecomesMaster(in Input, step Step) bool {
+	switch step.(type) {
+	case Promote, InitNew, Adopt, Restore:
+		return true
+	case RecordGeneration: // the master of a standby cluster is not promoted, but is routed to afterwards
+		return pgconfig.FollowsExternal(in.DB()) && in.Data.IsFenced()
+	default:
+		return false
+	}
+}
+
+// MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for
+// another master (doc/protocol.md L5, L6). After a switchover it need not: such a lease is for the old master, which
+// has shut down (S6).
+func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
+
+// electedInSwitchover reports whether db is the target of a switchover whose old master has shut down.
+func (in Input) electedInSwitchover(db *cluster.DB) bool {
+	sw := in.Switchover
+	if sw == nil || sw.ClusterUID != in.Data.Cluster.UID {
+		return false
+	}
+	return sw.Target == db.UID && sw.Phase == cluster.Electing
+}
