@@ -52,7 +52,7 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 		k.Data = s.cluster.Data
 	}
 	refusal := k.Check(request)
-	if refusal == "" && !k.IsMaster() {
+	if refusal == "" {
 		g.ledger.Record(request, g.clock())
 	}
 

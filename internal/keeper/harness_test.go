@@ -236,8 +236,8 @@ func running(t *testing.T, edit func(*cluster.ClusterData)) *harness {
 	return h
 }
 
-// runningStandby starts a keeper whose db1 is a standby of db2.
-func runningStandby(t *testing.T, synchronous bool) *harness {
+// joiningStandby starts a keeper whose db1 is to become a standby of db2.
+func joiningStandby(t *testing.T, synchronous bool) *harness {
 	h := newHarness(t)
 	spec := &cluster.DBSpec{InitMode: cluster.InitResync, Role: cluster.RoleStandby, Followers: []string{},
 		FollowConfig: &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db2"}}
@@ -252,6 +252,12 @@ func runningStandby(t *testing.T, synchronous bool) *harness {
 		}
 	})
 	h.start()
+	return h
+}
+
+// runningStandby starts a keeper whose db1 is a standby of db2.
+func runningStandby(t *testing.T, synchronous bool) *harness {
+	h := joiningStandby(t, synchronous)
 	settle(3 * time.Second)
 	h.wantCalls("resync", "basebackup host2", "start")
 	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })

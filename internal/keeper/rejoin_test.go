@@ -33,6 +33,7 @@ func returnedMaster(t *testing.T, parked bool, edit func(*harness, *cluster.Clus
 			Spec:       &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleMaster},
 			Status:     cluster.DBStatus{ListenAddress: "host2", Port: "5432", SystemID: "7", TimelineID: 2, XLogPos: 100},
 		}
+		cd.DBs["db2"].Status.CurrentGeneration = 1
 	})
 	if _, err := h.client.Raw().Commit(context.Background(), nil,
 		[]kv.Op{{Key: h.client.Raw().ExtKey("timelines/cluster1/2"), Value: []byte(creators)}}); err != nil {

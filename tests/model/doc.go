@@ -1,8 +1,8 @@
-// Package model checks the lease rules L1 to L7 of doc/proposals/leases.md by exhaustive search.
-// The rules are not implemented yet; the package shares no code with the programs.
+// Package model checks the lease rules L1 to L7 of doc/protocol.md by exhaustive search. It shares no
+// code with the programs.
 //
 // The invariant: while the proxy may forward to a DB, no other DB has been promoted by a later
-// election.
+// election, unless a switchover has shut the first one down (S6).
 //
 // There are three keepers and one proxy. One proxy suffices, because keepers and sentinels account
 // for each separately, so further ones only make them wait longer. The sentinel may fence, route,

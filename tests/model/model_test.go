@@ -15,6 +15,7 @@ func TestLeaseRulesAreSafe(t *testing.T) {
 		"keepers of 0.17":    {dbs: 0b011, lease: 1, writes: 3, legacyKeepers: true, grantsOnly: true},
 		"sentinel of 0.17":   {dbs: 0b111, lease: 1, writes: 3, legacySentinel: true},
 		"membership changes": {dbs: 0b001, lease: 1, writes: 4, legacySentinel: true},
+		"switchovers":        {dbs: 0b011, lease: 1, writes: 4, switchovers: true, grantsOnly: true},
 		"restored store":     {dbs: 0b011, lease: 1, writes: 3, legacySentinel: true, restores: true},
 	}
 	for name, c := range tests {
@@ -68,6 +69,8 @@ func TestInjectedBugsAreFound(t *testing.T) {
 		{bug: silenceReleases, grantsOnly: true},
 		{bug: fenceReleasesAll, legacySentinel: true},
 		{bug: releaseByGeneration, legacySentinel: true, restores: true},
+		{bug: ownGrantIgnored, switchovers: true, grantsOnly: true},
+		{bug: switchoverWithoutShutdown, switchovers: true, grantsOnly: true},
 		{bug: noWaitAfterStart, grantsOnly: true},
 		{bug: noWaitAfterJoin, grantsOnly: true},
 		{bug: joinWithoutSlot, grantsOnly: true},
@@ -82,7 +85,7 @@ func TestInjectedBugsAreFound(t *testing.T) {
 }
 
 // If both the sentinel and the elected keeper are of 0.17, no process waits for the grants that the
-// keeper made before it was downgraded. doc/proposals/leases.md lists this limit.
+// keeper made before it was downgraded. doc/protocol.md L6 lists this limit.
 func TestDowngradeUnderSentinelOf017IsUnsafe(t *testing.T) {
 	t.Logf("found:\n%s", findViolation(t, config{legacyKeepers: true, legacySentinel: true}))
 }

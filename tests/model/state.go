@@ -28,6 +28,7 @@ type clusterData struct {
 	dbs        keeperSet             // the keepers that have a DB
 	added      [keeperCount]revision // the revision that added each DB
 	election   revision              // the revision that elected the master
+	switchover bool                  // that election ended a switchover
 	generation revision              // of the route; a restore sets it back
 	// epoch is the revision that last changed the generation. It stands for the counter that the
 	// proxy increments whenever it applies another generation, so it never decreases.
@@ -42,9 +43,11 @@ func (h history) last() revision { return revision(len(h) - 1) }
 type keeper struct {
 	view    revision // the newest cluster data that it knows
 	primary bool
-	joined  bool     // its DB has data and may be elected
-	legacy  bool     // it runs 0.17
-	granted revision // the epoch of its unexpired grant
+	joined  bool // its DB has data and may be elected
+	// shutDown reports that a switchover has stopped its primary, and that it has not been promoted since.
+	shutDown bool
+	legacy   bool     // it runs 0.17
+	granted  revision // the epoch of its unexpired grant
 }
 
 type proxy struct {
@@ -96,7 +99,8 @@ type state struct {
 
 // safe is the invariant.
 func (s state) safe(h history) bool {
-	return s.proxy.lease == 0 || h[s.proxy.view].master == h[s.promoted].master
+	target := h[s.proxy.view].master
+	return s.proxy.lease == 0 || target == h[s.promoted].master || s.keepers[target].shutDown
 }
 
 // config bounds a search and selects its faults.
@@ -118,6 +122,8 @@ type config struct {
 	// legacySentinel makes a sentinel of 0.17 the leader. It elects without fencing or waiting, which
 	// checks have never been safe against, so only grants renew the lease.
 	legacySentinel bool
+	// switchovers lets the sentinel shut the master down and elect a keeper, without waiting for the proxy.
+	switchovers bool
 	// grantsOnly omits checks, to make a search smaller.
 	grantsOnly bool
 
@@ -164,6 +170,9 @@ const (
 	silenceReleases     bug = "L5: the expiry of the proxy's check releases grants"
 	fenceReleasesAll    bug = "L5: a published fence releases grants for later epochs"
 	releaseByGeneration bug = "L5: grants are released by generation instead of epoch"
+
+	ownGrantIgnored           bug = "L5: the master's keeper ignores grants for its own DB"
+	switchoverWithoutShutdown bug = "L5: a switchover skips the waits although the old master runs"
 
 	noWaitAfterStart bug = "L6: no wait after a keeper's start"
 	noWaitAfterJoin  bug = "L6: no wait after a DB has joined"

@@ -180,8 +180,10 @@ func (c config) grantSteps(h history, s state, k int, next visit) {
 	asksAllDBs := known.dbs&^requested.dbs == 0 || c.bug == grantForAnyDBs
 	roleAgrees := k == requested.master || !s.keepers[k].primary || c.bug == primaryGrants
 	if routeAgrees && asksAllDBs && roleAgrees {
-		n.keepers[k].granted = requested.epoch
-		n.waits.grant[k] = c.awaited(c.lease)
+		if k != requested.master || c.bug != ownGrantIgnored {
+			n.keepers[k].granted = requested.epoch
+			n.waits.grant[k] = c.awaited(c.lease)
+		}
 		next(n, step{"@ grants", k})
 	}
 }
@@ -209,7 +211,7 @@ func (c config) restartSteps(h history, s state, k int, next visit) {
 	next(n, step{"@'s keeper restarts", k})
 
 	// The sentinel waits on behalf of a keeper of 0.17 only before it elects. So one that is
-	// already elected must not be downgraded; doc/proposals/leases.md lists that limit.
+	// already elected must not be downgraded; doc/protocol.md L6 lists that limit.
 	pendingPromotion := false
 	for _, d := range h[s.promoted:] {
 		pendingPromotion = pendingPromotion || (d.master == k && d.election > s.promoted)
@@ -250,6 +252,7 @@ func (c config) reconcileSteps(h history, s state, k int, next visit) {
 	if known.master == k && (self.primary || c.mayPromote(h, s, k)) {
 		n := s
 		n.keepers[k].primary = true
+		n.keepers[k].shutDown = false
 		n.promoted = max(s.promoted, known.election)
 		next(n, step{"@ is promoted", k})
 	}
@@ -271,7 +274,7 @@ func (c config) mayJoin(h history, s state, k int) bool {
 // mayPromote is L5.
 func (c config) mayPromote(h history, s state, k int) bool {
 	self, p := s.keepers[k], s.proxy
-	if self.legacy {
+	if self.legacy || h[self.view].switchover {
 		return true
 	}
 	if s.waits.startup[k] > 0 {
@@ -324,6 +327,9 @@ func (c config) possibleWrites(h history) []write {
 		if current.dbs.has(k) && (!current.routed || c.legacySentinel) {
 			writes = append(writes, c.election(current, now, k))
 		}
+		if current.dbs.has(k) && !current.routed && c.switchovers {
+			writes = append(writes, c.switchover(current, now, k))
+		}
 	}
 
 	if c.restores {
@@ -349,6 +355,7 @@ func (c config) election(current clusterData, now revision, k int) write {
 	d := current
 	d.master = k
 	d.election = now
+	d.switchover = false
 	if d.routed {
 		d.routed = false
 		d.generation, d.epoch = now, now
@@ -366,6 +373,28 @@ func (c config) election(current clusterData, now revision, k int) write {
 		}
 		fenced := s.proxy.publishedGeneration == current.generation || s.waits.sentinel == 0
 		return fenced || c.bug == sentinelDoesNotWait
+	}}
+}
+
+// switchover shuts the master down and elects keeper k. The old master starts again only after it
+// has read that election (W1).
+func (c config) switchover(current clusterData, now revision, k int) write {
+	d := current
+	d.master = k
+	d.election = now
+	d.switchover = true
+
+	return write{step{"the master shuts down, and the sentinel elects @", k}, d, func(s *state) bool {
+		if !s.keepers[k].joined || s.promoted != current.election {
+			return false
+		}
+		if c.bug != switchoverWithoutShutdown {
+			old := &s.keepers[current.master]
+			old.view = now
+			old.primary = false
+			old.shutDown = true
+		}
+		return true
 	}}
 }
 

@@ -48,7 +48,7 @@ func (k Keeper) Check(request cluster.GrantRequest) Refusal {
 		return OtherRoute
 	case omitsDB(request, cd):
 		return OmitsDB
-	case k.Primary && !k.IsMaster():
+	case k.Primary && cd.Master().Spec.KeeperUID != k.UID:
 		return IsPrimary
 	}
 	return ""
@@ -61,13 +61,6 @@ func (k Keeper) isRegistered() bool {
 	}
 	self := k.Data.Keepers[k.UID]
 	return self != nil && self.Status.BootUUID == k.BootUUID
-}
-
-// IsMaster reports whether the keeper's DB is the elected master. Data must not be nil. A grant for
-// the keeper's own DB restricts nothing, and need not be recorded.
-func (k Keeper) IsMaster() bool {
-	master := k.Data.Master()
-	return master != nil && master.Spec.KeeperUID == k.UID
 }
 
 func omitsDB(request cluster.GrantRequest, cd *cluster.ClusterData) bool {

@@ -20,8 +20,11 @@ func BecomesMaster(in Input, step Step) bool {
 
 // MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for
 // another master (doc/protocol.md L5, L6). After a switchover it need not: such a lease is for the old master, which
-// has shut down (S6).
-func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
+// has shut down (S6). Nor need the promotion of a standby cluster, whose master has waited before it was routed to.
+func MustAwaitLeases(in Input) bool {
+	alreadyRouted := in.Data.IsMasterRouted() && in.Stored.DB.Holds(in.Data.RoutedDB())
+	return !alreadyRouted && !in.electedInSwitchover(in.DB())
+}
 
 // electedInSwitchover reports whether db is the target of a switchover whose old master has shut down.
 func (in Input) electedInSwitchover(db *cluster.DB) bool {

@@ -121,6 +121,12 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 			k.SuspectSince = o.now
 		}
 	}
+	if k.Info.InfoUID != "" && k.IsLegacy() {
+		k.LegacySince = before.LegacySince
+		if k.LegacySince.IsZero() || hasStartedOrJoined(before.Info, k.Info) {
+			k.LegacySince = o.now
+		}
+	}
 
 	stored := o.view.Data.Keepers[uid]
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
@@ -130,6 +136,17 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 		k.DiskDegraded.Since = o.now // a slow disk stalls for moments, which must not count as a long stall
 	}
 	return k
+}
+
+// hasStartedOrJoined reports whether two heartbeats are of different processes, or of different DBs with data.
+func hasStartedOrJoined(before, after cluster.KeeperInfo) bool {
+	joined := func(info cluster.KeeperInfo) string {
+		if state := info.PostgresState; state != nil && state.Generation > 0 {
+			return state.UID
+		}
+		return ""
+	}
+	return before.BootUUID != after.BootUUID || joined(before) != joined(after)
 }
 
 func (o *observer) observeDBs() {

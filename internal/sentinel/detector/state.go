@@ -80,6 +80,10 @@ type KeeperObservation struct {
 	Container       ContainerState `json:",omitempty"`
 	ContainerLostAt mono.Time      `json:",omitempty"`
 
+	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
+	// its present DB. It is zero for other keepers.
+	LegacySince mono.Time `json:",omitempty"`
+
 	// ForceFailed holds while the cluster data has the mark of "stolonctl failkeeper".
 	ForceFailed Condition `json:",omitzero"`
 	// DiskDegraded holds while the keeper reports a degraded disk.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -31,6 +32,8 @@ const (
 	LastWAL
 	// FollowerReports waits for the standbys that could confirm the best candidate's commits.
 	FollowerReports
+	// LegacyLeases waits for leases in place of a best candidate whose keeper runs 0.17.
+	LegacyLeases
 )
 
 // Choice is the state of an election.
@@ -70,6 +73,8 @@ func (c *Cluster) Choose() Choice {
 		choice.Gate = LastWAL
 	case c.awaitsFollowers(choice.Best):
 		choice.Gate = FollowerReports
+	case c.awaitsLeases(choice.Best):
+		choice.Gate = LegacyLeases
 	}
 	return choice
 }
@@ -172,6 +177,13 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 
 	needed := c.Settings.Synchronous() && running < int(c.Settings.MaxSynchronousStandbys)
 	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt.Add(followerTimeout))
+}
+
+// awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a
+// lease ago. It would promote without waiting (doc/protocol.md L6).
+func (c *Cluster) awaitsLeases(best *Member) bool {
+	since := best.Keeper.LegacySince
+	return !since.IsZero() && !c.Timer.Expired(since.Add(cluster.GrantWait))
 }
 
 // AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
@@ -127,6 +128,15 @@ func TestElectionWaitsForLastWALOfARunningMaster(t *testing.T) {
 	p.False("not streaming", fixture.NotStreaming("a"))
 	p.False("all WAL has arrived", fixture.AtPosition(1001, "a"))
 	p.True("master's position unknown", fixture.AtPosition(1001, "a"), fixture.ReportedUnhealthy("m"))
+}
+
+func TestElectionWaitsForLeasesInPlaceOfAKeeperOf017(t *testing.T) {
+	p := fixture.Check(t, about("a", (*Cluster).awaitsLeases), func(f *fixture.Cluster) {
+		f.A.Heartbeat.LegacySince = fixture.FencedAt
+	})
+	p.True("until the deadline", fixture.After(cluster.GrantWait))
+	p.False("after the deadline", fixture.After(cluster.GrantWait+1))
+	p.False("it waits by itself", func(f *fixture.Cluster) { f.A.Heartbeat.LegacySince = 0 })
 }
 
 func TestElectionWaitsForFollowers(t *testing.T) {

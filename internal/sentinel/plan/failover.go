@@ -120,7 +120,7 @@ func reportGate(d *draft, c *election.Cluster, choice election.Choice) {
 		d.wait(event.Event{Code: event.WaitingForPositions})
 	case election.LastWAL:
 		d.wait(event.Event{Code: event.WaitingForLastWAL, DB: choice.Best.UID})
-	case election.FollowerReports: // too short to be worth a log line
+	case election.FollowerReports, election.LegacyLeases: // too short to be worth a log line
 	}
 }
 

@@ -113,6 +113,9 @@ func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) 
 	s.state.Observe(in.View, in.Now, true)
 	for uid, k := range s.state.Keepers {
 		k.HeartbeatAt = k.HeartbeatAt.Add(-silent[uid])
+		if !k.LegacySince.IsZero() {
+			k.LegacySince = k.LegacySince.Add(-cluster.GrantWait) // it has not started just now
+		}
 		s.state.Keepers[uid] = k
 	}
 	for uid, p := range s.state.Proxies {

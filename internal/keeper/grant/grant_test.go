@@ -1,0 +1,106 @@
+package grant
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
+	type edit func(*Keeper, *cluster.GrantRequest)
+	for name, tt := range map[string]struct {
+		edit edit
+		want Refusal
+	}{
+		"standby":         {func(*Keeper, *cluster.GrantRequest) {}, ""},
+		"master":          {func(k *Keeper, _ *cluster.GrantRequest) { k.UID, k.Primary = "km", true }, ""},
+		"a DB too many":   {func(_ *Keeper, r *cluster.GrantRequest) { r.DBs = append(r.DBs, "removed") }, ""},
+		"no cluster data": {func(k *Keeper, _ *cluster.GrantRequest) { k.Data = nil }, NotRegistered},
+		"restarted":       {func(k *Keeper, _ *cluster.GrantRequest) { k.BootUUID = "later" }, NotRegistered},
+		"removed":         {func(k *Keeper, _ *cluster.GrantRequest) { k.UID = "other" }, NotRegistered},
+		"empty request":   {func(_ *Keeper, r *cluster.GrantRequest) { *r = cluster.GrantRequest{} }, OtherCluster},
+		"turned off": {func(k *Keeper, _ *cluster.GrantRequest) {
+			k.Data.Cluster.Spec.LeaseGrants = new(false)
+		}, Disabled},
+		"another master": {func(_ *Keeper, r *cluster.GrantRequest) { r.Master = "s" }, OtherRoute},
+		"elected":        {func(k *Keeper, _ *cluster.GrantRequest) { k.Data.Cluster.Status.Master = "s" }, OtherRoute},
+		"omitted DB":     {func(_ *Keeper, r *cluster.GrantRequest) { r.DBs = []string{"m"} }, OmitsDB},
+		"former master":  {func(k *Keeper, _ *cluster.GrantRequest) { k.Primary = true }, IsPrimary},
+		"fenced": {func(k *Keeper, r *cluster.GrantRequest) {
+			k.Data.Proxy.Spec.MasterDBUID, r.Master = "", ""
+		}, OtherRoute},
+	} {
+		cd := cluster.New("c", &cluster.Spec{}, time.Time{})
+		cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = "m", "m"
+		for _, uid := range []string{"m", "s"} {
+			cd.DBs[uid] = &cluster.DB{UID: uid, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}}
+			cd.Keepers["k"+uid] = &cluster.Keeper{Status: cluster.KeeperStatus{BootUUID: "boot"}}
+		}
+		k := Keeper{UID: "ks", BootUUID: "boot", Data: cd}
+		request := cluster.GrantRequest{ClusterUID: "c", Proxy: "p", Epoch: 1, Master: "m", DBs: []string{"m", "s"}}
+
+		tt.edit(&k, &request)
+		if got := k.Check(request); got != tt.want {
+			t.Errorf("%s: refusal = %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+const start = mono.Time(time.Hour)
+
+func published(proxy string, epoch uint64) cluster.View {
+	return cluster.View{Proxies: map[string]cluster.ProxyInfo{proxy: {Epoch: epoch}}}
+}
+
+func TestGrantIsReleasedOnlyByALaterEpochOrAWithdrawal(t *testing.T) {
+	for name, tt := range map[string]struct {
+		view     cluster.View
+		released bool
+	}{
+		"later epoch":   {published("p", 6), true},
+		"withdrawn":     {cluster.View{Records: cluster.Records{Withdrawn: []string{"p"}}}, true},
+		"same epoch":    {published("p", 5), false},
+		"another proxy": {published("q", 6), false},
+		"no info":       {cluster.View{}, false},
+	} {
+		var l Ledger
+		l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 5}, start)
+		l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 4}, start) // it was delayed
+		l.Release(tt.view)
+		if got := l.Until() <= start; got != tt.released {
+			t.Errorf("%s: released = %t, want %t", name, got, tt.released)
+		}
+	}
+}
+
+func TestForgedEpochHasNoEffectAfterItsGrantHasExpired(t *testing.T) {
+	var l Ledger
+	l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 1 << 60}, start)
+	later := start.Add(cluster.GrantWait)
+	l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 1}, later)
+
+	l.Release(published("p", 2))
+	if until := l.Until(); until > later {
+		t.Errorf("Until() = %s, want at most %s", until, later)
+	}
+}
+
+func TestHoldersBeyondTheLimitShareADeadline(t *testing.T) {
+	var l Ledger
+	var all cluster.View
+	for i := range 2 * maxEntries {
+		l.Record(cluster.GrantRequest{Proxy: strconv.Itoa(i)}, start)
+		all.Withdrawn = append(all.Withdrawn, strconv.Itoa(i))
+	}
+	if len(l.expiries) != maxEntries {
+		t.Errorf("%d entries, want %d", len(l.expiries), maxEntries)
+	}
+
+	l.Release(all)
+	if got, want := l.Until(), start.Add(cluster.GrantWait); got != want {
+		t.Errorf("Until() = %s, want %s", got, want)
+	}
+}

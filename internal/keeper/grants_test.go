@@ -1,0 +1,127 @@
+package keeper
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/grant"
+	"stolon/internal/store"
+)
+
+// requestGrant asks for a grant for db2, as proxy p1 in epoch 1.
+func (h *harness) requestGrant() cluster.GrantResponse {
+	return h.keeper.grantor.answer(cluster.GrantRequest{
+		ClusterUID: "cluster1", Proxy: "p1", Epoch: 1, Master: "db2", DBs: []string{"db1", "db2", "db3"},
+	})
+}
+
+// grantingStandby starts a standby that has just given a grant, and has then seen the proxies fenced.
+func grantingStandby(t *testing.T) *harness {
+	h := runningStandby(t, false)
+	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db2" })
+	settle(time.Second)
+	if got, want := h.requestGrant(), (cluster.GrantResponse{Granted: true, Running: "db1"}); got != want {
+		t.Fatalf("response = %+v, want %+v", got, want)
+	}
+	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
+	settle(0)
+	return h
+}
+
+// wantPromotionAfter checks that the instance is promoted after d, but not earlier.
+func (h *harness) wantPromotionAfter(d time.Duration) {
+	h.t.Helper()
+	const tolerance = 50 * time.Millisecond
+	if d > 0 {
+		settle(d - tolerance)
+		if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") {
+			h.t.Errorf("promoted within %s: %q", d, calls)
+		}
+	}
+	settle(2 * tolerance)
+	if calls := h.pg.takeCalls(); !slices.Contains(calls, "promote") {
+		h.t.Errorf("not promoted after %s: %q", d, calls)
+	}
+}
+
+func TestPromotionWaitsUntilAGrantHasExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		defer h.stop()
+		h.elect()
+		h.wantPromotionAfter(cluster.GrantWait)
+	})
+}
+
+func TestLaterEpochEndsTheWaitForAGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		defer h.stop()
+		h.elect()
+		settle(time.Second)
+		h.wantCalls("while the proxy has its lease")
+
+		h.put(h.client.Raw().ProxyKey("p1"), `{"UID":"p1","epoch":2}`)
+		h.wantPromotionAfter(0)
+	})
+}
+
+func TestPromotionInASwitchoverIgnoresGrants(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		defer h.stop()
+		h.put(h.client.Raw().ExtKey(store.ExtSwitchover), string(store.Encode(cluster.Switchover{
+			ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Electing,
+		})))
+		h.elect()
+		h.wantPromotionAfter(0)
+	})
+}
+
+func TestPromotionWaitsAfterARestartOfTheKeeper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		h.crash()
+		h.start()
+		defer h.stop()
+		if got := h.requestGrant().Refusal; got != string(grant.NotRegistered) {
+			t.Errorf("refusal = %q, want %q", got, grant.NotRegistered)
+		}
+
+		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+		h.elect()
+		h.wantPromotionAfter(cluster.GrantWait)
+	})
+}
+
+func TestPromotionWaitsAfterTheDBHasJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := joiningStandby(t, false)
+		defer h.stop()
+		for !slices.Contains(h.pg.takeCalls(), "start") {
+			settle(time.Millisecond)
+		}
+		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
+		h.elect()
+		h.wantPromotionAfter(cluster.GrantWait)
+	})
+}
+
+func TestDataIsAPrimarysFromWhenItsPromotionIsRecorded(t *testing.T) {
+	var s status
+	s.stored.DB.UID, s.stored.Followed.Standby = "db1", true
+	if !s.hasPrimaryData() {
+		t.Error("data that was not inspected counts as a standby's")
+	}
+	s.instance.Report.DataDir.StandbySignal = true
+	if s.hasPrimaryData() {
+		t.Error("a standby's data counts as a primary's")
+	}
+	s.stored.Followed.Standby = false
+	if !s.hasPrimaryData() {
+		t.Error("data that is being promoted counts as a standby's")
+	}
+}
