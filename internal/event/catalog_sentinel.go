@@ -56,6 +56,7 @@ const (
 	CommitsAcknowledged    Code = "commits-acknowledged"
 	StandbyClusterPromoted Code = "standby-cluster-promoted"
 	EnabledProxiesChanged  Code = "enabled-proxies-changed"
+	WaitingForCandidate    Code = "waiting-for-candidate"
 	WaitingForCatchUp      Code = "waiting-for-catch-up"
 	WaitingForLastWAL      Code = "waiting-for-last-wal"
 	WaitingForPositions    Code = "waiting-for-positions"
@@ -273,6 +274,10 @@ var sentinelEvents = []Definition{
 		Code: EnabledProxiesChanged, Class: ClassLog, Severity: Info,
 		Text:   "enabled proxies changed",
 		Params: []string{"proxies"},
+	},
+	{
+		Code: WaitingForCandidate, Class: ClassLog, Severity: Warning,
+		Text: "not replacing the master yet: the keepers that could take over have been silent too",
 	},
 	{
 		Code: WaitingForCatchUp, Class: ClassLog, Severity: Info,

@@ -22,7 +22,7 @@ type heartbeat struct {
 
 // publishHeartbeat publishes the sentinel's info if that is necessary, and schedules the next call. A successful write
 // also shows that the store has a quorum.
-func (s *Sentinel) publishHeartbeat(ctx context.Context) {
+func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 	sent := s.opts.Clock()
 	s.heartbeat.dueAt = sent.Add(s.settings.SleepInterval.Duration)
 
@@ -35,7 +35,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 		s.reporter.storeError("publish the sentinel info", err)
 		s.heartbeat.retryAt = s.opts.Clock().Add(s.heartbeat.backoff.Next())
 		s.heartbeat.dueAt = min(s.heartbeat.dueAt, s.heartbeat.retryAt)
-		return
+		return err
 	}
 
 	s.heartbeat.backoff.Reset()
@@ -44,6 +44,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) {
 		s.checkStoreRecovered()
 		s.evidence.RecordWrite(s.settings, sent)
 	}
+	return nil
 }
 
 // publishInfo renews the lease of the info, and writes the info unless that can be skipped.

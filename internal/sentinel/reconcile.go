@@ -55,7 +55,9 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 // follow is the reconciliation of a sentinel that doesn't lead. It writes nothing but the initial cluster data.
 func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
 	if cached.HasData() || s.opts.InitialSpec == nil {
-		s.observe(cached, false)
+		if s.observe(cached, false) {
+			s.superviseLeader(ctx, cached)
+		}
 	} else if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
 		s.reconcileBackoff.Next() // only records the failure: the next interval is the retry
 		s.reporter.storeError("create the cluster data", err)
@@ -84,15 +86,10 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	// Timeouts are evaluated as of the request, and observations are dated by the response. With a slow store, both err
 	// on the safe side.
 	sent := s.opts.Clock()
-	var st *store.State
-	latency, err := s.call(ctx, func(ctx context.Context) (err error) {
-		st, err = s.opts.Store.State(ctx)
-		return err
-	})
+	st, latency, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
-	s.newestRead = st.Newest
 
 	if !st.HasData() {
 		return s.createCluster(ctx, st)
@@ -114,6 +111,18 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	}
 	s.probe(ctx, d.Probe, st.DataRevision)
 	return nil
+}
+
+// read reads the store linearizably.
+func (s *Sentinel) read(ctx context.Context) (st *store.State, latency time.Duration, err error) {
+	latency, err = s.call(ctx, func(ctx context.Context) (err error) {
+		st, err = s.opts.Store.State(ctx)
+		return err
+	})
+	if err == nil {
+		s.newestRead = st.Newest
+	}
+	return st, latency, err
 }
 
 // observe records the reports in st for failure detection. It returns false if st has no usable cluster data.

@@ -44,6 +44,7 @@ type Sentinel struct {
 
 	session   session
 	heartbeat heartbeat
+	overdue   overdueWrite
 	lifelines *lifelines
 
 	// mem has the observations from which package plan detects failures.
@@ -161,7 +162,7 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 
 	heartbeatDue := s.opts.Clock() >= min(s.heartbeat.dueAt, s.writeDueAt())
 	if heartbeatDue {
-		s.publishHeartbeat(ctx)
+		_ = s.publishHeartbeat(ctx) // it is reported and retried
 	}
 
 	if now := s.opts.Clock(); heartbeatDue || now >= s.reconcileAt {

@@ -89,6 +89,20 @@ func (d *Detector) HeartbeatDeadline(k KeeperObservation) mono.Time {
 	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()))
 }
 
+// Reporting reports whether the keeper's next heartbeat is not overdue.
+func (d *Detector) Reporting(k KeeperObservation) bool {
+	return !d.Timer.Expired(k.HeartbeatAt.Add(MaxHeartbeatGap(&d.Settings)))
+}
+
+// Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
+// the silence may be common to both, and end for the silent one in a moment (doc/protocol.md S21).
+func (d *Detector) Outlived(k, silent KeeperObservation) bool {
+	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(MaxHeartbeatGap(&d.Settings)) {
+		return false
+	}
+	return k.ResumedAt <= silent.HeartbeatAt || d.Timer.Expired(k.ResumedAt.Add(d.Settings.FailInterval.Duration))
+}
+
 // ReportTimeout returns how long a running keeper may take to publish a current report.
 func (d *Detector) ReportTimeout() time.Duration {
 	return 2*d.Settings.SleepInterval.Duration + d.StoreTimeout

@@ -107,12 +107,19 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 		k.HeartbeatAt, k.HeartbeatSeen = o.now, false
 	}
 
-	info := o.view.Keepers[uid]
+	info, stored := o.view.Keepers[uid], o.view.Data.Keepers[uid]
 	if info.ClusterUID == o.view.Data.Cluster.UID && info.InfoUID != before.Info.InfoUID {
+		settings := o.view.Data.Cluster.Spec.Settings()
+		wasSilent := o.now.Sub(k.HeartbeatAt) > MaxHeartbeatGap(&settings)
+		if wasSilent || (stored != nil && !stored.Status.Healthy) {
+			k.ResumedAt = o.now
+		}
+
 		k = KeeperObservation{
 			Info:          info,
 			HeartbeatAt:   o.now,
 			HeartbeatSeen: known || o.previous.Store.HasRead,
+			ResumedAt:     k.ResumedAt,
 			SuspectSince:  before.SuspectSince,
 			ForceFailed:   before.ForceFailed,
 			DiskDegraded:  before.DiskDegraded,
@@ -128,7 +135,6 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 		}
 	}
 
-	stored := o.view.Data.Keepers[uid]
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
 
 	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)

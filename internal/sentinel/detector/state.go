@@ -71,6 +71,8 @@ type KeeperObservation struct {
 	// HeartbeatSeen is true if Info was seen to change or to appear, so the keeper was alive at
 	// HeartbeatAt. Otherwise Info may have been left by a dead process.
 	HeartbeatSeen bool
+	// ResumedAt is when it last sent a heartbeat after it had been silent or recorded as unhealthy.
+	ResumedAt mono.Time `json:",omitempty"`
 	// SuspectSince is when the keeper first reported Info.Suspect.
 	SuspectSince mono.Time `json:",omitempty"`
 	// Dead is true if the keeper's death was confirmed after its last heartbeat.

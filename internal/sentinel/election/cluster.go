@@ -130,9 +130,12 @@ func (c *Cluster) Fenced() bool { return c.Data.IsFenced() }
 
 // MasterServing reports whether the master runs in its role and has applied its current generation
 // (doc/protocol.md S12). Its role is primary, or standby in a standby cluster.
-func (c *Cluster) MasterServing() bool {
+func (c *Cluster) MasterServing() bool { return c.Master.Healthy && c.MasterReportedServing() }
+
+// MasterReportedServing is MasterServing according to the last report, however old that is.
+func (c *Cluster) MasterReportedServing() bool {
 	m := c.Master
-	if !m.Healthy || !m.Converged || !m.ReportedHealthy() {
+	if !m.Converged || !m.ReportedHealthy() {
 		return false
 	}
 	inRole := m.Legacy || m.Report.Primary == (m.DB.Spec.Role == cluster.RoleMaster) // 0.17 doesn't report its role

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -78,6 +79,11 @@ func failOver(d *draft, c *election.Cluster, why string) {
 	switch {
 	case len(c.Candidates()) == 0:
 		reportNoCandidates(d, c, why)
+		restoreRoute(d, c)
+
+	case !hasReportingCandidate(c):
+		d.wait(master.Event(event.WaitingForCandidate, why))
+		restoreRoute(d, c)
 
 	case !c.Fenced():
 		fence(d)
@@ -91,6 +97,35 @@ func failOver(d *draft, c *election.Cluster, why string) {
 		if choice.Gate == 0 {
 			elect(d, c, choice.Best, why)
 		}
+	}
+}
+
+// hasReportingCandidate reports whether an election could follow a fence (doc/protocol.md S21).
+func hasReportingCandidate(c *election.Cluster) bool {
+	onlySilent := !c.Fenced() && masterIsSilent(c)
+	return slices.ContainsFunc(c.Candidates(), func(m *election.Member) bool {
+		if onlySilent {
+			return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
+		}
+		return c.Detector.Reporting(m.Keeper)
+	})
+}
+
+// masterIsSilent reports whether the master has failed only because its keeper sends no heartbeats.
+func masterIsSilent(c *election.Cluster) bool {
+	died := c.Data.Keepers[c.Master.KeeperUID].Status.Ended == cluster.Died
+	return c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !died && !c.MasterLostCommits()
+}
+
+// restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (doc/protocol.md S21).
+func restoreRoute(d *draft, c *election.Cluster) {
+	if !c.Fenced() || !wasLastRouted(d) {
+		return
+	}
+	if masterIsSilent(c) && c.MasterReportedServing() {
+		d.data.Proxy.Spec.MasterDBUID = c.Master.UID
+		bumpRoute(d)
+		d.emit(c.Master.Event(event.ProxiesRouted, "no standby can replace it"))
 	}
 }
 

@@ -72,10 +72,12 @@ func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
 //   - Its predecessor had been shut down before its election (doc/protocol.md S6). Another election
 //     must still wait, because it could make the predecessor a primary again.
 func mayRouteUnfenced(d *draft, c *election.Cluster) bool {
-	if last := d.in.LastRoute; last != nil && *last == routeRecord(d.data) {
-		return true
-	}
-	return electedUnderCurrentRoute(c) && c.Record.PreviousDown
+	return wasLastRouted(d) || (electedUnderCurrentRoute(c) && c.Record.PreviousDown)
+}
+
+// wasLastRouted reports whether clients were routed to the master, in its current generation, until the fence.
+func wasLastRouted(d *draft) bool {
+	return d.in.LastRoute != nil && *d.in.LastRoute == routeRecord(d.data)
 }
 
 func electedUnderCurrentRoute(c *election.Cluster) bool {

@@ -71,6 +71,23 @@ func (d Decision) Validated() Decision {
 	return Decision{Wake: d.Wake, Waiting: append(slices.Clone(d.Waiting), invalid)}
 }
 
+// Urgent reports whether clients wait for d, which was decided on v: it changes the route, the master or its
+// synchronous standbys, or advances a switchover that has fenced the proxies.
+func Urgent(v cluster.View, d Decision) bool {
+	if d.Data == nil || v.Data.Master() == nil || d.Data.Master() == nil {
+		return false
+	}
+
+	before, after := v.Data.Master(), d.Data.Master()
+	switch {
+	case before.UID != after.UID, v.Data.RoutedDB() != d.Data.RoutedDB():
+		return true
+	case v.Data.IsFenced() && !equalJSON(v.Switchover, d.Records.Switchover):
+		return true
+	}
+	return !cluster.SameSet(before.Spec.SynchronousStandbys, after.Spec.SynchronousStandbys)
+}
+
 // Next decides the next step. It doesn't modify its arguments. in.Data must be valid, and state must
 // have observed in.View.
 func Next(in Input, state detector.State) Decision {

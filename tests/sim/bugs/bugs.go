@@ -112,6 +112,9 @@ var table = []Bug{
 	{ // S7
 		"read-only-store-ignored", needlessFailover, when(scenario("store-read-only")), pretendStoreIsWritable,
 	},
+	{ // S21
+		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")), forgeStandbyHeartbeats,
+	},
 	{ // S13
 		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
 		editReports(func(state *cluster.PostgresState) { state.StartFailures = 0 }),

@@ -135,6 +135,26 @@ func (b timedStore) Commit(ctx context.Context, conds []kv.Condition, ops []kv.O
 	return b.Backend.Commit(ctx, conds, ops)
 }
 
+// neverDepose leaves each leader its session.
+func neverDepose(p *world.Process, deps *world.Dependencies) {
+	if p.Kind == world.Sentinel {
+		deps.Store = withoutDepose{deps.Store}
+	}
+}
+
+type withoutDepose struct{ kv.Backend }
+
+func (withoutDepose) Depose(context.Context, string, string) error { return nil }
+
+// forgeStandbyHeartbeats makes the keepers of standbys seem to report all the time.
+func forgeStandbyHeartbeats(p *world.Process, deps *world.Dependencies) {
+	editKeeperInfos(func(info *cluster.KeeperInfo) {
+		if state := info.PostgresState; state != nil && !state.Primary {
+			info.InfoUID += fmt.Sprint(" ", p.World.Trace.Elapsed().Truncate(time.Second))
+		}
+	})(p, deps)
+}
+
 // pretendStoreIsWritable adds a key that seems to be written all the time.
 func pretendStoreIsWritable(p *world.Process, deps *world.Dependencies) {
 	addForSentinels(func(s *world.Store, _ pairs) pairs {

@@ -17,6 +17,7 @@ const (
 	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
 	stallTimeout         = 2 * time.Second        // S16: before a standby that confirms nothing is replaced
 	stallPollInterval    = 500 * time.Millisecond // S16
+	deposeTimeout        = 300 * time.Millisecond // S15
 	missingTimeout       = 300 * time.Millisecond // S16: before a disconnected standby is replaced
 )
 
@@ -42,6 +43,8 @@ const (
 	electionLimit = finalPositionTimeout + followerTimeout + roundTrips
 	// confirmationLimit is from the death of a master to its fencing.
 	confirmationLimit = clientThinkTime + dialInterval + pingTimeout + roundTrips
+	// deposeLimit is from a decision that the leader doesn't write to the next leader.
+	deposeLimit = deposeTimeout + roundTrips
 	// switchoverLimit is from the request of a switchover to the election.
 	switchoverLimit = 2*pgCheckpoint + pgShutdown + pgReplay + pgReceiverRetry + 2*roundTrips
 

@@ -223,11 +223,7 @@ func masterPostgresDies(n *faults.Nemesis) {
 func masterRestartsWithoutLeader(n *faults.Nemesis) {
 	w := n.World
 	master, leader := w.Master(), w.Store.Leader()
-	for _, sentinel := range w.Processes(world.Sentinel) {
-		if sentinel.UID == leader {
-			defer n.Pause(sentinel)()
-		}
-	}
+	defer pauseLeader(n)()
 
 	n.KillHost(master)
 	master.Restart()

@@ -24,6 +24,7 @@ var nearMisses = []Scenario{
 	{"keeper-restarts", keeperRestarts, nil},
 	{"keeper-or-postgres-killed", keeperOrPostgresKilled, nil},
 	{"master-paused", masterPaused, nil},
+	{"all-keepers-paused", allKeepersPaused, requires(selected, fullReports)},
 	{"one-link-down", oneLinkDown, nil},
 	{"container-partitioned", containerPartitioned, requires(containers, fullReports)},
 	{"keeper-killed-in-container", keeperKilledInContainer, requires(containers, fullReports)},
@@ -183,6 +184,50 @@ func masterPaused(n *faults.Nemesis) {
 	}
 	defer n.Pause(master)()
 	sleepBriefly(n)
+}
+
+// allKeepersPaused expects no fence, in whatever order they resume (doc/protocol.md S21).
+func allKeepersPaused(n *faults.Nemesis) {
+	w := n.World
+	route := w.ClusterData().Proxy.Generation
+	var resumes []func()
+	for _, keeper := range w.Processes(world.Keeper) {
+		resumes = append(resumes, n.Pause(keeper))
+	}
+
+	w.Sleep(n.RNG.Duration(w.Config.FailInterval()/2, 3*w.Config.SilenceTimeout()))
+	step := w.Config.FailInterval() / time.Duration(2*len(resumes))
+	for len(resumes) > 0 {
+		i := n.RNG.IntN(len(resumes))
+		resumes[i]()
+		resumes = slices.Delete(resumes, i, i+1)
+		w.Sleep(n.RNG.Duration(time.Millisecond, step))
+	}
+	if w.ClusterData().Proxy.Generation != route {
+		n.Check.Failf(invariants.NoNeedlessFailover, "the route was changed while only the keepers were paused")
+	}
+}
+
+// leaderFreezesWithMaster expects a failover before the leader's session expires (doc/protocol.md S15).
+func leaderFreezesWithMaster(n *faults.Nemesis) {
+	const limit = deposeLimit + confirmationLimit + electionLimit
+
+	master := n.World.Master()
+	defer allowFailover(n)()
+	defer pauseLeader(n)()
+	defer n.KillHost(master)()
+	n.ConnectToProxies()
+	expectFailover(n, master, "it died while the leader was frozen", limit)
+}
+
+// pauseLeader pauses the leading sentinel.
+func pauseLeader(n *faults.Nemesis) (resume func()) {
+	for _, sentinel := range n.World.Processes(world.Sentinel) {
+		if sentinel.UID == n.World.Store.Leader() {
+			return n.Pause(sentinel)
+		}
+	}
+	return func() {}
 }
 
 func oneLinkDown(n *faults.Nemesis) {

@@ -61,6 +61,10 @@ var (
 		Holds:     func(w *world.World) bool { return len(standbys(w)) >= 3 },
 		Configure: func(c *world.Config) { c.Keepers = 4 },
 	}
+	twoSentinels = Requirement{
+		Holds:     func(w *world.World) bool { return w.Config.Sentinels >= 2 },
+		Configure: func(c *world.Config) { c.Sentinels = max(2, c.Sentinels) },
+	}
 	noRewind = Requirement{
 		Holds:     func(w *world.World) bool { return !*w.Config.Spec.UsePgrewind },
 		Configure: func(c *world.Config) { c.Spec.UsePgrewind = new(false) },

@@ -132,8 +132,14 @@ func (f *dutyFinder) candidate() *cluster.DB {
 func (f *dutyFinder) findFailover() {
 	switch candidate := f.candidate(); {
 	case candidate == nil:
+	case f.at.Sub(f.reportedAt[candidate.Spec.KeeperUID]) > f.settings.SleepInterval.Duration*5/4: // S21
 	case f.isRouted():
-		f.add(f.slack, "the failed master %s is not fenced and %s is eligible", f.master.UID, candidate.UID)
+		// A candidate that was silent too must first report for failInterval.
+		timeout := f.slack
+		if !f.cd.Keepers[f.master.Spec.KeeperUID].Status.Healthy {
+			timeout += f.settings.FailInterval.Duration
+		}
+		f.add(timeout, "the failed master %s is not fenced and %s is eligible", f.master.UID, candidate.UID)
 	case f.allProxiesConfirmed():
 		f.add(world.StoreTimeout+f.slack, "the failed master %s is fenced and %s is eligible", f.master.UID, candidate.UID)
 	}

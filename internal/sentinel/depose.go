@@ -1,0 +1,119 @@
+package sentinel
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/mono"
+	"stolon/internal/sentinel/plan"
+	"stolon/internal/store"
+)
+
+// A leader that has died keeps its session for seconds. So followers decide too, without writing, and depose a leader
+// that leaves an urgent decision unwritten (doc/protocol.md S15). A mistake costs only a leader election (S1).
+const (
+	// leaderCheckInterval is the first interval between checks of the leader. The first check identifies it, and the
+	// second deposes it.
+	leaderCheckInterval = 150 * time.Millisecond
+	// switchoverCheckInterval replaces it during a switchover, which ends with the leader's session.
+	switchoverCheckInterval = 500 * time.Millisecond
+	// maxLeaderCheckInterval limits the interval, which doubles with each leader that doesn't write.
+	maxLeaderCheckInterval = time.Minute
+)
+
+// overdueWrite is a follower's observation that one revision of the cluster data should be replaced.
+type overdueWrite struct {
+	revision int64
+	interval time.Duration
+	checkAt  mono.Time // zero while no urgent decision is due
+	leader   string    // at the last check; "" before the first
+}
+
+// superviseLeader deposes the leader if it has not acted on the watcher's copy in time.
+func (s *Sentinel) superviseLeader(ctx context.Context, cached *store.State) {
+	if s.session.role != follower || !s.urgentWriteDue(cached, s.opts.Clock()) {
+		return
+	}
+
+	if s.opts.Clock() >= s.overdue.checkAt {
+		if err := s.checkLeader(ctx); err != nil {
+			s.log.Debug("cannot check the leader", zap.Error(err))
+			s.overdue.leader = "" // the store may have failed for the leader too
+		}
+		if s.overdue.checkAt.IsZero() {
+			return
+		}
+		s.overdue.checkAt = s.opts.Clock().Add(s.overdue.interval)
+	}
+	s.reconcileAt = min(s.reconcileAt, s.overdue.checkAt)
+}
+
+// urgentWriteDue decides on st as the leader would, updates s.overdue, and reports whether clients wait for the
+// decision.
+func (s *Sentinel) urgentWriteDue(st *store.State, now mono.Time) bool {
+	if st.DataRevision != s.overdue.revision {
+		s.overdue = overdueWrite{revision: st.DataRevision, interval: leaderCheckInterval}
+	}
+	if st.Switchover != nil {
+		s.overdue.interval = max(s.overdue.interval, switchoverCheckInterval)
+	}
+
+	d, _ := s.decide(st, now, 0)
+	if d.Wake != 0 {
+		s.reconcileAt = min(s.reconcileAt, d.Wake)
+	}
+
+	urgent := plan.Urgent(st.View, d)
+	switch {
+	case !urgent:
+		s.overdue.checkAt, s.overdue.leader = 0, ""
+	case s.overdue.checkAt.IsZero():
+		s.overdue.checkAt = s.opts.Clock().Add(s.overdue.interval)
+	}
+	return urgent
+}
+
+// checkLeader deposes the leader if it led at the last check too, and the decision is still due. Before that it makes
+// the calls that the leader needs, a read and a write, so that a slow store gives the leader more time.
+func (s *Sentinel) checkLeader(ctx context.Context) error {
+	var uid string
+	_, err := s.call(ctx, func(ctx context.Context) (err error) {
+		uid, err = s.opts.Store.LeaderUID(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	previous := s.overdue.leader
+	s.overdue.leader = uid
+	if uid != previous || uid == "" || uid == s.opts.UID {
+		if previous != "" {
+			s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
+		}
+		return nil
+	}
+
+	if err := s.publishHeartbeat(ctx); err != nil {
+		return err
+	}
+	sent := s.opts.Clock()
+	st, _, err := s.read(ctx)
+	if err != nil {
+		return err
+	}
+	if !s.observe(st, true) || !s.urgentWriteDue(st, sent) || s.overdue.leader != uid {
+		return nil
+	}
+
+	if len(st.Sentinels[uid].Features) == 0 {
+		// It may be of 0.17, which decides only once per sleepInterval, and would continue without its session.
+		s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
+		return nil
+	}
+	s.log.Warn("deposing the leading sentinel, which does not act", zap.String("sentinel", uid))
+	_, err = s.call(ctx, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, uid) })
+	return err
+}
