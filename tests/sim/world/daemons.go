@@ -147,6 +147,7 @@ func newProxy(p *Process, deps Dependencies) (func(context.Context) error, error
 		Clock:         deps.Clock,
 		NewUID:        p.NewUID,
 		Listen:        p.Listen,
+		DialPeer:      deps.DialPeer,
 		Dial:          p.Dial,
 		Resolve: func(ctx context.Context, name string) ([]string, error) {
 			ip, err := deps.Resolve(ctx, name)
