@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -105,6 +106,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 			StopListening: o.stopListening,
 			KeepAlive:     o.keepAlive(),
 			HoldTimeout:   o.holdTimeout,
+			EventLoops:    reserveEventLoops(),
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
@@ -119,6 +121,15 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 		}
 		return p.Run(ctx)
 	})
+}
+
+// reserveEventLoops returns the number of event loops, one for two cores, and adds it to GOMAXPROCS:
+// busy loops must not delay the checks of the store.
+func reserveEventLoops() int {
+	cores := runtime.GOMAXPROCS(0)
+	loops := (cores + 1) / 2
+	runtime.GOMAXPROCS(cores + loops)
+	return loops
 }
 
 // checkListener validates the flags of the clients' port, which is opened only when there is a master.

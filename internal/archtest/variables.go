@@ -8,11 +8,6 @@ import (
 	"strings"
 )
 
-// allowedVariables are mutable package variables that can't carry state from one cluster to another.
-var allowedVariables = map[string]string{
-	"internal/proxy/relay buffers": "a pool of buffers; each user writes one before reading it",
-}
-
 // checkVariables returns the mutable variables of one package. The simulator runs many daemons
 // in one process, and they would share them.
 func checkVariables(files []File) []Finding {
@@ -26,7 +21,7 @@ func checkVariables(files []File) []Finding {
 					continue
 				}
 				declared[name.Name] = true
-				if mutable && allowedVariables[f.Package+" "+name.Name] == "" {
+				if mutable {
 					findings = append(findings, f.finding(name.Pos(), "the package variable %s is mutable", name.Name))
 				}
 			}

@@ -27,6 +27,7 @@ type Options struct {
 	StopListening bool                // close the listener when the lease was not renewed within proxyTimeout
 	KeepAlive     net.KeepAliveConfig // for client connections
 	HoldTimeout   time.Duration       // how long clients wait for a master; 0 disables holding
+	EventLoops    int                 // see relay.Options
 
 	// Listen, Dial and Resolve default to those of package net. Resolve returns all addresses of
 	// a host, the preferred one first.

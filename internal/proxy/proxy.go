@@ -23,6 +23,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
@@ -106,7 +107,8 @@ func New(o Options) (*Proxy, error) {
 		Dial:           dialer.Dial,
 		KeepAlive:      o.KeepAlive,
 		HoldTimeout:    o.HoldTimeout,
-		MaxClients:     maxClients(),
+		Access:         access.Policy{MaxClients: maxClients()},
+		EventLoops:     o.EventLoops,
 		OnStatusChange: p.statusChanged.Notify,
 		OnDialError:    p.dialFailed.Notify,
 		Log:            o.Log,

@@ -1,12 +1,17 @@
 package relay
 
 import (
+	"errors"
 	"io"
 	"net"
+	"net/netip"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/proxy/pgwire"
 )
 
 // rejectTimeout is how long a rejected client may take to send its startup packet.
@@ -19,17 +24,25 @@ const rejectTimeout = time.Second
 // after another. Each gets the same startup packet, and nothing else is ever sent twice. Packets are
 // read ahead one at a time; whatever follows them stays in the socket.
 //
-// Only the client's goroutine uses it, except for the queue field.
+// Only the client's goroutine uses it, except for the fields queue and admitted.
 type pendingClient struct {
-	relay   *Relay
-	conn    net.Conn
-	startup *readAhead // the current packet; nil if its read hasn't started
+	relay    *Relay
+	conn     net.Conn
+	port     port
+	source   netip.Addr
+	admitted atomic.Bool // it has a slot of Relay.access
+	startup  *readAhead  // the current packet; nil if its read hasn't started
 
 	heldSince      time.Time
 	timerRestarted bool  // heldSince is the arrival of the first packet
 	queue          queue // guarded by Relay.mu
 	wasHeld        bool
 	hasSlot        bool // of Relay.connecting
+
+	// These belong to the current attempt.
+	server        net.Conn
+	serverAccepts bool       // the server was known to accept clients before the dial
+	response      *readAhead // the server's first response; nil if it isn't read ahead
 
 	serverClosedOnce bool // a server has closed the connection without responding
 	gotResponse      bool // the startup packet was forwarded, and the server has responded
@@ -38,7 +51,7 @@ type pendingClient struct {
 // readNextPacket starts reading a packet in the background, unless there is a current one.
 func (c *pendingClient) readNextPacket() {
 	if c.startup == nil {
-		c.startup = c.relay.readAhead(c.conn, readPacket)
+		c.startup = c.relay.readAhead(c.conn, pgwire.ReadPacket)
 	}
 }
 
@@ -61,14 +74,14 @@ func (c *pendingClient) wantsEncryption() bool {
 	if !c.startupReceived() {
 		return false
 	}
-	packet := classifyPacket(c.startup.data)
-	return packet == encryptionRequest || packet == directTLS
+	packet := pgwire.ClassifyPacket(c.startup.data)
+	return packet == pgwire.EncryptionRequest || packet == pgwire.DirectTLS
 }
 
 // wantsNoSession reports whether the client is known to want something other than a session,
 // such as to cancel a query. That would be pointless on another master.
 func (c *pendingClient) wantsNoSession() bool {
-	return c.startupReceived() && classifyPacket(c.startup.data) == unknownPacket
+	return c.startupReceived() && pgwire.ClassifyPacket(c.startup.data) == pgwire.UnknownPacket
 }
 
 // holdTimeLeft returns how much longer the client may be held.
@@ -111,7 +124,7 @@ func peerClosed(conn net.Conn) bool {
 
 // reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client
 // that doesn't speak the protocol is only disconnected. So is a cancel request, which has no response.
-func (c *pendingClient) reject(reason string) {
+func (c *pendingClient) reject(sqlstate, reason string) {
 	defer c.conn.Close()
 	timer := time.AfterFunc(rejectTimeout, func() { _ = c.conn.Close() })
 	defer timer.Stop()
@@ -121,11 +134,11 @@ func (c *pendingClient) reject(reason string) {
 		c.readNextPacket()
 		<-c.startup.done
 
-		switch classifyPacket(c.startup.data) {
-		case plainStartup:
-			_, _ = c.conn.Write(fatalError(cannotConnectNow, "stolon-proxy: "+reason))
+		switch pgwire.ClassifyPacket(c.startup.data) {
+		case pgwire.PlainStartup:
+			_, _ = c.conn.Write(pgwire.FatalError(sqlstate, "stolon-proxy: "+reason))
 			return
-		case encryptionRequest:
+		case pgwire.EncryptionRequest:
 			if _, err := c.conn.Write([]byte{'N'}); err != nil {
 				return
 			}
@@ -155,6 +168,18 @@ func (r *Relay) readAhead(source io.Reader, readMessage func(io.Reader) ([]byte,
 		a.finishedAt = time.Now()
 	})
 	return a
+}
+
+// interrupted returns what was read before this process closed the source. a may be nil.
+func (a *readAhead) interrupted() ([]byte, error) {
+	if a == nil {
+		return nil, nil
+	}
+	<-a.done
+	if errors.Is(a.err, net.ErrClosed) {
+		return a.data, nil
+	}
+	return a.data, a.err
 }
 
 // Read returns the data that was read ahead, and then reads from the source.

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"io"
+	"stolon/internal/proxy/backend"
 	"strings"
 	"testing"
 	"time"
@@ -91,7 +92,7 @@ func TestUnresponsiveMasterIsReportedUntilItResponds(t *testing.T) {
 			t.Errorf("Unresponsive() = false after %s", responseTimeout+time.Second)
 		}
 		m.set("")
-		time.Sleep(dialTimeout + time.Second)
+		time.Sleep(backend.DialTimeout + time.Second)
 		if h.Unresponsive() {
 			t.Error("Unresponsive() = true though it answers")
 		}

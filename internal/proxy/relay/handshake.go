@@ -4,13 +4,18 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"stolon/internal/proxy/pgwire"
 )
+
+// responseTimeout is how long a server may take to respond to a startup packet before it counts as unresponsive.
+const responseTimeout = 5 * time.Second
 
 // handshake forwards the client's startup packet and inspects the server's first response.
 //
 // If the response only says that the server accepts no clients at present, the client doesn't get it
 // and is connected again later with the same packet. The same happens if the server closes the
-// connection, or is fenced, before it responds. Otherwise the response is left for forward; handshake
+// connection, or is fenced, before it responds. Otherwise the response is left for establish; handshake
 // itself passes on only the refusal of an encryption request.
 //
 // A client that has sent nothing yet is attached to the server, so that health checks which keep such
@@ -22,27 +27,26 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 
 	for {
 		c.readNextPacket()
-		s.response = s.relay.readAhead(s.server, readResponse)
-		if !s.clientSendsFirst(c) {
+		c.response = s.relay.readAhead(c.server, pgwire.ReadResponse)
+		if !c.sendsFirst() {
 			return connected, "" // the server has sent something, or closed the connection
 		}
 
-		packet := classifyPacket(c.startup.data)
+		packet := pgwire.ClassifyPacket(c.startup.data)
 		switch {
-		case c.startup.err != nil || packet == unknownPacket:
+		case c.startup.err != nil || packet == pgwire.UnknownPacket:
 			return connected, ""
-		case packet == directTLS && s.serverAccepts:
+		case packet == pgwire.DirectTLS && c.serverAccepts:
 			// Only the start of a TLS record was read, and the server needs all of it to respond.
 			return connected, ""
 		}
 
 		if result, reason := s.exchange(c); result != connected {
-			s.closeServer()
 			return result, reason
 		}
 		c.releaseSlot()
 
-		encryptionRefused := packet == encryptionRequest && string(s.response.data) == "N"
+		encryptionRefused := packet == pgwire.EncryptionRequest && string(c.response.data) == "N"
 		if !encryptionRefused {
 			c.startup.data = nil // it has been forwarded
 			c.gotResponse = true
@@ -50,21 +54,20 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 		}
 
 		// The client continues with another packet.
-		if _, err := s.client.Write(s.response.data); err != nil {
-			s.closeGracefully()
+		if _, err := c.conn.Write(c.response.data); err != nil {
 			return clientGone, ""
 		}
 		c.startup = nil
 	}
 }
 
-// clientSendsFirst waits until the client or the server has sent something, and reports
+// sendsFirst waits until the client or the server has sent something, and reports
 // whether the client has.
-func (s *session) clientSendsFirst(c *pendingClient) bool {
+func (c *pendingClient) sendsFirst() bool {
 	if !c.startupReceived() {
 		select {
 		case <-c.startup.done:
-		case <-s.response.done:
+		case <-c.response.done:
 		}
 	}
 	return c.startupReceived()
@@ -76,27 +79,27 @@ func (s *session) exchange(c *pendingClient) (outcome, string) {
 	if !s.detachClient() {
 		return clientGone, ""
 	}
-	if c.wantsEncryption() && !s.serverAccepts {
+	if c.wantsEncryption() && !c.serverAccepts {
 		return retryNow, "it isn't known whether the master accepts connections"
 	}
 
-	if !s.mayForward() {
+	if !s.target.route.MayForward() {
 		return retryLater, reasonChanging
 	}
-	if _, err := s.server.Write(c.startup.data); err != nil {
-		_ = s.server.Close() // a response that was already read is kept
+	if _, err := c.server.Write(c.startup.data); err != nil {
+		_ = c.server.Close() // a response that was already read is kept
 	}
 	if !s.awaitResponse(c) {
 		return clientGone, ""
 	}
 
-	if !s.mayForward() {
+	if !s.target.route.MayForward() {
 		return retryLater, reasonChanging
 	}
 	if reason := s.reasonToHold(c); reason != "" {
 		return retryLater, reason
 	}
-	if !s.attach(c.conn, s.server) {
+	if !s.attach(c.conn, c.server) {
 		return retryLater, reasonChanging
 	}
 	return connected, ""
@@ -110,13 +113,13 @@ func (s *session) awaitResponse(c *pendingClient) bool {
 
 	for {
 		select {
-		case <-s.response.done:
+		case <-c.response.done:
 			return true
 		case <-ticker.C:
 			if c.disconnected() {
 				return false
 			}
-			s.relay.recordUnresponsive(s.target)
+			s.target.server.RecordUnresponsive()
 		}
 	}
 }
@@ -128,31 +131,31 @@ func (s *session) reasonToHold(c *pendingClient) string {
 		return ""
 	}
 
-	r := s.relay
+	server := s.target.server
 	// After a reset the server has not read the startup packet, so any number of retries is safe.
 	// After a FIN there is only one, because the packet may have crashed the backend.
-	closedAgain := c.serverClosedOnce && errors.Is(s.response.err, io.EOF)
-	if len(s.response.data) == 0 && !closedAgain {
+	closedAgain := c.serverClosedOnce && errors.Is(c.response.err, io.EOF)
+	if len(c.response.data) == 0 && !closedAgain {
 		c.serverClosedOnce = true
-		r.invalidateAccepting(s.target)
-		return "the master closes connections"
+		server.RecordClosed()
+		return string(s.target.role) + " closes connections"
 	}
 
-	switch response, message := classifyResponse(s.response.data); response {
-	case responseUnavailable:
-		r.recordUnavailable(s.target, message)
-		return reasonNotAccepting(message)
-	case responseRejected:
-		if recentlyUp := r.recordAccepting(s.target); recentlyUp {
-			return reasonNotAccepting(message)
+	switch response, message := pgwire.ClassifyResponse(c.response.data); response {
+	case pgwire.ResponseUnavailable:
+		server.RecordUnavailable(message)
+		return server.NotAccepting(message)
+	case pgwire.ResponseRejected:
+		if recentlyUp := server.RecordAccepting(); recentlyUp {
+			return server.NotAccepting(message)
 		}
-	case responseRegular, responseTooManyClients:
-		if response == responseTooManyClients && c.wasHeld {
+	case pgwire.ResponseRegular, pgwire.ResponseTooManyClients:
+		if response == pgwire.ResponseTooManyClients && c.wasHeld {
 			// Held clients all arrive at once. Other clients get the error as usual.
-			return reasonNotAccepting(message)
+			return server.NotAccepting(message)
 		}
-		if classifyPacket(c.startup.data) == plainStartup {
-			r.recordAccepting(s.target)
+		if pgwire.ClassifyPacket(c.startup.data) == pgwire.PlainStartup {
+			server.RecordAccepting()
 		}
 	}
 	return ""

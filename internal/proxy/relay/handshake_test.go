@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/proxy/pgwire"
 )
 
 // Authentication requests.
@@ -70,21 +71,21 @@ func (m *fakeMaster) dial() net.Conn {
 func (m *fakeMaster) serve(conn net.Conn, response string, tls bool) {
 	defer conn.Close()
 	for {
-		b, err := readPacket(conn)
+		b, err := pgwire.ReadPacket(conn)
 		switch {
 		case err != nil:
 			return
-		case classifyPacket(b) == encryptionRequest && (!tls || requestCode(b) == gssRequest):
+		case pgwire.ClassifyPacket(b) == pgwire.EncryptionRequest && (!tls || string(b) == startup(gssRequest, "")):
 			io.WriteString(conn, "N")
 			continue
-		case classifyPacket(b) == encryptionRequest:
+		case pgwire.ClassifyPacket(b) == pgwire.EncryptionRequest:
 			io.WriteString(conn, "S")
 			if response != "" {
 				response = tlsAlert // the proxy can't read it
 			}
 			m.session(conn, response)
 			return
-		case classifyPacket(b) == directTLS: // b is the beginning of a record
+		case pgwire.ClassifyPacket(b) == pgwire.DirectTLS: // b is the beginning of a record
 			length := 5 + int(binary.BigEndian.Uint16(b[3:]))
 			if _, err := io.ReadFull(conn, make([]byte, length-len(b))); err == nil {
 				m.session(conn, tlsAlert)
@@ -101,7 +102,7 @@ func (m *fakeMaster) serve(conn net.Conn, response string, tls bool) {
 			m.received = append(m.received, string(b))
 		}
 		m.mu.Unlock()
-		if classifyPacket(b) == plainStartup && response != closeSilently {
+		if pgwire.ClassifyPacket(b) == pgwire.PlainStartup && response != closeSilently {
 			m.session(conn, response)
 		}
 		return
@@ -118,14 +119,14 @@ func (m *fakeMaster) session(conn net.Conn, response string) {
 	case tlsAlert:
 		io.WriteString(conn, response)
 	case tooMany:
-		conn.Write(fatalError(tooManyConnections, response))
+		conn.Write(pgwire.FatalError(pgwire.TooManyConnections, response))
 	case noEntry:
-		conn.Write(fatalError(invalidAuthorization, response))
+		conn.Write(pgwire.FatalError(pgwire.InvalidAuthorization, response))
 	case restrictProbe:
 		io.WriteString(conn, authCleartext[:5]) // in two parts, to test reassembly
 		io.WriteString(conn, authCleartext[5:])
 	default:
-		conn.Write(fatalError(cannotConnectNow, response))
+		conn.Write(pgwire.FatalError(pgwire.CannotConnectNow, response))
 	}
 }
 
@@ -264,7 +265,7 @@ func TestRejectionQuotesStartingMaster(t *testing.T) {
 				time.Sleep(29 * time.Second)
 				h.want("within the time", answer, "nothing yet")
 				time.Sleep(2 * time.Second)
-				h.want("past it", answer, string(fatalError("57P03", why)))
+				h.want("past it", answer, string(pgwire.FatalError("57P03", why)))
 			})
 		})
 	}
@@ -289,7 +290,7 @@ func TestErrorsAreForwardedWithoutHoldTimeout(t *testing.T) {
 		h.opts.HoldTimeout = 0
 		client, answer := h.startClient(userStartup)
 		defer client.Close()
-		h.want("no hold", answer, string(fatalError("57P03", startingUp)))
+		h.want("no hold", answer, string(pgwire.FatalError("57P03", startingUp)))
 	})
 }
 
@@ -311,7 +312,7 @@ func TestHeldClientsDoNotFloodStartingMaster(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if dials, probes, _ := m.counts(); dials > 120 {
-			t.Errorf("%d connections in 10s of the start, %d probes, want one each %s", dials, probes, maxProbeBackoff)
+			t.Errorf("%d connections in 10s of the start, %d probes, want one each %s", dials, probes, 100*time.Millisecond)
 		}
 		m.set("")
 		time.Sleep(2 * maxRetryBackoff)
@@ -374,7 +375,7 @@ func TestResetWithoutResponseIsAlwaysRetried(t *testing.T) {
 	for range 3 {
 		server := w.accept()
 		receive(t, server, userStartup)
-		resetConn(server)
+		connSocket{conn: server}.reset()
 	}
 	server := w.accept()
 	receive(t, server, userStartup)
@@ -400,12 +401,12 @@ func TestUsersRejectedAfterRestartAreHeld(t *testing.T) {
 		client, answer = h.startClient(userStartup)
 		defer client.Close()
 		time.Sleep(11 * time.Second)
-		h.want("some time after the restart", answer, string(fatalError("28000", noEntry)))
+		h.want("some time after the restart", answer, string(pgwire.FatalError("28000", noEntry)))
 	})
 	withMaster(t, m, func(h *holdWorld) {
 		client, answer := h.startClient(userStartup)
 		defer client.Close()
-		h.want("without a restart", answer, string(fatalError("28000", noEntry)))
+		h.want("without a restart", answer, string(pgwire.FatalError("28000", noEntry)))
 	})
 }
 
@@ -531,13 +532,5 @@ func TestFenceRacingWithFirstResponse(t *testing.T) {
 		if !forwarded && !waited {
 			t.Fatalf("the client read %q, %v, want a reset or a refusal", got, err)
 		}
-	}
-}
-
-func TestStartupPacketEncoding(t *testing.T) {
-	b := startupPacket("u", "d")
-	hasFields := strings.HasSuffix(string(b), "user\x00u\x00database\x00d\x00\x00")
-	if classifyPacket(b) != plainStartup || binary.BigEndian.Uint32(b) != uint32(len(b)) || !hasFields {
-		t.Errorf("startupPacket() = %q", b)
 	}
 }

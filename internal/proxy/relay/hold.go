@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
+	"stolon/internal/proxy/backend"
 )
 
 const (
@@ -29,18 +30,13 @@ const (
 
 // The reasons that clients see in error messages.
 const (
-	reasonNoMaster    = "the cluster has no master at present"
-	reasonChanging    = "the cluster is changing its master"
-	reasonUnreachable = "the master can't be reached"
-	reasonExpired     = "this proxy has lost contact with the store and can't tell which server is the master"
-	reasonNoLease     = "this proxy can't confirm at present which server is the master"
-	reasonStopping    = "this proxy is being stopped"
+	reasonNoMaster  = "the cluster has no master at present"
+	reasonChanging  = "the cluster is changing its master"
+	reasonNoStandby = "no standby is reachable and streams within --replica-max-lag"
+	reasonExpired   = "this proxy has lost contact with the store and can't tell which server is the master"
+	reasonNoLease   = "this proxy can't confirm at present which server is the master"
+	reasonStopping  = "this proxy is being stopped"
 )
-
-// reasonNotAccepting wraps the error message of a master that rejects clients.
-func reasonNotAccepting(message string) string {
-	return "the master accepts no connections: " + message
-}
 
 // outcome is the result of one attempt to connect a client to the master.
 type outcome int
@@ -61,17 +57,17 @@ func (c *pendingClient) connect() (s *session, reason string) {
 	defer c.dequeue()
 
 	r := c.relay
-	timeout := dialTimeout // the first dial may take longer than HoldTimeout
+	timeout := backend.DialTimeout // the first dial may take longer than HoldTimeout
 	backoff := mono.Backoff{Min: minRetryBackoff, Max: maxRetryBackoff}
 	for {
-		changed := r.changes()
+		changed := r.changed.next()
 		s, result, reason := c.attemptInTurn(timeout)
 		switch {
 		case result == connected || result == clientGone:
 			return s, reason
 		case !r.BeforeDeadline():
 			return nil, reasonExpired
-		case result == retryNow:
+		case result == retryNow && !c.hasWaitedTooLong():
 			continue
 		case c.wantsNoSession():
 			return nil, reason
@@ -83,7 +79,7 @@ func (c *pendingClient) connect() (s *session, reason string) {
 			backoff.Reset()
 		}
 
-		timeout = min(dialTimeout, c.holdTimeLeft())
+		timeout = min(backend.DialTimeout, c.holdTimeLeft())
 		switch {
 		case r.isClosing():
 			return nil, reasonStopping
@@ -91,6 +87,12 @@ func (c *pendingClient) connect() (s *session, reason string) {
 			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
 		}
 	}
+}
+
+// hasWaitedTooLong bounds the attempts that follow each other without a delay, which even a client
+// that is never held may make.
+func (c *pendingClient) hasWaitedTooLong() bool {
+	return c.holdTimeLeft() < -backend.DialTimeout
 }
 
 // awaitChange reports whether changed is closed before the timeout and before the Relay closes.
@@ -142,54 +144,60 @@ func (c *pendingClient) releaseSlot() {
 	}
 }
 
-// attempt tries once to connect the client to the master. It may wait for data from either.
+// attempt tries once to connect the client to a server. It may wait for data from either.
 func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, string) {
-	r := c.relay
-	accepting := r.isKnownToAccept()
-	if c.wantsEncryption() && !accepting {
-		// A rejection would be encrypted, so only a probe can find out.
-		if reason := r.checkAccepting(timeout); reason != "" {
-			return nil, retryLater, reason
-		}
-		accepting = true
-	}
-
-	s, reason := c.dial(timeout)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s, reason := c.relay.newSession(c.port, cancel)
 	if s == nil {
 		return nil, retryLater, reason
 	}
-	c.dequeue()
 
-	s.serverAccepts = accepting
-	if result, reason := s.handshake(c); result != connected {
-		r.removeSession(s)
-		return nil, result, reason
+	result := retryLater
+	if reason = c.dial(ctx, s, timeout); reason == "" {
+		c.dequeue()
+		result, reason = s.handshake(c)
 	}
-	return s, connected, ""
+	if result == connected {
+		return s, connected, ""
+	}
+
+	s.close()
+	if result == retryLater && s.target.role == backend.Standby && !s.target.server.Healthy() {
+		return nil, retryNow, reason // with another one
+	}
+	return nil, result, reason
 }
 
-// dial opens a session with the current target, or returns nil and the reason.
-func (c *pendingClient) dial(timeout time.Duration) (s *session, reason string) {
-	r := c.relay
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+// dial connects the session to its server and attaches the client, or returns the reason why it can't.
+func (c *pendingClient) dial(ctx context.Context, s *session, timeout time.Duration) (reason string) {
+	server := s.target.server
+	if s.target.role == backend.Standby {
+		timeout = min(timeout, standbyDialTimeout)
+	}
+
+	c.response = nil
+	c.serverAccepts = server.KnownToAccept()
+	if c.wantsEncryption() && !c.serverAccepts && c.relay.opts.HoldTimeout > 0 {
+		// A rejection would be encrypted, so only a probe can find out.
+		if reason := server.CheckAccepting(timeout); reason != "" {
+			return reason
+		}
+		c.serverAccepts = true
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-
-	s, reason = r.newSession(cancel)
-	if s == nil {
-		return nil, reason
+	conn, err := server.Dial(ctx)
+	if err != nil {
+		c.relay.opts.Log.Debug("cannot reach the server", zap.String("address", s.target.route.Address), zap.Error(err))
+		return server.NotReachable()
 	}
-	server, err := r.opts.Dial(ctx, s.target)
-	r.recordDial(s.target, err)
-	if err == nil && s.attach(c.conn, server) {
-		return s, ""
+	if !s.attach(c.conn, conn) {
+		return reasonChanging
 	}
-
-	r.removeSession(s)
-	if err == nil {
-		return nil, reasonChanging
-	}
-	r.opts.Log.Debug("cannot reach the master", zap.String("address", s.target), zap.Error(err))
-	return nil, reasonUnreachable
+	c.server = conn
+	return ""
 }
 
 // queue says against which limit a held client counts.
@@ -225,7 +233,7 @@ func (c *pendingClient) enqueue() bool {
 		r.held++
 	default:
 		if len(r.silent) >= maxSilent {
-			evicted = r.silent[max(0, r.oldestSilentLocked())]
+			evicted = r.silent[max(0, r.oldestSilentLocked(func(*pendingClient) bool { return true }))]
 			evicted.dequeueLocked()
 		}
 		r.silent = append(r.silent, c)
@@ -257,15 +265,16 @@ func (c *pendingClient) dequeueLocked() {
 	c.queue = notQueued
 }
 
-// oldestSilentLocked returns the index of the first client in r.silent that has still sent nothing, or -1.
-func (r *Relay) oldestSilentLocked() int {
-	return slices.IndexFunc(r.silent, func(c *pendingClient) bool { return !c.startupReceived() })
+// oldestSilentLocked returns the index of the first eligible client in r.silent that has still sent nothing, or -1.
+func (r *Relay) oldestSilentLocked(eligible func(*pendingClient) bool) int {
+	return slices.IndexFunc(r.silent, func(c *pendingClient) bool { return eligible(c) && !c.startupReceived() })
 }
 
-// evictSilentClient closes the held client that has been silent for longest, and reports whether there was one.
-func (r *Relay) evictSilentClient() bool {
+// evictSilentClient closes the eligible held client that has been silent for longest, and frees its slot.
+// It reports whether there was one.
+func (r *Relay) evictSilentClient(eligible func(*pendingClient) bool) bool {
 	r.mu.Lock()
-	i := r.oldestSilentLocked()
+	i := r.oldestSilentLocked(eligible)
 	if i < 0 {
 		r.mu.Unlock()
 		return false
@@ -275,5 +284,6 @@ func (r *Relay) evictSilentClient() bool {
 	r.mu.Unlock()
 
 	_ = c.conn.Close()
+	c.releaseAdmission()
 	return true
 }

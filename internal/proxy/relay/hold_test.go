@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
+	"stolon/internal/proxy/pgwire"
 )
 
 // startup encodes a packet of the startup phase.
@@ -24,6 +25,14 @@ func startup(code uint32, rest string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(8+len(rest)))
 	return string(binary.BigEndian.AppendUint32(b, code)) + rest
 }
+
+// The request codes of a client's first packet.
+const (
+	cancelRequest = 80877102
+	sslRequest    = 80877103
+	gssRequest    = 80877104
+	protocol3     = 3 << 16
+)
 
 const userPacket = "user\x00postgres\x00\x00"
 
@@ -208,7 +217,7 @@ func TestClientIsRejectedAfterHoldTimeout(t *testing.T) {
 					t.Fatalf("the client read %q, want %q and an error: %t", got, tt.want, tt.err)
 				}
 				message := "stolon-proxy: the cluster has no master at present (waited 30s, --hold-timeout)"
-				if want := string(fatalError("57P03", message)); tt.err && rest != want {
+				if want := string(pgwire.FatalError("57P03", message)); tt.err && rest != want {
 					t.Errorf("the client read the error %q, want %q", rest, want)
 				}
 				if took := time.Since(h.start); took < 30*time.Second || took > 31*time.Second {

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
+	"stolon/internal/proxy/backend"
 )
 
 // fakeClock advances only when Advance is called.
@@ -46,6 +47,7 @@ func newWorld(t *testing.T, dial func(context.Context, string) (net.Conn, error)
 	w.clock.Advance(time.Hour)
 	w.target = w.back.Addr().String()
 	o := Options{Clock: w.clock.Now, Dial: dial, KeepAlive: net.KeepAliveConfig{Enable: true}, Log: zap.NewNop()}
+	o.EventLoops = 1
 	for _, change := range changes {
 		change(&o)
 	}
@@ -287,23 +289,6 @@ func TestNewDeadlineDoesNotReviveExpiredSessions(t *testing.T) {
 	receive(t, w.accept(), "new")
 }
 
-// The deadline of a new target doesn't apply to the sessions of the previous one.
-func TestSessionFromBeforeFenceMayNotForward(t *testing.T) {
-	f := New(Options{Clock: new(fakeClock).Now, Log: zap.NewNop()})
-	defer f.Close()
-	f.SetTarget("old", Until(mono.Time(time.Hour)))
-	s, _ := f.newSession(func() {})
-	if !s.mayForward() {
-		t.Error("mayForward = false before the fence")
-	}
-	f.Fence()
-	f.SetTarget("new", Until(mono.Time(time.Hour)))
-	if s.mayForward() {
-		t.Error("mayForward = true on the next route")
-	}
-	f.removeSession(s)
-}
-
 func TestFenceCancelsDialInProgress(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -328,7 +313,7 @@ func TestFenceCancelsDialInProgress(t *testing.T) {
 			w.relay.Fence()
 			select {
 			case <-cancelled:
-			case <-time.After(dialTimeout / 2):
+			case <-time.After(backend.DialTimeout / 2):
 				t.Error("the dial continues after the fence")
 			}
 			close(fenced)
@@ -594,6 +579,7 @@ func newHalfPipe() (a, b *halfPipe) {
 
 func (p *halfPipe) Read(b []byte) (int, error)  { return p.r.Read(b) }
 func (p *halfPipe) Write(b []byte) (int, error) { return p.w.Write(b) }
+func (p *halfPipe) RemoteAddr() net.Addr        { return nil }
 func (p *halfPipe) CloseWrite() error           { return p.w.Close() }
 func (p *halfPipe) Close() error {
 	p.r.Close()
@@ -611,7 +597,7 @@ func TestDataIsHeldFromLeaseExpiryUntilRenewal(t *testing.T) {
 		})
 		defer r.Close()
 		r.SetTarget("master", Deadlines{Lease: mono.Time(3 * time.Second), Disconnect: mono.Time(15 * time.Second)})
-		r.admit(far)
+		r.admit(far, masterPort)
 
 		time.Sleep(3 * time.Second)
 		send(t, client, "question")

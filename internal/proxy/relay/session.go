@@ -2,96 +2,104 @@ package relay
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"time"
+
+	"go.uber.org/zap"
 )
 
-const bufferSize = 32 << 10
+// halfCloseTimeout is how long a client may keep sending after the server has closed its side.
+// Linux keeps such a socket for the same time.
+const halfCloseTimeout = time.Minute
 
-var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+// state is the stage of a session. From each of them it can become closed.
+//
+//	dialing --> attached --> established --> clientFinished or serverFinished --> closed
+//	             |    ^
+//	             v    |
+//	       awaitingResponse
+type state uint8
 
-// session is a connection to the master, with the client that it is for.
+const (
+	// dialing means that the server is being probed or dialed. A fence spares the client.
+	dialing state = iota
+	// attached means that both sides are connected, and no packet awaits its response. A fence resets both.
+	attached
+	// awaitingResponse means that the server has a packet that another one may get again. A fence spares the client.
+	awaitingResponse
+	// established means that data flows in both directions.
+	established
+	// clientFinished means that the client has closed its side, and may still await a response.
+	clientFinished
+	// serverFinished means that the server has closed its side. The client has halfCloseTimeout to follow.
+	serverFinished
+	// closed means that the session has released everything.
+	closed
+)
+
+// side is one end of a session.
+type side uint8
+
+const (
+	clientSide side = iota
+	serverSide
+)
+
+func (s side) other() side { return 1 - s }
+
+// session is a connection to a server, with the client that it is for. It is all that an idle client costs.
 type session struct {
-	relay      *Relay
-	id         uint64 // ascending, so that sessions are fenced in a reproducible order
-	target     string
-	epoch      uint64 // the session may carry bytes only in this epoch
-	cancelDial context.CancelFunc
+	relay  *Relay
+	target *target
+	flows  [2]flow // by the side that sends
 
-	mu     sync.Mutex
-	client net.Conn // nil while detached: during the dial and the handshake, when a fence spares it
-	server net.Conn // nil until the dial has succeeded
-	closed bool
-
-	// Only the client's goroutine uses these.
-	serverAccepts bool       // the server was known to accept clients before the dial
-	response      *readAhead // the server's first response; nil if it isn't read ahead
+	mu         sync.Mutex
+	state      state
+	sockets    [2]socket          // nil while dialing; constant once established
+	cancelDial context.CancelFunc // nil unless dialing
+	source     netip.Addr         // of the client, whose admission the session holds once established
+	halfClosed *time.Timer        // nil before serverFinished
 }
 
-// newSession registers a session before its dial, so that a fence finds it. It returns nil and
-// the reason if clients can't be forwarded now.
-func (r *Relay) newSession(cancelDial context.CancelFunc) (s *session, reason string) {
+// newSession chooses a server and registers a session before its dial, so that a fence finds it.
+// It returns nil and the reason if the clients of the port can't be forwarded now.
+func (r *Relay) newSession(p port, cancelDial context.CancelFunc) (s *session, reason string) {
 	hasLease := r.HasLease() // attach checks again
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	t, reason := r.chooseLocked(p)
 	switch {
-	case r.target == "":
-		return nil, reasonNoMaster
+	case t == nil:
+		return nil, reason
 	case !hasLease:
 		return nil, reasonNoLease
-	case r.health.unavailable != "":
-		return nil, r.health.unavailable
 	}
-	r.lastSessionID++
-	s = &session{relay: r, id: r.lastSessionID, target: r.target, epoch: r.epoch.Load(), cancelDial: cancelDial}
-	r.sessions[s] = struct{}{}
+	s = &session{relay: r, target: t, cancelDial: cancelDial}
+	if !t.route.Join(s) {
+		return nil, reasonChanging
+	}
 	return s, ""
 }
 
-// removeSession unregisters a session whose connection to the master is closed.
-func (r *Relay) removeSession(s *session) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.sessions, s)
-}
-
-// mayForward reports whether bytes may be forwarded. It is called between each read and its write.
-func (s *session) mayForward() bool {
-	return s.relay.HasLease() && s.relay.epoch.Load() == s.epoch
-}
-
-// awaitLease waits while the lease has expired. It returns false if the session must be fenced.
-func (s *session) awaitLease() bool {
-	for !s.mayForward() {
-		renewed := s.relay.renewals()
-		if !s.relay.BeforeDeadline() || s.relay.epoch.Load() != s.epoch {
-			return false
-		}
-		if !s.relay.HasLease() {
-			<-renewed
-		}
-	}
-	return true
-}
-
-// attach pairs the client with the server. If the session has been fenced, it resets the server's
+// attach pairs the client with the server. If data may not be forwarded, it resets the server's
 // connection instead and returns false.
 func (s *session) attach(client, server net.Conn) bool {
-	allowed := s.mayForward()
+	allowed := s.target.route.MayForward()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// A fence increments the epoch and then takes this lock. So a fence that isn't seen
+	// A fence ends the route and then takes this lock. So a fence that isn't seen
 	// here will close both connections.
-	if s.closed || !allowed || s.relay.epoch.Load() != s.epoch {
-		resetConn(server)
+	if s.state == closed || !allowed || s.target.route.Fenced() {
+		connSocket{conn: server}.reset()
 		return false
 	}
-	s.client, s.server = client, server
+	s.state = attached
+	s.cancelDial = nil
+	s.sockets = [2]socket{connSocket{conn: client}, connSocket{conn: server}}
 	return true
 }
 
@@ -100,138 +108,124 @@ func (s *session) detachClient() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.closed {
+	if s.state == closed {
 		return false
 	}
-	s.client = nil
+	s.state = awaitingResponse
 	return true
 }
 
-// forward copies bytes in both directions until both have ended, or one has failed.
-func (s *session) forward(c *pendingClient) {
-	var fromClient, fromServer io.Reader = c.conn, s.server
-	if c.startup != nil {
-		fromClient = c.startup
-	}
-	if s.response != nil {
-		fromServer = s.response
-	}
-
+// establish starts copying data in both directions. It hands the session to an event loop if it can,
+// and otherwise returns when the session has ended.
+func (s *session) establish(c *pendingClient) {
 	r := s.relay
-	r.addActive(1)
-	clientEnded, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		sentData := c.gotResponse
-		s.copy(s.server, fromClient, func() { sentData = true })
-		close(clientEnded)
-		if !sentData {
-			// It expects no response. That is common in a connection storm, when the server may be
-			// too busy to accept and close the connection for minutes.
-			s.closeGracefully()
-		}
-	}()
-	s.copy(s.client, fromServer, r.recordAlive)
-	r.addActive(-1)
-
-	select {
-	case <-clientEnded:
-	default:
-		if s.mayForward() { // the master closed the connection, so it may have died
-			r.invalidateAccepting(s.target)
-			r.startProbing()
-		}
+	if r.opts.LogConnections {
+		r.opts.Log.Info("client connected", zap.Stringer("client", c.conn.RemoteAddr()),
+			zap.Stringer("source", c.server.LocalAddr()), zap.String("server", s.target.route.Address))
 	}
+	s.flows[clientSide].used = c.gotResponse
 
-	// An idle client in a connection pool may never notice, and must not keep two file descriptors.
-	timer := time.AfterFunc(halfCloseTimeout, s.closeGracefully)
-	<-done
-	timer.Stop()
-	s.closeGracefully()
-}
-
-// copy forwards bytes from src to dst, and then the end of the stream. It calls onData after each
-// read. An error closes both connections, which ends the other direction too.
-//
-// It doesn't use io.Copy, which splices inside the runtime, where nothing checks the clock between
-// a read and its write.
-func (s *session) copy(dst net.Conn, src io.Reader, onData func()) {
-	buf := buffers.Get().(*[bufferSize]byte)
-	defer buffers.Put(buf)
-
-	for {
-		n, err := src.Read(buf[:])
-		if n > 0 && s.relay.epoch.Load() == s.epoch {
-			onData()
-		}
-		if !s.awaitLease() {
-			s.reset()
-			return
-		}
-
-		if n > 0 {
-			if _, err := dst.Write(buf[:n]); err != nil {
-				s.closeGracefully()
-				return
-			}
-		}
-		if err != nil {
-			// The other direction stays open: a client that has sent everything may await a response.
-			if !errors.Is(err, io.EOF) || !closeWrite(dst) {
-				s.closeGracefully()
-			}
-			return
-		}
-	}
-}
-
-// closeWrite half-closes conn, and reports whether that was possible.
-func closeWrite(conn net.Conn) bool {
-	c, ok := conn.(interface{ CloseWrite() error })
-	return ok && c.CloseWrite() == nil
-}
-
-// reset cancels the dial, and closes both connections without sending buffered data. Both are
-// closed when it returns, even if another goroutine is resetting them too.
-func (s *session) reset() {
-	s.cancelDial()
+	l := r.leastBusyLoop()
+	conns := [2]connSocket{{c.conn, c.startup}, {c.server, c.response}}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if !s.closed && s.client != nil {
-		s.relay.fenced.Add(1)
-	}
-	s.closed = true
-	resetConn(s.client)
-	resetConn(s.server)
-}
-
-// closeGracefully closes both connections. Buffered data is still sent.
-func (s *session) closeGracefully() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	s.closed = true
-	_ = s.client.Close()
-	_ = s.server.Close()
-}
-
-// closeServer closes only the connection to the master.
-func (s *session) closeServer() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	s.closed = true
-	_ = s.server.Close()
-}
-
-// resetConn closes conn, which may be nil, with a RST.
-func resetConn(conn net.Conn) {
-	if conn == nil {
+	if s.state == closed {
+		s.mu.Unlock()
 		return
 	}
-	if c, ok := conn.(interface{ SetLinger(int) error }); ok {
-		_ = c.SetLinger(0) // fails only if the connection is closed already
+	s.state = established
+	s.source = c.source
+	c.admitted.Store(false)
+	s.target.server.AddSessions(1)
+	s.sockets = [2]socket{conns[clientSide], conns[serverSide]}
+	onLoop := l != nil && l.takeSockets(s, conns)
+	s.mu.Unlock()
+
+	if onLoop {
+		l.start(s)
+		return
 	}
-	_ = conn.Close()
+	r.group.Go(func() { s.copyBlocking(clientSide) })
+	s.copyBlocking(serverSide)
+}
+
+// finish records that a side has closed its connection, and that the other one has been told.
+func (s *session) finish(from side) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	switch {
+	case s.state != established:
+		s.closeLocked(socket.close)
+	case from == serverSide:
+		s.state = serverFinished
+		s.target.server.AddSessions(-1)
+		// An idle client in a connection pool may never notice, and must not keep two file descriptors.
+		s.halfClosed = time.AfterFunc(halfCloseTimeout, s.close)
+	case s.flows[clientSide].used:
+		s.state = clientFinished
+	default:
+		// It expects no response. That is common in a connection storm, when the server may be
+		// too busy to accept and close the connection for minutes.
+		s.closeLocked(socket.close)
+	}
+}
+
+// recordServerGone reports the end of the server's connection to its backend.Server, unless the client
+// or the proxy has caused it.
+func (s *session) recordServerGone() {
+	s.mu.Lock()
+	unexpected := s.state == established && !s.flows[clientSide].terminated.Load()
+	s.mu.Unlock()
+
+	if unexpected {
+		s.target.server.RecordSessionLost()
+	}
+}
+
+// Reset implements fence.Member.
+func (s *session) Reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.hasClientLocked() {
+		s.relay.fenced.Add(1)
+	}
+	s.closeLocked(socket.reset)
+}
+
+// close ends the session. Buffered data is still sent. A client that a fence would spare stays connected.
+func (s *session) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closeLocked(socket.close)
+}
+
+func (s *session) hasClientLocked() bool {
+	return s.state != dialing && s.state != awaitingResponse && s.state != closed
+}
+
+// closeLocked closes the session's sockets with closeSocket, and releases everything else.
+func (s *session) closeLocked(closeSocket func(socket)) {
+	if s.state == closed {
+		return
+	}
+	if s.hasClientLocked() {
+		closeSocket(s.sockets[clientSide])
+	}
+	if s.state == dialing {
+		s.cancelDial()
+	} else {
+		closeSocket(s.sockets[serverSide])
+	}
+
+	switch s.state {
+	case established, clientFinished:
+		s.target.server.AddSessions(-1)
+		s.relay.access.Release(s.source)
+	case serverFinished:
+		s.halfClosed.Stop()
+		s.relay.access.Release(s.source)
+	}
+	s.state = closed
+	s.target.route.Leave(s)
 }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"stolon/internal/proxy/pgwire"
 )
 
 // Held clients that request TLS, are refused it and then send nothing must not block the others, even if
@@ -65,7 +67,7 @@ func TestDirectTLSIsForwarded(t *testing.T) {
 // MaxClients can be lower than the limits on held clients.
 func TestOnlySilentClientsAreEvictedAtMaxClients(t *testing.T) {
 	const limit = 10
-	w := newWorld(t, dialTCP, func(o *Options) { o.HoldTimeout, o.MaxClients = time.Minute, limit })
+	w := newWorld(t, dialTCP, func(o *Options) { o.HoldTimeout, o.Access.MaxClients = time.Minute, limit })
 	w.relay.SetTarget("", Until(w.clock.Now().Add(time.Hour)))
 	for range limit {
 		w.connect()
@@ -87,8 +89,11 @@ func TestOnlySilentClientsAreEvictedAtMaxClients(t *testing.T) {
 			t.Fatalf("%d clients with a startup packet are held, want %d", held(), limit)
 		}
 	}
-	rejection := fatalError(tooManyConnections, "stolon-proxy: too many clients for the limit of open files")
-	receive(t, w.connect(), string(rejection))
+	rejection := pgwire.FatalError(pgwire.TooManyConnections,
+		"stolon-proxy: too many clients (--max-connections, or the limit of open files)")
+	refused := w.connect()
+	send(t, refused, userStartup)
+	receive(t, refused, string(rejection))
 	w.setTarget()
 	for _, client := range clients {
 		server := w.accept()

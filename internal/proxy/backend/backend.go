@@ -1,0 +1,291 @@
+// Package backend tracks whether a PostgreSQL server accepts clients, so that the relay can hold them
+// instead of passing on an error. It learns from the relay's connections, and probes while the server
+// is unhealthy. Nothing here affects safety.
+//
+// A server that is starting or shutting down accepts connections but rejects every client (57P03).
+// A master that waits for its synchronous standbys rejects users through pg_hba.conf
+// (doc/protocol.md K10), which a probe can detect.
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/mono"
+)
+
+const (
+	// DialTimeout bounds one attempt to connect to a server.
+	DialTimeout = 5 * time.Second
+	// acceptingTTL is how long a response proves that the server accepts clients, if no session with
+	// it is open. No server restarts that quickly.
+	acceptingTTL = 20 * time.Millisecond
+	// receivedResolution spares event loops from writing to the same memory for every packet.
+	receivedResolution = time.Millisecond
+)
+
+// Role is how messages refer to a server.
+type Role string
+
+// The roles.
+const (
+	Master  Role = "the master"
+	Standby Role = "the standby"
+)
+
+// Options configure a Server. The callbacks must not block.
+type Options struct {
+	Address string
+	Role    Role
+	Done    <-chan struct{} // closed when the server is no longer used, which ends its probes
+	Probers *sync.WaitGroup // counts the goroutine that probes
+
+	Clock mono.Clock
+	Dial  func(ctx context.Context, address string) (net.Conn, error)
+	// HoldTimeout is how long clients wait for the server. With 0 they never do.
+	HoldTimeout time.Duration
+
+	OnChange       func() // clients that wait should try again
+	OnStatusChange func() // the result of Status or Unresponsive has changed
+	OnDialError    func()
+	Log            *zap.Logger
+}
+
+// Server is what is known about one server since clients were routed to it. It is safe for concurrent use,
+// and never reads the clock while it holds its mutex.
+type Server struct {
+	opts Options
+
+	refuses      atomic.Bool  // the last conclusive dial was refused
+	unreachable  atomic.Bool  // the last dial failed
+	lastDialed   atomic.Int64 // the mono.Time of the last successful dial; 0 for never
+	lastReceived atomic.Int64 // a mono.Time; 0 for never
+	sessions     atomic.Int64 // established ones, whose end would reveal that of the server
+
+	mu sync.Mutex
+	// unavailable is the reason why all clients are held, or "".
+	unavailable string
+	// restricted is the reason why encrypting clients are held, or "". It is set if probes were
+	// admitted before the server went down and have been rejected since.
+	restricted string
+
+	probing       bool
+	probed        bool // a probe got a response, and the server hasn't been down since
+	probeAdmitted bool
+
+	accepting    bool // it accepted a client, and nothing has contradicted that since
+	acceptingAt  mono.Time
+	unresponsive bool // it accepted a connection but didn't respond in time
+
+	down bool      // it refused or rejected everybody, and hasn't been seen to accept since
+	upAt mono.Time // when it was first seen to accept after being down; 0 for never
+}
+
+// New returns a Server of which nothing is known.
+func New(o Options) *Server { return &Server{opts: o} }
+
+// NotAccepting returns the reason for clients of a server that rejects them with the given error message.
+func (s *Server) NotAccepting(message string) string {
+	return string(s.opts.Role) + " accepts no connections: " + message
+}
+
+// NotReachable returns the reason for clients if a dial fails.
+func (s *Server) NotReachable() string { return string(s.opts.Role) + " can't be reached" }
+
+// Status reports whether the server refuses connections, and how long ago it last accepted a
+// connection or sent a byte: 0 if it has done neither (doc/protocol.md P9).
+func (s *Server) Status() (refuses bool, sinceAlive time.Duration) {
+	lastAlive := max(mono.Time(s.lastDialed.Load()), s.LastReceived())
+	if !lastAlive.IsZero() {
+		sinceAlive = max(s.opts.Clock.Since(lastAlive), 1)
+	}
+	return s.refuses.Load(), sinceAlive
+}
+
+// LastReceived returns when data of an established session last arrived from the server, or 0 for never.
+// It may be too early by a millisecond.
+func (s *Server) LastReceived() mono.Time { return mono.Time(s.lastReceived.Load()) }
+
+// Unresponsive reports whether the server accepts connections but doesn't respond to startup packets.
+func (s *Server) Unresponsive() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unresponsive
+}
+
+// Unavailable returns why the server is known to reject every client, or "".
+func (s *Server) Unavailable() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unavailable
+}
+
+// Healthy reports whether nothing suggests that a new client would fail.
+func (s *Server) Healthy() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.healthyLocked()
+}
+
+func (s *Server) healthyLocked() bool {
+	rejects := s.unavailable != "" || s.restricted != ""
+	return !s.unreachable.Load() && !rejects && !s.unresponsive
+}
+
+// KnownToAccept reports whether the server is known to accept clients. An open session keeps that
+// knowledge valid, because all sessions end when their server does.
+func (s *Server) KnownToAccept() bool {
+	now := s.opts.Clock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	admitsUsers := s.probed && s.restricted == ""
+	current := s.sessions.Load() > 0 || now.Sub(s.acceptingAt) < acceptingTTL
+	return s.accepting && admitsUsers && current
+}
+
+// CheckAccepting returns why clients should be held, or "" if the server accepts them.
+// It probes unless a reason is known already.
+func (s *Server) CheckAccepting(timeout time.Duration) (reason string) {
+	s.mu.Lock()
+	reason = cmp.Or(s.unavailable, s.restricted)
+	s.mu.Unlock()
+
+	if reason != "" {
+		return reason
+	}
+	return s.probe(timeout)
+}
+
+// Dial connects to the server and records the result. Of all errors only a refused connection is
+// evidence that the server is down.
+func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
+	conn, err := s.opts.Dial(ctx, s.opts.Address)
+	s.unreachable.Store(err != nil)
+	if err == nil {
+		s.lastDialed.Store(int64(s.opts.Clock()))
+		if s.refuses.Swap(false) {
+			s.opts.OnStatusChange()
+		}
+		return conn, nil
+	}
+
+	refused := errors.Is(err, syscall.ECONNREFUSED)
+	s.mu.Lock()
+	s.accepting = false
+	if refused {
+		s.setDownLocked()
+	}
+	s.mu.Unlock()
+
+	s.opts.OnDialError()
+	if refused && !s.refuses.Swap(true) {
+		s.opts.OnStatusChange()
+	}
+	if refused || s.opts.Role == Standby { // clients avoid a standby until a probe succeeds
+		s.startProbing()
+	}
+	return nil, err
+}
+
+func (s *Server) setDownLocked() {
+	s.down = true
+	s.accepting = false
+	s.probed = false
+}
+
+// AddSessions adds n, which may be negative, to the number of established sessions.
+func (s *Server) AddSessions(n int) { s.sessions.Add(int64(n)) }
+
+// RecordReceived records that the server has sent data just before now.
+func (s *Server) RecordReceived(now mono.Time) {
+	if now.Sub(s.LastReceived()) >= receivedResolution {
+		s.lastReceived.Store(int64(now))
+	}
+	if s.refuses.Load() {
+		s.opts.OnStatusChange() // it refuses connections, but is alive
+	}
+}
+
+// RecordClosed records that the server has closed a connection unexpectedly, so it may have died.
+func (s *Server) RecordClosed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.accepting = false
+}
+
+// RecordSessionLost is RecordClosed for an established session. It also probes the server.
+func (s *Server) RecordSessionLost() {
+	s.RecordClosed()
+	s.startProbing()
+}
+
+// RecordUnresponsive records that the server has not responded to a startup packet in time.
+func (s *Server) RecordUnresponsive() {
+	s.mu.Lock()
+	changed := !s.unresponsive
+	s.unresponsive = true
+	s.accepting = false
+	s.mu.Unlock()
+
+	if changed {
+		s.opts.Log.Warn(string(s.opts.Role)+" accepts connections, but does not answer", s.addressField())
+		s.opts.OnStatusChange()
+		s.startProbing()
+	}
+}
+
+// RecordUnavailable records that the server rejects all clients with the given error message.
+// Clients are then held until a probe succeeds.
+func (s *Server) RecordUnavailable(message string) {
+	if s.opts.HoldTimeout == 0 {
+		return
+	}
+	s.mu.Lock()
+	changed := s.unavailable == ""
+	s.unavailable = s.NotAccepting(message)
+	s.setDownLocked()
+	s.mu.Unlock()
+
+	if changed {
+		s.opts.OnChange()
+		s.opts.Log.Info(string(s.opts.Role)+" accepts no connections, clients wait",
+			s.addressField(), zap.String("why", message))
+	}
+	s.startProbing()
+}
+
+// RecordAccepting records that the server accepts clients. It reports whether the server came up
+// less than HoldTimeout ago, in which case users that it rejects may be admitted soon.
+func (s *Server) RecordAccepting() (recentlyUp bool) {
+	now := s.opts.Clock()
+	s.mu.Lock()
+	if s.down {
+		s.down = false
+		s.upAt = now
+	}
+	s.accepting = true
+	s.acceptingAt = now
+	s.unresponsive = false
+
+	recovered := s.unavailable != ""
+	s.unavailable = ""
+	recentlyUp = !s.upAt.IsZero() && now.Sub(s.upAt) < s.opts.HoldTimeout
+	s.mu.Unlock()
+
+	if recovered {
+		s.opts.OnChange()
+		s.opts.Log.Info(string(s.opts.Role)+" accepts connections again", s.addressField())
+	}
+	return recentlyUp
+}
+
+func (s *Server) addressField() zap.Field { return zap.String("address", s.opts.Address) }

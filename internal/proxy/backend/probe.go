@@ -1,0 +1,128 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/proxy/pgwire"
+)
+
+const (
+	// unreachableProbeInterval separates the probes of a server that can't be dialed.
+	unreachableProbeInterval = 250 * time.Millisecond
+	// minProbeBackoff and maxProbeBackoff bound the delay between the probes of a server that accepts
+	// connections but rejects clients. A probe occupies only one of the server's processes.
+	minProbeBackoff = 20 * time.Millisecond
+	maxProbeBackoff = 100 * time.Millisecond
+)
+
+// startProbing starts the prober, unless it is running. It probes at least once, and then until
+// the server is healthy.
+func (s *Server) startProbing() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.probing || s.isDone() {
+		return
+	}
+	s.probing = true
+	s.opts.Probers.Go(func() {
+		backoff := mono.Backoff{Min: minProbeBackoff, Max: maxProbeBackoff}
+		for s.probe(DialTimeout); s.continueProbing(); s.probe(DialTimeout) {
+			delay := backoff.Next()
+			if s.unreachable.Load() {
+				delay = unreachableProbeInterval
+			}
+			select {
+			case <-s.opts.Done:
+			case <-time.After(delay):
+			}
+		}
+	})
+}
+
+func (s *Server) isDone() bool {
+	select {
+	case <-s.opts.Done:
+		return true
+	default:
+		return false
+	}
+}
+
+// continueProbing reports whether another probe is needed. If not, it records that the prober has stopped.
+func (s *Server) continueProbing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.probing = !s.healthyLocked() && !s.isDone()
+	return s.probing
+}
+
+// probe sends the server a startup packet and records the response. It returns why clients
+// should be held, or "".
+func (s *Server) probe(timeout time.Duration) (reason string) {
+	if s.isDone() {
+		return s.NotReachable()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	go func() { // a probe that hangs must not outlive its route
+		select {
+		case <-s.opts.Done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+
+	conn, err := s.Dial(ctx)
+	if err != nil {
+		return s.NotReachable()
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, conf.Prober)); err != nil {
+		return s.NotReachable()
+	}
+	data, _ := pgwire.ReadResponse(conn) // an error leaves the response incomplete
+	if pgwire.RequestsCleartextPassword(conn, data) {
+		// This is how the keeper's pg_hba.conf signals the restriction to probes; see conf.Prober.
+		return s.recordProbe(false, "users are not admitted until the synchronous standbys have caught up")
+	}
+
+	switch response, message := pgwire.ClassifyResponse(data); response {
+	case pgwire.ResponseUnavailable:
+		s.RecordUnavailable(message)
+		return s.NotAccepting(message)
+	case pgwire.ResponseRegular, pgwire.ResponseRejected, pgwire.ResponseTooManyClients:
+		return s.recordProbe(response != pgwire.ResponseRejected, message)
+	}
+	return s.NotReachable()
+}
+
+// recordProbe records whether pg_hba.conf admitted a probe. It returns why encrypting clients
+// should be held, or "".
+func (s *Server) recordProbe(admitted bool, message string) (reason string) {
+	recentlyUp := s.RecordAccepting()
+	s.mu.Lock()
+	s.probed = true
+	if !admitted && recentlyUp && s.probeAdmitted {
+		reason = s.NotAccepting(message)
+	} else {
+		s.probeAdmitted = admitted
+	}
+	changed := (reason == "") != (s.restricted == "")
+	s.restricted = reason
+	s.mu.Unlock()
+
+	if changed {
+		s.opts.OnChange()
+	}
+	if reason != "" {
+		s.startProbing()
+	}
+	return reason
+}

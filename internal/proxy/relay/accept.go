@@ -1,0 +1,178 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+
+	"stolon/internal/mono"
+	"stolon/internal/proxy/access"
+	"stolon/internal/proxy/pgwire"
+)
+
+const (
+	// minAcceptBackoff and maxAcceptBackoff bound the delay after an accept error such as EMFILE.
+	minAcceptBackoff = 5 * time.Millisecond
+	maxAcceptBackoff = time.Second
+	// maxRefusing bounds the refused clients whose startup packet is awaited. Each needs a file descriptor.
+	maxRefusing = 16
+	// readOnlyStartupTimeout is how long a client of the read-only port may take to send its first packet.
+	readOnlyStartupTimeout = 10 * time.Second
+	// cancelTimeout bounds the delivery of a cancel request to one server.
+	cancelTimeout = 2 * time.Second
+)
+
+// port says which servers a client wants.
+type port int
+
+const (
+	masterPort port = iota
+	readOnlyPort
+)
+
+// Serve accepts clients for the master until l is closed. Cancel ctx just before closing l.
+// It retries after accept errors, because giving up would also end the existing sessions.
+func (r *Relay) Serve(ctx context.Context, l net.Listener) { r.serve(ctx, l, masterPort) }
+
+// ServeReadOnly is Serve for clients that want a standby.
+func (r *Relay) ServeReadOnly(ctx context.Context, l net.Listener) { r.serve(ctx, l, readOnlyPort) }
+
+func (r *Relay) serve(ctx context.Context, l net.Listener, p port) {
+	backoff := mono.Backoff{Min: minAcceptBackoff, Max: maxAcceptBackoff}
+	warned := false
+	for {
+		conn, err := l.Accept()
+		if err == nil {
+			if warned {
+				r.opts.Log.Info("connections can be accepted again")
+			}
+			warned = false
+			backoff.Reset()
+			r.admit(conn, p)
+			continue
+		}
+		if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+			return
+		}
+
+		// A single error may only mean that a client disconnected while it was in the backlog.
+		delay := backoff.Next()
+		if delay == maxAcceptBackoff && !warned {
+			warned = true
+			r.opts.Log.Warn("cannot accept connections, retrying", zap.Error(err))
+		}
+		mono.Sleep(ctx, delay)
+	}
+}
+
+// admit starts serving a new client, or refuses it. At a limit it replaces a held client that has sent nothing.
+func (r *Relay) admit(conn net.Conn, p port) {
+	r.accepted.Add(1)
+	c := &pendingClient{relay: r, conn: conn, port: p, source: access.Source(conn), heldSince: time.Now()}
+
+	verdict := r.access.Admit(c.source)
+	makesRoom := func(other *pendingClient) bool { return verdict == access.ProxyFull || other.source == c.source }
+	if (verdict == access.ProxyFull || verdict == access.SourceFull) && r.evictSilentClient(makesRoom) {
+		verdict = r.access.Admit(c.source)
+	}
+	if verdict != access.Admitted {
+		c.refuse(verdict)
+		return
+	}
+
+	c.admitted.Store(true)
+	r.group.Go(c.serve)
+}
+
+// serve serves an admitted client until its session is established or its connection has ended.
+func (c *pendingClient) serve() {
+	defer c.releaseAdmission()
+
+	type keepAliveConn interface {
+		SetKeepAliveConfig(net.KeepAliveConfig) error
+	}
+	if conn, ok := c.conn.(keepAliveConn); ok {
+		_ = conn.SetKeepAliveConfig(c.relay.opts.KeepAlive) // if the client is gone, the first read fails too
+	}
+
+	// Only the first packet tells whether the client needs one standby or, to cancel a query, all.
+	if c.port == readOnlyPort && !c.awaitSessionRequest(readOnlyStartupTimeout) {
+		return
+	}
+
+	s, reason := c.connect()
+	if s == nil {
+		c.reject(pgwire.CannotConnectNow, reason)
+		return
+	}
+	s.establish(c)
+}
+
+// releaseAdmission frees the client's slot, unless that has happened or its session has taken it over.
+func (c *pendingClient) releaseAdmission() {
+	if c.admitted.Swap(false) {
+		c.relay.access.Release(c.source)
+	}
+}
+
+// refuse sends the client the error for verdict, and closes its connection. It doesn't block.
+func (c *pendingClient) refuse(verdict access.Verdict) {
+	r := c.relay
+	sqlstate, reason := pgwire.TooManyConnections, "too many clients (--max-connections, or the limit of open files)"
+	switch verdict {
+	case access.NotAllowed:
+		sqlstate, reason = pgwire.InvalidAuthorization, c.source.String()+" is not in --allowed-networks"
+	case access.SourceFull:
+		reason = "too many clients from " + c.source.String() + " (--max-connections-per-source)"
+	}
+	r.refused.Add(1)
+	r.refusalLog.Warn("client refused", zap.Stringer("client", c.conn.RemoteAddr()), zap.String("why", reason))
+
+	select {
+	case r.refusing <- struct{}{}:
+	default:
+		// Clients that ask for encryption don't show an error that comes this early.
+		_, _ = c.conn.Write(pgwire.FatalError(sqlstate, "stolon-proxy: "+reason))
+		_ = c.conn.Close()
+		return
+	}
+	r.group.Go(func() {
+		defer func() { <-r.refusing }()
+		// A source whose connections are all busy must still be able to cancel their queries.
+		if verdict == access.NotAllowed || c.awaitSessionRequest(rejectTimeout) {
+			c.reject(sqlstate, reason)
+		}
+	})
+}
+
+// newRefusalLog returns a logger that writes one line per minute at most: anybody can cause a refusal.
+func newRefusalLog(log *zap.Logger) *zap.Logger {
+	sample := func(c zapcore.Core) zapcore.Core { return zapcore.NewSamplerWithOptions(c, time.Minute, 1, 0) }
+	return log.WithOptions(zap.WrapCore(sample))
+}
+
+// awaitSessionRequest reads the client's first packet and reports whether it asks for a session.
+// If not, it closes the connection, after it has delivered a cancel request.
+func (c *pendingClient) awaitSessionRequest(timeout time.Duration) bool {
+	c.readNextPacket()
+	c.relay.awaitChange(c.startup.done, timeout)
+	if c.startupReceived() && !c.wantsNoSession() {
+		return true
+	}
+
+	if c.startupReceived() && pgwire.IsCancelRequest(c.startup.data) {
+		// The key in the request is valid on one server, and the others ignore it.
+		var deliveries sync.WaitGroup
+		for _, t := range c.relay.targetsOf(c.port) {
+			deliveries.Go(func() { t.deliverCancelRequest(c.startup.data) })
+		}
+		deliveries.Wait()
+	}
+	_ = c.conn.Close()
+	return false
+}

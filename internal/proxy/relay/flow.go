@@ -1,0 +1,135 @@
+package relay
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"sync/atomic"
+
+	"stolon/internal/proxy/fence"
+	"stolon/internal/proxy/pgwire"
+)
+
+// blockingBufferSize is the buffer of each direction of a session that has goroutines.
+const blockingBufferSize = 8 << 10
+
+// flowState is what one direction of an established session waits for.
+type flowState uint8
+
+const (
+	reading flowState = iota // for data from the sender
+	writing                  // for space at the receiver; nothing is read meanwhile, which slows the sender down
+	holding                  // for a renewal of the lease; nothing is read meanwhile
+	ended                    // for nothing
+)
+
+// flow is one direction of an established session. One goroutine at a time uses it.
+type flow struct {
+	state   flowState
+	used    bool   // it has carried data
+	pending []byte // read but not written; only while writing or holding
+	readErr error  // follows pending; io.EOF at the end of the stream
+
+	terminated atomic.Bool // its last data was a Terminate message; the other direction reads this
+}
+
+// transfer advances one direction by at most one read into buf and one write. It retains no part of buf.
+// All data of established sessions passes through here, in event loops and in the simulator.
+//
+// The fence is checked between the read and the write (doc/protocol.md P3). That rules out splice(2),
+// and io.Copy, which uses it.
+func (s *session) transfer(from side, buf []byte) {
+	f := &s.flows[from]
+	data := f.pending
+	fresh := f.state == reading
+	if fresh {
+		n, err := s.sockets[from].read(buf)
+		if n == 0 && err == nil {
+			return
+		}
+		data = buf[:n]
+		f.readErr = err
+	}
+
+	verdict, now := s.target.route.Check()
+	if fresh && from == serverSide && len(data) > 0 {
+		s.target.server.RecordReceived(now)
+	}
+	switch verdict {
+	case fence.Forward:
+		data = s.deliver(from, data)
+	case fence.Hold:
+		f.state = holding
+	default:
+		f.state = ended
+		s.Reset()
+	}
+
+	switch {
+	case len(data) == 0 || f.state == ended:
+		f.pending = nil
+	case fresh:
+		f.pending = bytes.Clone(data)
+	default:
+		f.pending = data
+	}
+}
+
+// deliver writes data, and then the end of the stream if that has been read. It sets the state of the
+// flow, and returns the data for which the receiver has no space.
+func (s *session) deliver(from side, data []byte) (rest []byte) {
+	f := &s.flows[from]
+	receiver := s.sockets[from.other()]
+	if len(data) > 0 {
+		f.used = true
+		f.terminated.Store(pgwire.IsTerminate(data))
+		n, err := receiver.write(data)
+		if err != nil {
+			f.state = ended
+			if from == clientSide {
+				s.recordServerGone()
+			}
+			s.close()
+			return nil
+		}
+		if n < len(data) {
+			f.state = writing
+			return data[n:]
+		}
+	}
+	if f.readErr == nil {
+		f.state = reading
+		return nil
+	}
+
+	f.state = ended
+	if from == serverSide {
+		s.recordServerGone()
+	}
+	// The other direction stays open: a client that has sent everything may await a response.
+	if errors.Is(f.readErr, io.EOF) && receiver.closeWrite() {
+		s.finish(from)
+	} else {
+		s.close()
+	}
+	return nil
+}
+
+// copyBlocking runs one direction of a session with blocking sockets until it has ended.
+func (s *session) copyBlocking(from side) {
+	buf := make([]byte, blockingBufferSize)
+	f := &s.flows[from]
+	var renewed <-chan struct{}
+	for f.state != ended {
+		s.transfer(from, buf)
+		if f.state != holding {
+			renewed = nil
+			continue
+		}
+		// It waits only on a channel that it had before the check, so it misses no renewal.
+		if renewed != nil {
+			<-renewed
+		}
+		renewed = s.relay.renewed.next()
+	}
+}

@@ -1,0 +1,263 @@
+package relay
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// loopBufferSize is the most that a session transfers in one direction before the others have their turn.
+	loopBufferSize = 128 << 10
+	// maxEvents is the number of sockets that one epoll_wait reports.
+	maxEvents = 256
+	// busyWaitMillis is how long after its last event a loop waits without telling the runtime's scheduler.
+	// Telling it costs thread switches, which take more CPU time than the query's system calls.
+	busyWaitMillis = 10
+)
+
+// loop is an event loop: one goroutine that transfers the data of many established sessions with one buffer.
+// Polling is level-triggered, and each socket gets one read in each round.
+type loop struct {
+	epoll int
+	// Only the loop's goroutine uses these.
+	buf     []byte
+	holding map[*session]struct{}
+
+	mu      sync.Mutex
+	wakeup  int // an eventfd; -1 once closed
+	sockets map[int32]*loopSocket
+}
+
+func newLoop() (*loop, error) {
+	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("create an epoll instance: %w", err)
+	}
+	wakeup, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
+		_ = unix.Close(epoll)
+		return nil, fmt.Errorf("create an eventfd: %w", err)
+	}
+
+	l := &loop{
+		epoll:   epoll,
+		wakeup:  wakeup,
+		buf:     make([]byte, loopBufferSize),
+		holding: map[*session]struct{}{},
+		sockets: map[int32]*loopSocket{},
+	}
+	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(wakeup)}
+	if err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, wakeup, &event); err != nil {
+		l.close()
+		return nil, fmt.Errorf("poll an eventfd: %w", err)
+	}
+	return l, nil
+}
+
+// close releases the file descriptors of a loop that isn't running.
+func (l *loop) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	_ = unix.Close(l.epoll)
+	_ = unix.Close(l.wakeup)
+	l.wakeup = -1
+}
+
+// wake makes the loop check the fence for the sessions that hold data, and whether it must stop.
+func (l *loop) wake() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, _ = unix.Write(l.wakeup, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // if this fails, it is awake or closed
+}
+
+// leastBusyLoop returns the loop with the fewest sessions, or nil if there is none.
+func (r *Relay) leastBusyLoop() *loop {
+	if len(r.loops) == 0 {
+		return nil
+	}
+	return slices.MinFunc(r.loops, func(a, b *loop) int { return cmp.Compare(a.size(), b.size()) })
+}
+
+func (l *loop) size() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.sockets)
+}
+
+// takeSockets replaces the sockets of s, whose mutex the caller holds, by those of the loop. What was read
+// ahead becomes pending data. If it returns false, nothing has changed.
+func (l *loop) takeSockets(s *session, conns [2]connSocket) bool {
+	client, err := duplicate(conns[clientSide].conn)
+	if err != nil {
+		return false
+	}
+	server, err := duplicate(conns[serverSide].conn)
+	if err != nil {
+		_ = unix.Close(client)
+		return false
+	}
+
+	for from, fd := range [2]int{client, server} {
+		s.sockets[from] = &loopSocket{loop: l, session: s, fd: int32(fd), side: side(from)}
+		conns[from].close() // this interrupts a read ahead
+		f := &s.flows[from]
+		f.pending, f.readErr = conns[from].ahead.interrupted()
+		if len(f.pending) > 0 || f.readErr != nil {
+			f.state = writing
+		}
+	}
+	return true
+}
+
+// start delivers the pending data of a session that has the loop's sockets, and lets the loop do the rest.
+func (l *loop) start(s *session) {
+	for from := range s.flows {
+		f := &s.flows[from]
+		if f.state == writing {
+			s.transfer(side(from), nil)
+		}
+		if f.state == holding {
+			f.state = writing // so that the loop gets an event, and finds out for itself
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.state == closed {
+		return
+	}
+	l.mu.Lock() // the loop handles no event of the session until both sockets are registered
+	for from := range s.sockets {
+		socket := s.loopSocket(side(from))
+		l.sockets[socket.fd] = socket
+	}
+	err := s.updatePolling()
+	l.mu.Unlock()
+	if err != nil {
+		s.closeLocked(socket.reset)
+	}
+}
+
+func (l *loop) forget(socket *loopSocket) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.sockets[socket.fd] == socket {
+		delete(l.sockets, socket.fd)
+	}
+}
+
+// run handles events until it is woken after stop has been closed.
+func (l *loop) run(stop <-chan struct{}) {
+	wakeup := int32(l.wakeup)
+	events := make([]unix.EpollEvent, maxEvents)
+	busy := false
+	for {
+		n, timedOut := l.wait(events, busy)
+		busy = busy && !timedOut
+		for _, event := range events[:n] {
+			if event.Fd != wakeup {
+				busy = true
+				l.handle(event)
+				continue
+			}
+
+			_, _ = unix.Read(int(wakeup), l.buf[:8])
+			select {
+			case <-stop:
+				return
+			default:
+				l.resume()
+			}
+		}
+	}
+}
+
+// wait waits for events, and returns their number. A signal, such as the runtime's request to yield,
+// ends it early.
+func (l *loop) wait(events []unix.EpollEvent, busy bool) (n int, timedOut bool) {
+	if !busy {
+		n, _ = unix.EpollWait(l.epoll, events, -1)
+		return max(n, 0), false
+	}
+	count, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT,
+		uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), busyWaitMillis, 0, 0)
+	if errno != 0 {
+		return 0, false
+	}
+	return int(count), count == 0
+}
+
+// handle advances the directions that wait for the event. It may be that of an earlier socket with the
+// same number, which only costs a system call.
+func (l *loop) handle(event unix.EpollEvent) {
+	l.mu.Lock()
+	socket := l.sockets[event.Fd]
+	l.mu.Unlock()
+	if socket == nil {
+		return
+	}
+
+	const failed = unix.EPOLLERR | unix.EPOLLHUP
+	s := socket.session
+	if event.Events&(unix.EPOLLIN|failed) != 0 && s.flows[socket.side].state == reading {
+		s.transfer(socket.side, l.buf)
+	}
+	if event.Events&(unix.EPOLLOUT|failed) != 0 && s.flows[socket.side.other()].state == writing {
+		s.transfer(socket.side.other(), l.buf)
+	}
+	l.update(s)
+}
+
+// resume checks the fence again for the sessions that hold data.
+func (l *loop) resume() {
+	held := l.holding
+	l.holding = map[*session]struct{}{}
+	for s := range held {
+		for from := range s.flows {
+			if s.flows[from].state == holding {
+				s.transfer(side(from), l.buf)
+			}
+		}
+		l.update(s)
+	}
+}
+
+// update makes the loop wait for what the directions of s wait for.
+func (l *loop) update(s *session) {
+	if s.flows[clientSide].state == holding || s.flows[serverSide].state == holding {
+		l.holding[s] = struct{}{}
+	}
+	if s.updatePolling() != nil {
+		s.Reset()
+	}
+}
+
+// updatePolling fails only if the kernel is out of memory.
+func (s *session) updatePolling() error {
+	for _, end := range [...]side{clientSide, serverSide} {
+		var events uint32
+		if s.flows[end].state == reading {
+			events |= unix.EPOLLIN
+		}
+		if s.flows[end.other()].state == writing {
+			events |= unix.EPOLLOUT
+		}
+		if err := s.loopSocket(end).poll(events); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loopSocket returns a socket of a session that is on an event loop.
+func (s *session) loopSocket(end side) *loopSocket {
+	socket, _ := s.sockets[end].(*loopSocket)
+	return socket
+}

@@ -1,0 +1,156 @@
+package relay
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// socket is one of a session's connections. Any goroutine may close or reset it at any time.
+type socket interface {
+	// read and write either block, or return fewer bytes, even none, without an error.
+	read(b []byte) (int, error)
+	write(b []byte) (int, error)
+	// closeWrite half-closes the connection, and reports whether that was possible.
+	closeWrite() bool
+	// close still sends buffered data. reset discards it, and sends a RST.
+	close()
+	reset()
+}
+
+// connSocket is a blocking socket.
+type connSocket struct {
+	conn  net.Conn
+	ahead *readAhead // nil if nothing was read ahead
+}
+
+func (c connSocket) read(b []byte) (int, error) {
+	if c.ahead != nil {
+		return c.ahead.Read(b)
+	}
+	return c.conn.Read(b)
+}
+
+func (c connSocket) write(b []byte) (int, error) { return c.conn.Write(b) }
+
+func (c connSocket) closeWrite() bool {
+	conn, ok := c.conn.(interface{ CloseWrite() error })
+	return ok && conn.CloseWrite() == nil
+}
+
+func (c connSocket) close() { _ = c.conn.Close() }
+
+func (c connSocket) reset() {
+	if conn, ok := c.conn.(interface{ SetLinger(int) error }); ok {
+		_ = conn.SetLinger(0) // fails only if the connection is closed already
+	}
+	c.close()
+}
+
+// duplicate returns a second file descriptor for a TCP connection, which the runtime doesn't poll.
+func duplicate(conn net.Conn) (fd int, err error) {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return 0, errors.ErrUnsupported
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	controlErr := raw.Control(func(original uintptr) { fd, err = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0) })
+	return fd, errors.Join(controlErr, err)
+}
+
+// loopSocket is a non-blocking socket of an event loop.
+type loopSocket struct {
+	loop    *loop
+	session *session
+	fd      int32
+	side    side
+	events  uint32 // those that the loop is polling; 0 if it isn't registered
+
+	// mu is held during each system call, so that none uses the number of a closed file descriptor.
+	mu     sync.Mutex
+	closed bool
+}
+
+// call makes a recvfrom or sendto call. These never block, so the runtime's scheduler isn't involved.
+func (l *loopSocket) call(trap uintptr, b []byte, flags uintptr) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.closed {
+		return 0, net.ErrClosed
+	}
+	n, _, errno := unix.RawSyscall6(trap, uintptr(l.fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), flags, 0, 0)
+	switch {
+	case errno == unix.EAGAIN || errno == unix.EINTR:
+		return 0, nil
+	case errno != 0:
+		return 0, errno
+	case n == 0:
+		return 0, io.EOF
+	}
+	return int(n), nil
+}
+
+func (l *loopSocket) read(b []byte) (int, error) {
+	return l.call(unix.SYS_RECVFROM, b, unix.MSG_DONTWAIT)
+}
+
+func (l *loopSocket) write(b []byte) (int, error) {
+	return l.call(unix.SYS_SENDTO, b, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+}
+
+func (l *loopSocket) closeWrite() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.closed && unix.Shutdown(int(l.fd), unix.SHUT_WR) == nil
+}
+
+func (l *loopSocket) close() {
+	l.loop.forget(l) // first, because the number may be reused at once
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if !l.closed {
+		l.closed = true
+		_ = unix.Close(int(l.fd)) // this also removes it from the epoll instance
+	}
+}
+
+func (l *loopSocket) reset() {
+	l.mu.Lock()
+	if !l.closed {
+		_ = unix.SetsockoptLinger(int(l.fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	}
+	l.mu.Unlock()
+	l.close()
+}
+
+// poll sets the events that the loop polls. For none it unregisters the socket, because epoll would
+// keep reporting a hangup.
+func (l *loopSocket) poll(events uint32) error {
+	if events == l.events {
+		return nil
+	}
+	operation := unix.EPOLL_CTL_MOD
+	switch {
+	case events == 0:
+		operation = unix.EPOLL_CTL_DEL
+	case l.events == 0:
+		operation = unix.EPOLL_CTL_ADD
+	}
+	l.events = events
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return nil
+	}
+	return unix.EpollCtl(l.loop.epoll, operation, int(l.fd), &unix.EpollEvent{Events: events, Fd: l.fd})
+}
