@@ -17,6 +17,7 @@ import (
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 )
 
 // statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
@@ -83,7 +84,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		bootUUID := daemon.NewBootUUID()
-		peerListener, peer := c.ListenPeer(ctx, s.Log)
+		peerListener, ownPeer := c.ListenPeer(ctx, s.Log)
 		k, err := keeper.New(keeper.Options{
 			UID:      o.uid,
 			BootUUID: bootUUID,
@@ -96,7 +97,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			AdvertiseAddress: c.AdvertiseAddress,
 			AdvertisePort:    c.AdvertisePort,
 			PeerListener:     peerListener,
-			Peer:             peer,
+			Peer:             ownPeer,
 
 			Superuser:   c.Superuser.Credentials(),
 			Replication: c.Replication.Credentials(),
@@ -113,6 +114,8 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			SwitchoverOnStop:        o.switchoverOnStop,
 
 			Postmaster:    pg.postmaster,
+			Prober:        pg.client,
+			DialPeer:      peer.DialTLS,
 			Client:        pg.client,
 			DataDirectory: pg.dataDir,
 			Checkup:       pg.client.Checkup,

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Refutation means that the keeper refutes the suspicions against its master (doc/protocol.md D3). No other master is
-// suspected.
+// Refutation means that the keeper or proxy refutes suspicions (doc/protocol.md D3). A master whose keeper lacks it is
+// never suspected.
 const Refutation Feature = "refutation"
 
 // ConfirmedCount is the Count of a suspicion that nobody has refuted in time.
@@ -35,9 +35,13 @@ type Suspicion struct {
 	Generation int64  `json:"generation"`
 	// BootUUID identifies the keeper process that wrote the record. No other would withdraw it.
 	BootUUID string `json:"bootUUID"`
+	// MasterBootUUID, unless "", identifies the process of the master's keeper. Another one has had no time to refute.
+	MasterBootUUID string `json:"masterBootUUID,omitempty"`
 	// Count is the number of consecutive writes without a refutation, from 1 to ConfirmedCount.
 	Count int            `json:"count"`
 	Cause SuspicionCause `json:"cause"`
+	// Lost is for how long the master had not answered the writer.
+	Lost time.Duration `json:"lost,omitempty"` // nanoseconds in JSON
 }
 
 // Concerns reports whether s is about the current generation of the master of cd, which may be nil.
@@ -57,22 +61,23 @@ func (v View) ConfirmedSuspicion() (s Suspicion, keeperUID string, ok bool) {
 		if s.Count < ConfirmedCount || !s.Concerns(v.Data) {
 			continue
 		}
-		if writer, running := v.Keepers[uid]; running && writer.BootUUID == s.BootUUID && v.masterCanBeSuspected() {
+		if writer, running := v.Keepers[uid]; running && writer.BootUUID == s.BootUUID && v.countsAgainstMaster(s) {
 			return s, uid, true
 		}
 	}
 	return Suspicion{}, "", false
 }
 
-// masterCanBeSuspected reports whether suspicions count against the master, which must exist. If its keeper's info has
-// expired, the writer of a suspicion has seen its features.
-func (v View) masterCanBeSuspected() bool {
+// countsAgainstMaster reports whether the keeper of the master, which s concerns, would have refuted s. If its info
+// has expired, the writer of s has seen its features.
+func (v View) countsAgainstMaster(s Suspicion) bool {
 	master := v.Data.Master()
 	if master.Spec == nil || !v.Data.Cluster.Spec.Settings().FastFailover {
 		return false
 	}
 	info, published := v.Keepers[master.Spec.KeeperUID]
-	return !published || info.Features.Has(Refutation)
+	sameProcess := s.MasterBootUUID == "" || s.MasterBootUUID == info.BootUUID
+	return !published || (sameProcess && info.Features.Has(Refutation))
 }
 
 // ProxyMayRefute reports whether a proxy that reaches the master refutes the suspicion of that keeper. It doesn't if

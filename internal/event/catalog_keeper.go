@@ -13,11 +13,12 @@ const (
 
 // Problems that the keeper publishes.
 const (
-	StepFails       Code = "step-fails"
-	NoLogin         Code = "no-login"
-	NoReplication   Code = "no-replication"
-	BadCertificates Code = "bad-certificates"
-	RefusedSetting  Code = "refused-setting"
+	StepFails        Code = "step-fails"
+	NoLogin          Code = "no-login"
+	NoReplication    Code = "no-replication"
+	KeeperLostMaster Code = "keeper-lost-master"
+	BadCertificates  Code = "bad-certificates"
+	RefusedSetting   Code = "refused-setting"
 )
 
 // Log lines of the keeper. All but StepFailed have the text of 0.17, because scripts and alerts match it.
@@ -152,6 +153,13 @@ var keeperEvents = []Definition{
 			{Do: "if the role's password was changed, write the new one into the keepers' password files " +
 				"(--pg-repl-passwordfile), and set it in PostgreSQL (ALTER ROLE)"},
 			{Do: "otherwise, allow the role to log in again"},
+		},
+	},
+	{
+		Code: KeeperLostMaster, Class: ClassProblem, Severity: Warning,
+		Text: "a keeper has not reached the master's PostgreSQL for half of failInterval",
+		Remedy: []Action{
+			{Do: "if the master is running, check the network and the firewalls between the two keepers"},
 		},
 	},
 	{Code: BadCertificates, Class: ClassProblem, Severity: Error, Text: "renewed certificates can't be used"},

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
@@ -55,6 +56,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: k.disks.Degraded(),
 		Archive:       k.archiver.Status(),
 	}
+	if text := k.masterWatch.Status().Unreachable; text != "" {
+		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
+	}
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}
@@ -66,6 +70,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 func supportedFeatures() []cluster.Feature {
 	features := []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.PauseSupport, cluster.ArchiveLedger}
+	features = append(features, cluster.Refutation)
 	for _, kind := range cluster.OperationKinds() {
 		features = append(features, kind.Traits().Feature)
 	}

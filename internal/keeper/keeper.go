@@ -19,6 +19,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/lostwal"
+	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/state"
@@ -46,6 +47,7 @@ type Keeper struct {
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
 	disks       *monitor.Disks
+	masterWatch *masterwatch.Watcher
 	publisher   *publish.Publisher
 	credentials *credentials.Manager
 	timelines   *timelines.Registry
@@ -60,9 +62,10 @@ type Keeper struct {
 	conditions conditions
 	shutdown   latest[shutdownPhase]
 
-	wakeReconciler mono.Signal
-	statusChanged  mono.Signal // wakes the publisher
-	quit           func()      // ends Run, which sets it
+	wakeReconciler  mono.Signal
+	wakeMasterWatch mono.Signal
+	statusChanged   mono.Signal // wakes the publisher
+	quit            func()      // ends Run, which sets it
 }
 
 // New validates the options and loads the local state.
@@ -79,13 +82,14 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 	k := &Keeper{
-		opts:           o,
-		log:            o.Log,
-		transitions:    log.NewTransitions(o.Log, o.Clock),
-		metrics:        newMetrics(),
-		stored:         stored,
-		wakeReconciler: mono.NewSignal(),
-		statusChanged:  mono.NewSignal(),
+		opts:            o,
+		log:             o.Log,
+		transitions:     log.NewTransitions(o.Log, o.Clock),
+		metrics:         newMetrics(),
+		stored:          stored,
+		wakeReconciler:  mono.NewSignal(),
+		wakeMasterWatch: mono.NewSignal(),
+		statusChanged:   mono.NewSignal(),
 	}
 	if err := k.loadIdentity(); err != nil {
 		return nil, err
@@ -94,7 +98,8 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 
-	err = errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics))
+	err = errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics),
+		k.masterWatch.Register(o.Metrics))
 	if err != nil {
 		return nil, fmt.Errorf("register keeper metrics: %w", err)
 	}
@@ -162,6 +167,7 @@ func (k *Keeper) createComponents() (err error) {
 		Accepting:     o.Health.Loop("accept"),
 		Changed:       k.wakeReconciler,
 		Publish:       k.statusChanged,
+		Sampled:       k.wakeMasterWatch,
 		OnProbe:       func() { k.conditions.activity.updateHealth() },
 	}, stored.Promotion.Created)
 	k.publisher = publish.New(publish.Options{
@@ -173,6 +179,7 @@ func (k *Keeper) createComponents() (err error) {
 		NewUID:        o.NewUID,
 		Liveness:      o.Health.Loop("publish"),
 		Info:          k.info,
+		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
 		StatusChanged: k.statusChanged,
 		Published:     published,
 		UpToDate:      k.metrics.lastClusterData.SetToCurrentTime,
@@ -194,6 +201,17 @@ func (k *Keeper) createComponents() (err error) {
 	if err != nil {
 		return err
 	}
+	k.masterWatch = masterwatch.New(masterwatch.Options{
+		Transitions: k.transitions,
+		Cluster:     k.reader,
+		Monitor:     k.monitor,
+		Store:       o.Store,
+		Prober:      o.Prober,
+		AsSuperuser: k.credentials.AsSuperuser,
+		DialPeer:    o.DialPeer,
+		Wake:        k.wakeMasterWatch,
+		Changed:     k.statusChanged,
+	})
 	k.lostWAL = lostwal.New(lostwal.Options{
 		Transitions: k.transitions,
 		Cluster:     k.reader,
@@ -289,7 +307,7 @@ func (k *Keeper) loops() []func(context.Context) {
 		changed:     k.statusChanged,
 	}
 	loops := []func(context.Context){
-		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run,
+		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
 		k.lostWAL.Run, k.credentials.Run, k.disks.Run, k.grantor.run, logins.run,
 	}
 	for _, worker := range k.workers {
@@ -310,6 +328,7 @@ func (k *Keeper) loops() []func(context.Context) {
 
 // onClusterSeen is called after each read of the cluster data, a switchover or a pause.
 func (k *Keeper) onClusterSeen(changed, fenced bool) {
+	k.wakeMasterWatch.Notify()
 	view := k.reader.View()
 	if view.Data != nil {
 		k.metrics.lastClusterData.SetToCurrentTime()

@@ -15,8 +15,10 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -83,6 +85,9 @@ type Options struct {
 	Files statefile.Files
 	// Dial opens a TCP connection. The default is lifeline.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Prober and DialPeer reach the master and its keeper; see masterwatch.Options. Either may be nil.
+	Prober   masterwatch.Prober
+	DialPeer peer.DialFunc
 
 	Clock mono.Clock
 	// NewUID returns 8 random lower-case hexadecimal digits.

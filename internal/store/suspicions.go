@@ -13,6 +13,11 @@ import (
 // Suspicions has the stored suspicions by the UID of the keeper that wrote them. They may concern another master.
 type Suspicions map[string]Versioned[cluster.Suspicion]
 
+// SuspicionRecord returns the suspicion that a keeper has written.
+func (c *Client) SuspicionRecord(keeperUID string) Record[cluster.Suspicion] {
+	return jsonRecord[cluster.Suspicion](c, c.keys.ExtKey(ExtSuspicions+keeperUID))
+}
+
 // WatchSuspicions yields all suspicions, at first and after each change, until ctx ends. The watch starts with the
 // call. The caller may keep the maps.
 func (c *Client) WatchSuspicions(ctx context.Context) iter.Seq[Suspicions] {
@@ -24,7 +29,8 @@ func (c *Client) WatchSuspicions(ctx context.Context) iter.Seq[Suspicions] {
 			mirror.Apply(change)
 			suspicions := Suspicions{}
 			for _, pair := range mirror.Snapshot().Pairs {
-				suspicions[strings.TrimPrefix(pair.Key, prefix)] = jsonRecord[cluster.Suspicion](c, pair.Key).versioned(pair)
+				uid := strings.TrimPrefix(pair.Key, prefix)
+				suspicions[uid] = c.SuspicionRecord(uid).versioned(pair)
 			}
 			if !yield(suspicions) {
 				return

@@ -81,6 +81,8 @@ type Options struct {
 	Changed mono.Signal
 	// Publish is notified when there is a new observation to publish.
 	Publish mono.Signal
+	// Sampled is notified after each Refresh.
+	Sampled mono.Signal
 	// OnProbe is called when a connection probe has set or cleared Observation.Unresponsive.
 	OnProbe func()
 }
@@ -160,6 +162,7 @@ func (m *Monitor) Refresh(ctx context.Context) (Report, error) {
 		return Report{}, err
 	}
 	m.record(&r, listEpoch)
+	m.opts.Sampled.Notify()
 
 	if r.differsFrom(previous) {
 		m.opts.Changed.Notify()

@@ -42,6 +42,8 @@ type Options struct {
 
 	// Info returns the current info, and when PostgreSQL was last sampled for it.
 	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
+	// SuspectedAt returns when the keeper last began to suspect the master. It may be nil.
+	SuspectedAt func() mono.Time
 	// StatusChanged is notified by the keeper when the info may have changed.
 	StatusChanged mono.Signal
 	// Published is notified after each publication by Run.
@@ -114,8 +116,12 @@ func (p *Publisher) publishLoop(ctx context.Context) {
 			dueAt = min(dueAt, sentAt.Add(interval))
 		}
 
-		// An election waits for a sample from after the fencing, even if that is unchanged.
-		awaited := view.FencedAt > sentAt && sampledAt >= view.FencedAt
+		// An election waits for a sample from after the first suspicion and the fencing, even if that is unchanged.
+		awaitedSince := view.FencedAt
+		if p.opts.SuspectedAt != nil {
+			awaitedSince = max(awaitedSince, p.opts.SuspectedAt())
+		}
+		awaited := awaitedSince > sentAt && sampledAt >= awaitedSince
 		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
 			err := p.Publish(ctx)
 			switch {

@@ -17,6 +17,7 @@ import (
 //
 //	I <row>   A                       committed and acknowledged
 //	R         V <host> <index> <serial>   the last row that is visible; index -1: none
+//	P         <system ID> <slot>          the instance's identity
 //	          E <why>                 failed
 //
 // If the connection closes without a reply, the outcome is unknown.
@@ -79,18 +80,7 @@ func (b *backend) run(srv *server) {
 	if !b.instance.waitPostmasterResponsive(b.killed) || !b.sleep(b.delay(300*time.Microsecond, 3*time.Millisecond)) {
 		return
 	}
-	b.instance.world.mu.Lock()
-	code, refusal := "57P03", ""
-	switch {
-	case srv.hasExited():
-		refusal = "terminated"
-	case !srv.ready || srv.stopping:
-		refusal = "the database system is starting up or shutting down"
-	case !admitsUsers(srv.config.HBA):
-		code, refusal = "28000", "no pg_hba.conf entry"
-	}
-	b.instance.world.mu.Unlock()
-	if !b.handshake(code, refusal) {
+	if !b.handshake(srv) {
 		return
 	}
 	var buf [64]byte
@@ -111,6 +101,8 @@ func (b *backend) run(srv *server) {
 			answer = b.runInsert(srv, row)
 		case "R":
 			answer = b.read(srv)
+		case "P":
+			answer = b.identify(srv)
 		}
 		if answer == "" {
 			return
@@ -129,17 +121,24 @@ func (b *backend) run(srv *server) {
 }
 
 // handshake answers the client's startup packet, and reports whether a session was established.
-func (b *backend) handshake(code, refusal string) bool {
+func (b *backend) handshake(srv *server) bool {
 	var head [8]byte
 	if _, err := io.ReadFull(b.conn, head[:]); err != nil {
 		return false
 	}
-	if _, err := io.CopyN(io.Discard, b.conn, int64(binary.BigEndian.Uint32(head[:]))-int64(len(head))); err != nil {
+	parameters := make([]byte, binary.BigEndian.Uint32(head[:])-uint32(len(head)))
+	if _, err := io.ReadFull(b.conn, parameters); err != nil {
 		return false
 	}
 	if !b.sleep(b.delay(50*time.Microsecond, 500*time.Microsecond)) {
 		return false
 	}
+	if string(head[:]) == encryptionRequest {
+		_, _ = io.WriteString(b.conn, "N")
+		return false
+	}
+
+	code, refusal := b.admit(srv, strings.Contains(string(parameters), "user\x00"+superuser+"\x00"))
 	kind, body := "R", string([]byte{0, 0, 0, 0})
 	if refusal != "" {
 		kind, body = "E", "SFATAL\x00C"+code+"\x00M"+refusal+"\x00\x00"
@@ -149,10 +148,29 @@ func (b *backend) handshake(code, refusal string) bool {
 	return err == nil && refusal == ""
 }
 
+// admit returns the SQLSTATE and the message with which the login is rejected. The message is "" if it is accepted.
+func (b *backend) admit(srv *server, isSuperuser bool) (code, refusal string) {
+	b.instance.world.mu.Lock()
+	defer b.instance.world.mu.Unlock()
+	switch {
+	case srv.hasExited():
+		return "57P03", "terminated"
+	case !srv.ready || srv.stopping:
+		return "57P03", "the database system is starting up or shutting down"
+	case !isSuperuser && !admitsUsers(srv.config.HBA):
+		return "28000", "no pg_hba.conf entry"
+	}
+	return "", ""
+}
+
+func startupPacket(user string) []byte {
+	body := "\x00\x03\x00\x00user\x00" + user + "\x00\x00"
+	return append(binary.BigEndian.AppendUint32(nil, uint32(4+len(body))), body...)
+}
+
 // Login performs the client's side of the startup on a connection to an instance.
 func Login(conn io.ReadWriter) error {
-	body := "\x00\x03\x00\x00user\x00app\x00\x00"
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(body))), body...)); err != nil {
+	if _, err := conn.Write(startupPacket("app")); err != nil {
 		return err
 	}
 	var answer [256]byte
@@ -164,6 +182,19 @@ func Login(conn io.ReadWriter) error {
 		return fmt.Errorf("login rejected: %q", answer[:n])
 	}
 	return nil
+}
+
+func (b *backend) identify(srv *server) string {
+	b.instance.world.mu.Lock()
+	defer b.instance.world.mu.Unlock()
+	if srv.hasExited() {
+		return ""
+	}
+	slot := ""
+	if recovery := srv.config.Recovery; !srv.primary && recovery != nil {
+		slot = recovery.PrimarySlotName
+	}
+	return srv.data.systemID + " " + slot + "\n"
 }
 
 func (b *backend) read(srv *server) string {

@@ -7,8 +7,10 @@ import (
 
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/credentials"
+	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
 	"stolon/internal/store/kv"
@@ -19,7 +21,8 @@ import (
 type Dependencies struct {
 	Store    kv.Backend
 	Clock    mono.Clock
-	Instance Instance // of a keeper
+	Instance Instance           // of a keeper
+	Prober   masterwatch.Prober // of a keeper
 	Resolve  func(ctx context.Context, name string) (ip string, err error)
 	DialPeer peer.DialFunc
 }
@@ -57,6 +60,7 @@ func (w *World) dependencies(p *Process) Dependencies {
 	deps := Dependencies{Store: p.storeClient, Clock: p.now, Resolve: w.Network.Resolve, DialPeer: p.DialPeer}
 	if p.Host != nil {
 		deps.Instance = p.Host.asInstance()
+		deps.Prober = pgtest.Prober{Dial: p.Dial}
 	}
 	if p.Name == w.Config.LegacyReporter {
 		deps.Store = legacyReports{deps.Store}
@@ -88,6 +92,8 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Postmaster:              pg,
 		Client:                  pg,
 		DataDirectory:           pg,
+		Prober:                  deps.Prober,
+		DialPeer:                deps.DialPeer,
 		Files:                   p.Files(),
 		Clock:                   deps.Clock,
 		NewUID:                  p.NewUID,

@@ -111,10 +111,10 @@ func (n *Network) addFault(name string, counts map[Link]int, links []Link) (undo
 	}
 }
 
-// Sessions returns how many connections the instance of a host has.
+// Sessions returns how many connections the instance of a host has from proxies.
 func (n *Network) Sessions(h *Host) int { return len(n.sessions(h)) }
 
-// ResetSessions resets all connections to the instance of a host.
+// ResetSessions resets those connections.
 func (n *Network) ResetSessions(h *Host) {
 	for _, c := range n.sessions(h) {
 		_ = c.SetLinger(0)
@@ -125,7 +125,7 @@ func (n *Network) ResetSessions(h *Host) {
 func (n *Network) sessions(h *Host) []*conn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.findConns(func(c *conn) bool { return c.node == h.Node && c.owner == nil })
+	return n.findConns(func(c *conn) bool { return c.node == h.Node && strings.HasPrefix(c.peer, string(Proxy)) })
 }
 
 func (n *Network) reachable(a, b string) bool {

@@ -1,0 +1,243 @@
+package masterwatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/masterwatch/suspicion"
+	"stolon/internal/mono"
+	"stolon/internal/peer"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// peerDialTimeout bounds an attempt to connect to the master's keeper.
+const peerDialTimeout = 10 * time.Second
+
+// A target is a master under one keeper process. Evidence about one target says nothing about another.
+type target struct {
+	clusterUID, db   string
+	host, port       string
+	keeper, bootUUID string
+}
+
+// targetOf returns the master that the keeper has to probe, or the zero value. A keeper that is still getting its data
+// has none.
+func targetOf(view clusterview.View) target {
+	own := view.DB()
+	if own == nil || own.Spec.InitMode != cluster.InitNone || !view.Settings().FastFailover {
+		return target{}
+	}
+	master := view.Data.Master()
+	if master == nil || master == own || master.Status.ListenAddress == "" {
+		return target{}
+	}
+	keeper := view.Data.Keepers[master.Spec.KeeperUID]
+	if keeper == nil {
+		return target{}
+	}
+
+	return target{
+		clusterUID: view.Data.Cluster.UID,
+		db:         master.UID,
+		host:       master.Status.ListenAddress,
+		port:       master.Status.Port,
+		keeper:     keeper.UID,
+		bootUUID:   keeper.Status.BootUUID,
+	}
+}
+
+// A link is the connections to one target, and the evidence from them.
+type link struct {
+	target
+	// start runs a call in a new goroutine, with a context that ends with the link.
+	start  func(func(context.Context))
+	cancel context.CancelFunc
+	// ping makes the goroutine that owns the session send a ping, with the given timeout.
+	ping chan time.Duration
+
+	probing  bool // the target is known to refute suspicions
+	evidence suspicion.Evidence
+}
+
+// retarget replaces the link if the view has another target.
+func (w *Watcher) retarget(ctx context.Context, view clusterview.View) {
+	next := targetOf(view)
+	if w.link != nil && w.link.target != next {
+		w.link.cancel()
+		w.link = nil
+	}
+	if w.link != nil || next == (target{}) || w.opts.Prober == nil {
+		return
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	l := &link{target: next, cancel: cancel, ping: make(chan time.Duration, 1)}
+	l.start = func(call func(context.Context)) { w.calls.Go(func() { call(ctx) }) }
+	w.link = l
+	l.start(func(ctx context.Context) {
+		if w.canBeSuspected(ctx, l.keeper) {
+			w.deliver(func(mono.Time) { l.probing = true })
+			w.holdKeeperConnection(ctx, l)
+		}
+	})
+}
+
+// probe sends the probes that are due, and returns when the next ones are.
+func (w *Watcher) probe(now mono.Time, timing suspicion.Timing) mono.Time {
+	l := w.link
+	if l == nil || !l.probing {
+		return suspicion.Never
+	}
+
+	probes, next := l.evidence.NextProbes(now, timing)
+	timeout := timing.ProbeTimeout()
+	if probes.Ping {
+		l.ping <- timeout // the previous one has been answered, so there is room
+	}
+	if probes.Connect {
+		l.start(func(ctx context.Context) { w.connect(ctx, l, now, timeout) })
+	}
+	if probes.Login {
+		l.start(func(ctx context.Context) { w.runSession(ctx, l, now) })
+	}
+	if probes.Sample {
+		w.opts.Monitor.RequestRefresh()
+	}
+	if probes.Ping || probes.Connect {
+		w.counter.ProbeSent(now)
+	}
+	return next
+}
+
+func (l *link) source() postgresql.Source { return postgresql.Source{Host: l.host, Port: l.port} }
+
+// connect probes the master with a new connection.
+func (w *Watcher) connect(ctx context.Context, l *link, sentAt mono.Time, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	err := w.opts.Prober.ProbePeer(ctx, l.source(), func() { w.deliver(func(mono.Time) { l.evidence.Accepted() }) })
+	switch {
+	case err == nil:
+		w.deliver(func(now mono.Time) { l.evidence.ConnectAnswered(sentAt, now) })
+	case errors.Is(err, postgresql.ErrNotListening):
+		w.deliver(func(mono.Time) { l.evidence.Refused() })
+	}
+}
+
+// runSession logs in to the master, and sends pings on request until one fails.
+func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
+	session, err := w.opts.Prober.OpenPeerSession(ctx, w.opts.AsSuperuser(l.source()))
+	if err != nil {
+		w.opts.Transitions.Logger.Debug("cannot log in to the master, probing it with new connections", zap.Error(err))
+		w.deliver(func(mono.Time) { l.evidence.LoginFailed(false) })
+		return
+	}
+	defer session.Close()
+	if isAnotherServer(session.Identity(), w.opts.Cluster.View().Data, l.db) {
+		w.deliver(func(mono.Time) { l.evidence.LoginFailed(true) })
+		return
+	}
+	w.deliver(func(mono.Time) { l.evidence.LoggedIn(sentAt) })
+
+	for {
+		var timeout time.Duration
+		select {
+		case <-ctx.Done():
+			return
+		case timeout = <-l.ping:
+		}
+
+		pingCtx, cancel := context.WithTimeout(ctx, timeout)
+		err := session.Ping(pingCtx)
+		closed := pingCtx.Err() == nil
+		cancel()
+		if err != nil {
+			w.deliver(func(mono.Time) { l.evidence.SessionEnded(closed) })
+			return
+		}
+		w.deliver(l.evidence.PingAnswered)
+	}
+}
+
+// isAnotherServer reports whether a server is known not to be the given DB: it belongs to another cluster, or is
+// another standby of this one.
+func isAnotherServer(id postgresql.PeerIdentity, cd *cluster.ClusterData, dbUID string) bool {
+	if cd == nil || cd.DBs[dbUID] == nil {
+		return false
+	}
+	if expected := cd.DBs[dbUID].Status.SystemID; expected != "" && id.SystemID != expected {
+		return true
+	}
+	for uid := range cd.DBs {
+		if uid != dbUID && id.Slot == conf.SlotName(uid) {
+			return true
+		}
+	}
+	return false
+}
+
+// holdKeeperConnection keeps an idle connection to the master's keeper until ctx ends.
+func (w *Watcher) holdKeeperConnection(ctx context.Context, l *link) {
+	if w.opts.DialPeer == nil {
+		return
+	}
+	set := func(c suspicion.KeeperConnection) { w.deliver(func(mono.Time) { l.evidence.SetKeeperConnection(c) }) }
+
+	backoff := mono.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	for {
+		conn, err := w.dialKeeper(ctx, l.target)
+		switch {
+		case err == nil:
+			set(suspicion.Established)
+			if closedByPeer(ctx, conn) {
+				set(suspicion.ClosedByPeer)
+			}
+			backoff.Reset()
+		case errors.Is(err, peer.ErrWrongServer): // the keeper has been started again
+			set(suspicion.Established)
+		}
+		if !backoff.Wait(ctx) {
+			return
+		}
+	}
+}
+
+func (w *Watcher) dialKeeper(ctx context.Context, t target) (net.Conn, error) {
+	view := w.opts.Cluster.View()
+	if targetOf(view) != t || view.Data.Keepers[t.keeper].Status.Peer.IsZero() {
+		return nil, errors.New("the peer port of the master's keeper is unknown")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
+	defer cancel()
+	return w.opts.DialPeer(ctx, view.Data.Keepers[t.keeper].Status.Peer)
+}
+
+// closedByPeer waits until conn or ctx ends, closes conn, and reports whether the other end has sent a FIN.
+func closedByPeer(ctx context.Context, conn net.Conn) bool {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	_, err := conn.Read(make([]byte, 1))
+	return errors.Is(err, io.EOF)
+}
+
+// describeLoss says what the keeper observes of a master that it has lost.
+func (l *link) describeLoss() string {
+	observed := "doesn't answer"
+	if l.evidence.Closed() {
+		observed = "refuses connections, or another server has that address"
+	}
+	return fmt.Sprintf("it can't reach the master: PostgreSQL of keeper %s at %s %s",
+		l.keeper, net.JoinHostPort(l.host, l.port), observed)
+}

@@ -1,0 +1,173 @@
+package masterwatch
+
+import (
+	"context"
+	"errors"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/masterwatch/suspicion"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+// Topics of the log.
+const (
+	suspicionTopic = "suspicion"
+	storeTopic     = "suspicion store"
+	isolatedTopic  = "isolated"
+)
+
+// suspect makes the call that is due on the keeper's own suspicion, and returns when the next one is.
+func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
+	loss := w.loss()
+	s := cluster.Suspicion{BootUUID: view.BootUUID, Cause: loss.Cause, Lost: now.Sub(loss.Since)}
+	if l := w.link; l != nil {
+		s.ClusterUID, s.DB, s.MasterBootUUID = l.clusterUID, l.db, l.bootUUID
+		s.Generation = view.Data.Master().Generation
+	}
+
+	call, next := w.counter.Next(now, loss, s.Generation, t)
+	s.Count = call.Count
+	switch call.Kind {
+	case suspicion.Advance:
+		w.call(func() (result, error) {
+			revision, err := w.opts.Store.AdvanceSuspicion(ctx, view.KeeperUID, s, call.Previous)
+			return func(now mono.Time) { w.advanced(now, loss, s, revision) }, err
+		})
+	case suspicion.Read:
+		w.call(func() (result, error) {
+			stored, err := w.opts.Store.SuspicionRecord(view.KeeperUID).Get(ctx)
+			if v := stored.Value; v.BootUUID != s.BootUUID || v.DB != s.DB || v.MasterBootUUID != s.MasterBootUUID {
+				stored.Value.Count = 0
+			}
+			return func(now mono.Time) {
+				w.counter.Stored(now, stored.Value.Count, stored.Revision)
+				w.probeNow()
+			}, err
+		})
+	case suspicion.Withdraw:
+		w.call(func() (result, error) {
+			return func(mono.Time) { w.counter.Withdrawn() }, w.opts.Store.RefuteSuspicions(ctx, view.KeeperUID)
+		})
+	case suspicion.NoCall:
+	}
+	return next
+}
+
+// call makes a call of the counter in a new goroutine. Its result applies only if there is no error.
+func (w *Watcher) call(do func() (result, error)) {
+	w.calls.Go(func() {
+		succeeded, err := do()
+		if err == nil {
+			w.deliver(succeeded)
+			w.logStoreError(nil)
+			return
+		}
+
+		conflict := errors.Is(err, store.ErrConflict) || errors.Is(err, store.ErrOutcomeUnknown)
+		w.deliver(func(now mono.Time) { w.counter.Failed(now, conflict) })
+		if !conflict {
+			w.logStoreError(err)
+		}
+	})
+}
+
+func (w *Watcher) logStoreError(err error) {
+	switch {
+	case err == nil:
+		w.opts.Transitions.LogTransition(storeTopic, "", zap.InfoLevel, "")
+	case !errors.Is(err, context.Canceled):
+		w.opts.Transitions.LogTransition(storeTopic, "failing", zap.WarnLevel,
+			"cannot write or delete a suspicion against the master, retrying", zap.Error(err))
+	}
+}
+
+// advanced records that a suspicion was written.
+func (w *Watcher) advanced(now mono.Time, loss suspicion.Loss, s cluster.Suspicion, revision int64) {
+	w.counter.Advanced(now, revision)
+	w.probeNow()
+	w.metrics.suspicions.WithLabelValues(string(s.Cause)).Inc()
+	if w.suspectedAt < loss.Since {
+		w.suspectedAt = now
+		w.opts.Monitor.RequestRefresh()
+	}
+	w.opts.Transitions.LogTransition(suspicionTopic, string(s.Cause), zap.WarnLevel, "suspecting the master",
+		zap.String("db", s.DB), zap.String("cause", string(s.Cause)))
+}
+
+func (w *Watcher) probeNow() {
+	if w.link != nil {
+		w.link.evidence.ProbeNow()
+	}
+}
+
+// watchSuspicions passes the suspicions of other keepers to the refuter until ctx ends.
+func (w *Watcher) watchSuspicions(ctx context.Context) {
+	for suspicions := range w.opts.Store.WatchSuspicions(ctx) {
+		records := map[string]suspicion.Record{}
+		for uid, s := range suspicions {
+			records[uid] = suspicion.Record{Suspicion: s.Value, Revision: s.Revision}
+		}
+		delete(records, w.opts.Cluster.View().KeeperUID)
+
+		// It is seen now, not when the loop last read its clock.
+		seenAt := w.clock()
+		w.deliver(func(mono.Time) {
+			if w.refuter.Observe(seenAt, records) {
+				w.probeNow()
+			}
+		})
+	}
+}
+
+// refute deletes the suspicions that the keeper knows to be wrong, and returns when to try again.
+func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
+	known := suspicion.Knowledge{KeeperUID: view.KeeperUID, Data: view.Data, HealthySince: w.healthySince}
+	if w.link != nil {
+		known.HeardAt = w.link.evidence.HeardAt()
+	}
+
+	deletion, next := w.refuter.Next(now, known, t)
+	if len(deletion.Keepers) > 0 {
+		w.calls.Go(func() {
+			outcome := w.delete(ctx, deletion)
+			w.deliver(func(now mono.Time) { w.refuter.Finish(now, outcome, t) })
+		})
+	}
+	return next
+}
+
+func (w *Watcher) delete(ctx context.Context, d suspicion.Deletion) suspicion.Outcome {
+	if d.Isolated && w.proxiesRefute(ctx) {
+		w.opts.Transitions.LogTransition(isolatedTopic, "isolated", zap.WarnLevel,
+			"no standby reaches this master, leaving it to the proxies to refute their suspicions")
+		return suspicion.LeftToProxies
+	}
+
+	err := w.opts.Store.RefuteSuspicions(ctx, d.Keepers...)
+	w.logStoreError(err)
+	if err != nil {
+		return suspicion.DeletionFailed
+	}
+	w.metrics.refutations.Add(float64(len(d.Keepers)))
+	w.opts.Transitions.Logger.Debug("refuted suspicions against the master", zap.Strings("keepers", d.Keepers))
+	return suspicion.Deleted
+}
+
+// proxiesRefute reports whether there are proxies, and each refutes suspicions if it reaches the master. Otherwise a
+// master that serves clients could be replaced (doc/protocol.md D5).
+func (w *Watcher) proxiesRefute(ctx context.Context) bool {
+	st, err := w.opts.Store.State(ctx)
+	if err != nil {
+		return false
+	}
+	for _, proxy := range st.Proxies {
+		if !proxy.Features.Has(cluster.Refutation) {
+			return false
+		}
+	}
+	return len(st.Proxies) > 0
+}

@@ -1,0 +1,168 @@
+package suspicion
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// A CallKind is an operation on the keeper's own suspicion.
+type CallKind int
+
+// The operations, each with the method of Counter that takes its result. Any of them can end in Failed.
+const (
+	NoCall   CallKind = iota
+	Advance           // Advanced
+	Read              // Stored
+	Withdraw          // Withdrawn
+)
+
+// A Call is a request to the store.
+type Call struct {
+	Kind CallKind
+	// Count is the count to write, and Previous the revision that the record must have; 0 for any.
+	Count    int
+	Previous int64
+}
+
+// A Counter counts a keeper's suspicions up to cluster.ConfirmedCount (doc/protocol.md D2). It makes one Call at a
+// time. The zero value is ready for use.
+type Counter struct {
+	loss Loss // that the last Call was about
+	call Call // in progress
+	// stored reports that the store may have a record of this keeper.
+	stored  bool
+	retryAt mono.Time
+
+	progress
+}
+
+// progress is the part of a Counter that belongs to one Loss.
+type progress struct {
+	count      int
+	revision   int64
+	generation int64 // of the master in the last write
+	// uncertain reports that the record must be read, because a write has failed.
+	uncertain bool
+	// refuted is the cause that the Loss had when it was last refuted; "" if it has not been.
+	refuted cluster.SuspicionCause
+
+	triedAt   mono.Time     // of the first attempt to write the next count; zero if there was none
+	writeTime time.Duration // of the last count, including failed attempts
+	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
+}
+
+// ProbeSent records that a probe was sent. A gap begins only then, so the time for which the store or this process
+// has stalled doesn't count against the master.
+func (c *Counter) ProbeSent(now mono.Time) {
+	if c.gapFrom.IsZero() {
+		c.gapFrom = now
+	}
+}
+
+// Next returns the Call to make now, if any, and when to call it again. generation is that of the master.
+func (c *Counter) Next(now mono.Time, loss Loss, generation int64, t Timing) (Call, mono.Time) {
+	if c.call.Kind != NoCall {
+		return Call{}, Never
+	}
+	if loss.Since != c.loss.Since {
+		c.progress = progress{}
+	}
+	c.loss = loss
+
+	call, dueAt := c.plan(generation, t)
+	if dueAt = max(dueAt, c.retryAt); now < dueAt {
+		return Call{}, dueAt
+	}
+
+	c.call = call
+	if call.Kind == Advance {
+		c.stored, c.generation = true, generation
+		if c.triedAt.IsZero() {
+			c.triedAt = now
+		}
+	}
+	return call, Never
+}
+
+// plan returns the next Call and when it is due.
+func (c *Counter) plan(generation int64, t Timing) (Call, mono.Time) {
+	next := Call{Kind: Advance, Count: min(c.count+1, cluster.ConfirmedCount), Previous: c.revision}
+	switch {
+	case c.stored && c.progress == progress{gapFrom: c.gapFrom}: // nothing was written about this Loss
+		return Call{Kind: Withdraw}, 0
+	case c.loss.Since.IsZero():
+		return Call{}, Never
+	case c.uncertain:
+		return Call{Kind: Read}, 0
+	case c.count == 0:
+		return next, c.loss.Since.Add(t.firstDelay(c.loss.Cause))
+	case c.count == cluster.ConfirmedCount && generation != c.generation:
+		return next, 0
+	case c.gapFrom.IsZero():
+		return Call{}, Never
+	case c.count == cluster.ConfirmedCount:
+		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may be refuted late
+	default:
+		return next, c.gapFrom.Add(c.gap(t))
+	}
+}
+
+// gap returns how long the current count must stand.
+func (c *Counter) gap(t Timing) time.Duration {
+	// After a refutation the Loss says little about the master, unless its keeper has exited since.
+	exitedSince := c.loss.Cause == cluster.CauseExited && c.refuted != cluster.CauseExited
+	if c.refuted != "" && !exitedSince {
+		return t.slowGap()
+	}
+
+	gap := t.gap(c.loss.Cause)
+	if c.loss.Cause != cluster.CauseSilent {
+		gap = max(gap, min(c.loss.RoundTrip, t.gap(cluster.CauseSilent)))
+	}
+	// A store that was slow or down for this keeper may still be so for those who would refute it.
+	return max(gap, min(c.writeTime, 2*t.slowGap()))
+}
+
+// Advanced records that an Advance has succeeded.
+func (c *Counter) Advanced(now mono.Time, revision int64) {
+	c.setCount(now, c.call.Count, revision)
+	c.call = Call{}
+}
+
+func (c *Counter) setCount(now mono.Time, count int, revision int64) {
+	c.count, c.revision = count, revision
+	c.gapFrom, c.writeTime = 0, 0
+	if !c.triedAt.IsZero() {
+		c.writeTime, c.triedAt = now.Sub(c.triedAt), 0
+	}
+}
+
+// Stored records the result of a Read. count is 0 if the store has no record that this process has written about this
+// master. A write that has failed may have been applied, even twice, so only a missing record is a refutation.
+func (c *Counter) Stored(now mono.Time, count int, revision int64) {
+	c.call, c.uncertain = Call{}, false
+	switch {
+	case count == 0 && c.count == 0: // the first write is still to be made
+	case count == 0:
+		c.progress = progress{refuted: c.loss.Cause}
+	case count == c.count && !c.triedAt.IsZero():
+		c.revision = revision
+	default:
+		c.setCount(now, count, revision)
+	}
+}
+
+// Withdrawn records that a Withdraw has succeeded.
+func (c *Counter) Withdrawn() { c.call, c.stored = Call{}, false }
+
+// Failed records that the Call has failed. conflict reports that the store has answered.
+func (c *Counter) Failed(now mono.Time, conflict bool) {
+	// The first write is unconditional, and is simply repeated.
+	c.uncertain = c.uncertain || (c.call.Kind == Advance && c.count > 0)
+	c.call = Call{}
+	if !conflict {
+		c.retryAt = now.Add(retryInterval)
+	}
+}

@@ -1,0 +1,226 @@
+package suspicion
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// The delay before a login doubles from minLoginDelay to maxLoginDelay while logins fail, because the server logs each
+// failure. Even the first one waits, so that it doesn't reach a server that is shutting down or being promoted.
+const (
+	minLoginDelay = time.Second
+	maxLoginDelay = time.Minute
+)
+
+// KeeperConnection is the state of the idle connection to the peer port of the master's keeper.
+type KeeperConnection int
+
+// A connection that is reset or times out stays Established: a firewall can cause that.
+const (
+	NeverEstablished KeeperConnection = iota // the port may be blocked
+	Established
+	ClosedByPeer // with a FIN, as when the process exits
+)
+
+// sessionState is the state of the session on the master's PostgreSQL.
+type sessionState int
+
+const (
+	noSession sessionState = iota
+	loggingIn
+	idle
+	pinging
+)
+
+// Probes are the requests that are due.
+type Probes struct {
+	Ping    bool // an empty query on the session
+	Connect bool // a new connection, without a login
+	Login   bool // a new session
+	Sample  bool // of the local standby, which may still receive WAL
+}
+
+// A Loss is a period in which the master has answered no probe. The zero value means that it has answered.
+type Loss struct {
+	// Since is when the first unanswered probe was sent. It identifies the Loss.
+	Since mono.Time
+	Cause cluster.SuspicionCause
+	// RoundTrip is how long the last answer took.
+	RoundTrip time.Duration
+}
+
+// Evidence is what a keeper knows about one master under one keeper process (doc/protocol.md D1). The zero value is
+// ready for use.
+type Evidence struct {
+	lostSince mono.Time
+	heardAt   mono.Time // when the latest answered probe was sent
+	roundTrip time.Duration
+	// closed reports that the session has ended or a connection was refused, and none was accepted since.
+	closed bool
+	// foreign reports that the last login has reached another server.
+	foreign bool
+	keeper  KeeperConnection
+
+	probedAt mono.Time
+	urgent   bool // a probe is due at once
+	session  sessionState
+	pingedAt mono.Time
+
+	loginAt       mono.Time // zero until the server has responded to a connection
+	loginFailures int
+
+	standby Standby
+}
+
+// Standby is a sample of the keeper's own instance.
+type Standby struct {
+	Began     mono.Time
+	Streaming bool // from the master
+	Position  wal.LSN
+}
+
+// NextProbes returns the probes to send now, records them as sent, and returns when to call it again.
+func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
+	interval := t.probeInterval()
+	if dueAt := e.probedAt.Add(interval); now < dueAt && !e.urgent {
+		return Probes{}, dueAt
+	}
+
+	var p Probes
+	switch {
+	case e.session == idle:
+		p.Ping = true
+		e.session, e.pingedAt = pinging, now
+	case e.session == pinging:
+		// TCP retransmits at growing intervals, so a new connection notices the end of an outage earlier.
+		late := now.Sub(e.pingedAt) >= 2*interval
+		p.Connect = late || e.urgent
+	default:
+		p.Connect = true
+	}
+	if e.session == noSession && !e.loginAt.IsZero() && now >= e.loginAt {
+		p.Login = true
+		e.session, e.loginAt = loggingIn, 0
+	}
+	p.Sample = p.Connect && e.standby.Streaming && !e.lostSince.IsZero()
+
+	if e.lostSince.IsZero() && (p.Ping || p.Connect) {
+		e.lostSince = now
+	}
+	e.probedAt, e.urgent = now, false
+	return p, now.Add(interval)
+}
+
+// Loss returns the current Loss. A probe that is still on its way begins one.
+func (e *Evidence) Loss() Loss {
+	// A host that refuses new connections but keeps the replication connection has a firewall, and a master.
+	if e.lostSince.IsZero() || (e.closed && e.standby.Streaming) {
+		return Loss{}
+	}
+	return Loss{Since: e.lostSince, Cause: e.cause(), RoundTrip: e.roundTrip}
+}
+
+// cause returns CauseSilent unless the master has crashed by all appearances. In particular, a keeper that is still
+// connected restarts its PostgreSQL, and a master that has never answered may be starting.
+func (e *Evidence) cause() cluster.SuspicionCause {
+	switch {
+	case !e.closed:
+		return cluster.CauseSilent
+	case e.keeper == ClosedByPeer:
+		return cluster.CauseExited
+	case e.keeper == NeverEstablished && !e.heardAt.IsZero():
+		return cluster.CauseRefused
+	default:
+		return cluster.CauseSilent
+	}
+}
+
+// Closed reports whether the master's address refuses connections, or has another server.
+func (e *Evidence) Closed() bool { return e.closed }
+
+// HeardAt returns a time at or after which the master was alive; zero if it has never answered.
+func (e *Evidence) HeardAt() mono.Time { return e.heardAt }
+
+// ProbeNow makes a probe due at once.
+func (e *Evidence) ProbeNow() { e.urgent = true }
+
+func (e *Evidence) heard(sentAt mono.Time) {
+	e.heardAt = max(e.heardAt, sentAt)
+	e.lostSince, e.closed = 0, false
+}
+
+// PingAnswered records the answer to the last Ping.
+func (e *Evidence) PingAnswered(now mono.Time) {
+	e.session, e.roundTrip = idle, now.Sub(e.pingedAt)
+	e.heard(e.pingedAt)
+}
+
+// SessionEnded records that a Ping has failed. closed is false if it has timed out.
+func (e *Evidence) SessionEnded(closed bool) {
+	e.session, e.urgent = noSession, true
+	e.closed = e.closed || closed
+}
+
+// Accepted records that the master's address has accepted a connection, which may never be answered.
+func (e *Evidence) Accepted() { e.closed = e.foreign }
+
+// Refused records that no PostgreSQL listens at the master's address.
+func (e *Evidence) Refused() {
+	e.closed, e.foreign = true, false
+	e.loginAt, e.loginFailures = 0, 0
+}
+
+// ConnectAnswered records that PostgreSQL has responded to a Connect. It does so also while it starts up, has too many
+// clients or rejects logins.
+func (e *Evidence) ConnectAnswered(sentAt, now mono.Time) {
+	if e.session == noSession && e.loginAt.IsZero() {
+		backoff := mono.Backoff{Min: minLoginDelay, Max: maxLoginDelay}
+		e.loginAt = now.Add(backoff.Delay(e.loginFailures + 1))
+	}
+	if !e.foreign {
+		e.roundTrip = now.Sub(sentAt)
+		e.heard(sentAt)
+	}
+}
+
+// LoggedIn records that a Login has reached the master.
+func (e *Evidence) LoggedIn(sentAt mono.Time) {
+	e.session, e.foreign, e.loginFailures = idle, false, 0
+	e.heard(sentAt)
+}
+
+// LoginFailed records that a Login has failed. foreign reports that it has reached another server, whose answers then
+// don't count.
+func (e *Evidence) LoginFailed(foreign bool) {
+	e.session = noSession
+	e.loginFailures++
+	if foreign {
+		e.foreign, e.closed = true, true
+	}
+}
+
+// SetKeeperConnection records a change of the connection to the master's keeper.
+func (e *Evidence) SetKeeperConnection(c KeeperConnection) {
+	e.keeper = c
+	e.urgent = e.urgent || c == ClosedByPeer
+}
+
+// Sampled records the latest sample of the keeper's instance. WAL that has arrived during a Loss ends it.
+func (e *Evidence) Sampled(s Standby) {
+	previous := e.standby
+	e.standby = s
+	if !previous.Streaming {
+		return
+	}
+
+	duringLoss := !e.lostSince.IsZero() && previous.Began >= e.lostSince
+	switch {
+	case !s.Streaming:
+		e.urgent = true
+	case duringLoss && s.Position > previous.Position:
+		e.heard(previous.Began)
+	}
+}

@@ -1,0 +1,167 @@
+package suspicion
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// A Record is a stored suspicion.
+type Record struct {
+	cluster.Suspicion
+	Revision int64
+}
+
+// sighting is the latest suspicion that was seen of one keeper.
+type sighting struct {
+	Record
+	// firstSeenAt is when the first of its consecutive counts was seen.
+	firstSeenAt mono.Time
+	// goneAt is when it was deleted; zero while it is stored.
+	goneAt mono.Time
+}
+
+// Knowledge is what a keeper can hold against a suspicion.
+type Knowledge struct {
+	KeeperUID string
+	Data      *cluster.ClusterData // nil if there is none
+	// HeardAt is Evidence.HeardAt for the master of Data.
+	HeardAt mono.Time
+	// HealthySince is since when the keeper's instance has been healthy; zero if it isn't.
+	HealthySince mono.Time
+}
+
+// A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3, D5). The zero value is ready for
+// use.
+type Refuter struct {
+	seen     map[string]sighting // by the writer's UID
+	deleting map[string]int64    // the revisions of the deletion in progress; nil if there is none
+	retryAt  mono.Time
+}
+
+// A Deletion lists the keepers whose suspicions to delete.
+type Deletion struct {
+	Keepers []string
+	// Isolated reports that this keeper's master has been out of every standby's reach for long. The suspicions are
+	// then left to the proxies, provided that those refute suspicions.
+	Isolated bool
+}
+
+// Observe records all stored suspicions, and reports whether there is a new one.
+func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool) {
+	if r.seen == nil {
+		r.seen = map[string]sighting{}
+	}
+	for uid, s := range r.seen {
+		if _, stored := records[uid]; !stored && s.goneAt.IsZero() {
+			s.goneAt = now
+			r.seen[uid] = s
+		}
+	}
+
+	for uid, record := range records {
+		previous, known := r.seen[uid]
+		stands := known && previous.goneAt.IsZero()
+		if stands && record == previous.Record {
+			continue
+		}
+		next := sighting{Record: record, firstSeenAt: now}
+		if stands && record.Count > previous.Count {
+			next.firstSeenAt = previous.firstSeenAt
+		}
+		r.seen[uid] = next
+		added = true
+	}
+	return added
+}
+
+// Next returns the Deletion to make now, if any, and when to call it again. Finish must follow each Deletion.
+func (r *Refuter) Next(now mono.Time, k Knowledge, t Timing) (Deletion, mono.Time) {
+	if r.deleting != nil || k.Data == nil {
+		return Deletion{}, Never
+	}
+	if now < r.retryAt {
+		return Deletion{}, r.retryAt
+	}
+
+	var d Deletion
+	revisions := map[string]int64{}
+	for _, uid := range cluster.SortedKeys(r.seen) {
+		if s := r.seen[uid]; s.goneAt.IsZero() && k.refutes(uid, s) {
+			d.Keepers = append(d.Keepers, uid)
+			revisions[uid] = s.Revision
+		}
+	}
+	if len(d.Keepers) > 0 {
+		r.deleting = revisions
+		d.Isolated = r.isIsolated(now, k, t)
+	}
+	return d, Never
+}
+
+// refutes reports whether the keeper knows that a suspicion is wrong or has no writer any more.
+func (k Knowledge) refutes(writer string, s sighting) bool {
+	own := k.Data.DBOf(k.KeeperUID)
+	switch {
+	case own == nil || writer == k.KeeperUID:
+		return false
+	case s.DB == own.UID: // even if the keeper doesn't know of its election yet
+		return true
+	case own == k.Data.Master():
+		return k.Data.DBOf(writer) == nil
+	default:
+		return s.DB == k.Data.Cluster.Status.Master && k.HeardAt >= s.firstSeenAt
+	}
+}
+
+// isIsolated reports whether the keeper's instance is a healthy master that every live standby has lost for long.
+func (r *Refuter) isIsolated(now mono.Time, k Knowledge, t Timing) bool {
+	master := k.Data.Master()
+	if master == nil || master.Spec.KeeperUID != k.KeeperUID {
+		return false
+	}
+	if k.HealthySince.IsZero() || now.Sub(k.HealthySince) < t.Lasting() {
+		return false
+	}
+
+	standbys := 0
+	for _, db := range k.Data.DBs {
+		if db == master || !db.Status.Healthy {
+			continue
+		}
+		s := r.seen[db.Spec.KeeperUID]
+		recent := s.goneAt.IsZero() || now.Sub(s.goneAt) <= 2*t.slowGap()
+		if s.DB != master.UID || s.Lost < t.Lasting() || !recent {
+			return false
+		}
+		standbys++
+	}
+	return standbys > 0
+}
+
+// An Outcome is how a Deletion has ended.
+type Outcome int
+
+// Outcomes of a Deletion.
+const (
+	Deleted Outcome = iota
+	LeftToProxies
+	DeletionFailed
+)
+
+// Finish records the end of the last Deletion.
+func (r *Refuter) Finish(now mono.Time, outcome Outcome, t Timing) {
+	switch outcome {
+	case Deleted:
+		for uid, revision := range r.deleting {
+			if s := r.seen[uid]; s.Revision == revision && s.goneAt.IsZero() {
+				s.goneAt = now
+				r.seen[uid] = s
+			}
+		}
+	case LeftToProxies:
+		r.retryAt = now.Add(t.slowGap() / 2)
+	case DeletionFailed:
+		r.retryAt = now.Add(retryInterval)
+	}
+	r.deleting = nil
+}

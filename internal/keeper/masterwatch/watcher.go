@@ -1,0 +1,197 @@
+// Package masterwatch is a keeper's part of the failure detector (doc/protocol.md D1 to D5). It probes the master,
+// writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
+// answer of the local PostgreSQL.
+//
+// Start with Watcher.Run. Package suspicion makes the decisions. One goroutine owns their state; it starts another for
+// each call that may block, whose result returns to it through a queue.
+package masterwatch
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/masterwatch/suspicion"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+	"stolon/internal/peer"
+	"stolon/internal/postgresql"
+	"stolon/internal/store"
+)
+
+// Prober reaches the PostgreSQL of another keeper. See client.Client.
+type Prober interface {
+	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
+	OpenPeerSession(ctx context.Context, peer postgresql.Source) (postgresql.PeerSession, error)
+}
+
+// Options configures a Watcher.
+type Options struct {
+	Transitions *log.Transitions
+	Cluster     *clusterview.Reader
+	Monitor     *monitor.Monitor
+	Store       *store.Client
+
+	// Prober may be nil. The keeper then only refutes the suspicions against its own DB.
+	Prober Prober
+	// AsSuperuser adds the superuser's login to a source.
+	AsSuperuser func(postgresql.Source) postgresql.Source
+	// DialPeer may be nil, which is like a blocked peer port.
+	DialPeer peer.DialFunc
+
+	// Wake must be notified when the view of the cluster has changed, and after each sample.
+	Wake mono.Signal
+	// Changed is notified when the Status has changed.
+	Changed mono.Signal
+}
+
+// Status is what the keeper publishes of a Watcher.
+type Status struct {
+	// SuspectedAt is when the first suspicion of the latest loss was stored. An election may wait for a later sample.
+	SuspectedAt mono.Time
+	// Unreachable describes a lasting loss of the master; "" if there is none.
+	Unreachable string
+}
+
+// Watcher is the failure detector of one keeper.
+type Watcher struct {
+	opts    Options
+	clock   mono.Clock
+	metrics metrics
+	status  atomic.Pointer[Status]
+	calls   sync.WaitGroup
+
+	mu      sync.Mutex
+	results []result
+
+	// Only Run's goroutine uses these.
+	link         *link // nil while no master is probed
+	counter      suspicion.Counter
+	refuter      suspicion.Refuter
+	healthySince mono.Time
+	suspectedAt  mono.Time
+}
+
+// A result records the outcome of a call, in Run's goroutine.
+type result func(now mono.Time)
+
+// New returns a Watcher that is not running yet.
+func New(o Options) *Watcher {
+	w := &Watcher{opts: o, clock: o.Transitions.Clock, metrics: newMetrics()}
+	w.status.Store(&Status{})
+	return w
+}
+
+// Register registers the Watcher's metrics with r, which may be nil.
+func (w *Watcher) Register(r prometheus.Registerer) error { return w.metrics.register(r) }
+
+// Status returns the latest status. It is safe for concurrent use.
+func (w *Watcher) Status() Status { return *w.status.Load() }
+
+// Run detects and refutes until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
+	defer w.calls.Wait()
+	w.calls.Go(func() { w.watchSuspicions(ctx) })
+
+	var delay time.Duration
+	for w.opts.Wake.Wait(ctx, delay, nil) {
+		now := w.clock()
+		for _, record := range w.takeResults() {
+			record(now)
+		}
+
+		view, observation := w.opts.Cluster.View(), w.opts.Monitor.Observation()
+		timing := suspicion.TimingOf(view.Settings())
+		w.retarget(ctx, view)
+		w.observeInstance(now, view, observation)
+
+		next := min(w.probe(now, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view, timing))
+		w.updateStatus(now, timing)
+		delay = min(next.Sub(now), view.Settings().SleepInterval.Duration)
+	}
+}
+
+// deliver queues a result for Run's goroutine.
+func (w *Watcher) deliver(r result) {
+	w.mu.Lock()
+	w.results = append(w.results, r)
+	w.mu.Unlock()
+	w.opts.Wake.Notify()
+}
+
+func (w *Watcher) takeResults() []result {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	results := w.results
+	w.results = nil
+	return results
+}
+
+// observeInstance records the latest sample of the keeper's own instance.
+func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o monitor.Observation) {
+	sample := o.Report.Sample
+	fresh := sample != nil && now.Sub(o.Report.At) <= 2*view.Settings().SleepInterval.Duration
+	if !fresh || o.Unresponsive() != "" {
+		w.healthySince = 0
+	} else if w.healthySince.IsZero() {
+		w.healthySince = now
+	}
+
+	if w.link == nil {
+		return
+	}
+	standby := suspicion.Standby{Began: o.Report.Began}
+	if follow := view.DB().Spec.FollowConfig; fresh && follow != nil && follow.DBUID == w.link.db {
+		standby.Streaming, standby.Position = sample.ReceiverUp, sample.Position
+	}
+	w.link.evidence.Sampled(standby)
+}
+
+// loss returns the current loss of the master, or the zero value.
+func (w *Watcher) loss() suspicion.Loss {
+	if w.link == nil {
+		return suspicion.Loss{}
+	}
+	return w.link.evidence.Loss()
+}
+
+func (w *Watcher) updateStatus(now mono.Time, timing suspicion.Timing) {
+	status := Status{SuspectedAt: w.suspectedAt}
+	var lost time.Duration
+	if loss := w.loss(); !loss.Since.IsZero() && w.suspectedAt >= loss.Since {
+		lost = now.Sub(loss.Since)
+	}
+	if lost >= timing.Lasting() {
+		status.Unreachable = w.link.describeLoss()
+	}
+	w.metrics.unreachable.Set(lost.Seconds())
+
+	if status != w.Status() {
+		w.status.Store(&status)
+		w.opts.Changed.Notify()
+	}
+	if lost == 0 {
+		w.opts.Transitions.LogTransition(suspicionTopic, "", zap.InfoLevel, "no longer suspecting the master")
+	}
+}
+
+// canBeSuspected reports whether the keeper of a master refutes suspicions, which one of 0.17 doesn't. It waits until
+// that is known, and returns false if ctx ends first.
+func (w *Watcher) canBeSuspected(ctx context.Context, keeperUID string) bool {
+	backoff := mono.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
+	for {
+		if info, err := w.opts.Store.KeeperRecord(keeperUID).Get(ctx); err == nil && info.Value != nil {
+			return info.Value.Features.Has(cluster.Refutation)
+		}
+		if !backoff.Wait(ctx) {
+			return false
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package pgtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"stolon/internal/postgresql"
+)
+
+const (
+	// encryptionRequest is the first packet of a connection that only probes the server.
+	encryptionRequest = "\x00\x00\x00\x08\x04\xd2\x16\x30"
+	superuser         = "su"
+	loginTimeout      = 10 * time.Second
+)
+
+// Prober simulates the methods of client.Client that probe another instance. Dial must pass its connections to
+// Instance.Serve, so they are subject to the faults of the caller's network.
+type Prober struct {
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+}
+
+// ProbePeer returns nil once the instance has responded to a new connection.
+func (p Prober) ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error {
+	conn, err := p.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return postgresql.ErrNotListening
+	}
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	accepted()
+
+	if _, err = exchange(ctx, conn, encryptionRequest); err != nil && ctx.Err() == nil {
+		return postgresql.ErrNotListening
+	}
+	return err
+}
+
+// OpenPeerSession logs in as the superuser.
+func (p Prober) OpenPeerSession(ctx context.Context, peer postgresql.Source) (postgresql.PeerSession, error) {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	conn, err := p.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
+	if err != nil {
+		return nil, err
+	}
+
+	s := &peerSession{conn: conn}
+	reply, err := exchange(ctx, conn, string(startupPacket(superuser)))
+	if err == nil && reply[0] != 'R' {
+		err = fmt.Errorf("login rejected: %q", reply)
+	}
+	if err == nil {
+		reply, err = exchange(ctx, conn, "P\n")
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	s.identity.SystemID, s.identity.Slot, _ = strings.Cut(strings.TrimSuffix(reply, "\n"), " ")
+	return s, nil
+}
+
+type peerSession struct {
+	conn     net.Conn
+	identity postgresql.PeerIdentity
+}
+
+func (s *peerSession) Identity() postgresql.PeerIdentity { return s.identity }
+
+func (s *peerSession) Ping(ctx context.Context) error {
+	_, err := exchange(ctx, s.conn, "P\n")
+	return err
+}
+
+func (s *peerSession) Close() { _ = s.conn.Close() }
+
+// exchange sends a request and returns the reply. It closes conn if ctx ends first.
+func exchange(ctx context.Context, conn net.Conn, request string) (string, error) {
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if _, err := io.WriteString(conn, request); err != nil {
+		return "", err
+	}
+
+	var reply [128]byte
+	n, err := conn.Read(reply[:])
+	return string(reply[:n]), err
+}
