@@ -1,0 +1,121 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/certs"
+	"stolon/tests/harness"
+)
+
+// probeSessions counts the sessions that the standbys' keepers have on an instance.
+const probeSessions = "select count(*) " + fromProbeSessions
+
+const fromProbeSessions = "from pg_stat_activity " +
+	"where application_name = 'stolon keeper' and client_addr is not null and datname = 'postgres'"
+
+// awaitConfirmed calls fault, and returns the first suspicion that is confirmed afterwards.
+func awaitConfirmed(t *testing.T, c *harness.Cluster, fault func()) cluster.Suspicion {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	changes := c.Store.WatchSuspicions(ctx)
+
+	start := time.Now()
+	fault()
+	for suspicions := range changes {
+		for _, s := range suspicions {
+			t.Logf("suspicion %d (%s) after %s", s.Value.Count, s.Value.Cause, time.Since(start).Round(time.Millisecond))
+			if s.Value.Count == cluster.ConfirmedCount {
+				return s.Value
+			}
+		}
+	}
+	t.Fatal("no suspicion was confirmed")
+	return cluster.Suspicion{}
+}
+
+func awaitNoSuspicion(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	harness.Await(t, waitTimeout, "no suspicion is stored", func() (string, bool) {
+		st, err := c.Store.State(t.Context())
+		if err != nil {
+			return err.Error(), false
+		}
+		return fmt.Sprint(st.Suspicions), len(st.Suspicions) == 0
+	})
+}
+
+// The detector works with TLS and strict access, leaves nothing in the master's log, and tells silence from a crash.
+func TestStandbySuspectsOnlyMasterThatHasFailed(t *testing.T) {
+	t.Parallel()
+	cert, key := certs.New(t, t.TempDir(), "authority").Sign("server")
+	c := harness.Start(t, harness.Options{
+		Keepers: 2,
+		Spec: harness.FastSpec(harness.Spec{
+			"defaultSUReplAccessMode": "strict",
+			"silenceTimeout":          "3s",
+			"pgParameters": harness.Parameters(map[string]string{
+				"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key,
+			}),
+		}),
+		Keeper: func(k *harness.Keeper) { k.Flags = []string{"--pg-sslmode=require"} },
+	})
+	master, standbys := c.Roles()
+	server := master.SQL().TLS()
+	server.AwaitQuery(waitTimeout, probeSessions, "1")
+	server.Query("create database other")
+	server.Query("drop database other")
+
+	// Until it has logged in again, the keeper probes with new connections.
+	terminated, standbyMark := master.Mark(), standbys[0].Mark()
+	server.Query("select pg_terminate_backend(pid) " + fromProbeSessions)
+	master.AwaitLog(waitTimeout, terminated, "terminating connection due to administrator command")
+	server.AwaitQuery(waitTimeout, probeSessions, "1")
+	noise := regexp.MustCompile(`.*(could not|GSSAPI|SSL|startup packet|pg_hba).*`)
+	if line := noise.FindString(master.Log()[terminated:]); line != "" {
+		t.Errorf("the master has logged a probe: %s", line)
+	}
+	if standbys[0].Logged(standbyMark, "suspecting the master") {
+		t.Error("a terminated session has caused a suspicion")
+	}
+
+	c.Sentinels[0].Stop() // so that the master stays the same
+	if got := awaitConfirmed(t, c, master.Freeze).Cause; got != cluster.CauseSilent {
+		t.Errorf("cause = %q for a frozen machine, want %q", got, cluster.CauseSilent)
+	}
+	master.Resume()
+	awaitNoSuspicion(t, c)
+
+	server.AwaitQuery(waitTimeout, probeSessions, "1")
+	if got := awaitConfirmed(t, c, master.KillBoth).Cause; got != cluster.CauseExited {
+		t.Errorf("cause = %q for killed processes, want %q", got, cluster.CauseExited)
+	}
+}
+
+// A master that has no connection slot left answers, so it isn't suspected even while its keeper can't refute.
+func TestMasterWithTooManyClientsIsNotSuspected(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(harness.Spec{"silenceTimeout": "3s"})})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	standby.Kill()
+	master.SQL().AwaitQuery(waitTimeout, probeSessions, "0")
+	defer master.SQL().ExhaustConnections()()
+	master.Process.Freeze()
+	defer master.Process.Resume()
+
+	mark := standby.Mark()
+	standby.Flags = []string{"--log-level=debug"}
+	standby.Start()
+	standby.AwaitLog(waitTimeout, mark, "cannot log in to the master")
+	harness.Consistently(t, 3*time.Second, "the master isn't suspected", func() (string, bool) {
+		return "a suspicion", !standby.Logged(mark, "suspecting the master")
+	})
+}
