@@ -15,8 +15,7 @@ import (
 // options holds the values of all flags.
 type options struct {
 	daemon.Flags
-	config   preflight.Config
-	lifeline daemon.LifelineFlag
+	config preflight.Config
 
 	uid                string
 	canBeMaster        bool
@@ -28,7 +27,6 @@ type options struct {
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	o.Add(fs)
-	o.lifeline.Add(fs, "this container has ended, if the keeper is its first process")
 	daemon.AddLogCompat(fs, &o.logCompat)
 
 	fs.StringVar(&o.uid, "uid", "",

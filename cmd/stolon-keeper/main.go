@@ -53,18 +53,8 @@ func command() *cobra.Command {
 }
 
 func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
-	var lifelineServer daemon.LifelineServer
-	parent, err := pid1.FindParent()
-	if err != nil {
-		return err
-	}
-	if parent != nil {
-		defer parent.Close()
-		lifelineServer = parent
-	}
-
 	c := &o.config
-	if err := cmp.Or(c.CheckRequired(), o.Check(), o.lifeline.Check()); err != nil {
+	if err := cmp.Or(c.CheckRequired(), o.Check()); err != nil {
 		return err
 	}
 	unlock, err := c.Run(ctx, d.Log)
@@ -83,13 +73,11 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 	defer pg.client.Close()
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
-		bootUUID := daemon.NewBootUUID()
 		peerListener, ownPeer := c.ListenPeer(ctx, s.Log)
 		k, err := keeper.New(keeper.Options{
 			UID:      o.uid,
-			BootUUID: bootUUID,
+			BootUUID: daemon.NewBootUUID(),
 			Program:  daemon.Program(o.MetricsAddress),
-			Lifeline: d.DelegateLifeline(ctx, o.lifeline, lifelineServer, bootUUID),
 
 			DataDir:          c.DataDir,
 			ListenAddress:    c.ListenAddress,

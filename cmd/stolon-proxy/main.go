@@ -49,8 +49,7 @@ func command() *cobra.Command {
 // options holds the values of all flags.
 type options struct {
 	daemon.Flags
-	name     daemon.NameFlag
-	lifeline daemon.LifelineFlag
+	name daemon.NameFlag
 
 	listenAddress string
 	port          string
@@ -65,7 +64,6 @@ type options struct {
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	o.Add(fs)
 	o.name.Add(fs)
-	o.lifeline.Add(fs, "this process has exited")
 
 	fs.StringVar(&o.listenAddress, "listen-address", "127.0.0.1",
 		"address to listen on for clients; IPv6 without brackets")
@@ -83,23 +81,14 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 }
 
 func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
-	if err := cmp.Or(o.Check(), o.checkListener(ctx), o.name.Check(), o.lifeline.Check()); err != nil {
+	if err := cmp.Or(o.Check(), o.checkListener(ctx), o.name.Check()); err != nil {
 		return err
 	}
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
-		uid := o.name.NewUID()
-		// The lifeline must open before the first client is forwarded, and close after the last connection.
-		line, stopLifeline, err := d.ServeLifeline(ctx, o.lifeline, uid)
-		if err != nil {
-			return err
-		}
-		defer stopLifeline()
-
 		p, err := proxy.New(proxy.Options{
-			UID:      uid,
-			Lifeline: line,
-			Program:  daemon.Program(o.MetricsAddress),
+			UID:     o.name.NewUID(),
+			Program: daemon.Program(d.ReachableMetricsAddress(ctx)),
 
 			ListenAddress: o.listenAddress,
 			Port:          o.port,

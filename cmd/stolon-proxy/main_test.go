@@ -33,12 +33,6 @@ func TestInvalidCommandLines(t *testing.T) {
 		{append(cluster, "--listen-address", "[::1]"), `--listen-address "[::1]" is neither an IP address nor a hostname`},
 		{append(cluster, "--hold-timeout=-1s"), "--hold-timeout must be 0 or more, such as 30s"},
 		{
-			append(cluster, "--lifeline-address", "0.0.0.0:7000"),
-			"--lifeline-address 0.0.0.0:7000: sentinels need a specific address",
-		},
-		{append(cluster, "--lifeline-address", "10.0.0.1:x:y"), "--lifeline-address 10.0.0.1:x:y: "},
-		{append(cluster, "--lifeline-address", "192.0.2.1"), "--lifeline-address 192.0.2.1: listen"},
-		{
 			append(cluster, "--store-endpoints", "ftp://a"),
 			"cannot create cluster checker: cannot create kv store: endpoints scheme must be http or https",
 		},

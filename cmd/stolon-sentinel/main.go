@@ -17,7 +17,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
-	"stolon/internal/lifeline"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/sentinel"
@@ -50,8 +49,7 @@ func command() *cobra.Command {
 // options holds the values of all flags.
 type options struct {
 	daemon.Flags
-	name     daemon.NameFlag
-	lifeline daemon.LifelineFlag
+	name daemon.NameFlag
 
 	initialSpecFile string
 	statusPage      bool
@@ -61,7 +59,6 @@ type options struct {
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	o.Add(fs)
 	o.name.Add(fs)
-	o.lifeline.Add(fs, "this process has exited")
 	daemon.AddLogCompat(fs, &o.logCompat)
 
 	fs.StringVar(&o.initialSpecFile, "initial-cluster-spec", "",
@@ -71,7 +68,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 }
 
 func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
-	if err := cmp.Or(o.Check(), o.name.Check(), o.lifeline.Check()); err != nil {
+	if err := cmp.Or(o.Check(), o.name.Check()); err != nil {
 		return err
 	}
 	initialSpec, err := o.readInitialSpec(d.Log)
@@ -88,18 +85,9 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 			page.Serve(s.Mux)
 		}
 
-		uid := o.name.NewUID()
-		line, stopLifeline, err := d.ServeLifeline(ctx, o.lifeline, uid)
-		if err != nil {
-			return err
-		}
-		defer stopLifeline()
-
 		loop, err := sentinel.New(sentinel.Options{
-			UID:         uid,
-			Lifeline:    line,
-			Host:        lifeline.Host(),
-			Program:     daemon.Program(o.MetricsAddress),
+			UID:         o.name.NewUID(),
+			Program:     daemon.Program(d.ReachableMetricsAddress(ctx)),
 			InitialSpec: initialSpec,
 
 			Store:        s.Store,

@@ -247,7 +247,6 @@ spec:
               memory: 64Mi
           ports:
             - {name: postgresql, containerPort: 5432}
-            - {name: lifeline, containerPort: 7000}
             - {name: metrics, containerPort: 8080}
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
@@ -275,7 +274,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: STPROXY_LIFELINE_ADDRESS, value: "[$(POD_IP)]:7000"}
             - {name: STPROXY_METRICS_LISTEN_ADDRESS, value: ":8080"}
             - {name: STOLON_CLUSTER_NAME, value: "stolon"}
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
@@ -359,7 +357,6 @@ spec:
               cpu: 50m
               memory: 64Mi
           ports:
-            - {name: lifeline, containerPort: 7000}
             - {name: metrics, containerPort: 8080}
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
@@ -387,7 +384,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: STSENTINEL_LIFELINE_ADDRESS, value: "[$(POD_IP)]:7000"}
             - {name: STSENTINEL_METRICS_LISTEN_ADDRESS, value: ":8080"}
             - {name: STOLON_CLUSTER_NAME, value: "stolon"}
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
@@ -481,7 +477,6 @@ spec:
               memory: 256Mi
           ports:
             - {name: postgresql, containerPort: 5432}
-            - {name: lifeline, containerPort: 7000}
             - {name: metrics, containerPort: 8080}
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
@@ -509,7 +504,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: STKEEPER_LIFELINE_ADDRESS, value: "[$(POD_IP)]:7000"}
             - {name: STKEEPER_METRICS_LISTEN_ADDRESS, value: ":8080"}
             - {name: STOLON_CLUSTER_NAME, value: "stolon"}
             - {name: STOLON_STORE_BACKEND, value: kubernetes}

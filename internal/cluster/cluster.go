@@ -92,7 +92,7 @@ type End string
 
 // Ways in which a process terminates.
 const (
-	Died    End = "died"    // its death was confirmed (doc/protocol.md S3)
+	Died    End = "died"    // its master was replaced for a suspicion (doc/protocol.md S3)
 	Stopped End = "stopped" // it shut down gracefully
 )
 

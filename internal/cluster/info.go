@@ -21,8 +21,6 @@ const (
 	// satisfy, and verifies flush positions before it reports standbys in sync (doc/protocol.md K5, K6,
 	// K8).
 	FailClosedPromotion Feature = "failClosedPromotion"
-	// Ping means that the keeper answers pings (doc/protocol.md K12).
-	Ping Feature = "ping"
 	// PauseSupport means that the keeper or sentinel honors a Pause.
 	PauseSupport Feature = "pause"
 	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
@@ -95,11 +93,6 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
-	// Pong is the nonce of the last ping that was answered (doc/protocol.md K12).
-	Pong string `json:"pong,omitempty"`
-	// Suspect is the followed DB if the WAL receiver has lost its connection and the DB refuses new ones;
-	// otherwise "".
-	Suspect string `json:"suspect,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"handover,omitempty"`
 	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the
@@ -109,9 +102,6 @@ type KeeperInfo struct {
 	Results Results `json:"results,omitempty"`
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
-	// Lifeline, unless nil, closes when PID 1 of the keeper's container exits, and PostgreSQL with it
-	// (doc/protocol.md S3). It identifies itself with BootUUID.
-	Lifeline *Lifeline `json:"lifeline,omitempty"`
 	Program
 	// Checkup is the latest checkup; nil before the first.
 	Checkup *Checkup `json:"checkup,omitempty"`
@@ -136,14 +126,6 @@ func Published(now time.Time) time.Time { return now.UTC().Truncate(time.Millise
 type BaseBackupProgress struct {
 	Done  int64 `json:"done"`
 	Total int64 `json:"total"`
-}
-
-// PingRequest asks a keeper for an immediate heartbeat, regardless of PostgreSQL's state.
-type PingRequest struct {
-	ClusterUID string `json:"clusterUID"`
-	DB         string `json:"db"`
-	BootUUID   string `json:"bootUUID"` // of the addressed keeper process
-	Nonce      string `json:"nonce"`
 }
 
 // ForeignData describes a data directory that belongs to another cluster.
@@ -262,18 +244,7 @@ type SentinelInfo struct {
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"activeProblems,omitempty"`
 	Features Features        `json:"features,omitempty"`
-	// Lifeline, unless nil, closes when this sentinel exits.
-	Lifeline *Lifeline `json:"lifeline,omitempty"`
-	// UnheldLifelines lists the proxies and sentinels to whose lifelines it can't connect.
-	UnheldLifelines []string `json:"unheldLifelines,omitempty"`
 	Program
-}
-
-// Lifeline is where a process accepts connections that end with it, or with process 1 of
-// its container (doc/protocol.md S3, S5).
-type Lifeline struct {
-	Address string `json:"address"`        // IP address and port
-	Host    string `json:"host,omitempty"` // on which machine and in which network namespace
 }
 
 // ProxyInfo is a proxy's heartbeat. It guarantees that the proxy has applied Generation, and that it
@@ -311,7 +282,5 @@ type ProxyInfo struct {
 	Unanswered string `json:"unanswered,omitempty"`
 	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
-	// Lifeline, unless nil, closes when this proxy exits.
-	Lifeline *Lifeline `json:"lifeline,omitempty"`
 	Program
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/common/config"
 
 	"stolon/internal/cluster"
-	"stolon/internal/lifeline"
+	"stolon/internal/daemon"
 	"stolon/internal/status"
 	"stolon/internal/store"
 )
@@ -57,20 +57,12 @@ func daemonEndpoints(st *store.State) []daemonEndpoint {
 		add(status.KindKeeper, uid, info.Program, host)
 	}
 	for _, uid := range cluster.SortedKeys(st.Sentinels) {
-		add(status.KindSentinel, uid, st.Sentinels[uid].Program, lifelineHost(st.Sentinels[uid].Lifeline))
+		add(status.KindSentinel, uid, st.Sentinels[uid].Program, "")
 	}
 	for _, uid := range cluster.SortedKeys(st.Proxies) {
-		add(status.KindProxy, uid, st.Proxies[uid].Program, lifelineHost(st.Proxies[uid].Lifeline))
+		add(status.KindProxy, uid, st.Proxies[uid].Program, "")
 	}
 	return endpoints
-}
-
-func lifelineHost(l *cluster.Lifeline) string {
-	if l == nil {
-		return ""
-	}
-	host, _, _ := net.SplitHostPort(l.Address) // "" if the address is invalid
-	return host
 }
 
 // metricsAddress returns the address at which a daemon serves its metrics. If it listens on all addresses, the host is
@@ -89,7 +81,7 @@ func metricsAddress(program cluster.Program, publishedHost string) (string, erro
 
 	// A loopback address of another machine or container would reach a daemon of this one.
 	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-	if isLoopback && program.Host != lifeline.Host() {
+	if isLoopback && program.Host != daemon.Host() {
 		return "", fmt.Errorf(`it listens on %s of another machine or container: run "stolonctl report" there too`,
 			program.Metrics)
 	}

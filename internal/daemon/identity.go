@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"stolon/internal/cluster"
-	"stolon/internal/lifeline"
 	"stolon/internal/version"
 )
 
@@ -28,8 +27,8 @@ func NewBootUUID() string { return uuid.NewString() }
 func Program(metricsAddress string) cluster.Program {
 	return cluster.Program{
 		Version:    version.String(),
-		Machine:    lifeline.Machine(),
-		Host:       lifeline.Host(),
+		Machine:    machine(),
+		Host:       Host(),
 		Metrics:    metricsAddress,
 		Supervisor: currentProcess().supervisor(),
 	}

@@ -41,7 +41,6 @@ const (
 	SameMachine            Code = "same-machine"
 	OneSentinel            Code = "one-sentinel"
 	OneProxy               Code = "one-proxy"
-	LifelineNotHeld        Code = "lifeline-not-held"
 	ProxyNotEnabled        Code = "proxy-not-enabled"
 	ClocksDiffer           Code = "clocks-differ"
 	OwnClockDiffers        Code = "own-clock-differs"
@@ -266,18 +265,6 @@ var doctorProblems = []Definition{
 		Text:    "there is only one proxy",
 		Message: "There is only one proxy, {proxy}. While it is down, clients can't connect.",
 		Params:  []string{"proxy"},
-	},
-	{
-		Code: LifelineNotHeld, Class: ClassProblem, Severity: Warning,
-		Text: "a sentinel can't connect to the lifeline of a process, so it would notice its death late",
-		Message: "Some sentinels ({sentinels}) can't connect to these processes: {processes}. If one of them dies, " +
-			"a failover may wait until its lease, its proxyTimeout or, for the container of a keeper, " +
-			"failInterval is over, by default up to 20 s.",
-		Params: []string{"sentinels", "processes"},
-		Remedy: []Action{
-			{Do: "open the port of --lifeline-address in the firewall, or set that flag to an address that the " +
-				"sentinels can reach"},
-		},
 	},
 	{
 		Code: ProxyNotEnabled, Class: ClassProblem, Severity: Warning,

@@ -32,19 +32,17 @@ const (
 
 // Events of the sentinel: health.
 const (
-	KeeperRegistered       Code = "keeper-registered"
-	KeeperHealthy          Code = "keeper-healthy"
-	KeeperUnhealthy        Code = "keeper-unhealthy"
-	DeadKeeperRemoved      Code = "dead-keeper-removed"
-	DBHealthy              Code = "db-healthy"
-	DBUnhealthy            Code = "db-unhealthy"
-	DBLostWAL              Code = "db-lost-wal"
-	MasterDeathConfirmed   Code = "master-death-confirmed"
-	MasterSuspected        Code = "master-suspected"
-	MasterDeathUnconfirmed Code = "master-death-unconfirmed"
-	MasterNotConverged     Code = "master-has-not-applied-its-configuration-in-time"
-	MasterUnresponsive     Code = "master-accepts-connections-but-does-not-answer-new-clients"
-	ProxySilent            Code = "a-proxy-is-silent"
+	KeeperRegistered   Code = "keeper-registered"
+	KeeperHealthy      Code = "keeper-healthy"
+	KeeperUnhealthy    Code = "keeper-unhealthy"
+	DeadKeeperRemoved  Code = "dead-keeper-removed"
+	DBHealthy          Code = "db-healthy"
+	DBUnhealthy        Code = "db-unhealthy"
+	DBLostWAL          Code = "db-lost-wal"
+	MasterSuspected    Code = "master-suspected"
+	MasterNotConverged Code = "master-has-not-applied-its-configuration-in-time"
+	MasterUnresponsive Code = "master-accepts-connections-but-does-not-answer-new-clients"
+	ProxySilent        Code = "a-proxy-is-silent"
 )
 
 // Events of the sentinel: failover and routing.
@@ -242,9 +240,7 @@ var sentinelEvents = []Definition{
 	{Code: DBHealthy, Class: ClassHistory, Severity: Info, Text: "db healthy"},
 	{Code: DBUnhealthy, Class: ClassHistory, Severity: Warning, Text: "db unhealthy"},
 	{Code: DBLostWAL, Class: ClassHistory, Severity: Error, Text: "db has lost WAL"},
-	{Code: MasterDeathConfirmed, Class: ClassHistory, Severity: Warning, Text: "master's death confirmed"},
-	{Code: MasterSuspected, Class: ClassLog, Severity: Warning, Text: "master suspected dead"},
-	{Code: MasterDeathUnconfirmed, Class: ClassLog, Severity: Warning, Text: "master suspected dead, not confirmed"},
+	{Code: MasterSuspected, Class: ClassLog, Severity: Warning, Text: "master suspected, but no standby can replace it"},
 	{
 		Code: MasterNotConverged, Class: ClassProblem, Severity: Error,
 		Text:   "master has not applied its configuration in time",

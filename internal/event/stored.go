@@ -17,7 +17,6 @@ var storedNames = map[Code]string{
 	DBHealthy:                  "db healthy",
 	DBUnhealthy:                "db unhealthy",
 	DBLostWAL:                  "db has lost WAL",
-	MasterDeathConfirmed:       "master's death confirmed",
 	MasterFailed:               "master failed, cutting the proxies off",
 	MasterElected:              "master elected",
 	ProxiesFenced:              "cutting the proxies off",

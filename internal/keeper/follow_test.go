@@ -138,8 +138,8 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 			return len(slices.DeleteFunc(h.pg.takeCalls(), func(call string) bool { return call != "wake recovery" }))
 		}
 		h.pg.set(func() { h.dials, h.pg.sample.ReceiverUp = syscall.ECONNREFUSED, false })
-		if n := wakeups(5 * time.Second); n != 0 || h.info().Suspect != "db2" {
-			t.Errorf("while the master refuses connections: recovery woken %d times, suspect %q", n, h.info().Suspect)
+		if n := wakeups(5 * time.Second); n != 0 {
+			t.Errorf("while the master refuses connections: recovery woken %d times", n)
 		}
 		h.pg.set(func() { h.dials = nil })
 		if n := wakeups(200 * time.Millisecond); n != 1 {

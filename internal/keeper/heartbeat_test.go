@@ -13,8 +13,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/store"
-	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -47,32 +45,6 @@ func (h *harness) heartbeats(d time.Duration) []time.Time {
 		}
 	}
 	return at
-}
-
-// ping writes a ping and returns the answer, or "" if none arrives in time.
-func (h *harness) ping(nonce, boot string) string {
-	h.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
-	defer cancel()
-	infos := h.client.Raw().Watch(ctx, h.client.Raw().KeeperKey("keeper1"))
-	<-infos
-	p := cluster.PingRequest{ClusterUID: "cluster1", DB: "db1", BootUUID: boot, Nonce: nonce}
-	if _, err := h.client.Raw().Commit(context.Background(), nil,
-		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtPings + "keeper1"), Value: store.Encode(p)}}); err != nil {
-		h.t.Fatal(err)
-	}
-	for ch := range infos {
-		for _, pair := range ch.Puts {
-			var info cluster.KeeperInfo
-			if err := json.Unmarshal(pair.Value, &info); err != nil {
-				h.t.Fatal(err)
-			}
-			if info.Pong != "" {
-				return info.Pong
-			}
-		}
-	}
-	return ""
 }
 
 // A single store call that hangs never makes a keeper miss a heartbeat, whether or not the call takes effect.
@@ -207,42 +179,5 @@ func TestShorterSleepIntervalAppliesAtOnce(t *testing.T) {
 				t.Error("no heartbeat for a second")
 			}
 		}
-	})
-}
-
-// A keeper answers a ping even if PostgreSQL is unresponsive and its own publication hangs. It ignores a ping for
-// another process (doc/protocol.md K12).
-func TestKeeperAnswersPings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t)
-		var armed, stuck atomic.Bool
-		h.hook = func(ctx context.Context, r memory.Request) error {
-			publishes := r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1")
-			if publishes && armed.CompareAndSwap(true, false) {
-				stuck.Store(true)
-				<-ctx.Done()
-				return ctx.Err()
-			}
-			return nil
-		}
-		h.create(master(), nil)
-		h.start()
-		defer h.stop()
-		settle(10 * time.Second)
-		if got := h.ping("n1", "boot1"); got != "n1" {
-			t.Errorf("answer to n1 = %q", got)
-		}
-		if got := h.ping("n2", "boot0"); got == "n2" {
-			t.Error("a ping of another process was answered")
-		}
-		h.pg.set(func() { h.pg.silent = true })
-		armed.Store(true)
-		for !stuck.Load() {
-			settle(100 * time.Millisecond)
-		}
-		if got := h.ping("n3", "boot1"); got != "n3" {
-			t.Errorf("answer while PostgreSQL is unresponsive and a publication hangs = %q, want n3", got)
-		}
-		h.pg.set(func() { h.pg.silent = false })
 	})
 }

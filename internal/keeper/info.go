@@ -31,12 +31,10 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Peer:                    k.opts.Peer,
 		Zone:                    k.opts.Zone,
 		Priority:                k.opts.Priority,
-		Lifeline:                k.opts.Lifeline,
 
 		PostgresBinaryVersion: k.binaryVersion(),
 		PostgresState:         k.postgresState(s, in),
 		Foreign:               foreignData(s, in),
-		Suspect:               s.instance.Suspect,
 
 		Stopping:   s.shutdown.stopping,
 		ShutDownAt: s.shutdown.checkpoint,
@@ -69,8 +67,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 }
 
 func supportedFeatures() []cluster.Feature {
-	features := []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.PauseSupport, cluster.ArchiveLedger}
-	features = append(features, cluster.Refutation)
+	features := []cluster.Feature{
+		cluster.FailClosedPromotion, cluster.Refutation, cluster.PauseSupport, cluster.ArchiveLedger,
+	}
 	for _, kind := range cluster.OperationKinds() {
 		features = append(features, kind.Traits().Feature)
 	}

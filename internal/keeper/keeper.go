@@ -25,10 +25,10 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
-	"stolon/internal/lifeline"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/tcpdial"
 )
 
 // ErrQuitRequested reports that an operator has stopped the keeper with "stolonctl removekeeper --stop".
@@ -74,7 +74,7 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 	if o.Dial == nil {
-		o.Dial = lifeline.Dial
+		o.Dial = tcpdial.Dial
 	}
 
 	stored, err := statefile.Open(o.Files)
@@ -175,7 +175,6 @@ func (k *Keeper) createComponents() (err error) {
 		Cluster:       k.reader,
 		Store:         o.Store,
 		UID:           k.uid,
-		BootUUID:      o.BootUUID,
 		NewUID:        o.NewUID,
 		Liveness:      o.Health.Loop("publish"),
 		Info:          k.info,

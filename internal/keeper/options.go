@@ -49,13 +49,12 @@ type Options struct {
 	// Libpq describes the client library of the WAL receiver.
 	Libpq conf.Libpq
 
-	// These are published; see cluster.KeeperInfo. Lifeline may be nil.
+	// These are published; see cluster.KeeperInfo.
 	CanBeMaster             bool
 	CanBeSynchronousReplica bool
 	Zone                    string
 	Priority                int
 	Program                 cluster.Program
-	Lifeline                *cluster.Lifeline
 
 	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
 	PeerListener net.Listener
@@ -83,7 +82,7 @@ type Options struct {
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
 	// Files are those in DataDir.
 	Files statefile.Files
-	// Dial opens a TCP connection. The default is lifeline.Dial.
+	// Dial opens a TCP connection. The default is tcpdial.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Prober and DialPeer reach the master and its keeper; see masterwatch.Options. Either may be nil.
 	Prober   masterwatch.Prober

@@ -297,7 +297,6 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		Epoch:        check.Epoch,
 		LeaseMode:    check.Mode,
 		Withheld:     check.Withheld,
-		Lifeline:     p.opts.Lifeline,
 		Program:      p.opts.Program,
 		Published:    cluster.Published(time.Now()),
 		Clients:      stats.Sessions,

@@ -15,7 +15,7 @@ import (
 )
 
 // reservedDescriptors is the number of file descriptors that clients can't use. They are for the
-// store, probes, metrics and lifelines, and for rejecting clients that exceed the limit.
+// store, probes and metrics, and for rejecting clients that exceed the limit.
 const reservedDescriptors = 128
 
 // listener is the clients' port. It can be closed and opened again.

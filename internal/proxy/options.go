@@ -18,9 +18,8 @@ import (
 
 // Options configure a Proxy.
 type Options struct {
-	UID      string            // different at each start
-	Program  cluster.Program   // published in the ProxyInfo
-	Lifeline *cluster.Lifeline // nil for none; the caller serves it until the process exits
+	UID     string          // different at each start
+	Program cluster.Program // published in the ProxyInfo
 
 	ListenAddress string
 	Port          string

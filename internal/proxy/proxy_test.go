@@ -114,7 +114,7 @@ func TestIdleProxyPublishesAndLogsNothing(t *testing.T) {
 }
 
 // A continuous stream of changes must not postpone the publication: the sentinel relies on it while it
-// confirms a death (doc/protocol.md S3).
+// confirms a death (doc/protocol.md D3).
 func TestStatusChangesArePublishedAtALimitedRate(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))

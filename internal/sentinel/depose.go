@@ -60,7 +60,7 @@ func (s *Sentinel) urgentWriteDue(st *store.State, now mono.Time) bool {
 		s.overdue.interval = max(s.overdue.interval, switchoverCheckInterval)
 	}
 
-	d, _ := s.decide(st, now, 0)
+	d, _ := s.decide(st, now)
 	if d.Wake != 0 {
 		s.reconcileAt = min(s.reconcileAt, d.Wake)
 	}
@@ -78,11 +78,7 @@ func (s *Sentinel) urgentWriteDue(st *store.State, now mono.Time) bool {
 // checkLeader deposes the leader if it led at the last check too, and the decision is still due. Before that it makes
 // the calls that the leader needs, a read and a write, so that a slow store gives the leader more time.
 func (s *Sentinel) checkLeader(ctx context.Context) error {
-	var uid string
-	_, err := s.call(ctx, func(ctx context.Context) (err error) {
-		uid, err = s.opts.Store.LeaderUID(ctx)
-		return err
-	})
+	uid, err := s.opts.Store.LeaderUID(ctx)
 	if err != nil {
 		return err
 	}
@@ -100,7 +96,7 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 		return err
 	}
 	sent := s.opts.Clock()
-	st, _, err := s.read(ctx)
+	st, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -114,6 +110,5 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 		return nil
 	}
 	s.log.Warn("deposing the leading sentinel, which does not act", zap.String("sentinel", uid))
-	_, err = s.call(ctx, func(ctx context.Context) error { return s.opts.Store.DeposeSentinel(ctx, uid) })
-	return err
+	return s.opts.Store.DeposeSentinel(ctx, uid)
 }

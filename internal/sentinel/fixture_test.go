@@ -134,7 +134,6 @@ func (f *fixture) newLeader(uid string) *Sentinel {
 	o.StoreTimeout = 10 * time.Second
 	s, err := New(o)
 	f.must(err)
-	f.t.Cleanup(s.lifelines.holder.Close)
 
 	s.watcher = o.Store.NewWatcher(f.t.Context())
 	s.maintainSession(f.t.Context())

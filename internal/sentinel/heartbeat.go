@@ -26,11 +26,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 	sent := s.opts.Clock()
 	s.heartbeat.dueAt = sent.Add(s.settings.SleepInterval.Duration)
 
-	written := false
-	_, err := s.call(ctx, func(ctx context.Context) (err error) {
-		written, err = s.publishInfo(ctx)
-		return err
-	})
+	written, err := s.publishInfo(ctx)
 	if err != nil {
 		s.reporter.storeError("publish the sentinel info", err)
 		s.heartbeat.retryAt = s.opts.Clock().Add(s.heartbeat.backoff.Next())
@@ -40,7 +36,6 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 
 	s.heartbeat.backoff.Reset()
 	if written {
-		s.pingBackoff.Reset() // the store accepts writes, so a ping would succeed too
 		s.checkStoreRecovered()
 		s.evidence.RecordWrite(s.settings, sent)
 	}
@@ -55,13 +50,11 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 	}
 
 	info := cluster.SentinelInfo{
-		UID:             s.opts.UID,
-		Program:         s.opts.Program,
-		Features:        cluster.Features{cluster.PauseSupport, cluster.ReinitSupport, cluster.ScheduleSupport},
-		Lifeline:        s.opts.Lifeline,
-		UnheldLifelines: s.lifelines.unheld(),
-		LeadingSince:    s.session.leadingSince,
-		Problems:        s.problems,
+		UID:          s.opts.UID,
+		Program:      s.opts.Program,
+		Features:     cluster.Features{cluster.PauseSupport, cluster.ReinitSupport, cluster.ScheduleSupport},
+		LeadingSince: s.session.leadingSince,
+		Problems:     s.problems,
 	}
 	if s.canSkipWrite(info) {
 		return false, nil
@@ -82,7 +75,7 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	if !s.session.leads() || s.opts.Clock() >= s.writeDueAt() {
 		return false
 	}
-	if s.heartbeat.backoff.Failures() > 0 || s.pingBackoff.Failures() > 0 {
+	if s.heartbeat.backoff.Failures() > 0 {
 		return false // only a write shows that the store has recovered
 	}
 	if revision := s.heartbeat.publisher.Revision(); revision == 0 || revision != s.watcher.SentinelRevision(info.UID) {
@@ -91,8 +84,7 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 
 	last := s.heartbeat.published
 	return info.LeadingSince.Equal(last.LeadingSince) &&
-		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal) &&
-		slices.Equal(info.UnheldLifelines, last.UnheldLifelines)
+		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 
 // writeDueAt returns when the info must be written even if it is unchanged. For the leader that is when no process has

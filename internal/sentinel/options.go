@@ -1,9 +1,7 @@
 package sentinel
 
 import (
-	"context"
 	"errors"
-	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,14 +18,6 @@ type Options struct {
 	UID string // 8 lower-case hexadecimal digits, random at each start
 	// InitialSpec, if not nil, creates a cluster if the store has no cluster data.
 	InitialSpec *cluster.Spec
-
-	// Lifeline, if not nil, is served as long as this process runs. Host is the result of
-	// lifeline.Host.
-	Lifeline *cluster.Lifeline
-	Host     string
-
-	// Dial opens a TCP connection; nil for lifeline.Dial.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	Program cluster.Program // published in the sentinel's info
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -23,7 +22,6 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 	if cached == nil {
 		return
 	}
-	s.lifelines.update(cached)
 	s.reporter.strayKeys(cached.Strays)
 
 	// A copy that is older than the last read would show old heartbeats as new ones.
@@ -34,7 +32,7 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 		}
 		return
 	}
-	if !forceRead && !stale && s.decideFromCache(ctx, cached) {
+	if !forceRead && !stale && s.decideFromCache(cached) {
 		return
 	}
 
@@ -67,17 +65,16 @@ func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
 }
 
 // decideFromCache decides on the watcher's copy, and reports whether that has sufficed because nothing must be written.
-func (s *Sentinel) decideFromCache(ctx context.Context, cached *store.State) bool {
+func (s *Sentinel) decideFromCache(cached *store.State) bool {
 	if !s.observe(cached, false) {
 		return false
 	}
 
-	d, _ := s.decide(cached, s.opts.Clock(), 0)
+	d, _ := s.decide(cached, s.opts.Clock())
 	if d.Data != nil {
 		return false
 	}
 	s.recordWaiting(d)
-	s.probe(ctx, d.Probe, cached.DataRevision)
 	return true
 }
 
@@ -86,7 +83,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	// Timeouts are evaluated as of the request, and observations are dated by the response. With a slow store, both err
 	// on the safe side.
 	sent := s.opts.Clock()
-	st, latency, err := s.read(ctx)
+	st, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -98,7 +95,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 		return nil
 	}
 
-	d, recording := s.decide(st, sent, latency)
+	d, recording := s.decide(st, sent)
 	if d.Data != nil {
 		return s.commit(ctx, st, d, recording)
 	}
@@ -106,23 +103,17 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	s.recordWaiting(d)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.saveRecordings(ctx, st)
-	if d.Probe == nil {
-		s.saveReportedEvents(ctx, st)
-	}
-	s.probe(ctx, d.Probe, st.DataRevision)
+	s.saveReportedEvents(ctx, st)
 	return nil
 }
 
 // read reads the store linearizably.
-func (s *Sentinel) read(ctx context.Context) (st *store.State, latency time.Duration, err error) {
-	latency, err = s.call(ctx, func(ctx context.Context) (err error) {
-		st, err = s.opts.Store.State(ctx)
-		return err
-	})
+func (s *Sentinel) read(ctx context.Context) (*store.State, error) {
+	st, err := s.opts.Store.State(ctx)
 	if err == nil {
 		s.newestRead = st.Newest
 	}
-	return st, latency, err
+	return st, err
 }
 
 // observe records the reports in st for failure detection. It returns false if st has no usable cluster data.
@@ -140,14 +131,13 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 	return true
 }
 
-func (s *Sentinel) decide(st *store.State, now mono.Time, readLatency time.Duration) (plan.Decision, *plan.Recording) {
+func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, *plan.Recording) {
 	d, recording := plan.NextRecorded(plan.Input{
 		View:         st.View,
 		Now:          now,
 		Wall:         s.opts.Wall(),
 		StoreTimeout: s.opts.StoreTimeout,
 		NewLeader:    s.session.role == newLeader,
-		ReadLatency:  readLatency,
 		NewUID:       s.opts.NewUID,
 		Pick:         s.opts.Pick,
 	}, s.evidence)
@@ -165,10 +155,6 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision,
 	}
 
 	s.session.role = leader
-	if d.DeathConfirmed {
-		s.evidence.RecordDeath()
-	}
-
 	s.reporter.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordEvents(d.Events, s.opts.Clock())

@@ -1,17 +1,12 @@
 package sentinel
 
 import (
-	"context"
 	"errors"
-	"net"
 	"reflect"
-	"strconv"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
@@ -49,83 +44,6 @@ func TestSlowReadDoesNotCountAsSilence(t *testing.T) {
 		if got, want := s.writeDueAt(), s.opts.Clock().Add(s.settings.SleepInterval.Duration*11/10); got != want {
 			t.Errorf("the next write is due at %s, want %s, counted from the response", got, want)
 		}
-	})
-}
-
-// A master's death is confirmed long before failInterval has passed. Its last report, which is still in the store, must
-// not make it healthy again.
-func TestConfirmedDeathIsRemembered(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
-		f.createCluster("db")
-		s := f.newLeader("s1")
-		s.opts.Dial = func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-		f.update(addStandbyAndProxy)
-
-		var (
-			heartbeats int
-			masterDead bool
-			suspect    string
-		)
-		step := func() *cluster.ClusterData {
-			t.Helper()
-			heartbeats++
-			infoUID := strconv.Itoa(heartbeats)
-			if !masterDead {
-				f.publishDB("db", infoUID, suspect)
-			}
-			f.publishDB("db2", infoUID, suspect)
-			f.put(f.raw.ProxyKey("p"), cluster.ProxyInfo{
-				UID: "p", InfoUID: infoUID, Generation: 1, ProxyTimeout: 15 * time.Second, Suspect: suspect,
-				Features: cluster.Features{cluster.AtomicCheck},
-			})
-
-			f.step(s)
-			time.Sleep(100 * time.Millisecond)
-			return f.data()
-		}
-		for range 5 {
-			step()
-		}
-
-		masterDead, suspect = true, "db"
-		for n := 0; step().Keepers["k"].Status.Healthy; n++ {
-			if n == 50 {
-				t.Fatal("the death was not confirmed within 5 s")
-			}
-		}
-
-		suspect = "" // a fenced proxy reports nothing about the master
-		for range 5 {
-			cd := step()
-			if healthy, routed := cd.Keepers["k"].Status.Healthy, cd.Proxy.Spec.MasterDBUID; healthy || routed != "" {
-				t.Fatalf("after the confirmation: healthy = %t, routed DB = %q, want neither", healthy, routed)
-			}
-		}
-	})
-}
-
-// addStandbyAndProxy makes the cluster of createCluster("db") an initialized one with the standby "db2".
-func addStandbyAndProxy(cd *cluster.ClusterData) {
-	follow := &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db"}
-	spec := &cluster.DBSpec{KeeperUID: "k2", Role: cluster.RoleStandby, FollowConfig: follow}
-
-	cd.Cluster.Status.Phase = cluster.Normal
-	cd.Keepers["k2"] = &cluster.Keeper{UID: "k2", Status: cluster.KeeperStatus{Healthy: true}}
-	cd.DBs["db2"] = &cluster.DB{UID: "db2", Generation: 1, Spec: spec}
-	cd.Proxy = &cluster.Proxy{Generation: 1, Spec: cluster.ProxySpec{MasterDBUID: "db", EnabledProxies: []string{"p"}}}
-}
-
-// publishDB publishes the info of a keeper whose DB is healthy and has applied its generation.
-func (f *fixture) publishDB(dbUID, infoUID, suspect string) {
-	f.t.Helper()
-	db := f.data().DBs[dbUID]
-	f.put(f.raw.KeeperKey(db.Spec.KeeperUID), cluster.KeeperInfo{
-		UID: db.Spec.KeeperUID, ClusterUID: "c", InfoUID: infoUID, Suspect: suspect,
-		Features: cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
-		PostgresState: &cluster.PostgresState{
-			UID: dbUID, Healthy: true, Primary: dbUID == "db", Generation: db.Generation,
-			SystemID: "1", TimelineID: 1, XLogPos: 100, ReplayPos: 101,
-		},
 	})
 }
 

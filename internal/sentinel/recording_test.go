@@ -24,7 +24,7 @@ func (f *fixture) recordDecision() (*Sentinel, *plan.Recording) {
 
 	st := f.state()
 	s.observe(st, true)
-	d, recording := s.decide(st, s.opts.Clock(), 0)
+	d, recording := s.decide(st, s.opts.Clock())
 	if len(d.Events) == 0 {
 		f.t.Fatal("nothing was decided")
 	}

@@ -15,7 +15,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/lifeline"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/plan"
@@ -45,13 +44,12 @@ type Sentinel struct {
 	session   session
 	heartbeat heartbeat
 	overdue   overdueWrite
-	lifelines *lifelines
 
-	// mem has the observations from which package plan detects failures.
+	// evidence has the observations from which package plan detects failures.
 	evidence    detector.State
 	reconcileAt mono.Time
 	// Each kind of store call has its own backoff, because reads may succeed while writes fail.
-	reconcileBackoff, pingBackoff mono.Backoff
+	reconcileBackoff mono.Backoff
 
 	problems   []event.Problem   // that an operator must fix, as of the last decision
 	recordings []*plan.Recording // that have not been stored yet
@@ -62,9 +60,6 @@ func New(o Options) (*Sentinel, error) {
 	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("sentinel: %w", err)
 	}
-	if o.Dial == nil {
-		o.Dial = lifeline.Dial
-	}
 
 	return &Sentinel{
 		opts:             o,
@@ -74,9 +69,7 @@ func New(o Options) (*Sentinel, error) {
 		settings:         settingsOf(nil),
 		session:          session{backoff: newStoreBackoff()},
 		heartbeat:        heartbeat{publisher: o.Store.NewHeartbeat(), backoff: newStoreBackoff()},
-		lifelines:        &lifelines{holder: lifeline.NewHolder(o.Dial, o.Log), self: o.UID, host: o.Host},
 		reconcileBackoff: newStoreBackoff(),
-		pingBackoff:      newStoreBackoff(),
 	}, nil
 }
 
@@ -90,7 +83,6 @@ func newStoreBackoff() mono.Backoff {
 func (s *Sentinel) Run(ctx context.Context) error {
 	s.log.Info("sentinel uid", zap.String("uid", s.opts.UID))
 	s.watcher = s.opts.Store.NewWatcher(ctx)
-	defer s.lifelines.holder.Close()
 	defer s.shutdown()
 
 	liveness := s.opts.Health.Loop("watch and decide")
@@ -130,8 +122,6 @@ func (s *Sentinel) wait(ctx context.Context, timer <-chan time.Time) bool {
 		s.watcher.Apply(change)
 		changed = true
 	case <-elected:
-	case e := <-s.lifelines.holder.Events():
-		s.handleLifeline(ctx, e)
 	case <-timer:
 	}
 
@@ -174,26 +164,10 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 	}
 }
 
-// call makes a store call and returns its latency. The latency is also an input of failure detection, because reports
-// may be late by as much.
-func (s *Sentinel) call(ctx context.Context, f func(context.Context) error) (time.Duration, error) {
-	sent := s.opts.Clock()
-	err := f(ctx)
-	return s.recordLatency(sent), err
-}
-
-// recordLatency records and returns the latency of a store call that has just returned.
-func (s *Sentinel) recordLatency(sent mono.Time) time.Duration {
-	now := s.opts.Clock()
-	s.evidence.RecordStoreCall(now.Sub(sent), now)
-	return now.Sub(sent)
-}
-
 // checkStoreRecovered ends an outage of the store once every kind of call that has failed succeeds again. A successful
 // read alone proves nothing: etcd without space serves reads and rejects writes.
 func (s *Sentinel) checkStoreRecovered() {
-	failures := s.session.backoff.Failures() + s.heartbeat.backoff.Failures() +
-		s.reconcileBackoff.Failures() + s.pingBackoff.Failures()
+	failures := s.session.backoff.Failures() + s.heartbeat.backoff.Failures() + s.reconcileBackoff.Failures()
 	if failures == 0 {
 		s.reporter.storeRecovered()
 	}

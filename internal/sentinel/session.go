@@ -65,7 +65,7 @@ func (s *Sentinel) joinElection(ctx context.Context) {
 
 func (s *Sentinel) renewSession(ctx context.Context) {
 	sent := s.opts.Clock()
-	_, err := s.call(ctx, s.session.candidate.Renew)
+	err := s.session.candidate.Renew(ctx)
 
 	switch {
 	case errors.Is(err, store.ErrLeaseLost):

@@ -64,7 +64,6 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkRewind,
 	checkSharedMachines,
 	checkRedundancy,
-	checkLifelines,
 	checkProxiesEnabled,
 	checkClocks,
 	checkVersions,

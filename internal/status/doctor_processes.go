@@ -113,28 +113,6 @@ func checkRedundancy(f Facts) []event.Problem {
 	return problems
 }
 
-// checkLifelines finds processes whose death a sentinel would not notice immediately.
-func checkLifelines(f Facts) []event.Problem {
-	var sentinels, unreachable []string
-	all := f.liveProcesses()
-	for _, s := range f.liveProcessesOf(KindSentinel) {
-		for _, uid := range f.Sentinels[s.UID].UnheldLifelines {
-			if i := slices.IndexFunc(all, func(p liveProcess) bool { return p.UID == uid }); i >= 0 {
-				sentinels = append(sentinels, s.UID)
-				unreachable = append(unreachable, string(all[i].Kind)+" "+uid)
-			}
-		}
-	}
-	if len(unreachable) == 0 {
-		return nil
-	}
-
-	slices.Sort(unreachable)
-	sentinels = slices.Compact(sentinels)
-	unreachable = slices.Compact(unreachable)
-	return []event.Problem{event.LifelineNotHeld.Problem(commaList(sentinels), commaList(unreachable))}
-}
-
 // checkProxiesEnabled finds proxies that are running, but may not forward clients yet.
 func checkProxiesEnabled(f Facts) []event.Problem {
 	leader := ""

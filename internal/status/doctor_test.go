@@ -297,11 +297,6 @@ func TestFindings(t *testing.T) {
 		{"one proxy", func(f *facts) {
 			f.Report.Proxies = f.Report.Proxies[:1]
 		}, event.Warning, "one-proxy", "There is only one proxy"},
-		{"a blocked lifeline", func(f *facts) {
-			info := f.Sentinels["sentinela"]
-			info.UnheldLifelines = []string{"proxyb", "ended"}
-			f.Sentinels["sentinela"] = info
-		}, event.Warning, "lifeline-not-held", "(sentinela) can't connect to these processes: proxy proxyb"},
 		{"a proxy that is not enabled", func(f *facts) {
 			f.Report.Proxies[1].State = status.NotEnabled
 		}, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},

@@ -133,7 +133,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 		PostgresBinaryVersion: version,
 		Published:             now.Add(-age),
 		Program:               cluster.Program{Supervisor: cluster.Supervisor{Kind: cluster.Systemd}},
-		Features:              []cluster.Feature{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
+		Features:              []cluster.Feature{cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport},
 		PostgresState: &cluster.PostgresState{
 			UID:            db,
 			Generation:     2,

@@ -95,7 +95,7 @@ const (
 // States of a keeper that has stopped reporting.
 const (
 	KeeperStopped KeeperState = "stopped" // it was shut down gracefully
-	KeeperDead    KeeperState = "dead"    // a sentinel has confirmed its death
+	KeeperDead    KeeperState = "dead"    // it has not reported since its master was replaced for a suspicion
 	KeeperSilent  KeeperState = "silent"  // it has missed a heartbeat
 )
 

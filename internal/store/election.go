@@ -74,11 +74,6 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	return err
 }
 
-// Ping asks a keeper to publish its info, if the cluster data has dataRevision (doc/protocol.md K12).
-func (c *Candidate) Ping(ctx context.Context, dataRevision int64, keeperUID string, ping cluster.PingRequest) error {
-	return c.write(ctx, c.recordOp(ExtPings+keeperUID, Encode(ping)), c.client.keys.dataUnchanged(dataRevision))
-}
-
 // SaveHistory replaces the history of st, if neither it nor the cluster data has changed since. The cluster data keeps
 // its revision, so another writer may overwrite the new entries: use it only for entries that can be added again.
 func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.History) error {

@@ -71,7 +71,6 @@ func TestWritesOfCandidateAreConditional(t *testing.T) {
 
 			for write, err := range map[string]error{
 				"Commit":      leader.Commit(t.Context(), st, store.Decision{Data: st.Data}),
-				"Ping":        leader.Ping(t.Context(), st.DataRevision, "k", cluster.PingRequest{}),
 				"SaveHistory": leader.SaveHistory(t.Context(), st, cluster.History{}),
 			} {
 				if !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrLeaseLost) {

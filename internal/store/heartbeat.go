@@ -110,13 +110,6 @@ func (h *Heartbeat) PublishKeeper(
 	return h.publish(ctx, key, info, keys.dataUnchanged(dataRevision), kv.Condition{Key: key, Revision: previous})
 }
 
-// RepublishKeeper is like PublishKeeper without the condition on the cluster data. It is for the
-// answer to a ping, which repeats the previous report (doc/protocol.md K12).
-func (h *Heartbeat) RepublishKeeper(ctx context.Context, info cluster.KeeperInfo, previous int64) (int64, error) {
-	key := h.client.keys.KeeperKey(info.UID)
-	return h.publish(ctx, key, info, kv.Condition{Key: key, Revision: previous})
-}
-
 // publish writes an info under the lease. After ErrLeaseLost, the next renewal grants a new lease.
 func (h *Heartbeat) publish(ctx context.Context, key string, info any, conds ...kv.Condition) (int64, error) {
 	lease := h.currentLease()

@@ -67,17 +67,12 @@ func TestPublicationsAreConditional(t *testing.T) {
 
 	errorOf := func(_ int64, err error) error { return err }
 	for name, err := range map[string]error{
-		"keeper with outdated cluster data":  errorOf(h.PublishKeeper(t.Context(), keeper, data-1, published)),
-		"keeper after a later report":        errorOf(h.PublishKeeper(t.Context(), keeper, data, 0)),
-		"ping response after a later report": errorOf(h.RepublishKeeper(t.Context(), keeper, 0)),
-		"proxy with outdated cluster data":   h.PublishProxy(t.Context(), cluster.ProxyInfo{UID: "p"}, data-1),
+		"keeper with outdated cluster data": errorOf(h.PublishKeeper(t.Context(), keeper, data-1, published)),
+		"keeper after a later report":       errorOf(h.PublishKeeper(t.Context(), keeper, data, 0)),
+		"proxy with outdated cluster data":  h.PublishProxy(t.Context(), cluster.ProxyInfo{UID: "p"}, data-1),
 	} {
 		if !errors.Is(err, store.ErrConflict) {
 			t.Errorf("%s: error = %v, want %v", name, err, store.ErrConflict)
 		}
 	}
-
-	// The answer to a ping must not depend on the cluster data.
-	put(t, c, c.Raw().ClusterDataKey(), "null")
-	must(t, errorOf(h.RepublishKeeper(t.Context(), keeper, published)))
 }

@@ -17,7 +17,6 @@ const (
 	ExtInit           = "init"
 	ExtSpecExtensions = "spec"
 	ExtWithdrawn      = "withdrawn/"
-	ExtPings          = "pings/"
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtArchive        = "archive"

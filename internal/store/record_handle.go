@@ -114,11 +114,6 @@ func (c *Client) KeeperRecord(uid string) Record[*cluster.KeeperInfo] {
 	return jsonRecord[*cluster.KeeperInfo](c, c.keys.KeeperKey(uid))
 }
 
-// PingRecord returns the leading sentinel's last ping to a keeper.
-func (c *Client) PingRecord(keeperUID string) Record[*cluster.PingRequest] {
-	return jsonRecord[*cluster.PingRequest](c, c.keys.ExtKey(ExtPings+keeperUID))
-}
-
 // SwitchoverRecord returns the switchover in progress.
 func (c *Client) SwitchoverRecord() Record[*cluster.Switchover] {
 	record := jsonRecord[*cluster.Switchover](c, c.keys.ExtKey(ExtSwitchover))

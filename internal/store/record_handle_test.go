@@ -6,7 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"stolon/internal/store"
 	"stolon/internal/store/kv"
 )
 
@@ -16,21 +15,21 @@ func TestWatchOfRecordIgnoresKeysWithItsPrefix(t *testing.T) {
 		defer cancel()
 		c := client(nil)
 		raw := c.Raw()
-		next, stop := iter.Pull(c.PingRecord("k1").Watch(ctx))
+		next, stop := iter.Pull(c.KeeperRecord("k1").Watch(ctx))
 		defer stop()
 
 		if e, _ := next(); !e.Reset || e.Exists() {
 			t.Errorf("first event = %+v, want a reset without a value", e)
 		}
 
-		put(t, c, raw.ExtKey(store.ExtPings+"k10"), `{"nonce":"other"}`)
+		put(t, c, raw.KeeperKey("k10"), `{"infoUID":"other"}`)
 		synctest.Wait()
-		put(t, c, raw.ExtKey(store.ExtPings+"k1"), `{"nonce":"mine"}`)
-		if e, _ := next(); e.Value == nil || e.Value.Nonce != "mine" {
-			t.Errorf("second event = %+v, want the ping to k1", e)
+		put(t, c, raw.KeeperKey("k1"), `{"infoUID":"mine"}`)
+		if e, _ := next(); !e.Exists() || e.Value.InfoUID != "mine" {
+			t.Errorf("second event = %+v, want the info of k1", e)
 		}
 
-		_, err := raw.Commit(ctx, nil, []kv.Op{{Key: raw.ExtKey(store.ExtPings + "k1"), Delete: true}})
+		_, err := raw.Commit(ctx, nil, []kv.Op{{Key: raw.KeeperKey("k1"), Delete: true}})
 		must(t, err)
 		if e, _ := next(); e.Reset || e.Exists() {
 			t.Errorf("third event = %+v, want the deletion", e)

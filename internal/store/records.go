@@ -73,15 +73,6 @@ var definitions = []definition{
 			func(v cluster.ReplayedRecord, clusterUID string) bool { return v.ClusterUID == clusterUID }),
 	},
 	{
-		name:          ExtPings,
-		id:            "<keeper>",
-		content:       "a ping that the keeper must answer",
-		writer:        byLeader,
-		lifetime:      "the leader's session ends",
-		validFor:      "its cluster and keeper process",
-		leaderSession: true,
-	},
-	{
 		name:     ExtSuspicions,
 		id:       "<keeper>",
 		content:  "that the keeper can't reach the master, and how often it has written that",

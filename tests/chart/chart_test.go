@@ -114,12 +114,12 @@ func TestValuesTakeEffect(t *testing.T) {
 		},
 		{
 			name: "extraEnv replaces a variable of the chart",
-			values: "keeper.extraEnv[0].name=STKEEPER_LIFELINE_ADDRESS keeper.extraEnv[0].value=off " +
+			values: "keeper.extraEnv[0].name=STKEEPER_METRICS_LISTEN_ADDRESS keeper.extraEnv[0].value=:9 " +
 				"keeper.extraEnv[1].name=STKEEPER_LOG_LEVEL keeper.extraEnv[1].value=debug " +
-				"sentinel.extraEnv[0].name=STSENTINEL_LIFELINE_ADDRESS sentinel.extraEnv[0].value=off " +
-				"proxy.extraEnv[0].name=STPROXY_LIFELINE_ADDRESS proxy.extraEnv[0].value=off",
-			present: []string{`value: "off"`, "STKEEPER_LOG_LEVEL", "STKEEPER_DATA_DIR", "STPROXY_KUBE_RESOURCE_KIND"},
-			absent:  []string{":7000"},
+				"sentinel.extraEnv[0].name=STSENTINEL_METRICS_LISTEN_ADDRESS sentinel.extraEnv[0].value=:9 " +
+				"proxy.extraEnv[0].name=STPROXY_METRICS_LISTEN_ADDRESS proxy.extraEnv[0].value=:9",
+			present: []string{":9", "STKEEPER_LOG_LEVEL", "STKEEPER_DATA_DIR", "STPROXY_KUBE_RESOURCE_KIND"},
+			absent:  []string{":8080"},
 		},
 		{
 			name:   "one keeper",

@@ -25,7 +25,7 @@ func start(t *testing.T, o harness.Options) (*harness.Cluster, *network.Network)
 func wantNoFastFailover(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	for _, s := range c.Sentinels {
-		if s.Logged(0, "master's death confirmed") {
+		if s.Logged(0, "the master is dead") {
 			t.Errorf("%s took the master for dead", s.Name)
 		}
 	}

@@ -48,7 +48,7 @@ func TestKillsLoseNoAcknowledgedRow(t *testing.T) {
 }
 
 // The keeper restarts a killed PostgreSQL in place, without a failover or a lost row. Fast failover is
-// off, because on a loaded machine the keeper may miss the 500 ms in which it must answer a ping.
+// off, because on a loaded machine the keeper may refute a suspicion too late.
 func TestKilledPostgresIsRestartedInPlace(t *testing.T) {
 	for _, sync := range []bool{false, true} {
 		t.Run(fmt.Sprintf("synchronous %t", sync), func(t *testing.T) { killedPostgresIsStartedInPlace(t, sync) })

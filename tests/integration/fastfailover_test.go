@@ -27,7 +27,7 @@ func defaults(more harness.Spec) harness.Spec {
 }
 
 // A master that is killed together with its keeper is replaced long before failInterval, because its
-// death is confirmed. With synchronous replication nothing is lost.
+// standbys suspect it. With synchronous replication nothing is lost.
 func TestFastFailoverOfKilledMaster(t *testing.T) {
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
@@ -46,7 +46,7 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 			master.KillBoth()
 			w.AwaitRowsSince(t, 15*time.Second, at, 20) // 0.7 s on an idle machine
 			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
-			leader.WantLog("master's death confirmed")
+			leader.WantLog("the master is dead")
 			master.Start()
 			c.AwaitHealthy(2*waitTimeout, 3)
 			mustReplayDecision(t, c)
@@ -59,7 +59,7 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 				master,
 				now,
 				"the master is dead",
-				"its keeper did not answer a ping",
+				"no process refuted its 3 suspicions",
 				"from when other processes lost "+master.UID,
 				loss,
 			)
@@ -109,9 +109,9 @@ func startWithWriter(t *testing.T, spec harness.Spec) (*harness.Cluster, *harnes
 	return c, w, master
 }
 
-// A master that may be alive is never confirmed dead.
-func TestLiveMasterIsNotConfirmedDead(t *testing.T) {
-	const long = 8 * time.Second // many times what it takes to confirm a death
+// A master that may be alive is not replaced.
+func TestLiveMasterIsNotReplaced(t *testing.T) {
+	const long = 5 * time.Second // many times what it takes to detect a crash, and below silenceTimeout
 	t.Run("a frozen machine", func(t *testing.T) {
 		t.Parallel()
 		c, w, master := startWithWriter(t, nil)

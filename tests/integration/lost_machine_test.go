@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,13 +14,12 @@ import (
 	"stolon/tests/harness"
 )
 
-// A machine with the master, the leading sentinel and a proxy is lost. Their lifelines close, so the
-// failover waits neither for the sentinel's session nor for the proxy's timeout (S5, S15).
+// A machine with the master, the leading sentinel and a proxy is lost. The leader is deposed, and the
+// proxy's lease expires long before failInterval (S4, S15).
 func TestFastFailoverOfLostMachine(t *testing.T) {
 	t.Parallel()
-	const promised = "10m" // longer than any test waits
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: defaults(harness.Spec{
-		"synchronousReplication": true, "proxyTimeout": promised, "failInterval": promised,
+		"synchronousReplication": true, "failInterval": "10m", // longer than any test waits
 	})})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
@@ -32,8 +32,8 @@ func TestFastFailoverOfLostMachine(t *testing.T) {
 	px.Kill()
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
-	for _, what := range []string{"sentinel has exited", "proxy has exited", "master's death confirmed"} {
-		c.Leader().WantLog(what)
+	if !slices.ContainsFunc(c.Sentinels, func(s *harness.Sentinel) bool { return s.Logged(0, "deposing the leading") }) {
+		t.Error("no sentinel has deposed the leader")
 	}
 	leader.Start()
 	px.Start()
@@ -58,8 +58,7 @@ func notYetElected(t *testing.T, c *harness.Cluster, d time.Duration) {
 	})
 }
 
-// A frozen proxy may forward again when it resumes. Its lifeline stays open, so the election waits for
-// its timeout.
+// A frozen proxy may forward again when it resumes. So the election waits for its lease.
 func TestFailoverWaitsForFrozenProxy(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 2, Spec: defaults(nil)})
@@ -73,23 +72,6 @@ func TestFailoverWaitsForFrozenProxy(t *testing.T) {
 	w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
 	c.Proxies[1].Resume()
 	w.Stop()
-}
-
-// A proxy without a lifeline is waited for, as by 0.17.
-func TestFailoverWaitsForDeadProxyWithoutLifeline(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
-	px := c.AddProxy()
-	px.Flags = []string{"--lifeline-address=off"}
-	px.Start()
-	c.AwaitData(waitTimeout, "both proxies are enabled", func(cd *cluster.ClusterData) bool {
-		return len(cd.Proxy.Spec.EnabledProxies) == 2
-	})
-	master, _ := c.Roles()
-	px.Kill()
-	master.KillBoth()
-	notYetElected(t, c, 5*time.Second)
-	c.AwaitNewMaster(2*waitTimeout, master)
 }
 
 // The disk of the synchronous standby is restored from a snapshot, and the

@@ -1,5 +1,5 @@
 // Package pid1 lets the keeper be process 1 of a container. Process 1 becomes a minimal init that
-// runs the real keeper as its child (Run), and serves the container's lifeline (Parent). Linux only.
+// runs the real keeper as its child. Linux only.
 package pid1
 
 import (
@@ -29,7 +29,7 @@ const (
 //
 // A child that crashed or was killed is restarted. If the container ended instead, PostgreSQL would
 // die with the keeper, and its address would stop responding, which is weaker evidence for the
-// sentinels than a refused connection.
+// other keepers than a refused connection.
 //
 // A crashed keeper leaves PostgreSQL running. If no keeper follows, because the container is being
 // stopped or the restart failed, Run shuts PostgreSQL down cleanly before it returns.
@@ -43,13 +43,7 @@ func Run(args []string, log io.Writer) (status int) {
 }
 
 func supervise(argv []string, log io.Writer) (status int) {
-	lifelines, err := newLifelineServer()
-	if err != nil {
-		fmt.Fprintln(log, err)
-		return 1
-	}
-
-	c := newChild(lifelines.childSocket)
+	c := newChild()
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
 	go func() {
@@ -69,7 +63,6 @@ func supervise(argv []string, log io.Writer) (status int) {
 			return 1
 		}
 		exit := c.wait()
-		lifelines.stopListening()
 		if !crashed(exit) {
 			return exit.ExitStatus()
 		}
@@ -102,15 +95,14 @@ func describe(exit unix.WaitStatus) string {
 // child is the supervised process, across its restarts.
 type child struct {
 	stopRequested chan struct{} // closed by the first SIGTERM or SIGINT
-	socket        *os.File      // the child's end of the socket to this process
 
 	mu         sync.Mutex
 	process    *os.Process
 	stopSignal os.Signal // nil until a stop is requested
 }
 
-func newChild(socket *os.File) *child {
-	return &child{stopRequested: make(chan struct{}), socket: socket}
+func newChild() *child {
+	return &child{stopRequested: make(chan struct{})}
 }
 
 // start starts the child in its own process group. Otherwise it would receive a terminal's signals
@@ -120,8 +112,7 @@ func (c *child) start(argv []string) error {
 	defer c.mu.Unlock()
 
 	p, err := os.StartProcess(argv[0], argv, &os.ProcAttr{
-		Env:   append(os.Environ(), childVariable+"=yes"),
-		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr, c.socket},
+		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
 		Sys:   &syscall.SysProcAttr{Setpgid: true},
 	})
 	if err != nil {

@@ -20,9 +20,6 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(supervise([]string{"/bin/sh", "-c", script}, os.Stderr))
 	}
-	if file := os.Getenv("PID1_TEST_LIFELINE"); file != "" {
-		offerLifeline(file)
-	}
 	os.Exit(m.Run())
 }
 
@@ -101,7 +98,7 @@ func TestSupervise(t *testing.T) {
 }
 
 func TestStopSignalBeforeStartReachesChild(t *testing.T) {
-	c := newChild(nil)
+	c := newChild()
 	c.signal(syscall.SIGTERM)
 	if err := c.start([]string{"/bin/sleep", "60"}); err != nil {
 		t.Fatal(err)

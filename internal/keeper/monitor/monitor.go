@@ -102,7 +102,6 @@ type Monitor struct {
 	sync         syncTracker
 	followers    followerTracker
 	stages       stages.Tracker
-	suspect      string
 	probeFailure probeFailure
 	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
@@ -138,7 +137,6 @@ func (m *Monitor) Observation() Observation {
 		Report:       m.report,
 		SyncList:     m.sync.list,
 		Unverified:   m.sync.unverified,
-		Suspect:      m.suspect,
 		probeFailure: m.probeFailure,
 	}
 }

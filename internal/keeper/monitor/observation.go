@@ -22,8 +22,6 @@ type Observation struct {
 	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that
 	// have not been proven to be in sync since. See syncTracker.
 	Unverified []string
-	// Suspect is the followed DB if it refuses connections (doc/protocol.md S3).
-	Suspect string
 
 	probeFailure probeFailure
 }

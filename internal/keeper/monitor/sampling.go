@@ -34,11 +34,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		}
 		connectionLost = r.connectionLost()
 
-		state := upstream.check(ctx, r)
-		m.mu.Lock()
-		m.suspect = state.suspect
-		m.mu.Unlock()
-		upstream.reconnect(ctx, state)
+		upstream.reconnect(ctx, upstream.accepts(ctx, r))
 		m.cancelRecoveryConflicts(ctx, r)
 		m.terminateImpostors(ctx, r)
 		m.opts.Publish.Notify()

@@ -2,9 +2,7 @@ package monitor
 
 import (
 	"context"
-	"errors"
 	"net"
-	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,38 +28,28 @@ type upstreamChecker struct {
 	lastReconnect  mono.Time
 }
 
-// upstreamState is the result of a check. It is the zero value if the upstream is not lost, or its
-// host doesn't respond.
-type upstreamState struct {
-	suspect string // the DB, if it refuses connections; the sentinel needs to know (doc/protocol.md S3)
-	accepts bool
-}
-
-// check connects to the followed DB if the standby has lost it.
-func (u *upstreamChecker) check(ctx context.Context, r Report) upstreamState {
+// accepts reports whether the standby has lost the followed DB, and that accepts connections.
+func (u *upstreamChecker) accepts(ctx context.Context, r Report) bool {
 	followed := lostUpstream(u.opts.Cluster.View(), r)
 	if followed == nil {
-		return upstreamState{}
+		return false
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, upstreamDialTimeout)
 	defer cancel()
 	conn, err := u.opts.Dial(ctx, net.JoinHostPort(followed.Status.ListenAddress, followed.Status.Port))
-	switch {
-	case err == nil:
-		_ = conn.Close()
-		return upstreamState{accepts: true}
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return upstreamState{suspect: followed.UID}
+	if err != nil {
+		return false
 	}
-	return upstreamState{}
+	_ = conn.Close()
+	return true
 }
 
 // reconnect makes the standby reconnect if its upstream accepts connections. It gives up after
 // fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed, and
 // each attempt also runs restore_command.
-func (u *upstreamChecker) reconnect(ctx context.Context, state upstreamState) {
-	if !state.accepts {
+func (u *upstreamChecker) reconnect(ctx context.Context, accepts bool) {
+	if !accepts {
 		u.acceptingSince = 0
 		return
 	}

@@ -1,5 +1,5 @@
-// Package publish writes a keeper's info to the store. The info is the keeper's heartbeat, and its answer to the
-// leading sentinel's pings. Start with Publisher.Run.
+// Package publish writes a keeper's info to the store. The info is the keeper's heartbeat.
+// Start with Publisher.Run.
 package publish
 
 import (
@@ -36,9 +36,8 @@ type Options struct {
 	Store       *store.Client
 	Liveness    *health.Loop // reports that Run is making progress
 
-	UID      string // of the keeper
-	BootUUID string
-	NewUID   func() string
+	UID    string // of the keeper
+	NewUID func() string
 
 	// Info returns the current info, and when PostgreSQL was last sampled for it.
 	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
@@ -82,14 +81,6 @@ func New(o Options) *Publisher {
 	}
 }
 
-// Run publishes the info and answers pings until ctx ends.
-func (p *Publisher) Run(ctx context.Context) {
-	var g sync.WaitGroup
-	g.Go(func() { p.publishLoop(ctx) })
-	g.Go(func() { p.answerPings(ctx) })
-	g.Wait()
-}
-
 // Last returns the last publication, or the zero value if there was none.
 func (p *Publisher) Last() Publication {
 	p.mu.Lock()
@@ -97,8 +88,8 @@ func (p *Publisher) Last() Publication {
 	return p.published
 }
 
-// publishLoop publishes after each significant change, and at least once in each sleepInterval.
-func (p *Publisher) publishLoop(ctx context.Context) {
+// Run publishes after each significant change, and at least once in each sleepInterval, until ctx ends.
+func (p *Publisher) Run(ctx context.Context) {
 	defer p.opts.Liveness.Suspend()
 
 	var (

@@ -1,7 +1,7 @@
 // Package detector is the sentinel's failure detector. It collects evidence about keepers, DBs,
 // proxies and the store, and derives verdicts from it. It is pure, and decides no actions.
 //
-// [State] is the evidence; [State.Observe] and the Record methods add to it. A [Detector] evaluates
+// [State] is the evidence; [State.Observe] and [State.RecordWrite] add to it. A [Detector] evaluates
 // a State at one instant: start with [Detector.Keeper] and [Detector.DB]. Deadlines are compared
 // through a [Timer], which wakes the sentinel when a verdict may change.
 package detector
@@ -41,7 +41,7 @@ const (
 	Suspect
 	// Failed means that its timeout has expired, or that waiting for the timeout is pointless.
 	Failed
-	// Dead means that a probe has confirmed its death (doc/protocol.md S3).
+	// Dead means that a keeper has not reported since its master was replaced for a suspicion (doc/protocol.md S3).
 	Dead
 )
 
@@ -65,7 +65,7 @@ func (d *Detector) Keeper(uid string) Verdict {
 	k := d.State.Keepers[uid]
 	v := Verdict{Since: k.HeartbeatAt}
 	switch {
-	case k.Dead:
+	case d.diedAfter(uid, k.Info.InfoUID):
 		v.Liveness = Dead
 	case d.Timer.Expired(d.HeartbeatDeadline(k)):
 		if !d.StoreRejectsWrites() {
@@ -75,6 +75,12 @@ func (d *Detector) Keeper(uid string) Verdict {
 		v.Liveness = Alive
 	}
 	return v
+}
+
+// diedAfter reports whether the cluster data records that heartbeat as the last one of a dead keeper.
+func (d *Detector) diedAfter(keeperUID, infoUID string) bool {
+	stored := d.Data.Keepers[keeperUID]
+	return stored != nil && infoUID != "" && stored.Status.DiedAfter == infoUID
 }
 
 // HeartbeatDeadline returns when the keeper fails without another heartbeat (doc/protocol.md S7).
@@ -118,15 +124,13 @@ func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
 	switch {
 	case !keeper.Status.Healthy || keeper.Status.ForceFail:
 		return Failed
-	case d.ConfirmedDead(db):
-		return Dead
 	case !obs.Failing.Active && d.State.Keepers[keeper.UID].HeartbeatSeen:
 		return Alive
 	case !obs.Failing.Active, d.StoreRejectsWrites(), d.loginFailsEverywhere(db):
 		return Unknown
 	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer):
 		return Failed
-	case obs.DeathRefuted || db.Status.CurrentGeneration == 0:
+	case db.Status.CurrentGeneration == 0:
 		return Suspect // it is being started, so it gets failInterval even if it is recorded as unhealthy
 	case db.Status.Healthy:
 		return Suspect
@@ -188,7 +192,6 @@ type Cause int
 // The causes, in the order in which Diagnose checks them.
 const (
 	ForceFailed      Cause = iota // its keeper has the mark of "stolonctl failkeeper"
-	DeathConfirmed                // a probe has confirmed its death
 	KeeperStopped                 // its keeper has shut down gracefully
 	KeeperSilent                  // its keeper sends no heartbeats
 	KilledForDrill                // its keeper has killed PostgreSQL on request
@@ -204,8 +207,6 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 	switch {
 	case keeper.ForceFail:
 		return ForceFailed
-	case d.ConfirmedDead(db):
-		return DeathConfirmed
 	case !keeper.Healthy && keeper.Ended == cluster.Stopped:
 		return KeeperStopped
 	case !keeper.Healthy:

@@ -32,7 +32,7 @@ func TestTimerWakesAfterTheEarliestPendingDeadline(t *testing.T) {
 }
 
 func TestKeeperVerdict(t *testing.T) {
-	dead := func(f *fixture.Cluster) { f.A.Heartbeat.Dead = true }
+	dead := func(f *fixture.Cluster) { f.A.Keeper.Status.DiedAfter = "i" }
 	shortFailInterval := func(f *fixture.Cluster) { f.Settings.FailInterval.Duration = time.Second }
 	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
 
@@ -84,7 +84,6 @@ func TestDBVerdict(t *testing.T) {
 	p.False("recovered according to an info of unknown age", fixture.Unhealthy("a"), fixture.NoHeartbeat("a"))
 	p.False("keeper unhealthy", fixture.KeeperUnhealthy("a"))
 	p.False("failkeeper", fixture.ForceFailed("a"))
-	p.False("confirmed dead", fixture.ConfirmedDead("a"))
 	p.True("failing for failInterval", failing("a", failInterval))
 	p.False("failing for longer", failing("a", failInterval+1))
 	p.True("failing during a store outage", failing("a", failInterval+1), fixture.StoreRejectsWrites)
@@ -92,7 +91,6 @@ func TestDBVerdict(t *testing.T) {
 	p = fixture.Check(t, isHealthy("a"), fixture.Unhealthy("a"), failing("a", 1))
 	p.False("recorded unhealthy and failing")
 	p.True("never started", fixture.Initializing("a"))
-	p.True("death refuted", func(f *fixture.Cluster) { f.A.Observed.DeathRefuted = true })
 }
 
 func TestMasterThatDoesNotStartFailsAtOnce(t *testing.T) {
@@ -201,4 +199,20 @@ func TestStoreRejectsWritesAfterAGap(t *testing.T) {
 	p.False("no write observed yet", fixture.After(time.Hour))
 	p.False("within the gap", fixture.StoreRejectsWrites, fixture.After(gap))
 	p.True("after the gap", fixture.StoreRejectsWrites, fixture.After(gap+1))
+}
+
+// doc/protocol.md S3
+func TestSuspected(t *testing.T) {
+	downtime := func(f *fixture.Cluster) { f.M.Heartbeat.Info.Downtime = "restart" }
+	suspected := func(f *fixture.Cluster) bool { return f.Detector().Suspected(f.M.DB) }
+
+	p := fixture.Check(t, suspected, fixture.Suspected("m"), fixture.RoutedTo("m"))
+	p.True("confirmed")
+	p.False("against another DB", fixture.Suspected("a"))
+	p.False("fastFailover is off", func(f *fixture.Cluster) { f.Settings.FastFailover = false })
+	p.False("paused", func(f *fixture.Cluster) { f.State.Paused = true })
+	p.False("its keeper has announced its shutdown", fixture.Stopping("m"))
+	p.False("it did so to another leader", func(f *fixture.Cluster) { f.M.Keeper.Status.Ended = cluster.Stopped })
+	p.False("announced restart", downtime)
+	p.True("shut down for a switchover", downtime, fixture.RoutedTo(""))
 }

@@ -2,7 +2,6 @@ package detector
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -11,20 +10,14 @@ import (
 )
 
 // FailureEvidence summarizes, for the history, what each process last reported about a failed
-// master. dead is true if its death is confirmed. No decision depends on the result.
-func (d *Detector) FailureEvidence(master *cluster.DB, dead bool) *event.Evidence {
+// master. No decision depends on the result.
+func (d *Detector) FailureEvidence(master *cluster.DB) *event.Evidence {
 	s := summary{detector: d, master: master}
 	s.addHeartbeat()
 	s.addReport()
-	if dead {
-		s.addProbe()
-	}
+	s.addSuspicion()
 	s.addProxies()
 	s.addStandbys()
-
-	if len(s.lostAt) > 0 {
-		s.evidence.Lost = d.Timer.WallAt(slices.Min(s.lostAt))
-	}
 	return s.evidence.Bounded()
 }
 
@@ -33,7 +26,6 @@ type summary struct {
 	detector *Detector
 	master   *cluster.DB
 	evidence event.Evidence
-	lostAt   []mono.Time // when each observer lost contact with the master
 }
 
 func (s *summary) add(format string, args ...any) {
@@ -95,13 +87,17 @@ func (s *summary) addReport() {
 	}
 }
 
-func (s *summary) addProbe() {
-	if k := s.keeper(); k.Container == ContainerEnded {
-		s.lostAt = append(s.lostAt, k.ContainerLostAt)
-		s.add("its container had ended, according to its lifeline, and its keeper did not answer a ping for %s", PingTimeout)
+func (s *summary) addSuspicion() {
+	d := s.detector
+	if !d.Suspected(s.master) {
 		return
 	}
-	s.add("its keeper did not answer a ping for %s, and its PostgreSQL refused the sentinel's connections", PingTimeout)
+
+	suspicion := d.State.Suspicion
+	lostAt := suspicion.ConfirmedAt.Add(-suspicion.Lost)
+	s.evidence.Lost = d.Timer.WallAt(lostAt)
+	s.add("keeper %s had lost it %s earlier (%s), and no process refuted its %d suspicions",
+		suspicion.Keeper, s.age(lostAt), suspicion.Cause, suspicion.Count)
 }
 
 func (s *summary) addProxies() {
@@ -111,7 +107,6 @@ func (s *summary) addProxies() {
 		switch age := s.age(p.HeartbeatAt); {
 		case !p.Present || !p.HeartbeatSeen:
 		case p.Info.Suspect == s.master.UID:
-			s.lostAt = append(s.lostAt, p.SuspectSince)
 			s.add("proxy %s reported %s earlier that its connections were refused", uid, age)
 		case p.Info.Unanswered == s.master.UID:
 			s.add("proxy %s reported %s earlier that it accepted connections, but did not answer", uid, age)
@@ -131,11 +126,9 @@ func (s *summary) addStandbys() {
 
 		switch age := s.age(k.HeartbeatAt); {
 		case uid == s.master.UID || !k.HeartbeatSeen || d.State.Report(db) == nil:
-		case k.Info.Suspect == s.master.UID && d.Data.Keepers[name].Status.Healthy:
-			// The suspicion of an unhealthy keeper may be about an earlier failure.
-			s.lostAt = append(s.lostAt, k.SuspectSince)
-			s.add("standby %s reported %s earlier that it had lost the master, and that its connections were refused", name, age)
-		case d.reportsStreamingFrom(db, s.master):
+		case d.Suspects(name):
+			s.add("standby %s reported %s earlier, and had lost the master", name, age)
+		case d.State.Report(db).ReceiverUp:
 			s.add("standby %s reported %s earlier that its connection to the master was open", name, age)
 		default:
 			s.add("standby %s reported %s earlier that it received nothing from the master", name, age)

@@ -12,6 +12,8 @@ import (
 	"stolon/internal/sentinel/fixture"
 )
 
+const fencedAt = fixture.FencedAt
+
 func withWallClock(f *fixture.Cluster) { f.Wall = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
 func TestFailureEvidenceFacts(t *testing.T) {
@@ -37,7 +39,7 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		{fixture.NoHeartbeat("m"), "had not reported for at least 100ms", "last reported"},
 		{fixture.All(down, fixture.Stopping("m")), "stopped normally 100ms earlier, and not started again", "PostgreSQL"},
 		{fixture.All(fixture.Stopping("m"), fixture.NoHeartbeat("m")), "stopped normally at least 100ms", "last reported"},
-		{proxy(func(*detector.ProxyObservation) {}), refused, "ping"},
+		{proxy(func(*detector.ProxyObservation) {}), refused, "suspicions"},
 		{proxy(func(p *detector.ProxyObservation) { p.Present = false }), "", refused},
 		{proxy(func(p *detector.ProxyObservation) { p.HeartbeatSeen = false }), "", refused},
 		{fixture.WithProxy, "", "proxy"},
@@ -46,7 +48,7 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		{fixture.NoReport("a"), "standby kb", "standby ka"},
 	} {
 		f := fixture.New(tt.edit)
-		got := strings.Join(f.Detector().FailureEvidence(f.M.DB, false).Facts, "; ")
+		got := strings.Join(f.Detector().FailureEvidence(f.M.DB).Facts, "; ")
 		if !strings.Contains(got, tt.want) || strings.Contains(got, tt.absent) {
 			t.Errorf("got %q, want %q and not %q", got, tt.want, tt.absent)
 		}
@@ -55,12 +57,6 @@ func TestFailureEvidenceFacts(t *testing.T) {
 
 // "stolonctl history" derives the duration of an outage from these times.
 func TestFailureEvidenceTimes(t *testing.T) {
-	suspect := func(a, b mono.Time) fixture.Edit {
-		return func(f *fixture.Cluster) {
-			f.A.Heartbeat.Info.Suspect, f.A.Heartbeat.SuspectSince = "m", a
-			f.B.Heartbeat.Info.Suspect, f.B.Heartbeat.SuspectSince = "m", b
-		}
-	}
 	failing := func(active bool, since mono.Time) fixture.Edit {
 		return func(f *fixture.Cluster) { f.M.Observed.Failing = detector.Condition{Active: active, Since: since} }
 	}
@@ -75,9 +71,7 @@ func TestFailureEvidenceTimes(t *testing.T) {
 		{"PostgreSQL recovered", failing(false, fencedAt-3), fencedAt, 0},
 		{"down on purpose since the last heartbeat", failing(true, fencedAt+1), fencedAt, 0},
 		{"no heartbeat seen", fixture.NoHeartbeat("m"), 0, 0},
-		{"a lost it first", suspect(fencedAt-2, fencedAt-1), fencedAt, fencedAt - 2},
-		{"b lost it first", suspect(fencedAt-1, fencedAt-2), fencedAt, fencedAt - 2},
-		{"suspicions of unhealthy keepers", fixture.All(suspect(1, 1), fixture.KeeperUnhealthy("a", "b")), fencedAt, 0},
+		{"suspected", fixture.Suspected("m"), fencedAt, fencedAt},
 	} {
 		f := fixture.New(withWallClock, tt.edit)
 		d := f.Detector()
@@ -87,7 +81,7 @@ func TestFailureEvidenceTimes(t *testing.T) {
 			}
 			return f.Wall.Add(at.Sub(f.Now))
 		}
-		got := d.FailureEvidence(f.M.DB, false)
+		got := d.FailureEvidence(f.M.DB)
 		if !got.LastHealthy.Equal(wall(tt.healthy)) || !got.Lost.Equal(wall(tt.lost)) {
 			t.Errorf("%s: healthy %s, lost %s; want %s and %s",
 				tt.name, got.LastHealthy, got.Lost, wall(tt.healthy), wall(tt.lost))
@@ -99,21 +93,23 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	f := fixture.New(withWallClock, fixture.ReportedUnhealthy("m"), fixture.Streaming("a"))
 	f.M.Heartbeat.HeartbeatAt = fencedAt.Add(-3 * time.Second)
 	f.M.Report.StartFailures, f.M.Report.StartError = 2, "no space"
-	f.B.Heartbeat.Info.Suspect, f.B.Heartbeat.SuspectSince = "m", fencedAt
+	fixture.Suspected("m")(f)
+	f.State.Suspicion.Lost = time.Second
+	f.Records.Suspicions = map[string]cluster.Suspicion{"kb": {ClusterUID: "c", DB: "m", Generation: f.M.DB.Generation}}
 	refused := *f.Proxy()
-	refused.Info.Suspect, refused.SuspectSince = "m", fencedAt.Add(-time.Second)
+	refused.Info.Suspect = "m"
 	f.Proxies["q"] = &refused
 	f.Proxy().Info.MasterSeen = time.Second
 
-	got := f.Detector().FailureEvidence(f.M.DB, true)
+	got := f.Detector().FailureEvidence(f.M.DB)
 	want := []string{
 		"its keeper last reported 3.1s earlier",
 		"its keeper reported that PostgreSQL had failed to start 2 times: no space",
-		"its keeper did not answer a ping for 500ms, and its PostgreSQL refused the sentinel's connections",
+		"keeper kb had lost it 1.1s earlier (exited), and no process refuted its 3 suspicions",
 		"proxy p last connected to it or received data from it 1.1s earlier",
 		"proxy q reported 100ms earlier that its connections were refused",
 		"standby ka reported 100ms earlier that its connection to the master was open",
-		"standby kb reported 100ms earlier that it had lost the master, and that its connections were refused",
+		"standby kb reported 100ms earlier, and had lost the master",
 	}
 	if !slices.Equal(got.Facts, want) {
 		t.Errorf("facts are %q, want %q", got.Facts, want)
@@ -124,19 +120,11 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 			got.Stopped, f.Wall)
 	}
 
-	d := f.Detector()
-	d.State.RecordContainer("km", "boot", detector.ContainerSuspected, fencedAt.Add(-2*time.Second))
-	d.State.RecordContainer("km", "boot", detector.ContainerEnded, fencedAt)
-	got = d.FailureEvidence(f.M.DB, true)
-	if !strings.HasPrefix(got.Facts[2], "its container had ended") || f.Wall.Sub(got.Lost) != 2100*time.Millisecond {
-		t.Errorf("after the container has ended, facts are %q, lost %s", got.Facts, got.Lost)
-	}
-
 	fixture.Stopping("m")(f)
 	for i := range 20 {
 		f.Proxies[strings.Repeat("x", i+1)] = &refused
 	}
-	got = f.Detector().FailureEvidence(f.M.DB, false)
+	got = f.Detector().FailureEvidence(f.M.DB)
 	if !got.Stopped || len(got.Facts) != 13 || got.Facts[12] != "13 more" {
 		t.Errorf("with a stopped keeper and many proxies, stopped is %t and the facts are %q", got.Stopped, got.Facts)
 	}

@@ -2,7 +2,6 @@ package detector
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -27,21 +26,17 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	storeRecovered := s.Store.observe(v, now, linearizable)
 	resumed := s.Paused && v.Pause == nil
 	o.reset = storeRecovered || resumed
-	if o.reset {
-		s.Probe = DeathProbe{}
-	}
 
 	o.observeRecords()
 	o.observeKeepers()
-	s.cancelProbeOnHeartbeat(now)
-	s.adoptConfirmedDeaths(v.Data, now)
+	o.observeSuspicion()
 	o.observeDBs()
 	o.observeProxies()
 }
 
 // observeEmptyStore forgets the cluster. Proxies may still have clients, so they are kept.
 func (s *State) observeEmptyStore(now mono.Time, linearizable bool) {
-	*s = State{Store: s.Store, Proxies: s.Proxies, Route: s.Route, Probe: s.Probe, NextProbe: s.NextProbe}
+	*s = State{Store: s.Store, Proxies: s.Proxies, Route: s.Route}
 	if linearizable {
 		s.Store.HasRead, s.Store.LastResponse = true, now
 	}
@@ -120,12 +115,8 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 			HeartbeatAt:   o.now,
 			HeartbeatSeen: known || o.previous.Store.HasRead,
 			ResumedAt:     k.ResumedAt,
-			SuspectSince:  before.SuspectSince,
 			ForceFailed:   before.ForceFailed,
 			DiskDegraded:  before.DiskDegraded,
-		}
-		if info.Suspect != before.Info.Suspect {
-			k.SuspectSince = o.now
 		}
 	}
 	if k.Info.InfoUID != "" && k.IsLegacy() {
@@ -200,19 +191,12 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB, wasReset bo
 			obs.HealthySince = o.now
 		}
 		obs.Failing.update(false, o.now)
-		obs.DeathRefuted = false
 		return
 	}
 
 	obs.Failing.update(true, o.now)
 	if sw := o.view.Switchover; sw.Stops() && sw.Master == db.UID {
 		obs.Failing.Since = o.now // it is down on purpose
-	}
-
-	keeper := db.Spec.KeeperUID
-	isMaster := db.UID == o.view.Data.Cluster.Status.Master
-	if isMaster && refutesDeath(o.previous.Keepers[keeper], o.next.Keepers[keeper], o.view.Data) {
-		obs.DeathRefuted = true
 	}
 }
 
@@ -312,49 +296,6 @@ func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObserva
 		return before
 	}
 
-	p := ProxyObservation{
-		Info:          info,
-		HeartbeatAt:   o.now,
-		HeartbeatSeen: known || o.previous.Store.HasRead,
-		Present:       true,
-		SuspectSince:  before.SuspectSince,
-	}
-	if info.Suspect != before.Info.Suspect {
-		p.SuspectSince = o.now
-	}
-	return p
-}
-
-// RecordExit records that a process has exited according to its lifeline, and reports whether it is
-// a proxy. A later heartbeat overrides this.
-func (s *State) RecordExit(uid string) (isProxy bool) {
-	p, isProxy := s.Proxies[uid]
-	if isProxy {
-		p.Exited = true
-		s.Proxies = withEntry(s.Proxies, uid, p)
-	}
-	return isProxy
-}
-
-// RecordContainer records the state of the container of the keeper process with that boot UUID. A
-// later heartbeat overrides this.
-func (s *State) RecordContainer(keeperUID, bootUUID string, state ContainerState, now mono.Time) {
-	k := s.Keepers[keeperUID]
-	if k.Info.BootUUID != bootUUID {
-		return
-	}
-
-	if k.Container == ContainerRunning {
-		k.ContainerLostAt = now
-	}
-	k.Container = state
-	s.Keepers = withEntry(s.Keepers, keeperUID, k)
-}
-
-// withEntry returns a copy of m in which key has the value.
-func withEntry[V any](m map[string]V, key string, value V) map[string]V {
-	next := make(map[string]V, len(m)+1)
-	maps.Copy(next, m)
-	next[key] = value
-	return next
+	seen := known || o.previous.Store.HasRead
+	return ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true}
 }

@@ -88,7 +88,6 @@ func TestGapBetweenReadsResetsTimeouts(t *testing.T) {
 		s.observe(0, tt.readBefore)
 		s.heartbeat(false)
 		s.observe(time.Second, tt.readBefore)
-		s.RecordPing(ProbeRequest{Keeper: "k", Ping: &cluster.PingRequest{DB: "db"}}, s.now)
 
 		since := s.now
 		if s.observe(tt.after, tt.linearizable); tt.wantReset {
@@ -97,8 +96,8 @@ func TestGapBetweenReadsResetsTimeouts(t *testing.T) {
 		if k, db := s.Keepers["k"], s.DBs["db"]; k.HeartbeatAt != since || db.Failing.Since != since {
 			t.Errorf("%s: heartbeat at %s, failing since %s, want %s", tt.name, k.HeartbeatAt, db.Failing.Since, since)
 		}
-		if seen, probing := s.Keepers["k"].HeartbeatSeen, s.Probe.DB != ""; seen == tt.wantReset || probing == tt.wantReset {
-			t.Errorf("%s: heartbeat seen is %t and probing is %t, want %t", tt.name, seen, probing, !tt.wantReset)
+		if seen := s.Keepers["k"].HeartbeatSeen; seen == tt.wantReset {
+			t.Errorf("%s: heartbeat seen is %t, want %t", tt.name, seen, !tt.wantReset)
 		}
 	}
 }
@@ -193,26 +192,6 @@ func TestInfoOfAnotherClusterIsIgnored(t *testing.T) {
 	s.publish(func(info *cluster.KeeperInfo, _ *cluster.PostgresState) { info.ClusterUID = "old" })
 	if s.read(); s.Keepers["k"].Info.InfoUID != "" || len(s.Keepers) != 1 {
 		t.Errorf("observed %+v", s.Keepers)
-	}
-}
-
-func TestDeathStaysRefutedUntilTheMasterIsHealthy(t *testing.T) {
-	for master, want := range map[string]bool{"db": true, "other": false} {
-		s := newSentinel()
-		s.view.Data.Cluster.Status.Master = master
-		s.read()
-		s.RecordPing(ProbeRequest{Keeper: "k", Ping: &cluster.PingRequest{DB: "db"}}, s.now)
-		s.RecordDeath()
-
-		s.heartbeat(false)
-		for range 2 {
-			if got := s.read().DeathRefuted; got != want {
-				t.Errorf("master %s: refuted is %t, want %t", master, got, want)
-			}
-		}
-		if s.heartbeat(true); s.read().DeathRefuted {
-			t.Errorf("master %s: still refuted although it is healthy", master)
-		}
 	}
 }
 
@@ -441,39 +420,6 @@ func TestDiskDegradedSince(t *testing.T) {
 	}
 }
 
-// The duration of an outage counts from when a process first suspected the master.
-func TestSuspectSince(t *testing.T) {
-	s := newSentinel()
-	var want mono.Time
-	for _, step := range []struct {
-		suspect string
-		restart bool
-	}{{"db", true}, {"db", false}, {"other", true}, {"db", true}} {
-		s.publish(func(info *cluster.KeeperInfo, _ *cluster.PostgresState) { info.Suspect = step.suspect })
-		s.view.Proxies["p"] = cluster.ProxyInfo{UID: "p", InfoUID: s.infoUID(), Suspect: step.suspect}
-		if s.read(); step.restart {
-			want = s.now
-		}
-		if k, p := s.Keepers["k"].SuspectSince, s.Proxies["p"].SuspectSince; k != want || p != want {
-			t.Errorf("%+v: keeper since %s, proxy since %s, want %s", step, k, p, want)
-		}
-	}
-}
-
-func TestLifelinesOfOtherProcessesAreIgnored(t *testing.T) {
-	for boot, want := range map[string]ContainerState{"current": ContainerEnded, "previous": ContainerRunning} {
-		s := State{Keepers: map[string]KeeperObservation{"k": {Info: cluster.KeeperInfo{BootUUID: "current"}}}}
-		if s.RecordContainer("k", boot, ContainerEnded, 1); s.Keepers["k"].Container != want {
-			t.Errorf("after the end of the %s container, the state is %q, want %q", boot, s.Keepers["k"].Container, want)
-		}
-	}
-
-	var s State
-	if s.RecordExit("sentinel") || len(s.Proxies) != 0 {
-		t.Errorf("a process that is no proxy became one by its exit: %v", s.Proxies)
-	}
-}
-
 // doc/protocol.md S4
 func TestProxyIsRememberedAfterItsKeyExpires(t *testing.T) {
 	s := newSentinel()
@@ -549,9 +495,6 @@ func TestStateIsASnapshotThatSurvivesJSON(t *testing.T) {
 	s := newSentinel()
 	s.view.Proxies["p"] = cluster.ProxyInfo{UID: "p", InfoUID: "1"}
 	s.read()
-	s.RecordPing(ProbeRequest{Keeper: "k", Ping: &cluster.PingRequest{DB: "db"}}, s.now)
-	s.RecordPing(ProbeRequest{Keeper: "k2", Standby: true}, s.now)
-	s.RecordDial(true, s.now)
 
 	snapshot := s.State
 	stored, err := json.Marshal(snapshot)
@@ -560,10 +503,6 @@ func TestStateIsASnapshotThatSurvivesJSON(t *testing.T) {
 	}
 
 	for _, change := range []func(*State){
-		func(next *State) { next.RecordPing(ProbeRequest{Keeper: "k3", Standby: true}, s.now) },
-		func(next *State) { next.RecordContainer("k", "", ContainerEnded, s.now) },
-		func(next *State) { next.RecordExit("p") },
-		func(next *State) { next.RecordDeath() },
 		func(next *State) { next.RecordWrite((&cluster.Spec{}).Settings(), s.now.Add(time.Hour)) },
 		func(next *State) { next.Observe(s.view, s.now.Add(time.Hour), true) },
 	} {

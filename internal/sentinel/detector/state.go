@@ -20,10 +20,8 @@ type State struct {
 	DBs     map[string]DBObservation
 	Proxies map[string]ProxyObservation
 
-	// Probe is the running or successful probe of a suspected master.
-	Probe DeathProbe `json:",omitzero"`
-	// NextProbe is the earliest start of another probe.
-	NextProbe mono.Time `json:",omitempty"`
+	// Suspicion is the confirmed suspicion against the master.
+	Suspicion SuspicionObservation `json:",omitzero"`
 
 	// Route is the generation of the proxies' route. While they are fenced, Route.Since is the time
 	// of the fence.
@@ -73,15 +71,6 @@ type KeeperObservation struct {
 	HeartbeatSeen bool
 	// ResumedAt is when it last sent a heartbeat after it had been silent or recorded as unhealthy.
 	ResumedAt mono.Time `json:",omitempty"`
-	// SuspectSince is when the keeper first reported Info.Suspect.
-	SuspectSince mono.Time `json:",omitempty"`
-	// Dead is true if the keeper's death was confirmed after its last heartbeat.
-	Dead bool `json:",omitempty"`
-	// Container is the state of the keeper's container since its last heartbeat. ContainerLostAt is
-	// when it stopped being ContainerRunning.
-	Container       ContainerState `json:",omitempty"`
-	ContainerLostAt mono.Time      `json:",omitempty"`
-
 	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
 	// its present DB. It is zero for other keepers.
 	LegacySince mono.Time `json:",omitempty"`
@@ -97,18 +86,6 @@ func (k KeeperObservation) IsLegacy() bool {
 	return !k.Info.Features.Has(cluster.FailClosedPromotion)
 }
 
-// ContainerState says whether a keeper's container runs, and so whether its PostgreSQL can run.
-type ContainerState string
-
-const (
-	// ContainerRunning means that nothing suggests that the container has ended.
-	ContainerRunning ContainerState = ""
-	// ContainerSuspected means that its lifeline was closed, and the cause is being checked.
-	ContainerSuspected ContainerState = "suspected"
-	// ContainerEnded means that it has ended, and the kernel has killed PostgreSQL with it.
-	ContainerEnded ContainerState = "ended"
-)
-
 // DBObservation is the evidence about a DB.
 type DBObservation struct {
 	// Failing holds while its keeper doesn't report it as healthy.
@@ -122,9 +99,6 @@ type DBObservation struct {
 
 	// HealthySince is when it became healthy, or when its keeper last failed to log in.
 	HealthySince mono.Time
-	// DeathRefuted is true if its keeper has sent a heartbeat after its death was confirmed, but has
-	// not reported it as healthy yet. It then gets failInterval, like any DB that is restarted.
-	DeathRefuted bool `json:",omitempty"`
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState
 
@@ -163,10 +137,6 @@ type ProxyObservation struct {
 	HeartbeatSeen bool
 	// Present is true while the proxy's key exists.
 	Present bool
-	// Exited is true if its lifeline has shown that the process has exited.
-	Exited bool `json:",omitempty"`
-	// SuspectSince is when the proxy first reported Info.Suspect.
-	SuspectSince mono.Time `json:",omitempty"`
 }
 
 // IsLegacy reports whether the proxy runs 0.17 or was never observed.

@@ -36,8 +36,6 @@ func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 }
 
 func (s *State) resetTimeouts(now mono.Time) {
-	s.Probe = DeathProbe{}
-
 	s.Keepers = maps.Clone(s.Keepers)
 	for uid, k := range s.Keepers {
 		k.HeartbeatAt, k.HeartbeatSeen = now, false

@@ -118,6 +118,17 @@ func (c *Cluster) Candidates() []*Member {
 	return candidates
 }
 
+// HasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
+func (c *Cluster) HasReportingCandidate() bool {
+	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return c.Detector.Reporting(m.Keeper) })
+}
+
+// MasterSuspected reports whether the master has failed by a suspicion (doc/protocol.md S3). Without a
+// candidate it has not: the remaining connections may be all that clients have.
+func (c *Cluster) MasterSuspected() bool {
+	return c.Detector.Suspected(c.Master.DB) && c.HasReportingCandidate()
+}
+
 // Synchronous reports whether the master's own spec has synchronous replication. The cluster spec
 // may differ while a change is being applied.
 func (c *Cluster) Synchronous() bool { return c.Master.DB.Spec.SynchronousReplication }

@@ -13,6 +13,9 @@ const (
 	// receiverTimeout is how long an election waits for WAL receivers to end, so that the standbys'
 	// positions are final (doc/protocol.md S9).
 	receiverTimeout = 300 * time.Millisecond
+	// silentStandbyTimeout is how long an election waits for a standby that may have died with a suspected
+	// master. If only its keeper is late, the elected standby still fetches its WAL (doc/protocol.md K17).
+	silentStandbyTimeout = 500 * time.Millisecond
 	// lastWALTimeout is how long an election waits for the last WAL of a running master that an
 	// operator has failed.
 	lastWALTimeout = 5 * time.Second
@@ -96,7 +99,7 @@ func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
 			reported = append(reported, m)
 			allFinal = allFinal && m.hasFinalPosition()
 		default:
-			silentAreDead = silentAreDead && c.Detector.PingTimedOut(m.KeeperUID)
+			silentAreDead = silentAreDead && c.diedWithMaster(m)
 		}
 	}
 
@@ -117,6 +120,15 @@ func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
 		return reported
 	}
 	return nil
+}
+
+// diedWithMaster reports whether a member that has not reported since the fence is no longer awaited. One
+// whose keeper has written a suspicion has outlived the master.
+func (c *Cluster) diedWithMaster(m *Member) bool {
+	if !c.Detector.Suspected(c.Master.DB) || c.Detector.Suspects(m.KeeperUID) {
+		return false
+	}
+	return c.Timer.Expired(c.fencedAt.Add(silentStandbyTimeout))
 }
 
 // positionPending reports whether the member is down or still replays the WAL from before its
@@ -167,7 +179,7 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 	missing, running := 0, 0
 	for _, m := range c.Standbys(Ready) {
 		switch {
-		case m == best || !m.CanBeSynchronous || c.Detector.PingTimedOut(m.KeeperUID):
+		case m == best || !m.CanBeSynchronous:
 		case !m.ReportedSinceFence:
 			missing++
 		case m.Running():

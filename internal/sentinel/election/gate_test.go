@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/fixture"
 )
 
@@ -24,14 +22,10 @@ func compares(want ...string) func(*fixture.Cluster) bool {
 	}
 }
 
-// pingTimedOut pings the keepers at the fence, and lets the timeout pass.
-func pingTimedOut(keepers ...string) fixture.Edit {
+// outlived has the keeper write a suspicion against the master.
+func outlived(keeper string) fixture.Edit {
 	return func(f *fixture.Cluster) {
-		f.State.Probe.StandbyPings = map[string]mono.Time{}
-		for _, uid := range keepers {
-			f.State.Probe.StandbyPings[uid] = fixture.FencedAt
-		}
-		f.Now = fixture.FencedAt.Add(detector.PingTimeout + 1)
+		f.Records.Suspicions = map[string]cluster.Suspicion{keeper: {ClusterUID: "c", DB: "m", Generation: f.M.DB.Generation}}
 	}
 }
 
@@ -61,14 +55,16 @@ func TestElectionWaitsForSilentCandidates(t *testing.T) {
 	p.False("the best", receiversEnded)
 	p.False("the best, until the deadline", fixture.After(reportTimeout))
 	p.True("the best, after the deadline", fixture.After(reportTimeout+1))
-	p.True("the best has not answered a ping", pingTimedOut("ka"))
+	presumedDead := fixture.All(fixture.Suspected("m"), fixture.After(silentStandbyTimeout+1))
+	p.True("the best may have died with a suspected master", presumedDead)
+	p.False("it may still report", presumedDead, fixture.After(silentStandbyTimeout))
 	p.False("synchronous, briefly", fixture.Synchronous, fixture.After(receiverTimeout))
 	p.True("synchronous, no longer", fixture.Synchronous, receiversEnded)
 
 	p = fixture.Check(t, compares("c"), fixture.ReportBeforeFence("a", "b"), func(f *fixture.Cluster) { f.Add("c") })
-	p.False("only the best has not answered a ping", pingTimedOut("ka"))
-	p.False("only the second has not answered a ping", pingTimedOut("kb"))
-	p.True("neither has answered a ping", pingTimedOut("ka", "kb"))
+	p.False("the best has outlived the master", presumedDead, outlived("ka"))
+	p.False("the second has", presumedDead, outlived("kb"))
+	p.True("neither has", presumedDead)
 
 	fixture.Check(t, compares(), fixture.ReportBeforeFence("a", "b")).True("all silent", fixture.After(time.Hour))
 }
@@ -151,10 +147,6 @@ func TestElectionWaitsForFollowers(t *testing.T) {
 	p.False("asynchronous", func(f *fixture.Cluster) { f.Settings.SynchronousReplication = false })
 	p.False("another one runs", third)
 	p.True("another one is down", third, fixture.ReportedUnhealthy("c"))
-	p.False("it has not answered a ping", func(f *fixture.Cluster) {
-		f.B.Heartbeat.HeartbeatAt = fixture.FencedAt.Add(-time.Second)
-		f.State.Probe.StandbyPings = map[string]mono.Time{"kb": fixture.FencedAt.Add(-detector.PingTimeout)}
-	})
 
 	p = fixture.Check(t, about("b", (*Cluster).awaitsFollowers), fixture.Synchronous, fixture.ReportBeforeFence("b"))
 	p.False("it is the winner itself", fixture.Unhealthy("a"))

@@ -12,8 +12,6 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-const masterIsDead = "the master is dead"
-
 // masterFailure returns why the master must be replaced, or "". The text contains no times, so that
 // it is the same in each pass.
 func masterFailure(c *election.Cluster) string {
@@ -21,6 +19,8 @@ func masterFailure(c *election.Cluster) string {
 	switch {
 	case !master.Healthy:
 		return explainMasterUnhealthy(c)
+	case c.MasterSuspected():
+		return detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause)
 	case c.MasterLostCommits():
 		return "the master has lost WAL"
 	case c.Routed() && master.DB.Status.CurrentGeneration > 0:
@@ -35,8 +35,6 @@ func explainMasterUnhealthy(c *election.Cluster) string {
 	switch c.Detector.Diagnose(c.Master.DB) {
 	case detector.ForceFailed:
 		return switchover.ExplainForceFail(c.Detector, c.Master.KeeperUID)
-	case detector.DeathConfirmed:
-		return masterIsDead
 	case detector.KeeperStopped:
 		return "the master's keeper was stopped"
 	case detector.KeeperSilent:
@@ -54,23 +52,6 @@ func explainMasterUnhealthy(c *election.Cluster) string {
 	}
 }
 
-// probeMaster advances the probe of a suspected master, and reports whether its death is confirmed.
-func probeMaster(d *draft, c *election.Cluster) bool {
-	if len(c.Candidates()) == 0 {
-		return false // the remaining connections may be all that clients have
-	}
-
-	status := d.detector.ProbeMaster(c.Master.DB, d.in.ReadLatency)
-	if status.Suspicion != "" {
-		d.wait(c.Master.Event(event.MasterSuspected, status.Suspicion+"; pinging its keeper"))
-	}
-	if status.LivenessEvidence != "" {
-		d.wait(c.Master.Event(event.MasterDeathUnconfirmed, status.LivenessEvidence))
-	}
-	d.out.Probe = status.Request
-	return status.Dead
-}
-
 // failOver takes the next step to replace a failed master: fence the proxies, wait until all are
 // fenced, elect. The order is the same for every failure, because even a backend of a dead master may
 // still acknowledge a commit (doc/protocol.md S2).
@@ -81,40 +62,39 @@ func failOver(d *draft, c *election.Cluster, why string) {
 		reportNoCandidates(d, c, why)
 		restoreRoute(d, c)
 
-	case !hasReportingCandidate(c):
+	case !electionCanFollow(c):
 		d.wait(master.Event(event.WaitingForCandidate, why))
 		restoreRoute(d, c)
 
 	case !c.Fenced():
 		fence(d)
 		failed := master.Event(event.MasterFailed, why)
-		failed.Evidence = d.detector.FailureEvidence(master.DB, d.detector.ConfirmedDead(master.DB) || d.out.DeathConfirmed)
+		failed.Evidence = d.detector.FailureEvidence(master.DB)
 		d.emit(failed)
 
 	case awaitFence(d, c):
 		choice := c.Choose()
 		reportGate(d, c, choice)
 		if choice.Gate == 0 {
+			recordMasterDeath(d, master)
 			elect(d, c, choice.Best, why)
 		}
 	}
 }
 
-// hasReportingCandidate reports whether an election could follow a fence (doc/protocol.md S21).
-func hasReportingCandidate(c *election.Cluster) bool {
-	onlySilent := !c.Fenced() && masterIsSilent(c)
+// electionCanFollow reports whether an election could follow a fence (doc/protocol.md S21).
+func electionCanFollow(c *election.Cluster) bool {
+	if c.Fenced() || !masterIsSilent(c) || c.Detector.Suspected(c.Master.DB) {
+		return c.HasReportingCandidate()
+	}
 	return slices.ContainsFunc(c.Candidates(), func(m *election.Member) bool {
-		if onlySilent {
-			return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
-		}
-		return c.Detector.Reporting(m.Keeper)
+		return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
 	})
 }
 
 // masterIsSilent reports whether the master has failed only because its keeper sends no heartbeats.
 func masterIsSilent(c *election.Cluster) bool {
-	died := c.Data.Keepers[c.Master.KeeperUID].Status.Ended == cluster.Died
-	return c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !died && !c.MasterLostCommits()
+	return c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !c.MasterLostCommits()
 }
 
 // restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (doc/protocol.md S21).

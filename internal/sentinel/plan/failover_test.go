@@ -14,6 +14,9 @@ func TestMasterFailure(t *testing.T) {
 	p := check(t, func(d *draft) bool { return masterFailure(d.members()) != "" })
 	p.False("healthy")
 	p.True("unhealthy", fixture.Unhealthy("m"))
+	p.True("suspected", fixture.Suspected("m"))
+	p.False("suspected, without a candidate", fixture.Suspected("m"), fixture.Unhealthy("a", "b"))
+	p.False("suspected, with silent candidates", fixture.Suspected("m"), fixture.After(8*time.Second))
 	p.True("lost commits", fixture.Synchronous, fixture.LostWAL(1, "m"))
 	p.False("lost unconfirmed WAL", fixture.LostWAL(1, "m"))
 	p.False("serves, but doesn't apply a change", notApplied)
@@ -31,7 +34,6 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		want string
 	}{
 		{fixture.ForceFailed("m"), "the master was failed by an operator"},
-		{fixture.ConfirmedDead("m"), "the master is dead"},
 		{fixture.KeeperUnhealthy("m"), "the master's keeper is silent"},
 		{fixture.All(fixture.KeeperUnhealthy("m"), stopped), "the master's keeper was stopped"},
 		{startFailed, "the master's PostgreSQL does not start"},
@@ -45,15 +47,4 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}
-}
-
-func TestMasterIsProbedOnlyIfItCanBeReplaced(t *testing.T) {
-	probes := func(d *draft) bool {
-		probeMaster(d, d.members())
-		return d.out.Probe != nil
-	}
-
-	p := check(t, probes, func(f *fixture.Cluster) { f.B.Heartbeat.Info.Suspect = "m" })
-	p.True("there are candidates")
-	p.False("there is none", fixture.Unhealthy("a", "b"))
 }

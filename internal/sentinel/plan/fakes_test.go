@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -23,7 +22,6 @@ type fakeKeeper struct {
 	silent, dead, draining, holding, swapped        bool
 	unhealthy, loginFails, downtime, replayPaused   bool
 	partitioned, outOfSync, impostor, alwaysStreams bool
-	suspects, answersPings, refusesDials            bool
 	ignoresSwitchover, shutdownFails, shutdownHangs bool
 
 	disk          cluster.DiskState
@@ -69,11 +67,8 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 	}
 	if !k.legacy {
 		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport, cluster.ReinitSupport,
+			cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport, cluster.ReinitSupport,
 		}
-	}
-	if k.suspects {
-		info.Suspect = w.cd.Cluster.Status.Master
 	}
 	if k.downtime {
 		info.Downtime = "restart for a parameter"
@@ -242,10 +237,8 @@ func (w *world) keeperOf(dbUID string) *fakeKeeper {
 
 // fakeProxy is a proxy that applies the route within one heartbeat.
 type fakeProxy struct {
-	legacy, silent, exited        bool
-	suspects, unanswered, traffic bool
-	receivedAt                    mono.Time
-	staleGeneration               int64
+	legacy, silent, unanswered bool
+	staleGeneration            int64
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
@@ -261,17 +254,8 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	if p.staleGeneration != 0 {
 		info.Generation = p.staleGeneration
 	}
-	if p.suspects {
-		info.Suspect = w.cd.RoutedDB()
-	}
 	if p.unanswered {
 		info.Unanswered = w.cd.RoutedDB()
-	}
-	if !p.receivedAt.IsZero() {
-		info.MasterSeen = max(w.now.Sub(p.receivedAt), 1)
-	}
-	if p.traffic {
-		info.MasterSeen = 10 * time.Millisecond
 	}
 
 	if info.Generation == w.cd.Proxy.Generation {

@@ -58,9 +58,6 @@ func unfencedProxies(c *election.Cluster) []string {
 
 // isHarmless reports whether the proxy can't reach an old primary, whatever it does.
 func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
-	if p.Exited && c.Detector.ConfirmedDead(c.Master.DB) {
-		return true // doc/protocol.md S5
-	}
 	// It was fenced at the last election, under the same route. Unlike 0.17, it never returns to an older one.
 	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.IsLegacy()
 }

@@ -33,10 +33,9 @@ func electedUnder(route int64, edit func(*cluster.ElectionRecord)) fixture.Edit 
 	})
 }
 
-// doc/protocol.md S4, S5
+// doc/protocol.md S4
 func TestUnfencedProxies(t *testing.T) {
 	acknowledged := func(f *fixture.Cluster) { f.Proxy().Info.Generation = 2 }
-	exited := func(f *fixture.Cluster) { f.Proxy().Exited = true }
 	timeout := func(d time.Duration) fixture.Edit {
 		return func(f *fixture.Cluster) { f.Proxy().Info.ProxyTimeout = d }
 	}
@@ -51,9 +50,7 @@ func TestUnfencedProxies(t *testing.T) {
 	p.True("short timeout with the minimum margin", timeout(time.Second), fixture.After(1500*time.Millisecond))
 	p.False("after that margin", timeout(time.Second), fixture.After(1500*time.Millisecond+1))
 
-	p.False("exited, master dead", exited, fixture.ConfirmedDead("m"))
-	p.True("exited, master may be alive", exited)
-	p.True("running, master dead", fixture.ConfirmedDead("m"))
+	p.True("the master is suspected", fixture.Suspected("m"))
 
 	p.False("fenced at the last election", electedUnder(2, allFenced))
 	p.True("not fenced at the last election", electedUnder(2, func(*cluster.ElectionRecord) {}))

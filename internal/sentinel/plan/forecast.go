@@ -35,6 +35,8 @@ type Forecast struct {
 const (
 	// maxPasses limits the passes of a simulation, not counting those that wait for a timeout.
 	maxPasses = 200
+	// crashDetection is how long keepers take to confirm a suspicion after a Crash (doc/protocol.md D2).
+	crashDetection = 100 * time.Millisecond
 	// simulationStart leaves room for heartbeats from before the simulation.
 	simulationStart = mono.Time(1000 * time.Hour)
 )
@@ -81,15 +83,18 @@ type simulation struct {
 	in     Input
 	state  detector.State
 	silent map[string]time.Duration
-	mode   FailureMode
 	passes int
+	// From confirmedAt on, keepers suspect the master for that cause.
+	confirmedAt mono.Time
+	cause       cluster.SuspicionCause
 
 	initial          *cluster.ClusterData
 	lastMasterReport *cluster.PostgresState
 }
 
 func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) *simulation {
-	s := &simulation{silent: silent, mode: mode, initial: in.Data}
+	s := &simulation{silent: silent, initial: in.Data}
+	s.cause, s.confirmedAt = expectedSuspicion(in, silent, mode)
 
 	in.Data = in.Data.Clone()
 	in.Keepers = maps.Clone(in.Keepers)
@@ -99,7 +104,7 @@ func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) 
 	in.Pick = func(int) int { return 0 }
 
 	// Nothing but the failure may change the master.
-	in.Operations = nil
+	in.Operations, in.Suspicions = nil, nil
 	in.Switchover, in.Scheduled = nil, nil
 	in.Data.Cluster.Spec.SwitchoverOnDegraded = new(bool)
 	in.Data.Cluster.Spec.FailbackWindow = new(string)
@@ -127,23 +132,36 @@ func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) 
 	return s
 }
 
+// expectedSuspicion returns why and when keepers would confirm a suspicion. The cause is "" if they would not: a
+// failure that has begun without a suspicion is one that they don't detect.
+func expectedSuspicion(
+	in Input, silent map[string]time.Duration, mode FailureMode,
+) (cluster.SuspicionCause, mono.Time) {
+	if mode == Crash {
+		return cluster.CauseExited, simulationStart.Add(crashDetection)
+	}
+
+	keeper := in.Data.Master().Spec.KeeperUID
+	_, isSilent := silent[keeper]
+	report := in.Keepers[keeper].PostgresState
+	refutes := !isSilent && report != nil && !report.Healthy
+	if refutes || (isSilent && len(in.Suspicions) == 0) {
+		return "", 0
+	}
+	return cluster.CauseSilent, simulationStart.Add(in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout())
+}
+
 // apply does what the sentinel's loop would do with the decision, and advances the clocks.
 func (s *simulation) apply(d Decision) {
 	elapsed := time.Millisecond
-	switch {
-	case d.Data != nil:
+	if d.Data != nil {
 		s.in.Data, s.in.Records = d.Data, d.Records
-		if d.DeathConfirmed {
-			s.state.RecordDeath()
-		}
-	case d.Probe != nil && d.Probe.Ping != nil:
-		s.state.RecordPing(*d.Probe, s.in.Now)
-	case d.Probe != nil:
-		s.state.RecordDial(s.mode == Crash, s.in.Now)
-	default:
+	} else {
 		elapsed = s.in.Data.Cluster.Spec.Settings().SleepInterval.Duration
-		if !d.Wake.IsZero() {
-			elapsed = min(elapsed, d.Wake.Sub(s.in.Now))
+		for _, wake := range []mono.Time{d.Wake, s.confirmedAt} {
+			if wake > s.in.Now {
+				elapsed = min(elapsed, wake.Sub(s.in.Now))
+			}
 		}
 	}
 
@@ -157,18 +175,18 @@ func (s *simulation) publishHeartbeats() {
 	s.in.Newest++
 	infoUID, master := "simulated"+strconv.Itoa(s.passes), s.initial.Master()
 
-	var suspect string
-	if s.mode == Crash {
-		suspect = master.UID
-	}
-
+	s.in.Suspicions = map[string]cluster.Suspicion{}
 	for uid, info := range s.in.Keepers {
 		if _, silent := s.silent[uid]; silent || uid == master.Spec.KeeperUID {
 			continue
 		}
 		info.InfoUID = infoUID
-		if info.Features.Has(cluster.Ping) {
-			info.Suspect = suspect
+		probes := info.Features.Has(cluster.Refutation) && s.in.Data.DBOf(uid) != nil
+		if probes && s.cause != "" && s.in.Now >= s.confirmedAt {
+			s.in.Suspicions[uid] = cluster.Suspicion{
+				ClusterUID: info.ClusterUID, DB: master.UID, Generation: s.in.Data.Master().Generation,
+				BootUUID: info.BootUUID, Count: cluster.ConfirmedCount, Cause: s.cause,
+			}
 		}
 		if info.PostgresState != nil {
 			info.PostgresState = s.disconnectedReport(*info.PostgresState)
@@ -181,10 +199,6 @@ func (s *simulation) publishHeartbeats() {
 			continue
 		}
 		info.InfoUID, info.Generation = infoUID, s.in.Data.Proxy.Generation
-		info.MasterSeen, info.Unanswered = 0, ""
-		if info.Features.Has(cluster.AtomicCheck) {
-			info.Suspect = suspect
-		}
 		s.in.Proxies[uid] = info
 	}
 }

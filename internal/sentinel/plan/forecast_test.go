@@ -69,15 +69,6 @@ func legacy(keepers ...string) edit {
 	return info(func(info *cluster.KeeperInfo) { info.Features = nil }, keepers...)
 }
 
-func proxies(change func(*failure, *cluster.ProxyInfo)) edit {
-	return func(f *failure) {
-		for uid, info := range f.Proxies {
-			change(f, &info)
-			f.Proxies[uid] = info
-		}
-	}
-}
-
 // masterAhead has the master write farLag bytes, and report that its standbys have flushed that many of them.
 func masterAhead(flushed wal.LSN) edit {
 	return func(f *failure) {
@@ -92,8 +83,6 @@ func masterAhead(flushed wal.LSN) edit {
 }
 
 func TestSimulateFailoverPredictsTheElection(t *testing.T) {
-	legacyProxies := proxies(func(_ *failure, info *cluster.ProxyInfo) { info.Features = nil })
-	suspected := proxies(func(f *failure, info *cluster.ProxyInfo) { info.Suspect = f.Data.Cluster.Status.Master })
 	slowDetection := func(f *failure) {
 		spec := f.Data.Cluster.Spec
 		spec.SleepInterval, spec.FailInterval = &cluster.Duration{Duration: second}, &cluster.Duration{Duration: 300 * second}
@@ -111,7 +100,8 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 	legacyStandbys := legacy("keeper1", "keeper2")
 
 	type interval struct{ min, max time.Duration }
-	probe, timeout := interval{second / 2, second}, interval{20 * second, 21 * second}
+	crash, timeout := interval{second / 10, second / 5}, interval{20 * second, 21 * second}
+	awaited := interval{second / 2, second} // a standby that may have died too
 
 	for _, tt := range []struct {
 		name   string
@@ -120,26 +110,23 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 		after  interval
 		behind uint64
 	}{
-		{"crash", nil, "keeper1", probe, 0},
-		{"partition", []edit{partitioned}, "keeper1", timeout, 0},
+		{"crash", nil, "keeper1", crash, 0},
+		{"partition", []edit{partitioned}, "keeper1", interval{8 * second, 9 * second}, 0},
 		{"silent", []edit{partitioned, silent("keeper0", 7*second)}, "keeper1", interval{13 * second, 14 * second}, 0},
 		{"silent proxy", []edit{silent("proxy1", 7*second)}, "keeper1", interval{8 * second, 10 * second}, 0},
-		{"silent standby", []edit{silent("keeper1", 7*second)}, "keeper2", probe, 0},
-		{"standby about to time out", []edit{silent("keeper1", 20*second-second/5)}, "keeper2", probe, 0},
-		{"the master knows its standbys' positions", []edit{masterAhead(farLag)}, "keeper1", probe, 0},
-		{"slight lag", []edit{masterAhead(farLag - 500)}, "keeper1", probe, 500},
-		{"standby reported after the master", []edit{laterReport}, "keeper1", probe, 0},
-		{"standby with a removed DB", []edit{removedDB}, "keeper2", probe, 0},
-		{"keeper without a DB", []edit{noReport("keeper1")}, "keeper2", probe, 0},
-		{"master without a report", []edit{noReport("keeper0")}, "keeper1", timeout, 0},
-		{"partition despite a suspicion", []edit{partitioned, silent("proxy1", second), suspected}, "keeper1", timeout, 0},
+		{"silent standby", []edit{silent("keeper1", 7*second)}, "keeper2", awaited, 0},
+		{"standby about to time out", []edit{silent("keeper1", 20*second-second/5)}, "keeper2", interval{second / 5, second / 2}, 0},
+		{"the master knows its standbys' positions", []edit{masterAhead(farLag)}, "keeper1", crash, 0},
+		{"slight lag", []edit{masterAhead(farLag - 500)}, "keeper1", crash, 500},
+		{"standby reported after the master", []edit{laterReport}, "keeper1", crash, 0},
+		{"standby with a removed DB", []edit{removedDB}, "keeper2", interval{second / 10, second / 2}, 0},
+		{"keeper without a DB", []edit{noReport("keeper1")}, "keeper2", interval{second / 10, second / 2}, 0},
+		{"master without a report", []edit{noReport("keeper0")}, "keeper1", crash, 0},
 		{"more waits than maxPasses", []edit{partitioned, slowDetection}, "keeper1", interval{300 * second, 302 * second}, 0},
-		{"pending change of the spec", []edit{changedSpec}, "keeper1", probe, 0},
-		{"0.17 is not probed", []edit{legacy("keeper0"), legacyStandbys}, "keeper1", interval{25 * second, 26 * second}, 0},
-		{"only proxies suspect", []edit{legacyStandbys}, "keeper1", probe, 0},
-		{"only keepers suspect", []edit{legacyProxies}, "keeper1", probe, 0},
-		{"nothing suspects", []edit{legacyStandbys, legacyProxies}, "keeper1", timeout, 0},
-		{"requests are ignored", []edit{requests}, "keeper1", probe, 0},
+		{"pending change of the spec", []edit{changedSpec}, "keeper1", crash, 0},
+		{"0.17 is not suspected", []edit{legacy("keeper0"), legacyStandbys}, "keeper1", interval{25 * second, 26 * second}, 0},
+		{"nothing suspects", []edit{legacyStandbys}, "keeper1", timeout, 0},
+		{"requests are ignored", []edit{requests}, "keeper1", crash, 0},
 	} {
 		got := forecast(t, 3, tt.edits...)
 		inTime := got.After >= tt.after.min && got.After <= tt.after.max

@@ -114,8 +114,6 @@ func explainUnhealthy(d *draft, db *cluster.DB, verdict detector.Verdict) string
 	switch d.detector.Diagnose(db) {
 	case detector.ForceFailed:
 		return "an operator failed its keeper"
-	case detector.DeathConfirmed:
-		return "its death is confirmed"
 	case detector.KeeperStopped, detector.KeeperSilent:
 		return "its keeper is unhealthy"
 	case detector.KilledForDrill:
@@ -166,9 +164,12 @@ func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
 	status.Reverted = report.Reverted
 }
 
-// recordMasterDeath records what a probe has just confirmed.
+// recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that it gets
+// no new DB. That is done at the election, because until then a refutation must leave the master healthy.
 func recordMasterDeath(d *draft, master *election.Member) {
-	d.out.DeathConfirmed = true
+	if !d.detector.Suspected(master.DB) || master.Keeper.HeartbeatAt > d.detector.State.Suspicion.ConfirmedAt {
+		return
+	}
 	master.DB.Status.Healthy = false
 
 	status := &d.keeperOf(master.DB).Status
@@ -176,13 +177,6 @@ func recordMasterDeath(d *draft, master *election.Member) {
 	status.Ended = cluster.Died
 	status.DiedAfter = master.Keeper.Info.InfoUID
 	status.LastHeartbeat = d.timer.WallAt(master.Keeper.HeartbeatAt)
-
-	evidence := "its address refuses connections"
-	if master.Keeper.Container == detector.ContainerEnded {
-		evidence = "its container has ended"
-	}
-	d.emit(master.Event(event.MasterDeathConfirmed,
-		fmt.Sprintf("its keeper did not answer for %s and %s", detector.PingTimeout, evidence)))
 }
 
 // clearForceFail removes the marks of "stolonctl failkeeper", which last for one pass. Replacing a

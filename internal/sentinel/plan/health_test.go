@@ -18,7 +18,7 @@ func keeperA(eval func(cluster.KeeperStatus) bool) func(*draft) bool {
 	}
 }
 
-func keeperDead(f *fixture.Cluster) { f.A.Heartbeat.Dead = true }
+func keeperDead(f *fixture.Cluster) { f.A.Keeper.Status.DiedAfter = "i" }
 
 func TestKeeperRegistration(t *testing.T) {
 	const gap = sleepInterval * 3 / 2

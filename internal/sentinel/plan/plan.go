@@ -25,8 +25,6 @@ type Input struct {
 	// Wall is Now on the wall clock. It is used for records and schedules, never for timeouts.
 	Wall         time.Time
 	StoreTimeout time.Duration
-	// ReadLatency is how long the read of the View took, or 0 for the copy of a watch.
-	ReadLatency time.Duration
 	// NewLeader is true if this sentinel has written nothing since it became the leader. The stored
 	// positions and times may then be as old as the previous leader's last write.
 	NewLeader bool
@@ -48,10 +46,6 @@ type Decision struct {
 	Waiting []event.Event
 	// WhyNotReplaced says why a failed master can't be replaced, or is "".
 	WhyNotReplaced string
-	// Probe is the ping or dial that is due, or nil.
-	Probe *detector.ProbeRequest
-	// DeathConfirmed is true if the caller must call [detector.State.RecordDeath] after the write.
-	DeathConfirmed bool
 	// Wake is when to decide again even if nothing changes, or zero for never.
 	Wake mono.Time
 }
@@ -138,15 +132,15 @@ func reconcile(d *draft) {
 		return
 	}
 
-	switch {
-	case failure != "":
+	if failure != "" {
 		failOver(d, c, failure)
 		clearForceFail(d, c.Master.DB)
-	case probeMaster(d, c):
-		recordMasterDeath(d, c.Master)
-		failOver(d, d.members(), masterIsDead)
-	default:
-		maintain(d, c)
-		clearForceFail(d, nil)
+		return
 	}
+
+	if d.detector.Suspected(c.Master.DB) {
+		d.wait(c.Master.Event(event.MasterSuspected, detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
+	}
+	maintain(d, c)
+	clearForceFail(d, nil)
 }

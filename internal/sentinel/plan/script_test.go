@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -223,16 +224,6 @@ func (w *world) processCommands() commands {
 			w.proxies[uid].silent = true
 			w.records.Withdrawn = append(w.records.Withdrawn, uid)
 		}),
-		// exit: the lifelines of proxies end.
-		"exit": eachUID(func(uid string) {
-			w.proxies[uid].silent, w.proxies[uid].exited = true, true
-			w.state.RecordExit(uid)
-		}),
-		// container UID suspected|ended|running: what a keeper's lifeline shows.
-		"container": func(a arguments) {
-			state := detector.ContainerState(strings.TrimPrefix(a[1], "running"))
-			w.state.RecordContainer(a[0], w.keeperInfos[a[0]].BootUUID, state, w.now)
-		},
 	}
 }
 
@@ -240,14 +231,15 @@ func (w *world) processCommands() commands {
 func (w *world) keeperFaults() commands {
 	each := w.eachKeeper
 	return commands{
-		"unhealthy":   each(func(k *fakeKeeper) { k.unhealthy = true }),
-		"healthy":     each(func(k *fakeKeeper) { k.unhealthy = false }),
-		"login-fails": each(func(k *fakeKeeper) { k.loginFails, k.unhealthy = true, true }),
-		"login-works": each(func(k *fakeKeeper) { k.loginFails, k.unhealthy = false, false }),
-		"draining":    each(func(k *fakeKeeper) { k.draining = true }),
-		"partition":   each(func(k *fakeKeeper) { k.partitioned = true }), // from the master
-		"reconnect":   each(func(k *fakeKeeper) { k.partitioned = false }),
-		"swap-data":   each(func(k *fakeKeeper) { k.swapped = true }), // for that of another DB
+		"unhealthy":     each(func(k *fakeKeeper) { k.unhealthy = true }),
+		"healthy":       each(func(k *fakeKeeper) { k.unhealthy = false }),
+		"login-fails":   each(func(k *fakeKeeper) { k.loginFails, k.unhealthy = true, true }),
+		"login-works":   each(func(k *fakeKeeper) { k.loginFails, k.unhealthy = false, false }),
+		"draining":      each(func(k *fakeKeeper) { k.draining = true }),
+		"partition":     each(func(k *fakeKeeper) { k.partitioned = true }), // from the master
+		"reconnect":     each(func(k *fakeKeeper) { k.partitioned = false }),
+		"always-stream": each(func(k *fakeKeeper) { k.alwaysStreams = true }),
+		"swap-data":     each(func(k *fakeKeeper) { k.swapped = true }), // for that of another DB
 
 		// hold, apply: keepers stop and resume applying new generations.
 		"hold":  each(func(k *fakeKeeper) { k.holding = true }),
@@ -262,12 +254,17 @@ func (w *world) keeperFaults() commands {
 		"impostor":    each(func(k *fakeKeeper) { k.impostor = true }),
 		"no-impostor": each(func(k *fakeKeeper) { k.impostor = false }),
 
-		// What a probe finds.
-		"dial-refused":  each(func(k *fakeKeeper) { k.refusesDials = true }),
-		"dial-timeout":  each(func(k *fakeKeeper) { k.refusesDials = false }),
-		"dial-accepted": each(func(k *fakeKeeper) { k.refusesDials = false }),
-		"answers-pings": each(func(k *fakeKeeper) { k.answersPings = true }),
-		"always-stream": each(func(k *fakeKeeper) { k.alwaysStreams = true }),
+		// suspect [CAUSE]: the running keepers of the standbys confirm a suspicion against the master. It ends when
+		// the master's keeper runs, or another process refutes it.
+		"suspect": func(a arguments) {
+			w.suspicion = cluster.Suspicion{
+				ClusterUID: w.cd.Cluster.UID, DB: w.cd.Cluster.Status.Master, Count: cluster.ConfirmedCount,
+				Cause: cmp.Or(cluster.SuspicionCause(a.optional(0)), cluster.CauseExited),
+			}
+		},
+		"refute": func(arguments) { w.suspicion = cluster.Suspicion{} },
+		// stop-refuting: the master's keeper leaves suspicions alone.
+		"stop-refuting": func(arguments) { w.refutes = false },
 
 		// What the master's keeper does in a switchover.
 		"ignore-switchover": each(func(k *fakeKeeper) { k.ignoresSwitchover = true }),
@@ -317,21 +314,9 @@ func (w *world) walCommands() commands {
 
 // proxyFaults change what proxies report. All take "UID...".
 func (w *world) proxyFaults() commands {
-	suspect := func(on bool) func(arguments) {
-		return w.eachProcess(func(k *fakeKeeper) { k.suspects = on }, func(p *fakeProxy) { p.suspects = on })
-	}
-
 	return commands{
-		// suspect, unsuspect: proxies or keepers report that the master refuses connections, and stop that.
-		"suspect":   suspect(true),
-		"unsuspect": suspect(false),
 		// unanswered: the master accepts their connections, but doesn't answer.
 		"unanswered": w.eachProxy(func(p *fakeProxy) { p.unanswered = true }),
-		// traffic, no-traffic: they receive data from the master all the time, and no longer.
-		"traffic":    w.eachProxy(func(p *fakeProxy) { p.traffic = true }),
-		"no-traffic": w.eachProxy(func(p *fakeProxy) { p.traffic = false }),
-		// receive: they receive data from the master now.
-		"receive": w.eachProxy(func(p *fakeProxy) { p.receivedAt = w.now }),
 		// stale-route: they keep publishing the previous generation of the route.
 		"stale-route": w.eachProxy(func(p *fakeProxy) { p.staleGeneration = w.cd.Proxy.Generation - 1 }),
 	}

@@ -71,7 +71,7 @@ var scenarios = map[string]struct{ setup, script string }{
 	"failover_sync": {syncCluster, "silence k1\ntick 23s"},
 	"failover_old":  {syncSpec + "legacy-keeper k1 k2\nkeeper k3\nlegacy-proxy p1\ntick 30s", "silence k1\ntick 30s"},
 	"elected_dies":  {syncCluster + "\nhold k2\nsilence k1\ntick 21s", "silence k2\nunsilence k1\ntick 23s"},
-	"death":         {syncCluster, "suspect p1 k3\nkill k1\ndial-refused k1\nstep 2s"},
+	"death":         {syncCluster, "kill k1\nsuspect\nstep 2s"},
 	"switchover":    {asyncCluster, "switchover\nstep 2s"},
 	"switchover_sync": {
 		syncCluster,
@@ -147,12 +147,6 @@ func (s *situation) decide() []string {
 	}
 	for _, e := range d.Waiting {
 		items = append(items, "("+abbreviate(e)+")")
-	}
-	switch {
-	case d.Probe != nil && d.Probe.Ping != nil:
-		items = append(items, "pings "+d.Probe.Keeper)
-	case d.Probe != nil:
-		items = append(items, "dials")
 	}
 	if d.Data == nil {
 		return items

@@ -44,8 +44,5 @@ type failoverChecks struct {
 	c *election.Cluster
 }
 
-// ConfirmMasterDeath implements switchover.Checks.
-func (f failoverChecks) ConfirmMasterDeath() bool { return probeMaster(f.d, f.c) }
-
 // ProxiesFenced implements switchover.Checks.
 func (f failoverChecks) ProxiesFenced() bool { return awaitFence(f.d, f.c) }

@@ -174,14 +174,12 @@ var ofNode = []variation[node]{
 	{"silent since the fence", func(n *node) { n.keeper.HeartbeatAt = n.state.Route.Since - 1 }},
 	{"with a new heartbeat", func(n *node) {
 		n.keeper.HeartbeatAt, n.keeper.HeartbeatSeen = n.in.Now, true
-		n.keeper.Dead = false
 	}},
-	{"dead", func(n *node) { n.keeper.Dead = true }},
+	{"dead", func(n *node) { n.status.DiedAfter = n.keeper.Info.InfoUID }},
 	{"stopping", func(n *node) { n.keeper.Info.Stopping = true }},
 	{"draining", func(n *node) { n.keeper.Info.Draining = true }},
 	{"in downtime", func(n *node) { n.keeper.Info.Downtime = "restart" }},
 	{"of another process", func(n *node) { n.keeper.Info.BootUUID = "another" }},
-	{"suspecting", func(n *node) { n.keeper.Info.Suspect = n.in.Data.Cluster.Status.Master }},
 	{"never master", func(n *node) { n.keeper.Info.CanBeMaster, n.status.CanBeMaster = new(false), new(false) }},
 	{"never synchronous", func(n *node) {
 		n.keeper.Info.CanBeSynchronousReplica, n.status.CanBeSynchronousReplica = new(false), new(false)
@@ -224,13 +222,9 @@ var ofProxy = []variation[proxy]{
 	{"removed long ago", func(p *proxy) { p.Present, p.HeartbeatAt = false, 0 }},
 	{"of 0.17", func(p *proxy) { p.Info.Features = nil }},
 	{"of 0.17 and behind", func(p *proxy) { p.Info.Features, p.Info.Generation = nil, 1 }},
-	{"behind and exited", func(p *proxy) { p.Exited, p.Info.Generation = true, 1 }},
 	{"silent", func(p *proxy) { p.HeartbeatAt = p.in.Now.Add(-10 * time.Second) }},
 	{"without a heartbeat", func(p *proxy) { p.HeartbeatSeen = false }},
 	{"never seen", func(p *proxy) { p.ProxyObservation = detector.ProxyObservation{HeartbeatAt: p.in.Now} }},
-	{"not suspecting", func(p *proxy) { p.Info.Suspect = "" }},
-	{"suspecting", func(p *proxy) { p.Info.Suspect = p.in.Data.Cluster.Status.Master }},
-	{"receiving data", func(p *proxy) { p.HeartbeatAt, p.Info.MasterSeen = p.in.Now, time.Millisecond }},
 	{"unanswered", func(p *proxy) { p.Info.Unanswered = p.in.Data.Cluster.Status.Master }},
 }
 
@@ -244,18 +238,10 @@ var generalVariations = []variation[situation]{
 	{"routed elsewhere", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "another" }},
 	{"fenced", func(s *situation) { s.in.Data.Proxy.Spec.MasterDBUID = "" }},
 	{"no writes", func(s *situation) { s.state.Store.LastWrite = 1 }},
-	{"slow read", func(s *situation) { s.in.ReadLatency = detector.MaxStoreLatency }},
 	{"new leader", func(s *situation) { s.in.NewLeader = true }},
 	{"no last route", func(s *situation) { s.in.LastRoute = nil }},
-	{"no probe", func(s *situation) { s.state.Probe = detector.DeathProbe{} }},
-	{"probe of another db", func(s *situation) { s.state.Probe.DB = "another" }},
-	{"probe of another process", func(s *situation) { s.state.Probe.BootUUID = "another" }},
-	{"probe just started", func(s *situation) { s.state.Probe.Since = s.in.Now }},
-	{"no dial refused", func(s *situation) { s.state.Probe.Refusals = nil }},
-	{"probe backoff", func(s *situation) { s.state.NextProbe = s.in.Now }},
-	{"death confirmed", func(s *situation) {
-		s.state.Probe = detector.DeathProbe{DB: s.in.Data.Cluster.Status.Master, Since: s.in.Now, Confirmed: true}
-	}},
+	{"not suspected", func(s *situation) { s.state.Suspicion = detector.SuspicionObservation{} }},
+	{"suspected", func(s *situation) { s.state.Suspicion.DB = s.in.Data.Cluster.Status.Master }},
 }
 
 var ofElection = []variation[cluster.ElectionRecord]{

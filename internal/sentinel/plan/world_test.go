@@ -34,6 +34,11 @@ type world struct {
 	keepers map[string]*fakeKeeper
 	proxies map[string]*fakeProxy
 
+	// suspicion is what the keepers of standbys write, while its DB is the master.
+	suspicion cluster.Suspicion
+	// refutes is false if the master's keeper leaves suspicions alone.
+	refutes bool
+
 	// The store.
 	cd          *cluster.ClusterData
 	records     cluster.Records
@@ -57,6 +62,7 @@ func newWorld(t testing.TB) *world {
 	return &world{
 		t:           t,
 		now:         start,
+		refutes:     true,
 		keepers:     map[string]*fakeKeeper{},
 		proxies:     map[string]*fakeProxy{},
 		cd:          cluster.New("cluster1", &cluster.Spec{InitMode: new(cluster.InitNew)}, epoch),
@@ -85,7 +91,6 @@ func (w *world) input() Input {
 		Now:          w.now,
 		Wall:         w.wall(),
 		StoreTimeout: 5 * time.Second,
-		ReadLatency:  w.latency,
 		NewUID:       func() string { return w.newUID("db") },
 		Pick:         func(int) int { return 0 },
 	}
@@ -108,8 +113,28 @@ func (w *world) publish() {
 			w.proxyInfos[uid] = p.heartbeat(w, uid)
 		}
 	}
+	w.publishSuspicions()
 	if w.uids > before {
 		w.revision++
+	}
+}
+
+// publishSuspicions lets the keepers confirm a suspicion, unless the master's keeper runs and refutes it.
+func (w *world) publishSuspicions() {
+	master := w.cd.Master()
+	if master == nil || master.UID != w.suspicion.DB || (w.refutes && !w.keeperOf(master.UID).silent) {
+		w.suspicion, w.records.Suspicions = cluster.Suspicion{}, nil
+		return
+	}
+
+	w.records = w.records.Clone()
+	w.records.Suspicions = map[string]cluster.Suspicion{}
+	for uid, k := range w.keepers {
+		if !k.silent && !k.legacy && uid != master.Spec.KeeperUID {
+			s := w.suspicion
+			s.Generation, s.BootUUID = master.Generation, w.keeperInfos[uid].BootUUID
+			w.records.Suspicions[uid] = s
+		}
 	}
 }
 
@@ -123,12 +148,10 @@ func (w *world) decide() {
 	for range 20 {
 		in, d := w.pass()
 		switch {
-		case d.Data == nil && d.Probe == nil:
+		case d.Data == nil:
 			w.checkWake(in, d)
 			w.wake = d.Wake
 			return
-		case d.Data == nil:
-			w.probe(*d.Probe)
 		case w.writesFail:
 			w.printf("      the store refuses that\n")
 			return
@@ -145,7 +168,6 @@ func (w *world) pass() (Input, Decision) {
 	in := w.input()
 	w.now = w.now.Add(w.latency)
 	w.state.Observe(in.View, w.now, true)
-	w.state.RecordStoreCall(w.latency, w.now)
 
 	d, recording := NextRecorded(in, w.state)
 	if len(d.Events) > 0 {
@@ -155,7 +177,7 @@ func (w *world) pass() (Input, Decision) {
 		w.printEvent(e)
 	}
 
-	changed := len(d.Events) > 0 || d.Probe != nil
+	changed := len(d.Events) > 0
 	waiting := map[string]bool{}
 	for _, e := range d.Waiting {
 		key := string(e.Code) + e.DB + e.Proxy
@@ -174,26 +196,9 @@ func (w *world) pass() (Input, Decision) {
 }
 
 func (w *world) commit(d Decision) {
-	if d.DeathConfirmed {
-		w.state.RecordDeath()
-	}
 	checkWrite(w.t, w.cd, d.Data)
 	w.checkSinglePrimary(d.Data)
 	w.cd, w.records = d.Data.Clone(), d.Records
-}
-
-func (w *world) probe(r detector.ProbeRequest) {
-	if r.Keeper != "" {
-		w.state.RecordPing(r, w.now)
-		if w.keepers[r.Keeper].answersPings {
-			info := w.keeperInfos[r.Keeper]
-			info.InfoUID = w.newUID("i")
-			w.keeperInfos[r.Keeper] = info
-		}
-	}
-	if uid, ok := strings.CutPrefix(r.Dial, "addr-"); ok {
-		w.state.RecordDial(w.keepers[strings.TrimSuffix(uid, ":5432")].refusesDials, w.now)
-	}
 }
 
 // checkWake checks that, without new observations, there is nothing to do before the decision's wake-up time
@@ -209,9 +214,9 @@ func (w *world) checkWake(in Input, d Decision) {
 		in.Now = min(in.Now, d.Wake.Add(-time.Millisecond))
 	}
 	in.NewUID = func() string { return "early" }
-	if early := Next(in, w.state); early.Data != nil || early.Probe != nil {
-		w.t.Errorf("at %s the sentinel sleeps for %s, but after %s it has this to do: %+v, %+v",
-			w.now.Sub(start), d.Wake.Sub(w.now), in.Now.Sub(w.now), early.Events, early.Probe)
+	if early := Next(in, w.state); early.Data != nil {
+		w.t.Errorf("at %s the sentinel sleeps for %s, but after %s it has this to do: %+v",
+			w.now.Sub(start), d.Wake.Sub(w.now), in.Now.Sub(w.now), early.Events)
 	}
 }
 
@@ -228,12 +233,12 @@ func (w *world) checkSinglePrimary(next *cluster.ClusterData) {
 	}
 
 	for uid, p := range w.proxies {
-		fenced := p.exited || p.route == "" || w.now > p.publishedAt.Add(proxyTimeout)
+		fenced := p.route == "" || w.now > p.publishedAt.Add(proxyTimeout)
 		if fenced || p.route == routed {
 			continue
 		}
 		for name, k := range w.keepers {
-			if k.primaryOf == p.route && !k.refusesDials {
+			if k.primaryOf == p.route {
 				w.t.Errorf("at %s the route is set to %s while proxy %s forwards to %s, which keeper %s may run as a primary",
 					w.now.Sub(start), routed, uid, p.route, name)
 			}

@@ -141,7 +141,7 @@ func (m *machine) start(intent *Intent) Action {
 
 	case Immediate:
 		failed := master.Event(event.MasterFailed, intent.Why)
-		failed.Evidence = m.c.Detector.FailureEvidence(master.DB, m.c.Detector.ConfirmedDead(master.DB))
+		failed.Evidence = m.c.Detector.FailureEvidence(master.DB)
 		failed.Evidence.Facts = append(failed.Evidence.Facts,
 			"its keeper answers, so it was asked to shut PostgreSQL down normally")
 		m.emit(failed)

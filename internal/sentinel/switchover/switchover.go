@@ -43,11 +43,9 @@ type Input struct {
 	NewUID        func() string
 }
 
-// Checks are the parts of a failover that a switchover uses too. They may request probes and
+// Checks are the parts of a failover that a switchover uses too. They
 // report what they wait for, so they are called only when the answer matters.
 type Checks interface {
-	// ConfirmMasterDeath advances the probe of the master, and reports whether it is dead.
-	ConfirmMasterDeath() bool
 	// ProxiesFenced reports whether no proxy can forward clients to the master any more.
 	ProxiesFenced() bool
 }
@@ -132,8 +130,8 @@ func (m *machine) advance() Action {
 		return m.rollBack("the target's db was removed")
 	}
 
-	// A clean shutdown is faster than responseTimeout, so the master is probed only if it is late.
-	if sw.Stops() && m.phaseAge() > responseTimeout && m.in.Checks.ConfirmMasterDeath() {
+	// A clean shutdown is faster than responseTimeout, so a suspicion counts only if it is late.
+	if sw.Stops() && c.MasterSuspected() && m.phaseExpired(responseTimeout) {
 		return m.fail(sw.ID, "the old master died in the meantime")
 	}
 

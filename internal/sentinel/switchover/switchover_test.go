@@ -16,11 +16,10 @@ func build(f *fixture.Cluster) *election.Cluster {
 	return election.New(election.Input{Detector: f.Detector(), Record: f.Records.Election, Progress: f.Progress})
 }
 
-// fakeChecks counts all proxies of the fixture as not fenced, and a master with a probe as dead.
+// fakeChecks counts all proxies of the fixture as not fenced.
 type fakeChecks struct{ f *fixture.Cluster }
 
-func (c fakeChecks) ConfirmMasterDeath() bool { return c.f.State.Probe.Confirmed }
-func (c fakeChecks) ProxiesFenced() bool      { return len(c.f.Proxies) == 0 }
+func (c fakeChecks) ProxiesFenced() bool { return len(c.f.Proxies) == 0 }
 
 func advance(f *fixture.Cluster) Step {
 	newUID := func() string { return "new" }
@@ -200,9 +199,9 @@ func TestFailoverTakesOver(t *testing.T) {
 	p.False("it may still respond", noHandover, fixture.After(responseTimeout))
 	p.False("it has responded", fixture.After(responseTimeout+1))
 
-	p = fixture.Check(t, enters(""), stopping, fixture.ConfirmedDead("m"))
+	p = fixture.Check(t, enters(""), stopping, fixture.Suspected("m"))
 	p.True("master died", fixture.After(responseTimeout+1))
-	p.False("not probed during a normal shutdown", fixture.After(responseTimeout))
+	p.False("not suspected during a normal shutdown", fixture.After(responseTimeout))
 }
 
 func TestUnreplicatedDataIsReported(t *testing.T) {

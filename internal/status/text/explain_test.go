@@ -36,7 +36,7 @@ func switchoverAndFailover() cluster.History {
 		entry(300, event.SwitchoverFenced, "keeper0"),
 		entry(500, event.MasterElected, "keeper2", "keeper2 had WAL up to 0/3 and was elected"),
 		entry(700, event.ProxiesRouted, "keeper2"),
-		entry(60_000, event.MasterDeathConfirmed, "keeper2"),
+		entry(60_000, event.DBUnhealthy, "keeper2"),
 		entry(60_000, event.MasterFailed, "keeper2",
 			"its keeper last reported 1.5s earlier",
 			"proxy p reported 600ms earlier that its connections were refused"),

@@ -65,11 +65,8 @@ func (h *history) add(st *store.State) {
 		elected:  st.Data.Cluster.Status.Master,
 		routed:   st.Data.Proxy.Spec.MasterDBUID,
 	}
-	for _, k := range st.Keepers {
-		m.suspects[k.Suspect] = true
-	}
-	for _, p := range st.Proxies {
-		m.suspects[p.Suspect] = true
+	for _, s := range st.Suspicions {
+		m.suspects[s.DB] = true
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -68,10 +68,6 @@ var table = []Bug{
 		"downgraded-proxy-trusted", splitBrain, when(scenario("proxy-downgraded-before-failover"), longProxyTimeout),
 		editProxyInfos(claimAtomicCheck),
 	},
-	{ // S5
-		"silent-lifeline-counts-as-closed", splitBrain, when(profile(world.PartialCrashes), asynchronous),
-		closeSilentLifelines,
-	},
 	{"non-atomic-proxy-check", splitBrain, when(scenario("proxy-watches-stall-in-failover")), splitProxyCheck}, // P1
 	{ // P2
 		"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout), countFromResponse,
@@ -85,22 +81,12 @@ var table = []Bug{
 		"deposed-leader-writes", by(invariants.Monotonicity), when(profile(world.Partitions)), dropLeaderCondition,
 	},
 
-	// Failure detection (S3, unless noted).
-	{"death-without-ping", needlessFailover, when(scenario("keeper-or-postgres-killed")), ignoreSuspectedKeeper},
-	{
-		"client-traffic-ignored", needlessFailover, when(scenario("only-clients-reach-master")),
-		editProxyInfos(func(info *cluster.ProxyInfo) { info.MasterSeen = 0 }),
+	// Failure detection.
+	{ // S3
+		"suspicions-ignored", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")),
+		hideRecords(store.ExtSuspicions),
 	},
-	{
-		"streaming-standbys-ignored", needlessFailover, when(scenario("only-standbys-reach-master")),
-		editReports(func(state *cluster.PostgresState) { state.ReceiverUp = false }),
-	},
-	{"store-latency-ignored", needlessFailover, when(scenario("store-outage-during-start")), hideStoreLatency},
-	{"silent-container-counts-as-ended", needlessFailover, when(scenario("container-partitioned")), closeSilentLifelines},
-	{
-		"keeper-serves-container-lifeline", needlessFailover, when(scenario("keeper-killed-in-container")),
-		func(p *world.Process, _ *world.Dependencies) { p.World.Config.KeeperServesLifeline = true },
-	},
+	{"refutation-ignored", needlessFailover, when(scenario("keeper-or-postgres-killed")), keepSuspicions}, // S3
 	{ // K11
 		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart")),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),
@@ -112,6 +98,7 @@ var table = []Bug{
 	{ // S7
 		"read-only-store-ignored", needlessFailover, when(scenario("store-read-only")), pretendStoreIsWritable,
 	},
+	{"silent-leader-kept", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")), neverDepose}, // S15
 	{ // S21
 		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")), forgeStandbyHeartbeats,
 	},
@@ -119,7 +106,7 @@ var table = []Bug{
 		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
 		editReports(func(state *cluster.PostgresState) { state.StartFailures = 0 }),
 	},
-	{ // K12
+	{ // S7
 		"new-connections-not-probed", by(invariants.Recovery), when(scenario("postmaster-hangs")),
 		wrapInstance(func(i world.Instance) world.Instance { return alwaysAccepting{i} }),
 	},

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
@@ -57,10 +55,6 @@ func claimAtomicCheck(info *cluster.ProxyInfo) {
 	}
 }
 
-func closeSilentLifelines(p *world.Process, _ *world.Dependencies) {
-	p.World.Config.PartitionClosesLifelines = true
-}
-
 // dropLeaderCondition lets a sentinel write without being the leader.
 func dropLeaderCondition(p *world.Process, deps *world.Dependencies) {
 	if p.Kind == world.Sentinel {
@@ -78,61 +72,24 @@ func (b withoutCondition) Commit(ctx context.Context, conds []kv.Condition, ops 
 	return b.Backend.Commit(ctx, conds, ops)
 }
 
-// ignoreSuspectedKeeper hides all further reports of a keeper once a proxy has suspected its db.
-func ignoreSuspectedKeeper(p *world.Process, deps *world.Dependencies) {
-	suspected, lastReport := map[string]bool{}, map[string]kv.Pair{} // by db, and by key
+// keepSuspicions shows each suspicion as confirmed, even after its refutation.
+func keepSuspicions(p *world.Process, deps *world.Dependencies) {
+	const path = world.RecordPath + store.ExtSuspicions
+
+	seen := map[string]kv.Pair{}
 	forgeForSentinels(func(all pairs) pairs {
-		for _, pair := range all {
-			if info := world.Decode[cluster.ProxyInfo](pair, world.ProxyInfoPath); info != nil && info.Suspect != "" {
-				suspected[info.Suspect] = true
+		all = edit(all, path, func(s *cluster.Suspicion) { s.Count = cluster.ConfirmedCount })
+		all = slices.DeleteFunc(all, func(pair kv.Pair) bool {
+			if strings.Contains(pair.Key, path) {
+				seen[pair.Key] = pair
 			}
-		}
-		for i, pair := range all {
-			info := world.Decode[cluster.KeeperInfo](pair, world.KeeperInfoPath)
-			if info == nil || info.PostgresState == nil {
-				continue
-			}
-			if last, ok := lastReport[pair.Key]; ok && suspected[info.PostgresState.UID] {
-				all[i] = last
-			}
-			lastReport[pair.Key] = all[i]
+			return strings.Contains(pair.Key, path)
+		})
+		for _, key := range cluster.SortedKeys(seen) {
+			all = append(all, seen[key])
 		}
 		return all
 	})(p, deps)
-}
-
-// hideStoreLatency makes each call to the store appear to take no time, by setting back the first
-// reading of the clock after it.
-func hideStoreLatency(p *world.Process, deps *world.Dependencies) {
-	if p.Kind != world.Sentinel {
-		return
-	}
-	clock, latency := deps.Clock, new(atomic.Int64)
-	deps.Store = timedStore{deps.Store, latency}
-	deps.Clock = func() mono.Time { return clock().Add(-time.Duration(latency.Swap(0))) }
-}
-
-// timedStore records the duration of its latest call.
-type timedStore struct {
-	kv.Backend
-	latency *atomic.Int64
-}
-
-func (b timedStore) record(start time.Time) { b.latency.Store(int64(time.Since(start))) }
-
-func (b timedStore) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	defer b.record(time.Now())
-	return b.Backend.Get(ctx, key)
-}
-
-func (b timedStore) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
-	defer b.record(time.Now())
-	return b.Backend.List(ctx, prefix)
-}
-
-func (b timedStore) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
-	defer b.record(time.Now())
-	return b.Backend.Commit(ctx, conds, ops)
 }
 
 // neverDepose leaves each leader its session.

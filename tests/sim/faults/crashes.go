@@ -56,7 +56,7 @@ func hangPostmaster(n *Nemesis) (func(), time.Duration) {
 	return n.HangPostmaster(n.Pick(world.Keeper)), 2 * n.AnyDuration()
 }
 
-// killMachine kills one process of each kind at once (doc/protocol.md S5 and S15).
+// killMachine kills one process of each kind at once (doc/protocol.md S4 and S15).
 func killMachine(n *Nemesis) (func(), time.Duration) {
 	return sequence(
 		n.KillHost(n.Pick(world.Keeper)),
@@ -66,7 +66,7 @@ func killMachine(n *Nemesis) (func(), time.Duration) {
 }
 
 // partialCrash kills the master's keeper and postmaster, but its backends hang and later finish
-// their commits. Meanwhile a proxy that forwards to them is unreachable (doc/protocol.md S5).
+// their commits. Meanwhile a proxy that forwards to them is unreachable (doc/protocol.md S2).
 func partialCrash(n *Nemesis) (func(), time.Duration) {
 	master, proxy := n.World.Master(), n.Pick(world.Proxy)
 	if master == nil || master.Dead() {
@@ -92,7 +92,7 @@ func failContainer(n *Nemesis) (func(), time.Duration) {
 	case keeper.Dead():
 		return nil, 0
 	case n.RNG.Chance(30):
-		links := append(n.ContainerLinks(keeper), world.NewLink(keeper.Name, world.StoreNode))
+		links := append(n.HostLinks(keeper), world.NewLink(keeper.Name, world.StoreNode))
 		return n.World.Network.Partition(links...), n.AnyDuration()
 	default:
 		return n.KillContainer(keeper), n.AnyDuration()

@@ -64,7 +64,7 @@ var table = []Fault{
 	},
 	{
 		Name: "container", Weights: weights(15, 20, 10, 10, 0), Inject: failContainer,
-		Optional: &Optional{Percent: 20, Configure: func(c *world.Config) { c.Containers = true }},
+		Optional: &Optional{Percent: 20},
 	},
 	{
 		Name: AddressChange, Weights: weights(14, 14, 14, 14, 0), Inject: changeAddress,
@@ -99,7 +99,6 @@ var table = []Fault{
 	{Name: "partition-proxy-postgres", Weights: weights(3, 1, 6, 0, 3), Inject: partitionProxyFromPostgres},
 	{Name: "partition-client-proxy", Weights: weights(1, 1, 1, 0, 1), Inject: partitionClient},
 	{Name: "isolate-host", Weights: weights(4, 3, 8, 0, 0), Inject: isolateHost},
-	{Name: "middlebox-between-sentinels", Weights: weights(3, 2, 5, 0, 2), Inject: interceptSentinels},
 
 	// The store (store.go).
 	{Name: "store-outage", Weights: weights(4, 4, 4, 0, 4), Inject: stopStore},

@@ -189,9 +189,7 @@ func (n *Nemesis) KillHost(keeper *world.Process) (restart func()) {
 
 // KillContainer is "docker kill". The container's address disappears shortly after its processes.
 func (n *Nemesis) KillContainer(keeper *world.Process) (restart func()) {
-	links := n.ContainerLinks(keeper)
-	n.Kill(keeper.Container())
-	n.World.Sleep(n.RNG.Duration(time.Microsecond, 100*time.Microsecond))
+	links := n.HostLinks(keeper)
 	n.KillHost(keeper)
 	n.World.Sleep(n.RNG.Duration(3*time.Millisecond, 300*time.Millisecond))
 	return sequence(n.World.Network.Partition(links...), keeper.Restart)
@@ -269,15 +267,6 @@ func (n *Nemesis) ReplicationLinks(keeper *world.Process) []world.Link {
 // HostLinks returns all links to a keeper's instance.
 func (n *Nemesis) HostLinks(keeper *world.Process) []world.Link {
 	return append(n.LinksToPostgres(keeper, world.Proxy, world.Sentinel, world.Keeper), n.ReplicationLinks(keeper)...)
-}
-
-// ContainerLinks returns all links to a keeper's container, except that to the store.
-func (n *Nemesis) ContainerLinks(keeper *world.Process) []world.Link {
-	links := n.HostLinks(keeper)
-	for _, sentinel := range n.World.Processes(world.Sentinel) {
-		links = append(links, world.NewLink(sentinel.Name, keeper.Container().Name))
-	}
-	return links
 }
 
 // ConnectToProxies opens a new connection to each proxy, which makes it dial the master.

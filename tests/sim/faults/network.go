@@ -43,9 +43,3 @@ func isolateHost(n *Nemesis) (func(), time.Duration) {
 	}
 	return n.World.Network.Partition(links...), n.AnyDuration()
 }
-
-// interceptSentinels makes the sentinels believe that the other has died (doc/protocol.md S15).
-func interceptSentinels(n *Nemesis) (func(), time.Duration) {
-	link := world.NewLink(world.Sentinel.Name(1), world.Sentinel.Name(2))
-	return n.World.Network.Intercept(link), n.profileDuration()
-}

@@ -261,11 +261,6 @@ func (c *Checker) SentinelWrote(p *world.Process, write world.Write) {
 	}
 }
 
-// KeeperPinged implements [world.Observer].
-func (c *Checker) KeeperPinged(by *world.Process) {
-	c.activity(time.Now(), "%s pinged a keeper", by.ID)
-}
-
 // ClientAcked implements [world.Observer].
 func (c *Checker) ClientAcked(client string, row int64) {
 	commit, ok := c.commits.byRow(row)
@@ -350,4 +345,9 @@ func (c *Checker) checkReports(ch world.Change) {
 
 func isStandbyCluster(cd *cluster.ClusterData) bool {
 	return cd != nil && cd.Cluster.Spec.Settings().Role == cluster.RoleStandby
+}
+
+// MasterSuspected implements [world.Observer].
+func (c *Checker) MasterSuspected(by *world.Process) {
+	c.activity(time.Now(), "%s suspected the master", by.ID)
 }

@@ -208,8 +208,8 @@ func instancesConverged(w *world.World) error {
 func noComplaints(w *world.World) error {
 	state, master := w.Store.State(), w.ClusterData().Cluster.Status.Master
 	for _, uid := range cluster.SortedKeys(state.Keepers) {
-		if state.Keepers[uid].Suspect == master {
-			return fmt.Errorf("%s reports that the master refuses connections", uid)
+		if state.Suspicions[uid].DB == master {
+			return fmt.Errorf("%s suspects the master", uid)
 		}
 		if report := state.Keepers[uid].PostgresState; report != nil && len(report.Stages.States()) > 0 {
 			return fmt.Errorf("%s reports a stall: %+v", uid, report.Stages)

@@ -10,8 +10,8 @@ import (
 // The timeouts that doc/protocol.md states. They are repeated here on purpose: a liveness check
 // must fail if the code waits longer than the protocol says.
 const (
-	dialInterval         = 200 * time.Millisecond // S3: between the two refused dials
-	pingTimeout          = 500 * time.Millisecond // S3
+	exitedGap            = 50 * time.Millisecond  // D2: between the suspicions against a master that has exited
+	silentStandbyTimeout = 500 * time.Millisecond // S9: for a standby that may have died with the master
 	finalPositionTimeout = 300 * time.Millisecond // S9: for standbys that still receive WAL
 	followerTimeout      = 100 * time.Millisecond // S10: for the reports of the other standbys
 	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
@@ -25,8 +25,6 @@ const (
 const (
 	// roundTrips covers the messages of one step of the protocol, each of which takes milliseconds.
 	roundTrips = 200 * time.Millisecond
-	// clientThinkTime passes before a client makes a proxy dial the master.
-	clientThinkTime = 250 * time.Millisecond
 
 	pgPromotion        = 300 * time.Millisecond
 	pgShutdown         = 100 * time.Millisecond
@@ -42,7 +40,7 @@ const (
 	// electionLimit is from the fencing of a master to the next election.
 	electionLimit = finalPositionTimeout + followerTimeout + roundTrips
 	// confirmationLimit is from the death of a master to its fencing.
-	confirmationLimit = clientThinkTime + dialInterval + pingTimeout + roundTrips
+	confirmationLimit = 2*exitedGap + 2*roundTrips
 	// deposeLimit is from a decision that the leader doesn't write to the next leader.
 	deposeLimit = deposeTimeout + roundTrips
 	// switchoverLimit is from the request of a switchover to the election.

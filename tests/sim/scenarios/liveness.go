@@ -16,7 +16,7 @@ import (
 func LivenessChecks() []Scenario {
 	return []Scenario{
 		{"master-dies", masterHostDies, requires(candidate)},
-		{"master-container-dies", masterContainerDies, requires(candidate, containers)},
+		{"master-container-dies", masterContainerDies, requires(candidate)},
 		{"master-goes-silent", masterGoesSilent, requires(candidate)},
 		{"master-and-standby-die", masterAndStandbyDie, requires(candidate, twoStandbys)},
 		{"master-and-successor-die", masterAndSuccessorDie, requires(candidate, twoStandbys)},
@@ -183,13 +183,13 @@ func masterGoesSilent(n *faults.Nemesis) {
 	expectWriteWithout(n, master)
 }
 
-// masterAndStandbyDie expects that the dead standby delays the election only by a ping (doc/protocol.md S3).
+// masterAndStandbyDie expects that the dead standby delays the election only briefly (doc/protocol.md S9).
 func masterAndStandbyDie(n *faults.Nemesis) {
 	master := n.World.Master()
 	_, standby := candidateAndOther(n.World)
 	n.KillHost(master)
 	n.KillHost(standby)
-	expectFailover(n, master, "it died with a standby", confirmationLimit+pingTimeout+electionLimit)
+	expectFailover(n, master, "it died with a standby", confirmationLimit+silentStandbyTimeout+electionLimit)
 	master.Restart()
 	standby.Restart()
 	expectWrite(n, "both have returned", rejoinLimit)

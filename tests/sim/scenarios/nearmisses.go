@@ -26,8 +26,8 @@ var nearMisses = []Scenario{
 	{"master-paused", masterPaused, nil},
 	{"all-keepers-paused", allKeepersPaused, requires(selected, fullReports)},
 	{"one-link-down", oneLinkDown, nil},
-	{"container-partitioned", containerPartitioned, requires(containers, fullReports)},
-	{"keeper-killed-in-container", keeperKilledInContainer, requires(containers, fullReports)},
+	{"container-partitioned", containerPartitioned, requires(fullReports)},
+	{"keeper-killed-in-container", keeperKilledInContainer, requires(fullReports)},
 	{"postgres-killed-during-pause", postgresKilledDuringPause, requires(fullReports)},
 	{"store-slow", storeSlow, nil},
 	{"store-errors", storeErrors, nil},
@@ -36,6 +36,7 @@ var nearMisses = []Scenario{
 	// The master seems alive, but must be replaced.
 	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
 	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},
+	{"leader-freezes-with-master", leaderFreezesWithMaster, requires(selected, candidate, twoSentinels, fullReports)},
 
 	// Switchovers.
 	{
@@ -117,18 +118,18 @@ func onlyStandbysReachMaster(n *faults.Nemesis) {
 	sleepBriefly(n)
 }
 
-// storeOutageDuringStart stops the store at the instant that the master's keeper is pinged.
+// storeOutageDuringStart stops the store at the instant that the master's keeper is first suspected.
 func storeOutageDuringStart(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
-	pinged := w.Events.Next(world.OfKind(world.KeeperPinged))
+	suspected := w.Events.Next(world.OfKind(world.MasterSuspected))
 	master.SetStartDelay(n.RNG.Duration(1500*time.Millisecond, 2*time.Second))
 	defer master.SetStartDelay(0)
 	n.KillPostgres(master, true)
 	n.ConnectToProxies()
-	awaitEvent(pinged, time.Second)
+	awaitEvent(suspected, time.Second)
 
 	defer n.DisconnectFromStore(master)()
-	w.Sleep(6 * time.Millisecond) // until the sentinel knows that its ping was written
+	w.Sleep(6 * time.Millisecond) // until the writer has its response
 	startStore := n.StopStore()
 	w.Sleep(n.RNG.Duration(500*time.Millisecond, 900*time.Millisecond))
 	startStore()
@@ -169,7 +170,7 @@ func keeperOrPostgresKilled(n *faults.Nemesis) {
 		return
 	}
 
-	// The start may take longer than the keeper has to answer a ping.
+	// The start may take longer than a suspicion needs to be confirmed.
 	master.SetStartDelay(n.RNG.Duration(0, 1500*time.Millisecond))
 	defer master.SetStartDelay(0)
 	n.KillPostgres(master, n.RNG.Chance(50))
@@ -216,7 +217,6 @@ func leaderFreezesWithMaster(n *faults.Nemesis) {
 	defer allowFailover(n)()
 	defer pauseLeader(n)()
 	defer n.KillHost(master)()
-	n.ConnectToProxies()
 	expectFailover(n, master, "it died while the leader was frozen", limit)
 }
 
@@ -247,11 +247,11 @@ func oneLinkDown(n *faults.Nemesis) {
 	sleepBriefly(n)
 }
 
-// containerPartitioned looks like a killed container, except for its lifeline.
+// containerPartitioned looks like a killed container, except that no connection is closed.
 func containerPartitioned(n *faults.Nemesis) {
 	master := n.World.Master()
 	defer disconnectStandbys(n, master)()
-	defer n.World.Network.Partition(append(n.ContainerLinks(master), world.NewLink(master.Name, world.StoreNode))...)()
+	defer n.World.Network.Partition(append(n.HostLinks(master), world.NewLink(master.Name, world.StoreNode))...)()
 	n.ConnectToProxies()
 	sleepBriefly(n)
 }

@@ -45,10 +45,6 @@ var (
 		Holds:     func(w *world.World) bool { return w.Config.Synchronous() },
 		Configure: func(c *world.Config) { c.UseSynchronous(1, 1) },
 	}
-	containers = Requirement{
-		Holds:     func(w *world.World) bool { return w.Config.Containers },
-		Configure: func(c *world.Config) { c.Containers = true },
-	}
 	partialRecords = Requirement{
 		Holds:     func(w *world.World) bool { return w.Config.PartialRecords },
 		Configure: func(c *world.Config) { c.PartialRecords = true },

@@ -119,9 +119,9 @@ func (s *Store) observe(p *Process, r memory.Request) (delivered func()) {
 		p.mu.Lock()
 		p.lastRead = p.readSent
 		p.mu.Unlock()
-	case isCommit && strings.HasPrefix(r.Key, s.Keys.ExtKey(store.ExtPings)):
-		s.w.observer.KeeperPinged(p)
-		s.w.Events.publish(Event{Kind: KeeperPinged})
+	case isCommit && strings.HasPrefix(r.Key, s.Keys.ExtKey(store.ExtSuspicions)) && !r.Ops[0].Delete:
+		s.w.observer.MasterSuspected(p)
+		s.w.Events.publish(Event{Kind: MasterSuspected})
 	case p.Kind != Sentinel:
 	case r.Kind == memory.List && r.Key == s.Keys.Base():
 		return s.w.observer.SentinelRead(p)

@@ -50,7 +50,6 @@ type Config struct {
 
 	StandbyCluster bool // the cluster follows an external primary until it is promoted
 	Hostnames      bool // keepers advertise names, so that their addresses can change
-	Containers     bool // each keeper runs in a container, whose PID 1 serves a lifeline
 	MonitorDisks   bool // keepers measure their volumes
 	PartialRecords bool // WAL may be flushed and sent up to the middle of a record
 
@@ -63,9 +62,6 @@ type Config struct {
 	OptionalFaults  []string      // the optional faults that are enabled, by name
 	Scenario        string        // the only near miss to run, if any
 
-	// These two are injected bugs that [Dependencies] can't express.
-	PartitionClosesLifelines bool
-	KeeperServesLifeline     bool
 }
 
 // NewConfig derives a configuration from a seed. It enables no optional faults.

@@ -98,7 +98,6 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Clock:                   deps.Clock,
 		NewUID:                  p.NewUID,
 		Dial:                    p.Dial,
-		Lifeline:                p.serveContainerLifeline(),
 		Log:                     w.Trace.logger.Named(p.ID),
 	}
 	if p.Name != config.LegacyReporter {
@@ -130,8 +129,6 @@ func newSentinel(p *Process, deps Dependencies) (func(context.Context) error, er
 		Wall:         time.Now,
 		NewUID:       p.NewUID,
 		Pick:         func(n int) int { return p.RNG("pick").IntN(n) },
-		Dial:         p.Dial,
-		Lifeline:     p.serveLifeline(),
 		Log:          w.Trace.logger.Named(p.ID),
 	})
 	if err != nil {
@@ -159,8 +156,7 @@ func newProxy(p *Process, deps Dependencies) (func(context.Context) error, error
 			ip, err := deps.Resolve(ctx, name)
 			return []string{ip}, err
 		},
-		Lifeline: p.serveLifeline(),
-		Log:      w.Trace.logger.Named(p.ID),
+		Log: w.Trace.logger.Named(p.ID),
 	})
 	if err != nil {
 		return nil, err

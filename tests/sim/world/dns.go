@@ -17,8 +17,6 @@ func subnet(kind Kind) string {
 		return "10.1.0."
 	case Sentinel:
 		return "10.2.0."
-	case Container:
-		return "10.3.0."
 	default:
 		return "10.0.0."
 	}
@@ -49,7 +47,7 @@ func (n *Network) addressOf(node string) string { return cmp.Or(n.addresses[node
 
 // nodeAt returns the node that has an IP address now, or "" if none has.
 func (n *Network) nodeAt(ip string) string {
-	for _, kind := range []Kind{Proxy, Sentinel, Container} {
+	for _, kind := range []Kind{Proxy, Sentinel} {
 		if number, ok := strings.CutPrefix(ip, subnet(kind)); ok {
 			return string(kind) + number
 		}

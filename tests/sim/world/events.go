@@ -23,7 +23,7 @@ const (
 
 // The other events.
 const (
-	KeeperPinged      EventKind = "ping"
+	MasterSuspected   EventKind = "suspicion"
 	PromotionStarted  EventKind = "start of a promotion"
 	DowntimeAnnounced EventKind = "announced downtime"
 )

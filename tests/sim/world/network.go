@@ -30,7 +30,6 @@ type Network struct {
 	// These count the faults of each link, because faults overlap.
 	partitioned map[Link]int
 	rejected    map[Link]int
-	intercepted map[Link]int
 	changed     chan struct{} // closed when partitioned changes
 
 	listeners map[string]*listener // by address
@@ -46,7 +45,6 @@ func newNetwork(w *World) *Network {
 		w:           w,
 		partitioned: map[Link]int{},
 		rejected:    map[Link]int{},
-		intercepted: map[Link]int{},
 		changed:     make(chan struct{}),
 		listeners:   map[string]*listener{},
 		conns:       map[*conn]struct{}{},
@@ -59,40 +57,14 @@ func newNetwork(w *World) *Network {
 func (n *Network) Partition(links ...Link) (heal func()) {
 	undo := n.addFault("partition", n.partitioned, links)
 	n.notifyChange()
-
-	undoBug := func() {}
-	if n.w.Config.PartitionClosesLifelines {
-		undoBug = n.Intercept(slices.DeleteFunc(slices.Clone(links), func(l Link) bool { return !isLifeline(l) })...)
-	}
 	return func() {
 		undo()
 		n.notifyChange()
-		undoBug()
 	}
-}
-
-// isLifeline reports whether a sentinel watches a proxy or a container over the link.
-func isLifeline(l Link) bool {
-	isWatched := strings.HasPrefix(l[0], string(Proxy)) || strings.HasPrefix(l[0], string(Container))
-	return isWatched && strings.HasPrefix(l[1], string(Sentinel))
 }
 
 // Reject refuses new connections on the links until heal is called. Open ones keep working.
 func (n *Network) Reject(links ...Link) (heal func()) { return n.addFault("reject", n.rejected, links) }
-
-// Intercept simulates a middlebox that closes all connections on the links with a FIN, and refuses
-// new ones until heal is called, although both ends are alive.
-func (n *Network) Intercept(links ...Link) (heal func()) {
-	heal = n.addFault("intercept", n.intercepted, links)
-
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, c := range n.findConns(func(c *conn) bool { return slices.Contains(links, c.link()) && c.readErr == nil }) {
-		c.readErr = io.EOF
-		c.in.notify()
-	}
-	return heal
-}
 
 func (n *Network) addFault(name string, counts map[Link]int, links []Link) (undo func()) {
 	add := func(delta int) {
@@ -247,11 +219,8 @@ func (n *Network) sendSYN(ctx context.Context, link Link, r *rng.Source) error {
 
 		n.mu.Lock()
 		changed := n.changed
-		intercepted, partitioned := n.intercepted[link] > 0, n.partitioned[link] > 0
+		partitioned := n.partitioned[link] > 0
 		n.mu.Unlock()
-		if intercepted {
-			return syscall.ECONNREFUSED
-		}
 		if !partitioned {
 			return nil
 		}

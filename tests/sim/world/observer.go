@@ -27,8 +27,8 @@ type Observer interface {
 	SentinelRead(p *Process) (delivered func())
 	// SentinelWrote is called when the store accepts a sentinel's update of the cluster data.
 	SentinelWrote(p *Process, write Write)
-	// KeeperPinged is called when a process asks a keeper for a sign of life.
-	KeeperPinged(by *Process)
+	// MasterSuspected is called when a keeper has written a suspicion.
+	MasterSuspected(by *Process)
 
 	// ClientAcked is called when a client receives the acknowledgement of a commit.
 	ClientAcked(client string, row int64)

@@ -25,7 +25,6 @@ const (
 	Keeper    Kind = "keeper"
 	Sentinel  Kind = "sentinel"
 	Proxy     Kind = "proxy"
-	Container Kind = "container" // PID 1 of a keeper's container
 	Stolonctl Kind = "stolonctl"
 )
 

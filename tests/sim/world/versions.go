@@ -47,8 +47,6 @@ func (b legacyReports) Commit(ctx context.Context, conds []kv.Condition, ops []k
 		info.Downtime = ""
 		info.Refuses = nil
 		info.Foreign = nil
-		info.Pong = ""
-		info.Suspect = ""
 		info.SwitchoverProgress = nil
 		if state := info.PostgresState; state != nil {
 			state.SyncGeneration = 0

@@ -128,9 +128,6 @@ func (w *World) Close() {
 	for _, p := range w.Processes(Keeper, Proxy, Sentinel) {
 		p.Kill()
 	}
-	for _, p := range w.Processes(Container) {
-		p.Kill()
-	}
 	w.Postgres.Close()
 	w.wg.Wait()
 }

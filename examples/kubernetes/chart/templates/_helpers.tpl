@@ -117,7 +117,6 @@ ports:
   {{- if ne .component "sentinel" }}
   - {name: postgresql, containerPort: 5432}
   {{- end }}
-  - {name: lifeline, containerPort: 7000}
   - {name: metrics, containerPort: 8080}
 startupProbe:
   httpGet: {path: /healthz, port: metrics}
@@ -152,7 +151,6 @@ lifecycle:
   valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
 - name: POD_IP
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
-- {name: {{ $prefix }}_LIFELINE_ADDRESS, value: "[$(POD_IP)]:7000"}
 - {name: {{ $prefix }}_METRICS_LISTEN_ADDRESS, value: ":8080"}
 - {name: STOLON_CLUSTER_NAME, value: {{ include "stolon.clusterName" .root | quote }}}
 - {name: STOLON_STORE_BACKEND, value: {{ $store.backend }}}

@@ -81,7 +81,7 @@ func (c *Cluster) publish(keepers int) {
 		uid := "keeper" + strconv.Itoa(n)
 		info := cluster.KeeperInfo{
 			InfoUID: c.infoUID(), UID: uid, ClusterUID: cd.Cluster.UID, BootUUID: "boot-" + uid,
-			Features: cluster.Features{cluster.FailClosedPromotion, cluster.Ping, cluster.SwitchoverSupport},
+			Features: cluster.Features{cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport},
 		}
 		if db := cd.DBOf(uid); db != nil {
 			info.PostgresState = &cluster.PostgresState{

@@ -43,8 +43,8 @@ func (u *update) elects() bool { return u.before.Master().UID != u.after.Master(
 
 func (u *update) inSwitchover() bool { return u.view.Switchover != nil || u.write.WritesSwitchover }
 
-// checkKeeperHealth checks that a keeper fails only after failInterval, or when its death is
-// confirmed (doc/protocol.md S3 and S7).
+// checkKeeperHealth checks that a keeper fails only after failInterval, or when its master is
+// replaced for a suspicion (doc/protocol.md S3 and S7).
 func (u *update) checkKeeperHealth() error {
 	for _, uid := range cluster.SortedKeys(u.before.Keepers) {
 		if u.after.Keepers[uid] == nil {
@@ -59,7 +59,8 @@ func (u *update) checkKeeperHealth() error {
 			if after.LastHeartbeat.Before(before.LastHeartbeat) {
 				return fmt.Errorf("the last heartbeat of the failed %s is forgotten", uid)
 			}
-		case after.Ended != cluster.Died && silence < u.settings.FailInterval.Duration:
+		case after.Ended == cluster.Died && u.elects() && u.masterSuspected():
+		case silence < u.settings.FailInterval.Duration:
 			return fmt.Errorf("%s counts as failed after only %s of silence", uid, silence)
 		}
 	}
@@ -67,7 +68,7 @@ func (u *update) checkKeeperHealth() error {
 }
 
 // checkDBHealth checks that a db fails only after failInterval or for a reason, and recovers only
-// when it is reported as healthy or its death is refuted (doc/protocol.md S7 and S13).
+// when it is reported as healthy (doc/protocol.md S7 and S13).
 func (u *update) checkDBHealth() error {
 	failInterval := u.settings.FailInterval.Duration
 	for _, before := range sortedDBs(u.before) {
@@ -79,7 +80,7 @@ func (u *update) checkDBHealth() error {
 		report := u.report(db)
 		reportedFailed := report != nil && !report.Healthy
 		if db.Status.Healthy {
-			// After a refuted death the db has failInterval, which starts again after a gap.
+			// After the return of its keeper the db has failInterval, which starts again after a gap.
 			failedAt := u.keeperFailedAt[db.Spec.KeeperUID]
 			keeperJustReturned := !failedAt.IsZero() && time.Since(latest(failedAt, u.continuousSince)) <= failInterval
 			excused := before.Status.CurrentGeneration == 0 || keeperJustReturned || u.view.Pause != nil
@@ -138,6 +139,7 @@ func (u *update) checkFencing() error {
 	reasons := []bool{
 		u.inSwitchover(),
 		!master.Status.Healthy,
+		u.masterSuspected(),
 		master.Status.CurrentGeneration != master.Generation,
 		u.after.Keepers[master.Spec.KeeperUID].Status.ForceFail,
 		u.view.Replayed.DBs[master.UID].LostFrom != 0,
@@ -147,6 +149,16 @@ func (u *update) checkFencing() error {
 		return fmt.Errorf("the healthy master %s is fenced", master.UID)
 	}
 	return nil
+}
+
+// masterSuspected reports whether a third suspicion stands against the master (doc/protocol.md S3).
+func (u *update) masterSuspected() bool {
+	for _, s := range u.view.Suspicions {
+		if s.DB == u.before.Master().UID && s.Count >= 3 {
+			return u.view.Pause == nil && u.settings.FastFailover
+		}
+	}
+	return false
 }
 
 // checkRoute checks that clients are routed only to a master that is ready (doc/protocol.md S12).

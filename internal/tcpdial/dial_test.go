@@ -1,4 +1,4 @@
-package lifeline
+package tcpdial
 
 import (
 	"context"

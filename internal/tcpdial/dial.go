@@ -1,4 +1,5 @@
-package lifeline
+// Package tcpdial opens TCP connections for callers to which a refusal is evidence.
+package tcpdial
 
 import (
 	"cmp"
@@ -9,12 +10,9 @@ import (
 	"syscall"
 )
 
-// DialFunc opens a TCP connection.
-type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
-
 // Dial opens a TCP connection. For a name with several addresses it reports a refusal only if all of
 // them refuse. Package net returns the first error even if another address timed out, and a timeout
-// is no evidence of death (doc/protocol.md S3).
+// is no evidence of death (doc/protocol.md D2).
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := dialAddress(ctx, address)
 	host, port, splitErr := net.SplitHostPort(address)
@@ -37,7 +35,9 @@ func dialAddress(ctx context.Context, address string) (net.Conn, error) {
 
 // dialEach connects to the first host that accepts a connection. It reports a refusal only
 // if every host that this machine has a route to refuses.
-func dialEach(ctx context.Context, hosts []string, port string, dial DialFunc) (net.Conn, error) {
+func dialEach(
+	ctx context.Context, hosts []string, port string, dial func(context.Context, string) (net.Conn, error),
+) (net.Conn, error) {
 	var refusal, unroutable error
 	for _, host := range hosts {
 		conn, err := dial(ctx, net.JoinHostPort(host, port))
