@@ -12,7 +12,6 @@ type SwitchoverPhase string
 // Phases of a switchover, in order.
 const (
 	Preparing   SwitchoverPhase = "preparing" // the master checkpoints and serves
-	Fencing     SwitchoverPhase = "cutting"   // the proxies fence the master
 	Stopping    SwitchoverPhase = "stopping"  // the master shuts down
 	Replaying   SwitchoverPhase = "shipping"  // the target replays the master's last record
 	Electing    SwitchoverPhase = "electing"  // the target is elected; irreversible

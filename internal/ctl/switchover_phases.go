@@ -20,7 +20,6 @@ const (
 var phaseNames = map[cluster.SwitchoverPhase]string{
 	phaseSubmitted:      "submit",
 	cluster.Preparing:   "prepare",
-	cluster.Fencing:     "fence",
 	cluster.Stopping:    "stop",
 	cluster.Replaying:   "replay",
 	cluster.Electing:    "promote",

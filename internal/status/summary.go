@@ -12,7 +12,6 @@ import (
 
 var switchoverPhases = map[cluster.SwitchoverPhase]string{
 	cluster.Preparing:   "the master is writing a checkpoint, and still serves clients",
-	cluster.Fencing:     "clients are being disconnected",
 	cluster.Stopping:    "the old master is shutting down",
 	cluster.Replaying:   "the new master is receiving the last commits",
 	cluster.Electing:    "the new master is being promoted",

@@ -82,7 +82,6 @@ func TestMasterStepsInSwitchover(t *testing.T) {
 		{"it prepares", cluster.Preparing, nil, is[PrepareSwitchover]()},
 		{"once", cluster.Preparing, done(cluster.SwitchoverProgress{Attempt: "a1"}), is[Done]()},
 		{"for each attempt", cluster.Preparing, done(cluster.SwitchoverProgress{Attempt: "a0"}), is[PrepareSwitchover]()},
-		{"it serves until the proxies are fenced", cluster.Fencing, nil, is[Done]()},
 		{"it is shut down", cluster.Stopping, nil, is[StopForSwitchover]()},
 		{"once", cluster.Stopping, done(cluster.SwitchoverProgress{Attempt: "a1", Stopped: true}), is[Idle]()},
 		{

@@ -12,7 +12,6 @@ func advanceSwitchover(d *draft, c *election.Cluster, masterFailure string) bool
 		Cluster:       c,
 		Records:       d.records,
 		MasterFailure: masterFailure,
-		Checks:        failoverChecks{d, c},
 		NewUID:        d.in.NewUID,
 	})
 	adoptStep(d, step)
@@ -37,12 +36,3 @@ func adoptStep(d *draft, step switchover.Step) {
 	d.out.Events = append(d.out.Events, step.Events...)
 	d.out.Waiting = append(d.out.Waiting, step.Waiting...)
 }
-
-// failoverChecks implements switchover.Checks.
-type failoverChecks struct {
-	d *draft
-	c *election.Cluster
-}
-
-// ProxiesFenced implements switchover.Checks.
-func (f failoverChecks) ProxiesFenced() bool { return awaitFence(f.d, f.c) }

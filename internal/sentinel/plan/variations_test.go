@@ -267,7 +267,6 @@ var ofSwitchover = []variation[cluster.Switchover]{
 	{"to an unknown target", func(s *cluster.Switchover) { s.Target = "another" }},
 	{"to the master", func(s *cluster.Switchover) { s.Target = s.Master }},
 	{"preparing", func(s *cluster.Switchover) { s.Phase = cluster.Preparing }},
-	{"cutting", func(s *cluster.Switchover) { s.Phase = cluster.Fencing }},
 	{"stopping", func(s *cluster.Switchover) { s.Phase = cluster.Stopping }},
 	{"shipping", func(s *cluster.Switchover) { s.Phase = cluster.Replaying }},
 	{"electing", func(s *cluster.Switchover) { s.Phase = cluster.Electing }},

@@ -147,7 +147,7 @@ func (m *machine) start(intent *Intent) Action {
 		m.emit(failed)
 
 		sw.Failed = true
-		m.enter(sw, cluster.Fencing)
+		m.enter(sw, cluster.Stopping)
 		return Fence
 	}
 

@@ -46,9 +46,9 @@ func TestFailkeeperPolicy(t *testing.T) {
 	observed := func(stage detector.SwitchoverStage) fixture.Edit {
 		return func(f *fixture.Cluster) { f.State.Switchover.Value = stage }
 	}
-	fixture.Check(t, enters(cluster.Fencing), fixture.Serving).False("no failkeeper")
+	fixture.Check(t, enters(cluster.Stopping), fixture.Serving).False("no failkeeper")
 
-	p := fixture.Check(t, enters(cluster.Fencing), fixture.Serving, fixture.ForceFailed("m"))
+	p := fixture.Check(t, enters(cluster.Stopping), fixture.Serving, fixture.ForceFailed("m"))
 	p.True("its keeper answers")
 	p.False("no candidate", fixture.Forked("a", "b"))
 	p.False("not routed", fixture.RoutedTo(""))

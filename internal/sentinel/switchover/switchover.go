@@ -4,8 +4,8 @@
 // The policies in policy.go say whether there should be a switchover, as an [Intent]. target.go
 // checks whether one is possible. One state machine, [Advance], carries out every intent:
 //
-//	Preparing -> Fencing -> Stopping -> Replaying -> Electing
-//	                 \__________\___________\_____> RollingBack
+//	Preparing -> Stopping -> Replaying -> Electing
+//	                 \___________\_____> RollingBack
 //
 // The master makes a checkpoint, the proxies are fenced, the master shuts down and so sends all its
 // WAL, the target replays the last record, and only then is it elected. Until the election the old
@@ -27,7 +27,6 @@ const (
 	// maxCutoverLag is the target's largest replay lag, in bytes, at which the proxies are fenced.
 	maxCutoverLag = 1 << 20
 
-	fenceTimeout    = time.Second
 	responseTimeout = time.Second // for the first response of the master's keeper
 	replayTimeout   = 5 * time.Second
 )
@@ -39,15 +38,7 @@ type Input struct {
 	Records cluster.Records
 	// MasterFailure says why the master must be replaced, or is "".
 	MasterFailure string
-	Checks        Checks
 	NewUID        func() string
-}
-
-// Checks are the parts of a failover that a switchover uses too. They
-// report what they wait for, so they are called only when the answer matters.
-type Checks interface {
-	// ProxiesFenced reports whether no proxy can forward clients to the master any more.
-	ProxiesFenced() bool
 }
 
 // Action is what the caller must do to the cluster data. After any Action except Continue, it must
@@ -137,7 +128,10 @@ func (m *machine) advance() Action {
 
 	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
 	// clients to the old master again. No DB is elected while there is a route (doc/protocol.md S2).
-	if !c.Fenced() && (sw.Phase == cluster.Fencing || sw.Stops()) {
+	if !c.Fenced() && sw.Stops() {
+		// The shutdown doesn't wait for the proxies: once the old master is down, one that is not fenced reaches
+		// nothing. Its keeper starts it as a primary again only if the leader says so or has lost its leadership, and in
+		// both cases this leader no longer elects the target (doc/protocol.md S6, W1).
 		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
 		return Fence
 	}
@@ -145,8 +139,6 @@ func (m *machine) advance() Action {
 	switch sw.Phase {
 	case cluster.Preparing:
 		return m.prepare()
-	case cluster.Fencing:
-		return m.awaitFence()
 	case cluster.Stopping:
 		return m.awaitShutdown()
 	case cluster.Replaying:
@@ -206,7 +198,7 @@ func (m *machine) prepare() Action {
 	}
 
 	m.emit(c.Master.Event(event.SwitchoverFenced, ""))
-	m.enter(*sw, cluster.Fencing)
+	m.enter(*sw, cluster.Stopping)
 	recordDisconnect(&m.step.Records, sw)
 	return Fence
 }
@@ -249,16 +241,6 @@ func (m *machine) prepared() bool {
 	h := master.SwitchoverProgress(m.sw)
 	replayedCheckpoint := h != nil && h.Prepared && target.ReplayPosition >= h.Position
 	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
-}
-
-// awaitFence waits for the proxies, but only briefly: once the old master is down, a proxy that is not
-// fenced reaches nothing. The keeper starts it as a primary again only if the leader says so or has
-// lost its leadership, and in both cases this leader no longer elects the target (doc/protocol.md S6, W1).
-func (m *machine) awaitFence() Action {
-	if m.in.Checks.ProxiesFenced() || m.phaseExpired(fenceTimeout) {
-		m.enter(*m.sw, cluster.Stopping)
-	}
-	return Hold
 }
 
 func (m *machine) awaitShutdown() Action {

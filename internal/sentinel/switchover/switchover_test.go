@@ -16,14 +16,9 @@ func build(f *fixture.Cluster) *election.Cluster {
 	return election.New(election.Input{Detector: f.Detector(), Record: f.Records.Election, Progress: f.Progress})
 }
 
-// fakeChecks counts all proxies of the fixture as not fenced.
-type fakeChecks struct{ f *fixture.Cluster }
-
-func (c fakeChecks) ProxiesFenced() bool { return len(c.f.Proxies) == 0 }
-
 func advance(f *fixture.Cluster) Step {
 	newUID := func() string { return "new" }
-	return Advance(Input{Cluster: build(f), Records: f.Records, Checks: fakeChecks{f}, NewUID: newUID})
+	return Advance(Input{Cluster: build(f), Records: f.Records, NewUID: newUID})
 }
 
 // enters reports whether the switchover is in that phase after the step. "" means that there is none.
@@ -87,7 +82,7 @@ func TestPreparingEndsWithTheFence(t *testing.T) {
 		return func(f *fixture.Cluster) { f.M.Report.XLogPos = 1001 + bytes }
 	}
 
-	p := fixture.Check(t, enters(cluster.Fencing), prepared)
+	p := fixture.Check(t, enters(cluster.Stopping), prepared)
 	p.True("prepared")
 	p.False("no checkpoint", progress(func(h *cluster.SwitchoverProgress) { h.Prepared = false }))
 	p.False("checkpoint of another attempt", progress(func(h *cluster.SwitchoverProgress) { h.Attempt = "other" }))
@@ -137,13 +132,6 @@ func TestFenceIsRecordedForTheCooldown(t *testing.T) {
 	p := fixture.Check(t, disconnected, prepared, causedBy(cluster.CauseDegradedDisk))
 	p.True("this switchover", planned("r"))
 	p.False("an earlier switchover", planned("earlier"))
-}
-
-func TestCuttingWaitsBrieflyForProxies(t *testing.T) {
-	p := fixture.Check(t, enters(cluster.Stopping), inPhase(cluster.Fencing, cluster.SwitchoverProgress{}))
-	p.True("all fenced")
-	p.False("one is not, until the deadline", fixture.WithProxy, fixture.After(fenceTimeout))
-	p.True("one is not, after the deadline", fixture.WithProxy, fixture.After(fenceTimeout+1))
 }
 
 func TestTargetIsElectedWithTheLastRecord(t *testing.T) {

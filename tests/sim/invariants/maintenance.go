@@ -44,7 +44,7 @@ func (m *maintenance) storeChanged(ch world.Change) {
 	if p := ch.Planned; p != nil && p.Failed {
 		m.checkEvacuation(evacuation{id: p.ID, keeper: p.Keeper, failover: true})
 	}
-	if s := ch.Switchover; s != nil && s.Cause == cluster.CauseDegradedDisk && s.Phase == cluster.Fencing {
+	if s := ch.Switchover; s != nil && s.Cause == cluster.CauseDegradedDisk && s.Phase == cluster.Stopping {
 		m.checkEvacuation(evacuation{id: s.ID, keeper: ch.Before.DBs[s.Master].Spec.KeeperUID})
 	}
 }
