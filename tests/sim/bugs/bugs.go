@@ -88,7 +88,7 @@ var table = []Bug{
 	},
 	{"refutation-ignored", needlessFailover, when(scenario("keeper-or-postgres-killed")), keepSuspicions}, // S3
 	{ // K11
-		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart")),
+		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),
 	},
 	{ // S14
@@ -263,6 +263,7 @@ var (
 	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })
 	legacyProxies    = set(func(c *world.Config) { c.LegacyProxies = true })
 	longProxyTimeout = set(func(c *world.Config) { c.Spec.ProxyTimeout = world.SpecDuration(12 * time.Second) })
+	shortSilence     = set(func(c *world.Config) { c.Spec.SilenceTimeout = world.SpecDuration(time.Second) })
 )
 
 // Configure applies the bug's conditions to a configuration.
