@@ -173,10 +173,12 @@ func recordMasterDeath(d *draft, master *election.Member) {
 	master.DB.Status.Healthy = false
 
 	status := &d.keeperOf(master.DB).Status
+	if status.Healthy {
+		status.LastHeartbeat = d.timer.WallAt(master.Keeper.HeartbeatAt)
+	}
 	status.Healthy = false
 	status.Ended = cluster.Died
 	status.DiedAfter = master.Keeper.Info.InfoUID
-	status.LastHeartbeat = d.timer.WallAt(master.Keeper.HeartbeatAt)
 }
 
 // clearForceFail removes the marks of "stolonctl failkeeper", which last for one pass. Replacing a

@@ -167,17 +167,11 @@ func masterGoesSilent(n *faults.Nemesis) {
 	start := time.Now()
 	defer w.Network.Partition(append(n.HostLinks(master), world.NewLink(master.Name, world.StoreNode))...)()
 
-	// The limit counts from the last report, which may arrive long after it was sent.
-	limit := w.Config.SilenceTimeout() + w.Config.SleepInterval() + electionLimit
-	replaced := func() bool { return w.MasterKeeper() != master.Name }
-	n.Check.Await(w.Config.RecoveryTimeout+limit, func() bool {
-		return replaced() || time.Since(n.Check.LastReport(master.Name)) > limit
-	})
-	if !replaced() {
-		n.Check.Failf(invariants.BoundedOutage, "%s is not replaced within %s after its last report", master.Name, limit)
-	}
-	// That report may also be a sleepInterval older than the partition.
-	if took := time.Since(start); took < w.Config.SilenceTimeout()-w.Config.SleepInterval() {
+	// The first suspicion counts from the last answer, which may be a probe older than the partition.
+	silenceTimeout := w.ClusterData().Cluster.Spec.Settings().EffectiveSilenceTimeout()
+	expectFailover(n, master, "it fell silent", silenceTimeout+suspicionSlack+electionLimit)
+	earliest := min(silenceTimeout-probeInterval, w.Config.SilenceTimeout()-w.Config.SleepInterval())
+	if took := time.Since(start); took < earliest {
 		n.Check.Failf(invariants.BoundedOutage, "the silent %s was replaced after only %s", master.Name, took)
 	}
 	expectWriteWithout(n, master)
