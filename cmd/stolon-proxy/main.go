@@ -69,7 +69,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"address to listen on for clients; IPv6 without brackets")
 	fs.StringVar(&o.port, "port", "5432", "port to listen on for clients")
 	fs.BoolVar(&o.stopListening, "stop-listening", true,
-		"stop listening while the store can't be reached for longer than proxyTimeout")
+		"stop listening while the lease has not been renewed for proxyTimeout")
 	fs.DurationVar(&o.holdTimeout, "hold-timeout", 30*time.Second,
 		"how long clients wait for a reachable master before they get an error; 0 means not at all")
 

@@ -41,16 +41,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer."
-      # After proxyTimeout a proxy forwards no clients.
       - alert: StolonProxyWithoutStore
         expr: stolon_proxy_last_check_success_age_seconds > 15
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "The proxy {{ $labels.instance }} doesn't know the current master, so it forwards no clients."
+          summary: "The proxy {{ $labels.instance }} can't check the store, so it forwards clients only while every keeper answers."
       # For example when etcd is full. Every keeper then keeps its role.
       - alert: StolonClientsCutOff
-        expr: min by (cluster) (stolon_proxy_last_check_success_age_seconds) > 15
+        expr: >-
+          min by (cluster) (stolon_proxy_last_check_success_age_seconds) > 15
+          unless max by (cluster) (stolon_proxy_forwarding) == 1
         for: 30s
         labels: {severity: critical}
         annotations:

@@ -90,7 +90,7 @@ var specTable = []specRow{
 		path:         "proxyTimeout",
 		defaultValue: Duration{15 * time.Second},
 		bounds:       durationRange{min: minInterval, max: day},
-		description: "A proxy that has not reached the store for this long disconnects all its clients. A failover " +
+		description: "A proxy that has not renewed its lease for this long disconnects all its clients. A failover " +
 			"may wait this long for a silent proxy.",
 	},
 	{

@@ -67,9 +67,9 @@ func (e *env) loadVerifiedSnapshot() (snapshot, error) {
 // storeDownError describes a failed read, with advice if the store has not answered at all.
 func storeDownError(err error) error {
 	if _, ok := errors.AsType[*store.TimeoutError](err); ok {
-		return fmt.Errorf("cannot get cluster data: %w\nIf the store is down, the proxies disconnect all clients after "+
-			"proxyTimeout (15s by default) until it is back. PostgreSQL keeps running: repair the store, and leave "+
-			"PostgreSQL alone", err)
+		return fmt.Errorf("cannot get cluster data: %w\nIf the store is down, the proxies serve clients as long as "+
+			"every keeper answers them. PostgreSQL keeps running: repair the store, restart no keeper or proxy, "+
+			"and leave PostgreSQL alone", err)
 	}
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }

@@ -102,10 +102,9 @@ var doctorProblems = []Definition{
 	},
 	{
 		Code: StoreHasOneMember, Class: ClassProblem, Severity: Warning,
-		Text: "the store has only one member",
-		Message: "The store has only one member. While it is down, all clients are disconnected, and a failed " +
-			"master is not replaced.",
-		Remedy: []Action{{Do: "run three members on three machines"}},
+		Text:    "the store has only one member",
+		Message: "The store has only one member. While it is down, a failed master is not replaced.",
+		Remedy:  []Action{{Do: "run three members on three machines"}},
 	},
 	{
 		Code: StoreHasTwoMembers, Class: ClassProblem, Severity: Warning,
@@ -143,7 +142,7 @@ var doctorProblems = []Definition{
 		Code: StoreSlow, Class: ClassProblem, Severity: Warning,
 		Text: "a write to the store takes 100 ms or more; critical from 1 s",
 		Message: "A write to the store takes {latency}. This makes each failover slower. Under load the proxies' " +
-			"checks may time out, and the proxies then disconnect their clients.",
+			"checks may time out, and clients then depend on every keeper.",
 		Params: []string{"latency"},
 		Remedy: []Action{{Do: "give the store a disk of its own that flushes in a few milliseconds"}},
 	},

@@ -18,8 +18,10 @@ const (
 	maxConnections = 512
 	// acceptInterval is the minimum time between two handshakes.
 	acceptInterval = 2 * time.Millisecond
-	// requestInterval is the minimum time between two requests on one connection.
+	// A connection gets at most requestBurst responses in each requestInterval. A proxy may send one
+	// request for each client that connects (doc/protocol.md P12).
 	requestInterval = 10 * time.Millisecond
+	requestBurst    = 10
 	// acceptBackoff is the delay after an accept error such as EMFILE.
 	acceptBackoff = 100 * time.Millisecond
 )
@@ -69,16 +71,19 @@ func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, han
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
 
-	for {
-		var request cluster.GrantRequest
-		if s.receive(&request) != nil {
-			return
-		}
+	for next := time.Now(); mono.Sleep(ctx, time.Until(next)); {
+		next = time.Now().Add(requestInterval)
+		for range requestBurst {
+			var request cluster.GrantRequest
+			if s.receive(&request) != nil {
+				return
+			}
 
-		response := handle(request)
-		conns.SetBusy(conn, response.Granted)
-		if s.send(response) != nil || !mono.Sleep(ctx, requestInterval) {
-			return
+			response := handle(request)
+			conns.SetBusy(conn, response.Granted)
+			if s.send(response) != nil {
+				return
+			}
 		}
 	}
 }

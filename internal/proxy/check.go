@@ -304,6 +304,10 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		Events:       p.events,
 	}
 
+	if p.suspicions != nil {
+		info.Features = append(info.Features, cluster.Refutation)
+	}
+
 	refuses, sinceAlive := p.relay.TargetStatus()
 	if route := p.route(); route.Enabled {
 		info.MasterSeen = sinceAlive

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 
 	"go.uber.org/zap"
 )
@@ -18,6 +20,24 @@ type masterDialer struct {
 	listener *listener
 	log      *zap.Logger
 	logOnce  sync.Once
+	verifier atomic.Pointer[verifier] // nil if there is no master, or if its keeper is of 0.17
+}
+
+// DialForClient is Dial, but fails for the master's address unless the master has it.
+func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.Conn, error) {
+	v := d.verifier.Load()
+	conn, err := d.Dial(ctx, address)
+	if err != nil || v == nil || v.address != address {
+		return conn, err
+	}
+	if err := v.verify(ctx); err != nil {
+		_ = conn.Close()
+		if errors.Is(err, errOtherServer) || errors.Is(err, errNotAccepting) {
+			err = errors.Join(err, syscall.ECONNREFUSED) // for the relay the master is down
+		}
+		return nil, err
+	}
+	return conn, nil
 }
 
 // Dial returns errOwnAddress if address is that of this proxy.

@@ -70,7 +70,7 @@ func (k *keepers) respond(db string, request cluster.GrantRequest) (response clu
 	if request.Master != "" {
 		k.requests = append(k.requests, request)
 	}
-	return cluster.GrantResponse{Granted: true}, !k.frozen[db]
+	return cluster.GrantResponse{Granted: true, Running: db}, !k.frozen[db]
 }
 
 // runWithGrants runs f with a client of a proxy that has published a short lease.
@@ -182,6 +182,23 @@ func TestWithoutRenewalDataIsHeldUntilProxyTimeout(t *testing.T) {
 
 		w.keepers.freeze()
 		w.advance(time.Second)
+		w.wantForwardedTo(m1)
+	})
+}
+
+func TestNewGenerationRejectsNoClient(t *testing.T) {
+	run(t, func(w *world) {
+		w.put(data(1))
+		w.setHook(func(context.Context, memory.Request) error {
+			time.Sleep(50 * time.Millisecond)
+			return nil
+		})
+		w.put(data(2))
+		for w.proxy.relay.HasLease() {
+			if w.advance(10 * time.Millisecond); w.now() > time.Second {
+				w.t.Fatal("the new generation has not ended the lease")
+			}
+		}
 		w.wantForwardedTo(m1)
 	})
 }

@@ -47,11 +47,13 @@ type Proxy struct {
 	log     *zap.Logger
 	relay   *relay.Relay
 	checker *checker
+	dialer  *masterDialer
 
 	statusChanged mono.Signal // the relay has observed something new about the master
 	dialFailed    mono.Signal // the relay couldn't dial the master
 	leaseChanged  mono.Signal // wakes supervise
 	requestDue    mono.Signal // wakes requestGrants
+	refutationDue mono.Signal // wakes refuteSuspicions
 
 	lastSuccess atomic.Int64                // the mono.Time at which the last successful check was sent
 	published   atomic.Pointer[lease.Check] // by that check; nil before the first
@@ -64,6 +66,9 @@ type Proxy struct {
 	applied  appliedData
 	listener *listener
 	resolver *resolver
+	// suspicions is nil until the proxy has read them.
+	suspicions   store.Suspicions
+	suspicionsAt mono.Time // when they were read
 
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
 	expiredAt       time.Time // zero until that has first happened
@@ -74,7 +79,8 @@ type Proxy struct {
 // appliedData is the version of the cluster data from which the lease has its terms.
 type appliedData struct {
 	revision int64
-	unusable error // why the terms are routing.DataUnusable
+	data     *cluster.ClusterData // nil unless the terms are routing.DataValid
+	unusable error                // why the terms are routing.DataUnusable
 	// current is false if the next check must read the cluster data first.
 	current bool
 }
@@ -92,6 +98,7 @@ func New(o Options) (*Proxy, error) {
 		statusChanged: mono.NewSignal(),
 		dialFailed:    mono.NewSignal(),
 		leaseChanged:  mono.NewSignal(),
+		refutationDue: mono.NewSignal(),
 		requestDue:    mono.NewSignal(),
 		mu:            mono.NewMutex(),
 		lease:         lease.New(o.UID),
@@ -101,10 +108,10 @@ func New(o Options) (*Proxy, error) {
 	p.lastSuccess.Store(neverChecked)
 	p.checker = newChecker(p)
 
-	dialer := &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
+	p.dialer = &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
 	p.relay = relay.New(relay.Options{
 		Clock:          o.Clock,
-		Dial:           dialer.Dial,
+		Dial:           p.dialer.DialForClient,
 		KeepAlive:      o.KeepAlive,
 		HoldTimeout:    o.HoldTimeout,
 		Access:         access.Policy{MaxClients: maxClients()},
@@ -115,7 +122,7 @@ func New(o Options) (*Proxy, error) {
 	})
 	p.resolver = &resolver{
 		resolve: o.Resolve,
-		dial:    dialer.Dial,
+		dial:    p.dialer.Dial,
 		clock:   o.Clock,
 		timeout: o.StoreTimeout,
 		results: make(chan lookupResult),
@@ -142,6 +149,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	})
 	loops.Go(func() { p.checker.run(ctx) })
 	loops.Go(func() { p.requestGrants(ctx) })
+	loops.Go(func() { p.watchSuspicions(ctx) })
+	loops.Go(func() { p.refuteSuspicions(ctx) })
 	p.supervise(ctx)
 
 	loops.Wait()
@@ -212,6 +221,7 @@ func (p *Proxy) enforce(ctx context.Context) {
 	target := ""
 	if permission.Forward {
 		target = p.resolver.address
+		p.expectServer(server{db: p.route().DB, address: target, keeper: p.lease.Terms().MasterPeer})
 	}
 	p.relay.SetTarget(target, relay.Deadlines{Lease: permission.Expiry, Disconnect: permission.Disconnect})
 
@@ -296,9 +306,11 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	if !terms.SameMaster(before) {
 		p.resolver.address = ""
 	}
+	p.applied.data = data.Value
 	p.applied.unusable = data.Unusable
 	p.lease.Apply(terms)
 	p.enforce(ctx)
+	p.refutationDue.Notify()
 	if terms.Generation != before.Generation {
 		p.requestDue.Notify()
 	}
@@ -329,4 +341,5 @@ func (p *Proxy) shutDown() {
 
 	p.listener.wait()
 	p.relay.Close()
+	p.expectServer(server{})
 }

@@ -57,7 +57,7 @@ func TestNewRouteIsAppliedImmediately(t *testing.T) {
 			UID:          uid,
 			Generation:   2,
 			ProxyTimeout: 15 * time.Second,
-			Features:     []cluster.Feature{cluster.AtomicCheck},
+			Features:     []cluster.Feature{cluster.AtomicCheck, cluster.Refutation},
 			Lease:        15 * time.Second,
 			Epoch:        info.Epoch,
 			LeaseMode:    cluster.LeaseNoPeerPort,

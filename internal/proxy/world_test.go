@@ -53,6 +53,7 @@ type world struct {
 	health   *health.Health
 
 	mu         sync.Mutex
+	postgres   postgres    // nil for an echo server
 	refusing   bool        // the masters refuse connections
 	blackholed string      // dials of this address hang
 	hook       memory.Hook // of the proxy's requests
@@ -181,6 +182,9 @@ func (b *backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 }
 
 func (b *backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+	if !strings.HasSuffix(prefix, "/clusterdata") {
+		return b.Backend.Watch(ctx, prefix)
+	}
 	inner, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
 	go func() {
 		defer close(out)
@@ -313,7 +317,7 @@ func (w *world) setDNS(host string, ips ...string) {
 func (w *world) dial(ctx context.Context, address string) (net.Conn, error) {
 	w.mu.Lock()
 	w.dialed = append(w.dialed, address)
-	refusing, blackholed := w.refusing, w.blackholed
+	refusing, blackholed, pg := w.refusing, w.blackholed, w.postgres
 	w.mu.Unlock()
 	if address == blackholed {
 		<-ctx.Done()
@@ -325,6 +329,10 @@ func (w *world) dial(ctx context.Context, address string) (net.Conn, error) {
 	near, far := net.Pipe()
 	go func() {
 		defer far.Close()
+		if pg != nil {
+			pg.serve(far)
+			return
+		}
 		if _, err := far.Write([]byte(address)); err == nil {
 			io.Copy(far, far)
 		}

@@ -51,8 +51,7 @@ func unreachableMembers(voters int, unreachable []string) event.Problem {
 	case tolerated == 1:
 		return describe("One more member may fail")
 	}
-	p := describe("If one more member fails, the store accepts no writes, all clients are disconnected, " +
-		"and a failed master is not replaced")
+	p := describe("If one more member fails, the store accepts no writes, and a failed master is not replaced")
 	p.Severity = event.Critical
 	return p
 }
@@ -150,8 +149,7 @@ func etcdAlarm(member, alarm string) event.Problem {
 		return p.With(event.Action{Do: "read etcd's documentation of this alarm before you do anything else"})
 	}
 
-	p.Text += " Until it is disarmed, the store accepts no writes, so all clients are disconnected, " +
-		"and a failed master is not replaced."
+	p.Text += " Until it is disarmed, the store accepts no writes, so a failed master is not replaced."
 	return p.With(event.Action{
 		Do:      "compact the store and defragment each member, then disarm the alarm",
 		Command: "etcdctl alarm disarm",

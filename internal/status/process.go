@@ -37,6 +37,7 @@ type Proxy struct {
 	Generation int64        `json:"generation"`
 	Clients    int          `json:"clients"`
 	Waiting    int          `json:"waitingClients"`
+	Lease      *Lease       `json:"lease,omitempty"`
 	LastSeen   *Seconds     `json:"lastSeenSeconds,omitempty"`
 }
 
@@ -115,6 +116,7 @@ func (b *builder) proxy(info cluster.ProxyInfo) Proxy {
 		Generation: info.Generation,
 		Clients:    info.Clients,
 		Waiting:    info.Waiting,
+		Lease:      leaseOf(info),
 	}
 	if age, known := b.ages[Process{KindProxy, info.UID}]; known {
 		p.State = stateByAge(age, b.settings.ProxyCheckInterval.Duration, p.State)

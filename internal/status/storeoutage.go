@@ -40,6 +40,9 @@ func (b *builder) storeSilence() (time.Duration, bool) {
 
 func summarizeStoreSilence(b *builder, silence time.Duration, formatAge ageFormatter) (Condition, string) {
 	text := "No process has written to the store for " + formatAge(silence)
+	if b.report.hasGrantedLease() {
+		return Impaired, text + ". Proxies that run serve clients as long as every keeper answers them."
+	}
 	if silence < b.settings.ProxyTimeout.Duration {
 		return Impaired, text + ". The proxies will soon disconnect all clients."
 	}

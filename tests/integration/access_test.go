@@ -21,7 +21,7 @@ func TestStrictAccess(t *testing.T) {
 	})
 	const rules = `select coalesce(string_agg(user_name[1] || ' ' || database[1] || ' ' || address,
 		', ' order by line_number), '')
-		from pg_hba_file_rules where type = 'host' and user_name[1] <> 'all'`
+		from pg_hba_file_rules where type = 'host' and user_name[1] not in ('all', 'stolon-proxy')`
 	strict := fmt.Sprintf("%s all 127.0.0.1, %s replication 127.0.0.1", harness.Superuser, harness.Replication)
 	master, standbys := c.Roles()
 	master.SQL().AwaitQuery(waitTimeout, rules, strict)

@@ -92,9 +92,9 @@ func TestLostStoreMemberClosesNoConnection(t *testing.T) {
 	}
 }
 
-// The whole store is killed or frozen for longer than proxyTimeout. Proxies fence, PostgreSQL keeps
-// running, and nothing is promoted. When the store returns, traffic resumes and nothing is lost.
-func TestClusterRecoversFromStoreOutage(t *testing.T) {
+// The whole store is killed or frozen for longer than proxyTimeout. The keepers renew the proxy's lease,
+// so old and new clients are served, also when the store returns. Nothing is promoted.
+func TestStoreOutageInterruptsNoClient(t *testing.T) {
 	t.Parallel()
 	for name, fault := range storeFaults {
 		t.Run(name, func(t *testing.T) {
@@ -108,9 +108,11 @@ func TestClusterRecoversFromStoreOutage(t *testing.T) {
 			}
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			w.AwaitRows(t, waitTimeout, 20)
+			awaitGrants(t, c)
+			start := time.Now()
 			fault.do(c.Server)
-			harness.Await(t, waitTimeout, "the proxy has cut", func() (string, bool) { return "", w.Connections() > 0 })
-			harness.Consistently(t, 10*time.Second, "PostgreSQL goes on in its roles", func() (string, bool) {
+			wantLogins(t, 12*time.Second, c.Proxies[0])
+			harness.Consistently(t, 2*time.Second, "PostgreSQL goes on in its roles", func() (string, bool) {
 				for i, k := range c.Keepers {
 					if k.Postmaster() != pids[i] {
 						return k.UID + " restarted or ended PostgreSQL", false
@@ -129,9 +131,7 @@ func TestClusterRecoversFromStoreOutage(t *testing.T) {
 				_, err := c.TryData()
 				return "", err == nil
 			})
-			back := time.Now()
-			w.AwaitRowsSince(t, waitTimeout, back, 1)
-			t.Logf("traffic %s after the store was read", time.Since(back))
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 1)
 			harness.Consistently(t, 12*time.Second, "the master stays", func() (string, bool) {
 				cd := c.Data()
 				return harness.Summary(
@@ -139,6 +139,10 @@ func TestClusterRecoversFromStoreOutage(t *testing.T) {
 					), cd.Cluster.Status.Master == before.Cluster.Status.Master &&
 						cd.Proxy.Spec.MasterDBUID == before.Proxy.Spec.MasterDBUID
 			})
+			t.Logf("longest pause: %s", w.Gap(start))
+			if n := w.Connections(); n > 0 {
+				t.Errorf("the writer has lost %d connections", n)
+			}
 			wantNoFailover(t, c, before, w)
 		})
 	}

@@ -13,6 +13,7 @@ const scramDefaultMajor = 14
 // hba returns the lines of pg_hba.conf for an instance with the given parameters.
 func (r Renderer) hba(access Access, params map[string]string) []string {
 	return conf.HBA(conf.HBAInput{
+		DB:           r.DB.UID,
 		Superuser:    r.Setup.Superuser,
 		Replication:  r.Setup.Replication,
 		TLSOnly:      r.Setup.TLS.Required(),

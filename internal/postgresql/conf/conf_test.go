@@ -278,6 +278,8 @@ func TestHBA(t *testing.T) {
 		want []string
 	}{
 		{"KEEP-HBA-1: all, no pgHBA", HBAInput{Superuser: su, Replication: repl}, slices.Concat(local, everywhere, users)},
+		{"the identity of a DB", HBAInput{DB: "db1", Superuser: su, Replication: repl},
+			slices.Concat(local, everywhere, []string{"host stolon-db-db1 stolon-proxy all password"}, users)},
 		{"KEEP-HBA-2: all, with pgHBA", HBAInput{
 			Superuser: su, Replication: repl, Users: []string{"host a b 10.0.0.0/8 reject"},
 		},

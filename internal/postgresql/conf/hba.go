@@ -32,6 +32,8 @@ func (l HBALogin) local(database string) string {
 
 // HBAInput is the input of HBA.
 type HBAInput struct {
+	// DB is the UID of the DB that the instance holds, by which proxies identify it; "" for none.
+	DB                     string
 	Superuser, Replication HBALogin
 	// Strict admits stolon's roles only from the addresses in Others, instead of from any address.
 	Strict bool
@@ -56,6 +58,10 @@ type HBAInput struct {
 // (doc/safety.md). Neither needs to exist, because the server's password request is the result. So
 // these entries admit no client.
 const Prober = "stolon-proxy"
+
+// IdentityDatabase returns the database for which only the server of a DB asks Prober for a cleartext
+// password (doc/protocol.md P12). It doesn't exist.
+func IdentityDatabase(dbUID string) string { return "stolon-db-" + dbUID }
 
 // proberLines returns the entries for the probes. Without them, the server could log a rejection for
 // each probe. While users are kept out, they request a cleartext password, which the proxy recognizes
@@ -94,6 +100,10 @@ func HBA(in HBAInput) []string {
 		for _, a := range addresses {
 			lines = append(lines, in.Replication.hbaLine(SyncDatabase, a, in.TLSOnly))
 		}
+	}
+	if in.DB != "" {
+		identity := HBALogin{User: Prober, Method: "password"}
+		lines = append(lines, identity.hbaLine(hbaName(IdentityDatabase(in.DB)), "all", false))
 	}
 	switch {
 	case in.UsersKeptOut:

@@ -139,6 +139,10 @@ func (b *backend) handshake(srv *server) bool {
 	}
 
 	code, refusal := b.admit(srv, strings.Contains(string(parameters), "user\x00"+superuser+"\x00"))
+	if code != "57P03" && b.asksForPassword(srv, string(parameters)) {
+		_, _ = io.WriteString(b.conn, "R\x00\x00\x00\x08\x00\x00\x00\x03") // AuthenticationCleartextPassword
+		return false
+	}
 	kind, body := "R", string([]byte{0, 0, 0, 0})
 	if refusal != "" {
 		kind, body = "E", "SFATAL\x00C"+code+"\x00M"+refusal+"\x00\x00"
@@ -161,6 +165,20 @@ func (b *backend) admit(srv *server, isSuperuser bool) (code, refusal string) {
 		return "28000", "no pg_hba.conf entry"
 	}
 	return "", ""
+}
+
+// asksForPassword reports whether an entry with the method "password" names the user and the database
+// in the parameters of a startup packet.
+func (b *backend) asksForPassword(srv *server, parameters string) bool {
+	b.instance.world.mu.Lock()
+	defer b.instance.world.mu.Unlock()
+	return slices.ContainsFunc(srv.config.HBA, func(line string) bool {
+		f := strings.Fields(line)
+		if len(f) != 5 || f[4] != "password" {
+			return false
+		}
+		return strings.HasPrefix(parameters, "user\x00"+f[2]+"\x00database\x00"+f[1]+"\x00")
+	})
 }
 
 func startupPacket(user string) []byte {

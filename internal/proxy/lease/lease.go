@@ -191,14 +191,6 @@ func (l *Lease) renew(expiry, disconnect mono.Time) {
 // Timeout returns the proxyTimeout in force.
 func (l *Lease) Timeout() time.Duration { return l.timeout }
 
-// CheckInterval returns the shortest regular interval between checks in the current mode.
-func (l *Lease) CheckInterval() time.Duration {
-	if l.mode == cluster.LeaseShort {
-		return min(l.interval, earlyCheckInterval)
-	}
-	return l.interval
-}
-
 // NextCheck returns when a check is due if the last one began at last: after proxyCheckInterval, or
 // earlier if the mode has changed or grants don't renew a short lease.
 func (l *Lease) NextCheck(last, now mono.Time) mono.Time {

@@ -137,15 +137,16 @@ func TestGrantsCountFromTheRequestInAnyOrder(t *testing.T) {
 }
 
 func TestChangedTermsVoidWhatIsInProgress(t *testing.T) {
+	closed := Permission{false, at(17), at(17)}
 	tests := map[string]struct {
 		edit     edit
 		want     Permission
 		newEpoch bool
 	}{
 		"generation": {func(cd *cluster.ClusterData) { cd.Proxy.Generation++ }, Permission{true, 0, at(17)}, true},
-		"fence":      {func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" }, Permission{false, at(17), at(17)}, true},
-		"address":    {func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.Port = "1" }, Permission{false, at(17), at(17)}, true},
-		"cluster":    {func(cd *cluster.ClusterData) { cd.Cluster.UID = "other" }, Permission{false, at(17), at(17)}, true},
+		"fence":      {func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" }, closed, true},
+		"address":    {func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.Port = "1" }, closed, true},
+		"cluster":    {func(cd *cluster.ClusterData) { cd.Cluster.UID = "other" }, closed, true},
 		"DBs":        {func(cd *cluster.ClusterData) { delete(cd.DBs, "db2") }, Permission{true, at(5), at(17)}, false},
 	}
 	for name, tt := range tests {

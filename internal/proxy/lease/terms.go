@@ -15,6 +15,8 @@ const maxShortenedTimeout = 15 * time.Second
 type Terms struct {
 	routing.Decision
 	ClusterUID string
+	// MasterPeer is the peer port of the routed DB's keeper. It is zero for a keeper of 0.17.
+	MasterPeer cluster.Peer
 	// Grantors are the keepers that have a DB, in the order of their DBs' UIDs. It is empty if they
 	// can't renew the lease.
 	Grantors []Grantor
@@ -38,16 +40,14 @@ func TermsOf(cd *cluster.ClusterData, unusable error, proxyUID string) Terms {
 		return t
 	}
 	t.ClusterUID = cd.Cluster.UID
+	t.MasterPeer = peerOf(cd, t.Route.DB)
 	settings := cd.Cluster.Spec.Settings()
 	if !settings.LeaseGrants {
 		return t
 	}
 
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
-		g := Grantor{Keeper: cd.DBs[uid].Spec.KeeperUID, DB: uid}
-		if keeper := cd.Keepers[g.Keeper]; keeper != nil {
-			g.Peer = keeper.Status.Peer
-		}
+		g := Grantor{Keeper: cd.DBs[uid].Spec.KeeperUID, DB: uid, Peer: peerOf(cd, uid)}
 		if g.Peer.IsZero() {
 			t.WithoutPeer = append(t.WithoutPeer, g.Keeper)
 		}
@@ -65,6 +65,15 @@ func TermsOf(cd *cluster.ClusterData, unusable error, proxyUID string) Terms {
 		t.Mode = cluster.LeaseShort
 	}
 	return t
+}
+
+// peerOf returns the peer port of a DB's keeper, or the zero value if there is none.
+func peerOf(cd *cluster.ClusterData, dbUID string) cluster.Peer {
+	db := cd.DBs[dbUID]
+	if db == nil || cd.Keepers[db.Spec.KeeperUID] == nil {
+		return cluster.Peer{}
+	}
+	return cd.Keepers[db.Spec.KeeperUID].Status.Peer
 }
 
 // SameMaster reports whether sessions that were opened under t may continue under other.

@@ -26,6 +26,8 @@ const (
 	// A change of the target ends the delay.
 	minRetryBackoff = 20 * time.Millisecond
 	maxRetryBackoff = 320 * time.Millisecond
+	// leaseWait is how long a client waits for the lease if HoldTimeout is 0.
+	leaseWait = time.Second
 )
 
 // The reasons that clients see in error messages.
@@ -69,6 +71,9 @@ func (c *pendingClient) connect() (s *session, reason string) {
 			return nil, reasonExpired
 		case result == retryNow && !c.hasWaitedTooLong():
 			continue
+		case c.awaitsLease(changed):
+			r.awaitChange(changed, minRetryBackoff)
+			continue
 		case c.wantsNoSession():
 			return nil, reason
 		case c.holdTimeLeft() > 0 && !c.enqueue():
@@ -86,6 +91,24 @@ func (c *pendingClient) connect() (s *session, reason string) {
 		case timeout <= 0:
 			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
 		}
+	}
+}
+
+// awaitsLease reports whether a client that is never held tries again, because the lease is missing or may
+// have been renewed during the attempt. Each generation ends the lease for a moment (doc/protocol.md L3).
+func (c *pendingClient) awaitsLease(changed <-chan struct{}) bool {
+	r := c.relay
+	if r.opts.HoldTimeout > 0 || r.Target() == "" || c.holdTimeLeft() < -leaseWait {
+		return false
+	}
+	if !r.HasLease() {
+		return true
+	}
+	select {
+	case <-changed:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -22,6 +22,7 @@ func Report(rep status.Report, s Style) string {
 	}
 	b.WriteString("\n" + renderTable(sentinelColumns, rep.Sentinels, s))
 	b.WriteString("\n" + renderTable(proxyColumns, rep.Proxies, s))
+	b.WriteString(renderLeases(rep.Proxies, s))
 	b.WriteString("\n" + s.lines(rep.Failover.Text, "") + "\n")
 
 	if len(rep.Problems) == 0 {
@@ -118,6 +119,26 @@ var sentinelColumns = []column[status.Sentinel]{
 		health: func(s status.Sentinel) status.Health { return s.State.Health() },
 	},
 	{title: "SEEN", value: func(s status.Sentinel) string { return age(s.LastSeen) }},
+}
+
+// renderLeases returns a paragraph for each distinct lease of the running proxies.
+func renderLeases(proxies []status.Proxy, s Style) string {
+	uids := map[string][]string{} // by the text of the lease
+	for _, p := range proxies {
+		if p.Lease != nil && !p.State.IsAbsent() {
+			uids[p.Lease.Text] = append(uids[p.Lease.Text], p.UID)
+		}
+	}
+
+	var b strings.Builder
+	for _, text := range cluster.SortedKeys(uids) {
+		subject := "Lease: "
+		if len(uids) > 1 {
+			subject = "Lease of " + strings.Join(uids[text], ", ") + ": "
+		}
+		b.WriteString(s.lines(subject+text, "  "))
+	}
+	return b.String()
 }
 
 var proxyColumns = []column[status.Proxy]{

@@ -49,16 +49,26 @@ var (
 var table = []Bug{
 	// Fencing.
 	{ // S2, S4
-		"election-without-fencing", splitBrain, when(scenario("proxy-paused-in-failover")),
+		"election-without-fencing", splitBrain, when(scenario("proxy-paused-in-failover"), withoutGrants),
 		forgeForSentinels(confirmFencing),
 	},
 	{ // S4
-		"missing-proxy-counts-as-fenced", splitBrain, when(scenario("proxy-partitioned")),
+		"missing-proxy-counts-as-fenced", splitBrain, when(scenario("proxy-partitioned"), withoutGrants),
 		addForSentinels(missingProxiesAsFenced),
 	},
-	{ // S4
-		"proxy-timeout-ignored", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout),
-		editProxyInfos(func(info *cluster.ProxyInfo) { info.ProxyTimeout = 3 * time.Second }),
+	{ // S4, L1
+		"lease-length-ignored", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, withoutGrants),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.Lease = cluster.LeaseDuration }),
+	},
+	{ // L2
+		"disconnect-at-lease-expiry", by(invariants.SessionsOutliveLease), when(scenario("lease-expires-briefly")),
+		editDataForProxies(func(cd *cluster.ClusterData) {
+			cd.Cluster.Spec.ProxyTimeout = world.SpecDuration(cluster.LeaseDuration)
+		}),
+	},
+	{ // P12
+		"server-not-identified", by(invariants.CommitOnMaster), when(scenario("address-taken")),
+		editDataForProxies(erasePeers),
 	},
 	{ // S4, V1: the check of a proxy of 0.17 is not atomic, and its timeout counts from the end
 		"legacy-proxy-trusted", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, legacyProxies),
@@ -68,9 +78,13 @@ var table = []Bug{
 		"downgraded-proxy-trusted", splitBrain, when(scenario("proxy-downgraded-before-failover"), longProxyTimeout),
 		editProxyInfos(claimAtomicCheck),
 	},
-	{"non-atomic-proxy-check", splitBrain, when(scenario("proxy-watches-stall-in-failover")), splitProxyCheck}, // P1
+	{ // P1
+		"non-atomic-proxy-check", splitBrain, when(scenario("proxy-watches-stall-in-failover"), withoutGrants),
+		splitProxyCheck,
+	},
 	{ // P2
-		"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout), countFromResponse,
+		"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, withoutGrants),
+		countFromResponse,
 	},
 	{"clock-stops-during-pause", splitBrain, when(scenario("proxy-paused-in-failover")), stopClockInPause}, // C3
 	{ // P11
@@ -253,7 +267,7 @@ func set(edit func(*world.Config)) Condition {
 	}
 }
 
-// The other conditions.
+// The other conditions. withoutGrants keeps the keepers' wait for their grants from hiding a bug of the fence.
 var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
@@ -261,6 +275,7 @@ var (
 	rewind           = set(func(c *world.Config) { c.Spec.UsePgrewind = new(true) })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })
 	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })
+	withoutGrants    = set(func(c *world.Config) { c.Spec.LeaseGrants = new(false) })
 	legacyProxies    = set(func(c *world.Config) { c.LegacyProxies = true })
 	longProxyTimeout = set(func(c *world.Config) { c.Spec.ProxyTimeout = world.SpecDuration(12 * time.Second) })
 	shortSilence     = set(func(c *world.Config) { c.Spec.SilenceTimeout = world.SpecDuration(time.Second) })

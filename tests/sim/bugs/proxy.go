@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 	"stolon/tests/sim/world"
@@ -93,5 +94,19 @@ func cacheAddresses(_ *world.Process, deps *world.Dependencies) {
 		}
 		first, _ := cache.LoadOrStore(name, ip)
 		return first.(string), nil
+	}
+}
+
+// editDataForProxies changes the cluster data that the proxies read.
+func editDataForProxies(f func(*cluster.ClusterData)) Injection {
+	return wrapStore(world.Proxy, func(_ *world.Process, b kv.Backend) kv.Backend {
+		return forgedStore{b, func(all pairs) pairs { return edit(all, world.ClusterDataPath, f) }}
+	})
+}
+
+// erasePeers makes all keepers seem to be of 0.17, whose servers aren't identified.
+func erasePeers(cd *cluster.ClusterData) {
+	for _, k := range cd.Keepers {
+		k.Status.Peer = cluster.Peer{}
 	}
 }

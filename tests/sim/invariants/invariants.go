@@ -29,6 +29,8 @@ const (
 	CatchUp              ID = "I15"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
+	SessionsOutliveLease ID = "L2"
+	ServiceWithoutStore  ID = "L3"
 	ElectionOrder        ID = "S2"
 	SynchronousAllowed   ID = "S10"
 	FastStartFailover    ID = "S13"
@@ -58,7 +60,7 @@ type Invariant struct {
 // All returns the table of invariants.
 func All() []Invariant {
 	return []Invariant{
-		{CommitOnMaster, "an acknowledged commit was made on the elected master", false},
+		{CommitOnMaster, "an acknowledged commit was made on the master that took over last", false},
 		{SingleRoute, "proxies are routed only to the elected master", false},
 		{Durability, "no synchronous failover and no switchover loses an acknowledged commit", false},
 		{InSyncHasCommits, "a standby that counts as in sync has all acknowledged commits", false},
@@ -75,6 +77,8 @@ func All() []Invariant {
 		{CatchUp, "a standby that is ahead of the elected one follows it without a resync", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
+		{SessionsOutliveLease, "a lease that is renewed within proxyTimeout costs no session", false},
+		{ServiceWithoutStore, "a store outage interrupts no client while all keepers answer", false},
 		{ElectionOrder, "proxies are fenced before an election, which honors --can-be-master", false},
 		{SynchronousAllowed, "the synchronous standbys honor --can-be-synchronous-replica", false},
 		{FastStartFailover, "a master that can't start is replaced before failInterval", false},

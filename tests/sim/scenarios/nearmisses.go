@@ -52,6 +52,11 @@ var nearMisses = []Scenario{
 	{"proxy-downgraded-before-failover", proxyDowngradedBeforeFailover, requires(selected, asynchronous, candidate)},
 	{"proxy-watches-stall-in-failover", proxyWatchesStallInFailover, requires(asynchronous, candidate)},
 
+	// The store or the keepers don't renew a proxy's lease, or its route leads elsewhere (leases.go).
+	{"store-outage", storeOutage, requires(selected, longProxyTimeout)},
+	{"lease-expires-briefly", leaseExpiresBriefly, requires(selected, longProxyTimeout)},
+	{"address-taken", addressTaken, requires(candidate, fullReports)},
+
 	// A db has more or less WAL than it seems (replication.go).
 	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},
 	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},

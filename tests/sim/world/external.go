@@ -41,6 +41,36 @@ func (w *World) RestartExternalPrimary() error {
 	return w.external.Postmaster().Start(w.ctx, conf.Config{HBA: []string{"host all all 0.0.0.0/0 md5"}}, false)
 }
 
+// GiveAddressAway starts a primary of another cluster at the IP address of a host, which gets a new one.
+func (w *World) GiveAddressAway(h *Host) (giveBack func(), err error) {
+	n := w.Network
+	n.mu.Lock()
+	n.moveCount++
+	node, address := fmt.Sprintf("10.0.8.%d", n.moveCount), n.addressOf(h.Node)
+	n.mu.Unlock()
+
+	other := w.Postgres.Instance(node, PostgresPort)
+	if err := other.DataDir().InitDB(w.ctx, postgresql.InitDBOptions{}); err != nil {
+		return nil, err
+	}
+	if err := other.Postmaster().Start(w.ctx, conf.Config{HBA: []string{"host all all all md5"}}, false); err != nil {
+		return nil, err
+	}
+
+	assign := func(hostAddress, otherAddress string) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.addresses[h.Node] = hostAddress
+		n.addresses[node] = otherAddress
+	}
+	w.Trace.Printf("fault: %s takes the address of %s", node, h.Node)
+	assign(node, address)
+	return func() {
+		other.Kill(true)
+		assign(address, node)
+	}, nil
+}
+
 // Writable returns a channel that is closed once the cluster is not, or no longer, a standby cluster.
 func (w *World) Writable() <-chan struct{} { return w.writable }
 

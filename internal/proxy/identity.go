@@ -1,0 +1,188 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/peer"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/proxy/pgwire"
+)
+
+const (
+	// confirmTimeout is how long a client waits for the master's keeper to confirm the server.
+	confirmTimeout = 500 * time.Millisecond
+	// minCooldown and maxCooldown bound how long a keeper that didn't answer isn't asked again. A firewall
+	// may drop every request.
+	minCooldown = 5 * time.Second
+	maxCooldown = 10 * time.Minute
+)
+
+var (
+	errOtherServer = errors.New("another server than the master has its address")
+	// errNotAccepting means that a server has responded, but with an error that precedes pg_hba.conf.
+	errNotAccepting = errors.New("the server accepts no connections")
+)
+
+// dialFunc is the type of Options.Dial.
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
+// server is where the proxy expects a DB.
+type server struct {
+	db      string
+	address string       // ip:port
+	keeper  cluster.Peer // zero for a keeper of 0.17
+}
+
+// verifier checks that the server at the master's address is the master (doc/protocol.md P12). It is
+// safe for concurrent use.
+type verifier struct {
+	server
+	dial   dialFunc
+	client *peer.Client
+	clock  mono.Clock
+	log    *zap.Logger
+
+	started atomic.Uint64 // the number of verifications
+	turn    chan struct{} // held during one; guards the fields below
+
+	last        uint64 // the number of the last one that was completed
+	lastErr     error
+	askKeeperAt mono.Time
+	cooldown    mono.Backoff
+}
+
+// expectServer makes the dialer verify the connections to the master. The caller holds mu.
+func (p *Proxy) expectServer(s server) {
+	current := p.dialer.verifier.Load()
+	if current != nil && current.server == s {
+		return
+	}
+
+	var next *verifier
+	if s.address != "" && !s.keeper.IsZero() {
+		// The keeper must answer at the same IP address, even if its name has another one by now.
+		ip, _, _ := net.SplitHostPort(s.address)
+		_, port, _ := net.SplitHostPort(s.keeper.Address) // the dial fails if it is invalid
+		keeper := cluster.Peer{Address: net.JoinHostPort(ip, port), Fingerprint: s.keeper.Fingerprint}
+		next = &verifier{
+			server:   s,
+			dial:     p.dialer.Dial,
+			client:   peer.NewClient(p.opts.DialPeer, keeper),
+			clock:    p.opts.Clock,
+			log:      p.log,
+			turn:     make(chan struct{}, 1),
+			cooldown: mono.Backoff{Min: minCooldown, Max: maxCooldown},
+		}
+	}
+	p.dialer.verifier.Store(next)
+	if current != nil {
+		current.client.Close()
+	}
+}
+
+// verify returns nil if the master had the address at some time after the call. So a connection that
+// was established before it leads to the master. Concurrent calls share their requests.
+func (v *verifier) verify(ctx context.Context) error {
+	startedBefore := v.started.Load()
+	select {
+	case v.turn <- struct{}{}:
+		defer func() { <-v.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if v.last > startedBefore {
+		return v.lastErr
+	}
+
+	number := v.started.Add(1)
+	var err error
+	if !v.keeperConfirms(ctx) {
+		err = identify(ctx, v.dial, v.address, v.db)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err() // the others may have more time
+	}
+
+	if errors.Is(err, errOtherServer) && !errors.Is(v.lastErr, errOtherServer) {
+		v.log.Error("clients can't be forwarded: "+err.Error(), zap.String("address", v.address))
+	}
+	v.last = number
+	v.lastErr = err
+	return err
+}
+
+// keeperConfirms reports whether the master's keeper answers that it runs the DB.
+func (v *verifier) keeperConfirms(ctx context.Context) bool {
+	if v.clock() < v.askKeeperAt {
+		return false
+	}
+	requestCtx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+
+	response, err := v.client.RequestGrant(requestCtx, cluster.GrantRequest{}) // it is refused
+	if err != nil {
+		if ctx.Err() == nil {
+			v.askKeeperAt = v.clock().Add(v.cooldown.Next())
+		}
+		return false
+	}
+	v.cooldown.Reset()
+	return response.Running == v.db
+}
+
+// identify returns nil if the server at address has the pg_hba.conf of the DB: it asks a probe for a
+// cleartext password for the DB's conf.IdentityDatabase, but not for another one. Neither probe is
+// logged by the server. Other errors than errOtherServer and errNotAccepting mean that it didn't respond.
+func identify(ctx context.Context, dial dialFunc, address, db string) error {
+	var control error
+	var probes sync.WaitGroup
+	probes.Go(func() { control = probeAuthentication(ctx, dial, address, conf.Prober, false) })
+	err := probeAuthentication(ctx, dial, address, conf.IdentityDatabase(db), true)
+	probes.Wait()
+
+	switch {
+	case err != nil:
+		return err
+	case errors.Is(control, errOtherServer):
+		// It may also be the master, while it admits no users (doc/protocol.md K10).
+		return errors.New("the server admits no users, or is not the master")
+	}
+	return control
+}
+
+// probeAuthentication sends a startup packet, and returns errOtherServer unless the server begins an
+// authentication that is, or is not, by a cleartext password.
+func probeAuthentication(ctx context.Context, dial dialFunc, address, database string, cleartext bool) error {
+	conn, err := dial(ctx, address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, database)); err != nil {
+		return fmt.Errorf("identify the server: %w", err)
+	}
+	data, err := pgwire.ReadResponse(conn)
+	switch response, message := pgwire.ClassifyResponse(data); response {
+	case pgwire.ResponseIncomplete:
+		return errors.Join(errors.New("identify the server: incomplete response"), err)
+	case pgwire.ResponseUnavailable, pgwire.ResponseTooManyClients:
+		return fmt.Errorf("%w: %s", errNotAccepting, message)
+	}
+
+	if data[0] != 'R' || pgwire.RequestsCleartextPassword(conn, data) != cleartext {
+		return errOtherServer
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/proxy/pgwire"
+	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
+)
+
+// The first responses of a server.
+const (
+	cleartextRequest = "R\x00\x00\x00\x08\x00\x00\x00\x03"
+	md5Request       = "R\x00\x00\x00\x0c\x00\x00\x00\x05salt"
+	authenticationOK = "R\x00\x00\x00\x08\x00\x00\x00\x00"
+)
+
+// A postgres returns a server's response to a startup packet.
+type postgres func(startup string) string
+
+func serverOf(db string) postgres {
+	return func(startup string) string {
+		if strings.Contains(startup, conf.IdentityDatabase(db)+"\x00") {
+			return cleartextRequest
+		}
+		return md5Request
+	}
+}
+
+func always(response string) postgres { return func(string) string { return response } }
+
+func (pg postgres) serve(conn net.Conn) {
+	if startup, err := pgwire.ReadPacket(conn); err == nil {
+		_, _ = io.WriteString(conn, pg(string(startup)))
+	}
+}
+
+// replaceServers makes pg answer all further connections, instead of an echo server.
+func (w *world) replaceServers(pg postgres) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.postgres = pg
+}
+
+// servers are what may answer at the address of db1.
+func servers() map[string]postgres {
+	return map[string]postgres{
+		"master":           serverOf("db1"),
+		"another db":       serverOf("db2"),
+		"trust":            always(authenticationOK),
+		"ldap":             always(cleartextRequest),
+		"no entry":         always(string(pgwire.FatalError(pgwire.InvalidAuthorization, "no entry"))),
+		"too many clients": always(string(pgwire.FatalError(pgwire.TooManyConnections, "too many"))),
+		"not PostgreSQL":   always("HTTP/1.1 400 Bad Request\r\n"),
+		"no response":      always(""),
+	}
+}
+
+func TestOnlyTheMasterIsIdentifiedWithoutItsKeeper(t *testing.T) {
+	for name, pg := range servers() {
+		t.Run(name, func(t *testing.T) {
+			runWithGrants(t, func(w *world, _ *client) {
+				w.keepers.freeze("db1")
+				w.replaceServers(pg)
+				conn, err := w.proxy.dialer.DialForClient(context.Background(), m1)
+				if err == nil {
+					conn.Close()
+				}
+				if got, want := err == nil, name == "master"; got != want {
+					w.t.Errorf("DialForClient() = %v, want success: %t", err, want)
+				}
+			})
+		})
+	}
+}
+
+func TestServerIsNotProbedIfItsKeeperConfirmsIt(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		w.wantForwardedTo(m1)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if len(w.dialed) != 2 {
+			w.t.Errorf("dialed %v for two clients", w.dialed)
+		}
+	})
+}
+
+// suspect writes a suspicion against db1.
+func (w *world) suspect() {
+	w.t.Helper()
+	s := cluster.Suspicion{ClusterUID: "cluster1", DB: "db1", Count: 1}
+	if _, err := w.admin.AdvanceSuspicion(context.Background(), "keeper_of_db2", s, 0); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) wantSuspected(want bool) {
+	w.t.Helper()
+	pair, err := w.admin.Raw().Get(context.Background(), w.admin.Raw().ExtKey(store.ExtSuspicions+"keeper_of_db2"))
+	if err != nil || (pair != nil) != want {
+		w.t.Errorf("at %s: suspected: %t, error %v; want %t", w.now(), pair != nil, err, want)
+	}
+}
+
+func TestProxyWithoutClientsRefutesIfTheMasterAnswers(t *testing.T) {
+	for name, pg := range servers() {
+		for _, route := range []string{"db1", ""} {
+			t.Run(name+", routed to "+route, func(t *testing.T) {
+				run(t, func(w *world) {
+					w.replaceServers(pg)
+					w.put(data(1, routedTo(route)))
+					w.suspect()
+					w.advance(time.Second)
+					w.wantSuspected(name != "master" && name != "too many clients")
+				})
+			})
+		}
+	}
+}
+
+func TestOnlyDataAfterASuspicionRefutesIt(t *testing.T) {
+	run(t, func(w *world) {
+		w.put(data(1))
+		c := w.wantForwardedTo(m1)
+		w.refuse(true)
+		w.advance(time.Millisecond)
+		w.suspect()
+		w.advance(5 * time.Second)
+		w.wantSuspected(true)
+
+		if _, err := c.Write([]byte("x")); err != nil {
+			w.t.Fatal(err)
+		}
+		w.advance(2 * trafficPollInterval)
+		w.wantSuspected(false)
+	})
+}
+
+func TestProxyThatCannotReadSuspicionsDoesNotAnnounceRefutation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.setHook(func(_ context.Context, r memory.Request) error {
+			if strings.Contains(r.Key, store.ExtSuspicions) {
+				return errDown
+			}
+			return nil
+		})
+		w.startProxy()
+		w.put(data(1))
+		w.wantForwardedTo(m1)
+		if features := w.info().Features; features.Has(cluster.Refutation) {
+			t.Errorf("published the features %v", features)
+		}
+		w.stopProxy()
+	})
+}

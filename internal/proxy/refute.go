@@ -1,0 +1,135 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+)
+
+const (
+	// refutationInterval separates the attempts to reach a suspected master.
+	refutationInterval = 250 * time.Millisecond
+	// refutationTimeout bounds one attempt.
+	refutationTimeout = 1500 * time.Millisecond
+	// trafficPollInterval is how soon data on a session is noticed. It is below the shortest gap between
+	// two suspicions.
+	trafficPollInterval = 20 * time.Millisecond
+)
+
+// watchSuspicions records the suspicions in the store, until they end. They never begin if the proxy
+// lacks the permission to read them.
+func (p *Proxy) watchSuspicions(ctx context.Context) {
+	for suspicions := range p.opts.Store.WatchSuspicions(ctx) {
+		p.locked(func() {
+			p.suspicions = suspicions
+			p.suspicionsAt = p.opts.Clock()
+		})
+		p.refutationDue.Notify()
+	}
+}
+
+// refuteSuspicions deletes the suspicions against a master that answers after the proxy has seen them,
+// until ctx ends (doc/protocol.md D3, D5).
+func (p *Proxy) refuteSuspicions(ctx context.Context) {
+	var failing log.Throttle
+	for p.refutationDue.Wait(ctx, time.Hour, nil) {
+		var master server
+		var keepers []string
+		var seen mono.Time
+		p.locked(func() {
+			master, keepers = p.refutable()
+			seen = p.suspicionsAt
+		})
+		if len(keepers) == 0 {
+			continue
+		}
+
+		if p.masterAnswers(ctx, master, seen) {
+			err := p.opts.Store.RefuteSuspicions(ctx, keepers...)
+			if err == nil {
+				continue // the watch reports what follows
+			}
+			if ctx.Err() == nil && failing.Due(p.opts.Clock()) {
+				p.log.Warn("cannot refute a suspicion against the master", zap.Error(err))
+			}
+			mono.Sleep(ctx, refutationInterval)
+		}
+		p.refutationDue.Notify()
+	}
+}
+
+// refutable returns the master and the keepers whose suspicions the proxy refutes if it reaches it. The
+// address has a name if it is not resolved, as while the proxies are fenced. The caller holds mu.
+func (p *Proxy) refutable() (master server, keepers []string) {
+	cd := p.applied.data
+	for _, uid := range cluster.SortedKeys(p.suspicions) {
+		if p.suspicions[uid].Value.Concerns(cd) && cd.ProxyMayRefute(uid) {
+			keepers = append(keepers, uid)
+		}
+	}
+	if len(keepers) == 0 {
+		return server{}, nil
+	}
+
+	db := cd.Master()
+	master = server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)}
+	if p.route().DB == db.UID && p.resolver.address != "" {
+		master.address = p.resolver.address
+	}
+	return master, keepers
+}
+
+// masterAnswers reports whether the master responds to a probe or has sent data on a session after
+// seen. Otherwise it takes at least refutationInterval.
+func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
+	start := p.opts.Clock()
+	var probe sync.WaitGroup
+	defer probe.Wait()
+	ctx, cancel := context.WithTimeout(ctx, refutationTimeout)
+	defer cancel()
+
+	result := make(chan error, 1)
+	probe.Go(func() { result <- p.probeMaster(ctx, master) })
+	ticker := time.NewTicker(trafficPollInterval)
+	defer ticker.Stop()
+
+	for probed := false; !probed || p.opts.Clock.Since(start) < refutationInterval; {
+		select {
+		case <-ctx.Done():
+			return false
+		case err := <-result:
+			if err == nil || errors.Is(err, errNotAccepting) {
+				return true
+			}
+			probed = true
+		case <-ticker.C:
+			if p.relay.Target() == master.address && p.relay.LastReceived() > seen {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (p *Proxy) probeMaster(ctx context.Context, master server) error {
+	host, port, err := net.SplitHostPort(master.address)
+	if err != nil {
+		return err
+	}
+	if !isIP(host) {
+		ips, err := p.opts.Resolve(ctx, host)
+		if err != nil || len(ips) == 0 {
+			return errors.Join(errors.New("the master's name has no address"), err)
+		}
+		host = ips[0]
+	}
+	return identify(ctx, p.dialer.Dial, net.JoinHostPort(host, port), master.db)
+}
