@@ -228,7 +228,8 @@ func (f *fixture) upgradeProcesses() {
 	}
 	for uid, info := range st.Keepers {
 		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport, cluster.PauseSupport, cluster.RestartSupport,
+			cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport,
+			cluster.PauseSupport, cluster.RestartSupport,
 			cluster.ReloadSupport, cluster.CrashSupport, cluster.QuitSupport, cluster.ParameterCheckSupport,
 			cluster.ReinitSupport,
 		}

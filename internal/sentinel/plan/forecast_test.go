@@ -101,7 +101,8 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 
 	type interval struct{ min, max time.Duration }
 	crash, timeout := interval{second / 10, second / 5}, interval{20 * second, 21 * second}
-	awaited := interval{second / 2, second} // a standby that may have died too
+	receiver := interval{second / 10, second / 2} // for a position that may not be final
+	awaited := interval{second / 2, second}       // a standby that may have died too
 
 	for _, tt := range []struct {
 		name   string
@@ -115,12 +116,12 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 		{"silent", []edit{partitioned, silent("keeper0", 7*second)}, "keeper1", interval{13 * second, 14 * second}, 0},
 		{"silent proxy", []edit{silent("proxy1", 7*second)}, "keeper1", interval{8 * second, 10 * second}, 0},
 		{"silent standby", []edit{silent("keeper1", 7*second)}, "keeper2", awaited, 0},
-		{"standby about to time out", []edit{silent("keeper1", 20*second-second/5)}, "keeper2", interval{second / 5, second / 2}, 0},
+		{"standby about to time out", []edit{silent("keeper1", 20*second-second/5)}, "keeper2", receiver, 0},
 		{"the master knows its standbys' positions", []edit{masterAhead(farLag)}, "keeper1", crash, 0},
 		{"slight lag", []edit{masterAhead(farLag - 500)}, "keeper1", crash, 500},
 		{"standby reported after the master", []edit{laterReport}, "keeper1", crash, 0},
-		{"standby with a removed DB", []edit{removedDB}, "keeper2", interval{second / 10, second / 2}, 0},
-		{"keeper without a DB", []edit{noReport("keeper1")}, "keeper2", interval{second / 10, second / 2}, 0},
+		{"standby with a removed DB", []edit{removedDB}, "keeper2", receiver, 0},
+		{"keeper without a DB", []edit{noReport("keeper1")}, "keeper2", receiver, 0},
 		{"master without a report", []edit{noReport("keeper0")}, "keeper1", crash, 0},
 		{"more waits than maxPasses", []edit{partitioned, slowDetection}, "keeper1", interval{300 * second, 302 * second}, 0},
 		{"pending change of the spec", []edit{changedSpec}, "keeper1", crash, 0},

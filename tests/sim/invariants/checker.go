@@ -28,7 +28,6 @@ type Checker struct {
 	promotion        clusterPromotion
 	auditor          *audit.Auditor       // nil: I14 is not checked
 	proxyGenerations map[string]int64     // the last one published, by UID
-	lastReport       map[string]time.Time // by keeper
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
 	stats            Stats
 }
@@ -50,7 +49,6 @@ func NewChecker(w *world.World, auditDecisions bool) *Checker {
 		durability:       durability{w: w, verdict: verdict, rolledBack: map[string]bool{}},
 		maintenance:      maintenance{w: w, verdict: verdict, acked: map[string]string{}, expendable: map[string]bool{}},
 		proxyGenerations: map[string]int64{},
-		lastReport:       map[string]time.Time{},
 		registered:       map[string]time.Time{},
 	}
 	if auditDecisions {
@@ -64,13 +62,6 @@ func (c *Checker) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stats
-}
-
-// LastReport returns when the store last accepted a report of the keeper.
-func (c *Checker) LastReport(keeper string) time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.lastReport[keeper]
 }
 
 // AckedSince reports whether a client has received an acknowledgement after t.
@@ -324,7 +315,6 @@ func (c *Checker) StoreChanged(ch world.Change) {
 // checkReports checks what the processes publish about themselves.
 func (c *Checker) checkReports(ch world.Change) {
 	for _, info := range ch.Keepers {
-		c.lastReport[info.UID] = time.Now()
 	}
 
 	for _, info := range ch.Sentinels {
