@@ -45,31 +45,22 @@ func TestFastFailoverOfLostMachine(t *testing.T) {
 	}
 }
 
-// notYetElected waits for the fence, and checks that no master is elected within d.
-func notYetElected(t *testing.T, c *harness.Cluster, d time.Duration) {
-	t.Helper()
-	was := c.Data().Cluster.Status.Master
-	c.AwaitData(waitTimeout, "the proxies are led nowhere", func(cd *cluster.ClusterData) bool {
-		return cd.Proxy.Spec.MasterDBUID == ""
-	})
-	harness.Consistently(t, d, "no master is elected", func() (string, bool) {
-		cd := c.Data()
-		return harness.Summary(cd), cd.Cluster.Status.Master == was
-	})
-}
-
-// A frozen proxy may forward again when it resumes. So the election waits for its lease.
+// A frozen proxy may forward again when it resumes. So the promotion waits for its lease, whether the
+// store or the keepers have renewed it (S4, L5).
 func TestFailoverWaitsForFrozenProxy(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 2, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	master, _ := c.Roles()
+	harness.WantSameMaster(t, c, cluster.GrantWait) // otherwise L6 would delay the promotion as well
 	c.Proxies[1].Freeze()
 	at := time.Now()
 	master.KillBoth()
-	notYetElected(t, c, 5*time.Second)
 	w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
+	if gap, least := w.Gap(at), cluster.LeaseDuration/2; gap < least {
+		t.Errorf("another master acknowledged a commit after %s, want at least %s", gap, least)
+	}
 	c.Proxies[1].Resume()
 	w.Stop()
 }

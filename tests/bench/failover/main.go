@@ -36,7 +36,7 @@ var (
 	inSync    = flag.Bool("sync", false, "synchronous replication")
 	kinds     = flag.String("fault", "kill", "faults, separated by commas, or all: "+strings.Join(names(), ", "))
 	load      = flag.String("load", "rows", "a row each 10 ms (rows), also wide rows (bulk) or pgbench (inserts)")
-	pause     = flag.Duration("pause", 5*time.Second, "longest random pause before a fault, in addition to a second")
+	pause     = flag.Duration("pause", 5*time.Second, "longest random pause before a fault, in addition to 3.5 s")
 	members   = flag.Int("members", 3, "number of etcd members")
 	sentinels = flag.Int("sentinels", 3, "number of sentinels")
 	awaits    = flag.Int("max", 1, "maxSynchronousStandbys")
@@ -95,8 +95,9 @@ func measure(t *harness.Script, kind string) {
 	before, _ := w.FailedConnects()
 	var standbys survivors
 	for i := range *runs {
-		// Randomize the phase relative to the heartbeats.
-		time.Sleep(time.Second + rand.N(*pause+1))
+		// A standby that has just joined isn't promoted (doc/protocol.md L6). The rest randomizes the phase relative
+		// to the heartbeats.
+		time.Sleep(cluster.GrantWait + rand.N(*pause+1))
 		master := c.Data().Cluster.Status.Master
 		standbys.beforeFault(c)
 		start := time.Now()

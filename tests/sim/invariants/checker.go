@@ -314,9 +314,6 @@ func (c *Checker) StoreChanged(ch world.Change) {
 
 // checkReports checks what the processes publish about themselves.
 func (c *Checker) checkReports(ch world.Change) {
-	for _, info := range ch.Keepers {
-	}
-
 	for _, info := range ch.Sentinels {
 		if slices.ContainsFunc(info.Problems, func(p event.Problem) bool { return p.Code == event.InvalidDecision }) {
 			c.Failf(ValidClusterData, "sentinel %s has computed invalid cluster data: %v", info.UID, info.Problems)
