@@ -62,7 +62,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "etcd on {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its space. When it is full, all clients are disconnected."
+          summary: "etcd on {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its space. When it is full, no master can be replaced."
       # Raise the 5m above the duration of a base backup of your database.
       - alert: StolonInstanceNotAsAsked
         expr: time() - stolon_keeper_last_sync_success_seconds > 60 # also right after its start

@@ -132,13 +132,18 @@ func TestDaemonsReportReadiness(t *testing.T) {
 	}
 	at.await(t, "")
 
-	// The keeper stays ready without the store, because PostgreSQL is in its desired state.
+	// The keeper stays ready without the store, because PostgreSQL is in its desired state. So does the proxy
+	// while all keepers grant its lease.
+	awaitGrants(t, c)
 	c.Server.Kill()
 	sentinel.await(t, "the store is unreachable")
-	proxy.await(t, "failed to update proxyInfo")
-	for _, k := range keepers {
-		k.await(t, "")
+	for _, d := range append([]checked{proxy}, keepers...) {
+		d.await(t, "")
 	}
+	hung.Process.Freeze()
+	proxy.await(t, "failed to update proxyInfo")
+	hung.Process.Resume()
+	proxy.await(t, "")
 	c.Server.Restart()
 	sentinel.await(t, "")
 	proxy.await(t, "")
