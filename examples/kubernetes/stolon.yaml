@@ -86,7 +86,8 @@ data:
   cluster-spec.json: |
     {
       "initMode": "new",
-      "synchronousReplication": true
+      "synchronousReplication": true,
+      "usePgrewind": true
     }
 
 ---

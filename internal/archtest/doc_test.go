@@ -80,6 +80,7 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
 		"adopt.sh":       "initialization.md",
 		"backup.sh":      "pitr.md",
+		"resync.sh":      "pitr.md",
 		"restore.sh":     "pitr.md",
 		"by_hand.sh":     "manual_switchover.md",
 		"upgrade.sh":     "major_upgrade.md",

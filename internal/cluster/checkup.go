@@ -62,5 +62,6 @@ func StandbyMinimums() []string {
 // CheckupSettings are the parameters whose values are in a Checkup.
 func CheckupSettings() []string {
 	return append(StandbyMinimums(),
-		"archive_mode", "data_checksums", "fsync", "full_page_writes", "password_encryption", "wal_log_hints")
+		"archive_mode", "data_checksums", "fsync", "full_page_writes", "max_slot_wal_keep_size",
+		"password_encryption", "wal_log_hints")
 }

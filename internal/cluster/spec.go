@@ -37,14 +37,16 @@ type Spec struct {
 
 	// Extensions: 0.17 drops these fields when it writes the cluster data. See SpecExtensions.
 
-	SyncLogicalSlots     *bool     `json:"syncLogicalSlots,omitempty"`
-	FastFailover         *bool     `json:"fastFailover,omitempty"`
-	LeaseGrants          *bool     `json:"leaseGrants,omitempty"`
-	SilenceTimeout       *Duration `json:"silenceTimeout,omitempty"`
-	SwitchoverOnDegraded *bool     `json:"switchoverOnDegraded,omitempty"`
-	FailbackWindow       *string   `json:"failbackWindow,omitempty"`
-	MaxFsyncLatency      *Duration `json:"maxFsyncLatency,omitempty"`
-	MinFreeDiskSpace     *uint16   `json:"minFreeDiskSpace,omitempty"`
+	SyncLogicalSlots     *bool         `json:"syncLogicalSlots,omitempty"`
+	FastFailover         *bool         `json:"fastFailover,omitempty"`
+	LeaseGrants          *bool         `json:"leaseGrants,omitempty"`
+	SilenceTimeout       *Duration     `json:"silenceTimeout,omitempty"`
+	SwitchoverOnDegraded *bool         `json:"switchoverOnDegraded,omitempty"`
+	FailbackWindow       *string       `json:"failbackWindow,omitempty"`
+	MaxFsyncLatency      *Duration     `json:"maxFsyncLatency,omitempty"`
+	MinFreeDiskSpace     *uint16       `json:"minFreeDiskSpace,omitempty"`
+	MaxBaseBackupRate    *uint32       `json:"maxBaseBackupRate,omitempty"`
+	ResyncConfig         *ResyncConfig `json:"resyncConfig,omitempty"`
 }
 
 // Settings is a Spec with its defaults applied. It has the same fields in the same order; those
@@ -88,6 +90,8 @@ type Settings struct {
 	FailbackWindow                   string   // "": never; see ParseWindow
 	MaxFsyncLatency                  Duration // 0: no limit
 	MinFreeDiskSpace                 uint16   // percent
+	MaxBaseBackupRate                uint32   // MiB/s; 0: no limit
+	ResyncConfig                     *ResyncConfig
 }
 
 // Synchronous reports whether synchronous replication is in effect. A standby cluster ignores
@@ -118,6 +122,12 @@ type PITRConfig struct {
 	DataRestoreCommand      string                   `json:"dataRestoreCommand,omitempty"`
 	ArchiveRecoverySettings *ArchiveRecoverySettings `json:"archiveRecoverySettings,omitempty"`
 	RecoveryTargetSettings  *RecoveryTargetSettings  `json:"recoveryTargetSettings,omitempty"`
+}
+
+// ResyncConfig describes how a new or rebuilt standby is restored from the cluster's own backups.
+type ResyncConfig struct {
+	DataRestoreCommand string `json:"dataRestoreCommand,omitempty"`
+	RestoreCommand     string `json:"restoreCommand,omitempty"`
 }
 
 // ArchiveRecoverySettings specifies where recovery finds archived WAL.

@@ -382,4 +382,27 @@ var specTable = []specRow{
 		page:         "disks.md",
 		description:  "The percentage of a keeper's disk that must be free. With less, the disk counts as full.",
 	},
+	{
+		path:         "maxBaseBackupRate",
+		defaultValue: uint32(0),
+		bounds:       integerRange{max: 1024},
+		extension:    true,
+		page:         "pitr.md",
+		description: "The maximum rate of each base backup that begins from now on, in MiB/s; 0 for no limit. " +
+			"It doesn't apply while commits wait for that standby.",
+	},
+	{
+		path:        "resyncConfig",
+		extension:   true,
+		page:        "pitr.md",
+		description: "How a new or rebuilt standby is restored from your backups, instead of taking a base backup.",
+	},
+	{
+		path:        "resyncConfig.dataRestoreCommand",
+		description: "The shell command that restores the latest backup into the directory %d, which may have old data.",
+	},
+	{
+		path:        "resyncConfig.restoreCommand",
+		description: "PostgreSQL's restore_command, which applies until the restored standby streams.",
+	},
 }

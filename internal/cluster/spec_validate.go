@@ -113,6 +113,9 @@ func (s Settings) validateExtensions() error {
 	if s.SyncLogicalSlots && s.PGParameters["wal_level"] != "logical" {
 		return errors.New(`syncLogicalSlots needs "wal_level": "logical" in pgParameters`)
 	}
+	if c := s.ResyncConfig; c != nil && (c.DataRestoreCommand == "" || c.RestoreCommand == "") {
+		return errors.New("resyncConfig needs both dataRestoreCommand and restoreCommand")
+	}
 	if s.FailbackWindow != "" {
 		if _, err := ParseWindow(s.FailbackWindow); err != nil {
 			return fmt.Errorf("failbackWindow: %w", err)

@@ -144,16 +144,7 @@ func warnBlockedWrites(e *env, cd *cluster.ClusterData, before, after cluster.Se
 		return
 	}
 
-	standbys := 0
-	for _, db := range cd.DBs {
-		keeper := cd.Keepers[db.Spec.KeeperUID]
-		if db == cd.Master() || !db.Status.Healthy || keeper == nil {
-			continue
-		}
-		if allowed := keeper.Status.CanBeSynchronousReplica; allowed == nil || *allowed {
-			standbys++
-		}
-	}
+	standbys := cd.CountSynchronousCandidates()
 	if standbys < int(after.MinSynchronousStandbys) {
 		e.warnf("ALL WRITES WAIT with this change, until there are more standbys: minSynchronousStandbys is %d, and "+
 			"the number of healthy standbys that can be synchronous is %d", after.MinSynchronousStandbys, standbys)

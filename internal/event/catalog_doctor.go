@@ -25,6 +25,8 @@ const (
 const (
 	DiskFillsUp           Code = "disk-fills-up"
 	LowSpaceForBaseBackup Code = "no-room-for-a-copy"
+	NoArchive             Code = "no-archive"
+	UnlimitedSlots        Code = "unlimited-slots"
 	NoArchiveCommand      Code = "no-archive-command"
 	ArchivingFails        Code = "archiving-fails"
 	SlotHoldsWAL          Code = "slot-holds-wal"
@@ -169,6 +171,23 @@ var doctorProblems = []Definition{
 		Remedy: []Action{
 			{Do: "free space, or start them with --resync-without-aside, which deletes the old data first"},
 		},
+	},
+	{
+		Code: NoArchive, Class: ClassProblem, Severity: Warning,
+		Text: "the cluster doesn't archive its WAL",
+		Message: "The cluster doesn't archive its WAL. Standbys replicate a DROP TABLE at once, and no backup " +
+			"can be recovered to the moment before it.",
+		Remedy: []Action{{Do: "set up backups with archive_mode and archive_command (doc/pitr.md)"}},
+	},
+	{
+		Code: UnlimitedSlots, Class: ClassProblem, Severity: Warning,
+		Text: "max_slot_wal_keep_size is not set",
+		Message: "max_slot_wal_keep_size is not set. The replication slot of a standby that is down retains WAL " +
+			"until the master's disk is full.",
+		Remedy: []Action{{
+			Do:      "limit it to what the disk can spare; a standby that falls further behind is rebuilt",
+			Command: `stolonctl update --patch '{"pgParameters": {"max_slot_wal_keep_size": "10GB"}}'`,
+		}},
 	},
 	{
 		Code: NoArchiveCommand, Class: ClassProblem, Severity: Warning,

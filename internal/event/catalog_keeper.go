@@ -8,6 +8,7 @@ const (
 	FetchedWAL            Code = "fetched-wal"
 	StandbyKeptData       Code = "standby-kept-data"
 	StandbyRewound        Code = "standby-rewound"
+	StandbyRestored       Code = "standby-restored"
 	StandbyFromBaseBackup Code = "standby-copied"
 )
 
@@ -131,6 +132,7 @@ var keeperEvents = []Definition{
 	{Code: FetchedWAL, Class: ClassHistory, Severity: Info, Text: "fetched WAL before its promotion"},
 	{Code: StandbyKeptData, Class: ClassHistory, Severity: Info, Text: "became a standby with its existing data"},
 	{Code: StandbyRewound, Class: ClassHistory, Severity: Info, Text: "became a standby after pg_rewind"},
+	{Code: StandbyRestored, Class: ClassHistory, Severity: Info, Text: "became a standby from a restored backup"},
 	{Code: StandbyFromBaseBackup, Class: ClassHistory, Severity: Info, Text: "became a standby from a base backup"},
 
 	{

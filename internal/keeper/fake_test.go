@@ -37,6 +37,8 @@ type fake struct {
 	// These fields record what was done.
 	calls     []string // the successful calls that change something
 	attempts  int      // base backups, including failed ones
+	rates     []uint32 // of the base backups that have begun
+	restores  int      // of standbys, including failed ones
 	setAsides int
 	recovered []bool // for each start, whether it had recovery settings
 
@@ -54,6 +56,7 @@ type fake struct {
 	unfinishedBackupID  string // of a complete base backup that was not moved into place
 	staleShows          int    // how often a new session still sees no synchronous standbys after a reload
 	typo                string // the suffix that makes a value of work_mem invalid
+	onRestore           func() // changes the data that RestoreStandby has placed
 	onReadWAL           func() // called by HasWALUpTo
 }
 
@@ -475,6 +478,7 @@ func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
 func (f fakeDataDir) BaseBackup(
 	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, _ func(string),
 ) error {
+	f.set(func() { f.rates = append(f.rates, from.MaxRate) })
 	if err := f.blocked(ctx); err != nil {
 		return err
 	}
@@ -483,6 +487,26 @@ func (f fakeDataDir) BaseBackup(
 		f.cannotStream, f.unfinishedBackupID = false, ""
 		f.setAside(meta.AsideNote)
 		f.placeBackup(meta.ID)
+	})
+}
+
+func (f fakeDataDir) CheckRestore([]string, bool) error { return nil }
+
+func (f fakeDataDir) LastWrittenSegment() (wal.LSN, error) { return 0, nil }
+
+func (f fakeDataDir) RestoreStandby(ctx context.Context, _, id string, _ func(string)) error {
+	f.set(func() {
+		f.restores++
+		f.dataDir = postgresql.DataDirStatus{Incomplete: true, HasAsides: len(f.asides) > 0}
+	})
+	if err := f.blocked(ctx); err != nil {
+		return err
+	}
+	return f.do("restore standby", func() {
+		f.placeBackup(id)
+		if f.onRestore != nil {
+			f.onRestore()
+		}
 	})
 }
 

@@ -70,10 +70,12 @@ func newMetrics() *metrics {
 
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: metricPrefix + "resyncs_total",
-		Help: "Attempts to turn the data into a standby's, by way (follow, rewind or copy) and outcome.",
+		Help: "Attempts to turn the data into a standby's, by way (follow, rewind, restore or copy) and outcome.",
 	}, []string{"way", "outcome"})
 	m.collectors = append(m.collectors, m.resyncs)
-	for _, method := range []reconcile.ResyncMethod{reconcile.Follow, reconcile.Rewind, reconcile.BaseBackup} {
+	for _, method := range []reconcile.ResyncMethod{
+		reconcile.Follow, reconcile.Rewind, reconcile.RestoreBackup, reconcile.BaseBackup,
+	} {
 		m.resyncs.WithLabelValues(string(method), "done")
 		m.resyncs.WithLabelValues(string(method), "failed")
 	}

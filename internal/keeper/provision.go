@@ -59,6 +59,8 @@ func (p provisionRunner) RecordResync(a provision.Attempt) {
 	case reconcile.Rewind:
 		p.r.closeOutage(false)
 		p.r.addToHistory(event.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", a.From, duration))
+	case reconcile.RestoreBackup:
+		p.r.addToHistory(event.StandbyRestored, fmt.Sprintf("it follows %s. That took %s", a.From, duration))
 	case reconcile.BaseBackup:
 		source := a.From
 		if a.Size != "" {

@@ -115,6 +115,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		SCRAM:          dir.Scram,
 		StandbySignal:  dir.StandbySignal,
 		BackupComplete: stored.IsCompleteBackup(dir.BackupID),
+		Restored:       dir.Incomplete || stored.IsRestoredBackup(dir.BackupID, dir.StandbySignal),
 		Checkpoint:     dir.Checkpoint,
 		Timeline:       dir.CheckpointTimeline,
 		Running:        dir.Running,

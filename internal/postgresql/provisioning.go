@@ -42,6 +42,7 @@ type Source struct {
 	Method          string
 	ApplicationName string
 	Slot            string // replication slot for a base backup, if any
+	MaxRate         uint32 // of a base backup, in MiB/s; 0 for no limit
 	TLS             conf.TLS
 	// Tablespaces are the locations of the source's tablespaces, as returned in Space.
 	Tablespaces []string

@@ -41,6 +41,8 @@ type DataDirStatus struct {
 	// PostgreSQL considers such a process alive and refuses to start.
 	ZombiePID int
 
+	// Incomplete reports that an initdb or a restore has begun to write the directory, and has not finished.
+	Incomplete bool
 	// HasAsides reports whether older data directories are kept beside this one.
 	HasAsides bool
 	// Scram reports whether the data was initialized by a keeper that uses scram-sha-256.

@@ -57,6 +57,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkDiskSpace,
 	checkBaseBackupSpace,
 	checkArchiving,
+	checkSlotLimit,
 	checkInactiveSlots,
 	checkUnsafeParameters,
 	checkStandbyLimits,

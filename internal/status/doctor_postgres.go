@@ -61,15 +61,26 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 	return []event.Problem{event.LowSpaceForBaseBackup.Problem(FormatBytes(needed), commaList(keepers))}
 }
 
-// checkArchiving reports that the master doesn't archive its WAL, although it should.
+// checkArchiving reports that the master doesn't archive its WAL.
 func checkArchiving(f Facts) []event.Problem {
 	master := f.Report.Master
 	switch c := f.checkup(master); {
+	case c.Settings["archive_mode"] == "off" && f.Data.Cluster.Spec.Settings().Role == cluster.RoleMaster:
+		return []event.Problem{event.NoArchive.Problem()}
 	case c.NoArchiving:
 		return []event.Problem{event.NoArchiveCommand.Problem()}
 	case c.ArchivingFails && c.Unarchived > 0:
 		readLog := f.Report.Locate(KindKeeper, master).showLog("find the cause in PostgreSQL's log")
 		return []event.Problem{event.ArchivingFails.Problem(master, c.Unarchived).With(readLog)}
+	}
+	return nil
+}
+
+// checkSlotLimit reports that the master's replication slots may retain any amount of WAL.
+func checkSlotLimit(f Facts) []event.Problem {
+	hasSlots := len(f.Data.DBs) > 1 || len(f.Data.Cluster.Spec.AdditionalMasterReplicationSlots) > 0
+	if hasSlots && f.checkup(f.Report.Master).Settings["max_slot_wal_keep_size"] == "-1" {
+		return []event.Problem{event.UnlimitedSlots.Problem()}
 	}
 	return nil
 }

@@ -245,6 +245,12 @@ func TestFindings(t *testing.T) {
 		{"archiving failed, but has no backlog", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.ArchivingFails = true
 		}, 0, "", ""},
+		{"no archiving", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.Settings["archive_mode"] = "off"
+		}, event.Warning, "no-archive", ""},
+		{"slots without a limit", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
+		}, event.Warning, "unlimited-slots", ""},
 		{"no archive_command", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.NoArchiving = true
 		}, event.Warning, "no-archive-command", ""},

@@ -19,10 +19,12 @@ var (
 	backupScript string
 	//go:embed testdata/restore.sh
 	restoreScript string
+	//go:embed testdata/resync.sh
+	resyncScript string
 )
 
 // The walk-through of doc/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
-// from it to a point in time without touching its archive, and a new keeper of the first is seeded
+// from it to a point in time without touching its archive, and standbys of the first are created
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	t.Parallel()
@@ -116,4 +118,55 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	c.AwaitHealthy(4*waitTimeout, 3)
 	seeded.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 	seeded.WantLog("rejoined with the existing data")
+
+	// The keepers share one configuration file here, which names the first master's data directory.
+	c.Patch(`{"pgParameters": {"archive_command": "pgbackrest --config=` + config +
+		` --stanza=main --pg1-path=$PWD archive-push %p"}}`)
+	run(env(c), "bash", "-c", resyncScript)
+	checkStandbysAreRestored(t, c)
+}
+
+// checkStandbysAreRestored creates a standby in a cluster of three keepers with resyncConfig, and rebuilds it.
+func checkStandbysAreRestored(t *testing.T, c *harness.Cluster) {
+	const restored, baseBackup = "the restored backup streams", "pg_basebackup"
+
+	// The backup is of an earlier timeline, and only the archive has the WAL since then.
+	c.Patch(`{"pgParameters": {"wal_keep_size": "0"}}`)
+	c.Ctl("switchover", "--yes")
+	c.AwaitHealthy(4*waitTimeout, 3)
+	master, _ := c.Roles()
+	master.SQL().Query("insert into rows values (4)")
+	archiveAll(master)
+	master.SQL().Query("checkpoint")
+
+	k := c.AddKeeper()
+	k.Start()
+	c.AwaitHealthy(4*waitTimeout, 4)
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3,4")
+	if !k.Logged(0, restored) || k.Logged(0, baseBackup) {
+		t.Fatal("the new standby was not restored from the backup")
+	}
+
+	// A delta restore leaves unchanged files in place.
+	unchanged, link := filepath.Join(k.PGDir(), "global", "pg_filenode.map"), filepath.Join(c.Dir, "link")
+	if err := os.Link(unchanged, link); err != nil {
+		t.Fatal(err)
+	}
+	mark := k.Mark()
+	c.Ctl("reinit", "--yes", k.UID)
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3,4")
+	before, _ := os.Stat(link)
+	after, _ := os.Stat(unchanged)
+	if !k.Logged(mark, restored) || !os.SameFile(before, after) {
+		t.Error("the standby was not rebuilt by a restore in place")
+	}
+
+	c.Patch(`{"maxBaseBackupRate": 100, "resyncConfig": {"dataRestoreCommand": "rm -rf %d/base; exit 1"}}`)
+	c.AwaitHealthy(4*waitTimeout, 4)
+	mark = k.Mark()
+	c.Ctl("reinit", "--yes", k.UID)
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3,4")
+	if asides, _ := filepath.Glob(k.PGDir() + ".*"); !k.Logged(mark, baseBackup) || len(asides) > 0 {
+		t.Errorf("after a failed restore: got the directories %v, want none, and a base backup", asides)
+	}
 }

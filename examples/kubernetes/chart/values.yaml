@@ -13,6 +13,7 @@ image:
 initialClusterSpec:
   initMode: new
   synchronousReplication: true
+  usePgrewind: true
 
 store:
   # kubernetes (a ConfigMap of this namespace) or etcdv3.

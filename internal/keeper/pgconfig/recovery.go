@@ -1,13 +1,15 @@
 package pgconfig
 
 import (
+	"strconv"
+
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 )
 
 const (
-	// catchUpApplicationName is the application_name of an elected standby that fetches WAL. It is in no list of
-	// synchronous standbys.
+	// catchUpApplicationName is the application_name of an elected or restored standby that fetches WAL. It is in no
+	// list of synchronous standbys.
 	catchUpApplicationName = "stolon-catch-up"
 
 	// NoArchive is the restore_command of an archive that has no files.
@@ -90,6 +92,18 @@ func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
 	config.Recovery.PrimaryConninfo = r.upstream(peer, catchUpApplicationName).Conninfo()
 	disableApplyDelay(config.Parameters) // the promotion ignores it too
 	return config
+}
+
+// RenderForResync returns the configuration with which a standby that was restored as resyncConfig says recovers up
+// to the followed DB, which is on that timeline. The data is not verified yet, so it admits no users and can't confirm
+// commits.
+func (r Renderer) RenderForResync(timeline uint64) conf.Config {
+	config := r.Render(Standby, InternalOnly)
+	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), catchUpApplicationName).Conninfo()
+	config.Recovery.RestoreCommand = &r.Data.Cluster.Spec.ResyncConfig.RestoreCommand
+	config.Recovery.TargetTimeline = strconv.FormatUint(timeline, 10) // the archive's latest may be another cluster's
+	disableApplyDelay(config.Parameters)
+	return SuspendArchiving(config)
 }
 
 // RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.

@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -78,7 +79,10 @@ func (o *oldData) setAside(ctx context.Context, dbUID string) error {
 		return err
 	}
 	note.Exact = false
+	return o.moveAside(ctx, note)
+}
 
+func (o *oldData) moveAside(ctx context.Context, note asideNote) error {
 	name, err := o.opts.DataDirectory.SetAside(ctx, note.encode())
 	if name != "" {
 		o.log.Info("old data directory set aside", zap.String("directory", o.path(name)))
@@ -94,6 +98,15 @@ type lineage struct {
 	timeline uint64
 	position wal.LSN
 	history  []cluster.TimelineHistory
+}
+
+// lineageOf returns the history of the DB that the step follows.
+func lineageOf(in reconcile.Input, step reconcile.Resync) lineage {
+	followed := in.Data.DBs[step.FollowedDB]
+	r := in.FollowedReport(followed)
+	return lineage{
+		systemID: followed.Status.SystemID, timeline: r.TimelineID, position: r.XLogPos, history: r.TimelinesHistory,
+	}
 }
 
 // endOf returns how much of a timeline the history contains, or 0 if it isn't known to contain any.

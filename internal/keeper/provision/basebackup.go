@@ -3,10 +3,12 @@ package provision
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -51,6 +53,9 @@ func (p *Provisioner) baseBackup(
 		return err
 	}
 	from = p.opts.Credentials.AsReplication(from) // the password may have changed meanwhile
+	if err := p.discardRestored(ctx); err != nil {
+		return err
+	}
 	space, err := p.ensureSpace(ctx, in, step, from)
 	if err != nil {
 		return err
@@ -63,10 +68,7 @@ func (p *Provisioner) baseBackup(
 
 	defer p.opts.Runner.SetTransferProgress(nil)
 	start := p.opts.Transitions.Clock()
-	err = p.opts.DataDirectory.BaseBackup(ctx, from, meta, func(line string) {
-		p.log.Info("pg_basebackup", zap.String("progress", line))
-		p.recordTransferProgress(line)
-	})
+	err = p.transfer(ctx, step.DB, from, meta)
 	attempt := Attempt{Method: reconcile.BaseBackup, Succeeded: err == nil}
 	if !space.Estimated {
 		attempt.Size = megabytes(space.Needed)
@@ -84,15 +86,81 @@ func (p *Provisioner) baseBackup(
 	return p.finishResync(step.Run)
 }
 
+// transfer runs pg_basebackup, at no more than maxBaseBackupRate. The rate of a running base backup
+// can't be changed, so it begins again without a limit if commits come to wait for this standby.
+func (p *Provisioner) transfer(
+	ctx context.Context, db *cluster.DB, from postgresql.Source, meta postgresql.BackupMetadata,
+) error {
+	logProgress := func(line string) {
+		p.log.Info("pg_basebackup", zap.String("progress", line))
+		p.recordTransferProgress(line)
+	}
+	view := p.opts.Cluster.View()
+	limited := from
+	limited.MaxRate = view.Settings().MaxBaseBackupRate
+	if limited.MaxRate == 0 || commitsWaitFor(view.Data, db) {
+		return p.opts.DataDirectory.BaseBackup(ctx, from, meta, logProgress)
+	}
+
+	limitedCtx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	var commitsWait bool
+	watcher.Go(func() {
+		commitsWait = p.awaitWaitingCommits(limitedCtx, db)
+		cancel()
+	})
+	err := p.opts.DataDirectory.BaseBackup(limitedCtx, limited, meta, logProgress)
+	cancel()
+	watcher.Wait()
+	if err == nil || !commitsWait {
+		return err
+	}
+
+	p.log.Warn("commits wait for this standby, restarting its base backup without maxBaseBackupRate")
+	return p.opts.DataDirectory.BaseBackup(ctx, from, meta, logProgress)
+}
+
+// awaitWaitingCommits returns true once commits have waited for db for failInterval, which outlasts a
+// restart of another standby. It returns false when ctx ends.
+func (p *Provisioner) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
+	clock := p.opts.Transitions.Clock
+	since := clock()
+	for mono.Sleep(ctx, time.Second) {
+		view := p.opts.Cluster.View()
+		if !commitsWaitFor(view.Data, db) {
+			since = clock()
+		} else if clock.Since(since) >= view.Settings().FailInterval.Duration {
+			return true
+		}
+	}
+	return false
+}
+
+// commitsWaitFor reports whether the cluster lacks synchronous standbys, and db could be one. cd may be nil.
+func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
+	if cd == nil {
+		return false
+	}
+	settings := cd.Cluster.Spec.Settings()
+	lacksStandbys := cd.CountSynchronousCandidates() < int(settings.MinSynchronousStandbys)
+	return settings.Synchronous() && lacksStandbys && cd.MayBeSynchronous(db)
+}
+
+// describeReplaced returns the note for the data that the step replaces.
+func (p *Provisioner) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
+	note, err := p.oldData.describe(ctx, step.DB.UID)
+	note.Exact = note.Exact && !p.opts.Saved.State().Rejoin.KeepsOldData()
+	return note, err
+}
+
 // beginBaseBackup stores the ID of a new base backup, and returns it with a description of the old data.
 func (p *Provisioner) beginBaseBackup(ctx context.Context, step reconcile.Resync) (postgresql.BackupMetadata, error) {
-	note, err := p.oldData.describe(ctx, step.DB.UID)
+	note, err := p.describeReplaced(ctx, step)
 	if err != nil {
 		return postgresql.BackupMetadata{}, err
 	}
-	rejoin := p.opts.Saved.State().Rejoin
-	note.Exact = note.Exact && !rejoin.KeepsOldData()
 
+	rejoin := p.opts.Saved.State().Rejoin
 	p.backups.begun++
 	rejoin.BackupID = fmt.Sprintf("%s-%d", p.opts.BootUUID, p.backups.begun)
 	rejoin.BackupSource = step.FollowedDB

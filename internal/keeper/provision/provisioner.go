@@ -22,6 +22,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // DataDirectory is the part of datadir.Dir that a Provisioner uses.
@@ -38,6 +39,9 @@ type DataDirectory interface {
 	FinishBaseBackup(id string) (bool, error)
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
+	CheckRestore(tablespaces []string, inPlace bool) error
+	RestoreStandby(ctx context.Context, command, id string, progress func(string)) error
+	LastWrittenSegment() (wal.LSN, error)
 
 	SetAside(ctx context.Context, note string) (name string, err error)
 	Asides(ctx context.Context) ([]postgresql.Aside, error)
@@ -105,6 +109,7 @@ type Provisioner struct {
 	oldData *oldData
 
 	backups        backupAttempts
+	failedRestore  restoreAttempt
 	awaitedSlotFor string // the DB whose replication slot was last waited for
 }
 

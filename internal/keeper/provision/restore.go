@@ -71,16 +71,18 @@ func (p *Provisioner) saveRestoreProgress(progress state.Restored) error {
 }
 
 func (p *Provisioner) runRestoreCommand(ctx context.Context, run reconcile.Run) error {
-	err := p.opts.DataDirectory.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, func(line string) {
-		p.log.Info("data restore command", zap.String("output", line))
-		p.opts.Runner.RecordProgress()
-	})
-	if err != nil {
+	command := run.DB.Spec.PITRConfig.DataRestoreCommand
+	if err := p.opts.DataDirectory.Restore(ctx, command, p.logRestoreOutput); err != nil {
 		return fmt.Errorf("data restore command: %w", err)
 	}
 	p.log.Info("backup restored, recovering", zap.String("db", run.DB.UID))
 	p.opts.Runner.SetWaiting("the restored data is being recovered")
 	return nil
+}
+
+func (p *Provisioner) logRestoreOutput(line string) {
+	p.log.Info("data restore command", zap.String("output", line))
+	p.opts.Runner.RecordProgress()
 }
 
 // recoverRestored starts the restored data with config, waits for its recovery, and adopts it.

@@ -34,8 +34,9 @@ type Attempt struct {
 }
 
 // Resync makes the data a standby's of the followed DB. It tries the step's methods, the cheapest
-// first: following as it is (follow.go), pg_rewind (rewind.go), and a base backup (basebackup.go).
-// Only a rewind changes the old data before the new data is complete.
+// first: following as it is (follow.go), pg_rewind (rewind.go), a backup of the user
+// (restore_standby.go), and a base backup (basebackup.go). Only a rewind and a restore in place change
+// the old data before the new data is complete.
 //
 // It may return nil without having finished if the step must be decided again.
 func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
@@ -85,6 +86,12 @@ func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 	if done || err != nil {
 		return err
 	}
+	if !p.hasRestoreFailed(in, step) {
+		done, err := try(reconcile.RestoreBackup, func() (bool, error) { return p.restoreStandby(ctx, in, step, from) })
+		if done || err != nil {
+			return err
+		}
+	}
 	return p.baseBackup(ctx, in, step, from)
 }
 
@@ -119,6 +126,9 @@ func (p *Provisioner) beginResync(step reconcile.Resync) error {
 			rejoin.DB = step.DB.UID
 		}
 		s.Rejoin = rejoin
+		if s.IsRestoring() {
+			s.Restored.DB = step.DB.UID
+		}
 		s.DB = state.DB{UID: step.DB.UID, Initializing: true}
 	})
 }
@@ -140,7 +150,11 @@ func (p *Provisioner) finishResync(run reconcile.Run) error {
 	}
 
 	// This comes second: until the data is the DB's, Rejoin is the record that the backup is complete.
-	if err := p.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{} }); err != nil {
+	err = p.opts.Saved.Update(func(s *state.State) {
+		s.Rejoin = state.Rejoin{}
+		s.Restored = state.Restored{}
+	})
+	if err != nil {
 		return err
 	}
 	p.log.Info("sync succeeded", zap.String("db", run.DB.UID))

@@ -37,11 +37,7 @@ func (p *Provisioner) ensureSpace(
 		return space, err
 	}
 	if space.Needed > space.Free && !space.Estimated && len(space.Asides) > 0 {
-		followed := in.Data.DBs[step.FollowedDB]
-		r := in.FollowedReport(followed)
-		history := lineage{
-			systemID: followed.Status.SystemID, timeline: r.TimelineID, position: r.XLogPos, history: r.TimelinesHistory,
-		}
+		history := lineageOf(in, step)
 		if err := p.oldData.removeRedundant(ctx, in.Data.Cluster.UID, history, func(string, asideNote) {}); err != nil {
 			return space, err
 		}

@@ -71,6 +71,9 @@ type Observed struct {
 	StandbySignal bool
 	// BackupComplete reports that the data directory is the finished base backup of the resync in progress.
 	BackupComplete bool
+	// Restored reports that the data is from an unfinished restore or initdb. It may be of any cluster or timeline, and
+	// has nothing that must be kept.
+	Restored bool
 	// Checkpoint is the position of the last checkpoint in pg_control.
 	Checkpoint wal.LSN
 	// Timeline is the current timeline. Unless Sampled is true it is that of Checkpoint, which may be an earlier one.

@@ -33,12 +33,13 @@ func resync(in Input, db *cluster.DB) Step {
 		return stop(in, Because(event.ResyncPending, db.UID))
 	case promotedManually(in):
 		step.KeepOldData = true
-		step.Methods = []ResyncMethod{BaseBackup}
+		step.Methods = replacingMethods(in)
 		return step
 	}
 
 	source := in.FollowedReport(followed)
-	sameSystem := in.Observed.Initialized && in.Observed.SystemID == followed.Status.SystemID
+	hasOwnData := in.Observed.Initialized && !in.Observed.Restored
+	sameSystem := hasOwnData && in.Observed.SystemID == followed.Status.SystemID
 	// Timeline numbers and positions can be compared only within one unambiguous history.
 	sameHistory := sameSystem && in.Observed.SystemID != "" && !in.Records.AmbiguousTimeline
 	reusable := sameHistory && in.Stored.DataPhase() != state.Rewriting
@@ -58,8 +59,16 @@ func resync(in Input, db *cluster.DB) Step {
 	if reusable && !step.KeepOldData && !step.Forced {
 		step.Methods = inPlaceMethods(in, db, source)
 	}
-	step.Methods = append(step.Methods, BaseBackup)
+	step.Methods = append(step.Methods, replacingMethods(in)...)
 	return step
+}
+
+// replacingMethods returns the configured methods that don't depend on the local data.
+func replacingMethods(in Input) []ResyncMethod {
+	if in.Data.Cluster.Spec.ResyncConfig != nil {
+		return []ResyncMethod{RestoreBackup, BaseBackup}
+	}
+	return []ResyncMethod{BaseBackup}
 }
 
 // isAhead reports whether a position lies beyond the source's. WAL past a fork that the cluster has made is on an

@@ -123,7 +123,9 @@ const (
 	Follow ResyncMethod = "follow"
 	// Rewind undoes the changes that the followed DB lacks with pg_rewind.
 	Rewind ResyncMethod = "rewind"
-	// BaseBackup replaces the data.
+	// RestoreBackup replaces the data with a backup of the user, as resyncConfig says.
+	RestoreBackup ResyncMethod = "restore"
+	// BaseBackup replaces the data with that of the followed DB.
 	BaseBackup ResyncMethod = "copy"
 )
 

@@ -182,6 +182,8 @@ type Restored struct {
 	Data bool `json:"data"`
 	// Started reports that PostgreSQL was started to recover the data. It removes recovery.signal when it is done.
 	Started bool `json:"started,omitempty"`
+	// BackupID identifies the backup that a resync has restored. It uses none of the three fields above.
+	BackupID string `json:"backup,omitempty"`
 }
 
 // Reached is the last replay position that was published for the data (doc/protocol.md K14).
@@ -209,4 +211,15 @@ func (s State) HasMasterSlots() bool { return s.MasterSlots.Present && s.MasterS
 // IsCompleteBackup reports whether a data directory with that backup ID is the result of the resync in progress.
 func (s State) IsCompleteBackup(backupID string) bool {
 	return s.DB.Initializing && backupID != "" && backupID == s.Rejoin.BackupID
+}
+
+// IsRestoring reports whether the resync in progress has begun to restore a backup.
+func (s State) IsRestoring() bool {
+	return s.DB.Initializing && s.Restored.DB == s.DB.UID && s.Restored.BackupID != ""
+}
+
+// IsRestoredBackup reports whether a data directory with that backup ID is what the resync in progress has restored,
+// and so has no transactions of its own. Without standby.signal an operator has promoted it.
+func (s State) IsRestoredBackup(backupID string, standbySignal bool) bool {
+	return s.IsRestoring() && backupID == s.Restored.BackupID && standbySignal
 }

@@ -35,17 +35,7 @@ func (d *Dir) BaseBackup(
 		return err
 	}
 
-	backup := d.layout.backupDir()
-	// A snapshot of the disk may be taken before the first start, and restored later.
-	if err := writeFile(filepath.Join(backup, standbySignal), ""); err != nil {
-		return err
-	}
-	if err := atomicfile.SyncDir(backup); err != nil {
-		return err
-	}
-	// The ID is written last: it is the commit point for FinishBaseBackup.
-	err := errors.Join(writeFile(filepath.Join(backup, backupIDFile), meta.ID), atomicfile.SyncDir(backup))
-	if err != nil {
+	if err := sealStandby(d.layout.backupDir(), meta.ID); err != nil {
 		return err
 	}
 
@@ -56,6 +46,19 @@ func (d *Dir) BaseBackup(
 		return err
 	}
 	return installBackup(d.layout)
+}
+
+// sealStandby makes the complete backup in dir a standby's data, and gives it an ID.
+func sealStandby(dir, id string) error {
+	// A snapshot of the disk may be taken before the first start, and restored later.
+	if err := writeFile(filepath.Join(dir, standbySignal), ""); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(dir); err != nil {
+		return err
+	}
+	// The ID is written last: it is the commit point.
+	return errors.Join(writeFile(filepath.Join(dir, backupIDFile), id), atomicfile.SyncDir(dir))
 }
 
 func (d *Dir) runBaseBackup(ctx context.Context, from postgresql.Source, progress func(string)) error {
@@ -75,6 +78,9 @@ func (d *Dir) runBaseBackup(ctx context.Context, from postgresql.Source, progres
 	}, externalArgs...)
 	if from.Slot != "" {
 		c.Args = append(c.Args, "--slot", from.Slot)
+	}
+	if from.MaxRate > 0 {
+		c.Args = append(c.Args, fmt.Sprintf("--max-rate=%dM", from.MaxRate))
 	}
 
 	if err := checkAuthMethod(ctx, from, d.client.CheckReplicationLogin); err != nil {

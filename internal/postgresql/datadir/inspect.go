@@ -63,6 +63,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		return postgresql.DataDirStatus{}, err
 	}
 	status.HasAsides = len(asides) > 0
+	status.Incomplete = d.layout.isIncomplete()
 
 	postmaster, err := d.tracker.Running()
 	if err != nil {

@@ -39,6 +39,7 @@ const (
 
 	asideNoteFile = "stolon-aside.json" // postgresql.Aside.Note
 	backupIDFile  = "stolon-copy"       // postgresql.BackupMetadata.ID
+	staleMarker   = "stolon-stale"      // in no backup, so a restore in place must remove it
 	scramMarker   = "stolon-scram"      // see postgresql.DataDirStatus.Scram
 )
 

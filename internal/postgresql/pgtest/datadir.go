@@ -218,6 +218,24 @@ func (dir DataDir) BaseBackup(
 	return nil
 }
 
+// CheckRestore finds nothing at risk: simulated data has no tablespaces.
+func (dir DataDir) CheckRestore([]string, bool) error { return nil }
+
+// RestoreStandby overwrites the data with a base backup of the server at the address command.
+func (dir DataDir) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
+	host, port, err := net.SplitHostPort(command)
+	if err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	dir.instance.world.mu.Lock()
+	dir.instance.data = nil
+	dir.instance.world.mu.Unlock()
+	return dir.BaseBackup(ctx, postgresql.Source{Host: host, Port: port}, postgresql.BackupMetadata{ID: id}, progress)
+}
+
+// LastWrittenSegment returns 0: simulated WAL has no files.
+func (dir DataDir) LastWrittenSegment() (wal.LSN, error) { return 0, nil }
+
 // FinishBaseBackup finds nothing to do: a simulated base backup is installed atomically.
 func (dir DataDir) FinishBaseBackup(string) (bool, error) { return false, nil }
 

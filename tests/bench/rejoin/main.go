@@ -12,6 +12,11 @@
 //	freeze  SIGSTOP of the keeper and PostgreSQL, SIGCONT once another is elected
 //	stop    SIGTERM to the keeper
 //
+// With -size it instead times a failover, a rejoin, a switchover and new standbys with a database of
+// that size. That needs pgBackRest, and about eight times as much disk space.
+//
+//	go run ./tests/bench/rejoin -size 10000 -sync
+//
 // As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
 // variables that select other binaries.
 package main
@@ -33,6 +38,7 @@ var (
 	plain = flag.Bool("plain", false, "without usePgrewind: an old master that wrote past the fork needs a copy")
 	sync  = flag.Bool("sync", false, "synchronous replication")
 	load  = flag.Int("load", 1, "megabytes that a second client writes every 50 ms; its checkpoints make old WAL go")
+	size  = flag.Int("size", 0, "megabytes of data with which to time each operation once, instead of counting")
 	away  = flag.Duration("away", 10*time.Second, "how long an old master stays away at most after another is elected")
 )
 
@@ -77,7 +83,11 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(measure) }))
+	script := measure
+	if *size > 0 {
+		script = measureSize
+	}
+	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(script) }))
 }
 
 func measure(t *harness.Script) {

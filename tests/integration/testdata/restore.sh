@@ -1,6 +1,6 @@
 set -eu
 spec=$(stolonctl --cluster-name "$production" spec)
-jq --slurpfile old <(echo "$spec") '($old[0] | del(.existingConfig, .role, .standbyConfig)
+jq --slurpfile old <(echo "$spec") '($old[0] | del(.existingConfig, .resyncConfig, .role, .standbyConfig)
   | .pgParameters |= (. // {} | with_entries(select(.key | test("^archive_"; "i") | not)))
 ) + .' <<JSON | stolonctl init --yes --file -
 {

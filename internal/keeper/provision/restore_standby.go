@@ -1,0 +1,276 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+// recoveryPollInterval is how often the recovery of a restored standby is inspected.
+const recoveryPollInterval = 100 * time.Millisecond
+
+// unusableBackupError means that no standby can be made from the user's backup, so a base backup is
+// needed. Any other error of a restore is retried.
+type unusableBackupError struct{ error }
+
+// restoreAttempt identifies a restore that has failed. It is not repeated while the base backup is
+// retried, unless the operator changes the commands.
+type restoreAttempt struct {
+	db     string
+	config cluster.ResyncConfig
+}
+
+// restoreStandby replaces the data with a backup of the user, and recovers that from the archive until
+// it streams from the source. It returns false if a base backup is needed after all.
+//
+// The old data is set aside first, unless it may be deleted (doc/protocol.md K9). So whatever is in the
+// data directory from then on can be removed, after a failure or a crash.
+func (p *Provisioner) restoreStandby(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
+) (bool, error) {
+	if err := p.opts.Client.CheckReplicationLogin(ctx, from); err != nil {
+		return false, fmt.Errorf("log in to %s:%s: %w", from.Host, from.Port, err)
+	}
+	config := *in.Data.Cluster.Spec.ResyncConfig
+
+	err := p.fetchBackup(ctx, in, step, from)
+	if err == nil {
+		err = p.recoverStandby(ctx, in, step)
+	}
+	if err == nil {
+		p.log.Info("the restored backup streams", zap.String("db", step.DB.UID))
+		return true, p.finishResync(step.Run)
+	}
+
+	// The backup is not to blame if the source has failed, or has been promoted meanwhile.
+	_, unusable := errors.AsType[unusableBackupError](err)
+	if !unusable || ctx.Err() != nil || p.sourceChanged(ctx, in, step, from) {
+		return false, err
+	}
+	p.log.Warn("the standby can't be restored from a backup, falling back to a base backup", zap.Error(err))
+	p.failedRestore = restoreAttempt{step.DB.UID, config}
+	return false, nil
+}
+
+// hasRestoreFailed reports whether a restore of the step's DB with the current commands has failed.
+func (p *Provisioner) hasRestoreFailed(in reconcile.Input, step reconcile.Resync) bool {
+	config := in.Data.Cluster.Spec.ResyncConfig
+	return config != nil && p.failedRestore == restoreAttempt{step.DB.UID, *config}
+}
+
+func (p *Provisioner) sourceChanged(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
+) bool {
+	cd := p.opts.Cluster.View().Data
+	if cd == nil || cd.DBs[step.FollowedDB] == nil {
+		return true
+	}
+	promoted := cd.DBs[step.FollowedDB].Status.TimelineID > in.FollowedReport(in.Data.DBs[step.FollowedDB]).TimelineID
+	return promoted || p.opts.Client.CheckReplicationLogin(ctx, from) != nil
+}
+
+// fetchBackup runs the restore command, unless the data is already its result.
+func (p *Provisioner) fetchBackup(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
+) error {
+	status, err := p.opts.DataDirectory.Inspect(ctx)
+	if err != nil || p.isRestoredBackup(status) {
+		return err
+	}
+	if err := p.prepareRestore(ctx, in, step, from); err != nil {
+		return err
+	}
+
+	p.backups.begun++
+	restored := state.Restored{DB: step.DB.UID, BackupID: fmt.Sprintf("%s-%d", p.opts.BootUUID, p.backups.begun)}
+	err = p.opts.Saved.Update(func(s *state.State) {
+		s.Rejoin.DB = "" // the old data is no longer intact
+		s.Restored = restored
+	})
+	if err != nil {
+		return err
+	}
+	p.opts.Monitor.InvalidateWALEnd()
+
+	p.opts.Runner.SetWaiting("a backup is being restored")
+	command := in.Data.Cluster.Spec.ResyncConfig.DataRestoreCommand
+	if err := p.opts.DataDirectory.RestoreStandby(ctx, command, restored.BackupID, p.logRestoreOutput); err != nil {
+		return unusableBackupError{fmt.Errorf("resyncConfig.dataRestoreCommand: %w", err)}
+	}
+	return nil
+}
+
+func (p *Provisioner) isRestoredBackup(status postgresql.DataDirStatus) bool {
+	return !status.Incomplete && p.opts.Saved.State().IsRestoredBackup(status.BackupID, status.StandbySignal)
+}
+
+// prepareRestore sets the old data aside, unless the restore may overwrite it.
+func (p *Provisioner) prepareRestore(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
+) error {
+	note, err := p.describeReplaced(ctx, step)
+	if err != nil {
+		return err
+	}
+	inPlace, err := p.mayOverwrite(ctx, in, step, note)
+	if err != nil {
+		return err
+	}
+	space, err := p.estimateSpace(ctx, from)
+	if err != nil {
+		return err
+	}
+	if err := p.opts.DataDirectory.CheckRestore(space.Tablespaces, inPlace); err != nil {
+		return unusableBackupError{err}
+	}
+
+	p.log.Info("restoring the standby from a backup", zap.String("db", step.DB.UID), zap.Bool("inPlace", inPlace))
+	if inPlace {
+		return nil
+	}
+	if _, err := p.ensureSpace(ctx, in, step, from); err != nil {
+		return err
+	}
+	return p.oldData.moveAside(ctx, note)
+}
+
+// mayOverwrite reports whether the described data may be overwritten before its replacement is
+// complete: it is left from an earlier restore, or the source has all of its transactions and is not
+// the only other copy (doc/protocol.md K9).
+func (p *Provisioner) mayOverwrite(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
+) (bool, error) {
+	if in.Observed.Restored {
+		return true, nil
+	}
+	hasOtherCopy := slices.ContainsFunc(in.Data.HealthyStandbys(), func(db *cluster.DB) bool {
+		return db.UID != step.DB.UID && db.UID != step.FollowedDB
+	})
+	if !hasOtherCopy && !p.opts.WithoutAside {
+		return false, nil
+	}
+	return p.oldData.isRedundant(ctx, in.Data.Cluster.UID, note, lineageOf(in, step))
+}
+
+// discardRestored removes what a failed or interrupted restore has left in the data directory.
+func (p *Provisioner) discardRestored(ctx context.Context) error {
+	status, err := p.opts.DataDirectory.Inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if status.Incomplete || p.isRestoredBackup(status) {
+		return p.removeData(ctx)
+	}
+	return nil
+}
+
+// recoverStandby checks that the restored data is an earlier state of the source, by recovering it
+// along the source's timeline until it streams. The instance is stopped afterwards.
+func (p *Provisioner) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+	source := lineageOf(in, step)
+	status, err := p.opts.DataDirectory.Inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if status.SystemID != source.systemID {
+		return unusableBackupError{fmt.Errorf("the backup is of another cluster: its system identifier is %q, not %q",
+			status.SystemID, source.systemID)}
+	}
+
+	first := status.CheckpointTimeline
+	ambiguous, err := p.opts.Timelines.Ambiguous(ctx, in.Data.Cluster.UID, first, source.timeline, state.Promotion{})
+	if err != nil {
+		return err
+	}
+	if ambiguous { // doc/protocol.md K7
+		return unusableBackupError{fmt.Errorf("a timeline from %d to %d has several possible creators",
+			first, source.timeline)}
+	}
+
+	p.opts.Runner.SetWaiting("the restored data is being recovered")
+	config := in.Renderer(step.DB).RenderForResync(source.timeline)
+	err = p.opts.Runner.StartWithConfig(ctx, reconcile.Run{DB: step.DB, Mode: pgconfig.Standby, Config: config})
+	if err == nil {
+		err = p.awaitRecovery(ctx, source)
+	}
+	if stopErr := p.stopAndReset(ctx); stopErr != nil || err == nil {
+		return stopErr
+	}
+	return unusableBackupError{fmt.Errorf("recovery of the restored data: %w", err)}
+}
+
+// awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it
+// fails only if the recovery makes no progress for dbWaitReadyTimeout.
+func (p *Provisioner) awaitRecovery(ctx context.Context, source lineage) error {
+	clock := p.opts.Transitions.Clock
+	var reached recoveryProgress
+	reachedAt, streamingSamples := clock(), 0
+
+	for mono.Sleep(ctx, recoveryPollInterval) {
+		r, err := p.opts.Monitor.Refresh(ctx)
+		if err == nil && !r.DataDir.Running {
+			return monitor.ErrExited
+		}
+
+		streamingSamples++
+		if r.Sample == nil || !r.Sample.ReceiverUp || r.Sample.TimelineID != source.timeline {
+			streamingSamples = 0
+		}
+		if streamingSamples > stableSamples {
+			return source.checkSameHistory(r.Sample.History)
+		}
+
+		if now := p.measureRecovery(r.Sample, reached, source); now != reached {
+			reached, reachedAt = now, clock()
+			p.opts.Runner.RecordProgress()
+		}
+		timeout := p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration
+		if streamingSamples == 0 && timeout > 0 && clock.Since(reachedAt) > timeout {
+			return fmt.Errorf("it has neither advanced nor streamed for %s (dbWaitReadyTimeout); "+
+				"check resyncConfig.restoreCommand and PostgreSQL's log", timeout)
+		}
+	}
+	return ctx.Err()
+}
+
+// recoveryProgress holds the highest positions that a recovery has reached.
+type recoveryProgress struct{ fetched, replayed wal.LSN }
+
+// measureRecovery returns reached, advanced to the present. sample is nil until the data is consistent.
+func (p *Provisioner) measureRecovery(
+	sample *postgresql.Sample, reached recoveryProgress, source lineage,
+) recoveryProgress {
+	if sample != nil {
+		reached.replayed = max(reached.replayed, sample.Replayed)
+	} else if segment, err := p.opts.DataDirectory.LastWrittenSegment(); err == nil {
+		// A backup that ended after its timeline was left never becomes consistent, but keeps fetching WAL.
+		reached.fetched = max(reached.fetched, min(segment, source.position))
+	}
+	return reached
+}
+
+// checkSameHistory returns an error unless history has all timeline switches of l. An archive that
+// clusters share may have another timeline with the same number.
+func (l lineage) checkSameHistory(history []cluster.TimelineHistory) error {
+	restored := lineage{history: history}
+	for _, h := range l.history {
+		if got := restored.endOf(h.TimelineID); got != h.SwitchPoint {
+			return fmt.Errorf("the archive has another history: it leaves timeline %d at %s, not at %s",
+				h.TimelineID, got, h.SwitchPoint)
+		}
+	}
+	return nil
+}

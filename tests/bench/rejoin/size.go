@@ -1,0 +1,121 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"stolon/tests/harness"
+)
+
+// sizeTimeout bounds the waits that depend on the size of the database.
+const sizeTimeout = 2 * time.Hour
+
+// measureSize times failover, rejoin, switchover and new standbys with a database of -size megabytes,
+// under write load and with fsync on. Only the creation of a standby should depend on the size.
+func measureSize(t *harness.Script) {
+	pgbackrest := configureBackups(t)
+	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.Spec{
+		"initMode":               "new",
+		"usePgrewind":            true,
+		"synchronousReplication": *sync,
+		"pgParameters": map[string]string{
+			"archive_mode":    "on",
+			"archive_command": pgbackrest + ` --pg1-path="$PWD" archive-push %p`,
+			"wal_keep_size":   "1GB",
+		},
+	}})
+	master, _ := c.Roles()
+	runOnMaster(t, master, pgbackrest+" stanza-create")
+	fill(t, c)
+	runOnMaster(t, master, pgbackrest+" --start-fast backup")
+
+	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
+	defer startLoad(c)()
+	fmt.Printf("%-36s %10s %18s\n", "with "+master.SQL().Query("select pg_size_pretty(pg_database_size('postgres'))"),
+		"took", "writes paused for")
+	measure := func(what string, do func()) {
+		w.AwaitRows(t, timeout, 50)
+		start := time.Now()
+		do()
+		took := time.Since(start)
+		w.AwaitRows(t, timeout, 20)
+		fmt.Printf("%-36s %9.2fs %17.2fs\n", what, took.Seconds(), w.Gap(start).Seconds())
+	}
+
+	measure("failover", func() {
+		master.KillBoth()
+		c.AwaitNewMaster(sizeTimeout, master)
+	})
+	mark := master.Mark()
+	measure("rejoin of the old master", func() {
+		master.Start()
+		c.AwaitHealthy(sizeTimeout, 3)
+	})
+	fmt.Printf("  it rejoined %s\n", name(rejoinMethod(master, mark)))
+	measure("switchover", func() { c.Ctl("switchover", "--yes") })
+	c.AwaitHealthy(sizeTimeout, 3)
+
+	added := c.AddKeeper()
+	measure("new standby by a base backup", func() {
+		added.Start()
+		c.AwaitHealthy(sizeTimeout, 4)
+	})
+	c.Patch(fmt.Sprintf(`{"resyncConfig": {"dataRestoreCommand": %q, "restoreCommand": %q}}`,
+		pgbackrest+" --pg1-path=%d --delta --type=none restore", pgbackrest+` --pg1-path="$PWD" archive-get %f %p`))
+	measure("rebuilt standby by a delta restore", func() {
+		reinit := c.StartCtl("reinit", "--yes", added.UID)
+		reinit.AwaitExit(sizeTimeout)
+		added.WantLog("the restored backup streams")
+		c.AwaitHealthy(sizeTimeout, 4)
+	})
+
+	w.Stop()
+	if *sync {
+		w.WantAll(t, c.Proxies[0].SQL())
+	}
+}
+
+// configureBackups returns the beginning of a pgbackrest command line for an empty repository.
+func configureBackups(t *harness.Script) string {
+	program, err := exec.LookPath("pgbackrest")
+	if err != nil {
+		t.Fatalf("-size needs pgBackRest: %v", err)
+	}
+	dir := t.TempDir()
+	config := filepath.Join(dir, "pgbackrest.conf")
+	text := fmt.Sprintf("[global]\nrepo1-path=%[1]s/repo\nlock-path=%[1]s\nlog-path=%[1]s\ncompress-type=lz4\n", dir)
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return program + " --config=" + config + " --stanza=main"
+}
+
+// runOnMaster runs a pgbackrest command that connects to the master.
+func runOnMaster(t *harness.Script, master *harness.Keeper, command string) {
+	args := append(strings.Fields(command), "--pg1-path="+master.PGDir(), "--pg1-port="+master.Port,
+		"--pg1-socket-path=/tmp", "--pg1-user="+harness.Superuser)
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "PGPASSWORD="+harness.SuperuserPassword)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
+// fill writes -size megabytes, and waits until the standbys have them.
+func fill(t *harness.Script, c *harness.Cluster) {
+	const batch, rowsPerMegabyte = 100, 896 // seven rows fit in a page
+	master, standbys := c.Roles()
+	master.SQL().Query("create table filler (b text)")
+	for done := 0; done < *size; done += batch {
+		insert := fmt.Sprintf("insert into filler select repeat(md5(n::text), 32) from generate_series(1, %d) n",
+			min(batch, *size-done)*rowsPerMegabyte)
+		if _, err := master.SQL().Try(sizeTimeout, insert); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.AwaitCaughtUp(sizeTimeout, master, standbys...)
+}
