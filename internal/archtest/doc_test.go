@@ -90,6 +90,11 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"settle.sh":      "major_upgrade.md",
 		"return.sh":      "major_upgrade.md",
 		"archive-wal.sh": "pitr.md",
+
+		"patroni_spec.sh":   "patroni.md",
+		"patroni_move.sh":   "patroni.md",
+		"patroni_finish.sh": "patroni.md",
+		"patroni_back.sh":   "patroni.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {

@@ -110,7 +110,7 @@ func (n *Node) config(o Options) map[string]any {
 				"superuser":   object{"username": Superuser, "password": SuperuserPassword},
 				"replication": object{"username": ReplicationUser, "password": ReplicationPassword},
 			},
-			"parameters": object{"unix_socket_directories": dir},
+			"parameters": object{"unix_socket_directories": "/tmp"},
 			"pg_hba":     []string{"local all all trust", "host all all all md5", "host replication all all md5"},
 		},
 	}

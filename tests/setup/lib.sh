@@ -48,7 +48,7 @@ find_postgres() {
 
 # need installs what is missing of: cc (a C compiler, which the race detector
 # needs), postgres, compose, debootstrap, jdbc, jq, openssl, network (iproute2 and nftables),
-# kubernetes (a node's container runtime and CNI plugins).
+# patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
 	local what packages=()
@@ -66,6 +66,10 @@ need() {
 			command -v containerd >/dev/null || packages+=(containerd)
 			command -v iptables >/dev/null || packages+=(iptables)
 			[ -x /usr/lib/cni/ptp ] || packages+=(containernetworking-plugins)
+			;;
+		patroni)
+			type -P patroni >/dev/null || packages+=(patroni python3-etcd)
+			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		network)
 			# An ordinary user's PATH lacks /usr/sbin.
