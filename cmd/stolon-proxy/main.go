@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,6 +22,8 @@ import (
 	"stolon/internal/flagutil"
 	"stolon/internal/mono"
 	"stolon/internal/proxy"
+	"stolon/internal/proxy/access"
+	"stolon/internal/proxy/routing"
 )
 
 func main() {
@@ -56,6 +60,15 @@ type options struct {
 	stopListening bool
 	holdTimeout   time.Duration
 
+	drainTimeout time.Duration
+
+	replicas      proxy.ReplicaOptions // MaxLag is parsed from replicaMaxLag
+	replicaMaxLag string
+
+	access          access.Policy // Networks is parsed from allowedNetworks
+	allowedNetworks []string
+	logConnections  bool
+
 	keepAliveIdle     int // seconds
 	keepAliveInterval int // seconds
 	keepAliveCount    int
@@ -73,6 +86,25 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&o.holdTimeout, "hold-timeout", 30*time.Second,
 		"how long clients wait for a reachable master before they get an error; 0 means not at all")
 
+	fs.DurationVar(&o.drainTimeout, "drain-timeout", 0,
+		"how long connected clients may stay after SIGTERM, while the proxy is unready and accepts no new ones")
+
+	fs.StringVar(&o.replicas.Port, "replica-port", "", "port to listen on for read-only clients, which get a standby")
+	fs.StringVar(&o.replicaMaxLag, "replica-max-lag", "16MB",
+		"WAL that a standby may have left to replay before it loses the clients of --replica-port")
+	fs.BoolVar(&o.replicas.Fallback, "replica-fallback", false,
+		"forward the clients of --replica-port to the master while no standby is usable")
+	fs.StringVar(&o.replicas.Zone, "zone", "", "prefer the standbys of keepers with this --zone")
+
+	fs.StringSliceVar(&o.allowedNetworks, "allowed-networks", nil,
+		"networks from which clients may connect, such as 10.0.0.0/8,::1; by default all")
+	fs.IntVar(&o.access.MaxClients, "max-connections", 0,
+		"maximum number of clients; 0 for as many as the limit of open files allows")
+	fs.IntVar(&o.access.MaxPerSource, "max-connections-per-source", 0,
+		"maximum number of clients from one IP address; 0 for nine tenths of --max-connections")
+	fs.BoolVar(&o.logConnections, "log-connections", false,
+		"log each client with the address and port that pg_stat_activity shows for it")
+
 	fs.IntVar(&o.keepAliveIdle, "tcp-keepalive-idle", 0,
 		"idle seconds before the first keepalive probe to a client; 0 for the system's default")
 	fs.IntVar(&o.keepAliveCount, "tcp-keepalive-count", 0,
@@ -81,10 +113,12 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 }
 
 func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
-	if err := cmp.Or(o.Check(), o.checkListener(ctx), o.name.Check()); err != nil {
+	err := cmp.Or(o.Check(), o.checkListener(ctx), o.parseReplicas(ctx), o.parseAccess(), o.name.Check())
+	if err != nil {
 		return err
 	}
 
+	d.Drains = o.drainTimeout > 0
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		p, err := proxy.New(proxy.Options{
 			UID:     o.name.NewUID(),
@@ -97,6 +131,11 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 			HoldTimeout:   o.holdTimeout,
 			EventLoops:    reserveEventLoops(),
 
+			Replicas:       o.replicas,
+			Access:         o.access,
+			LogConnections: o.logConnections,
+			DrainTimeout:   o.drainTimeout,
+
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
 			Clock:        mono.Now,
@@ -108,6 +147,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 		if err != nil {
 			return fmt.Errorf("cannot create cluster checker: %w", err)
 		}
+		p.ServeHealth(s.Mux)
 		return p.Run(ctx)
 	})
 }
@@ -126,6 +166,8 @@ func (o *options) checkListener(ctx context.Context) error {
 	switch {
 	case o.holdTimeout < 0:
 		return errors.New("--hold-timeout must be 0 or more, such as 30s")
+	case o.drainTimeout < 0:
+		return errors.New("--drain-timeout must be 0 or more, such as 20s")
 	case o.keepAliveIdle < 0:
 		return errors.New("tcp keepalive idle value must be greater or equal to 0")
 	case o.keepAliveCount < 0:
@@ -141,6 +183,48 @@ func (o *options) checkListener(ctx context.Context) error {
 	}
 	if _, err := net.DefaultResolver.LookupPort(ctx, "tcp", o.port); err != nil {
 		return fmt.Errorf("--port %q is not a number from 0 to 65535", o.port)
+	}
+	return nil
+}
+
+// parseReplicas validates the flags of the read-only port, and completes o.replicas.
+func (o *options) parseReplicas(ctx context.Context) (err error) {
+	if o.replicas.MaxLag, err = routing.ParseLag(o.replicaMaxLag); err != nil {
+		return fmt.Errorf("--replica-max-lag %w", err)
+	}
+	if o.replicas.Port == "" {
+		return nil
+	}
+
+	port, err := net.DefaultResolver.LookupPort(ctx, "tcp", o.replicas.Port)
+	if err != nil || port == 0 {
+		return fmt.Errorf("--replica-port %q is not a number from 1 to 65535", o.replicas.Port)
+	}
+	if other, _ := net.DefaultResolver.LookupPort(ctx, "tcp", o.port); port == other {
+		return fmt.Errorf("--replica-port and --port are both %d; choose another port for one", port)
+	}
+	return nil
+}
+
+// parseAccess validates the flags of access control, and completes o.access.
+func (o *options) parseAccess() error {
+	switch {
+	case o.access.MaxClients < 0:
+		return errors.New("--max-connections must be 0 or more")
+	case o.access.MaxPerSource < 0:
+		return errors.New("--max-connections-per-source must be 0 or more")
+	}
+
+	for _, text := range o.allowedNetworks {
+		text = strings.TrimSpace(text)
+		network, err := netip.ParsePrefix(text)
+		if ip, ipErr := netip.ParseAddr(text); ipErr == nil {
+			network, err = ip.Prefix(ip.BitLen())
+		}
+		if err != nil || network.Addr().Is4In6() {
+			return fmt.Errorf("--allowed-networks: %q is not a network such as 10.0.0.0/8, 192.0.2.1 or fd00::/8", text)
+		}
+		o.access.Networks = append(o.access.Networks, network)
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ x-stolon: &stolon
 
 x-proxy: &proxy
   <<: *stolon
-  command: [stolon-proxy, --listen-address=0.0.0.0]
+  command: [stolon-proxy, --listen-address=0.0.0.0, --replica-port=5433]
   networks:
     private: {aliases: [proxy]}
     clients: {aliases: [proxy]}

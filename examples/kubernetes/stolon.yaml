@@ -169,6 +169,7 @@ spec:
     stolon-cluster: "stolon"
   ports:
     - {name: postgresql, port: 5432, targetPort: postgresql}
+    - {name: replica, port: 5433, targetPort: replica}
 
 ---
 # Source: stolon/templates/proxy.yaml
@@ -232,7 +233,7 @@ spec:
       terminationGracePeriodSeconds: 33
       containers:
         - name: proxy
-          command: [stolon-proxy, --listen-address=0.0.0.0]
+          command: [stolon-proxy, --listen-address=0.0.0.0, --replica-port=5433]
           image: "stolon-kubernetes:pg15"
           imagePullPolicy: IfNotPresent
           securityContext:
@@ -248,6 +249,7 @@ spec:
               memory: 64Mi
           ports:
             - {name: postgresql, containerPort: 5432}
+            - {name: replica, containerPort: 5433}
             - {name: metrics, containerPort: 8080}
           startupProbe:
             httpGet: {path: /healthz, port: metrics}

@@ -22,6 +22,8 @@ type Checkup struct {
 	Time time.Time `json:"time"`
 	// Volumes are the file systems that hold the data, its WAL and its tablespaces.
 	Volumes []Volume `json:"volumes,omitempty"`
+	// SuperuserAuth is the method by which pg_hba.conf admits the superuser from other hosts.
+	SuperuserAuth string `json:"superuserAuth,omitempty"`
 
 	// The remaining fields are set only if the instance responds; otherwise Settings is nil.
 

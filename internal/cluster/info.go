@@ -247,6 +247,12 @@ type SentinelInfo struct {
 	Program
 }
 
+// ReplicaPort is the state of a proxy's read-only port. It is informational.
+type ReplicaPort struct {
+	Keepers []string `json:"keepers"` // whose standbys get new clients
+	Clients int      `json:"clients"` // that are forwarded to standbys
+}
+
 // ProxyInfo is a proxy's heartbeat. It guarantees that the proxy has applied Generation, and that it
 // stops forwarding ProxyTimeout after this check unless another one succeeds.
 type ProxyInfo struct {
@@ -272,6 +278,8 @@ type ProxyInfo struct {
 	// that wait for one.
 	Clients int `json:"clients,omitempty"`
 	Waiting int `json:"waiting,omitempty"`
+	// Replicas describes the read-only port; nil if there is none.
+	Replicas *ReplicaPort `json:"replicas,omitempty"`
 	// Suspect is the DB to which clients are forwarded, if its address refuses
 	// connections; "" if it doesn't, or if that isn't known.
 	Suspect string `json:"suspect,omitempty"`

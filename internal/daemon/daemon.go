@@ -28,6 +28,8 @@ import (
 type Daemon struct {
 	// Log is the daemon's logger.
 	Log *zap.Logger
+	// Drains keeps the HTTP port open after a signal, until the main loop returns.
+	Drains bool
 
 	component string
 	flags     *Flags
@@ -97,7 +99,13 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 		services.Mux.Handle("GET /logs", d.logBuffer)
 	}
 	options := httpOptions{Address: d.flags.MetricsAddress, WebConfigFile: d.flags.webConfigFile, Log: d.Log}
-	serve, err := listenHTTP(ctx, options, services.Mux, registry, services.Health)
+	httpCtx := ctx
+	if d.Drains {
+		httpCtx = context.WithoutCancel(ctx)
+	}
+	httpCtx, stopHTTP := context.WithCancel(httpCtx)
+	defer stopHTTP()
+	serve, err := listenHTTP(httpCtx, options, services.Mux, registry, services.Health)
 	if err != nil {
 		return err
 	}
@@ -113,6 +121,7 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 	})
 	g.Go(func() error {
 		defer cancel()
+		defer stopHTTP()
 		return loop(ctx, services)
 	})
 	return g.Wait()

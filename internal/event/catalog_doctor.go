@@ -44,6 +44,7 @@ const (
 	OneSentinel            Code = "one-sentinel"
 	OneProxy               Code = "one-proxy"
 	ProxyNotEnabled        Code = "proxy-not-enabled"
+	ProxyAdmitsSuperuser   Code = "proxy-admits-superuser"
 	ClocksDiffer           Code = "clocks-differ"
 	OwnClockDiffers        Code = "own-clock-differs"
 	VersionsDiffer         Code = "versions-differ"
@@ -277,6 +278,16 @@ var doctorProblems = []Definition{
 		Text:    "there is only one sentinel",
 		Message: "There is only one sentinel, {sentinel}. While it is down, a failed master is not replaced.",
 		Params:  []string{"sentinel"},
+	},
+	{
+		Code: ProxyAdmitsSuperuser, Class: ClassProblem, Severity: Warning,
+		Text: "a proxy on a keeper's host defeats the strict access mode",
+		Message: "Every client can log in as the superuser, given its password, through the proxies on keepers' hosts " +
+			"({proxies}). PostgreSQL sees a keeper's address, which defaultSUReplAccessMode strict admits before pgHBA applies.",
+		Params: []string{"proxies"},
+		Remedy: []Action{
+			{Do: "start the keepers with --pg-su-auth-method cert (doc/ssl.md), or move these proxies to other hosts"},
+		},
 	},
 	{
 		Code: OneProxy, Class: ClassProblem, Severity: Warning,

@@ -19,11 +19,12 @@ const (
 
 // Serve registers the probes on mux. They accept any method, because HAProxy uses OPTIONS by default.
 func (h *Health) Serve(mux *http.ServeMux) {
-	mux.Handle(string(Liveness), probeHandler(h.whyNotLive))
-	mux.Handle(string(Readiness), probeHandler(h.whyNotReady))
+	mux.Handle(string(Liveness), Handler(h.whyNotLive))
+	mux.Handle(string(Readiness), Handler(h.whyNotReady))
 }
 
-func probeHandler(whyNot func() string) http.HandlerFunc {
+// Handler answers with status 200 if whyNot returns "", and otherwise with 503 and that reason.
+func Handler(whyNot func() string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")

@@ -46,6 +46,7 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		}
 
 		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
+		checkup.SuperuserAuth = string(k.opts.Superuser.Method)
 		k.conditions.checkup.set(&checkup)
 	}
 }

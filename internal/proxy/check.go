@@ -119,7 +119,7 @@ func (c *checker) runCheck(ctx context.Context) {
 	c.cancel = cancel
 	err := c.check(checkCtx)
 	if err == nil && !p.expired {
-		err = p.listener.open(ctx, p.relay.Serve)
+		err = p.openPorts(ctx)
 	}
 	p.resolveMaster(ctx)
 
@@ -299,7 +299,8 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		Withheld:     check.Withheld,
 		Program:      p.opts.Program,
 		Published:    cluster.Published(time.Now()),
-		Clients:      stats.Sessions,
+		Clients:      stats.Sessions - stats.Standby,
+		Replicas:     p.replicaInfo(stats),
 		Waiting:      stats.Held,
 		Events:       p.events,
 	}

@@ -18,11 +18,12 @@ import (
 // store, probes and metrics, and for rejecting clients that exceed the limit.
 const reservedDescriptors = 128
 
-// listener is the clients' port. It can be closed and opened again.
+// listener is a port for clients. It can be closed and opened again.
 // Except for addr, Proxy.mu guards it.
 type listener struct {
 	listen     func(ctx context.Context, address string) (net.Listener, error)
 	host, port string
+	flag       string // that sets the port
 	log        *zap.Logger
 
 	addr    atomic.Pointer[net.Addr] // the current or latest address; nil before the first open
@@ -41,7 +42,7 @@ func (l *listener) open(ctx context.Context, serve func(context.Context, net.Lis
 	address := net.JoinHostPort(l.host, l.port)
 	socket, err := l.listen(ctx, address)
 	if err != nil {
-		return fmt.Errorf("listen on %s (--listen-address, --port): %w", address, err)
+		return fmt.Errorf("listen on %s (--listen-address, %s): %w", address, l.flag, err)
 	}
 
 	addr := socket.Addr()
@@ -73,10 +74,35 @@ func (l *listener) close() {
 // wait waits until every call of serve has returned.
 func (l *listener) wait() { l.serving.Wait() }
 
+// ports returns the proxy's listeners.
+func (p *Proxy) ports() []*listener {
+	if p.replicas.listener == nil {
+		return []*listener{p.listener}
+	}
+	return []*listener{p.listener, p.replicas.listener}
+}
+
+// openPorts opens the ports that are closed, unless the proxy is draining. The caller holds mu.
+func (p *Proxy) openPorts(ctx context.Context) error {
+	if p.draining {
+		return nil
+	}
+	if err := p.listener.open(ctx, p.relay.Serve); err != nil || p.replicas.listener == nil {
+		return err
+	}
+	return p.replicas.listener.open(ctx, p.relay.ServeReadOnly)
+}
+
+func (p *Proxy) closePorts() {
+	for _, l := range p.ports() {
+		l.close()
+	}
+}
+
 // listenTCP is the default of Options.Listen. Multipath TCP is disabled, because a reset must end
 // a connection immediately and completely.
 func listenTCP(ctx context.Context, address string) (net.Listener, error) {
-	var config net.ListenConfig
+	config := net.ListenConfig{KeepAlive: -1} // the relay configures it
 	config.SetMultipathTCP(false)
 	return config.Listen(ctx, "tcp", address)
 }

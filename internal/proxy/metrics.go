@@ -34,6 +34,16 @@ func (p *Proxy) registerMetrics(r prometheus.Registerer) {
 		Help: "Client connections that wait for a master.",
 	}, func() float64 { return float64(p.relay.Stats().Held) })
 
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "stolon_proxy_standby_connections",
+		Help: "Client connections being served by standbys.",
+	}, func() float64 { return float64(p.relay.Stats().Standby) })
+
+	factory.NewCounterFunc(prometheus.CounterOpts{
+		Name: "stolon_proxy_connections_refused_total",
+		Help: "Client connections refused for their address or by a limit.",
+	}, func() float64 { return float64(p.relay.Stats().Refused) })
+
 	factory.NewCounterFunc(prometheus.CounterOpts{
 		Name: "stolon_proxy_connections_accepted_total",
 		Help: "Client connections accepted.",

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/proxy/access"
 	"stolon/internal/store"
 )
 
@@ -27,6 +29,13 @@ type Options struct {
 	KeepAlive     net.KeepAliveConfig // for client connections
 	HoldTimeout   time.Duration       // how long clients wait for a master; 0 disables holding
 	EventLoops    int                 // see relay.Options
+
+	Replicas ReplicaOptions
+	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
+	// MaxPerSource defaults to access.DefaultMaxPerSource.
+	Access         access.Policy
+	LogConnections bool
+	DrainTimeout   time.Duration // how long clients may stay once the context of Run has ended
 
 	// Listen, Dial and Resolve default to those of package net. Resolve returns all addresses of
 	// a host, the preferred one first.
@@ -64,6 +73,14 @@ func (o *Options) validate() error {
 }
 
 func (o *Options) setDefaults() {
+	if limit := maxClients(); limit > 0 {
+		if o.Access.MaxClients > limit {
+			o.Log.Warn("the limit of open files allows fewer clients than --max-connections", zap.Int("clients", limit))
+		}
+		o.Access.MaxClients = min(cmp.Or(o.Access.MaxClients, limit), limit)
+	}
+	o.Access.MaxPerSource = cmp.Or(o.Access.MaxPerSource, access.DefaultMaxPerSource(o.Access.MaxClients))
+
 	if o.Listen == nil {
 		o.Listen = listenTCP
 	}

@@ -23,7 +23,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
@@ -65,11 +64,13 @@ type Proxy struct {
 	lease    *lease.Lease
 	applied  appliedData
 	listener *listener
+	replicas replicas
 	resolver *resolver
 	// suspicions is nil until the proxy has read them.
 	suspicions   store.Suspicions
 	suspicionsAt mono.Time // when they were read
 
+	draining        bool      // the ports stay closed
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
 	expiredAt       time.Time // zero until that has first happened
 	events          []cluster.HistoryEntry
@@ -102,23 +103,31 @@ func New(o Options) (*Proxy, error) {
 		requestDue:    mono.NewSignal(),
 		mu:            mono.NewMutex(),
 		lease:         lease.New(o.UID),
-		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, log: o.Log},
+		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
 		expired:       true,
+	}
+	if o.Replicas.Port != "" {
+		p.replicas.listener = &listener{
+			listen: o.Listen, host: o.ListenAddress, port: o.Replicas.Port, flag: "--replica-port", log: o.Log,
+		}
 	}
 	p.lastSuccess.Store(neverChecked)
 	p.checker = newChecker(p)
 
 	p.dialer = &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
 	p.relay = relay.New(relay.Options{
-		Clock:          o.Clock,
-		Dial:           p.dialer.DialForClient,
-		KeepAlive:      o.KeepAlive,
-		HoldTimeout:    o.HoldTimeout,
-		Access:         access.Policy{MaxClients: maxClients()},
-		EventLoops:     o.EventLoops,
-		OnStatusChange: p.statusChanged.Notify,
-		OnDialError:    p.dialFailed.Notify,
-		Log:            o.Log,
+		Clock:            o.Clock,
+		Dial:             p.dialer.DialForClient,
+		KeepAlive:        o.KeepAlive,
+		HoldTimeout:      o.HoldTimeout,
+		Access:           o.Access,
+		LogConnections:   o.LogConnections,
+		DialStandby:      p.dialer.Dial,
+		FallBackToMaster: o.Replicas.Fallback,
+		EventLoops:       o.EventLoops,
+		OnStatusChange:   p.statusChanged.Notify,
+		OnDialError:      p.dialFailed.Notify,
+		Log:              o.Log,
 	})
 	p.resolver = &resolver{
 		resolve: o.Resolve,
@@ -131,11 +140,15 @@ func New(o Options) (*Proxy, error) {
 	return p, nil
 }
 
-// Run forwards clients until ctx ends or the store is closed. It returns nil after it has closed every
-// connection and withdrawn the proxy from the store.
+// Run forwards clients until ctx ends and they are drained, or until the store is closed. It returns nil after
+// it has closed every connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
 	log.Event(p.log, event.Event{Code: event.ProxyStarted}, zap.String("uid", p.opts.UID))
 
+	stopping := ctx.Done()
+	if p.opts.DrainTimeout > 0 {
+		ctx = context.WithoutCancel(ctx)
+	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	events := p.opts.Store.DataRecord().Watch(ctx)
@@ -151,6 +164,19 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.requestGrants(ctx) })
 	loops.Go(func() { p.watchSuspicions(ctx) })
 	loops.Go(func() { p.refuteSuspicions(ctx) })
+	if p.replicas.listener != nil {
+		loops.Go(func() { p.watchStandbys(ctx) })
+	}
+	if p.opts.DrainTimeout > 0 {
+		loops.Go(func() {
+			defer stop()
+			select {
+			case <-stopping:
+				p.drain(ctx)
+			case <-ctx.Done():
+			}
+		})
+	}
 	p.supervise(ctx)
 
 	loops.Wait()
@@ -229,7 +255,10 @@ func (p *Proxy) enforce(ctx context.Context) {
 		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
 	}
 	p.expired = false
-	if err := p.listener.open(ctx, p.relay.Serve); err != nil {
+	if p.draining {
+		return
+	}
+	if err := p.openPorts(ctx); err != nil {
 		p.opts.Health.SetWaiting(err.Error()) // the check logs it
 		return
 	}
@@ -250,7 +279,7 @@ func (p *Proxy) expire() {
 	log.Event(p.log, event.Event{Code: event.CheckTimedOut})
 	p.opts.Health.SetWaiting("neither the store nor the keepers have renewed the lease within proxyTimeout")
 	if p.opts.StopListening {
-		p.listener.close()
+		p.closePorts()
 	}
 }
 
@@ -308,6 +337,7 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	}
 	p.applied.data = data.Value
 	p.applied.unusable = data.Unusable
+	p.applyStandbys() // before any route is enabled with this data
 	p.lease.Apply(terms)
 	p.enforce(ctx)
 	p.refutationDue.Notify()
@@ -331,7 +361,7 @@ func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
 // shutDown fences before it withdraws, because neither the sentinel nor the keepers wait for a
 // withdrawn proxy. The held clients are rejected last, which can take a second. All loops must have ended.
 func (p *Proxy) shutDown() {
-	p.listener.close()
+	p.closePorts()
 	p.relay.Fence()
 	p.lease.End()
 
@@ -339,7 +369,9 @@ func (p *Proxy) shutDown() {
 	defer cancel()
 	p.checker.withdraw(ctx)
 
-	p.listener.wait()
+	for _, l := range p.ports() {
+		l.wait()
+	}
 	p.relay.Close()
 	p.expectServer(server{})
 }

@@ -64,6 +64,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkPendingRestarts,
 	checkRewind,
 	checkSharedMachines,
+	checkSuperuserAccess,
 	checkRedundancy,
 	checkProxiesEnabled,
 	checkClocks,

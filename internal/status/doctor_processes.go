@@ -99,6 +99,27 @@ func checkSharedMachines(f Facts) []event.Problem {
 	return problems
 }
 
+// checkSuperuserAccess finds proxies that defeat the strict access mode: PostgreSQL sees their clients at the
+// address of a keeper, from which it admits the superuser. Only a certificate then tells them apart.
+func checkSuperuserAccess(f Facts) []event.Problem {
+	withoutCertificate := f.keepersWhere(func(k Keeper) bool {
+		method := f.checkup(k.UID).SuperuserAuth
+		return method != "" && method != "cert"
+	})
+	if f.settings().DefaultSUReplAccessMode != cluster.AccessStrict || len(withoutCertificate) == 0 {
+		return nil
+	}
+
+	var proxies []string
+	keepers := f.liveProcessesOf(KindKeeper)
+	for _, proxy := range f.liveProcessesOf(KindProxy) {
+		if proxy.Host != "" && slices.ContainsFunc(keepers, func(k liveProcess) bool { return k.Host == proxy.Host }) {
+			proxies = append(proxies, proxy.UID)
+		}
+	}
+	return problemOfAll(event.ProxyAdmitsSuperuser, proxies)
+}
+
 // checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
 func checkRedundancy(f Facts) []event.Problem {
 	var problems []event.Problem

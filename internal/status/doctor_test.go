@@ -374,6 +374,29 @@ func TestFindings(t *testing.T) {
 	}
 }
 
+func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
+	for _, tt := range []struct {
+		mode              cluster.SUReplAccessMode
+		proxyHost, method string
+		found             bool
+	}{
+		{cluster.AccessStrict, "h1", "scram-sha-256", true},
+		{cluster.AccessStrict, "h1", "cert", false},
+		{cluster.AccessStrict, "elsewhere", "md5", false},
+		{cluster.AccessAll, "h1", "md5", false},
+	} {
+		f := healthy()
+		f.Data.Cluster.Spec.DefaultSUReplAccessMode = &tt.mode
+		keeper, proxy := f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID]
+		keeper.Host, keeper.Checkup.SuperuserAuth, proxy.Host = "h1", tt.method, tt.proxyHost
+		f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID] = keeper, proxy
+		found := f.examine()
+		if got := len(found) == 1 && found[0].Code == event.ProxyAdmitsSuperuser; got != tt.found {
+			t.Errorf("with %+v found %+v", tt, found)
+		}
+	}
+}
+
 func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 	f := healthy()
 	f.Data.Cluster.Spec.UsePgrewind = ptr(true)

@@ -38,7 +38,9 @@ type Proxy struct {
 	Clients    int          `json:"clients"`
 	Waiting    int          `json:"waitingClients"`
 	Lease      *Lease       `json:"lease,omitempty"`
-	LastSeen   *Seconds     `json:"lastSeenSeconds,omitempty"`
+	// Replicas is nil unless the proxy has a read-only port.
+	Replicas *cluster.ReplicaPort `json:"replicaPort,omitempty"`
+	LastSeen *Seconds             `json:"lastSeenSeconds,omitempty"`
 }
 
 // ProcessState is the state of a sentinel or a proxy.
@@ -117,6 +119,7 @@ func (b *builder) proxy(info cluster.ProxyInfo) Proxy {
 		Clients:    info.Clients,
 		Waiting:    info.Waiting,
 		Lease:      leaseOf(info),
+		Replicas:   info.Replicas,
 	}
 	if age, known := b.ages[Process{KindProxy, info.UID}]; known {
 		p.State = stateByAge(age, b.settings.ProxyCheckInterval.Duration, p.State)

@@ -96,6 +96,8 @@ proxy:
   service:
     type: ClusterIP
     port: 5432
+    # Leads to the standbys; see doc/proxy.md.
+    replicaPort: 5433
     annotations: {}
   resources:
     requests: {cpu: 50m, memory: 64Mi}

@@ -110,6 +110,9 @@ func (s *Server) Status() (refuses bool, sinceAlive time.Duration) {
 	return s.refuses.Load(), sinceAlive
 }
 
+// Refuses reports whether the server refuses connections. It is probed as long as it does.
+func (s *Server) Refuses() bool { return s.refuses.Load() }
+
 // LastReceived returns when data of an established session last arrived from the server, or 0 for never.
 // It may be too early by a millisecond.
 func (s *Server) LastReceived() mono.Time { return mono.Time(s.lastReceived.Load()) }

@@ -19,7 +19,8 @@ func startup(code uint32, rest string) string {
 }
 
 func TestStartupPacketEncoding(t *testing.T) {
-	if got, want := string(StartupPacket("u", "d")), startup(protocol3, "user\x00u\x00database\x00d\x00\x00"); got != want {
+	want := startup(protocol3, "user\x00u\x00database\x00d\x00\x00")
+	if got := string(StartupPacket("u", "d")); got != want {
 		t.Errorf("StartupPacket() = %q, want %q", got, want)
 	}
 }

@@ -27,22 +27,23 @@ const (
 	cancelTimeout = 2 * time.Second
 )
 
-// port says which servers a client wants.
-type port int
+// Port says which servers a client wants.
+type Port int
 
+// The ports.
 const (
-	masterPort port = iota
-	readOnlyPort
+	MasterPort Port = iota
+	ReadOnlyPort
 )
 
 // Serve accepts clients for the master until l is closed. Cancel ctx just before closing l.
 // It retries after accept errors, because giving up would also end the existing sessions.
-func (r *Relay) Serve(ctx context.Context, l net.Listener) { r.serve(ctx, l, masterPort) }
+func (r *Relay) Serve(ctx context.Context, l net.Listener) { r.serve(ctx, l, MasterPort) }
 
 // ServeReadOnly is Serve for clients that want a standby.
-func (r *Relay) ServeReadOnly(ctx context.Context, l net.Listener) { r.serve(ctx, l, readOnlyPort) }
+func (r *Relay) ServeReadOnly(ctx context.Context, l net.Listener) { r.serve(ctx, l, ReadOnlyPort) }
 
-func (r *Relay) serve(ctx context.Context, l net.Listener, p port) {
+func (r *Relay) serve(ctx context.Context, l net.Listener, p Port) {
 	backoff := mono.Backoff{Min: minAcceptBackoff, Max: maxAcceptBackoff}
 	warned := false
 	for {
@@ -71,7 +72,7 @@ func (r *Relay) serve(ctx context.Context, l net.Listener, p port) {
 }
 
 // admit starts serving a new client, or refuses it. At a limit it replaces a held client that has sent nothing.
-func (r *Relay) admit(conn net.Conn, p port) {
+func (r *Relay) admit(conn net.Conn, p Port) {
 	r.accepted.Add(1)
 	c := &pendingClient{relay: r, conn: conn, port: p, source: access.Source(conn), heldSince: time.Now()}
 
@@ -101,7 +102,7 @@ func (c *pendingClient) serve() {
 	}
 
 	// Only the first packet tells whether the client needs one standby or, to cancel a query, all.
-	if c.port == readOnlyPort && !c.awaitSessionRequest(readOnlyStartupTimeout) {
+	if c.port == ReadOnlyPort && !c.awaitSessionRequest(readOnlyStartupTimeout) {
 		return
 	}
 

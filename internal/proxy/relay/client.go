@@ -28,7 +28,7 @@ const rejectTimeout = time.Second
 type pendingClient struct {
 	relay    *Relay
 	conn     net.Conn
-	port     port
+	port     Port
 	source   netip.Addr
 	admitted atomic.Bool // it has a slot of Relay.access
 	startup  *readAhead  // the current packet; nil if its read hasn't started

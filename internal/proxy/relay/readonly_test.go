@@ -65,7 +65,7 @@ func (w readOnlyWorld) wantPackets(when string, want ...int) {
 
 func TestReadOnlyClientGetsLeastBusyStandbyOfItsZone(t *testing.T) {
 	withStandbys(t, func(w readOnlyWorld) {
-		w.SetStandbys([]Standby{{Address: "s1", Remote: true}, {Address: "s2"}, {Address: "s3"}})
+		w.SetStandbys([]Standby{{Address: "s1", Preference: Remote}, {Address: "s2"}, {Address: "s3"}})
 		clients := w.login(4)
 		w.wantPackets("after four clients", 0, 0, 2, 2)
 		clients[1].Close()
@@ -78,7 +78,7 @@ func TestReadOnlyClientGetsLeastBusyStandbyOfItsZone(t *testing.T) {
 
 func TestUnreachableStandbyIsAvoidedUntilItResponds(t *testing.T) {
 	withStandbys(t, func(w readOnlyWorld) {
-		w.SetStandbys([]Standby{{Address: "s1"}, {Address: "s2", Remote: true}})
+		w.SetStandbys([]Standby{{Address: "s1"}, {Address: "s2", Preference: Remote}})
 		w.down.Store("s1")
 		w.login(2)
 		w.wantPackets("while s1 is down", 0, 0, 2, 0)
@@ -86,6 +86,18 @@ func TestUnreachableStandbyIsAvoidedUntilItResponds(t *testing.T) {
 		time.Sleep(time.Second)
 		w.login(1)
 		w.wantPackets("after its return", 0, 1, 2, 0)
+	})
+}
+
+func TestStandbyWithoutNewClientsKeepsItsSessions(t *testing.T) {
+	withStandbys(t, func(w readOnlyWorld) {
+		w.SetStandbys([]Standby{{Address: "s1"}})
+		client := w.login(1)[0]
+		w.SetStandbys([]Standby{{Address: "s1", Preference: Never}, {Address: "s2", Preference: Remote}})
+		w.login(3)
+		w.wantPackets("after it has stopped streaming", 0, 1, 3, 0)
+		send(t, client, "query")
+		receive(t, client, "query")
 	})
 }
 

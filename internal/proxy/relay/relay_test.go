@@ -597,7 +597,7 @@ func TestDataIsHeldFromLeaseExpiryUntilRenewal(t *testing.T) {
 		})
 		defer r.Close()
 		r.SetTarget("master", Deadlines{Lease: mono.Time(3 * time.Second), Disconnect: mono.Time(15 * time.Second)})
-		r.admit(far, masterPort)
+		r.admit(far, MasterPort)
 
 		time.Sleep(3 * time.Second)
 		send(t, client, "question")

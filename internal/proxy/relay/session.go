@@ -65,7 +65,7 @@ type session struct {
 
 // newSession chooses a server and registers a session before its dial, so that a fence finds it.
 // It returns nil and the reason if the clients of the port can't be forwarded now.
-func (r *Relay) newSession(p port, cancelDial context.CancelFunc) (s *session, reason string) {
+func (r *Relay) newSession(p Port, cancelDial context.CancelFunc) (s *session, reason string) {
 	hasLease := r.HasLease() // attach checks again
 	r.mu.Lock()
 	defer r.mu.Unlock()

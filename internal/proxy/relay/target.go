@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -15,17 +16,27 @@ const standbyDialTimeout = 1500 * time.Millisecond
 
 // target is a server to which clients are forwarded, until its route is fenced.
 type target struct {
-	route  *fence.Route
-	server *backend.Server
-	role   backend.Role
-	remote bool // see Standby; guarded by Relay.mu
+	route      *fence.Route
+	server     *backend.Server
+	role       backend.Role
+	preference Preference // guarded by Relay.mu
 }
 
 // Standby is a server for the clients of the read-only port.
 type Standby struct {
-	Address string
-	Remote  bool // it gets clients only while every standby that isn't Remote is unhealthy
+	Address    string
+	Preference Preference
 }
+
+// Preference says when a standby gets new clients.
+type Preference int
+
+// The preferences, best first.
+const (
+	Local  Preference = iota
+	Remote            // while no Local one is healthy
+	Never             // it only keeps its sessions
+)
 
 func (r *Relay) newTarget(route *fence.Route, role backend.Role) *target {
 	o := backend.Options{
@@ -82,7 +93,7 @@ func (r *Relay) openStandbysLocked() {
 		} else {
 			t = r.newTarget(r.gate.OpenStandby(standby.Address), backend.Standby)
 		}
-		t.remote = standby.Remote
+		t.preference = standby.Preference
 		open = append(open, t)
 	}
 	r.standbys = open
@@ -97,14 +108,15 @@ func (r *Relay) masterLocked() *target {
 }
 
 // chooseLocked returns the server for a new client of the port, or nil and the reason.
-func (r *Relay) chooseLocked(p port) (t *target, reason string) {
+func (r *Relay) chooseLocked(p Port) (t *target, reason string) {
 	master := r.masterLocked()
 	if master == nil {
 		return nil, reasonNoMaster
 	}
-	if p == readOnlyPort {
-		if standby := r.bestStandbyLocked(); standby != nil {
-			return standby, ""
+	if p == ReadOnlyPort {
+		if standbys := r.preferredStandbysLocked(); len(standbys) > 0 {
+			bySessions := func(a, b *target) int { return cmp.Compare(a.route.Members(), b.route.Members()) }
+			return slices.MinFunc(standbys, bySessions), ""
 		}
 		if !r.opts.FallBackToMaster {
 			return nil, reasonNoStandby
@@ -116,30 +128,59 @@ func (r *Relay) chooseLocked(p port) (t *target, reason string) {
 	return master, ""
 }
 
-// bestStandbyLocked returns the healthy standby with the fewest sessions, if possible one that isn't
-// remote, or nil.
-func (r *Relay) bestStandbyLocked() (best *target) {
-	for _, t := range r.standbys {
-		switch {
-		case t.route.Fenced() || !t.server.Healthy():
-		case best == nil, best.remote && !t.remote:
-			best = t
-		case best.remote == t.remote && t.route.Members() < best.route.Members():
-			best = t
+// preferredStandbysLocked returns the healthy standbys with the best preference.
+func (r *Relay) preferredStandbysLocked() (standbys []*target) {
+	for preference := Local; preference < Never && len(standbys) == 0; preference++ {
+		for _, t := range r.standbys {
+			if t.preference == preference && !t.route.Fenced() && t.server.Healthy() {
+				standbys = append(standbys, t)
+			}
 		}
 	}
-	return best
+	return standbys
 }
 
-// targetsOf returns the servers on which clients of the port may have sessions.
-func (r *Relay) targetsOf(p port) (targets []*target) {
+// Candidates returns the addresses among which a new client of the port gets one, without the fallback to
+// the master. If there is none, it returns the reason.
+func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
+	hasLease := r.HasLease()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if p == readOnlyPort {
+	master := r.masterLocked()
+	switch {
+	case master == nil:
+		return nil, reasonNoMaster
+	case !hasLease:
+		return nil, reasonNoLease
+	case p == MasterPort:
+		if master.server.Refuses() {
+			return nil, master.server.NotReachable()
+		}
+		if reason := master.server.Unavailable(); reason != "" {
+			return nil, reason
+		}
+		return []string{master.route.Address}, ""
+	}
+
+	for _, t := range r.preferredStandbysLocked() {
+		addresses = append(addresses, t.route.Address)
+	}
+	if len(addresses) == 0 {
+		return nil, reasonNoStandby
+	}
+	return addresses, ""
+}
+
+// targetsOf returns the servers on which clients of the port may have sessions.
+func (r *Relay) targetsOf(p Port) (targets []*target) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if p == ReadOnlyPort {
 		targets = slices.Clone(r.standbys)
 	}
-	if p == masterPort || r.opts.FallBackToMaster {
+	if p == MasterPort || r.opts.FallBackToMaster {
 		targets = append(targets, r.masterLocked())
 	}
 	return slices.DeleteFunc(targets, func(t *target) bool { return t == nil || t.route.Members() == 0 })

@@ -21,7 +21,7 @@ func Report(rep status.Report, s Style) string {
 		b.WriteString(s.lines(note, "  "))
 	}
 	b.WriteString("\n" + renderTable(sentinelColumns, rep.Sentinels, s))
-	b.WriteString("\n" + renderTable(proxyColumns, rep.Proxies, s))
+	b.WriteString("\n" + renderTable(proxyColumnsFor(rep.Proxies), rep.Proxies, s))
 	b.WriteString(renderLeases(rep.Proxies, s))
 	b.WriteString("\n" + s.lines(rep.Failover.Text, "") + "\n")
 
@@ -152,6 +152,20 @@ var proxyColumns = []column[status.Proxy]{
 	{title: "WAITING", alignRight: true, value: func(p status.Proxy) string { return strconv.Itoa(p.Waiting) }},
 	{title: "SEEN", value: func(p status.Proxy) string { return age(p.LastSeen) }},
 	{title: "GENERATION", alignRight: true, value: func(p status.Proxy) string { return fmt.Sprint(p.Generation) }},
+}
+
+// proxyColumnsFor includes the read-only ports only if a proxy has one.
+func proxyColumnsFor(proxies []status.Proxy) []column[status.Proxy] {
+	if !slices.ContainsFunc(proxies, func(p status.Proxy) bool { return p.Replicas != nil }) {
+		return proxyColumns
+	}
+	return slices.Concat(proxyColumns, []column[status.Proxy]{{title: "READ-ONLY", value: func(p status.Proxy) string {
+		if p.Replicas == nil {
+			return ""
+		}
+		standbys := strings.Join(slices.Sorted(slices.Values(p.Replicas.Keepers)), ",")
+		return fmt.Sprintf("%d on %s", p.Replicas.Clients, cmp.Or(standbys, "no standby"))
+	}}})
 }
 
 func keeperState(k status.Keeper) string {

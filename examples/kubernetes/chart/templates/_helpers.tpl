@@ -117,6 +117,9 @@ ports:
   {{- if ne .component "sentinel" }}
   - {name: postgresql, containerPort: 5432}
   {{- end }}
+  {{- if eq .component "proxy" }}
+  - {name: replica, containerPort: 5433}
+  {{- end }}
   - {name: metrics, containerPort: 8080}
 startupProbe:
   httpGet: {path: /healthz, port: metrics}

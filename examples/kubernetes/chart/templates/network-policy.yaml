@@ -36,6 +36,6 @@ spec:
   ingress:
     - from:
         {{- toYaml . | nindent 8 }}
-      ports: [{port: 5432}]
+      ports: [{port: 5432}, {port: 5433}]
 {{- end }}
 {{- end }}

@@ -20,7 +20,7 @@ spec:
       terminationGracePeriodSeconds: {{ add .Values.proxy.shutdownDelaySeconds 25 }}
       containers:
         - name: proxy
-          command: [stolon-proxy, --listen-address=0.0.0.0]
+          command: [stolon-proxy, --listen-address=0.0.0.0, --replica-port=5433]
           {{- include "stolon.daemonContainer" $proxy | nindent 10 }}
           env:
             {{- $env := include "stolon.env" $proxy }}
@@ -51,3 +51,4 @@ spec:
     {{- include "stolon.selector" $proxy | nindent 4 }}
   ports:
     - {name: postgresql, port: {{ .Values.proxy.service.port }}, targetPort: postgresql}
+    - {name: replica, port: {{ .Values.proxy.service.replicaPort | default 5433 }}, targetPort: replica}

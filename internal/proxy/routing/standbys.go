@@ -1,0 +1,90 @@
+package routing
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"stolon/internal/cluster"
+)
+
+// Standby is a standby that may have sessions of the read-only port.
+type Standby struct {
+	Keeper  string // its UID
+	Address string // host:port as advertised
+	Zone    string
+	Lag     uint64 // bytes of the master's WAL that it has not replayed
+	// Streaming means that it may get new clients. One that isn't keeps its sessions, so that they outlast
+	// a change of master, until it lags too much.
+	Streaming bool
+}
+
+// Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs.
+// cd may be nil. keepers are the keepers' infos by UID.
+func Standbys(cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64) []Standby {
+	if cd == nil || cd.Master() == nil {
+		return nil
+	}
+	master := cd.Master()
+	masterState := stateOf(master, keepers)
+
+	var standbys []Standby
+	for _, uid := range cluster.SortedKeys(cd.DBs) {
+		db := cd.DBs[uid]
+		isStandby := db != master && db.Spec.Role == cluster.RoleStandby
+		state := stateOf(db, keepers)
+		works := db.Status.Healthy && state.Healthy && !state.Primary
+		if !isStandby || !works {
+			continue
+		}
+
+		info := keepers[db.Spec.KeeperUID]
+		replayed, receives := max(state.ReplayPos, masterState.Replayed[uid]), state.ReceiverUp
+		if len(info.Features) == 0 { // a keeper of 0.17 reports neither
+			replayed, receives = state.XLogPos, true
+		}
+		end := max(master.Status.XLogPos, masterState.XLogPos)
+		standby := Standby{
+			Keeper:    db.Spec.KeeperUID,
+			Address:   net.JoinHostPort(db.Status.ListenAddress, db.Status.Port),
+			Zone:      info.Zone,
+			Lag:       uint64(end - min(replayed, end)),
+			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
+		}
+		if standby.Lag <= maxLag {
+			standbys = append(standbys, standby)
+		}
+	}
+	return standbys
+}
+
+// stateOf returns what the DB's keeper reports about it. It is zero if there is no such report.
+func stateOf(db *cluster.DB, keepers map[string]cluster.KeeperInfo) cluster.PostgresState {
+	state := keepers[db.Spec.KeeperUID].PostgresState
+	if state == nil || state.UID != db.UID {
+		return cluster.PostgresState{}
+	}
+	return *state
+}
+
+func follows(db, master *cluster.DB) bool {
+	return db.Spec.FollowConfig != nil && db.Spec.FollowConfig.DBUID == master.UID
+}
+
+// isLostBy reports whether the master gets no confirmations from a standby, whose own report may be outdated.
+func isLostBy(master cluster.PostgresState, standby string) bool {
+	return slices.Contains(master.Missing, standby) || master.Stages.Flush(standby).State == cluster.Stalled
+}
+
+// ParseLag parses a number of bytes, with an optional unit of PostgreSQL: B, kB, MB, GB or TB.
+func ParseLag(text string) (uint64, error) {
+	digits := strings.TrimRight(text, "kMGTB")
+	shift, known := map[string]int{"": 0, "B": 0, "kB": 10, "MB": 20, "GB": 30, "TB": 40}[text[len(digits):]]
+	n, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64-shift)
+	if err != nil || !known {
+		return 0, fmt.Errorf("%q is not a size such as 1048576, 512kB or 16MB", text)
+	}
+	return n << shift, nil
+}

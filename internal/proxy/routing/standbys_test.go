@@ -1,0 +1,104 @@
+package routing
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+)
+
+// pair is a master m and its standby s.
+type pair struct {
+	cd              *cluster.ClusterData
+	master, standby *cluster.PostgresState
+	keepers         map[string]cluster.KeeperInfo
+}
+
+func newPair() pair {
+	p := pair{
+		cd: &cluster.ClusterData{
+			Cluster: &cluster.Cluster{Status: cluster.ClusterStatus{Master: "m"}},
+			DBs: map[string]*cluster.DB{
+				"m": {UID: "m", Spec: &cluster.DBSpec{KeeperUID: "km", Role: cluster.RoleMaster}},
+				"s": {
+					UID: "s",
+					Spec: &cluster.DBSpec{
+						KeeperUID: "ks", Role: cluster.RoleStandby, FollowConfig: &cluster.FollowConfig{DBUID: "m"},
+					},
+					Status: cluster.DBStatus{Healthy: true, ListenAddress: "::1", Port: "5432"},
+				},
+			},
+		},
+		master:  &cluster.PostgresState{UID: "m", Healthy: true, Primary: true, XLogPos: 1000},
+		standby: &cluster.PostgresState{UID: "s", Healthy: true, ReceiverUp: true, XLogPos: 1000, ReplayPos: 900},
+	}
+	features := cluster.Features{cluster.PauseSupport}
+	p.keepers = map[string]cluster.KeeperInfo{
+		"km": {PostgresState: p.master, Features: features},
+		"ks": {PostgresState: p.standby, Features: features, Zone: "z"},
+	}
+	return p
+}
+
+func TestStandbys(t *testing.T) {
+	standby := func(lag uint64, streaming bool) []Standby {
+		return []Standby{{Keeper: "ks", Address: "[::1]:5432", Zone: "z", Lag: lag, Streaming: streaming}}
+	}
+	for _, tt := range []struct {
+		name   string
+		change func(p pair)
+		want   []Standby
+	}{
+		{"at the limit", func(pair) {}, standby(100, true)},
+		{"received but not replayed", func(p pair) { p.standby.ReplayPos = 899 }, nil},
+		{"the master knows more", func(p pair) { p.master.Replayed = map[string]wal.LSN{"s": 990} }, standby(10, true)},
+		{"newer than the master's report", func(p pair) { p.standby.ReplayPos = 2000 }, standby(0, true)},
+		{"no WAL receiver", func(p pair) { p.standby.ReceiverUp = false }, standby(100, false)},
+		{"no WAL sender", func(p pair) { p.master.Missing = []string{"s"} }, standby(100, false)},
+		{"silent", func(p pair) {
+			p.master.Stages = cluster.Stages{{Kind: cluster.StageFlush, DB: "s", State: cluster.Stalled}}
+		}, standby(100, false)},
+		{"follows another DB", func(p pair) { p.cd.DBs["s"].Spec.FollowConfig.DBUID = "x" }, standby(100, false)},
+		{"failed by its report", func(p pair) { p.standby.Healthy = false }, nil},
+		{"failed for the sentinel", func(p pair) { p.cd.DBs["s"].Status.Healthy = false }, nil},
+		{"no report", func(p pair) { delete(p.keepers, "ks") }, nil},
+		{"a report about other data", func(p pair) { p.standby.UID = "x" }, nil},
+		{"elected", func(p pair) { p.cd.Cluster.Status.Master = "s" }, nil},
+		{"promoted by a user", func(p pair) { p.standby.Primary = true }, nil},
+		{"of 0.17", func(p pair) {
+			state := &cluster.PostgresState{UID: "s", Healthy: true, XLogPos: 950}
+			p.keepers["ks"] = cluster.KeeperInfo{PostgresState: state, Zone: "z"}
+		}, standby(50, true)},
+	} {
+		p := newPair()
+		tt.change(p)
+		if got := Standbys(p.cd, p.keepers, 100); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: Standbys() = %+v, want %+v", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestParseLag(t *testing.T) {
+	for text, want := range map[string]uint64{"0": 0, "7B": 7, "2kB": 2048, "16MB": 16 << 20, "1 GB": 1 << 30} {
+		if got, err := ParseLag(text); got != want || err != nil {
+			t.Errorf("ParseLag(%q) = %d, %v, want %d", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "MB", "-1", "1M", "10s", "1.5GB", "16777216TB"} {
+		if got, err := ParseLag(text); err == nil {
+			t.Errorf("ParseLag(%q) = %d, want an error", text, got)
+		}
+	}
+}
+
+func FuzzParseLag(f *testing.F) {
+	f.Add("16777215TB")
+	f.Fuzz(func(t *testing.T, text string) {
+		n, _ := ParseLag(text)
+		if again, err := ParseLag(fmt.Sprint(n)); again != n || err != nil {
+			t.Errorf("ParseLag(%q) = %d, which parses as %d, %v", text, n, again, err)
+		}
+	})
+}

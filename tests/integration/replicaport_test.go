@@ -1,0 +1,149 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+// restartWithHTTP restarts a proxy with the flags and an HTTP port, whose URL it returns.
+func restartWithHTTP(t *testing.T, proxy *harness.Proxy, flags ...string) string {
+	t.Helper()
+	address := fmt.Sprintf("127.0.0.1:%d", servers.Port(t))
+	proxy.Stop()
+	proxy.Flags = append(flags, "--metrics-listen-address="+address)
+	proxy.Start()
+	awaitHTTPStatus(t, "http://"+address+"/primary", http.StatusOK)
+	return "http://" + address
+}
+
+// awaitHTTPStatus asks with OPTIONS, as HAProxy does.
+func awaitHTTPStatus(t *testing.T, url string, want int) {
+	t.Helper()
+	harness.Await(t, waitTimeout, fmt.Sprint(url, " has status ", want), func() (string, bool) {
+		request, _ := http.NewRequestWithContext(t.Context(), http.MethodOptions, url, nil)
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			return err.Error(), false
+		}
+		defer response.Body.Close()
+		return response.Status, response.StatusCode == want
+	})
+}
+
+// pinnedSession is one connection, which is never replaced.
+type pinnedSession struct{ *sql.Conn }
+
+func pinSession(t *testing.T, s harness.Server) pinnedSession {
+	t.Helper()
+	db, err := sql.Open("postgres", s.ConnInfo())
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close(); db.Close() })
+	return pinnedSession{conn}
+}
+
+// value returns the result of an expression, or "lost" if the connection is.
+func (s pinnedSession) value(t *testing.T, expression string) (value string) {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	if err := s.QueryRowContext(ctx, "select "+expression).Scan(&value); err != nil {
+		return "lost"
+	}
+	return value
+}
+
+func TestReplicaPort(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
+	_, standbys := c.Roles()
+	replicas := c.Proxies[0].SQL()
+	replicas.Port = strconv.Itoa(servers.Port(t))
+	url := restartWithHTTP(t, c.Proxies[0],
+		"--replica-port="+replicas.Port, "--replica-max-lag=2MB", "--replica-fallback=true")
+	harness.Await(t, waitTimeout, "status shows both standbys", func() (string, bool) {
+		out := c.Ctl("status", "--format=table")
+		return out, strings.Contains(out, standbys[0].UID+","+standbys[1].UID) ||
+			strings.Contains(out, standbys[1].UID+","+standbys[0].UID)
+	})
+	awaitHTTPStatus(t, url+"/replica?lag=1MB", http.StatusOK)
+	awaitHTTPStatus(t, url+"/replica?lag=soon", http.StatusBadRequest)
+
+	const port = "inet_server_port()"
+	sessions := map[string]pinnedSession{}
+	for range standbys {
+		s := pinSession(t, replicas)
+		sessions[s.value(t, port)] = s
+	}
+	promoted, other := standbys[0], standbys[1]
+	if sessions[promoted.Port].Conn == nil || sessions[other.Port].Conn == nil {
+		t.Fatalf("two clients got the ports %v, want one of each standby", sessions)
+	}
+
+	c.Ctl("switchover", "--yes", "--to", promoted.UID)
+	c.AwaitHealthy(waitTimeout, 3)
+	if got := sessions[promoted.Port].value(t, port); got != "lost" {
+		t.Errorf("the session with the promoted standby returns %s, want it lost", got)
+	}
+	if got := sessions[other.Port].value(t, port); got != other.Port {
+		t.Fatalf("the session with the other standby returns %s, want %s", got, other.Port)
+	}
+
+	_, standbys = c.Roles()
+	for _, k := range standbys {
+		k.SQL().Query("select pg_wal_replay_pause()")
+	}
+	promoted.SQL().Query("create table filler as select generate_series(1, 100000)")
+	harness.Await(t, waitTimeout, "the lagging standby loses its session", func() (string, bool) {
+		got := sessions[other.Port].value(t, port)
+		return got, got == "lost"
+	})
+	awaitHTTPStatus(t, url+"/replica", http.StatusServiceUnavailable)
+	replicas.AwaitQuery(waitTimeout, "select "+port, promoted.Port)
+
+	other.SQL().Query("select pg_wal_replay_resume()")
+	replicas.AwaitQuery(waitTimeout, "select "+port, other.Port)
+}
+
+func TestProxyLimitsLogsAndDrainsClients(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
+	proxy := c.Proxies[0]
+	url := restartWithHTTP(t, proxy,
+		"--allowed-networks=127.0.0.1", "--max-connections=2", "--log-connections=true", "--drain-timeout=1h")
+
+	session := pinSession(t, proxy.SQL())
+	proxy.WantLog(`"source": "127.0.0.1:` + session.value(t, "inet_client_port()"))
+	if err := proxy.SQL().Connect(waitTimeout); err == nil || !strings.Contains(err.Error(), "too many clients from") {
+		t.Errorf("a source that wants the last slot gets %v, want an error", err)
+	}
+
+	if err := unix.Kill(proxy.PID(), unix.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	awaitHTTPStatus(t, url+"/readyz", http.StatusServiceUnavailable)
+	awaitHTTPStatus(t, url+"/primary", http.StatusServiceUnavailable)
+	if got := session.value(t, "1"); got != "1" {
+		t.Errorf("during the drain the session returns %s, want 1", got)
+	}
+	session.value(t, "pg_terminate_backend(pg_backend_pid())") // the driver closes the connection
+	if code := proxy.AwaitExit(waitTimeout); code != 0 {
+		t.Errorf("after its last client the proxy exits with %d, want 0", code)
+	}
+}
