@@ -1,0 +1,113 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+// contender is a way to reach PostgreSQL.
+type contender struct {
+	name string
+	port string
+	pid  int // 0 for the direct connection
+}
+
+// startHAProxy starts HAProxy with its defaults, which include a thread for each core.
+func startHAProxy(t *harness.Script, serverPort string, maxClients int) contender {
+	port := strconv.Itoa(servers.Port(t))
+	return start(t, "HAProxy", port, "/usr/sbin/haproxy", "-db", "-f", writeFile(t, "haproxy.cfg", fmt.Sprintf(`
+global
+  maxconn %d
+listen postgres
+  mode tcp
+  timeout connect 5s
+  timeout client 30m
+  timeout server 30m
+  bind 127.0.0.1:%s
+  server master 127.0.0.1:%s
+`, maxClients, port, serverPort)))
+}
+
+func startPgBouncer(t *harness.Script, serverPort string) contender {
+	port := strconv.Itoa(servers.Port(t))
+	return start(t, "PgBouncer", port, "/usr/sbin/pgbouncer", "-q", writeFile(t, "pgbouncer.ini", fmt.Sprintf(`
+[databases]
+%[1]s = host=127.0.0.1 port=%[2]s user=%[1]s
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = %[3]s
+unix_socket_dir =
+auth_type = any
+pool_mode = session
+default_pool_size = 64
+max_client_conn = %[4]d
+`, user, serverPort, port, *idle+100)))
+}
+
+// start runs a program until the benchmark ends, and waits until it listens on port.
+func start(t *harness.Script, name, port, program string, args ...string) contender {
+	cmd := exec.Command(program, args...)
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("%v; install Debian's packages haproxy and pgbouncer", err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+
+	harness.Await(t, 10*time.Second, name+" listens", func() (string, bool) {
+		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+		if err != nil {
+			return err.Error(), false
+		}
+		return "", conn.Close() == nil
+	})
+	return contender{name: name, port: port, pid: cmd.Process.Pid}
+}
+
+// cpuTime returns the CPU time that the contender's process has used.
+func (c contender) cpuTime(t *harness.Script) time.Duration {
+	if c.pid == 0 {
+		return 0
+	}
+	var used unix.Timespec
+	clock := int32(^c.pid<<3 | 2) // as clock_getcpuclockid(3) calculates it
+	if err := unix.ClockGettime(clock, &used); err != nil {
+		t.Fatalf("read the CPU time of %s: %v", c.name, err)
+	}
+	return time.Duration(used.Nano())
+}
+
+// memoryKiB returns the resident memory of the contender's process, without its program and its sockets.
+func (c contender) memoryKiB(t *harness.Script) float64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return field(t, string(status), "RssAnon:")
+}
+
+// openFiles returns the number of file descriptors of the contender's process.
+func (c contender) openFiles(t *harness.Script) int {
+	dir := fmt.Sprintf("/proc/%d/fd", c.pid)
+	if info, err := os.Stat(dir); err == nil && info.Size() > 0 { // since Linux 6.2, and much faster
+		return int(info.Size())
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(entries)
+}
