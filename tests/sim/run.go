@@ -32,12 +32,13 @@ const startupTimeout = 90 * time.Second
 
 // A Job describes one run. Only Seed is required.
 type Job struct {
-	Seed     uint64
-	Fault    string // an optional fault to enable
-	Scenario string // a near miss to run instead of random faults
-	Upgrade  string // an upgrade to run instead of faults
-	Bug      string // a bug to inject, under the conditions that expose it
-	Control  bool   // apply the conditions of Bug, but don't inject it
+	Seed         uint64
+	Fault        string // an optional fault to enable
+	Scenario     string // a near miss to run instead of random faults
+	Upgrade      string // an upgrade to run instead of faults
+	Disturbances string // "all" or some disturbances, to run instead of faults
+	Bug          string // a bug to inject, under the conditions that expose it
+	Control      bool   // apply the conditions of Bug, but don't inject it
 	// Liveness is the number of liveness checks at the end. If it isn't 0, decisions are audited too.
 	Liveness int
 
@@ -105,6 +106,8 @@ func (j Job) configure() (*world.Config, world.Options, error) {
 		if !j.Control {
 			opts.InjectBug = all[i].Inject
 		}
+	case j.Disturbances != "":
+		errs = append(errs, scenarios.ConfigureDisturbances(config, j.Disturbances))
 	case j.Upgrade != "":
 		if scenarios.Upgrades()[j.Upgrade] == nil {
 			return nil, opts, fmt.Errorf("no upgrade is named %q; see tests/sim/scenarios/upgrade.go", j.Upgrade)
@@ -132,8 +135,8 @@ type run struct {
 
 func (r run) start() {
 	config, start := r.w.Config, time.Now()
-	r.w.Trace.Printf("seed %d: profile %s, synchronous %t, %d keepers, optional faults %v",
-		config.Seed, config.Profile, config.Synchronous(), config.Keepers, config.OptionalFaults)
+	r.w.Trace.Printf("seed %d: profile %s, synchronous %t, %d keepers, %d store endpoints, optional faults %v",
+		config.Seed, config.Profile, config.Synchronous(), config.Keepers, config.StoreEndpoints, config.OptionalFaults)
 	if err := r.w.Start(r.check); err != nil {
 		r.check.Failed(err)
 		return
@@ -174,6 +177,8 @@ func (r run) injectFaults() {
 	switch r.w.Config.Profile {
 	case world.Upgrade:
 		scenarios.RunUpgrade(r.w, r.check, scenarios.Upgrades()[r.job.Upgrade])
+	case world.Disturbances:
+		scenarios.RunDisturbances(nemesis)
 	case world.NearMisses:
 		scenarios.RunNearMisses(nemesis)
 	default:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"slices"
@@ -30,12 +31,14 @@ var (
 	faultName    = flag.String("fault", "", "enable this optional fault wherever it applies")
 	scenarioName = flag.String("scenario", "", "run only this near miss")
 	upgradeName  = flag.String("upgrade", "", "run this upgrade instead of faults")
+	disturbances = flag.String("disturbances", "", "run these comma-separated disturbances, or all, instead of faults")
 	bugName      = flag.String("bug", "", "inject this bug")
 	liveness     = flag.Int("liveness", 0, "audit all decisions, and end each seed with this many liveness checks")
 )
 
 // The other flags.
 var (
+	hours       = flag.Float64("hours", 0, "run only TestNoNeedlessFailover, for this many simulated hours")
 	maxFailures = flag.Int("failures", 10, "stop after this many seeds have failed")
 	workerCount = flag.Int("workers", runtime.NumCPU(), "number of worker processes")
 	printCalls  = flag.Bool("calls", false, "with -seed: also print each call to the store or an instance")
@@ -51,6 +54,8 @@ func TestMain(m *testing.M) {
 		only = "^TestRecordedDecisionsReplay$"
 	case *oneSeed != 0:
 		only = "^TestSim$"
+	case *hours != 0:
+		only = "^TestNoNeedlessFailover$"
 	}
 	if only != "" {
 		if err := flag.Set("test.run", only); err != nil {
@@ -69,7 +74,10 @@ func shortOr(short, full int) int {
 }
 
 func TestSim(t *testing.T) {
-	template := Job{Fault: *faultName, Scenario: *scenarioName, Upgrade: *upgradeName, Bug: *bugName, Liveness: *liveness}
+	template := Job{
+		Fault: *faultName, Scenario: *scenarioName, Upgrade: *upgradeName, Disturbances: *disturbances, Bug: *bugName,
+		Liveness: *liveness,
+	}
 	if err := template.Validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -80,6 +88,25 @@ func TestSim(t *testing.T) {
 		job.Seed = seed
 		job.Print, job.PrintCalls = *oneSeed != 0, *printCalls
 		jobs = append(jobs, job)
+	}
+	runAndReport(t, jobs)
+}
+
+// TestNoNeedlessFailover runs clusters with the default timeouts under disturbances. Each four consecutive seeds have
+// two and three keepers, with and without synchronous replication.
+func TestNoNeedlessFailover(t *testing.T) {
+	template := Job{Disturbances: cmp.Or(*disturbances, "all")}
+	if err := template.Validate(); err != nil {
+		t.Fatal(err)
+	}
+
+	jobs := make([]Job, shortOr(4, 12))
+	if *hours != 0 {
+		jobs = make([]Job, int(math.Ceil(*hours/scenarios.DisturbancePeriod.Hours())))
+	}
+	for i := range jobs {
+		jobs[i] = template
+		jobs[i].Seed = *firstSeed + uint64(i)
 	}
 	runAndReport(t, jobs)
 }
@@ -108,6 +135,8 @@ func selectedSeeds(t *testing.T) []uint64 {
 
 // runAndReport runs jobs that must all pass.
 func runAndReport(t *testing.T, jobs []Job) {
+	const progressInterval = 5 * time.Minute
+
 	limit := *maxFailures
 	if flag.Lookup("test.failfast").Value.String() == "true" {
 		limit = 1
@@ -115,13 +144,21 @@ func runAndReport(t *testing.T, jobs []Job) {
 
 	var total Result
 	var ran, failed int
-	start := time.Now()
+	start, reported := time.Now(), time.Now()
+	report := func() {
+		t.Logf("%d runs, %d failed, in %s: %.1f simulated hours, %d acknowledged writes, %d elections (%d switchovers), "+
+			"%d fences, %d disconnections, %d depositions", ran, failed, time.Since(start).Round(time.Second),
+			total.Duration.Hours(), total.Acks, total.Elections, total.Switchovers, total.Fences, total.Disconnections,
+			total.Depositions)
+	}
 	for o := range newPool(t, os.Stdout).run(jobs) {
 		ran++
 		total.Duration += o.Duration
-		total.Acks += o.Acks
-		total.Elections += o.Elections
-		total.Switchovers += o.Switchovers
+		total.Add(o.Stats)
+		if time.Since(reported) > progressInterval {
+			reported = time.Now()
+			report()
+		}
 
 		switch {
 		case o.err != nil:
@@ -138,16 +175,14 @@ func runAndReport(t *testing.T, jobs []Job) {
 			break
 		}
 	}
-
-	t.Logf("%d runs, %d failed: %s of virtual time, %d acknowledged writes, %d elections (%d switchovers), in %s",
-		ran, failed, total.Duration.Round(time.Second), total.Acks, total.Elections, total.Switchovers,
-		time.Since(start).Round(time.Second))
+	report()
 }
 
 func replayCommand(job Job) string {
 	command := fmt.Sprintf("./test sim -v -seed %d", job.Seed)
 	for _, option := range [][2]string{
 		{"fault", job.Fault}, {"scenario", job.Scenario}, {"upgrade", job.Upgrade}, {"bug", job.Bug},
+		{"disturbances", job.Disturbances},
 	} {
 		if option[1] != "" {
 			command += fmt.Sprintf(" -%s %q", option[0], option[1])

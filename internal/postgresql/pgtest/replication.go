@@ -118,7 +118,7 @@ func (i *Instance) waitReachable(to string, until ...<-chan struct{}) bool {
 			if blocked { // a retransmission takes time after the network is back
 				return i.world.sleep(i.delay("repeat", 5*time.Millisecond, 200*time.Millisecond), until...)
 			}
-			return true
+			return i.waitNetworkDelay(to, until...)
 		}
 		blocked = true
 		t := time.NewTimer(time.Until(limit))
@@ -143,6 +143,16 @@ func (i *Instance) waitReachable(to string, until ...<-chan struct{}) bool {
 			return false
 		}
 	}
+}
+
+// waitNetworkDelay waits for Options.Delay. It returns false if one of at most two channels is closed first.
+func (i *Instance) waitNetworkDelay(to string, until ...<-chan struct{}) bool {
+	opts := &i.world.opts
+	if opts.Delay == nil {
+		return true
+	}
+	d := opts.Delay(i.host, to, hashSeed(opts.Seed, uint64(time.Now().UnixNano()), i.host))
+	return d == 0 || i.world.sleep(d, until...)
 }
 
 // conninfo parses the output of conf.Primary.Conninfo, without support for escapes.

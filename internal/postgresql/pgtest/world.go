@@ -26,6 +26,8 @@ type Options struct {
 	// Changed returns a channel that is closed when the results of Reachable may have changed. It is
 	// required if Reachable is set.
 	Changed func() <-chan struct{}
+	// Delay, if not nil, returns what the network adds to the latency of a replication message. seed is a random number.
+	Delay   func(from, to string, seed uint64) time.Duration
 	Watcher Watcher // optional
 	// Host resolves a name to the host that currently has it. If nil, names are hosts.
 	Host func(name string) string

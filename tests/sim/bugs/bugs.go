@@ -116,6 +116,10 @@ var table = []Bug{
 	{ // S21
 		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")), forgeStandbyHeartbeats,
 	},
+	{ // C8
+		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-store-link"), allEndpoints),
+		func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true },
+	},
 	{ // S13
 		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
 		editReports(func(state *cluster.PostgresState) { state.StartFailures = 0 }),
@@ -254,6 +258,10 @@ func scenario(name string) Condition {
 	return func(c *world.Config) error { return scenarios.Select(c, name) }
 }
 
+func disturbances(only string) Condition {
+	return func(c *world.Config) error { return scenarios.ConfigureDisturbances(c, only) }
+}
+
 func fault(name string) Condition {
 	return func(c *world.Config) error { return faults.Enable(c, name) }
 }
@@ -272,6 +280,7 @@ var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
 	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
+	allEndpoints     = set(func(c *world.Config) { c.StoreEndpoints = world.StoreMembers })
 	rewind           = set(func(c *world.Config) { c.Spec.UsePgrewind = new(true) })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })
 	standbyCluster   = set(func(c *world.Config) { c.Profile, c.StandbyCluster = world.Mixed, true })

@@ -30,14 +30,30 @@ type Checker struct {
 	proxyGenerations map[string]int64     // the last one published, by UID
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
 	stats            Stats
+	// The loss of a connection that last worked before this time is not counted.
+	expectedLossesUntil time.Time
 }
 
 // Stats counts what has happened in a run.
 type Stats struct {
-	Acks        int
-	Elections   int
-	Switchovers int // the elections that were switchovers
-	DataWrites  int // updates of the cluster data
+	Acks           int
+	Elections      int
+	Switchovers    int // the elections that were switchovers
+	DataWrites     int // updates of the cluster data
+	Fences         int // removals of the route
+	Disconnections int // of clients, except those that ExpectDisconnections covers
+	Depositions    int // of the leading sentinel
+}
+
+// Add adds the counters of another run.
+func (s *Stats) Add(other Stats) {
+	s.Acks += other.Acks
+	s.Elections += other.Elections
+	s.Switchovers += other.Switchovers
+	s.DataWrites += other.DataWrites
+	s.Fences += other.Fences
+	s.Disconnections += other.Disconnections
+	s.Depositions += other.Depositions
 }
 
 // NewChecker returns a checker for w. With auditDecisions it also checks I14.
@@ -61,7 +77,19 @@ func NewChecker(w *world.World, auditDecisions bool) *Checker {
 func (c *Checker) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.stats.Depositions = c.w.Store.Depositions()
 	return c.stats
+}
+
+// ExpectDisconnections doesn't count the loss of connections that were open before end is called.
+func (c *Checker) ExpectDisconnections() (end func()) {
+	set := func(t time.Time) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.expectedLossesUntil = t
+	}
+	set(time.Now().Add(time.Hour))
+	return func() { set(time.Now()) }
 }
 
 // AckedSince reports whether a client has received an acknowledgement after t.
@@ -289,6 +317,13 @@ func (c *Checker) ClientRead(client, node string, serial int64) {
 // ClientDisconnected implements [world.Observer].
 func (c *Checker) ClientDisconnected(client string, lastAnswer time.Time, err error) {
 	c.activity(lastAnswer, "%s was disconnected (%v)", client, err)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if lastAnswer.After(c.expectedLossesUntil) {
+		c.w.Trace.Printf("%s was disconnected: %v", client, err)
+		c.stats.Disconnections++
+	}
 }
 
 // StoreChanged implements [world.Observer].

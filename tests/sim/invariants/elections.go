@@ -29,6 +29,9 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 	}
 
 	master, route := cd.Master(), cd.Proxy.Spec.MasterDBUID
+	if route == "" && previousRoute != "" {
+		c.stats.Fences++
+	}
 	if route != "" && route != cd.Cluster.Status.Master {
 		c.Failf(SingleRoute, "the proxies are routed to %s, but %s is the master", route, cd.Cluster.Status.Master)
 	}
@@ -67,7 +70,7 @@ func (c *Checker) checkElection(ch world.Change) {
 	}
 	if ch.After.Cluster.Status.Phase == cluster.Normal {
 		c.stats.Elections++
-		if isSwitchover {
+		if isSwitchover && c.w.Config.Profile != world.Disturbances {
 			c.stats.Switchovers++
 		} else if !c.failoverJustified() {
 			c.Failf(NoNeedlessFailover, "%s was elected although the master had not failed", keeper)
@@ -83,7 +86,7 @@ func (c *Checker) checkElection(ch world.Change) {
 
 // failoverJustified reports whether the run's faults may require a failover at this point.
 func (c *Checker) failoverJustified() bool {
-	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade}
+	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
 	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed
 }
 

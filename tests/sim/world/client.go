@@ -51,6 +51,10 @@ func (w *World) startClients() {
 				load.writePercent = 0
 			}
 		}
+		if w.Config.Profile == Disturbances {
+			// An application with little traffic, which is cheap to simulate and gives few signs of life.
+			load = workload{maxThinkTime: 8 * time.Second, maxTimeout: 5 * time.Minute, writePercent: 75}
+		}
 		w.startClient(w.ctx, load)
 	}
 }

@@ -27,7 +27,8 @@ const (
 
 // The profiles that tests select explicitly.
 const (
-	Upgrade        Profile = "upgrade" // no faults; processes are replaced by the other version
+	Upgrade        Profile = "upgrade"      // no faults; processes are replaced by the other version
+	Disturbances   Profile = "disturbances" // the default timeouts, and faults that must not change the master
 	PartialCrashes Profile = "partial-crashes"
 	DegradedDisks  Profile = "degraded-disks"
 )
@@ -42,6 +43,8 @@ type Config struct {
 	Sentinels int
 	Proxies   int
 	Clients   int
+	// StoreEndpoints is 1 or StoreMembers to model the members of the store, and 0 for a store that is one node.
+	StoreEndpoints int
 
 	NeverMaster      string   // the keeper with --can-be-master=false, if any
 	NeverSynchronous string   // the keeper with --can-be-synchronous-replica=false, if any
@@ -62,6 +65,8 @@ type Config struct {
 	OptionalFaults  []string      // the optional faults that are enabled, by name
 	Scenario        string        // the only near miss to run, if any
 
+	// OnlyFirstEndpoint is an injected bug that [Dependencies] can't express.
+	OnlyFirstEndpoint bool
 }
 
 // NewConfig derives a configuration from a seed. It enables no optional faults.

@@ -31,6 +31,8 @@ type segment struct {
 
 // A stream is one direction of a connection.
 type stream struct {
+	n            *Network
+	link         Link
 	queue        []segment
 	lastArrival  time.Time
 	ready        chan struct{} // wakes the reader
@@ -48,6 +50,7 @@ func (s *stream) notify() {
 
 func (s *stream) send(data []byte, err error) {
 	arrival := time.Now().Add(s.rng.Duration(100*time.Microsecond, 1500*time.Microsecond))
+	arrival = arrival.Add(s.n.transitTime(s.link, minDataRTO, &s.rng))
 	if !arrival.After(s.lastArrival) {
 		arrival = s.lastArrival.Add(time.Nanosecond)
 	}
@@ -71,8 +74,9 @@ type conn struct {
 }
 
 func (n *Network) newConnPair(from, to endpoint, r rng.Source) (client, server *conn) {
-	up := &stream{ready: make(chan struct{}, 1), rng: r.Derive("up")}
-	down := &stream{ready: make(chan struct{}, 1), rng: r.Derive("down")}
+	link := NewLink(from.node, to.node)
+	up := &stream{n: n, link: link, ready: make(chan struct{}, 1), rng: r.Derive("up")}
+	down := &stream{n: n, link: link, ready: make(chan struct{}, 1), rng: r.Derive("down")}
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -167,7 +171,7 @@ func (c *conn) tryRead(b []byte) (int, *readWait, error) {
 	head := &c.in.queue[0]
 	if c.in.stalled && !c.partitioned() {
 		c.in.stalled = false
-		head.arrival = time.Now().Add(retransmissionDelay(&c.in.rng))
+		head.arrival = time.Now().Add(c.n.retransmissionDelay(c.link(), head.arrival, minDataRTO, &c.in.rng))
 	}
 	switch left := time.Until(head.arrival); {
 	case left > 0:

@@ -62,6 +62,9 @@ func (w *World) dependencies(p *Process) Dependencies {
 		deps.Instance = p.Host.asInstance()
 		deps.Prober = pgtest.Prober{Dial: p.Dial}
 	}
+	if p.Kind == Sentinel {
+		deps.Store = countingDepositions{deps.Store, w.Store}
+	}
 	if p.Name == w.Config.LegacyReporter {
 		deps.Store = legacyReports{deps.Store}
 	}
@@ -86,7 +89,7 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Replication:             credentials.Login{User: "repl", Password: "x", Method: credentials.MD5},
 		CanBeMaster:             p.Name != config.NeverMaster,
 		CanBeSynchronousReplica: p.Name != config.NeverSynchronous,
-		SwitchoverOnStop:        p.number == 1 && config.Profile != Upgrade,
+		SwitchoverOnStop:        p.number == 1 && config.Profile != Upgrade && config.Profile != Disturbances,
 		Store:                   w.Store.Client.With(deps.Store),
 		StoreTimeout:            StoreTimeout,
 		Postmaster:              pg,

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -31,6 +32,8 @@ type Network struct {
 	partitioned map[Link]int
 	rejected    map[Link]int
 	changed     chan struct{} // closed when partitioned changes
+
+	degradation atomic.Pointer[Degradation] // nil if there is none
 
 	listeners map[string]*listener // by address
 	conns     map[*conn]struct{}
@@ -211,7 +214,9 @@ func (n *Network) dial(ctx context.Context, from endpoint, peer, address string)
 
 // sendSYN waits until the first packet of a connection has crossed the link.
 func (n *Network) sendSYN(ctx context.Context, link Link, r *rng.Source) error {
+	sent := time.Now()
 	latency := r.Duration(200*time.Microsecond, 2*time.Millisecond)
+	latency += n.transitTime(link, synRTO, r) + n.transitTime(link, synRTO, r) // and its acknowledgement
 	for {
 		if err := Sleep(ctx, latency); err != nil {
 			return err
@@ -230,11 +235,6 @@ func (n *Network) sendSYN(ctx context.Context, link Link, r *rng.Source) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		latency = retransmissionDelay(r)
+		latency = n.retransmissionDelay(link, sent, synRTO, r)
 	}
-}
-
-// retransmissionDelay is how long a packet takes to arrive after a partition has ended.
-func retransmissionDelay(r *rng.Source) time.Duration {
-	return r.Duration(5*time.Millisecond, 200*time.Millisecond)
 }

@@ -40,6 +40,7 @@ const (
 type StoreFaults struct {
 	Latency           time.Duration // is added to every message
 	Jitter            time.Duration // at most this is added to half of the messages
+	WriteLatency      time.Duration // is added to each request that needs space
 	WatchLag          time.Duration // at most this is added to each watch event
 	WatchBreakPercent int           // of watch events that break the watch
 	LossPercent       int           // of messages that are lost
@@ -56,8 +57,10 @@ type Store struct {
 	Client *store.Client // has no backend; the clients derived from it share their decoded values
 	Keys   store.Raw     // has no backend either
 
-	w    *World
-	data atomic.Pointer[cluster.ClusterData]
+	w           *World
+	data        atomic.Pointer[cluster.ClusterData]
+	term        atomic.Int64 // of the leading member
+	depositions atomic.Int64
 
 	mu     sync.Mutex
 	faults StoreFaults
@@ -107,12 +110,29 @@ func (s *Store) Leader() string {
 	return string(oldest.Value)
 }
 
+// Depositions returns how often a sentinel has tried to end the session of the leading one.
+func (s *Store) Depositions() int { return int(s.depositions.Load()) }
+
+// countingDepositions is a backend that counts for Depositions.
+type countingDepositions struct {
+	kv.Backend
+	store *Store
+}
+
+func (c countingDepositions) Depose(ctx context.Context, prefix, uid string) error {
+	if c.store.Leader() == uid {
+		c.store.depositions.Add(1)
+	}
+	return c.Backend.Depose(ctx, prefix, uid)
+}
+
 // StoreBackend returns the connection of a process to the store.
 func (p *Process) StoreBackend() kv.Backend { return p.storeClient }
 
 func (s *Store) connect(p *Process) *memory.Client {
 	client := s.Server.Client(p.ID, func(ctx context.Context, r memory.Request) error { return s.deliver(ctx, p, r) })
 	client.SetTimeout(StoreTimeout)
+	client.SetEndpoints(max(1, s.w.Config.StoreEndpoints))
 	return client
 }
 
@@ -134,6 +154,9 @@ func (s *Store) deliver(ctx context.Context, p *Process, r memory.Request) error
 
 	random := p.rng.Derive(string(r.Kind)).Derive(r.Key).Derive(strconv.Itoa(int(r.Stage))).At(uint64(r.N))
 	err := s.transmit(ctx, p, r, &random)
+	if err == nil && s.w.Config.StoreEndpoints > 0 {
+		err = s.route(ctx, p, r, &random)
+	}
 	if err == nil {
 		err = s.applyFaults(ctx, r, &random)
 	}
@@ -173,6 +196,9 @@ func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, rand
 	if p.Kind == Proxy && r.Kind == memory.Commit && r.Stage == memory.After {
 		latency += faults.ProxyCommitLatency
 	}
+	if r.Stage == memory.Before && needsSpace(r) {
+		latency += faults.WriteLatency
+	}
 	if faults.Jitter > 0 && random.Chance(50) {
 		latency += random.Duration(0, faults.Jitter)
 	}
@@ -193,12 +219,8 @@ func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, rand
 			return nil
 		}
 
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-p.alive.Done():
-			return errKilled
+		if err := awaitChange(ctx, p, changed); err != nil {
+			return err
 		}
 		latency = random.Duration(5*time.Millisecond, 300*time.Millisecond) // until the retransmission
 	}

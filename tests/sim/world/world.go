@@ -92,6 +92,7 @@ func (w *World) Start(observer Observer) error {
 		Seed:                    uint64(w.RNG("postgres")),
 		Reachable:               w.Network.reachable,
 		Changed:                 w.Network.changes,
+		Delay:                   w.Network.replicationDelay,
 		Host:                    hostNamed,
 		Watcher:                 observer,
 		PartialRecords:          c.PartialRecords,

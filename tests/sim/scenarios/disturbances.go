@@ -1,0 +1,314 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"stolon/internal/cluster"
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/rng"
+	"stolon/tests/sim/world"
+)
+
+// DisturbancePeriod is how long one run of the profile Disturbances lasts, without its start and its final checks.
+const DisturbancePeriod = 10 * time.Minute
+
+// A disturbance is a fault after which the master must be the same.
+type disturbance struct {
+	name string
+	// lane names the disturbances that happen one after the other. Those of different lanes overlap at random.
+	lane string
+	// inject returns when the disturbance has ended.
+	inject func(disturber)
+}
+
+// A disturber injects the disturbances of one lane.
+type disturber struct {
+	*faults.Nemesis
+	*exclusions
+}
+
+// exclusions keep apart the disturbances that together are a failure of the master.
+type exclusions struct {
+	// restartOrLink is held while the master restarts or a link is broken. A master doesn't start without the store,
+	// doesn't admit users without its synchronous standby, and doesn't stop while a standby is unreachable.
+	restartOrLink *semaphore.Weighted
+	// pauseOrNewLink is held during a pause, and for silenceTimeout after a link has broken. For the standby behind that
+	// link the two would be one silence, which nobody could refute.
+	pauseOrNewLink *semaphore.Weighted
+}
+
+// lock is for a mutex under which virtual time advances.
+func lock(mutex *semaphore.Weighted) (unlock func()) {
+	_ = mutex.Acquire(context.Background(), 1) // fails only with its context
+	return func() { mutex.Release(1) }
+}
+
+// laneGaps has the longest time between two disturbances of each lane. The shortest is minGap, in which the cluster
+// recovers from the previous one: two pauses without a gap are one longer pause.
+var laneGaps = map[string]time.Duration{
+	"network":   2 * time.Minute,
+	"links":     5 * time.Minute,
+	"store":     3 * time.Minute,
+	"disks":     3 * time.Minute,
+	"processes": 30 * time.Second,
+}
+
+const minGap = 10 * time.Second
+
+var disturbances = []disturbance{
+	{"loss", "network", degrade(true, false)},
+	{"delay", "network", degrade(false, true)},
+	{"loss-and-delay", "network", degrade(true, true)},
+	{"broken-store-link", "links", breakStoreLink},
+	{"broken-postgres-link", "links", breakPostgresLink},
+	{"broken-machine-link", "links", breakMachineLink},
+	{"slow-store", "store", slowDownStore},
+	{"slow-disk", "disks", slowDownDisk},
+	{"pause-process", "processes", pauseProcess},
+	{"pause-postgres", "processes", pausePostgres},
+	{"pause-machine", "processes", pauseMachine},
+	{"restart-process", "processes", restartProcess},
+	{"restart-postgres", "processes", restartPostgres},
+}
+
+// ConfigureDisturbances selects the profile Disturbances, with the default timeouts. only is "all", or a list of the
+// names of disturbances and lanes, separated by commas.
+func ConfigureDisturbances(c *world.Config, only string) error {
+	r := rng.Source(c.Seed).Derive("disturbances")
+	keepers := 2 + int(c.Seed%2)
+	*c = world.Config{
+		Seed:            c.Seed,
+		Profile:         world.Disturbances,
+		Spec:            cluster.Spec{InitMode: new(cluster.InitNew), SynchronousReplication: new(c.Seed%4 < 2)},
+		Keepers:         keepers,
+		Sentinels:       rng.Pick(&r, 2, 2, keepers),
+		Proxies:         rng.Pick(&r, 2, 2, keepers),
+		Clients:         1,
+		StoreEndpoints:  rng.Pick(&r, 1, world.StoreMembers, world.StoreMembers),
+		FaultPeriod:     DisturbancePeriod,
+		RecoveryTimeout: 200 * time.Second,
+	}
+
+	for name := range strings.SplitSeq(only, ",") {
+		before := len(c.OptionalFaults)
+		for _, d := range disturbances {
+			if slices.Contains([]string{"all", d.name, d.lane}, name) {
+				c.OptionalFaults = append(c.OptionalFaults, d.name)
+			}
+		}
+		if len(c.OptionalFaults) == before {
+			return fmt.Errorf("no disturbance is named %q; see tests/sim/scenarios/disturbances.go", name)
+		}
+	}
+	return nil
+}
+
+// RunDisturbances injects the enabled disturbances for Config.FaultPeriod, and returns when all have ended.
+func RunDisturbances(n *faults.Nemesis) {
+	w := n.World
+	for range n.RNG.IntN(world.StoreMembers) {
+		w.Store.ElectNextMember()
+	}
+
+	end := time.Now().Add(w.Config.FaultPeriod)
+	shared := &exclusions{semaphore.NewWeighted(1), semaphore.NewWeighted(1)}
+	var lanes sync.WaitGroup
+	for _, lane := range cluster.SortedKeys(laneGaps) {
+		enabled := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool {
+			return d.lane != lane || !slices.Contains(w.Config.OptionalFaults, d.name)
+		})
+		n := disturber{faults.NewNemesis(w, n.Check, lane), shared}
+		lanes.Go(func() {
+			for len(enabled) > 0 && !n.Check.Violated() {
+				w.Sleep(min(n.RNG.Duration(minGap, laneGaps[lane]), time.Until(end)))
+				if !time.Now().Before(end) {
+					return
+				}
+				rng.Pick(n.RNG, enabled...).inject(n)
+			}
+		})
+	}
+	lanes.Wait()
+}
+
+// hold undoes a fault after a time between the limits.
+func hold(n disturber, shortest, longest time.Duration, undo func()) {
+	n.World.Sleep(n.RNG.Duration(shortest, longest))
+	undo()
+}
+
+// degrade affects one pair of machines, all links of one machine, or the whole network.
+func degrade(loss, delay bool) func(disturber) {
+	return func(n disturber) {
+		a, b := twoMachines(n)
+		d := rng.Pick(n.RNG, world.Degradation{A: a, B: b}, world.Degradation{A: a}, world.Degradation{})
+		if loss {
+			d.LossPercent = 1 + n.RNG.IntN(5)
+		}
+		if delay {
+			d.Delay = n.RNG.Duration(50*time.Millisecond, 500*time.Millisecond)
+		}
+		hold(n, 5*time.Second, time.Minute, n.World.Network.Degrade(d))
+	}
+}
+
+// twoMachines returns the machine of a keeper, preferably the master's, and another one.
+func twoMachines(n disturber) (a, b int) {
+	a = n.Pick(world.Keeper).Machine()
+	return a, 1 + (a+n.RNG.IntN(world.StoreMembers-1))%world.StoreMembers
+}
+
+// holdPartition breaks links for up to three times failInterval. If that may disconnect the master's keeper from the
+// store, it ends earlier: a keeper that is silent for failInterval has failed (doc/protocol.md S7).
+func holdPartition(n disturber, silencesMaster bool, links ...world.Link) {
+	length := n.RNG.Duration(time.Second, 3*n.World.Config.FailInterval())
+	if silencesMaster {
+		length /= 6
+	}
+	defer lock(n.restartOrLink)()
+	unlock := lock(n.pauseOrNewLink)
+	defer n.World.Network.Partition(links...)()
+
+	first := min(length, silenceTimeout(n))
+	n.World.Sleep(first)
+	unlock()
+	n.World.Sleep(length - first)
+}
+
+func silenceTimeout(n disturber) time.Duration {
+	return n.World.Config.Spec.Settings().EffectiveSilenceTimeout()
+}
+
+// breakStoreLink disconnects a process from one member of the store, or from all.
+func breakStoreLink(n disturber) {
+	p, member := anyProcess(n), world.StoreMember(1+n.RNG.IntN(world.StoreMembers))
+	node := rng.Pick(n.RNG, world.StoreNode, member, member)
+	hasOthers := node == member && n.World.Config.StoreEndpoints > 1
+	holdPartition(n, p == n.World.Master() && !hasOthers, world.NewLink(p.Name, node))
+}
+
+// breakPostgresLink disconnects two keepers with their instances, or a proxy from a standby's keeper.
+func breakPostgresLink(n disturber) {
+	a, b := n.Pick(world.Keeper), rng.Pick(n.RNG, n.World.Processes(world.Keeper)...)
+	switch {
+	case a != b:
+		holdPartition(n, false, world.NewLink(a.Host.Node, b.Host.Node),
+			world.NewLink(a.Name, b.Host.Node), world.NewLink(b.Name, a.Host.Node))
+	case a != n.World.Master():
+		holdPartition(n, false, world.NewLink(n.Pick(world.Proxy).Name, a.Host.Node))
+	}
+}
+
+// breakMachineLink drops all packets between two machines, except those of proxies, which clients would notice. With a
+// single endpoint, that may disconnect a whole machine from the store. If that is the master's, and its commits wait
+// for a standby that it can't reach, clients notice that too.
+func breakMachineLink(n disturber) {
+	w := n.World
+	a, b := twoMachines(n)
+	silencesMaster := w.Config.StoreEndpoints == 1 && slices.Contains([]int{a, b}, w.Master().Machine())
+	if silencesMaster && w.Config.Synchronous() {
+		return
+	}
+	holdPartition(n, silencesMaster, slices.DeleteFunc(w.MachineLinks(a, b), func(l world.Link) bool {
+		return strings.HasPrefix(l[0], string(world.Proxy)) || strings.HasPrefix(l[1], string(world.Proxy))
+	})...)
+}
+
+// slowDownStore delays all messages, or only the writes, as a slow disk of the store does.
+func slowDownStore(n disturber) {
+	field := rng.Pick(n.RNG,
+		func(f *world.StoreFaults) *time.Duration { return &f.Latency },
+		func(f *world.StoreFaults) *time.Duration { return &f.Jitter },
+		func(f *world.StoreFaults) *time.Duration { return &f.WriteLatency },
+	)
+	latency := n.RNG.Duration(50*time.Millisecond, 2*time.Second)
+	hold(n, 5*time.Second, time.Minute, faults.SetStoreFault(n.Nemesis, field, latency))
+}
+
+// slowDownDisk makes the writes of an instance take up to 3 s each.
+func slowDownDisk(n disturber) {
+	keeper, longest := n.Pick(world.Keeper), n.RNG.Duration(200*time.Millisecond, 3*time.Second)
+	n.World.Trace.Printf("fault: writes of %s take up to %s", keeper.Name, longest)
+	for end := time.Now().Add(n.RNG.Duration(5*time.Second, time.Minute)); time.Now().Before(end); {
+		hold(n, 100*time.Millisecond, longest, keeper.Host.Instance.HangDisk())
+		n.World.Sleep(10 * time.Millisecond)
+	}
+	n.World.Trace.Printf("undo: slow writes of %s", keeper.Name)
+}
+
+// pauseLength returns a time that is at least 1 s shorter than silenceTimeout, and often exactly that.
+func pauseLength(n disturber) time.Duration {
+	longest := silenceTimeout(n) - time.Second
+	return rng.Pick(n.RNG, longest, n.RNG.Duration(100*time.Millisecond, longest))
+}
+
+func anyProcess(n disturber) *world.Process {
+	return n.Pick(rng.Pick(n.RNG, world.Keeper, world.Keeper, world.Sentinel, world.Proxy))
+}
+
+func pauseProcess(n disturber) {
+	defer lock(n.pauseOrNewLink)()
+	defer n.Pause(anyProcess(n))()
+	n.World.Sleep(pauseLength(n))
+}
+
+func pausePostgres(n disturber) {
+	defer lock(n.pauseOrNewLink)()
+	defer n.FreezePostgres(n.Pick(world.Keeper))()
+	n.World.Sleep(pauseLength(n))
+}
+
+// pauseMachine stops a virtual machine, with its member of the store. Packets to it are lost meanwhile.
+func pauseMachine(n disturber) {
+	defer lock(n.pauseOrNewLink)()
+	w, keeper := n.World, n.Pick(world.Keeper)
+	machine := keeper.Machine()
+	defer n.FreezePostgres(keeper)()
+	for _, p := range w.Processes(world.Keeper, world.Sentinel, world.Proxy) {
+		if p.Machine() == machine {
+			defer n.Pause(p)()
+		}
+	}
+	defer w.Network.Isolate(machine)()
+
+	length, election := pauseLength(n), n.RNG.Duration(time.Second, 2*time.Second)
+	if w.Store.LeadingMember() == machine && election < length {
+		w.Sleep(election)
+		w.Store.ElectNextMember()
+		length -= election
+	}
+	w.Sleep(length)
+}
+
+// restartProcess kills or terminates a process, which a service manager starts again within a second.
+func restartProcess(n disturber) {
+	p := anyProcess(n)
+	if p == n.World.Master() {
+		defer lock(n.restartOrLink)()
+	}
+	if p.Kind == world.Proxy || p == n.World.Master() {
+		defer n.Check.ExpectDisconnections()()
+	}
+	restart := rng.Pick(n.RNG, n.Kill, n.Terminate)(p)
+	p.Wait()
+	hold(n, 100*time.Millisecond, time.Second, restart)
+	n.World.Sleep(world.MaxRecoveryTime + time.Second)
+}
+
+// restartPostgres kills an instance, which its keeper starts again.
+func restartPostgres(n disturber) {
+	keeper := n.Pick(world.Keeper)
+	if keeper == n.World.Master() {
+		defer lock(n.restartOrLink)()
+		defer n.Check.ExpectDisconnections()()
+	}
+	n.KillPostgres(keeper, true)
+	n.World.Sleep(world.MaxRecoveryTime + time.Second)
+}
