@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/cluster"
@@ -172,7 +173,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 	}
 	defer p.publishing.Release(1)
 
-	for range maxAttempts {
+	for attempt := range maxAttempts {
 		view := p.opts.Cluster.View()
 		if view.ClusterUID == "" {
 			if err := p.opts.Cluster.ReadClusterData(ctx); err != nil || p.opts.Cluster.View().ClusterUID == "" {
@@ -184,6 +185,11 @@ func (p *Publisher) Publish(ctx context.Context) error {
 		switch err := p.write(ctx); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
+			// The leader writes once per sleepInterval, which the reads of a slow store may take too. So if the watch has
+			// delivered a change meanwhile, the first repetition doesn't wait for them.
+			if attempt == 0 && p.opts.Cluster.View().Revision != view.Revision {
+				continue
+			}
 			if err := p.refresh(ctx, view); err != nil {
 				return err
 			}
@@ -231,21 +237,21 @@ func (p *Publisher) stamp(info *cluster.KeeperInfo) {
 
 // refresh reads everything that may have caused a conflict of a write that was based on view.
 func (p *Publisher) refresh(ctx context.Context, view clusterview.View) error {
-	if err := p.opts.Cluster.ReadClusterData(ctx); err != nil {
-		return err
-	}
-	if view.PauseID() != "" { // the end of a pause is written with the cluster data
-		if err := p.opts.Cluster.ReadRequests(ctx); err != nil {
+	var reads errgroup.Group
+	reads.Go(func() error {
+		if err := p.opts.Cluster.ReadClusterData(ctx); err != nil || view.PauseID() == "" {
 			return err
 		}
-	}
-
-	stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
-	if err != nil {
+		return p.opts.Cluster.ReadRequests(ctx) // the end of a pause is written with the cluster data
+	})
+	reads.Go(func() error {
+		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
+		if err == nil {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.revision = stored.Revision
+		}
 		return err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.revision = stored.Revision
-	return nil
+	})
+	return reads.Wait()
 }
