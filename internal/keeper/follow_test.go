@@ -142,8 +142,8 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 			t.Errorf("while the master refuses connections: recovery woken %d times", n)
 		}
 		h.pg.set(func() { h.dials = nil })
-		if n := wakeups(200 * time.Millisecond); n != 1 {
-			t.Errorf("when the master accepts connections again: recovery woken %d times, want once", n)
+		if n := wakeups(200 * time.Millisecond); n < 1 || n > 2 {
+			t.Errorf("when the master accepts connections again: recovery woken %d times, want once or twice", n)
 		}
 		if n := wakeups(time.Second); n < 2 || n > 5 {
 			t.Errorf("in the next second: recovery woken %d times, want 2 to 5", n)

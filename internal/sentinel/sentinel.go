@@ -128,12 +128,20 @@ func (s *Sentinel) wait(ctx context.Context, timer <-chan time.Time) bool {
 	// Pending changes are applied too, so that it doesn't matter which of several ready cases was selected.
 	if s.watcher.Drain() || changed {
 		s.settings = settingsOf(s.watcher.Data())
-		s.reconcileAt = min(s.reconcileAt, s.opts.Clock().Add(coalesceInterval))
+		s.reconcileAt = min(s.reconcileAt, s.opts.Clock().Add(s.coalesceDelay()))
 	}
 	if s.watcher.Resets() != resets {
 		s.newestRead = 0 // the store may have been restored
 	}
 	return true
+}
+
+// coalesceDelay returns coalesceInterval, or 0 if clients are waiting for this sentinel's next decision.
+func (s *Sentinel) coalesceDelay() time.Duration {
+	if cd := s.watcher.Data(); s.session.leads() && cd != nil && cd.IsFenced() {
+		return 0
+	}
+	return coalesceInterval
 }
 
 // settingsOf returns the settings of the cluster data, or the defaults if it is nil.

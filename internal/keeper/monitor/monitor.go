@@ -35,6 +35,8 @@ const (
 	// urgentPollInterval is the sampling interval while clients are waiting for a standby: the target
 	// of a switchover, or a synchronous standby that is switching timelines.
 	urgentPollInterval = 20 * time.Millisecond
+	// promotionPollTimeout is for how long after a promotion its standbys are expected at any moment.
+	promotionPollTimeout = 2 * time.Second
 	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall
 	// (doc/protocol.md S16).
 	syncPollInterval = 500 * time.Millisecond

@@ -34,7 +34,8 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		}
 		connectionLost = r.connectionLost()
 
-		upstream.reconnect(ctx, upstream.accepts(ctx, r))
+		m.opts.Publish.Notify() // before the dial, which takes long if the master's address has gone
+		upstream.reconnect(ctx, r)
 		m.cancelRecoveryConflicts(ctx, r)
 		m.terminateImpostors(ctx, r)
 		m.opts.Publish.Notify()
@@ -47,9 +48,15 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 // pollSchedule chooses the interval between samples.
 type pollSchedule struct {
 	fastSince mono.Time // since when a change has been expected; zero if none is
+	standbyAt mono.Time // of the last sample of a standby
 }
 
 func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time.Duration {
+	if r.isStandby() {
+		s.standbyAt = now
+	}
+	justPromoted := !s.standbyAt.IsZero() && now.Sub(s.standbyAt) < promotionPollTimeout
+
 	interval := view.Settings().SleepInterval.Duration / 2
 	if r.isPrimary() && r.Sample.SyncNames != "" {
 		interval = min(interval, syncPollInterval)
@@ -64,7 +71,7 @@ func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time
 
 	if now.Sub(s.fastSince) < fastPollTimeout {
 		interval = min(interval, fastPollInterval)
-		if hasJoiningSyncStandby(view.DB(), r) {
+		if hasJoiningSyncStandby(view.DB(), r, justPromoted) {
 			interval = min(interval, urgentPollInterval)
 		}
 	}
@@ -96,19 +103,23 @@ func expectsChange(view clusterview.View, r Report) bool {
 	return !r.Sample.ReceiverUp
 }
 
-// hasJoiningSyncStandby reports whether a synchronous standby is connected but has not reached the
-// primary's timeline yet. Commits are waiting for that.
-func hasJoiningSyncStandby(db *cluster.DB, r Report) bool {
+// hasJoiningSyncStandby reports whether a synchronous standby has not reached the primary's timeline yet,
+// but is connected or, just after the promotion, about to connect. Commits are waiting for that.
+func hasJoiningSyncStandby(db *cluster.DB, r Report, justPromoted bool) bool {
 	if db == nil || !r.isPrimary() {
 		return false
 	}
+
 	joined := r.Joined()
+	isJoining := func(uid string) bool {
+		return slices.Contains(db.Spec.SynchronousStandbys, uid) && !slices.Contains(joined, uid)
+	}
 	for uid := range r.standbys() {
-		if slices.Contains(db.Spec.SynchronousStandbys, uid) && !slices.Contains(joined, uid) {
+		if isJoining(uid) {
 			return true
 		}
 	}
-	return false
+	return justPromoted && slices.ContainsFunc(db.Spec.SynchronousStandbys, isJoining)
 }
 
 // cancelRecoveryConflicts aborts the transactions that block the replay of a switchover's target.

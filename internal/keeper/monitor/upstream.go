@@ -16,7 +16,8 @@ const (
 	// upstreamDialTimeout bounds a connection attempt to a lost upstream. A live host responds at once,
 	// even if PostgreSQL is down.
 	upstreamDialTimeout = 200 * time.Millisecond
-	// reconnectInterval is the minimum time between two requests to the standby to reconnect.
+	// reconnectInterval is the minimum time between two requests to the standby to reconnect, except for
+	// the first ones.
 	reconnectInterval = 250 * time.Millisecond
 )
 
@@ -48,8 +49,8 @@ func (u *upstreamChecker) accepts(ctx context.Context, r Report) bool {
 // reconnect makes the standby reconnect if its upstream accepts connections. It gives up after
 // fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed, and
 // each attempt also runs restore_command.
-func (u *upstreamChecker) reconnect(ctx context.Context, accepts bool) {
-	if !accepts {
+func (u *upstreamChecker) reconnect(ctx context.Context, r Report) {
+	if !u.accepts(ctx, r) {
 		u.acceptingSince = 0
 		return
 	}
@@ -57,7 +58,9 @@ func (u *upstreamChecker) reconnect(ctx context.Context, accepts bool) {
 	if u.acceptingSince.IsZero() {
 		u.acceptingSince = now
 	}
-	if now.Sub(u.lastReconnect) < reconnectInterval || now.Sub(u.acceptingSince) > fastPollTimeout {
+	// The first attempts may fail only because a new master is still creating the standby's slot.
+	accepting := now.Sub(u.acceptingSince)
+	if now.Sub(u.lastReconnect) < min(accepting/2, reconnectInterval) || accepting > fastPollTimeout {
 		return
 	}
 
