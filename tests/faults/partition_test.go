@@ -150,16 +150,16 @@ func TestFirewallOnMasterCausesNoFailover(t *testing.T) {
 // acknowledged row is lost, and it rejoins when the partition heals.
 func TestPartitionedMasterIsReplaced(t *testing.T) {
 	tests := []struct {
-		name      string
-		cut, heal func(net *network.Network, master *network.Host)
+		name, reason string
+		cut, heal    func(net *network.Network, master *network.Host)
 	}{
 		{
-			"from the store",
+			"from the store", "the master's keeper is silent",
 			func(net *network.Network, master *network.Host) { net.Partition(master, net.Host("store")) },
 			func(net *network.Network, _ *network.Host) { net.Heal() },
 		},
 		{
-			"from everybody",
+			"from everybody", "the master does not answer its standbys",
 			func(_ *network.Network, master *network.Host) { master.Unplug() },
 			func(_ *network.Network, master *network.Host) { master.Plug() },
 		},
@@ -185,15 +185,15 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 			c.AwaitData(waitTimeout, "the route to it is cut", func(cd *cluster.ClusterData) bool {
 				return cd.Proxy.Spec.MasterDBUID != c.DB(old).UID
 			})
-			if took := time.Since(at); took < 3*time.Second {
-				// Its last heartbeat was up to sleepInterval (2 s) before the partition.
-				t.Errorf("the route was cut after %s, failInterval is 5 s", took)
+			if took := time.Since(at); took < 2*time.Second {
+				// It was last heard of a moment before the partition.
+				t.Errorf("the route was cut after %s, silenceTimeout is 3 s", took)
 			}
 			master := c.AwaitNewMaster(waitTimeout, old)
 			t.Logf("another is routed after %s, failInterval is 5 s", time.Since(at).Round(time.Millisecond))
 			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			other.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
-			c.WantExplained(t, w, at, old, master, "the master's keeper is silent", "No acknowledged commit.")
+			c.WantExplained(t, w, at, old, master, tt.reason, "No acknowledged commit.")
 			if old.Postmaster() == 0 {
 				t.Error("the old master's PostgreSQL does not run: nothing was shown of two masters")
 			}

@@ -45,7 +45,11 @@ func freezePostgres(n *Nemesis) (func(), time.Duration) {
 
 func freezeHost(n *Nemesis) (func(), time.Duration) {
 	keeper := n.Pick(world.Keeper)
-	return sequence(n.Pause(keeper), n.FreezePostgres(keeper)), n.profileDuration()
+	d := n.profileDuration()
+	if n.World.Config.Profile == world.Transient {
+		d = n.BelowSilenceTimeout(d)
+	}
+	return sequence(n.Pause(keeper), n.FreezePostgres(keeper)), d
 }
 
 func breakPostgres(n *Nemesis) (func(), time.Duration) {

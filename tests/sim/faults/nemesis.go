@@ -137,6 +137,11 @@ func (n *Nemesis) shortDuration() time.Duration {
 	return n.RNG.Duration(10*time.Millisecond, longest)
 }
 
+// BelowSilenceTimeout shortens d to the longest silence of a master's whole host that must cause no failover.
+func (n *Nemesis) BelowSilenceTimeout(d time.Duration) time.Duration {
+	return min(d, n.World.ClusterData().Cluster.Spec.Settings().EffectiveSilenceTimeout()-time.Second)
+}
+
 // AnyDuration returns a duration between a moment and longer than any timeout.
 func (n *Nemesis) AnyDuration() time.Duration {
 	if n.RNG.Chance(40) {

@@ -79,9 +79,14 @@ var nearMisses = []Scenario{
 }
 
 // sleepBriefly waits for well under failInterval, even with the time between two heartbeats added.
-func sleepBriefly(n *faults.Nemesis) {
+func sleepBriefly(n *faults.Nemesis) { n.World.Sleep(briefDuration(n)) }
+
+// sleepBrieflyInSilence is sleepBriefly for a master of which no process has a sign of life.
+func sleepBrieflyInSilence(n *faults.Nemesis) { n.World.Sleep(n.BelowSilenceTimeout(briefDuration(n))) }
+
+func briefDuration(n *faults.Nemesis) time.Duration {
 	failInterval := n.World.Config.FailInterval()
-	n.World.Sleep(n.RNG.Duration(failInterval*2/5, failInterval*11/20))
+	return n.RNG.Duration(failInterval*2/5, failInterval*11/20)
 }
 
 // rejectConnections has a firewall reject all new connections to the master, except the standbys'.
@@ -189,7 +194,7 @@ func masterPaused(n *faults.Nemesis) {
 		defer n.FreezePostgres(master)()
 	}
 	defer n.Pause(master)()
-	sleepBriefly(n)
+	sleepBrieflyInSilence(n)
 }
 
 // allKeepersPaused expects no fence, in whatever order they resume (doc/protocol.md S21).
@@ -258,7 +263,7 @@ func containerPartitioned(n *faults.Nemesis) {
 	defer disconnectStandbys(n, master)()
 	defer n.World.Network.Partition(append(n.HostLinks(master), world.NewLink(master.Name, world.StoreNode))...)()
 	n.ConnectToProxies()
-	sleepBriefly(n)
+	sleepBrieflyInSilence(n)
 }
 
 // keeperKilledInContainer leaves PostgreSQL serving its clients, which no other process can see.

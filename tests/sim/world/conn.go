@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/tests/sim/rng"
 )
 
@@ -94,7 +95,9 @@ func (c *conn) partitioned() bool { return c.n.partitioned[c.link()] > 0 }
 
 func (c *conn) Write(b []byte) (int, error) {
 	if p := c.owner; p != nil {
-		if h := c.n.w.Host(c.peer); h != nil && p.Kind == Proxy && !c.toPeerPort {
+		// A proxy's own probe may still arrive at a replaced master. It can't log in, and carries no client's data.
+		forwards := p.Kind == Proxy && !c.toPeerPort && !bytes.Contains(b, []byte(conf.Prober))
+		if h := c.n.w.Host(c.peer); h != nil && forwards {
 			c.n.w.observer.ProxyForwarded(p, h)
 		}
 		if err := p.Schedule(); err != nil {
