@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,7 +52,8 @@ func (o *initOptions) run(e *env, args []string) error {
 
 	return e.runPlan(actionPlan{
 		summary: old.removalWarning() + // as in 0.17
-			"WARNING: The databases managed by the keepers will be overwritten depending on the provided cluster spec.",
+			"WARNING: The databases managed by the keepers will be overwritten depending on the provided cluster spec." +
+			e.unreachableKeepersWarning(old.data),
 		prompt: promptAlways,
 		apply: func() error {
 			err := e.replaceData(old, store.Replacement{
@@ -65,6 +67,34 @@ func (o *initOptions) run(e *env, args []string) error {
 			return nil
 		},
 	}, o.planOptions)
+}
+
+// unreachableKeepersWarning returns a further line of warning if keepers of the old cluster, which may be nil or
+// invalid, could miss its replacement. Together they would renew the proxies' leases indefinitely.
+func (e *env) unreachableKeepersWarning(old *cluster.ClusterData) string {
+	if !old.HasSpec() || old.Validate() != nil || !old.Cluster.Spec.Settings().LeaseGrants {
+		return ""
+	}
+	var infos map[string]cluster.KeeperInfo
+	if state, err := e.readState(); err == nil { // otherwise none is known to be reachable
+		infos = state.Keepers
+	}
+
+	var unreachable []string
+	for _, uid := range keepersWithDB(old) {
+		status := old.Keepers[uid].Status
+		if status.Peer.IsZero() || status.Ended == cluster.Stopped {
+			return "" // it grants nothing, so no lease is renewed
+		}
+		if _, reports := infos[uid]; !reports || !status.Healthy {
+			unreachable = append(unreachable, uid)
+		}
+	}
+	if len(unreachable) == 0 {
+		return ""
+	}
+	return "\nWARNING: These keepers don't reach the store: " + strings.Join(unreachable, ", ") + ". Continue only if a " +
+		"keeper of the current cluster is stopped or reaches the store; otherwise its master keeps serving clients."
 }
 
 // readSpec reads and validates the spec of the new cluster, and prints warnings about it.

@@ -129,6 +129,19 @@ var table = []Bug{
 		wrapInstance(func(i world.Instance) world.Instance { return alwaysAccepting{i} }),
 	},
 
+	// Grants.
+	{ // L4
+		"grant-for-any-route", splitBrain, when(scenario("proxies-on-grants"), asynchronous),
+		editPeerMessages(editedConn{response: grantAnything}),
+	},
+	{ // L5
+		"grant-released-by-any-epoch", splitBrain, when(scenario("proxies-on-grants"), asynchronous),
+		editPeerMessages(editedConn{request: claimFirstEpoch}),
+	},
+	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart},    // L6
+	{"no-wait-after-join", splitBrain, when(scenario("new-db-elected-during-lease")), skipWaitWhenElected}, // L6
+	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},                // L7
+
 	// Synchronous replication.
 	{ // S8
 		"in-sync-without-generation", lostCommit, when(scenario("sync-replication-toggled")),

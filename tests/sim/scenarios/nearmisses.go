@@ -57,6 +57,12 @@ var nearMisses = []Scenario{
 	{"lease-expires-briefly", leaseExpiresBriefly, requires(selected, longProxyTimeout)},
 	{"address-taken", addressTaken, requires(candidate, fullReports)},
 
+	// The proxies forward on grants to a master that is replaced (grants.go).
+	{"proxies-on-grants", proxiesOnGrantsInFailover, requires(candidate, fullReports)},
+	{"elected-keeper-forgets-grants", electedKeeperForgetsGrants, requires(selected, asynchronous, candidate)},
+	{"new-db-elected-during-lease", newDBElectedDuringLease, requires(selected, asynchronous, twoStandbys)},
+	{"impostors-grant", impostorsGrant, requires(selected, asynchronous, candidate)},
+
 	// A db has more or less WAL than it seems (replication.go).
 	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},
 	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},
