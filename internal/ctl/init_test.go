@@ -6,8 +6,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/cluster/clustertest"
 	"stolon/internal/flagutil"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
@@ -190,5 +192,33 @@ func TestInitSucceedsIfResponseIsLost(t *testing.T) {
 	f.load("async")
 	if r, sent := f.runRecorded("", "init --yes", true); r.code != 0 || len(sent.replays) != 1 {
 		t.Errorf("init whose answer was lost: %+v after %d writes, want success after one", r, len(sent.replays))
+	}
+}
+
+func TestInitWarnsOfKeepersThatMayKeepGranting(t *testing.T) {
+	const warning = "These keepers don't reach the store: k1."
+	for name, tt := range map[string]struct {
+		edit func(*cluster.ClusterData)
+		want bool
+	}{
+		"unreachable":     {func(*cluster.ClusterData) {}, true},
+		"stopped":         {func(cd *cluster.ClusterData) { cd.Keepers["k1"].Status.Ended = cluster.Stopped }, false},
+		"no peer port":    {func(cd *cluster.ClusterData) { cd.Keepers["k1"].Status.Peer = cluster.Peer{} }, false},
+		"leaseGrants off": {func(cd *cluster.ClusterData) { cd.Cluster.Spec.LeaseGrants = new(false) }, false},
+	} {
+		cd := cluster.New("old", &cluster.Spec{InitMode: new(cluster.InitNew)}, time.Time{})
+		cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Normal, Master: "db1"}
+		cd.DBs["db1"] = &cluster.DB{UID: "db1", Spec: &cluster.DBSpec{KeeperUID: "k1", Role: cluster.RoleMaster}}
+		cd.Keepers["k1"] = &cluster.Keeper{UID: "k1"}
+		cd.Keepers["k1"].Status.Peer = cluster.Peer{Address: "host:5490", Fingerprint: "f"}
+		tt.edit(clustertest.Complete(cd))
+
+		f := newFixture(t)
+		if _, err := f.store.PutClusterData(t.Context(), cd, 0); err != nil {
+			t.Fatal(err)
+		}
+		if out := f.mustRun("", "init", "--yes"); strings.Contains(out, warning) != tt.want {
+			t.Errorf("%s: init printed %q, want the warning: %t", name, out, tt.want)
+		}
 	}
 }

@@ -12,9 +12,10 @@ import (
 type Relay struct {
 	Endpoint string // for --store-endpoints
 
-	to    string
-	mu    sync.Mutex
-	pairs map[*pair]bool
+	to          string
+	mu          sync.Mutex
+	pairs       map[*pair]bool
+	partitioned bool
 }
 
 // A pair is a client's connection and the corresponding connection to the store.
@@ -62,6 +63,13 @@ func (r *Relay) Blackhole() int {
 	return len(r.pairs)
 }
 
+// Partition is like Blackhole, and also applies to all later connections.
+func (r *Relay) Partition() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.partitioned = true
+}
+
 // DropResponses discards all further responses on the existing connections. Requests still reach the
 // store.
 func (r *Relay) DropResponses() {
@@ -98,7 +106,8 @@ func (r *Relay) forward(client net.Conn) {
 		return func() bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			return !p.swallows && !(answer && p.mute)
+			muted := answer && p.mute
+			return !r.partitioned && !p.swallows && !muted
 		}
 	}
 	ends.Go(func() { copyData(server, client, pass(false)) })

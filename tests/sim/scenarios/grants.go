@@ -81,7 +81,10 @@ func newDBElectedDuringLease(n *faults.Nemesis) {
 		return
 	}
 
+	// No switchover to a standby that doesn't stream is tried, which would outlast the lease.
 	defer n.DisconnectFromStore(master)()
+	defer disconnectStandbys(n, master)()
+	w.Sleep(n.RNG.Duration(0, w.Config.SleepInterval()))
 	w.Operator.FailKeeper(master.Name)
 	awaitFailover(n, master, w.Config.RecoveryTimeout)
 	w.Sleep(cluster.GrantWait + time.Second)
