@@ -1,11 +1,13 @@
 package scenarios
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/world"
 )
 
@@ -66,25 +68,28 @@ func impostorsGrant(n *faults.Nemesis) {
 func newDBElectedDuringLease(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()
-	w.Operator.UpdateSpec("maxStandbys 1", func(s *cluster.Spec) { s.MaxStandbys = new(uint16(1)) })
-	defer w.Operator.UpdateSpec("default maxStandbys", func(s *cluster.Spec) { s.MaxStandbys = nil })
-	if !n.Check.Await(w.Config.RecoveryTimeout, func() bool { return len(standbys(w)) == 1 }) {
-		return
-	}
+	w.Operator.UpdateSpec("one standby", func(s *cluster.Spec) { s.MaxStandbysPerSender = new(uint16(1)) })
+	defer w.Operator.UpdateSpec("all standbys", func(s *cluster.Spec) { s.MaxStandbysPerSender = nil })
+	n.Check.Eventually(invariants.Recovery, "maxStandbysPerSender 1", func() error {
+		if len(standbys(w)) > 1 {
+			return errors.New("every keeper has a DB")
+		}
+		return nil
+	})
 	defer forwardOnGrants(n)()
 
 	replaced := standbys(w)[0]
 	defer n.Kill(replaced)()
 	w.Operator.RemoveKeeper(replaced.Name)
 	hasJoined := func(p *world.Process) bool { return p != replaced && w.ClusterData().DBOf(p.Name).Status.Healthy }
-	if !n.Check.Await(w.Config.RecoveryTimeout, func() bool { return slices.ContainsFunc(standbys(w), hasJoined) }) {
-		return
-	}
+	n.Check.Eventually(invariants.Recovery, "the removal of the standby", func() error {
+		if !slices.ContainsFunc(standbys(w), hasJoined) {
+			return errors.New("no other DB has joined")
+		}
+		return nil
+	})
 
-	// No switchover to a standby that doesn't stream is tried, which would outlast the lease.
 	defer n.DisconnectFromStore(master)()
-	defer disconnectStandbys(n, master)()
-	w.Sleep(n.RNG.Duration(0, w.Config.SleepInterval()))
 	w.Operator.FailKeeper(master.Name)
 	awaitFailover(n, master, w.Config.RecoveryTimeout)
 	w.Sleep(cluster.GrantWait + time.Second)
