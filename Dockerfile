@@ -59,7 +59,7 @@ ARG PGVERSION
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10s CMD ["stolon-keeper", "--healthcheck"]
 CMD ["stolon-keeper"]
-EXPOSE 5432
+EXPOSE 5432 5490
 RUN useradd --create-home --uid 1500 --user-group stolon \
  && install -d -m 700 -o stolon -g stolon /stolon-data /backup
 ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/bin:/usr/bin:/bin LANG=C.UTF-8 \
@@ -87,7 +87,7 @@ RUN useradd --create-home --uid 1000 --user-group --shell /bin/bash stolon \
  && localedef -i en_US -f UTF-8 en_US.UTF-8
 ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LANG=en_US.utf8
 STOPSIGNAL SIGTERM
-EXPOSE 5432
+EXPOSE 5432 5490
 CMD ["stolonctl", "--help"]
 COPY --from=build /src/bin/stolon-keeper /src/bin/stolon-sentinel /src/bin/stolon-proxy /src/bin/stolonctl /usr/local/bin/
 ARG VERSION

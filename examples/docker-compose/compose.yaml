@@ -89,6 +89,7 @@ x-keeper-environment: &keeper-environment
   STKEEPER_STORE_ENDPOINTS: &endpoints https://etcd1:2379,https://etcd2:2379,https://etcd3:2379
   STKEEPER_METRICS_LISTEN_ADDRESS: ":8080"
   STKEEPER_PG_LISTEN_ADDRESS: 0.0.0.0
+  STKEEPER_PEER_PORT: "5490" # for proxies and other keepers; it need not be published
   STKEEPER_PG_SU_USERNAME: postgres
   STKEEPER_PG_SU_AUTH_METHOD: scram-sha-256
   STKEEPER_PG_SU_PASSWORDFILE: /run/secrets/superuser

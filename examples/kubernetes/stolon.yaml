@@ -480,6 +480,7 @@ spec:
               memory: 256Mi
           ports:
             - {name: postgresql, containerPort: 5432}
+            - {name: peer, containerPort: 5490}
             - {name: metrics, containerPort: 8080}
           startupProbe:
             httpGet: {path: /healthz, port: metrics}

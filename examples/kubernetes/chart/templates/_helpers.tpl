@@ -120,6 +120,9 @@ ports:
   {{- if eq .component "proxy" }}
   - {name: replica, containerPort: 5433}
   {{- end }}
+  {{- if eq .component "keeper" }}
+  - {name: peer, containerPort: 5490}
+  {{- end }}
   - {name: metrics, containerPort: 8080}
 startupProbe:
   httpGet: {path: /healthz, port: metrics}

@@ -14,7 +14,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {stolon-cluster: {{ $cluster }}}
-      ports: [{port: 5432}, {port: 8080}]
+      ports: [{port: 5432}, {port: 5490}, {port: 8080}]
     {{- with .Values.networkPolicy.monitoring }}
     - from:
         {{- toYaml . | nindent 8 }}
