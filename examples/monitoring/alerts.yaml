@@ -14,11 +14,31 @@ groups:
         annotations:
           summary: 'Cluster {{ $labels.cluster }} has no master: "stolonctl status" says what it waits for.'
       - alert: StolonWritesWait
-        expr: stolon_keeper_commit_wait_seconds > 10
+        expr: stolon_keeper_wal_stage_stalled{stage="commit"} == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Commits on {{ $labels.instance }} wait for a synchronous standby."
+          summary: 'Clients of {{ $labels.instance }} can''t commit ({{ $labels.cause }}): "stolonctl status" says why.'
+      - alert: StolonLoginsFail
+        expr: stolon_keeper_login_fails == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "New logins to PostgreSQL on {{ $labels.instance }} fail ({{ $labels.reason }})."
+      # The cause is left out, so that a change of it doesn't restart the wait.
+      - alert: StolonReplicationStalls
+        expr: max without (cause) (stolon_keeper_wal_stage_stalled{stage=~"flush|receive|replay"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.stage }} of WAL has stalled on {{ $labels.instance }}: "stolonctl status" says why.'
+      # For example a rejected role, or renewed certificates that can't be used. doc/events.md lists the codes.
+      - alert: StolonKeeperProblem
+        expr: stolon_keeper_problem{code!="refused-setting"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The keeper {{ $labels.instance }} reports {{ $labels.code }}: "stolonctl status" has the remedy.'
       # The number is that of minSynchronousStandbys. A cluster without synchronous
       # replication has no such metric.
       - alert: StolonFewSynchronousStandbys
@@ -77,11 +97,11 @@ groups:
         annotations:
           summary: "The standby {{ $labels.standby }} is {{ $value | humanize1024 }}B behind the master."
       - alert: StolonArchiverFails
-        expr: stolon_keeper_wal_files_to_archive > 0
-        for: 15m
+        expr: max without (cause) (stolon_keeper_wal_stage_stalled{stage="archive"}) == 1
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} WAL files on {{ $labels.instance }} are not archived, and fill the disk. PostgreSQL's log has the errors of archive_command."
+          summary: "WAL on {{ $labels.instance }} is not archived, and fills the disk. PostgreSQL's log has the errors of archive_command."
       - alert: StolonArchiveBacklog
         expr: stolon_keeper_wal_files_spooled > 0
         for: 15m

@@ -14,9 +14,8 @@ tests:
       - {series: 'stolon_keeper_instance_up{cluster="main",instance="k1"}', values: 1x200}
       - {series: 'stolon_keeper_local_role{role="master",cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_synchronous_standbys{cluster="main",instance="k1"}', values: 1x200}
-      - {series: 'stolon_keeper_commit_wait_seconds{cluster="main",instance="k1"}', values: 0.01x200}
-      # Files that are archived promptly.
-      - {series: 'stolon_keeper_wal_files_to_archive{cluster="main",instance="k1"}', values: '1x80 0 1x80 0 1x30'}
+      # A standby that stalls for a minute.
+      - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k1",stage="flush",standby="k2"}', values: '_x12 1x6 stale'}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k1",standby="k2"}', values: 1000x200}
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k1"}', values: 0+10x200}
       # A new keeper whose base backup takes four minutes.
@@ -47,8 +46,11 @@ tests:
       - {series: 'up{job="stolon-sentinel",cluster="main",instance="s1"}', values: 1x200}
       - {series: 'stolon_sentinel_is_leader{cluster="main",instance="s1"}', values: 0x200}
       - {series: 'stolon_keeper_synchronous_standbys{cluster="main",instance="k2"}', values: 0x200}
-      - {series: 'stolon_keeper_commit_wait_seconds{cluster="main",instance="k2"}', values: 0+10x200}
-      - {series: 'stolon_keeper_wal_files_to_archive{cluster="main",instance="k2"}', values: 1x200}
+      - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k2",stage="commit",cause="standby"}', values: 1x200}
+      - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k2",stage="archive",cause="failure"}', values: 1x200}
+      - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k3",stage="replay",cause="paused"}', values: 1x200}
+      - {series: 'stolon_keeper_login_fails{cluster="main",instance="k2",reason="full"}', values: 1x200}
+      - {series: 'stolon_keeper_problem{cluster="main",instance="k2",code="bad-certificates"}', values: 1x200}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k2",standby="k3"}', values: 300000000x200}
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k2"}', values: 1x200}
@@ -63,6 +65,9 @@ tests:
         exp_samples:
           - {labels: '{alertname="StolonNoMaster"}', value: 1}
           - {labels: '{alertname="StolonWritesWait"}', value: 1}
+          - {labels: '{alertname="StolonLoginsFail"}', value: 1}
+          - {labels: '{alertname="StolonReplicationStalls"}', value: 1}
+          - {labels: '{alertname="StolonKeeperProblem"}', value: 1}
           - {labels: '{alertname="StolonFewSynchronousStandbys"}', value: 1}
           - {labels: '{alertname="StolonNoSentinelLeads"}', value: 1}
           - {labels: '{alertname="StolonDaemonDown"}', value: 1}

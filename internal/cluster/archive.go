@@ -24,8 +24,6 @@ type ArchiveStatus struct {
 
 	// The rest is reported only by the master.
 
-	// Overdue counts the files that wait for the master's own archiver, if the oldest has waited unusually long.
-	Overdue int `json:"overdue,omitempty"`
 	// Missing counts the files of former masters, since the last base backup, that are not known to be archived.
 	Missing      int    `json:"missing,omitempty"`
 	FirstMissing string `json:"firstMissing,omitempty"`

@@ -31,12 +31,8 @@ type Checkup struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	// DataSize is the size of all databases in bytes, measured at most an hour ago.
 	DataSize int64 `json:"dataSize,omitempty"`
-	// Unarchived counts the WAL files of a primary that wait to be archived.
-	Unarchived int `json:"unarchived,omitempty"`
-	// ArchivingFails reports that the last attempt of a primary to archive a file failed, and
-	// NoArchiving that archiving is on but has no command.
-	ArchivingFails bool `json:"archivingFails,omitempty"`
-	NoArchiving    bool `json:"noArchiving,omitempty"`
+	// NoArchiving reports that archiving is on but has no command.
+	NoArchiving bool `json:"noArchiving,omitempty"`
 	// InactiveSlots are the replication slots that are inactive and retain the most WAL: up to three, each
 	// with at least MinRetainedWAL.
 	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`

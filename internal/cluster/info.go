@@ -181,8 +181,6 @@ type PostgresState struct {
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`
-	// Hung reports that the instance runs, but answers no new connections. It isn't Healthy then.
-	Hung bool `json:"hung,omitempty"`
 	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.
 	// It decreases only if WAL was lost. It is 0 while a standby still replays the WAL that it had at its
 	// start.
@@ -190,9 +188,9 @@ type PostgresState struct {
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
 	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
-	// LoginError is the error with which the running instance rejects the keeper's login; otherwise "".
-	// The instance can be Healthy meanwhile, through an existing connection.
-	LoginError string `json:"noLogin,omitempty"`
+	// Login says why new logins to the running instance fail. Unless that is fatal, the instance can be Healthy
+	// meanwhile, through an existing connection.
+	Login Login `json:"login,omitzero"`
 	// StartFailures counts consecutive failed starts; see MaxStartFailures.
 	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is the reason for the last of them, if known. It is informational.

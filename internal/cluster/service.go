@@ -5,6 +5,39 @@ import (
 	"time"
 )
 
+// Login is the result of a keeper's test of new logins. The zero value means that they work.
+type Login struct {
+	Failure LoginFailure `json:"failure,omitempty"`
+	// Error is the server's message, or what was observed instead.
+	Error string `json:"error,omitempty"`
+}
+
+// LoginFailure says why new logins to a running instance fail.
+type LoginFailure string
+
+// Failures of an instance that is alive. Neither a restart nor a failover would help, so they are only reported.
+const (
+	LoginRejected LoginFailure = "rejected" // the keeper's role, password or line in pg_hba.conf is wrong
+	LoginFull     LoginFailure = "full"     // no connection slot is free
+	LoginClosed   LoginFailure = "closed"   // users wait for the synchronous standbys (doc/protocol.md K10)
+	LoginBlocked  LoginFailure = "blocked"  // the postmaster answers, but logins time out or fail for another reason
+)
+
+// Failures that make an instance unhealthy.
+const (
+	LoginBroken     LoginFailure = "broken"     // a system error or an internal error; the keeper restarts it once
+	LoginUnanswered LoginFailure = "unanswered" // the postmaster hangs or can't fork
+)
+
+// IsFatal reports whether the failure makes the instance unhealthy.
+func (l Login) IsFatal() bool { return l.Failure == LoginBroken || l.Failure == LoginUnanswered }
+
+// IsRefused reports whether logins fail although the postmaster answers.
+func (l Login) IsRefused() bool { return l.Failure != "" && !l.IsFatal() }
+
+// ShowsServing reports whether the failure is the answer of a working server, which may serve other clients.
+func (l Login) ShowsServing() bool { return l.Failure == LoginRejected || l.Failure == LoginFull }
+
 // StageKind names a stage through which WAL passes.
 type StageKind string
 
@@ -28,7 +61,7 @@ func (k StageKind) StallTimeout() time.Duration {
 	case StageFlush:
 		return 2 * time.Second // doc/protocol.md S16
 	case StageArchive:
-		return time.Minute
+		return 30 * time.Second
 	}
 	return 5 * time.Second
 }
@@ -70,14 +103,16 @@ type Stage struct {
 	State StageState `json:"state,omitempty"`
 	// Backlog is the WAL that waits for the stage, in bytes; 0 if that is unknown.
 	Backlog uint64 `json:"backlog,omitempty"`
-	// Idle is how long the stage has had work without advancing. For StageCommit it is at least the wait of
-	// the oldest commit.
+	// Idle is how long the stage has had work without advancing. It is at least the wait of the oldest commit
+	// for StageCommit, and of the oldest file for StageArchive.
 	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
 	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
 	Rate  uint64     `json:"rate,omitempty"`
 	Cause StallCause `json:"cause,omitempty"`
 	// Command is the name of a parameter, such as "restore_command". Its value may contain secrets.
 	Command string `json:"command,omitempty"`
+	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive.
+	Error string `json:"error,omitempty"`
 }
 
 // Stages lists the stages of an instance that have work or are not Steady.

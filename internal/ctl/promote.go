@@ -27,7 +27,19 @@ func (o *promoteOptions) run(e *env, _ []string) error {
 	if err := e.checkNotPaused(); err != nil {
 		return err
 	}
+	warnIfPrimaryLost(e)
 	return e.runPlan(actionPlan{prompt: promptAlways, apply: func() error { return promote(e) }}, o.planOptions)
+}
+
+// warnIfPrimaryLost warns that the cluster may be behind its primary. promote reports any error of the store.
+func warnIfPrimaryLost(e *env) {
+	s, _ := e.loadSnapshot()
+	for _, p := range s.Report.Problems {
+		if p.Code == event.PrimaryLost {
+			e.notef("Warning: %s The promoted cluster will lack whatever the primary has committed since.\n",
+				cluster.Printable(p.Text))
+		}
+	}
 }
 
 func promote(e *env) error {

@@ -28,7 +28,6 @@ const (
 	NoArchive             Code = "no-archive"
 	UnlimitedSlots        Code = "unlimited-slots"
 	NoArchiveCommand      Code = "no-archive-command"
-	ArchivingFails        Code = "archiving-fails"
 	SlotHoldsWAL          Code = "slot-holds-wal"
 	UnsafeParameter       Code = "unsafe-parameter"
 	StandbyHasLowerLimits Code = "standby-has-lower-limits"
@@ -195,13 +194,6 @@ var doctorProblems = []Definition{
 		Text:    "archive_mode is on, but archive_command is empty",
 		Message: "archive_mode is on, but archive_command is empty. The master keeps all its WAL until its disk is full.",
 		Remedy:  []Action{{Do: "set archive_command in pgParameters, or archive_mode to off"}},
-	},
-	{
-		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
-		Text: "archive_command fails on the master",
-		Message: "archive_command fails on the master {keeper}, and {count} WAL files wait to be archived. They " +
-			"are missing from backups, and fill the disk.",
-		Params: []string{"keeper", "count"},
 	},
 	{
 		Code: SlotHoldsWAL, Class: ClassProblem, Severity: Warning,

@@ -93,6 +93,7 @@ const (
 	ConfigDiffers        Code = "config-differs"
 	ParametersPending    Code = "parameters-pending"
 	ListenAddressChanged Code = "listen-address-changed"
+	LoginsBroken         Code = "logins-broken"
 	OperatorRestart      Code = "operator-restart"
 	OperatorDrill        Code = "operator-drill"
 	OperatorReload       Code = "operator-reload"
@@ -352,6 +353,7 @@ var keeperEvents = []Definition{
 		Text:   "it still listens on {address} port {port}, but the keeper's settings have changed",
 		Params: []string{"address", "port"},
 	},
+	{Code: LoginsBroken, Class: ClassReason, Severity: Info, Text: "every login failed with an error of the server"},
 	{Code: OperatorRestart, Class: ClassReason, Severity: Info, Text: "an operator requested a restart"},
 	{Code: OperatorDrill, Class: ClassReason, Severity: Info, Text: "an operator requested a drill"},
 	{Code: OperatorReload, Class: ClassReason, Severity: Info, Text: "an operator requested a reload"},

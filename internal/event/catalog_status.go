@@ -8,6 +8,11 @@ const (
 	KeeperGone         Code = "keeper-gone"
 	PostgresDown       Code = "postgresql-down"
 	StandbyWithoutWAL  Code = "standby-without-wal"
+	LoginsFail         Code = "logins-fail"
+	CommitsFail        Code = "commits-fail"
+	ReplayStalled      Code = "replay-stalled"
+	PrimaryLost        Code = "primary-lost"
+	ArchivingFails     Code = "archiving-fails"
 	NoProgress         Code = "no-progress"
 	MasterUnreachable  Code = "proxies-cannot-reach-master"
 	NoProxy            Code = "no-proxy"
@@ -71,6 +76,38 @@ var statusProblems = []Definition{
 		Text:    "a standby receives no WAL from the master",
 		Message: "Standby {keeper} receives no WAL from the master.",
 		Params:  []string{"keeper"},
+	},
+	{
+		Code: LoginsFail, Class: ClassProblem, Severity: Warning,
+		Text:    "new clients can't log in to a running PostgreSQL; critical on the master",
+		Message: "New clients can't log in to PostgreSQL on keeper {keeper}: {reason}.",
+		Params:  []string{"keeper", "reason"},
+	},
+	{
+		Code: CommitsFail, Class: ClassProblem, Severity: Critical,
+		Text:    "the master commits nothing, for another reason than a synchronous standby",
+		Message: "The master {keeper} has committed nothing for {duration}{cause}.",
+		Params:  []string{"keeper", "duration", "cause"},
+	},
+	{
+		Code: ReplayStalled, Class: ClassProblem, Severity: Warning,
+		Text:    "a standby has WAL that it doesn't replay",
+		Message: "Keeper {keeper} has replayed no WAL for {duration}, and {backlog} wait{cause}.",
+		Params:  []string{"keeper", "duration", "backlog", "cause"},
+	},
+	{
+		Code: PrimaryLost, Class: ClassProblem, Severity: Critical,
+		Text:    "a standby cluster receives no WAL from its primary",
+		Message: "This standby cluster has received no WAL from its primary for {duration}{cause}.",
+		Params:  []string{"duration", "cause"},
+		Remedy:  []Action{{Do: "check standbyConfig in the cluster spec, and its role and slot on the primary"}},
+	},
+	{
+		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
+		Text: "the master's archiver fails, hangs or is too slow",
+		Message: "The master {keeper} has not archived {backlog} of WAL for {duration}{cause}. That WAL is missing " +
+			"from backups, and fills the disk.",
+		Params: []string{"keeper", "backlog", "duration", "cause"},
 	},
 	{
 		Code: NoProgress, Class: ClassProblem, Severity: Warning,

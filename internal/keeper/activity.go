@@ -66,8 +66,8 @@ func (a *activity) setTransfer(progress *cluster.BaseBackupProgress) {
 
 // updateHealth passes the activity to the readiness endpoint.
 func (a *activity) updateHealth() {
-	if why := a.monitor.Observation().Unresponsive(); why != "" {
-		a.health.SetWaiting("PostgreSQL does not answer new connections: " + why)
+	if login := a.monitor.Observation().Login(); login.IsFatal() {
+		a.health.SetWaiting("PostgreSQL does not answer new connections: " + login.Error)
 		return
 	}
 	a.health.SetWaiting(a.get().description)

@@ -293,6 +293,8 @@ func (f fakeClient) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sa
 
 func (f fakeClient) ResumeReplay(context.Context) error { return nil }
 
+func (f fakeClient) CheckUpstreamLogin(context.Context, string) error { return nil }
+
 func (f fakeClient) CheckReplicationLogin(context.Context, postgresql.Source) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -60,8 +60,11 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}
-	if s.instance.Unresponsive() != "" {
+	switch login := s.instance.Login(); login.Failure {
+	case cluster.LoginUnanswered:
 		info.Activity = "it does not answer new connections"
+	case cluster.LoginBroken:
+		info.Activity = "every login fails: " + login.Error
 	}
 	return info, s.instance.Report.Began
 }
@@ -133,13 +136,14 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 		st.Killed = true
 		st.StartFailures, st.StartError = cluster.MaxStartFailures, ""
 	}
-	if report.DBUID == db.UID && report.DataDir.Running {
-		st.LoginError, st.Hung = report.LoginError, s.instance.Unresponsive() != ""
+	if login := s.login(); report.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
+		st.Login = login
 	}
 
 	if hasPublishableSample(s, in.Now) {
-		st.Healthy, st.LoginError = true, k.conditions.logins.get().superuser
+		st.Healthy = true
 		addSample(st, s)
+		st.Stages = withReceiveError(report.Stages, k.conditions.upstreamLogin.get().external)
 	}
 	return st
 }
@@ -152,11 +156,15 @@ func hasPublishableSample(s status, now mono.Time) bool {
 		return false
 	}
 
-	stale := now.Sub(report.At) > 2*s.cluster.Settings().SleepInterval.Duration
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
 	promotedManually := report.Sample.Primary && s.stored.Followed.Standby && s.masterDB() == nil
-	return !stale && !promotedManually && s.instance.Unresponsive() == ""
+	return !isStale(s, now) && !promotedManually && !s.instance.Login().IsFatal()
+}
+
+// isStale reports whether the last inspection of the instance is too old to be published.
+func isStale(s status, now mono.Time) bool {
+	return now.Sub(s.instance.Report.At) > 2*s.cluster.Settings().SleepInterval.Duration
 }
 
 func addSample(st *cluster.PostgresState, s status) {
@@ -194,7 +202,6 @@ func addSample(st *cluster.PostgresState, s status) {
 	st.Replayed = report.Replayed()
 	st.Flushed = report.Flushed
 	st.Delays = report.Delays()
-	st.Stages = report.Stages
 }
 
 // relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/pgconfig"
@@ -63,6 +64,7 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 
 	stored := r.stored.State()
 	observed := observedFrom(report, stored)
+	observed.LoginsBroken = r.monitor.Observation().Login().Failure == cluster.LoginBroken
 	after := r.apply(reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored})
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))

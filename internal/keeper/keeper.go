@@ -98,8 +98,8 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 
-	err = errors.Join(k.metrics.register(o.Metrics), k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics),
-		k.masterWatch.Register(o.Metrics))
+	err = errors.Join(k.metrics.register(o.Metrics, k.serviceReport), k.disks.Register(o.Metrics),
+		k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
 	if err != nil {
 		return nil, fmt.Errorf("register keeper metrics: %w", err)
 	}
@@ -297,12 +297,12 @@ func (k *Keeper) servePeers(ctx context.Context) (stop func()) {
 
 // loops returns the functions that run concurrently until their context ends.
 func (k *Keeper) loops() []func(context.Context) {
-	logins := loginProbe{
+	logins := upstreamProbe{
 		client:      k.opts.Client,
 		credentials: k.credentials,
 		clock:       k.opts.Clock,
 		status:      k.status,
-		result:      &k.conditions.logins,
+		result:      &k.conditions.upstreamLogin,
 		changed:     k.statusChanged,
 	}
 	loops := []func(context.Context){

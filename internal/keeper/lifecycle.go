@@ -150,6 +150,9 @@ func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
 // start, so that the instance is not taken for dead (doc/protocol.md K11).
 func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error {
 	err := r.longStep.run(ctx, func(ctx context.Context) error {
+		if step.Primary && step.LoginsBroken {
+			return nil // a checkpoint needs a new connection
+		}
 		if step.Primary {
 			return r.sql.Checkpoint(ctx, true) // otherwise the shutdown writes everything while clients wait
 		}
@@ -196,7 +199,7 @@ func (r *reconciler) crash(ctx context.Context, step reconcile.Crash) error {
 
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout.
 func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
-	if r.monitor.Observation().Unresponsive() != "" {
+	if r.monitor.Observation().Login().IsFatal() {
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 

@@ -1,9 +1,13 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
@@ -13,36 +17,36 @@ import (
 
 const (
 	loginInterval = time.Minute
-	// loginRetryInterval applies while a login is rejected, or the standby receives no WAL.
+	// loginRetryInterval applies while a login fails, or the standby receives no WAL.
 	loginRetryInterval = 5 * time.Second
 	loginTimeout       = 5 * time.Second
 )
 
-// loginClient opens new connections.
+// loginClient opens replication connections.
 type loginClient interface {
-	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	CheckUpstreamLogin(ctx context.Context, conninfo string) error
 }
 
-// loginErrors holds PostgreSQL's reasons for rejecting new connections of stolon's roles. Each is "" if there is none.
-type loginErrors struct {
-	superuser   string // at the local instance, to which the keeper is still connected
-	replication string // at the instance that the local standby follows
+// upstreamErrors says why a standby can't log in at its upstream. Each field is "" if there is no such reason.
+type upstreamErrors struct {
+	member   string // another DB of the cluster rejects the replication role
+	external string // any error of a standby cluster's master that has lost its primary
 }
 
-// loginProbe periodically logs in with both roles. The keeper and the WAL receiver keep their connections for as long
-// as they can, so a changed password or a missing line in pg_hba.conf would otherwise show only when they reconnect,
-// which may be during a failover.
-type loginProbe struct {
+// upstreamProbe periodically logs in as the WAL receiver does, which gives its reasons only in PostgreSQL's log. It
+// also keeps its connection for as long as it can, so a changed password or a missing line in pg_hba.conf would
+// otherwise show only when it reconnects, which may be during a failover.
+type upstreamProbe struct {
 	client      loginClient
 	credentials *credentials.Manager
 	clock       mono.Clock
 	status      statusSource
-	result      *latest[loginErrors]
+	result      *latest[upstreamErrors]
 	changed     mono.Signal
 }
 
-func (p loginProbe) run(ctx context.Context) {
+func (p upstreamProbe) run(ctx context.Context) {
 	ticker := time.NewTicker(loginRetryInterval)
 	defer ticker.Stop()
 
@@ -58,7 +62,7 @@ func (p loginProbe) run(ctx context.Context) {
 		sample := s.sample()
 		disconnected := sample != nil && !sample.Primary && !sample.ReceiverUp
 		due := probedAt.IsZero() || p.clock.Since(probedAt) >= loginInterval
-		if !due && !disconnected && previous == (loginErrors{}) {
+		if !due && !disconnected && previous == (upstreamErrors{}) {
 			continue
 		}
 
@@ -71,22 +75,32 @@ func (p loginProbe) run(ctx context.Context) {
 	}
 }
 
-// probe opens new connections, if the instance answers on the existing one.
-func (p loginProbe) probe(ctx context.Context, s status) loginErrors {
-	if s.sample() == nil {
-		return loginErrors{}
+func (p upstreamProbe) probe(ctx context.Context, s status) upstreamErrors {
+	sample, db := s.sample(), s.cluster.DB()
+	if sample == nil || sample.Primary || db == nil {
+		return upstreamErrors{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
-	result := loginErrors{superuser: postgresql.LoginRejection(p.client.CheckLogin(ctx))}
-	db := s.cluster.DB()
-	if s.sample().Primary || !followsMember(db) {
-		return result
+	if followsMember(db) {
+		return upstreamErrors{member: p.probeMember(ctx, db, pgconfig.Followed(s.cluster.Data, db))}
 	}
-	followed := pgconfig.Followed(s.cluster.Data, db)
+	conninfo := sample.FileParameters["primary_conninfo"]
+	if conninfo == "" || sample.ReceiverUp {
+		return upstreamErrors{}
+	}
+	err := p.client.CheckUpstreamLogin(ctx, conninfo)
+	if err == nil {
+		return upstreamErrors{}
+	}
+	return upstreamErrors{external: cmp.Or(postgresql.LoginOf(err).Error, strings.ReplaceAll(err.Error(), "\n", ": "))}
+}
+
+// probeMember returns why the followed DB, which may be nil, rejects every password of the replication role.
+func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB) (rejection string) {
 	if followed == nil || followed.Status.ListenAddress == "" {
-		return result
+		return ""
 	}
 
 	source := postgresql.Source{
@@ -94,11 +108,23 @@ func (p loginProbe) probe(ctx context.Context, s status) loginErrors {
 		Port:            followed.Status.Port,
 		ApplicationName: "login_" + conf.ApplicationName(db.UID),
 	}
-	for _, login := range p.credentials.ReplicationLogins(source) {
-		result.replication = postgresql.LoginRejection(p.client.CheckReplicationLogin(ctx, login))
-		if result.replication == "" {
-			break
+	for _, withPassword := range p.credentials.ReplicationLogins(source) {
+		login := postgresql.LoginOf(p.client.CheckReplicationLogin(ctx, withPassword))
+		if login.Failure != cluster.LoginRejected {
+			return ""
+		}
+		rejection = login.Error
+	}
+	return rejection
+}
+
+// withReceiveError returns a copy of the stages in which the receive stage, if any, has that Error.
+func withReceiveError(stages cluster.Stages, text string) cluster.Stages {
+	stages = slices.Clone(stages)
+	for i := range stages {
+		if stages[i].Kind == cluster.StageReceive {
+			stages[i].Error = text
 		}
 	}
-	return result
+	return stages
 }

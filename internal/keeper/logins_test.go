@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql"
 )
@@ -23,15 +24,15 @@ func TestRejectedLoginIsReportedBeforeItIsNeeded(t *testing.T) {
 			t.Fatalf("initial problems = %s, want none", h.info().Problems)
 		}
 		refused := fmt.Errorf("connect: %w",
-			&postgresql.LoginError{Cause: errors.New(`pq: password authentication failed for user "postgres"`)})
+			loginError(cluster.LoginRejected, `pq: password authentication failed for user "postgres"`))
 		h.pg.set(func() { h.pg.fails["log in"] = refused })
-		settle(loginInterval + 10*time.Second)
+		settle(10 * time.Second)
 		if i := h.info(); !slices.Equal(reported(), []event.Code{event.NoLogin}) || !i.PostgresState.Healthy ||
-			i.PostgresState.LoginError != `password authentication failed for user "postgres"` {
-			t.Errorf("after a minute it reports %s, %+v", i.Problems, i.PostgresState)
+			i.PostgresState.Login.Error != `password authentication failed for user "postgres"` {
+			t.Errorf("10 s later it reports %s, %+v", i.Problems, i.PostgresState)
 		}
 		h.pg.set(func() { delete(h.pg.fails, "log in") })
-		if settle(10 * time.Second); len(reported()) != 0 || h.info().PostgresState.LoginError != "" {
+		if settle(10 * time.Second); len(reported()) != 0 || h.info().PostgresState.Login.Error != "" {
 			t.Errorf("10 s after the repair it reports %s", h.info().Problems)
 		}
 	})
@@ -46,7 +47,7 @@ func TestStandbyReportsRejectedReplicationLogin(t *testing.T) {
 		h.pg.set(func() {
 			h.pg.sample.ReceiverUp, h.pg.sample.AwaitsWAL = false, true
 			h.pg.fails["replication login"] = fmt.Errorf("connect: %w",
-				&postgresql.LoginError{Cause: errors.New("pq: password authentication failed")})
+				loginError(cluster.LoginRejected, "pq: password authentication failed"))
 		})
 		settle(15 * time.Second)
 		if i := h.info(); !slices.Equal(problemCodes(i.Problems), []event.Code{event.NoReplication}) ||
@@ -56,6 +57,22 @@ func TestStandbyReportsRejectedReplicationLogin(t *testing.T) {
 		h.pg.set(func() { delete(h.pg.fails, "replication login") })
 		if settle(10 * time.Second); len(h.info().Problems) != 0 {
 			t.Errorf("10 s after the repair it reports %s", h.info().Problems)
+		}
+	})
+}
+
+func loginError(failure cluster.LoginFailure, message string) error {
+	return &postgresql.LoginError{Failure: failure, Cause: errors.New(message)}
+}
+
+func TestFullServerIsReportedAndStaysHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		h.pg.set(func() { h.pg.fails["log in"] = loginError(cluster.LoginFull, "too many clients") })
+		settle(10 * time.Second)
+		if st := h.info().PostgresState; !st.Healthy || st.Login.Failure != cluster.LoginFull {
+			t.Errorf("10 s later it reports %+v, want a healthy instance that is full", st)
 		}
 	})
 }

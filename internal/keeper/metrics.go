@@ -30,7 +30,6 @@ type metrics struct {
 	// Only a primary exposes these. On a standby a value of 0 could trigger alerts.
 	syncStandbys *prometheus.GaugeVec
 	standbyLag   *prometheus.GaugeVec
-	commitWait   *prometheus.GaugeVec
 	unarchived   *prometheus.GaugeVec
 }
 
@@ -64,8 +63,6 @@ func newMetrics() *metrics {
 	m.syncStandbys = vec("synchronous_standbys",
 		"Number of synchronous standbys that have every acknowledged commit. Only on a primary.")
 	m.standbyLag = vec("standby_lag_bytes", "WAL that a streaming standby has not replayed. Only on a primary.", "standby")
-	m.commitWait = vec("commit_wait_seconds", "Running time of the statement whose commit has waited longest "+
-		"for a synchronous standby, 0 if none waits. Only on a primary.")
 	m.unarchived = vec("wal_files_to_archive", "Number of WAL files that wait for archive_command. Only on a primary.")
 
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -83,7 +80,7 @@ func newMetrics() *metrics {
 }
 
 // register registers the metrics unless registerer is nil.
-func (m *metrics) register(registerer prometheus.Registerer) error {
+func (m *metrics) register(registerer prometheus.Registerer, service func() serviceReport) error {
 	if registerer == nil {
 		return nil
 	}
@@ -92,7 +89,7 @@ func (m *metrics) register(registerer prometheus.Registerer) error {
 			return err
 		}
 	}
-	return nil
+	return registerer.Register(newServiceCollector(service))
 }
 
 // setState updates the gauges that describe the instance.
@@ -137,7 +134,6 @@ func (m *metrics) setPrimaryState(s status) {
 
 	sample := s.sample()
 	if s.cluster.Data == nil || sample == nil || !sample.Primary {
-		m.commitWait.Reset()
 		m.unarchived.Reset()
 		return
 	}
@@ -145,7 +141,6 @@ func (m *metrics) setPrimaryState(s status) {
 	if db := s.cluster.DB(); db != nil && db.Spec.SynchronousReplication {
 		m.syncStandbys.WithLabelValues().Set(float64(len(s.instance.Report.InSync)))
 	}
-	m.commitWait.WithLabelValues().Set(sample.CommitWait.Seconds())
 	m.unarchived.WithLabelValues().Set(float64(sample.Unarchived))
 	for _, row := range sample.Standbys {
 		uid, _ := conf.DBUID(row.ApplicationName)

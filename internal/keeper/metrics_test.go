@@ -137,13 +137,17 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 		settle(10 * time.Second)
 		want("when it succeeds", 0)
 
-		h.pg.set(func() { h.pg.fails["log in"] = &postgresql.LoginError{Cause: errors.New("wrong password")} })
+		rejected := &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: errors.New("wrong password")}
+		h.pg.set(func() { h.pg.fails["log in"] = rejected })
 		settle(loginInterval + 10*time.Second)
 		change(map[string]string{"work_mem": "11MB"})
 		if problems := h.info().Problems; !event.Contains(problems, event.NoLogin) {
 			t.Fatalf("problems = %v, want %s", problems, event.NoLogin)
 		}
 		want("a problem that is not about settings", 0)
+		if h.gauge("problem") != 1 || h.gauge("login_fails") != 1 {
+			t.Error("the rejected login has no metrics of its own")
+		}
 	})
 }
 
@@ -165,7 +169,7 @@ func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
 			out := map[string]float64{}
 			for _, f := range families {
 				switch name := strings.TrimPrefix(f.GetName(), "stolon_keeper_"); name {
-				case "synchronous_standbys", "standby_lag_bytes", "commit_wait_seconds", "wal_files_to_archive":
+				case "synchronous_standbys", "standby_lag_bytes", "wal_stage_stalled", "wal_files_to_archive":
 					for _, m := range f.GetMetric() {
 						for _, l := range m.GetLabel() {
 							name += " " + l.GetValue()
@@ -178,7 +182,7 @@ func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
 		}
 		h.pg.set(func() {
 			h.pg.sample.Position = 1000
-			h.pg.sample.CommitWait = 1500 * time.Millisecond
+			h.pg.sample.AwaitsDisk, h.pg.sample.SyncNames = true, ""
 			h.pg.sample.Unarchived = 3
 			h.pg.sample.Standbys = []postgresql.ReplicationRow{
 				{ApplicationName: conf.ApplicationName("db2"), State: "streaming", Replay: 900},
@@ -187,10 +191,10 @@ func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
 		})
 		settle(20 * time.Second)
 		want := map[string]float64{
-			"synchronous_standbys":      0,
-			"standby_lag_bytes keeper2": 100,
-			"commit_wait_seconds":       1.5,
-			"wal_files_to_archive":      3,
+			"synchronous_standbys":           0,
+			"standby_lag_bytes keeper2":      100,
+			"wal_stage_stalled disk commit ": 1,
+			"wal_files_to_archive":           3,
 		}
 		if got := ofPrimary(); !maps.Equal(got, want) {
 			t.Errorf("metrics of a primary = %v, want %v", got, want)

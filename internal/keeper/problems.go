@@ -32,17 +32,18 @@ func problems(s status, c *conditions) []event.Problem {
 		add(event.StepFails, failure)
 	}
 
-	report, logins := s.instance.Report, c.logins.get()
-	if report.LoginError != "" && report.DataDir.Running {
-		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+report.LoginError+
+	switch login := s.instance.Login(); {
+	case login.Failure != cluster.LoginRejected: // "stolonctl status" derives the problem from the login
+	case s.sample() == nil:
+		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+login.Error+
 			". It needs a database postgres or template1 that it may connect to")
-	} else if logins.superuser != "" {
-		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+logins.superuser+
+	default:
+		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+login.Error+
 			". After its next start the keeper can't control PostgreSQL")
 	}
-	if logins.replication != "" {
+	if rejection := c.upstreamLogin.get().member; rejection != "" {
 		add(event.NoReplication, "the master refuses new connections of the replication role, "+
-			"so a standby that has to connect again receives no WAL: "+logins.replication)
+			"so a standby that has to connect again receives no WAL: "+rejection)
 	}
 
 	if certificateError := c.certificateError.get(); certificateError != "" {

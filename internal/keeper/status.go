@@ -39,8 +39,8 @@ type conditions struct {
 	syncedSlots      latest[[]string]
 
 	// Set by the probes.
-	logins  latest[loginErrors]
-	checkup latest[*cluster.Checkup]
+	upstreamLogin latest[upstreamErrors]
+	checkup       latest[*cluster.Checkup]
 }
 
 // shutdownPhase is how far the shutdown of the keeper has got. Run sets it.
@@ -101,6 +101,7 @@ func (s status) input(now mono.Time) reconcile.Input {
 		State:      s.reconciler,
 	}
 	in.Observed.SyncListActive = s.instance.SyncList.State == pgconfig.ListActive
+	in.Observed.LoginsBroken = s.instance.Login().Failure == cluster.LoginBroken
 	return in
 }
 
@@ -150,6 +151,15 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 
 // sample returns the instance's last answer, or nil if it didn't answer.
 func (s status) sample() *postgresql.Sample { return s.instance.Report.Sample }
+
+// login returns why new logins to the running instance fail.
+func (s status) login() cluster.Login {
+	login := s.instance.Login()
+	if login.Failure == "" && s.reconciler.UsersLockedOut && s.sample() != nil {
+		return cluster.Login{Failure: cluster.LoginClosed}
+	}
+	return login
+}
 
 // masterDB returns the keeper's DB if it is the elected master, and otherwise nil.
 func (s status) masterDB() *cluster.DB {

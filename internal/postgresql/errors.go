@@ -3,6 +3,8 @@ package postgresql
 import (
 	"errors"
 	"strings"
+
+	"stolon/internal/cluster"
 )
 
 // ErrLoginRejected means that the server is running and responsive, but the keeper can't log in:
@@ -14,19 +16,29 @@ var ErrLoginRejected = errors.New("PostgreSQL runs, but the keeper can't log in"
 // ErrCannotRewind means that the data directory doesn't meet the requirements of pg_rewind.
 var ErrCannotRewind = errors.New("cannot be rewound")
 
-// LoginError is an ErrLoginRejected with its cause.
-type LoginError struct{ Cause error }
+// LoginError is a login that a running server has ended with an error.
+type LoginError struct {
+	Failure cluster.LoginFailure
+	Cause   error
+}
 
-func (e *LoginError) Error() string { return ErrLoginRejected.Error() + ": " + e.Cause.Error() }
+func (e *LoginError) Error() string {
+	return ErrLoginRejected.Error() + ": " + e.Cause.Error()
+}
 
-// Unwrap returns ErrLoginRejected and the cause.
-func (e *LoginError) Unwrap() []error { return []error{ErrLoginRejected, e.Cause} }
+// Unwrap returns the cause.
+func (e *LoginError) Unwrap() error { return e.Cause }
 
-// LoginRejection returns the server's message if err wraps a LoginError, and "" otherwise.
-func LoginRejection(err error) string {
-	var rejected *LoginError
-	if !errors.As(err, &rejected) {
-		return ""
+// Is makes a rejection match ErrLoginRejected.
+func (e *LoginError) Is(target error) bool {
+	return target == ErrLoginRejected && e.Failure == cluster.LoginRejected
+}
+
+// LoginOf describes the LoginError that err wraps. It returns the zero value if there is none.
+func LoginOf(err error) cluster.Login {
+	failed, ok := errors.AsType[*LoginError](err)
+	if !ok {
+		return cluster.Login{}
 	}
-	return strings.TrimPrefix(rejected.Cause.Error(), "pq: ")
+	return cluster.Login{Failure: failed.Failure, Error: strings.TrimPrefix(failed.Cause.Error(), "pq: ")}
 }

@@ -67,8 +67,10 @@ type Sample struct {
 
 	OldestWAL   string // name of the oldest segment in pg_wal
 	SegmentSize uint64 // in bytes
-	// Unarchived is the number of WAL files that a primary has yet to archive.
-	Unarchived int
+	// Unarchived is the number of WAL files that a primary has yet to archive, and ArchiveWait is how
+	// long the first of them has waited.
+	Unarchived  int
+	ArchiveWait time.Duration
 	// Archived counts the files that the archiver has stored. ArchivingFails reports that its last attempt failed.
 	Archived       uint64
 	ArchivingFails bool

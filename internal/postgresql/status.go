@@ -78,8 +78,6 @@ type WALListing struct {
 	Standby     bool    // standby.signal exists
 	Unrecovered bool    // backup_label exists: the server has not run since a base backup or rewind
 	Redo        wal.LSN // where recovery of the stopped instance begins; 0 if pg_control is unreadable
-	// ReadySince is when the first segment with status Ready got that status; zero if there is none.
-	ReadySince time.Time
 	// Backup is the backup history file of the latest base backup that was not taken for a resync.
 	Backup wal.File
 }

@@ -63,15 +63,11 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 
 // checkArchiving reports that the master doesn't archive its WAL.
 func checkArchiving(f Facts) []event.Problem {
-	master := f.Report.Master
-	switch c := f.checkup(master); {
+	switch c := f.checkup(f.Report.Master); {
 	case c.Settings["archive_mode"] == "off" && f.Data.Cluster.Spec.Settings().Role == cluster.RoleMaster:
 		return []event.Problem{event.NoArchive.Problem()}
 	case c.NoArchiving:
 		return []event.Problem{event.NoArchiveCommand.Problem()}
-	case c.ArchivingFails && c.Unarchived > 0:
-		readLog := f.Report.Locate(KindKeeper, master).showLog("find the cause in PostgreSQL's log")
-		return []event.Problem{event.ArchivingFails.Problem(master, c.Unarchived).With(readLog)}
 	}
 	return nil
 }

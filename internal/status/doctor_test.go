@@ -239,12 +239,6 @@ func TestFindings(t *testing.T) {
 		{"no room for a copy", func(f *facts) {
 			f.Keepers["keeper1"].Checkup.Volumes[0].Free = 20 * gigabyte
 		}, event.Warning, "no-room-for-a-copy", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
-		{"archive_command fails", func(f *facts) {
-			f.Keepers["keeper0"].Checkup.ArchivingFails, f.Keepers["keeper0"].Checkup.Unarchived = true, 12
-		}, event.Warning, "archiving-fails", "12 WAL files wait"},
-		{"archiving failed, but has no backlog", func(f *facts) {
-			f.Keepers["keeper0"].Checkup.ArchivingFails = true
-		}, 0, "", ""},
 		{"no archiving", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["archive_mode"] = "off"
 		}, event.Warning, "no-archive", ""},

@@ -197,6 +197,12 @@ func (s *fixture) publishLeaderProblem(code event.Code, problem string) {
 // disconnect makes the master report that it has no WAL sender for the DBs.
 func (s *fixture) disconnect(dbs ...string) { s.postgres("keeper0").Missing = dbs }
 
+// stall makes a keeper report that the stage has not advanced for 40 s.
+func (s *fixture) stall(uid string, stage cluster.Stage) {
+	stage.State, stage.Idle = cluster.Stalled, 40*time.Second
+	s.postgres(uid).Stages = append(s.postgres(uid).Stages, stage)
+}
+
 // asynchronous switches synchronous replication off.
 func (s *fixture) asynchronous() {
 	off := false

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/plan"
 )
 
@@ -17,7 +18,10 @@ type Failover struct {
 	SecondsIfSilent *Seconds `json:"secondsIfSilent,omitempty"`
 	// LossBytes is how much of the master's WAL the successor lacked according to the last reports.
 	// With synchronous replication, that WAL contains no acknowledged commit.
-	LossBytes   uint64 `json:"lossBytes"`
+	LossBytes uint64 `json:"lossBytes"`
+	// ReplayBytes is the WAL that the successor must replay before its promotion. Both times include that, at
+	// its current rate if that is known.
+	ReplayBytes uint64 `json:"replayBytes,omitempty"`
 	Synchronous bool   `json:"synchronous"`
 	Why         string `json:"why,omitempty"` // why there is no successor
 	Text        string `json:"text"`
@@ -38,11 +42,15 @@ func (b *builder) forecast() Failover {
 	ifSilent := plan.SimulateFailover(in, absent, plan.Partition)
 
 	f := Failover{Synchronous: b.master.Spec.SynchronousReplication, Why: ifKilled.Why}
+	var backlog string
 	if ifKilled.Keeper != "" {
+		replay := valueOrZero(b.Keepers[ifKilled.Keeper].PostgresState).Stages.Get(cluster.StageReplay)
+		backlog = describeReplayBacklog(replay)
+		f.ReplayBytes = replay.Backlog
 		f.Successor = ifKilled.Keeper
 		f.LossBytes = ifKilled.Behind
-		f.Seconds = seconds(ifKilled.After)
-		f.SecondsIfSilent = seconds(ifSilent.After)
+		f.Seconds = seconds(ifKilled.After + replayTime(replay))
+		f.SecondsIfSilent = seconds(ifSilent.After + replayTime(replay))
 	} else if len(b.Data.Keepers) == 1 {
 		f.Why = "it is the only keeper"
 	}
@@ -53,6 +61,9 @@ func (b *builder) forecast() Failover {
 
 	master, _ := b.report.masterKeeper()
 	f.Text = f.describe(master)
+	if f.Successor != "" && backlog != "" {
+		f.Text += fmt.Sprintf(" %s has %s.", f.Successor, backlog)
+	}
 	masterServes := !b.Data.IsFenced() && !master.IsAbsent()
 	if db := b.Data.DBOf(f.Successor); db != nil && masterServes && b.isDisconnectedFromMaster(db) {
 		f.Text += fmt.Sprintf(" But %s is not connected to the master: it may have failed itself.", f.Successor)

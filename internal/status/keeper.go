@@ -307,8 +307,8 @@ func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInf
 		return StartFailing, st.StartError
 	case st == nil || db.Status.CurrentGeneration == 0:
 		return provisioningStates[db.Spec.InitMode], info.Activity
-	case st.LoginError != "":
-		return LoginRejected, st.LoginError
+	case st.Login.IsRefused():
+		return LoginRejected, st.Login.Error
 	}
 	return NotReady, info.Activity
 }
@@ -323,7 +323,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 
 	switch {
 	case k.Role == Master && db.Spec.Role == cluster.RoleMaster && inRecovery:
-		return Promoting, ""
+		return Promoting, describeReplayBacklog(info.PostgresState.Stages.Get(cluster.StageReplay))
 	case k.Role == Master:
 		return Running, ""
 	case db.Spec.Role == cluster.RoleMaster:
@@ -345,6 +345,8 @@ func (b *builder) isDetailInProblem(k Keeper) bool {
 	case k.State == Parked && info.Refuses != nil:
 		return true
 	case k.isPostgresDown() && len(postgresDownProblems(b, k)) > 0:
+		return true
+	case k.State == LoginRejected:
 		return true
 	}
 	return event.Contains(info.Problems, event.StepFails) || event.Contains(info.Problems, event.NoLogin)

@@ -21,8 +21,10 @@ const (
 var statusChecks = []func(*builder) []event.Problem{
 	pauseProblems,
 	masterProblems,
+	loginProblems,
 	blockedWrites,
 	standbyProblems,
+	stalledStages,
 	proxyProblems,
 	leaderProblems,
 	stalledProvisioning,
@@ -175,8 +177,7 @@ func standbyProblems(b *builder) []event.Problem {
 		case k.isPostgresDown():
 			problems = append(problems, postgresDownProblems(b, k)...)
 		case k.State == NotStreaming && expectStreaming && !isReplicationRejected(b.Keepers[k.UID]):
-			checkNetwork := event.Action{Do: "check the network between the two machines, such as firewalls"}
-			problems = append(problems, event.StandbyWithoutWAL.Problem(k.UID).With(k.readLog(), checkNetwork))
+			problems = append(problems, standbyWithoutWAL(b, k))
 		}
 	}
 	return problems

@@ -45,10 +45,6 @@ func archiveBacklog(k Keeper, archive cluster.ArchiveStatus) []event.Problem {
 		add(fmt.Sprintf("Keeper %s is archiving %s of a former master. Until it is done, a restore may end early.",
 			k.UID, walFiles(archive.Spooled)))
 	}
-	if archive.Overdue > 0 {
-		add(fmt.Sprintf("The master %s has not archived %s: archiving fails or is too slow.",
-			k.UID, walFiles(archive.Overdue)), k.readLog())
-	}
 	if archive.SpoolFull {
 		add(fmt.Sprintf("Keeper %s has no room to spool more unarchived WAL. "+
 			"If the master is lost now, the archive may keep a gap.", k.UID),

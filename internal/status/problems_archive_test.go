@@ -18,7 +18,6 @@ func TestArchiveProblems(t *testing.T) {
 		want            []event.Code
 	}{
 		{"all is archived", archive{}, archive{}, nil},
-		{"the master's archiver fails", archive{Overdue: 3}, archive{}, []event.Code{event.ArchiveBacklog}},
 		{"a spool is full", archive{}, archive{SpoolFull: true}, []event.Code{event.ArchiveBacklog}},
 		{"keepers have yet to report", archive{Missing: 2}, archive{}, []event.Code{event.ArchiveBacklog}},
 		{"a standby has the files", missing, archive{Spooled: 2}, []event.Code{event.ArchiveBacklog}},

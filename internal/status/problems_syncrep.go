@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 )
 
@@ -13,8 +14,8 @@ var allowWritesWithoutStandby = event.Action{
 	Command: `stolonctl update --patch '{"minSynchronousStandbys": 0}'`,
 }
 
-// blockedWrites reports that commits wait for a standby that is not connected to the master, or for the
-// placeholder in synchronous_standby_names, which never confirms a commit.
+// blockedWrites reports that commits wait for a standby that is not connected to the master or confirms
+// nothing, or for the placeholder in synchronous_standby_names, which never confirms a commit.
 func blockedWrites(b *builder) []event.Problem {
 	spec := b.master.Spec
 	state := b.healthyState(b.master)
@@ -51,6 +52,10 @@ func blockedWrites(b *builder) []event.Problem {
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())
 		}
 	}
+	commits, stalled := b.stall(master, cluster.StageCommit)
+	if stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0 {
+		causes = append(causes, b.describeSlowConfirmation(commits))
+	}
 	if len(causes) == 0 {
 		return nil
 	}
@@ -61,6 +66,15 @@ func blockedWrites(b *builder) []event.Problem {
 	}
 	text := event.WritesBlocked.Text() + ": " + commaList(causes) + "."
 	return []event.Problem{event.NewProblem(event.WritesBlocked, text, remedy...)}
+}
+
+// describeSlowConfirmation describes a stalled commit stage whose standbys are all connected.
+func (b *builder) describeSlowConfirmation(commits cluster.Stage) string {
+	text := "commits have waited for " + FormatDuration(commits.Idle)
+	if db := b.Data.DBs[commits.DB]; db != nil {
+		text += ", and " + db.Spec.KeeperUID + " has not confirmed them"
+	}
+	return text
 }
 
 // whyNotConfirming says why the standby of a running keeper confirms no commits.

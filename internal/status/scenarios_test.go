@@ -87,9 +87,41 @@ var scenarios = []struct {
 	// The superuser's password was changed, and the keeper was started again.
 	{"master_no_login", status.Impaired, func(s *fixture) {
 		st := s.postgres("keeper0")
-		st.Healthy, st.LoginError = false, "password authentication failed"
+		st.Healthy, st.Login = false, cluster.Login{Failure: cluster.LoginRejected, Error: "password authentication failed"}
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
 			k.Problems = []event.Problem{{Code: event.NoLogin, Text: "PostgreSQL runs, but the keeper can't log in"}}
+		})
+	}},
+	{"master_full", status.Impaired, func(s *fixture) {
+		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFull, Error: "sorry, too many clients already"}
+	}},
+	{"master_disk_waits", status.Impaired, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk})
+	}},
+	{"sync_standby_stalls", status.Impaired, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000})
+	}},
+	{"archiver_fails", status.Impaired, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{
+			Kind: cluster.StageArchive, Backlog: 48 << 20, Cause: cluster.CommandFails, Command: "archive_command",
+		})
+	}},
+	{"replay_stalls", status.Impaired, func(s *fixture) {
+		s.stall("keeper1", cluster.Stage{Kind: cluster.StageReplay, Backlog: 9000, Cause: cluster.ReplayPaused})
+		s.postgres("keeper2").ReceiverUp = false
+		s.stall("keeper2", cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.ReplayConflict})
+	}},
+	{"successor_replays", status.Healthy, func(s *fixture) {
+		s.postgres("keeper1").Stages = cluster.Stages{{Kind: cluster.StageReplay, Backlog: 96e6, Rate: 2e6}}
+	}},
+	{"standby_cluster_without_primary", status.Impaired, func(s *fixture) {
+		s.asynchronous()
+		s.Data.Master().Spec.Role = cluster.RoleStandby
+		s.Data.Master().Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal}
+		s.postgres("keeper0").Primary = false
+		s.stall("keeper0", cluster.Stage{
+			Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream, Error: `role "repl" is not permitted to log in`,
 		})
 	}},
 	// The replication role's password was changed.

@@ -38,18 +38,20 @@ type Input struct {
 
 // Report is the state of a cluster at one moment. doc/status.md documents its JSON.
 type Report struct {
-	Cluster   string          `json:"cluster"`
-	Time      time.Time       `json:"time"`
-	Condition Condition       `json:"condition"`
-	Summary   string          `json:"summary"`
-	Master    string          `json:"master,omitempty"` // keeper UID
-	Paused    *Pause          `json:"paused,omitempty"`
-	Scheduled *Scheduled      `json:"scheduledSwitchover,omitempty"`
-	Keepers   []Keeper        `json:"keepers"`
-	Sentinels []Sentinel      `json:"sentinels"`
-	Proxies   []Proxy         `json:"proxies"`
-	Failover  Failover        `json:"ifMasterDied"`
-	Problems  []event.Problem `json:"problems"`
+	Cluster   string    `json:"cluster"`
+	Time      time.Time `json:"time"`
+	Condition Condition `json:"condition"`
+	Summary   string    `json:"summary"`
+	Master    string    `json:"master,omitempty"` // keeper UID
+	// StandbyCluster reports that the master is itself a standby of an external primary.
+	StandbyCluster bool            `json:"standbyCluster,omitempty"`
+	Paused         *Pause          `json:"paused,omitempty"`
+	Scheduled      *Scheduled      `json:"scheduledSwitchover,omitempty"`
+	Keepers        []Keeper        `json:"keepers"`
+	Sentinels      []Sentinel      `json:"sentinels"`
+	Proxies        []Proxy         `json:"proxies"`
+	Failover       Failover        `json:"ifMasterDied"`
+	Problems       []event.Problem `json:"problems"`
 	// ClockOffset is how far the caller's clock is ahead of the cluster's, or 0 if they agree within a
 	// few seconds. All times in the report are corrected for it.
 	ClockOffset Seconds `json:"clockOffsetSeconds,omitempty"`
@@ -187,6 +189,7 @@ func newBuilder(in Input) *builder {
 	rep.supervisors = supervisorsOf(in)
 	if b.master != nil {
 		rep.Master = b.master.Spec.KeeperUID
+		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
 	}
 	if p := in.Pause; p != nil {
 		rep.Paused = &Pause{Since: p.Since, Until: p.Until, By: p.By}

@@ -50,8 +50,8 @@ func summarizeService(b *builder, formatAge ageFormatter) (Condition, string) {
 		condition, clients := summarizeClients(b, formatAge)
 		return condition, fmt.Sprintf("The master %s %s. %s. If it stays %s, %s takes over.",
 			master.UID, master.absence(formatAge), clients, master.State, b.report.Failover.Successor)
-	case master.State == LoginRejected:
-		return Impaired, describeRejectedLogin(b, master)
+	case b.reportOf(master).Login.IsRefused():
+		return summarizeRefusedLogins(master, b.reportOf(master).Login)
 	case master.State != Running:
 		return Interrupted, describeUnreadyMaster(b.report, master)
 	}
@@ -163,15 +163,16 @@ func describeWait(master Keeper, clients string) string {
 	return fmt.Sprintf("PostgreSQL on the master %s is not ready; %s wait.", master.UID, clients)
 }
 
-func describeRejectedLogin(b *builder, master Keeper) string {
-	text := fmt.Sprintf("Clients are served by %s, but its keeper can't log in to PostgreSQL.", master.UID)
-	canTakeOver := func(k Keeper) bool {
-		return k.Role == Standby && k.isServing() && b.Keepers[k.UID].PostgresState.LoginError == ""
+// summarizeRefusedLogins handles a routed master that is alive, but refuses new logins.
+func summarizeRefusedLogins(master Keeper, login cluster.Login) (Condition, string) {
+	switch login.Failure {
+	case cluster.LoginRejected:
+		return Impaired, fmt.Sprintf("Clients are served by %s, but its keeper can't log in to PostgreSQL.", master.UID)
+	case cluster.LoginClosed:
+		return Interrupted, fmt.Sprintf(
+			"The master %s was restarted, and admits clients when its synchronous standbys have caught up.", master.UID)
 	}
-	if slices.ContainsFunc(b.report.Keepers, canTakeOver) {
-		text += " If this persists, another keeper takes over."
-	}
-	return text
+	return Impaired, fmt.Sprintf("New clients can't log in to the master %s.", master.UID)
 }
 
 // describeUnreadyMaster handles a routed master whose keeper reports, but whose PostgreSQL isn't running.
@@ -195,6 +196,8 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 	switch {
 	case event.Contains(rep.Problems, event.WritesBlocked):
 		return Impaired, fmt.Sprintf("Clients of %s can read, but every write waits.", rep.Master)
+	case event.Contains(rep.Problems, event.CommitsFail):
+		return Impaired, fmt.Sprintf("Clients of %s can't commit.", rep.Master)
 	case event.Contains(rep.Problems, event.NoProxy):
 		return Down, fmt.Sprintf("%s is running, but no proxy forwards clients to it.", rep.Master)
 	case !rep.hasProxy(Forwarding):
@@ -202,6 +205,12 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 	}
 
 	text := fmt.Sprintf("Clients are served by %s.", rep.Master)
+	switch {
+	case event.Contains(rep.Problems, event.PrimaryLost):
+		text += " This is a standby cluster, and it receives no WAL from its primary."
+	case rep.StandbyCluster:
+		text += " This is a standby cluster, so they can only read."
+	}
 	for _, k := range rep.Keepers {
 		if k.State == Copying {
 			text += fmt.Sprintf(" %s is taking a base backup.", k.UID)

@@ -156,7 +156,7 @@ func (p *Proxy) UID() string { return uidIn(p.Process, "proxy uid") }
 
 // SQL returns a superuser client that connects through the proxy.
 func (p *Proxy) SQL() Server {
-	return Server{Host: p.place.Address, Port: p.Port, User: Superuser, Password: p.c.Password, t: p.t}
+	return Server{Host: p.place.Address, Port: p.Port, User: Superuser, Password: p.c.Password, t: p.t, cluster: p.c}
 }
 
 func uidIn(p *Process, msg string) string {

@@ -222,6 +222,15 @@ func isAlive(pid int) bool {
 	return state != "" && state != "Z"
 }
 
+// DeleteSharedMemory deletes the instance's files in /dev/shm, as systemd's RemoveIPC does.
+func (k *Keeper) DeleteSharedMemory() {
+	for _, pid := range append(children(k.Postmaster()), k.Postmaster()) {
+		for _, name := range sharedMemory(pid) {
+			_ = os.Remove(name) // several processes map the same file
+		}
+	}
+}
+
 // sharedMemory lists the POSIX shared memory that the process has mapped. It leaks if the process is
 // killed.
 func sharedMemory(pid int) []string {

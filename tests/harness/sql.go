@@ -30,8 +30,9 @@ type Server struct {
 	User     string
 	Password string
 
-	mode string // sslmode, "" for disable
-	t    testing.TB
+	mode    string // sslmode, "" for disable
+	t       testing.TB
+	cluster *Cluster // nil unless the server is one of its proxies
 }
 
 // ServerAt returns a server on a loopback port that doesn't belong to a Cluster.
@@ -251,7 +252,8 @@ type Writer struct {
 const reconnectInterval = 10 * time.Millisecond
 
 // StartWriter creates the table "written" and writes to it until Stop is called or the test ends. When
-// a server fails, it tries the next one.
+// a server fails, it tries the next one. If the first is a proxy, the test fails when the cluster is shown as
+// healthy although the writer has long been failing.
 func StartWriter(servers ...Server) *Writer { return StartWriterFrom(0, servers...) }
 
 // StartWriterFrom is like StartWriter, with row numbers that start after first, for concurrent
@@ -275,6 +277,12 @@ func (w *Writer) Stop() {
 
 func (w *Writer) run(ctx context.Context, n int) {
 	defer close(w.done)
+	if c := w.servers[0].cluster; c != nil {
+		var watchdog sync.WaitGroup
+		defer watchdog.Wait()
+		watchdog.Go(func() { w.checkStatus(ctx, c) })
+	}
+
 	for i := 0; ctx.Err() == nil; i++ {
 		connected, err := drill.Write(ctx, w.servers[i%len(w.servers)].dsn(), "written", &n, func() {
 			w.mu.Lock()

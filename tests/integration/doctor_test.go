@@ -86,7 +86,7 @@ func TestCheckup(t *testing.T) {
 	c, err := n.client.Checkup(short(t), true)
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" ||
 		len(c.Settings) != len(cluster.CheckupSettings()) ||
-		!c.NoArchiving || c.ArchivingFails || c.DataSize < 1e6 ||
+		!c.NoArchiving || c.DataSize < 1e6 ||
 		len(c.InactiveSlots) != 0 ||
 		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
@@ -102,7 +102,10 @@ func TestCheckup(t *testing.T) {
 	n.must(n.try(short(t), "select pg_create_physical_replication_slot('forgotten', true)"))
 	n.must(n.try(short(t), "select pg_switch_wal()"))
 	harness.Await(t, 20*time.Second, "a failure to archive is seen", func() (string, bool) {
-		c, err = n.client.Checkup(short(t), false)
-		return "", err == nil && c.ArchivingFails && c.Unarchived > 0 && !c.NoArchiving && c.DataSize == 0
+		s, err := n.client.Sample(short(t))
+		return "", err == nil && s.ArchivingFails && s.Unarchived > 0 && s.ArchiveWait > 0
 	})
+	if c, err = n.client.Checkup(short(t), false); err != nil || c.NoArchiving || c.DataSize != 0 {
+		t.Errorf("with an archive_command it found %+v, %v", c, err)
+	}
 }

@@ -9,12 +9,9 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql/wal"
 )
 
 const (
-	// readyTimeout is how long a segment may wait for the master's archiver before that is reported.
-	readyTimeout = 30 * time.Second
 	// missingTimeout is how long other keepers have to spool and report missing files before they are a gap.
 	missingTimeout = 10 * time.Second
 	// recheckInterval is how often a standby's keeper checks that the master's keeper has not been downgraded.
@@ -70,13 +67,6 @@ func (r *recorder) record(ctx context.Context) error {
 		r.missingSince = now
 	}
 	found.Stalled = found.Missing > 0 && now.Sub(r.missingSince) >= missingTimeout
-	if !listing.ReadySince.IsZero() && time.Since(listing.ReadySince) >= readyTimeout {
-		for _, e := range listing.Entries {
-			if e.Status == wal.Ready {
-				found.Overdue++
-			}
-		}
-	}
 	r.publish(found)
 	return updateErr
 }
@@ -84,7 +74,6 @@ func (r *recorder) record(ctx context.Context) error {
 // publish sets the part of the status that only the master has.
 func (r *recorder) publish(found cluster.ArchiveStatus) {
 	r.updateStatus(func(status *cluster.ArchiveStatus) {
-		status.Overdue = found.Overdue
 		status.Missing = found.Missing
 		status.FirstMissing = found.FirstMissing
 		status.Stalled = found.Stalled

@@ -138,7 +138,7 @@ func (w *Watcher) takeResults() []result {
 func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o monitor.Observation) {
 	sample := o.Report.Sample
 	fresh := sample != nil && now.Sub(o.Report.At) <= 2*view.Settings().SleepInterval.Duration
-	if !fresh || o.Unresponsive() != "" {
+	if !fresh || o.Login().IsFatal() {
 		w.healthySince = 0
 	} else if w.healthySince.IsZero() {
 		w.healthySince = now

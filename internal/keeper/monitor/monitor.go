@@ -57,6 +57,7 @@ type DataDirectory interface {
 type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	ProbeConnection(ctx context.Context) error
+	CheckLogin(ctx context.Context) error
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
 	TerminateWALSender(ctx context.Context, pid int) error
 }
@@ -85,7 +86,7 @@ type Options struct {
 	Publish mono.Signal
 	// Sampled is notified after each Refresh.
 	Sampled mono.Signal
-	// OnProbe is called when a connection probe has set or cleared Observation.Unresponsive.
+	// OnProbe is called when a connection probe has changed Observation.Login.
 	OnProbe func()
 }
 
@@ -99,12 +100,12 @@ type Monitor struct {
 	refreshRequested mono.Signal
 	refreshing       *semaphore.Weighted // held during Refresh
 
-	mu           sync.Mutex // guards what follows
-	report       Report
-	sync         syncTracker
-	followers    followerTracker
-	stages       stages.Tracker
-	probeFailure probeFailure
+	mu        sync.Mutex // guards what follows
+	report    Report
+	sync      syncTracker
+	followers followerTracker
+	stages    stages.Tracker
+	probed    probeResult
 	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
 	expectedTimeline uint64
@@ -136,10 +137,10 @@ func (m *Monitor) Observation() Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return Observation{
-		Report:       m.report,
-		SyncList:     m.sync.list,
-		Unverified:   m.sync.unverified,
-		probeFailure: m.probeFailure,
+		Report:     m.report,
+		SyncList:   m.sync.list,
+		Unverified: m.sync.unverified,
+		probed:     m.probed,
 	}
 }
 
@@ -181,7 +182,7 @@ func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
 	if r.DataDir.Running {
 		if r.Sample, r.impostors, err = m.sample(ctx); err != nil && ctx.Err() == nil {
 			m.log.Debug("the instance does not respond", zap.Error(err))
-			r.LoginError = postgresql.LoginRejection(err)
+			r.Login = postgresql.LoginOf(err)
 		}
 	}
 	r.At = m.clock()

@@ -23,11 +23,22 @@ type Observation struct {
 	// have not been proven to be in sync since. See syncTracker.
 	Unverified []string
 
-	probeFailure probeFailure
+	probed probeResult
 }
 
-// Unresponsive returns why the running instance is considered not to accept new connections, or "".
-func (o Observation) Unresponsive() string { return o.probeFailure.reasonFor(o.Report.DataDir.PID) }
+// Login returns why new logins to the running instance fail. Only repeated probes establish a fatal failure.
+func (o Observation) Login() cluster.Login {
+	r := o.Report
+	switch {
+	case !r.DataDir.Running:
+		return cluster.Login{}
+	case r.Login.IsRefused():
+		return r.Login
+	case o.probed.pid == r.DataDir.PID && (r.Sample != nil || o.probed.login.IsFatal()):
+		return o.probed.login
+	}
+	return cluster.Login{}
+}
 
 // Report is the result of one Refresh. Standbys are identified by their DB UIDs.
 type Report struct {
@@ -39,8 +50,8 @@ type Report struct {
 	DataDir postgresql.DataDirStatus
 	// Sample is nil if the instance is not running or doesn't respond.
 	Sample *postgresql.Sample
-	// LoginError is the server's message if it rejects the keeper's login.
-	LoginError string
+	// Login is why there is no Sample, if the server has ended the keeper's login.
+	Login cluster.Login
 	// Recovered reports whether the instance has replayed the WAL that it had at startup.
 	Recovered bool
 	WALEnd    WALEnd
@@ -169,13 +180,13 @@ func (r Report) differsFrom(other Report) bool {
 type reportSummary struct {
 	pid, impostors                      int
 	running, sampled                    bool
-	loginError                          string
+	login                               cluster.Login
 	primary, receiverUp, pendingRestart bool
 	timeline                            uint64
 }
 
 func (r Report) summary() reportSummary {
-	s := reportSummary{pid: r.DataDir.PID, running: r.DataDir.Running, loginError: r.LoginError}
+	s := reportSummary{pid: r.DataDir.PID, running: r.DataDir.Running, login: r.Login}
 	if r.Sample != nil {
 		s.sampled = true
 		s.primary = r.Sample.Primary

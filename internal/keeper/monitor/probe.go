@@ -7,97 +7,137 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 const (
-	// probeTimeout is how long the instance may take to respond to a new connection.
+	// loginInterval is the time between two test logins. With probeTimeout it keeps the time until a failure is
+	// reported below 15 s (doc/protocol.md K19).
+	loginInterval = 5 * time.Second
+	// probeTimeout is how long the instance may take to respond to a new connection, and to complete a login.
 	probeTimeout = 5 * time.Second
 	// probeRetryInterval is the time between a failed probe and the next one.
 	probeRetryInterval = time.Second
-	// maxProbeFailures is the number of consecutive failures after which the instance is unresponsive.
+	// maxProbeFailures is the number of consecutive fatal failures that make the instance unhealthy.
 	maxProbeFailures = 2
 )
 
-// probeFailure is why a postmaster is considered unresponsive. The zero value means that it isn't.
-type probeFailure struct {
-	pid    int
-	reason string
+// probeResult is the established result of the probes of one postmaster.
+type probeResult struct {
+	pid   int
+	login cluster.Login
 }
 
-// reasonFor returns the reason if the failure is about this postmaster, and not a predecessor.
-func (f probeFailure) reasonFor(pid int) string {
-	if f.pid != pid {
-		return ""
-	}
-	return f.reason
+// prober is the state of probeLoop.
+type prober struct {
+	failures   int       // consecutive fatal ones
+	loggedInAt mono.Time // when a login last succeeded
 }
 
-// probeLoop checks once per sleepInterval whether the instance responds to new connections, which the
-// sampling session can't tell. The instance is unresponsive from maxProbeFailures consecutive
-// failures, or one timeout, until the next success.
+// probeLoop tests whether the instance admits new connections, which the sampling session can't tell.
 func (m *Monitor) probeLoop(ctx context.Context) {
 	defer m.opts.Accepting.Suspend()
-	failures := 0
+	var p prober
 	for {
-		interval := m.opts.Cluster.View().Settings().SleepInterval.Duration
-		if failures > 0 {
+		interval := min(m.opts.Cluster.View().Settings().SleepInterval.Duration, loginInterval)
+		if p.failures > 0 {
 			interval = min(interval, probeRetryInterval)
+		} else if m.Observation().Login().IsRefused() {
+			interval = max(interval, probeRetryInterval) // the server logs each refusal
 		}
 		m.opts.Accepting.Beat(interval + probeTimeout)
 		if !mono.Sleep(ctx, interval) {
 			return
 		}
-		failures = m.probe(ctx, failures)
+		m.probe(ctx, &p)
 	}
 }
 
-// probe opens one connection and returns the new number of consecutive failures. It judges only an
-// instance that has a sample: any other is unhealthy anyway, and may be starting.
-func (m *Monitor) probe(ctx context.Context, failures int) int {
+// probe makes one test and records its result. A fatal failure counts after maxProbeFailures in a row, or after
+// one timeout. An instance that gives the sampling session no answer is not tested: it is unhealthy anyway, and
+// may be starting.
+func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation().Report
-	if before.Sample == nil {
-		return 0
+	if before.Sample == nil && !before.Login.IsFatal() {
+		*p = prober{}
+		return
 	}
 
 	start := m.clock()
-	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
-	err := m.opts.Client.ProbeConnection(probeCtx)
-	cancel()
-	elapsed := m.clock.Since(start)
-
+	login, timedOut := m.tryLogin(ctx, p)
 	after := m.Observation().Report
 	switch {
 	case ctx.Err() != nil:
-		return failures
-	case err == nil:
-		m.setProbeFailure(probeFailure{})
-		m.opts.Transitions.LogTransition("accept", "", zap.InfoLevel, "postgres answers new connections again")
-		return 0
-	case after.Sample == nil || after.DataDir.PID != before.DataDir.PID:
-		return 0
-	case elapsed > 2*probeTimeout:
-		return failures // this process was suspended, and perhaps the instance too
+		return
+	case login.Failure == "":
+		p.failures = 0
+	case after.DataDir.PID != before.DataDir.PID || (after.Sample == nil && !after.Login.IsFatal()):
+		p.failures = 0
+		return
+	case m.clock.Since(start) > 2*probeTimeout:
+		return // this process was suspended, and perhaps the instance too
+	case login.IsFatal():
+		if p.failures++; p.failures < maxProbeFailures && !timedOut {
+			return
+		}
+	default:
+		p.failures = 0
 	}
-
-	failures++
-	if failures >= maxProbeFailures || errors.Is(err, context.DeadlineExceeded) {
-		m.setProbeFailure(probeFailure{pid: after.DataDir.PID, reason: err.Error()})
-		m.opts.Transitions.LogTransition("accept", "failing", zap.ErrorLevel,
-			"postgres does not answer new connections, so it is not healthy", zap.Error(err))
-	}
-	return failures
+	m.recordProbe(probeResult{pid: after.DataDir.PID, login: login})
 }
 
-func (m *Monitor) setProbeFailure(failure probeFailure) {
+// tryLogin tests the postmaster, and logs in unless that has succeeded within loginInterval.
+func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login, timedOut bool) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	start := m.clock()
+
+	if err := m.opts.Client.ProbeConnection(ctx); err != nil {
+		p.loggedInAt = 0
+		return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error()}, errors.Is(err, context.DeadlineExceeded)
+	}
+	if !p.loggedInAt.IsZero() && start.Sub(p.loggedInAt) < loginInterval {
+		return cluster.Login{}, false
+	}
+
+	err := m.opts.Client.CheckLogin(ctx)
+	login = postgresql.LoginOf(err)
+	switch {
+	case err == nil:
+		p.loggedInAt = start
+	case login.Failure == "" && ctx.Err() != nil:
+		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + probeTimeout.String()}
+	case login.Failure == "":
+		login = cluster.Login{Failure: cluster.LoginBlocked, Error: err.Error()}
+	}
+	return login, false
+}
+
+func (m *Monitor) recordProbe(result probeResult) {
 	m.mu.Lock()
-	pid := m.report.DataDir.PID
-	wasResponsive := m.probeFailure.reasonFor(pid) == ""
-	m.probeFailure = failure
+	previous := m.probed
+	m.probed = result
 	m.mu.Unlock()
+	if result.login == previous.login && (result.pid == previous.pid || result.login.Failure == "") {
+		return
+	}
+
+	level, message := zap.WarnLevel, "postgres refuses new logins"
+	switch {
+	case result.login.Failure == "":
+		level, message = zap.InfoLevel, "postgres answers new connections again"
+	case result.login.IsFatal():
+		level, message = zap.ErrorLevel, "postgres does not answer new connections, so it is not healthy"
+	}
+	var fields []zap.Field
+	if result.login.Failure != "" {
+		fields = append(fields, zap.String("error", result.login.Error))
+	}
+	m.opts.Transitions.LogTransition("accept", string(result.login.Failure), level, message, fields...)
 
 	m.opts.OnProbe()
-	if isResponsive := failure.reasonFor(pid) == ""; isResponsive != wasResponsive {
-		m.opts.Publish.Notify()
-	}
+	m.opts.Publish.Notify()
+	m.opts.Changed.Notify()
 }

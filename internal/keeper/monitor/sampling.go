@@ -57,7 +57,7 @@ func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time
 	}
 	justPromoted := !s.standbyAt.IsZero() && now.Sub(s.standbyAt) < promotionPollTimeout
 
-	interval := view.Settings().SleepInterval.Duration / 2
+	interval := min(view.Settings().SleepInterval.Duration, loginInterval) / 2
 	if r.isPrimary() && r.Sample.SyncNames != "" {
 		interval = min(interval, syncPollInterval)
 	}

@@ -75,6 +75,7 @@ func (r StopBegun) applyTo(s *State) {
 		s.beginOutage(Outage{Code: event.PostgresStartedAgain, Cause: step.String(), Since: r.WallTime})
 	case Restart:
 		s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: r.WallTime})
+		s.RestartedForLogins = s.RestartedForLogins || step.LoginsBroken
 		if s.Restart == NotRestarted {
 			s.Restart = RestartInProgress
 		}

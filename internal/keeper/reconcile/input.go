@@ -89,6 +89,8 @@ type Observed struct {
 	// unknown. Address is also "" if the instance only has Unix sockets.
 	Address string
 	Port    string
+	// LoginsBroken reports that logins to the running instance keep failing with a system error or an internal one.
+	LoginsBroken bool
 	// Exit describes how an instance that isn't running has ended.
 	Exit Exit
 

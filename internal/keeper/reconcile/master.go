@@ -22,6 +22,8 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return startMaster(in, db)
 	case in.State.StopCause == StoppedForSwitchover:
 		return stop(in, Because(event.MasterSwitchoverAborted))
+	case restartMayRepairLogins(in):
+		return restart(in, Because(event.LoginsBroken))
 	case listensElsewhere(in):
 		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
 	case !observed.Sampled:

@@ -382,3 +382,31 @@ func TestNeedsStandbyMinimums(t *testing.T) {
 		}
 	}
 }
+
+func TestBrokenLoginsCauseOneRestart(t *testing.T) {
+	restarts := func(in Input) bool {
+		step, ok := Next(in).(Restart)
+		return ok && step.LoginsBroken
+	}
+	for role, in := range map[string]Input{"master": masterInput(), "standby": standbyInput()} {
+		inspect := func(broken bool) {
+			in.Observed.LoginsBroken = broken
+			in.State = Apply(in.State, Inspected{Now: in.Now, Observed: in.Observed, Stored: in.Stored})
+		}
+
+		inspect(true)
+		paused := in
+		paused.PauseID = "p"
+		if !restarts(in) || restarts(paused) {
+			t.Fatalf("%s: got %T, and %T during a pause; want a restart only without it", role, Next(in), Next(paused))
+		}
+		in.State = Apply(in.State, StopBegun{Step: Next(in)})
+		if inspect(true); restarts(in) {
+			t.Errorf("%s: it is restarted again although the restart didn't help", role)
+		}
+		inspect(false)
+		if inspect(true); !restarts(in) {
+			t.Errorf("%s: it isn't restarted when logins break again after they have worked", role)
+		}
+	}
+}

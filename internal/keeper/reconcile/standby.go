@@ -40,6 +40,8 @@ func nextForStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
 		return Idle{Because(event.KeeperStopping)}
 	case !observed.Running:
 		return Start{Because(event.IsNotMaster, mode), Run{DB: db, Mode: mode, Config: config}}
+	case restartMayRepairLogins(in):
+		return restart(in, Because(event.LoginsBroken))
 	case listensElsewhere(in):
 		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
 	default:

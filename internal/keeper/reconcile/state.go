@@ -16,6 +16,8 @@ type State struct {
 	StartedAt mono.Time
 	StopCause StopCause
 	Restart   RestartPhase
+	// RestartedForLogins reports that the instance was restarted for broken logins, and none has worked since.
+	RestartedForLogins bool
 	// Zombie is the postmaster that has exited but has not been reaped, if any.
 	Zombie Zombie
 

@@ -148,6 +148,8 @@ type (
 		Reason
 		// Primary is true if a checkpoint should shorten the shutdown. A standby is drained instead.
 		Primary bool
+		// LoginsBroken reports that the keeper can open no new connection.
+		LoginsBroken bool
 	}
 
 	// Crash stops the instance in immediate mode, for a drill.

@@ -110,6 +110,7 @@ func archive(s *postgresql.Sample) reading {
 	stage := cluster.Stage{
 		Kind:    cluster.StageArchive,
 		Backlog: uint64(s.Unarchived) * s.SegmentSize,
+		Idle:    s.ArchiveWait,
 		Cause:   cluster.WaitsForCommand,
 		Command: "archive_command",
 	}

@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/waldir"
 )
 
 // databaseSizeQuery returns the total size of all databases. The server stats each of their files.
@@ -34,16 +33,13 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	if err != nil {
 		return cluster.Checkup{}, fmt.Errorf("checkup: %w", err)
 	}
-	checkup.Unarchived, err = waldir.Of(c.dataDir).CountUnarchived()
-	return checkup, err
+	return checkup, nil
 }
 
 func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error {
 	var settings, slots []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
-			not pg_is_in_recovery() and coalesce(
-				(select last_failed_time > coalesce(last_archived_time, '-infinity') from pg_stat_archiver), false),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
 				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
@@ -54,7 +50,7 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error
 				from pg_replication_slots where not active and restart_lsn is not null
 				order by held desc limit 3) as s where held >= $2), '[]')`,
 		pq.Array(cluster.CheckupSettings()), cluster.MinRetainedWAL).
-		Scan(&settings, &c.ArchivingFails, &c.NoArchiving, &c.MD5Passwords, &slots)
+		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots)
 	if err != nil {
 		return err
 	}

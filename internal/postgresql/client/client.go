@@ -94,10 +94,6 @@ func (c *Client) Suspend() (resume func()) {
 	}
 }
 
-// CheckLogin opens a new connection as the superuser, and closes it. The error wraps
-// postgresql.ErrLoginRejected if the server rejects the login.
-func (c *Client) CheckLogin(ctx context.Context) error { return c.local.once(ctx, noQuery) }
-
 // checkpointFlushesUnlogged is the first major version with CHECKPOINT (FLUSH_UNLOGGED).
 const checkpointFlushesUnlogged = 19
 

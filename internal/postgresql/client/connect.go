@@ -14,6 +14,7 @@ import (
 
 	"github.com/lib/pq"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/pgauth"
 )
@@ -70,14 +71,29 @@ func (e endpoint) login(ctx context.Context, host, database string) (c *connecti
 	}
 
 	if errors.Is(err, pgauth.ErrMethod) {
-		return nil, &postgresql.LoginError{Cause: fmt.Errorf(
+		return nil, &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: fmt.Errorf(
 			"%w; all keepers need the same --pg-su-auth-method and --pg-repl-auth-method, "+
 				"and no other program may listen on PostgreSQL's port", err)}
 	}
-	if isAuthenticationFailure(err) || isDatabaseUnavailable(err) {
-		return nil, &postgresql.LoginError{Cause: err}
+	if failure := classifyLoginError(err); failure != "" {
+		return nil, &postgresql.LoginError{Failure: failure, Cause: err}
 	}
 	return c, err
+}
+
+// classifyLoginError returns "" unless err comes from a server that is neither starting nor stopping.
+func classifyLoginError(err error) cluster.LoginFailure {
+	switch reply, ok := errors.AsType[*pq.Error](err); {
+	case !ok || reply.Code == "57P03" || reply.Code == "57P01" || reply.Code == "57P02":
+		return ""
+	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
+		return cluster.LoginRejected
+	case reply.Code == "53300": // too_many_connections
+		return cluster.LoginFull
+	case reply.Code.Class() == "58" || reply.Code.Class() == "XX": // system error, internal error
+		return cluster.LoginBroken
+	}
+	return cluster.LoginBlocked
 }
 
 // open makes one connection attempt.
@@ -89,6 +105,9 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	// The replication role may not set these parameters, and runs no queries.
 	if isReplication := config.Runtime != nil; !isReplication {
 		config.Options = startupOptions(major, e.timeout)
+		if !e.preloadsLibraries {
+			config.Options += withoutLibraries
+		}
 	}
 	policy, err := pgauth.ParsePolicy(e.requireAuth)
 	if err != nil {

@@ -1,10 +1,22 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/lib/pq"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/proc"
 )
 
 // sslRequest is the SSLRequest message. The postmaster forks a backend, which replies with one byte
@@ -50,4 +62,71 @@ func probe(ctx context.Context, e endpoint, host string) error {
 
 	message, _ := io.ReadAll(io.LimitReader(conn, 200))
 	return fmt.Errorf("the server cannot handle a new connection: %s", message)
+}
+
+// CheckLogin logs in as the superuser, and disconnects. The error wraps a postgresql.LoginError if the server
+// ends the login, or if no connection slot is left for other roles.
+func (c *Client) CheckLogin(ctx context.Context) error {
+	if file, err := proc.ReadPIDFile(c.dataDir); err == nil && file.PID != 0 && file.Status != proc.StatusReady {
+		return errNotReady
+	}
+
+	asClient := c.local
+	asClient.preloadsLibraries = true
+	err := asClient.once(ctx, checkFreeSlots)
+	if failed, ok := errors.AsType[*postgresql.LoginError](err); ok && failed.Failure == cluster.LoginBroken {
+		// If it works without the libraries, the configuration is at fault, and a restart wouldn't help.
+		if c.local.once(ctx, noQuery) == nil {
+			failed.Failure = cluster.LoginBlocked
+		}
+	}
+	return err
+}
+
+// checkFreeSlots fails if all connection slots are in use that are not reserved, not counting its own.
+func checkFreeSlots(ctx context.Context, conn *sql.Conn) error {
+	var used, available int
+	err := conn.QueryRowContext(ctx, `
+		select (select count(*) - 1 from pg_stat_get_activity(null) where backend_type = 'client backend'),
+			current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+				- coalesce(current_setting('reserved_connections', true)::int, 0)`).Scan(&used, &available)
+	if err != nil || used < available {
+		return nil // the login has worked, and a failing query would show in the samples
+	}
+	return &postgresql.LoginError{
+		Failure: cluster.LoginFull,
+		Cause:   fmt.Errorf("all %d connection slots that are not reserved are in use", available),
+	}
+}
+
+// CheckUpstreamLogin opens a replication connection with a primary_conninfo that a user has written, and closes
+// it. It returns nil without a test if lib/pq can't connect as the WAL receiver does.
+func (c *Client) CheckUpstreamLogin(ctx context.Context, conninfo string) error {
+	config, err := pq.NewConfig(conninfo)
+	if err != nil || len(config.Multi) > 0 || config.Runtime["channel_binding"] == "require" {
+		return nil // the error may quote a password, and libpq accepts more than lib/pq
+	}
+
+	e := endpoint{
+		config:      config,
+		hosts:       func() []string { return []string{config.Host} },
+		databases:   []string{"replication"}, // as the WAL receiver looks it up in a password file
+		passwords:   func() []string { return []string{config.Password} },
+		requireAuth: cmp.Or(config.Runtime["require_auth"], conf.AnyButCleartext),
+		isStopping:  func() bool { return false },
+		programs:    c.local.programs,
+		timeout:     c.local.timeout,
+	}
+	e.config.Runtime = map[string]string{"replication": "true"}
+	e.dial = func(ctx context.Context, host string) (net.Conn, error) {
+		port := strconv.Itoa(int(config.Port))
+		switch {
+		case config.Hostaddr.IsValid():
+			host = config.Hostaddr.String()
+		case strings.HasPrefix(host, "/"):
+			return new(net.Dialer).DialContext(ctx, "unix", host+"/.s.PGSQL."+port)
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, port))
+	}
+	return e.once(ctx, noQuery)
 }

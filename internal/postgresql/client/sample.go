@@ -126,7 +126,7 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 	}
 	s.Position = state.flushed.lsn
 	s.Replayed = m.boundaries.lastFlushed(conn, state.inserted.lsn, s.Position)
-	if s.Unarchived, err = m.walDir.CountUnarchived(); err != nil {
+	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
 		return err
 	}
 	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, state.segmentSize)

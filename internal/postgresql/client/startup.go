@@ -22,9 +22,6 @@ var sessionSettings = []string{
 	"default_transaction_isolation=read committed",
 	"default_transaction_read_only=off",
 	"default_transaction_deferrable=off",
-	// A missing library would fail the connection.
-	"session_preload_libraries=",
-	"local_preload_libraries=",
 	// Errors and idle time must not end the session.
 	"exit_on_error=off",
 	"lock_timeout=0",
@@ -59,6 +56,9 @@ var sessionSettings = []string{
 	"debug_print_rewritten=off",
 	"debug_print_plan=off",
 }
+
+// withoutLibraries continues the result of startupOptions. A missing library would fail the connection.
+const withoutLibraries = " -c session_preload_libraries= -c local_preload_libraries="
 
 // versionedSettings exist only since the given major version.
 var versionedSettings = []struct {

@@ -96,10 +96,6 @@ func (w *WALFiles) addEntry(l *postgresql.WALListing, e wal.Entry) {
 		if err == nil && !bytes.Contains(text, []byte("LABEL: "+resyncLabel+"\n")) {
 			l.Backup = e.File
 		}
-	case e.Kind == wal.Segment && e.Status == wal.Ready && l.ReadySince.IsZero():
-		if info, err := os.Stat(w.statusPath(e.Name, wal.Ready)); err == nil {
-			l.ReadySince = info.ModTime()
-		}
 	}
 }
 

@@ -147,6 +147,8 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 			SyncNames: srv.config.Parameters[syncNames], OldestWAL: wal.SegmentName(d.timeline.id, firstLSN, segmentSize),
 			SegmentSize: segmentSize,
 		}
+		writes := slices.ContainsFunc(srv.backends, func(b *backend) bool { return b.busy })
+		s.AwaitsDisk = writes && c.instance.diskHung != nil
 		if srv.replaying {
 			s.Replayed, s.Recovering = d.halfway(), true
 			if !srv.received {
@@ -307,6 +309,9 @@ func (c Client) CheckLogin(ctx context.Context) error {
 	i := c.instance
 	return i.elapse(ctx, "log in", 5*time.Millisecond, 30*time.Millisecond)
 }
+
+// CheckUpstreamLogin always succeeds: there is no authentication.
+func (c Client) CheckUpstreamLogin(ctx context.Context, _ string) error { return ctx.Err() }
 
 // CheckReplicationLogin succeeds if the source accepts connections.
 func (c Client) CheckReplicationLogin(ctx context.Context, from postgresql.Source) error {

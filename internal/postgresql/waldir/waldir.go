@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"stolon/internal/postgresql/wal"
 )
@@ -124,20 +125,25 @@ func (d Dir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
 	return statuses, nil
 }
 
-// CountUnarchived returns the number of files that the archiver has yet to archive. This is faster
-// than pg_stat_archiver, which PostgreSQL 13 and 14 first write to a file.
-func (d Dir) CountUnarchived() (int, error) {
+// Unarchived returns the number of files that the archiver has yet to archive, and for how long the first
+// of them has waited.
+func (d Dir) Unarchived() (n int, waited time.Duration, err error) {
 	entries, err := os.ReadDir(d.StatusDir())
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
+		return 0, 0, nil
 	}
-	n := 0
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), "."+string(wal.Ready)) {
-			n++
+		if !strings.HasSuffix(e.Name(), "."+string(wal.Ready)) {
+			continue
+		}
+		if n++; n > 1 {
+			continue
+		}
+		if info, err := e.Info(); err == nil { // otherwise it has just been archived
+			waited = time.Since(info.ModTime())
 		}
 	}
-	return n, err
+	return n, waited, err
 }
 
 // Hash returns the SHA-256 of a range of a file.

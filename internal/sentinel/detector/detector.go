@@ -126,7 +126,7 @@ func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
 		return Failed
 	case !obs.Failing.Active && d.State.Keepers[keeper.UID].HeartbeatSeen:
 		return Alive
-	case !obs.Failing.Active, d.StoreRejectsWrites(), d.loginFailsEverywhere(db):
+	case !obs.Failing.Active, d.StoreRejectsWrites(), d.onlyRefusesLogins(db):
 		return Unknown
 	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer):
 		return Failed
@@ -161,29 +161,12 @@ func (d *Detector) masterFailsToStart(db *cluster.DB) bool {
 	return report != nil && report.StartFailures >= cluster.MaxStartFailures
 }
 
-// loginFailsEverywhere reports whether the failing DB is a master that only rejects its keeper's
-// login, and no other DB has accepted logins for failInterval. Roles, passwords and databases are
-// replicated, so a failover would disconnect clients without solving the problem.
-func (d *Detector) loginFailsEverywhere(db *cluster.DB) bool {
+// onlyRefusesLogins reports whether the failing DB is a master that is alive, but is full or rejects its
+// keeper's login. Roles and passwords are replicated, and clients follow the master, so a failover would
+// disconnect them without solving the problem (doc/protocol.md K19).
+func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
-	if report == nil || report.LoginError == "" || !db.Status.Healthy {
-		return false
-	}
-
-	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
-		other := d.Data.DBs[uid]
-		r := d.State.Report(other)
-		// A report that is healthy despite a login error comes from an old connection.
-		acceptsLogins := r != nil && r.Healthy && r.LoginError == ""
-		if !acceptsLogins || !d.Data.Keepers[other.Spec.KeeperUID].Status.Healthy {
-			continue
-		}
-		// A corrected password may reach the master's keeper slightly later than a standby's.
-		if d.Timer.Expired(d.State.DBs[uid].HealthySince.Add(d.Settings.FailInterval.Duration)) {
-			return false
-		}
-	}
-	return true
+	return report != nil && report.Login.ShowsServing() && db.Status.Healthy
 }
 
 // Cause is the reason why a DB is unhealthy.
@@ -217,9 +200,9 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 		return KilledForDrill
 	case report.StartFailures >= cluster.MaxStartFailures:
 		return StartFailed
-	case report.LoginError != "":
+	case report.Login.ShowsServing():
 		return LoginRejected
-	case report.Hung:
+	case report.Login.IsFatal():
 		return ConnectionsStall
 	}
 	return Unresponsive

@@ -116,32 +116,21 @@ func TestMasterGetsTimeToRollBackASwitchover(t *testing.T) {
 	p.False("no rollback", func(f *fixture.Cluster) { f.Records.Switchover.Phase = cluster.Preparing })
 }
 
-func TestMasterStaysHealthyWhileLoginFailsEverywhere(t *testing.T) {
-	standbyAcceptsLogins := func(after time.Duration) fixture.Edit {
-		return func(f *fixture.Cluster) {
-			f.A.Report.Healthy, f.A.Report.LoginError = true, ""
-			f.A.Observed.HealthySince = fixture.FencedAt.Add(after)
-		}
+func TestMasterThatOnlyRefusesLoginsStaysHealthy(t *testing.T) {
+	fails := func(failure cluster.LoginFailure) fixture.Edit {
+		return func(f *fixture.Cluster) { f.M.Report.Healthy, f.M.Report.Login.Failure = false, failure }
 	}
 
-	p := fixture.Check(t, isHealthy("m"), failing("m", failInterval+1), func(f *fixture.Cluster) {
-		for _, n := range []*fixture.Node{f.M, f.A, f.B} {
-			n.Report.Healthy, n.Report.LoginError = false, "no role"
-		}
-	})
-	p.True("all reject logins")
+	p := fixture.Check(t, isHealthy("m"), failing("m", failInterval+1), fails(cluster.LoginRejected))
+	p.True("it rejects the keeper")
+	p.True("it is full", fails(cluster.LoginFull))
+	p.False("logins are broken", fails(cluster.LoginBroken))
+	p.False("it doesn't answer", fails(cluster.LoginUnanswered))
+	p.False("it is down", fails(""))
 	p.False("no report", fixture.NoReport("m"))
-	p.False("master is down", func(f *fixture.Cluster) { f.M.Report.LoginError = "" })
 	p.False("already unhealthy", fixture.Unhealthy("m"))
 	p.False("not the master", fixture.MasterIs("a"))
 	p.False("info of unknown age", fixture.NoHeartbeat("m"))
-	p.False("a standby has accepted logins for long", standbyAcceptsLogins(0))
-	p.True("a standby has accepted logins for failInterval", standbyAcceptsLogins(1))
-	p.True("a standby has no report", fixture.NoReport("a"))
-	p.True("that standby's keeper is unhealthy", standbyAcceptsLogins(0), fixture.KeeperUnhealthy("a"))
-	p.True("that standby has an old connection", standbyAcceptsLogins(0), func(f *fixture.Cluster) {
-		f.A.Report.LoginError = "no role"
-	})
 }
 
 func TestConvergenceTimeout(t *testing.T) {

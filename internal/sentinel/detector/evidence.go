@@ -75,7 +75,7 @@ func (s *summary) addReport() {
 		s.add("its keeper reported that PostgreSQL had failed to start %d times: %s", report.StartFailures, report.StartError)
 	case report.StartFailures > 0:
 		s.add("its keeper reported that PostgreSQL had failed to start %d times", report.StartFailures)
-	case report.Hung:
+	case report.Login.IsFatal():
 		s.add("its keeper reported that PostgreSQL had answered no new connections for %s; "+
 			"clients that were connected may have been served until now", failingFor)
 	default:

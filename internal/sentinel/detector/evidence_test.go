@@ -33,7 +33,7 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		{fixture.All(), "its keeper last reported 100ms earlier", "PostgreSQL"},
 		{fixture.All(), "standby ka reported 100ms earlier that it received nothing", "was open"},
 		{down, "reported that PostgreSQL had not answered for", "failed to start"},
-		{report(func(r *cluster.PostgresState) { r.Hung = true }), "had answered no new connections for", "not answered"},
+		{report(func(r *cluster.PostgresState) { r.Login.Failure = cluster.LoginUnanswered }), "had answered no new connections for", "not answered"},
 		{report(func(r *cluster.PostgresState) { r.StartFailures = 1 }), "failed to start 1 times;", "not answered"},
 		{report(func(r *cluster.PostgresState) { r.StartFailures, r.Killed = 2, true }), "for a drill", "failed to start"},
 		{fixture.NoHeartbeat("m"), "had not reported for at least 100ms", "last reported"},

@@ -163,7 +163,7 @@ func (o *observer) observeDBs() {
 			obs.resetTimeouts(o.now)
 		}
 		o.extendTimeoutsUntilRegistered(&obs, db)
-		o.observeHealth(&obs, db, !known || o.reset)
+		o.observeHealth(&obs, db)
 		o.observeReplication(&obs, db, masterReport)
 		o.observePosition(&obs, db)
 		o.next.DBs[uid] = obs
@@ -184,12 +184,9 @@ func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster
 	obs.ObservedAt = o.now
 }
 
-func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB, wasReset bool) {
+func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	report := o.next.Report(db)
 	if report != nil && report.Healthy {
-		if obs.Failing.Active || wasReset || report.LoginError != "" {
-			obs.HealthySince = o.now
-		}
 		obs.Failing.update(false, o.now)
 		return
 	}

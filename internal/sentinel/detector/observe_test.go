@@ -116,9 +116,9 @@ func TestGapBetweenWritesResetsTimeouts(t *testing.T) {
 
 		s.view.Newest = 3
 		db := s.read()
-		if k := s.Keepers["k"]; (k.HeartbeatAt == s.now) != wantReset || (db.HealthySince == s.now) != wantReset {
+		if k := s.Keepers["k"]; (k.HeartbeatAt == s.now) != wantReset || (db.Failing.Since == s.now) != wantReset {
 			t.Errorf("after %d reads without a write: heartbeat at %s, healthy since %s, now %s; want a reset: %t",
-				reads, k.HeartbeatAt, db.HealthySince, s.now, wantReset)
+				reads, k.HeartbeatAt, db.Failing.Since, s.now, wantReset)
 		}
 	}
 }
@@ -301,10 +301,10 @@ func TestIncompleteClusterDataIsTolerated(t *testing.T) {
 
 func TestFailingSince(t *testing.T) {
 	s := newSentinel()
-	expect := func(when string, failing bool, since, healthySince mono.Time) {
+	expect := func(when string, failing bool, since mono.Time) {
 		t.Helper()
-		if db := s.DBs["db"]; db.Failing != (Condition{Active: failing, Since: since}) || db.HealthySince != healthySince {
-			t.Errorf("%s: got %+v, want failing %t since %s, healthy since %s", when, db, failing, since, healthySince)
+		if db := s.DBs["db"]; db.Failing != (Condition{Active: failing, Since: since}) {
+			t.Errorf("%s: got %+v, want failing %t since %s", when, db, failing, since)
 		}
 	}
 
@@ -312,22 +312,22 @@ func TestFailingSince(t *testing.T) {
 	start := s.now
 	s.heartbeat(true)
 	s.read()
-	expect("healthy", false, start, start)
+	expect("healthy", false, start)
 
 	s.heartbeat(false)
 	s.read()
 	failedAt := s.now
 	s.heartbeat(false)
 	s.read()
-	expect("failing", true, failedAt, start)
+	expect("failing", true, failedAt)
 
 	s.view.Switchover = &cluster.Switchover{Master: "other", Phase: cluster.Stopping}
 	s.read()
-	expect("switchover from another DB", true, failedAt, start)
+	expect("switchover from another DB", true, failedAt)
 
 	s.view.Switchover.Master = "db"
 	s.read()
-	expect("stopped for a switchover", true, s.now, start)
+	expect("stopped for a switchover", true, s.now)
 	if since := s.DBs["db"].Generation.Since; since != start {
 		t.Errorf("generation since %s, want %s", since, start)
 	}
@@ -338,22 +338,7 @@ func TestFailingSince(t *testing.T) {
 	if db := s.read(); db.Generation.Since != s.now {
 		t.Errorf("new generation since %s, want %s", db.Generation.Since, s.now)
 	}
-	expect("recovered", false, s.now, s.now)
-}
-
-// The standbys' keepers may read a new password just before the master's, which is no reason for a failover.
-func TestHealthySinceTheLastLoginError(t *testing.T) {
-	s := newSentinel()
-	var want mono.Time
-	for _, loginError := range []string{"", "refused", "refused", "", ""} {
-		s.publish(func(_ *cluster.KeeperInfo, r *cluster.PostgresState) { r.LoginError = loginError })
-		if s.read(); loginError != "" {
-			want = s.now
-		}
-	}
-	if got := s.DBs["db"].HealthySince; got != want {
-		t.Errorf("healthy since %s, want %s", got, want)
-	}
+	expect("recovered", false, s.now)
 }
 
 // doc/protocol.md S9

@@ -97,8 +97,6 @@ type DBObservation struct {
 	// CaughtUp holds while it streams from the master and lags by at most MaxCatchUpLag.
 	CaughtUp Condition
 
-	// HealthySince is when it became healthy, or when its keeper last failed to log in.
-	HealthySince mono.Time
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState
 

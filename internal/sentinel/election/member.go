@@ -198,7 +198,7 @@ func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Hea
 // Running reports whether PostgreSQL runs according to the last report, even if it rejects its
 // keeper's login.
 func (m *Member) Running() bool {
-	return m.Report != nil && (m.Report.Healthy || m.Report.LoginError != "")
+	return m.Report != nil && (m.Report.Healthy || m.Report.Login.ShowsServing())
 }
 
 // Priority returns how much operators prefer its keeper as the master.

@@ -149,8 +149,8 @@ func (k *fakeKeeper) apply(w *world, db *cluster.DB, registered bool) {
 	r.Healthy = registered && !k.unhealthy && !k.down
 	r.StartFailures = k.startFailures
 	r.Forked = k.needsResync == db.UID
-	if r.LoginError = ""; k.loginFails {
-		r.LoginError = "role does not exist"
+	if r.Login.Failure = ""; k.loginFails {
+		r.Login.Failure = cluster.LoginRejected
 	}
 	if k.primaryOf = ""; r.Primary && r.Healthy {
 		k.primaryOf = db.UID

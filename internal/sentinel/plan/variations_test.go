@@ -163,7 +163,7 @@ var ofReport = []variation[cluster.PostgresState]{
 	{"with none in sync", func(r *cluster.PostgresState) { r.SynchronousStandbys = nil }},
 	{"with unverified standbys", func(r *cluster.PostgresState) { r.UnverifiedStandbys = r.SynchronousStandbys }},
 	{"needs a resync", func(r *cluster.PostgresState) { r.Forked = true }},
-	{"login rejected", func(r *cluster.PostgresState) { r.Healthy, r.LoginError = false, "no role" }},
+	{"login rejected", func(r *cluster.PostgresState) { r.Healthy, r.Login.Failure = false, "rejected" }},
 }
 
 var ofNode = []variation[node]{

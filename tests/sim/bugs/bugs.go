@@ -171,6 +171,10 @@ var table = []Bug{
 			state.Stages = slices.DeleteFunc(state.Stages, func(s cluster.Stage) bool { return s.State == cluster.Resumed })
 		}),
 	},
+	{ // K19
+		"waiting-commits-unreported", by(invariants.HonestStatus), when(scenario("master-wal-hangs")),
+		editSamples(func(sample *postgresql.Sample) { sample.AwaitsDisk = false }),
+	},
 
 	// WAL and timelines.
 	{ // K14

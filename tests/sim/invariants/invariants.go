@@ -27,6 +27,7 @@ const (
 	BoundedOutage        ID = "I13"
 	Decisions            ID = "I14"
 	CatchUp              ID = "I15"
+	HonestStatus         ID = "I16"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
 	SessionsOutliveLease ID = "L2"
@@ -75,6 +76,7 @@ func All() []Invariant {
 		{BoundedOutage, "after a single fault, writes resume within the protocol's timeouts", false},
 		{Decisions, "each decision follows the protocol and is made in time", false},
 		{CatchUp, "a standby that is ahead of the elected one follows it without a resync", false},
+		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
 		{SessionsOutliveLease, "a lease that is renewed within proxyTimeout costs no session", false},

@@ -71,8 +71,9 @@ var nearMisses = []Scenario{
 	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
 	{"disk-stalls-while-standbys-lag", diskStallsWhileStandbysLag, requires(monitoredDisks, asynchronous)},
 
-	// Standbys are connected, but confirm nothing for a while (stalls.go).
+	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},
+	{"master-wal-hangs", masterWALHangs, requires(selected)},
 	{"standbys-slow", standbysSlow, requires(selected, synchronous, twoStandbys)},
 
 	// A standby that can't be elected is ahead of all that can (catchup.go).

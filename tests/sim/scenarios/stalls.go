@@ -65,3 +65,10 @@ func standbysSlow(n *faults.Nemesis) {
 	}
 	w.Sleep(2 * flushTime)
 }
+
+// masterWALHangs blocks the master's writes of WAL, while the keeper's own tests of the disk succeed. Only the
+// status changes (I16).
+func masterWALHangs(n *faults.Nemesis) {
+	defer n.World.Master().Host.Instance.HangDisk()()
+	n.World.Sleep(25 * time.Second)
+}

@@ -81,7 +81,7 @@ func (f *dutyFinder) findHealth() {
 		case report == nil, !isFresh, keeper.Status.ForceFail, report.Healthy == db.Status.Healthy:
 		case report.Healthy:
 			f.add(f.slack, "db %s counts as failed and is reported as healthy", db.UID)
-		case db.Status.CurrentGeneration > 0 && report.LoginError == "" && !f.inSwitchover():
+		case db.Status.CurrentGeneration > 0 && !report.Login.ShowsServing() && !f.inSwitchover():
 			f.add(max(failInterval, restartTimeout)+f.slack, "db %s counts as healthy and is reported as failed", db.UID)
 		}
 	}

@@ -1,0 +1,163 @@
+package status
+
+import (
+	"fmt"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// The problems in this file derive from what keepers measure: new logins and the stages of the WAL.
+
+// minReportedFlushStall is how long a standby may confirm nothing before that is a problem. Commits don't wait
+// for it that long unless another problem says so.
+const minReportedFlushStall = 10 * time.Second
+
+// reportOf returns the last report of a keeper that is present, or the zero value.
+func (b *builder) reportOf(k Keeper) cluster.PostgresState {
+	db := b.Data.DBOf(k.UID)
+	if db == nil || k.IsAbsent() {
+		return cluster.PostgresState{}
+	}
+	return valueOrZero(b.postgresState(db))
+}
+
+// stall returns a stage of the keeper's instance, and whether it has stalled. Idle includes the age of the report.
+func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) {
+	stage := b.reportOf(k).Stages.Get(kind)
+	stage.Idle += k.LastSeen.Duration()
+	return stage, stage.State == cluster.Stalled
+}
+
+// loginProblems reports the instances that are alive but admit no new clients. If the keeper's own role is
+// rejected, it publishes a problem itself.
+func loginProblems(b *builder) []event.Problem {
+	var problems []event.Problem
+	for _, k := range b.report.Keepers {
+		var p event.Problem
+		switch login := b.reportOf(k).Login; login.Failure {
+		case cluster.LoginFull:
+			p = event.LoginsFail.Problem(k.UID, login.Error).With(
+				event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
+				event.Action{Do: "use a connection pool, or raise max_connections"})
+		case cluster.LoginBlocked:
+			p = event.LoginsFail.Problem(k.UID, login.Error).With(k.readLog())
+		default:
+			continue
+		}
+		if k.Role == Master {
+			p.Severity = event.Critical
+		}
+		problems = append(problems, p)
+	}
+	return problems
+}
+
+// stalledStages reports the stalls that neither blockedWrites nor standbyProblems covers.
+func stalledStages(b *builder) []event.Problem {
+	master, _ := b.report.masterKeeper()
+	var problems []event.Problem
+	add := func(p event.Problem, k Keeper, s cluster.Stage) {
+		problems = append(problems, p.With(stallRemedy(k, s)))
+	}
+
+	if s, stalled := b.stall(master, cluster.StageCommit); stalled && s.Cause != cluster.WaitsForStandby {
+		add(event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s)), master, s)
+	}
+	if s, stalled := b.stall(master, cluster.StageReceive); stalled && b.report.StandbyCluster {
+		add(event.PrimaryLost.Problem(FormatDuration(s.Idle), because(s)), master, s)
+	}
+	if s, stalled := b.stall(master, cluster.StageArchive); stalled {
+		add(event.ArchivingFails.Problem(master.UID, FormatBytes(s.Backlog), FormatDuration(s.Idle), because(s)), master, s)
+	}
+
+	for _, k := range b.report.Keepers {
+		if s, stalled := b.stall(k, cluster.StageReplay); stalled {
+			add(event.ReplayStalled.Problem(k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), because(s)), k, s)
+		}
+		if k.Role != Standby || !k.isServing() {
+			continue
+		}
+		if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
+			text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
+				k.UID, FormatDuration(s.Idle+master.LastSeen.Duration()), FormatBytes(s.Backlog))
+			check := event.Action{Do: "check its disk, its WAL receiver, and the network between the two machines"}
+			problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, check))
+		}
+	}
+	return problems
+}
+
+// standbyWithoutWAL describes a standby that doesn't stream. PostgreSQL starts no WAL receiver while replay waits
+// for something else, so the network is suspected only if it doesn't.
+func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
+	p := event.StandbyWithoutWAL.Problem(k.UID)
+	s := b.reportOf(k).Stages.Get(cluster.StageReceive)
+	if s.Cause == "" || s.Cause == cluster.WaitsForUpstream {
+		return p.With(k.readLog(), event.Action{Do: "check the network between the two machines, such as firewalls"})
+	}
+	p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
+	return p.With(stallRemedy(k, s))
+}
+
+// because returns what the stage waits for, as the end of a sentence, or "" if that is unknown.
+func because(s cluster.Stage) string {
+	switch s.Cause {
+	case cluster.WaitsForDisk:
+		return ": PostgreSQL waits for its disk"
+	case cluster.WaitsForCommand:
+		return ": " + s.Command + " hangs or is too slow"
+	case cluster.CommandFails:
+		return ": " + s.Command + " fails"
+	case cluster.ReplayPaused:
+		return ": replay is paused, by pg_wal_replay_pause() or because a parameter is lower than on the master"
+	case cluster.ReplayConflict:
+		return ": replay waits for a query that conflicts with it"
+	case cluster.ReplayDelayed:
+		return ": replay waits for recovery_min_apply_delay"
+	case cluster.ReadOnly:
+		return ": default_transaction_read_only is on"
+	}
+	if s.Error != "" {
+		return ": " + s.Error
+	}
+	return ""
+}
+
+func stallRemedy(k Keeper, s cluster.Stage) event.Action {
+	switch s.Cause {
+	case cluster.WaitsForDisk:
+		return event.Action{Do: "see what is using the disk on its machine", Command: "iostat -x 5"}
+	case cluster.WaitsForCommand:
+		return k.Location.listChildren()
+	case cluster.ReplayConflict:
+		return event.Action{Do: "end the long transactions on that standby, or lower max_standby_streaming_delay"}
+	case cluster.ReadOnly:
+		return event.Action{Do: "remove that parameter from pgParameters, unless it is intended"}
+	}
+	return k.Location.showLog("find the cause in PostgreSQL's log")
+}
+
+// replayTime estimates how long the backlog of a replay stage takes. It returns 0 if the rate is unknown.
+func replayTime(s cluster.Stage) time.Duration {
+	if s.Rate == 0 || s.State == cluster.Stalled {
+		return 0
+	}
+	const longest = 365 * 24 * time.Hour
+	return time.Duration(min(float64(s.Backlog)/float64(s.Rate), longest.Seconds()) * float64(time.Second))
+}
+
+// describeReplayBacklog says what a promotion has to wait for, or returns "" if that is negligible.
+func describeReplayBacklog(s cluster.Stage) string {
+	text := FormatBytes(s.Backlog) + " of WAL left to replay"
+	switch duration := replayTime(s); {
+	case s.State == cluster.Stalled:
+		return text + ", without progress for " + FormatDuration(s.Idle) + because(s)
+	case duration >= time.Second:
+		return text + ", about " + FormatDuration(duration) + " at the current rate"
+	case s.Backlog >= maxStreamingLag:
+		return text
+	}
+	return ""
+}

@@ -1,0 +1,66 @@
+package harness
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/status"
+	"stolon/internal/status/loader"
+)
+
+const (
+	// maxUnreportedOutage is how long clients may fail while the cluster is shown as healthy (doc/protocol.md I16).
+	maxUnreportedOutage = 15 * time.Second
+	// writerRecovery is how long a Writer may need for its next commit after the cluster has recovered.
+	writerRecovery = 6 * time.Second
+)
+
+// checkStatus fails the test if the status stays healthy while the writer commits nothing, until ctx ends.
+func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
+	started := time.Now()
+	var healthySince time.Time
+	for mono.Sleep(ctx, time.Second) {
+		lastAck, lastErr := w.lastOutcome(started)
+		// A refusal means that the test has stopped the writer's proxy. Other proxies may be serving.
+		failing := time.Since(lastAck) >= maxUnreportedOutage && !errors.Is(lastErr, syscall.ECONNREFUSED)
+		switch {
+		case !failing || !c.isShownHealthy(ctx):
+			healthySince = time.Time{}
+		case healthySince.IsZero():
+			healthySince = time.Now()
+		case time.Since(healthySince) >= writerRecovery:
+			c.t.Errorf("the status is healthy, but no row was acknowledged for %s; last error: %v",
+				time.Since(lastAck).Round(time.Second), lastErr)
+			return
+		}
+	}
+}
+
+// lastOutcome returns the time of the last acknowledgement, or started if there was none, and the last error.
+func (w *Writer) lastOutcome(started time.Time) (time.Time, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.times) == 0 {
+		return started, w.last
+	}
+	return w.times[len(w.times)-1], w.last
+}
+
+// isShownHealthy reports whether "stolonctl status" would call the cluster healthy.
+func (c *Cluster) isShownHealthy(ctx context.Context) bool {
+	state, err := c.tryState()
+	if err != nil {
+		return false
+	}
+	const storeTimeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+
+	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
+	opts := loader.Options{Now: time.Now(), StoreTimeout: storeTimeout, SinceLastWrite: maxUnreportedOutage}
+	snapshot, err := loader.Load(ctx, c.Store, state, opts)
+	return err == nil && snapshot.Report.Condition == status.Healthy
+}

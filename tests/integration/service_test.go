@@ -1,0 +1,114 @@
+//go:build integration
+
+package integration
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/tests/harness"
+)
+
+// All processes are alive and connected in these faults, and yet clients fail (doc/protocol.md K19).
+func TestStatusAgreesWithClients(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T) (*harness.Cluster, *harness.Keeper, *harness.Keeper) {
+		t.Parallel()
+		parameters := harness.Parameters(map[string]string{"max_connections": "12"})
+		c := harness.Start(t, harness.Options{
+			Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters}),
+		})
+		master, standbys := c.Roles()
+		return c, master, standbys[0]
+	}
+
+	t.Run("a full server is reported and stays the master", func(t *testing.T) {
+		c, master, _ := start(t)
+		postmaster := master.Postmaster()
+		w := harness.StartWriter(c.Proxies[0].SQL())
+		w.AwaitRows(t, waitTimeout, 5)
+
+		var stalled []net.Conn
+		stallLogins := func() {
+			for range 200 {
+				conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", master.Port))
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { conn.Close() })
+				stalled = append(stalled, conn)
+			}
+		}
+		stallLogins()
+		awaitProblem(t, c, "New clients can't log in", "too many clients")
+
+		// The next keeper process gets no session at all.
+		master.Kill()
+		stallLogins()
+		master.Start()
+		awaitStatus(t, c, waitTimeout, "no login", func(s status) bool { return s.state(master) == "no login" })
+		harness.WantSameMaster(t, c, 7*time.Second) // longer than failInterval
+		w.AwaitRows(t, waitTimeout, 5)
+
+		for _, conn := range stalled {
+			conn.Close()
+		}
+		awaitHealthyStatus(t, c)
+		if master.Postmaster() != postmaster || w.Connections() > 0 {
+			t.Errorf("the postmaster is %d, want %d; the writer lost %d connections",
+				master.Postmaster(), postmaster, w.Connections())
+		}
+	})
+
+	t.Run("broken logins cause a restart, and bad settings don't", func(t *testing.T) {
+		c, master, standby := start(t)
+		if master.SQL().Query("select current_setting('server_version_num')::int >= 150000") == "true" {
+			postmaster := master.Postmaster() // in earlier versions a login needs no dynamic shared memory
+			master.DeleteSharedMemory()
+			if err := master.SQL().Connect(waitTimeout); err == nil {
+				t.Fatal("a login works without the shared memory")
+			}
+			c.Proxies[0].SQL().AwaitQuery(waitTimeout, "show port", master.Port)
+			c.AwaitHistory(waitTimeout, "every login failed")
+			if master.Postmaster() == postmaster {
+				t.Error("the master was not restarted")
+			}
+			awaitHealthyStatus(t, c)
+		}
+
+		postmaster := master.Postmaster()
+		standby.SQL().Query("select pg_wal_replay_pause()")
+		master.SQL().Query("create table rows (n int)")
+		awaitProblem(t, c, standby.UID+" has replayed no WAL", "replay is paused")
+		c.Patch(`{"pgParameters": {"session_preload_libraries": "absent"}}`)
+		awaitProblem(t, c, "New clients can't log in to PostgreSQL on keeper "+master.UID, `"absent"`)
+		if master.Postmaster() != postmaster {
+			t.Error("the master was restarted for a missing library")
+		}
+	})
+}
+
+func TestStandbyClusterReportsWhyItReceivesNoWAL(t *testing.T) {
+	t.Parallel()
+	primary := externalPrimary(t, nil)
+	parameters := harness.Parameters(map[string]string{"archive_mode": "off"})
+	c := standbyCluster(t, primary, 1, streaming(primary), harness.Spec{"pgParameters": parameters})
+	awaitHealthyStatus(t, c)
+	if out := c.Ctl("status", "-f", "json-v2"); !strings.Contains(out, "This is a standby cluster") {
+		t.Errorf("the status doesn't say that it is a standby cluster: %s", out)
+	}
+
+	primary.SQL().Query("alter role " + harness.Replication + " nologin")
+	primary.SQL().Query("select pg_terminate_backend(pid) from pg_stat_replication")
+	awaitProblem(t, c, "has received no WAL from its primary for", "is not permitted to log in")
+	if _, stderr, code := c.RunCtl("", "promote", "-y"); code != 0 || !strings.Contains(stderr, "has received no WAL") {
+		t.Errorf("promote exits with %d and prints %q, want a warning", code, stderr)
+	}
+}
+
+func awaitHealthyStatus(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" })
+}

@@ -1,0 +1,47 @@
+package invariants
+
+import (
+	"context"
+	"time"
+
+	"stolon/internal/status"
+	"stolon/internal/status/loader"
+	"stolon/tests/sim/world"
+)
+
+const (
+	// maxUnreportedOutage is how long clients may fail while the cluster is shown as healthy.
+	maxUnreportedOutage = 15 * time.Second
+	// clientRecovery is how long the clients may need for their next commit after the cluster has recovered. They
+	// may be waiting for a timeout.
+	clientRecovery = 6 * time.Second
+)
+
+// WatchStatus checks I16 from the first acknowledged write until the world ends.
+func (c *Checker) WatchStatus() {
+	var healthySince time.Time
+	for world.Sleep(c.w.Context(), time.Second) == nil {
+		switch failing := c.Stats().Acks > 0 && !c.AckedSince(time.Now().Add(-maxUnreportedOutage)); {
+		case !failing || !c.isShownHealthy():
+			healthySince = time.Time{}
+		case healthySince.IsZero():
+			healthySince = time.Now()
+		case time.Since(healthySince) >= clientRecovery:
+			c.Failf(HonestStatus, "the status is healthy, but no write was acknowledged for %s",
+				maxUnreportedOutage+clientRecovery)
+		}
+	}
+}
+
+// isShownHealthy reports whether "stolonctl status" would say that clients can write, and that nothing is wrong.
+func (c *Checker) isShownHealthy() bool {
+	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
+	opts := loader.Options{Now: time.Now(), StoreTimeout: world.StoreTimeout, SinceLastWrite: maxUnreportedOutage}
+	snapshot, err := loader.Load(c.w.Context(), knownLeader(c.w.Store.Leader()), c.w.Store.State(), opts)
+	return err == nil && snapshot.Report.Condition == status.Healthy && !snapshot.Report.StandbyCluster
+}
+
+// knownLeader is a loader.Election that needs no request to the store.
+type knownLeader string
+
+func (l knownLeader) LeaderUID(context.Context) (string, error) { return string(l), nil }
