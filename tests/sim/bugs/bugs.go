@@ -66,6 +66,7 @@ var table = []Bug{
 			cd.Cluster.Spec.ProxyTimeout = world.SpecDuration(cluster.LeaseDuration)
 		}),
 	},
+	{"only-master-grants", splitBrain, when(scenario("proxies-on-grants"), asynchronous), onlyMasterGrants}, // L3
 	{ // P12
 		"server-not-identified", by(invariants.CommitOnMaster), when(scenario("address-taken")),
 		editDataForProxies(erasePeers),

@@ -2,6 +2,7 @@ package bugs
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,5 +109,17 @@ func editDataForProxies(f func(*cluster.ClusterData)) Injection {
 func erasePeers(cd *cluster.ClusterData) {
 	for _, k := range cd.Keepers {
 		k.Status.Peer = cluster.Peer{}
+	}
+}
+
+// onlyMasterGrants ignores the refusals of the standbys' keepers.
+func onlyMasterGrants(p *world.Process, deps *world.Dependencies) {
+	dial := deps.DialPeer
+	deps.DialPeer = func(ctx context.Context, to cluster.Peer) (net.Conn, error) {
+		conn, err := dial(ctx, to)
+		if err != nil || to.Fingerprint == p.World.Master().ID {
+			return conn, err
+		}
+		return editedConn{Conn: conn, response: grantAnything}, nil
 	}
 }
