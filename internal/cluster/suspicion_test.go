@@ -12,7 +12,9 @@ func suspectedMaster() cluster.View {
 	cd := cluster.New("c", &cluster.Spec{}, time.Time{})
 	cd.Cluster.Status.Master = "a"
 	for _, uid := range []string{"a", "b", "c"} {
-		cd.DBs[uid] = &cluster.DB{UID: uid, Generation: 4, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}, Status: cluster.DBStatus{Healthy: true}}
+		cd.DBs[uid] = &cluster.DB{
+			UID: uid, Generation: 4, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}, Status: cluster.DBStatus{Healthy: true},
+		}
 	}
 	return cluster.View{
 		Data: cd,

@@ -32,7 +32,8 @@ type Handler func(cluster.GrantRequest) cluster.GrantResponse
 // Serve answers requests until ctx ends. Then it closes l and all connections, and returns.
 //
 // At the connection limit it resets an old connection, preferably one whose last request was not
-// granted. So only a closed connection followed by a refused one shows that the server has stopped.
+// granted. It also resets them when ctx ends. So a FIN on an idle connection shows that the process has
+// crashed (doc/protocol.md D2).
 func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	var g sync.WaitGroup
 	defer g.Wait()
@@ -69,7 +70,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, handle Handler) {
 	s := newStream(conn)
 	defer s.close()
-	defer context.AfterFunc(ctx, s.close)()
+	defer context.AfterFunc(ctx, func() { reset(conn) })()
 
 	for next := time.Now(); mono.Sleep(ctx, time.Until(next)); {
 		next = time.Now().Add(requestInterval)
@@ -88,7 +89,7 @@ func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, han
 	}
 }
 
-// reset closes an evicted connection with a RST.
+// reset closes a connection with a RST.
 func reset(conn net.Conn) {
 	conn = transport(conn)
 	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {

@@ -94,8 +94,10 @@ func (w *Watcher) advanced(now mono.Time, loss suspicion.Loss, s cluster.Suspici
 		w.suspectedAt = now
 		w.opts.Monitor.RequestRefresh()
 	}
-	w.opts.Transitions.LogTransition(suspicionTopic, string(s.Cause), zap.WarnLevel, "suspecting the master",
-		zap.String("db", s.DB), zap.String("cause", string(s.Cause)))
+	if s.Count > 1 { // each restart of the master causes a first one
+		w.opts.Transitions.LogTransition(suspicionTopic, string(s.Cause), zap.WarnLevel, "suspecting the master",
+			zap.String("db", s.DB), zap.String("cause", string(s.Cause)))
+	}
 }
 
 func (w *Watcher) probeNow() {
@@ -148,6 +150,7 @@ func (w *Watcher) delete(ctx context.Context, d suspicion.Deletion) suspicion.Ou
 	}
 
 	err := w.opts.Store.RefuteSuspicions(ctx, d.Keepers...)
+	w.opts.Transitions.LogTransition(isolatedTopic, "", zap.InfoLevel, "")
 	w.logStoreError(err)
 	if err != nil {
 		return suspicion.DeletionFailed

@@ -197,7 +197,9 @@ func (c *conn) tryRead(b []byte) (int, *readWait, error) {
 func (c *conn) SetLinger(seconds int) error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
-	c.resetOnClose = seconds == 0
+	if c.owner == nil || !c.owner.Dead() {
+		c.resetOnClose = seconds == 0
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package suspicion
 
 import (
+	"cmp"
 	"time"
 
 	"stolon/internal/cluster"
@@ -48,6 +49,7 @@ type progress struct {
 	// refuted is the cause that the Loss had when it was last refuted; "" if it has not been.
 	refuted cluster.SuspicionCause
 
+	startedAt mono.Time     // of the first attempt to write the first count
 	triedAt   mono.Time     // of the first attempt to write the next count; zero if there was none
 	writeTime time.Duration // of the last count, including failed attempts
 	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
@@ -79,9 +81,7 @@ func (c *Counter) Next(now mono.Time, loss Loss, generation int64, t Timing) (Ca
 	c.call = call
 	if call.Kind == Advance {
 		c.stored, c.generation = true, generation
-		if c.triedAt.IsZero() {
-			c.triedAt = now
-		}
+		c.startedAt, c.triedAt = cmp.Or(c.startedAt, now), cmp.Or(c.triedAt, now)
 	}
 	return call, Never
 }
@@ -97,17 +97,22 @@ func (c *Counter) plan(generation int64, t Timing) (Call, mono.Time) {
 	case c.uncertain:
 		return Call{Kind: Read}, 0
 	case c.count == 0:
-		return next, c.loss.Since.Add(t.firstDelay(c.loss.Cause))
+		return next, c.loss.Since.Add(t.firstDelay(c.loss.Cause) + c.roundTrip(t))
 	case c.count == cluster.ConfirmedCount && generation != c.generation:
 		return next, 0
 	case c.gapFrom.IsZero():
 		return Call{}, Never
 	case c.count == cluster.ConfirmedCount:
 		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may be refuted late
+	case next.Count == cluster.ConfirmedCount:
+		return next, max(c.gapFrom.Add(c.gap(t)), c.startedAt.Add(t.window(c.loss.Cause)))
 	default:
 		return next, c.gapFrom.Add(c.gap(t))
 	}
 }
+
+// roundTrip returns the time that a slow network adds to each wait.
+func (c *Counter) roundTrip(t Timing) time.Duration { return min(c.loss.RoundTrip, t.Silence/2) }
 
 // gap returns how long the current count must stand.
 func (c *Counter) gap(t Timing) time.Duration {
@@ -117,12 +122,8 @@ func (c *Counter) gap(t Timing) time.Duration {
 		return t.slowGap()
 	}
 
-	gap := t.gap(c.loss.Cause)
-	if c.loss.Cause != cluster.CauseSilent {
-		gap = max(gap, min(c.loss.RoundTrip, t.gap(cluster.CauseSilent)))
-	}
 	// A store that was slow or down for this keeper may still be so for those who would refute it.
-	return max(gap, min(c.writeTime, 2*t.slowGap()))
+	return max(t.gap(c.loss.Cause), min(c.writeTime/2, 2*t.slowGap())) + c.roundTrip(t)
 }
 
 // Advanced records that an Advance has succeeded.

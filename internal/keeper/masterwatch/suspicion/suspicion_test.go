@@ -24,6 +24,7 @@ func TestEvidence(t *testing.T) {
 	answered := func(e *Evidence) { e.ConnectAnswered(at(0), at(ms)) }
 	probed := func(e *Evidence) { e.NextProbes(at(time.Second), timing) }
 	foreign := func(e *Evidence) { e.LoginFailed(true) }
+	accepted := (*Evidence).Accepted
 	rejected := func(e *Evidence) { e.LoginFailed(false) }
 	before := sample(Standby{Began: at(-ms), Streaming: true, Position: 1})
 	first := sample(Standby{Began: at(ms), Streaming: true, Position: 2})
@@ -39,9 +40,9 @@ func TestEvidence(t *testing.T) {
 		"only the keeper killed":      {events{keeper(ClosedByPeer)}, cluster.CauseSilent},
 		"only PostgreSQL killed":      {events{keeper(Established), closed}, cluster.CauseSilent},
 		"killed with a blocked port":  {events{closed}, cluster.CauseRefused},
-		"only the session terminated": {events{keeper(ClosedByPeer), closed, (*Evidence).Accepted}, cluster.CauseSilent},
+		"only the session terminated": {events{keeper(ClosedByPeer), closed, accepted}, cluster.CauseSilent},
 		"login rejected":              {events{closed, rejected, answered}, alive},
-		"another server":              {events{closed, foreign, probed, (*Evidence).Accepted, answered}, cluster.CauseRefused},
+		"another server":              {events{closed, foreign, probed, accepted, answered}, cluster.CauseRefused},
 		"refused while streaming":     {events{before, closed, (*Evidence).Refused}, alive},
 		"WAL from before the ping":    {events{before, first}, cluster.CauseSilent},
 		"WAL after the ping":          {events{before, first, second}, alive},
@@ -84,6 +85,7 @@ type counterRun struct {
 	cause cluster.SuspicionCause
 	// The store is down until outage, and each suspicion is refuted until refuteUntil.
 	outage, refuteUntil time.Duration
+	roundTrip           time.Duration
 	// duplicate applies the first write twice.
 	duplicate bool
 
@@ -100,7 +102,7 @@ func (r *counterRun) confirm() time.Duration {
 		if d < r.refuteUntil {
 			r.count = 0
 		}
-		call, _ := r.counter.Next(at(d), Loss{Since: at(0), Cause: r.cause}, 1, timing)
+		call, _ := r.counter.Next(at(d), Loss{Since: at(0), Cause: r.cause, RoundTrip: r.roundTrip}, 1, timing)
 		if call.Kind != NoCall {
 			r.execute(call, d)
 		}
@@ -143,8 +145,9 @@ func TestCounter(t *testing.T) {
 		"duplicate write": {counterRun{cause: silent, duplicate: true}, 3000 * ms},
 		"store election":  {counterRun{cause: silent, outage: 2000 * ms}, 3500 * ms},
 		"store outage":    {counterRun{cause: silent, outage: time.Minute}, time.Minute + 10750*ms},
-		"refuted once":    {counterRun{cause: silent, refuteUntil: 2000 * ms}, 12250 * ms},
-		"left to proxies": {counterRun{cause: silent, refuteUntil: timing.Lasting()}, 22250 * ms},
+		"slow network":    {counterRun{cause: silent, roundTrip: time.Second}, 5000 * ms},
+		"refuted once":    {counterRun{cause: silent, refuteUntil: 1000 * ms}, 11250 * ms},
+		"left to proxies": {counterRun{cause: silent, refuteUntil: timing.Lasting()}, 21250 * ms},
 	} {
 		if got := tt.run.confirm(); got < tt.want || got > tt.want+10*ms {
 			t.Errorf("%s: confirmed after %v, want %v", name, got, tt.want)

@@ -21,6 +21,8 @@ const (
 	// exitedGap and refusedGap are the times between two suspicions with these causes.
 	exitedGap  = 50 * time.Millisecond
 	refusedGap = 250 * time.Millisecond
+	// maxFirstDelay bounds the silence before the first suspicion.
+	maxFirstDelay = 500 * time.Millisecond
 	// retryInterval is the delay after a failed call to the store.
 	retryInterval = 250 * time.Millisecond
 )
@@ -44,7 +46,16 @@ func (t Timing) probeInterval() time.Duration { return min(t.Silence/12, time.Se
 // firstDelay is how long probes must have failed before the first suspicion.
 func (t Timing) firstDelay(cause cluster.SuspicionCause) time.Duration {
 	if cause == cluster.CauseSilent {
-		return t.Silence / 2
+		return min(t.Silence/6, maxFirstDelay)
+	}
+	return 0
+}
+
+// window is the least time from the first attempt to write a suspicion until its confirmation. For silence it is most
+// of silenceTimeout: if a link breaks during a shorter pause of the master, the master can still refute.
+func (t Timing) window(cause cluster.SuspicionCause) time.Duration {
+	if cause == cluster.CauseSilent {
+		return t.Silence - t.firstDelay(cause)
 	}
 	return 0
 }
