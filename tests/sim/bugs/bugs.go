@@ -102,6 +102,26 @@ var table = []Bug{
 		hideRecords(store.ExtSuspicions),
 	},
 	{"refutation-ignored", needlessFailover, when(scenario("keeper-or-postgres-killed")), keepSuspicions}, // S3
+	{ // D1
+		"new-wal-ignored", needlessFailover, when(scenario("only-wal-leaves-master")),
+		editSamples(func(sample *postgresql.Sample) { sample.ReceiverUp = false }),
+	},
+	{"suspicion-without-gaps", needlessFailover, when(scenario("master-reconnects-late")), skipGaps}, // D2
+	{ // D3
+		"keepers-never-refute", needlessFailover, when(scenario("only-keeper-knows-master")), neverRefute(world.Keeper),
+	},
+	{ // D4
+		"suspicion-outlives-keeper", needlessFailover, when(scenario("keeper-returns-to-suspicion")),
+		forgeForSentinels(forgetSuspectedProcess),
+	},
+	{ // D5
+		"isolated-master-refutes", by(invariants.BoundedOutage), when(scenario("master-reaches-only-store")),
+		wrapStore(world.Keeper, refuteForever),
+	},
+	{ // D5
+		"isolated-master-undefended", needlessFailover, when(scenario("only-proxies-reach-master")),
+		neverRefute(world.Proxy),
+	},
 	{ // K11
 		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),

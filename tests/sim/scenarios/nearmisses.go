@@ -33,6 +33,14 @@ var nearMisses = []Scenario{
 	{"store-errors", storeErrors, nil},
 	{"store-read-only", storeReadOnly, nil},
 
+	// The rules of the failure detector (suspicions.go).
+	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresDetector},
+	{"master-reconnects-late", masterReconnectsLate, requiresDetector},
+	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresDetector},
+	{"keeper-returns-to-suspicion", keeperReturnsToSuspicion, requiresDetector},
+	{"master-reaches-only-store", masterReachesOnlyStore, requiresDetector},
+	{"only-proxies-reach-master", onlyProxiesReachMaster, append(requires(asynchronous), requiresDetector...)},
+
 	// The master seems alive, but must be replaced.
 	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
 	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},

@@ -1,0 +1,90 @@
+package scenarios
+
+import (
+	"time"
+
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/world"
+)
+
+// The scenarios of the failure detector have these timeouts, so that a suspicion is confirmed long before a keeper
+// has been silent for failInterval.
+const (
+	detectorSilenceTimeout = 3 * time.Second
+	detectorFailInterval   = 20 * time.Second
+)
+
+var requiresDetector = requires(selected, candidate, fullReports, Requirement{
+	Holds: func(w *world.World) bool { return w.Config.FailInterval() == detectorFailInterval },
+	Configure: func(c *world.Config) {
+		c.Spec.SilenceTimeout = world.SpecDuration(detectorSilenceTimeout)
+		c.Spec.FailInterval = world.SpecDuration(detectorFailInterval)
+	},
+})
+
+// hideMaster drops the packets between the master's instance and all other keepers and proxies. Replication continues.
+func hideMaster(n *faults.Nemesis, master *world.Process) (heal func()) {
+	return n.World.Network.Partition(n.LinksToPostgres(master, world.Keeper, world.Proxy)...)
+}
+
+// onlyWALLeavesMaster leaves new WAL as the only sign of life (doc/protocol.md D1).
+func onlyWALLeavesMaster(n *faults.Nemesis) {
+	master := n.World.Master()
+	defer hideMaster(n, master)()
+	defer n.Pause(master)()
+	for end := time.Now().Add(2 * detectorSilenceTimeout); time.Now().Before(end); {
+		master.Host.Instance.WriteWAL()
+		n.World.Sleep(100 * time.Millisecond)
+	}
+}
+
+// masterReconnectsLate hides the master during an outage of the store, to which its keeper returns later than
+// silenceTimeout after the others (doc/protocol.md D2).
+func masterReconnectsLate(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	startStore := n.StopStore()
+	reconnect := n.DisconnectFromStore(master)
+	defer w.Network.Partition(n.HostLinks(master)...)()
+
+	w.Sleep(9 * time.Second)
+	startStore()
+	w.Sleep(detectorSilenceTimeout + 500*time.Millisecond)
+	reconnect()
+	w.Sleep(2 * time.Second)
+}
+
+// onlyKeeperKnowsMaster leaves the refutations of the master's keeper as the only sign of life (doc/protocol.md D3).
+func onlyKeeperKnowsMaster(n *faults.Nemesis) {
+	defer n.World.Network.Partition(n.HostLinks(n.World.Master())...)()
+	n.World.Sleep(detectorFailInterval * 3 / 4)
+}
+
+// keeperReturnsToSuspicion restarts the master's keeper after a shutdown in which a suspicion was confirmed. Its
+// watches are slow to show that (doc/protocol.md D4).
+func keeperReturnsToSuspicion(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	restart := n.Terminate(master)
+	master.Wait()
+	w.Sleep(2 * detectorSilenceTimeout)
+
+	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *string { return &f.StalledWatcher }, master.Name)()
+	restart()
+	w.Sleep(2 * time.Second)
+}
+
+// masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md D5).
+func masterReachesOnlyStore(n *faults.Nemesis) {
+	master := n.World.Master()
+	n.World.Sleep(detectorFailInterval / 2) // it must have been healthy for this long
+	defer allowFailover(n)()
+	defer n.World.Network.Partition(n.HostLinks(master)...)()
+	expectFailover(n, master, "its port became unreachable", detectorFailInterval+5*time.Second)
+}
+
+// onlyProxiesReachMaster requires that a master which serves clients is not replaced (doc/protocol.md D5).
+func onlyProxiesReachMaster(n *faults.Nemesis) {
+	master := n.World.Master()
+	links := append(n.LinksToPostgres(master, world.Keeper), n.ReplicationLinks(master)...)
+	defer n.World.Network.Partition(links...)()
+	n.World.Sleep(2 * detectorFailInterval)
+}
