@@ -16,7 +16,6 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 )
 
 // peerDialTimeout bounds an attempt to connect to the master's keeper.
@@ -136,17 +135,13 @@ func (w *Watcher) connect(ctx context.Context, l *link, sentAt mono.Time, timeou
 
 // runSession logs in to the master, and sends pings on request until one fails.
 func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
-	session, err := w.opts.Prober.OpenPeerSession(ctx, w.opts.AsSuperuser(l.source()))
+	session, err := w.opts.Prober.OpenPeerSession(ctx, w.opts.AsSuperuser(l.source()), l.db)
 	if err != nil {
 		w.opts.Transitions.Logger.Debug("cannot log in to the master, probing it with new connections", zap.Error(err))
-		w.deliver(func(mono.Time) { l.evidence.LoginFailed(false) })
+		w.deliver(func(mono.Time) { l.evidence.LoginFailed(errors.Is(err, postgresql.ErrOtherServer)) })
 		return
 	}
 	defer session.Close()
-	if isAnotherServer(session.Identity(), w.opts.Cluster.View().Data, l.db) {
-		w.deliver(func(mono.Time) { l.evidence.LoginFailed(true) })
-		return
-	}
 	w.deliver(func(mono.Time) { l.evidence.LoggedIn(sentAt) })
 
 	for {
@@ -167,23 +162,6 @@ func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
 		}
 		w.deliver(l.evidence.PingAnswered)
 	}
-}
-
-// isAnotherServer reports whether a server is known not to be the given DB: it belongs to another cluster, or is
-// another standby of this one.
-func isAnotherServer(id postgresql.PeerIdentity, cd *cluster.ClusterData, dbUID string) bool {
-	if cd == nil || cd.DBs[dbUID] == nil {
-		return false
-	}
-	if expected := cd.DBs[dbUID].Status.SystemID; expected != "" && id.SystemID != expected {
-		return true
-	}
-	for uid := range cd.DBs {
-		if uid != dbUID && id.Slot == conf.SlotName(uid) {
-			return true
-		}
-	}
-	return false
 }
 
 // holdKeeperConnection keeps an idle connection to the master's keeper until ctx ends.

@@ -29,7 +29,7 @@ import (
 // Prober reaches the PostgreSQL of another keeper. See client.Client.
 type Prober interface {
 	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
-	OpenPeerSession(ctx context.Context, peer postgresql.Source) (postgresql.PeerSession, error)
+	OpenPeerSession(ctx context.Context, peer postgresql.Source, dbUID string) (postgresql.PeerSession, error)
 }
 
 // Options configures a Watcher.

@@ -3,13 +3,16 @@ package client
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"syscall"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // gssEncRequest is the GSSENCRequest message, which is answered like sslRequest. A server with TLS would log a
@@ -46,34 +49,61 @@ func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted
 	return fmt.Errorf("%w: the response begins with %q", postgresql.ErrNotListening, reply[0])
 }
 
-// OpenPeerSession logs in to another instance as a superuser, within the request timeout.
-func (c *Client) OpenPeerSession(ctx context.Context, peer postgresql.Source) (postgresql.PeerSession, error) {
+// OpenPeerSession logs in to the instance of a DB as a superuser. The error is postgresql.ErrOtherServer if the server
+// is known to be another one, which then gets no credentials.
+func (c *Client) OpenPeerSession(
+	ctx context.Context, peer postgresql.Source, dbUID string,
+) (postgresql.PeerSession, error) {
 	e, err := c.peerEndpoint(peer)
 	if err != nil {
 		return nil, err
 	}
-	e.databases = []string{"postgres"} // a session on template1 would block CREATE DATABASE
+	if err := identify(ctx, e, dbUID); err != nil {
+		return nil, fmt.Errorf("identify the server: %w", err)
+	}
 
+	e.databases = []string{"postgres"} // a session on template1 would block CREATE DATABASE
 	s := &peerSession{session: newSession(e)}
-	err = s.session.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		return conn.QueryRowContext(ctx, `
-			select system_identifier::text,
-				case when pg_is_in_recovery() then current_setting('primary_slot_name') else '' end
-			from pg_control_system()`).Scan(&s.identity.SystemID, &s.identity.Slot)
-	})
-	if err != nil {
-		s.Close()
-		return nil, fmt.Errorf("open a session: %w", err)
+	if err := s.session.run(ctx, noQuery); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
 
-type peerSession struct {
-	session  *session
-	identity postgresql.PeerIdentity
+// identify returns nil if the server has the entry in pg_hba.conf that names the DB (doc/protocol.md P12).
+func identify(ctx context.Context, e endpoint, dbUID string) error {
+	const cleartextRequest = "R\x00\x00\x00\x08\x00\x00\x00\x03"
+
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	conn, err := e.dial(ctx, e.config.Host)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	body := "\x00\x03\x00\x00user\x00" + conf.Prober + "\x00database\x00" + conf.IdentityDatabase(dbUID) + "\x00\x00"
+	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(body))), body...)); err != nil {
+		return err
+	}
+	response := make([]byte, 256)
+	n, err := io.ReadAtLeast(conn, response, len(cleartextRequest))
+	if err != nil {
+		return err
+	}
+
+	switch text := string(response[:n]); {
+	case text == cleartextRequest:
+		return nil
+	case text[0] == 'R', strings.Contains(text, "\x00C28"): // another method, or no entry
+		return postgresql.ErrOtherServer
+	default:
+		return fmt.Errorf("it accepts no connections: %q", text)
+	}
 }
 
-func (s *peerSession) Identity() postgresql.PeerIdentity { return s.identity }
+type peerSession struct{ session *session }
 
 // Ping never reconnects, because another server might answer.
 func (s *peerSession) Ping(ctx context.Context) error {

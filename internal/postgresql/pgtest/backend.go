@@ -17,7 +17,7 @@ import (
 //
 //	I <row>   A                       committed and acknowledged
 //	R         V <host> <index> <serial>   the last row that is visible; index -1: none
-//	P         <system ID> <slot>          the instance's identity
+//	P         A                       an empty query
 //	          E <why>                 failed
 //
 // If the connection closes without a reply, the outcome is unknown.
@@ -102,7 +102,7 @@ func (b *backend) run(srv *server) {
 		case "R":
 			answer = b.read(srv)
 		case "P":
-			answer = b.identify(srv)
+			answer = b.ping(srv)
 		}
 		if answer == "" {
 			return
@@ -202,17 +202,13 @@ func Login(conn io.ReadWriter) error {
 	return nil
 }
 
-func (b *backend) identify(srv *server) string {
+func (b *backend) ping(srv *server) string {
 	b.instance.world.mu.Lock()
 	defer b.instance.world.mu.Unlock()
 	if srv.hasExited() {
 		return ""
 	}
-	slot := ""
-	if recovery := srv.config.Recovery; !srv.primary && recovery != nil {
-		slot = recovery.PrimarySlotName
-	}
-	return srv.data.systemID + " " + slot + "\n"
+	return "A\n"
 }
 
 func (b *backend) read(srv *server) string {

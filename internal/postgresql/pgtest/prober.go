@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 const (
@@ -44,37 +45,47 @@ func (p Prober) ProbePeer(ctx context.Context, peer postgresql.Source, accepted 
 	return err
 }
 
-// OpenPeerSession logs in as the superuser.
-func (p Prober) OpenPeerSession(ctx context.Context, peer postgresql.Source) (postgresql.PeerSession, error) {
+// OpenPeerSession identifies the server, and logs in as the superuser.
+func (p Prober) OpenPeerSession(
+	ctx context.Context, peer postgresql.Source, dbUID string,
+) (postgresql.PeerSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	conn, err := p.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
+
+	probe, reply, err := p.startUp(ctx, peer, conf.Prober+"\x00database\x00"+conf.IdentityDatabase(dbUID))
 	if err != nil {
 		return nil, err
 	}
+	_ = probe.Close()
+	if !strings.HasSuffix(reply, "\x03") { // the request for a cleartext password
+		return nil, postgresql.ErrOtherServer
+	}
 
-	s := &peerSession{conn: conn}
-	reply, err := exchange(ctx, conn, string(startupPacket(superuser)))
+	conn, _, err := p.startUp(ctx, peer, superuser)
+	if err != nil {
+		return nil, err
+	}
+	return &peerSession{conn: conn}, nil
+}
+
+// startUp sends a startup packet on a new connection, and returns the server's authentication request.
+func (p Prober) startUp(ctx context.Context, peer postgresql.Source, user string) (net.Conn, string, error) {
+	conn, err := p.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
+	if err != nil {
+		return nil, "", err
+	}
+	reply, err := exchange(ctx, conn, string(startupPacket(user)))
 	if err == nil && reply[0] != 'R' {
 		err = fmt.Errorf("login rejected: %q", reply)
 	}
-	if err == nil {
-		reply, err = exchange(ctx, conn, "P\n")
-	}
 	if err != nil {
-		s.Close()
-		return nil, err
+		_ = conn.Close()
+		return nil, "", err
 	}
-	s.identity.SystemID, s.identity.Slot, _ = strings.Cut(strings.TrimSuffix(reply, "\n"), " ")
-	return s, nil
+	return conn, reply, nil
 }
 
-type peerSession struct {
-	conn     net.Conn
-	identity postgresql.PeerIdentity
-}
-
-func (s *peerSession) Identity() postgresql.PeerIdentity { return s.identity }
+type peerSession struct{ conn net.Conn }
 
 func (s *peerSession) Ping(ctx context.Context) error {
 	_, err := exchange(ctx, s.conn, "P\n")
