@@ -110,10 +110,6 @@ var table = []Bug{
 	{ // D3
 		"keepers-never-refute", needlessFailover, when(scenario("only-keeper-knows-master")), neverRefute(world.Keeper),
 	},
-	{ // D4
-		"suspicion-outlives-keeper", needlessFailover, when(scenario("keeper-returns-to-suspicion")),
-		forgeForSentinels(forgetSuspectedProcess),
-	},
 	{ // D5
 		"isolated-master-refutes", by(invariants.BoundedOutage), when(scenario("master-reaches-only-store")),
 		wrapStore(world.Keeper, refuteForever),

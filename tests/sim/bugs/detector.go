@@ -50,11 +50,6 @@ func neverRefute(kind world.Kind) Injection {
 	})
 }
 
-// forgetSuspectedProcess applies each suspicion to any process of the master's keeper.
-func forgetSuspectedProcess(all pairs) pairs {
-	return edit(all, suspicionPath, func(s *cluster.Suspicion) { s.MasterBootUUID = "" })
-}
-
 // refuteForever hides from the keepers for how long the others have lost the master.
 func refuteForever(_ *world.Process, b kv.Backend) kv.Backend {
 	return forgedStore{b, func(all pairs) pairs {

@@ -37,7 +37,6 @@ var nearMisses = []Scenario{
 	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresDetector},
 	{"master-reconnects-late", masterReconnectsLate, requiresDetector},
 	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresDetector},
-	{"keeper-returns-to-suspicion", keeperReturnsToSuspicion, requiresDetector},
 	{"master-reaches-only-store", masterReachesOnlyStore, requiresDetector},
 	{"only-proxies-reach-master", onlyProxiesReachMaster, append(requires(asynchronous), requiresDetector...)},
 

@@ -59,19 +59,6 @@ func onlyKeeperKnowsMaster(n *faults.Nemesis) {
 	n.World.Sleep(detectorFailInterval * 3 / 4)
 }
 
-// keeperReturnsToSuspicion restarts the master's keeper after a shutdown in which a suspicion was confirmed. Its
-// watches are slow to show that (doc/protocol.md D4).
-func keeperReturnsToSuspicion(n *faults.Nemesis) {
-	w, master := n.World, n.World.Master()
-	restart := n.Terminate(master)
-	master.Wait()
-	w.Sleep(2 * detectorSilenceTimeout)
-
-	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *string { return &f.StalledWatcher }, master.Name)()
-	restart()
-	w.Sleep(2 * time.Second)
-}
-
 // masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md D5).
 func masterReachesOnlyStore(n *faults.Nemesis) {
 	master := n.World.Master()

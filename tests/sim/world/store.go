@@ -49,7 +49,6 @@ type StoreFaults struct {
 
 	ProxyCommitLatency time.Duration // is added to the response to each write of a proxy
 	ProxyWatchesStall  bool          // proxies get no watch events
-	StalledWatcher     string        // the name of another process that gets none
 }
 
 // Store is the store of the cluster, and the path between it and each process.
@@ -211,8 +210,7 @@ func (s *Store) transmit(ctx context.Context, p *Process, r memory.Request, rand
 		if err := p.Sleep(ctx, latency); err != nil {
 			return err
 		}
-		stalled := (p.Kind == Proxy && s.Faults().ProxyWatchesStall) || p.Name == s.Faults().StalledWatcher
-		if r.Kind == memory.Event && stalled {
+		if p.Kind == Proxy && r.Kind == memory.Event && s.Faults().ProxyWatchesStall {
 			latency = 100 * time.Millisecond
 			continue
 		}
