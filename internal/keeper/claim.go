@@ -1,11 +1,13 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -71,17 +73,21 @@ func excludesOtherKeeper(info *cluster.KeeperInfo, dataDirID string, isNew bool)
 
 // readOwnInfo returns the last info with this keeper's UID, or nil, and the interval at which keepers publish.
 func (k *Keeper) readOwnInfo(ctx context.Context) (*cluster.KeeperInfo, time.Duration, error) {
-	data, err := k.reader.Store().DataRecord().Get(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
 	var spec *cluster.Spec // nil has the defaults
-	if data.Value != nil {
-		spec = data.Value.Cluster.Spec
-	}
+	var reads errgroup.Group
+	reads.Go(func() error {
+		data, err := k.reader.Store().DataRecord().Get(ctx)
+		if data.Value != nil {
+			spec = data.Value.Cluster.Spec
+		}
+		return err
+	})
 
 	info, err := k.reader.Store().KeeperRecord(k.uid).Get(ctx)
-	return info.Value, spec.Settings().SleepInterval.Duration, err
+	if err := cmp.Or(reads.Wait(), err); err != nil {
+		return nil, 0, err
+	}
+	return info.Value, spec.Settings().SleepInterval.Duration, nil
 }
 
 func describeAddress(info *cluster.KeeperInfo) string {

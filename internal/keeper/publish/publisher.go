@@ -175,11 +175,12 @@ func (p *Publisher) Publish(ctx context.Context) error {
 
 	for attempt := range maxAttempts {
 		view := p.opts.Cluster.View()
-		if view.ClusterUID == "" {
-			if err := p.opts.Cluster.ReadClusterData(ctx); err != nil || p.opts.Cluster.View().ClusterUID == "" {
+		// The first write would conflict with the info of the previous process.
+		if isFirst := attempt == 0 && p.Last().Revision == 0; isFirst || view.ClusterUID == "" {
+			if err := p.refresh(ctx, view); err != nil || p.opts.Cluster.View().ClusterUID == "" {
 				return err
 			}
-			continue
+			view = p.opts.Cluster.View()
 		}
 
 		switch err := p.write(ctx); {
