@@ -10,7 +10,7 @@ import (
 // includes the time during which the machine was suspended, so a lease expires on schedule.
 func Now() Time {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(clockID, &ts); err != nil {
+	if err := readClock(&ts); err != nil {
 		panic(fmt.Sprintf("mono: read the monotonic clock: %v", err))
 	}
 	return Time(ts.Nano())

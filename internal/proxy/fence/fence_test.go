@@ -21,7 +21,7 @@ func newGate(t *testing.T) (g *Gate, now *mono.Time) {
 
 func wantVerdict(t *testing.T, when string, r *Route, want Verdict) {
 	t.Helper()
-	if got, _ := r.Check(); got != want {
+	if got := r.Check(r.gate.Read()); got != want {
 		t.Errorf("%s the verdict for %s is %d, want %d", when, r.Address, got, want)
 	}
 }

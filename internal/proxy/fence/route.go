@@ -27,30 +27,34 @@ const (
 	Disconnect         // discard it, and reset the connection
 )
 
-// Check returns the verdict for data that was read before the call, and the time that it is based on.
-//
-// The lease is read before the clock, so a suspension in between errs on the safe side. The fence is
-// read last, so a lease for the next master never applies to this route.
-func (r *Route) Check() (Verdict, mono.Time) {
-	forwardUntil := mono.Time(r.gate.forwardUntil.Load())
-	now := r.gate.clock()
+// Reading is the state of the lease at one instant. It is valid for all data that was read before it was taken.
+type Reading struct {
+	Now          mono.Time
+	forwardUntil mono.Time
+}
 
+// Read takes a Reading. It reads the lease before the clock, so a suspension in between errs on the safe side.
+func (g *Gate) Read() Reading {
+	forwardUntil := mono.Time(g.forwardUntil.Load())
+	return Reading{Now: g.clock(), forwardUntil: forwardUntil}
+}
+
+// Check returns the verdict for data that was read before the Reading was taken. The fence is read after
+// the lease, so a lease for the next master never applies to this route.
+func (r *Route) Check(at Reading) Verdict {
 	switch {
 	case r.Fenced():
-		return Disconnect, now
-	case now < forwardUntil:
-		return Forward, now
-	case now < r.gate.Deadline():
-		return Hold, now
+		return Disconnect
+	case at.Now < at.forwardUntil:
+		return Forward
+	case at.Now < r.gate.Deadline():
+		return Hold
 	}
-	return Disconnect, now
+	return Disconnect
 }
 
-// MayForward reports whether the verdict is Forward.
-func (r *Route) MayForward() bool {
-	verdict, _ := r.Check()
-	return verdict == Forward
-}
+// MayForward reports whether the verdict is Forward now.
+func (r *Route) MayForward() bool { return r.Check(r.gate.Read()) == Forward }
 
 // Fenced reports whether the route has been fenced. Its members may not all be reset yet.
 func (r *Route) Fenced() bool { return r.fenced.Load() }

@@ -33,29 +33,37 @@ type flow struct {
 	terminated atomic.Bool // its last data was a Terminate message; the other direction reads this
 }
 
-// transfer advances one direction by at most one read into buf and one write. It retains no part of buf.
-// All data of established sessions passes through here, in event loops and in the simulator.
-//
-// The fence is checked between the read and the write (doc/protocol.md P3). That rules out splice(2),
-// and io.Copy, which uses it.
+// transfer advances one direction by at most one read into buf and one write.
 func (s *session) transfer(from side, buf []byte) {
-	f := &s.flows[from]
-	data := f.pending
-	fresh := f.state == reading
-	if fresh {
-		n, err := s.sockets[from].read(buf)
-		if n == 0 && err == nil {
-			return
-		}
-		data = buf[:n]
-		f.readErr = err
+	if data, ok := s.receive(from, buf); ok {
+		s.forward(from, data, s.relay.gate.Read())
 	}
+}
 
-	verdict, now := s.target.route.Check()
-	if fresh && from == serverSide && len(data) > 0 {
-		s.target.server.RecordReceived(now)
+// receive returns the pending data of a direction, or else reads into buf. It returns false if there is
+// neither data nor the end of the stream. Otherwise forward must follow.
+func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
+	f := &s.flows[from]
+	if f.state != reading {
+		return f.pending, true
 	}
-	switch verdict {
+	n, err := s.sockets[from].read(buf)
+	f.readErr = err
+	return buf[:n], n > 0 || err != nil
+}
+
+// forward writes, holds or discards the result of receive, and retains no part of its buffer. All data of
+// established sessions passes through here, in event loops and in the simulator.
+//
+// The fence must have been read after the data (doc/protocol.md P3). That rules out splice(2), and io.Copy,
+// which uses it.
+func (s *session) forward(from side, data []byte, at fence.Reading) {
+	f := &s.flows[from]
+	fresh := f.state == reading
+	if fresh && from == serverSide && len(data) > 0 {
+		s.target.server.RecordReceived(at.Now)
+	}
+	switch s.target.route.Check(at) {
 	case fence.Forward:
 		data = s.deliver(from, data)
 	case fence.Hold:

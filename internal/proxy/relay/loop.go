@@ -8,11 +8,13 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/proxy/fence"
 )
 
 const (
-	// loopBufferSize is the most that a session transfers in one direction before the others have their turn.
-	loopBufferSize = 128 << 10
+	// maxRead is the most that a session transfers in one direction before the others have their turn.
+	maxRead = 128 << 10
 	// maxEvents is the number of sockets that one epoll_wait reports.
 	maxEvents = 256
 	// busyWaitMillis is how long after its last event a loop waits without telling the runtime's scheduler.
@@ -21,19 +23,30 @@ const (
 )
 
 // loop is an event loop: one goroutine that transfers the data of many established sessions with one buffer.
-// Polling is level-triggered, and each socket gets one read in each round.
+// Polling is level-triggered, and each socket gets one read in each round. The writes follow all
+// reads of the round, so that these share one reading of the clock, which is a system call.
 type loop struct {
+	gate  *fence.Gate
 	epoll int
 	// Only the loop's goroutine uses these.
-	buf     []byte
-	holding map[*session]struct{}
+	buf      []byte
+	used     int // the bytes of buf that received refers to
+	received []received
+	holding  map[*session]struct{}
 
 	mu      sync.Mutex
 	wakeup  int // an eventfd; -1 once closed
 	sockets map[int32]*loopSocket
 }
 
-func newLoop() (*loop, error) {
+// received is the result of session.receive.
+type received struct {
+	session *session
+	from    side
+	data    []byte
+}
+
+func newLoop(gate *fence.Gate) (*loop, error) {
 	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("create an epoll instance: %w", err)
@@ -45,9 +58,10 @@ func newLoop() (*loop, error) {
 	}
 
 	l := &loop{
+		gate:    gate,
 		epoll:   epoll,
 		wakeup:  wakeup,
-		buf:     make([]byte, loopBufferSize),
+		buf:     make([]byte, 2*maxRead),
 		holding: map[*session]struct{}{},
 		sockets: map[int32]*loopSocket{},
 	}
@@ -168,6 +182,7 @@ func (l *loop) run(stop <-chan struct{}) {
 				continue
 			}
 
+			l.flush()
 			_, _ = unix.Read(int(wakeup), l.buf[:8])
 			select {
 			case <-stop:
@@ -176,6 +191,7 @@ func (l *loop) run(stop <-chan struct{}) {
 				l.resume()
 			}
 		}
+		l.flush()
 	}
 }
 
@@ -207,12 +223,33 @@ func (l *loop) handle(event unix.EpollEvent) {
 	const failed = unix.EPOLLERR | unix.EPOLLHUP
 	s := socket.session
 	if event.Events&(unix.EPOLLIN|failed) != 0 && s.flows[socket.side].state == reading {
-		s.transfer(socket.side, l.buf)
+		if data, ok := s.receive(socket.side, l.buf[l.used:l.used+maxRead]); ok {
+			l.received = append(l.received, received{s, socket.side, data})
+			l.used += len(data)
+		}
 	}
 	if event.Events&(unix.EPOLLOUT|failed) != 0 && s.flows[socket.side.other()].state == writing {
-		s.transfer(socket.side.other(), l.buf)
+		s.transfer(socket.side.other(), nil)
+		l.update(s)
 	}
-	l.update(s)
+	if l.used >= maxRead {
+		l.flush()
+	}
+}
+
+// flush forwards what has been received.
+func (l *loop) flush() {
+	if len(l.received) == 0 {
+		return
+	}
+	at := l.gate.Read()
+	for _, r := range l.received {
+		r.session.forward(r.from, r.data, at)
+		l.update(r.session)
+	}
+	clear(l.received)
+	l.received = l.received[:0]
+	l.used = 0
 }
 
 // resume checks the fence again for the sessions that hold data.
@@ -222,7 +259,7 @@ func (l *loop) resume() {
 	for s := range held {
 		for from := range s.flows {
 			if s.flows[from].state == holding {
-				s.transfer(side(from), l.buf)
+				s.transfer(side(from), nil)
 			}
 		}
 		l.update(s)

@@ -107,7 +107,7 @@ func New(o Options) *Relay {
 	})
 
 	for range o.EventLoops {
-		l, err := newLoop()
+		l, err := newLoop(r.gate)
 		if err != nil {
 			o.Log.Warn("cannot create an event loop; forwarding will be slower", zap.Error(err))
 			break

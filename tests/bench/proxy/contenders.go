@@ -20,12 +20,14 @@ type contender struct {
 	name string
 	port string
 	pid  int // 0 for the direct connection
+	// daemon gives it a session of its own, which Linux schedules as a group (autogroup; see sched(7)).
+	daemon bool
 }
 
 // startHAProxy starts HAProxy with its defaults, which include a thread for each core.
 func startHAProxy(t *harness.Script, serverPort string, maxClients int) contender {
 	port := strconv.Itoa(servers.Port(t))
-	return start(t, "HAProxy", port, "/usr/sbin/haproxy", "-db", "-f", writeFile(t, "haproxy.cfg", fmt.Sprintf(`
+	config := writeFile(t, "haproxy.cfg", fmt.Sprintf(`
 global
   maxconn %d
 listen postgres
@@ -35,14 +37,16 @@ listen postgres
   timeout server 30m
   bind 127.0.0.1:%s
   server master 127.0.0.1:%s
-`, maxClients, port, serverPort)))
+`, maxClients, port, serverPort))
+	return start(t, contender{name: "HAProxy", port: port}, "/usr/sbin/haproxy", "-db", "-f", config)
 }
 
-func startPgBouncer(t *harness.Script, serverPort string) contender {
-	port := strconv.Itoa(servers.Port(t))
-	return start(t, "PgBouncer", port, "/usr/sbin/pgbouncer", "-q", writeFile(t, "pgbouncer.ini", fmt.Sprintf(`
+// startPgBouncer starts PgBouncer as c. serverHost is an address, or the directory of a Unix socket.
+func startPgBouncer(t *harness.Script, c contender, serverHost, serverPort string) contender {
+	c.port = strconv.Itoa(servers.Port(t))
+	config := writeFile(t, "pgbouncer.ini", fmt.Sprintf(`
 [databases]
-%[1]s = host=127.0.0.1 port=%[2]s user=%[1]s
+%[1]s = host=%[5]s port=%[2]s user=%[1]s
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = %[3]s
@@ -51,14 +55,15 @@ auth_type = any
 pool_mode = session
 default_pool_size = 64
 max_client_conn = %[4]d
-`, user, serverPort, port, *idle+100)))
+`, user, serverPort, c.port, *idle+100, serverHost))
+	return start(t, c, "/usr/sbin/pgbouncer", "-q", config)
 }
 
-// start runs a program until the benchmark ends, and waits until it listens on port.
-func start(t *harness.Script, name, port, program string, args ...string) contender {
+// start runs a program until the benchmark ends, and waits until it listens on the port of c.
+func start(t *harness.Script, c contender, program string, args ...string) contender {
 	cmd := exec.Command(program, args...)
 	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: c.daemon}
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("%v; install Debian's packages haproxy and pgbouncer", err)
 	}
@@ -67,14 +72,15 @@ func start(t *harness.Script, name, port, program string, args ...string) conten
 		_ = cmd.Wait()
 	})
 
-	harness.Await(t, 10*time.Second, name+" listens", func() (string, bool) {
-		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+	harness.Await(t, 10*time.Second, c.name+" listens", func() (string, bool) {
+		conn, err := net.Dial("tcp", "127.0.0.1:"+c.port)
 		if err != nil {
 			return err.Error(), false
 		}
 		return "", conn.Close() == nil
 	})
-	return contender{name: name, port: port, pid: cmd.Process.Pid}
+	c.pid = cmd.Process.Pid
+	return c
 }
 
 // cpuTime returns the CPU time that the contender's process has used.

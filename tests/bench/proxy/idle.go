@@ -43,7 +43,8 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 	serverPort, stopServer := serveLogins(t)
 
 	fmt.Printf("KiB for each of %d idle connections:\n", n)
-	for _, other := range []contender{startHAProxy(t, serverPort, n+10), startPgBouncer(t, master.Port)} {
+	pgbouncer := startPgBouncer(t, contender{name: "PgBouncer"}, "127.0.0.1", master.Port)
+	for _, other := range []contender{startHAProxy(t, serverPort, n+10), pgbouncer} {
 		for _, conn := range connectIdle(t, other, n) {
 			_ = conn.Close()
 		}

@@ -30,6 +30,8 @@ var (
 	seconds = flag.Int("seconds", 2, "length of each run")
 	idle    = flag.Int("idle", 10000, "idle connections, as far as the limit of open files allows; 0 skips them")
 	only    = flag.String("only", "", "regular expression that selects workloads")
+
+	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
 )
 
 const (
@@ -55,8 +57,8 @@ func measure(t *harness.Script) {
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Flags: []string{"--store-timeout=5s"},
 		Spec: harness.Spec{
 			"initMode":     "new",
-			"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust"},
-			"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "64MB", "max_connections": "300"}),
+			"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust", "local all " + user + " trust"},
+			"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "64MB", "max_connections": "400"}),
 		}})
 	master, proxy := c.Keepers[0], c.Proxies[0]
 	master.SQL().Query("create role " + user + " login")
@@ -68,7 +70,12 @@ func measure(t *harness.Script) {
 		{name: "direct", port: master.Port},
 		{name: "stolon", port: proxy.Port, pid: proxy.PID()},
 		startHAProxy(t, master.Port, 1000),
-		startPgBouncer(t, master.Port),
+		startPgBouncer(t, contender{name: "PgBouncer"}, "127.0.0.1", master.Port),
+	}
+	if *variants {
+		contenders = append(contenders,
+			startPgBouncer(t, contender{name: "as daemon", daemon: true}, "127.0.0.1", master.Port),
+			startPgBouncer(t, contender{name: "via socket"}, "/tmp", master.Port))
 	}
 	printRow("", contenders, func(i int) string { return contenders[i].name })
 
