@@ -1,6 +1,5 @@
 # A cluster on one Docker host: etcd, keepers with PostgreSQL, sentinels, proxies.
-# ./run starts it, after creating the passwords, the certificates and the file .env, with which
-# "docker compose ps", "logs" and so on work here too.
+# "docker compose up" builds the images and starts it; .env has the settings. ./run injects faults.
 
 x-common: &common
   restart: unless-stopped
@@ -12,13 +11,21 @@ x-common: &common
   security_opt: ["no-new-privileges:true"]
   cap_drop: [ALL]
 
-# Only for the stop order: the daemons wait for the store themselves, and must stop before it.
-x-needs-store: &needs-store [etcd1, etcd2, etcd3]
+# The services that prepare the cluster at each start, and exit.
+x-setup: &setup
+  <<: *common
+  image: stolon-setup
+  build: .
+  restart: "no"
+
+x-needs-store: &needs-store
+  permissions: {condition: service_completed_successfully}
 
 x-etcd: &etcd
   <<: *common
   image: quay.io/coreos/etcd:v3.7.3
-  secrets: [store-ca, store-etcd, store-root]
+  depends_on:
+    secrets: {condition: service_completed_successfully}
   mem_limit: 512m
   # An etcd leader that is starved of CPU makes the store unavailable.
   cpu_shares: 2048
@@ -68,7 +75,6 @@ x-keeper: &keeper
     target: keeper
     args: {PGVERSION: "${PGVERSION:-15}"}
   depends_on: *needs-store
-  secrets: [superuser, replication, store-ca, {source: store-keeper, target: store-client}]
   mem_limit: ${KEEPER_MEMORY:-1g}
   # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
   shm_size: 256m
@@ -113,7 +119,7 @@ x-proxy: &proxy
   networks:
     private: {aliases: [proxy]}
     clients: {aliases: [proxy]}
-  secrets: [store-ca, {source: store-proxy, target: store-client}]
+  volumes: ["proxy-secrets:/run/secrets:ro"]
   environment:
     <<: *store-credentials
     STPROXY_CLUSTER_NAME: main
@@ -125,64 +131,99 @@ x-proxy: &proxy
     interval: 10s
     timeout: 30s
 
+x-sentinel: &sentinel
+  <<: *stolon
+  command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
+  volumes: ["./cluster-spec.json:/cluster-spec.json:ro", "sentinel-secrets:/run/secrets:ro"]
+  environment:
+    <<: *store-credentials
+    STSENTINEL_CLUSTER_NAME: main
+    STSENTINEL_STORE_BACKEND: etcdv3
+    STSENTINEL_STORE_ENDPOINTS: *endpoints
+    STSENTINEL_METRICS_LISTEN_ADDRESS: ":8080"
+    # For stolonctl, which ./run calls here.
+    STOLONCTL_CLUSTER_NAME: main
+    STOLONCTL_STORE_BACKEND: etcdv3
+    STOLONCTL_STORE_ENDPOINTS: *endpoints
+    STOLONCTL_STATUS_FORMAT: table
+  healthcheck:
+    test: [CMD, stolon-sentinel, "--healthcheck=ready"]
+    interval: 10s
+    timeout: 30s
+
 services:
+  secrets:
+    <<: *setup
+    command: [/create-secrets]
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    volumes:
+      - ./create-secrets:/create-secrets:ro
+      - ../etcd:/examples/etcd:ro
+      - etcd-secrets:/secrets/etcd
+      - keeper-secrets:/secrets/keeper
+      - sentinel-secrets:/secrets/sentinel
+      - proxy-secrets:/secrets/proxy
+  # Gives each program its user in etcd, with the permissions of doc/store.md.
+  permissions:
+    <<: *setup
+    command: [/examples/etcd/roles, stolon/cluster/main]
+    cap_add: [DAC_OVERRIDE]
+    depends_on: [etcd1, etcd2, etcd3]
+    environment:
+      ETCDCTL_ENDPOINTS: *endpoints
+      ETCDCTL_CACERT: /run/secrets/store-ca
+      ETCDCTL_CERT: /run/secrets/store-root
+      ETCDCTL_KEY: /run/secrets/store-root
+    volumes: ["../etcd:/examples/etcd:ro", "etcd-secrets:/run/secrets:ro"]
+
   etcd1:
     <<: *etcd
     environment: {<<: *etcd-environment, ETCD_NAME: etcd1, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd1:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd1:2380"}
-    volumes: [etcd1:/etcd-data]
+    volumes: ["etcd1:/etcd-data", "etcd-secrets:/run/secrets:ro"]
   etcd2:
     <<: *etcd
     environment: {<<: *etcd-environment, ETCD_NAME: etcd2, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd2:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd2:2380"}
-    volumes: [etcd2:/etcd-data]
+    volumes: ["etcd2:/etcd-data", "etcd-secrets:/run/secrets:ro"]
   etcd3:
     <<: *etcd
     environment: {<<: *etcd-environment, ETCD_NAME: etcd3, ETCD_ADVERTISE_CLIENT_URLS: "https://etcd3:2379", ETCD_INITIAL_ADVERTISE_PEER_URLS: "https://etcd3:2380"}
-    volumes: [etcd3:/etcd-data]
+    volumes: ["etcd3:/etcd-data", "etcd-secrets:/run/secrets:ro"]
 
   keeper1:
     <<: *keeper
     environment: {<<: *keeper-environment, STKEEPER_UID: keeper1, STKEEPER_PG_ADVERTISE_ADDRESS: keeper1}
-    volumes: ["keeper1:/stolon-data", "backup:/backup"]
+    volumes: ["keeper1:/stolon-data", "backup:/backup", "keeper-secrets:/run/secrets:ro"]
   keeper2:
     <<: *keeper
     environment: {<<: *keeper-environment, STKEEPER_UID: keeper2, STKEEPER_PG_ADVERTISE_ADDRESS: keeper2}
-    volumes: ["keeper2:/stolon-data", "backup:/backup"]
+    volumes: ["keeper2:/stolon-data", "backup:/backup", "keeper-secrets:/run/secrets:ro"]
   keeper3:
     <<: *keeper
     environment: {<<: *keeper-environment, STKEEPER_UID: keeper3, STKEEPER_PG_ADVERTISE_ADDRESS: keeper3}
-    volumes: ["keeper3:/stolon-data", "backup:/backup"]
+    volumes: ["keeper3:/stolon-data", "backup:/backup", "keeper-secrets:/run/secrets:ro"]
 
+  # It publishes the status page. The name "sentinel" has an address for each sentinel.
   sentinel:
-    <<: *stolon
-    scale: 2
-    command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
-    volumes: ["./cluster-spec.json:/cluster-spec.json:ro"]
-    secrets: [store-ca, {source: store-sentinel, target: store-client}]
-    environment:
-      <<: *store-credentials
-      STSENTINEL_CLUSTER_NAME: main
-      STSENTINEL_STORE_BACKEND: etcdv3
-      STSENTINEL_STORE_ENDPOINTS: *endpoints
-      STSENTINEL_METRICS_LISTEN_ADDRESS: ":8080"
-      # For stolonctl, which ./run calls here.
-      STOLONCTL_CLUSTER_NAME: main
-      STOLONCTL_STORE_BACKEND: etcdv3
-      STOLONCTL_STORE_ENDPOINTS: *endpoints
-    healthcheck:
-      test: [CMD, stolon-sentinel, "--healthcheck=ready"]
-      interval: 10s
-      timeout: 30s
+    <<: *sentinel
+    hostname: sentinel1
+    networks: [private, status]
+    ports: ["127.0.0.1:${STOLON_STATUS_PORT:-28080}:8080"]
+  sentinel2:
+    <<: *sentinel
+    hostname: sentinel2
+    networks:
+      private: {aliases: [sentinel]}
 
   # Programs on this host connect to the ports of proxy1 and proxy2, containers in the
   # network "clients" to the name "proxy", which has an address for each proxy.
   proxy1:
     <<: *proxy
     hostname: proxy1
-    ports: ["127.0.0.1:${STOLON_PORT1:?is not set; call ./run first, which makes passwords and settings}:5432"]
+    ports: ["127.0.0.1:${STOLON_PORT1:-25432}:5432"]
   proxy2:
     <<: *proxy
     hostname: proxy2
-    ports: ["127.0.0.1:${STOLON_PORT2:?is not set; call ./run first, which makes passwords and settings}:5432"]
+    ports: ["127.0.0.1:${STOLON_PORT2:-25433}:5432"]
   # Additional proxies, started by "./run scale N".
   proxy:
     <<: *proxy
@@ -218,15 +259,20 @@ services:
 networks:
   private: {internal: true}
   clients: {}
+  # An internal network can't publish ports.
+  status: {}
 
-volumes: {etcd1: , etcd2: , etcd3: , keeper1: , keeper2: , keeper3: , backup: , prometheus: , grafana: }
-
-secrets:
-  superuser: {file: "${STOLON_SECRETS:-./secrets}/superuser"}
-  replication: {file: "${STOLON_SECRETS:-./secrets}/replication"}
-  store-ca: {file: "${STOLON_SECRETS:-./secrets}/store/ca.crt"}
-  store-etcd: {file: "${STOLON_SECRETS:-./secrets}/store/etcd.pem"}
-  store-root: {file: "${STOLON_SECRETS:-./secrets}/store/root.pem"}
-  store-keeper: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-keeper.pem"}
-  store-sentinel: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-sentinel.pem"}
-  store-proxy: {file: "${STOLON_SECRETS:-./secrets}/store/stolon-proxy.pem"}
+volumes:
+  etcd1:
+  etcd2:
+  etcd3:
+  keeper1:
+  keeper2:
+  keeper3:
+  backup:
+  prometheus:
+  grafana:
+  etcd-secrets:
+  keeper-secrets:
+  sentinel-secrets:
+  proxy-secrets:

@@ -9,7 +9,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,7 +37,8 @@ type example struct {
 	env     []string
 	project string
 	tag     string // of the images
-	certs   string // the directory that examples/etcd/certificates has made
+	certs   string // a directory with etcd.pem and stolon-proxy.pem
+	status  string // the URL of the status page
 	proxies []harness.Server
 }
 
@@ -130,13 +133,15 @@ func start(t *testing.T) *example {
 	ports := []int{servers.Port(t), servers.Port(t)}
 	data := t.TempDir()
 	e := &example{t: t, project: fmt.Sprintf("stolontest%d", os.Getpid()), tag: images(t)}
-	e.certs = filepath.Join(data, "secrets", "store")
+	statusPort := servers.Port(t)
+	e.status = fmt.Sprintf("http://127.0.0.1:%d/", statusPort)
 	e.env = []string{
 		"DATA=" + data,
 		"STOLON_TAG=" + e.tag,
 		"COMPOSE_PROJECT_NAME=" + e.project,
 		fmt.Sprint("PORT=", ports[0]),
 		fmt.Sprint("PORT2=", ports[1]),
+		fmt.Sprint("STATUS_PORT=", statusPort),
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -150,12 +155,12 @@ func start(t *testing.T) *example {
 		}
 	})
 	e.run()
-	password, err := os.ReadFile(filepath.Join(data, "secrets", "superuser"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	e.certs = t.TempDir()
+	e.docker("cp", e.container("etcd1")+":/run/secrets/store-etcd", filepath.Join(e.certs, "etcd.pem"))
+	e.docker("cp", e.container("proxy1")+":/run/secrets/store-client", filepath.Join(e.certs, "stolon-proxy.pem"))
+	password := e.docker("exec", e.container("keeper1"), "cat", "/run/secrets/superuser")
 	for _, p := range ports {
-		e.proxies = append(e.proxies, harness.ServerAt(t, p, "postgres").As("postgres", string(password)))
+		e.proxies = append(e.proxies, harness.ServerAt(t, p, "postgres").As("postgres", password))
 	}
 	return e
 }
@@ -178,6 +183,7 @@ func TestComposeExample(t *testing.T) {
 		e.wantVersion(sources(t))
 	}
 	e.wantStoreClosedToHost()
+	e.wantStatus()
 	// The minimum: twice sleepInterval plus the sentinels' store timeout.
 	e.ctl("update", "--patch", `{"sleepInterval": "1s", "failInterval": "7s"}`)
 	w := harness.StartWriter(e.proxies...)
@@ -218,6 +224,7 @@ func TestComposeExample(t *testing.T) {
 	rows := e.proxies[0].Query("select count(*) from written")
 	e.run("backup")
 	if !testing.Short() {
+		e.run("monitoring")
 		e.run("stop")
 		e.run()
 		if got := e.proxies[1].Query("select count(*) from written"); got != rows {
@@ -239,6 +246,22 @@ func TestComposeExample(t *testing.T) {
 	}
 	if got := e.proxies[1].Query("select count(*) from written"); got != rows {
 		t.Errorf("after a restore there are %s rows, want the %s of the backup", got, rows)
+	}
+}
+
+// wantStatus checks the status page, and that the script shows the table.
+func (e *example) wantStatus() {
+	e.t.Helper()
+	resp, err := (&http.Client{Timeout: waitTimeout}).Get(e.status)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if page, _ := io.ReadAll(resp.Body); !bytes.Contains(page, []byte("keeper1")) {
+		e.t.Errorf("the status page is %q, want one with the keepers", page)
+	}
+	if got := e.run("status"); !strings.HasPrefix(got, "Cluster main") {
+		e.t.Errorf("run status prints %q, want the table", got)
 	}
 }
 
@@ -285,60 +308,22 @@ func TestInvalidInputIsReportedInOneLine(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(old, "docker"), []byte("#!/bin/sh\necho 19.03.15\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// The state of a cluster that was created earlier.
-	const made = "umask 077; mkdir -p $DATA/secrets; echo x >$DATA/secrets/superuser; " +
-		"echo x >$DATA/secrets/replication; chmod 444 $DATA/secrets/*; " +
-		"printf 'COMPOSE_PROJECT_NAME=stolontestnone\nSTOLON_PORT1=%s\nSTOLON_PORT2=1\nSTOLON_TAG=none\n' $USED >$DATA/.env; "
-	for _, tt := range []struct{ before, env, arg, want string }{
-		{"", "PORT=x", "up", "PORT=x is not a port"},
-		{"", fmt.Sprint("PORT=", used), "up", "is in use; set PORT and PORT2"},
-		{"", "PGVERSION=12", "up", "PGVERSION=12 is not supported: 13 to 18 are"},
-		{"", "PATH=" + old + ":" + os.Getenv("PATH"), "up", "this Docker engine is 19.03.15, 20.10 or later is needed"},
-		{"", "", "status", "there is no cluster here"},
-		{"", "", "explode", "unknown command 'explode'"},
-		{made + "rm $DATA/secrets/replication", "", "up", "secrets/replication is missing"},
-		{made + "chmod 755 $DATA/secrets", "", "up", "others may look into"},
-		{made + "chmod 400 $DATA/secrets/superuser", "", "up", "may not read"},
-		{made, "", "up", "is in use; end what uses it, or change STOLON_PORT1"},
-		{made + "sed -i s/PORT1=.*/PORT1=1/ $DATA/.env", "", "up", "secrets/store is missing"},
+	for _, tt := range []struct{ env, arg, want string }{
+		{"PORT=x", "up", "PORT=x is not a port"},
+		{fmt.Sprint("PORT=", used), "up", "is in use; set PORT, PORT2 and STATUS_PORT"},
+		{"PGVERSION=12", "up", "PGVERSION=12 is not supported: 13 to 18 are"},
+		{"PATH=" + old + ":" + os.Getenv("PATH"), "up", "this Docker engine is 19.03.15, 20.10 or later is needed"},
+		{"", "status", "there is no cluster here"},
+		{"", "explode", "unknown command 'explode'"},
 	} {
 		data := filepath.Join(t.TempDir(), "data")
 		e := &example{t: t, env: []string{"DATA=" + data, tt.env}}
-		state := func() string {
-			out, _ := exec.Command("find", data, "-printf", "%P %m %s %T@\n").Output()
-			return string(out)
-		}
-		cmd := exec.Command("sh", "-c", tt.before)
-		cmd.Env = append(os.Environ(), "DATA="+data, fmt.Sprint("USED=", used))
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", tt.before, err, out)
-		}
-		before := state()
 		out, err := e.try(tt.arg)
 		if err == nil || strings.Count(out, "\n") != 1 || !strings.Contains(out, tt.want) {
-			t.Errorf("%s; %s run %s: %v, %q, want one line with %q", tt.before, tt.env, tt.arg, err, out, tt.want)
+			t.Errorf("%s run %s: %v, %q, want one line with %q", tt.env, tt.arg, err, out, tt.want)
 		}
-		if after := state(); after != before {
-			t.Errorf("%s; %s run %s has changed\n%sto\n%s", tt.before, tt.env, tt.arg, before, after)
+		if _, err := os.Stat(data); err == nil {
+			t.Errorf("%s run %s has created %s", tt.env, tt.arg, data)
 		}
-	}
-}
-
-// Started without the script, the Compose file reports what is missing.
-func TestComposeFileReportsMissingSetup(t *testing.T) {
-	tool := []string{"docker-compose"}
-	if exec.Command("docker", "compose", "version").Run() == nil {
-		tool = []string{"docker", "compose"}
-	}
-	settings := filepath.Join(t.TempDir(), "none")
-	if err := os.WriteFile(settings, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(
-		tool[0],
-		append(tool[1:], "--env-file", settings, "-f", "../../examples/docker-compose/compose.yaml", "up", "-d")...)
-	out, err := cmd.CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "call ./run first, which makes passwords and settings") {
-		t.Errorf("%v, %s", err, out)
 	}
 }

@@ -6,6 +6,9 @@
 say() { echo "$self: $*"; }
 die() { echo "$self: $*" >&2; exit 1; }
 
+# usage prints the comment at the top of the script $1.
+usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$1"; }
+
 # quiet runs a command and shows its output only if it fails.
 quiet() {
 	local out
