@@ -1,8 +1,9 @@
-# Builds the Debian packages of the four programs. Sourced by "./build deb", which sets $root and
-# $version and has built the programs into bin/.
+# Builds the archives and packages of the four programs. Sourced by ./build, which sets $root and
+# $version and defines compile.
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # ./build sets them
 
+set -o pipefail
 tools=$root/.test/bin
 programs=(stolon-keeper stolon-sentinel stolon-proxy stolonctl)
 
@@ -21,41 +22,69 @@ man_page() {
 	} | "$tools/go-md2man" | gzip -9n >"$2/$name.1.gz"
 }
 
-build_deb() {
-	local out=$root/bin/packages work program page
+# build_packages ARCHITECTURES FORMATS replaces the content of bin/packages.
+build_packages() {
+	local out=$root/bin/packages program page format
 	case $version in
 	v[0-9]* | [0-9]*) ;;
-	*) die "VERSION=$version is not a valid Debian version: it must begin with a digit, after an optional 'v'" ;;
+	*) die "VERSION=$version is not a valid package version: it must begin with a digit, after an optional 'v'" ;;
 	esac
 	need_tool nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
 	need_tool go-md2man github.com/cpuguy83/go-md2man/v2
 	need_tool cyclonedx-gomod github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
 
-	work=$(mktemp -d)
-	mkdir -p "$work/completion" "$work/man"
+	# The configuration of nfpm uses the first three. All files get the commit's time.
+	export ARCH PACKAGE_VERSION WORK SOURCE_DATE_EPOCH
+	PACKAGE_VERSION=$(package_version)
+	SOURCE_DATE_EPOCH=$(commit_time)
+	WORK=$(mktemp -d)
+	trap 'rm -rf "$WORK"' EXIT
+
+	mkdir -p "$WORK/completion" "$WORK/man"
 	for program in "${programs[@]}"; do
-		GOOS='' GOARCH='' go run ./examples/packaging/completion "$program" "$work/completion"
+		GOOS='' GOARCH='' go run ./examples/packaging/completion "$program" "$WORK/completion"
 	done
 	for page in "$root"/doc/commands/*.md; do
-		man_page "$page" "$work/man"
+		man_page "$page" "$WORK/man"
 	done
 
 	rm -rf "$out"
 	mkdir -p "$out"
-	export ARCH DEB_VERSION WORK=$work
-	ARCH=$(go env GOARCH)
-	DEB_VERSION=$(deb_version)
-	# All files get the commit's time, so that the build is reproducible.
-	SOURCE_DATE_EPOCH=$(commit_time)
-	export SOURCE_DATE_EPOCH
-	for program in "${programs[@]}"; do
-		"$tools/nfpm" package --config "examples/packaging/$program.yaml" --packager deb --target "$out/" >/dev/null
-		quiet "$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$version" \
-			-output "$out/$program.cdx.json" "bin/$program"
+	for ARCH in $1; do
+		say "building for $ARCH: $2"
+		GOOS=linux GOARCH=$ARCH compile "$WORK/bin"
+		for format in $2; do
+			write_format "$format" "$out"
+		done
+		for program in "${programs[@]}"; do
+			quiet "$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$version" \
+				-output "$out/$(file_name "$program").cdx.json" "$WORK/bin/$program"
+		done
 	done
-	rm -rf "$work"
-	(cd "$out" && sha256sum -- *.deb *.json >SHA256SUMS)
-	say "built the packages of $DEB_VERSION in bin/packages"
+	(cd "$out" && LC_ALL=C && sha256sum -- stolon* >SHA256SUMS)
+	say "built $version in bin/packages"
+}
+
+# file_name prints the name of the artifacts of $1, without an extension. It has no "~", which GitHub
+# would replace.
+file_name() { echo "$1_${version#v}_$ARCH"; }
+
+# write_format FORMAT DIRECTORY packages the programs in $WORK/bin.
+write_format() {
+	local program name
+	if [ "$1" != tar ]; then
+		for program in "${programs[@]}"; do
+			quiet "$tools/nfpm" package --config "examples/packaging/$program.yaml" --packager "$1" \
+				--target "$2/$(file_name "$program").$1"
+		done
+		return
+	fi
+
+	name=$(file_name stolon)
+	mkdir "$WORK/$name"
+	cp -R "$WORK"/{bin,man,completion} LICENSE NOTICE README.md CHANGELOG.md examples/systemd "$WORK/$name"
+	tar -C "$WORK" -c --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
+		--mode='u=rwX,go=rX,a-s' "$name" | gzip -n >"$2/$name.tar.gz"
 }
 
 # commit_time prints $SOURCE_DATE_EPOCH, or the time of the commit.
@@ -69,9 +98,9 @@ commit_time() {
 	fi
 }
 
-# deb_version prints the version in a form that Debian sorts correctly: a development version
+# package_version prints the version in a form that dpkg and rpm sort correctly: a development version
 # comes before its release, and after older development versions.
-deb_version() {
+package_version() {
 	local v=${version#v}
 	case $v in
 	*-dev*) echo "${v%%-dev*}~dev$(date -u -d "@$(commit_time)" +%Y%m%d%H%M%S)${v#*-dev}" ;;

@@ -1,8 +1,8 @@
-# Configuration of nfpm. deb.sh sets the variables.
+# Configuration of nfpm. packages.sh sets the variables.
 name: stolon-keeper
 arch: ${ARCH}
 platform: linux
-version: ${DEB_VERSION}
+version: ${PACKAGE_VERSION}
 version_schema: none
 section: database
 priority: optional
@@ -14,14 +14,22 @@ description: |
   cluster decide. It needs the programs of PostgreSQL 13 to 19, such as those of the
   package postgresql-15, and keeps Debian from creating a cluster of its own when that
   is installed later.
-depends:
-  - stolonctl (>= ${DEB_VERSION})
-  - postgresql-common
-suggests:
-  - postgresql-15
+overrides:
+  deb:
+    depends:
+      - stolonctl (>= ${PACKAGE_VERSION})
+      - postgresql-common
+    suggests:
+      - postgresql-15
+  rpm:
+    depends:
+      - stolonctl >= ${PACKAGE_VERSION}
+rpm:
+  buildhost: localhost # not this machine's name, so that the package is reproducible
 contents:
-  - src: bin/stolon-keeper
+  - src: ${WORK}/bin/stolon-keeper
     dst: /usr/bin/stolon-keeper
+    expand: true
     file_info: {mode: 0755}
   - src: examples/systemd/stolon-keeper.service
     dst: /usr/lib/systemd/system/stolon-keeper.service
@@ -33,6 +41,7 @@ contents:
     file_info: {mode: 0600}
   - src: examples/packaging/createcluster.conf
     dst: /etc/postgresql-common/createcluster.d/stolon-keeper.conf
+    packager: deb
     type: config|noreplace
     file_info: {mode: 0644}
   - src: ${WORK}/man/stolon-keeper.1.gz
@@ -53,6 +62,12 @@ contents:
     dst: /usr/share/zsh/vendor-completions/_stolon-keeper
     expand: true
     file_info: {mode: 0644}
+    packager: deb
+  - src: ${WORK}/completion/stolon-keeper.zsh
+    dst: /usr/share/zsh/site-functions/_stolon-keeper
+    expand: true
+    file_info: {mode: 0644}
+    packager: rpm
   - src: ${WORK}/completion/stolon-keeper.fish
     dst: /usr/share/fish/vendor_completions.d/stolon-keeper.fish
     expand: true

@@ -1,8 +1,8 @@
-# Configuration of nfpm. deb.sh sets the variables.
+# Configuration of nfpm. packages.sh sets the variables.
 name: stolon-proxy
 arch: ${ARCH}
 platform: linux
-version: ${DEB_VERSION}
+version: ${PACKAGE_VERSION}
 version_schema: none
 section: database
 priority: optional
@@ -12,12 +12,21 @@ description: |
   forwards clients to the master of a highly available PostgreSQL cluster
   Clients connect to a proxy, which routes them to the elected master and to no other
   instance.
-depends:
-  - passwd
-  - stolonctl (>= ${DEB_VERSION})
+overrides:
+  deb:
+    depends:
+      - passwd
+      - stolonctl (>= ${PACKAGE_VERSION})
+  rpm:
+    depends:
+      - stolonctl >= ${PACKAGE_VERSION}
+      - shadow-utils
+rpm:
+  buildhost: localhost # not this machine's name, so that the package is reproducible
 contents:
-  - src: bin/stolon-proxy
+  - src: ${WORK}/bin/stolon-proxy
     dst: /usr/bin/stolon-proxy
+    expand: true
     file_info: {mode: 0755}
   - src: examples/systemd/stolon-proxy.service
     dst: /usr/lib/systemd/system/stolon-proxy.service
@@ -45,6 +54,12 @@ contents:
     dst: /usr/share/zsh/vendor-completions/_stolon-proxy
     expand: true
     file_info: {mode: 0644}
+    packager: deb
+  - src: ${WORK}/completion/stolon-proxy.zsh
+    dst: /usr/share/zsh/site-functions/_stolon-proxy
+    expand: true
+    file_info: {mode: 0644}
+    packager: rpm
   - src: ${WORK}/completion/stolon-proxy.fish
     dst: /usr/share/fish/vendor_completions.d/stolon-proxy.fish
     expand: true

@@ -1,8 +1,8 @@
-# Configuration of nfpm. deb.sh sets the variables.
+# Configuration of nfpm. packages.sh sets the variables.
 name: stolon-sentinel
 arch: ${ARCH}
 platform: linux
-version: ${DEB_VERSION}
+version: ${PACKAGE_VERSION}
 version_schema: none
 section: database
 priority: optional
@@ -12,12 +12,21 @@ description: |
   decides the master of a highly available PostgreSQL cluster
   Sentinels monitor the instances of a stolon cluster. Their leader replaces a
   master that has failed.
-depends:
-  - passwd
-  - stolonctl (>= ${DEB_VERSION})
+overrides:
+  deb:
+    depends:
+      - passwd
+      - stolonctl (>= ${PACKAGE_VERSION})
+  rpm:
+    depends:
+      - stolonctl >= ${PACKAGE_VERSION}
+      - shadow-utils
+rpm:
+  buildhost: localhost # not this machine's name, so that the package is reproducible
 contents:
-  - src: bin/stolon-sentinel
+  - src: ${WORK}/bin/stolon-sentinel
     dst: /usr/bin/stolon-sentinel
+    expand: true
     file_info: {mode: 0755}
   - src: examples/systemd/stolon-sentinel.service
     dst: /usr/lib/systemd/system/stolon-sentinel.service
@@ -45,6 +54,12 @@ contents:
     dst: /usr/share/zsh/vendor-completions/_stolon-sentinel
     expand: true
     file_info: {mode: 0644}
+    packager: deb
+  - src: ${WORK}/completion/stolon-sentinel.zsh
+    dst: /usr/share/zsh/site-functions/_stolon-sentinel
+    expand: true
+    file_info: {mode: 0644}
+    packager: rpm
   - src: ${WORK}/completion/stolon-sentinel.fish
     dst: /usr/share/fish/vendor_completions.d/stolon-sentinel.fish
     expand: true

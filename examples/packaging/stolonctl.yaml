@@ -1,8 +1,8 @@
-# Configuration of nfpm. deb.sh sets the variables.
+# Configuration of nfpm. packages.sh sets the variables.
 name: stolonctl
 arch: ${ARCH}
 platform: linux
-version: ${DEB_VERSION}
+version: ${PACKAGE_VERSION}
 version_schema: none
 section: database
 priority: optional
@@ -13,9 +13,12 @@ description: |
   stolonctl shows the state of a stolon cluster, changes its settings and moves its
   master. This package also has what all stolon programs of a machine share:
   /etc/stolon/cluster.env.
+rpm:
+  buildhost: localhost # not this machine's name, so that the package is reproducible
 contents:
-  - src: bin/stolonctl
+  - src: ${WORK}/bin/stolonctl
     dst: /usr/bin/stolonctl
+    expand: true
     file_info: {mode: 0755}
   - src: examples/systemd/cluster.env
     dst: /etc/stolon/cluster.env
@@ -49,6 +52,12 @@ contents:
     dst: /usr/share/zsh/vendor-completions/_stolonctl
     expand: true
     file_info: {mode: 0644}
+    packager: deb
+  - src: ${WORK}/completion/stolonctl.zsh
+    dst: /usr/share/zsh/site-functions/_stolonctl
+    expand: true
+    file_info: {mode: 0644}
+    packager: rpm
   - src: ${WORK}/completion/stolonctl.fish
     dst: /usr/share/fish/vendor_completions.d/stolonctl.fish
     expand: true

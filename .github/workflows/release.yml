@@ -1,0 +1,80 @@
+# Publishes a release for a tag such as v0.19.0: the artifacts of "./build release", the images and the chart.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    container:
+      image: golang:1.26-bookworm
+      options: --init
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ./test
+
+  images:
+    needs: test
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    permissions:
+      contents: read
+      packages: write
+    strategy:
+      matrix:
+        include:
+          - {target: stolon, image: stolon, postgres: 15, suffix: ""}
+          - {target: keeper, image: stolon-keeper, postgres: 15, suffix: -pg15}
+          - {target: keeper, image: stolon-keeper, postgres: 17, suffix: -pg17}
+          - {target: kubernetes, image: stolon-kubernetes, postgres: 15, suffix: -pg15}
+          - {target: kubernetes, image: stolon-kubernetes, postgres: 17, suffix: -pg17}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - env:
+          TOKEN: ${{ github.token }}
+          TARGET: ${{ matrix.target }}
+          PGVERSION: ${{ matrix.postgres }}
+          IMAGE: ${{ matrix.image }}:${{ github.ref_name }}${{ matrix.suffix }}
+        run: |
+          echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          docker buildx build --push --platform linux/amd64,linux/arm64 --target "$TARGET" \
+            --build-arg PGVERSION --build-arg VERSION="$GITHUB_REF_NAME" \
+            --tag "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$IMAGE" .
+
+  publish:
+    needs: images
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache: false
+      - run: ./build release
+      - name: Publish the chart, with the released image as its default
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
+          sed -i "s|^  repository: stolon-kubernetes|  repository: $registry/stolon-kubernetes|; s|^  tag: pg15|  tag: $GITHUB_REF_NAME-pg15|" \
+            examples/kubernetes/chart/values.yaml
+          helm package examples/kubernetes/chart --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
+          echo "$TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          helm push "stolon-${GITHUB_REF_NAME#v}.tgz" "oci://$registry/charts"
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." bin/packages/*
