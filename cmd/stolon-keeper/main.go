@@ -75,9 +75,10 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		peerListener, ownPeer := c.ListenPeer(ctx, s.Log)
 		k, err := keeper.New(keeper.Options{
-			UID:      o.uid,
-			BootUUID: daemon.NewBootUUID(),
-			Program:  daemon.Program(o.MetricsAddress),
+			UID:          o.uid,
+			BootUUID:     daemon.NewBootUUID(),
+			Program:      daemon.Program(o.MetricsAddress),
+			Surroundings: s.Surroundings,
 
 			DataDir:          c.DataDir,
 			ListenAddress:    c.ListenAddress,

@@ -121,8 +121,9 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 	d.Drains = o.drainTimeout > 0
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		p, err := proxy.New(proxy.Options{
-			UID:     o.name.NewUID(),
-			Program: daemon.Program(d.ReachableMetricsAddress(ctx)),
+			UID:          o.name.NewUID(),
+			Program:      daemon.Program(d.ReachableMetricsAddress(ctx)),
+			Surroundings: s.Surroundings,
 
 			ListenAddress: o.listenAddress,
 			Port:          o.port,

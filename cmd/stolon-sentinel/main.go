@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,9 +87,10 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 		}
 
 		loop, err := sentinel.New(sentinel.Options{
-			UID:         o.name.NewUID(),
-			Program:     daemon.Program(d.ReachableMetricsAddress(ctx)),
-			InitialSpec: initialSpec,
+			UID:          o.name.NewUID(),
+			Program:      daemon.Program(d.ReachableMetricsAddress(ctx)),
+			Surroundings: s.Surroundings,
+			InitialSpec:  initialSpec,
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
@@ -104,6 +106,12 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 		if err != nil {
 			return fmt.Errorf("cannot create sentinel: %w", err)
 		}
+
+		ctx, cancel := context.WithCancel(ctx)
+		var members sync.WaitGroup
+		defer members.Wait()
+		defer cancel()
+		members.Go(func() { s.Surroundings.WatchMembers(ctx, s.Store.MemberStates) })
 		return loop.Run(ctx)
 	})
 }

@@ -76,6 +76,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No proxy of cluster {{ $labels.cluster }} forwards clients. Check whether the store answers and accepts writes."
+      - alert: StolonStoreMemberDown
+        expr: min by (cluster) (stolon_store_members{state="unreachable"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} members of the store of {{ $labels.cluster }} do not answer: "stolonctl status" names them.'
+      - alert: StolonCertificateExpires
+        expr: stolon_certificate_expiry_seconds - time() < 30 * 24 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate in {{ $labels.source }} on {{ $labels.instance }} has expired, or will within 30 days."
       # Above its quota etcd rejects writes until space is freed.
       - alert: StolonStoreNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8

@@ -49,6 +49,8 @@ tests:
       - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k2",stage="commit",cause="standby"}', values: 1x200}
       - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k2",stage="archive",cause="failure"}', values: 1x200}
       - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k3",stage="replay",cause="paused"}', values: 1x200}
+      - {series: 'stolon_store_members{cluster="main",instance="s1",state="unreachable"}', values: 1x200}
+      - {series: 'stolon_certificate_expiry_seconds{cluster="main",instance="k2",source="ssl_cert_file"}', values: 86400x200}
       - {series: 'stolon_keeper_login_fails{cluster="main",instance="k2",reason="full"}', values: 1x200}
       - {series: 'stolon_keeper_problem{cluster="main",instance="k2",code="bad-certificates"}', values: 1x200}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k2",standby="k3"}', values: 300000000x200}
@@ -65,6 +67,8 @@ tests:
         exp_samples:
           - {labels: '{alertname="StolonNoMaster"}', value: 1}
           - {labels: '{alertname="StolonWritesWait"}', value: 1}
+          - {labels: '{alertname="StolonStoreMemberDown"}', value: 1}
+          - {labels: '{alertname="StolonCertificateExpires"}', value: 1}
           - {labels: '{alertname="StolonLoginsFail"}', value: 1}
           - {labels: '{alertname="StolonReplicationStalls"}', value: 1}
           - {labels: '{alertname="StolonKeeperProblem"}', value: 1}

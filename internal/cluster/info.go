@@ -103,6 +103,7 @@ type KeeperInfo struct {
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
 	Program
+	Surroundings
 	// Checkup is the latest checkup; nil before the first.
 	Checkup *Checkup `json:"checkup,omitempty"`
 }
@@ -243,6 +244,7 @@ type SentinelInfo struct {
 	Problems []event.Problem `json:"activeProblems,omitempty"`
 	Features Features        `json:"features,omitempty"`
 	Program
+	Surroundings
 }
 
 // ReplicaPort is the state of a proxy's read-only port. It is informational.
@@ -289,4 +291,5 @@ type ProxyInfo struct {
 	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
 	Program
+	Surroundings
 }

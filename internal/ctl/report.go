@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +18,6 @@ import (
 	"stolon/internal/redact"
 	"stolon/internal/status"
 	statustext "stolon/internal/status/text"
-	"stolon/internal/store"
 	"stolon/internal/version"
 )
 
@@ -90,13 +90,18 @@ type bundleFile struct {
 	content string
 }
 
-// collectBundle collects the files. It fails only if the store is unreachable or empty.
+// collectBundle collects the files. It fails only if the store is empty.
 func collectBundle(e *env, client *daemonClient) (*bundle, error) {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 	st, err := e.store.State(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the store: %w", err)
+		e.notef("Cannot read the store, so the report has only what this machine knows: %v\n", err)
+		b := &bundle{}
+		b.add("store.json", "", errors.New(b.redactor.Text(err.Error())))
+		b.add("stolonctl.version", version.String()+"\n", nil)
+		b.addDaemonPages(client, localEndpoints(os.DirFS("/proc"), e.flags.ClusterName))
+		return b, nil
 	}
 	if st.Newest == 0 {
 		return nil, e.noDataError()
@@ -106,7 +111,7 @@ func collectBundle(e *env, client *daemonClient) (*bundle, error) {
 	b.addStore(e.store.Dump(ctx, st)) // first, so that the redactor knows all secrets
 	b.addText("history.txt", statustext.History(st.History(), 0, time.UTC, statustext.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
-	b.addDaemonPages(client, st)
+	b.addDaemonPages(client, daemonEndpoints(st))
 	b.addDiagnosis(e)
 	return b, nil
 }
@@ -138,8 +143,7 @@ func (b *bundle) addStore(values map[string][]byte) {
 	b.add("store.json", string(document)+"\n", err)
 }
 
-func (b *bundle) addDaemonPages(client *daemonClient, st *store.State) {
-	endpoints := daemonEndpoints(st)
+func (b *bundle) addDaemonPages(client *daemonClient, endpoints []daemonEndpoint) {
 	for _, page := range []string{metricsPage, logsPage} {
 		for i, response := range client.fetchAll(endpoints, page) {
 			name := fmt.Sprintf("%s/%s-%s.txt", page, endpoints[i].Kind, endpoints[i].UID)

@@ -22,6 +22,7 @@ import (
 	"stolon/internal/flagutil"
 	"stolon/internal/health"
 	"stolon/internal/store"
+	"stolon/internal/surroundings"
 )
 
 // Daemon is a process whose logging and signal handling are set up.
@@ -39,11 +40,12 @@ type Daemon struct {
 
 // Services is what Daemon.Run provides to a main loop.
 type Services struct {
-	Store   *store.Client
-	Log     *zap.Logger
-	Metrics prometheus.Registerer
-	Health  *health.Health // the loops report their progress here
-	Mux     *http.ServeMux // for further handlers on the HTTP port
+	Store        *store.Client
+	Log          *zap.Logger
+	Metrics      prometheus.Registerer
+	Health       *health.Health // the loops report their progress here
+	Mux          *http.ServeMux // for further handlers on the HTTP port
+	Surroundings *surroundings.Watcher
 }
 
 // Main sets up logging and calls run with a context that the first SIGINT or SIGTERM cancels.
@@ -110,7 +112,14 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 		return err
 	}
 
+	services.Surroundings = surroundings.New(registry)
+	services.Surroundings.AddFiles(d.flags.certificateFiles)
+
 	var g errgroup.Group
+	g.Go(func() error {
+		services.Surroundings.WatchCertificates(ctx)
+		return nil
+	})
 	g.Go(func() error {
 		d.notifier.Run(ctx, services.Health, d.Log)
 		return nil

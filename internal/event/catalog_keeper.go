@@ -388,7 +388,7 @@ var keeperEvents = []Definition{
 		Params: []string{"timeline", "master", "masterTimeline", "keeper"},
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of this keeper", Command: adoptCommand},
+			{Do: "create a cluster from the data of this keeper", Command: adoptCommand, LastResort: true},
 		},
 	},
 	{
@@ -397,7 +397,10 @@ var keeperEvents = []Definition{
 		Params: []string{"ownDB", "keeper"},
 		Remedy: []Action{
 			{Do: "mount its disk"},
-			{Do: "replace its data with a new base backup, once another db is master", Command: "stolonctl reinit {keeper}"},
+			{
+				Do:      "replace its data with a new base backup, once another db is master",
+				Command: "stolonctl reinit {keeper}", LastResort: true,
+			},
 		},
 	},
 	{
@@ -406,7 +409,10 @@ var keeperEvents = []Definition{
 		Params: []string{"ownDB", "keeper"},
 		Remedy: []Action{
 			{Do: "mount the right disk"},
-			{Do: "replace its data with a new base backup, once another db is master", Command: "stolonctl reinit {keeper}"},
+			{
+				Do:      "replace its data with a new base backup, once another db is master",
+				Command: "stolonctl reinit {keeper}", LastResort: true,
+			},
 		},
 	},
 	{
@@ -423,7 +429,10 @@ var keeperEvents = []Definition{
 		Params: []string{"found", "assigned", "keeper"},
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "give this keeper a new base backup, once another db is master", Command: "stolonctl removekeeper {keeper}"},
+			{
+				Do:      "give this keeper a new base backup, once another db is master",
+				Command: "stolonctl removekeeper {keeper}", LastResort: true,
+			},
 		},
 	},
 	{
@@ -433,7 +442,7 @@ var keeperEvents = []Definition{
 		Params: []string{"found", "assigned", "owner", "cluster", "keeper"},
 		Remedy: []Action{
 			{Do: "restore the cluster data that belongs to this data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of this keeper", Command: adoptCommand},
+			{Do: "create a cluster from the data of this keeper", Command: adoptCommand, LastResort: true},
 		},
 	},
 	{
@@ -443,8 +452,11 @@ var keeperEvents = []Definition{
 		Params: []string{"owner", "cluster", "keeper", "dataDir"},
 		Remedy: []Action{
 			{Do: "restore the cluster data that belongs to this data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of this keeper", Command: adoptCommand},
-			{Do: "start with an empty database, move {dataDir}/postgres away or run", Command: "stolonctl init"},
+			{Do: "create a cluster from the data of this keeper", Command: adoptCommand, LastResort: true},
+			{
+				Do:      "start with an empty database, move {dataDir}/postgres away or run",
+				Command: "stolonctl init", LastResort: true,
+			},
 		},
 	},
 	{
@@ -460,7 +472,7 @@ var keeperEvents = []Definition{
 		Params: []string{"dataDir"},
 		Remedy: []Action{
 			{Do: "put the data there"},
-			{Do: "initialize the cluster with another spec", Command: "stolonctl init"},
+			{Do: "initialize the cluster with another spec", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{Code: NoSpaceForBaseBackup, Class: ClassReason, Severity: Error, Text: "not enough disk space for a base backup"},

@@ -144,7 +144,7 @@ var sentinelEvents = []Definition{
 		Detail: "no other keeper can replace it",
 		Remedy: []Action{
 			{Do: "start that keeper"},
-			{Do: "initialize the cluster again", Command: "stolonctl init"},
+			{Do: "initialize the cluster again", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{
@@ -152,7 +152,7 @@ var sentinelEvents = []Definition{
 		Text: "cannot choose initial master: the keeper in existingConfig is unreachable",
 		Remedy: []Action{
 			{Do: "start that keeper"},
-			{Do: "initialize the cluster with another spec", Command: "stolonctl init"},
+			{Do: "initialize the cluster with another spec", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{
@@ -181,7 +181,7 @@ var sentinelEvents = []Definition{
 		Text: "store and data contradict each other",
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand},
+			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand, LastResort: true},
 		},
 	},
 	{
@@ -189,8 +189,8 @@ var sentinelEvents = []Definition{
 		Text: "keepers hold data of another cluster",
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand},
-			{Do: "start with an empty database", Command: "stolonctl init"},
+			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand, LastResort: true},
+			{Do: "start with an empty database", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{
@@ -199,7 +199,7 @@ var sentinelEvents = []Definition{
 		Detail: `its phase is "initializing" and it has no master, but it has dbs. Was it edited?`,
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "initialize the cluster again", Command: "stolonctl init"},
+			{Do: "initialize the cluster again", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{
@@ -213,7 +213,7 @@ var sentinelEvents = []Definition{
 		Detail: "the cluster data names a master db that it doesn't contain",
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "initialize the cluster again", Command: "stolonctl init"},
+			{Do: "initialize the cluster again", Command: "stolonctl init", LastResort: true},
 		},
 	},
 	{

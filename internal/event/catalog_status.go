@@ -8,6 +8,7 @@ const (
 	KeeperGone         Code = "keeper-gone"
 	PostgresDown       Code = "postgresql-down"
 	StandbyWithoutWAL  Code = "standby-without-wal"
+	CertificateExpires Code = "certificate-expires"
 	LoginsFail         Code = "logins-fail"
 	CommitsFail        Code = "commits-fail"
 	ReplayStalled      Code = "replay-stalled"
@@ -76,6 +77,13 @@ var statusProblems = []Definition{
 		Text:    "a standby receives no WAL from the master",
 		Message: "Standby {keeper} receives no WAL from the master.",
 		Params:  []string{"keeper"},
+	},
+	{
+		Code: CertificateExpires, Class: ClassProblem, Severity: Warning,
+		Text:    "a certificate expires within 30 days; critical once it has",
+		Message: "The certificate in {source} of {processes} {expiry}. Whoever verifies it rejects it from then on.",
+		Params:  []string{"source", "processes", "expiry"},
+		Remedy:  []Action{{Do: "replace the file with a renewed certificate"}},
 	},
 	{
 		Code: LoginsFail, Class: ClassProblem, Severity: Warning,

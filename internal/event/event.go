@@ -42,9 +42,9 @@ func (e Event) Explanation() string {
 func (e Event) Actions() []Action {
 	actions := slices.Clone(e.Remedy)
 	for _, a := range e.Code.Definition().Remedy {
-		actions = append(actions, Action{Do: e.expand(a.Do), Command: e.expand(a.Command)})
+		actions = append(actions, Action{Do: e.expand(a.Do), Command: e.expand(a.Command), LastResort: a.LastResort})
 	}
-	return actions
+	return lastResortsLast(actions)
 }
 
 // Fields iterates over the names and values of the arguments that no template of the event uses.

@@ -21,6 +21,25 @@ type Action struct {
 	// Do is the purpose of Command, such as "replace it now". Without a command, it is the instruction.
 	Do      string `json:"do"`
 	Command string `json:"command,omitempty"`
+	// LastResort marks an action that may give up data or durability. It follows all others in a remedy.
+	LastResort bool `json:"lastResort,omitempty"`
+}
+
+// LastResortWarning precedes an action that is a last resort.
+const LastResortWarning = "Last resort, may lose data."
+
+// lastResortsLast moves the last resorts to the end of the actions, and returns these.
+func lastResortsLast(actions []Action) []Action {
+	slices.SortStableFunc(actions, func(a, b Action) int {
+		switch {
+		case a.LastResort == b.LastResort:
+			return 0
+		case a.LastResort:
+			return 1
+		}
+		return -1
+	})
+	return actions
 }
 
 // NewProblem returns a problem whose text describes the case at hand, instead of the catalog's general
@@ -34,9 +53,9 @@ func NewProblem(code Code, text string, remedy ...Action) Problem {
 // Problem returns the problem with the catalog's text and remedy. args are the values of its Params.
 func (c Code) Problem(args ...any) Problem { return Event{Code: c, Args: args}.Problem() }
 
-// With returns the problem with the actions at the start of its remedy.
+// With returns the problem with the actions at the start of its remedy, or at its end if they are last resorts.
 func (p Problem) With(actions ...Action) Problem {
-	p.Remedy = slices.Concat(actions, p.Remedy)
+	p.Remedy = lastResortsLast(slices.Concat(actions, p.Remedy))
 	return p
 }
 
@@ -67,6 +86,10 @@ func (p Problem) String() string { return WithRemedy(p.Text, p.Remedy) }
 
 // String returns the action as a sentence. It has no full stop, which would be copied with the command.
 func (a Action) String() string {
+	if a.LastResort {
+		a.LastResort = false
+		return LastResortWarning + " " + a.String()
+	}
 	if a.Command != "" {
 		return "To " + a.Do + ": " + a.Command
 	}

@@ -107,7 +107,7 @@ func TestKeeperIsReadyWhileInstanceMatchesClusterData(t *testing.T) {
 		h.pg.set(func() { h.pg.fails["start"] = errors.New("broken") })
 		h.pg.kill()
 		settle(5 * time.Minute)
-		want("a PostgreSQL that does not start", "PostgreSQL does not start (see its log)")
+		want("a PostgreSQL that does not start", "PostgreSQL does not start")
 		h.pg.set(func() { clear(h.pg.fails) })
 		settle(6 * time.Second)
 		want("a PostgreSQL that starts again", "")

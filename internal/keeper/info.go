@@ -25,6 +25,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		BootUUID:                k.opts.BootUUID,
 		DataDirectory:           k.dataDirID,
 		Program:                 k.opts.Program,
+		Surroundings:            k.opts.Surroundings.Current(),
 		Features:                supportedFeatures(),
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,

@@ -241,6 +241,7 @@ func (k *Keeper) createComponents() (err error) {
 	k.grantor = newGrantor(o, stored)
 	k.reconciler = newReconciler(k)
 	k.status = k.reconciler.status
+	o.Surroundings.AddFiles(k.certificateFiles)
 	k.grantor.status = k.status
 	return nil
 }

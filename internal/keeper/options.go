@@ -22,6 +22,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
+	"stolon/internal/surroundings"
 )
 
 // Options configures a Keeper.
@@ -55,6 +56,8 @@ type Options struct {
 	Zone                    string
 	Priority                int
 	Program                 cluster.Program
+	// Surroundings is published too. It may be nil.
+	Surroundings *surroundings.Watcher
 
 	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
 	PeerListener net.Listener

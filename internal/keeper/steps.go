@@ -170,7 +170,7 @@ func describe(step reconcile.Step) stepInfo {
 	case reconcile.FindWALEnd:
 		return stepInfo{"find-wal-end", starting, failed, ""}
 	case reconcile.Start:
-		return stepInfo{"start", starting, event.StartFailed, "PostgreSQL does not start (see its log)"}
+		return stepInfo{"start", starting, event.StartFailed, "PostgreSQL does not start"}
 	case reconcile.Stop:
 		return stepInfo{"stop", stopping, event.StopFailed, ""}
 	case reconcile.Restart:

@@ -298,6 +298,7 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		LeaseMode:    check.Mode,
 		Withheld:     check.Withheld,
 		Program:      p.opts.Program,
+		Surroundings: p.opts.Surroundings.Current(),
 		Published:    cluster.Published(time.Now()),
 		Clients:      stats.Sessions - stats.Standby,
 		Replicas:     p.replicaInfo(stats),

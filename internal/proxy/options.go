@@ -16,12 +16,15 @@ import (
 	"stolon/internal/peer"
 	"stolon/internal/proxy/access"
 	"stolon/internal/store"
+	"stolon/internal/surroundings"
 )
 
 // Options configure a Proxy.
 type Options struct {
 	UID     string          // different at each start
 	Program cluster.Program // published in the ProxyInfo
+	// Surroundings is published too. It may be nil.
+	Surroundings *surroundings.Watcher
 
 	ListenAddress string
 	Port          string

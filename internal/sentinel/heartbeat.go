@@ -2,6 +2,7 @@ package sentinel
 
 import (
 	"context"
+	"reflect"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -52,6 +53,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 	info := cluster.SentinelInfo{
 		UID:          s.opts.UID,
 		Program:      s.opts.Program,
+		Surroundings: s.opts.Surroundings.Current(),
 		Features:     cluster.Features{cluster.PauseSupport, cluster.ReinitSupport, cluster.ScheduleSupport},
 		LeadingSince: s.session.leadingSince,
 		Problems:     s.problems,
@@ -83,7 +85,7 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	}
 
 	last := s.heartbeat.published
-	return info.LeadingSince.Equal(last.LeadingSince) &&
+	return info.LeadingSince.Equal(last.LeadingSince) && reflect.DeepEqual(info.Surroundings, last.Surroundings) &&
 		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 

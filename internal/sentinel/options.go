@@ -11,6 +11,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/mono"
 	"stolon/internal/store"
+	"stolon/internal/surroundings"
 )
 
 // Options configures a Sentinel. All values are parsed already.
@@ -20,6 +21,8 @@ type Options struct {
 	InitialSpec *cluster.Spec
 
 	Program cluster.Program // published in the sentinel's info
+	// Surroundings is published too. It may be nil.
+	Surroundings *surroundings.Watcher
 
 	Store  *store.Client
 	Clock  mono.Clock

@@ -80,6 +80,9 @@ var doctorChecks = []func(Facts) []event.Problem{
 // the master, a machine or the store. The most serious come first.
 func Examine(f Facts) []event.Problem {
 	problems := append([]event.Problem{}, f.Report.Problems...)
+	if len(f.Store.Members) > 0 { // checkStoreQuorum has newer facts than the sentinel
+		problems = slices.DeleteFunc(problems, func(p event.Problem) bool { return p.Code == event.StoreMemberSilent })
+	}
 	for _, check := range doctorChecks {
 		problems = append(problems, check(f)...)
 	}

@@ -103,8 +103,9 @@ func dropSlot(cd *cluster.ClusterData, slot string) event.Action {
 		}
 	}
 	return event.Action{
-		Do:      "drop the slot on that instance, if its client no longer exists",
-		Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(slot, "'", "''") + "')",
+		Do:         "drop the slot on that instance, if its client no longer exists",
+		Command:    "select pg_drop_replication_slot('" + strings.ReplaceAll(slot, "'", "''") + "')",
+		LastResort: true,
 	}
 }
 

@@ -29,6 +29,8 @@ var statusChecks = []func(*builder) []event.Problem{
 	leaderProblems,
 	stalledProvisioning,
 	archiveProblems,
+	storeMemberProblems,
+	certificateProblems,
 }
 
 // findProblems returns all problems of the cluster.
@@ -62,7 +64,11 @@ func masterProblems(b *builder) []event.Problem {
 	case master.IsAbsent():
 		remedy := []event.Action{master.recoveryAction()}
 		if b.report.Failover.Successor != "" && master.State != KeeperDead {
-			remedy = append(remedy, event.Action{Do: "replace it now", Command: "stolonctl failkeeper " + master.UID})
+			remedy = append(remedy, event.Action{
+				Do:         "replace it now",
+				Command:    "stolonctl failkeeper " + master.UID,
+				LastResort: !b.report.Failover.Synchronous,
+			})
 		}
 		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence(FormatDuration)).With(remedy...)}
 	case master.isPostgresDown():

@@ -8,10 +8,11 @@ import (
 	"stolon/internal/event"
 )
 
-// allowWritesWithoutStandby gives up durability, so it is always the last action of a remedy.
+// allowWritesWithoutStandby gives up durability.
 var allowWritesWithoutStandby = event.Action{
-	Do:      "accept writes without a standby, at the risk of losing commits",
-	Command: `stolonctl update --patch '{"minSynchronousStandbys": 0}'`,
+	Do:         "accept writes without a standby, at the risk of losing commits",
+	Command:    `stolonctl update --patch '{"minSynchronousStandbys": 0}'`,
+	LastResort: true,
 }
 
 // blockedWrites reports that commits wait for a standby that is not connected to the master or confirms

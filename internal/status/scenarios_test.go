@@ -92,6 +92,18 @@ var scenarios = []struct {
 			k.Problems = []event.Problem{{Code: event.NoLogin, Text: "PostgreSQL runs, but the keeper can't log in"}}
 		})
 	}},
+	{"certificates_and_store_member", status.Impaired, func(s *fixture) {
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Certificates = []cluster.Certificate{
+				{Source: "--store-ca-file", Expires: now.AddDate(0, 0, 31)},
+				{Source: "--store-cert-file", Expires: now.AddDate(0, 0, 29)},
+				{Source: "ssl_cert_file", Expires: now.Add(-3 * time.Hour)},
+			}
+		})
+		leader := s.Sentinels[s.Leader]
+		leader.StoreVoters, leader.UnreachableVoters = 3, []string{"db2"}
+		s.Sentinels[s.Leader] = leader
+	}},
 	{"master_full", status.Impaired, func(s *fixture) {
 		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFull, Error: "sorry, too many clients already"}
 	}},

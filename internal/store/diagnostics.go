@@ -13,12 +13,17 @@ type Member = kv.Member
 
 // Members returns the status of each server of the store, or nil if the backend can't report it. A server that doesn't
 // answer is no error.
-func (c *Client) Members(ctx context.Context) ([]Member, error) {
+func (c *Client) Members(ctx context.Context) ([]Member, error) { return c.members(ctx, true) }
+
+// MemberStates is like Members, but leaves out the alarms, so that it writes nothing.
+func (c *Client) MemberStates(ctx context.Context) ([]Member, error) { return c.members(ctx, false) }
+
+func (c *Client) members(ctx context.Context, withAlarms bool) ([]Member, error) {
 	lister, ok := c.backend.(kv.MemberLister)
 	if !ok {
 		return nil, nil
 	}
-	return lister.Members(ctx)
+	return lister.Members(ctx, withAlarms)
 }
 
 // MeasureWrite returns the latency of a write that leaves nothing behind.

@@ -16,6 +16,9 @@ import (
 	"time"
 )
 
+// validity is long enough that no certificate is reported as expiring.
+const validity = 90 * 24 * time.Hour
+
 // An Authority signs certificates. All files are below one directory.
 type Authority struct {
 	File string // its certificate, PEM
@@ -39,7 +42,7 @@ func New(t testing.TB, dir, name string) *Authority {
 		),
 		Subject:               pkix.Name{CommonName: name},
 		NotBefore:             now.Add(-time.Hour),
-		NotAfter:              now.Add(24 * time.Hour),
+		NotAfter:              now.Add(validity),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -52,7 +55,7 @@ func New(t testing.TB, dir, name string) *Authority {
 // returns the paths of the certificate and its key.
 func (a *Authority) Sign(commonName string) (cert, key string) {
 	a.t.Helper()
-	return a.SignUntil(commonName, time.Now().Add(24*time.Hour))
+	return a.SignUntil(commonName, time.Now().Add(validity))
 }
 
 // SignUntil is like Sign, with the given expiry.
@@ -65,7 +68,7 @@ func (a *Authority) SignUntil(commonName string, end time.Time) (cert, key strin
 			a.n,
 		),
 		Subject:     pkix.Name{CommonName: commonName},
-		NotBefore:   end.Add(-25 * time.Hour),
+		NotBefore:   end.Add(-validity - time.Hour),
 		NotAfter:    end,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},

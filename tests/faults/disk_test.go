@@ -101,7 +101,7 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 				now,
 				"the master's PostgreSQL does not start",
 				"PostgreSQL had failed to start 2 times",
-				"no space left on device",
+				"space left on device", // the keeper or PostgreSQL may notice first
 				"No acknowledged commit.",
 			)
 			w.WantAll(t, c.Proxies[0].SQL())

@@ -3,11 +3,13 @@
 package integration
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"stolon/tests/certs"
 	"stolon/tests/harness"
 )
 
@@ -82,6 +84,9 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		standby.SQL().Query("select pg_wal_replay_pause()")
 		master.SQL().Query("create table rows (n int)")
 		awaitProblem(t, c, standby.UID+" has replayed no WAL", "replay is paused")
+		cert, key := certs.New(t, t.TempDir(), "authority").SignUntil("server", time.Now().Add(-time.Hour))
+		c.Patch(fmt.Sprintf(`{"pgParameters": {"ssl": "on", "ssl_cert_file": %q, "ssl_key_file": %q}}`, cert, key))
+		awaitProblem(t, c, "The certificate in ssl_cert_file", "expired")
 		c.Patch(`{"pgParameters": {"session_preload_libraries": "absent"}}`)
 		awaitProblem(t, c, "New clients can't log in to PostgreSQL on keeper "+master.UID, `"absent"`)
 		if master.Postmaster() != postmaster {

@@ -205,6 +205,7 @@ func TestStatusReportsFailedStart(t *testing.T) {
 	awaitStatus(t, c, waitTimeout, "PostgreSQL does not start", func(s status) bool {
 		return s.state(k) == "can't start" && s.Condition == "impaired" && s.has("keeper-problem")
 	})
+	awaitProblem(t, c, "could not bind", "Address already in use")
 	other.Close()
 	awaitStatus(t, c, waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }

@@ -50,6 +50,8 @@ type Postmaster struct {
 
 	// stderr is the captured output of the latest server whose output was captured, or nil.
 	stderr atomic.Pointer[stderrTail]
+	// startPending is set from a start until the server is seen to accept connections.
+	startPending atomic.Bool
 	// skipSharedSockets is set if the last start had a socket in a shared directory and timed out, as
 	// it does if the lock file there is a FIFO.
 	skipSharedSockets atomic.Bool

@@ -1,6 +1,7 @@
 package postmaster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ import (
 const (
 	// loginInterval is the minimum time between two login attempts of WaitReady.
 	loginInterval = 50 * time.Millisecond
+	// captureTimeout is how long the log of a starting server is read.
+	captureTimeout = time.Minute
 	// abortTimeout is how long the postmaster of a failed start has to exit before it is killed.
 	abortTimeout = 5 * time.Second
 )
@@ -30,8 +33,8 @@ const (
 // Start writes the configuration and starts the postmaster. It returns once that owns the data
 // directory and listens, which is before it accepts connections. If it fails, nothing is left running.
 //
-// With firstStart, the data's own configuration stays in effect except where c overrides it. Unless c
-// asks for recovery, the server's fatal messages are then included in errors.
+// With firstStart, the data's own configuration stays in effect except where c overrides it. Then,
+// and after a start that has failed, the server's fatal messages are included in errors.
 func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	running, err := p.tracker.Running()
 	if err != nil {
@@ -117,17 +120,16 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 
-	// If the keeper dies, writes to the pipe fail. The server tolerates that, but a restore_command may
-	// fail, and PostgreSQL would take that for the end of the archive. So recovery is never captured.
+	// Capturing takes another process, so it is left out while starts succeed.
 	var tail *stderrTail
-	if firstStart && c.Recovery == nil {
-		reader, writer, err := os.Pipe()
-		if err != nil {
-			return nil, err
+	if retries := p.startPending.Swap(true); retries || (firstStart && c.Recovery == nil) {
+		var output *os.File
+		if tail, output, err = captureStderr(); err != nil {
+			p.log.Debug("cannot capture PostgreSQL's log", zap.Error(err))
+		} else {
+			defer output.Close()
+			cmd.Stdout, cmd.Stderr = output, output
 		}
-		defer writer.Close()
-		cmd.Stdout, cmd.Stderr = writer, writer
-		tail = captureStderr(reader)
 	}
 
 	process, err := proc.Start(cmd)
@@ -137,6 +139,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 	if tail != nil {
 		tail.process = process
 		p.stderr.Store(tail)
+		time.AfterFunc(captureTimeout, func() { _ = tail.pipe.Close() }) // the caller may not wait until it is ready
 	}
 	p.tracker.Track(process)
 	return process, nil
@@ -202,6 +205,7 @@ func (p *Postmaster) WaitReady(ctx context.Context) error {
 		if file.Status == proc.StatusReady && time.Since(lastLogin) >= loginInterval {
 			lastLogin = time.Now()
 			if _, loginErr = p.client.InRecovery(ctx); loginErr == nil {
+				p.stopCapturing()
 				return nil
 			}
 			if errors.Is(loginErr, postgresql.ErrLoginRejected) && !p.dir.Config().HasStandbySignal() {
@@ -227,23 +231,27 @@ func (p *Postmaster) notRunningError() error {
 	return errNotRunning
 }
 
-// exitError describes the unexpected exit of a postmaster. It wraps ENOSPC if the data directory's file
-// system is full, because PostgreSQL gives that reason only in its own log.
+// stopCapturing records that a start has succeeded. From then on a frozen keeper can't block the server's log.
+func (p *Postmaster) stopCapturing() {
+	p.startPending.Store(false)
+	if tail := p.stderr.Swap(nil); tail != nil {
+		_ = tail.pipe.Close() // it is only read
+	}
+}
+
+// exitError describes the unexpected exit of a postmaster, with PostgreSQL's own reason if that is known.
 func (p *Postmaster) exitError(process *proc.Process) error {
 	message := "postgres exited unexpectedly"
 	if status := process.ExitStatus(); status != "" {
 		message += ": " + status
 	}
-	if tail := p.stderr.Load(); tail != nil && tail.process == process {
-		if fatal := tail.fatalError(); fatal != "" {
-			message += ": " + fatal
-		}
-	}
 
-	const minFreeBytes = 1 << 20
-	var usage unix.Statfs_t
-	if unix.Statfs(p.dir.Path(), &usage) == nil && usage.Blocks > 0 && usage.Bavail*uint64(usage.Bsize) < minFreeBytes {
-		return fmt.Errorf("%s; %s: %w", message, p.dir.Path(), unix.ENOSPC)
+	var fatal string
+	if tail := p.stderr.Load(); tail != nil && tail.process == process {
+		fatal = cmp.Or(tail.fatalError(), collectedFatalError(p.dir.Path()))
+	}
+	if fatal != "" {
+		message += ": " + fatal
 	}
 	return errors.New(message)
 }

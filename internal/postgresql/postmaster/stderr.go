@@ -1,10 +1,14 @@
 package postmaster
 
 import (
+	"errors"
 	"io"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"stolon/internal/postgresql/proc"
@@ -14,10 +18,11 @@ import (
 // stderrTimeout bounds the wait for the end of the output, which orphaned processes may keep open.
 const stderrTimeout = time.Second
 
-// stderrTail forwards a server's output to standard error and remembers its last fatal error.
+// stderrTail remembers the last fatal error in a server's log.
 type stderrTail struct {
 	process *proc.Process
-	eof     chan struct{} // closed when no process has the pipe open any more
+	pipe    io.Closer     // the end that is read
+	eof     chan struct{} // closed when reading has ended
 
 	mu        sync.Mutex
 	fatal     []string  // the last FATAL or PANIC message, with its DETAIL and HINT
@@ -25,24 +30,69 @@ type stderrTail struct {
 	current   *[]string // the one to which a following DETAIL or HINT belongs, or nil
 }
 
-// captureStderr reads from pipe until its end, and closes it.
-func captureStderr(pipe io.ReadCloser) *stderrTail {
-	t := &stderrTail{eof: make(chan struct{})}
+// teeScript copies its input to its output, and to descriptor 3 for as long as that is read. It ends only with
+// its input, so that the server and its commands can log even if the keeper has exited.
+const teeScript = `trap '' HUP INT PIPE TERM; exec "$0" /dev/fd/3`
+
+// captureStderr returns a file for a server's output, which the caller closes once the server has it. The output
+// goes to standard error, and to the tail until that is closed.
+func captureStderr() (*stderrTail, *os.File, error) {
+	tee, err := exec.LookPath("tee")
+	if err != nil {
+		return nil, nil, err
+	}
+	input, output, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	defer input.Close()
+	pipe, copied, err := os.Pipe()
+	if err != nil {
+		return nil, nil, errors.Join(err, output.Close())
+	}
+	defer copied.Close()
+
+	cmd := exec.Command("/bin/sh", "-c", teeScript, tee)
+	cmd.Env = []string{}
+	cmd.Stdin, cmd.Stdout = input, os.Stderr
+	cmd.ExtraFiles = []*os.File{copied}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if _, err := proc.Start(cmd); err != nil {
+		return nil, nil, errors.Join(err, output.Close(), pipe.Close())
+	}
+
+	t := &stderrTail{pipe: pipe, eof: make(chan struct{})}
 	go func() {
 		defer close(t.eof)
 		defer pipe.Close()
-		lines := &program.LineWriter{OnLine: t.record}
-		buffer := make([]byte, 8192)
-		for { // not io.Copy: a failed write to standard error must not stop the reading
-			n, err := pipe.Read(buffer)
-			_, _ = os.Stderr.Write(buffer[:n])
-			_, _ = lines.Write(buffer[:n])
-			if err != nil {
-				return
-			}
-		}
+		_, _ = io.Copy(&program.LineWriter{OnLine: t.record}, pipe) // it ends with the server, or when it is closed
 	}()
-	return t
+	return t, output, nil
+}
+
+// collectedFatalError returns the last fatal error at the end of the logging collector's current file, or "".
+// The postmaster deletes current_logfiles when it starts, so that file is not an earlier server's.
+func collectedFatalError(dataDir string) string {
+	const tailBytes = 16 << 10
+	list, _ := os.ReadFile(filepath.Join(dataDir, "current_logfiles")) // there is none without the collector
+	first, _, _ := strings.Cut(string(list), "\n")
+	name, isText := strings.CutPrefix(first, "stderr ")
+	if !isText {
+		return ""
+	}
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(dataDir, name)
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+
+	var t stderrTail
+	_, _ = file.Seek(-tailBytes, io.SeekEnd) // a shorter file is read from its start
+	_, _ = io.Copy(&program.LineWriter{OnLine: t.record}, file)
+	return strings.Join(t.fatal, "; ")
 }
 
 // record parses a log line. It drops the values of parameters, which may be secrets.
@@ -56,6 +106,10 @@ func (t *stderrTail) record(line string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
+	case strings.HasPrefix(message, "the database system is "), strings.HasPrefix(message, "terminating "):
+		t.current = nil // the fatal error of a client or of a WAL receiver is a consequence
+	case strings.HasPrefix(message, "starting PostgreSQL"):
+		t.fatal, t.current = nil, nil
 	case severity == "FATAL" || severity == "PANIC":
 		t.fatal, t.current = nil, &t.fatal
 	case strings.HasPrefix(message, "could not bind "):

@@ -81,15 +81,18 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
 		best.KeeperUID, best.Position, master.Position)
 	return loss, []event.Action{{
-		Do:      "continue with this data and lose all later commits, " + condition,
-		Command: event.AdoptCommand(best.KeeperUID),
+		Do:         "continue with this data and lose all later commits, " + condition,
+		Command:    event.AdoptCommand(best.KeeperUID),
+		LastResort: true,
 	}}
 }
 
 // lostCommitsRemedy returns the choices if the master lacks acknowledged commits. Until an operator
 // chooses, no data is replaced by a base backup, because it may be the only data with these commits.
 func (c *Cluster) lostCommitsRemedy() []event.Action {
-	remedy := []event.Action{{Do: "continue without these commits", Command: event.AdoptCommand(c.Master.KeeperUID)}}
+	remedy := []event.Action{
+		{Do: "continue without these commits", Command: event.AdoptCommand(c.Master.KeeperUID), LastResort: true},
+	}
 
 	intact := c.Select(func(m *Member) bool { return m.LostFrom == 0 })
 	if len(intact) == 0 {
@@ -98,8 +101,9 @@ func (c *Cluster) lostCommitsRemedy() []event.Action {
 	SortByProgress(intact)
 	best := intact[0]
 	return append(remedy, event.Action{
-		Do:      fmt.Sprintf("continue with the data of keeper %s, which ends at %s", best.KeeperUID, best.Position),
-		Command: event.AdoptCommand(best.KeeperUID),
+		Do:         fmt.Sprintf("continue with the data of keeper %s, which ends at %s", best.KeeperUID, best.Position),
+		Command:    event.AdoptCommand(best.KeeperUID),
+		LastResort: true,
 	})
 }
 

@@ -62,6 +62,7 @@ problems:
       - do: "start that keeper, or another one"
       - do: "accept writes without a standby, at the risk of losing commits"
         command: "stolonctl update --patch '{\"minSynchronousStandbys\": 0}'"
+        lastResort: true
   - severity: "warning"
     code: "keeper-gone"
     text: "Keeper keeper1 has been silent for 12s."

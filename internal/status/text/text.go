@@ -78,6 +78,10 @@ func problemItem(p event.Problem, s Style) string {
 
 // actionLines never wraps a command, so that it can be copied.
 func actionLines(a event.Action, s Style) string {
+	if a.LastResort {
+		a.LastResort = false
+		return "  " + s.colorize(status.Bad, event.LastResortWarning) + "\n" + actionLines(a, s)
+	}
 	if a.Command == "" {
 		return s.lines("  "+status.Sentence(a.Do), "  ")
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/status"
 	"stolon/internal/status/loader"
 	"stolon/internal/store"
@@ -49,14 +50,18 @@ type Page struct {
 	mu         sync.Mutex // held while the store is read, so that concurrent requests share the result
 	rendered   template.HTML
 	renderedAt time.Time
+	known      content // of the last successful read
+	knownAt    time.Time
 }
 
 // New returns the page of a cluster.
 func New(st Store, clusterName string, storeTimeout time.Duration) (*Page, error) {
 	templates, err := template.New("").Funcs(template.FuncMap{
-		"bytes":          status.FormatBytes,
-		"age":            func(s *status.Seconds) string { return status.FormatDuration(s.Duration()) },
-		"customPriority": func(priority int) bool { return priority != cluster.DefaultPriority },
+		"sentence":          status.Sentence,
+		"lastResortWarning": func() string { return event.LastResortWarning },
+		"bytes":             status.FormatBytes,
+		"age":               func(s *status.Seconds) string { return status.FormatDuration(s.Duration()) },
+		"customPriority":    func(priority int) bool { return priority != cluster.DefaultPriority },
 	}).ParseFS(files, "page.html")
 	if err != nil {
 		return nil, fmt.Errorf("parse the status page: %w", err)
@@ -128,7 +133,8 @@ func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 type content struct {
 	Report  status.Report
 	Changes []changeBar
-	Error   string // why there is no report
+	Error   string // why there is no current report
+	Age     string // of Report and Changes if there is an Error; "" if they are current or missing
 }
 
 // renderCluster returns the content of the page, which is at most refreshInterval old.
@@ -143,8 +149,14 @@ func (p *Page) renderCluster(ctx context.Context) template.HTML {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.storeTimeout)
 	defer cancel()
 	data, err := p.load(ctx)
-	if err != nil {
+	switch {
+	case err == nil:
+		p.known, p.knownAt = data, time.Now()
+	case p.knownAt.IsZero():
 		data = content{Error: err.Error()}
+	default:
+		data = p.known
+		data.Error, data.Age = err.Error(), status.FormatDuration(time.Since(p.knownAt))
 	}
 
 	var html strings.Builder

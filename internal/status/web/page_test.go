@@ -201,3 +201,37 @@ func TestPageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
 		}
 	}
 }
+
+// failingStore fails to read while err is set.
+type failingStore struct {
+	*store.Client
+	err error
+}
+
+func (s *failingStore) State(ctx context.Context) (*store.State, error) {
+	if s.err != nil {
+		return nil, s.err
+	}
+	return s.Client.State(ctx)
+}
+
+func TestPageShowsTheLastKnownStateWhileTheStoreIsUnreachable(t *testing.T) {
+	_, client := serve(t, recorded(t))
+	st := &failingStore{Client: client}
+	p, err := New(st, "bench", time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := string(p.renderCluster(t.Context())); strings.Contains(text, "Last known") {
+		t.Errorf("a current state is called outdated: %s", text)
+	}
+
+	st.err = context.DeadlineExceeded
+	p.renderedAt, p.knownAt = time.Time{}, time.Now().Add(-10*time.Minute)
+	text := string(p.renderCluster(t.Context()))
+	for _, want := range []string{"the store does not answer", "Last known state, from 10m ago", "<h3>keeper0</h3>"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+}

@@ -4,8 +4,8 @@ import "context"
 
 // A MemberLister is a Backend that can report the status of its servers.
 type MemberLister interface {
-	// Members queries each server. One that doesn't respond is no error.
-	Members(ctx context.Context) ([]Member, error)
+	// Members queries each server. One that doesn't respond is no error. Listing the alarms takes a write.
+	Members(ctx context.Context, withAlarms bool) ([]Member, error)
 }
 
 // Member is the status of one server of the store.

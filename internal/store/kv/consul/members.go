@@ -14,7 +14,7 @@ const alive = 1
 
 // Members implements kv.MemberLister with the agent's view of the servers. The list is empty if the token may not read
 // nodes.
-func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
+func (b *Backend) Members(ctx context.Context, _ bool) ([]kv.Member, error) {
 	members, _, err := request(ctx, b, kv.Read, "list the members", func(ctx context.Context) ([]*api.AgentMember, error) {
 		var members []*api.AgentMember
 		_, err := b.client.Raw().Query("/v1/agent/members", &members, (&api.QueryOptions{}).WithContext(ctx))

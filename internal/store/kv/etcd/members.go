@@ -16,7 +16,7 @@ import (
 
 // Members implements kv.MemberLister. It queries each member at its advertised client URLs, even if these are not
 // endpoints.
-func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
+func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, error) {
 	list, _, err := request(ctx, b, kv.Read, "list the members",
 		func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberListResponse, error) {
 			return c.MemberList(ctx)
@@ -24,12 +24,15 @@ func (b *Backend) Members(ctx context.Context) ([]kv.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	alarms, _, err := request(ctx, b, kv.Write, "list the alarms",
-		func(ctx context.Context, c *clientv3.Client) (*clientv3.AlarmResponse, error) {
-			return c.AlarmList(ctx)
-		})
-	if err != nil {
-		return nil, err
+	alarms := &clientv3.AlarmResponse{}
+	if withAlarms {
+		alarms, _, err = request(ctx, b, kv.Write, "list the alarms",
+			func(ctx context.Context, c *clientv3.Client) (*clientv3.AlarmResponse, error) {
+				return c.AlarmList(ctx)
+			})
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)

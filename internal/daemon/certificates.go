@@ -1,0 +1,36 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+
+	"go.yaml.in/yaml/v3"
+
+	"stolon/internal/surroundings"
+)
+
+// certificateFiles returns the certificates that every daemon may use.
+func (f *Flags) certificateFiles() []surroundings.File {
+	var web struct {
+		TLS struct {
+			Cert     string `yaml:"cert_file"`
+			ClientCA string `yaml:"client_ca_file"`
+		} `yaml:"tls_server_config"`
+	}
+	if content, err := os.ReadFile(f.webConfigFile); err == nil {
+		_ = yaml.Unmarshal(content, &web) // the HTTP server reports an invalid file
+	}
+	resolve := func(path string) string {
+		if path == "" || filepath.IsAbs(path) {
+			return path
+		}
+		return filepath.Join(filepath.Dir(f.webConfigFile), path)
+	}
+
+	return []surroundings.File{
+		{Source: "--store-cert-file", Path: f.StoreCertFile},
+		{Source: "--store-ca-file", Path: f.StoreCAFile, Authorities: true},
+		{Source: "cert_file of --web-config-file", Path: resolve(web.TLS.Cert)},
+		{Source: "client_ca_file of --web-config-file", Path: resolve(web.TLS.ClientCA), Authorities: true},
+	}
+}

@@ -1,0 +1,33 @@
+package keeper
+
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+
+	"stolon/internal/surroundings"
+)
+
+// certificateFiles returns the certificates of the keeper's roles, and those of the running instance.
+func (k *Keeper) certificateFiles() []surroundings.File {
+	files := []surroundings.File{
+		{Source: "--pg-sslrootcert", Path: k.opts.SSLRootCert, Authorities: true},
+		{Source: "--pg-su-sslcert", Path: k.credentials.TLS(k.opts.Superuser).Cert},
+		{Source: "--pg-repl-sslcert", Path: k.credentials.TLS(k.opts.Replication).Cert},
+	}
+	sample := k.status.load().sample()
+	if sample == nil || slices.Contains([]string{"", "off", "false", "no", "0"}, sample.FileParameters["ssl"]) {
+		return files
+	}
+
+	path := func(parameter, fallback string) string {
+		name := cmp.Or(sample.FileParameters[parameter], fallback)
+		if name == "" || filepath.IsAbs(name) {
+			return name
+		}
+		return filepath.Join(k.opts.DataDir, "postgres", name)
+	}
+	return append(files,
+		surroundings.File{Source: "ssl_cert_file", Path: path("ssl_cert_file", "server.crt")},
+		surroundings.File{Source: "ssl_ca_file", Path: path("ssl_ca_file", ""), Authorities: true})
+}

@@ -1,0 +1,164 @@
+// Package surroundings watches what a daemon depends on and can't repair: the expiry of its certificates, and
+// the members of the store. The daemon publishes the result for "stolonctl status".
+//
+// Start with Watcher.
+package surroundings
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+const (
+	certificateInterval = 10 * time.Second
+	memberInterval      = 30 * time.Second
+)
+
+// File is a PEM file with certificates. One without a Path, or without a readable certificate, is ignored.
+type File struct {
+	Source string // the flag or parameter that names it
+	Path   string
+	// Authorities is true if any of its certificates is enough. Otherwise they are a chain.
+	Authorities bool
+}
+
+// Watcher keeps the latest cluster.Surroundings. It is safe for concurrent use.
+type Watcher struct {
+	expiry, members *prometheus.GaugeVec
+
+	mu      sync.Mutex
+	files   []func() []File
+	current cluster.Surroundings
+}
+
+// New returns a Watcher whose metrics are registered with r, which may be nil.
+func New(r prometheus.Registerer) *Watcher {
+	gauge := func(name, help, label string) *prometheus.GaugeVec {
+		return promauto.With(r).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label})
+	}
+	return &Watcher{
+		expiry:  gauge("stolon_certificate_expiry_seconds", "Unix time at which the certificate expires.", "source"),
+		members: gauge("stolon_store_members", "Voting members of the store that are reachable or unreachable.", "state"),
+	}
+}
+
+// Current returns the latest result. A nil Watcher has none.
+func (w *Watcher) Current() cluster.Surroundings {
+	if w == nil {
+		return cluster.Surroundings{}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.current
+}
+
+// AddFiles adds a function that returns files to watch. It does nothing on a nil Watcher.
+func (w *Watcher) AddFiles(list func() []File) {
+	if w == nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.files = append(w.files, list)
+}
+
+// WatchCertificates reads the files periodically until ctx ends.
+func (w *Watcher) WatchCertificates(ctx context.Context) {
+	for delay := time.Second; mono.Sleep(ctx, delay); delay = certificateInterval {
+		w.readCertificates()
+	}
+}
+
+func (w *Watcher) readCertificates() {
+	w.mu.Lock()
+	lists := w.files
+	w.mu.Unlock()
+
+	var found []cluster.Certificate
+	for _, list := range lists {
+		for _, file := range list() {
+			if expires, ok := file.expiry(); ok {
+				found = append(found, cluster.Certificate{Source: file.Source, Expires: expires})
+			}
+		}
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range w.current.Certificates {
+		if !slices.Contains(found, c) {
+			w.expiry.DeleteLabelValues(c.Source)
+		}
+	}
+	for _, c := range found {
+		w.expiry.WithLabelValues(c.Source).Set(float64(c.Expires.Unix()))
+	}
+	w.current.Certificates = found
+}
+
+// expiry returns when the file becomes unusable.
+func (f File) expiry() (time.Time, bool) {
+	content, _ := os.ReadFile(f.Path) // the code that uses the file reports that it is unreadable
+	var times []time.Time
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			times = append(times, certificate.NotAfter.UTC())
+		}
+	}
+
+	switch {
+	case len(times) == 0:
+		return time.Time{}, false
+	case f.Authorities:
+		return slices.MaxFunc(times, time.Time.Compare), true
+	}
+	return slices.MinFunc(times, time.Time.Compare), true
+}
+
+// WatchMembers queries the members of the store periodically until ctx ends. list has its own timeout.
+func (w *Watcher) WatchMembers(ctx context.Context, list func(context.Context) ([]store.Member, error)) {
+	for mono.Sleep(ctx, memberInterval) {
+		if members, err := list(ctx); err == nil { // an outage of the whole store is reported elsewhere
+			w.recordMembers(members)
+		}
+	}
+}
+
+func (w *Watcher) recordMembers(members []store.Member) {
+	voters := 0
+	var unreachable []string
+	for _, m := range members {
+		if m.Learner {
+			continue
+		}
+		voters++
+		if m.Error != "" {
+			unreachable = append(unreachable, m.Name)
+		}
+	}
+	slices.Sort(unreachable)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// A majority has just answered for the list. So it is this process that may not query the members.
+	if 2*len(unreachable) >= voters {
+		w.current.StoreVoters, w.current.UnreachableVoters = 0, nil
+		w.members.Reset()
+		return
+	}
+	w.current.StoreVoters, w.current.UnreachableVoters = voters, unreachable
+	w.members.WithLabelValues("reachable").Set(float64(voters - len(unreachable)))
+	w.members.WithLabelValues("unreachable").Set(float64(len(unreachable)))
+}

@@ -1,0 +1,35 @@
+package surroundings
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"stolon/internal/store"
+	"stolon/tests/certs"
+)
+
+func TestExpiryOfCertificatesIsRead(t *testing.T) {
+	end := time.Now().Add(-time.Hour).Truncate(time.Second)
+	cert, key := certs.New(t, t.TempDir(), "ca").SignUntil("server", end)
+	w := New(nil)
+	w.AddFiles(func() []File {
+		return []File{{Source: "unset"}, {Source: "key", Path: key}, {Source: "cert", Path: cert}}
+	})
+	w.readCertificates()
+	if got := w.Current().Certificates; len(got) != 1 || got[0].Source != "cert" || !got[0].Expires.Equal(end) {
+		t.Errorf("got %v, want only cert, which expires at %s", got, end)
+	}
+}
+
+func TestOnlyAMinorityOfMembersIsReportedAsUnreachable(t *testing.T) {
+	w := New(nil)
+	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Error: "refused"}})
+	if got := w.Current(); got.StoreVoters != 3 || !slices.Equal(got.UnreachableVoters, []string{"c"}) {
+		t.Errorf("got %+v, want c of 3", got)
+	}
+	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b", Error: "refused"}, {Name: "c", Error: "refused"}})
+	if got := w.Current(); got.StoreVoters != 0 || got.UnreachableVoters != nil {
+		t.Errorf("got %+v, want nothing known", got)
+	}
+}
