@@ -220,7 +220,23 @@ func (k *Keeper) createComponents() (err error) {
 		HasWALUpTo:  o.DataDirectory.HasWALUpTo,
 	})
 	k.timelines = timelines.New(o.Store, k.reader, k.stored)
-	k.archiver = archive.New(archive.Options{
+	k.archiver = k.newArchiver()
+	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+
+	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
+	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
+	k.workers = k.newOperationWorkers()
+	k.grantor = newGrantor(o, stored)
+	k.reconciler = newReconciler(k)
+	k.status = k.reconciler.status
+	o.Surroundings.AddFiles(k.certificateFiles)
+	k.grantor.status = k.status
+	return nil
+}
+
+func (k *Keeper) newArchiver() *archive.Archiver {
+	o := k.opts
+	return archive.New(archive.Options{
 		Transitions:  k.transitions,
 		KeeperUID:    k.uid,
 		DataDir:      o.DataDir,
@@ -233,17 +249,6 @@ func (k *Keeper) createComponents() (err error) {
 			return k.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, state.Promotion{})
 		},
 	})
-	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
-
-	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
-	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
-	k.workers = k.newOperationWorkers()
-	k.grantor = newGrantor(o, stored)
-	k.reconciler = newReconciler(k)
-	k.status = k.reconciler.status
-	o.Surroundings.AddFiles(k.certificateFiles)
-	k.grantor.status = k.status
-	return nil
 }
 
 // Run manages the instance until ctx ends, then shuts it down gracefully and returns nil. It returns

@@ -38,8 +38,10 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		{fixture.All(fixture.KeeperUnhealthy("m"), stopped), "the master's keeper was stopped"},
 		{startFailed, "the master's PostgreSQL does not start"},
 		{fixture.All(startFailed, killed), "the master's PostgreSQL was killed for a drill"},
-		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "rejected" }, "the master's keeper can't log in to PostgreSQL"},
-		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "unanswered" }, "the master's PostgreSQL answers no new connections"},
+		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "rejected" },
+			"the master's keeper can't log in to PostgreSQL"},
+		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "unanswered" },
+			"the master's PostgreSQL answers no new connections"},
 		{stopped, "the master's PostgreSQL does not answer"},
 		{fixture.NoReport("m"), "the master's PostgreSQL does not answer"},
 	} {

@@ -125,7 +125,8 @@ func TestSimulateFailoverPredictsTheElection(t *testing.T) {
 		{"master without a report", []edit{noReport("keeper0")}, "keeper1", crash, 0},
 		{"more waits than maxPasses", []edit{partitioned, slowDetection}, "keeper1", interval{300 * second, 302 * second}, 0},
 		{"pending change of the spec", []edit{changedSpec}, "keeper1", crash, 0},
-		{"0.17 is not suspected", []edit{legacy("keeper0"), legacyStandbys}, "keeper1", interval{25 * second, 26 * second}, 0},
+		{"0.17 is not suspected", []edit{legacy("keeper0"), legacyStandbys}, "keeper1",
+			interval{25 * second, 26 * second}, 0},
 		{"nothing suspects", []edit{legacyStandbys}, "keeper1", timeout, 0},
 		{"requests are ignored", []edit{requests}, "keeper1", crash, 0},
 	} {

@@ -348,11 +348,6 @@ func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
 	m.step.Records.Switchover = &sw
 }
 
-// phaseAge returns for how long the current phase, or the pending request, has been observed.
-func (m *machine) phaseAge() time.Duration {
-	return m.c.Timer.Now.Sub(m.c.Detector.State.Switchover.Since)
-}
-
 func (m *machine) phaseExpired(timeout time.Duration) bool {
 	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
 }
