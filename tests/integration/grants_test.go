@@ -3,14 +3,19 @@
 package integration
 
 import (
+	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"net"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/peer"
 	"stolon/tests/harness"
 )
 
@@ -49,6 +54,78 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 		t.Error("the proxy forwards to the old master after the promotion")
 	}
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+}
+
+// Anybody can reach the peer port (doc/protocol.md L7).
+func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})
+	master, standbys := c.Roles()
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	defer w.Stop()
+	w.AwaitRows(t, waitTimeout, 20)
+
+	var flood sync.WaitGroup
+	defer flood.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	cd := c.Data()
+	request := cluster.GrantRequest{ClusterUID: cd.Cluster.UID, Master: cd.RoutedDB(), DBs: cluster.SortedKeys(cd.DBs)}
+	var counts []*atomic.Int64
+	for _, k := range cd.Keepers {
+		opened, granted := new(atomic.Int64), new(atomic.Int64)
+		counts = append(counts, opened, granted)
+		flood.Go(func() { openConnections(ctx, k.Status.Peer.Address, opened) })
+		flood.Go(func() { forgeRequests(ctx, k.Status.Peer, request, granted) })
+	}
+	harness.Await(t, waitTimeout, "the flood has exceeded the keepers' limits", func() (string, bool) {
+		least := int64(floodSize)
+		for _, count := range counts {
+			least = min(least, count.Load())
+		}
+		return fmt.Sprint(least), least == floodSize
+	})
+
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	if n, routed := w.Connections(), c.Data().RoutedDB(); n > 0 || routed != request.Master {
+		t.Errorf("%d connections have ended, and the route leads to %q; want %q", n, routed, request.Master)
+	}
+	master.KillBoth()
+	c.AwaitMaster(waitTimeout, standbys[0])
+}
+
+// floodSize is more than a keeper keeps of connections, and of grants.
+const floodSize = 1100
+
+// openConnections opens connections that stay silent until ctx ends, and closes only the oldest.
+func openConnections(ctx context.Context, address string, opened *atomic.Int64) {
+	var open []net.Conn
+	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", address); err == nil {
+			open = append(open, conn)
+			opened.Add(1)
+		}
+		if len(open) > floodSize {
+			_ = open[0].Close()
+			open = open[1:]
+		}
+	}
+	for _, conn := range open {
+		_ = conn.Close()
+	}
+}
+
+// forgeRequests requests grants for proxies that don't exist, until ctx ends.
+func forgeRequests(ctx context.Context, p cluster.Peer, request cluster.GrantRequest, granted *atomic.Int64) {
+	client := peer.NewClient(peer.DialTLS, p)
+	defer client.Close()
+	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		request.Proxy = rand.Text()
+		if response, err := client.RequestGrant(ctx, request); err == nil && response.Granted {
+			granted.Add(1)
+		}
+	}
 }
 
 func sendGarbage(t *testing.T, address string) {
