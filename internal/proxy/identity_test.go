@@ -144,21 +144,55 @@ func TestOnlyDataAfterASuspicionRefutesIt(t *testing.T) {
 	})
 }
 
-func TestProxyThatCannotReadSuspicionsDoesNotAnnounceRefutation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.setHook(func(_ context.Context, r memory.Request) error {
-			if strings.Contains(r.Key, store.ExtSuspicions) {
-				return errDown
-			}
-			return nil
-		})
-		w.startProxy()
+// A slow client still reads the result of a query after the master has died.
+func TestBufferedDataDoesNotRefuteASuspicion(t *testing.T) {
+	run(t, func(w *world) {
 		w.put(data(1))
-		w.wantForwardedTo(m1)
-		if features := w.info().Features; features.Has(cluster.Refutation) {
-			t.Errorf("published the features %v", features)
+		c, far := net.Pipe()
+		defer c.Close()
+		w.listener.conns <- far
+		transfer := func(do func([]byte) (int, error), n int) {
+			if _, err := do(make([]byte, n)); err != nil {
+				w.t.Fatal(err)
+			}
+			w.advance(2 * trafficPollInterval)
 		}
-		w.stopProxy()
+		transfer(c.Read, len(m1))
+		transfer(c.Write, 1) // its echo waits in the proxy
+		transfer(c.Write, 1) // and this one before the proxy
+
+		w.refuse(true)
+		w.suspect()
+		w.advance(2 * trafficPollInterval)
+		transfer(c.Read, 1)
+		transfer(c.Read, 1)
+		w.wantSuspected(true)
 	})
+}
+
+func TestProxyAnnouncesRefutationOnlyWithThePermissions(t *testing.T) {
+	for _, denied := range []memory.Kind{memory.Watch, memory.Commit} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.setHook(func(_ context.Context, r memory.Request) error {
+				if r.Kind == denied && strings.Contains(r.Key, store.ExtSuspicions) {
+					return errDown
+				}
+				return nil
+			})
+			w.startProxy()
+			w.put(data(1))
+			w.wantForwardedTo(m1)
+			if features := w.info().Features; features.Has(cluster.Refutation) {
+				t.Errorf("published the features %v although each %s is denied", features, denied)
+			}
+
+			w.setHook(nil)
+			w.advance(time.Minute)
+			if features := w.info().Features; !features.Has(cluster.Refutation) {
+				t.Errorf("published the features %v after %s was permitted", features, denied)
+			}
+			w.stopProxy()
+		})
+	}
 }

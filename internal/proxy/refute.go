@@ -22,11 +22,21 @@ const (
 	// trafficPollInterval is how soon data on a session is noticed. It is below the shortest gap between
 	// two suspicions.
 	trafficPollInterval = 20 * time.Millisecond
+	// maxPermissionRetryInterval bounds the delay until a new permission in the store is noticed.
+	maxPermissionRetryInterval = 30 * time.Second
 )
 
 // watchSuspicions records the suspicions in the store, until they end. They never begin if the proxy
-// lacks the permission to read them.
+// lacks the permission to read or to delete them, so it doesn't announce cluster.Refutation then.
 func (p *Proxy) watchSuspicions(ctx context.Context) {
+	// Deleting a record that doesn't exist tests the permission.
+	backoff := mono.Backoff{Min: refutationInterval, Max: maxPermissionRetryInterval}
+	for p.opts.Store.RefuteSuspicions(ctx, p.opts.UID) != nil {
+		if !backoff.Wait(ctx) {
+			return
+		}
+	}
+
 	for suspicions := range p.opts.Store.WatchSuspicions(ctx) {
 		p.locked(func() {
 			p.suspicions = suspicions
@@ -87,8 +97,9 @@ func (p *Proxy) refutable() (master server, keepers []string) {
 	return master, keepers
 }
 
-// masterAnswers reports whether the master responds to a probe or has sent data on a session after
-// seen. Otherwise it takes at least refutationInterval.
+// masterAnswers reports whether the master responds to a probe, or to data that a client has sent after
+// seen. Otherwise it takes at least refutationInterval. Other data from the master proves nothing: sockets
+// buffer megabytes for a slow client.
 func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
 	start := p.opts.Clock()
 	var probe sync.WaitGroup
@@ -111,7 +122,7 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 			}
 			probed = true
 		case <-ticker.C:
-			if p.relay.Target() == master.address && p.relay.LastReceived() > seen {
+			if p.relay.Target() == master.address && p.relay.LastAnswered() > seen {
 				return true
 			}
 		}

@@ -68,6 +68,7 @@ type Server struct {
 	unreachable  atomic.Bool  // the last dial failed
 	lastDialed   atomic.Int64 // the mono.Time of the last successful dial; 0 for never
 	lastReceived atomic.Int64 // a mono.Time; 0 for never
+	lastAnswered atomic.Int64 // a mono.Time; 0 for never
 	sessions     atomic.Int64 // established ones, whose end would reveal that of the server
 
 	mu sync.Mutex
@@ -103,7 +104,7 @@ func (s *Server) NotReachable() string { return string(s.opts.Role) + " can't be
 // Status reports whether the server refuses connections, and how long ago it last accepted a
 // connection or sent a byte: 0 if it has done neither (doc/protocol.md P9).
 func (s *Server) Status() (refuses bool, sinceAlive time.Duration) {
-	lastAlive := max(mono.Time(s.lastDialed.Load()), s.LastReceived())
+	lastAlive := max(mono.Time(s.lastDialed.Load()), mono.Time(s.lastReceived.Load()))
 	if !lastAlive.IsZero() {
 		sinceAlive = max(s.opts.Clock.Since(lastAlive), 1)
 	}
@@ -113,9 +114,9 @@ func (s *Server) Status() (refuses bool, sinceAlive time.Duration) {
 // Refuses reports whether the server refuses connections. It is probed as long as it does.
 func (s *Server) Refuses() bool { return s.refuses.Load() }
 
-// LastReceived returns when data of an established session last arrived from the server, or 0 for never.
-// It may be too early by a millisecond.
-func (s *Server) LastReceived() mono.Time { return mono.Time(s.lastReceived.Load()) }
+// LastAnswered returns when the latest data was sent to the server that was followed by data from it on the
+// same session, or 0 for never. It may be too early by a millisecond.
+func (s *Server) LastAnswered() mono.Time { return mono.Time(s.lastAnswered.Load()) }
 
 // Unresponsive reports whether the server accepts connections but doesn't respond to startup packets.
 func (s *Server) Unresponsive() bool {
@@ -208,13 +209,20 @@ func (s *Server) setDownLocked() {
 // AddSessions adds n, which may be negative, to the number of established sessions.
 func (s *Server) AddSessions(n int) { s.sessions.Add(int64(n)) }
 
-// RecordReceived records that the server has sent data just before now.
-func (s *Server) RecordReceived(now mono.Time) {
-	if now.Sub(s.LastReceived()) >= receivedResolution {
-		s.lastReceived.Store(int64(now))
-	}
+// RecordReceived records that data from the server was read just before now, on a session that last sent it
+// data at askedAt.
+func (s *Server) RecordReceived(askedAt, now mono.Time) {
+	advance(&s.lastReceived, now)
+	advance(&s.lastAnswered, askedAt)
 	if s.refuses.Load() {
 		s.opts.OnStatusChange() // it refuses connections, but is alive
+	}
+}
+
+// advance stores t if it is later than the stored time by at least receivedResolution.
+func advance(stored *atomic.Int64, t mono.Time) {
+	if t.Sub(mono.Time(stored.Load())) >= receivedResolution {
+		stored.Store(int64(t))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 
+	"stolon/internal/mono"
 	"stolon/internal/proxy/fence"
 	"stolon/internal/proxy/pgwire"
 )
@@ -61,10 +62,13 @@ func (s *session) forward(from side, data []byte, at fence.Reading) {
 	f := &s.flows[from]
 	fresh := f.state == reading
 	if fresh && from == serverSide && len(data) > 0 {
-		s.target.server.RecordReceived(at.Now)
+		s.target.server.RecordReceived(mono.Time(s.askedAt.Load()), at.Now)
 	}
 	switch s.target.route.Check(at) {
 	case fence.Forward:
+		if from == clientSide && len(data) > 0 {
+			s.askedAt.Store(int64(at.Now))
+		}
 		data = s.deliver(from, data)
 	case fence.Hold:
 		f.state = holding

@@ -168,7 +168,10 @@ func TestFenceDiscardsHeldData(t *testing.T) {
 	w.relay.ShortenDeadlines(Deadlines{Disconnect: w.relay.Deadline()})
 	w.clock.Advance(time.Second)
 	send(t, server, "acknowledgement")
-	w.await("the loop has read it", func() bool { return w.relay.LastReceived() == w.clock.Now() })
+	w.await("the loop has read it", func() bool {
+		_, sinceAlive := w.relay.TargetStatus()
+		return sinceAlive < time.Second
+	})
 
 	w.relay.SetTarget("127.0.0.1:1", Until(w.clock.Now().Add(time.Hour)))
 	wantReset(t, "client", client)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -54,6 +55,8 @@ type session struct {
 	relay  *Relay
 	target *target
 	flows  [2]flow // by the side that sends
+	// askedAt is the mono.Time at which data was last sent to the server; 0 for never.
+	askedAt atomic.Int64
 
 	mu         sync.Mutex
 	state      state

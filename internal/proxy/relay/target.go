@@ -227,10 +227,10 @@ func (r *Relay) TargetStatus() (refuses bool, sinceAlive time.Duration) {
 	return false, 0
 }
 
-// LastReceived returns when the master last sent data on a session, or 0 if it hasn't since it became the target.
-func (r *Relay) LastReceived() mono.Time {
+// LastAnswered returns backend.Server.LastAnswered of the master, or 0 if there is none.
+func (r *Relay) LastAnswered() mono.Time {
 	if master := r.masterServer(); master != nil {
-		return master.LastReceived()
+		return master.LastAnswered()
 	}
 	return 0
 }
