@@ -155,8 +155,9 @@ var table = []Bug{
 		"grant-released-by-any-epoch", splitBrain, when(scenario("proxies-on-grants"), asynchronous),
 		editPeerMessages(editedConn{request: claimFirstEpoch}),
 	},
-	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart}, // L6
-	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},             // L7
+	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart},    // L6
+	{"no-wait-after-join", splitBrain, when(scenario("new-db-elected-during-lease")), skipWaitWhenElected}, // L6
+	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},                // L7
 
 	// Synchronous replication.
 	{ // S8

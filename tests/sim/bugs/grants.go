@@ -73,6 +73,11 @@ func backdateStart(p *world.Process, deps *world.Dependencies) {
 	advanceClock(p, deps, func() bool { return time.Now().After(started) })
 }
 
+// skipWaitWhenElected ends all waits of a keeper at its first election.
+func skipWaitWhenElected(p *world.Process, deps *world.Dependencies) {
+	advanceClock(p, deps, func() bool { return p.World.MasterKeeper() == p.Name })
+}
+
 // advanceClock sets a keeper's clock forward by a lease, once due has returned true.
 func advanceClock(p *world.Process, deps *world.Dependencies, due func() bool) {
 	if p.Kind != world.Keeper {

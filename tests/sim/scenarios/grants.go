@@ -1,8 +1,13 @@
 package scenarios
 
 import (
+	"errors"
+	"slices"
+	"time"
+
 	"stolon/internal/cluster"
 	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/world"
 )
 
@@ -57,4 +62,38 @@ func impostorsGrant(n *faults.Nemesis) {
 		}
 	}
 	failOverOnGrants(n, func() {})
+}
+
+// newDBElectedDuringLease elects a DB that no proxy has asked for a grant, as soon as it has joined.
+func newDBElectedDuringLease(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer allowFailover(n)()
+	w.Operator.UpdateSpec("one standby", func(s *cluster.Spec) { s.MaxStandbysPerSender = new(uint16(1)) })
+	defer w.Operator.UpdateSpec("all standbys", func(s *cluster.Spec) { s.MaxStandbysPerSender = nil })
+	n.Check.Eventually(invariants.Recovery, "maxStandbysPerSender 1", func() error {
+		if len(standbys(w)) > 1 {
+			return errors.New("every keeper has a DB")
+		}
+		return nil
+	})
+	defer forwardOnGrants(n)()
+
+	replaced := standbys(w)[0]
+	defer n.Kill(replaced)()
+	w.Operator.RemoveKeeper(replaced.Name)
+	hasJoined := func(p *world.Process) bool {
+		db := w.ClusterData().DBOf(p.Name)
+		return p != replaced && db.Status.CurrentGeneration == db.Generation
+	}
+	n.Check.Eventually(invariants.Recovery, "the removal of the standby", func() error {
+		if !slices.ContainsFunc(standbys(w), hasJoined) {
+			return errors.New("no other DB has joined")
+		}
+		return nil
+	})
+
+	defer n.DisconnectFromStore(master)()
+	w.Operator.FailKeeper(master.Name)
+	awaitFailover(n, master, w.Config.RecoveryTimeout)
+	w.Sleep(cluster.GrantWait + time.Second)
 }

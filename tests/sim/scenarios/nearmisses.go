@@ -67,6 +67,7 @@ var nearMisses = []Scenario{
 	// The proxies forward on grants to a master that is replaced (grants.go).
 	{"proxies-on-grants", proxiesOnGrantsInFailover, requires(candidate, fullReports)},
 	{"elected-keeper-forgets-grants", electedKeeperForgetsGrants, requires(selected, asynchronous, candidate)},
+	{"new-db-elected-during-lease", newDBElectedDuringLease, requires(selected, asynchronous, twoStandbys)},
 	{"impostors-grant", impostorsGrant, requires(selected, asynchronous, candidate)},
 
 	// A db has more or less WAL than it seems (replication.go).
