@@ -21,7 +21,12 @@ type fault struct {
 	lasting bool
 	// electsStoreLeader means that the store must elect another leader, which is measured too.
 	electsStoreLeader bool
+	// settle is how long the cluster must have been healthy before the fault.
+	settle time.Duration
 }
+
+// stallCooldown is how long a standby that has stalled is not chosen as a replacement (doc/protocol.md S16).
+const stallCooldown = 10 * time.Second
 
 var faults = map[string]fault{
 	// The master's host loses its network, with the leading sentinel and the store's leader on it.
@@ -31,14 +36,14 @@ var faults = map[string]fault{
 	}},
 
 	// The host of the synchronous standby loses its network.
-	"standby": {inject: func(s *site, _ int) func() {
+	"standby": {settle: stallCooldown, inject: func(s *site, _ int) func() {
 		host := s.syncStandbyHost()
 		host.Unplug()
 		return host.Plug
 	}},
 
 	// The WAL receiver of the synchronous standby is frozen.
-	"receiver": {inject: func(s *site, _ int) func() {
+	"receiver": {settle: stallCooldown, inject: func(s *site, _ int) func() {
 		standby := s.stolon().SyncStandby()
 		if len(standby.SignalServer("walreceiver", unix.SIGSTOP)) == 0 {
 			s.t.Fatalf("%s has no WAL receiver", standby.UID)
@@ -47,7 +52,7 @@ var faults = map[string]fault{
 	}},
 
 	// The packets from the synchronous standby to the master's PostgreSQL are dropped.
-	"replication": {inject: func(s *site, master int) func() {
+	"replication": {settle: stallCooldown, inject: func(s *site, master int) func() {
 		s.hosts[master].DropFrom(s.syncStandbyHost(), s.stolon().Keepers[master].Port)
 		return s.network.Heal
 	}},

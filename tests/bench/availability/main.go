@@ -77,7 +77,7 @@ func run(s *site, f fault) result {
 	for _, w := range s.writers {
 		w.AwaitRows(s.t, timeout, 100)
 	}
-	time.Sleep(rand.N(5 * time.Second)) // randomize the phase relative to the heartbeats
+	time.Sleep(f.settle + rand.N(5*time.Second)) // a random phase relative to the heartbeats
 
 	disconnects := s.disconnects()
 	failedLogins := s.failedLogins.Load()
