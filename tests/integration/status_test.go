@@ -174,15 +174,7 @@ func TestStatusReportsSilentMaster(t *testing.T) {
 	})
 	c.AwaitNewMaster(2*waitTimeout, master)
 	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
-	c.WantExplained(
-		t,
-		w,
-		at,
-		master,
-		standbys[0],
-		"the master's keeper is silent",
-		"its connection to the master was open",
-	)
+	c.WantExplained(t, w, at, master, standbys[0], "the master does not answer its standbys", "no process refuted")
 	awaitStatus(t, c, waitTimeout, "it is silent after the failover too", func(s status) bool {
 		return s.state(master) == "silent" && s.Condition == "impaired"
 	})
