@@ -15,7 +15,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (

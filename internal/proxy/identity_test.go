@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )

@@ -6,7 +6,7 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/proxy/access"
-	"stolon/internal/proxy/pgwire"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/proxy/access"
-	"stolon/internal/proxy/pgwire"
 )
 
 // connectFrom connects from a loopback address, and sends the packets.

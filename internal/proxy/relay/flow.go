@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/proxy/fence"
-	"stolon/internal/proxy/pgwire"
 )
 
 // blockingBufferSize is the buffer of each direction of a session that has goroutines.

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 // responseTimeout is how long a server may take to respond to a startup packet before it counts as unresponsive.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 // Authentication requests.

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 // startup encodes a packet of the startup phase.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 )
 
 // Held clients that request TLS, are refused it and then send nothing must not block the others, even if

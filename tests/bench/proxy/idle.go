@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/proxy/pgwire"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/tests/harness"
 )
 
