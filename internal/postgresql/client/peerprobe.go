@@ -3,21 +3,16 @@ package client
 import (
 	"context"
 	"database/sql"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"strings"
 	"syscall"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgwire"
 )
-
-// gssEncRequest is the GSSENCRequest message, which is answered like sslRequest. A server with TLS would log a
-// disconnection after the latter.
-const gssEncRequest = "\x00\x00\x00\x08\x04\xd2\x16\x30"
 
 // ProbePeer opens a connection to another instance, calls accepted, and returns nil once PostgreSQL has responded in
 // any way. It doesn't log in, so the server's state, its connection limit and pg_hba.conf don't matter. The error wraps
@@ -34,8 +29,9 @@ func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	accepted()
 
+	// After an SSLRequest, a server with TLS would log the disconnection.
 	var reply [1]byte
-	if _, err = io.WriteString(conn, gssEncRequest); err == nil {
+	if _, err = io.WriteString(conn, pgwire.GSSENCRequest); err == nil {
 		_, err = io.ReadFull(conn, reply[:])
 	}
 	switch {
@@ -72,8 +68,6 @@ func (c *Client) OpenPeerSession(
 
 // identify returns nil if the server has the entry in pg_hba.conf that names the DB (doc/protocol.md P12).
 func identify(ctx context.Context, e endpoint, dbUID string) error {
-	const cleartextRequest = "R\x00\x00\x00\x08\x00\x00\x00\x03"
-
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	conn, err := e.dial(ctx, e.config.Host)
@@ -83,23 +77,21 @@ func identify(ctx context.Context, e endpoint, dbUID string) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
-	body := "\x00\x03\x00\x00user\x00" + conf.Prober + "\x00database\x00" + conf.IdentityDatabase(dbUID) + "\x00\x00"
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(body))), body...)); err != nil {
+	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, conf.IdentityDatabase(dbUID))); err != nil {
 		return err
 	}
-	response := make([]byte, 256)
-	n, err := io.ReadAtLeast(conn, response, len(cleartextRequest))
+	data, err := pgwire.ReadResponse(conn)
 	if err != nil {
 		return err
 	}
 
-	switch text := string(response[:n]); {
-	case text == cleartextRequest:
+	switch response, message := pgwire.ClassifyResponse(data); {
+	case pgwire.RequestsCleartextPassword(conn, data):
 		return nil
-	case text[0] == 'R', strings.Contains(text, "\x00C28"): // another method, or no entry
+	case data[0] == 'R', response == pgwire.ResponseRejected: // another method, or no entry
 		return postgresql.ErrOtherServer
 	default:
-		return fmt.Errorf("it accepts no connections: %q", text)
+		return fmt.Errorf("it accepts no connections: %q", message)
 	}
 }
 

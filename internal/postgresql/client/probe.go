@@ -16,13 +16,9 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/proc"
 )
-
-// sslRequest is the SSLRequest message. The postmaster forks a backend, which replies with one byte
-// before it checks the server's state, the client's identity or the connection limit. Disconnecting
-// after that reply leaves nothing in the server's log, unless log_connections is on.
-const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 
 // ProbeConnection opens a new connection and returns nil once the server has responded. It detects
 // a postmaster that hangs or can't fork, which existing connections don't notice.
@@ -50,7 +46,8 @@ func probe(ctx context.Context, e endpoint, host string) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	var reply [1]byte
-	if _, err = io.WriteString(conn, sslRequest); err == nil {
+	// Disconnecting after the reply leaves nothing in the server's log, unless log_connections is on.
+	if _, err = io.WriteString(conn, pgwire.SSLRequest); err == nil {
 		_, err = io.ReadFull(conn, reply[:])
 	}
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/socket"
 	"stolon/tests/impostor"
 )
@@ -33,7 +34,7 @@ func serve(t *testing.T, network, address, reply string) net.Addr {
 			}
 			t.Cleanup(func() { conn.Close() })
 			if reply != "" {
-				_, _ = io.ReadFull(conn, make([]byte, len(sslRequest)))
+				_, _ = io.ReadFull(conn, make([]byte, len(pgwire.SSLRequest)))
 				_, _ = io.WriteString(conn, reply)
 				conn.Close()
 			}

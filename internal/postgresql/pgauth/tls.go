@@ -14,9 +14,9 @@ import (
 	"slices"
 
 	"github.com/lib/pq"
-)
 
-const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
+	"stolon/internal/postgresql/pgwire"
+)
 
 // dialTLS connects, and negotiates TLS as the sslmode of c.Config demands.
 func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
@@ -46,7 +46,7 @@ func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Co
 
 // startTLS upgrades a new connection. After pq.ErrSSLNotSupported it can be used without TLS.
 func (c Connector) startTLS(raw net.Conn, address string) (net.Conn, error) {
-	if _, err := io.WriteString(raw, sslRequest); err != nil {
+	if _, err := io.WriteString(raw, pgwire.SSLRequest); err != nil {
 		return nil, err
 	}
 	var answer [1]byte

@@ -12,11 +12,12 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (
 	// encryptionRequest is the first packet of a connection that only probes the server.
-	encryptionRequest = "\x00\x00\x00\x08\x04\xd2\x16\x30"
+	encryptionRequest = pgwire.GSSENCRequest
 	superuser         = "su"
 	loginTimeout      = 10 * time.Second
 )

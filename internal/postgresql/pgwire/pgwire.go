@@ -1,5 +1,5 @@
 // Package pgwire parses and encodes the messages of PostgreSQL's startup phase, which is all that the proxy
-// knows of the protocol. Its input comes from anybody, so every parser has a fuzz test.
+// and the probes know of the protocol. Its input comes from anybody, so every parser has a fuzz test.
 package pgwire
 
 import (
@@ -21,6 +21,13 @@ const (
 	sslRequest    = 80877103
 	gssRequest    = 80877104
 	protocol3     = 3 << 16 // a startup packet; later versions have higher codes
+)
+
+// The requests for encryption. The postmaster forks a backend, which replies with one byte before it checks the
+// server's state, the client's identity or the connection limit.
+const (
+	SSLRequest    = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
+	GSSENCRequest = "\x00\x00\x00\x08\x04\xd2\x16\x30"
 )
 
 // SQLSTATE codes.
