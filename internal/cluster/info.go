@@ -280,9 +280,9 @@ type ProxyInfo struct {
 	Waiting int `json:"waiting,omitempty"`
 	// Replicas describes the read-only port; nil if there is none.
 	Replicas *ReplicaPort `json:"replicas,omitempty"`
-	// Suspect is the DB to which clients are forwarded, if its address refuses
-	// connections; "" if it doesn't, or if that isn't known.
-	Suspect string `json:"suspect,omitempty"`
+	// Refused is the DB to which clients are forwarded, if its address refuses connections; "" if it doesn't,
+	// or if that isn't known. It is only reported, and is not a Suspicion (doc/protocol.md P9).
+	Refused string `json:"suspect,omitempty"`
 	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
 	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON

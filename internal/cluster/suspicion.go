@@ -26,7 +26,7 @@ const (
 )
 
 // A Suspicion is a keeper's record that it can't reach the master's PostgreSQL (doc/protocol.md D2). A process that
-// knows better refutes it by deleting it.
+// knows that the master is alive refutes it by deleting it.
 type Suspicion struct {
 	ClusterUID string `json:"clusterUID"`
 	// DB and Generation identify the master. An election increases the generation, so a record doesn't apply to a DB

@@ -314,7 +314,7 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 	if route := p.route(); route.Enabled {
 		info.MasterSeen = sinceAlive
 		if refuses {
-			info.Suspect = route.DB
+			info.Refused = route.DB
 		}
 		if p.relay.Unresponsive() {
 			info.Unanswered = route.DB

@@ -113,8 +113,8 @@ func TestIdleProxyPublishesAndLogsNothing(t *testing.T) {
 	})
 }
 
-// A continuous stream of changes must not postpone the publication: the sentinel relies on it while it
-// confirms a death (doc/protocol.md D3).
+// A continuous stream of changes must not postpone the publication: "stolonctl status" shows it
+// (doc/protocol.md P9).
 func TestStatusChangesArePublishedAtALimitedRate(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -595,8 +595,8 @@ func TestRefusingMasterThatSendsDataIsReportedAlive(t *testing.T) {
 		w.refusing = true
 		w.mu.Unlock()
 		w.connect()
-		if info := w.info(); info.Suspect != "db1" {
-			t.Fatalf("ProxyInfo = %+v after a refusal, want db1 suspect", *info)
+		if info := w.info(); info.Refused != "db1" {
+			t.Fatalf("ProxyInfo = %+v after a refusal, want db1 as refused", *info)
 		}
 		published, at := w.info().InfoUID, w.now()
 		for range 2000 {

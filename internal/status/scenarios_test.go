@@ -156,7 +156,7 @@ var scenarios = []struct {
 	{"host_cut_off", status.Interrupted, func(s *fixture) {
 		s.silenceKeeper("keeper0", 11*time.Second)
 		for uid, p := range s.Proxies {
-			p.Suspect, p.Clients = "", 3
+			p.Refused, p.Clients = "", 3
 			p.Unanswered = "db0"
 			s.Proxies[uid] = p
 		}
@@ -228,7 +228,7 @@ var scenarios = []struct {
 		for uid, p := range s.Proxies {
 			p.MasterSeen, p.Clients = 0, 0
 			if uid == "db2-d81b6a33" {
-				p.Suspect = "db0"
+				p.Refused = "db0"
 			}
 			s.Proxies[uid] = p
 		}
@@ -303,7 +303,7 @@ var scenarios = []struct {
 	// The master was started after the end of a pause, which the proxies haven't noticed yet.
 	{"resumed", status.Interrupted, func(s *fixture) {
 		for uid, p := range s.Proxies {
-			p.Suspect = "db0"
+			p.Refused = "db0"
 			p.Clients = 0
 			p.Waiting = 12
 			s.Proxies[uid] = p

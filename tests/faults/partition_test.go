@@ -187,7 +187,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 			})
 			if took := time.Since(at); took < 2*time.Second {
 				// It was last heard of a moment before the partition.
-				t.Errorf("the route was cut after %s, silenceTimeout is 3 s", took)
+				t.Errorf("the proxies were fenced after %s, silenceTimeout is 3 s", took)
 			}
 			master := c.AwaitNewMaster(waitTimeout, old)
 			t.Logf("another is routed after %s, failInterval is 5 s", time.Since(at).Round(time.Millisecond))

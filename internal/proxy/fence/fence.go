@@ -118,18 +118,6 @@ func (g *Gate) Renew(master string, d Deadlines) *Route {
 	return g.master
 }
 
-// Shorten sets each of the deadlines, unless the current one is earlier.
-func (g *Gate) Shorten(d Deadlines) {
-	now := g.clock()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	g.setLeaseLocked(min(g.LeaseExpiry(), d.Lease, d.Disconnect))
-	if d.Disconnect < g.Deadline() {
-		g.setDeadlineLocked(d.Disconnect, now)
-	}
-}
-
 func (g *Gate) setLeaseLocked(expiry mono.Time) {
 	g.leaseExpiry.Store(int64(expiry))
 	if g.master != nil {

@@ -34,7 +34,7 @@ func TestVerdictFollowsTheDeadlines(t *testing.T) {
 	wantVerdict(t, "at its expiry", route, Hold)
 	g.Renew("m", Deadlines{Lease: hours(9), Disconnect: hours(4)})
 	wantVerdict(t, "after a renewal", route, Forward)
-	g.Shorten(Deadlines{Lease: hours(1), Disconnect: hours(9)})
+	g.Renew("m", Deadlines{Lease: hours(1), Disconnect: hours(4)})
 	wantVerdict(t, "with a shortened lease", route, Hold)
 	*now = hours(4)
 	wantVerdict(t, "at the deadline", route, Disconnect)

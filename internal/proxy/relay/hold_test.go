@@ -267,7 +267,7 @@ func TestNoClientIsHeldAfterTheDeadline(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
 		waiting := h.l.connect()
 		time.Sleep(time.Second)
-		h.ShortenDeadlines(Until(h.opts.Clock().Add(4 * time.Second)))
+		h.SetTarget("", Until(h.opts.Clock().Add(4*time.Second)))
 		h.wantRejected(waiting, 4*time.Second, "lost contact with the store")
 		h.wantRejected(h.l.connect(), 0, "lost contact with the store")
 	})

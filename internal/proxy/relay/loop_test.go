@@ -107,7 +107,7 @@ func TestStreamsArriveIntactInBothDirections(t *testing.T) {
 				})
 			}
 			for range 20 {
-				w.relay.ShortenDeadlines(Deadlines{Disconnect: w.relay.Deadline()})
+				w.relay.SetTarget(w.target, Deadlines{Disconnect: w.relay.Deadline()})
 				time.Sleep(time.Millisecond)
 				w.setTarget()
 				time.Sleep(time.Millisecond)
@@ -165,7 +165,7 @@ func TestFenceDiscardsHeldData(t *testing.T) {
 	w := newWorld(t, dialTCP)
 	w.setTarget()
 	client, server := w.establish()
-	w.relay.ShortenDeadlines(Deadlines{Disconnect: w.relay.Deadline()})
+	w.relay.SetTarget(w.target, Deadlines{Disconnect: w.relay.Deadline()})
 	w.clock.Advance(time.Second)
 	send(t, server, "acknowledgement")
 	w.await("the loop has read it", func() bool {

@@ -191,9 +191,6 @@ func (r *Relay) SetTarget(address string, d Deadlines) {
 	}
 }
 
-// ShortenDeadlines sets each of the deadlines, unless the current one is earlier.
-func (r *Relay) ShortenDeadlines(d Deadlines) { r.gate.Shorten(d) }
-
 // Fence closes every session with the master and clears the target. Held clients keep waiting. Sessions
 // with standbys hold their data until there is a target again.
 //

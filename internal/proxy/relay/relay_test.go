@@ -480,8 +480,7 @@ func TestTimerFencesAtTheDeadline(t *testing.T) {
 		c := l.connect()
 		time.Sleep(9 * time.Second)
 		r.SetTarget("master", Until(mono.Time(20*time.Second)))
-		r.ShortenDeadlines(Until(mono.Time(30 * time.Second))) // no effect
-		r.ShortenDeadlines(Until(mono.Time(15 * time.Second)))
+		r.SetTarget("master", Until(mono.Time(15*time.Second)))
 		_, err := c.Read(make([]byte, 1))
 		if now := time.Duration(r.opts.Clock()); err != io.EOF || now != 15*time.Second {
 			t.Errorf("fenced at %s (%v), want 15s", now, err)

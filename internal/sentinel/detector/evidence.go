@@ -106,7 +106,7 @@ func (s *summary) addProxies() {
 		p := proxies[uid]
 		switch age := s.age(p.HeartbeatAt); {
 		case !p.Present || !p.HeartbeatSeen:
-		case p.Info.Suspect == s.master.UID:
+		case p.Info.Refused == s.master.UID:
 			s.add("proxy %s reported %s earlier that its connections were refused", uid, age)
 		case p.Info.Unanswered == s.master.UID:
 			s.add("proxy %s reported %s earlier that it accepted connections, but did not answer", uid, age)

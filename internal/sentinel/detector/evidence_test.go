@@ -23,7 +23,7 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		return func(f *fixture.Cluster) { down(f); edit(f.M.Report) }
 	}
 	proxy := func(edit func(*detector.ProxyObservation)) fixture.Edit {
-		return func(f *fixture.Cluster) { f.Proxy().Info.Suspect = "m"; edit(f.Proxy()) }
+		return func(f *fixture.Cluster) { f.Proxy().Info.Refused = "m"; edit(f.Proxy()) }
 	}
 
 	for _, tt := range []struct {
@@ -98,7 +98,7 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	f.State.Suspicion.Lost = time.Second
 	f.Records.Suspicions = map[string]cluster.Suspicion{"kb": {ClusterUID: "c", DB: "m", Generation: f.M.DB.Generation}}
 	refused := *f.Proxy()
-	refused.Info.Suspect = "m"
+	refused.Info.Refused = "m"
 	f.Proxies["q"] = &refused
 	f.Proxy().Info.MasterSeen = time.Second
 

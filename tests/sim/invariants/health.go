@@ -222,7 +222,7 @@ func noComplaints(w *world.World) error {
 		return errors.New("a switchover is in progress")
 	}
 	for _, uid := range cluster.SortedKeys(state.Proxies) {
-		if state.Proxies[uid].Suspect == master {
+		if state.Proxies[uid].Refused == master {
 			return fmt.Errorf("proxy %s reports that the master refuses connections", uid)
 		}
 	}
