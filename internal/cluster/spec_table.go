@@ -330,7 +330,7 @@ var specTable = []specRow{
 		defaultValue: true,
 		extension:    true,
 		page:         "failover.md",
-		description:  "Whether a master whose crash is confirmed is replaced before failInterval expires.",
+		description:  "Whether a master that its standbys have lost is replaced before failInterval expires.",
 	},
 	{
 		path:         "leaseGrants",
