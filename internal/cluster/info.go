@@ -56,6 +56,8 @@ type KeeperInfo struct {
 	Activity string `json:"doing,omitempty"`
 	// ActivitySince is when the activity began or, for a base backup or a restore, last made progress.
 	ActivitySince time.Time `json:"doingSince,omitzero"`
+	// Progress increases while a base backup, restore, recovery or promotion advances (doc/protocol.md K20).
+	Progress uint64 `json:"advances,omitempty"`
 	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"copy,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.

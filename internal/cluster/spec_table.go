@@ -45,26 +45,26 @@ var specTable = []specRow{
 		path:         "convergenceTimeout",
 		defaultValue: Duration{30 * time.Second},
 		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
-		description:  "How long a DB may take to apply a change before it counts as failed. 0 means no limit.",
+		description:  "How long a DB may make no progress with a change before it counts as failed. 0 means no limit.",
 	},
 	{
 		path:         "initTimeout",
 		defaultValue: Duration{5 * time.Minute},
 		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
-		description:  "How long the creation of the first master may take. 0 means no limit.",
+		description:  "How long the creation of the first master may make no progress. 0 means no limit.",
 	},
 	{
 		path:         "syncTimeout",
 		defaultValue: Duration{},
 		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
-		description: "How long a standby's first base backup, or the recovery of a restored backup, may take. 0 " +
-			"means no limit.",
+		description: "How long a standby's first base backup, or the recovery of a restored backup, may make no " +
+			"progress. 0 means no limit.",
 	},
 	{
 		path:         "dbWaitReadyTimeout",
 		defaultValue: Duration{time.Minute},
 		bounds:       durationRange{min: minInterval, max: year},
-		description:  "How long PostgreSQL may take to accept connections after its start.",
+		description:  "How long PostgreSQL may neither accept connections nor advance its recovery after its start.",
 	},
 	{
 		path:         "failInterval",

@@ -65,6 +65,7 @@ var storedNames = map[Code]string{
 	PostgresStartedAgain:       "PostgreSQL started again",
 	PostgresRestarted:          "PostgreSQL restarted",
 	FetchedWAL:                 "fetched WAL before its promotion",
+	ArchiveAbandoned:           "restarted without the archive",
 	StandbyKeptData:            "became a standby with the data it had",
 	StandbyRewound:             "became a standby after pg_rewind",
 	StandbyFromBaseBackup:      "became a standby by a copy",

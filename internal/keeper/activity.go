@@ -27,6 +27,8 @@ type activityStatus struct {
 	description string
 	// since is when the activity began or last made progress.
 	since time.Time
+	// progress counts the calls of recordProgress.
+	progress uint64
 	// transfer is nil unless a base backup or a rewind is in progress.
 	transfer *cluster.BaseBackupProgress
 }
@@ -55,6 +57,7 @@ func (a *activity) set(description string) {
 func (a *activity) recordProgress() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.current.progress++
 	a.current.since = cluster.Published(time.Now())
 }
 

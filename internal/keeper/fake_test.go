@@ -181,6 +181,8 @@ func (f fakePostmaster) StopForSwitchover(context.Context, string) (wal.LSN, err
 	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
 }
 
+func (f fakePostmaster) AbortRecovery() error { return nil }
+
 func (f fakePostmaster) TerminateWALReceiver(int) {}
 
 func (f fakePostmaster) Start(_ context.Context, c conf.Config, _ bool) error {

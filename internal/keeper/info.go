@@ -47,6 +47,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 		Activity:      activity.description,
 		ActivitySince: activity.since,
+		Progress:      activity.progress + s.instance.Progress,
 		BaseBackup:    activity.transfer,
 		Problems:      problems(s, &k.conditions),
 		Events:        k.conditions.history.get(),

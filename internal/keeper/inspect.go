@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/pgconfig"
@@ -69,6 +70,9 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 		r.monitor.SetSyncList(pgconfig.SyncList{})
+		if observed.WithoutArchive {
+			r.addToHistory(event.ArchiveAbandoned, "restore_command hung while the cluster waited for this standby")
+		}
 	}
 	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
 		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))

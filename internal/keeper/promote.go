@@ -15,7 +15,6 @@ import (
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/store"
 )
@@ -88,10 +87,9 @@ func (r *reconciler) createTimeline(
 
 	r.log.Info("promoting to master",
 		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
-	promoteCtx, cancel := mono.WithTimeout(ctx, r.reader.View().Settings().ConvergenceTimeout.Duration)
-	defer cancel()
 	r.monitor.ExpectTimeline(p.Created)
-	if err := r.process.Promote(promoteCtx); err != nil {
+	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
+	if err := r.monitor.WhileAdvancing(ctx, timeout, r.process.Promote); err != nil {
 		return err
 	}
 	r.log.Info("promoted", zap.String("db", p.DB))
@@ -125,10 +123,6 @@ func awaitLastWAL(ctx context.Context, m *monitor.Monitor, logger *zap.Logger) e
 // fetchFromPeers fetches the WAL that other standbys have beyond the elected one's (doc/protocol.md K17). It reports
 // whether it has changed the configuration of the instance.
 func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, step reconcile.Promote) bool {
-	// The sentinel replaces a master that is not a primary after convergenceTimeout.
-	ctx, cancel := mono.WithTimeout(ctx, r.reader.View().Settings().ConvergenceTimeout.Duration/2)
-	defer cancel()
-
 	reconfigured := false
 	var peers []catchup.Peer
 	for _, db := range step.Peers {
@@ -144,9 +138,15 @@ func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, ste
 
 	standby := r.catchUp
 	standby.Address = net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port)
-	for _, f := range standby.CatchUp(ctx, in.Observed.Position, peers) {
-		r.addToHistory(event.FetchedWAL, fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To))
-	}
+	// The sentinel replaces a master whose promotion has not advanced for convergenceTimeout.
+	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration / 2
+	_ = r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error { // CatchUp logs its failures
+		for _, f := range standby.CatchUp(ctx, in.Observed.Position, peers) {
+			what := fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To)
+			r.addToHistory(event.FetchedWAL, what)
+		}
+		return ctx.Err()
+	})
 	return reconfigured
 }
 

@@ -122,6 +122,8 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		Running:        dir.Running,
 		Address:        dir.Address,
 		Port:           dir.Port,
+		AdvancedAt:     report.AdvancedAt,
+		WithoutArchive: report.WithoutArchive,
 		Exit: reconcile.Exit{
 			Clean:     dir.State == postgresql.ShutDown || dir.State == postgresql.ShutDownInRecovery,
 			Time:      dir.StateTime,
@@ -141,6 +143,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		observed.ReceiverUp = sample.ReceiverUp
 		observed.AwaitsWAL = sample.AwaitsWAL
 		observed.Recovering = sample.Recovering
+		observed.LimitsTooLow = report.LimitsTooLow
 		observed.PendingRestart = sample.PendingRestart
 		observed.TargetTimeline = sample.FileParameters[pgconfig.TargetTimeline]
 		observed.InSync = report.InSync

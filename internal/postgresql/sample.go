@@ -33,6 +33,8 @@ type Sample struct {
 	// if that is a command, which PostgreSQL shows since version 15.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
+	// Limits has the values in effect of cluster.StandbyMinimums. It is nil unless replay is paused.
+	Limits map[string]int
 
 	// ReceiverUp reports whether a standby's WAL receiver is streaming, and ReceiverPID is its
 	// process ID.

@@ -34,6 +34,9 @@ type DataDirStatus struct {
 	PID     int
 	// Address and Port are the postmaster's first listen address. They are empty until it listens.
 	Address, Port string
+	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
+	// empty if that is unknown.
+	RecoverySegment string
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

@@ -44,7 +44,6 @@ type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
-	ResumeReplay(ctx context.Context) error
 }
 
 // Postmaster is the part of postmaster.Postmaster that a Standby uses.
@@ -160,11 +159,6 @@ func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) 
 
 // fetch streams from the peer until the standby has reached its position.
 func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
-	// PostgreSQL connects to another server only when it has replayed what it has. The promotion
-	// would end a pause too.
-	if err := s.Client.ResumeReplay(ctx); err != nil {
-		return Fetch{}, err
-	}
 	own, err := s.Client.Sample(ctx)
 	for err == nil && own.Recovering { // until then the end of its WAL is unknown
 		mono.Sleep(ctx, pollInterval)

@@ -76,7 +76,6 @@ func (f *fakeInstance) IsPrefixOf(_ context.Context, source postgresql.Source, _
 	return !f.peer(source).diverged, nil
 }
 
-func (f *fakeInstance) ResumeReplay(context.Context) error { return nil }
 func (f *fakeInstance) WakeRecovery(context.Context) error { return nil }
 
 func TestCatchUp(t *testing.T) {

@@ -1,8 +1,9 @@
 // Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
-// It never starts, stops or reconfigures the instance. It only terminates sessions that delay a
-// switchover or that confirm commits in a standby's name, and wakes a standby whose upstream is back.
+// It never starts or reconfigures the instance. It only ends what blocks a replay that the cluster waits for
+// (unblock.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose upstream
+// is back.
 //
 // Start with Monitor, and with Observation for its results. Disks is independent of both.
 package monitor
@@ -50,6 +51,7 @@ var ErrExited = errors.New("postgres is not running any more")
 // DataDirectory is the part of datadir.Dir that a Monitor uses.
 type DataDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	StandbyMinimums(ctx context.Context) (map[string]int, error)
 }
 
 // Client is the part of client.Client that a Monitor uses. It is called concurrently, also while
@@ -59,12 +61,14 @@ type Client interface {
 	ProbeConnection(ctx context.Context) error
 	CheckLogin(ctx context.Context) error
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
+	ResumeReplay(ctx context.Context) error
 	TerminateWALSender(ctx context.Context, pid int) error
 }
 
 // Postmaster is the part of postmaster.Postmaster that a Monitor uses.
 type Postmaster interface {
 	WakeRecovery(ctx context.Context) error
+	AbortRecovery() error
 }
 
 // Options configures a Monitor.
@@ -106,6 +110,8 @@ type Monitor struct {
 	followers followerTracker
 	stages    stages.Tracker
 	probed    probeResult
+	progress  progressTracker
+	archive   archiveTracker
 	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
 	expectedTimeline uint64
@@ -140,6 +146,7 @@ func (m *Monitor) Observation() Observation {
 		Report:     m.report,
 		SyncList:   m.sync.list,
 		Unverified: m.sync.unverified,
+		Progress:   m.progress.count,
 		probed:     m.probed,
 	}
 }
@@ -185,6 +192,7 @@ func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
 			r.Login = postgresql.LoginOf(err)
 		}
 	}
+	r.LimitsTooLow = m.limitsTooLow(ctx, r.Sample)
 	r.At = m.clock()
 	return r, nil
 }
@@ -205,6 +213,9 @@ func (m *Monitor) record(r *Report, listEpoch int) {
 	if r.Sample != nil {
 		m.stages, r.Stages = m.stages.Observe(r.Sample, r.At)
 	}
+
+	r.AdvancedAt = m.progress.observe(*r)
+	r.commandWait, r.WithoutArchive = m.archive.observe(*r)
 
 	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
 	r.Recovered = recoveredEarlier || (r.Sample != nil && !r.Sample.Recovering)

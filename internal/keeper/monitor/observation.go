@@ -22,6 +22,8 @@ type Observation struct {
 	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that
 	// have not been proven to be in sync since. See syncTracker.
 	Unverified []string
+	// Progress increases when a recovery advances for which the keeper waits.
+	Progress uint64
 
 	probed probeResult
 }
@@ -64,8 +66,15 @@ type Report struct {
 	Flushed map[string]wal.LSN
 	// Stages has the stages of the WAL that have work or have stalled.
 	Stages cluster.Stages
+	// AdvancedAt is when recovery last got further than before; zero if it never has.
+	AdvancedAt mono.Time
+	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
+	LimitsTooLow bool
+	// WithoutArchive reports that the standby is to run without its restore_command, which has hung.
+	WithoutArchive bool
 
-	impostors []postgresql.ReplicationRow
+	commandWait time.Duration // how long replay has waited for restore_command
+	impostors   []postgresql.ReplicationRow
 }
 
 // WALEnd is the known end of the instance's WAL.
@@ -179,14 +188,14 @@ func (r Report) differsFrom(other Report) bool {
 // reportSummary is the comparable part of what differsFrom compares.
 type reportSummary struct {
 	pid, impostors                      int
-	running, sampled                    bool
+	running, sampled, limitsTooLow      bool
 	login                               cluster.Login
 	primary, receiverUp, pendingRestart bool
 	timeline                            uint64
 }
 
 func (r Report) summary() reportSummary {
-	s := reportSummary{pid: r.DataDir.PID, running: r.DataDir.Running, login: r.Login}
+	s := reportSummary{pid: r.DataDir.PID, running: r.DataDir.Running, login: r.Login, limitsTooLow: r.LimitsTooLow}
 	if r.Sample != nil {
 		s.sampled = true
 		s.primary = r.Sample.Primary

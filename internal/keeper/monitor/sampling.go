@@ -36,7 +36,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 
 		m.opts.Publish.Notify() // before the dial, which takes long if the master's address has gone
 		upstream.reconnect(ctx, r)
-		m.cancelRecoveryConflicts(ctx, r)
+		m.unblockReplay(ctx, r)
 		m.terminateImpostors(ctx, r)
 		m.opts.Publish.Notify()
 
@@ -120,23 +120,4 @@ func hasJoiningSyncStandby(db *cluster.DB, r Report, justPromoted bool) bool {
 		}
 	}
 	return justPromoted && slices.ContainsFunc(db.Spec.SynchronousStandbys, isJoining)
-}
-
-// cancelRecoveryConflicts aborts the transactions that block the replay of a switchover's target.
-// The switchover would otherwise time out (doc/protocol.md W4).
-func (m *Monitor) cancelRecoveryConflicts(ctx context.Context, r Report) {
-	hasBacklog := r.isStandby() && r.Sample.Replayed < r.Sample.Position
-	if !hasBacklog || !m.opts.Cluster.View().IsSwitchoverTarget() {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
-	defer cancel()
-	n, err := m.opts.Client.CancelRecoveryConflicts(ctx)
-	if err != nil {
-		m.log.Debug("cannot cancel recovery conflicts", zap.Error(err))
-	}
-	if n > 0 {
-		m.log.Warn("canceled queries that blocked replay", zap.Int("transactions", n), zap.String("why", "switchover"))
-	}
 }

@@ -43,6 +43,9 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 	}
 
 	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(r.DB.UID)}
+	if r.Instance.WithoutArchive {
+		recovery.RestoreCommand = new(string)
+	}
 	followed := Followed(r.Data, r.DB)
 	if followed == nil || followed.Status.ListenAddress == "" {
 		return recovery // without a host it would connect to itself

@@ -94,6 +94,10 @@ type Instance struct {
 	Running bool
 	// Recovering reports that a standby is replaying the WAL that it had when it was started.
 	Recovering bool
+	// ReceiverDown reports that a standby answers queries and has no WAL receiver.
+	ReceiverDown bool
+	// WithoutArchive reports that restore_command has hung while the cluster waited for the standby.
+	WithoutArchive bool
 	// Disconnected reports that a standby has had no WAL receiver for a long time.
 	Disconnected bool
 	// Timeline is the latest timeline that the data is on, or that its promotion created.
@@ -228,11 +232,32 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 	}
 }
 
-// blocksCommits reports whether the DB is a synchronous standby that is still replaying its local WAL. Until it has
-// finished, it neither streams nor reports whether its data is complete, so commits or an election wait for it.
+// blocksCommits reports whether commits or an election wait for the DB's replay. Until that has reached the end of the
+// local WAL, a standby neither starts to stream nor reports whether its data is complete (doc/protocol.md K21).
 func (r Renderer) blocksCommits() bool {
-	master := r.Data.Master()
-	return r.Instance.Recovering && master != nil && slices.Contains(master.Spec.SynchronousStandbys, r.DB.UID)
+	return (r.Instance.Recovering || r.Instance.ReceiverDown) && CommitsNeed(r.Data, r.DB)
+}
+
+// CommitsNeed reports whether db is a synchronous standby, or the master has too few of them that are healthy.
+func CommitsNeed(cd *cluster.ClusterData, db *cluster.DB) bool {
+	master := cd.Master()
+	if master == nil {
+		return false
+	}
+	if slices.Contains(master.Spec.SynchronousStandbys, db.UID) {
+		return true
+	}
+	if !master.Spec.SynchronousReplication || !slices.Contains(master.Spec.Followers, db.UID) {
+		return false
+	}
+
+	healthy := 0
+	for _, uid := range master.Spec.SynchronousStandbys {
+		if standby := cd.DBs[uid]; standby != nil && standby.Status.Healthy {
+			healthy++
+		}
+	}
+	return healthy < int(cd.Cluster.Spec.Settings().MinSynchronousStandbys)
 }
 
 func (r Renderer) isSwitchoverSource() bool {

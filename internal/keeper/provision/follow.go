@@ -47,11 +47,15 @@ func (p *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 }
 
 func (p *Provisioner) recoverLocally(ctx context.Context, run reconcile.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
+	startCtx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
 	defer cancel()
-	if err := p.opts.Runner.StartWithConfig(ctx, run); err != nil {
+	if err := p.opts.Runner.StartWithConfig(startCtx, run); err != nil {
 		return err
 	}
+	return p.opts.Monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, p.awaitWALEnd)
+}
+
+func (p *Provisioner) awaitWALEnd(ctx context.Context) error {
 	if err := p.opts.Postmaster.WaitReady(ctx); err != nil {
 		return err
 	}
@@ -96,22 +100,21 @@ func (p *Provisioner) follow(ctx context.Context, run reconcile.Run) (bool, erro
 // waitForWAL waits until the standby streams beyond position. A running WAL receiver proves nothing
 // yet: it also runs briefly if the upstream rejects the request.
 func (p *Provisioner) waitForWAL(ctx context.Context, position wal.LSN) error {
-	ctx, cancel := p.withReadyTimeout(ctx)
-	defer cancel()
-	if err := p.opts.Postmaster.WaitReady(ctx); err != nil {
+	if err := p.waitReady(ctx); err != nil {
 		return err
 	}
 
-	ctx, cancelFollow := context.WithTimeout(ctx, followTimeout)
-	defer cancelFollow()
 	samples := 0
-	err := p.opts.Monitor.Await(ctx, func(r monitor.Report) bool {
+	streams := func(r monitor.Report) bool {
 		if !r.Sample.ReceiverUp {
 			samples = 0
 			return false
 		}
 		samples++
 		return r.Sample.Position > position || samples > stableSamples
+	}
+	err := p.opts.Monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
+		return p.opts.Monitor.Await(ctx, streams)
 	})
 	if err != nil {
 		return fmt.Errorf("no WAL was received: %w", err)

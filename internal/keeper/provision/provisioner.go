@@ -19,7 +19,6 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -141,15 +140,10 @@ func (p *Provisioner) stopAndReset(ctx context.Context) error {
 	return p.opts.Runner.Stop(ctx)
 }
 
-// withReadyTimeout bounds ctx by the cluster's dbWaitReadyTimeout.
-func (p *Provisioner) withReadyTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return mono.WithTimeout(ctx, p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration)
-}
-
+// waitReady waits until the instance accepts connections, or its recovery has not advanced for dbWaitReadyTimeout.
 func (p *Provisioner) waitReady(ctx context.Context) error {
-	ctx, cancel := p.withReadyTimeout(ctx)
-	defer cancel()
-	return p.opts.Postmaster.WaitReady(ctx)
+	timeout := p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration
+	return p.opts.Monitor.WhileAdvancing(ctx, timeout, p.opts.Postmaster.WaitReady)
 }
 
 // removeData removes the stopped data directory without keeping it.

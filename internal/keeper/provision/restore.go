@@ -11,7 +11,6 @@ import (
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -113,10 +112,12 @@ func (p *Provisioner) recoverRestored(
 	return p.saveRestoreProgress(state.Restored{})
 }
 
-// waitForRecovery waits until the instance accepts connections, for at most syncTimeout.
+// waitForRecovery waits until the instance accepts connections, or its recovery has not advanced for syncTimeout.
 func (p *Provisioner) waitForRecovery(ctx context.Context) error {
-	ctx, cancel := mono.WithTimeout(ctx, p.opts.Cluster.View().Settings().SyncTimeout.Duration)
-	defer cancel()
+	return p.opts.Monitor.WhileAdvancing(ctx, p.opts.Cluster.View().Settings().SyncTimeout.Duration, p.logUntilReady)
+}
+
+func (p *Provisioner) logUntilReady(ctx context.Context) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, recoveryLogInterval)
 		err := p.opts.Postmaster.WaitReady(attemptCtx)

@@ -147,6 +147,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	info.InfoUID = ""
 	info.Activity, info.ActivitySince = "", time.Time{}
 	info.BaseBackup = nil
+	info.Progress = 0
 	info.Checkup = nil
 	if info.PostgresState == nil {
 		return info

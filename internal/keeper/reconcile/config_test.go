@@ -265,7 +265,12 @@ func TestReplayThatBlocksCommitsIsNotDelayed(t *testing.T) {
 	}{
 		{"synchronous standby in local recovery", func(*Input) {}, "0"},
 		{"local recovery has finished", func(in *Input) { in.Observed.Recovering = false }, "1h"},
-		{"asynchronous standby", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, "1h"},
+		{"it has to reconnect", func(in *Input) { in.Observed.Recovering, in.Observed.ReceiverUp = false, false }, "0"},
+		{"no other can be synchronous", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, "0"},
+		{"asynchronous standby", func(in *Input) {
+			master := in.Data.DBs["db1"].Spec
+			master.SynchronousReplication, master.SynchronousStandbys = false, nil
+		}, "1h"},
 		{"cluster without a master", func(in *Input) { in.Data.Cluster.Status.Master = "" }, "1h"},
 		{"no delay is set", func(in *Input) { in.Data.DBs["db2"].Spec.PGParameters = nil }, ""},
 	}

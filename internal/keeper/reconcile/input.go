@@ -91,6 +91,10 @@ type Observed struct {
 	Port    string
 	// LoginsBroken reports that logins to the running instance keep failing with a system error or an internal one.
 	LoginsBroken bool
+	// AdvancedAt is when recovery last got further than before; zero if it never has.
+	AdvancedAt mono.Time
+	// WithoutArchive reports that restore_command has hung while the cluster waited for the standby.
+	WithoutArchive bool
 	// Exit describes how an instance that isn't running has ended.
 	Exit Exit
 
@@ -103,6 +107,8 @@ type Observed struct {
 	AwaitsWAL  bool
 	// Recovering reports that a standby is replaying the WAL that it had when it was started.
 	Recovering bool
+	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
+	LimitsTooLow bool
 	// PendingRestart reports that a changed parameter takes effect only with a restart.
 	PendingRestart bool
 	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
@@ -217,6 +223,8 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		SCRAM:           observed.SCRAM,
 		Running:         observed.Running,
 		Recovering:      observed.Recovering,
+		ReceiverDown:    observed.Sampled && !observed.Primary && !observed.ReceiverUp,
+		WithoutArchive:  observed.WithoutArchive,
 		Disconnected:    observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		Timeline:        observed.Timeline,
 		TargetTimeline:  observed.TargetTimeline,

@@ -60,6 +60,13 @@ func restartNeed(in Input, db *cluster.DB) restartUrgency {
 		return restartRequested
 	}
 
+	if in.Observed.LimitsTooLow { // only a restart lets replay continue (doc/protocol.md K21)
+		if rollingRestartTurn(in.Data, db) == restartQueued {
+			return restartQueued
+		}
+		return restartDue
+	}
+
 	wouldHelp := in.Observed.PendingRestart && in.State.Restart == NotRestarted
 	if !wouldHelp || !in.Data.Cluster.Spec.Settings().AutomaticPgRestart {
 		return noRestart

@@ -10,7 +10,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// LocalRecoveryTimeout is how long an instance may take to replay its own WAL when the end of that WAL is sought.
+// LocalRecoveryTimeout is how long an instance may replay none of its own WAL when the end of that WAL is sought.
 // After that it gets a base backup.
 const LocalRecoveryTimeout = 5 * time.Minute
 
@@ -108,6 +108,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 
 // seeksWALEnd reports whether the end of the local WAL is unknown, and the search for it has not been abandoned.
 func seeksWALEnd(in Input, db *cluster.DB) bool {
-	timedOut := in.State.runsIsolated() && in.Now.Sub(in.State.StartedAt) > LocalRecoveryTimeout
+	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
+	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
 	return in.Observed.End == nil && in.State.Rejoin.phaseOf(db) != RejoinEndNotFound && !timedOut
 }

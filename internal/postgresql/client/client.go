@@ -100,7 +100,11 @@ const checkpointFlushesUnlogged = 19
 // Checkpoint runs CHECKPOINT and waits for it, without a timeout. If unlogged is set, PostgreSQL 19
 // and later also flush unlogged relations, which the shutdown checkpoint would have to do otherwise.
 func (c *Client) Checkpoint(ctx context.Context, unlogged bool) error {
-	if err := checkpoint(ctx, c.local, unlogged); err != nil {
+	err := checkpoint(ctx, c.local, unlogged)
+	if isFull(err) {
+		err = c.shared.checkpoint(ctx, unlogged)
+	}
+	if err != nil {
 		return fmt.Errorf("checkpoint: %w", err)
 	}
 	return nil
@@ -110,11 +114,15 @@ func (c *Client) Checkpoint(ctx context.Context, unlogged bool) error {
 func checkpoint(ctx context.Context, e endpoint, unlogged bool) error {
 	s := newSession(e)
 	defer s.disconnect()
+	return s.checkpoint(ctx, unlogged)
+}
+
+func (s *session) checkpoint(ctx context.Context, unlogged bool) error {
 	return s.runWithoutTimeout(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		if _, err := conn.ExecContext(ctx, "set statement_timeout = 0"); err != nil {
 			return err
 		}
-		major, _, err := e.programs.Version(ctx)
+		major, _, err := s.endpoint.programs.Version(ctx)
 		if err != nil {
 			return err
 		}
@@ -124,6 +132,7 @@ func checkpoint(ctx context.Context, e endpoint, unlogged bool) error {
 			statement = "checkpoint (flush_unlogged)"
 		}
 		_, err = conn.ExecContext(ctx, statement)
-		return err
+		_, resetErr := conn.ExecContext(ctx, "reset statement_timeout")
+		return errors.Join(err, resetErr)
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// Show returns the value of a parameter in a new connection.
+// Show returns the value of a parameter in a new connection, if the server has a slot for one.
 func (c *Client) Show(ctx context.Context, name string) (value string, err error) {
-	if err := c.local.once(ctx, selectValue(&value, "select current_setting($1)", name)); err != nil {
+	if err := c.inNewSession(ctx, selectValue(&value, "select current_setting($1)", name)); err != nil {
 		return "", fmt.Errorf("show %s: %w", name, err)
 	}
 	return value, nil
@@ -21,8 +21,17 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 // ConfigLoadTime returns when the postmaster last loaded its configuration, as an opaque value for
 // comparisons. It uses a new connection, because an existing backend may not have reloaded yet.
 func (c *Client) ConfigLoadTime(ctx context.Context) (loadTime string, err error) {
-	err = c.local.once(ctx, selectValue(&loadTime, "select pg_conf_load_time()::text"))
+	err = c.inNewSession(ctx, selectValue(&loadTime, "select pg_conf_load_time()::text"))
 	return loadTime, err
+}
+
+// inNewSession runs f in a new connection. If the server is full it uses the shared one, so that clients can't keep
+// the keeper from controlling the instance (doc/protocol.md K21).
+func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
+	if err := c.local.once(ctx, f); !isFull(err) {
+		return err
+	}
+	return c.shared.run(ctx, f)
 }
 
 // ConfigLoadedBefore reports whether the configuration was last loaded before t.

@@ -182,6 +182,11 @@ func (c *connection) close() {
 
 func isRejected(err error) bool { return errors.Is(err, postgresql.ErrLoginRejected) }
 
+func isFull(err error) bool {
+	failed, ok := errors.AsType[*postgresql.LoginError](err)
+	return ok && failed.Failure == cluster.LoginFull
+}
+
 func isAuthenticationFailure(err error) bool {
 	var reply *pq.Error
 	return errors.As(err, &reply) && reply.Code.Class() == "28"

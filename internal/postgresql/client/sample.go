@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -68,6 +69,11 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		ArchivingFails: state.archivingFails,
 	}
 	s.ReplayWait, s.ReplayCommand = classifyReplayWait(state.replayWait)
+	if s.ReplayWait == cluster.ReplayPaused {
+		if s.Limits, err = queryLimits(ctx, conn); err != nil {
+			return postgresql.Sample{}, err
+		}
+	}
 
 	segments, err := m.walDir.Segments(state.segmentSize)
 	if err != nil {
@@ -259,6 +265,21 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 			r.ReplayDelay = fromSeconds(replayLag)
 			return r, err
 		})
+}
+
+// queryLimits returns Sample.Limits.
+func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
+	settings, err := queryMap(ctx, q, "select name, setting from pg_settings where name like 'max%'")
+	if err != nil {
+		return nil, err
+	}
+	limits := map[string]int{}
+	for _, name := range cluster.StandbyMinimums() {
+		if limits[name], err = strconv.Atoi(settings[name]); err != nil {
+			return nil, fmt.Errorf("parse %s: %w", name, err)
+		}
+	}
+	return limits, nil
 }
 
 // querySlotPositions returns Sample.Flushed. A slot can be ahead of the primary for two reasons:

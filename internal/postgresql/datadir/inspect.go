@@ -78,6 +78,9 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		if file.PID == postmaster.PID {
 			status.Address, status.Port = file.Address, file.Port
 		}
+		if file.Status != proc.StatusReady {
+			status.RecoverySegment = d.tracker.RecoverySegment()
+		}
 		return status, nil
 	}
 

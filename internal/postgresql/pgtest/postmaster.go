@@ -18,6 +18,9 @@ type Postmaster struct{ instance *Instance }
 // Postmaster returns the instance's process control.
 func (i *Instance) Postmaster() Postmaster { return Postmaster{i} }
 
+// AbortRecovery does nothing: a simulated standby runs no restore_command.
+func (p Postmaster) AbortRecovery() error { return nil }
+
 // TerminateWALReceiver does nothing: a simulated receiver exits as soon as primary_conninfo changes.
 func (p Postmaster) TerminateWALReceiver(int) {}
 

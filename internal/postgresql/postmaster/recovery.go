@@ -42,7 +42,11 @@ func (p *Postmaster) Promote(ctx context.Context) error {
 		case <-ctx.Done():
 			return errors.Join(fmt.Errorf("promote: %w", ctx.Err()), err)
 		case <-wake.C:
-			p.unblockPromotion(ctx)
+			// If the request arrives just before recovery starts to wait for its lost primary, it waits for
+			// the whole wal_retrieve_retry_interval.
+			if err := p.WakeRecovery(ctx); err != nil {
+				p.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
+			}
 		case <-poll.C:
 		}
 	}
@@ -62,22 +66,13 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 	return process.Signal(unix.SIGUSR1)
 }
 
-// unblockPromotion ends the two waits that can delay a promotion.
-func (p *Postmaster) unblockPromotion(ctx context.Context) {
-	// If the request arrives just before recovery starts to wait for its lost primary, it waits for
-	// the whole wal_retrieve_retry_interval.
-	if err := p.WakeRecovery(ctx); err != nil {
-		p.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
-	}
-
-	// Recovery ends only after it has replayed all WAL.
-	n, err := p.client.CancelRecoveryConflicts(ctx)
+// AbortRecovery requests an immediate shutdown, which also ends a running restore_command. It doesn't wait.
+func (p *Postmaster) AbortRecovery() error {
+	process, err := p.requireRunning("abort recovery")
 	if err != nil {
-		p.log.Debug("cannot cancel recovery conflicts", zap.Error(err))
+		return err
 	}
-	if n > 0 {
-		p.log.Warn("canceled queries that blocked replay", zap.Int("transactions", n))
-	}
+	return process.Signal(unix.SIGQUIT)
 }
 
 // WakeRecovery makes a standby that has lost its primary reconnect now, instead of after

@@ -211,10 +211,12 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 // Converged reports whether the DB has applied its current generation.
 func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.Generation }
 
-// ConvergenceTimedOut reports whether the DB has taken too long to apply its generation.
+// ConvergenceTimedOut reports whether the DB has not applied its generation, and has made no progress toward that
+// for too long (doc/protocol.md K20).
 func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
-	timeout := d.convergenceTimeout(db)
-	return !Converged(db) && timeout != 0 && d.Timer.Expired(d.State.DBs[db.UID].Generation.Since.Add(timeout))
+	timeout, obs := d.convergenceTimeout(db), d.State.DBs[db.UID]
+	lastProgress := max(obs.Generation.Since, obs.Progress.Since)
+	return !Converged(db) && timeout != 0 && d.Timer.Expired(lastProgress.Add(timeout))
 }
 
 // convergenceTimeout returns how long the DB may take to apply its generation, or 0 for no limit.

@@ -160,6 +160,7 @@ func TestConvergenceTimeout(t *testing.T) {
 		})
 		p.False(tt.name+" at the deadline", fixture.After(tt.timeout))
 		p.False(tt.name+" applied", func(f *fixture.Cluster) { f.A.Status.CurrentGeneration = f.A.Generation })
+		p.False(tt.name+" has advanced", func(f *fixture.Cluster) { f.A.Observed.Progress.Since = fixture.FencedAt + 1 })
 		if tt.timeout == forever {
 			p.False(tt.name + " has no timeout")
 		} else {

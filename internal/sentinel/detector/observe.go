@@ -222,6 +222,11 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 		obs.GenerationStart = 0
 	}
 	obs.Generation.update(db.Generation, o.now)
+	progress := o.next.Keepers[db.Spec.KeeperUID].Info.Progress
+	if progress > obs.Progress.Value {
+		obs.Progress.Since = o.now
+	}
+	obs.Progress.Value = progress // a new keeper process counts from 0
 	if healthy {
 		obs.Position.update(report.XLogPos, o.now)
 		if report.Generation == db.Generation && obs.GenerationStart == 0 {

@@ -102,6 +102,8 @@ type DBObservation struct {
 
 	// Generation is the generation of its spec.
 	Generation Tracked[int64]
+	// Progress is its keeper's KeeperInfo.Progress, and when that last increased.
+	Progress Tracked[uint64] `json:",omitzero"`
 	// GenerationStart is its WAL position in the first report of that generation, or 0 before that.
 	GenerationStart wal.LSN
 	// Position is its WAL position.

@@ -1,0 +1,73 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// progressTracker detects that recovery advances (doc/protocol.md K20). Only a position beyond all earlier ones
+// counts, so that a recovery that keeps failing and starting again doesn't.
+type progressTracker struct {
+	dbUID    string
+	segment  string // the highest since the instance last accepted connections
+	replayed wal.LSN
+
+	advancedAt mono.Time
+	waiters    int    // calls of WhileAdvancing
+	count      uint64 // Observation.Progress
+}
+
+// observe returns Report.AdvancedAt.
+func (p *progressTracker) observe(r Report) mono.Time {
+	if r.DBUID != p.dbUID {
+		p.dbUID = r.DBUID
+		p.segment, p.replayed = "", 0
+	}
+
+	advanced := r.DataDir.RecoverySegment > p.segment
+	p.segment = max(p.segment, r.DataDir.RecoverySegment)
+	if r.Sample != nil {
+		advanced = r.isStandby() && r.Sample.Replayed > p.replayed
+		p.segment, p.replayed = "", max(p.replayed, r.Sample.Replayed)
+	}
+
+	if advanced {
+		p.advancedAt = r.At
+	}
+	// The replay of a standby that is in service says nothing about what its keeper has yet to do.
+	if advanced && (p.waiters > 0 || r.Sample == nil) {
+		p.count++
+	}
+	return p.advancedAt
+}
+
+// WhileAdvancing calls wait with a context that ends after the timeout, and calls it again as long as recovery has
+// advanced within the last timeout. It returns the result of the last call. A timeout of 0 means no limit.
+func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wait func(context.Context) error) error {
+	m.addWaiters(1)
+	defer m.addWaiters(-1)
+
+	for remaining := timeout; ; {
+		attemptCtx, cancel := mono.WithTimeout(ctx, remaining)
+		err := wait(attemptCtx)
+		expired := attemptCtx.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil || !expired {
+			return err
+		}
+
+		advancedAt := m.Observation().Report.AdvancedAt
+		if remaining = timeout - m.clock.Since(advancedAt); advancedAt.IsZero() || remaining <= 0 {
+			return err
+		}
+	}
+}
+
+func (m *Monitor) addWaiters(n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.progress.waiters += n
+}
