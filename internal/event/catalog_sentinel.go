@@ -54,6 +54,7 @@ const (
 	CommitsAcknowledged    Code = "commits-acknowledged"
 	StandbyClusterPromoted Code = "standby-cluster-promoted"
 	EnabledProxiesChanged  Code = "enabled-proxies-changed"
+	MasterWithoutStore     Code = "master-without-store"
 	WaitingForCandidate    Code = "waiting-for-candidate"
 	WaitingForCatchUp      Code = "waiting-for-catch-up"
 	WaitingForLastWAL      Code = "waiting-for-last-wal"
@@ -270,6 +271,10 @@ var sentinelEvents = []Definition{
 		Code: EnabledProxiesChanged, Class: ClassLog, Severity: Info,
 		Text:   "enabled proxies changed",
 		Params: []string{"proxies"},
+	},
+	{
+		Code: MasterWithoutStore, Class: ClassLog, Severity: Warning,
+		Text: "not replacing the master: it serves clients, but its keeper does not reach the store",
 	},
 	{
 		Code: WaitingForCandidate, Class: ClassLog, Severity: Warning,

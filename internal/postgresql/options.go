@@ -57,6 +57,9 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
+// SenderShutdownTimeout is how long a fast shutdown waits for the standbys, before and after its checkpoint.
+const SenderShutdownTimeout = 5 * time.Second
+
 // StopMode is a shutdown mode, as in pg_ctl -m.
 type StopMode string
 

@@ -31,17 +31,18 @@ func wantNoFastFailover(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// A broken link between two processes never causes a failover, however long it lasts, unless it is the
-// link between the master's keeper and the store.
+// A broken link between two processes never causes a failover, however long it lasts.
 func TestBrokenLinkCausesNoFailover(t *testing.T) {
 	t.Parallel()
-	c, net := start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2})
+	// The proxies need the time to report that a silent keeper still grants.
+	spec := harness.FastSpec(harness.Spec{"failInterval": "9s"})
+	c, net := start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: spec})
 	master, standbys := c.Roles()
 	host := net.Host(master.UID)
 	reached, cut := c.Proxies[0], c.Proxies[1]
 	w := harness.StartWriter(reached.SQL())
 	w.AwaitRows(t, waitTimeout, 20)
-	long := 2 * 5 * time.Second // failInterval is 5 s
+	long := 12 * time.Second // longer than failInterval
 
 	t.Run("a proxy and the master", func(t *testing.T) {
 		net.Partition(host, net.Host(cut.Name))
@@ -60,6 +61,19 @@ func TestBrokenLinkCausesNoFailover(t *testing.T) {
 		if now := standbys[0].SQL().Query(lsn); now != was {
 			t.Errorf("there is a way to the master: received until %s, then %s", was, now)
 		}
+		net.Heal()
+		c.AwaitHealthy(2*waitTimeout, 3)
+	})
+	t.Run("the store and the master", func(t *testing.T) {
+		net.Partition(host, net.Host("store"))
+		c.AwaitData(waitTimeout, "its keeper counts as silent", func(cd *cluster.ClusterData) bool {
+			return !cd.Keepers[master.UID].Status.Healthy
+		})
+		before := c.Data().Proxy.Generation
+		harness.Consistently(t, long, "the route stays", func() (string, bool) {
+			cd := c.Data()
+			return harness.Summary(cd), cd.Proxy.Generation == before && cd.Proxy.Spec.MasterDBUID != ""
+		})
 		net.Heal()
 		c.AwaitHealthy(2*waitTimeout, 3)
 	})
@@ -151,15 +165,16 @@ func TestFirewallOnMasterCausesNoFailover(t *testing.T) {
 func TestPartitionedMasterIsReplaced(t *testing.T) {
 	tests := []struct {
 		name, reason string
+		grants       bool
 		cut, heal    func(net *network.Network, master *network.Host)
 	}{
 		{
-			"from the store", "the master's keeper is silent",
+			"from the store, without grants", "the master's keeper is silent", false,
 			func(net *network.Network, master *network.Host) { net.Partition(master, net.Host("store")) },
 			func(net *network.Network, _ *network.Host) { net.Heal() },
 		},
 		{
-			"from everybody", "the master does not answer its standbys",
+			"from everybody", "the master does not answer its standbys", true,
 			func(_ *network.Network, master *network.Host) { master.Unplug() },
 			func(_ *network.Network, master *network.Host) { master.Plug() },
 		},
@@ -171,7 +186,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 				Keepers:   3,
 				Sentinels: 2,
 				Proxies:   2,
-				Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+				Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true, "leaseGrants": tt.grants}),
 			})
 			c.AwaitSynchronous(waitTimeout)
 			w := harness.StartWriter(c.Proxies[0].SQL())

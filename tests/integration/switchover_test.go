@@ -217,6 +217,22 @@ func TestFrozenStandbyDoesNotDelaySwitchover(t *testing.T) {
 	}
 }
 
+// PostgreSQL would wait for the standby for a minute, and the master would be replaced after failInterval.
+func TestFrozenStandbyDoesNotHoldUpShutdown(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
+	master, standbys := c.Roles()
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+	standbys[0].Freeze()
+	defer standbys[0].Resume()
+
+	mark := master.Mark()
+	master.Stop()
+	if !master.Logged(mark, "terminating a WAL sender") || master.Logged(mark, "did not stop in time") {
+		t.Error("the shutdown did not end by the termination of the WAL sender")
+	}
+}
+
 // A target that freezes after it was chosen blocks the old master's shutdown. The old master serves
 // again within seconds, although failInterval is shorter than that, and stolonctl reports the
 // rollback.

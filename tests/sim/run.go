@@ -146,7 +146,9 @@ func (r run) start() {
 		r.check.Failf(invariants.Recovery, "%s after the start: %v", startupTimeout, r.available(start))
 	}
 	r.w.Trace.Printf("the cluster is up")
-	r.w.Go(r.check.WatchStatus)
+	if config.Profile != world.Disturbances { // its client writes too rarely to show an outage
+		r.w.Go(r.check.WatchStatus)
+	}
 }
 
 // available returns nil if the cluster is healthy and, unless it is a standby cluster, has

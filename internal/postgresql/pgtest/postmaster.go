@@ -139,12 +139,31 @@ func (p Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		i.world.wg.Go(func() { srv.shutDown() })
 	}
 	i.world.mu.Unlock()
-	select {
-	case <-srv.exited:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	for {
+		select {
+		case <-srv.exited:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(postgresql.SenderShutdownTimeout):
+			srv.terminateLateSenders()
+		}
 	}
+}
+
+// terminateLateSenders ends the WAL senders for which a shutdown is waiting.
+func (srv *server) terminateLateSenders() {
+	i := srv.instance
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if srv.hasExited() || i.frozen != nil || srv.data.state != postgresql.ShutDown {
+		return
+	}
+	for _, s := range srv.senders {
+		s.terminated = true
+	}
+	srv.senders = nil
+	srv.broadcast()
 }
 
 // StopForSwitchover returns a position inside the last record, as pg_control does.

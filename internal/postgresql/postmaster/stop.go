@@ -26,6 +26,9 @@ const (
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
 
+	// stopPollInterval is how often Stop checks what a shutdown is waiting for.
+	stopPollInterval = 500 * time.Millisecond
+
 	// senderTimeout is how long the shutdown of a switchover may take before the WAL senders of all
 	// standbys but the target are terminated. A server without sessions writes its checkpoint in a
 	// fraction of that. It also bounds the query for lagging senders.
@@ -61,8 +64,12 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	}
 
 	defer time.AfterFunc(slowStopTimeout, p.logRemainingProcesses).Stop()
-	for {
+	poll := time.NewTicker(stopPollInterval)
+	defer poll.Stop()
+	for waitingSince := time.Now(); ; {
 		select {
+		case <-poll.C:
+			waitingSince = p.terminateLateSenders(waitingSince)
 		case <-process.Exited():
 			return nil
 		case <-ctx.Done():
@@ -101,6 +108,24 @@ func (p *Postmaster) signalArchivers() {
 	for _, pid := range p.tracker.Archivers() {
 		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
+}
+
+// terminateLateSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
+// unreachable standby would hold it up for wal_sender_timeout, while no client is served. The time starts again during
+// the shutdown checkpoint; the result is its start.
+func (p *Postmaster) terminateLateSenders(waitingSince time.Time) time.Time {
+	if status, err := p.dir.ReadFiles(); err != nil || status.State == postgresql.OtherControlState {
+		return time.Now()
+	}
+	if time.Since(waitingSince) < postgresql.SenderShutdownTimeout {
+		return waitingSince
+	}
+
+	for _, pid := range p.tracker.WALSenders() {
+		p.log.Warn("terminating a WAL sender whose standby holds up the shutdown", zap.Int("pid", pid))
+		p.tracker.SignalChild(pid, unix.SIGTERM)
+	}
+	return time.Now()
 }
 
 // terminateArchiveCommand terminates the archiver's process group, which includes its running command.

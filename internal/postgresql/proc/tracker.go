@@ -109,11 +109,16 @@ func (t *Tracker) RecoverySegment() string {
 }
 
 // Archivers returns the process ID of the server's archiver, if it has one.
-func (t *Tracker) Archivers() []int {
+func (t *Tracker) Archivers() []int { return t.processesOfType("archiver") }
+
+// WALSenders returns the process IDs of the WAL senders.
+func (t *Tracker) WALSenders() []int { return t.processesOfType("walsender") }
+
+func (t *Tracker) processesOfType(backendType string) []int {
 	pids, _ := ServerIn(t.dataDir).List() // without /proc no other process is found either
 	return slices.DeleteFunc(pids, func(pid int) bool {
 		title := Title(pid) // begins with cluster_name, if that is set
-		return !strings.HasPrefix(title, "archiver") && !strings.Contains(title, ": archiver")
+		return !strings.HasPrefix(title, backendType) && !strings.Contains(title, ": "+backendType)
 	})
 }
 

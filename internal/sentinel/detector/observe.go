@@ -32,6 +32,7 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o.observeSuspicion()
 	o.observeDBs()
 	o.observeProxies()
+	o.observeGrants()
 }
 
 // observeEmptyStore forgets the cluster. Proxies may still have clients, so they are kept.

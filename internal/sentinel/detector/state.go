@@ -71,6 +71,8 @@ type KeeperObservation struct {
 	HeartbeatSeen bool
 	// ResumedAt is when it last sent a heartbeat after it had been silent or recorded as unhealthy.
 	ResumedAt mono.Time `json:",omitempty"`
+	// GrantedAt is when a proxy last reported that this keeper, although silent, grants its lease.
+	GrantedAt mono.Time `json:",omitempty"`
 	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
 	// its present DB. It is zero for other keepers.
 	LegacySince mono.Time `json:",omitempty"`

@@ -62,6 +62,9 @@ func failOver(d *draft, c *election.Cluster, why string) {
 		reportNoCandidates(d, c, why)
 		restoreRoute(d, c)
 
+	case servesWithoutStore(c):
+		d.wait(master.Event(event.MasterWithoutStore, why))
+
 	case !electionCanFollow(c):
 		d.wait(master.Event(event.WaitingForCandidate, why))
 		restoreRoute(d, c)
@@ -80,6 +83,29 @@ func failOver(d *draft, c *election.Cluster, why string) {
 			elect(d, c, choice.Best, why)
 		}
 	}
+}
+
+// servesWithoutStore reports whether the master's keeper has lost only the store, and clients don't notice that. It
+// ends when the master has a change to apply, or its commits may wait for a standby (doc/protocol.md S7).
+func servesWithoutStore(c *election.Cluster) bool {
+	d, master := c.Detector, c.Master
+	if !masterIsSilent(c) || !c.Routed() || !d.StillGrants(master.Keeper) {
+		return false
+	}
+	if d.Suspected(master.DB) || !master.Converged || !c.MasterReportedServing() {
+		return false
+	}
+	return !slices.ContainsFunc(master.DB.Spec.SynchronousStandbys, func(uid string) bool {
+		m := c.Member(uid)
+		return m == nil || !m.Healthy || hasLostMaster(d, m)
+	})
+}
+
+// hasLostMaster reports whether a standby has been out of touch with the master for longer than a restart takes.
+func hasLostMaster(d *detector.Detector, m *election.Member) bool {
+	unreachable := func(p event.Problem) bool { return p.Code == event.KeeperLostMaster }
+	return slices.ContainsFunc(m.Keeper.Info.Problems, unreachable) ||
+		m.Observed.Disconnected.HeldFor(d.Settings.FailInterval.Duration/2, d.Timer)
 }
 
 // electionCanFollow reports whether an election could follow a fence (doc/protocol.md S21).

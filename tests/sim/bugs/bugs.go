@@ -133,8 +133,12 @@ var table = []Bug{
 	{ // S21
 		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")), forgeStandbyHeartbeats,
 	},
+	{ // S7
+		"grants-of-silent-keeper-ignored", needlessFailover, when(disturbances("broken-store-link")),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.LeaseMode = cluster.LeaseNotGranted }),
+	},
 	{ // C8
-		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-store-link"), allEndpoints),
+		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-member-link"), allEndpoints, noGrants),
 		func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true },
 	},
 	{ // S13
@@ -314,6 +318,7 @@ var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
 	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
+	noGrants         = set(func(c *world.Config) { c.Spec.LeaseGrants = new(false) })
 	allEndpoints     = set(func(c *world.Config) { c.StoreEndpoints = world.StoreMembers })
 	rewind           = set(func(c *world.Config) { c.Spec.UsePgrewind = new(true) })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -177,7 +178,12 @@ func (alwaysAccepting) ProbeConnection(context.Context) error { return nil }
 type plainShutdown struct{ world.Instance }
 
 func (i plainShutdown) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, error) {
-	if err := i.Stop(ctx, postgresql.Fast); err != nil {
+	start := time.Now()
+	err := i.Stop(ctx, postgresql.Fast)
+	if err == nil && time.Since(start) >= postgresql.SenderShutdownTimeout {
+		err = world.Sleep(ctx, time.Minute) // pg_ctl would not have terminated the WAL senders
+	}
+	if err != nil {
 		return 0, err
 	}
 	dir, err := i.Inspect(ctx)

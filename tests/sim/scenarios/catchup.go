@@ -60,7 +60,7 @@ func masterDies(s standbyAhead) {
 // of the standby that receives it learns of the election late.
 func masterKeepsStreaming(s standbyAhead) {
 	w := s.World
-	defer s.DisconnectFromStore(s.master)()
+	defer silenceMaster(s.Nemesis)()
 	deadline := time.Now().Add(2 * w.Config.SilenceTimeout())
 	writeUntil := func(done func() bool) {
 		for !done() && time.Now().Before(deadline) {

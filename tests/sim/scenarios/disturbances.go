@@ -31,23 +31,18 @@ type disturbance struct {
 // A disturber injects the disturbances of one lane.
 type disturber struct {
 	*faults.Nemesis
-	*exclusions
-}
-
-// exclusions keep apart the disturbances that together are a failure of the master.
-type exclusions struct {
-	// restartOrLink is held while the master restarts or a link is broken. A master doesn't start without the store,
-	// doesn't admit users without its synchronous standby, and doesn't stop while a standby is unreachable.
+	// restartOrLink is held while the master restarts, and while a link is broken without which it can't serve again:
+	// it needs the store, and with synchronous replication a standby.
 	restartOrLink *semaphore.Weighted
-	// pauseOrNewLink is held during a pause, and for silenceTimeout after a link has broken. For the standby behind that
-	// link the two would be one silence, which nobody could refute.
-	pauseOrNewLink *semaphore.Weighted
 }
 
-// lock is for a mutex under which virtual time advances.
-func lock(mutex *semaphore.Weighted) (unlock func()) {
-	_ = mutex.Acquire(context.Background(), 1) // fails only with its context
-	return func() { mutex.Release(1) }
+// excludeRestart holds restartOrLink until minGap after unlock is called, so that the cluster can recover.
+func (n disturber) excludeRestart() (unlock func()) {
+	_ = n.restartOrLink.Acquire(context.Background(), 1) // fails only with its context
+	return func() {
+		n.World.Sleep(minGap)
+		n.restartOrLink.Release(1)
+	}
 }
 
 // laneGaps has the longest time between two disturbances of each lane. The shortest is minGap, in which the cluster
@@ -67,6 +62,7 @@ var disturbances = []disturbance{
 	{"delay", "network", degrade(false, true)},
 	{"loss-and-delay", "network", degrade(true, true)},
 	{"broken-store-link", "links", breakStoreLink},
+	{"broken-member-link", "links", breakMemberLink},
 	{"broken-postgres-link", "links", breakPostgresLink},
 	{"broken-machine-link", "links", breakMachineLink},
 	{"slow-store", "store", slowDownStore},
@@ -118,13 +114,13 @@ func RunDisturbances(n *faults.Nemesis) {
 	}
 
 	end := time.Now().Add(w.Config.FaultPeriod)
-	shared := &exclusions{semaphore.NewWeighted(1), semaphore.NewWeighted(1)}
+	restartOrLink := semaphore.NewWeighted(1)
 	var lanes sync.WaitGroup
 	for _, lane := range cluster.SortedKeys(laneGaps) {
 		enabled := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool {
 			return d.lane != lane || !slices.Contains(w.Config.OptionalFaults, d.name)
 		})
-		n := disturber{faults.NewNemesis(w, n.Check, lane), shared}
+		n := disturber{faults.NewNemesis(w, n.Check, lane), restartOrLink}
 		lanes.Go(func() {
 			for len(enabled) > 0 && !n.Check.Violated() {
 				w.Sleep(min(n.RNG.Duration(minGap, laneGaps[lane]), time.Until(end)))
@@ -165,33 +161,30 @@ func twoMachines(n disturber) (a, b int) {
 	return a, 1 + (a+n.RNG.IntN(world.StoreMembers-1))%world.StoreMembers
 }
 
-// holdPartition breaks links for up to three times failInterval. If that may disconnect the master's keeper from the
-// store, it ends earlier: a keeper that is silent for failInterval has failed (doc/protocol.md S7).
+// holdPartition breaks links for up to three times failInterval. silencesMaster says that this may disconnect the
+// master's keeper from the store.
 func holdPartition(n disturber, silencesMaster bool, links ...world.Link) {
-	length := n.RNG.Duration(time.Second, 3*n.World.Config.FailInterval())
-	if silencesMaster {
-		length /= 6
+	config := n.World.Config
+	if silencesMaster || (config.Synchronous() && config.Keepers == 2) {
+		defer n.excludeRestart()()
 	}
-	defer lock(n.restartOrLink)()
-	unlock := lock(n.pauseOrNewLink)
-	defer n.World.Network.Partition(links...)()
-
-	first := min(length, silenceTimeout(n))
-	n.World.Sleep(first)
-	unlock()
-	n.World.Sleep(length - first)
+	hold(n, time.Second, 3*config.FailInterval(), n.World.Network.Partition(links...))
 }
 
 func silenceTimeout(n disturber) time.Duration {
 	return n.World.Config.Spec.Settings().EffectiveSilenceTimeout()
 }
 
-// breakStoreLink disconnects a process from one member of the store, or from all.
+// breakStoreLink disconnects a process from all members of the store.
 func breakStoreLink(n disturber) {
+	p := anyProcess(n)
+	holdPartition(n, p == n.World.Master(), world.NewLink(p.Name, world.StoreNode))
+}
+
+// breakMemberLink disconnects a process from one member of the store.
+func breakMemberLink(n disturber) {
 	p, member := anyProcess(n), world.StoreMember(1+n.RNG.IntN(world.StoreMembers))
-	node := rng.Pick(n.RNG, world.StoreNode, member, member)
-	hasOthers := node == member && n.World.Config.StoreEndpoints > 1
-	holdPartition(n, p == n.World.Master() && !hasOthers, world.NewLink(p.Name, node))
+	holdPartition(n, p == n.World.Master() && n.World.Config.StoreEndpoints == 1, world.NewLink(p.Name, member))
 }
 
 // breakPostgresLink disconnects two keepers with their instances, or a proxy from a standby's keeper.
@@ -254,20 +247,17 @@ func anyProcess(n disturber) *world.Process {
 }
 
 func pauseProcess(n disturber) {
-	defer lock(n.pauseOrNewLink)()
 	defer n.Pause(anyProcess(n))()
 	n.World.Sleep(pauseLength(n))
 }
 
 func pausePostgres(n disturber) {
-	defer lock(n.pauseOrNewLink)()
 	defer n.FreezePostgres(n.Pick(world.Keeper))()
 	n.World.Sleep(pauseLength(n))
 }
 
 // pauseMachine stops a virtual machine, with its member of the store. Packets to it are lost meanwhile.
 func pauseMachine(n disturber) {
-	defer lock(n.pauseOrNewLink)()
 	w, keeper := n.World, n.Pick(world.Keeper)
 	machine := keeper.Machine()
 	defer n.FreezePostgres(keeper)()
@@ -291,7 +281,7 @@ func pauseMachine(n disturber) {
 func restartProcess(n disturber) {
 	p := anyProcess(n)
 	if p == n.World.Master() {
-		defer lock(n.restartOrLink)()
+		defer n.excludeRestart()()
 	}
 	if p.Kind == world.Proxy || p == n.World.Master() {
 		defer n.Check.ExpectDisconnections()()
@@ -306,7 +296,7 @@ func restartProcess(n disturber) {
 func restartPostgres(n disturber) {
 	keeper := n.Pick(world.Keeper)
 	if keeper == n.World.Master() {
-		defer lock(n.restartOrLink)()
+		defer n.excludeRestart()()
 		defer n.Check.ExpectDisconnections()()
 	}
 	n.KillPostgres(keeper, true)

@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"context"
 	"time"
 
 	"stolon/tests/sim/faults"
@@ -10,6 +11,23 @@ import (
 // In these near misses the master's keeper is partitioned from the store, so its PostgreSQL keeps
 // running after the election. Only the deadlines of the proxies keep clients from it (I1 and I5).
 
+// silenceMaster disconnects the master's keeper from the store, and has it replaced when it counts as silent. Without
+// an operator it would stay, because it serves (doc/protocol.md S7).
+func silenceMaster(n *faults.Nemesis) (heal func()) {
+	w, master := n.World, n.World.Master()
+	reconnect := n.DisconnectFromStore(master)
+	ctx, cancel := context.WithCancel(w.Context())
+	w.Go(func() {
+		if world.Sleep(ctx, w.Config.SilenceTimeout()) == nil && w.MasterKeeper() == master.Name {
+			w.Operator.FailKeeper(master.Name)
+		}
+	})
+	return func() {
+		cancel()
+		reconnect()
+	}
+}
+
 // proxyPartitioned partitions a proxy shortly before the master counts as failed. Its key may be
 // deleted too, which does not prove that it has stopped forwarding (doc/protocol.md S4).
 func proxyPartitioned(n *faults.Nemesis) {
@@ -18,7 +36,7 @@ func proxyPartitioned(n *faults.Nemesis) {
 	silenceTimeout, proxyTimeout := w.Config.SilenceTimeout(), w.Config.Spec.Settings().ProxyTimeout.Duration
 
 	defer allowFailover(n)()
-	defer n.DisconnectFromStore(master)()
+	defer silenceMaster(n)()
 	w.Sleep(silenceTimeout - w.Config.SleepInterval() - n.RNG.Duration(0, proxyTimeout/2))
 	defer n.DisconnectFromStore(proxy)()
 	w.Sleep(10 * time.Millisecond) // until the requests in flight have arrived

@@ -1,0 +1,42 @@
+package detector
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+)
+
+// observeGrants records that the master's keeper still answers a proxy although it sends no heartbeats.
+func (o *observer) observeGrants() {
+	cd := o.view.Data
+	master := cd.Master()
+	if master == nil || master.Spec == nil || cd.Proxy == nil {
+		return
+	}
+	uid, settings := master.Spec.KeeperUID, cd.Cluster.Spec.Settings()
+	k, stored := o.next.Keepers[uid], cd.Keepers[uid]
+	if stored == nil {
+		return
+	}
+	silentFrom := k.HeartbeatAt
+	if stored.Status.Healthy { // until then, a proxy may report a grant from before the keeper died
+		silentFrom = silentFrom.Add(MaxHeartbeatGap(&settings) + cluster.LeaseDuration)
+	}
+
+	for _, proxyUID := range cd.Proxy.Spec.EnabledProxies {
+		p := o.next.Proxies[proxyUID]
+		granted := p.Info.LeaseMode == cluster.LeaseShort && !slices.Contains(p.Info.Withheld, uid)
+		serving := p.Info.Generation == cd.Proxy.Generation && p.Info.Unanswered == ""
+		recent := p.HeartbeatSeen && p.HeartbeatAt > silentFrom
+		if granted && serving && recent {
+			k.GrantedAt = max(k.GrantedAt, p.HeartbeatAt)
+		}
+	}
+	o.next.Keepers[uid] = k
+}
+
+// StillGrants reports whether the master's silent keeper has only lost the store: within failInterval a proxy has
+// reported that the keeper grants its lease, and no problem with PostgreSQL (doc/protocol.md S7).
+func (d *Detector) StillGrants(k KeeperObservation) bool {
+	return !k.GrantedAt.IsZero() && !d.Timer.Expired(k.GrantedAt.Add(d.Settings.FailInterval.Duration))
+}
