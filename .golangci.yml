@@ -76,9 +76,9 @@ linters:
             - {pkg: stolon/internal/store/kv/kvtest, desc: only for tests}
             - {pkg: stolon/internal/store/kv/memory, desc: only for tests}
         subprocesses:
-          files: [$all, "!$test", "!**/tests/**", "!**/internal/postgresql/**", "!**/internal/ctl/**"]
+          files: [$all, "!$test", "!**/tests/**", "!**/internal/postgresql/**", "!**/internal/ctl/**", "!**/hook/**"]
           deny:
-            - {pkg: os/exec, desc: "only internal/postgresql runs programs, and stolonctl an editor"}
+            - {pkg: os/exec, desc: "only internal/postgresql and internal/hook run programs, and stolonctl an editor"}
         sql:
           files: [$all, "!$test", "!**/tests/**", "!**/internal/postgresql/**", "!**/drill/**"]
           deny:

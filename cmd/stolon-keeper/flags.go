@@ -1,12 +1,15 @@
 package main
 
 import (
+	"time"
+
 	"strconv"
 
 	"github.com/spf13/pflag"
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
+	"stolon/internal/hook"
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
@@ -23,6 +26,9 @@ type options struct {
 	switchoverOnStop   bool
 	resyncWithoutAside bool
 	logCompat          bool
+
+	roleHook    string
+	hookTimeout time.Duration
 }
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
@@ -78,6 +84,9 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 
 	fs.BoolVar(&o.switchoverOnStop, "switchover-on-stop", false,
 		"before a normal stop, move the master to a standby; takes up to 30s")
+	fs.StringVar(&o.roleHook, "role-hook", "",
+		"shell command to run when PostgreSQL's role has changed; $STOLON_ROLE is master, standby or stopped")
+	fs.DurationVar(&o.hookTimeout, "hook-timeout", hook.DefaultTimeout, "time after which --role-hook is killed")
 	fs.BoolVar(&o.resyncWithoutAside, "resync-without-aside", false,
 		"if there is no space for a base backup beside the old data, delete the old data first; "+
 			"until the base backup is complete, this keeper then has no data")

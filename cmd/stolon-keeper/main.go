@@ -13,6 +13,7 @@ import (
 
 	"stolon/internal/daemon"
 	"stolon/internal/daemon/pid1"
+	"stolon/internal/hook"
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/keeper/statefile"
@@ -65,6 +66,9 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 	if err := keeper.CheckUID(o.uid); err != nil {
 		return err
 	}
+	if o.hookTimeout <= 0 {
+		return errors.New("--hook-timeout must be positive, such as 5s")
+	}
 
 	pg, err := openPostgres(ctx, c, d.Log)
 	if err != nil {
@@ -101,6 +105,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Priority:                c.Priority,
 			ResyncWithoutAside:      o.resyncWithoutAside,
 			SwitchoverOnStop:        o.switchoverOnStop,
+			RoleHook:                hook.Command(o.roleHook, o.hookTimeout),
 
 			Postmaster:    pg.postmaster,
 			Prober:        pg.client,

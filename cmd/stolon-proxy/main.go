@@ -18,8 +18,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
+	"stolon/internal/hook"
 	"stolon/internal/mono"
 	"stolon/internal/proxy"
 	"stolon/internal/proxy/access"
@@ -62,6 +64,10 @@ type options struct {
 
 	drainTimeout time.Duration
 
+	pauseHook   string
+	resumeHook  string
+	hookTimeout time.Duration
+
 	replicas      proxy.ReplicaOptions // MaxLag is parsed from replicaMaxLag
 	replicaMaxLag string
 
@@ -89,6 +95,12 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&o.drainTimeout, "drain-timeout", 0,
 		"how long connected clients may stay after SIGTERM, while the proxy is unready and accepts no new ones")
 
+	fs.StringVar(&o.pauseHook, "pause-hook", "",
+		"shell command to run before a switchover disconnects clients, such as PgBouncer's PAUSE")
+	fs.StringVar(&o.resumeHook, "resume-hook", "",
+		"shell command to run when clients are forwarded again after a switchover, also an aborted one, and at startup")
+	fs.DurationVar(&o.hookTimeout, "hook-timeout", hook.DefaultTimeout, "time after which a hook is killed; at most 20s")
+
 	fs.StringVar(&o.replicas.Port, "replica-port", "", "port to listen on for read-only clients, which get a standby")
 	fs.StringVar(&o.replicaMaxLag, "replica-max-lag", "16MB",
 		"WAL that a standby may have left to replay before it loses the clients of --replica-port")
@@ -113,7 +125,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 }
 
 func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
-	err := cmp.Or(o.Check(), o.checkListener(ctx), o.parseReplicas(ctx), o.parseAccess(), o.name.Check())
+	err := cmp.Or(o.Check(), o.checkListener(ctx), o.parseReplicas(ctx), o.parseAccess(), o.checkHooks(), o.name.Check())
 	if err != nil {
 		return err
 	}
@@ -136,6 +148,11 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 			Access:         o.access,
 			LogConnections: o.logConnections,
 			DrainTimeout:   o.drainTimeout,
+			Hooks: proxy.Hooks{
+				Pause:   hook.Command(o.pauseHook, o.hookTimeout),
+				Resume:  hook.Command(o.resumeHook, o.hookTimeout),
+				Timeout: o.hookTimeout,
+			},
 
 			Store:        s.Store,
 			StoreTimeout: o.StoreTimeout,
@@ -184,6 +201,16 @@ func (o *options) checkListener(ctx context.Context) error {
 	}
 	if _, err := net.DefaultResolver.LookupPort(ctx, "tcp", o.port); err != nil {
 		return fmt.Errorf("--port %q is not a number from 0 to 65535", o.port)
+	}
+	return nil
+}
+
+func (o *options) checkHooks() error {
+	switch {
+	case o.hookTimeout <= 0 || o.hookTimeout > cluster.MaxHookTimeout:
+		return fmt.Errorf("--hook-timeout must be positive and at most %s", cluster.MaxHookTimeout)
+	case o.pauseHook != "" && o.resumeHook == "":
+		return errors.New("--pause-hook requires a --resume-hook that undoes it")
 	}
 	return nil
 }

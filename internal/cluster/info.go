@@ -21,6 +21,8 @@ const (
 	// satisfy, and verifies flush positions before it reports standbys in sync (doc/protocol.md K5, K6,
 	// K8).
 	FailClosedPromotion Feature = "failClosedPromotion"
+	// DrainSupport means that the proxy drains its sessions for a switchover (doc/protocol.md W6).
+	DrainSupport Feature = "drain"
 	// PauseSupport means that the keeper or sentinel honors a Pause.
 	PauseSupport Feature = "pause"
 	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
@@ -290,6 +292,10 @@ type ProxyInfo struct {
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON
 	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
 	Unanswered string `json:"unanswered,omitempty"`
+	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
+	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON
+	// SwitchoverProgress is zero before the first switchover.
+	SwitchoverProgress ProxyProgress `json:"switchoverProgress,omitzero"`
 	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
 	Program

@@ -12,11 +12,27 @@ type SwitchoverPhase string
 // Phases of a switchover, in order.
 const (
 	Preparing   SwitchoverPhase = "preparing" // the master checkpoints and serves
+	Pausing     SwitchoverPhase = "pausing"   // the proxies run their hooks; skipped if none has one
+	Draining    SwitchoverPhase = "draining"  // the proxies hold requests and forward responses
 	Stopping    SwitchoverPhase = "stopping"  // the master shuts down
 	Replaying   SwitchoverPhase = "shipping"  // the target replays the master's last record
 	Electing    SwitchoverPhase = "electing"  // the target is elected; irreversible
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )
+
+// The bounds of the phases in which a switchover waits for the proxies (doc/protocol.md W6).
+const (
+	// DrainTimeout is how long the responses to forwarded requests are awaited.
+	DrainTimeout = time.Second
+	// MaxHookTimeout is the longest time for which a proxy's hook is awaited.
+	MaxHookTimeout = 20 * time.Second
+)
+
+// ProxyProgress names the last phase of a switchover in which a proxy has done its part.
+type ProxyProgress struct {
+	Attempt string          `json:"attempt"`
+	Phase   SwitchoverPhase `json:"phase"`
+}
 
 // Switchover is the leading sentinel's record of the switchover in progress.
 type Switchover struct {
@@ -26,7 +42,7 @@ type Switchover struct {
 	Master     string          `json:"master"` // DB UIDs
 	Target     string          `json:"target"`
 	Phase      SwitchoverPhase `json:"phase"`
-	Timeout    time.Duration   `json:"timeout"` // nanoseconds in JSON, of Preparing
+	Timeout    time.Duration   `json:"timeout"` // nanoseconds in JSON, of each phase before Stopping
 	// Position is where the master's last record begins; known from
 	// Replaying on.
 	Position wal.LSN `json:"position,omitempty"`
@@ -85,6 +101,11 @@ type SwitchoverProgress struct {
 	Failed   string  `json:"failed,omitempty"` // why it could not be stopped
 	// Inventory is that of the instance shortly before it was stopped; nil if none was taken.
 	Inventory *Inventory `json:"inventory,omitempty"`
+}
+
+// AwaitsProxies reports whether the proxies have a part in this phase, which precedes the fence.
+func (s *Switchover) AwaitsProxies() bool {
+	return s != nil && (s.Phase == Pausing || s.Phase == Draining)
 }
 
 // Stops reports whether the master's instance must be down in this phase.

@@ -20,6 +20,8 @@ const (
 var phaseNames = map[cluster.SwitchoverPhase]string{
 	phaseSubmitted:      "submit",
 	cluster.Preparing:   "prepare",
+	cluster.Pausing:     "hooks",
+	cluster.Draining:    "drain",
 	cluster.Stopping:    "stop",
 	cluster.Replaying:   "replay",
 	cluster.Electing:    "promote",

@@ -57,6 +57,7 @@ type Keeper struct {
 	reconciler  *reconciler
 	workers     []*operationWorker
 	compatLog   *compatLogger
+	roleHook    *roleHook
 
 	status     statusSource
 	conditions conditions
@@ -97,6 +98,8 @@ func New(o Options) (*Keeper, error) {
 	if err := k.createComponents(); err != nil {
 		return nil, err
 	}
+
+	k.roleHook = &roleHook{hook: o.RoleHook, status: k.status, log: k.log}
 
 	err = errors.Join(k.metrics.register(o.Metrics, k.serviceReport), k.disks.Register(o.Metrics),
 		k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
@@ -281,6 +284,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	if err := k.shutDown(); err != nil {
 		return err
 	}
+	if k.opts.RoleHook != nil && k.status.load().cluster.PauseID() == "" { // PostgreSQL outlives a paused keeper
+		k.roleHook.report(loopCtx, roleStopped)
+	}
 	if errors.Is(context.Cause(ctx), ErrQuitRequested) {
 		return ErrQuitRequested
 	}
@@ -324,6 +330,9 @@ func (k *Keeper) loops() []func(context.Context) {
 	}
 	if k.opts.Checkup != nil {
 		loops = append(loops, k.runCheckups)
+	}
+	if k.opts.RoleHook != nil {
+		loops = append(loops, k.roleHook.run)
 	}
 	if k.opts.LogCompat {
 		loops = append(loops, func(ctx context.Context) { k.compatLog.repeat(ctx, k.status) })

@@ -13,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/masterwatch"
@@ -67,6 +68,8 @@ type Options struct {
 	ResyncWithoutAside bool
 	// SwitchoverOnStop makes the keeper of the master request a switchover before it shuts down.
 	SwitchoverOnStop bool
+	// RoleHook, unless nil, is run when the instance's role has changed.
+	RoleHook hook.Func
 	// LogCompat repeats the state lines of 0.17 as often as 0.17 does.
 	LogCompat bool
 

@@ -309,6 +309,13 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 	if p.suspicions != nil {
 		info.Features = append(info.Features, cluster.Refutation)
 	}
+	if p.switchover.watched {
+		info.Features = append(info.Features, cluster.DrainSupport)
+		info.SwitchoverProgress = p.switchover.progress
+	}
+	if p.opts.Hooks.Pause != nil {
+		info.HookTimeout = p.opts.Hooks.Timeout
+	}
 
 	refuses, sinceAlive := p.relay.TargetStatus()
 	if route := p.route(); route.Enabled {

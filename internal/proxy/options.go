@@ -39,6 +39,7 @@ type Options struct {
 	Access         access.Policy
 	LogConnections bool
 	DrainTimeout   time.Duration // how long clients may stay once the context of Run has ended
+	Hooks          Hooks
 
 	// Listen, Dial and Resolve default to those of package net. Resolve returns all addresses of
 	// a host, the preferred one first.

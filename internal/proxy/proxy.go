@@ -48,11 +48,12 @@ type Proxy struct {
 	checker *checker
 	dialer  *masterDialer
 
-	statusChanged mono.Signal // the relay has observed something new about the master
-	dialFailed    mono.Signal // the relay couldn't dial the master
-	leaseChanged  mono.Signal // wakes supervise
-	requestDue    mono.Signal // wakes requestGrants
-	refutationDue mono.Signal // wakes refuteSuspicions
+	statusChanged     mono.Signal // the relay has observed something new about the master
+	dialFailed        mono.Signal // the relay couldn't dial the master
+	leaseChanged      mono.Signal // wakes supervise
+	requestDue        mono.Signal // wakes requestGrants
+	refutationDue     mono.Signal // wakes refuteSuspicions
+	switchoverChanged mono.Signal // wakes followSwitchovers; so does every call of enforce
 
 	lastSuccess atomic.Int64                // the mono.Time at which the last successful check was sent
 	published   atomic.Pointer[lease.Check] // by that check; nil before the first
@@ -69,6 +70,7 @@ type Proxy struct {
 	// suspicions is nil until the proxy has read them.
 	suspicions   store.Suspicions
 	suspicionsAt mono.Time // when they were read
+	switchover   switchoverState
 
 	draining        bool      // the ports stay closed
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
@@ -94,17 +96,18 @@ func New(o Options) (*Proxy, error) {
 	o.setDefaults()
 
 	p := &Proxy{
-		opts:          o,
-		log:           o.Log,
-		statusChanged: mono.NewSignal(),
-		dialFailed:    mono.NewSignal(),
-		leaseChanged:  mono.NewSignal(),
-		refutationDue: mono.NewSignal(),
-		requestDue:    mono.NewSignal(),
-		mu:            mono.NewMutex(),
-		lease:         lease.New(o.UID),
-		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
-		expired:       true,
+		opts:              o,
+		log:               o.Log,
+		statusChanged:     mono.NewSignal(),
+		dialFailed:        mono.NewSignal(),
+		leaseChanged:      mono.NewSignal(),
+		refutationDue:     mono.NewSignal(),
+		switchoverChanged: mono.NewSignal(),
+		requestDue:        mono.NewSignal(),
+		mu:                mono.NewMutex(),
+		lease:             lease.New(o.UID),
+		listener:          &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
+		expired:           true,
 	}
 	if o.Replicas.Port != "" {
 		p.replicas.listener = &listener{
@@ -164,6 +167,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.requestGrants(ctx) })
 	loops.Go(func() { p.watchSuspicions(ctx) })
 	loops.Go(func() { p.refuteSuspicions(ctx) })
+	loops.Go(func() { p.watchSwitchover(ctx) })
+	loops.Go(func() { p.followSwitchovers(ctx) })
 	if p.replicas.listener != nil {
 		loops.Go(func() { p.watchStandbys(ctx) })
 	}
@@ -236,6 +241,7 @@ func (p *Proxy) route() routing.Route { return p.lease.Terms().Route }
 // every change of the lease, before mu is released.
 func (p *Proxy) enforce(ctx context.Context) {
 	defer p.leaseChanged.Notify()
+	defer p.switchoverChanged.Notify()
 
 	now := p.opts.Clock()
 	permission := p.lease.Permission(now)

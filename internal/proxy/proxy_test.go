@@ -57,7 +57,7 @@ func TestNewRouteIsAppliedImmediately(t *testing.T) {
 			UID:          uid,
 			Generation:   2,
 			ProxyTimeout: 15 * time.Second,
-			Features:     []cluster.Feature{cluster.AtomicCheck, cluster.Refutation},
+			Features:     []cluster.Feature{cluster.AtomicCheck, cluster.Refutation, cluster.DrainSupport},
 			Lease:        15 * time.Second,
 			Epoch:        info.Epoch,
 			LeaseMode:    cluster.LeaseNoPeerPort,

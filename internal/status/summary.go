@@ -12,6 +12,8 @@ import (
 
 var switchoverPhases = map[cluster.SwitchoverPhase]string{
 	cluster.Preparing:   "the master is writing a checkpoint, and still serves clients",
+	cluster.Pausing:     "the proxies are running their hooks",
+	cluster.Draining:    "the proxies are waiting for the responses to the last requests",
 	cluster.Stopping:    "the old master is shutting down",
 	cluster.Replaying:   "the new master is receiving the last commits",
 	cluster.Electing:    "the new master is being promoted",

@@ -51,6 +51,7 @@ find_postgres() {
 
 # need installs what is missing of: cc (a C compiler, which the race detector
 # needs), postgres, compose, debootstrap, jdbc, jq, openssl, network (iproute2 and nftables),
+# drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
 # patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -63,6 +64,12 @@ need() {
 		jdbc)
 			command -v javac >/dev/null || packages+=(default-jdk-headless)
 			[ -e /usr/share/java/postgresql.jar ] || packages+=(libpostgresql-jdbc-java)
+			;;
+		drivers)
+			[ -e /usr/share/java/HikariCP.jar ] || packages+=(libhikaricp-java)
+			/usr/bin/python3 -c 'import asyncpg, psycopg2, sqlalchemy' 2>/dev/null ||
+				packages+=(python3-asyncpg python3-psycopg2 python3-sqlalchemy)
+			[ -x /usr/sbin/pgbouncer ] || packages+=(pgbouncer)
 			;;
 		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)

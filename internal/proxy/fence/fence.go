@@ -221,22 +221,8 @@ func (g *Gate) fence(due func(*Route) bool) {
 // resetFenced resets the members of all fenced routes. That includes those which a concurrent fence is
 // resetting: the proxy may publish as soon as this call returns.
 func (g *Gate) resetFenced() {
-	type entry struct {
-		Member
-		order uint64
-	}
-	var fenced []entry
-	g.mu.Lock()
-	for member, m := range g.members {
-		if m.route.Fenced() {
-			fenced = append(fenced, entry{member, m.order})
-		}
-	}
-	g.mu.Unlock()
-	slices.SortFunc(fenced, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
-
 	var batches sync.WaitGroup
-	for batch := range slices.Chunk(fenced, resetBatch) {
+	for batch := range slices.Chunk(g.membersOf((*Route).Fenced), resetBatch) {
 		batches.Go(func() {
 			for _, member := range batch {
 				member.Reset()
@@ -244,6 +230,29 @@ func (g *Gate) resetFenced() {
 		})
 	}
 	batches.Wait()
+}
+
+// membersOf returns the members of the matching routes, in the order in which they joined.
+func (g *Gate) membersOf(match func(*Route) bool) []Member {
+	type entry struct {
+		Member
+		order uint64
+	}
+	var entries []entry
+	g.mu.Lock()
+	for member, m := range g.members {
+		if match(m.route) {
+			entries = append(entries, entry{member, m.order})
+		}
+	}
+	g.mu.Unlock()
+
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
+	members := make([]Member, len(entries))
+	for i, e := range entries {
+		members[i] = e.Member
+	}
+	return members
 }
 
 // Members returns the number of members of all routes.

@@ -91,5 +91,10 @@ func (r *Route) Leave(m Member) {
 	r.members.Add(-1)
 }
 
+// List returns the members in the order in which they joined.
+func (r *Route) List() []Member {
+	return r.gate.membersOf(func(other *Route) bool { return other == r })
+}
+
 // Members returns the number of members.
 func (r *Route) Members() int { return int(r.members.Load()) }

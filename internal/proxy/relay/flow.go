@@ -20,7 +20,7 @@ type flowState uint8
 const (
 	reading flowState = iota // for data from the sender
 	writing                  // for space at the receiver; nothing is read meanwhile, which slows the sender down
-	holding                  // for a renewal of the lease; nothing is read meanwhile
+	holding                  // for a renewal of the lease, or the end of a drain; nothing is read meanwhile
 	ended                    // for nothing
 )
 
@@ -66,10 +66,7 @@ func (s *session) forward(from side, data []byte, at fence.Reading) {
 	}
 	switch s.target.route.Check(at) {
 	case fence.Forward:
-		if from == clientSide && len(data) > 0 {
-			s.askedAt.Store(int64(at.Now))
-		}
-		data = s.deliver(from, data)
+		data = s.deliverInTurn(from, data, at.Now)
 	case fence.Hold:
 		f.state = holding
 	default:

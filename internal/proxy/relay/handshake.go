@@ -83,7 +83,7 @@ func (s *session) exchange(c *pendingClient) (outcome, string) {
 		return retryNow, "it isn't known whether the master accepts connections"
 	}
 
-	if !s.target.route.MayForward() {
+	if !s.target.admitsLogins() {
 		return retryLater, reasonChanging
 	}
 	if _, err := c.server.Write(c.startup.data); err != nil {
@@ -93,7 +93,7 @@ func (s *session) exchange(c *pendingClient) (outcome, string) {
 		return clientGone, ""
 	}
 
-	if !s.target.route.MayForward() {
+	if !s.target.admitsLogins() {
 		return retryLater, reasonChanging
 	}
 	if reason := s.reasonToHold(c); reason != "" {

@@ -10,6 +10,7 @@
 //	handshake.go  the startup packet and the first response
 //	session.go    the states of a session
 //	flow.go       copying the data of an established session, with the fence check
+//	drain.go      holding requests before a planned fence
 //	loop.go       the event loops that call flow.go for TCP sockets
 //	socket.go     the sockets of event loops, and other connections, such as the simulator's
 package relay

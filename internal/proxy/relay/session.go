@@ -55,6 +55,7 @@ type session struct {
 	relay  *Relay
 	target *target
 	flows  [2]flow // by the side that sends
+	turn   turn
 	// askedAt is the mono.Time at which data was last sent to the server; 0 for never.
 	askedAt atomic.Int64
 
@@ -127,6 +128,7 @@ func (s *session) establish(c *pendingClient) {
 			zap.Stringer("source", c.server.LocalAddr()), zap.String("server", s.target.route.Address))
 	}
 	s.flows[clientSide].used = c.gotResponse
+	s.target.lastLogin.Store(int64(r.opts.Clock()))
 
 	l := r.leastBusyLoop()
 	conns := [2]connSocket{{c.conn, c.startup}, {c.server, c.response}}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/mono"
@@ -20,6 +21,9 @@ type target struct {
 	server     *backend.Server
 	role       backend.Role
 	preference Preference // guarded by Relay.mu
+
+	drain     atomic.Int32 // a drainStage
+	lastLogin atomic.Int64 // the mono.Time at which the last login began
 }
 
 // Standby is a server for the clients of the read-only port.

@@ -4,12 +4,12 @@
 // The policies in policy.go say whether there should be a switchover, as an [Intent]. target.go
 // checks whether one is possible. One state machine, [Advance], carries out every intent:
 //
-//	Preparing -> Stopping -> Replaying -> Electing
-//	                 \___________\_____> RollingBack
+//	Preparing -> Pausing -> Draining -> Stopping -> Replaying -> Electing
+//	                                        \___________\_____> RollingBack
 //
-// The master makes a checkpoint, the proxies are fenced, the master shuts down and so sends all its
-// WAL, the target replays the last record, and only then is it elected. Until the election the old
-// master can take over again, and does so if a phase fails or times out.
+// The master makes a checkpoint, the proxies run their hooks, drain and are fenced, the master shuts down
+// and so sends all its WAL, the target replays the last record, and only then is it elected. Until the
+// election the old master can take over again, and does so if a phase fails or times out.
 package switchover
 
 import (
@@ -137,7 +137,7 @@ func (m *machine) advance() Action {
 	}
 
 	switch sw.Phase {
-	case cluster.Preparing:
+	case cluster.Preparing, cluster.Pausing, cluster.Draining:
 		return m.prepare()
 	case cluster.Stopping:
 		return m.awaitShutdown()
@@ -170,7 +170,8 @@ func (m *machine) superseded() string {
 	return ""
 }
 
-// prepare waits for the master's checkpoint and for the target to catch up. Clients are served meanwhile.
+// prepare waits for the master's checkpoint and for the target to catch up, and then for the proxies.
+// Until the fence, a failure ends the switchover at once.
 func (m *machine) prepare() Action {
 	sw, c := m.sw, m.c
 	if why := m.cancellation(); why != "" {
@@ -184,6 +185,9 @@ func (m *machine) prepare() Action {
 		m.step.Records.Switchover = nil // the request stays, and starts another attempt
 		return Continue
 	}
+	if sw.AwaitsProxies() {
+		return m.awaitProxies()
+	}
 	if m.phaseExpired(sw.Timeout) {
 		return m.fail(sw.ID, fmt.Sprintf(
 			"the preparation (a checkpoint, and the target catching up) took longer than %s (--timeout)", sw.Timeout))
@@ -196,11 +200,7 @@ func (m *machine) prepare() Action {
 	if !c.Routed() {
 		return Continue
 	}
-
-	m.emit(c.Master.Event(event.SwitchoverFenced, ""))
-	m.enter(*sw, cluster.Stopping)
-	recordDisconnect(&m.step.Records, sw)
-	return Fence
+	return m.approachFence()
 }
 
 // cancellation returns why the preparation should end regardless of its target, or "".

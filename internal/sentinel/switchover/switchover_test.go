@@ -98,6 +98,48 @@ func TestPreparingEndsWithTheFence(t *testing.T) {
 	p.True("at the deadline", fixture.After(time.Minute))
 }
 
+func TestFenceAwaitsProxies(t *testing.T) {
+	proxy := func(edit func(*cluster.ProxyInfo)) fixture.Edit {
+		return func(f *fixture.Cluster) { edit(&f.Proxy().Info) }
+	}
+	drains := proxy(func(i *cluster.ProxyInfo) { i.Features = append(i.Features, cluster.DrainSupport) })
+	hooked := proxy(func(i *cluster.ProxyInfo) { i.HookTimeout = time.Second })
+	done := func(attempt string, phase cluster.SwitchoverPhase) fixture.Edit {
+		return proxy(func(i *cluster.ProxyInfo) {
+			i.SwitchoverProgress = cluster.ProxyProgress{Attempt: attempt, Phase: phase}
+		})
+	}
+	in := func(phase cluster.SwitchoverPhase) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.Records.Switchover.Phase, f.Records.Switchover.Timeout = phase, time.Second
+		}
+	}
+
+	p := fixture.Check(t, enters(cluster.Pausing), prepared)
+	p.True("a proxy has a hook", drains, hooked)
+	p.False("no hook", drains)
+
+	p = fixture.Check(t, enters(cluster.Draining), prepared)
+	p.True("no hook", drains)
+	p.False("the proxy can't drain", fixture.WithProxy)
+	p.False("the hook runs", drains, hooked, in(cluster.Pausing))
+	p.True("the hook has ended", drains, hooked, in(cluster.Pausing), done("t", cluster.Pausing))
+	p.True("the hook hangs", drains, hooked, in(cluster.Pausing), fixture.After(time.Second+1))
+
+	p = fixture.Check(t, enters(cluster.Stopping), fixture.All(prepared, drains, in(cluster.Draining)))
+	p.False("the proxy drains")
+	p.True("it has drained", done("t", cluster.Draining))
+	p.False("for another attempt", done("other", cluster.Draining))
+	p.True("it is silent", fixture.After(time.Second+1))
+
+	for _, phase := range []cluster.SwitchoverPhase{cluster.Pausing, cluster.Draining} {
+		p = fixture.Check(t, enters(""), fixture.All(prepared, drains, hooked, in(phase)))
+		p.False("it waits")
+		p.True("the master has failed", fixture.KeeperUnhealthy("m"))
+		p.True("request withdrawn", requestWithdrawn)
+	}
+}
+
 func TestPreparingIsCanceled(t *testing.T) {
 	p := fixture.Check(t, enters(""), prepared)
 	p.False("prepared")

@@ -46,8 +46,8 @@ const (
 	suspicionSlack = 2*probeInterval + 2*roundTrips
 	// deposeLimit is from a decision that the leader doesn't write to the next leader.
 	deposeLimit = deposeTimeout + roundTrips
-	// switchoverLimit is from the request of a switchover to the election.
-	switchoverLimit = 2*pgCheckpoint + pgShutdown + pgReplay + pgReceiverRetry + 2*roundTrips
+	// switchoverLimit is from the request of a switchover to the election. The drain is one of its steps.
+	switchoverLimit = 2*pgCheckpoint + pgShutdown + pgReplay + pgReceiverRetry + 3*roundTrips
 
 	// writeLimit is the time to the first write if nothing is in its way.
 	writeLimit = world.WriteProbeInterval + roundTrips

@@ -1,0 +1,158 @@
+package relay
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"stolon/internal/mono"
+)
+
+const (
+	// loginTime is how long a new session may continue in a drain. TLS hides the end of its login.
+	loginTime = 40 * time.Millisecond
+	// quietTime is how long a server must have sent nothing for its response to count as complete.
+	quietTime = 10 * time.Millisecond
+	// lockWaitTime is how long a drain waits before it assumes that a request waits for a lock.
+	lockWaitTime = 30 * time.Millisecond
+	// drainPollInterval is how often a drain inspects the sessions.
+	drainPollInterval = 2 * time.Millisecond
+)
+
+// drainStage is how far the drain of a target has come.
+type drainStage = int32
+
+const (
+	notDraining     drainStage = iota
+	holdingLogins              // new clients are held
+	holdingRequests            // so is the data of all clients
+)
+
+// The values of turn.respondedAt that are not times.
+const (
+	awaited    = math.MaxInt64     // a request has been forwarded since the last response
+	delivering = math.MaxInt64 - 1 // the client has not been sent all of the response
+)
+
+// turn records which side of a session has sent last. That is all that TLS reveals of a request.
+type turn struct {
+	respondedAt atomic.Int64 // a mono.Time, awaited or delivering
+	requestHeld atomic.Bool
+}
+
+// beginRequest reports whether data of the client may be forwarded. It records the request before it
+// reads the stage, so that a drain misses none.
+func (t *turn) beginRequest(to *target) bool {
+	previous := t.respondedAt.Swap(awaited)
+	held := to.drain.Load() == holdingRequests
+	if held {
+		t.respondedAt.CompareAndSwap(awaited, previous)
+	}
+	if t.requestHeld.Load() != held {
+		t.requestHeld.Store(held)
+	}
+	return !held
+}
+
+// deliverInTurn is deliver, but records the turn, and holds a request during a drain.
+func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []byte) {
+	switch {
+	case from == serverSide:
+	case len(data) == 0:
+		return s.deliver(from, data)
+	case s.turn.beginRequest(s.target):
+		s.askedAt.Store(int64(now))
+		return s.deliver(from, data)
+	default:
+		s.flows[from].state = holding
+		return data
+	}
+
+	s.turn.respondedAt.Store(delivering)
+	if rest = s.deliver(from, data); len(rest) == 0 {
+		s.turn.respondedAt.CompareAndSwap(delivering, int64(now)) // unless the next request has come
+	}
+	return rest
+}
+
+// respondedBy reports whether the last request has a response, of which nothing has followed after at.
+func (t *turn) respondedBy(at mono.Time) bool { return mono.Time(t.respondedAt.Load()) <= at }
+
+// admitsLogins reports whether a startup packet, or the response to one, may be forwarded.
+func (t *target) admitsLogins() bool { return t.drain.Load() == notDraining && t.route.MayForward() }
+
+// Drain prepares a fence of the master that leaves no request without its response (doc/protocol.md W6). It
+// holds new clients, then all requests, and calls drained once the forwarded ones have their responses.
+// After lockWaitTime it resets the idle sessions, whose transactions may have locks.
+//
+// It returns when ctx ends. The hold lasts until the fence, or until release is called. Calls must not overlap.
+func (r *Relay) Drain(ctx context.Context, drained func()) (release func()) {
+	r.mu.Lock()
+	t := r.masterLocked()
+	r.mu.Unlock()
+	if t == nil {
+		drained()
+		<-ctx.Done()
+		return func() {}
+	}
+
+	t.drain.Store(holdingLogins)
+	if wait := r.opts.Clock.Until(mono.Time(t.lastLogin.Load()).Add(loginTime)); wait > 0 {
+		mono.Sleep(ctx, wait)
+	}
+	t.drain.Store(holdingRequests)
+	r.awaitResponses(ctx, t, sync.OnceFunc(drained))
+
+	return func() {
+		t.drain.Store(notDraining)
+		r.wakeSessions()
+		r.changed.notify()
+	}
+}
+
+func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
+	var sessions []*session
+	for _, member := range t.route.List() {
+		if s, ok := member.(*session); ok {
+			sessions = append(sessions, s)
+		}
+	}
+
+	start := r.opts.Clock()
+	for ctx.Err() == nil {
+		now := r.opts.Clock()
+		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return !s.mayRespond() })
+		if !slices.ContainsFunc(sessions, func(s *session) bool { return !s.turn.respondedBy(now.Add(-quietTime)) }) {
+			drained()
+		}
+		if len(sessions) == 0 {
+			<-ctx.Done()
+			return
+		}
+
+		// A request that waits for a lock, perhaps through another proxy, would get it at the fence and might commit.
+		if now.Sub(start) >= lockWaitTime {
+			resetIdle(sessions, now)
+		}
+		mono.Sleep(ctx, drainPollInterval)
+	}
+}
+
+// resetIdle resets the sessions whose clients have their responses. A further request shows that.
+func resetIdle(sessions []*session, now mono.Time) {
+	for _, s := range sessions {
+		if s.turn.respondedBy(now.Add(-lockWaitTime)) || (s.turn.requestHeld.Load() && s.turn.respondedBy(now)) {
+			s.Reset()
+		}
+	}
+}
+
+// mayRespond reports whether the session is established and its server may still send data.
+func (s *session) mayRespond() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state == established || s.state == clientFinished
+}

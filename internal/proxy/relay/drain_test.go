@@ -1,0 +1,113 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"testing"
+	"time"
+)
+
+// startDrain returns when the relay holds requests. abort ends the drain and its hold.
+func (w *world) startDrain(t *testing.T) (drained <-chan struct{}, abort func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+
+	w.clock.Advance(loginTime)
+	running.Go(func() { w.relay.Drain(ctx, func() { close(done) })() })
+	for w.relay.master.drain.Load() != holdingRequests {
+		time.Sleep(time.Millisecond)
+	}
+	return done, cancel
+}
+
+// advanceUntil advances the clock until the channel is closed.
+func (w *world) advanceUntil(drained <-chan struct{}) {
+	for {
+		select {
+		case <-drained:
+			return
+		case <-time.After(drainPollInterval):
+			w.clock.Advance(time.Millisecond)
+		}
+	}
+}
+
+// request returns both ends of a new session that has forwarded a request.
+func (w *world) request(t *testing.T, text string) (client, server *net.TCPConn) {
+	t.Helper()
+	client, server = w.connect(), w.accept()
+	send(t, client, text)
+	receive(t, server, text)
+	return client, server
+}
+
+func wantSilence(t *testing.T, c net.Conn) {
+	t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+	if n, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("got %d bytes and %v, want silence", n, err)
+	}
+	_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
+}
+
+func TestDrainForwardsResponsesAndHoldsRequests(t *testing.T) {
+	w := newWorld(t, dialTCP)
+	w.setTarget()
+	client, server := w.request(t, "commit")
+
+	drained, abort := w.startDrain(t)
+	wantSilence(t, client)
+	w.clock.Advance(quietTime)
+	select {
+	case <-drained:
+		t.Fatal("the drain has ended before the response")
+	case <-time.After(10 * drainPollInterval):
+	}
+	send(t, server, "committed")
+	receive(t, client, "committed")
+	send(t, client, "begin")
+	wantSilence(t, server)
+	w.clock.Advance(quietTime)
+	<-drained
+
+	abort()
+	receive(t, server, "begin")
+}
+
+func TestDrainReleasesLocksOfIdleSessions(t *testing.T) {
+	w := newWorld(t, dialTCP)
+	w.setTarget()
+	owner, ownerServer := w.request(t, "update")
+	send(t, ownerServer, "updated")
+	receive(t, owner, "updated")
+	waiter, waiterServer := w.request(t, "update")
+
+	drained, _ := w.startDrain(t)
+	for w.relay.Stats().Fenced == 0 {
+		w.clock.Advance(time.Millisecond)
+		time.Sleep(time.Millisecond)
+	}
+	wantReset(t, "the lock's owner", ownerServer)
+	send(t, waiterServer, "updated")
+	receive(t, waiter, "updated")
+	w.advanceUntil(drained)
+}
+
+func TestFenceEndsDrain(t *testing.T) {
+	w := newWorld(t, dialTCP)
+	w.setTarget()
+	client, _ := w.request(t, "commit")
+
+	drained, _ := w.startDrain(t)
+	w.relay.Fence()
+	wantReset(t, "the client", client)
+	<-drained
+
+	w.setTarget()
+	w.request(t, "begin")
+}

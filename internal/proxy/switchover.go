@@ -1,0 +1,184 @@
+package proxy
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/hook"
+	"stolon/internal/mono"
+)
+
+const (
+	// leaderDelay is how long after the timeout of a phase the proxy still expects the leader's next step.
+	leaderDelay = time.Second
+	// maxRouteWait is how long after the fence the resume hook runs even without a route.
+	maxRouteWait = 30 * time.Second
+	// resumeAttempts is how often a failing resume hook is run, with resumeRetryInterval in between.
+	resumeAttempts      = 3
+	resumeRetryInterval = time.Second
+)
+
+// Hooks are run around a switchover. Either may be nil. No fence and no route waits for them in a failover.
+type Hooks struct {
+	// Pause runs before the drain, while clients are served.
+	Pause hook.Func
+	// Resume follows when clients are forwarded again, whatever has become of the switchover. It also runs
+	// when the proxy starts, because its predecessor may have died in between.
+	Resume hook.Func
+	// Timeout is the time after which they are killed.
+	Timeout time.Duration
+}
+
+// switchoverState is what the proxy knows of switchovers. Proxy.mu guards it.
+type switchoverState struct {
+	watched  bool                // the record has been read, which requires a permission
+	record   *cluster.Switchover // nil if there is none
+	progress cluster.ProxyProgress
+}
+
+// watchSwitchover follows the record of the switchover in progress until ctx ends.
+func (p *Proxy) watchSwitchover(ctx context.Context) {
+	for event := range p.opts.Store.SwitchoverRecord().Watch(ctx) {
+		p.locked(func() {
+			if !p.switchover.watched && p.published.Load() != nil {
+				p.checker.schedule(p.opts.Clock()) // to announce the feature
+			}
+			p.switchover.watched = true
+			p.switchover.record = event.Value
+		})
+		p.switchoverChanged.Notify()
+	}
+}
+
+// followSwitchovers does the proxy's part of each switchover, until ctx ends (doc/protocol.md W6). It only
+// holds data, so an outdated record can't affect safety.
+func (p *Proxy) followSwitchovers(ctx context.Context) {
+	if p.opts.Hooks.Resume != nil {
+		p.awaitSwitchover(ctx, maxRouteWait, p.routeIsBack)
+		p.resume(ctx)
+	}
+
+	var last string
+	for ctx.Err() == nil {
+		sw, begun := p.awaitSwitchover(ctx, time.Hour, func(sw *cluster.Switchover) bool {
+			return sw.AwaitsProxies() && sw.Attempt != last
+		})
+		if !begun {
+			continue
+		}
+		last = sw.Attempt
+
+		if fenced := p.prepareFence(ctx, sw); fenced && p.opts.Hooks.Resume != nil {
+			p.awaitSwitchover(ctx, maxRouteWait, func(now *cluster.Switchover) bool {
+				return p.routeIsBack(now) || (now != nil && now.Attempt != last)
+			})
+		}
+		p.resume(ctx)
+	}
+}
+
+// prepareFence runs the pause hook and drains, as far as the switchover gets. When it returns, the drain holds
+// nothing any more. It returns false if the leader has not taken its next step in time.
+func (p *Proxy) prepareFence(ctx context.Context, sw *cluster.Switchover) bool {
+	attempt := sw.Attempt
+	if sw.Phase == cluster.Pausing {
+		var ended bool
+		if sw, ended = p.runPhase(ctx, sw, p.pause); !ended {
+			return false
+		}
+	}
+	if sw == nil || sw.Attempt != attempt || sw.Phase != cluster.Draining {
+		return true
+	}
+
+	var release func()
+	next, ended := p.runPhase(ctx, sw, func(ctx context.Context, done func()) { release = p.relay.Drain(ctx, done) })
+	defer release()
+	if next.Stops() {
+		// The fence is in the same write, but arrives by another watch.
+		p.awaitSwitchover(ctx, leaderDelay, func(now *cluster.Switchover) bool {
+			return !now.Stops() || p.route().DB != sw.Master
+		})
+	}
+	return ended
+}
+
+// runPhase runs part, whose call of done is reported to the leader. It cancels part when the phase ends or has
+// timed out, and returns the record at that time and whether the phase has ended.
+func (p *Proxy) runPhase(
+	ctx context.Context, sw *cluster.Switchover, part func(ctx context.Context, done func()),
+) (next *cluster.Switchover, ended bool) {
+	partCtx, cancel := context.WithCancel(ctx)
+	done := func() {
+		p.locked(func() {
+			p.switchover.progress = cluster.ProxyProgress{Attempt: sw.Attempt, Phase: sw.Phase}
+			p.checker.schedule(p.opts.Clock())
+		})
+	}
+	var running sync.WaitGroup
+	running.Go(func() { part(partCtx, done) })
+
+	timeout := min(sw.Timeout, cluster.MaxHookTimeout) + leaderDelay
+	next, ended = p.awaitSwitchover(ctx, timeout, func(now *cluster.Switchover) bool {
+		return now == nil || now.Attempt != sw.Attempt || now.Phase != sw.Phase
+	})
+	cancel()
+	running.Wait()
+	return next, ended
+}
+
+// awaitSwitchover waits until match, which is called with mu, accepts the record. It returns the record, and
+// false if the timeout has passed or ctx has ended first.
+func (p *Proxy) awaitSwitchover(
+	ctx context.Context, timeout time.Duration, match func(*cluster.Switchover) bool,
+) (sw *cluster.Switchover, matched bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		p.locked(func() {
+			sw = p.switchover.record
+			matched = match(sw)
+		})
+		if matched || !p.switchoverChanged.Wait(ctx, timeout, nil) {
+			return sw, matched
+		}
+	}
+}
+
+// routeIsBack reports whether clients are forwarded, and no switchover is about to end that. The caller holds mu.
+func (p *Proxy) routeIsBack(sw *cluster.Switchover) bool {
+	leaving := (sw.AwaitsProxies() || sw.Stops()) && sw.Master == p.route().DB
+	return !leaving && p.relay.Target() != "" && p.relay.HasLease()
+}
+
+func (p *Proxy) pause(ctx context.Context, done func()) {
+	defer done()
+	if p.opts.Hooks.Pause == nil {
+		return
+	}
+	if err := p.opts.Hooks.Pause(ctx); err != nil {
+		p.log.Warn("--pause-hook has failed; the switchover doesn't depend on it", zap.Error(err))
+	}
+}
+
+// resume runs the resume hook, once even if ctx has ended: a proxy that stops must leave nothing paused.
+func (p *Proxy) resume(ctx context.Context) {
+	if p.opts.Hooks.Resume == nil {
+		return
+	}
+	for attempt := 1; ; attempt++ {
+		err := p.opts.Hooks.Resume(context.WithoutCancel(ctx))
+		if err == nil {
+			return
+		}
+		if attempt == resumeAttempts || ctx.Err() != nil {
+			p.log.Error("--resume-hook has failed; run it by hand if clients are paused", zap.Error(err))
+			return
+		}
+		mono.Sleep(ctx, resumeRetryInterval)
+	}
+}

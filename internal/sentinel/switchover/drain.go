@@ -1,0 +1,56 @@
+package switchover
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// hookReportTimeout is how long a proxy may take to start its hook and to report its end.
+const hookReportTimeout = 500 * time.Millisecond
+
+// awaitProxies waits until the proxies have done their part of the phase, or until its timeout
+// (doc/protocol.md W6).
+func (m *machine) awaitProxies() Action {
+	if !m.c.Routed() {
+		return m.fail(m.sw.ID, "the proxies were fenced in the meantime")
+	}
+	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.Timeout) {
+		return Continue
+	}
+	return m.approachFence()
+}
+
+// approachFence enters the next phase in which a proxy has a part, or else fences the proxies.
+func (m *machine) approachFence() Action {
+	sw := *m.sw
+	if hooked := m.awaitedProxies(cluster.Pausing); sw.Phase == cluster.Preparing && len(hooked) > 0 {
+		var longest time.Duration
+		for _, uid := range hooked {
+			longest = max(longest, m.c.Detector.State.Proxies[uid].Info.HookTimeout)
+		}
+		sw.Timeout = min(longest, cluster.MaxHookTimeout) + hookReportTimeout
+		m.enter(sw, cluster.Pausing)
+		return Hold
+	}
+	if sw.Phase != cluster.Draining && len(m.awaitedProxies(cluster.Draining)) > 0 {
+		sw.Timeout = cluster.DrainTimeout
+		m.enter(sw, cluster.Draining)
+		return Hold
+	}
+
+	m.emit(m.c.Master.Event(event.SwitchoverFenced, ""))
+	m.enter(sw, cluster.Stopping)
+	recordDisconnect(&m.step.Records, &sw)
+	return Fence
+}
+
+// awaitedProxies returns the live proxies that have a part in the phase and have not done it.
+func (m *machine) awaitedProxies(phase cluster.SwitchoverPhase) []string {
+	done := cluster.ProxyProgress{Attempt: m.sw.Attempt, Phase: phase}
+	return m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {
+		hasPart := info.Features.Has(cluster.DrainSupport) && (phase == cluster.Draining || info.HookTimeout > 0)
+		return hasPart && info.SwitchoverProgress != done
+	})
+}
