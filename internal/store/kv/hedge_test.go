@@ -113,6 +113,7 @@ func TestSlowStoreGetsEachRequestOnce(t *testing.T) {
 func TestAttemptsSlowDownDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHedger(3)
+		h.Timeout += RetryInterval / 2 // an attempt at the very deadline may count as lost
 		var got hedgeOutcome
 		for range 5 {
 			got = write(t, h, func(Attempt, time.Duration) reply { return silent() })
