@@ -95,7 +95,7 @@ const (
 // States of a keeper that has stopped reporting.
 const (
 	KeeperStopped KeeperState = "stopped" // it was shut down gracefully
-	KeeperDead    KeeperState = "dead"    // it has not reported since its master was replaced for a suspicion
+	KeeperDead    KeeperState = "dead"    // its master had closed its connections, and was replaced
 	KeeperSilent  KeeperState = "silent"  // it has missed a heartbeat
 )
 
@@ -209,7 +209,7 @@ func (b *builder) keeperLiveness(uid string) (KeeperState, *Seconds) {
 		return KeeperDead, lastSeen
 	case info.Stopping, !present && recorded.Ended == cluster.Stopped:
 		return KeeperStopped, lastSeen
-	case !reporting:
+	case !reporting, recorded.Ended == cluster.Lost:
 		return KeeperSilent, lastSeen
 	}
 	return "", lastSeen

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -67,7 +68,7 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 
 	switch {
 	case verdict.Liveness == detector.Dead:
-		status.Ended = cluster.Died
+		status.Ended = cmp.Or(status.Ended, cluster.Died)
 	case observed.Info.Stopping:
 		status.Ended, status.DiedAfter = cluster.Stopped, ""
 	case observed.HeartbeatSeen:
@@ -178,6 +179,9 @@ func recordMasterDeath(d *draft, master *election.Member) {
 	}
 	status.Healthy = false
 	status.Ended = cluster.Died
+	if d.detector.State.Suspicion.Cause == cluster.CauseSilent {
+		status.Ended = cluster.Lost
+	}
 	status.DiedAfter = master.Keeper.Info.InfoUID
 }
 

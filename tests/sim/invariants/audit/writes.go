@@ -59,7 +59,7 @@ func (u *update) checkKeeperHealth() error {
 			if after.LastHeartbeat.Before(before.LastHeartbeat) {
 				return fmt.Errorf("the last heartbeat of the failed %s is forgotten", uid)
 			}
-		case after.Ended == cluster.Died && u.elects() && u.masterSuspected():
+		case after.DiedAfter != "" && u.elects() && u.masterSuspected():
 		case silence < u.settings.FailInterval.Duration:
 			return fmt.Errorf("%s counts as failed after only %s of silence", uid, silence)
 		}
