@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/netip"
@@ -115,4 +116,31 @@ func FuzzClientBytes(f *testing.F) {
 			}
 		})
 	})
+}
+
+// A held client can be evicted while its server is being dialed.
+func TestEvictedClientFreesItsSlotOnce(t *testing.T) {
+	dialing, proceed := make(chan struct{}, 10), make(chan struct{})
+	slowDial := func(ctx context.Context, address string) (net.Conn, error) {
+		dialing <- struct{}{}
+		select {
+		case <-proceed:
+		case <-ctx.Done():
+		}
+		return dialTCP(ctx, address)
+	}
+	w := newWorld(t, slowDial, holdClients, func(o *Options) { o.Access.MaxClients = 1 })
+	w.relay.SetTarget("", Until(w.clock.Now().Add(time.Hour)))
+	w.connect()
+	w.await("the silent client is held", func() bool { return w.relay.Stats().Held == 1 })
+	w.setTarget()
+	<-dialing
+
+	w.connect()
+	<-dialing
+	close(proceed)
+	w.await("only the second client has a session", func() bool { return w.relay.Stats().Sessions == 1 })
+	if got := w.relay.Stats().Clients; got != 1 {
+		t.Errorf("Clients = %d, want 1", got)
+	}
 }

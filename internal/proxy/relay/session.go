@@ -133,13 +133,13 @@ func (s *session) establish(c *pendingClient) {
 	l := r.leastBusyLoop()
 	conns := [2]connSocket{{c.conn, c.startup}, {c.server, c.response}}
 	s.mu.Lock()
-	if s.state == closed {
+	if s.state == closed || !c.admitted.Swap(false) { // an evicted client has no slot to hand over
+		s.closeLocked(socket.close)
 		s.mu.Unlock()
 		return
 	}
 	s.state = established
 	s.source = c.source
-	c.admitted.Store(false)
 	s.target.server.AddSessions(1)
 	s.sockets = [2]socket{conns[clientSide], conns[serverSide]}
 	onLoop := l != nil && l.takeSockets(s, conns)
