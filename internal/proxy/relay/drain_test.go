@@ -3,11 +3,14 @@ package relay
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"sync"
 	"testing"
 	"time"
+
+	"stolon/internal/postgresql/pgwire"
 )
 
 // startDrain returns when the relay holds requests. abort ends the drain and its hold.
@@ -110,4 +113,26 @@ func TestFenceEndsDrain(t *testing.T) {
 
 	w.setTarget()
 	w.request(t, "begin")
+}
+
+func TestDrainHoldsNewClientsOfDirectTLS(t *testing.T) {
+	w := newWorld(t, dialTCP, holdClients)
+	w.setTarget()
+	w.establish()
+	go func() { // the server of the probe that precedes an encrypting client
+		if probe, err := w.back.Accept(); err == nil {
+			defer probe.Close()
+			_, _ = pgwire.ReadPacket(probe)
+			_, _ = io.WriteString(probe, authSASL)
+		}
+	}()
+	if reason := w.relay.masterServer().CheckAccepting(10 * time.Second); reason != "" {
+		t.Fatalf("the probe has failed: %s", reason)
+	}
+
+	w.startDrain(t)
+	client := w.connectFrom("127.0.0.1", "\x16\x03\x01\x00\x10a record of TLS.")
+	w.await("the client is held", func() bool { return w.relay.Stats().Held == 1 })
+	w.relay.Fence()
+	wantSilence(t, client)
 }

@@ -37,8 +37,7 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 		case c.startup.err != nil || packet == pgwire.UnknownPacket:
 			return connected, ""
 		case packet == pgwire.DirectTLS && c.serverAccepts:
-			// Only the start of a TLS record was read, and the server needs all of it to respond.
-			return connected, ""
+			return s.admitDirectTLS()
 		}
 
 		if result, reason := s.exchange(c); result != connected {
@@ -59,6 +58,18 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 		}
 		c.startup = nil
 	}
+}
+
+// admitDirectTLS replaces exchange for a client of direct TLS: only the start of a TLS record was read, and
+// the server needs all of it to respond.
+func (s *session) admitDirectTLS() (outcome, string) {
+	if s.target.admitsLogins() {
+		return connected, ""
+	}
+	if !s.detachClient() {
+		return clientGone, ""
+	}
+	return retryLater, reasonChanging
 }
 
 // sendsFirst waits until the client or the server has sent something, and reports
