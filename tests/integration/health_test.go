@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,6 +66,16 @@ func startChecked(t *testing.T, spec harness.Spec) (c *harness.Cluster, keepers 
 // These are the variables with the texts of examples/monitoring/alerts.yaml and dashboard.json.
 const alertRules, dashboard = "STOLON_TEST_ALERTS", "STOLON_TEST_DASHBOARD"
 
+// conditionalMetrics don't exist in a healthy, idle cluster without certificates.
+var conditionalMetrics = []string{
+	"stolon_certificate_expiry_seconds",
+	"stolon_keeper_disk_degraded",
+	"stolon_keeper_login_fails",
+	"stolon_keeper_problem",
+	"stolon_keeper_wal_stage_idle_seconds",
+	"stolon_keeper_wal_stage_stalled",
+}
+
 func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	t.Parallel()
 	var names []string
@@ -80,7 +91,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	}))
 	harness.Await(
 		t,
-		waitTimeout,
+		2*waitTimeout, // the store's members are first queried after 30 s
 		"the daemons have each metric of the alert rules and the dashboard",
 		func() (string, bool) {
 			var all strings.Builder
@@ -97,9 +108,8 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 			}
 			var missing []string
 			for _, name := range names {
-				// This metric exists only while a disk is degraded.
-				if name != "stolon_keeper_disk_degraded" && !strings.Contains(all.String(), "\n"+name+"{") &&
-					!strings.Contains(all.String(), "\n"+name+" ") {
+				exists := regexp.MustCompile(`\n` + name + `[{ ]`).MatchString(all.String())
+				if !exists && !slices.Contains(conditionalMetrics, name) {
 					missing = append(missing, name)
 				}
 			}

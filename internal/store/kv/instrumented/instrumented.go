@@ -114,6 +114,15 @@ func (b backend) Leader(ctx context.Context, prefix string) (string, error) {
 	return uid, err
 }
 
+// Members implements kv.MemberLister. It returns none if the measured store can't list them.
+func (b backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, error) {
+	lister, ok := b.Backend.(kv.MemberLister)
+	if !ok {
+		return nil, nil
+	}
+	return lister.Members(ctx, withAlarms)
+}
+
 // RecordEvent implements kv.EventRecorder. It does nothing if the measured store has no events.
 func (b backend) RecordEvent(reason, message string) {
 	if recorder, ok := b.Backend.(kv.EventRecorder); ok {
