@@ -41,7 +41,8 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 		c.durability.beginTerm(term{keeper: master.Spec.KeeperUID})
 	case previous.UID != master.UID:
 		c.checkElection(ch)
-	case route != "" && route != previousRoute:
+	case route != "" && route != previousRoute && c.w.Host(master.Spec.KeeperUID).Instance.State().Running:
+		// A refutation may restore the route to a stopped instance that has lost WAL, which K14 won't start.
 		c.durability.checkMaster(term{keeper: master.Spec.KeeperUID, lossless: true}, "routed to")
 	}
 

@@ -92,13 +92,14 @@ func leaseExpiresBriefly(n *faults.Nemesis) {
 func addressTaken(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()
-	defer n.KillHost(master)()
 
-	giveBack, err := w.GiveAddressAway(master.Host)
+	var restart func()
+	giveBack, err := w.GiveAddressAway(master.Host, func() { restart = n.KillHost(master) })
 	if err != nil {
 		n.Check.Failed(fmt.Errorf("start another server: %w", err))
 		return
 	}
+	defer restart()
 	defer giveBack()
 	w.Sleep(15 * time.Second)
 }

@@ -42,7 +42,8 @@ func (w *World) RestartExternalPrimary() error {
 }
 
 // GiveAddressAway starts a primary of another cluster at the IP address of a host, which gets a new one.
-func (w *World) GiveAddressAway(h *Host) (giveBack func(), err error) {
+// vacate is called just before, when that primary is ready.
+func (w *World) GiveAddressAway(h *Host, vacate func()) (giveBack func(), err error) {
 	n := w.Network
 	n.mu.Lock()
 	n.moveCount++
@@ -63,6 +64,8 @@ func (w *World) GiveAddressAway(h *Host) (giveBack func(), err error) {
 		n.addresses[h.Node] = hostAddress
 		n.addresses[node] = otherAddress
 	}
+	w.Sleep(2 * time.Second) // until it accepts connections
+	vacate()
 	w.Trace.Printf("fault: %s takes the address of %s", node, h.Node)
 	assign(node, address)
 	return func() {
