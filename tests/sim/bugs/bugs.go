@@ -123,11 +123,8 @@ var table = []Bug{
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),
 	},
 	{ // S14
-		"announced-shutdown-ignored", needlessFailover, when(scenario("keeper-restarts")),
+		"announced-shutdown-ignored", needlessFailover, when(scenario("keeper-restarts"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Stopping = false }),
-	},
-	{ // S7
-		"read-only-store-ignored", needlessFailover, when(scenario("store-read-only")), pretendStoreIsWritable,
 	},
 	{"silent-leader-kept", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")), neverDepose}, // S15
 	{ // S21

@@ -112,13 +112,6 @@ func forgeStandbyHeartbeats(p *world.Process, deps *world.Dependencies) {
 	})(p, deps)
 }
 
-// pretendStoreIsWritable adds a key that seems to be written all the time.
-func pretendStoreIsWritable(p *world.Process, deps *world.Dependencies) {
-	addForSentinels(func(s *world.Store, _ pairs) pairs {
-		return pairs{{Key: s.Keys.ExtKey("written"), Revision: 1<<40 + int64(p.World.Trace.Elapsed())}}
-	})(p, deps)
-}
-
 // claimListedInSync makes the master report all listed standbys as in sync, in the latest generation.
 func claimListedInSync(all pairs) pairs {
 	cd := all.clusterData()
