@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lib/pq"
+
 	"stolon/internal/mono"
 	"stolon/internal/status"
 	"stolon/internal/status/loader"
@@ -24,8 +26,7 @@ func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
 	var healthySince time.Time
 	for mono.Sleep(ctx, time.Second) {
 		lastAck, lastErr := w.lastOutcome(started)
-		// A refusal means that the test has stopped the writer's proxy. Other proxies may be serving.
-		failing := time.Since(lastAck) >= maxUnreportedOutage && !errors.Is(lastErr, syscall.ECONNREFUSED)
+		failing := time.Since(lastAck) >= maxUnreportedOutage && !isCausedByTest(lastErr)
 		switch {
 		case !failing || !c.isShownHealthy(ctx):
 			healthySince = time.Time{}
@@ -37,6 +38,16 @@ func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
 			return
 		}
 	}
+}
+
+// isCausedByTest reports whether a writer's error says nothing about the cluster: the test has stopped the writer's
+// proxy while others may be serving, or has replaced the database that had its table.
+func isCausedByTest(err error) bool {
+	const undefinedTable = "42P01"
+	if sqlErr, ok := errors.AsType[*pq.Error](err); ok {
+		return sqlErr.Code == undefinedTable
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // lastOutcome returns the time of the last acknowledgement, or started if there was none, and the last error.

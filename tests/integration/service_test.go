@@ -47,9 +47,11 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		awaitProblem(t, c, "New clients can't log in", "too many clients")
 
 		// The next keeper process gets no session at all.
+		c.Sentinels[0].Stop() // stallLogins may take longer than failInterval
 		master.Kill()
 		stallLogins()
 		master.Start()
+		c.Sentinels[0].Start()
 		awaitStatus(t, c, waitTimeout, "no login", func(s status) bool { return s.state(master) == "no login" })
 		harness.WantSameMaster(t, c, 7*time.Second) // longer than failInterval
 		w.AwaitRows(t, waitTimeout, 5)
