@@ -34,7 +34,7 @@ func TestElectionIgnoresKeyWithoutLease(t *testing.T) {
 		stray := f.raw.ElectionKey() + "/1f"
 		f.commit(kv.Op{Key: stray, Value: []byte("s0")})
 		defer f.startSentinel("s1")()
-		time.Sleep(time.Minute)
+		time.Sleep(50 * time.Second) // the warning is repeated after a minute
 
 		if got := f.leader(); got != "s1" {
 			t.Errorf("leader = %q, want s1", got)
