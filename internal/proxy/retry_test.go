@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,10 +22,9 @@ func TestOneHangingStoreCallKeepsConnections(t *testing.T) {
 					w.put(data(1, timeouts(time.Second, 3*time.Second)))
 					c := w.wantForwardedTo(m1)
 					w.advanceTo(10 * time.Second)
-					hung := false
+					var hung atomic.Bool // attempts of one request are concurrent
 					w.setHook(func(ctx context.Context, r memory.Request) error {
-						if r.Kind == kind && r.Stage == stage && !hung {
-							hung = true
+						if r.Kind == kind && r.Stage == stage && hung.CompareAndSwap(false, true) {
 							<-ctx.Done()
 							return ctx.Err()
 						}
@@ -42,7 +42,7 @@ func TestOneHangingStoreCallKeepsConnections(t *testing.T) {
 					w.advance(5 * time.Second)
 					w.wantAlive(c, true)
 					w.wantPublished(1)
-					if !hung {
+					if !hung.Load() {
 						t.Errorf("no %s hung", kind)
 					}
 					if slices.Contains(w.logged(), "check function error") {
@@ -59,13 +59,12 @@ func TestDeadlineCountsFromFirstAttempt(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
 		c := w.wantForwardedTo(m1)
-		first := ""
+		var first atomic.Value // attempts of one request are concurrent
 		w.setHook(func(ctx context.Context, r memory.Request) error {
 			if r.Kind != memory.Commit || r.Stage != memory.After {
 				return nil
 			}
-			if first == "" {
-				first = w.info().InfoUID // sent at 5s, and done
+			if first.CompareAndSwap(nil, w.info().InfoUID) { // sent at 5s, and done
 				<-ctx.Done()
 				return ctx.Err()
 			}

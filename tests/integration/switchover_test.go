@@ -308,15 +308,8 @@ func TestFailKeeperLosesNothing(t *testing.T) {
 		c.AwaitData(2*waitTimeout, "all are well again", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 3 })
 		c.AwaitHealthy(2*waitTimeout, 3)
 	}
-	c.WantExplained(
-		t,
-		w,
-		at,
-		old,
-		now,
-		"the master was failed by an operator (",
-		"Nothing. "+old.UID+" was shut down normally",
-	)
+	// The keeper has 1 s to list unlogged tables. If it can't, the explanation says so instead of "Nothing".
+	c.WantExplained(t, w, at, old, now, "the master was failed by an operator (", old.UID+" was shut down normally")
 	if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
