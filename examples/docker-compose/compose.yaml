@@ -163,7 +163,7 @@ services:
       - keeper-secrets:/secrets/keeper
       - sentinel-secrets:/secrets/sentinel
       - proxy-secrets:/secrets/proxy
-  # Gives each program its user in etcd, with the permissions of doc/store.md.
+  # Gives each program its user in etcd, with the permissions of doc/internals/store.md.
   permissions:
     <<: *setup
     command: [/examples/etcd/roles, stolon/cluster/main]

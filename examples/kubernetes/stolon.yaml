@@ -463,7 +463,7 @@ spec:
       terminationGracePeriodSeconds: 120
       containers:
         - name: keeper
-          # The keeper must be process 1 (doc/containers.md). Its uid follows the ordinal of the pod.
+          # The keeper must be process 1 (doc/getting-started/containers.md). Its uid follows the ordinal of the pod.
           command: [bash, -c, 'exec stolon-keeper --uid "keeper${POD_NAME##*-}"']
           image: "stolon-kubernetes:pg15"
           imagePullPolicy: IfNotPresent

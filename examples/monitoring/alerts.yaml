@@ -1,4 +1,4 @@
-# Alerts for operators, on the metrics of doc/metrics.md. The jobs are named as in prometheus.yaml,
+# Alerts for operators, on the metrics of doc/reference/metrics.md. The jobs are named as in prometheus.yaml,
 # which also adds the label "cluster" to the daemons of each cluster. alerts_test.yaml shows when
 # each alert fires.
 groups:
@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The {{ $labels.stage }} of WAL has stalled on {{ $labels.instance }}: "stolonctl status" says why.'
-      # For example a rejected role, or renewed certificates that can't be used. doc/events.md lists the codes.
+      # For example a rejected role, or renewed certificates that can't be used. doc/reference/events.md lists the codes.
       - alert: StolonKeeperProblem
         expr: stolon_keeper_problem{code!="refused-setting"} == 1
         for: 5m

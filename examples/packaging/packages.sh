@@ -7,7 +7,7 @@ set -o pipefail
 tools=$root/.test/bin
 programs=(stolon-keeper stolon-sentinel stolon-proxy stolonctl)
 
-# man_page converts page $1 of doc/commands into a manual page in directory $2.
+# man_page converts page $1 of doc/reference/commands into a manual page in directory $2.
 man_page() {
 	local name
 	name=$(basename "$1" .md)
@@ -44,7 +44,7 @@ build_packages() {
 	for program in "${programs[@]}"; do
 		GOOS='' GOARCH='' go run ./examples/packaging/completion "$program" "$WORK/completion"
 	done
-	for page in "$root"/doc/commands/*.md; do
+	for page in "$root"/doc/reference/commands/*.md; do
 		man_page "$page" "$WORK/man"
 	done
 

@@ -13,7 +13,7 @@ import (
 
 // The dashboard's queries may use only documented metrics. If promtool is installed, it parses them too.
 func TestDashboardQueriesAreValid(t *testing.T) {
-	text, documented := readFile(t, "examples/monitoring/dashboard.json"), readFile(t, "doc/metrics.md")
+	text, documented := readFile(t, "examples/monitoring/dashboard.json"), readFile(t, "doc/reference/metrics.md")
 	type query struct{ Expr string }
 	var d struct {
 		Panels []struct {
@@ -38,7 +38,7 @@ func TestDashboardQueriesAreValid(t *testing.T) {
 		for _, name := range regexp.MustCompile(`\bstolon_\w+`).FindAllString(q.Expr, -1) {
 			name = regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(name, "") // histogram suffixes
 			if !regexp.MustCompile("`" + name + "[`{]").MatchString(documented) {
-				t.Errorf("doc/metrics.md has no metric %s, as in %s", name, q.Expr)
+				t.Errorf("doc/reference/metrics.md has no metric %s, as in %s", name, q.Expr)
 			}
 		}
 		rules += fmt.Sprintf("  - {record: \"query%d\", expr: %q}\n", i, variables.Replace(q.Expr))

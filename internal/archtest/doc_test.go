@@ -45,6 +45,34 @@ func TestDocumentationLinksResolve(t *testing.T) {
 	}
 }
 
+// Comments, messages, scripts and manifests name pages by their path from the root of the repository.
+func TestPagesNamedInCodeExist(t *testing.T) {
+	reference := regexp.MustCompile(`\b(doc/[a-z_/-]+\.md)(#[a-z0-9_-]+)?`)
+	files := []string{"build", "test", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"}
+	for _, dir := range []string{".github", "cmd", "doc", "examples", "internal", "tests"} {
+		files = append(files, findFiles(t, dir, "")...)
+	}
+
+	found := 0
+	for _, file := range files {
+		if info, err := os.Lstat(filepath.Join(repoRoot, file)); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		for _, m := range reference.FindAllStringSubmatch(readFile(t, file), -1) {
+			found++
+			page, anchor := m[1], m[2]
+			if _, err := os.Stat(filepath.Join(repoRoot, page)); err != nil {
+				t.Errorf("%s names %s: %v", file, page, err)
+			} else if anchor != "" && !anchors(t, page)[anchor] {
+				t.Errorf("%s names %s%s, but there is no such heading", file, page, anchor)
+			}
+		}
+	}
+	if found < 100 {
+		t.Fatalf("found only %d references", found)
+	}
+}
+
 // anchors returns the URL fragments that GitHub generates for the headings of a page.
 func anchors(t *testing.T, page string) map[string]bool {
 	t.Helper()
@@ -78,23 +106,23 @@ func TestCodeBlocksAreClosed(t *testing.T) {
 // The integration tests run these scripts, so the pages must show exactly the same ones.
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
-		"adopt.sh":       "initialization.md",
-		"backup.sh":      "pitr.md",
-		"resync.sh":      "pitr.md",
-		"restore.sh":     "pitr.md",
-		"by_hand.sh":     "manual_switchover.md",
-		"upgrade.sh":     "major_upgrade.md",
-		"take.sh":        "major_upgrade.md",
-		"replicate.sh":   "major_upgrade.md",
-		"sequences.sh":   "major_upgrade.md",
-		"settle.sh":      "major_upgrade.md",
-		"return.sh":      "major_upgrade.md",
-		"archive-wal.sh": "pitr.md",
+		"adopt.sh":       "getting-started/initialization.md",
+		"backup.sh":      "operations/pitr.md",
+		"resync.sh":      "operations/pitr.md",
+		"restore.sh":     "operations/pitr.md",
+		"by_hand.sh":     "operations/switchover.md",
+		"upgrade.sh":     "operations/major_upgrade.md",
+		"take.sh":        "operations/major_upgrade.md",
+		"replicate.sh":   "operations/major_upgrade.md",
+		"sequences.sh":   "operations/major_upgrade.md",
+		"settle.sh":      "operations/major_upgrade.md",
+		"return.sh":      "operations/major_upgrade.md",
+		"archive-wal.sh": "operations/pitr.md",
 
-		"patroni_spec.sh":   "patroni.md",
-		"patroni_move.sh":   "patroni.md",
-		"patroni_finish.sh": "patroni.md",
-		"patroni_back.sh":   "patroni.md",
+		"patroni_spec.sh":   "getting-started/patroni.md",
+		"patroni_move.sh":   "getting-started/patroni.md",
+		"patroni_finish.sh": "getting-started/patroni.md",
+		"patroni_back.sh":   "getting-started/patroni.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
@@ -113,13 +141,14 @@ func TestTroubleshootingHeadingsQuoteRealMessages(t *testing.T) {
 	// Long messages are concatenated from several literals.
 	messages := regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(source.String(), "")
 
-	headings := regexp.MustCompile("(?m)^### `([^`]+)`$").FindAllStringSubmatch(readFile(t, "doc/troubleshooting.md"), -1)
+	page := readFile(t, "doc/operations/troubleshooting.md")
+	headings := regexp.MustCompile("(?m)^### `([^`]+)`$").FindAllStringSubmatch(page, -1)
 	if len(headings) < 10 {
 		t.Fatalf("only %d headings quote a message", len(headings))
 	}
 	for _, m := range headings {
 		if !strings.Contains(messages, m[1]) {
-			t.Errorf("doc/troubleshooting.md quotes %q, which is not in the code", m[1])
+			t.Errorf("doc/operations/troubleshooting.md quotes %q, which is not in the code", m[1])
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// The table of permissions in doc/store.md is what tests/integration runs a cluster with.
+// The table of permissions in doc/internals/store.md is what tests/integration runs a cluster with.
 // The script for etcd and the policies for Consul must grant exactly that.
 func TestStorePermissionsAgree(t *testing.T) {
-	page, script := readFile(t, "doc/store.md"), readFile(t, "examples/etcd/roles")
+	page, script := readFile(t, "doc/internals/store.md"), readFile(t, "examples/etcd/roles")
 
 	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write|readwrite) \\| (?:all|`(.*?)`) \\|")
 	grants := ""
@@ -24,11 +24,11 @@ func TestStorePermissionsAgree(t *testing.T) {
 	}
 
 	if !strings.Contains(script, "<<END\n"+grants+"END\n") {
-		t.Errorf("examples/etcd/roles differs from the table in doc/store.md, want the grants\n%s", grants)
+		t.Errorf("examples/etcd/roles differs from the table in doc/internals/store.md, want the grants\n%s", grants)
 	}
 	for user, rules := range policies {
 		if !strings.Contains(page, "# "+user+"\n"+rules+"session_prefix") {
-			t.Errorf("the Consul policy of %s differs from the table in doc/store.md, want\n%s", user, rules)
+			t.Errorf("the Consul policy of %s differs from the table in doc/internals/store.md, want\n%s", user, rules)
 		}
 	}
 }

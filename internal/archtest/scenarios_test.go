@@ -33,14 +33,14 @@ func TestScenariosNameExistingTests(t *testing.T) {
 	}
 }
 
-// Each row of the table in doc/operations.md must be in tests/SCENARIOS.md, which names its tests.
+// Each row of the table in doc/operations/runbook.md must be in tests/SCENARIOS.md, which names its tests.
 func TestEveryOperationIsTested(t *testing.T) {
 	scenarios := readFile(t, "tests/SCENARIOS.md")
 	integrationTests := readSource(t, "tests/integration")
 	row := regexp.MustCompile(`(?m)^\| \*\*(.*?)\*\*.*\| (.*) \|$`)
-	rows := row.FindAllStringSubmatch(readFile(t, "doc/operations.md"), -1)
+	rows := row.FindAllStringSubmatch(readFile(t, "doc/operations/runbook.md"), -1)
 	if len(rows) < 20 {
-		t.Fatalf("found only %d rows in doc/operations.md", len(rows))
+		t.Fatalf("found only %d rows in doc/operations/runbook.md", len(rows))
 	}
 
 	command := regexp.MustCompile("`(stolonctl (?:update|removekeeper)[^`]*)`")

@@ -1,5 +1,5 @@
 // Package cluster defines the data that stolon keeps in the store. The JSON is that of stolon 0.17,
-// field by field, because old and new processes share one store; see doc/store.md. The package makes
+// field by field, because old and new processes share one store; see doc/internals/store.md. The package makes
 // no decisions and does no I/O.
 //
 // Start with ClusterData, which the leading sentinel writes and every other process follows. Spec
@@ -136,7 +136,7 @@ type DB struct {
 
 // DBSpec is the desired state of a DB, with which its keeper reconciles the instance.
 //
-// Nil and empty lists differ in the stored form and 0.17 treats the difference as a change; see doc/store.md.
+// Nil and empty lists differ in the stored form and 0.17 treats the difference as a change; see doc/internals/store.md.
 type DBSpec struct {
 	KeeperUID                   string            `json:"keeperUID,omitempty"`
 	RequestTimeout              Duration          `json:"requestTimeout"`

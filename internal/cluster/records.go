@@ -19,7 +19,7 @@ type View struct {
 }
 
 // Records is the state that is stored beside the cluster data, where 0.17 doesn't read it. A field has its zero
-// value if its record is absent, undecodable or invalid. doc/store.md lists their writers and lifetimes.
+// value if its record is absent, undecodable or invalid. doc/internals/store.md lists their writers and lifetimes.
 //
 // To change records, edit a Clone: assign new values to its fields and map entries, but never write through its
 // pointers. The store writes the difference.

@@ -25,7 +25,7 @@ const (
 
 // specTable describes every field of a Spec, in the order of that struct, each object followed by
 // its members. Defaults, range checks, "stolonctl spec --explain", the JSON schema and the table
-// in doc/cluster_spec.md derive from it.
+// in doc/reference/cluster_spec.md derive from it.
 //
 // To add a field, declare it in Spec and in Settings, and add a row with extension set.
 var specTable = []specRow{
@@ -116,7 +116,7 @@ var specTable = []specRow{
 	{
 		path:         "synchronousReplication",
 		defaultValue: false,
-		page:         "syncrepl.md",
+		page:         "operations/syncrepl.md",
 		description:  "Whether commits wait for a standby, so that no failover loses an acknowledged commit.",
 	},
 	{
@@ -149,7 +149,7 @@ var specTable = []specRow{
 		path:         "usePgrewind",
 		defaultValue: false,
 		effect:       effectRestart,
-		page:         "pg_rewind.md",
+		page:         "operations/failover.md#how-an-old-master-or-a-lagging-standby-rejoins",
 		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
 			"by a base backup. This turns wal_log_hints on.",
 	},
@@ -157,7 +157,7 @@ var specTable = []specRow{
 		path:   "initMode",
 		enum:   []string{string(InitNew), string(InitExisting), string(InitPITR)},
 		effect: effectImmutable,
-		page:   "initialization.md",
+		page:   "getting-started/initialization.md",
 		description: "How the first master is created: new for an empty database, existing for the data of a " +
 			"keeper, pitr for a backup.",
 	},
@@ -172,7 +172,7 @@ var specTable = []specRow{
 		path:         "role",
 		defaultValue: RoleMaster,
 		enum:         []string{string(RoleMaster), string(RoleStandby)},
-		page:         "standbycluster.md",
+		page:         "getting-started/initialization.md#standby-clusters",
 		description: "Whether the cluster has its own primary (master) or follows an external one (standby). A " +
 			"standby cluster can be promoted, but not the other way round.",
 	},
@@ -200,7 +200,7 @@ var specTable = []specRow{
 	{
 		path:        "pitrConfig",
 		effect:      effectInitOnly,
-		page:        "pitr.md",
+		page:        "operations/pitr.md",
 		description: "How a backup is restored, for initMode pitr.",
 	},
 	{
@@ -302,13 +302,13 @@ var specTable = []specRow{
 	{
 		path:   "pgParameters",
 		effect: effectPerParameter,
-		page:   "postgres_parameters.md",
+		page:   "reference/cluster_spec.md#postgresql-parameters",
 		description: "PostgreSQL's parameters, the same for all instances. Values are strings. In a patch, null " +
 			"removes a parameter.",
 	},
 	{
 		path: "pgHBA",
-		page: "custom_pg_hba_entries.md",
+		page: "reference/cluster_spec.md#pg_hba-entries",
 		description: "The lines of pg_hba.conf after those of stolon's own roles; if unset, every user can log in " +
 			"with a password.",
 	},
@@ -329,14 +329,14 @@ var specTable = []specRow{
 		path:         "fastFailover",
 		defaultValue: true,
 		extension:    true,
-		page:         "failover.md",
+		page:         "operations/failover.md",
 		description:  "Whether a master that its standbys have lost is replaced before failInterval expires.",
 	},
 	{
 		path:         "leaseGrants",
 		defaultValue: true,
 		extension:    true,
-		page:         "safety.md",
+		page:         "internals/safety.md",
 		description: "Whether the keepers together may renew a proxy's lease, so that clients are served while " +
 			"the store is unreachable.",
 	},
@@ -345,7 +345,7 @@ var specTable = []specRow{
 		defaultValue: Duration{},
 		bounds:       durationRange{min: time.Second, max: year, zeroDisables: true},
 		extension:    true,
-		page:         "failover.md",
+		page:         "operations/failover.md",
 		description: "How long a master may answer neither its standbys nor the store before it is replaced. 0 " +
 			"means 3s with synchronousReplication and 8s without, or failInterval if that is above 20s.",
 	},
@@ -353,7 +353,7 @@ var specTable = []specRow{
 		path:         "switchoverOnDegraded",
 		defaultValue: false,
 		extension:    true,
-		page:         "disks.md",
+		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
 		description: "Whether the master automatically moves to another keeper when its disk is degraded. While " +
 			"the disk accepts writes, this happens at most once a day.",
 	},
@@ -361,7 +361,7 @@ var specTable = []specRow{
 		path:         "failbackWindow",
 		defaultValue: "",
 		extension:    true,
-		page:         "switchover.md",
+		page:         "operations/switchover.md",
 		description: "The time of day, in UTC, when the master automatically returns to the keeper with the " +
 			"highest --priority, such as 02:00-04:00. By default it never returns.",
 	},
@@ -370,7 +370,7 @@ var specTable = []specRow{
 		defaultValue: Duration{time.Second},
 		bounds:       durationRange{min: time.Millisecond, max: day, zeroDisables: true},
 		extension:    true,
-		page:         "disks.md",
+		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
 		description: "A keeper's disk that takes longer than this to sync a block, several times in a row, counts " +
 			"as slow. 0 means no limit.",
 	},
@@ -379,7 +379,7 @@ var specTable = []specRow{
 		defaultValue: uint16(5),
 		bounds:       integerRange{max: 90},
 		extension:    true,
-		page:         "disks.md",
+		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
 		description:  "The percentage of a keeper's disk that must be free. With less, the disk counts as full.",
 	},
 	{
@@ -387,14 +387,14 @@ var specTable = []specRow{
 		defaultValue: uint32(0),
 		bounds:       integerRange{max: 1024},
 		extension:    true,
-		page:         "pitr.md",
+		page:         "operations/pitr.md",
 		description: "The maximum rate of each base backup that begins from now on, in MiB/s; 0 for no limit. " +
 			"It doesn't apply while commits wait for that standby.",
 	},
 	{
 		path:        "resyncConfig",
 		extension:   true,
-		page:        "pitr.md",
+		page:        "operations/pitr.md",
 		description: "How a new or rebuilt standby is restored from your backups, instead of taking a base backup.",
 	},
 	{

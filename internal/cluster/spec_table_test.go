@@ -74,7 +74,7 @@ func TestDefaultsAreInRange(t *testing.T) {
 }
 
 func TestSpecDocumentationIsCurrent(t *testing.T) {
-	const page = "../../doc/cluster_spec.md"
+	const page = "../../doc/reference/cluster_spec.md"
 	const begin, end = "<!-- Generated from internal/cluster/spec_table.go. -->\n", "<!-- End of the generated table. -->"
 
 	text, err := os.ReadFile(page)
@@ -88,7 +88,7 @@ func TestSpecDocumentationIsCurrent(t *testing.T) {
 	}
 
 	checkGenerated(t, page, []byte(before+begin+markdownTable()+end+after))
-	checkGenerated(t, "../../doc/cluster_spec.schema.json", SpecSchema())
+	checkGenerated(t, "../../doc/reference/cluster_spec.schema.json", SpecSchema())
 }
 
 func markdownTable() string {
@@ -113,7 +113,7 @@ func markdownTable() string {
 			description += " Not in 0.17."
 		}
 		if row.page != "" {
-			description += fmt.Sprintf(" See [%s](%[1]s).", row.page)
+			description += fmt.Sprintf(" [Details](../%s).", row.page)
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", row.path, defaultValue, change[row.effect], description)
 	}

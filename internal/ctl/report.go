@@ -47,7 +47,7 @@ func newReportCommand(e *env) *cobra.Command {
 func (o *reportOptions) run(e *env, _ []string) error {
 	client, err := newDaemonClient(o.httpConfigFile)
 	if err != nil {
-		return fmt.Errorf("invalid --http-config-file %s (see doc/metrics.md): %w", o.httpConfigFile, err)
+		return fmt.Errorf("invalid --http-config-file %s (see doc/reference/metrics.md): %w", o.httpConfigFile, err)
 	}
 
 	dir := outputName("stolon-report", e.flags.ClusterName, e.Now())

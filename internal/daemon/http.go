@@ -64,7 +64,7 @@ func listenHTTP(
 		return func() error { <-ctx.Done(); return nil }, nil
 	}
 	if err := web.Validate(o.WebConfigFile); err != nil {
-		return nil, fmt.Errorf("invalid --web-config-file %s (see doc/metrics.md): %w", o.WebConfigFile, err)
+		return nil, fmt.Errorf("invalid --web-config-file %s (see doc/reference/metrics.md): %w", o.WebConfigFile, err)
 	}
 
 	port, err := new(net.ListenConfig).Listen(ctx, "tcp", o.Address)

@@ -3,7 +3,7 @@
 // stolon itself, act on codes and never on text, so any text can be reworded here.
 //
 // Start with Definition, then Event and Problem. To add an event, add a constant and a Definition to
-// the catalog_*.go file of the component that produces it, and regenerate doc/events.md with
+// the catalog_*.go file of the component that produces it, and regenerate doc/reference/events.md with
 // "go test ./internal/event -update".
 package event
 

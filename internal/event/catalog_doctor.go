@@ -177,7 +177,7 @@ var doctorProblems = []Definition{
 		Text: "the cluster doesn't archive its WAL",
 		Message: "The cluster doesn't archive its WAL. Standbys replicate a DROP TABLE at once, and no backup " +
 			"can be recovered to the moment before it.",
-		Remedy: []Action{{Do: "set up backups with archive_mode and archive_command (doc/pitr.md)"}},
+		Remedy: []Action{{Do: "set up backups with archive_mode and archive_command (doc/operations/pitr.md)"}},
 	},
 	{
 		Code: UnlimitedSlots, Class: ClassProblem, Severity: Warning,
@@ -278,7 +278,8 @@ var doctorProblems = []Definition{
 			"({proxies}). PostgreSQL sees a keeper's address, which defaultSUReplAccessMode strict admits before pgHBA applies.",
 		Params: []string{"proxies"},
 		Remedy: []Action{
-			{Do: "start the keepers with --pg-su-auth-method cert (doc/ssl.md), or move these proxies to other hosts"},
+			{Do: "start the keepers with --pg-su-auth-method cert (doc/operations/ssl.md), " +
+				"or move these proxies to other hosts"},
 		},
 	},
 	{

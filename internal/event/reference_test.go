@@ -11,7 +11,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the reference page")
 
-const referencePath = "../../doc/events.md"
+const referencePath = "../../doc/reference/events.md"
 
 const referenceIntroduction = `# Events and problems
 <!-- Generated from internal/event by "go test ./internal/event -update". Do not edit. -->
@@ -53,7 +53,7 @@ func referencePage() string {
 		{"In status and doctor", "These are derived from the store.", statusProblems},
 		{"Published by the leading sentinel", "Both commands list them too.", sentinelEvents},
 		{"Published by keepers", "Both commands list them under the code `keeper-problem`.", keeperEvents},
-		{"Only in doctor", "See [doctor.md](doctor.md).", doctorProblems},
+		{"Only in doctor", "See [status.md](../operations/status.md).", doctorProblems},
 	} {
 		heading("### "+section.title, section.introduction)
 		writeTable(&b, ofClass(section.definitions, ClassProblem), "severity | meaning | remedy",

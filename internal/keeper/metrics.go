@@ -10,7 +10,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// metrics are documented in doc/metrics.md. Those that 0.17 has keep their names.
+// metrics are documented in doc/reference/metrics.md. Those that 0.17 has keep their names.
 type metrics struct {
 	collectors []prometheus.Collector
 

@@ -27,7 +27,7 @@ func (k *Keeper) serviceReport() serviceReport {
 }
 
 // serviceCollector computes its metrics at each scrape, so that they are current even if a step of the reconciler
-// hangs. They are documented in doc/metrics.md.
+// hangs. They are documented in doc/reference/metrics.md.
 type serviceCollector struct {
 	report func() serviceReport
 

@@ -20,7 +20,7 @@ const (
 	phaseSynchronization = "synchronization"
 )
 
-// metrics has the sentinel's metrics of doc/metrics.md. Names and types of the first three are those of 0.17.
+// metrics has the sentinel's metrics of doc/reference/metrics.md. Names and types of the first three are those of 0.17.
 type metrics struct {
 	leaderCount   prometheus.Gauge
 	lastCheck     prometheus.Gauge

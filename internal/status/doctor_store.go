@@ -68,8 +68,8 @@ var (
 	etcdPermissionBug = etcdBug{event.Note, "it allows some requests that its users have no permission for"}
 )
 
-// etcdFixes has the releases 3.minor.patch that fixed a bug, the most serious bug first. doc/install.md
-// and doc/store.md recommend versions accordingly.
+// etcdFixes has the releases 3.minor.patch that fixed a bug, the most serious bug first. doc/getting-started/install.md
+// and doc/internals/store.md recommend versions accordingly.
 var etcdFixes = []struct {
 	minor, patch int
 	bug          etcdBug

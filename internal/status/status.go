@@ -36,7 +36,7 @@ type Input struct {
 	SinceRecovery time.Duration
 }
 
-// Report is the state of a cluster at one moment. doc/status.md documents its JSON.
+// Report is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
 type Report struct {
 	Cluster   string    `json:"cluster"`
 	Time      time.Time `json:"time"`

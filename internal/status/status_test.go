@@ -170,8 +170,8 @@ func compareGolden(t *testing.T, name, got string) {
 
 // documented has the pages that show reports, and the names of these.
 var documented = map[string][]string{
-	"../../doc/status.md": {"healthy", "master_silent", "standbys_killed"},
-	"../../README.md":     {"healthy"},
+	"../../doc/operations/status.md": {"healthy", "master_silent", "standbys_killed"},
+	"../../README.md":                {"healthy"},
 }
 
 // updateGolden rewrites a file in testdata, and its copies in the documentation.

@@ -14,7 +14,7 @@ type definition struct {
 	name string
 	id   string
 
-	// These are the columns of the table in doc/store.md, which is generated from them.
+	// These are the columns of the table in doc/internals/store.md, which is generated from them.
 	content  string
 	writer   string
 	lifetime string // when the key is deleted; "" for never

@@ -13,11 +13,11 @@ import (
 	"stolon/internal/store/kv"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of records in doc/store.md")
+var update = flag.Bool("update", false, "rewrite the table of records in doc/internals/store.md")
 
 func TestKeyTable(t *testing.T) {
 	const (
-		file  = "../../doc/store.md"
+		file  = "../../doc/internals/store.md"
 		begin = "<!-- generated from internal/store/records.go -->\n"
 		end   = "<!-- end of the generated table -->\n"
 	)

@@ -26,7 +26,7 @@ import (
 //go:embed testdata/Query.java
 var queryJava []byte
 
-// A driver runs a statement on a new connection, with the settings of doc/applications.md. hosts is a
+// A driver runs a statement on a new connection, with the settings of doc/getting-started/applications.md. hosts is a
 // comma-separated list of host:port.
 type driver func(ctx context.Context, hosts, statement string) error
 
@@ -53,12 +53,12 @@ func documentedDrivers(t *testing.T) map[string]driver {
 	}
 }
 
-// documentedSettings returns the parameters of the URL in doc/applications.md that has this scheme.
+// documentedSettings returns the parameters of the URL in doc/getting-started/applications.md that has this scheme.
 func documentedSettings(t *testing.T, scheme string) string {
 	t.Helper()
 	match := regexp.MustCompile(`(?m)^` + scheme + `://\S+\?(\S+)$`).FindStringSubmatch(os.Getenv(applicationsPage))
 	if match == nil {
-		t.Fatalf("doc/applications.md has no URL that starts with %s://", scheme)
+		t.Fatalf("doc/getting-started/applications.md has no URL that starts with %s://", scheme)
 	}
 	return match[1]
 }
@@ -80,7 +80,7 @@ func queryWithPgx(ctx context.Context, hosts, statement string) error {
 	config.User = harness.Superuser
 	config.Password = harness.SuperuserPassword
 
-	// doc/applications.md shows this dialer.
+	// doc/getting-started/applications.md shows this dialer.
 	dialer := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second},
 		Control: func(_, _ string, c syscall.RawConn) (err error) {

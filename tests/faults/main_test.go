@@ -18,12 +18,12 @@ import (
 // waitTimeout bounds the wait for a change.
 const waitTimeout = 45 * time.Second
 
-// applicationsPage is the environment variable with the text of doc/applications.md.
+// applicationsPage is the environment variable with the text of doc/getting-started/applications.md.
 const applicationsPage = "STOLON_TEST_APPLICATIONS_PAGE"
 
 func TestMain(m *testing.M) {
 	flag.Int("archive-changes", 0, `ignored; "./test integration" passes the flags of package integration here too`)
-	if text, err := os.ReadFile("../../doc/applications.md"); err == nil {
+	if text, err := os.ReadFile("../../doc/getting-started/applications.md"); err == nil {
 		os.Setenv(applicationsPage, string(text)) // the tests run elsewhere
 	}
 	os.Exit(harness.RunIsolated(m.Run))

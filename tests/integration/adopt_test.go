@@ -14,12 +14,12 @@ import (
 	"stolon/tests/harness"
 )
 
-// adoptScript is the procedure in doc/initialization.md; internal/archtest compares the two.
+// adoptScript is the procedure in doc/getting-started/initialization.md; internal/archtest compares the two.
 //
 //go:embed testdata/adopt.sh
 var adoptScript string
 
-// A Debian cluster that is adopted as in doc/initialization.md keeps its settings, a prepared
+// A Debian cluster that is adopted as in doc/getting-started/initialization.md keeps its settings, a prepared
 // transaction, and peer authentication on the socket.
 func TestDebianClusterIsAdopted(t *testing.T) {
 	t.Parallel()

@@ -23,7 +23,7 @@ import (
 
 var archiveChanges = flag.Int("archive-changes", 3, "changes of master in TestRestoreAfterChangesOfMaster")
 
-// archiveScript is the archive command of doc/pitr.md; internal/archtest compares them.
+// archiveScript is the archive command of doc/operations/pitr.md; internal/archtest compares them.
 //
 //go:embed testdata/archive-wal.sh
 var archiveScript string

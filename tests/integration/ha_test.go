@@ -214,7 +214,7 @@ func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 }
 
 // Both of two keepers die, one after the other, and the first one returns. Its data lacks what
-// the second has committed, so an operator has to choose it (doc/troubleshooting.md).
+// the second has committed, so an operator has to choose it (doc/operations/troubleshooting.md).
 func TestOperatorChoosesOlderOfTwoDeadMasters(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(nil)})

@@ -54,7 +54,7 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 		t.Errorf("the impostor on the socket received %q", got)
 	}
 	received := onPort.Received()
-	if !enforced { // doc/ssl.md: the WAL receiver can't refuse before libpq 16
+	if !enforced { // doc/operations/ssl.md: the WAL receiver can't refuse before libpq 16
 		received = slices.DeleteFunc(received, func(s string) bool {
 			return s == harness.ReplicationPassword+"\x00" || s == "IDENTIFY_SYSTEM\x00"
 		})

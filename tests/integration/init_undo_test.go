@@ -9,7 +9,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// The procedure in doc/operations.md for undoing an accidental "stolonctl init".
+// The procedure in doc/operations/runbook.md for undoing an accidental "stolonctl init".
 func TestAccidentalInitIsUndone(t *testing.T) {
 	t.Parallel()
 	c, master := contradicted(t)

@@ -14,7 +14,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// An operation is a row of doc/operations.md: an incident and its procedure.
+// An operation is a row of doc/operations/runbook.md: an incident and its procedure.
 type operation struct {
 	row string // as named on the page
 	do  func()
@@ -24,7 +24,7 @@ type operation struct {
 	pause time.Duration
 }
 
-// TestOperationsRunbook causes the incidents of doc/operations.md that take only seconds, and runs the
+// TestOperationsRunbook causes the incidents of doc/operations/runbook.md that take only seconds, and runs the
 // documented commands for each. No acknowledged row may be lost, and the cluster must be healthy after
 // each. tests/SCENARIOS.md names the tests for the other rows.
 func TestOperationsRunbook(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// The procedure in doc/patroni.md; internal/archtest compares them.
+// The procedure in doc/getting-started/patroni.md; internal/archtest compares them.
 var (
 	//go:embed testdata/patroni_spec.sh
 	patroniSpecScript string
@@ -29,8 +29,8 @@ var (
 	patroniBackScript string
 )
 
-// maxMigrationPause is how long doc/patroni.md allows writes to pause. The test has a suite of its own, so
-// that no other test competes with it.
+// maxMigrationPause is how long doc/getting-started/patroni.md allows writes to pause. The test has a suite of
+// its own, so that no other test competes with it.
 const maxMigrationPause = 10 * time.Second
 
 // A migration is a cluster of Patroni, and a stolon cluster with a keeper for each of its nodes.
@@ -121,7 +121,7 @@ func (m *migration) replicas() (sync, async *patroni.Node) {
 	return sync, async
 }
 
-// doc/patroni.md, there and back, while a client writes through HAProxy or the proxy.
+// doc/getting-started/patroni.md, there and back, while a client writes through HAProxy or the proxy.
 func TestMigrationFromPatroni(t *testing.T) {
 	if os.Getenv("STOLON_TEST_PATRONI") == "" {
 		t.Skip("./test patroni runs it")

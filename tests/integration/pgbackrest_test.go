@@ -13,7 +13,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// The procedure in doc/pitr.md; internal/archtest compares them.
+// The procedure in doc/operations/pitr.md; internal/archtest compares them.
 var (
 	//go:embed testdata/backup.sh
 	backupScript string
@@ -23,7 +23,7 @@ var (
 	resyncScript string
 )
 
-// The walk-through of doc/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
+// The walk-through of doc/operations/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
 // from it to a point in time without touching its archive, and standbys of the first are created
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {

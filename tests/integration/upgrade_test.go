@@ -15,7 +15,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// The procedure in doc/major_upgrade.md; internal/archtest compares them.
+// The procedure in doc/operations/major_upgrade.md; internal/archtest compares them.
 var (
 	//go:embed testdata/upgrade.sh
 	upgradeScript string

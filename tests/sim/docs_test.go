@@ -40,16 +40,16 @@ func TestInvariantsMatchProtocol(t *testing.T) {
 }
 
 func TestUpgradesMatchGuide(t *testing.T) {
-	_, table, found := strings.Cut(readDoc(t, "upgrade.md"), "| replaced | what happens |\n|---|---|\n")
+	_, table, found := strings.Cut(readDoc(t, "getting-started/upgrade.md"), "| replaced | what happens |\n|---|---|\n")
 	if !found {
-		t.Fatal("doc/upgrade.md has no table of replacements")
+		t.Fatal("doc/getting-started/upgrade.md has no table of replacements")
 	}
 
 	table, _, _ = strings.Cut(table, "\n\n")
 	for line := range strings.SplitSeq(table, "\n") {
 		row, _, _ := strings.Cut(strings.TrimPrefix(line, "| "), " |")
 		if scenarios.Upgrades()[row] == nil {
-			t.Errorf("doc/upgrade.md has the row %q, but no upgrade has that name", row)
+			t.Errorf("doc/getting-started/upgrade.md has the row %q, but no upgrade has that name", row)
 		}
 	}
 }

@@ -8,7 +8,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The cluster specification (doc/cluster_spec.md) of a new cluster. It is ignored once the store has cluster data:
+# The cluster specification (doc/reference/cluster_spec.md) of a new cluster. It is ignored once the store has cluster data:
 # change it with "stolonctl update" from then on.
 initialClusterSpec:
   initMode: new
@@ -96,7 +96,7 @@ proxy:
   service:
     type: ClusterIP
     port: 5432
-    # Leads to the standbys; see doc/proxy.md.
+    # Leads to the standbys; see doc/operations/proxy.md.
     replicaPort: 5433
     annotations: {}
   resources:

@@ -14,11 +14,11 @@ import (
 )
 
 // pages is the directory of the command reference, relative to the package under test.
-const pages = "../../doc/commands"
+const pages = "../../doc/reference/commands"
 
-var update = stdflag.Bool("update", false, "write the pages of doc/commands")
+var update = stdflag.Bool("update", false, "write the pages of doc/reference/commands")
 
-// document checks that doc/commands matches the help of the command and its subcommands.
+// document checks that doc/reference/commands matches the help of the command and its subcommands.
 // With -update it writes the pages instead.
 func document(t *testing.T, cmd *cobra.Command, prefix string) {
 	t.Helper()

@@ -25,7 +25,7 @@ type flag struct {
 	Env, Deprecated                        *string
 }
 
-// Check checks the flags of all commands of root, and that doc/commands describes them.
+// Check checks the flags of all commands of root, and that doc/reference/commands describes them.
 func Check(t *testing.T, root *cobra.Command, prefix string) {
 	t.Helper()
 	var flags []flag

@@ -136,7 +136,7 @@ func (a *Archiver) updateStatus(edit func(*cluster.ArchiveStatus)) {
 	}
 }
 
-// Register registers the metrics of doc/metrics.md, unless r is nil.
+// Register registers the metrics of doc/reference/metrics.md, unless r is nil.
 func (a *Archiver) Register(r prometheus.Registerer) error {
 	if r == nil {
 		return nil

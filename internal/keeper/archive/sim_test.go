@@ -411,7 +411,7 @@ func (s *simulation) switchOver() {
 	s.elect()
 }
 
-// addToArchive is an archive_command as doc/pitr.md requires it.
+// addToArchive is an archive_command as doc/operations/pitr.md requires it.
 func (s *simulation) addToArchive(name, content string) bool {
 	if s.archiveDown {
 		return false
@@ -696,7 +696,7 @@ func (m *member) runArchiver() bool {
 	if !ok || !m.isRunningPrimary() || held {
 		return false
 	}
-	if m == s.routed { // a replaced master archives until its keeper learns of that (doc/safety.md)
+	if m == s.routed { // a replaced master archives until its keeper learns of that (doc/internals/safety.md)
 		s.checkSurvives(f.Name, f.content)
 	}
 	if !s.addToArchive(f.Name, f.content) {
@@ -706,7 +706,7 @@ func (m *member) runArchiver() bool {
 	return true
 }
 
-// checkpoint recycles segments. The guarantee assumes that the keeper has had a pass before (doc/safety.md).
+// checkpoint recycles segments. The guarantee assumes that the keeper has had a pass before (doc/internals/safety.md).
 func (m *member) checkpoint() {
 	if !m.running {
 		return

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// metrics are documented in doc/metrics.md.
+// metrics are documented in doc/reference/metrics.md.
 type metrics struct {
 	unreachable prometheus.Gauge
 	suspicions  *prometheus.CounterVec

@@ -196,7 +196,7 @@ func degradedDisks(health map[string]diskhealth.Health) []cluster.DegradedDisk {
 	return degraded
 }
 
-// diskMetrics are described in doc/metrics.md.
+// diskMetrics are described in doc/reference/metrics.md.
 type diskMetrics struct {
 	free, size, degraded *prometheus.GaugeVec
 	fsync                *prometheus.HistogramVec

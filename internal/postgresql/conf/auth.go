@@ -9,7 +9,7 @@ import (
 const AnyButCleartext = "!password"
 
 // RequireAuth returns libpq's require_auth for a role with the given method in pg_hba.conf: that
-// method and the stronger ones (doc/ssl.md). An unknown method, such as "", gives AnyButCleartext.
+// method and the stronger ones (doc/operations/ssl.md). An unknown method, such as "", gives AnyButCleartext.
 func RequireAuth(method string) string {
 	switch method {
 	case "scram-sha-256":

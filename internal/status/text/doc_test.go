@@ -9,10 +9,10 @@ import (
 	"stolon/internal/cluster"
 )
 
-// doc/status.md shows the history of a real failover, which is in testdata/history.json, as
+// doc/operations/status.md shows the history of a real failover, which is in testdata/history.json, as
 // "stolonctl history" prints it.
 func TestDocumentationShowsCurrentHistory(t *testing.T) {
-	page, err := os.ReadFile("../../../doc/status.md")
+	page, err := os.ReadFile("../../../doc/operations/status.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestDocumentationShowsCurrentHistory(t *testing.T) {
 	explained, _ := Explain(h, 1, time.UTC, style)
 	for _, text := range []string{History(h, 5, time.UTC, style), explained} {
 		if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
-			t.Errorf("doc/status.md doesn't show this:\n%s", text)
+			t.Errorf("doc/operations/status.md doesn't show this:\n%s", text)
 		}
 	}
 }

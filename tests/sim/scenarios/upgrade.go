@@ -22,7 +22,7 @@ const (
 	standbysGroup = "standbys"
 )
 
-// Upgrades returns the upgrades by name: one for each row of the table in doc/upgrade.md, and one
+// Upgrades returns the upgrades by name: one for each row of the table in doc/getting-started/upgrade.md, and one
 // for each order of the programs. None may cause an election or a resync, or lose a commit.
 func Upgrades() map[string][]UpgradeStep {
 	replace := func(legacy bool, groups ...string) (steps []UpgradeStep) {

@@ -107,7 +107,7 @@ securityContext:
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
-{{/* The container of a daemon. Liveness never depends on the store or on PostgreSQL (doc/health.md). */}}
+{{/* The container of a daemon. Liveness never depends on the store or on PostgreSQL (doc/reference/metrics.md). */}}
 {{- define "stolon.daemonContainer" -}}
 {{- $values := get .root.Values .component -}}
 {{ include "stolon.container" .root }}

@@ -52,7 +52,7 @@ spec:
       terminationGracePeriodSeconds: {{ .Values.keeper.terminationGracePeriodSeconds }}
       containers:
         - name: keeper
-          # The keeper must be process 1 (doc/containers.md). Its uid follows the ordinal of the pod.
+          # The keeper must be process 1 (doc/getting-started/containers.md). Its uid follows the ordinal of the pod.
           command: [bash, -c, 'exec stolon-keeper --uid "keeper${POD_NAME##*-}"']
           {{- include "stolon.daemonContainer" $keeper | nindent 10 }}
           env:

@@ -1,6 +1,6 @@
 // Package kubernetes is the store on the Kubernetes API. All keys of a cluster are in one
 // ConfigMap, the one of 0.17. So a GET is a linearizable snapshot, and a commit is one JSON
-// Patch whose "test" operations are its conditions. doc/store.md describes the layout.
+// Patch whose "test" operations are its conditions. doc/internals/store.md describes the layout.
 //
 // Start with Backend.update: every write is planned on the cached snapshot (cache.go,
 // snapshot.go) as a patch (patch.go). The API server has neither leases nor elections for a
