@@ -70,9 +70,10 @@ linters:
 
         # Each of these dependencies is confined to the packages that are excluded with "!".
         test-support:
-          files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/kvtest/**"]
+          files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/kvtest/**", "!**/flagtest/**"]
           deny:
             - {pkg: stolon/tests, desc: only for tests}
+            - {pkg: stolon/internal/doctest, desc: only for tests}
             - {pkg: stolon/internal/store/kv/kvtest, desc: only for tests}
             - {pkg: stolon/internal/store/kv/memory, desc: only for tests}
         subprocesses:

@@ -7,24 +7,26 @@ set -o pipefail
 tools=$root/.test/bin
 programs=(stolon-keeper stolon-sentinel stolon-proxy stolonctl)
 
-# man_page converts page $1 of doc/reference/commands into a manual page in directory $2.
+# section prints the generated section $1 of the command reference.
+section() {
+	sed -n "/^<!-- generated: $1 -->/,/^<!-- end -->/{/^<!--/!p}" "$root/doc/reference/commands.md"
+}
+
+# man_page writes the manual page of program $1 into directory $2.
 man_page() {
-	local name
-	name=$(basename "$1" .md)
-	name=${name//_/-}
 	{
-		echo "% ${name^^} 1 \"\" \"stolon $version\" \"stolon\""
-		# The title and the line below it are the page's name; the first block is the
-		# synopsis. Links become references to other manual pages.
-		# shellcheck disable=SC2016 # the backquotes are Markdown
-		sed -E -e "1s/.*/# NAME/; 2s/^/$name - /" -e '0,/^```$/s//# SYNOPSIS\n```/' \
-			-e 's/^## (.*)/# \U\1/' -e 's/\[([^]]*)\]\([^)]*\)/**\1**/g' "$1"
-	} | "$tools/go-md2man" | gzip -9n >"$2/$name.1.gz"
+		echo "% ${1^^} 1 \"\" \"stolon $version\" \"stolon\""
+		printf '# NAME\n'
+		section "$1" | sed '1a\\n# OPTIONS'
+		printf '\n# COMMON OPTIONS\n'
+		section common
+		printf '\n# EXAMPLES\nRun %s --help.\n' "$1"
+	} | "$tools/go-md2man" | gzip -9n >"$2/$1.1.gz"
 }
 
 # build_packages ARCHITECTURES FORMATS replaces the content of bin/packages.
 build_packages() {
-	local out=$root/bin/packages program page format
+	local out=$root/bin/packages program format
 	case $version in
 	v[0-9]* | [0-9]*) ;;
 	*) die "VERSION=$version is not a valid package version: it must begin with a digit, after an optional 'v'" ;;
@@ -43,9 +45,7 @@ build_packages() {
 	mkdir -p "$WORK/completion" "$WORK/man"
 	for program in "${programs[@]}"; do
 		GOOS='' GOARCH='' go run ./examples/packaging/completion "$program" "$WORK/completion"
-	done
-	for page in "$root"/doc/reference/commands/*.md; do
-		man_page "$page" "$WORK/man"
+		man_page "$program" "$WORK/man"
 	done
 
 	rm -rf "$out"

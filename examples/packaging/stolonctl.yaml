@@ -34,8 +34,8 @@ contents:
     dst: /etc/profile.d/stolon.sh
     type: config|noreplace
     file_info: {mode: 0644}
-  - src: ${WORK}/man/stolonctl*.1.gz
-    dst: /usr/share/man/man1/
+  - src: ${WORK}/man/stolonctl.1.gz
+    dst: /usr/share/man/man1/stolonctl.1.gz
     expand: true
     file_info: {mode: 0644}
   - src: NOTICE

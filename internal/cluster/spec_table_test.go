@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"stolon/internal/doctest"
 )
 
 var update = flag.Bool("update", false, "regenerate the schema and the table of the cluster spec in doc/")
@@ -74,48 +76,33 @@ func TestDefaultsAreInRange(t *testing.T) {
 }
 
 func TestSpecDocumentationIsCurrent(t *testing.T) {
-	const page = "../../doc/reference/cluster_spec.md"
-	const begin, end = "<!-- Generated from internal/cluster/spec_table.go. -->\n", "<!-- End of the generated table. -->"
-
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, _ := strings.Cut(string(text), begin)
-	_, after, ok := strings.Cut(rest, end)
-	if !ok {
-		t.Fatalf("%s lacks the lines %q and %q", page, begin, end)
-	}
-
-	checkGenerated(t, page, []byte(before+begin+markdownTable()+end+after))
+	doctest.Section(t, "../../doc/reference/cluster_spec.md", "settings", markdownTable(), *update)
 	checkGenerated(t, "../../doc/reference/cluster_spec.schema.json", SpecSchema())
 }
 
 func markdownTable() string {
 	change := map[effect]string{
-		effectImmediate:    "immediate",
-		effectRestart:      "restart",
-		effectPerParameter: "reload or restart",
-		effectInitOnly:     "`init` only",
-		effectImmutable:    "immutable",
+		effectRestart:   " A change needs a restart.",
+		effectInitOnly:  " Only for `init`.",
+		effectImmutable: " Immutable.",
 	}
 
 	var b strings.Builder
-	b.WriteString("| setting | default | change | description |\n|---|---|---|---|\n")
+	b.WriteString("| setting | default | description |\n|---|---|---|\n")
 	for _, row := range topLevelRows {
 		defaultValue := ""
 		if row.defaultValue != nil && row.defaultValue != "" {
 			defaultValue = fmt.Sprintf("`%v`", row.defaultValue)
 		}
 
-		description := row.description
+		description := row.description + change[row.effect]
 		if row.extension {
-			description += " Not in 0.17."
+			description += " *New.*"
 		}
 		if row.page != "" {
 			description += fmt.Sprintf(" [Details](../%s).", row.page)
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", row.path, defaultValue, change[row.effect], description)
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", row.path, defaultValue, description)
 	}
 	return b.String()
 }

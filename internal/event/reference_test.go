@@ -67,8 +67,8 @@ func referencePage() string {
 		return []string{"`" + d.Code.StoredName() + "`", d.Text}
 	})
 
-	heading("## Log lines", "The sentinel logs its history events and problems too. Some have the lines of 0.17.")
-	logged := slices.Concat(sentinelEvents, ofClass(keeperEvents, ClassLog), ofClass(proxyEvents, ClassLog))
+	heading("## Log lines", "The sentinel also logs the history events and problems above.")
+	logged := ofClass(Catalog(), ClassLog)
 	writeTable(&b, logged, "level | lines", func(d Definition) []string {
 		return []string{min(d.Severity, Error).String(), "`" + strings.Join(d.Code.LogLines(), "`<br>`") + "`"}
 	})

@@ -33,40 +33,42 @@ type metrics struct {
 	unarchived   *prometheus.GaugeVec
 }
 
-const metricPrefix = "stolon_keeper_"
-
 func newMetrics() *metrics {
 	m := &metrics{}
 	vec := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}, labels)
+		v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
 		m.collectors = append(m.collectors, v)
 		return v
 	}
 	gauge := func(name, help string) prometheus.Gauge { return vec(name, help).WithLabelValues() }
 
-	m.lastClusterData = gauge("clusterdata_last_valid_update_seconds",
+	m.lastClusterData = gauge("stolon_keeper_clusterdata_last_valid_update_seconds",
 		"Unix time at which valid cluster data was last read.")
-	m.lastSync = gauge("last_sync_success_seconds", "Unix time at which the instance last matched the cluster data.")
-	m.sleepInterval = gauge("sleep_interval", "Sleep interval in whole seconds.")
-	m.shutdown = gauge("shutdown_seconds", "Unix time at which a termination signal arrived.")
-	m.targetRole = vec("target_role", "1 for the role that the cluster data requires.", "role")
-	m.localRole = vec("local_role", "1 for the role that the instance has, or had when it last ran.", "role")
-	m.up = gauge("instance_up", "1 while PostgreSQL answers the keeper.")
-	m.needsReload = gauge("needs_reload",
+	m.lastSync = gauge("stolon_keeper_last_sync_success_seconds",
+		"Unix time at which the instance last matched the cluster data.")
+	m.sleepInterval = gauge("stolon_keeper_sleep_interval", "Sleep interval in whole seconds.")
+	m.shutdown = gauge("stolon_keeper_shutdown_seconds", "Unix time at which a termination signal arrived.")
+	m.targetRole = vec("stolon_keeper_target_role", "1 for the role that the cluster data requires.", "role")
+	m.localRole = vec("stolon_keeper_local_role",
+		"1 for the role that the instance has, or had when it last ran.", "role")
+	m.up = gauge("stolon_keeper_instance_up", "1 while PostgreSQL answers the keeper.")
+	m.needsReload = gauge("stolon_keeper_needs_reload",
 		"1 while a needed reload has not succeeded, or PostgreSQL rejects a changed setting.")
-	m.needsRestart = gauge("needs_restart", "1 while a changed parameter waits for a restart.")
-	m.transferred = gauge("copy_done_bytes",
+	m.needsRestart = gauge("stolon_keeper_needs_restart", "1 while a changed parameter waits for a restart.")
+	m.transferred = gauge("stolon_keeper_copy_done_bytes",
 		"Bytes that the current base backup or pg_rewind has received. 0 if neither is in progress.")
-	m.transferSize = gauge("copy_total_bytes",
+	m.transferSize = gauge("stolon_keeper_copy_total_bytes",
 		"Size of the current base backup, as estimated by PostgreSQL. 0 if none is in progress.")
 
-	m.syncStandbys = vec("synchronous_standbys",
+	m.syncStandbys = vec("stolon_keeper_synchronous_standbys",
 		"Number of synchronous standbys that have every acknowledged commit. Only on a primary.")
-	m.standbyLag = vec("standby_lag_bytes", "WAL that a streaming standby has not replayed. Only on a primary.", "standby")
-	m.unarchived = vec("wal_files_to_archive", "Number of WAL files that wait for archive_command. Only on a primary.")
+	m.standbyLag = vec("stolon_keeper_standby_lag_bytes",
+		"WAL that a streaming standby has not replayed. Only on a primary.", "standby")
+	m.unarchived = vec("stolon_keeper_wal_files_to_archive",
+		"Number of WAL files that wait for archive_command. Only on a primary.")
 
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: metricPrefix + "resyncs_total",
+		Name: "stolon_keeper_resyncs_total",
 		Help: "Attempts to turn the data into a standby's, by way (follow, rewind, restore or copy) and outcome.",
 	}, []string{"way", "outcome"})
 	m.collectors = append(m.collectors, m.resyncs)

@@ -36,15 +36,18 @@ type serviceCollector struct {
 
 func newServiceCollector(report func() serviceReport) serviceCollector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc(metricPrefix+name, help, labels, nil)
+		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return serviceCollector{
 		report:     report,
-		loginFails: desc("login_fails", "1 while new logins fail for this reason.", "reason"),
-		backlog:    desc("wal_stage_backlog_bytes", "WAL that waits for the stage.", "stage", "standby"),
-		idle:       desc("wal_stage_idle_seconds", "How long the stage has not advanced with work.", "stage", "standby"),
-		stalled:    desc("wal_stage_stalled", "1 while the stage has stalled for this cause.", "stage", "standby", "cause"),
-		problem:    desc("problem", "1 while the keeper publishes a problem with this code.", "code"),
+		loginFails: desc("stolon_keeper_login_fails", "1 while new logins fail for this reason.", "reason"),
+		backlog: desc("stolon_keeper_wal_stage_backlog_bytes",
+			"WAL that waits for the stage.", "stage", "standby"),
+		idle: desc("stolon_keeper_wal_stage_idle_seconds",
+			"How long the stage has not advanced with work.", "stage", "standby"),
+		stalled: desc("stolon_keeper_wal_stage_stalled",
+			"1 while the stage has stalled for this cause.", "stage", "standby", "cause"),
+		problem: desc("stolon_keeper_problem", "1 while the keeper publishes a problem with this code.", "code"),
 	}
 }
 

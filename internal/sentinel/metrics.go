@@ -54,7 +54,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		paused:   gauge("stolon_sentinel_cluster_paused", "1 while the cluster is paused."),
 		masterChanges: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "stolon_sentinel_master_changes_total",
-			Help: "Changes of master that this sentinel has completed, by cause.",
+			Help: "Changes of master that this sentinel has completed, by cause (failover or switchover).",
 		}, []string{"cause"}),
 		phaseSeconds: factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "stolon_sentinel_master_change_seconds",

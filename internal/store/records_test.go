@@ -3,47 +3,26 @@ package store
 import (
 	"flag"
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/doctest"
 	"stolon/internal/store/kv"
 )
 
 var update = flag.Bool("update", false, "rewrite the table of records in doc/internals/store.md")
 
 func TestKeyTable(t *testing.T) {
-	const (
-		file  = "../../doc/internals/store.md"
-		begin = "<!-- generated from internal/store/records.go -->\n"
-		end   = "<!-- end of the generated table -->\n"
-	)
-	page, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, _ := strings.Cut(string(page), begin)
-	got, after, found := strings.Cut(rest, end)
-	if !found {
-		t.Fatalf("%s lacks the markers %q and %q", file, begin, end)
-	}
-
 	var want strings.Builder
 	want.WriteString("| key | content | written by | deleted when | valid for |\n|---|---|---|---|---|\n")
 	for _, d := range definitions {
 		fmt.Fprintf(&want, "| `%s` | %s | %s | %s | %s |\n", extDir+d.name+d.id, d.content, d.writer, d.lifetime, d.validFor)
 	}
 
-	if *update {
-		if err := os.WriteFile(file, []byte(before+begin+want.String()+end+after), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	} else if got != want.String() {
-		t.Errorf("the table in %s is outdated; run this test with -update", file)
-	}
+	doctest.Section(t, "../../doc/internals/store.md", "records", want.String(), *update)
 }
 
 // storedRecords has a valid value for each record of cluster.Records, by name.

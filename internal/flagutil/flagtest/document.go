@@ -3,74 +3,73 @@ package flagtest
 import (
 	stdflag "flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"stolon/internal/doctest"
 	"stolon/internal/flagutil"
 )
 
-// pages is the directory of the command reference, relative to the package under test.
-const pages = "../../doc/reference/commands"
+// page is the command reference, relative to the package under test. The manual pages are made from its generated
+// sections (examples/packaging/packages.sh).
+const page = "../../doc/reference/commands.md"
 
-var update = stdflag.Bool("update", false, "write the pages of doc/reference/commands")
+var update = stdflag.Bool("update", false, "rewrite the generated sections of doc/reference/commands.md")
 
-// document checks that doc/reference/commands matches the help of the command and its subcommands.
-// With -update it writes the pages instead.
-func document(t *testing.T, cmd *cobra.Command, prefix string) {
+// document checks that the command reference matches the help of the program and its subcommands.
+func document(t *testing.T, root *cobra.Command) {
 	t.Helper()
-	for _, c := range cmd.Commands() {
-		if c.Name() != "help" {
-			document(t, c, prefix)
-		}
-	}
-	name, want := filepath.Join(pages, pageName(cmd)), page(cmd, prefix)
-	if *update {
-		if err := os.WriteFile(name, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	if got, err := os.ReadFile(name); err != nil || string(got) != want {
-		t.Errorf("%s differs from the help of %q (%v); to update it, run this test with -update",
-			name, cmd.CommandPath(), err)
-	}
+	common := pflag.NewFlagSet("common", pflag.ContinueOnError)
+	new(flagutil.Common).Add(common)
+	doctest.Section(t, page, "common", flagList(common, nil), *update)
+
+	section := fmt.Sprintf("%s - %s\n\n%s", root.Name(), root.Short, flagList(root.LocalFlags(), common))
+	doctest.Section(t, page, root.Name(), section+subcommands(root), *update)
 }
 
-func pageName(cmd *cobra.Command) string {
-	return strings.ReplaceAll(cmd.CommandPath(), " ", "_") + ".md"
-}
-
-func page(cmd *cobra.Command, prefix string) string {
-	cmd.InitDefaultHelpFlag()
+// subcommands describes all commands below cmd.
+func subcommands(cmd *cobra.Command) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), cmd.Short, cmd.UseLine())
-	if cmd.Example != "" {
-		unindented := strings.TrimPrefix(strings.ReplaceAll(cmd.Example, "\n  ", "\n"), "  ")
-		fmt.Fprintf(&b, "\n## Examples\n```\n%s\n```\n", unindented)
-	}
-	var subcommands []string
 	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			subcommands = append(subcommands, fmt.Sprintf("- [%s](%s): %s\n", c.CommandPath(), pageName(c), c.Short))
+		if !c.IsAvailableCommand() {
+			continue
 		}
-	}
-	if len(subcommands) > 0 {
-		fmt.Fprintf(&b, "\n## Commands\n%s", strings.Join(subcommands, ""))
-	}
-	fmt.Fprintf(&b, "\n## Flags\n```\n%s```\n", cmd.LocalFlags().FlagUsages())
-	if root := cmd.Root(); root != cmd {
-		fmt.Fprintf(&b, "And those of [%s](%s), which find the cluster.\n", root.Name(), pageName(root))
-	} else {
-		except := "`--help` and `--version`"
-		if cmd.PersistentFlags().Lookup("healthcheck") != nil {
-			except = "`--healthcheck`, " + except
+		if !c.HasAvailableSubCommands() {
+			usage := strings.TrimSuffix(strings.TrimPrefix(c.UseLine(), c.Root().Name()+" "), " [flags]")
+			fmt.Fprintf(&b, "\n**`%s`**: %s\n", usage, c.Short)
+			if flags := flagList(c.LocalFlags(), nil); flags != "" {
+				b.WriteString("\n" + flags)
+			}
 		}
-		fmt.Fprintf(&b, "Each but %s can be set in the environment: `--store-backend` by `%s`.\n",
-			except, flagutil.EnvName(prefix, "store-backend"))
+		b.WriteString(subcommands(c))
 	}
+	return b.String()
+}
+
+// flagList returns a Markdown list of the flags, without those that except describes in the same words.
+func flagList(flags, except *pflag.FlagSet) string {
+	var b strings.Builder
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden || f.Name == "help" || f.Name == "version" {
+			return
+		}
+		if except != nil && except.Lookup(f.Name) != nil && except.Lookup(f.Name).Usage == f.Usage {
+			return
+		}
+
+		name := "--" + f.Name
+		switch f.DefValue {
+		case "", "0", "0s", "false", "[]":
+		default:
+			name += "=" + f.DefValue
+		}
+		if f.Shorthand != "" {
+			name = fmt.Sprintf("-%s, %s", f.Shorthand, name)
+		}
+		fmt.Fprintf(&b, "- `%s`: %s\n", name, f.Usage)
+	})
 	return b.String()
 }

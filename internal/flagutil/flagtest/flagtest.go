@@ -25,7 +25,7 @@ type flag struct {
 	Env, Deprecated                        *string
 }
 
-// Check checks the flags of all commands of root, and that doc/reference/commands describes them.
+// Check checks the flags of all commands of root, and that doc/reference/commands.md describes them.
 func Check(t *testing.T, root *cobra.Command, prefix string) {
 	t.Helper()
 	var flags []flag
@@ -67,7 +67,7 @@ func Check(t *testing.T, root *cobra.Command, prefix string) {
 	if seen == 0 {
 		t.Errorf("no flags of %s in the list", root.Name())
 	}
-	document(t, root, prefix)
+	document(t, root)
 }
 
 func checkFlag(t *testing.T, where string, got *pflag.Flag, want flag) {

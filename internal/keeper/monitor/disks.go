@@ -204,12 +204,15 @@ type diskMetrics struct {
 
 func newDiskMetrics() diskMetrics {
 	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "stolon_keeper_disk_" + name, Help: help}, labels)
+		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
 	}
 	return diskMetrics{
-		free:     gauge("free_bytes", "Free space of a disk that holds the instance's data, WAL or a tablespace.", "path"),
-		size:     gauge("size_bytes", "Size of a disk that holds the instance's data, WAL or a tablespace.", "path"),
-		degraded: gauge("degraded", "1 while the disk is in this state: slow, full, fails or hangs.", "path", "state"),
+		free: gauge("stolon_keeper_disk_free_bytes",
+			"Free space of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+		size: gauge("stolon_keeper_disk_size_bytes",
+			"Size of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+		degraded: gauge("stolon_keeper_disk_degraded",
+			"1 while the disk is in this state: slow, full, fails or hangs.", "path", "state"),
 		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "stolon_keeper_disk_fsync_seconds",
 			Help:    "How long the disk took to store a new block.",
