@@ -50,8 +50,7 @@ func TestMeasureWritePauses(t *testing.T) {
 				e.ctl("history", "--last", "12"))
 			e.docker("start", master)
 		}
-		slices.Sort(gaps)
-		t.Logf("%s: median %s, longest %s", fault.name, gaps[(len(gaps)-1)/2], gaps[len(gaps)-1])
+		t.Logf("%s: median %s, longest %s", fault.name, harness.Median(gaps), slices.Max(gaps))
 	}
 	w.WantAll(t, e.proxies[0])
 }

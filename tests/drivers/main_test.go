@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -67,15 +66,6 @@ func switchOver(t *testing.T, c *harness.Cluster) time.Duration {
 	return drain
 }
 
-func writeFile(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 // start starts a program with the superuser's credentials, and kills it at the end of the test, which
 // shows its standard error if it has failed.
 func start(t *testing.T, cmd *exec.Cmd) {
@@ -106,13 +96,13 @@ func startPgBouncer(t *testing.T, proxy *harness.Proxy) (port, hook string) {
 		"host=127.0.0.1 port=5433", "host="+proxy.SQL().Host+" port="+proxy.Port,
 		"6432", port,
 		"/var/run/postgresql", "",
-		"/etc/pgbouncer/userlist.txt", writeFile(t, "userlist.txt", users),
+		"/etc/pgbouncer/userlist.txt", servers.TempFile(t, "userlist.txt", users),
 		"sslmode = prefer", "sslmode = require",
 	).Replace(os.Getenv(examplePrefix + "INI"))
-	start(t, exec.Command("/usr/sbin/pgbouncer", writeFile(t, "pgbouncer.ini", config)))
+	start(t, exec.Command("/usr/sbin/pgbouncer", servers.TempFile(t, "pgbouncer.ini", config)))
 
 	hook = fmt.Sprintf("PATH=%s:$PATH PGPORT=%s PGUSER= PGPASSWORD=secret sh %s",
-		harness.PGBin(), port, writeFile(t, "hook", os.Getenv(examplePrefix+"SH")))
+		harness.PGBin(), port, servers.TempFile(t, "hook", os.Getenv(examplePrefix+"SH")))
 	harness.Await(t, waitTimeout, "PgBouncer answers the hook", func() (string, bool) {
 		out, err := exec.Command("sh", "-c", hook+" resume").CombinedOutput()
 		return string(out), err == nil

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
 
 func TestNoErrorsBehindPgBouncer(t *testing.T) {
@@ -27,7 +28,7 @@ func TestNoErrorsBehindPgBouncer(t *testing.T) {
 	proxy.SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	proxy.SQL().Query("create table history (n int)")
 
-	script := writeFile(t, "script", "begin;\ninsert into history values (1);\ncommit;\n")
+	script := servers.TempFile(t, "script", "begin;\ninsert into history values (1);\ncommit;\n")
 	pgbench := exec.Command(filepath.Join(harness.PGBin(), "pgbench"),
 		"-h", "127.0.0.1", "-p", port, "-n", "-f", script, "-c", "4", "-R", "200", "-T", "3600", "postgres")
 	var report strings.Builder

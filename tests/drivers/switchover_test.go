@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
 
 var (
@@ -127,10 +128,10 @@ func TestSwitchoversLeaveNoCommitInDoubt(t *testing.T) {
 
 	const jars = "/usr/share/java/postgresql.jar:/usr/share/java/HikariCP.jar:" +
 		"/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
-	python := writeFile(t, "client.py", pythonSource)
+	python := servers.TempFile(t, "client.py", pythonSource)
 	drivers := map[string]*outcomes{
 		"HikariCP": startClient(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", jars,
-			writeFile(t, "Hikari.java", hikariSource), first.Host, first.Port),
+			servers.TempFile(t, "Hikari.java", hikariSource), first.Host, first.Port),
 		"asyncpg":    startClient(t, "/usr/bin/python3", python, "asyncpg", second.Host, second.Port),
 		"SQLAlchemy": startClient(t, "/usr/bin/python3", python, "sqlalchemy", first.Host, first.Port),
 		"pgx":        startPgx(t, "pgx", first.Host, first.Port, "require"),

@@ -21,10 +21,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
 
 //go:embed testdata/Query.java
-var queryJava []byte
+var queryJava string
 
 // A driver runs a statement on a new connection, with the settings of doc/getting-started/applications.md. hosts is a
 // comma-separated list of host:port.
@@ -33,10 +34,7 @@ type driver func(ctx context.Context, hosts, statement string) error
 // documentedDrivers returns libpq, JDBC and pgx by their names.
 func documentedDrivers(t *testing.T) map[string]driver {
 	t.Helper()
-	source := filepath.Join(t.TempDir(), "Query.java")
-	if err := os.WriteFile(source, queryJava, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	source := servers.TempFile(t, "Query.java", queryJava)
 	libpqSettings := documentedSettings(t, "postgresql")
 	jdbcSettings := documentedSettings(t, "jdbc:postgresql")
 

@@ -202,9 +202,7 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 		place:    func(string) servers.Place { return servers.Here },
 	}
 	for role, password := range map[string]string{"su": SuperuserPassword, "repl": ReplicationPassword} {
-		if err := os.WriteFile(c.passwordFile(role), []byte(password), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		servers.WriteFile(t, c.passwordFile(role), password)
 	}
 	config := open.Config{
 		Backend: c.Server.Backend, Endpoints: servers.Endpoints(c.Members), Timeout: 2 * time.Second,

@@ -159,13 +159,3 @@ func Try(input string, args ...string) (string, error) {
 	}
 	return strings.TrimSpace(string(out)), err
 }
-
-func writeFile(t testing.TB, path, content string) {
-	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}

@@ -30,8 +30,8 @@ func (c *Cluster) startControlPlane(t testing.TB) {
 	token := rand.Text()
 	serverCert := c.path("apiserver.crt") // self-signed, written by the API server
 	_, serviceAccountKey := certs.New(t, c.dir, "unused-authority").Sign("service-accounts")
-	writeFile(t, c.path("tokens.csv"), token+",admin,admin,system:masters\n")
-	writeFile(t, c.path("kubeconfig"), fmt.Sprintf(kubeconfig, apiServerURL, serverCert, token))
+	servers.WriteFile(t, c.path("tokens.csv"), token+",admin,admin,system:masters\n")
+	servers.WriteFile(t, c.path("kubeconfig"), fmt.Sprintf(kubeconfig, apiServerURL, serverCert, token))
 
 	c.APIServer = c.startComponent(t, "kube-apiserver",
 		"--etcd-servers="+servers.StartEtcd(t).Endpoint,

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -77,7 +76,7 @@ func Start(t testing.TB, o Options) *Cluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-		writeFile(t, n.Config, string(config))
+		servers.WriteFile(t, n.Config, string(config))
 
 		t.Cleanup(func() { harness.KillPostmaster(n.DataDir) })
 		n.Program = servers.StartProgramAt(t, at, "patroni", n.Config)
@@ -148,7 +147,7 @@ func (c *Cluster) StartHAProxy(at servers.Place, checks string) harness.Server {
 	}
 
 	path := filepath.Join(c.t.TempDir(), "haproxy.cfg")
-	writeFile(c.t, path, config)
+	servers.WriteFile(c.t, path, config)
 	servers.StartProgramAt(c.t, at, "/usr/sbin/haproxy", "-db", "-f", path)
 	return front
 }
@@ -198,11 +197,4 @@ func superuserAt(t testing.TB, at servers.Place, port int) harness.Server {
 	s := harness.ServerAt(t, port, Superuser).As(Superuser, SuperuserPassword)
 	s.Host = at.Address
 	return s
-}
-
-func writeFile(t testing.TB, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }

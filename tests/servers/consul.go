@@ -111,10 +111,7 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(dir, "consul.json")
-	if err := os.WriteFile(file, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := WriteFile(t, filepath.Join(dir, "consul.json"), string(b))
 	c := &Store{Backend: Consul, Endpoint: fmt.Sprintf("http://%s:%d", at.Address, port)}
 	c.process = process{t: t, at: at, name: "consul " + c.Endpoint, log: filepath.Join(dir, "consul.log")}
 	c.args = []string{

@@ -48,11 +48,8 @@ func StartKubernetes(t testing.TB, at Place) *Store {
 	etcd := StartEtcdClusterAt(t, []Place{at})[0]
 	dir := t.TempDir()
 	cert, key := certs.New(t, dir, "kubernetes").Sign("apiserver")
-	tokens := filepath.Join(dir, "tokens.csv")
 	users := fmt.Sprintf("%[1]s,%[1]s,1,system:masters\n%[2]s,%[2]s,2\n", AdminUser, StolonUser)
-	if err := os.WriteFile(tokens, []byte(users), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	tokens := WriteFile(t, filepath.Join(dir, "tokens.csv"), users)
 
 	port := strconv.Itoa(Port(t))
 	s := &Store{Backend: Kubernetes, Endpoint: "https://" + at.Address + ":" + port}
@@ -97,15 +94,11 @@ func insecureClient(t testing.TB) *http.Client {
 // Kubeconfig writes a kubeconfig file for the API server, reached at endpoint, and returns its name.
 func (s *Store) Kubeconfig(endpoint, namespace, user string) string {
 	s.t.Helper()
-	file := filepath.Join(s.t.TempDir(), "kubeconfig")
 	config := fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
 		"clusters": [{"name": "test", "cluster": {"server": %q, "insecure-skip-tls-verify": true}}],
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": %q}}],
 		"users": [{"name": "test", "user": {"token": %q}}]}`, endpoint, namespace, user)
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
-	return file
+	return TempFile(s.t, "kubeconfig", config)
 }
 
 // Request sends a request to the API server and returns the status and the body of the answer.

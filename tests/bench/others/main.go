@@ -176,14 +176,6 @@ func run(t testing.TB, env []string, program string, args ...string) string {
 	return string(out)
 }
 
-func write(t testing.TB, path, text string) string {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 func mkdir(t testing.TB, elements ...string) string {
 	t.Helper()
 	dir := filepath.Join(elements...)

@@ -27,7 +27,7 @@ type contender struct {
 // startHAProxy starts HAProxy with its defaults, which include a thread for each core.
 func startHAProxy(t *harness.Script, serverPort string, maxClients int) contender {
 	port := strconv.Itoa(servers.Port(t))
-	config := writeFile(t, "haproxy.cfg", fmt.Sprintf(`
+	config := servers.TempFile(t, "haproxy.cfg", fmt.Sprintf(`
 global
   maxconn %d
 listen postgres
@@ -44,7 +44,7 @@ listen postgres
 // startPgBouncer starts PgBouncer as c. serverHost is an address, or the directory of a Unix socket.
 func startPgBouncer(t *harness.Script, c contender, serverHost, serverPort string) contender {
 	c.port = strconv.Itoa(servers.Port(t))
-	config := writeFile(t, "pgbouncer.ini", fmt.Sprintf(`
+	config := servers.TempFile(t, "pgbouncer.ini", fmt.Sprintf(`
 [databases]
 %[1]s = host=%[5]s port=%[2]s user=%[1]s
 [pgbouncer]

@@ -17,7 +17,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -109,11 +108,11 @@ func compare(t *harness.Script, w workload, contenders []contender) {
 		}
 	}
 
-	printRow(w.name, contenders, func(i int) string { return fmt.Sprintf("%.0f", median(rates[i])) })
+	printRow(w.name, contenders, func(i int) string { return fmt.Sprintf("%.0f", harness.Median(rates[i])) })
 	printRow("  relative to direct", contenders, func(i int) string {
-		return fmt.Sprintf("%.2f", median(rates[i])/median(rates[0]))
+		return fmt.Sprintf("%.2f", harness.Median(rates[i])/harness.Median(rates[0]))
 	})
-	printRow("  CPU µs per "+w.unit, contenders, func(i int) string { return fmt.Sprintf("%.1f", median(costs[i])) })
+	printRow("  CPU µs per "+w.unit, contenders, func(i int) string { return fmt.Sprintf("%.1f", harness.Median(costs[i])) })
 }
 
 func printRow(label string, contenders []contender, cell func(i int) string) {
@@ -123,8 +122,6 @@ func printRow(label string, contenders []contender, cell func(i int) string) {
 	}
 	fmt.Println()
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // selects returns a workload of pgbench.
 func selects(args ...string) func(*harness.Script, string) (queries, perSecond float64) {
@@ -164,12 +161,4 @@ func field(t *harness.Script, text, label string) float64 {
 		t.Fatalf("no number after %q in:\n%s", label, text)
 	}
 	return n
-}
-
-func writeFile(t *harness.Script, name, content string) string {
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }

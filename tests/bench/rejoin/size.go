@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
 
 // sizeTimeout bounds the waits that depend on the size of the database.
@@ -86,11 +87,8 @@ func configureBackups(t *harness.Script) string {
 		t.Fatalf("-size needs pgBackRest: %v", err)
 	}
 	dir := t.TempDir()
-	config := filepath.Join(dir, "pgbackrest.conf")
 	text := fmt.Sprintf("[global]\nrepo1-path=%[1]s/repo\nlock-path=%[1]s\nlog-path=%[1]s\ncompress-type=lz4\n", dir)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	config := servers.WriteFile(t, filepath.Join(dir, "pgbackrest.conf"), text)
 	return program + " --config=" + config + " --stanza=main"
 }
 
