@@ -34,6 +34,9 @@ func newDoctorCommand(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "find what to fix before the next failure",
+		Long: "Find what to fix before the next failure.\n" +
+			"The exit code is that of a monitoring plugin: 0 without findings or with only notes, 1 with a warning,\n" +
+			"and 2 with a critical finding or if the cluster can't be examined.",
 		Example: examples(
 			"stolonctl doctor",
 			`stolonctl doctor --format json | jq -r '.findings[] | select(.severity == "critical") | .text'`,

@@ -177,7 +177,10 @@ var doctorProblems = []Definition{
 		Text: "the cluster doesn't archive its WAL",
 		Message: "The cluster doesn't archive its WAL. Standbys replicate a DROP TABLE at once, and no backup " +
 			"can be recovered to the moment before it.",
-		Remedy: []Action{{Do: "set up backups with archive_mode and archive_command (doc/operations/pitr.md)"}},
+		Remedy: []Action{
+			{Do: "set up backups with archive_mode and archive_command (doc/operations/pitr.md)"},
+			{Do: "accept this", Command: `stolonctl update --patch '{"pgParameters": {"archive_mode": "off"}}'`},
+		},
 	},
 	{
 		Code: UnlimitedSlots, Class: ClassProblem, Severity: Warning,

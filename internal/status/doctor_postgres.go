@@ -61,10 +61,12 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 	return []event.Problem{event.LowSpaceForBaseBackup.Problem(FormatBytes(needed), commaList(keepers))}
 }
 
-// checkArchiving reports that the master doesn't archive its WAL.
+// checkArchiving reports that the master doesn't archive its WAL, unless the operator has chosen that.
 func checkArchiving(f Facts) []event.Problem {
+	settings := f.settings()
+	chosen := settings.PGParameters["archive_mode"] == "off"
 	switch c := f.checkup(f.Report.Master); {
-	case c.Settings["archive_mode"] == "off" && f.Data.Cluster.Spec.Settings().Role == cluster.RoleMaster:
+	case c.Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster:
 		return []event.Problem{event.NoArchive.Problem()}
 	case c.NoArchiving:
 		return []event.Problem{event.NoArchiveCommand.Problem()}
@@ -72,10 +74,12 @@ func checkArchiving(f Facts) []event.Problem {
 	return nil
 }
 
-// checkSlotLimit reports that the master's replication slots may retain any amount of WAL.
+// checkSlotLimit reports that the master's replication slots may retain any amount of WAL, unless the
+// operator has chosen that.
 func checkSlotLimit(f Facts) []event.Problem {
 	hasSlots := len(f.Data.DBs) > 1 || len(f.Data.Cluster.Spec.AdditionalMasterReplicationSlots) > 0
-	if hasSlots && f.checkup(f.Report.Master).Settings["max_slot_wal_keep_size"] == "-1" {
+	chosen := f.settings().PGParameters["max_slot_wal_keep_size"] == "-1"
+	if hasSlots && !chosen && f.checkup(f.Report.Master).Settings["max_slot_wal_keep_size"] == "-1" {
 		return []event.Problem{event.UnlimitedSlots.Problem()}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -245,6 +246,11 @@ func TestFindings(t *testing.T) {
 		{"slots without a limit", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
 		}, event.Warning, "unlimited-slots", ""},
+		{"no archiving and no slot limit, by the operator's choice", func(f *facts) {
+			chosen := map[string]string{"archive_mode": "off", "max_slot_wal_keep_size": "-1"}
+			f.Data.Cluster.Spec.PGParameters = chosen
+			maps.Copy(f.Keepers["keeper0"].Checkup.Settings, chosen)
+		}, 0, "", ""},
 		{"no archive_command", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.NoArchiving = true
 		}, event.Warning, "no-archive-command", ""},
