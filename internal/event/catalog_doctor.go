@@ -185,7 +185,7 @@ var doctorProblems = []Definition{
 	{
 		Code: UnlimitedSlots, Class: ClassProblem, Severity: Warning,
 		Text: "max_slot_wal_keep_size is not set",
-		Message: "max_slot_wal_keep_size is not set. The replication slot of a standby that is down retains WAL " +
+		Message: "Without max_slot_wal_keep_size, the replication slot of a standby that is down retains WAL " +
 			"until the master's disk is full.",
 		Remedy: []Action{{
 			Do:      "limit it to what the disk can spare; a standby that falls further behind is rebuilt",
