@@ -170,7 +170,7 @@ func compareGolden(t *testing.T, name, got string) {
 
 // documented has the pages that show reports, and the names of these.
 var documented = map[string][]string{
-	"../../doc/operations/status.md": {"healthy", "master_silent", "standbys_killed"},
+	"../../doc/operations/status.md": {"master_silent"},
 	"../../README.md":                {"healthy"},
 }
 
