@@ -1,5 +1,5 @@
 set -eu
-# 1. Where backups go and what they are of. The repository is the same for all hosts.
+# 1. Configure pgBackRest. The repository is the same for all hosts.
 cat >"$config" <<CONF
 [global]
 repo1-path=$repo
@@ -13,10 +13,10 @@ pg1-port=$port
 pg1-socket-path=$sockets
 pg1-user=$su
 CONF
-# 2. The superuser's password; a colon or a backslash in it takes a backslash before.
+# 2. Store the superuser's password, with colons and backslashes escaped.
 umask 077
 echo "*:$port:*:$su:$(sed 's/[\\:]/\\&/g' "$su_passwordfile")" >>~/.pgpass
-# 3. On the master's host, once: the repository, and archiving by every instance.
+# 3. Once, on the master's host: create the repository, and turn archiving on.
 pgbackrest --config="$config" --stanza="$stanza" stanza-create
 stolonctl update --patch --file - <<JSON
 {

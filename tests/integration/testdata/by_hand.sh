@@ -4,6 +4,6 @@ stolonctl update --patch '{"synchronousReplication": true}'
 until [ "$(psql -XAtc "select count(*) > 0 from pg_stat_replication where sync_state = 'sync'" || true)" = t ]; do
 	sleep 1
 done
-# The sentinel has to know it, too. It hears of it within four sleepIntervals.
+# The sentinel records that within four sleepIntervals.
 sleep 20
 stolonctl failkeeper "$master"

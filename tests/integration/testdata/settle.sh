@@ -1,6 +1,6 @@
 set -eu
-# The old server is down, so its slot can't be dropped. What is written from now on is
-# kept for it.
+# The old server is down, so its slot can't be dropped. A new slot retains later
+# changes for it.
 "$new/psql" -XAtq -v ON_ERROR_STOP=1 "$to" >/dev/null <<'SQL'
 alter subscription there disable;
 alter subscription there set (slot_name = none);

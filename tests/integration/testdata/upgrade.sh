@@ -1,7 +1,7 @@
 set -eu
 cd "$keeper"
 # 1. An empty cluster of the new version, with the encoding, locale and checksums of the old one.
-# From 18 on initdb makes them unless told not to.
+# From 18 on, initdb enables checksums by default.
 checksums=--data-checksums
 if LC_ALL=C "$old/pg_controldata" postgres | grep -q 'checksum version: *0$'; then
 	checksums=$("$new/initdb" --help | grep -o -e --no-data-checksums || true)
@@ -13,10 +13,10 @@ IFS=$'\t' read -r encoding collate ctype <locale
 rm locale
 "$new/initdb" --pgdata upgraded --username "$su" --auth trust $checksums \
 	--encoding "$encoding" --lc-collate "$collate" --lc-ctype "$ctype" >/dev/null
-# 2. Everything into it. Both servers run for a moment, for this user alone.
+# 2. Upgrade. Both servers run briefly, and only this user can connect.
 echo "local all all trust" >postgres/pg_hba.conf
 "$new/pg_upgrade" --link --username "$su" --socketdir "$sockets" \
 	--old-bindir "$old" --old-datadir postgres --new-bindir "$new" --new-datadir upgraded
-# 3. The keeper finds it in its place.
+# 3. Move the upgraded data to where the keeper expects it.
 mv postgres before-upgrade
 mv upgraded postgres
