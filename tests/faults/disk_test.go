@@ -37,6 +37,15 @@ func mountDisk(t *testing.T, dir string) {
 	})
 }
 
+// mountKeeperDisks returns a BeforeStart function that gives each of these keepers a file system of its own.
+func mountKeeperDisks(t *testing.T, uids ...string) func(*harness.Cluster) {
+	return func(c *harness.Cluster) {
+		for _, uid := range uids {
+			mountDisk(t, filepath.Join(c.Dir, uid))
+		}
+	}
+}
+
 // zeros is an endless reader of zero bytes.
 type zeros struct{}
 
@@ -76,12 +85,8 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 			network.Require(t)
 			c := harness.Start(t, harness.Options{
 				Keepers: 3, Proxies: 1,
-				Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
-				BeforeStart: func(c *harness.Cluster) {
-					for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
-						mountDisk(t, filepath.Join(c.Dir, uid))
-					}
-				},
+				Spec:        harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+				BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1", "keeper2"),
 			})
 			c.AwaitSynchronous(waitTimeout)
 			master, _ := c.Roles()
@@ -120,12 +125,8 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1,
-		Spec: harness.FastSpec(harness.Spec{"switchoverOnDegraded": true}),
-		BeforeStart: func(c *harness.Cluster) {
-			for _, uid := range []string{"keeper0", "keeper1"} {
-				mountDisk(t, filepath.Join(c.Dir, uid))
-			}
-		},
+		Spec:        harness.FastSpec(harness.Spec{"switchoverOnDegraded": true}),
+		BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1"),
 	})
 	c.AwaitHealthy(waitTimeout, 2)
 	master, _ := c.Roles()
@@ -164,12 +165,8 @@ func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 3, Proxies: 1,
-		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
-		BeforeStart: func(c *harness.Cluster) {
-			for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
-				mountDisk(t, filepath.Join(c.Dir, uid))
-			}
-		},
+		Spec:        harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+		BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1", "keeper2"),
 	})
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
