@@ -32,7 +32,8 @@ func startRepmgr(t testing.TB) system {
 		n := &repmgrNode{dir: mkdir(t, dir, fmt.Sprintf("node%d", i)), server: harness.ServerAt(t, port, "repmgr")}
 		n.options = fmt.Sprintf("-p %d -k %s", port, n.dir)
 		data, dsn := n.dir+"/data", fmt.Sprintf("host=127.0.0.1 port=%d user=repmgr dbname=postgres connect_timeout=2", port)
-		n.config = servers.WriteFile(t, n.dir+".conf", fmt.Sprintf(repmgrConfig, i+1, dsn, data, harness.PGBin(), n.dir, n.options))
+		config := fmt.Sprintf(repmgrConfig, i+1, dsn, data, harness.PGBin(), n.dir, n.options)
+		n.config = servers.WriteFile(t, n.dir+".conf", config)
 		if i == 0 {
 			run(t, nil, harness.PGBin()+"/initdb", "-D", data, "-U", "repmgr", "-A", "trust")
 			servers.WriteFile(

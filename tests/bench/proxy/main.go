@@ -112,7 +112,9 @@ func compare(t *harness.Script, w workload, contenders []contender) {
 	printRow("  relative to direct", contenders, func(i int) string {
 		return fmt.Sprintf("%.2f", harness.Median(rates[i])/harness.Median(rates[0]))
 	})
-	printRow("  CPU µs per "+w.unit, contenders, func(i int) string { return fmt.Sprintf("%.1f", harness.Median(costs[i])) })
+	printRow("  CPU µs per "+w.unit, contenders, func(i int) string {
+		return fmt.Sprintf("%.1f", harness.Median(costs[i]))
+	})
 }
 
 func printRow(label string, contenders []contender, cell func(i int) string) {
