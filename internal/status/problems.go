@@ -64,11 +64,7 @@ func masterProblems(b *builder) []event.Problem {
 	case master.IsAbsent():
 		remedy := []event.Action{master.recoveryAction()}
 		if b.report.Failover.Successor != "" && master.State != KeeperDead {
-			remedy = append(remedy, event.Action{
-				Do:         "replace it now",
-				Command:    "stolonctl failkeeper " + master.UID,
-				LastResort: !b.report.Failover.Synchronous,
-			})
+			remedy = append(remedy, replaceMaster(b, master))
 		}
 		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence(FormatDuration)).With(remedy...)}
 	case master.isPostgresDown():
@@ -89,6 +85,14 @@ func masterProblems(b *builder) []event.Problem {
 	}
 	proxies := plural(len(failing), "Proxy ", "Proxies ") + commaList(failing)
 	return []event.Problem{event.MasterUnreachable.Problem(proxies, master.UID, master.Address)}
+}
+
+func replaceMaster(b *builder, master Keeper) event.Action {
+	return event.Action{
+		Do:         "replace it now",
+		Command:    "stolonctl failkeeper " + master.UID,
+		LastResort: !b.report.Failover.Synchronous,
+	}
 }
 
 // mayBeTransient reports whether a proxy may have failed to reach the master only because that was not
@@ -144,6 +148,9 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	}
 
 	remedy := []event.Action{k.readLog()}
+	if k.Role == Master && k.State == NotReady && b.report.Failover.Successor != "" {
+		remedy = append(remedy, replaceMaster(b, k))
+	}
 	if k.Role == Standby && k.State == StartFailing {
 		remedy = append(remedy, event.Action{
 			Do:      "replace its data with a new base backup, if it is damaged",

@@ -188,8 +188,12 @@ func describeUnreadyMaster(rep Report, master Keeper) string {
 		clients = "new clients" // established sessions may still be served
 	}
 	text := describeWait(master, clients)
-	if rep.Failover.Successor != "" {
-		text += fmt.Sprintf(" If this persists, %s takes over.", rep.Failover.Successor)
+	switch successor := rep.Failover.Successor; {
+	case successor == "":
+	case rep.Failover.Synchronous:
+		text += fmt.Sprintf(" If this persists, %s takes over.", successor)
+	default: // doc/protocol.md K20
+		text += fmt.Sprintf(" If this persists and no recovery advances, %s takes over.", successor)
 	}
 	return text
 }

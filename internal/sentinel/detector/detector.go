@@ -128,7 +128,7 @@ func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
 		return Alive
 	case !obs.Failing.Active, d.StoreRejectsWrites(), d.onlyRefusesLogins(db):
 		return Unknown
-	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer):
+	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
 		return Failed
 	case db.Status.CurrentGeneration == 0:
 		return Suspect // it is being started, so it gets failInterval even if it is recorded as unhealthy
@@ -144,6 +144,17 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 		return max(d.Settings.FailInterval.Duration, rollbackTimeout)
 	}
 	return d.Settings.FailInterval.Duration
+}
+
+// awaitsRecovery reports whether the failing DB is a master whose recovery has advanced within failInterval, and no
+// standby is known to have all of its commits. With such a standby a failover loses nothing, and clients need not
+// wait for the recovery (doc/protocol.md K20).
+func (d *Detector) awaitsRecovery(db *cluster.DB) bool {
+	if d.currentMasterReport(db) == nil || len(db.Status.SynchronousStandbys) > 0 {
+		return false
+	}
+	advancedAt := d.State.DBs[db.UID].Progress.Since
+	return !advancedAt.IsZero() && !d.Timer.Expired(advancedAt.Add(d.failInterval(db)))
 }
 
 // currentMasterReport returns the DB's report if it is the master and its keeper was seen alive.

@@ -93,6 +93,21 @@ func TestDBVerdict(t *testing.T) {
 	p.True("never started", fixture.Initializing("a"))
 }
 
+func TestAdvancingRecoveryIsAwaitedUnlessAStandbyIsInSync(t *testing.T) {
+	advanced := func(f *fixture.Cluster) {
+		f.M.Observed.Progress.Since = fixture.FencedAt.Add(failInterval)
+		f.A.Observed.Progress = f.M.Observed.Progress
+	}
+
+	p := fixture.Check(t, isHealthy("m"), failing("m", 2*failInterval), advanced, fixture.InSync())
+	p.True("advanced within failInterval")
+	p.False("advanced earlier", fixture.After(2*failInterval+1))
+	p.False("a failover loses nothing", fixture.InSync("a"))
+	p.False("failkeeper", fixture.ForceFailed("m"))
+
+	fixture.Check(t, isHealthy("a"), failing("a", 2*failInterval), advanced).False("a standby")
+}
+
 func TestMasterThatDoesNotStartFailsAtOnce(t *testing.T) {
 	failures := func(n int) fixture.Edit { return func(f *fixture.Cluster) { f.M.Report.StartFailures = n } }
 
