@@ -69,8 +69,9 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 			read: "begin isolation level repeatable read; select count(*) from old", idle: true,
 			deed: vacuumed.deed, again: vacuumed.again, wait: vacuumed.wait,
 		},
-		"a lock": {
-			read: "begin; select count(*) from old; select pg_sleep(600)",
+		"a lock of a statement that ignores cancellations": {
+			read: `begin; select count(*) from old;
+				do $$ begin loop begin perform pg_sleep(600); exception when query_canceled then end; end loop; end $$`,
 			deed: "alter table old add m int", again: "select 1", wait: "relation",
 		},
 	} {

@@ -37,6 +37,9 @@ type Client struct {
 
 	shared  *session // for everything but Sample
 	sampler *sampler // has its own session, so that no other query delays a sample
+
+	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. The lock of shared guards it.
+	canceledAt time.Time
 }
 
 // New returns a client of the instance. It connects on first use.

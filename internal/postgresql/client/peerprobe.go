@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -46,8 +47,14 @@ func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted
 	return fmt.Errorf("%w: the response begins with %q", postgresql.ErrNotListening, reply[0])
 }
 
+// usesReservedSlot is the query whether the session has one of the slots that the server's own keeper and operators
+// need when it is full.
+const usesReservedSlot = `
+	select count(*) > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+	from pg_stat_activity where backend_type = 'client backend'`
+
 // OpenPeerSession logs in to the instance of a DB as a superuser. The error is postgresql.ErrOtherServer if the server
-// is known to be another one, which then gets no credentials.
+// is known to be another one, which then gets no credentials. It also fails if the server is full.
 func (c *Client) OpenPeerSession(
 	ctx context.Context, peer postgresql.Source, dbUID string,
 ) (postgresql.PeerSession, error) {
@@ -61,8 +68,10 @@ func (c *Client) OpenPeerSession(
 
 	e.databases = []string{"postgres"} // a session on template1 would block CREATE DATABASE
 	s := &peerSession{session: newSession(e)}
-	if err := s.session.run(ctx, noQuery); err != nil {
-		return nil, err
+	var reserved bool
+	if err := s.session.run(ctx, selectValue(&reserved, usesReservedSlot)); err != nil || reserved {
+		s.Close()
+		return nil, cmp.Or(err, errors.New("only connection slots that are reserved for superusers are free"))
 	}
 	return s, nil
 }

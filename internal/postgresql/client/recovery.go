@@ -2,8 +2,13 @@ package client
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
+	"time"
 )
+
+// cancelTimeout is how long a transaction that blocks replay may outlive its cancellation.
+const cancelTimeout = 500 * time.Millisecond
 
 // InRecovery reports whether the server is in recovery.
 func (c *Client) InRecovery(ctx context.Context) (inRecovery bool, err error) {
@@ -28,19 +33,34 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 
 // CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does
 // after max_standby_streaming_delay, and returns their number. It cancels running statements and
-// terminates sessions that are idle in a transaction.
+// terminates sessions that are idle in a transaction. A later call terminates those that have ignored
+// the cancellation, for example because their clients read no results.
 //
 // PostgreSQL doesn't always show which session blocks replay, so all client transactions are
 // aborted. Reloading a shorter delay would not help: replay doesn't read it while it is waiting.
 func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	var signaled []bool
-	err := c.shared.run(ctx, selectColumn(&signaled, `
-		select case when state like 'idle in transaction%' then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
-		from pg_stat_activity
-		where backend_type = 'client backend' and xact_start is not null
-			and pid <> pg_backend_pid() and application_name <> '`+applicationName+`'
-			and exists (select from pg_stat_activity where backend_type = 'startup'
-				and (wait_event like 'RecoveryConflict%' or wait_event_type in ('Lock', 'BufferPin')))`))
+	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		began := time.Now()
+		var overdue time.Time // transactions from before have had time to end
+		if began.Sub(c.canceledAt) >= cancelTimeout {
+			overdue = c.canceledAt
+		}
+
+		err := selectColumn(&signaled, fmt.Sprintf(`
+			select case when state like 'idle in transaction%%' or extract(epoch from xact_start) * 1e6 < %d
+				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
+			from pg_stat_activity
+			where backend_type = 'client backend' and xact_start is not null
+				and pid <> pg_backend_pid() and application_name <> '%s'
+				and exists (select from pg_stat_activity where backend_type = 'startup'
+					and (wait_event like 'RecoveryConflict%%' or wait_event_type in ('Lock', 'BufferPin')))`,
+			overdue.UnixMicro(), applicationName))(ctx, conn)
+		if len(signaled) > 0 && overdue.Equal(c.canceledAt) {
+			c.canceledAt = began
+		}
+		return err
+	})
 	if err != nil {
 		return 0, fmt.Errorf("cancel recovery conflicts: %w", err)
 	}
