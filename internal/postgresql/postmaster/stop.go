@@ -3,6 +3,7 @@ package postmaster
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,6 +24,8 @@ const (
 	// archiveCommandTimeout is how long FastWithoutArchiver waits for a running archive_command. A
 	// plain cp that is terminated leaves an incomplete file in the archive.
 	archiveCommandTimeout = time.Second
+	// archiverTimeout is how long any other shutdown waits for an archiver that doesn't proceed to another file.
+	archiverTimeout = 10 * time.Second
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
 
@@ -66,9 +69,12 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	defer time.AfterFunc(slowStopTimeout, p.logRemainingProcesses).Stop()
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
+	archiver := archiverProgress{since: time.Now()}
 	for waitingSince := time.Now(); ; {
 		select {
 		case <-poll.C:
+			p.terminatePendingLogins(process)
+			archiver = p.terminateStalledArchiver(archiver)
 			waitingSince = p.terminateLateSenders(waitingSince)
 		case <-process.Exited():
 			return nil
@@ -110,6 +116,14 @@ func (p *Postmaster) signalArchivers() {
 	}
 }
 
+// terminatePendingLogins terminates the processes that wait for a client's startup packet. The postmaster doesn't
+// signal those that it started only to refuse a client, and would wait for them until authentication_timeout.
+func (p *Postmaster) terminatePendingLogins(postmaster *proc.Process) {
+	for _, pid := range postmaster.PendingLogins() {
+		p.tracker.SignalChild(pid, unix.SIGTERM)
+	}
+}
+
 // terminateLateSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
 // unreachable standby would hold it up for wal_sender_timeout, while no client is served. The time starts again during
 // the shutdown checkpoint; the result is its start.
@@ -126,6 +140,31 @@ func (p *Postmaster) terminateLateSenders(waitingSince time.Time) time.Time {
 		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
 	return time.Now()
+}
+
+// archiverProgress is the title of the archiver, which names its current file, and since when it has had that.
+type archiverProgress struct {
+	title string
+	since time.Time
+}
+
+// terminateStalledArchiver terminates an archiver that has been archiving one file for archiverTimeout. The file
+// stays in pg_wal, and is archived later (doc/protocol.md K18).
+func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archiverProgress {
+	var title string
+	for _, pid := range p.tracker.Archivers() {
+		title = proc.Title(pid)
+	}
+	if title != previous.title || !strings.Contains(title, "archiver archiving ") {
+		return archiverProgress{title: title, since: time.Now()}
+	}
+	if time.Since(previous.since) < archiverTimeout {
+		return previous
+	}
+
+	p.log.Warn("terminating an archive_command that holds up the shutdown")
+	p.terminateArchiveCommand()
+	return archiverProgress{}
 }
 
 // terminateArchiveCommand terminates the archiver's process group, which includes its running command.

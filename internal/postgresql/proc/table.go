@@ -120,6 +120,18 @@ func CommandLine(pid int) []string {
 	return args
 }
 
+// children returns the IDs of the children of a process that has one thread, oldest first.
+func children(pid int) []int {
+	list, _ := os.ReadFile(pathOf(procfs.Proc{PID: pid}, "task/"+strconv.Itoa(pid)+"/children")) // it may have exited
+	var pids []int
+	for field := range strings.FieldsSeq(string(list)) {
+		if child, err := strconv.Atoi(field); err == nil {
+			pids = append(pids, child)
+		}
+	}
+	return pids
+}
+
 // IsZombie reports whether a process has exited but has not been reaped.
 func IsZombie(pid int) bool {
 	p, err := procfs.NewProc(pid)

@@ -116,10 +116,28 @@ func (t *Tracker) WALSenders() []int { return t.processesOfType("walsender") }
 
 func (t *Tracker) processesOfType(backendType string) []int {
 	pids, _ := ServerIn(t.dataDir).List() // without /proc no other process is found either
-	return slices.DeleteFunc(pids, func(pid int) bool {
-		title := Title(pid) // begins with cluster_name, if that is set
-		return !strings.HasPrefix(title, backendType) && !strings.Contains(title, ": "+backendType)
-	})
+	return slices.DeleteFunc(pids, func(pid int) bool { return !hasType(pid, backendType) })
+}
+
+// PendingLogins returns the process IDs of the children of a postmaster whose clients have sent no startup packet.
+func (p *Process) PendingLogins() []int {
+	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" })
+}
+
+// StartupHasChild reports whether the startup process of a postmaster is running a command. PostgreSQL has no wait
+// event for that before version 15, and can't be asked for it before recovery is consistent.
+func (p *Process) StartupHasChild() bool {
+	for _, pid := range children(p.PID) {
+		if hasType(pid, "startup") {
+			return len(children(pid)) > 0
+		}
+	}
+	return false
+}
+
+func hasType(pid int, backendType string) bool {
+	title := Title(pid) // begins with cluster_name, if that is set
+	return strings.HasPrefix(title, backendType) || strings.Contains(title, ": "+backendType)
 }
 
 // TerminateOrphans terminates the children of a dead postmaster. They notice its death only between
