@@ -19,6 +19,8 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/walrestore"
 )
 
 // statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
@@ -28,6 +30,9 @@ const statusRemoved = daemon.ExitStatus(3)
 func main() {
 	if os.Getpid() == 1 {
 		os.Exit(pid1.Run(os.Args[1:], os.Stderr))
+	}
+	if len(os.Args) > 1 && os.Args[1] == conf.RestoreWALFlag {
+		os.Exit(walrestore.Main(os.Args[2:], os.Stderr))
 	}
 	os.Exit(run(os.Args[1:], os.Getenv, os.Stdout, os.Stderr))
 }
@@ -70,6 +75,11 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		return errors.New("--hook-timeout must be positive, such as 5s")
 	}
 
+	executable, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find the path of stolon-keeper: %w", err)
+	}
+
 	pg, err := openPostgres(ctx, c, d.Log)
 	if err != nil {
 		return err
@@ -84,6 +94,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Program:      daemon.Program(o.MetricsAddress),
 			Surroundings: s.Surroundings,
 
+			Executable:       executable,
 			DataDir:          c.DataDir,
 			ListenAddress:    c.ListenAddress,
 			Port:             c.Port,

@@ -132,7 +132,7 @@ var keeperEvents = []Definition{
 	{Code: PostgresStartedAgain, Class: ClassHistory, Severity: Warning, Text: "PostgreSQL started again"},
 	{Code: PostgresRestarted, Class: ClassHistory, Severity: Info, Text: "PostgreSQL restarted"},
 	{Code: FetchedWAL, Class: ClassHistory, Severity: Info, Text: "fetched WAL before its promotion"},
-	{Code: ArchiveAbandoned, Class: ClassHistory, Severity: Warning, Text: "restarted without the archive"},
+	{Code: ArchiveAbandoned, Class: ClassHistory, Severity: Warning, Text: "continued without the archive"},
 	{Code: StandbyKeptData, Class: ClassHistory, Severity: Info, Text: "became a standby with its existing data"},
 	{Code: StandbyRewound, Class: ClassHistory, Severity: Info, Text: "became a standby after pg_rewind"},
 	{Code: StandbyRestored, Class: ClassHistory, Severity: Info, Text: "became a standby from a restored backup"},

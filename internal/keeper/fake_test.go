@@ -181,7 +181,15 @@ func (f fakePostmaster) StopForSwitchover(context.Context, string) (wal.LSN, err
 	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
 }
 
-func (f fakePostmaster) AbortRecovery() error { return nil }
+func (f fakePostmaster) SuspendRestoreCommand(bool) error { return nil }
+
+func (f fakePostmaster) FreeTimeline(_ context.Context, _ string, current uint64) (uint64, error) {
+	return current + 1, nil
+}
+
+func (f fakePostmaster) SkipTimelines(_, _ uint64) error { return nil }
+
+func (f fakePostmaster) ExitError() error { return errors.New("FATAL: bad checkpoint") }
 
 func (f fakePostmaster) TerminateWALReceiver(int) {}
 

@@ -62,6 +62,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}
+	if segment := s.instance.Report.DataDir.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
+		info.Activity = "it is recovering, at WAL segment " + segment
+	}
 	switch login := s.instance.Login(); login.Failure {
 	case cluster.LoginUnanswered:
 		info.Activity = "it does not answer new connections"

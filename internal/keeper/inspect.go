@@ -30,6 +30,7 @@ func setupOf(o Options, manager *credentials.Manager) pgconfig.Setup {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
 	return pgconfig.Setup{
+		Executable:       o.Executable,
 		DataDir:          o.DataDir,
 		ListenAddress:    o.ListenAddress,
 		Port:             o.Port,
@@ -66,13 +67,18 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	stored := r.stored.State()
 	observed := observedFrom(report, stored)
 	observed.LoginsBroken = r.monitor.Observation().Login().Failure == cluster.LoginBroken
-	after := r.apply(reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored})
+	inspected := reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}
+	if !observed.Running && before.IsStarting() {
+		inspected.StartError = r.process.ExitError().Error()
+	}
+	after := r.apply(inspected)
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 		r.monitor.SetSyncList(pgconfig.SyncList{})
-		if observed.WithoutArchive {
-			r.addToHistory(event.ArchiveAbandoned, "restore_command hung while the cluster waited for this standby")
-		}
+	}
+	if incident := report.ArchiveIncident; incident != r.archiveIncident {
+		r.archiveIncident = incident
+		r.addToHistory(event.ArchiveAbandoned, incident.Why)
 	}
 	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
 		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))

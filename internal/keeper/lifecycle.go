@@ -41,8 +41,11 @@ type processController interface {
 	Start(ctx context.Context, c conf.Config, firstStart bool) error
 	WaitReady(ctx context.Context) error
 	Exited() <-chan struct{}
+	ExitError() error
 	Stop(ctx context.Context, mode postgresql.StopMode) error
 	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
+	FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error)
+	SkipTimelines(current, next uint64) error
 	Promote(ctx context.Context) error
 	TerminateWALReceiver(pid int)
 }
@@ -179,7 +182,7 @@ func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error 
 	r.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
 	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
 	defer r.resetInstance()
-	return r.shutDown(ctx, postgresql.Fast, stopTimeout)
+	return r.shutDown(ctx, postgresql.FastWithoutArchiver, stopTimeout) // clients wait, and the archiver resumes later
 }
 
 // crash executes reconcile.Crash.

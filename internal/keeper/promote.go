@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -44,6 +45,9 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		cancel()
 	}
 	reconfigured := step.CatchUp && r.fetchFromPeers(ctx, in, step)
+	if step.CatchUp {
+		r.apply(reconcile.ArchiveProbed{FreeTimeline: r.freeTimeline(ctx, in, step)})
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -64,10 +68,31 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		DB:           step.DB.UID,
 		Timeline:     sample.TimelineID,
 		Position:     sample.Position,
-		Created:      sample.TimelineID + 1,
+		Created:      max(sample.TimelineID+1, r.state.get().Promotion.FreeTimeline),
 		StaleSenders: true,
 	}
 	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
+}
+
+// freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
+// would refuse the files of a second timeline with the same number.
+func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step reconcile.Promote) uint64 {
+	parameters := pgconfig.DesiredParameters(step.DB, in.Stored.DB.InitParametersOf(step.DB.UID))
+	command := parameters[pgconfig.RestoreCommand]
+	if command == "" {
+		return 0
+	}
+
+	probeCtx, cancel := context.WithTimeout(ctx, monitor.RestoreCommandTimeout)
+	defer cancel()
+	timeline, err := r.process.FreeTimeline(probeCtx, command, in.Observed.Timeline)
+	if err != nil && ctx.Err() == nil {
+		r.log.Warn("the archive doesn't answer, it may already have the new timeline",
+			zap.Uint64("timeline", timeline), zap.Error(err))
+		r.monitor.AbandonArchive(fmt.Sprintf("restore_command hung or failed, so the archive may already have "+
+			"timeline %d; if archiving fails, a switchover begins another timeline", timeline))
+	}
+	return timeline
 }
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
@@ -77,8 +102,11 @@ func (r *reconciler) createTimeline(
 ) error {
 	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, p.Created, p.DB); err != nil {
-		return fmt.Errorf("register timeline %d: %w", p.Created, err)
+	// Standbys look for the successors of their timeline under the next number, even if that is skipped.
+	for _, timeline := range slices.Compact([]uint64{p.Timeline + 1, p.Created}) {
+		if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, timeline, p.DB); err != nil {
+			return fmt.Errorf("register timeline %d: %w", timeline, err)
+		}
 	}
 	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
 		return err
@@ -88,6 +116,9 @@ func (r *reconciler) createTimeline(
 	r.log.Info("promoting to master",
 		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
 	r.monitor.ExpectTimeline(p.Created)
+	if err := r.process.SkipTimelines(p.Timeline, p.Created); err != nil {
+		return fmt.Errorf("skip the timelines that the archive has: %w", err)
+	}
 	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
 	if err := r.monitor.WhileAdvancing(ctx, timeout, r.process.Promote); err != nil {
 		return err

@@ -123,7 +123,6 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		Address:        dir.Address,
 		Port:           dir.Port,
 		AdvancedAt:     report.AdvancedAt,
-		WithoutArchive: report.WithoutArchive,
 		Exit: reconcile.Exit{
 			Clean:     dir.State == postgresql.ShutDown || dir.State == postgresql.ShutDownInRecovery,
 			Time:      dir.StateTime,

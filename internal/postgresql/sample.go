@@ -30,7 +30,7 @@ type Sample struct {
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
 	// ReplayWait is what a standby's replay waits for, other than WAL. ReplayCommand names the parameter
-	// if that is a command, which PostgreSQL shows since version 15.
+	// if that is a command; the monitor adds that from DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
 	// Limits has the values in effect of cluster.StandbyMinimums. It is nil unless replay is paused.

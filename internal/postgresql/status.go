@@ -37,6 +37,11 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
+	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
+	RunsRestoreCommand bool
+	// RestoreSuspended and RestoreRejection are Suspended and Rejection of walrestore.Archive.
+	RestoreSuspended bool
+	RestoreRejection string
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

@@ -172,6 +172,7 @@ func (n *node) config(r *conf.Recovery) conf.Config {
 		MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true, SyncNames: n.sync,
 	})
 	return conf.Config{Parameters: params, Recovery: r, HBA: conf.HBA(conf.HBAInput{
+		DB:          n.options.Port,
 		Superuser:   conf.HBALogin{User: n.roles.Superuser, Method: n.method},
 		Replication: conf.HBALogin{User: n.roles.Replication, Method: n.method},
 		Users:       []string{"host all all 127.0.0.1/32 " + n.method},

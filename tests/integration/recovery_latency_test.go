@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"net"
 	"strconv"
 	"testing"
 	"time"
@@ -134,4 +135,75 @@ func TestPromotionReloadsNothing(t *testing.T) {
 	if now := b.query("select pg_conf_load_time()"); now != loaded {
 		t.Errorf("the configuration was read at %s, and again at %s", loaded, now)
 	}
+}
+
+// The startup process still shows that it waits for WAL, although that has arrived.
+func TestFrozenStandbyReportsTheWALThatItHasReceived(t *testing.T) {
+	if !asPostgres(t) {
+		return
+	}
+	ctx := short(t)
+	a, b := pairWithRetryInterval(t, "5s")
+	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
+	b.start(a.behind("b"))
+	b.await("waiting for WAL", func() bool { s := b.sample(); return s.ReceiverUp && s.AwaitsWAL })
+	startup, err := b.client.StartupPID(ctx)
+	b.must(err)
+	b.must(unix.Kill(startup, unix.SIGSTOP))
+	defer func() { b.must(unix.Kill(startup, unix.SIGCONT)) }()
+
+	a.query("create table t as select generate_series(1, 50000)")
+	written := a.sample().Position
+	b.await("received", func() bool { return b.sample().Position >= written })
+	a.must(a.postmaster.Stop(ctx, postgresql.Immediate))
+	b.await("lost", func() bool { return !b.sample().ReceiverUp })
+	if got := b.sample().Position; got < written {
+		t.Errorf("position = %s, want at least %s", got, written)
+	}
+}
+
+// PostgreSQL waits for the clients that it is going to refuse, until authentication_timeout.
+func TestShutdownDoesNotWaitForStalledLogins(t *testing.T) {
+	if !asPostgres(t) {
+		return
+	}
+	a := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	a.user = map[string]string{"max_connections": "5", "authentication_timeout": "600"}
+	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
+
+	const logins = 100
+	dir := a.look()
+	for range logins {
+		conn, err := net.Dial("tcp", net.JoinHostPort(dir.Address, dir.Port))
+		a.must(err)
+		t.Cleanup(func() { conn.Close() })
+	}
+	a.await("stalled logins", func() bool { return len(a.serverProcesses()) > logins })
+	a.must(a.postmaster.Stop(short(t), postgresql.Fast))
+}
+
+// The session with which a standby's keeper probes the master leaves the reserved slots to others.
+func TestPeerSessionTakesNoReservedSlot(t *testing.T) {
+	if !asPostgres(t) {
+		return
+	}
+	a := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	a.user = map[string]string{"max_connections": "12", "superuser_reserved_connections": "3"}
+	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
+
+	opened := 0
+	for ; opened < 12; opened++ {
+		session, err := a.client.OpenPeerSession(short(t), a.source(true, ""), a.options.Port)
+		if err != nil {
+			t.Log(err)
+			break
+		}
+		defer session.Close()
+	}
+	if opened == 0 {
+		t.Fatal("no session was opened")
+	}
+	a.await("the reserved slots are free, except for this query", func() bool {
+		return a.query("select count(*) - 1 <= 12 - 3 from pg_stat_activity where backend_type = 'client backend'") == "true"
+	})
 }

@@ -91,18 +91,43 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 		hangs := filepath.Join(t.TempDir(), "hangs")
 		command := fmt.Sprintf("test -e %s && sleep 600; false", hangs)
 		c := startSyncCluster(t, map[string]string{"restore_command": command})
-		if c.master.SQL().Query("select current_setting('server_version_num')::int < 150000") == "true" {
-			t.Skip("PostgreSQL shows that it waits for restore_command since version 15")
-		}
 		if err := os.WriteFile(hangs, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 
 		c.killAndAwaitCommits(t, c.master)
 		c.AwaitHistory(waitTimeout, "restore_command hung")
-		c.spare.SQL().AwaitQuery(waitTimeout, "show restore_command", command)
 		c.writer.WantAll(t, c.Proxies[0].SQL())
 	})
+}
+
+// A standby that was down catches up from the archive if the master no longer has the WAL.
+func TestStandbyRestoresFromAWorkingArchive(t *testing.T) {
+	t.Parallel()
+	a := newWALArchive(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{
+			"archive_mode": "on", "archive_command": a.command(),
+			"restore_command": "cp " + a.path("wal/%f") + " %p && touch " + a.path("restored-%f"),
+		}),
+	})})
+	master, standby := pair(c)
+	fillSegments(master, 1)
+	master.SQL().Query("insert into segments default values")
+	partial := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+	standby.KillBoth()
+
+	fillSegments(master, 2)
+	awaitArchived(t, c, waitTimeout)
+	standby.Start()
+	standby.SQL().AwaitQuery(waitTimeout, countSegments, master.SQL().Query(countSegments))
+	if _, err := os.Stat(a.path("restored-" + partial)); err != nil {
+		t.Errorf("the partly received segment was not restored: %v", err)
+	}
+	if why, err := os.ReadFile(filepath.Join(standby.PGDir(), "pg_wal", "stolon_restore_rejected")); err == nil {
+		t.Errorf("want no rejection, got %s", why)
+	}
 }
 
 // doc/protocol.md K20.

@@ -2,8 +2,8 @@
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
 // It never starts or reconfigures the instance. It only ends what blocks a replay that the cluster waits for
-// (unblock.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose upstream
-// is back.
+// (unblock.go, archive.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
+// upstream is back.
 //
 // Start with Monitor, and with Observation for its results. Disks is independent of both.
 package monitor
@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
@@ -68,7 +69,7 @@ type Client interface {
 // Postmaster is the part of postmaster.Postmaster that a Monitor uses.
 type Postmaster interface {
 	WakeRecovery(ctx context.Context) error
-	AbortRecovery() error
+	SuspendRestoreCommand(suspended bool) error
 }
 
 // Options configures a Monitor.
@@ -192,6 +193,9 @@ func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
 			r.Login = postgresql.LoginOf(err)
 		}
 	}
+	if r.isStandby() && r.DataDir.RunsRestoreCommand {
+		r.Sample.ReplayWait, r.Sample.ReplayCommand = cluster.WaitsForCommand, pgconfig.RestoreCommand
+	}
 	r.LimitsTooLow = m.limitsTooLow(ctx, r.Sample)
 	r.At = m.clock()
 	return r, nil
@@ -215,7 +219,8 @@ func (m *Monitor) record(r *Report, listEpoch int) {
 	}
 
 	r.AdvancedAt = m.progress.observe(*r)
-	r.commandWait, r.WithoutArchive = m.archive.observe(*r)
+	m.archive.observe(*r)
+	r.ArchiveIncident = m.archive.incident
 
 	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
 	r.Recovered = recoveredEarlier || (r.Sample != nil && !r.Sample.Recovering)

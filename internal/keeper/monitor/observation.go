@@ -70,11 +70,10 @@ type Report struct {
 	AdvancedAt mono.Time
 	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
 	LimitsTooLow bool
-	// WithoutArchive reports that the standby is to run without its restore_command, which has hung.
-	WithoutArchive bool
+	// ArchiveIncident is the latest one, or zero.
+	ArchiveIncident ArchiveIncident
 
-	commandWait time.Duration // how long replay has waited for restore_command
-	impostors   []postgresql.ReplicationRow
+	impostors []postgresql.ReplicationRow
 }
 
 // WALEnd is the known end of the instance's WAL.

@@ -12,6 +12,8 @@ const (
 	// list of synchronous standbys.
 	catchUpApplicationName = "stolon-catch-up"
 
+	// RestoreCommand is the name of that parameter.
+	RestoreCommand = "restore_command"
 	// NoArchive is the restore_command of an archive that has no files.
 	NoArchive = "false"
 )
@@ -30,6 +32,12 @@ func FollowsExternal(db *cluster.DB) bool {
 	return follow != nil && follow.Type == cluster.FollowExternal
 }
 
+// mayDependOnArchive reports whether the DB is restored or follows an external primary. The archive may then be its
+// only source of WAL, so PostgreSQL must get its failures and history files.
+func (r Renderer) mayDependOnArchive() bool {
+	return FollowsExternal(r.DB) || r.DB.Spec.InitMode == cluster.InitPITR
+}
+
 // recovery returns the recovery settings for the mode, or nil for a primary.
 func (r Renderer) recovery(mode Mode) *conf.Recovery {
 	switch {
@@ -43,9 +51,6 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 	}
 
 	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(r.DB.UID)}
-	if r.Instance.WithoutArchive {
-		recovery.RestoreCommand = new(string)
-	}
 	followed := Followed(r.Data, r.DB)
 	if followed == nil || followed.Status.ListenAddress == "" {
 		return recovery // without a host it would connect to itself
@@ -122,7 +127,7 @@ func (r Renderer) RenderForRestore() (Mode, conf.Config) {
 
 	config := r.Render(Primary, InternalOnly)
 	config.Recovery = targetRecovery(pitr)
-	if config.Recovery.RestoreCommand == nil && config.Parameters["restore_command"] == "" {
+	if config.Recovery.RestoreCommand == nil && config.Parameters[RestoreCommand] == "" {
 		// PostgreSQL requires one, even if the backup includes its WAL.
 		command := NoArchive
 		config.Recovery.RestoreCommand = &command

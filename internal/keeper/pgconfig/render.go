@@ -71,6 +71,8 @@ const (
 
 // Setup holds the keeper's command-line settings that affect the instance.
 type Setup struct {
+	// Executable is the keeper's program, through which restore_command runs.
+	Executable       string
 	DataDir          string
 	ListenAddress    string
 	Port             string
@@ -96,8 +98,6 @@ type Instance struct {
 	Recovering bool
 	// ReceiverDown reports that a standby answers queries and has no WAL receiver.
 	ReceiverDown bool
-	// WithoutArchive reports that restore_command has hung while the cluster waited for the standby.
-	WithoutArchive bool
 	// Disconnected reports that a standby has had no WAL receiver for a long time.
 	Disconnected bool
 	// Timeline is the latest timeline that the data is on, or that its promotion created.
@@ -141,6 +141,10 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 	}
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
+	}
+	// A primary gets the same value as a standby, because a change needs a restart before PostgreSQL 14.
+	if command := params[RestoreCommand]; command != "" && !r.mayDependOnArchive() {
+		params[RestoreCommand] = conf.WrapRestoreCommand(r.Setup.Executable, command)
 	}
 	if r.syncsSlots() {
 		r.addSlotSync(params, mode)

@@ -42,6 +42,8 @@ type Inspected struct {
 	WallTime time.Time
 	Observed Observed
 	Stored   state.State
+	// StartError is why an instance has exited that was still starting.
+	StartError string
 }
 
 func (r Inspected) applyTo(s *State) {
@@ -55,7 +57,7 @@ func (r Inspected) applyTo(s *State) {
 		r.applyDown(s)
 	case observed.Sampled:
 		r.applySample(s)
-	case s.Lifecycle == Launched || s.Lifecycle == Starting:
+	case s.IsStarting():
 		s.Lifecycle = Starting
 	default:
 		s.Lifecycle = Running
@@ -72,14 +74,17 @@ func (r Inspected) applyDown(s *State) {
 		s.beginOutage(outageAtStartup(r.Observed.Exit))
 	}
 
-	if s.Lifecycle == Launched || s.Lifecycle == Starting {
-		s.StartFailures.Count++
+	if s.IsStarting() {
+		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.StartError}
 	}
 	if s.Applied != nil {
 		Stopped{}.applyTo(s)
 	}
 	s.Lifecycle = Down
 }
+
+// IsStarting reports whether the keeper has started the instance, and not yet seen it accept a connection.
+func (s State) IsStarting() bool { return s.Lifecycle == Launched || s.Lifecycle == Starting }
 
 func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running

@@ -15,6 +15,11 @@ type CaughtUp struct{ DB *cluster.DB }
 
 func (r CaughtUp) applyTo(s *State) { s.Promotion.CaughtUp = ElectionOf(r.DB) }
 
+// ArchiveProbed means that the archive was asked which timelines it has.
+type ArchiveProbed struct{ FreeTimeline uint64 }
+
+func (r ArchiveProbed) applyTo(s *State) { s.Promotion.FreeTimeline = r.FreeTimeline }
+
 // TimelineRegistered means that the store lists the DB as a creator of the timeline.
 type TimelineRegistered struct{ Timeline uint64 }
 

@@ -93,8 +93,6 @@ type Observed struct {
 	LoginsBroken bool
 	// AdvancedAt is when recovery last got further than before; zero if it never has.
 	AdvancedAt mono.Time
-	// WithoutArchive reports that restore_command has hung while the cluster waited for the standby.
-	WithoutArchive bool
 	// Exit describes how an instance that isn't running has ended.
 	Exit Exit
 
@@ -224,7 +222,6 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		Running:         observed.Running,
 		Recovering:      observed.Recovering,
 		ReceiverDown:    observed.Sampled && !observed.Primary && !observed.ReceiverUp,
-		WithoutArchive:  observed.WithoutArchive,
 		Disconnected:    observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		Timeline:        observed.Timeline,
 		TargetTimeline:  observed.TargetTimeline,

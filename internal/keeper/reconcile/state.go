@@ -157,6 +157,8 @@ type PromotionProgress struct {
 	AwaitedLastWAL string
 	// CaughtUp is the election for which the missing WAL has been fetched, as far as that was possible.
 	CaughtUp Election
+	// FreeTimeline is the first timeline that the archive lacked at that election, or 0 without an archive.
+	FreeTimeline uint64
 }
 
 // Election identifies one election of a DB.

@@ -129,7 +129,7 @@ type Promotion struct {
 	// Timeline and Position are where the standby was.
 	Timeline uint64  `json:"timeline"`
 	Position wal.LSN `json:"position"`
-	// Created is the new timeline. It is Timeline + 1 until the primary reports another one.
+	// Created is the new timeline. It is the expected one until the primary reports another.
 	Created uint64 `json:"created"`
 	// StaleSenders reports that WAL senders from before the promotion may still be connected. They could confirm WAL
 	// that the promotion discarded.

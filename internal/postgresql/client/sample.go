@@ -68,7 +68,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		Archived:       state.archived,
 		ArchivingFails: state.archivingFails,
 	}
-	s.ReplayWait, s.ReplayCommand = classifyReplayWait(state.replayWait)
+	s.ReplayWait = classifyReplayWait(state.replayWait)
 	if s.ReplayWait == cluster.ReplayPaused {
 		if s.Limits, err = queryLimits(ctx, conn); err != nil {
 			return postgresql.Sample{}, err
@@ -108,22 +108,19 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	return s, err
 }
 
-// classifyReplayWait returns Sample.ReplayWait and ReplayCommand for the startup process's wait event, which
-// is given as "type:name".
-func classifyReplayWait(event string) (cause cluster.StallCause, command string) {
+// classifyReplayWait returns Sample.ReplayWait for the startup process's wait event, which is given as "type:name".
+func classifyReplayWait(event string) cluster.StallCause {
 	switch kind, name, _ := strings.Cut(event, ":"); {
 	case name == "RecoveryPause":
-		return cluster.ReplayPaused, ""
+		return cluster.ReplayPaused
 	case name == "RecoveryApplyDelay":
-		return cluster.ReplayDelayed, ""
-	case name == "RestoreCommand":
-		return cluster.WaitsForCommand, "restore_command"
+		return cluster.ReplayDelayed
 	case strings.HasPrefix(name, "RecoveryConflict"), kind == "Lock", kind == "BufferPin", name == "BufferCleanup":
-		return cluster.ReplayConflict, ""
+		return cluster.ReplayConflict
 	case kind == "IO":
-		return cluster.WaitsForDisk, ""
+		return cluster.WaitsForDisk
 	}
-	return "", ""
+	return ""
 }
 
 func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, conn *connection) (err error) {
@@ -198,9 +195,10 @@ type serverState struct {
 	replayWait          string // the startup process's wait event, as "type:name"
 }
 
-// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL.
-const startupAwaitsWAL = `backend_type = 'startup'
-	and wait_event in ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')`
+// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL. A startup process that is frozen while it
+// waits for the WAL receiver keeps its wait event, so that doesn't count with a backlog of more than 1 MiB.
+const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRetrieveRetryInterval'
+	or wait_event = 'RecoveryWalStream' and coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576)`
 
 // queryState relies on the order of its columns: if there is no receiver, and then replay is
 // waiting, the replayed position that is read afterwards is the end of the WAL.

@@ -17,6 +17,7 @@ import (
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/walrestore"
 )
 
 // Client is the part of client.Client that a Dir uses.
@@ -100,7 +101,15 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 			return 0, err
 		}
 	}
-	return status.MajorVersion, d.cleanUpAfterCrash(ctx)
+	if err := d.cleanUpAfterCrash(ctx); err != nil {
+		return 0, err
+	}
+	return status.MajorVersion, d.Archive("").Reset()
+}
+
+// Archive returns the archive from which the data directory restores WAL with the command.
+func (d *Dir) Archive(command string) walrestore.Archive {
+	return walrestore.Archive{DataDir: d.Path(), Command: command}
 }
 
 // cleanUpAfterCrash terminates the children of a dead postmaster and removes its postmaster.pid, if

@@ -81,6 +81,11 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		if file.Status != proc.StatusReady {
 			status.RecoverySegment = d.tracker.RecoverySegment()
 		}
+		if status.StandbySignal || status.State != postgresql.InProduction {
+			status.RunsRestoreCommand = postmaster.StartupHasChild()
+		}
+		status.RestoreSuspended = d.Archive("").Suspended()
+		status.RestoreRejection = d.Archive("").Rejection()
 		return status, nil
 	}
 

@@ -87,6 +87,13 @@ func (w *WALFiles) List() (postgresql.WALListing, error) {
 
 // addEntry adds an entry to a listing. Entries must be added in the order of their names.
 func (w *WALFiles) addEntry(l *postgresql.WALListing, e wal.Entry) {
+	if e.Kind == wal.TimelineHistory {
+		if info, err := os.Stat(w.dir.Path(e.Name)); err == nil && info.Size() == 0 {
+			l.Skipped = append(l.Skipped, e.File)
+			return
+		}
+	}
+
 	l.Entries = append(l.Entries, e)
 	switch {
 	case e.Kind == wal.TimelineHistory:

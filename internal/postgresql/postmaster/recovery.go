@@ -66,13 +66,23 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 	return process.Signal(unix.SIGUSR1)
 }
 
-// AbortRecovery requests an immediate shutdown, which also ends a running restore_command. It doesn't wait.
-func (p *Postmaster) AbortRecovery() error {
-	process, err := p.requireRunning("abort recovery")
-	if err != nil {
-		return err
-	}
-	return process.Signal(unix.SIGQUIT)
+// FreeTimeline returns the first timeline after current that is not in the archive of restoreCommand. If the archive
+// doesn't answer, it returns an error too, and goes by the archive's last answer.
+func (p *Postmaster) FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error) {
+	archive := p.dir.Archive(restoreCommand)
+	err := archive.ProbeTimelines(ctx, current+1)
+	return archive.FreeTimeline(current), err
+}
+
+// SkipTimelines makes a promotion from the current timeline skip the numbers before next.
+func (p *Postmaster) SkipTimelines(current, next uint64) error {
+	return p.dir.Archive("").SkipTimelines(current, next)
+}
+
+// SuspendRestoreCommand terminates a running restore_command and makes further ones fail at once, or ends that. It
+// affects only a command that is wrapped by conf.WrapRestoreCommand.
+func (p *Postmaster) SuspendRestoreCommand(suspended bool) error {
+	return p.dir.Archive("").Suspend(suspended)
 }
 
 // WakeRecovery makes a standby that has lost its primary reconnect now, instead of after

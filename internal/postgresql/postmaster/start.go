@@ -194,7 +194,7 @@ func (p *Postmaster) WaitReady(ctx context.Context) error {
 			return err
 		}
 		if process == nil {
-			return p.notRunningError()
+			return p.ExitError()
 		}
 		file, err := proc.ReadPIDFile(p.dir.Path())
 		if err != nil {
@@ -223,8 +223,8 @@ func (p *Postmaster) WaitReady(ctx context.Context) error {
 	}
 }
 
-// notRunningError explains why no postmaster is running, as far as that is known.
-func (p *Postmaster) notRunningError() error {
+// ExitError explains why no postmaster is running, as far as that is known.
+func (p *Postmaster) ExitError() error {
 	if latest := p.tracker.Latest(); latest != nil && !latest.Alive() {
 		return p.exitError(latest)
 	}

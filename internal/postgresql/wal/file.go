@@ -75,4 +75,6 @@ type Directory struct {
 	Entries     []Entry // sorted by name; includes preallocated and recycled segments
 	// Newest is the highest timeline that has a history file here, or timeline 1. Its Position is 0.
 	Newest Branch
+	// Skipped has the empty history files, which stand for timelines that only the archive has. They are no Entries.
+	Skipped []File
 }

@@ -175,6 +175,9 @@ func (l Ledger) WithPrimary(p Primary) Ledger {
 	if archived.To > archived.From {
 		l = l.withRange(archived)
 	}
+	for _, history := range p.WAL.Skipped {
+		l = l.With(history)
+	}
 
 	if !l.Active() {
 		l.Since = Point{timeline, next}

@@ -1,0 +1,106 @@
+package monitor
+
+import (
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/mono"
+)
+
+const (
+	// RestoreCommandTimeout is how long restore_command may delay a replay that the cluster waits for.
+	RestoreCommandTimeout = 3 * time.Second
+	// unneededRestoreTimeout is how long it may delay the replay of any other standby that could stream instead.
+	unneededRestoreTimeout = 30 * time.Second
+	// archiveRetryInterval is when a standby uses the archive again if it neither streams nor advances without it.
+	archiveRetryInterval = 10 * time.Second
+	// maxArchiveRetries limits how often the timeouts are doubled.
+	maxArchiveRetries = 6
+)
+
+// An ArchiveIncident is an occasion on which a standby has continued without its archive.
+type ArchiveIncident struct {
+	At  mono.Time
+	Why string
+}
+
+// archiveTracker tracks a standby's use of restore_command (doc/protocol.md K21).
+type archiveTracker struct {
+	// waitingSince is since when every report has shown the command running and no progress; zero if the last hasn't.
+	waitingSince mono.Time
+	abandonedAt  mono.Time // zero while the archive is used
+	// retries counts how often abandoning it has not helped. Each doubles the timeouts, because the upstream may lack
+	// the WAL, and the archive may only be slow.
+	retries int
+
+	rejection string // the last DataDirStatus.RestoreRejection
+	incident  ArchiveIncident
+}
+
+func (a *archiveTracker) observe(r Report) {
+	switch {
+	case r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp):
+		a.abandonedAt, a.retries = 0, 0
+	case a.abandoned() && r.At.Sub(max(a.abandonedAt, r.AdvancedAt)) > archiveRetryInterval:
+		a.abandonedAt, a.retries = 0, min(a.retries+1, maxArchiveRetries)
+	}
+
+	switch {
+	case !r.DataDir.RunsRestoreCommand:
+		a.waitingSince = 0
+	case a.waitingSince.IsZero():
+		a.waitingSince = r.At
+	default:
+		a.waitingSince = max(a.waitingSince, r.AdvancedAt)
+	}
+
+	if why := r.DataDir.RestoreRejection; why != "" && why != a.rejection {
+		a.rejection = why
+		a.incident = ArchiveIncident{At: r.At, Why: why}
+	}
+}
+
+func (a *archiveTracker) abandoned() bool { return !a.abandonedAt.IsZero() }
+
+// hangs reports whether the command has exceeded the timeout, and the archive is not abandoned yet.
+func (a *archiveTracker) hangs(now mono.Time, timeout time.Duration) bool {
+	return !a.abandoned() && !a.waitingSince.IsZero() && now.Sub(a.waitingSince) >= timeout<<a.retries
+}
+
+// AbandonArchive makes the standby do without its restore_command until it streams or is promoted.
+func (m *Monitor) AbandonArchive(why string) {
+	m.mu.Lock()
+	m.archive.abandonedAt = m.clock()
+	m.archive.incident = ArchiveIncident{At: m.archive.abandonedAt, Why: why}
+	m.mu.Unlock()
+	m.RequestRefresh()
+}
+
+// superviseRestoreCommand abandons the archive if its command hangs and the instance gets its WAL from a DB of the
+// cluster. It suspends the command while the archive is abandoned.
+func (m *Monitor) superviseRestoreCommand(r Report) {
+	timeout := RestoreCommandTimeout
+	if replayNeededFor(m.opts.Cluster.View(), r) == "" {
+		timeout = unneededRestoreTimeout
+	}
+	saved := m.opts.Saved.State()
+	followsMember := saved.Followed.DB != "" && !saved.DB.Initializing
+	m.mu.Lock()
+	archive := m.archive
+	m.mu.Unlock()
+
+	suspend := archive.abandoned()
+	if followsMember && archive.hangs(r.At, timeout) {
+		m.log.Warn("restore_command hangs, continuing without it")
+		m.AbandonArchive("restore_command hung")
+		suspend = true
+	}
+	if r.DataDir.Running && r.DataDir.RestoreSuspended != suspend {
+		err := m.opts.Postmaster.SuspendRestoreCommand(suspend)
+		if err != nil {
+			m.opts.Transitions.LogTransition("restore", err.Error(), zap.ErrorLevel,
+				"cannot suspend or resume restore_command", zap.Error(err))
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package monitor
+
+import (
+	"testing"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+func at(seconds time.Duration) mono.Time { return mono.Time(0).Add(seconds * time.Second) }
+
+// restoring returns a report of an instance that runs restore_command and accepts no connections.
+func restoring(now, advancedAt mono.Time) Report {
+	return Report{At: now, AdvancedAt: advancedAt, DataDir: postgresql.DataDirStatus{RunsRestoreCommand: true}}
+}
+
+func TestRestoreCommandHangsOnlyWhileNothingAdvances(t *testing.T) {
+	var tracker archiveTracker
+	for _, tt := range []struct {
+		report Report
+		want   bool
+	}{
+		{restoring(at(1), 0), false},
+		{restoring(at(5), at(4)), false},
+		{restoring(at(7), at(4)), true},
+		{Report{At: at(8)}, false},
+		{restoring(at(12), at(4)), false},
+	} {
+		tracker.observe(tt.report)
+		if got := tracker.hangs(tt.report.At, RestoreCommandTimeout); got != tt.want {
+			t.Errorf("at %v: hangs = %t, want %t", tt.report.At, got, tt.want)
+		}
+	}
+}
+
+func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
+	tracker := archiveTracker{abandonedAt: at(1)}
+	tracker.observe(Report{At: at(20), AdvancedAt: at(19)})
+	if !tracker.abandoned() {
+		t.Fatal("the archive is retried while replay advances without it")
+	}
+
+	tracker.observe(restoring(at(30), at(19)))
+	if tracker.hangs(at(35), RestoreCommandTimeout) || !tracker.hangs(at(36), RestoreCommandTimeout) {
+		t.Errorf("the timeout of the retry is not doubled: %+v", tracker)
+	}
+}

@@ -1,0 +1,114 @@
+package walrestore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"stolon/internal/postgresql/internal/testutil"
+)
+
+const (
+	testSegment     = "000000010000000000000003"
+	testSegmentSize = 1 << 20
+	testPageSize    = 8192
+)
+
+// segment returns the third segment of a system with records of 1000 bytes each, which are filled with the given
+// bytes. The rest is left from the file's previous use.
+func segment(system byte, records ...byte) []byte {
+	var contents []byte
+	castagnoli := crc32.MakeTable(crc32.Castagnoli)
+	for _, fill := range records {
+		record := bytes.Repeat([]byte{fill}, 1000)
+		binary.NativeEndian.PutUint32(record, 1000)
+		sum := crc32.Update(crc32.Checksum(record[recordHeaderSize:], castagnoli), castagnoli, record[:checksumOffset])
+		binary.NativeEndian.PutUint32(record[checksumOffset:], sum)
+		contents = append(contents, record...)
+	}
+
+	file := bytes.Repeat([]byte{0xAA}, testSegmentSize)
+	copy(file[systemIDOffset:], []byte{system, 0, 0, 0, 0, 0, 0, 0})
+	binary.NativeEndian.PutUint32(file[remainderOffset:], 0)
+	binary.NativeEndian.PutUint32(file[segmentSizeOffset:], testSegmentSize)
+	binary.NativeEndian.PutUint32(file[pageSizeOffset:], testPageSize)
+	for offset, headerSize := 0, longHeaderSize; len(contents) > 0; offset += testPageSize {
+		binary.NativeEndian.PutUint64(file[offset+pageAddressOffset:], uint64(3*testSegmentSize+offset))
+		contents = contents[copy(file[offset+headerSize:offset+testPageSize], contents):]
+		headerSize = pageHeaderSize
+	}
+	return file
+}
+
+func TestSegmentMustContinueTheLocalOne(t *testing.T) {
+	twoPages := []byte("abcdefghij")
+	for _, tt := range []struct {
+		name            string
+		archived, local []byte
+		accepted        bool
+	}{
+		{"no local file", segment(1, 'a'), nil, true},
+		{"recycled local file", segment(1, 'a'), segment(1), true},
+		{"the same", segment(1, twoPages...), segment(1, twoPages...), true},
+		{"more in the same page", segment(1, 'a', 'b'), segment(1, 'a'), true},
+		{"more pages", segment(1, twoPages...), segment(1, 'a'), true},
+		{"the last record is missing", segment(1, twoPages[:9]...), segment(1, twoPages...), false},
+		{"another history", segment(1, 'a', 'x', 'y'), segment(1, 'a', 'b'), false},
+		{"another system", segment(2, 'a'), nil, false},
+		{"another segment", segment(1), nil, false},
+		{"truncated", segment(1, 'a')[:testPageSize], nil, false},
+		{"too long", append(segment(1, 'a'), 0), nil, false},
+		{"zeros", make([]byte, testSegmentSize), nil, false},
+		{"empty", nil, nil, false},
+	} {
+		if err := checkSegment(testSegment, tt.archived, tt.local, [8]byte{1}); (err == nil) != tt.accepted {
+			t.Errorf("%s: error = %v, want accepted = %t", tt.name, err, tt.accepted)
+		}
+	}
+}
+
+func newArchive(t *testing.T, command string) Archive {
+	a := Archive{DataDir: t.TempDir(), Command: command}
+	testutil.Must(t, os.MkdirAll(a.path(""), 0o700))
+	return a
+}
+
+func TestFreeTimelineIsThatOfTheLastAnswer(t *testing.T) {
+	a := newArchive(t, "case %f in 0000000[23].history) echo garbage > %p;; *) exit 1;; esac")
+	if got := a.FreeTimeline(1); got != 2 {
+		t.Errorf("before any answer: timeline %d, want 2", got)
+	}
+	testutil.Must(t, a.ProbeTimelines(t.Context(), 2))
+
+	a.Command = "kill -KILL $$"
+	if err := a.ProbeTimelines(t.Context(), 2); err == nil {
+		t.Error("a killed command counts as an answer")
+	}
+	if got := a.FreeTimeline(1); got != 4 {
+		t.Errorf("timeline %d, want 4", got)
+	}
+}
+
+func TestSuspensionEndsARunningCommand(t *testing.T) {
+	a := newArchive(t, "touch pg_wal/"+suspendedFile+"; sleep 600")
+	if err := a.run(t.Context(), testSegment, "target"); !errors.Is(err, errSuspended) {
+		t.Errorf("error = %v, want %v", err, errSuspended)
+	}
+}
+
+func TestResetKeepsOnlyTheSkippedTimelinesOfAPromotion(t *testing.T) {
+	a := newArchive(t, "")
+	testutil.Must(t, a.SkipTimelines(1, 3))
+	testutil.Must(t, os.WriteFile(a.path("00000003.history"), []byte("1\t0/3000000\t\n"), 0o600))
+	testutil.Must(t, a.SkipTimelines(3, 6))
+	testutil.Must(t, a.Reset())
+
+	left, _ := filepath.Glob(a.path("*.history"))
+	if len(left) != 2 || filepath.Base(left[1]) != "00000003.history" {
+		t.Errorf("history files = %q, want those of timelines 2 and 3", left)
+	}
+}
