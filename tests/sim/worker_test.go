@@ -3,6 +3,7 @@ package sim
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -19,6 +20,8 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+
+	"stolon/tests/sim/world"
 )
 
 // workerEnv is set in the environment of a worker process.
@@ -39,7 +42,8 @@ const (
 )
 
 // TestWorker is the main function of a worker process. It takes the chance out of Go's scheduler as
-// far as a program can: during a run there is one thread, and no preemption, garbage collection or output.
+// far as a program can: during a run there is one thread, and no preemption, concurrent garbage
+// collection or output.
 func TestWorker(t *testing.T) {
 	if os.Getenv(workerEnv) == "" {
 		t.Skip("the other tests start this in a subprocess")
@@ -55,6 +59,7 @@ func TestWorker(t *testing.T) {
 
 		var out bytes.Buffer
 		synctest.Test(t, func(t *testing.T) {
+			defer collectGarbage()()
 			result, err := Run(job, func(line string) { out.WriteString(printPrefix + line + "\n") })
 			if err != nil {
 				t.Fatal(err)
@@ -67,6 +72,25 @@ func TestWorker(t *testing.T) {
 		if _, err := out.WriteTo(os.Stdout); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// collectGarbage collects periodically, until stop is called. It does so while all other goroutines of the bubble are
+// blocked, which leaves their order unchanged. A heap that fits into the CPU's cache makes a run much faster.
+func collectGarbage() (stop func()) {
+	const interval = 15 * time.Second
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for world.Sleep(ctx, interval) == nil {
+			synctest.Wait()
+			runtime.GC()
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
 	}
 }
 
