@@ -31,6 +31,9 @@ var (
 	errOtherServer = errors.New("another server than the master has its address")
 	// errNotAccepting means that a server has responded, but with an error that precedes pg_hba.conf.
 	errNotAccepting = errors.New("the server accepts no connections")
+	// errNoUsers means that a server requests a cleartext password from every probe. The master does so while it admits
+	// no users (doc/protocol.md K10).
+	errNoUsers = errors.New("the server admits no users, or is not the master")
 )
 
 // dialFunc is the type of Options.Dial.
@@ -41,6 +44,13 @@ type server struct {
 	db      string
 	address string       // ip:port
 	keeper  cluster.Peer // zero for a keeper of 0.17
+}
+
+// keeperAtSameIP returns the keeper's peer port at the server's IP address, even if its name has another one by now.
+func (s server) keeperAtSameIP() cluster.Peer {
+	ip, _, _ := net.SplitHostPort(s.address)
+	_, port, _ := net.SplitHostPort(s.keeper.Address) // the dial fails if it is invalid
+	return cluster.Peer{Address: net.JoinHostPort(ip, port), Fingerprint: s.keeper.Fingerprint}
 }
 
 // verifier checks that the server at the master's address is the master (doc/protocol.md P12). It is
@@ -70,14 +80,10 @@ func (p *Proxy) expectServer(s server) {
 
 	var next *verifier
 	if s.address != "" && !s.keeper.IsZero() {
-		// The keeper must answer at the same IP address, even if its name has another one by now.
-		ip, _, _ := net.SplitHostPort(s.address)
-		_, port, _ := net.SplitHostPort(s.keeper.Address) // the dial fails if it is invalid
-		keeper := cluster.Peer{Address: net.JoinHostPort(ip, port), Fingerprint: s.keeper.Fingerprint}
 		next = &verifier{
 			server:   s,
 			dial:     p.dialer.Dial,
-			client:   peer.NewClient(p.opts.DialPeer, keeper),
+			client:   peer.NewClient(p.opts.DialPeer, s.keeperAtSameIP()),
 			clock:    p.opts.Clock,
 			log:      p.log,
 			turn:     make(chan struct{}, 1),
@@ -142,7 +148,7 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 
 // identify returns nil if the server at address has the pg_hba.conf of the DB: it asks a probe for a
 // cleartext password for the DB's conf.IdentityDatabase, but not for another one. Neither probe is
-// logged by the server. Other errors than errOtherServer and errNotAccepting mean that it didn't respond.
+// logged by the server. Other errors than errOtherServer, errNotAccepting and errNoUsers mean that it didn't respond.
 func identify(ctx context.Context, dial dialFunc, address, db string) error {
 	var control error
 	var probes sync.WaitGroup
@@ -154,8 +160,7 @@ func identify(ctx context.Context, dial dialFunc, address, db string) error {
 	case err != nil:
 		return err
 	case errors.Is(control, errOtherServer):
-		// It may also be the master, while it admits no users (doc/protocol.md K10).
-		return errors.New("the server admits no users, or is not the master")
+		return errNoUsers
 	}
 	return control
 }

@@ -126,6 +126,29 @@ func TestProxyWithoutClientsRefutesIfTheMasterAnswers(t *testing.T) {
 	}
 }
 
+func TestDistantMasterIsDefended(t *testing.T) {
+	run(t, func(w *world) {
+		w.replaceServers(func(startup string) string {
+			time.Sleep(2 * time.Second)
+			return serverOf("db1")(startup)
+		})
+		w.put(data(1))
+		w.suspect()
+		w.advance(2*time.Second + refutationInterval)
+		w.wantSuspected(false)
+		w.advance(2 * time.Second) // until the other probes have ended
+	})
+}
+
+func TestMasterWithoutUsersIsRecognizedByItsKeeper(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		w.replaceServers(always(cleartextRequest))
+		w.suspect()
+		w.advance(time.Second)
+		w.wantSuspected(false)
+	})
+}
+
 func TestOnlyDataAfterASuspicionRefutesIt(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))

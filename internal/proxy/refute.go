@@ -17,8 +17,11 @@ import (
 const (
 	// refutationInterval separates the attempts to reach a suspected master.
 	refutationInterval = 250 * time.Millisecond
-	// refutationTimeout bounds one attempt.
-	refutationTimeout = 1500 * time.Millisecond
+	// refutationTimeout bounds one attempt. A probe takes two round trips, which may take a second each.
+	refutationTimeout = 5 * time.Second
+	// reprobeInterval separates the probes of one attempt. A new connection notices the end of an outage earlier than
+	// TCP's retransmissions do.
+	reprobeInterval = time.Second
 	// trafficPollInterval is how soon data on a session is noticed. It is below the shortest gap between
 	// two suspicions.
 	trafficPollInterval = 20 * time.Millisecond
@@ -91,6 +94,9 @@ func (p *Proxy) refutable() (master server, keepers []string) {
 
 	db := cd.Master()
 	master = server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)}
+	if keeper := cd.Keepers[db.Spec.KeeperUID]; keeper != nil {
+		master.keeper = keeper.Status.Peer
+	}
 	if p.route().DB == db.UID && p.resolver.address != "" {
 		master.address = p.resolver.address
 	}
@@ -102,26 +108,38 @@ func (p *Proxy) refutable() (master server, keepers []string) {
 // buffer megabytes for a slow client.
 func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
 	start := p.opts.Clock()
-	var probe sync.WaitGroup
-	defer probe.Wait()
+	var probes sync.WaitGroup
+	defer probes.Wait()
 	ctx, cancel := context.WithTimeout(ctx, refutationTimeout)
 	defer cancel()
 
-	result := make(chan error, 1)
-	probe.Go(func() { result <- p.probeMaster(ctx, master) })
-	ticker := time.NewTicker(trafficPollInterval)
-	defer ticker.Stop()
+	results := make(chan error)
+	probe := func() {
+		select {
+		case results <- p.probeMaster(ctx, master):
+		case <-ctx.Done():
+		}
+	}
+	probes.Go(probe)
+	poll, reprobe := time.NewTicker(trafficPollInterval), time.NewTicker(reprobeInterval)
+	defer poll.Stop()
+	defer reprobe.Stop()
 
 	for probed := false; !probed || p.opts.Clock.Since(start) < refutationInterval; {
 		select {
 		case <-ctx.Done():
 			return false
-		case err := <-result:
+		case err := <-results:
 			if err == nil || errors.Is(err, errNotAccepting) {
 				return true
 			}
 			probed = true
-		case <-ticker.C:
+		case <-reprobe.C:
+			if !p.isRefutable(master) {
+				return false
+			}
+			probes.Go(probe)
+		case <-poll.C:
 			if p.relay.Target() == master.address && p.relay.LastAnswered() > seen {
 				return true
 			}
@@ -130,6 +148,15 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 	return false
 }
 
+// isRefutable reports whether there still is a suspicion to refute against that master.
+func (p *Proxy) isRefutable(master server) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	current, _ := p.refutable()
+	return current == master
+}
+
+// probeMaster is like identify, but also recognizes a master that admits no users, by its keeper.
 func (p *Proxy) probeMaster(ctx context.Context, master server) error {
 	host, port, err := net.SplitHostPort(master.address)
 	if err != nil {
@@ -140,7 +167,16 @@ func (p *Proxy) probeMaster(ctx context.Context, master server) error {
 		if err != nil || len(ips) == 0 {
 			return errors.Join(errors.New("the master's name has no address"), err)
 		}
-		host = ips[0]
+		master.address = net.JoinHostPort(ips[0], port)
 	}
-	return identify(ctx, p.dialer.Dial, net.JoinHostPort(host, port), master.db)
+
+	err = identify(ctx, p.dialer.Dial, master.address, master.db)
+	if !errors.Is(err, errNoUsers) || master.keeper.IsZero() {
+		return err
+	}
+	conn, err := p.opts.DialPeer(ctx, master.keeperAtSameIP())
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
