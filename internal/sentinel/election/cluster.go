@@ -126,7 +126,7 @@ func (c *Cluster) HasReportingCandidate() bool {
 // MasterSuspected reports whether the master has failed by a suspicion (doc/protocol.md S3). Without a
 // candidate it has not: the remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
-	return c.Detector.Suspected(c.Master.DB) && c.HasReportingCandidate()
+	return c.Detector.Suspected(c.Master.DB) && (c.HasReportingCandidate() || c.awaitsFirstStandbys())
 }
 
 // Synchronous reports whether the master's own spec has synchronous replication. The cluster spec

@@ -35,6 +35,14 @@ func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
 	return c.wasListedAtElection(m) && m.ReportedSinceFence && m.Timeline > c.Record.Timeline
 }
 
+// awaitsFirstStandbys reports whether one of the master's first synchronous standbys has yet to report since the
+// fence. It is no candidate until then, and routing back to the master would void that report too.
+func (c *Cluster) awaitsFirstStandbys() bool {
+	return c.Fenced() && slices.ContainsFunc(c.Members, func(m *Member) bool {
+		return c.wasListedAtElection(m) && !m.ReportedSinceFence && c.Detector.Reporting(m.Keeper)
+	})
+}
+
 // isRestorablePreviousMaster reports whether the member is the previous master, and its successor
 // can't have acknowledged anything. WAL beyond the start of the successor's timeline is not
 // divergent then.
