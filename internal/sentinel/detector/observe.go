@@ -116,6 +116,7 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 			HeartbeatAt:   o.now,
 			HeartbeatSeen: known || o.previous.Store.HasRead,
 			ResumedAt:     k.ResumedAt,
+			GrantedAt:     k.GrantedAt,
 			ForceFailed:   before.ForceFailed,
 			DiskDegraded:  before.DiskDegraded,
 		}

@@ -85,19 +85,53 @@ func failOver(d *draft, c *election.Cluster, why string) {
 	}
 }
 
-// servesWithoutStore reports whether the master's keeper has lost only the store, and clients don't notice that. It
-// ends when the master has a change to apply, or its commits may wait for a standby (doc/protocol.md S7).
+// servesWithoutStore reports whether the master's keeper has lost only the store, and clients don't notice that
+// (doc/protocol.md S7).
 func servesWithoutStore(c *election.Cluster) bool {
 	d, master := c.Detector, c.Master
-	if !masterIsSilent(c) || !c.Routed() || !d.StillGrants(master.Keeper) {
+	if !c.Routed() || !d.StillGrants(master.Keeper) || d.Suspected(master.DB) || c.MasterLostCommits() {
 		return false
 	}
-	if d.Suspected(master.DB) || !master.Converged || !c.MasterReportedServing() {
+
+	switch d.Diagnose(master.DB) {
+	case detector.KeeperSilent:
+		return admitsUsers(c) && standbysConfirm(c)
+	case detector.Unresponsive, detector.ConnectionsStall:
+		return true // the keeper has just returned, and one bad report is no failure
+	default:
 		return false
 	}
-	return !slices.ContainsFunc(master.DB.Spec.SynchronousStandbys, func(uid string) bool {
+}
+
+// admitsUsers reports whether the master was in service when its keeper fell silent. Without the store, the keeper
+// completes neither a start nor a promotion.
+func admitsUsers(c *election.Cluster) bool {
+	master := c.Master
+	if !master.Converged && c.Record != nil && master.Timeline <= c.Record.Timeline {
+		return false
+	}
+	// A sentinel that has started since has no report. If logins still hang, the proxies report that.
+	return master.Report == nil || master.Report.Healthy || master.Report.Login.Failure == cluster.LoginUnanswered
+}
+
+// standbysConfirm reports whether all standbys for which the master's commits may wait are in touch with it.
+func standbysConfirm(c *election.Cluster) bool {
+	master := c.Master
+	awaited := master.DB.Spec.SynchronousStandbys
+	if !master.Converged { // the previous list may be in force
+		inSync := master.DB.Status.SynchronousStandbys
+		if c.Synchronous() && len(inSync) < int(c.Settings.MinSynchronousStandbys) {
+			return false
+		}
+		awaited = slices.Concat(awaited, master.DB.Spec.Followers)
+		if master.Report != nil {
+			awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
+		}
+	}
+
+	return !slices.ContainsFunc(awaited, func(uid string) bool {
 		m := c.Member(uid)
-		return m == nil || !m.Healthy || hasLostMaster(d, m)
+		return m == nil || !m.Healthy || hasLostMaster(c.Detector, m)
 	})
 }
 

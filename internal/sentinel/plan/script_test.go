@@ -317,6 +317,9 @@ func (w *world) proxyFaults() commands {
 	return commands{
 		// unanswered: the master accepts their connections, but doesn't answer.
 		"unanswered": w.eachProxy(func(p *fakeProxy) { p.unanswered = true }),
+		// granted, not-granted: whether all keepers grant their leases.
+		"granted":     w.eachProxy(func(p *fakeProxy) { p.granted = true }),
+		"not-granted": w.eachProxy(func(p *fakeProxy) { p.granted = false }),
 		// stale-route: they keep publishing the previous generation of the route.
 		"stale-route": w.eachProxy(func(p *fakeProxy) { p.staleGeneration = w.cd.Proxy.Generation - 1 }),
 	}
