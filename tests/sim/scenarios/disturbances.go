@@ -31,25 +31,33 @@ type disturbance struct {
 // A disturber injects the disturbances of one lane.
 type disturber struct {
 	*faults.Nemesis
-	// restartOrLink is held while the master restarts, and while a link is broken without which it can't serve again:
-	// it needs the store, and with synchronous replication a standby.
+	// restartOrLink is held while the master restarts, and while its keeper may have no link to the store, without
+	// which it doesn't start a primary (doc/protocol.md K2). The failover would be necessary.
 	restartOrLink *semaphore.Weighted
 }
 
-// excludeRestart holds restartOrLink until minGap after unlock is called, so that the cluster can recover.
+// excludeRestart holds restartOrLink until unlock is called, and the master has been in service for minGap.
 func (n disturber) excludeRestart() (unlock func()) {
 	_ = n.restartOrLink.Acquire(context.Background(), 1) // fails only with its context
 	return func() {
+		n.Check.Await(n.World.Config.RecoveryTimeout, n.masterInService)
 		n.World.Sleep(minGap)
 		n.restartOrLink.Release(1)
 	}
+}
+
+// masterInService reports whether the master's keeper is registered and healthy, and its instance admits users.
+func (n disturber) masterInService() bool {
+	master := n.World.Master()
+	status := n.World.ClusterData().Keepers[master.Name].Status
+	return status.Healthy && status.BootUUID == master.ID && master.Host.Instance.State().AdmitsUsers
 }
 
 // laneGaps has the longest time between two disturbances of each lane. The shortest is minGap, in which the cluster
 // recovers from the previous one: two pauses without a gap are one longer pause.
 var laneGaps = map[string]time.Duration{
 	"network":   2 * time.Minute,
-	"links":     5 * time.Minute,
+	"links":     3 * time.Minute,
 	"store":     3 * time.Minute,
 	"disks":     3 * time.Minute,
 	"processes": 30 * time.Second,
@@ -64,7 +72,9 @@ var disturbances = []disturbance{
 	{"broken-store-link", "links", breakStoreLink},
 	{"broken-member-link", "links", breakMemberLink},
 	{"broken-postgres-link", "links", breakPostgresLink},
+	{"broken-proxy-link", "links", breakProxyLink},
 	{"broken-machine-link", "links", breakMachineLink},
+	{"restart-without-store", "links", restartWithoutStore},
 	{"slow-store", "store", slowDownStore},
 	{"slow-disk", "disks", slowDownDisk},
 	{"pause-process", "processes", pauseProcess},
@@ -164,11 +174,10 @@ func twoMachines(n disturber) (a, b int) {
 // holdPartition breaks links for up to three times failInterval. silencesMaster says that this may disconnect the
 // master's keeper from the store.
 func holdPartition(n disturber, silencesMaster bool, links ...world.Link) {
-	config := n.World.Config
-	if silencesMaster || (config.Synchronous() && config.Keepers == 2) {
+	if silencesMaster {
 		defer n.excludeRestart()()
 	}
-	hold(n, time.Second, 3*config.FailInterval(), n.World.Network.Partition(links...))
+	hold(n, time.Second, 3*n.World.Config.FailInterval(), n.World.Network.Partition(links...))
 }
 
 func silenceTimeout(n disturber) time.Duration {
@@ -187,31 +196,52 @@ func breakMemberLink(n disturber) {
 	holdPartition(n, p == n.World.Master() && n.World.Config.StoreEndpoints == 1, world.NewLink(p.Name, member))
 }
 
-// breakPostgresLink disconnects two keepers with their instances, or a proxy from a standby's keeper.
+// breakPostgresLink disconnects two keepers with their instances.
 func breakPostgresLink(n disturber) {
-	a, b := n.Pick(world.Keeper), rng.Pick(n.RNG, n.World.Processes(world.Keeper)...)
-	switch {
-	case a != b:
-		holdPartition(n, false, world.NewLink(a.Host.Node, b.Host.Node),
-			world.NewLink(a.Name, b.Host.Node), world.NewLink(b.Name, a.Host.Node))
-	case a != n.World.Master():
-		holdPartition(n, false, world.NewLink(n.Pick(world.Proxy).Name, a.Host.Node))
-	}
+	a := n.Pick(world.Keeper)
+	others := slices.DeleteFunc(n.World.Processes(world.Keeper), func(p *world.Process) bool { return p == a })
+	b := rng.Pick(n.RNG, others...)
+	holdPartition(n, false, world.NewLink(a.Host.Node, b.Host.Node),
+		world.NewLink(a.Name, b.Host.Node), world.NewLink(b.Name, a.Host.Node))
 }
 
-// breakMachineLink drops all packets between two machines, except those of proxies, which clients would notice. With a
-// single endpoint, that may disconnect a whole machine from the store. If that is the master's, and its commits wait
-// for a standby that it can't reach, clients notice that too.
+// breakProxyLink disconnects a proxy from a keeper and its instance. If that is the master, clients can use another
+// proxy.
+func breakProxyLink(n disturber) {
+	holdPartition(n, false, world.NewLink(n.Pick(world.Proxy).Name, n.Pick(world.Keeper).Host.Node))
+}
+
+// breakMachineLink drops all packets between two machines. With a single endpoint, that may disconnect the master's
+// whole machine from the store. Then clients would notice if a proxy or the synchronous standby lost the master too.
 func breakMachineLink(n disturber) {
 	w := n.World
 	a, b := twoMachines(n)
+	links := w.MachineLinks(a, b)
 	silencesMaster := w.Config.StoreEndpoints == 1 && slices.Contains([]int{a, b}, w.Master().Machine())
-	if silencesMaster && w.Config.Synchronous() {
-		return
+	if silencesMaster {
+		links = slices.DeleteFunc(links, func(l world.Link) bool {
+			isReplication := w.Host(l[0]) != nil && w.Host(l[1]) != nil
+			return isProxy(l[0]) || isProxy(l[1]) || (isReplication && w.Config.Synchronous())
+		})
 	}
-	holdPartition(n, silencesMaster, slices.DeleteFunc(w.MachineLinks(a, b), func(l world.Link) bool {
-		return strings.HasPrefix(l[0], string(world.Proxy)) || strings.HasPrefix(l[1], string(world.Proxy))
-	})...)
+	holdPartition(n, silencesMaster, links...)
+}
+
+func isProxy(node string) bool { return strings.HasPrefix(node, string(world.Proxy)) }
+
+// restartWithoutStore kills the master's keeper while that has no link to the store. PostgreSQL keeps serving, but the
+// new process can't show that it is alive, so the link returns within failInterval.
+func restartWithoutStore(n disturber) {
+	w := n.World
+	defer n.excludeRestart()()
+	master := w.Master()
+	heal := n.DisconnectFromStore(master)
+	w.Sleep(n.RNG.Duration(time.Second, 2*w.Config.FailInterval()))
+
+	restart := n.Kill(master)
+	master.Wait()
+	hold(n, 100*time.Millisecond, time.Second, restart)
+	hold(n, time.Second, w.Config.FailInterval()/4, heal)
 }
 
 // slowDownStore delays all messages, or only the writes, as a slow disk of the store does.
@@ -282,6 +312,7 @@ func restartProcess(n disturber) {
 	p := anyProcess(n)
 	if p == n.World.Master() {
 		defer n.excludeRestart()()
+		p = n.World.Master() // it may have been restarted meanwhile
 	}
 	if p.Kind == world.Proxy || p == n.World.Master() {
 		defer n.Check.ExpectDisconnections()()
