@@ -20,13 +20,14 @@ const (
 	writerRecovery = 6 * time.Second
 )
 
-// checkStatus fails the test if the status stays healthy while the writer commits nothing, until ctx ends.
+// checkStatus fails the test if the status stays healthy while the writer commits nothing, until ctx ends. A status
+// that has been healthy for less than writerRecovery may be right although the writer has not committed yet.
 func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
 	started := time.Now()
 	var healthySince time.Time
 	for mono.Sleep(ctx, time.Second) {
 		lastAck, lastErr := w.lastOutcome(started)
-		failing := time.Since(lastAck) >= maxUnreportedOutage && !isCausedByTest(lastErr)
+		failing := time.Since(lastAck) >= maxUnreportedOutage-writerRecovery && !isCausedByTest(lastErr)
 		switch {
 		case !failing || !c.isShownHealthy(ctx):
 			healthySince = time.Time{}

@@ -17,20 +17,33 @@ const (
 	clientRecovery = 6 * time.Second
 )
 
-// WatchStatus checks I16 from the first acknowledged write until the world ends.
+// WatchStatus checks I16 from the first acknowledged write until the world ends. A status that has been healthy for
+// less than clientRecovery may be right although no client has committed yet.
 func (c *Checker) WatchStatus() {
 	var healthySince time.Time
-	for world.Sleep(c.w.Context(), time.Second) == nil {
-		switch failing := c.Stats().Acks > 0 && !c.AckedSince(time.Now().Add(-maxUnreportedOutage)); {
-		case !failing || !c.isShownHealthy():
+	for delay := time.Second; world.Sleep(c.w.Context(), delay) == nil; {
+		outage := c.outage()
+		delay = time.Second - outage%time.Second
+
+		switch {
+		case outage < maxUnreportedOutage-clientRecovery || !c.isShownHealthy():
 			healthySince = time.Time{}
 		case healthySince.IsZero():
 			healthySince = time.Now()
 		case time.Since(healthySince) >= clientRecovery:
-			c.Failf(HonestStatus, "the status is healthy, but no write was acknowledged for %s",
-				maxUnreportedOutage+clientRecovery)
+			c.Failf(HonestStatus, "the status is healthy, but no write was acknowledged for %s", outage)
 		}
 	}
+}
+
+// outage returns the time since the last acknowledged write, or 0 before the first.
+func (c *Checker) outage() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stats.Acks == 0 {
+		return 0
+	}
+	return time.Since(c.durability.lastAck)
 }
 
 // isShownHealthy reports whether "stolonctl status" would say that clients can write, and that nothing is wrong.
