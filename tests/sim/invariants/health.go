@@ -235,11 +235,13 @@ func noComplaints(w *world.World) error {
 // HistoryComplete returns nil if the history has all events that keepers have published for it.
 func HistoryComplete(w *world.World) error {
 	state := w.Store.State()
+	var events []cluster.HistoryEntry
 	for _, uid := range cluster.SortedKeys(state.Keepers) {
-		events := state.Keepers[uid].Events
-		if _, changed := state.History().Merge(events); changed {
-			return fmt.Errorf("the history lacks events of %s: %+v", uid, events)
-		}
+		events = append(events, state.Keepers[uid].Events...)
+	}
+	// All at once, because an event is not merged into a full history if it would evict another keeper's.
+	if _, changed := state.History().Merge(events); changed {
+		return fmt.Errorf("the history lacks some of the keepers' events: %+v", events)
 	}
 	return nil
 }
