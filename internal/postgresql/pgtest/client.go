@@ -94,9 +94,6 @@ func (c Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own post
 	return isPrefix, err
 }
 
-// ResumeReplay does nothing: a simulated replay is never paused.
-func (c Client) ResumeReplay(ctx context.Context) error { return ctx.Err() }
-
 // query calls answer with the running server, with World.mu held.
 func (c Client) query(ctx context.Context, name string, answer func(*server) error) error {
 	i := c.instance
@@ -157,6 +154,7 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		} else if srv.primary || srv.received {
 			s.Position = d.received()
 		}
+		srv.lag.addTo(&s)
 		return nil
 	})
 	if err != nil {

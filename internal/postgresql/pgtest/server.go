@@ -32,9 +32,10 @@ type server struct {
 	receiverExited                      chan struct{} // of the current or latest WAL receiver
 	senderExited                        chan struct{} // closed and replaced when a WAL sender exits
 	receiverUp                          bool
-	upstream                            string // host and port from which the receiver streams
-	received                            bool   // WAL was received since the start
-	replaying                           bool   // it is replaying WAL from before the start
+	upstream                            string     // host and port from which the receiver streams
+	received                            bool       // WAL was received since the start
+	replaying                           bool       // it is replaying WAL from before the start
+	lag                                 *replayLag // nil while it replays WAL as that arrives
 
 	// A setting takes effect at different times in different processes.
 	config             conf.Config // in new backends
@@ -339,7 +340,7 @@ func (srv *server) handleSIGHUP() {
 // promote ends recovery and starts a new timeline.
 func (srv *server) promote() {
 	i := srv.instance
-	if !i.waitPostmasterResponsive(srv.exited) ||
+	if !i.waitPostmasterResponsive(srv.exited) || !srv.waitReplayed() ||
 		!srv.sleep(i.delay("promote", 10*time.Millisecond, 300*time.Millisecond)) {
 		return
 	}

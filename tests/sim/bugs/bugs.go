@@ -110,6 +110,10 @@ var table = []Bug{
 	{ // D3
 		"keepers-never-refute", needlessFailover, when(scenario("only-keeper-knows-master")), neverRefute(world.Keeper),
 	},
+	{ // D4
+		"suspicion-counts-for-any-process", needlessFailover, when(scenario("keeper-returns-to-suspicion")),
+		forgeForSentinels(eraseSuspectedProcess),
+	},
 	{ // D5
 		"isolated-master-refutes", by(invariants.BoundedOutage), when(scenario("master-reaches-only-store")),
 		wrapStore(world.Keeper, refuteForever),
@@ -193,6 +197,14 @@ var table = []Bug{
 	{ // K19
 		"waiting-commits-unreported", by(invariants.HonestStatus), when(scenario("master-wal-hangs")),
 		editSamples(func(sample *postgresql.Sample) { sample.AwaitsDisk = false }),
+	},
+	{ // K20
+		"progress-ignored", needlessFailover, when(scenario("promotion-is-slow")),
+		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Progress = 0 }),
+	},
+	{ // K21
+		"paused-replay-ignored", by(invariants.BoundedOutage), when(scenario("replay-is-paused")),
+		editSamples(func(sample *postgresql.Sample) { sample.ReplayWait = "" }),
 	},
 
 	// WAL and timelines.

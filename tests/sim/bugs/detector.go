@@ -56,3 +56,8 @@ func refuteForever(_ *world.Process, b kv.Backend) kv.Backend {
 		return edit(all, suspicionPath, func(s *cluster.Suspicion) { s.Lost = 0 })
 	}}
 }
+
+// eraseSuspectedProcess makes each suspicion count against any process of the master's keeper.
+func eraseSuspectedProcess(all pairs) pairs {
+	return edit(all, suspicionPath, func(s *cluster.Suspicion) { s.MasterBootUUID = "" })
+}

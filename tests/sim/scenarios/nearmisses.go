@@ -37,6 +37,7 @@ var nearMisses = []Scenario{
 	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresDetector},
 	{"master-reconnects-late", masterReconnectsLate, requiresDetector},
 	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresDetector},
+	{"keeper-returns-to-suspicion", keeperReturnsToSuspicion, requiresDetector},
 	{"master-reaches-only-store", masterReachesOnlyStore, requiresDetector},
 	{"only-proxies-reach-master", onlyProxiesReachMaster, append(requires(asynchronous), requiresDetector...)},
 
@@ -82,6 +83,8 @@ var nearMisses = []Scenario{
 	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},
 	{"master-wal-hangs", masterWALHangs, requires(selected)},
+	{"promotion-is-slow", promotionIsSlow, requires(selected, asynchronous, twoStandbys)},
+	{"replay-is-paused", replayIsPaused, requires(selected, asynchronous, candidate)},
 	{"standbys-slow", standbysSlow, requires(selected, synchronous, twoStandbys)},
 
 	// A standby that can't be elected is ahead of all that can (catchup.go).

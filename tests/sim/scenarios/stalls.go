@@ -72,3 +72,43 @@ func masterWALHangs(n *faults.Nemesis) {
 	defer n.World.Master().Host.Instance.HangDisk()()
 	n.World.Sleep(25 * time.Second)
 }
+
+// promotionIsSlow makes the elected standby replay for longer than convergenceTimeout. It must stay the master
+// (doc/protocol.md K20).
+func promotionIsSlow(n *faults.Nemesis) {
+	const backlog, replayTime = 30, time.Second // records, and the time for each
+
+	w, master := n.World, n.World.Master()
+	defer allowFailover(n)()
+	for _, standby := range standbys(w) {
+		defer standby.Host.Instance.SlowDownReplay(replayTime)()
+	}
+	for range backlog {
+		master.Host.Instance.WriteWAL()
+	}
+	w.Sleep(roundTrips)
+
+	defer n.KillHost(master)()
+	expectFailover(n, master, "it died", confirmationLimit+electionLimit)
+	elected := w.Master()
+	if awaitFailover(n, elected, backlog*replayTime*2/3) {
+		n.Check.Failf(invariants.NoNeedlessFailover, "%s was replaced while its promotion advanced", elected.Name)
+	}
+}
+
+// replayIsPaused pauses the replay of all standbys before the master dies (doc/protocol.md K21).
+func replayIsPaused(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer allowFailover(n)()
+	for _, standby := range standbys(w) {
+		standby.Host.Instance.PauseReplay()
+	}
+	w.Sleep(2 * cluster.LeaseDuration) // a keeper that has just started delays its promotion (doc/protocol.md L6)
+
+	defer n.KillHost(master)()
+	expectFailover(n, master, "it died", confirmationLimit+electionLimit)
+	expectWrite(n, "a standby with paused replay was elected", promotionLimit)
+	for _, standby := range standbys(w) {
+		_ = standby.Host.Instance.Client().ResumeReplay(w.Context()) // it fails if a restart has ended the pause
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/world"
 )
 
@@ -57,6 +58,29 @@ func masterReconnectsLate(n *faults.Nemesis) {
 func onlyKeeperKnowsMaster(n *faults.Nemesis) {
 	defer n.World.Network.Partition(n.HostLinks(n.World.Master())...)()
 	n.World.Sleep(detectorFailInterval * 3 / 4)
+}
+
+// keeperReturnsToSuspicion stops the master's keeper until a suspicion is confirmed. Its next process is paused right
+// after its first heartbeat, which may precede its refutation (doc/protocol.md D4).
+func keeperReturnsToSuspicion(n *faults.Nemesis) {
+	w, previous := n.World, n.World.Master()
+	restart := n.Terminate(previous)
+	previous.Wait()
+	w.Sleep(2 * detectorSilenceTimeout)
+
+	fences := n.Check.Stats().Fences
+	undo := faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.Jitter }, 500*time.Millisecond)
+	restart()
+	keeper := w.Process(previous.Name)
+	for w.Store.State().Keepers[keeper.Name].BootUUID != keeper.ID && !n.Check.Violated() {
+		w.Sleep(10 * time.Millisecond)
+	}
+	undo()
+	defer n.Pause(keeper)()
+	w.Sleep(detectorSilenceTimeout / 2)
+	if n.Check.Stats().Fences > fences { // the standbys usually withdraw their suspicions before an election
+		n.Check.Failf(invariants.NoNeedlessFailover, "a failover began when %s had just started", keeper.ID)
+	}
 }
 
 // masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md D5).
