@@ -190,16 +190,30 @@ func instancesConverged(w *world.World) error {
 		}
 	}
 
-	slots, err := instance.Client().Slots(w.Context())
+	for _, db := range cd.DBs {
+		var want []string // a standby may still have to drop the slots from its time as the master
+		if db == master {
+			want = wantSlots
+		}
+		if err := hasSlots(w, db.Spec.KeeperUID, want); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasSlots checks the replication slots of a keeper's instance.
+func hasSlots(w *world.World, keeper string, want []string) error {
+	slots, err := w.Host(keeper).Instance.Client().Slots(w.Context())
 	if err != nil {
-		return fmt.Errorf("list the master's slots: %w", err)
+		return fmt.Errorf("list the slots of %s: %w", keeper, err)
 	}
 	var names []string
 	for _, slot := range slots {
 		names = append(names, slot.Name)
 	}
-	if !cluster.SameSet(names, wantSlots) {
-		return fmt.Errorf("the master has the slots %v, want %v", names, wantSlots)
+	if !cluster.SameSet(names, want) {
+		return fmt.Errorf("%s has the slots %v, want %v", keeper, names, want)
 	}
 	return nil
 }
