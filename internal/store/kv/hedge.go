@@ -100,6 +100,8 @@ func Hedge[T any](
 	defer cancel()
 
 	r := hedgedRequest[T]{hedger: h, access: access, send: send, group: &group, start: time.Now()}
+	deadline, _ := ctx.Deadline()
+	r.maxDelay = max(HedgeDelay, time.Until(deadline)/2)
 	r.results = make(chan attemptResult[T])
 	r.next = h.preferredEndpoint()
 	value, err = r.run(ctx)
@@ -114,6 +116,8 @@ type hedgedRequest[T any] struct {
 	group   *sync.WaitGroup
 	results chan attemptResult[T]
 	start   time.Time
+	// maxDelay leaves time for a second attempt, also if the caller's deadline is earlier than the Timeout.
+	maxDelay time.Duration
 
 	next     int            // the endpoint of the next attempt
 	sent     int            // number of attempts
@@ -239,7 +243,7 @@ func (r *hedgedRequest[T]) delay() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.pace[r.access]
-	return min(max(HedgeDelay, 2*p.latency, (p.silence+time.Since(r.start))/silenceDivisor), h.Timeout/2)
+	return min(max(HedgeDelay, 2*p.latency, (p.silence+time.Since(r.start))/silenceDivisor), r.maxDelay)
 }
 
 func (r *hedgedRequest[T]) recordAnswer(a *openAttempt) {

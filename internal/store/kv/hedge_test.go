@@ -110,6 +110,25 @@ func TestSlowStoreGetsEachRequestOnce(t *testing.T) {
 	})
 }
 
+func TestShortRequestIsRepeatedAfterStoreWasSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		write(t, h, func(Attempt, time.Duration) reply { return reply{after: 2 * time.Second} })
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, _, err := Hedge(ctx, h, Write, func(ctx context.Context, a Attempt) (struct{}, error) {
+			if !a.Repeated {
+				<-ctx.Done()
+			}
+			return struct{}{}, nil
+		})
+		if err != nil {
+			t.Errorf("got %v, want the answer of the second member", err)
+		}
+	})
+}
+
 func TestAttemptsSlowDownDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHedger(3)
