@@ -147,6 +147,9 @@ func electionCanFollow(c *election.Cluster) bool {
 	if c.Fenced() || !masterIsSilent(c) || c.Detector.Suspected(c.Master.DB) {
 		return c.HasReportingCandidate()
 	}
+	if c.Detector.Keeper(c.Master.KeeperUID).Liveness == detector.Unknown {
+		return false // another leader has timed the silence, and has kept the route, possibly for grants (S7)
+	}
 	return slices.ContainsFunc(c.Candidates(), func(m *election.Member) bool {
 		return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
 	})
