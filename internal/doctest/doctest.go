@@ -1,4 +1,5 @@
-// Package doctest keeps the generated sections of the documentation current. It is for tests only.
+// Package doctest keeps the generated sections of the documentation current. A section is the text between the lines
+// "<!-- generated: NAME -->" and "<!-- end -->". The package is for tests and development tools only.
 package doctest
 
 import (
@@ -12,23 +13,31 @@ import (
 
 const sectionEnd = "<!-- end -->\n"
 
-// Section checks that the page at path has the content between the lines "<!-- generated: NAME -->" and
-// "<!-- end -->". With update it writes the content there instead.
+// Section fails the test unless the section of the page at path has the content. With update it writes it instead.
 func Section(t *testing.T, path, name, content string, update bool) {
 	t.Helper()
+	if err := compare(path, name, content, update); err != nil {
+		t.Error(err)
+	}
+}
+
+// Write replaces the content of a section of the page at path.
+func Write(path, name, content string) error { return compare(path, name, content, true) }
+
+func compare(path, name, content string, update bool) error {
 	page, err := os.Open(path)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	defer page.Close()
 
 	// The tests of several packages, which run in parallel, may update one page.
 	if err := syscall.Flock(int(page.Fd()), syscall.LOCK_EX); err != nil {
-		t.Fatal(err)
+		return fmt.Errorf("lock %s: %w", path, err)
 	}
 	text, err := io.ReadAll(page)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 
 	begin := fmt.Sprintf("<!-- generated: %s -->\n", name)
@@ -36,13 +45,11 @@ func Section(t *testing.T, path, name, content string, update bool) {
 	got, after, found := strings.Cut(rest, sectionEnd)
 	switch {
 	case !found:
-		t.Errorf("%s lacks the lines %q and %q", path, begin, sectionEnd)
+		return fmt.Errorf("%s lacks the lines %q and %q", path, begin, sectionEnd)
 	case got == content:
+		return nil
 	case !update:
-		t.Errorf("the section %q of %s is out of date; run this test with -update", name, path)
-	default:
-		if err := os.WriteFile(path, []byte(before+begin+content+sectionEnd+after), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		return fmt.Errorf(`the section %q of %s is out of date; see "Expected output" in CONTRIBUTING.md`, name, path)
 	}
+	return os.WriteFile(path, []byte(before+begin+content+sectionEnd+after), 0o644)
 }

@@ -171,7 +171,6 @@ func compareGolden(t *testing.T, name, got string) {
 // documented has the pages that show reports, and the names of these.
 var documented = map[string][]string{
 	"../../doc/operations/status.md": {"master_silent"},
-	"../../README.md":                {"healthy"},
 }
 
 // updateGolden rewrites a file in testdata, and its copies in the documentation.

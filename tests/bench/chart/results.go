@@ -1,0 +1,104 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// A scenario is a fault in one mode of replication.
+type scenario struct {
+	fault       string // its description
+	synchronous bool
+}
+
+// A result is the summary of the runs of one system in one scenario.
+type result struct {
+	scenario
+	system          string
+	runs, lostRows  string
+	median, maximum time.Duration
+	storeElection   time.Duration // median; 0 if the store kept its leader
+}
+
+// summaryLine matches the summaries of both commands. That of availability starts with the system.
+var summaryLine = regexp.MustCompile(`^(?:(?P<system>\S+), )?(?P<fault>\S+), sync (?P<sync>\w+)(?:, load rows)?: ` +
+	`n (?P<n>\d+), median (?P<median>[^,]+), (?:maximum|longest) (?P<maximum>[^,]+),.*? ` +
+	`(?P<lost>\d+)(?: of \d+)? acknowledged rows lost(?:, median of the store's election (?P<election>\S+ s))?`)
+
+// faults describes the values of the benchmarks' flag -fault.
+var faults = map[string]string{
+	"kill":        "the master is killed",
+	"killpg":      "only the master's PostgreSQL is killed",
+	"switchover":  "switchover",
+	"host":        "the master's host is silent",
+	"port":        "the master's port is blocked",
+	"standby":     "the synchronous standby's host is silent",
+	"receiver":    "the synchronous standby's WAL receiver is frozen",
+	"replication": "the synchronous standby's packets are dropped",
+	"store":       "the store is frozen",
+	"keepers":     "all keepers are frozen",
+	"load":        "CPUs and disk are saturated",
+}
+
+// systems describes the values of the flag -system.
+var systems = map[string]string{
+	"stolon":          "stolon",
+	"stolon-consul":   "stolon with Consul",
+	"patroni":         "Patroni",
+	"patroni-fastest": "Patroni, shortest timeouts",
+}
+
+// readResults returns the text of the file's comments, and its results.
+func readResults(path string) (header string, results []result, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return "", nil, err
+	}
+
+	for i, line := range strings.Split(string(text), "\n") {
+		if comment, ok := strings.CutPrefix(line, "#"); ok {
+			header += strings.TrimSpace(comment) + "\n"
+			continue
+		}
+		if line == "" {
+			continue
+		}
+		r, err := parseResult(line)
+		if err != nil {
+			return "", nil, fmt.Errorf("%s:%d: %w", path, i+1, err)
+		}
+		results = append(results, r)
+	}
+	return header, results, nil
+}
+
+func parseResult(line string) (result, error) {
+	fields := map[string]string{}
+	for i, value := range summaryLine.FindStringSubmatch(line) {
+		fields[summaryLine.SubexpNames()[i]] = value
+	}
+
+	r := result{
+		scenario: scenario{fault: faults[fields["fault"]], synchronous: fields["sync"] == "true"},
+		system:   systems[cmp.Or(fields["system"], "stolon")],
+		runs:     fields["n"],
+		lostRows: fields["lost"],
+	}
+	if r.fault == "" || r.system == "" {
+		return result{}, fmt.Errorf("%q is not the summary of a fault and a system that results.go describes", line)
+	}
+
+	for name, d := range map[string]*time.Duration{
+		"median": &r.median, "maximum": &r.maximum, "election": &r.storeElection,
+	} {
+		var err error
+		if *d, err = time.ParseDuration(strings.ReplaceAll(cmp.Or(fields[name], "0"), " ", "")); err != nil {
+			return result{}, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return r, nil
+}
