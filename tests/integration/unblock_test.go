@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql/walrestore"
 	"stolon/tests/harness"
 )
 
@@ -99,6 +100,40 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 		c.AwaitHistory(waitTimeout, "restore_command hung")
 		c.writer.WantAll(t, c.Proxies[0].SQL())
 	})
+
+	// PostgreSQL alone would replace its last segment with the outdated one, and exit at the history file.
+	t.Run("an outdated segment and a corrupt history file in the archive", func(t *testing.T) {
+		t.Parallel()
+		a := newWALArchive(t)
+		c := startSyncCluster(t, map[string]string{
+			"archive_mode": "on", "archive_command": a.command(), "restore_command": "cp '" + a.path("wal/%f") + "' %p",
+		})
+		a.must(os.WriteFile(a.path("wal/00000002.history"), []byte("garbage\n"), 0o600))
+		segment := c.master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+		a.run("cp", filepath.Join(c.master.PGDir(), "pg_wal", segment), a.path("wal"))
+		c.writer.AwaitRows(t, waitTimeout, 20)
+		harness.Await(t, waitTimeout, "the spare standby rejects the segment", func() (string, bool) {
+			c.spare.SignalServer("walreceiver", unix.SIGTERM) // then it tries the archive
+			return restoreRejection(c.spare)
+		})
+		c.AwaitHistory(waitTimeout, "lacks WAL that this standby has received")
+
+		c.killAndAwaitCommits(t, c.master)
+		c.writer.WantAll(t, c.Proxies[0].SQL())
+
+		c.master.Start()
+		c.AwaitHealthy(waitTimeout, 3)
+		awaitArchived(t, c.Cluster, waitTimeout)
+		if _, err := os.Stat(a.path("wal/00000003.history")); err != nil {
+			t.Errorf("the new timeline is not archived as the third: %v", err)
+		}
+	})
+}
+
+// restoreRejection returns why the keeper's standby has last rejected a segment of the archive, if it has.
+func restoreRejection(k *harness.Keeper) (string, bool) {
+	why := walrestore.Archive{DataDir: k.PGDir()}.Rejection()
+	return why, why != ""
 }
 
 // A standby that was down catches up from the archive if the master no longer has the WAL.
@@ -125,7 +160,7 @@ func TestStandbyRestoresFromAWorkingArchive(t *testing.T) {
 	if _, err := os.Stat(a.path("restored-" + partial)); err != nil {
 		t.Errorf("the partly received segment was not restored: %v", err)
 	}
-	if why, err := os.ReadFile(filepath.Join(standby.PGDir(), "pg_wal", "stolon_restore_rejected")); err == nil {
+	if why, rejected := restoreRejection(standby); rejected {
 		t.Errorf("want no rejection, got %s", why)
 	}
 }

@@ -13,7 +13,8 @@ const (
 	RestoreCommandTimeout = 3 * time.Second
 	// unneededRestoreTimeout is how long it may delay the replay of any other standby that could stream instead.
 	unneededRestoreTimeout = 30 * time.Second
-	// archiveRetryInterval is when a standby uses the archive again if it neither streams nor advances without it.
+	// archiveRetryInterval is how long the archive stays abandoned at least. A standby that streams again needs that
+	// time, because PostgreSQL also tries the archive when it switches to the new master's timeline.
 	archiveRetryInterval = 10 * time.Second
 	// maxArchiveRetries limits how often the timeouts are doubled.
 	maxArchiveRetries = 6
@@ -39,8 +40,9 @@ type archiveTracker struct {
 }
 
 func (a *archiveTracker) observe(r Report) {
+	recovered := r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp)
 	switch {
-	case r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp):
+	case recovered && r.At.Sub(a.abandonedAt) > archiveRetryInterval:
 		a.abandonedAt, a.retries = 0, 0
 	case a.abandoned() && r.At.Sub(max(a.abandonedAt, r.AdvancedAt)) > archiveRetryInterval:
 		a.abandonedAt, a.retries = 0, min(a.retries+1, maxArchiveRetries)

@@ -46,3 +46,14 @@ func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
 		t.Errorf("the timeout of the retry is not doubled: %+v", tracker)
 	}
 }
+
+func TestArchiveStaysAbandonedDuringTheTimelineSwitch(t *testing.T) {
+	streaming := &postgresql.Sample{ReceiverUp: true}
+	tracker := archiveTracker{abandonedAt: at(1)}
+	if tracker.observe(Report{At: at(2), Sample: streaming}); !tracker.abandoned() {
+		t.Error("the archive is used as soon as the standby streams")
+	}
+	if tracker.observe(Report{At: at(12), AdvancedAt: at(12), Sample: streaming}); tracker.abandoned() {
+		t.Error("the archive is not used again")
+	}
+}

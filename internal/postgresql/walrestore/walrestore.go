@@ -24,16 +24,16 @@ import (
 	"syscall"
 	"time"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/postgresql/waldir"
 )
 
-// Files in pg_wal.
+// Files in pg_wal, besides conf.RestoreSuspendedFile.
 const (
-	suspendedFile = "stolon_restore_suspended" // exists while restore_command must not run
-	rejectionFile = "stolon_restore_rejected"  // why a segment was last rejected
-	timelineFile  = "stolon_restore_timeline"  // the first timeline that the archive lacked at its last answer
+	rejectionFile = "stolon_restore_rejected" // why a segment was last rejected
+	timelineFile  = "stolon_restore_timeline" // the first timeline that the archive lacked at its last answer
 )
 
 // suspendPollInterval is how often a running command is checked for its suspension.
@@ -159,16 +159,16 @@ func (a Archive) run(ctx context.Context, name, path string) error {
 // Suspend terminates a running restore_command and makes further ones fail at once, or ends that.
 func (a Archive) Suspend(suspended bool) error {
 	if suspended {
-		return os.WriteFile(a.path(suspendedFile), nil, 0o600)
+		return os.WriteFile(a.path(conf.RestoreSuspendedFile), nil, 0o600)
 	}
-	if err := os.Remove(a.path(suspendedFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(a.path(conf.RestoreSuspendedFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // Suspended reports whether Suspend is in effect.
-func (a Archive) Suspended() bool { return a.has(suspendedFile) }
+func (a Archive) Suspended() bool { return a.has(conf.RestoreSuspendedFile) }
 
 // Rejection returns why a segment of the archive was last rejected, or "".
 func (a Archive) Rejection() string {

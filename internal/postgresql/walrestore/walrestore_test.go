@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/testutil"
 )
 
@@ -94,7 +95,7 @@ func TestFreeTimelineIsThatOfTheLastAnswer(t *testing.T) {
 }
 
 func TestSuspensionEndsARunningCommand(t *testing.T) {
-	a := newArchive(t, "touch pg_wal/"+suspendedFile+"; sleep 600")
+	a := newArchive(t, "touch pg_wal/"+conf.RestoreSuspendedFile+"; sleep 600")
 	if err := a.run(t.Context(), testSegment, "target"); !errors.Is(err, errSuspended) {
 		t.Errorf("error = %v, want %v", err, errSuspended)
 	}
