@@ -106,18 +106,19 @@ func TestCodeBlocksAreClosed(t *testing.T) {
 // The integration tests run these scripts, so the pages must show exactly the same ones.
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
-		"adopt.sh":       "getting-started/initialization.md",
-		"backup.sh":      "operations/pitr.md",
-		"resync.sh":      "operations/pitr.md",
-		"restore.sh":     "operations/pitr.md",
-		"by_hand.sh":     "operations/switchover.md",
-		"upgrade.sh":     "operations/major_upgrade.md",
-		"take.sh":        "operations/major_upgrade.md",
-		"replicate.sh":   "operations/major_upgrade.md",
-		"sequences.sh":   "operations/major_upgrade.md",
-		"settle.sh":      "operations/major_upgrade.md",
-		"return.sh":      "operations/major_upgrade.md",
-		"archive-wal.sh": "operations/pitr.md",
+		"adopt.sh":     "getting-started/initialization.md",
+		"backup.sh":    "operations/pitr.md",
+		"resync.sh":    "operations/pitr.md",
+		"restore.sh":   "operations/pitr.md",
+		"by_hand.sh":   "operations/switchover.md",
+		"upgrade.sh":   "operations/major_upgrade.md",
+		"take.sh":      "operations/major_upgrade.md",
+		"replicate.sh": "operations/major_upgrade.md",
+		"sequences.sh": "operations/major_upgrade.md",
+		"settle.sh":    "operations/major_upgrade.md",
+		"return.sh":    "operations/major_upgrade.md",
+
+		"../../harness/testdata/archive-wal.sh": "operations/pitr.md",
 
 		"patroni_spec.sh":   "getting-started/patroni.md",
 		"patroni_move.sh":   "getting-started/patroni.md",

@@ -82,6 +82,8 @@ type Options struct {
 	Flags []string
 	// Relays puts a relay between each process and the store.
 	Relays bool
+	// Metrics makes every daemon serve its metrics, for Process.Metric.
+	Metrics bool
 	// NoWait makes Start return as soon as all processes are started.
 	NoWait bool
 	// Place is where the process of this name runs: "store", "keeper0",
@@ -107,11 +109,12 @@ type Cluster struct {
 	Proxies   []*Proxy
 	Password  string // of the superuser
 
-	t      testing.TB
-	flags  []string
-	relays bool
-	spec   string // its file
-	place  func(name string) servers.Place
+	t       testing.TB
+	flags   []string
+	relays  bool
+	metrics bool
+	spec    string // its file
+	place   func(name string) servers.Place
 }
 
 // A Sentinel is a sentinel process.
@@ -237,6 +240,7 @@ func Start(t testing.TB, o Options) *Cluster {
 		o.Spec = FastSpec(nil)
 	}
 	c.spec, c.relays = c.WriteSpec(o.Spec), o.Relays
+	c.metrics = o.Metrics
 	if o.BeforeStart != nil {
 		o.BeforeStart(c)
 	}
@@ -319,7 +323,7 @@ func (c *Cluster) AddSentinel(initialSpec string) *Sentinel {
 		InitialSpec: initialSpec,
 		c:           c,
 	}
-	s.Relay = c.relay()
+	c.applyOptions(s.Process)
 	c.createPod(s.Process, "sentinel")
 	c.Sentinels = append(c.Sentinels, s)
 	return s
@@ -333,7 +337,7 @@ func (c *Cluster) AddKeeper() *Keeper {
 		Process: newProcess(c.t, c.Dir, c.place(uid), uid, os.Getenv("STKEEPER_BIN")), UID: uid,
 		Port: strconv.Itoa(servers.Port(c.t)), DataDir: filepath.Join(c.Dir, uid), c: c,
 	}
-	k.Relay = c.relay()
+	c.applyOptions(k.Process)
 	c.createPod(k.Process, "keeper")
 	c.t.Cleanup(k.destroy)
 	c.Keepers = append(c.Keepers, k)
@@ -349,18 +353,20 @@ func (c *Cluster) AddProxy() *Proxy {
 		Port:    strconv.Itoa(servers.Port(c.t)),
 		c:       c,
 	}
-	p.Relay = c.relay()
+	c.applyOptions(p.Process)
 	c.createPod(p.Process, "proxy")
 	c.Proxies = append(c.Proxies, p)
 	return p
 }
 
-// relay returns the relay for a new process, or nil.
-func (c *Cluster) relay() *servers.Relay {
-	if !c.relays {
-		return nil
+// applyOptions gives a new daemon its relay and its metrics address, if the cluster has those.
+func (c *Cluster) applyOptions(p *Process) {
+	if c.relays {
+		p.Relay = servers.StartRelay(c.t, c.Server)
 	}
-	return servers.StartRelay(c.t, c.Server)
+	if c.metrics {
+		p.metricsAddress = p.place.Address + ":" + strconv.Itoa(servers.Port(c.t))
+	}
 }
 
 // storeFlags are the flags that all programs share.

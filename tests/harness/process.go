@@ -3,6 +3,8 @@ package harness
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,6 +36,8 @@ type Process struct {
 	log   string
 	cmd   *exec.Cmd
 	done  chan struct{} // closed when it has ended
+
+	metricsAddress string // "" if it serves none
 }
 
 func newProcess(t testing.TB, dir string, place servers.Place, name, bin string) *Process {
@@ -57,6 +61,9 @@ func (p *Process) start(args ...string) {
 		p.t.Fatal(err)
 	}
 	defer log.Close()
+	if p.metricsAddress != "" {
+		args = append(args, "--metrics-listen-address="+p.metricsAddress)
+	}
 	p.cmd = p.place.Command(p.bin, args...)
 	p.cmd.Env = append(p.cmd.Environ(), p.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
@@ -170,6 +177,26 @@ func (p *Process) terminate(sig syscall.Signal) bool {
 		<-p.done
 		return false
 	}
+}
+
+// Metric returns the value of a metric without labels. It requires Options.Metrics.
+func (p *Process) Metric(name string) (value float64) {
+	p.t.Helper()
+	resp, err := (&http.Client{Timeout: queryTimeout}).Get("http://" + p.metricsAddress + "/metrics")
+	if err != nil {
+		p.t.Fatalf("metrics of %s: %v", p.Name, err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		p.t.Fatalf("metrics of %s: %v", p.Name, err)
+	}
+
+	_, rest, _ := strings.Cut(string(body), "\n"+name+" ")
+	if _, err := fmt.Sscan(rest, &value); err != nil {
+		p.t.Fatalf("metric %s of %s: %v", name, p.Name, err)
+	}
+	return value
 }
 
 // Log returns the process's complete log.

@@ -142,6 +142,26 @@ func (s Server) ExhaustConnections() (free func()) {
 	return nil
 }
 
+// StallLogins opens 200 connections that send nothing, and returns a function that closes them.
+func (s Server) StallLogins() (free func()) {
+	s.t.Helper()
+	var all []net.Conn
+	free = func() {
+		for _, conn := range all {
+			conn.Close()
+		}
+	}
+	s.t.Cleanup(free)
+	for range 200 {
+		conn, err := net.Dial("tcp", net.JoinHostPort(s.Host, s.Port))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		all = append(all, conn)
+	}
+	return free
+}
+
 func text(rows *sql.Rows) (string, error) {
 	cols, err := rows.Columns()
 	if err != nil {
@@ -381,11 +401,24 @@ func Gap(since time.Time, writers ...*Writer) time.Duration {
 // Lost returns the acknowledged rows that the server lacks.
 func (w *Writer) Lost(s Server) []int {
 	s.t.Helper()
+	return w.LostBetween(s, time.Time{}, time.Now())
+}
+
+// LostBetween is like Lost, for the rows that were acknowledged between two instants.
+func (w *Writer) LostBetween(s Server, from, to time.Time) []int {
+	s.t.Helper()
 	w.mu.Lock()
-	acked := append([]int(nil), w.acked...)
+	first, _ := slices.BinarySearchFunc(w.times, from, time.Time.Compare)
+	end, _ := slices.BinarySearchFunc(w.times, to, time.Time.Compare)
+	acked := slices.Clone(w.acked[first:end])
 	w.mu.Unlock()
+	if len(acked) == 0 {
+		return nil
+	}
+
+	rows := s.Query(fmt.Sprintf("select n from written where n between %d and %d", acked[0], acked[len(acked)-1]))
 	have := map[string]bool{}
-	for _, n := range strings.Split(s.Query("select n from written"), "\n") {
+	for n := range strings.SplitSeq(rows, "\n") {
 		have[n] = true
 	}
 	var lost []int

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxUnreportedOutage is how long clients may fail while the cluster is shown as healthy (doc/protocol.md I16).
-	maxUnreportedOutage = 15 * time.Second
+	// MaxUnreportedOutage is how long clients may fail while the cluster is shown as healthy (doc/protocol.md I16).
+	MaxUnreportedOutage = 15 * time.Second
 	// writerRecovery is how long a Writer may need for its next commit after the cluster has recovered.
 	writerRecovery = 6 * time.Second
 )
@@ -27,7 +27,7 @@ func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
 	var healthySince time.Time
 	for mono.Sleep(ctx, time.Second) {
 		lastAck, lastErr := w.lastOutcome(started)
-		failing := time.Since(lastAck) >= maxUnreportedOutage-writerRecovery && !isCausedByTest(lastErr)
+		failing := time.Since(lastAck) >= MaxUnreportedOutage-writerRecovery && !isCausedByTest(lastErr)
 		switch {
 		case !failing || !c.isShownHealthy(ctx):
 			healthySince = time.Time{}
@@ -72,7 +72,7 @@ func (c *Cluster) isShownHealthy(ctx context.Context) bool {
 	defer cancel()
 
 	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
-	opts := loader.Options{Now: time.Now(), StoreTimeout: storeTimeout, SinceLastWrite: maxUnreportedOutage}
+	opts := loader.Options{Now: time.Now(), StoreTimeout: storeTimeout, SinceLastWrite: MaxUnreportedOutage}
 	snapshot, err := loader.Load(ctx, c.Store, state, opts)
 	return err == nil && snapshot.Report.Condition == status.Healthy
 }

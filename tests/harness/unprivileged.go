@@ -72,7 +72,12 @@ func unprivilegedUser(run func() int, apart bool) (int, error) {
 	if !apart || network.IsIsolated() {
 		return run(), nil
 	}
+	copies, err := copyPrograms(scratch)
+	if err != nil {
+		return 0, err
+	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	cmd.Env = append(os.Environ(), copies...)
 	network.Isolate(cmd, os.Geteuid(), os.Getegid())
 	return runChild(cmd)
 }
@@ -103,10 +108,26 @@ func reexec(scratch string, apart bool) (int, error) {
 	if err := copyProgram("/proc/self/exe", self); err != nil {
 		return 0, err
 	}
-	env := append(os.Environ(), "HOME="+tmp, "STOLON_TEST_SCRATCH="+tmp)
-	etcd, err := servers.EtcdBinary()
+	copies, err := copyPrograms(bin)
 	if err != nil {
 		return 0, err
+	}
+	cmd := exec.Command(self, os.Args[1:]...)
+	cmd.Dir = tmp
+	cmd.Env = slices.Concat(os.Environ(), copies, []string{"HOME=" + tmp, "STOLON_TEST_SCRATCH=" + tmp})
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
+	if apart {
+		network.Isolate(cmd, uid, gid)
+	}
+	return runChild(cmd)
+}
+
+// copyPrograms copies the binaries to the directory bin, so that a later build doesn't replace them. It returns the
+// environment variables that select the copies.
+func copyPrograms(bin string) (env []string, err error) {
+	etcd, err := servers.EtcdBinary()
+	if err != nil {
+		return nil, err
 	}
 	os.Setenv("ETCD_BIN", etcd)
 	copied := append(slices.Clone(programs), struct{ env, name string }{"ETCD_BIN", "etcd"})
@@ -117,24 +138,18 @@ func reexec(scratch string, apart bool) (int, error) {
 		from := os.Getenv(p.env)
 		to := filepath.Join(bin, p.name)
 		if err := copyProgram(from, to); err != nil {
-			return 0, err
+			return nil, err
 		}
 		env = append(env, p.env+"="+to)
 	}
 	if os.Getenv("STOLON_TEST_STORE_BACKEND") == servers.Kubernetes {
 		from := filepath.Join(os.Getenv("KUBERNETES_BIN"), "kube-apiserver")
 		if err := copyProgram(from, filepath.Join(bin, "kube-apiserver")); err != nil {
-			return 0, err
+			return nil, err
 		}
 		env = append(env, "KUBERNETES_BIN="+bin)
 	}
-	cmd := exec.Command(self, os.Args[1:]...)
-	cmd.Dir, cmd.Env = tmp, env
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
-	if apart {
-		network.Isolate(cmd, uid, gid)
-	}
-	return runChild(cmd)
+	return env, nil
 }
 
 // runChild runs the re-executed program and returns its exit status.

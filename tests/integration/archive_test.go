@@ -3,7 +3,6 @@
 package integration
 
 import (
-	_ "embed"
 	"flag"
 	"fmt"
 	"os"
@@ -23,84 +22,20 @@ import (
 
 var archiveChanges = flag.Int("archive-changes", 3, "changes of master in TestRestoreAfterChangesOfMaster")
 
-// archiveScript is the archive command of doc/operations/pitr.md; internal/archtest compares them.
-//
-//go:embed testdata/archive-wal.sh
-var archiveScript string
-
-// walArchive is a directory in which a cluster archives its WAL, with one base backup.
-type walArchive struct {
-	t   *testing.T
-	dir string
-}
-
-func newWALArchive(t *testing.T) walArchive {
-	a := walArchive{t: t, dir: t.TempDir()}
-	a.must(os.Mkdir(a.path("wal"), 0o700))
-	a.must(os.WriteFile(a.path("archive-wal"), []byte(archiveScript), 0o700))
-	return a
-}
-
-func (a walArchive) path(name string) string { return filepath.Join(a.dir, name) }
-
-func (a walArchive) must(err error) {
-	a.t.Helper()
+func must(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
 }
 
-func (a walArchive) run(name string, args ...string) {
-	a.t.Helper()
-	cmd := exec.Command(name, args...)
-	cmd.Env = append(os.Environ(), "PGPASSWORD="+harness.SuperuserPassword)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		a.t.Fatalf("%s: %v\n%s", name, err, out)
-	}
-}
-
-func (a walArchive) command() string {
-	return "sh " + a.path("archive-wal") + " %p " + a.path("wal/%f")
-}
-
-// setWritable makes archiving succeed or fail.
-func (a walArchive) setWritable(writable bool) {
-	mode := os.FileMode(0o500)
-	if writable {
-		mode = 0o700
-	}
-	a.must(os.Chmod(a.path("wal"), mode))
-}
-
-// backUp takes a base backup without WAL, and returns the pitrConfig that restores it.
-func (a walArchive) backUp(k *harness.Keeper) harness.Spec {
-	a.t.Helper()
-	a.must(os.RemoveAll(a.path("base")))
-	a.run(filepath.Join(harness.PGBin(), "pg_basebackup"), "-X", "none", "-F", "tar", "-c", "fast",
-		"-D", a.path("base"), "-d", k.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo())
-	return harness.Spec{
-		"dataRestoreCommand":      "tar -C %d -xf " + a.path("base/base.tar"),
-		"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + a.path("wal/%f") + " %p"},
-	}
-}
-
-// pgBackRest configures a repository and returns the command line up to the subcommand.
-func (a walArchive) pgBackRest() string {
+// configurePgBackRest configures a repository and returns the command line up to the subcommand.
+func configurePgBackRest(t *testing.T, a harness.Archive) string {
+	t.Helper()
 	config := fmt.Sprintf("[global]\nrepo1-path=%s\nlock-path=%s\nlog-level-file=off\nstart-fast=y\n"+
-		"compress-type=lz4\nrepo1-retention-full=1\n", a.path("wal"), a.path("lock"))
-	a.must(os.WriteFile(a.path("pgbackrest.conf"), []byte(config), 0o600))
-	return "pgbackrest --config=" + a.path("pgbackrest.conf") + " --stanza=main"
-}
-
-// restoreToEnd restores a backup with all archived WAL into a new cluster.
-func restoreToEnd(t *testing.T, pitr harness.Spec) harness.Server {
-	c := harness.New(t)
-	c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": pitr}))).Start()
-	k := c.AddKeeper()
-	k.Start()
-	awaitNormal(c, "")
-	k.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
-	return k.SQL()
+		"compress-type=lz4\nrepo1-retention-full=1\n", a.Path("wal"), a.Path("lock"))
+	must(t, os.WriteFile(a.Path("pgbackrest.conf"), []byte(config), 0o600))
+	return "pgbackrest --config=" + a.Path("pgbackrest.conf") + " --stanza=main"
 }
 
 // fillSegments completes n WAL segments, each with one new row in the table segments.
@@ -113,12 +48,6 @@ func fillSegments(k *harness.Keeper, n int) {
 }
 
 const countSegments = "select count(*) from segments"
-
-// readyFiles returns how many files wait for the archiver of the keeper's instance.
-func readyFiles(k *harness.Keeper) int {
-	ready, _ := filepath.Glob(filepath.Join(k.PGDir(), "pg_wal", "archive_status", "*.ready")) // a valid pattern
-	return len(ready)
-}
 
 // awaitArchiveProblem waits until status has a problem with that code, or for "" none with the archive.
 func awaitArchiveProblem(t *testing.T, c *harness.Cluster, timeout time.Duration, code string) {
@@ -139,7 +68,7 @@ func awaitArchived(t *testing.T, c *harness.Cluster, timeout time.Duration) {
 	master, _ := c.Roles()
 	fillSegments(master, 1)
 	harness.Await(t, timeout, "the master's archiver is idle", func() (string, bool) {
-		n := readyFiles(master)
+		n := master.ReadyFiles()
 		return fmt.Sprint(n, " files are ready"), n == 0
 	})
 	awaitArchiveProblem(t, c, timeout, "")
@@ -152,15 +81,16 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 	for _, tool := range []string{"plain", "pgbackrest"} {
 		t.Run(tool, func(t *testing.T) {
 			t.Parallel()
-			a := newWALArchive(t)
-			command := a.command()
+			a := harness.NewArchive(t)
+			command := a.ArchiveCommand()
+			pgBackRest := configurePgBackRest(t, a)
 			if tool == "pgbackrest" {
 				if _, err := exec.LookPath(tool); err != nil {
 					t.Skip("pgBackRest is neither installed nor could ./test fetch it")
 				}
-				command = a.pgBackRest() + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
+				command = pgBackRest + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
 			}
-			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.path("slow"), command)
+			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.Path("slow"), command)
 			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"synchronousReplication": true,
 				"usePgrewind":            true,
@@ -173,19 +103,19 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			var pitr harness.Spec
 			if tool == "pgbackrest" {
 				onMaster := fmt.Sprintf("%s --pg1-path=%s --pg1-port=%s --pg1-socket-path=/tmp --pg1-user=%s",
-					a.pgBackRest(), master.PGDir(), master.Port, harness.Superuser)
-				a.run("sh", "-ec", onMaster+" stanza-create; "+onMaster+" backup")
+					pgBackRest, master.PGDir(), master.Port, harness.Superuser)
+				a.Run("sh", "-ec", onMaster+" stanza-create; "+onMaster+" backup")
 				pitr = harness.Spec{
-					"dataRestoreCommand": a.pgBackRest() + " --pg1-path=%d restore",
+					"dataRestoreCommand": pgBackRest + " --pg1-path=%d restore",
 					"archiveRecoverySettings": harness.Spec{
-						"restoreCommand": a.pgBackRest() + ` --pg1-path="$(pwd -P)" archive-get %f %p`,
+						"restoreCommand": pgBackRest + ` --pg1-path="$(pwd -P)" archive-get %f %p`,
 					},
 				}
 			} else {
-				pitr = a.backUp(master)
+				pitr = a.BackUp(master)
 			}
 
-			a.must(os.WriteFile(a.path("slow"), nil, 0o600))
+			must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			for i := range *archiveChanges {
 				c.AwaitSynchronous(waitTimeout)
@@ -197,7 +127,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 
 			master, _ = c.Roles()
 			want := master.SQL().Query(countSegments)
-			restored := restoreToEnd(t, pitr)
+			restored := harness.Restore(t, pitr)
 			w.WantAll(t, restored)
 			if got := restored.Query(countSegments); got != want {
 				t.Errorf("rows of %s segments are restored, want %s", got, want)
@@ -211,7 +141,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
 	old, _ := c.Roles()
 	fillSegments(old, 2)
-	if readyFiles(old) == 0 {
+	if old.ReadyFiles() == 0 {
 		t.Fatalf("change %d: the master has no backlog", i)
 	}
 
@@ -239,27 +169,27 @@ func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 	for _, name := range []string{"archive_command", "archive_library"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := newWALArchive(t)
-			t.Cleanup(func() { a.setWritable(true) })
+			a := harness.NewArchive(t)
+			t.Cleanup(func() { a.SetWritable(true) })
 			parameters := map[string]string{"archive_mode": "on"}
 			if name == "archive_library" {
 				version, err := exec.Command(filepath.Join(harness.PGBin(), "postgres"), "-V").Output()
-				a.must(err)
+				must(t, err)
 				if major, _, _ := conf.ParseVersion(string(version)); major < 15 {
 					t.Skip("archive_library needs PostgreSQL 15")
 				}
 				parameters[name] = "basic_archive"
-				parameters["basic_archive.archive_directory"] = a.path("wal")
+				parameters["basic_archive.archive_directory"] = a.Path("wal")
 			} else {
 				// The command of PostgreSQL's manual, which fails for a file that is offered twice.
-				parameters[name] = fmt.Sprintf("test ! -f %[1]s && cp %%p %[1]s", a.path("wal/%f"))
+				parameters[name] = fmt.Sprintf("test ! -f %[1]s && cp %%p %[1]s", a.Path("wal/%f"))
 			}
 			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1,
 				Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
 			master, standby := pair(c)
-			pitr := a.backUp(master)
+			pitr := a.BackUp(master)
 
-			a.setWritable(false)
+			a.SetWritable(false)
 			fillSegments(master, 1)
 			first := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
 			fillSegments(master, 11) // more than wal_keep_size
@@ -279,9 +209,9 @@ func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 			standby.Start()
 			standby.AwaitLog(waitTimeout, mark, "already master")
 			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
-			a.setWritable(true)
+			a.SetWritable(true)
 			awaitArchived(t, c, 3*waitTimeout)
-			if got := restoreToEnd(t, pitr).Query(countSegments); got != "13" {
+			if got := harness.Restore(t, pitr).Query(countSegments); got != "13" {
 				t.Errorf("rows of %s segments are restored, want 13", got)
 			}
 		})
@@ -294,19 +224,19 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 	for mode, rejoin := range map[string]string{"on": "pg_rewind succeeded", "always": "old data directory"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			a := newWALArchive(t)
-			t.Cleanup(func() { a.setWritable(true) })
+			a := harness.NewArchive(t)
+			t.Cleanup(func() { a.SetWritable(true) })
 			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"usePgrewind":   mode == "on",
 				"maxStandbyLag": 1 << 30,
 				"pgParameters": harness.Parameters(map[string]string{
-					"archive_mode": mode, "archive_command": a.command(),
+					"archive_mode": mode, "archive_command": a.ArchiveCommand(),
 				}),
 			})})
 			old := c.Keepers[0]
-			pitr := a.backUp(old)
+			pitr := a.BackUp(old)
 
-			a.setWritable(false)
+			a.SetWritable(false)
 			fillSegments(old, 2)
 			standby := c.AddKeeper()
 			standby.Start()
@@ -317,17 +247,17 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			fillSegments(old, 2)
 			old.KillBoth()
 			for _, pid := range senders {
-				a.must(unix.Kill(pid, unix.SIGKILL))
+				must(t, unix.Kill(pid, unix.SIGKILL))
 			}
 			c.AwaitNewMaster(2*waitTimeout, old)
 			awaitArchiveProblem(t, c, 2*waitTimeout, "archive-gap")
 
-			a.setWritable(true)
+			a.SetWritable(true)
 			old.Start()
 			c.AwaitHealthy(4*waitTimeout, 2)
 			old.AwaitLog(waitTimeout, 0, rejoin)
 			awaitArchived(t, c, 3*waitTimeout)
-			if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
+			if got := harness.Restore(t, pitr).Query(countSegments); got != "3" {
 				t.Errorf("rows of %s segments are restored, want 3", got)
 			}
 			wantNothingPastTheFork(t, a)
@@ -338,15 +268,15 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 // A master that learns of its successor while it runs shuts down without its archiver.
 func TestReplacedMasterStopsArchiving(t *testing.T) {
 	t.Parallel()
-	a := newWALArchive(t)
+	a := harness.NewArchive(t)
 	// A file "block" in the data directory makes the next command last until the shutdown has begun.
 	command := "if rm block 2>/dev/null; then until grep -q stopping postmaster.pid; do sleep 0.05; done; touch " +
-		a.path("finished") + "; fi; " + a.command()
+		a.Path("finished") + "; fi; " + a.ArchiveCommand()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": command}),
 	})})
 	old, standby := pair(c)
-	a.must(os.WriteFile(filepath.Join(old.PGDir(), "block"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(old.PGDir(), "block"), nil, 0o600))
 	fillSegments(old, 1)
 	old.SQL().Query("insert into segments default values")
 	c.AwaitCaughtUp(waitTimeout, old, standby)
@@ -358,7 +288,7 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	c.AwaitHealthy(4*waitTimeout, 2)
 	awaitArchived(t, c, 2*waitTimeout)
 	wantNothingPastTheFork(t, a)
-	if _, err := os.Stat(a.path("finished")); err != nil {
+	if _, err := os.Stat(a.Path("finished")); err != nil {
 		t.Errorf("the archive_command that was running at the shutdown has not finished: %v", err)
 	}
 }
@@ -366,12 +296,12 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 // A restore in place needs the segment that the previous cluster's master completes when it is stopped.
 func TestInitArchivesTheLastWALOfThePreviousCluster(t *testing.T) {
 	t.Parallel()
-	a := newWALArchive(t)
+	a := harness.NewArchive(t)
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
 	})})
 	k := c.Keepers[0]
-	pitr := a.backUp(k)
+	pitr := a.BackUp(k)
 	fillSegments(k, 1)
 	k.SQL().Query("insert into segments default values")
 
@@ -386,16 +316,16 @@ func TestInitArchivesTheLastWALOfThePreviousCluster(t *testing.T) {
 }
 
 // wantNothingPastTheFork checks that the archive's segments of timeline 1 end where timeline 2 begins.
-func wantNothingPastTheFork(t *testing.T, a walArchive) {
+func wantNothingPastTheFork(t *testing.T, a harness.Archive) {
 	t.Helper()
-	text, err := os.ReadFile(a.path("wal/" + wal.HistoryFileName(2)))
-	a.must(err)
+	text, err := os.ReadFile(a.Path("wal/" + wal.HistoryFileName(2)))
+	must(t, err)
 	history, err := wal.ParseHistory(string(text))
-	a.must(err)
+	must(t, err)
 	fork := wal.SegmentName(1, history[0].SwitchPoint, 16<<20)
 
-	entries, err := os.ReadDir(a.path("wal"))
-	a.must(err)
+	entries, err := os.ReadDir(a.Path("wal"))
+	must(t, err)
 	pastFork := slices.DeleteFunc(entries, func(e os.DirEntry) bool {
 		timeline, _, err := wal.ParseSegmentName(e.Name(), 16<<20)
 		return err != nil || timeline != 1 || e.Name() < fork
@@ -409,12 +339,12 @@ func wantNothingPastTheFork(t *testing.T, a walArchive) {
 // timeline with the same number.
 func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	t.Parallel()
-	a := newWALArchive(t)
+	a := harness.NewArchive(t)
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.command()}),
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
 	})})
 	old, standby := pair(c)
-	pitr := a.backUp(old)
+	pitr := a.BackUp(old)
 	fillSegments(old, 1)
 	old.SQL().Query("insert into segments default values")
 	c.AwaitCaughtUp(waitTimeout, old, standby)
@@ -427,11 +357,11 @@ func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 		return fmt.Sprint(err), err == nil
 	})
 	standby.Kill()
-	a.must(unix.Kill(standby.Postmaster(), unix.SIGUSR1)) // the keeper may not have sent it yet
+	must(t, unix.Kill(standby.Postmaster(), unix.SIGUSR1)) // the keeper may not have sent it yet
 	standby.SignalServer("startup", unix.SIGCONT)
 	standby.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	harness.Consistently(t, time.Second, "the new timeline is not archived", func() (string, bool) {
-		_, err := os.Stat(a.path("wal/" + wal.HistoryFileName(2)))
+		_, err := os.Stat(a.Path("wal/" + wal.HistoryFileName(2)))
 		return fmt.Sprint(err), err != nil
 	})
 
@@ -441,7 +371,7 @@ func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	standby.Start()
 	c.AwaitHealthy(4*waitTimeout, 2)
 	awaitArchived(t, c, 2*waitTimeout)
-	if got := restoreToEnd(t, pitr).Query(countSegments); got != "3" {
+	if got := harness.Restore(t, pitr).Query(countSegments); got != "3" {
 		t.Errorf("%s rows are restored, want 3", got)
 	}
 }
@@ -449,12 +379,12 @@ func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 // With archive_mode=always the old master of a standby cluster has a backlog that its successor never received.
 func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	t.Parallel()
-	a := newWALArchive(t)
-	t.Cleanup(func() { a.setWritable(true) })
-	a.setWritable(false)
+	a := harness.NewArchive(t)
+	t.Cleanup(func() { a.SetWritable(true) })
+	a.SetWritable(false)
 	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 1, streaming(primary), harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "always", "archive_command": a.command()}),
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "always", "archive_command": a.ArchiveCommand()}),
 	})
 	old := c.Keepers[0]
 	fillSegments(primary, 1)
@@ -475,9 +405,9 @@ func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	c.AwaitHealthy(4*waitTimeout, 2)
 	c.Ctl("reinit", old.UID, "--yes", "--last-standby")
 
-	a.setWritable(true)
+	a.SetWritable(true)
 	harness.Await(t, waitTimeout, backlog+" is archived", func() (string, bool) {
-		_, err := os.Stat(a.path("wal/" + backlog))
+		_, err := os.Stat(a.Path("wal/" + backlog))
 		return fmt.Sprint(err), err == nil
 	})
 }

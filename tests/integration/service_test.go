@@ -4,7 +4,6 @@ package integration
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -32,33 +31,21 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		w := harness.StartWriter(c.Proxies[0].SQL())
 		w.AwaitRows(t, waitTimeout, 5)
 
-		var stalled []net.Conn
-		stallLogins := func() {
-			for range 200 {
-				conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", master.Port))
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { conn.Close() })
-				stalled = append(stalled, conn)
-			}
-		}
-		stallLogins()
+		freeFirst := master.SQL().StallLogins()
 		awaitProblem(t, c, "New clients can't log in", "too many clients")
 
 		// The next keeper process gets no session at all.
-		c.Sentinels[0].Stop() // stallLogins may take longer than failInterval
+		c.Sentinels[0].Stop() // StallLogins may take longer than failInterval
 		master.Kill()
-		stallLogins()
+		freeSecond := master.SQL().StallLogins()
 		master.Start()
 		c.Sentinels[0].Start()
 		awaitStatus(t, c, waitTimeout, "no login", func(s status) bool { return s.state(master) == "no login" })
 		harness.WantSameMaster(t, c, 7*time.Second) // longer than failInterval
 		w.AwaitRows(t, waitTimeout, 5)
 
-		for _, conn := range stalled {
-			conn.Close()
-		}
+		freeFirst()
+		freeSecond()
 		awaitHealthyStatus(t, c)
 		if master.Postmaster() != postmaster || w.Connections() > 0 {
 			t.Errorf("the postmaster is %d, want %d; the writer lost %d connections",
