@@ -217,7 +217,8 @@ func (s *site) blockReplay(standby *harness.Keeper) {
 	standby.SQL().AwaitQuery(timeout, "select count(*) from "+table, "0")
 	standby.SQL().Hold("begin; select count(*) from " + table)
 	s.master().SQL().Query("drop table " + table)
-	standby.SQL().AwaitQuery(timeout, "select wait_event from pg_stat_activity where backend_type = 'startup'", "relation")
+	const startupWaitEvent = "select wait_event from pg_stat_activity where backend_type = 'startup'"
+	standby.SQL().AwaitQuery(timeout, startupWaitEvent, "relation")
 }
 
 // raiseMaxConnections makes the master start with a limit above that of the standbys, which pauses their replay.

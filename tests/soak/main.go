@@ -95,37 +95,33 @@ type round struct {
 	violations int
 }
 
-// run injects the faults in passes. A pass has each fault once, and ends with a restore of the archive.
+// run injects the faults in passes, and restores the archive after each. The first pass is the warm-up for the
+// resources: caches fill, and the store gets the records that exist once for each kind of event.
 func (s *soak) run(ctx context.Context, faults []fault) {
-	s.renewBackup()
 	s.started = time.Now()
 	fmt.Printf("%s seed %d, %d kinds of faults\n", s.started.Format(time.TimeOnly), *seed, len(faults))
 	rng := rand.New(rand.NewPCG(*seed, 0))
 
-	for n := 0; ; n++ {
-		i := n % len(faults)
-		if i == 0 {
-			rng.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
+	for pass, more := 0, true; more; pass++ {
+		if pass == 1 {
+			clear(s.resources)
 		}
-		recovered := s.inject(faults[i])
+		s.t.step("backup", s.renewBackup)
+		rng.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
+		for _, f := range faults {
+			recovered := s.inject(f)
+			next := s.started.Add(*interval * time.Duration(len(s.rounds)))
+			mono.Sleep(ctx, time.Until(next))
 
-		next := s.started.Add(time.Duration(n+1) * *interval)
-		restoreAt := i == len(faults)-1
-		if recovered && restoreAt {
-			s.t.step("restore", s.checkArchive)
-			s.t.step("backup", s.renewBackup)
-		}
-		mono.Sleep(ctx, time.Until(next))
-
-		finished := n+1 >= len(faults) && time.Since(s.started) >= *duration
-		if finished || !recovered || ctx.Err() != nil {
-			if !restoreAt || !recovered {
-				s.t.step("restore", s.checkArchive)
+			finished := len(s.rounds) >= len(faults) && time.Since(s.started) >= *duration
+			more = recovered && !finished && ctx.Err() == nil
+			if !more {
+				break
 			}
-			break
 		}
+		s.t.step("all rows", func() { s.checkRows(s.master().SQL(), time.Time{}, time.Now()) })
+		s.t.step("restore", s.checkArchive)
 	}
-	s.t.step("all rows", func() { s.checkRows(s.master().SQL(), time.Time{}, time.Now()) })
 	s.t.step("resources", func() { s.resources.check(s.t) })
 }
 

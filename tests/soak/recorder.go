@@ -40,6 +40,13 @@ func (r *recorder) violations() []string {
 	return slices.Clone(r.recorded)
 }
 
+// Failed reports a failure before the first step, for which the harness prints all logs. A round saves its own.
+func (r *recorder) Failed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stepName == "" && len(r.recorded) > 0
+}
+
 // Error records a violation.
 func (r *recorder) Error(args ...any) {
 	r.mu.Lock()

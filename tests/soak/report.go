@@ -35,7 +35,7 @@ func (s *soak) report() {
 		printFault(name, byFault[name])
 	}
 
-	fmt.Printf("\n| process | resource | samples | median of the first third | of the last third |\n|---|---|--:|--:|--:|\n")
+	fmt.Printf("\n| process | resource | samples | median of the first third | of the last |\n|---|---|--:|--:|--:|\n")
 	for _, x := range s.resources.trends() {
 		fmt.Printf("| %s | %s | %d | %.0f | %.0f |\n", x.owner, x.gauge.name, x.samples, x.first, x.last)
 	}
