@@ -2,7 +2,6 @@ package store
 
 import (
 	"path"
-	"strconv"
 
 	"stolon/internal/cluster"
 	"stolon/internal/store/kv"
@@ -81,10 +80,6 @@ func (l layout) OperationKey(kind cluster.OperationKind) string {
 // ResultKey returns the key of the leading sentinel's last result of that kind.
 func (l layout) ResultKey(kind cluster.OperationKind) string {
 	return l.ExtKey(ExtResults + string(kind))
-}
-
-func (l layout) timelineKey(clusterUID string, timeline uint64) string {
-	return l.ExtKey(ExtTimelines + clusterUID + "/" + strconv.FormatUint(timeline, 10))
 }
 
 // dataUnchanged returns the condition that the cluster data has the revision; 0 means that it doesn't exist.

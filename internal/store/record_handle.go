@@ -147,31 +147,6 @@ func (c *Client) ForceResyncRecord(dbUID string) Record[*cluster.ForceResync] {
 	return jsonRecord[*cluster.ForceResync](c, c.keys.ExtKey(ExtForceResync+dbUID))
 }
 
-// TimelineRecord returns the DBs that may have created a timeline. The caller may modify its values. It is never
-// unusable: an undecodable value stands for one unknown DB.
-func (c *Client) TimelineRecord(clusterUID string, timeline uint64) MutableRecord[cluster.TimelineCreators] {
-	record := jsonRecord[cluster.TimelineCreators](c, c.keys.timelineKey(clusterUID, timeline))
-	record.decode = func(value []byte) (cluster.TimelineCreators, error) { return decodeCreators(value), nil }
-	return MutableRecord[cluster.TimelineCreators]{record}
-}
-
-func decodeCreators(value []byte) cluster.TimelineCreators {
-	if creators, _ := decodeJSON[cluster.TimelineCreators](value); creators != nil {
-		return creators
-	}
-
-	// Earlier versions wrote a list of DBs, without those that they had followed.
-	dbs, _ := decodeJSON[[]string](value)
-	if dbs == nil {
-		return cluster.TimelineCreators{"unknown": ""}
-	}
-	creators := cluster.TimelineCreators{}
-	for _, db := range dbs {
-		creators[db] = ""
-	}
-	return creators
-}
-
 // ArchiveRecord returns the ledger of WAL archiving. Its type is a parameter because it belongs to the keeper.
 func ArchiveRecord[Ledger any](c *Client) MutableRecord[Ledger] {
 	return MutableRecord[Ledger]{jsonRecord[Ledger](c, c.keys.ExtKey(ExtArchive))}

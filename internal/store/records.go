@@ -87,6 +87,7 @@ var definitions = []definition{
 		id:       "<cluster>/<n>",
 		content:  "the DBs that may have created timeline n, and the DB that each of them had followed",
 		writer:   byKeeper,
+		lifetime: "timeline n+10 is created, unless it lists several DBs",
 		validFor: "its cluster",
 	},
 	{

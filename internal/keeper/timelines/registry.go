@@ -32,18 +32,13 @@ func New(st *store.Client, reader *clusterview.Reader, saved *statefile.Store) *
 // Whoever reads the list after another DB was elected therefore finds every DB that may still create
 // the timeline.
 func (r *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
-	record := r.store.TimelineRecord(clusterUID, timeline)
 	for {
 		view := r.reader.View()
 		if a := view.Assignment(); a.DB != dbUID || !a.Master {
 			return clusterview.ErrStepObsolete
 		}
 
-		list, revision, err := r.withCreator(ctx, clusterUID, timeline, dbUID)
-		if err != nil || list == nil {
-			return err
-		}
-		err = record.CompareAndSwapWithData(ctx, revision, view.Revision, list)
+		err := r.addCreator(ctx, clusterUID, timeline, dbUID, view.Revision)
 		if !errors.Is(err, store.ErrConflict) {
 			return err
 		}
@@ -56,34 +51,35 @@ func (r *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, ti
 // AddCreator adds the DB to a timeline's creators. It returns store.ErrConflict if the list was changed
 // concurrently.
 func (r *Registry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
-	list, revision, err := r.withCreator(ctx, clusterUID, timeline, dbUID)
-	if err != nil || list == nil {
-		return err
-	}
-	return r.store.TimelineRecord(clusterUID, timeline).CompareAndSwap(ctx, revision, list)
+	return r.addCreator(ctx, clusterUID, timeline, dbUID, 0)
 }
 
-// withCreator returns a timeline's stored creators with the DB added, and their revision. The list is nil
-// if it contains the DB already.
-func (r *Registry) withCreator(
-	ctx context.Context, clusterUID string, timeline uint64, dbUID string,
-) (list cluster.TimelineCreators, revision int64, err error) {
-	list, revision, err = r.read(ctx, clusterUID, timeline)
-	if _, listed := list[dbUID]; err != nil || listed {
-		return nil, 0, err
+// addCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
+func (r *Registry) addCreator(
+	ctx context.Context, clusterUID string, timeline uint64, dbUID string, dataRevision int64,
+) error {
+	timelines, err := r.read(ctx, clusterUID)
+	if err != nil {
+		return err
+	}
+
+	list := timelines.Creators(timeline)
+	if _, listed := list[dbUID]; listed {
+		return nil
 	}
 	list[dbUID] = r.saved.State().Followed.DB
-	return list, revision, nil
+	return r.store.PutCreators(ctx, timelines, timeline, list, dataRevision)
 }
 
 // creators returns the DBs that may have created a timeline. The primary to which clients are routed
 // counts as a creator of its timeline, because a keeper of 0.17 may have promoted it without recording
 // that.
 func (r *Registry) creators(ctx context.Context, clusterUID string, timeline uint64) (cluster.TimelineCreators, error) {
-	list, _, err := r.read(ctx, clusterUID, timeline)
+	timelines, err := r.read(ctx, clusterUID)
 	if err != nil {
 		return nil, err
 	}
+	list := timelines.Creators(timeline)
 	cd := r.reader.View().Data
 	if cd == nil || cd.Cluster.Spec.Settings().Role != cluster.RoleMaster {
 		return list, nil
@@ -97,16 +93,10 @@ func (r *Registry) creators(ctx context.Context, clusterUID string, timeline uin
 	return list, nil
 }
 
-// read returns a timeline's stored creators, which are never nil without an error, and their revision.
-func (r *Registry) read(
-	ctx context.Context, clusterUID string, timeline uint64,
-) (cluster.TimelineCreators, int64, error) {
-	record, err := r.reader.Store().TimelineRecord(clusterUID, timeline).Get(ctx)
+func (r *Registry) read(ctx context.Context, clusterUID string) (store.Timelines, error) {
+	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the creators of timeline %d: %w", timeline, err)
+		return store.Timelines{}, fmt.Errorf("read the creators of the timelines: %w", err)
 	}
-	if !record.Exists() {
-		return cluster.TimelineCreators{}, 0, nil
-	}
-	return record.Value, record.Revision, nil
+	return timelines, nil
 }

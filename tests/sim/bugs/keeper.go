@@ -3,7 +3,7 @@ package bugs
 import (
 	"context"
 	"encoding/json"
-	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,18 +41,20 @@ type soleCreator struct {
 	host *world.Host
 }
 
-func (b *soleCreator) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	pair, err := b.Backend.Get(ctx, key)
-	if err != nil || !strings.Contains(key, timelinesPath) {
-		return pair, err
+func (b *soleCreator) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
+	snapshot, err := b.Backend.List(ctx, prefix)
+	if err != nil || !strings.Contains(prefix, timelinesPath) {
+		return snapshot, err
 	}
 
 	var promotion state.Promotion
 	_ = json.Unmarshal(b.host.StateFiles()["promotionstate"], &promotion) // it may not exist
-	if promotion.DB == "" || path.Base(key) != strconv.FormatUint(promotion.Created, 10) {
-		return nil, nil
+	if promotion.DB == "" {
+		return kv.Snapshot{}, nil
 	}
-	return &kv.Pair{Key: key, Value: store.Encode(map[string]string{promotion.DB: ""}), Revision: 1}, nil
+	key := prefix + strconv.FormatUint(promotion.Created, 10)
+	own := kv.Pair{Key: key, Value: store.Encode(map[string]string{promotion.DB: ""}), Revision: 1}
+	return kv.Snapshot{Pairs: []kv.Pair{own}}, nil
 }
 
 func (b *soleCreator) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
@@ -73,15 +75,16 @@ type onlyAmbiguousTimelines struct {
 	p *world.Process
 }
 
-func (b onlyAmbiguousTimelines) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	pair, err := b.Backend.Get(ctx, key)
-	if pair == nil || b.p.World.MasterKeeper() == b.p.Name {
-		return pair, err
+func (b onlyAmbiguousTimelines) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
+	snapshot, err := b.Backend.List(ctx, prefix)
+	if b.p.World.MasterKeeper() == b.p.Name {
+		return snapshot, err
 	}
-	if creators := world.Decode[map[string]string](*pair, timelinesPath); creators != nil && len(*creators) <= 1 {
-		return nil, nil
-	}
-	return pair, err
+	snapshot.Pairs = slices.DeleteFunc(slices.Clone(snapshot.Pairs), func(pair kv.Pair) bool {
+		creators := world.Decode[map[string]string](pair, timelinesPath)
+		return creators != nil && len(*creators) <= 1
+	})
+	return snapshot, err
 }
 
 // rememberSwitchover makes a keeper believe in a switchover until another one replaces it.
