@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -258,6 +259,7 @@ type Writer struct {
 	servers []Server
 	stop    context.CancelFunc
 	done    chan struct{}
+	delay   atomic.Int64 // a time.Duration; see Throttle
 
 	mu    sync.Mutex
 	acked []int       // numbers
@@ -289,6 +291,9 @@ func StartWriterFrom(first int, servers ...Server) *Writer {
 	return w
 }
 
+// Throttle adds a delay after each row and before each reconnection.
+func (w *Writer) Throttle(delay time.Duration) { w.delay.Store(int64(delay)) }
+
 // Stop stops the writer.
 func (w *Writer) Stop() {
 	w.stop()
@@ -306,8 +311,9 @@ func (w *Writer) run(ctx context.Context, n int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		connected, err := drill.Write(ctx, w.servers[i%len(w.servers)].dsn(), "written", &n, func() {
 			w.mu.Lock()
-			defer w.mu.Unlock()
 			w.acked, w.times = append(w.acked, n), append(w.times, time.Now())
+			w.mu.Unlock()
+			time.Sleep(time.Duration(w.delay.Load()))
 		})
 		w.mu.Lock()
 		w.conns, w.last = w.conns+1, err
@@ -315,7 +321,7 @@ func (w *Writer) run(ctx context.Context, n int) {
 			w.fails, w.fail = w.fails+1, err
 		}
 		w.mu.Unlock()
-		mono.Sleep(ctx, reconnectInterval)
+		mono.Sleep(ctx, reconnectInterval+time.Duration(w.delay.Load()))
 	}
 }
 

@@ -44,6 +44,8 @@ func main() {
 	}
 
 	os.Exit(harness.RunIsolated(func() int {
+		// Signals to the caller's process group must not reach etcd. The parent process forwards them.
+		_ = syscall.Setpgid(0, 0) // it fails only for the leader of a session
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		return harness.Run(func(script *harness.Script) {

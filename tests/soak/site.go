@@ -25,6 +25,8 @@ const (
 	longLived = 0
 	// rowsPerWriter separates the row numbers of the writers.
 	rowsPerWriter = 100_000_000
+	// writeDelay limits each writer to about 20 commits per second, so that the soak can run beside other tests.
+	writeDelay = 40 * time.Millisecond
 	// timeout bounds the waits for commits and for a healthy cluster.
 	timeout = 90 * time.Second
 )
@@ -81,6 +83,7 @@ func newSite(t *recorder) *site {
 	var clients sync.WaitGroup
 	for i, p := range s.Proxies {
 		s.writers = append(s.writers, harness.StartWriterFrom(i*rowsPerWriter, p.SQL()))
+		s.writers[i].Throttle(writeDelay)
 		clients.Go(func() { s.compareStatusWithClient(ctx, p) })
 	}
 	t.Cleanup(clients.Wait)
