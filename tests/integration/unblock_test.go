@@ -139,11 +139,11 @@ func restoreRejection(k *harness.Keeper) (string, bool) {
 // A standby that was down catches up from the archive if the master no longer has the WAL.
 func TestStandbyRestoresFromAWorkingArchive(t *testing.T) {
 	t.Parallel()
-	a := newWALArchive(t)
+	a := harness.NewArchive(t)
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{
-			"archive_mode": "on", "archive_command": a.command(),
-			"restore_command": "cp " + a.path("wal/%f") + " %p && touch " + a.path("restored-%f"),
+			"archive_mode": "on", "archive_command": a.ArchiveCommand(),
+			"restore_command": a.RestoreCommand() + " && touch " + a.Path("restored-%f"),
 		}),
 	})})
 	master, standby := pair(c)
@@ -157,7 +157,7 @@ func TestStandbyRestoresFromAWorkingArchive(t *testing.T) {
 	awaitArchived(t, c, waitTimeout)
 	standby.Start()
 	standby.SQL().AwaitQuery(waitTimeout, countSegments, master.SQL().Query(countSegments))
-	if _, err := os.Stat(a.path("restored-" + partial)); err != nil {
+	if _, err := os.Stat(a.Path("restored-" + partial)); err != nil {
 		t.Errorf("the partly received segment was not restored: %v", err)
 	}
 	if why, rejected := restoreRejection(standby); rejected {
