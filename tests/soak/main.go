@@ -105,9 +105,6 @@ func (s *soak) run(ctx context.Context, faults []fault) {
 	rng := rand.New(rand.NewPCG(*seed, 0))
 
 	for pass, more := 0, true; more; pass++ {
-		if pass == 1 {
-			clear(s.resources)
-		}
 		s.t.step("backup", s.renewBackup)
 		rng.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
 		for _, f := range faults {
@@ -123,6 +120,9 @@ func (s *soak) run(ctx context.Context, faults []fault) {
 		}
 		s.t.step("all rows", func() { s.checkRows(s.master().SQL(), time.Time{}, time.Now()) })
 		s.t.step("restore", s.checkArchive)
+		if pass == 0 {
+			clear(s.resources)
+		}
 	}
 	s.t.step("resources", func() { s.resources.check(s.t) })
 }
