@@ -384,7 +384,9 @@ func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	a.SetWritable(false)
 	primary := externalPrimary(t, nil)
 	c := standbyCluster(t, primary, 1, streaming(primary), harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "always", "archive_command": a.ArchiveCommand()}),
+		"pgParameters": harness.Parameters(map[string]string{
+			"archive_mode": "always", "archive_command": a.ArchiveCommand(),
+		}),
 	})
 	old := c.Keepers[0]
 	fillSegments(primary, 1)
