@@ -104,13 +104,13 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 	// PostgreSQL alone would replace its last segment with the outdated one, and exit at the history file.
 	t.Run("an outdated segment and a corrupt history file in the archive", func(t *testing.T) {
 		t.Parallel()
-		a := newWALArchive(t)
+		a := harness.NewArchive(t)
 		c := startSyncCluster(t, map[string]string{
-			"archive_mode": "on", "archive_command": a.command(), "restore_command": "cp '" + a.path("wal/%f") + "' %p",
+			"archive_mode": "on", "archive_command": a.ArchiveCommand(), "restore_command": "cp '" + a.Path("wal/%f") + "' %p",
 		})
-		a.must(os.WriteFile(a.path("wal/00000002.history"), []byte("garbage\n"), 0o600))
+		must(t, os.WriteFile(a.Path("wal/00000002.history"), []byte("garbage\n"), 0o600))
 		segment := c.master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
-		a.run("cp", filepath.Join(c.master.PGDir(), "pg_wal", segment), a.path("wal"))
+		a.Run("cp", filepath.Join(c.master.PGDir(), "pg_wal", segment), a.Path("wal"))
 		c.writer.AwaitRows(t, waitTimeout, 20)
 		harness.Await(t, waitTimeout, "the spare standby rejects the segment", func() (string, bool) {
 			c.spare.SignalServer("walreceiver", unix.SIGTERM) // then it tries the archive
@@ -124,7 +124,7 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 		c.master.Start()
 		c.AwaitHealthy(waitTimeout, 3)
 		awaitArchived(t, c.Cluster, waitTimeout)
-		if _, err := os.Stat(a.path("wal/00000003.history")); err != nil {
+		if _, err := os.Stat(a.Path("wal/00000003.history")); err != nil {
 			t.Errorf("the new timeline is not archived as the third: %v", err)
 		}
 	})
