@@ -84,15 +84,16 @@ type StallCause string
 
 // The causes.
 const (
-	WaitsForStandby  StallCause = "standby"  // Stage.DB, or any standby if that is ""
-	WaitsForDisk     StallCause = "disk"     // the write or fsync of WAL
-	WaitsForUpstream StallCause = "upstream" // the connection to it is closed or silent
-	WaitsForCommand  StallCause = "command"  // Stage.Command runs
-	CommandFails     StallCause = "failure"  // Stage.Command failed at its last attempt
-	ReplayPaused     StallCause = "paused"   // by pg_wal_replay_pause, a recovery target or a parameter that is too low
-	ReplayConflict   StallCause = "conflict" // a query on the standby
-	ReplayDelayed    StallCause = "delay"    // recovery_min_apply_delay; this is never a stall
-	ReadOnly         StallCause = "readOnly" // default_transaction_read_only
+	WaitsForStandby  StallCause = "standby"    // Stage.DB, or any standby if that is ""
+	WaitsForDisk     StallCause = "disk"       // the write or fsync of WAL
+	WaitsForUpstream StallCause = "upstream"   // the connection to it is closed or silent
+	WaitsForCommand  StallCause = "command"    // Stage.Command runs
+	CommandFails     StallCause = "failure"    // Stage.Command failed at its last attempt
+	ReplayPaused     StallCause = "paused"     // by pg_wal_replay_pause, a recovery target or a parameter that is too low
+	ReplayConflict   StallCause = "conflict"   // a query on the standby
+	ReplayDelayed    StallCause = "delay"      // recovery_min_apply_delay; this is never a stall
+	ReadOnly         StallCause = "readOnly"   // default_transaction_read_only is on for all applications
+	Wraparound       StallCause = "wraparound" // PostgreSQL assigns no transaction IDs until VACUUM has frozen old ones
 )
 
 // Stage is a keeper's measurement of one stage of the WAL.

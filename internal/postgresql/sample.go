@@ -59,8 +59,8 @@ type Sample struct {
 	CommitWait time.Duration
 	// AwaitsDisk reports whether a process is waiting for WAL to be written or flushed.
 	AwaitsDisk bool
-	// ReadOnly reports whether the configuration files set default_transaction_read_only.
-	ReadOnly bool
+	// WriteRefusal is why a primary rejects the writes of all applications: cluster.ReadOnly, cluster.Wraparound or "".
+	WriteRefusal cluster.StallCause
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string

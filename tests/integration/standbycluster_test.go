@@ -119,13 +119,23 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": "cp %p " + archive + "/%f"})
+	hang := filepath.Join(archive, "hang")
+	restore := "while test -e " + hang + "; do sleep 0.2; done; cp " + archive + "/%f %p"
 	c := standbyCluster(
 		t,
 		primary,
 		1,
-		harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"}},
+		harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
 		harness.Spec{"mergePgParameters": false},
 	)
+	if err := os.WriteFile(hang, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	awaitProblem(t, c, "has received no WAL from its primary", "restore_command hangs")
+	if err := os.Remove(hang); err != nil {
+		t.Fatal(err)
+	}
+
 	primary.SQL().Query("insert into rows values (2)")
 	primary.SQL().Query("select pg_switch_wal()")
 	c.Keepers[0].SQL().AwaitQuery(60*time.Second, allRows, "1,2")

@@ -41,8 +41,8 @@ func readings(s *postgresql.Sample, commitWait time.Duration) []reading {
 func commit(s *postgresql.Sample, commitWait time.Duration) reading {
 	r := reading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
 	switch slowest, confirmed := slowestSyncStandby(s); {
-	case s.ReadOnly:
-		r.stage.Cause = cluster.ReadOnly
+	case s.WriteRefusal != "":
+		r.stage.Cause = s.WriteRefusal
 		r.position = 0
 	case confirmed < s.Position || commitWait > 0:
 		r.stage.Cause, r.stage.DB = cluster.WaitsForStandby, slowest
@@ -86,15 +86,17 @@ func flush(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) re
 	}
 }
 
-// receive is busy while the standby should be streaming and isn't. Its backlog is unknown then.
+// receive is busy while the standby should be streaming and isn't, or waits for restore_command. Its backlog is
+// unknown then.
 func receive(s *postgresql.Sample) reading {
-	disconnected := s.FileParameters["primary_conninfo"] != "" && !s.ReceiverUp
+	expectsWAL := s.FileParameters["primary_conninfo"] != "" || s.ReplayWait == cluster.WaitsForCommand
+	waits := expectsWAL && !s.ReceiverUp
 	stage := cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream}
-	if disconnected {
+	if waits {
 		// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
 		stage.Cause, stage.Command = cmp.Or(s.ReplayWait, stage.Cause), s.ReplayCommand
 	}
-	return reading{stage: stage, busy: disconnected || s.ReceiverSilent, position: uint64(s.Position)}
+	return reading{stage: stage, busy: waits || s.ReceiverSilent, position: uint64(s.Position)}
 }
 
 func replay(s *postgresql.Sample) reading {

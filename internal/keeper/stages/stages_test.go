@@ -94,7 +94,7 @@ func TestStalledStagesNameTheirCause(t *testing.T) {
 		},
 		{
 			"read-only",
-			sample{Primary: true, ReadOnly: true},
+			sample{Primary: true, WriteRefusal: cluster.ReadOnly},
 			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.ReadOnly},
 		},
 		{
@@ -118,6 +118,11 @@ func TestStalledStagesNameTheirCause(t *testing.T) {
 		{
 			"restore_command",
 			sample{FileParameters: streaming, ReplayWait: cluster.WaitsForCommand, ReplayCommand: "restore_command"},
+			cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForCommand, Command: "restore_command"},
+		},
+		{
+			"restore_command as the only source",
+			sample{ReplayWait: cluster.WaitsForCommand, ReplayCommand: "restore_command"},
 			cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForCommand, Command: "restore_command"},
 		},
 		{

@@ -9,6 +9,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -34,6 +35,8 @@ type Client struct {
 	dataDir string
 	local   endpoint
 	server  *localServer
+	// rejectedByTCP is set once the server has rejected a test login at its TCP address, as in the strict access mode.
+	rejectedByTCP atomic.Bool
 
 	shared  *session // for everything but Sample
 	sampler *sampler // has its own session, so that no other query delays a sample

@@ -86,6 +86,8 @@ func classifyLoginError(err error) cluster.LoginFailure {
 	switch reply, ok := errors.AsType[*pq.Error](err); {
 	case !ok || reply.Code == "57P03" || reply.Code == "57P01" || reply.Code == "57P02":
 		return ""
+	case isFromLoginTrigger(err):
+		return cluster.LoginBlocked
 	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
 		return cluster.LoginRejected
 	case reply.Code == "53300": // too_many_connections
@@ -104,10 +106,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	}
 	// The replication role may not set these parameters, and runs no queries.
 	if isReplication := config.Runtime != nil; !isReplication {
-		config.Options = startupOptions(major, e.timeout)
-		if !e.preloadsLibraries {
-			config.Options += withoutLibraries
-		}
+		config.Options = startupOptions(major, e.timeout, e.testLogin)
 	}
 	policy, err := pgauth.ParsePolicy(e.requireAuth)
 	if err != nil {
@@ -187,6 +186,12 @@ func isFull(err error) bool {
 	return ok && failed.Failure == cluster.LoginFull
 }
 
+// isFromLoginTrigger reports whether the error of a login was raised in a function, which can choose any code.
+func isFromLoginTrigger(err error) bool {
+	reply, ok := errors.AsType[*pq.Error](err)
+	return ok && reply.Where != ""
+}
+
 func isAuthenticationFailure(err error) bool {
 	var reply *pq.Error
 	return errors.As(err, &reply) && reply.Code.Class() == "28"
@@ -196,7 +201,7 @@ func isAuthenticationFailure(err error) bool {
 // denies the user the CONNECT privilege.
 func isDatabaseUnavailable(err error) bool {
 	var reply *pq.Error
-	if !errors.As(err, &reply) {
+	if !errors.As(err, &reply) || isFromLoginTrigger(err) {
 		return false
 	}
 	return reply.Code == "3D000" || reply.Code == "55000" || reply.Code == "42501"

@@ -31,8 +31,8 @@ type endpoint struct {
 	dial      func(ctx context.Context, host string) (net.Conn, error)
 	// requireAuth lists the accepted authentication methods, like libpq's require_auth.
 	requireAuth string
-	// preloadsLibraries makes a session load the libraries that the configuration names, as those of clients do.
-	preloadsLibraries bool
+	// testLogin selects testLoginSettings instead of keeperSettings.
+	testLogin bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
 	// programs provides the server's version. Peers have the same major version as the local server.

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -102,9 +101,9 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	s.FileParameters, err = queryMap(ctx, conn, `
 		select name, setting from pg_file_settings
 		where name is not null and setting is not null order by seqno`)
-	// The keeper's own session overrides it.
-	readOnly := strings.ToLower(s.FileParameters["default_transaction_read_only"])
-	s.ReadOnly = slices.Contains([]string{"on", "true", "yes", "1"}, readOnly)
+	if err == nil && s.Primary {
+		s.WriteRefusal, err = queryWriteRefusal(ctx, conn, s.FileParameters)
+	}
 	return s, err
 }
 

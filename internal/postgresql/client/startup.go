@@ -14,13 +14,10 @@ import (
 var sessionSettings = []string{
 	// The keeper's commits never wait for a standby.
 	"synchronous_commit=local",
-	// No object in another schema can shadow a system function.
-	"search_path=pg_catalog",
 	"role=none",
 	"session_replication_role=origin",
 	// A hot standby rejects serializable transactions.
 	"default_transaction_isolation=read committed",
-	"default_transaction_read_only=off",
 	"default_transaction_deferrable=off",
 	// Errors and idle time must not end the session.
 	"exit_on_error=off",
@@ -57,27 +54,49 @@ var sessionSettings = []string{
 	"debug_print_plan=off",
 }
 
-// withoutLibraries continues the result of startupOptions. A missing library would fail the connection.
-const withoutLibraries = " -c session_preload_libraries= -c local_preload_libraries="
+// loginTriggersMajor is the first major version with login triggers and transaction_timeout.
+const loginTriggersMajor = 17
 
-// versionedSettings exist only since the given major version.
-var versionedSettings = []struct {
-	major   int
-	setting string
-}{
-	{14, "idle_session_timeout=0"},
-	{17, "transaction_timeout=0"},
-	{17, "event_triggers=off"}, // a login trigger could reject the keeper
+// keeperSettings are added for the sessions in which the keeper works.
+func keeperSettings(major int) []string {
+	settings := []string{
+		"search_path=pg_catalog", // no object in another schema can shadow a system function
+		"default_transaction_read_only=off",
+		// A missing library or a login trigger could reject the keeper.
+		"session_preload_libraries=",
+		"local_preload_libraries=",
+	}
+	if major >= loginTriggersMajor {
+		settings = append(settings, "event_triggers=off", "transaction_timeout=0")
+	}
+	return settings
+}
+
+// testLoginSettings are added for a test login, which loads libraries and fires login triggers as a client's does.
+func testLoginSettings(major int, timeout time.Duration) []string {
+	if major < loginTriggersMajor {
+		return nil
+	}
+	// A trigger can't write, log, or keep a connection slot by hanging.
+	return []string{
+		"default_transaction_read_only=on",
+		"log_min_messages=panic",
+		fmt.Sprintf("transaction_timeout=%d", timeout.Milliseconds()),
+	}
 }
 
 // startupOptions returns the "options" parameter of the startup packet for a major version.
-func startupOptions(major int, statementTimeout time.Duration) string {
-	all := append(slices.Clone(sessionSettings), fmt.Sprintf("statement_timeout=%d", statementTimeout.Milliseconds()))
-	for _, s := range versionedSettings {
-		if major >= s.major {
-			all = append(all, s.setting)
-		}
+func startupOptions(major int, timeout time.Duration, testLogin bool) string {
+	all := append(slices.Clone(sessionSettings), fmt.Sprintf("statement_timeout=%d", timeout.Milliseconds()))
+	if major >= 14 {
+		all = append(all, "idle_session_timeout=0")
 	}
+	if testLogin {
+		all = append(all, testLoginSettings(major, timeout)...)
+	} else {
+		all = append(all, keeperSettings(major)...)
+	}
+
 	var b strings.Builder
 	for _, s := range all {
 		b.WriteString(" -c " + optionEscaper.Replace(s))
