@@ -16,15 +16,15 @@ const sectionEnd = "<!-- end -->\n"
 // Section fails the test unless the section of the page at path has the content. With update it writes it instead.
 func Section(t *testing.T, path, name, content string, update bool) {
 	t.Helper()
-	if err := compare(path, name, content, update); err != nil {
+	if err := checkOrUpdate(path, name, content, update); err != nil {
 		t.Error(err)
 	}
 }
 
 // Write replaces the content of a section of the page at path.
-func Write(path, name, content string) error { return compare(path, name, content, true) }
+func Write(path, name, content string) error { return checkOrUpdate(path, name, content, true) }
 
-func compare(path, name, content string, update bool) error {
+func checkOrUpdate(path, name, content string, update bool) error {
 	page, err := os.Open(path)
 	if err != nil {
 		return err

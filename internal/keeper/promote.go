@@ -87,7 +87,7 @@ func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step 
 	defer cancel()
 	timeline, err := r.process.FreeTimeline(probeCtx, command, in.Observed.Timeline)
 	if err != nil && ctx.Err() == nil {
-		r.log.Warn("the archive doesn't answer, it may already have the new timeline",
+		r.log.Warn("cannot probe the archive, it may already have the new timeline",
 			zap.Uint64("timeline", timeline), zap.Error(err))
 		r.monitor.AbandonArchive(fmt.Sprintf("restore_command hung or failed, so the archive may already have "+
 			"timeline %d; if archiving fails, a switchover begins another timeline", timeline))
@@ -102,7 +102,7 @@ func (r *reconciler) createTimeline(
 ) error {
 	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	// Standbys look for the successors of their timeline under the next number, even if that is skipped.
+	// Standbys read the successors of their timeline under the next number, even if that is skipped.
 	for _, timeline := range slices.Compact([]uint64{p.Timeline + 1, p.Created}) {
 		if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, timeline, p.DB); err != nil {
 			return fmt.Errorf("register timeline %d: %w", timeline, err)

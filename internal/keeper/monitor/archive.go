@@ -39,13 +39,16 @@ type archiveTracker struct {
 	incident  ArchiveIncident
 }
 
+// observe resumes an abandoned archive when that is due, and records how long the command has run and its rejections.
 func (a *archiveTracker) observe(r Report) {
 	recovered := r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp)
 	switch {
 	case recovered && r.At.Sub(a.abandonedAt) > archiveRetryInterval:
-		a.abandonedAt, a.retries = 0, 0
+		a.abandonedAt = 0
+		a.retries = 0
 	case a.abandoned() && r.At.Sub(max(a.abandonedAt, r.AdvancedAt)) > archiveRetryInterval:
-		a.abandonedAt, a.retries = 0, min(a.retries+1, maxArchiveRetries)
+		a.abandonedAt = 0
+		a.retries = min(a.retries+1, maxArchiveRetries)
 	}
 
 	switch {
@@ -70,7 +73,7 @@ func (a *archiveTracker) hangs(now mono.Time, timeout time.Duration) bool {
 	return !a.abandoned() && !a.waitingSince.IsZero() && now.Sub(a.waitingSince) >= timeout<<a.retries
 }
 
-// AbandonArchive makes the standby do without its restore_command until it streams or is promoted.
+// AbandonArchive suspends the standby's restore_command for at least archiveRetryInterval, and records an incident.
 func (m *Monitor) AbandonArchive(why string) {
 	m.mu.Lock()
 	m.archive.abandonedAt = m.clock()

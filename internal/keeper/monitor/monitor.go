@@ -113,7 +113,7 @@ type Monitor struct {
 	probed    probeResult
 	progress  progressTracker
 	archive   archiveTracker
-	// expectedTimeline is the timeline that the running instance may have been told to create, or 0.
+	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
 	expectedTimeline uint64
 }
@@ -300,7 +300,7 @@ func (m *Monitor) InvalidateWALEnd() {
 	m.report.WALEnd.Exact = false
 }
 
-// ExpectTimeline records that the instance was started or told to promote, and the timeline that it
+// ExpectTimeline records that the instance was started or its promotion requested, and the timeline that it
 // may create, or 0. It implies InvalidateWALEnd.
 func (m *Monitor) ExpectTimeline(timeline uint64) {
 	m.mu.Lock()

@@ -91,7 +91,7 @@ func walEndOf(s *postgresql.Sample, previous WALEnd) WALEnd {
 	end := WALEnd{Timeline: s.TimelineID, Position: s.Position, History: s.History}
 
 	conninfo, isSet := s.FileParameters["primary_conninfo"]
-	hasNoSource := isSet && conninfo == "" && s.FileParameters["restore_command"] == ""
+	hasNoSource := isSet && conninfo == "" && s.FileParameters[pgconfig.RestoreCommand] == ""
 	isIsolated := hasNoSource && !s.Primary && !s.ReceiverUp
 	stillExact := previous.Exact && previous.Timeline == end.Timeline && previous.Position == end.Position
 	end.Exact = isIsolated && (s.AtEnd || stillExact)

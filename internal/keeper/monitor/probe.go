@@ -36,7 +36,7 @@ type prober struct {
 	loggedInAt mono.Time // when a login last succeeded
 }
 
-// probeLoop tests whether the instance admits new connections, which the sampling session can't tell.
+// probeLoop tests whether the instance admits new connections, which the sampling session can't detect.
 func (m *Monitor) probeLoop(ctx context.Context) {
 	defer m.opts.Accepting.Suspend()
 	var p prober
@@ -56,7 +56,7 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 }
 
 // probe makes one test and records its result. A fatal failure counts after maxProbeFailures in a row, or after
-// one timeout. An instance that gives the sampling session no answer is not tested: it is unhealthy anyway, and
+// one timeout. An instance that doesn't respond to the sampling session is not tested: it is unhealthy anyway, and
 // may be starting.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation().Report

@@ -31,7 +31,8 @@ func (p *progressTracker) observe(r Report) mono.Time {
 	p.segment = max(p.segment, r.DataDir.RecoverySegment)
 	if r.Sample != nil {
 		advanced = r.isStandby() && r.Sample.Replayed > p.replayed
-		p.segment, p.replayed = "", max(p.replayed, r.Sample.Replayed)
+		p.segment = ""
+		p.replayed = max(p.replayed, r.Sample.Replayed)
 	}
 
 	if advanced {

@@ -104,13 +104,11 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if err := d.cleanUpAfterCrash(ctx); err != nil {
 		return 0, err
 	}
-	return status.MajorVersion, d.Archive("").Reset()
+	return status.MajorVersion, d.Archive().Reset()
 }
 
-// Archive returns the archive from which the data directory restores WAL with the command.
-func (d *Dir) Archive(command string) walrestore.Archive {
-	return walrestore.Archive{DataDir: d.Path(), Command: command}
-}
+// Archive returns the archive from which the data directory restores WAL. Its Command is not set.
+func (d *Dir) Archive() walrestore.Archive { return walrestore.Archive{DataDir: d.Path()} }
 
 // cleanUpAfterCrash terminates the children of a dead postmaster and removes its postmaster.pid, if
 // that would prevent a start. No postmaster may be running.

@@ -84,8 +84,8 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			status.RunsRestoreCommand = postmaster.StartupHasChild()
 		}
-		status.RestoreSuspended = d.Archive("").Suspended()
-		status.RestoreRejection = d.Archive("").Rejection()
+		status.RestoreSuspended = d.Archive().Suspended()
+		status.RestoreRejection = d.Archive().Rejection()
 		return status, nil
 	}
 

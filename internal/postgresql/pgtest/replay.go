@@ -25,7 +25,10 @@ func (i *Instance) SlowDownReplay(interval time.Duration) (undo func()) {
 	}
 
 	i.world.wg.Go(func() {
-		for srv.sleep(interval) && srv.replayRecord(lag) {
+		for srv.sleep(interval) {
+			if !srv.replayRecord(lag) {
+				return
+			}
 		}
 	})
 	return func() {

@@ -125,7 +125,7 @@ func (p *Postmaster) terminatePendingLogins(postmaster *proc.Process) {
 }
 
 // terminateLateSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
-// unreachable standby would hold it up for wal_sender_timeout, while no client is served. The time starts again during
+// unreachable standby would delay it for wal_sender_timeout, while no client is served. The time starts again during
 // the shutdown checkpoint; the result is its start.
 func (p *Postmaster) terminateLateSenders(waitingSince time.Time) time.Time {
 	if status, err := p.dir.ReadFiles(); err != nil || status.State == postgresql.OtherControlState {
@@ -136,7 +136,7 @@ func (p *Postmaster) terminateLateSenders(waitingSince time.Time) time.Time {
 	}
 
 	for _, pid := range p.tracker.WALSenders() {
-		p.log.Warn("terminating a WAL sender whose standby holds up the shutdown", zap.Int("pid", pid))
+		p.log.Warn("terminating a WAL sender whose standby delays the shutdown", zap.Int("pid", pid))
 		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
 	return time.Now()
@@ -162,7 +162,7 @@ func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archive
 		return previous
 	}
 
-	p.log.Warn("terminating an archive_command that holds up the shutdown")
+	p.log.Warn("terminating an archive_command that delays the shutdown")
 	p.terminateArchiveCommand()
 	return archiverProgress{}
 }

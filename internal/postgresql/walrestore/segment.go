@@ -38,7 +38,7 @@ func checkSegment(name string, archived, local []byte, systemID [8]byte) error {
 	}
 	ours, lastPage, err := pageContents(name, local, systemID)
 	if err != nil {
-		return nil //nolint:nilerr // the local file is missing, preallocated or recycled
+		return nil // the local file is missing, preallocated or recycled
 	}
 
 	// Only the last page may be partly written. Earlier ones also count if they end in an abandoned record.

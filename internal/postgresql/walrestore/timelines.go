@@ -36,9 +36,9 @@ func (a Archive) ProbeTimelines(ctx context.Context, first uint64) error {
 	return fmt.Errorf("restore_command delivers more than %d history files", maxProbes)
 }
 
-// FreeTimeline returns the first timeline after current that the archive lacked when it last answered.
+// FreeTimeline returns the first timeline after current that the archive lacked at the last successful probe.
 func (a Archive) FreeTimeline(current uint64) uint64 {
-	text, _ := os.ReadFile(a.path(timelineFile))           // it may never have answered
+	text, _ := os.ReadFile(a.path(timelineFile))           // no probe may have succeeded
 	recorded, _ := strconv.ParseUint(string(text), 10, 32) // and then this is 0
 	return max(current+1, recorded)
 }

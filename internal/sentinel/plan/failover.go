@@ -114,7 +114,7 @@ func admitsUsers(c *election.Cluster) bool {
 	return master.Report == nil || master.Report.Healthy || master.Report.Login.Failure == cluster.LoginUnanswered
 }
 
-// standbysConfirm reports whether all standbys for which the master's commits may wait are in touch with it.
+// standbysConfirm reports whether all standbys for which the master's commits may wait are connected to it.
 func standbysConfirm(c *election.Cluster) bool {
 	master := c.Master
 	awaited := master.DB.Spec.SynchronousStandbys
