@@ -69,8 +69,8 @@ func newMetrics() *metrics {
 
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "stolon_keeper_resyncs_total",
-		Help: "Attempts to turn the data into a standby's, by way (follow, rewind, restore or copy) and outcome.",
-	}, []string{"way", "outcome"})
+		Help: "Attempts to turn the data into a standby's, by method (follow, rewind, restore or basebackup) and outcome.",
+	}, []string{"method", "outcome"})
 	m.collectors = append(m.collectors, m.resyncs)
 	for _, method := range []reconcile.ResyncMethod{
 		reconcile.Follow, reconcile.Rewind, reconcile.RestoreBackup, reconcile.BaseBackup,

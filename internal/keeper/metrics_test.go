@@ -64,8 +64,8 @@ func TestResyncsAreCounted(t *testing.T) {
 		settle(100 * time.Millisecond)
 		h.pg.set(func() { clear(h.pg.fails) })
 		settle(time.Minute)
-		count := func(way reconcile.ResyncMethod, outcome string) float64 {
-			return testutil.ToFloat64(h.keeper.metrics.resyncs.WithLabelValues(string(way), outcome))
+		count := func(method reconcile.ResyncMethod, outcome string) float64 {
+			return testutil.ToFloat64(h.keeper.metrics.resyncs.WithLabelValues(string(method), outcome))
 		}
 		done, failed := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed")
 		if rewound := count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {

@@ -126,7 +126,7 @@ const (
 	// RestoreBackup replaces the data with a backup of the user, as resyncConfig says.
 	RestoreBackup ResyncMethod = "restore"
 	// BaseBackup replaces the data with that of the followed DB.
-	BaseBackup ResyncMethod = "copy"
+	BaseBackup ResyncMethod = "basebackup"
 )
 
 // Steps that change what runs, or how it runs.
