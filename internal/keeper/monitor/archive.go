@@ -106,6 +106,8 @@ func (m *Monitor) superviseRestoreCommand(r Report) {
 		if err != nil {
 			m.opts.Transitions.LogTransition("restore", err.Error(), zap.ErrorLevel,
 				"cannot suspend or resume restore_command", zap.Error(err))
+			return
 		}
+		m.opts.Transitions.LogTransition("restore", "", zap.InfoLevel, "")
 	}
 }
