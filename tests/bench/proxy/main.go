@@ -1,9 +1,9 @@
 // Command proxy measures stolon-proxy beside a direct connection, HAProxy and PgBouncer (session pooling),
-// all over loopback TCP to one PostgreSQL. It takes about three minutes, and needs an otherwise idle machine.
+// all over loopback TCP to one PostgreSQL. It takes about two minutes, and needs an otherwise idle machine.
 //
 //	go run ./tests/bench/proxy
 //
-// Each figure of throughput is the median of -rounds, in which the contenders take turns. Queries are those
+// The contenders take short turns, so that changes of the machine's speed affect them equally. Queries are those
 // of pgbench --select-only --protocol=prepared. CPU time is that of the proxy's process, in user and kernel mode.
 //
 // As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
@@ -13,8 +13,8 @@ package main
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -25,31 +25,18 @@ import (
 )
 
 var (
-	rounds  = flag.Int("rounds", 3, "runs of each workload with each contender")
-	seconds = flag.Int("seconds", 2, "length of each run")
+	rounds  = flag.Int("rounds", 15, "turns of each contender in each workload")
 	idle    = flag.Int("idle", 10000, "idle connections, as far as the limit of open files allows; 0 skips them")
 	only    = flag.String("only", "", "regular expression that selects workloads")
 
 	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
 )
 
-const (
-	user = "bench" // also the name of its database
-	// copyQuery returns copyMegabytes, and costs the server little.
-	copyQuery     = "copy (select repeat('x', 32000) from generate_series(1, 8000)) to stdout (format binary)"
-	copyMegabytes = 256
-)
+const user = "bench" // also the name of its database
 
 func main() {
 	flag.Parse()
 	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(measure) }))
-}
-
-// workload is a load that runs for -seconds.
-type workload struct {
-	name string
-	unit string // of work
-	run  func(t *harness.Script, port string) (units, perSecond float64)
 }
 
 func measure(t *harness.Script) {
@@ -57,7 +44,7 @@ func measure(t *harness.Script) {
 		Spec: harness.Spec{
 			"initMode":     "new",
 			"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust", "local all " + user + " trust"},
-			"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "64MB", "max_connections": "400"}),
+			"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "64MB", "max_connections": "800"}),
 		}})
 	master, proxy := c.Keepers[0], c.Proxies[0]
 	master.SQL().Query("create role " + user + " login")
@@ -79,11 +66,11 @@ func measure(t *harness.Script) {
 	printRow("", contenders, func(i int) string { return contenders[i].name })
 
 	for _, w := range []workload{
-		{"queries/s, 1 client", "query", selects("--protocol=prepared", "--client=1")},
-		{"queries/s, 16 clients", "query", selects("--protocol=prepared", "--client=16", "--jobs=2")},
-		{"queries/s, 64 clients", "query", selects("--protocol=prepared", "--client=64", "--jobs=2")},
+		{"queries/s, 1 client", "query", selects(1)},
+		{"queries/s, 16 clients", "query", selects(16)},
+		{"queries/s, 64 clients", "query", selects(64)},
 		{"COPY out, MB/s", "MB", copyOut},
-		{"new connections/s", "connection", selects("--connect", "--client=4", "--jobs=4")},
+		{"new connections/s", "connection", connects},
 	} {
 		if regexp.MustCompile(*only).MatchString(w.name) {
 			compare(t, w, contenders)
@@ -96,24 +83,31 @@ func measure(t *harness.Script) {
 
 // compare prints the throughput and the CPU time of each contender. The first is the direct connection.
 func compare(t *harness.Script, w workload, contenders []contender) {
-	rates, costs := make([][]float64, len(contenders)), make([][]float64, len(contenders))
-	for round := range *rounds {
-		for turn := range contenders {
-			i := (round + turn) % len(contenders)
+	loads := make([]load, len(contenders))
+	for i, c := range contenders {
+		loads[i] = w.start(t, c.port)
+		defer loads[i].stop()
+	}
+
+	totals := make([]struct {
+		units        float64
+		elapsed, cpu time.Duration
+	}, len(contenders))
+	for range *rounds {
+		for _, i := range rand.Perm(len(contenders)) {
 			before := contenders[i].cpuTime(t)
-			units, rate := w.run(t, contenders[i].port)
-			used := contenders[i].cpuTime(t) - before
-			rates[i] = append(rates[i], rate)
-			costs[i] = append(costs[i], float64(used.Microseconds())/units)
+			units, elapsed := loads[i].turn()
+			totals[i].cpu += contenders[i].cpuTime(t) - before
+			totals[i].units += units
+			totals[i].elapsed += elapsed
 		}
 	}
 
-	printRow(w.name, contenders, func(i int) string { return fmt.Sprintf("%.0f", harness.Median(rates[i])) })
-	printRow("  relative to direct", contenders, func(i int) string {
-		return fmt.Sprintf("%.2f", harness.Median(rates[i])/harness.Median(rates[0]))
-	})
+	rate := func(i int) float64 { return totals[i].units / totals[i].elapsed.Seconds() }
+	printRow(w.name, contenders, func(i int) string { return fmt.Sprintf("%.0f", rate(i)) })
+	printRow("  relative to direct", contenders, func(i int) string { return fmt.Sprintf("%.2f", rate(i)/rate(0)) })
 	printRow("  CPU µs per "+w.unit, contenders, func(i int) string {
-		return fmt.Sprintf("%.1f", harness.Median(costs[i]))
+		return fmt.Sprintf("%.1f", float64(totals[i].cpu.Microseconds())/totals[i].units)
 	})
 }
 
@@ -123,36 +117,6 @@ func printRow(label string, contenders []contender, cell func(i int) string) {
 		fmt.Printf(" %10s", cell(i))
 	}
 	fmt.Println()
-}
-
-// selects returns a workload of pgbench.
-func selects(args ...string) func(*harness.Script, string) (queries, perSecond float64) {
-	args = append(args, "--select-only", "--no-vacuum", fmt.Sprint("--time=", *seconds))
-	return func(t *harness.Script, port string) (float64, float64) {
-		out := runClient(t, "pgbench", port, args...)
-		return field(t, out, "actually processed: "), field(t, out, "tps = ")
-	}
-}
-
-func copyOut(t *harness.Script, port string) (megabytes, perSecond float64) {
-	start := time.Now()
-	for time.Since(start) < time.Duration(*seconds)*time.Second {
-		runClient(t, "psql", port, "--no-psqlrc", "--output="+os.DevNull, "--command="+copyQuery)
-		megabytes += copyMegabytes
-	}
-	return megabytes, megabytes / time.Since(start).Seconds()
-}
-
-// runClient runs one of PostgreSQL's programs and returns its output.
-func runClient(t *harness.Script, program, port string, args ...string) string {
-	cmd := exec.Command(filepath.Join(harness.PGBin(), program), args...)
-	cmd.Env = append(cmd.Environ(),
-		"PGHOST=127.0.0.1", "PGPORT="+port, "PGUSER="+user, "PGSSLMODE=disable", "PGGSSENCMODE=disable")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s %s: %v\n%s", program, args, err, out)
-	}
-	return string(out)
 }
 
 // field returns the number that follows label in text.
