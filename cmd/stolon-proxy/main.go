@@ -62,7 +62,7 @@ type options struct {
 	stopListening bool
 	holdTimeout   time.Duration
 
-	drainTimeout time.Duration
+	shutdownTimeout time.Duration
 
 	pauseHook   string
 	resumeHook  string
@@ -92,7 +92,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&o.holdTimeout, "hold-timeout", 30*time.Second,
 		"how long clients wait for a reachable master before they get an error; 0 means not at all")
 
-	fs.DurationVar(&o.drainTimeout, "drain-timeout", 0,
+	fs.DurationVar(&o.shutdownTimeout, "shutdown-timeout", 0,
 		"how long connected clients may stay after SIGTERM, while the proxy is unready and accepts no new ones")
 
 	fs.StringVar(&o.pauseHook, "pause-hook", "",
@@ -130,7 +130,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 		return err
 	}
 
-	d.Drains = o.drainTimeout > 0
+	d.GracefulShutdown = o.shutdownTimeout > 0
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		p, err := proxy.New(proxy.Options{
 			UID:          o.name.NewUID(),
@@ -144,10 +144,10 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 			HoldTimeout:   o.holdTimeout,
 			EventLoops:    reserveEventLoops(),
 
-			Replicas:       o.replicas,
-			Access:         o.access,
-			LogConnections: o.logConnections,
-			DrainTimeout:   o.drainTimeout,
+			Replicas:        o.replicas,
+			Access:          o.access,
+			LogConnections:  o.logConnections,
+			ShutdownTimeout: o.shutdownTimeout,
 			Hooks: proxy.Hooks{
 				Pause:   hook.Command(o.pauseHook, o.hookTimeout),
 				Resume:  hook.Command(o.resumeHook, o.hookTimeout),
@@ -184,8 +184,8 @@ func (o *options) checkListener(ctx context.Context) error {
 	switch {
 	case o.holdTimeout < 0:
 		return errors.New("--hold-timeout must be 0 or more, such as 30s")
-	case o.drainTimeout < 0:
-		return errors.New("--drain-timeout must be 0 or more, such as 20s")
+	case o.shutdownTimeout < 0:
+		return errors.New("--shutdown-timeout must be 0 or more, such as 20s")
 	case o.keepAliveIdle < 0:
 		return errors.New("tcp keepalive idle value must be greater or equal to 0")
 	case o.keepAliveCount < 0:

@@ -32,7 +32,7 @@ func TestInvalidCommandLines(t *testing.T) {
 		},
 		{append(cluster, "--listen-address", "[::1]"), `--listen-address "[::1]" is neither an IP address nor a hostname`},
 		{append(cluster, "--hold-timeout=-1s"), "--hold-timeout must be 0 or more, such as 30s"},
-		{append(cluster, "--drain-timeout=-1s"), "--drain-timeout must be 0 or more"},
+		{append(cluster, "--shutdown-timeout=-1s"), "--shutdown-timeout must be 0 or more"},
 		{append(cluster, "--replica-port=x"), `--replica-port "x" is not a number`},
 		{append(cluster, "--replica-port=5432"), "--replica-port and --port are both 5432"},
 		{append(cluster, "--replica-max-lag=10s"), `--replica-max-lag "10s" is not a size`},

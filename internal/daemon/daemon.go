@@ -29,8 +29,8 @@ import (
 type Daemon struct {
 	// Log is the daemon's logger.
 	Log *zap.Logger
-	// Drains keeps the HTTP port open after a signal, until the main loop returns.
-	Drains bool
+	// GracefulShutdown keeps the HTTP port open after a signal, until the main loop returns.
+	GracefulShutdown bool
 
 	component string
 	flags     *Flags
@@ -102,7 +102,7 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 	}
 	options := httpOptions{Address: d.flags.MetricsAddress, WebConfigFile: d.flags.webConfigFile, Log: d.Log}
 	httpCtx := ctx
-	if d.Drains {
+	if d.GracefulShutdown {
 		httpCtx = context.WithoutCancel(ctx)
 	}
 	httpCtx, stopHTTP := context.WithCancel(httpCtx)

@@ -82,9 +82,9 @@ func (p *Proxy) ports() []*listener {
 	return []*listener{p.listener, p.replicas.listener}
 }
 
-// openPorts opens the ports that are closed, unless the proxy is draining. The caller holds mu.
+// openPorts opens the ports that are closed, unless the proxy is shutting down. The caller holds mu.
 func (p *Proxy) openPorts(ctx context.Context) error {
-	if p.draining {
+	if p.shuttingDown {
 		return nil
 	}
 	if err := p.listener.open(ctx, p.relay.Serve); err != nil || p.replicas.listener == nil {

@@ -36,10 +36,10 @@ type Options struct {
 	Replicas ReplicaOptions
 	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
 	// MaxPerSource defaults to access.DefaultMaxPerSource.
-	Access         access.Policy
-	LogConnections bool
-	DrainTimeout   time.Duration // how long clients may stay once the context of Run has ended
-	Hooks          Hooks
+	Access          access.Policy
+	LogConnections  bool
+	ShutdownTimeout time.Duration // how long clients may stay once the context of Run has ended
+	Hooks           Hooks
 
 	// Listen, Dial and Resolve default to those of package net. Resolve returns all addresses of
 	// a host, the preferred one first.

@@ -29,13 +29,8 @@ import (
 	"stolon/internal/store"
 )
 
-const (
-	// withdrawTimeout bounds the store calls at shutdown.
-	withdrawTimeout = 2 * time.Second
-
-	// neverChecked is the value of Proxy.lastSuccess before the first successful check.
-	neverChecked = math.MinInt64
-)
+// neverChecked is the value of Proxy.lastSuccess before the first successful check.
+const neverChecked = math.MinInt64
 
 // storedData is one version of the cluster data.
 type storedData = store.Versioned[*cluster.ClusterData]
@@ -72,7 +67,7 @@ type Proxy struct {
 	suspicionsAt mono.Time // when they were read
 	switchover   switchoverState
 
-	draining        bool      // the ports stay closed
+	shuttingDown    bool      // the ports stay closed
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
 	expiredAt       time.Time // zero until that has first happened
 	events          []cluster.HistoryEntry
@@ -143,13 +138,13 @@ func New(o Options) (*Proxy, error) {
 	return p, nil
 }
 
-// Run forwards clients until ctx ends and they are drained, or until the store is closed. It returns nil after
-// it has closed every connection and withdrawn the proxy from the store.
+// Run forwards clients until ctx ends, and then for up to ShutdownTimeout, or until the store is closed. It returns
+// nil after it has closed every connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
 	log.Event(p.log, event.Event{Code: event.ProxyStarted}, zap.String("uid", p.opts.UID))
 
 	stopping := ctx.Done()
-	if p.opts.DrainTimeout > 0 {
+	if p.opts.ShutdownTimeout > 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -172,12 +167,12 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if p.replicas.listener != nil {
 		loops.Go(func() { p.watchStandbys(ctx) })
 	}
-	if p.opts.DrainTimeout > 0 {
+	if p.opts.ShutdownTimeout > 0 {
 		loops.Go(func() {
 			defer stop()
 			select {
 			case <-stopping:
-				p.drain(ctx)
+				p.awaitLastClient(ctx)
 			case <-ctx.Done():
 			}
 		})
@@ -261,7 +256,7 @@ func (p *Proxy) enforce(ctx context.Context) {
 		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
 	}
 	p.expired = false
-	if p.draining {
+	if p.shuttingDown {
 		return
 	}
 	if err := p.openPorts(ctx); err != nil {
@@ -362,22 +357,4 @@ func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
 	p.lastLoggedRoute = key
 	logger := p.log.With(zap.String("db", route.DB), zap.String("address", route.Address))
 	log.Event(logger, event.Event{Code: code}, fields...)
-}
-
-// shutDown fences before it withdraws, because neither the sentinel nor the keepers wait for a
-// withdrawn proxy. The held clients are rejected last, which can take a second. All loops must have ended.
-func (p *Proxy) shutDown() {
-	p.closePorts()
-	p.relay.Fence()
-	p.lease.End()
-
-	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
-	defer cancel()
-	p.checker.withdraw(ctx)
-
-	for _, l := range p.ports() {
-		l.wait()
-	}
-	p.relay.Close()
-	p.expectServer(server{})
 }

@@ -121,12 +121,12 @@ func TestReplicaPort(t *testing.T) {
 	replicas.AwaitQuery(waitTimeout, "select "+port, other.Port)
 }
 
-func TestProxyLimitsLogsAndDrainsClients(t *testing.T) {
+func TestProxyLimitsAndLogsClientsAndShutsDownGracefully(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	proxy := c.Proxies[0]
 	url := restartWithHTTP(t, proxy,
-		"--allowed-networks=127.0.0.1", "--max-connections=2", "--log-connections=true", "--drain-timeout=1h")
+		"--allowed-networks=127.0.0.1", "--max-connections=2", "--log-connections=true", "--shutdown-timeout=1h")
 
 	session := pinSession(t, proxy.SQL())
 	proxy.WantLog(`"source": "127.0.0.1:` + session.value(t, "inet_client_port()"))
@@ -140,7 +140,7 @@ func TestProxyLimitsLogsAndDrainsClients(t *testing.T) {
 	awaitHTTPStatus(t, url+"/readyz", http.StatusServiceUnavailable)
 	awaitHTTPStatus(t, url+"/primary", http.StatusServiceUnavailable)
 	if got := session.value(t, "1"); got != "1" {
-		t.Errorf("during the drain the session returns %s, want 1", got)
+		t.Errorf("during the shutdown the session returns %s, want 1", got)
 	}
 	session.value(t, "pg_terminate_backend(pg_backend_pid())") // the driver closes the connection
 	if code := proxy.AwaitExit(waitTimeout); code != 0 {

@@ -23,13 +23,17 @@ const (
 )
 
 // drainStage is how far the drain of a target has come.
-type drainStage = int32
+type drainStage int32
 
 const (
 	notDraining     drainStage = iota
 	holdingLogins              // new clients are held
 	holdingRequests            // so is the data of all clients
 )
+
+func (t *target) drainStage() drainStage { return drainStage(t.drain.Load()) }
+
+func (t *target) setDrainStage(stage drainStage) { t.drain.Store(int32(stage)) }
 
 // The values of turn.respondedAt that are not times.
 const (
@@ -47,7 +51,7 @@ type turn struct {
 // reads the stage, so that a drain misses none.
 func (t *turn) beginRequest(to *target) bool {
 	previous := t.respondedAt.Swap(awaited)
-	held := to.drain.Load() == holdingRequests
+	held := to.drainStage() == holdingRequests
 	if held {
 		t.respondedAt.CompareAndSwap(awaited, previous)
 	}
@@ -82,7 +86,7 @@ func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []b
 func (t *turn) respondedBy(at mono.Time) bool { return mono.Time(t.respondedAt.Load()) <= at }
 
 // admitsLogins reports whether a startup packet, or the response to one, may be forwarded.
-func (t *target) admitsLogins() bool { return t.drain.Load() == notDraining && t.route.MayForward() }
+func (t *target) admitsLogins() bool { return t.drainStage() == notDraining && t.route.MayForward() }
 
 // Drain prepares a fence of the master that leaves no request without its response (doc/protocol.md W6). It
 // holds new clients, then all requests, and calls drained once the forwarded ones have their responses.
@@ -99,15 +103,15 @@ func (r *Relay) Drain(ctx context.Context, drained func()) (release func()) {
 		return func() {}
 	}
 
-	t.drain.Store(holdingLogins)
+	t.setDrainStage(holdingLogins)
 	if wait := r.opts.Clock.Until(mono.Time(t.lastLogin.Load()).Add(loginTime)); wait > 0 {
 		mono.Sleep(ctx, wait)
 	}
-	t.drain.Store(holdingRequests)
+	t.setDrainStage(holdingRequests)
 	r.awaitResponses(ctx, t, sync.OnceFunc(drained))
 
 	return func() {
-		t.drain.Store(notDraining)
+		t.setDrainStage(notDraining)
 		r.wakeSessions()
 		r.changed.notify()
 	}

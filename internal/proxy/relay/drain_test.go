@@ -22,7 +22,7 @@ func (w *world) startDrain(t *testing.T) (drained <-chan struct{}, abort func())
 
 	w.clock.Advance(loginTime)
 	running.Go(func() { w.relay.Drain(ctx, func() { close(done) })() })
-	for w.relay.master.drain.Load() != holdingRequests {
+	for w.relay.master.drainStage() != holdingRequests {
 		time.Sleep(time.Millisecond)
 	}
 	return done, cancel
