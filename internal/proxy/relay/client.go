@@ -6,10 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/pgwire"
 )
@@ -101,25 +98,6 @@ func (c *pendingClient) disconnected() bool {
 		return true
 	}
 	return peerClosed(c.conn)
-}
-
-// peerClosed reports whether the remote end of a socket has closed it.
-func peerClosed(conn net.Conn) bool {
-	socket, ok := conn.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return true
-	}
-
-	closed := false
-	err = raw.Control(func(fd uintptr) {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-		closed = err == nil && n > 0
-	})
-	return closed || err != nil // Control fails if this side has closed it
 }
 
 // reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (
@@ -61,11 +62,12 @@ func (t *turn) beginRequest(to *target) bool {
 	return !held
 }
 
-// deliverInTurn is deliver, but records the turn, and holds a request during a drain.
+// deliverInTurn is deliver, but records the turn, and holds a request during a drain. A cancel
+// request passes, because it ends a query for which the drain waits.
 func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []byte) {
 	switch {
 	case from == serverSide:
-	case len(data) == 0:
+	case len(data) == 0, !s.flows[from].used && pgwire.IsCancelRequest(data):
 		return s.deliver(from, data)
 	case s.turn.beginRequest(s.target):
 		s.askedAt.Store(int64(now))
@@ -82,8 +84,11 @@ func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []b
 	return rest
 }
 
-// respondedBy reports whether the last request has a response, of which nothing has followed after at.
-func (t *turn) respondedBy(at mono.Time) bool { return mono.Time(t.respondedAt.Load()) <= at }
+// respondedBy reports whether the last request has a response, of which nothing has followed after at, and
+// which the client's host has acknowledged. The session must have been established.
+func (s *session) respondedBy(at mono.Time) bool {
+	return mono.Time(s.turn.respondedAt.Load()) <= at && !s.sockets[clientSide].unacknowledged()
+}
 
 // admitsLogins reports whether a startup packet, or the response to one, may be forwarded.
 func (t *target) admitsLogins() bool { return t.drainStage() == notDraining && t.route.MayForward() }
@@ -129,7 +134,7 @@ func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
 	for ctx.Err() == nil {
 		now := r.opts.Clock()
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return !s.mayRespond() })
-		if !slices.ContainsFunc(sessions, func(s *session) bool { return !s.turn.respondedBy(now.Add(-quietTime)) }) {
+		if !slices.ContainsFunc(sessions, func(s *session) bool { return !s.respondedBy(now.Add(-quietTime)) }) {
 			drained()
 		}
 		if len(sessions) == 0 {
@@ -148,7 +153,7 @@ func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
 // resetIdle resets the sessions whose clients have their responses. A further request shows that.
 func resetIdle(sessions []*session, now mono.Time) {
 	for _, s := range sessions {
-		if s.turn.respondedBy(now.Add(-lockWaitTime)) || (s.turn.requestHeld.Load() && s.turn.respondedBy(now)) {
+		if s.respondedBy(now.Add(-lockWaitTime)) || (s.turn.requestHeld.Load() && s.respondedBy(now)) {
 			s.Reset()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -80,6 +81,46 @@ func TestDrainForwardsResponsesAndHoldsRequests(t *testing.T) {
 
 	abort()
 	receive(t, server, "begin")
+}
+
+// The response stays in the proxy's socket, as it does while the network loses it. A reset would discard it.
+func TestDrainAwaitsTheAcknowledgementOfAResponse(t *testing.T) {
+	for _, loops := range []int{0, 1} {
+		w := newWorld(t, dialTCP, func(o *Options) { o.EventLoops = loops })
+		w.setTarget()
+		client, server := w.request(t, "commit")
+		if err := client.SetReadBuffer(32 << 10); err != nil {
+			t.Fatal(err)
+		}
+		response := strings.Repeat("committed", 20_000)
+		send(t, server, response)
+
+		drained, abort := w.startDrain(t)
+		for range 20 {
+			w.clock.Advance(lockWaitTime)
+			select {
+			case <-drained:
+				t.Fatalf("with %d loops, the drain has ended before the client has its response", loops)
+			case <-time.After(drainPollInterval):
+			}
+		}
+		receive(t, client, response)
+		w.advanceUntil(drained)
+		abort()
+	}
+}
+
+func TestDrainForwardsCancelRequests(t *testing.T) {
+	for _, holdTimeout := range []time.Duration{0, time.Minute} {
+		w := newWorld(t, dialTCP, func(o *Options) { o.HoldTimeout = holdTimeout })
+		w.setTarget()
+		_, abort := w.startDrain(t)
+
+		cancel := startup(cancelRequest, "12345678")
+		w.connectFrom("127.0.0.1", cancel)
+		receive(t, w.accept(), cancel)
+		abort()
+	}
 }
 
 func TestDrainReleasesLocksOfIdleSessions(t *testing.T) {

@@ -17,6 +17,8 @@ type socket interface {
 	write(b []byte) (int, error)
 	// closeWrite half-closes the connection, and reports whether that was possible.
 	closeWrite() bool
+	// unacknowledged reports whether the peer has yet to acknowledge data that was written. A reset discards it.
+	unacknowledged() bool
 	// close still sends buffered data. reset discards it, and sends a RST.
 	close()
 	reset()
@@ -42,6 +44,11 @@ func (c connSocket) closeWrite() bool {
 	return ok && conn.CloseWrite() == nil
 }
 
+func (c connSocket) unacknowledged() (pending bool) {
+	_ = control(c.conn, func(fd int) { pending = hasSendQueue(fd) }) // other connections have no such queue
+	return pending
+}
+
 func (c connSocket) close() { _ = c.conn.Close() }
 
 func (c connSocket) reset() {
@@ -51,18 +58,39 @@ func (c connSocket) reset() {
 	c.close()
 }
 
-// duplicate returns a second file descriptor for a TCP connection, which the runtime doesn't poll.
-func duplicate(conn net.Conn) (fd int, err error) {
+// control calls f with the file descriptor of a TCP connection. It fails if this process has closed that, and
+// with errors.ErrUnsupported for another kind of connection.
+func control(conn net.Conn, f func(fd int)) error {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
-		return 0, errors.ErrUnsupported
+		return errors.ErrUnsupported
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return 0, err
+		return err
 	}
-	controlErr := raw.Control(func(original uintptr) { fd, err = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0) })
+	return raw.Control(func(fd uintptr) { f(int(fd)) })
+}
+
+// duplicate returns a second file descriptor for a TCP connection, which the runtime doesn't poll.
+func duplicate(conn net.Conn) (fd int, err error) {
+	controlErr := control(conn, func(original int) { fd, err = unix.FcntlInt(uintptr(original), unix.F_DUPFD_CLOEXEC, 0) })
 	return fd, errors.Join(controlErr, err)
+}
+
+// peerClosed reports whether either end of a TCP connection has closed it.
+func peerClosed(conn net.Conn) (closed bool) {
+	err := control(conn, func(fd int) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		closed = err == nil && n > 0
+	})
+	return closed || errors.Is(err, net.ErrClosed)
+}
+
+// hasSendQueue reports whether a TCP socket has data that is unsent or unacknowledged.
+func hasSendQueue(fd int) bool {
+	queued, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ)
+	return err == nil && queued > 0
 }
 
 // loopSocket is a non-blocking socket of an event loop.
@@ -110,6 +138,12 @@ func (l *loopSocket) closeWrite() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.closed && unix.Shutdown(int(l.fd), unix.SHUT_WR) == nil
+}
+
+func (l *loopSocket) unacknowledged() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.closed && hasSendQueue(int(l.fd))
 }
 
 func (l *loopSocket) close() {
