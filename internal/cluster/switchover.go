@@ -32,6 +32,8 @@ const (
 type ProxyProgress struct {
 	Attempt string          `json:"attempt"`
 	Phase   SwitchoverPhase `json:"phase"`
+	// Resumed reports that the phase has lasted too long, and the proxy forwards requests again.
+	Resumed bool `json:"resumed,omitempty"`
 }
 
 // Switchover is the leading sentinel's record of the switchover in progress.

@@ -113,12 +113,7 @@ func (p *Proxy) runPhase(
 	ctx context.Context, sw *cluster.Switchover, part func(ctx context.Context, done func()),
 ) (next *cluster.Switchover, ended bool) {
 	partCtx, cancel := context.WithCancel(ctx)
-	done := func() {
-		p.locked(func() {
-			p.switchover.progress = cluster.ProxyProgress{Attempt: sw.Attempt, Phase: sw.Phase}
-			p.checker.schedule(p.opts.Clock())
-		})
-	}
+	done := func() { p.reportProgress(cluster.ProxyProgress{Attempt: sw.Attempt, Phase: sw.Phase}) }
 	var running sync.WaitGroup
 	running.Go(func() { part(partCtx, done) })
 
@@ -128,7 +123,19 @@ func (p *Proxy) runPhase(
 	})
 	cancel()
 	running.Wait()
+	if !ended && ctx.Err() == nil {
+		p.reportProgress(cluster.ProxyProgress{Attempt: sw.Attempt, Phase: sw.Phase, Resumed: true})
+	}
 	return next, ended
+}
+
+// reportProgress publishes the progress with an immediate check.
+func (p *Proxy) reportProgress(progress cluster.ProxyProgress) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.switchover.progress = progress
+	p.checker.schedule(p.opts.Clock())
 }
 
 // awaitSwitchover waits until match, which is called with mu, accepts the record. It returns the record, and

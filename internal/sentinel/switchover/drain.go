@@ -16,10 +16,26 @@ func (m *machine) awaitProxies() Action {
 	if !m.c.Routed() {
 		return m.fail(m.sw.ID, "the proxies were fenced in the meantime")
 	}
+	resumed := m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {
+		return info.SwitchoverProgress.Attempt == m.sw.Attempt && info.SwitchoverProgress.Resumed
+	})
+	if len(resumed) > 0 {
+		return m.repeat("the leading sentinel was too slow, and proxy " + resumed[0] + " forwards requests again")
+	}
 	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.Timeout) {
 		return Continue
 	}
 	return m.approachFence()
+}
+
+// repeat ends the attempt before the fence. A request stays, and starts another one.
+func (m *machine) repeat(why string) Action {
+	if m.sw.Cause != "" {
+		return m.fail(m.sw.ID, why)
+	}
+	m.emit(m.target.Event(event.SwitchoverAborted, why))
+	m.step.Records.Switchover = nil
+	return Continue
 }
 
 // approachFence enters the next phase in which a proxy has a part, or else fences the proxies.

@@ -109,6 +109,11 @@ func TestFenceAwaitsProxies(t *testing.T) {
 			i.SwitchoverProgress = cluster.ProxyProgress{Attempt: attempt, Phase: phase}
 		})
 	}
+	resumed := func(attempt string) fixture.Edit {
+		return proxy(func(i *cluster.ProxyInfo) {
+			i.SwitchoverProgress = cluster.ProxyProgress{Attempt: attempt, Phase: cluster.Draining, Resumed: true}
+		})
+	}
 	in := func(phase cluster.SwitchoverPhase) fixture.Edit {
 		return func(f *fixture.Cluster) {
 			f.Records.Switchover.Phase, f.Records.Switchover.Timeout = phase, time.Second
@@ -137,7 +142,13 @@ func TestFenceAwaitsProxies(t *testing.T) {
 		p.False("it waits")
 		p.True("the master has failed", fixture.KeeperUnhealthy("m"))
 		p.True("request withdrawn", requestWithdrawn)
+		p.True("the proxy has resumed", resumed("t"), fixture.After(2*time.Second))
+		p.False("in another attempt", resumed("other"))
 	}
+
+	p = fixture.Check(t, emits(event.SwitchoverFailed), fixture.All(prepared, drains, in(cluster.Draining), resumed("t")))
+	p.False("a request is repeated")
+	p.True("automatic", causedBy(cluster.CauseDegradedDisk))
 }
 
 func TestPreparingIsCanceled(t *testing.T) {

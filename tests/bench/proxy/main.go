@@ -25,9 +25,9 @@ import (
 )
 
 var (
-	rounds  = flag.Int("rounds", 15, "turns of each contender in each workload")
-	idle    = flag.Int("idle", 10000, "idle connections, as far as the limit of open files allows; 0 skips them")
-	only    = flag.String("only", "", "regular expression that selects workloads")
+	rounds = flag.Int("rounds", 15, "turns of each contender in each workload")
+	idle   = flag.Int("idle", 10000, "idle connections, as far as the limit of open files allows; 0 skips them")
+	only   = flag.String("only", "", "regular expression that selects workloads")
 
 	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
 )
