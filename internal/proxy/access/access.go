@@ -15,6 +15,11 @@ type Policy struct {
 	MaxPerSource int            // for each IP address; 0 for no limit
 }
 
+// Allows reports whether source is in one of the networks.
+func (p Policy) Allows(source netip.Addr) bool {
+	return len(p.Networks) == 0 || slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Contains(source) })
+}
+
 // DefaultMaxPerSource returns a limit that leaves a tenth of maxClients, and at least one, to other sources.
 func DefaultMaxPerSource(maxClients int) int {
 	if maxClients < 2 {
@@ -61,7 +66,7 @@ func Source(conn net.Conn) netip.Addr {
 // Admit decides on a new client. If it is Admitted, the caller must call Release when it has gone.
 func (c *Controller) Admit(source netip.Addr) Verdict {
 	p := c.policy
-	if len(p.Networks) > 0 && !slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Contains(source) }) {
+	if !p.Allows(source) {
 		return NotAllowed
 	}
 

@@ -19,8 +19,9 @@ const (
 	// minAcceptBackoff and maxAcceptBackoff bound the delay after an accept error such as EMFILE.
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
-	// maxRefusing bounds the refused clients whose startup packet is awaited. Each needs a file descriptor.
-	maxRefusing = 16
+	// maxRefusing bounds the refused clients that are still connected. Each needs a file descriptor, and for a
+	// cancel request one more for each server.
+	maxRefusing = 24
 	// readOnlyStartupTimeout is how long a client of the read-only port may take to send its first packet.
 	readOnlyStartupTimeout = 10 * time.Second
 	// cancelTimeout bounds the delivery of a cancel request to one server.
@@ -102,13 +103,13 @@ func (c *pendingClient) serve() {
 	}
 
 	// Only the first packet tells whether the client needs one standby or, to cancel a query, all.
-	if c.port == ReadOnlyPort && !c.awaitSessionRequest(readOnlyStartupTimeout) {
+	if c.port == ReadOnlyPort && !c.awaitSessionRequest() {
 		return
 	}
 
 	s, reason := c.connect()
 	if s == nil {
-		c.reject(pgwire.CannotConnectNow, reason)
+		c.reject(context.Background(), pgwire.CannotConnectNow, reason)
 		return
 	}
 	s.establish(c)
@@ -122,6 +123,7 @@ func (c *pendingClient) releaseAdmission() {
 }
 
 // refuse sends the client the error for verdict, and closes its connection. It doesn't block.
+// Beyond maxRefusing, the oldest refused client of the source that has the most gets its error early.
 func (c *pendingClient) refuse(verdict access.Verdict) {
 	r := c.relay
 	sqlstate, reason := pgwire.TooManyConnections, "too many clients (--max-connections, or the limit of open files)"
@@ -134,21 +136,26 @@ func (c *pendingClient) refuse(verdict access.Verdict) {
 	r.refused.Add(1)
 	r.refusalLog.Warn("client refused", zap.Stringer("client", c.conn.RemoteAddr()), zap.String("why", reason))
 
-	select {
-	case r.refusing <- struct{}{}:
-	default:
-		// Clients that ask for encryption don't show an error that comes this early.
-		_, _ = c.conn.Write(pgwire.FatalError(sqlstate, "stolon-proxy: "+reason))
-		_ = c.conn.Close()
-		return
-	}
+	ctx, evict := context.WithCancel(context.Background())
+	conn := &refusedConn{Conn: c.conn, evict: evict}
+	r.refusing.Add(conn)
 	r.group.Go(func() {
-		defer func() { <-r.refusing }()
-		// A source whose connections are all busy must still be able to cancel their queries.
-		if verdict == access.NotAllowed || c.awaitSessionRequest(rejectTimeout) {
-			c.reject(sqlstate, reason)
-		}
+		defer evict()
+		defer r.refusing.Remove(conn)
+		c.reject(ctx, sqlstate, reason)
 	})
+}
+
+// refusedConn is an entry of Relay.refusing.
+type refusedConn struct {
+	net.Conn
+	evict context.CancelFunc
+}
+
+func evictRefused(conn net.Conn) {
+	if refused, ok := conn.(*refusedConn); ok {
+		refused.evict()
+	}
 }
 
 // newRefusalLog returns a logger that writes one line per minute at most: anybody can cause a refusal.
@@ -159,21 +166,27 @@ func newRefusalLog(log *zap.Logger) *zap.Logger {
 
 // awaitSessionRequest reads the client's first packet and reports whether it asks for a session.
 // If not, it closes the connection, after it has delivered a cancel request.
-func (c *pendingClient) awaitSessionRequest(timeout time.Duration) bool {
+func (c *pendingClient) awaitSessionRequest() bool {
 	c.readNextPacket()
-	c.relay.awaitChange(c.startup.done, timeout)
+	c.relay.awaitChange(c.startup.done, readOnlyStartupTimeout)
 	if c.startupReceived() && !c.wantsNoSession() {
 		return true
 	}
 
-	if c.startupReceived() && pgwire.IsCancelRequest(c.startup.data) {
-		// The key in the request is valid on one server, and the others ignore it.
-		var deliveries sync.WaitGroup
-		for _, t := range c.relay.targetsOf(c.port) {
-			deliveries.Go(func() { t.deliverCancelRequest(c.startup.data) })
-		}
-		deliveries.Wait()
-	}
+	c.deliverIfCancelRequest(context.Background())
 	_ = c.conn.Close()
 	return false
+}
+
+// deliverIfCancelRequest sends the client's current packet, if that is a cancel request from an allowed
+// network, to all servers of its port. The key in it is valid on one server, and the others ignore it.
+func (c *pendingClient) deliverIfCancelRequest(ctx context.Context) {
+	if !c.startupReceived() || !pgwire.IsCancelRequest(c.startup.data) || !c.relay.opts.Access.Allows(c.source) {
+		return
+	}
+	var deliveries sync.WaitGroup
+	for _, t := range c.relay.targetsOf(c.port) {
+		deliveries.Go(func() { t.deliverCancelRequest(ctx, c.startup.data) })
+	}
+	deliveries.Wait()
 }

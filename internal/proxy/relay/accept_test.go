@@ -72,6 +72,23 @@ func TestConnectionLimits(t *testing.T) {
 	w.establish()
 }
 
+func TestRefusedClientsDoNotBlockCancelRequests(t *testing.T) {
+	w := newWorld(t, dialTCP, func(o *Options) { o.Access.MaxClients = 1 })
+	w.setTarget()
+	w.establish()
+
+	cancel := startup(cancelRequest, "12345678")
+	for _, packets := range []string{cancel, startup(sslRequest, "") + cancel} {
+		for range 2 * maxRefusing {
+			w.connect()
+		}
+		w.connectFrom("127.0.0.1", packets)
+		canceller := w.accept()
+		receive(t, canceller, cancel)
+		canceller.Close()
+	}
+}
+
 func TestConnectionLogMapsClientToTheSourceThatTheServerSees(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	w := newWorld(t, dialTCP, func(o *Options) { o.LogConnections, o.Log = true, zap.New(core) })

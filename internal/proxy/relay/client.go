@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -100,9 +101,12 @@ func (c *pendingClient) disconnected() bool {
 	return peerClosed(c.conn)
 }
 
-// reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client
-// that doesn't speak the protocol is only disconnected. So is a cancel request, which has no response.
-func (c *pendingClient) reject(sqlstate, reason string) {
+// reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client that doesn't
+// speak the protocol is only disconnected. A cancel request is delivered: a source whose connections are all
+// busy must still be able to cancel their queries.
+//
+// If ctx ends before the startup packet, the error is sent at once. Clients that ask for encryption don't show it then.
+func (c *pendingClient) reject(ctx context.Context, sqlstate, reason string) {
 	defer c.conn.Close()
 	timer := time.AfterFunc(rejectTimeout, func() { _ = c.conn.Close() })
 	defer timer.Stop()
@@ -110,9 +114,14 @@ func (c *pendingClient) reject(sqlstate, reason string) {
 	// A GSSAPI request and an SSL request may precede the startup packet. Both are declined.
 	for range 3 {
 		c.readNextPacket()
-		<-c.startup.done
+		packet := pgwire.PlainStartup
+		select {
+		case <-c.startup.done:
+			packet = pgwire.ClassifyPacket(c.startup.data)
+		case <-ctx.Done():
+		}
 
-		switch pgwire.ClassifyPacket(c.startup.data) {
+		switch packet {
 		case pgwire.PlainStartup:
 			_, _ = c.conn.Write(pgwire.FatalError(sqlstate, "stolon-proxy: "+reason))
 			return
@@ -122,6 +131,8 @@ func (c *pendingClient) reject(sqlstate, reason string) {
 			}
 			c.startup = nil
 		default:
+			timer.Stop()
+			c.deliverIfCancelRequest(ctx)
 			return
 		}
 	}

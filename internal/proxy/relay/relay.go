@@ -24,6 +24,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/connlimit"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
@@ -65,10 +66,10 @@ type Relay struct {
 	access *access.Controller
 	loops  []*loop
 
-	group      sync.WaitGroup // every goroutine
-	closing    chan struct{}  // closed by Close
-	connecting chan struct{}  // a semaphore of maxConnecting slots
-	refusing   chan struct{}  // a semaphore of maxRefusing slots
+	group      sync.WaitGroup     // every goroutine
+	closing    chan struct{}      // closed by Close
+	connecting chan struct{}      // a semaphore of maxConnecting slots
+	refusing   *connlimit.Limiter // of refusedConns
 	refusalLog *zap.Logger
 
 	changed broadcast // wakes held clients: a server or its health has changed
@@ -99,7 +100,7 @@ func New(o Options) *Relay {
 		access:     access.NewController(o.Access),
 		closing:    make(chan struct{}),
 		connecting: make(chan struct{}, maxConnecting),
-		refusing:   make(chan struct{}, maxRefusing),
+		refusing:   connlimit.New(maxRefusing, evictRefused),
 		refusalLog: newRefusalLog(o.Log),
 	}
 	r.gate = fence.NewGate(o.Clock, func() {

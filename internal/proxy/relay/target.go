@@ -192,8 +192,8 @@ func (r *Relay) targetsOf(p Port) (targets []*target) {
 
 // deliverCancelRequest sends the packet, and waits until the server has acted on it and closed the
 // connection. Clients rely on that, so as not to cancel their next query.
-func (t *target) deliverCancelRequest(packet []byte) {
-	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
+func (t *target) deliverCancelRequest(ctx context.Context, packet []byte) {
+	ctx, cancel := context.WithTimeout(ctx, cancelTimeout)
 	defer cancel()
 
 	conn, err := t.server.Dial(ctx)
