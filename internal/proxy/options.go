@@ -35,7 +35,7 @@ type Options struct {
 
 	Replicas ReplicaOptions
 	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
-	// MaxPerSource defaults to access.DefaultMaxPerSource.
+	// Without MaxPerSource, both access.DefaultMaxPerSource and routing.SessionsPerSource apply.
 	Access          access.Policy
 	LogConnections  bool
 	ShutdownTimeout time.Duration // how long clients may stay once the context of Run has ended
@@ -76,15 +76,20 @@ func (o *Options) validate() error {
 	return nil
 }
 
-func (o *Options) setDefaults() {
+// accessPolicy returns Access with the defaults that don't depend on the cluster.
+func (o *Options) accessPolicy() access.Policy {
+	policy := o.Access
 	if limit := maxClients(); limit > 0 {
-		if o.Access.MaxClients > limit {
+		if policy.MaxClients > limit {
 			o.Log.Warn("the limit of open files allows fewer clients than --max-connections", zap.Int("clients", limit))
 		}
-		o.Access.MaxClients = min(cmp.Or(o.Access.MaxClients, limit), limit)
+		policy.MaxClients = min(cmp.Or(policy.MaxClients, limit), limit)
 	}
-	o.Access.MaxPerSource = cmp.Or(o.Access.MaxPerSource, access.DefaultMaxPerSource(o.Access.MaxClients))
+	policy.MaxPerSource = cmp.Or(policy.MaxPerSource, access.DefaultMaxPerSource(policy.MaxClients))
+	return policy
+}
 
+func (o *Options) setDefaults() {
 	if o.Listen == nil {
 		o.Listen = listenTCP
 	}

@@ -118,7 +118,7 @@ func New(o Options) (*Proxy, error) {
 		Dial:             p.dialer.DialForClient,
 		KeepAlive:        o.KeepAlive,
 		HoldTimeout:      o.HoldTimeout,
-		Access:           o.Access,
+		Access:           o.accessPolicy(),
 		LogConnections:   o.LogConnections,
 		DialStandby:      p.dialer.Dial,
 		FallBackToMaster: o.Replicas.Fallback,
@@ -338,6 +338,9 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	}
 	p.applied.data = data.Value
 	p.applied.unusable = data.Unusable
+	if p.opts.Access.MaxPerSource == 0 {
+		p.relay.LimitSessionsPerSource(routing.SessionsPerSource(data.Value))
+	}
 	p.applyStandbys() // before any route is enabled with this data
 	p.lease.Apply(terms)
 	p.enforce(ctx)

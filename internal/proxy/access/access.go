@@ -39,18 +39,50 @@ const (
 	ProxyFull          // there are MaxClients connections
 )
 
+// Counter counts connections by their source. The zero value is ready to use, also concurrently.
+type Counter struct {
+	mu       sync.Mutex
+	bySource map[netip.Addr]int
+}
+
+// Add counts a connection, unless its source has limit already. A limit of 0 means none.
+func (c *Counter) Add(source netip.Addr, limit int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if limit > 0 && c.bySource[source] >= limit {
+		return false
+	}
+	if c.bySource == nil {
+		c.bySource = map[netip.Addr]int{}
+	}
+	c.bySource[source]++
+	return true
+}
+
+// Remove undoes a successful Add.
+func (c *Counter) Remove(source netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.bySource[source]--
+	if c.bySource[source] == 0 {
+		delete(c.bySource, source)
+	}
+}
+
 // Controller counts the admitted clients. It is safe for concurrent use.
 type Controller struct {
 	policy Policy
 
 	mu       sync.Mutex
 	total    int
-	bySource map[netip.Addr]int
+	bySource Counter
 }
 
 // NewController returns a Controller without clients.
 func NewController(p Policy) *Controller {
-	return &Controller{policy: p, bySource: map[netip.Addr]int{}}
+	return &Controller{policy: p}
 }
 
 // Source returns the IP address of the remote end of conn, or the zero value if it has none. The IPv4
@@ -72,14 +104,14 @@ func (c *Controller) Admit(source netip.Addr) Verdict {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case p.MaxPerSource > 0 && c.bySource[source] >= p.MaxPerSource:
+	if !c.bySource.Add(source, p.MaxPerSource) {
 		return SourceFull
-	case p.MaxClients > 0 && c.total >= p.MaxClients:
+	}
+	if p.MaxClients > 0 && c.total >= p.MaxClients {
+		c.bySource.Remove(source)
 		return ProxyFull
 	}
 	c.total++
-	c.bySource[source]++
 	return Admitted
 }
 
@@ -89,10 +121,7 @@ func (c *Controller) Release(source netip.Addr) {
 	defer c.mu.Unlock()
 
 	c.total--
-	c.bySource[source]--
-	if c.bySource[source] == 0 {
-		delete(c.bySource, source)
-	}
+	c.bySource.Remove(source)
 }
 
 // Clients returns the number of admitted clients.

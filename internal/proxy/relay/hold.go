@@ -47,15 +47,17 @@ const (
 	connected  outcome = iota
 	retryLater         // after a backoff
 	retryNow
+	sourceFull // its source has too many sessions with the server
 	clientGone // it has disconnected, or was fenced
 )
 
-// connect connects the client to the master, or returns nil and the reason to give the client.
+// connect connects the client to the master, or returns nil, the last outcome and the reason to give
+// the client.
 //
 // While there is no master, or it is unreachable or rejects clients, a client that wants a session
 // is held: for up to HoldTimeout, and only until the deadline (doc/protocol.md P8). Whatever it has
 // sent after its startup packet stays in its socket.
-func (c *pendingClient) connect() (s *session, reason string) {
+func (c *pendingClient) connect() (*session, outcome, string) {
 	defer c.dequeue()
 
 	r := c.relay
@@ -66,18 +68,20 @@ func (c *pendingClient) connect() (s *session, reason string) {
 		s, result, reason := c.attemptInTurn(timeout)
 		switch {
 		case result == connected || result == clientGone:
-			return s, reason
+			return s, result, reason
+		case result == sourceFull && !c.wasHeld: // held clients all arrive at once, and take turns
+			return nil, result, reason
 		case !r.BeforeDeadline():
-			return nil, reasonExpired
+			return nil, result, reasonExpired
 		case result == retryNow && !c.hasWaitedTooLong():
 			continue
 		case c.awaitsLease(changed):
 			r.awaitChange(changed, minRetryBackoff)
 			continue
 		case c.wantsNoSession():
-			return nil, reason
+			return nil, result, reason
 		case c.holdTimeLeft() > 0 && !c.enqueue():
-			return nil, reason + ", and too many clients wait for one already"
+			return nil, result, reason + ", and too many clients wait for one already"
 		}
 
 		if r.awaitChange(changed, min(backoff.Next(), c.holdTimeLeft())) {
@@ -87,9 +91,9 @@ func (c *pendingClient) connect() (s *session, reason string) {
 		timeout = min(backend.DialTimeout, c.holdTimeLeft())
 		switch {
 		case r.isClosing():
-			return nil, reasonStopping
+			return nil, result, reasonStopping
 		case timeout <= 0:
-			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
+			return nil, result, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
 		}
 	}
 }
@@ -171,12 +175,12 @@ func (c *pendingClient) releaseSlot() {
 func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	s, reason := c.relay.newSession(c.port, cancel)
+	s, result, reason := c.relay.newSession(c, cancel)
 	if s == nil {
-		return nil, retryLater, reason
+		return nil, result, reason
 	}
 
-	result := retryLater
+	result = retryLater
 	if reason = c.dial(ctx, s, timeout); reason == "" {
 		c.dequeue()
 		result, reason = s.handshake(c)

@@ -54,7 +54,8 @@ func (s side) other() side { return 1 - s }
 type session struct {
 	relay  *Relay
 	target *target
-	flows  [2]flow // by the side that sends
+	source netip.Addr // of the client, whose admission the session holds once established
+	flows  [2]flow    // by the side that sends
 	turn   turn
 	// askedAt is the mono.Time at which data was last sent to the server; 0 for never.
 	askedAt atomic.Int64
@@ -63,29 +64,32 @@ type session struct {
 	state      state
 	sockets    [2]socket          // nil while dialing; constant once established
 	cancelDial context.CancelFunc // nil unless dialing
-	source     netip.Addr         // of the client, whose admission the session holds once established
 	halfClosed *time.Timer        // nil before serverFinished
 }
 
 // newSession chooses a server and registers a session before its dial, so that a fence finds it.
-// It returns nil and the reason if the clients of the port can't be forwarded now.
-func (r *Relay) newSession(p Port, cancelDial context.CancelFunc) (s *session, reason string) {
+// If the client can't be forwarded now, it returns nil and the reason.
+func (r *Relay) newSession(c *pendingClient, cancelDial context.CancelFunc) (*session, outcome, string) {
 	hasLease := r.HasLease() // attach checks again
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	t, reason := r.chooseLocked(p)
+	t, reason := r.chooseLocked(c.port)
 	switch {
 	case t == nil:
-		return nil, reason
+		return nil, retryLater, reason
 	case !hasLease:
-		return nil, reasonNoLease
+		return nil, retryLater, reasonNoLease
+	case !t.sources.Add(c.source, int(r.sessionsPerSource.Load())):
+		return nil, sourceFull, sourceFullReason(c.source)
 	}
-	s = &session{relay: r, target: t, cancelDial: cancelDial}
+
+	s := &session{relay: r, target: t, source: c.source, cancelDial: cancelDial}
 	if !t.route.Join(s) {
-		return nil, reasonChanging
+		t.sources.Remove(c.source)
+		return nil, retryLater, reasonChanging
 	}
-	return s, ""
+	return s, connected, ""
 }
 
 // attach pairs the client with the server. If data may not be forwarded, it resets the server's
@@ -139,7 +143,6 @@ func (s *session) establish(c *pendingClient) {
 		return
 	}
 	s.state = established
-	s.source = c.source
 	s.target.server.AddSessions(1)
 	s.sockets = [2]socket{conns[clientSide], conns[serverSide]}
 	onLoop := l != nil && l.takeSockets(s, conns)
@@ -164,6 +167,7 @@ func (s *session) finish(from side) {
 	case from == serverSide:
 		s.state = serverFinished
 		s.target.server.AddSessions(-1)
+		s.target.sources.Remove(s.source)
 		// An idle client in a connection pool may never notice, and must not keep two file descriptors.
 		s.halfClosed = time.AfterFunc(halfCloseTimeout, s.close)
 	case s.flows[clientSide].used:
@@ -223,6 +227,9 @@ func (s *session) closeLocked(closeSocket func(socket)) {
 		closeSocket(s.sockets[serverSide])
 	}
 
+	if s.state != serverFinished {
+		s.target.sources.Remove(s.source)
+	}
 	switch s.state {
 	case established, clientFinished:
 		s.target.server.AddSessions(-1)

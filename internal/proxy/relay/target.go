@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/mono"
+	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
 )
@@ -20,7 +21,8 @@ type target struct {
 	route      *fence.Route
 	server     *backend.Server
 	role       backend.Role
-	preference Preference // guarded by Relay.mu
+	preference Preference     // guarded by Relay.mu
+	sources    access.Counter // of the sessions whose server has not closed them
 
 	drain     atomic.Int32 // a drainStage
 	lastLogin atomic.Int64 // the mono.Time at which the last login began
