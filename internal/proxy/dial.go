@@ -9,6 +9,9 @@ import (
 	"syscall"
 
 	"go.uber.org/zap"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/identity"
 )
 
 var errOwnAddress = errors.New("the master's address is this proxy's own; " +
@@ -32,7 +35,7 @@ func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.C
 	}
 	if err := v.verify(ctx); err != nil {
 		_ = conn.Close()
-		if errors.Is(err, errOtherServer) || errors.Is(err, errNotAccepting) {
+		if errors.Is(err, postgresql.ErrOtherServer) || errors.Is(err, identity.ErrNotAccepting) {
 			err = errors.Join(err, syscall.ECONNREFUSED) // for the relay the master is down
 		}
 		return nil, err

@@ -3,9 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,8 +12,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/identity"
 )
 
 const (
@@ -25,15 +23,6 @@ const (
 	// may drop every request.
 	minCooldown = 5 * time.Second
 	maxCooldown = 10 * time.Minute
-)
-
-var (
-	errOtherServer = errors.New("another server than the master has its address")
-	// errNotAccepting means that a server has responded, but with an error that precedes pg_hba.conf.
-	errNotAccepting = errors.New("the server accepts no connections")
-	// errNoUsers means that a server requests a cleartext password from every probe. The master does so while it admits
-	// no users (doc/protocol.md K10).
-	errNoUsers = errors.New("the server admits no users, or is not the master")
 )
 
 // dialFunc is the type of Options.Dial.
@@ -119,8 +108,9 @@ func (v *verifier) verify(ctx context.Context) error {
 		return ctx.Err() // the others may have more time
 	}
 
-	if errors.Is(err, errOtherServer) && !errors.Is(v.lastErr, errOtherServer) {
-		v.log.Error("clients can't be forwarded: "+err.Error(), zap.String("address", v.address))
+	if errors.Is(err, postgresql.ErrOtherServer) && !errors.Is(v.lastErr, postgresql.ErrOtherServer) {
+		v.log.Error("clients can't be forwarded: another server than the master has its address",
+			zap.String("address", v.address))
 	}
 	v.last = number
 	v.lastErr = err
@@ -146,48 +136,7 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 	return response.Running == v.db
 }
 
-// identify returns nil if the server at address has the pg_hba.conf of the DB: it asks a probe for a
-// cleartext password for the DB's conf.IdentityDatabase, but not for another one. Neither probe is
-// logged by the server. Other errors than errOtherServer, errNotAccepting and errNoUsers mean that it didn't respond.
+// identify is identity.Verify for the server at address.
 func identify(ctx context.Context, dial dialFunc, address, db string) error {
-	var control error
-	var probes sync.WaitGroup
-	probes.Go(func() { control = probeAuthentication(ctx, dial, address, conf.Prober, false) })
-	err := probeAuthentication(ctx, dial, address, conf.IdentityDatabase(db), true)
-	probes.Wait()
-
-	switch {
-	case err != nil:
-		return err
-	case errors.Is(control, errOtherServer):
-		return errNoUsers
-	}
-	return control
-}
-
-// probeAuthentication sends a startup packet, and returns errOtherServer unless the server begins an
-// authentication that is, or is not, by a cleartext password.
-func probeAuthentication(ctx context.Context, dial dialFunc, address, database string, cleartext bool) error {
-	conn, err := dial(ctx, address)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-
-	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, database)); err != nil {
-		return fmt.Errorf("identify the server: %w", err)
-	}
-	data, err := pgwire.ReadResponse(conn)
-	switch response, message := pgwire.ClassifyResponse(data); response {
-	case pgwire.ResponseIncomplete:
-		return errors.Join(errors.New("identify the server: incomplete response"), err)
-	case pgwire.ResponseUnavailable, pgwire.ResponseTooManyClients:
-		return fmt.Errorf("%w: %s", errNotAccepting, message)
-	}
-
-	if data[0] != 'R' || pgwire.RequestsCleartextPassword(conn, data) != cleartext {
-		return errOtherServer
-	}
-	return nil
+	return identity.Verify(ctx, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) }, db)
 }

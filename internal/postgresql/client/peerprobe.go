@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/identity"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/tcpdial"
 )
@@ -62,7 +62,13 @@ func (c *Client) OpenPeerSession(
 	if err != nil {
 		return nil, err
 	}
-	if err := identify(ctx, e, dbUID); err != nil {
+
+	probeCtx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	dial := func(ctx context.Context) (net.Conn, error) { return e.dial(ctx, e.config.Host) }
+	err = identity.Verify(probeCtx, dial, dbUID)
+	// A master that admits no users admits the superuser, whose login refuses to send a cleartext password.
+	if err != nil && !errors.Is(err, identity.ErrAmbiguous) {
 		return nil, fmt.Errorf("identify the server: %w", err)
 	}
 
@@ -74,35 +80,6 @@ func (c *Client) OpenPeerSession(
 		return nil, cmp.Or(err, errors.New("only connection slots that are reserved for superusers are free"))
 	}
 	return s, nil
-}
-
-// identify returns nil if the server has the entry in pg_hba.conf that names the DB (doc/protocol.md P12).
-func identify(ctx context.Context, e endpoint, dbUID string) error {
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
-	defer cancel()
-	conn, err := e.dial(ctx, e.config.Host)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-
-	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, conf.IdentityDatabase(dbUID))); err != nil {
-		return err
-	}
-	data, err := pgwire.ReadResponse(conn)
-	if err != nil {
-		return err
-	}
-
-	switch response, message := pgwire.ClassifyResponse(data); {
-	case pgwire.RequestsCleartextPassword(conn, data):
-		return nil
-	case data[0] == 'R', response == pgwire.ResponseRejected: // another method, or no entry
-		return postgresql.ErrOtherServer
-	default:
-		return fmt.Errorf("it accepts no connections: %q", message)
-	}
 }
 
 type peerSession struct{ session *session }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/socket"
@@ -121,29 +119,6 @@ func TestClientConnectsOnlyToThePostmaster(t *testing.T) {
 					t.Errorf("the impostor received %q", got)
 				}
 			})
-		}
-	}
-}
-
-func TestIdentifyTellsOtherServersFromUnavailableOnes(t *testing.T) {
-	for reply, want := range map[string]struct{ failed, other bool }{
-		"R\x00\x00\x00\x08\x00\x00\x00\x03":         {false, false},
-		"R\x00\x00\x00\x08\x00\x00\x00\x00":         {true, true},
-		"E\x00\x00\x00\x13SFATAL\x00C28000\x00\x00": {true, true},
-		"E\x00\x00\x00\x13SFATAL\x00C53300\x00\x00": {true, false},
-	} {
-		e := endpoint{timeout: time.Minute, dial: func(context.Context, string) (net.Conn, error) {
-			conn, server := net.Pipe()
-			go func() {
-				defer server.Close()
-				_, _ = server.Read(make([]byte, 256))
-				_, _ = io.WriteString(server, reply)
-			}()
-			return conn, nil
-		}}
-		err := identify(t.Context(), e, "db1")
-		if (err != nil) != want.failed || errors.Is(err, postgresql.ErrOtherServer) != want.other {
-			t.Errorf("%q: error = %v, want %+v", reply, err, want)
 		}
 	}
 }
