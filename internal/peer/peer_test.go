@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/connlimit"
@@ -124,6 +126,76 @@ func TestFloodDoesNotEvictAProxy(t *testing.T) {
 	wantGranted(t, another, "m", true)
 }
 
+// pipeListener accepts the connections of its dial method.
+type pipeListener struct {
+	net.Listener
+	conns chan net.Conn
+	done  <-chan struct{}
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.done:
+		return nil, net.ErrClosed
+	}
+}
+
+func (pipeListener) Close() error { return nil }
+
+func (l pipeListener) dial(ctx context.Context, _ cluster.Peer) (net.Conn, error) {
+	client, server := net.Pipe()
+	select {
+	case l.conns <- server:
+		return client, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestFloodOnManyConnectionsIsLimitedAndStarvesNoProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g sync.WaitGroup
+		defer g.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		var handled atomic.Int64
+		l := pipeListener{conns: make(chan net.Conn), done: ctx.Done()}
+		g.Go(func() {
+			Serve(ctx, l, func(request cluster.GrantRequest) cluster.GrantResponse {
+				handled.Add(1)
+				return grantForM(request)
+			})
+		})
+		for range maxConnections - 1 {
+			g.Go(func() {
+				c := NewClient(l.dial, cluster.Peer{})
+				defer c.Close()
+				for ctx.Err() == nil {
+					_, _ = c.RequestGrant(ctx, cluster.GrantRequest{})
+				}
+			})
+		}
+		time.Sleep(maxConnections * acceptInterval)
+
+		start, before := time.Now(), handled.Load()
+		proxy := NewClient(l.dial, cluster.Peer{})
+		defer proxy.Close()
+		for range 4 {
+			wantGranted(t, proxy, "m", true)
+		}
+		elapsed := time.Since(start)
+		if elapsed > time.Second {
+			t.Errorf("four requests of a proxy took %s, want at most 1s", elapsed)
+		}
+		if rate := float64(handled.Load()-before) / elapsed.Seconds(); rate < 1000 || rate > 3000 {
+			t.Errorf("%.0f requests were handled per second, want 1000 to 3000", rate)
+		}
+	})
+}
+
 func TestIdleConnectionEndsWithTheServer(t *testing.T) {
 	p, stop := startServer(t, grantForM)
 	conn, err := DialTLS(t.Context(), p)
@@ -164,7 +236,7 @@ func FuzzServerSurvivesAnyInput(f *testing.F) {
 		var g sync.WaitGroup
 		defer g.Wait()
 		defer client.Close()
-		g.Go(func() { serveConn(t.Context(), server, connlimit.New(1, reset), grantForM) })
+		g.Go(func() { serveConn(t.Context(), server, connlimit.New(1, reset), new(rateLimiter), grantForM) })
 		g.Go(func() { _, _ = io.Copy(io.Discard, client) })
 		_, _ = client.Write(input) // it fails if the server rejects the input
 	})

@@ -18,10 +18,11 @@ const (
 	maxConnections = 512
 	// acceptInterval is the minimum time between two handshakes.
 	acceptInterval = 2 * time.Millisecond
-	// A connection gets at most requestBurst responses in each requestInterval. A proxy may send one
-	// request for each client that connects (doc/protocol.md P12).
-	requestInterval = 10 * time.Millisecond
-	requestBurst    = 10
+	// All connections together get one response in each requestInterval, and requestBurst after a pause. They take
+	// turns, so in a flood a proxy waits for maxConnections intervals. It may send one request for each client that
+	// connects (doc/protocol.md P12).
+	requestInterval = 400 * time.Microsecond
+	requestBurst    = 100
 	// acceptBackoff is the delay after an accept error such as EMFILE.
 	acceptBackoff = 100 * time.Millisecond
 )
@@ -45,6 +46,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 
 	conns := connlimit.New(maxConnections, reset)
+	requests := new(rateLimiter)
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -57,7 +59,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 			conns.Add(conn)
 			g.Go(func() {
 				defer conns.Remove(conn)
-				serveConn(connCtx, conn, conns, handle)
+				serveConn(connCtx, conn, conns, requests, handle)
 			})
 		}
 		if !mono.Sleep(ctx, delay) {
@@ -67,26 +69,45 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 }
 
 // serveConn answers requests until the connection fails or carries anything else.
-func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, handle Handler) {
+func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, requests *rateLimiter, handle Handler) {
 	s := newStream(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, func() { reset(conn) })()
 
-	for next := time.Now(); mono.Sleep(ctx, time.Until(next)); {
-		next = time.Now().Add(requestInterval)
-		for range requestBurst {
-			var request cluster.GrantRequest
-			if s.receive(&request) != nil {
-				return
-			}
+	for {
+		var request cluster.GrantRequest
+		if s.receive(&request) != nil {
+			return
+		}
+		if delay := requests.reserve(time.Now()); delay > 0 && !mono.Sleep(ctx, delay) {
+			reset(conn)
+			return
+		}
 
-			response := handle(request)
-			conns.SetBusy(conn, response.Granted)
-			if s.send(response) != nil {
-				return
-			}
+		response := handle(request)
+		conns.SetBusy(conn, response.Granted)
+		if s.send(response) != nil {
+			return
 		}
 	}
+}
+
+// rateLimiter admits requests in the order of their arrival. The zero value is ready to use, also concurrently.
+type rateLimiter struct {
+	mu   sync.Mutex
+	last time.Time // the turn of the latest request
+}
+
+// reserve returns how long a request that arrives now must wait; not at all unless that is positive.
+func (l *rateLimiter) reserve(now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if earliest := now.Add(-requestBurst * requestInterval); l.last.Before(earliest) {
+		l.last = earliest
+	}
+	l.last = l.last.Add(requestInterval)
+	return l.last.Sub(now)
 }
 
 // reset closes a connection with a RST.

@@ -77,7 +77,9 @@ func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 		opened, granted := new(atomic.Int64), new(atomic.Int64)
 		counts = append(counts, opened, granted)
 		flood.Go(func() { openConnections(ctx, k.Status.Peer.Address, opened) })
-		flood.Go(func() { forgeRequests(ctx, k.Status.Peer, request, granted) })
+		for range 300 {
+			flood.Go(func() { forgeRequests(ctx, k.Status.Peer, request, granted) })
+		}
 	}
 	harness.Await(t, waitTimeout, "the flood has exceeded the keepers' limits", func() (string, bool) {
 		least := int64(floodSize)
