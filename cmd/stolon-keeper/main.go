@@ -141,6 +141,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			return fmt.Errorf("cannot create keeper: %w", err)
 		}
 
+		k.ServeHealth(s.Mux)
 		err = k.Run(ctx)
 		if errors.Is(err, keeper.ErrQuitRequested) {
 			s.Log.Info(err.Error())

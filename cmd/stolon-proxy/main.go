@@ -23,9 +23,9 @@ import (
 	"stolon/internal/flagutil"
 	"stolon/internal/hook"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/proxy"
 	"stolon/internal/proxy/access"
-	"stolon/internal/proxy/routing"
 )
 
 func main() {
@@ -217,7 +217,7 @@ func (o *options) checkHooks() error {
 
 // parseReplicas validates the flags of the read-only port, and completes o.replicas.
 func (o *options) parseReplicas(ctx context.Context) (err error) {
-	if o.replicas.MaxLag, err = routing.ParseLag(o.replicaMaxLag); err != nil {
+	if o.replicas.MaxLag, err = wal.ParseSize(o.replicaMaxLag); err != nil {
 		return fmt.Errorf("--replica-max-lag %w", err)
 	}
 	if o.replicas.Port == "" {

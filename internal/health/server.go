@@ -3,9 +3,12 @@ package health
 import (
 	"context"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
 	"strings"
+
+	"stolon/internal/postgresql/wal"
 )
 
 // Probe is a health endpoint, identified by its path.
@@ -17,14 +20,34 @@ const (
 	Readiness Probe = "/readyz"  // the daemon is live, and can do its work
 )
 
+// AnyLag is the limit of a request for /replica that has none.
+const AnyLag uint64 = math.MaxUint64
+
 // Serve registers the probes on mux. They accept any method, because HAProxy uses OPTIONS by default.
 func (h *Health) Serve(mux *http.ServeMux) {
-	mux.Handle(string(Liveness), Handler(h.whyNotLive))
-	mux.Handle(string(Readiness), Handler(h.whyNotReady))
+	mux.Handle(string(Liveness), handler(h.whyNotLive))
+	mux.Handle(string(Readiness), handler(h.whyNotReady))
 }
 
-// Handler answers with status 200 if whyNot returns "", and otherwise with 503 and that reason.
-func Handler(whyNot func() string) http.HandlerFunc {
+// ServeRoles registers /primary and /replica, which answer like Patroni's. maxLag is the parameter "lag" of
+// the request, in bytes, or AnyLag.
+func ServeRoles(mux *http.ServeMux, whyNotPrimary func() string, whyNotReplica func(maxLag uint64) string) {
+	mux.Handle("/primary", handler(whyNotPrimary))
+	mux.HandleFunc("/replica", func(w http.ResponseWriter, request *http.Request) {
+		maxLag := AnyLag
+		if text := request.URL.Query().Get("lag"); text != "" {
+			var err error
+			if maxLag, err = wal.ParseSize(text); err != nil {
+				http.Error(w, "lag: "+err.Error(), http.StatusBadRequest)
+				return
+			}
+		}
+		handler(func() string { return whyNotReplica(maxLag) })(w, request)
+	})
+}
+
+// handler answers with status 200 if whyNot returns "", and otherwise with 503 and that reason.
+func handler(whyNot func() string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")

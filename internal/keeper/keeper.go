@@ -62,6 +62,7 @@ type Keeper struct {
 	status     statusSource
 	conditions conditions
 	shutdown   latest[shutdownPhase]
+	upToDateAt latest[mono.Time] // when the store last confirmed the view's cluster data
 
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
@@ -184,7 +185,7 @@ func (k *Keeper) createComponents() (err error) {
 		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
 		StatusChanged: k.statusChanged,
 		Published:     published,
-		UpToDate:      k.metrics.lastClusterData.SetToCurrentTime,
+		UpToDate:      k.recordUpToDate,
 	})
 	k.credentials, err = credentials.New(credentials.Options{
 		Transitions:          k.transitions,

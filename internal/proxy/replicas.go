@@ -85,20 +85,9 @@ func (p *Proxy) replicaInfo(stats relay.Stats) *cluster.ReplicaPort {
 }
 
 // ServeHealth registers /primary and /replica, which say whether a new client of the respective port would
-// reach such a server. Like Patroni's, they answer any method with status 200 or 503.
+// reach such a server.
 func (p *Proxy) ServeHealth(mux *http.ServeMux) {
-	mux.Handle("/primary", health.Handler(p.whyNoPrimary))
-	mux.HandleFunc("/replica", func(w http.ResponseWriter, request *http.Request) {
-		maxLag := p.opts.Replicas.MaxLag
-		if text := request.URL.Query().Get("lag"); text != "" {
-			var err error
-			if maxLag, err = routing.ParseLag(text); err != nil {
-				http.Error(w, "lag: "+err.Error(), http.StatusBadRequest)
-				return
-			}
-		}
-		health.Handler(func() string { return p.whyNoReplica(maxLag) })(w, request)
-	})
+	health.ServeRoles(mux, p.whyNoPrimary, p.whyNoReplica)
 }
 
 func (p *Proxy) whyNoPrimary() string {

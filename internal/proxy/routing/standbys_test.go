@@ -1,7 +1,6 @@
 package routing
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 
@@ -78,27 +77,4 @@ func TestStandbys(t *testing.T) {
 			t.Errorf("%s: Standbys() = %+v, want %+v", tt.name, got, tt.want)
 		}
 	}
-}
-
-func TestParseLag(t *testing.T) {
-	for text, want := range map[string]uint64{"0": 0, "7B": 7, "2kB": 2048, "16MB": 16 << 20, "1 GB": 1 << 30} {
-		if got, err := ParseLag(text); got != want || err != nil {
-			t.Errorf("ParseLag(%q) = %d, %v, want %d", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"", "MB", "-1", "1M", "10s", "1.5GB", "16777216TB"} {
-		if got, err := ParseLag(text); err == nil {
-			t.Errorf("ParseLag(%q) = %d, want an error", text, got)
-		}
-	}
-}
-
-func FuzzParseLag(f *testing.F) {
-	f.Add("16777215TB")
-	f.Fuzz(func(t *testing.T, text string) {
-		n, _ := ParseLag(text)
-		if again, err := ParseLag(fmt.Sprint(n)); again != n || err != nil {
-			t.Errorf("ParseLag(%q) = %d, which parses as %d, %v", text, n, again, err)
-		}
-	})
 }
