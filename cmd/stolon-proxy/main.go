@@ -170,13 +170,12 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 	})
 }
 
-// reserveEventLoops returns the number of event loops, one for two cores, and adds it to GOMAXPROCS:
+// reserveEventLoops returns the number of event loops, one for each core, and adds it to GOMAXPROCS:
 // busy loops must not delay the checks of the store.
 func reserveEventLoops() int {
 	cores := runtime.GOMAXPROCS(0)
-	loops := (cores + 1) / 2
-	runtime.GOMAXPROCS(cores + loops)
-	return loops
+	runtime.GOMAXPROCS(2 * cores)
+	return cores
 }
 
 // checkListener validates the flags of the clients' port, which is opened only when there is a master.
