@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -82,39 +82,38 @@ func startPgx(t *testing.T, name, host, port, sslmode string) *outcomes {
 		url.UserPassword(harness.Superuser, harness.SuperuserPassword), host, port, sslmode)
 	const statement = "with u as (update counter set n = n + 1) insert into transactions values ('%s')"
 
+	pool, err := pgxpool.New(t.Context(), address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+
 	o := &outcomes{failed: map[string]string{}}
 	var clients sync.WaitGroup
 	t.Cleanup(clients.Wait)
 	for i, statements := range [][]string{{statement}, {"begin", statement, "commit"}} {
-		clients.Go(func() { runPgx(t.Context(), address, fmt.Sprint(name, i), statements, o) })
+		clients.Go(func() { runPgx(t.Context(), pool, fmt.Sprint(name, i), statements, o) })
 	}
 	return o
 }
 
-func runPgx(ctx context.Context, address, name string, statements []string, o *outcomes) {
-	var conn *pgx.Conn
+func runPgx(ctx context.Context, pool *pgxpool.Pool, name string, statements []string, o *outcomes) {
 	for n := 0; ctx.Err() == nil; n++ {
 		time.Sleep(10 * time.Millisecond)
 		id := fmt.Sprint(name, "-", n)
-		var err error
-		if conn == nil {
-			conn, err = pgx.Connect(ctx, address)
-		}
-		for _, statement := range statements {
-			if err == nil {
-				_, err = conn.Exec(ctx, strings.ReplaceAll(statement, "%s", id))
+		err := pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+			for _, statement := range statements {
+				if _, err := conn.Exec(ctx, strings.ReplaceAll(statement, "%s", id)); err != nil {
+					return err
+				}
 			}
-		}
-		if err == nil {
-			o.record("ok " + id)
+			return nil
+		})
+		if err != nil {
+			o.record(fmt.Sprint("error ", id, " ", err))
 			continue
 		}
-
-		o.record(fmt.Sprint("error ", id, " ", err))
-		if conn != nil {
-			_ = conn.Close(ctx)
-			conn = nil
-		}
+		o.record("ok " + id)
 	}
 }
 
@@ -134,7 +133,7 @@ func TestSwitchoversLeaveNoCommitInDoubt(t *testing.T) {
 			servers.TempFile(t, "Hikari.java", hikariSource), first.Host, first.Port),
 		"asyncpg":    startClient(t, "/usr/bin/python3", python, "asyncpg", second.Host, second.Port),
 		"SQLAlchemy": startClient(t, "/usr/bin/python3", python, "sqlalchemy", first.Host, first.Port),
-		"pgx":        startPgx(t, "pgx", first.Host, first.Port, "require"),
+		"pgxpool":    startPgx(t, "pgx", first.Host, first.Port, "require"),
 		"PgBouncer":  startPgx(t, "pgbouncer", "127.0.0.1", bouncerPort, "disable"),
 	}
 
