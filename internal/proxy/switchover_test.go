@@ -18,7 +18,7 @@ func TestProxyReportsThatItsDrainHasTimedOut(t *testing.T) {
 			Phase: cluster.Draining, Timeout: cluster.DrainTimeout,
 		}
 		put := kv.Op{Key: w.admin.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(sw)}
-		if _, err := w.admin.Raw().Commit(t.Context(), nil, []kv.Op{put}); err != nil {
+		if _, err := w.admin.Raw().Commit(w.t.Context(), nil, []kv.Op{put}); err != nil {
 			w.t.Fatal(err)
 		}
 

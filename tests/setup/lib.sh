@@ -70,6 +70,7 @@ need() {
 			/usr/bin/python3 -c 'import asyncpg, psycopg2, sqlalchemy' 2>/dev/null ||
 				packages+=(python3-asyncpg python3-psycopg2 python3-sqlalchemy)
 			[ -x /usr/sbin/pgbouncer ] || packages+=(pgbouncer)
+			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)

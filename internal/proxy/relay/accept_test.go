@@ -103,9 +103,11 @@ func TestHeldClientsOfOneSourceTakeTurns(t *testing.T) {
 	w.awaitHeld(clients)
 
 	w.setTarget()
-	for range clients {
+	for served := 0; served < clients; {
 		server := w.accept()
-		receive(t, server, userStartup)
+		if packet, _ := pgwire.ReadPacket(server); string(packet) == userStartup { // others are probes
+			served++
+		}
 		send(t, server, authSASL)
 		server.Close()
 	}
