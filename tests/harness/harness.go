@@ -108,6 +108,8 @@ type Cluster struct {
 	Sentinels []*Sentinel
 	Proxies   []*Proxy
 	Password  string // of the superuser
+	// ClientOptions are further keywords in the superuser's connection string.
+	ClientOptions string
 
 	t       testing.TB
 	flags   []string
@@ -159,7 +161,8 @@ func (p *Proxy) UID() string { return uidIn(p.Process, "proxy uid") }
 
 // SQL returns a superuser client that connects through the proxy.
 func (p *Proxy) SQL() Server {
-	return Server{Host: p.place.Address, Port: p.Port, User: Superuser, Password: p.c.Password, t: p.t, cluster: p.c}
+	s := Server{Host: p.place.Address, Port: p.Port, User: Superuser, Password: p.c.Password, t: p.t, cluster: p.c}
+	return s.With(p.c.ClientOptions)
 }
 
 func uidIn(p *Process, msg string) string {

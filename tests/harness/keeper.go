@@ -71,7 +71,8 @@ func (k *Keeper) Restart() {
 
 // SQL returns a superuser client of the instance.
 func (k *Keeper) SQL() Server {
-	return Server{Host: k.place.Address, Port: k.Port, User: Superuser, Password: k.c.Password, t: k.t}
+	s := Server{Host: k.place.Address, Port: k.Port, User: Superuser, Password: k.c.Password, t: k.t}
+	return s.With(k.c.ClientOptions)
 }
 
 // PGDir is PostgreSQL's data directory.

@@ -32,6 +32,8 @@ type Server struct {
 	Password string
 
 	mode    string // sslmode, "" for disable
+	options string // further keywords of the connection string
+	tcp     string // those that only a Writer supports
 	t       testing.TB
 	cluster *Cluster // nil unless the server is one of its proxies
 }
@@ -53,13 +55,27 @@ func (s Server) TLS() Server {
 	return s
 }
 
+// With returns a copy with further keywords in its connection string, such as "sslcert=FILE". They
+// replace those of an earlier call.
+func (s Server) With(options string) Server {
+	s.options = options
+	return s
+}
+
+// WithTCPTimeouts returns a copy whose Writers have the TCP settings of
+// doc/getting-started/applications.md.
+func (s Server) WithTCPTimeouts() Server {
+	s.tcp = " tcp_user_timeout=3000 keepalives_idle=2 keepalives_interval=1"
+	return s
+}
+
 // ConnInfo returns a libpq connection string.
 func (s Server) ConnInfo() string { return s.dsn() }
 
 func (s Server) dsn() string {
 	password := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s.Password)
-	return fmt.Sprintf("host=%s port=%s user=%s password='%s' dbname=postgres sslmode=%s connect_timeout=5", s.Host,
-		s.Port, s.User, password, cmp.Or(s.mode, "disable"))
+	return fmt.Sprintf("host=%s port=%s user=%s password='%s' dbname=postgres sslmode=%s connect_timeout=5 %s", s.Host,
+		s.Port, s.User, password, cmp.Or(s.mode, "disable"), s.options)
 }
 
 // Try runs one statement on a new connection and returns its rows, columns
@@ -309,7 +325,8 @@ func (w *Writer) run(ctx context.Context, n int) {
 	}
 
 	for i := 0; ctx.Err() == nil; i++ {
-		connected, err := drill.Write(ctx, w.servers[i%len(w.servers)].dsn(), "written", &n, func() {
+		s := w.servers[i%len(w.servers)]
+		connected, err := drill.Write(ctx, s.dsn()+s.tcp, "written", &n, func() {
 			w.mu.Lock()
 			w.acked, w.times = append(w.acked, n), append(w.times, time.Now())
 			w.mu.Unlock()

@@ -32,6 +32,9 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 				"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key, "ssl_ca_file": ca.File,
 			})},
 		),
+		BeforeStart: func(c *harness.Cluster) {
+			c.ClientOptions = "sslmode=require sslcert=" + suCert + " sslkey=" + suKey
+		},
 		Keeper: func(k *harness.Keeper) {
 			k.Flags = []string{
 				"--pg-advertise-address=localhost", "--pg-sslmode=verify-full", "--pg-sslrootcert=" + ca.File,
@@ -48,6 +51,17 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	master.SQL().Query("create table t (n int)")
 	master.SQL().Query("insert into t values (1)")
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	// Without pgHBA every other role may log in by its password, also without TLS.
+	uncertified := c.Proxies[0].SQL().With("")
+	for want, s := range map[string]harness.Server{
+		"pg_hba.conf rejects connection":      uncertified,
+		"requires a valid client certificate": uncertified.TLS(),
+	} {
+		if err := s.Connect(waitTimeout); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the superuser's login with its password: got %v, want an error with %q", err, want)
+		}
+	}
 
 	// The old master's diverged WAL is rewound, which requires the superuser's certificate to connect to
 	// the new master.
@@ -72,14 +86,14 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 
 	next.SQL().Query("create role app login password 'app'")
 	c.Patch(`{"pgHBA":["hostssl all all 127.0.0.1/32 md5"]}`)
-	app := next.SQL().As("app", "app")
+	app := next.SQL().As("app", "app").With("")
 	harness.Await(t, waitTimeout, "nobody comes in without TLS", func() (string, bool) {
 		out, err := app.Try(waitTimeout, "select 1")
 		return fmt.Sprint(out, err), err != nil && strings.Contains(err.Error(), "no pg_hba.conf entry")
 	})
 	app.TLS().AwaitQuery(waitTimeout, "select 1", "1")
 
-	c.Proxies[0].SQL().As("app", "app").TLS().AwaitQuery(waitTimeout, "select 1", "1")
+	uncertified.As("app", "app").TLS().AwaitQuery(waitTimeout, "select 1", "1")
 	for _, k := range c.Keepers {
 		if k.Logged(0, "stolon-proxy") {
 			t.Errorf("the log of %s tells of the proxy's own sessions", k.UID)

@@ -313,6 +313,9 @@ func TestHBA(t *testing.T) {
 				"local postgres stolon peer", "local replication repl md5", "hostssl all stolon ::1/128 cert",
 				"hostssl replication repl ::1/128 cert",
 			}},
+		{"the users' lines don't apply to a superuser with a certificate", HBAInput{
+			Superuser: HBALogin{User: "stolon", Method: "cert", Local: "trust"}, Replication: repl, Strict: true,
+		}, slices.Concat(local, []string{"host all stolon all reject"}, users)},
 		{"internal only", HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true}, local},
 		{"internal only, with pgHBA", HBAInput{
 			Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true, Users: []string{"x"},

@@ -101,6 +101,10 @@ func HBA(in HBAInput) []string {
 			lines = append(lines, in.Replication.hbaLine(SyncDatabase, a, in.TLSOnly))
 		}
 	}
+	if in.Superuser.Method == "cert" && !in.UsersKeptOut {
+		// The users' lines would admit it by its password: without TLS, or from an address that isn't listed.
+		lines = append(lines, HBALogin{User: in.Superuser.User, Method: "reject"}.hbaLine("all", "all", false))
+	}
 	if in.DB != "" {
 		identity := HBALogin{User: Prober, Method: "password"}
 		lines = append(lines, identity.hbaLine(hbaName(IdentityDatabase(in.DB)), "all", false))
