@@ -203,10 +203,11 @@ func connector(connInfo string) (pgauth.Connector, error) {
 // withConnection calls use with a single connection, so that database/sql repeats no statement.
 func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error) error {
 	c, err := connector(connInfo)
-	if err != nil { // its text may contain part of the password
+	tcp, tcpErr := takeTCPOptions(c.Config.Runtime)
+	if err != nil || tcpErr != nil { // its text may contain part of the password
 		return errors.New(`invalid connection string; use a form such as "host=db port=5432 user=app dbname=app"`)
 	}
-	dial := &deadlineDialer{}
+	dial := &deadlineDialer{tcp: tcp}
 	c.Dial = dial.dial
 	db := sql.OpenDB(pq.ConnectorWithNoticeHandler(c, func(e *pq.Error) {
 		dial.unreplicated = dial.unreplicated || strings.Contains(e.Message, "synchronous replication")
@@ -224,12 +225,13 @@ func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error)
 // instead, lib/pq would send a cancel request. That ends a wait for synchronous replication, so
 // the row would be acknowledged without it.
 type deadlineDialer struct {
+	tcp          net.Dialer
 	conn         net.Conn
 	unreplicated bool // a commit was acknowledged without a standby (doc/protocol.md C5)
 }
 
 func (d *deadlineDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := (&net.Dialer{Timeout: writeTimeout}).DialContext(ctx, network, address)
+	c, err := d.tcp.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package drill
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,5 +81,17 @@ func TestPasswordIsSentInCleartextOnlyOnRequest(t *testing.T) {
 		if sent := len(server.Received()) > 0; sent != want || len(server.Startups()) == 0 {
 			t.Errorf("with %q the server received %q (%v), want the password: %t", option, server.Received(), err, want)
 		}
+	}
+}
+
+// PostgreSQL refuses a login with a parameter that it doesn't know.
+func TestTCPKeywordsAreNotSentToTheServer(t *testing.T) {
+	server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.Cleartext(), nil)
+	_, err := Start("postgresql://a@" + server.Addr().String() +
+		"/b?tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1")
+
+	got := strings.Join(server.Startups(), "")
+	if got == "" || strings.Contains(got, "keepalives") || strings.Contains(got, "tcp_user_timeout") {
+		t.Errorf("the server received the startup packets %q (%v), want one without TCP keywords", got, err)
 	}
 }

@@ -1,0 +1,47 @@
+package drill
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// takeTCPOptions removes libpq's TCP keywords from parameters, and returns a dialer that applies them.
+// lib/pq would send them to the server, which refuses the login.
+func takeTCPOptions(parameters map[string]string) (net.Dialer, error) {
+	var invalid error
+	take := func(keyword, fallback string) int {
+		n, err := strconv.Atoi(cmp.Or(parameters[keyword], fallback))
+		invalid = errors.Join(invalid, err)
+		delete(parameters, keyword)
+		return n
+	}
+
+	dialer := net.Dialer{
+		Timeout:   writeTimeout,
+		KeepAlive: -1, // unless KeepAliveConfig enables it
+		KeepAliveConfig: net.KeepAliveConfig{
+			Enable:   take("keepalives", "1") != 0,
+			Idle:     time.Duration(take("keepalives_idle", "0")) * time.Second,
+			Interval: time.Duration(take("keepalives_interval", "0")) * time.Second,
+			Count:    take("keepalives_count", "0"),
+		},
+	}
+
+	userTimeout := take("tcp_user_timeout", "0")
+	dialer.Control = func(network, _ string, c syscall.RawConn) (err error) {
+		if network == "unix" {
+			return nil
+		}
+		controlErr := c.Control(func(fd uintptr) {
+			err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, userTimeout)
+		})
+		return errors.Join(controlErr, err)
+	}
+	return dialer, invalid
+}
