@@ -106,6 +106,16 @@ func (d *Database) Connect() {
 	d.AwaitHealthy()
 }
 
+// StartWriter starts the nth writer. It writes through the Service, with the TCP settings that the
+// documentation recommends to applications.
+func (d *Database) StartWriter(n int) *harness.Writer {
+	d.t.Helper()
+	const rowsPerWriter = 10_000_000
+	w := harness.StartWriterFrom(n*rowsPerWriter, d.Service.WithTCPTimeouts())
+	w.AwaitRows(d.t, Timeout, 20)
+	return w
+}
+
 // AwaitHealthy waits until all pods are ready, both standbys are streaming, and "stolonctl status"
 // reports a synchronous standby and no problem.
 func (d *Database) AwaitHealthy() {

@@ -40,25 +40,32 @@ func Faults(names ...string) ([]Fault, error) {
 	return selected, nil
 }
 
-// Inject causes a fault in a healthy database, waits until w writes again, ends the fault, and waits
-// until the database is healthy. It returns the longest time without an acknowledged row in all that.
-func (d *Database) Inject(f Fault, w *harness.Writer) time.Duration {
+// Inject causes a fault in a healthy database, waits until all writers write again, ends the fault, and
+// waits until the database is healthy. It returns when the fault began.
+func (d *Database) Inject(f Fault, writers ...*harness.Writer) time.Time {
 	d.t.Helper()
 	master := d.Master()
-	connections := w.Connections()
+	connections := map[*harness.Writer]int{}
+	for _, w := range writers {
+		connections[w] = w.Connections()
+	}
 	start := time.Now()
 
 	repair := f.inject(d, master)
-	// Polling anything but the writer would take processor time from the failover.
-	harness.Await(d.t, Timeout, "the writer has lost its connection", func() (string, bool) {
-		return "it is still connected", w.Connections() > connections
-	})
-	w.AwaitRows(d.t, Timeout, 20)
+	// Polling anything but the writers would take processor time from the failover.
+	for _, w := range writers {
+		harness.Await(d.t, Timeout, "the writer has lost its connection", func() (string, bool) {
+			return "it is still connected", w.Connections() > connections[w]
+		})
+		w.AwaitRows(d.t, Timeout, 20)
+	}
 	repair()
 
 	d.AwaitHealthy()
-	w.AwaitRows(d.t, Timeout, 20)
-	return w.Gap(start)
+	for _, w := range writers {
+		w.AwaitRows(d.t, Timeout, 20)
+	}
+	return start
 }
 
 // awaitPod waits until the pod of this name satisfies a condition.

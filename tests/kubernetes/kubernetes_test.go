@@ -72,7 +72,7 @@ func survive(t *testing.T, d *kubecluster.Database, w *harness.Writer, names ...
 		t.Fatal(err)
 	}
 	for _, fault := range faults {
-		gap := d.Inject(fault, w)
+		gap := w.Gap(d.Inject(fault, w))
 		t.Logf("%s: writes paused for %s", fault.Name, gap.Round(time.Millisecond))
 		wantAllRows(t, d, w, fault.Name)
 	}
@@ -85,27 +85,24 @@ func wantAllRows(t *testing.T, d *kubecluster.Database, w *harness.Writer, after
 	}
 }
 
-func startWriter(t *testing.T, d *kubecluster.Database) *harness.Writer {
-	t.Helper()
-	w := harness.StartWriter(d.Service)
-	w.AwaitRows(t, timeout, 20)
-	return w
-}
-
 func testMasterFaults(t *testing.T, c *kubecluster.Cluster) {
 	d := c.Install(t, "faults")
-	survive(t, d, startWriter(t, d))
+	replicas := d.Service
+	replicas.Port = "5433"
+	replicas.AwaitQuery(timeout, "select pg_is_in_recovery()", "true")
+
+	survive(t, d, d.StartWriter(0))
 
 	if d.Kubectl("get", "events", "--field-selector", "reason=MasterElected", "--output", "name") == "" {
 		t.Error("no Event reports a change of master")
 	}
 }
 
-// testAPIServerOutages checks that an outage of the store changes neither the master nor the data, and
-// restarts no container.
+// testAPIServerOutages checks that an outage of the store changes neither the master nor the data,
+// disconnects no client, and restarts no container.
 func testAPIServerOutages(t *testing.T, c *kubecluster.Cluster) {
 	d := c.Install(t, "outages")
-	w := startWriter(t, d)
+	w := d.StartWriter(0)
 	const identity = "select pg_postmaster_start_time(), inet_server_addr()"
 	master := d.Service.Query(identity)
 	restarts := containerRestarts(d)
@@ -119,10 +116,15 @@ func testAPIServerOutages(t *testing.T, c *kubecluster.Cluster) {
 		{"a hang of the API server", func() {
 			c.APIServer.Freeze()
 			time.Sleep(35 * time.Second) // longer than proxyTimeout, failInterval and every lease
+			_, err := d.Service.Try(5*time.Second, "select 1")
 			c.APIServer.Resume()
+			if err != nil {
+				t.Errorf("a new client is not served while the API server hangs: %v", err)
+			}
 		}},
 	} {
 		start := time.Now()
+		connections := w.Connections()
 		outage.cause()
 		c.AwaitAPIServer(t)
 		d.AwaitHealthy()
@@ -130,6 +132,9 @@ func testAPIServerOutages(t *testing.T, c *kubecluster.Cluster) {
 		t.Logf("%s: writes paused for %s", outage.name, w.Gap(start).Round(time.Millisecond))
 
 		wantAllRows(t, d, w, outage.name)
+		if got := w.Connections() - connections; got > 0 {
+			t.Errorf("during %s the client lost %d connections, want 0", outage.name, got)
+		}
 		if got := d.Service.Query(identity); got != master {
 			t.Errorf("after %s the master's start time and address are %s, want %s", outage.name, got, master)
 		}
@@ -155,7 +160,7 @@ func containerRestarts(d *kubecluster.Database) int {
 // uninstall and a new install.
 func testReleaseLifecycle(t *testing.T, c *kubecluster.Cluster) {
 	d := c.Install(t, "lifecycle")
-	w := startWriter(t, d)
+	w := d.StartWriter(0)
 	password := d.Service.Password
 	check := func(after string) {
 		t.Helper()
@@ -194,7 +199,7 @@ func testPlainManifests(t *testing.T, c *kubecluster.Cluster) {
 	d := c.NewDatabase(t, "plain", "restricted")
 	d.Kubectl("apply", "-f", "examples/kubernetes/stolon.yaml")
 	d.Connect()
-	w := startWriter(t, d)
+	w := d.StartWriter(0)
 
 	d.Kubectl("apply", "-f", "examples/kubernetes/stolon.yaml")
 	survive(t, d, w, "delete")
@@ -211,7 +216,7 @@ func testEtcdStoreAndTLS(t *testing.T, c *kubecluster.Cluster) {
 		"--set", "tls.secretName=server-tls,tls.keeperSSLMode=require")
 	d.Connect()
 	d.Service = d.Service.TLS()
-	survive(t, d, startWriter(t, d), "kill", "delete")
+	survive(t, d, d.StartWriter(0), "kill", "delete")
 
 	if got := d.Kubectl("get", "configmap", "stolon-cluster-stolon", "--ignore-not-found"); got != "" {
 		t.Errorf("with etcd as the store there is a ConfigMap with cluster data:\n%s", got)
@@ -228,5 +233,5 @@ func testManifestsOf017(t *testing.T, c *kubecluster.Cluster) {
 		t.Fatal(err)
 	}
 	d.Connect()
-	survive(t, d, startWriter(t, d), "kill", "delete")
+	survive(t, d, d.StartWriter(0), "kill", "delete")
 }

@@ -1,6 +1,7 @@
 // Command kubernetes measures the Helm chart with its default values on a real three-node cluster: the
 // load that an idle database puts on the API server, and for each fault the longest time without an
-// acknowledged commit of a client that writes through the Service.
+// acknowledged commit: of the cluster, and of each client that writes through the Service. They differ
+// while the Service sends connections to a proxy on a lost node.
 //
 //	./test kubernetes bench -n 5 -fault kill,drain
 //
@@ -28,14 +29,15 @@ func main() {
 	names := flag.String("fault", "", "comma-separated faults: kill, delete, drain, rollout, partition (default all)")
 	window := flag.Duration("idle", 10*time.Second, "duration of one measurement of the idle load; 0 skips it")
 	values := flag.String("set", "proxy.replicas=3", "values of the chart, as for helm --set")
+	clients := flag.Int("clients", 3, "number of clients")
 	verbose := flag.Bool("v", false, "print stolonctl history after each fault")
 	flag.Parse()
 	faults, err := kubecluster.Faults(strings.FieldsFunc(*names, func(r rune) bool { return r == ',' })...)
 	if err != nil {
 		log.Fatal(err)
 	}
-	if *runs < 1 {
-		log.Fatal("-n must be at least 1")
+	if *runs < 1 || *clients < 1 {
+		log.Fatal("-n and -clients must be at least 1")
 	}
 
 	kubecluster.Isolate()
@@ -44,9 +46,12 @@ func main() {
 		if *window > 0 {
 			measureIdleLoad(t, d, *runs, *window)
 		}
-		w := harness.StartWriter(d.Service)
+		var writers []*harness.Writer
+		for i := range *clients {
+			writers = append(writers, d.StartWriter(i))
+		}
 		for _, fault := range faults {
-			measureFault(t, d, w, fault, *runs, *verbose)
+			measureFault(t, d, writers, fault, *runs, *verbose)
 		}
 	}))
 }
@@ -86,14 +91,18 @@ func podVersions(d *kubecluster.Database) string {
 }
 
 func measureFault(
-	t *harness.Script, d *kubecluster.Database, w *harness.Writer, fault kubecluster.Fault, runs int, verbose bool,
+	t *harness.Script, d *kubecluster.Database, writers []*harness.Writer, fault kubecluster.Fault, runs int, verbose bool,
 ) {
-	var gaps []float64
+	var gaps, clientGaps []float64
 	for i := range runs {
 		time.Sleep(time.Second + rand.N(2*time.Second)) // no fixed phase to the heartbeats
-		start := time.Now()
-		gaps = append(gaps, d.Inject(fault, w).Seconds())
-		fmt.Printf("%s %d at %s: %.2f s\n", fault.Name, i+1, start.UTC().Format("15:04:05.000"), gaps[i])
+		start := d.Inject(fault, writers...)
+		gaps = append(gaps, harness.Gap(start, writers...).Seconds())
+		for _, w := range writers {
+			clientGaps = append(clientGaps, w.Gap(start).Seconds())
+		}
+		fmt.Printf("%s %d at %s: %.2f s; clients %.2f\n",
+			fault.Name, i+1, start.UTC().Format("15:04:05.000"), gaps[i], clientGaps[i*len(writers):])
 		if verbose {
 			history, err := d.Stolonctl("history", "--last", "15")
 			if err != nil {
@@ -103,9 +112,13 @@ func measureFault(
 		}
 	}
 
-	lost := w.Lost(d.Service)
-	fmt.Printf("%s: n %d, median %.2f s, longest %.2f s, %d of %d acknowledged rows lost\n",
-		fault.Name, runs, harness.Median(gaps), slices.Max(gaps), len(lost), w.Acked())
+	var lost []int
+	for _, w := range writers {
+		lost = append(lost, w.Lost(d.Service)...)
+	}
+	fmt.Printf("%s: n %d, median %.2f s, longest %.2f s; a client: median %.2f s, longest %.2f s; %d rows lost\n",
+		fault.Name, runs, harness.Median(gaps), slices.Max(gaps), harness.Median(clientGaps), slices.Max(clientGaps),
+		len(lost))
 	if len(lost) > 0 {
 		t.Errorf("acknowledged rows are lost: %v", lost)
 	}
