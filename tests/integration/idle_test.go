@@ -23,10 +23,10 @@ var postgresLine = regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\d .* \[\d+\] (LOG|WARN
 
 // canceledQuery matches what PostgreSQL logs about the keeper's queries on a loaded machine: the
 // keeper cancels a slow one, a shutdown interrupts one, or its connection arrives just after the
-// shutdown began.
+// shutdown began. PostgreSQL reports a shutdown during a login as an authentication timeout.
 var canceledQuery = regexp.MustCompile(
 	`^(connection to client lost|terminating connection due to administrator command|the database system is ` +
-		`shutting down)$`,
+		`shutting down|canceling authentication due to timeout)$`,
 )
 
 // wantQuietPostgres checks what an instance has logged since its first start, and since mark, when the

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
@@ -23,6 +24,9 @@ import (
 
 // drainTimeout bounds the wait for each session to become idle and close before a shutdown.
 const drainTimeout = 100 * time.Millisecond
+
+// maxChecks exceeds the number of concurrent callers of runCheck.
+const maxChecks = 16
 
 // errNotReady is returned instead of connecting to a server that would reject the connection and
 // log a fatal error.
@@ -40,6 +44,8 @@ type Client struct {
 
 	shared  *session // for everything but Sample
 	sampler *sampler // has its own session, so that no other query delays a sample
+	// checks counts the connections of runCheck. Suspend acquires all of it.
+	checks *semaphore.Weighted
 
 	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. The lock of shared guards it.
 	canceledAt time.Time
@@ -64,6 +70,7 @@ func New(o postgresql.Options, tracker *proc.Tracker, programs *program.Runner) 
 		server:  server,
 		shared:  newSession(local),
 		sampler: &sampler{session: newSession(local), walDir: waldir.Of(o.DataDir)},
+		checks:  semaphore.NewWeighted(maxChecks),
 	}, nil
 }
 
@@ -80,24 +87,47 @@ func (c *Client) Close() {
 	}
 }
 
-// Suspend closes the persistent connections gracefully, and keeps them closed until resume is
-// called. Use it around a shutdown request: the server logs a fatal error for each connection that
+// Suspend closes the persistent connections gracefully, waits for those of running checks, and opens neither kind
+// until resume is called. Use it around a shutdown request: the server logs a fatal error for each connection that
 // it terminates or rejects. A connection that stays busy is left open.
 func (c *Client) Suspend() (resume func()) {
-	var held []*session
-	for _, s := range []*session{c.sampler.session, c.shared} {
+	var releases []func()
+	acquire := func(lock *semaphore.Weighted, n int64) bool {
 		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-		if s.lock.Acquire(ctx, 1) == nil {
-			s.closeGracefully()
-			held = append(held, s)
+		defer cancel()
+		if lock.Acquire(ctx, n) != nil {
+			return false
 		}
-		cancel()
+		releases = append(releases, func() { lock.Release(n) })
+		return true
+	}
+
+	acquire(c.checks, maxChecks)
+	for _, s := range []*session{c.sampler.session, c.shared} {
+		if acquire(s.lock, 1) {
+			s.closeGracefully()
+		}
 	}
 	return func() {
-		for _, s := range held {
-			s.lock.Release(1)
+		for _, release := range releases {
+			release()
 		}
 	}
+}
+
+// runCheck runs f on a new connection to the local server, for a background task that may coincide with a shutdown.
+func (c *Client) runCheck(ctx context.Context, e endpoint, f queryFunc) error {
+	if err := c.checks.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer c.checks.Release(1)
+	if file, err := proc.ReadPIDFile(c.dataDir); err == nil && file.PID != 0 && file.Status != proc.StatusReady {
+		return errNotReady
+	}
+
+	s := newSession(e)
+	defer s.closeGracefully()
+	return s.run(ctx, f)
 }
 
 // checkpointFlushesUnlogged is the first major version with CHECKPOINT (FLUSH_UNLOGGED).

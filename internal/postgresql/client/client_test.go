@@ -1,8 +1,11 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
@@ -40,5 +43,27 @@ func TestNewNamesTheInvalidField(t *testing.T) {
 		if (err == nil) != (field == "") || err != nil && !strings.Contains(err.Error(), field) {
 			t.Errorf("New(%+v) = %v, want an error about %q", o, err, field)
 		}
+	}
+}
+
+// A login that a shutdown interrupts would be logged as a fatal error.
+func TestCheckLoginWaitsWhileSuspended(t *testing.T) {
+	c := newClient(t, postgresql.Options{DataDir: t.TempDir(), Port: "5432", Superuser: "su"}, 0)
+	attempted := false
+	c.local.hosts = func() []string {
+		attempted = true
+		return []string{"localhost"}
+	}
+
+	resume := c.Suspend()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	if err := c.CheckLogin(ctx); attempted || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("CheckLogin while suspended = %v, attempted = %t; want a timeout without an attempt", err, attempted)
+	}
+
+	resume()
+	if err := c.CheckLogin(t.Context()); !attempted {
+		t.Errorf("CheckLogin after resume = %v without an attempt to connect", err)
 	}
 }

@@ -53,7 +53,7 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 		e := c.local
 		e.databases = []string{database}
 		var relations []string
-		if err := e.once(ctx, selectColumn(&relations, unloggedRelationsQuery)); err != nil {
+		if err := c.runCheck(ctx, e, selectColumn(&relations, unloggedRelationsQuery)); err != nil {
 			failures = append(failures, fmt.Errorf("database %q: %w", database, err))
 		}
 		inv.UnloggedCount += len(relations)

@@ -17,7 +17,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
-	"stolon/internal/postgresql/proc"
 )
 
 // ProbeConnection opens a new connection and returns nil once the server has responded. It detects
@@ -67,10 +66,6 @@ const maxTriggerDatabases = 4
 // CheckLogin logs in as the superuser, and disconnects. It repeats that for databases that have a login trigger. The
 // error wraps a postgresql.LoginError if the server ends a login, or if no connection slot is left for other roles.
 func (c *Client) CheckLogin(ctx context.Context) error {
-	if file, err := proc.ReadPIDFile(c.dataDir); err == nil && file.PID != 0 && file.Status != proc.StatusReady {
-		return errNotReady
-	}
-
 	var state loginState
 	if err := c.testLogin(ctx, c.local, state.query); err != nil {
 		return err
@@ -122,16 +117,16 @@ func (c *Client) checkLoginTrigger(ctx context.Context, database string) error {
 func (c *Client) testLogin(ctx context.Context, e endpoint, f queryFunc) error {
 	asClient := e
 	asClient.testLogin = true
-	err := asClient.once(ctx, f)
+	err := c.runCheck(ctx, asClient, f)
 
 	if reply, ok := errors.AsType[*pq.Error](err); ok && reply.Code == "25006" { // read_only_sql_transaction
 		if inRecovery, _ := c.InRecovery(ctx); !inRecovery { // on a standby it fails for clients too
-			return e.once(ctx, f)
+			return c.runCheck(ctx, e, f)
 		}
 	}
 	if failed, ok := errors.AsType[*postgresql.LoginError](err); ok && failed.Failure == cluster.LoginBroken {
 		// If it works with keeperSettings, the configuration is at fault, and a restart wouldn't help.
-		if c.local.once(ctx, noQuery) == nil {
+		if c.runCheck(ctx, c.local, noQuery) == nil {
 			failed.Failure = cluster.LoginBlocked
 		}
 	}
