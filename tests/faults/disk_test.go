@@ -71,6 +71,7 @@ func fill(t *testing.T, file string) {
 // long before failInterval and loses nothing with synchronous replication. The old master rejoins when
 // space is available.
 func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *harness.Keeper){
 		"killed": func(_ *testing.T, k *harness.Keeper) { k.KillPostgres() },
 		"ended by itself": func(t *testing.T, k *harness.Keeper) {

@@ -163,6 +163,7 @@ func TestFirewallOnMasterCausesNoFailover(t *testing.T) {
 // A master that is partitioned from the cluster is replaced after failInterval. It is fenced, no
 // acknowledged row is lost, and it rejoins when the partition heals.
 func TestPartitionedMasterIsReplaced(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name, reason string
 		grants       bool

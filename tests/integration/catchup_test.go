@@ -170,9 +170,7 @@ func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 // Positions and timeline numbers don't show whether a standby may stream from another instance
 // (doc/protocol.md K17).
 func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	master := newNode(t, "master", roles, "trust")

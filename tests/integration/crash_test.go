@@ -50,6 +50,7 @@ func TestKillsLoseNoAcknowledgedRow(t *testing.T) {
 // The keeper restarts a killed PostgreSQL in place, without a failover or a lost row. Fast failover is
 // off, because on a loaded machine the keeper may refute a suspicion too late.
 func TestKilledPostgresIsRestartedInPlace(t *testing.T) {
+	t.Parallel()
 	for _, sync := range []bool{false, true} {
 		t.Run(fmt.Sprintf("synchronous %t", sync), func(t *testing.T) { killedPostgresIsStartedInPlace(t, sync) })
 	}
@@ -93,6 +94,7 @@ func killedPostgresIsStartedInPlace(t *testing.T, sync bool) {
 // PostgreSQL dies and can't be restarted. The failover happens long before failInterval, and loses
 // nothing with synchronous replication.
 func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
+	t.Parallel()
 	type deed func(*testing.T, *harness.Cluster, *harness.Keeper)
 	for name, tt := range map[string]struct{ spoil deed }{
 		"WAL": {spoil: func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {

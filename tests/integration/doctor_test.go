@@ -56,9 +56,7 @@ func TestConsulReportsMembers(t *testing.T) {
 
 // The queries of "stolonctl doctor" work with every supported version of PostgreSQL.
 func TestCheckup(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(
 		t,
 		"checkup",

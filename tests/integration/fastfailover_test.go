@@ -29,6 +29,7 @@ func defaults(more harness.Spec) harness.Spec {
 // A master that is killed together with its keeper is replaced long before failInterval, because its
 // standbys suspect it. With synchronous replication nothing is lost.
 func TestFastFailoverOfKilledMaster(t *testing.T) {
+	t.Parallel()
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -111,6 +112,7 @@ func startWithWriter(t *testing.T, spec harness.Spec) (*harness.Cluster, *harnes
 
 // A master that may be alive is not replaced.
 func TestLiveMasterIsNotReplaced(t *testing.T) {
+	t.Parallel()
 	const long = 5 * time.Second // many times what it takes to detect a crash, and below silenceTimeout
 	t.Run("a frozen machine", func(t *testing.T) {
 		t.Parallel()

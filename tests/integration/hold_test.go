@@ -19,6 +19,7 @@ import (
 // Clients that connect during a change of master wait for the new one. None gets an error, whether the
 // old master was switched over or has crashed.
 func TestClientsAreHeldDuringFailover(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(*testing.T, *harness.Cluster, *harness.Keeper){
 		"failkeeper": func(_ *testing.T, c *harness.Cluster, k *harness.Keeper) {
 			mark := c.Proxies[0].Mark()

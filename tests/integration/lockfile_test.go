@@ -19,9 +19,7 @@ import (
 // a thread's, or any program's: PostgreSQL itself would take that for a running
 // postmaster and never start.
 func TestPostgresStartsDespiteReusedPID(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
 	tasks, err := filepath.Glob("/proc/self/task/*")

@@ -17,9 +17,7 @@ import (
 // The keeper can log in without its socket file and without the database postgres. It distinguishes a
 // rejected login from an unresponsive PostgreSQL.
 func TestKeeperLoginFallbacks(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.options.ListenAddress = "127.0.0.1"
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})

@@ -6,17 +6,14 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -36,64 +33,8 @@ import (
 	pgprogram "stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
-
-// asPostgres reports whether the test should continue in this process. As root it reruns the test as
-// the user postgres, adopts the outcome, and returns false.
-func asPostgres(t *testing.T) bool {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		return true
-	}
-	who, err := user.Lookup("postgres")
-	if err != nil {
-		t.Fatal(err)
-	}
-	uid, _ := strconv.Atoi(who.Uid)
-	gid, _ := strconv.Atoi(who.Gid)
-	dir, err := os.MkdirTemp("", "stolon-postgresql-test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chown(dir, uid, gid); err != nil {
-		t.Fatal(err)
-	}
-	program := filepath.Join(dir, "test")
-	copyProgram(t, program)
-	cmd := exec.Command(program, "-test.v", "-test.run", "^"+t.Name()+"$")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "TMPDIR="+dir, "HOME="+dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)},
-		Pdeathsig:  syscall.SIGTERM,
-	}
-	out, err := cmd.CombinedOutput()
-	t.Logf("as user postgres:\n%s", out)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return false
-}
-
-func copyProgram(t *testing.T, to string) {
-	t.Helper()
-	from, err := os.Open("/proc/self/exe")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer from.Close()
-	f, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o755)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.Copy(f, from); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // node is an instance under test and its configuration.
 type node struct {
@@ -105,17 +46,6 @@ type node struct {
 	logs    *observer.ObservedLogs
 	user    map[string]string // parameters
 	sync    string            // synchronous_standby_names
-}
-
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	return port
 }
 
 func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *node {
@@ -131,7 +61,8 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 	}
 	t.Cleanup(func() { os.RemoveAll(socket) })
 	n := &node{t: t, roles: roles, method: method, logs: logs, options: postgresql.Options{
-		DataDir: filepath.Join(dir, "postgres"), BinDir: harness.PGBin(), SocketDir: socket, Port: freePort(t),
+		DataDir: filepath.Join(dir, "postgres"), BinDir: harness.PGBin(), SocketDir: socket,
+		Port:      strconv.Itoa(servers.Port(t)),
 		Superuser: roles.Superuser, SuperuserPassword: roles.SuperuserPassword, Log: zap.New(core),
 	}}
 	n.instance = n.another()
@@ -304,9 +235,7 @@ func (n *node) caughtUp(with *node) {
 var specialCharacters = `p w'o"r\d:é%`
 
 func TestInstanceLifecycle(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	for _, method := range []string{"md5", "scram-sha-256", "trust"} {
 		t.Run(method, func(t *testing.T) { testLifecycle(t, method) })
 	}
@@ -506,7 +435,7 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 	b.must(b.client.CreateSlot(ctx, conf.SlotName("a")))
 	a.must(a.dataDir.PrepareRewind(ctx, b.source(true, "")))
 	gone := b.source(true, "")
-	gone.Port = freePort(t)
+	gone.Port = strconv.Itoa(servers.Port(t))
 	if err := a.dataDir.Rewind(ctx, gone, nil); err == nil {
 		t.Error("Rewind without a source succeeds")
 	}
@@ -533,9 +462,7 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 // A standby that went past the switch point on the old timeline appears to confirm what the new
 // primary writes at the same position. The sent position distinguishes the two (doc/protocol.md K5).
 func TestDivergedStandbyIsSentNoWAL(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b, c := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust"), newNode(t, "c", roles, "trust")
@@ -665,9 +592,7 @@ func controlData(t *testing.T, n *node, l postgresql.DataDirStatus) {
 }
 
 func TestFailedStartIsReportedImmediately(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	n := newNode(t, "n", postgresql.Roles{Superuser: "su", Replication: "su"}, "trust")
 	n.initialise(cluster.NewConfig{})
@@ -698,9 +623,7 @@ func TestFailedStartIsReportedImmediately(t *testing.T) {
 // Backends outlive a killed postmaster. One that is executing a statement keeps the shared memory
 // attached.
 func TestRestartTerminatesOrphanedBackends(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(t, "n", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{})
 	done := make(chan struct{})
@@ -728,9 +651,7 @@ func TestRestartTerminatesOrphanedBackends(t *testing.T) {
 
 // Calls to a frozen server return at their deadline.
 func TestFrozenServerBlocksNoCall(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(t, "n", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{})
 	n.sample()
@@ -781,9 +702,7 @@ func (n *node) serverProcesses() []int {
 
 // A failed base backup leaves the old data in place; a successful one sets it aside.
 func TestBaseBackupKeepsOldData(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")

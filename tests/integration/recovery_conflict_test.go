@@ -63,6 +63,7 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 
 // A switchover terminates a transaction that blocks replay on the target.
 func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
+	t.Parallel()
 	for name, x := range map[string]conflict{
 		"a query of removed rows": vacuumed,
 		"an idle transaction": {

@@ -18,9 +18,7 @@ import (
 // A commit that waits for a failed standby is released as soon as a standby that has it becomes
 // synchronous, not at that standby's next status update, up to 10 s later.
 func TestNewSyncStandbyReleasesWaitingCommit(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a := newNode(t, "a", roles, "trust")
@@ -70,9 +68,7 @@ func pairWithRetryInterval(t *testing.T, interval string) (a, b *node) {
 
 // A standby reconnects when its keeper wakes it, without waiting for wal_retrieve_retry_interval.
 func TestStandbyReconnectsWhenWoken(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "10min")
 	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
@@ -91,11 +87,8 @@ func TestStandbyReconnectsWhenWoken(t *testing.T) {
 
 // A standby that has just lost its primary is promoted immediately, even with PostgreSQL's default
 // retry interval of 5 s. Recovery that gets the signal just before it begins to wait would otherwise
-// wait the whole interval.
+// wait the whole interval. The test is not parallel, because load could delay a promotion as long.
 func TestPromotionDoesNotWaitForLostPrimary(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "5s")
 	for range 8 {
@@ -119,9 +112,7 @@ func TestPromotionDoesNotWaitForLostPrimary(t *testing.T) {
 
 // During a slow promotion only the startup process is signalled.
 func TestPromotionReloadsNothing(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "5s")
 	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))

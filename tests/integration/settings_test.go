@@ -20,9 +20,7 @@ import (
 // The keeper's sessions work with any settings of the superuser role. Each session parameter is tried
 // with unusual values.
 func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	n := newNode(t, "a", roles, "trust")
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})

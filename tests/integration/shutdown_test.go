@@ -13,6 +13,7 @@ import (
 // When the whole cluster shuts down, the master's keeper does not wait for a switchover, because all
 // other keepers have stopped or are stopping.
 func TestLastKeeperStopsWithoutSwitchover(t *testing.T) {
+	t.Parallel()
 	const atMost = 8 * time.Second // 1 s on an idle machine
 	for name, stop := range map[string]func(c *harness.Cluster) (lastOne time.Duration){
 		"standbys first": func(c *harness.Cluster) time.Duration {

@@ -63,6 +63,7 @@ func awaitStatus(t *testing.T, c *harness.Cluster, limit time.Duration, what str
 // status shows a failed process as soon as its interval has passed, predicts the right successor, and
 // names what blocks writes.
 func TestStatusReportsFailedProcesses(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{
 		Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": true}),
 	})
@@ -128,6 +129,7 @@ func TestStatusReportsFailedProcesses(t *testing.T) {
 
 // A keeper that shut down gracefully is shown as stopped, not as silent or dead.
 func TestStatusReportsStoppedKeeper(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	_, standbys := c.Roles()
 	standbys[0].Stop()
@@ -139,6 +141,7 @@ func TestStatusReportsStoppedKeeper(t *testing.T) {
 
 // The history reports no loss for a master whose keeper shut down gracefully.
 func TestHistoryExplainsAStop(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
@@ -163,6 +166,7 @@ func TestHistoryExplainsAStop(t *testing.T) {
 
 // A partitioned master is shown as silent, not dead, and its successor is predicted.
 func TestStatusReportsSilentMaster(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
@@ -184,6 +188,7 @@ func TestStatusReportsSilentMaster(t *testing.T) {
 
 // A standby whose PostgreSQL does not start is shown as unhealthy.
 func TestStatusReportsFailedStart(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	_, standbys := c.Roles()
 	k := standbys[0]
@@ -205,6 +210,7 @@ func TestStatusReportsFailedStart(t *testing.T) {
 // A keeper that starts with a password that PostgreSQL doesn't have can't change it. status gives the
 // operator the remedy.
 func TestStatusReportsWrongKeeperPassword(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	k := c.Keepers[0]
 	k.Kill()
@@ -220,6 +226,7 @@ func TestStatusReportsWrongKeeperPassword(t *testing.T) {
 // A standby that reconnects needs the replication role's current password. status tells the operator
 // to update the keepers' password file.
 func TestStatusReportsChangedPassword(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	master, standbys := c.Roles()
 	master.SQL().Query("alter role " + harness.Replication + " password 'another'")

@@ -17,6 +17,7 @@ import (
 // A switchover loses nothing, with and without synchronous replication: no
 // connection fails to be made, and the old master follows as it is.
 func TestSwitchoverLosesNothing(t *testing.T) {
+	t.Parallel()
 	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -147,6 +148,7 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 
 // Whichever process dies during a switchover, no acknowledged row is lost and the cluster recovers.
 func TestSwitchoverSurvivesCrashes(t *testing.T) {
+	t.Parallel()
 	deaths := map[string]struct {
 		after string // what the master's keeper says just before
 		kill  func(c *harness.Cluster, master, target *harness.Keeper)

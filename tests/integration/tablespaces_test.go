@@ -79,9 +79,7 @@ func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 
 // Removing old data removes its external directories, but never those of the source.
 func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")

@@ -39,9 +39,7 @@ func (n *node) bulk() (stop func()) {
 // load, on a primary and on a standby, though the position up to which WAL was
 // written or received may be past the last complete record.
 func TestReplayedPositionsSurviveACrash(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a := newNode(t, "a", postgresql.Roles{Superuser: "postgres", Replication: "repl"}, "trust")
 	a.initialise(cluster.NewConfig{Locale: "C"})
@@ -111,9 +109,7 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 // start of that record, and c, which had flushed as much of it, removes those segments. So b must not
 // attest a position for c beyond its own: c would appear to have lost WAL after its next start.
 func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a := newNode(t, "a", postgresql.Roles{Superuser: "postgres", Replication: "repl"}, "trust")
 	a.initialise(cluster.NewConfig{Locale: "C"})
@@ -183,9 +179,7 @@ func (n *node) reaches(what string, position wal.LSN, want bool) {
 // A primary whose disk has lost writes can learn its former position only from its standby. So it
 // reports its standbys even if they are beyond its own end of WAL.
 func TestPrimaryThatLostWALReportsItsStandby(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a := newNode(t, "a", postgresql.Roles{Superuser: "postgres", Replication: "repl"}, "trust")
 	a.initialise(cluster.NewConfig{Locale: "C"})
