@@ -90,7 +90,7 @@ func measure(t *harness.Script, kind string) {
 	loads[*load](t, servers)
 	w.AwaitRows(t, timeout, 100)
 	h := record(t, c)
-	var gaps []time.Duration
+	var gaps, postgresTimes []time.Duration
 	var phases [][]time.Duration
 	before, _ := w.FailedConnects()
 	var standbys survivors
@@ -100,16 +100,21 @@ func measure(t *harness.Script, kind string) {
 		time.Sleep(cluster.GrantWait + rand.N(*pause+1))
 		master := c.Data().Cluster.Status.Master
 		standbys.beforeFault(c)
+		old, _ := c.Roles()
+		marks := logMarks(c)
 		start := time.Now()
 		undo := fault.do(t, c)
 		w.AwaitRowsSince(t, timeout, start, 50)
+		next, _ := c.Roles()
+		postgresTimes = append(postgresTimes, postgresTime(old, next, marks))
 		time.Sleep(fault.watch)
 		undo()
 		settle(t, c) // invisible to clients
 		gap, parts := w.Gap(start), h.phases(start, master, w)
 		gaps, phases = append(gaps, gap), append(phases, parts)
 		outcome := standbys.afterFault(c)
-		fmt.Printf("%s %d: %s without a commit: %s%s\n", kind, i+1, gap.Round(time.Millisecond), formatPhases(parts), outcome)
+		fmt.Printf("%s %d: %s without a commit, %s of it PostgreSQL's: %s%s\n",
+			kind, i+1, gap.Round(time.Millisecond), postgresTimes[i], formatPhases(parts), outcome)
 	}
 	w.Stop()
 	settle(t, c)
@@ -133,6 +138,7 @@ func measure(t *harness.Script, kind string) {
 		w.Acked(),
 		formatPhases(medians(phases)),
 	)
+	fmt.Printf("%s: median of PostgreSQL's own shutdown and promotion %s\n", kind, harness.Median(postgresTimes))
 	fmt.Printf("%s: another standby was ahead in %d of %d runs; %d standbys were rewound or copied\n",
 		kind, standbys.fetches, *runs, standbys.replaced)
 	if standbys.replaced > 0 {
