@@ -50,3 +50,29 @@ func TestHungPostmasterIsReplaced(t *testing.T) {
 	)
 	c.AwaitHealthy(3*waitTimeout, 2)
 }
+
+// The master's keeper and postmaster are frozen, but its other processes still answer the standby's probes and send
+// WAL. The master is replaced all the same (HA-6).
+func TestFrozenKeeperAndPostmasterAreReplaced(t *testing.T) {
+	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
+		master, standbys := c.Roles()
+		c.insert(1)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
+		master.SQL().AwaitQuery(waitTimeout, "select count(*) "+fromProbeSessions, "1")
+
+		postmaster := master.Postmaster()
+		master.Process.Freeze()
+		if err := unix.Kill(postmaster, unix.SIGSTOP); err != nil {
+			c.t.Fatal(err)
+		}
+		c.AwaitMaster(waitTimeout, standbys[0])
+
+		if err := unix.Kill(postmaster, unix.SIGCONT); err != nil {
+			c.t.Fatal(err)
+		}
+		master.Process.Resume()
+		c.AwaitHealthy(2*waitTimeout, 2)
+		c.insert(2)
+		c.awaitRows(master, "1 2")
+	})
+}
