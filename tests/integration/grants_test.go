@@ -30,6 +30,7 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	w := harness.StartWriter(proxy.SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 
+	awaitGrants(t, c)
 	proxy.Relay.Partition()
 	for _, k := range c.Data().Keepers {
 		sendGarbage(t, k.Status.Peer.Address)

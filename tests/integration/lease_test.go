@@ -60,6 +60,12 @@ func TestFrozenKeepersInterruptNoClient(t *testing.T) {
 	if out := c.Ctl("status", "--format", "json-v2"); !strings.Contains(out, "there is no grant from "+c.Keepers[0].UID) {
 		t.Errorf("status doesn't name the keepers that don't grant:\n%s", out)
 	}
+	// A keeper that resumes may close a connection whose request has timed out, which PostgreSQL logs.
+	for _, noise := range []string{"FATAL", "could not receive data from client", "incomplete startup packet"} {
+		if master.Logged(mark, noise) {
+			t.Errorf("the master has logged %q:\n%s", noise, master.Log()[mark:])
+		}
+	}
 	for _, k := range c.Keepers {
 		k.Process.Resume()
 	}
@@ -67,11 +73,6 @@ func TestFrozenKeepersInterruptNoClient(t *testing.T) {
 	awaitGrants(t, c)
 	if n := w.Connections(); n > 0 {
 		t.Errorf("the writer has lost %d connections", n)
-	}
-	for _, noise := range []string{"FATAL", "could not receive data from client", "incomplete startup packet"} {
-		if master.Logged(mark, noise) {
-			t.Errorf("the master has logged %q:\n%s", noise, master.Log()[mark:])
-		}
 	}
 	wantNoFailover(t, c, before, w)
 }

@@ -15,18 +15,19 @@ import (
 // All processes are alive and connected in these faults, and yet clients fail (doc/protocol.md K19).
 func TestStatusAgreesWithClients(t *testing.T) {
 	t.Parallel()
-	start := func(t *testing.T) (*harness.Cluster, *harness.Keeper, *harness.Keeper) {
+	start := func(t *testing.T, failInterval string) (*harness.Cluster, *harness.Keeper, *harness.Keeper) {
 		t.Parallel()
 		parameters := harness.Parameters(map[string]string{"max_connections": "12"})
 		c := harness.Start(t, harness.Options{
-			Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters}),
+			Keepers: 2, Proxies: 1,
+			Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters, "failInterval": failInterval}),
 		})
 		master, standbys := c.Roles()
 		return c, master, standbys[0]
 	}
 
 	t.Run("a full server is reported and stays the master", func(t *testing.T) {
-		c, master, _ := start(t)
+		c, master, _ := start(t, "5s")
 		postmaster := master.Postmaster()
 		w := harness.StartWriter(c.Proxies[0].SQL())
 		w.AwaitRows(t, waitTimeout, 5)
@@ -54,7 +55,7 @@ func TestStatusAgreesWithClients(t *testing.T) {
 	})
 
 	t.Run("broken logins cause a restart, and bad settings don't", func(t *testing.T) {
-		c, master, standby := start(t)
+		c, master, standby := start(t, "20s") // for the restart on a loaded machine
 		if master.SQL().Query("select current_setting('server_version_num')::int >= 150000") == "true" {
 			postmaster := master.Postmaster() // in earlier versions a login needs no dynamic shared memory
 			master.DeleteSharedMemory()

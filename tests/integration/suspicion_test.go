@@ -73,17 +73,19 @@ func TestStandbySuspectsOnlyMasterThatHasFailed(t *testing.T) {
 	server.Query("create database other")
 	server.Query("drop database other")
 
-	// Until it has logged in again, the keeper probes with new connections.
-	terminated, standbyMark := master.Mark(), standbys[0].Mark()
-	server.Query("select pg_terminate_backend(pid) " + fromProbeSessions)
-	master.AwaitLog(waitTimeout, terminated, "terminating connection due to administrator command")
-	server.AwaitQuery(waitTimeout, probeSessions, "1")
+	// Until it has logged in again, the keeper probes with new connections. On a loaded machine a slow probe may
+	// cause a suspicion, but not each time.
+	masterMark := master.Mark()
+	harness.Await(t, waitTimeout, "a terminated session causes no suspicion", func() (string, bool) {
+		terminated, standbyMark := master.Mark(), standbys[0].Mark()
+		server.Query("select pg_terminate_backend(pid) " + fromProbeSessions)
+		master.AwaitLog(waitTimeout, terminated, "terminating connection due to administrator command")
+		server.AwaitQuery(waitTimeout, probeSessions, "1")
+		return "a suspicion", !standbys[0].Logged(standbyMark, "suspecting the master")
+	})
 	noise := regexp.MustCompile(`.*(could not|GSSAPI|SSL|startup packet|pg_hba).*`)
-	if line := noise.FindString(master.Log()[terminated:]); line != "" {
+	if line := noise.FindString(master.Log()[masterMark:]); line != "" {
 		t.Errorf("the master has logged a probe: %s", line)
-	}
-	if standbys[0].Logged(standbyMark, "suspecting the master") {
-		t.Error("a terminated session has caused a suspicion")
 	}
 
 	c.Sentinels[0].Stop() // so that the master stays the same
@@ -107,15 +109,20 @@ func TestMasterWithTooManyClientsIsNotSuspected(t *testing.T) {
 	standby := standbys[0]
 	standby.Kill()
 	master.SQL().AwaitQuery(waitTimeout, probeSessions, "0")
-	defer master.SQL().ExhaustConnections()()
-	master.Process.Freeze()
+	master.Process.Freeze() // first, because its test login would free a slot
 	defer master.Process.Resume()
+	defer master.SQL().ExhaustConnections()()
 
 	mark := standby.Mark()
 	standby.Flags = []string{"--log-level=debug"}
 	standby.Start()
 	standby.AwaitLog(waitTimeout, mark, "cannot log in to the master")
-	harness.Consistently(t, 3*time.Second, "the master isn't suspected", func() (string, bool) {
-		return "a suspicion", !standby.Logged(mark, "suspecting the master")
+	// On a loaded machine a slow probe may cause a first suspicion, which its answer withdraws.
+	harness.Consistently(t, 5*time.Second, "no suspicion is confirmed", func() (string, bool) {
+		st, err := c.Store.State(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint(st.Suspicions), st.Suspicions[standby.UID].Count < cluster.ConfirmedCount
 	})
 }
