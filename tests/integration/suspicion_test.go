@@ -104,7 +104,11 @@ func TestStandbySuspectsOnlyMasterThatHasFailed(t *testing.T) {
 // A master that has no connection slot left answers, so it isn't suspected even while its keeper can't refute.
 func TestMasterWithTooManyClientsIsNotSuspected(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(harness.Spec{"silenceTimeout": "3s"})})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(harness.Spec{
+		"silenceTimeout": "3s",
+		"failInterval":   "10m", // longer than the keeper is frozen
+		"pgParameters":   harness.Parameters(map[string]string{"max_connections": "12"}),
+	})})
 	master, standbys := c.Roles()
 	standby := standbys[0]
 	standby.Kill()

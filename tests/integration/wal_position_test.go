@@ -108,8 +108,8 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 // The primary dies in the middle of a record that spans segments. Its standby b is promoted at the
 // start of that record, and c, which had flushed as much of it, removes those segments. So b must not
 // attest a position for c beyond its own: c would appear to have lost WAL after its next start.
+// The test is not parallel, because it keeps the CPUs busy.
 func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
-	t.Parallel()
 	ctx := short(t)
 	a := newNode(t, "a", postgresql.Roles{Superuser: "postgres", Replication: "repl"}, "trust")
 	a.initialise(cluster.NewConfig{Locale: "C"})
