@@ -181,7 +181,10 @@ func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
 		if keeper != nil {
 			k := *keeper
 			k.ChangeTime, k.Status.LastHealthyTime = time.Time{}, time.Time{}
-			k.Status.Ended, k.Status.DiedAfter = "", "" // written with the decision that they cause
+			// A death is written with the decision that it causes. A shutdown may cause none before the info expires.
+			if k.Status.Ended != cluster.Stopped {
+				k.Status.Ended, k.Status.DiedAfter = "", ""
+			}
 			stable.Keepers[uid] = &k
 		}
 	}

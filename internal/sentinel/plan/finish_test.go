@@ -37,6 +37,15 @@ func TestPositionsAreWrittenOncePerSleepInterval(t *testing.T) {
 	}
 }
 
+// The keeper's info may expire before failInterval, and then nothing else shows that it was stopped.
+func TestShutdownOfKeeperIsWrittenAtOnce(t *testing.T) {
+	w := newWorld(t)
+	w.run("keeper k1 k2\nproxy p1\ntick 30s\nstop k2\ntick 2s")
+	if got := w.cd.Keepers["k2"].Status; got.Ended != cluster.Stopped || !got.Healthy {
+		t.Errorf("the stored status is %+v, want a stopped keeper that has not failed yet", got)
+	}
+}
+
 func TestNewLeaderWritesOnce(t *testing.T) {
 	w := newWorld(t)
 	w.run("keeper k1 k2\nproxy p1\ntick 30s")
