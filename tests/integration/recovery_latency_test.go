@@ -130,9 +130,7 @@ func TestPromotionReloadsNothing(t *testing.T) {
 
 // The startup process still shows that it waits for WAL, although that has arrived.
 func TestFrozenStandbyReportsTheWALThatItHasReceived(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	ctx := short(t)
 	a, b := pairWithRetryInterval(t, "5s")
 	b.must(b.dataDir.BaseBackup(ctx, a.source(false, conf.SlotName("b")), postgresql.BackupMetadata{}, func(string) {}))
@@ -155,9 +153,7 @@ func TestFrozenStandbyReportsTheWALThatItHasReceived(t *testing.T) {
 
 // PostgreSQL waits for the clients that it is going to refuse, until authentication_timeout.
 func TestShutdownDoesNotWaitForStalledLogins(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	a := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	a.user = map[string]string{"max_connections": "5", "authentication_timeout": "600"}
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
@@ -175,9 +171,7 @@ func TestShutdownDoesNotWaitForStalledLogins(t *testing.T) {
 
 // The session with which a standby's keeper probes the master leaves the reserved slots to others.
 func TestPeerSessionTakesNoReservedSlot(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	a := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	a.user = map[string]string{"max_connections": "12", "superuser_reserved_connections": "3"}
 	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
