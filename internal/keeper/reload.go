@@ -77,6 +77,13 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		r.apply(reconcile.Reloaded{Run: step.Run})
 		return nil
 	}
+	// The standbys' feedback releases the commits that are waiting. It comes first, because the checks take longer.
+	hasList := step.Mode == pgconfig.Primary && step.Config.Parameters[pgconfig.SyncStandbyNames] != ""
+	if plan.ChangesSyncList && hasList {
+		if err := r.config.RequestStandbyFeedback(ctx); err != nil {
+			r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
+		}
+	}
 	if accepted, err := r.checkReloadedFiles(ctx, step.Run); !accepted || err != nil {
 		return err
 	}
@@ -111,11 +118,6 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 	applied := r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true}).Applied
 	if plan.ChangesSyncList && step.Mode == pgconfig.Primary {
 		r.monitor.SetSyncList(applied.SyncList())
-		if names != "" { // their feedback releases the commits that are waiting
-			if err := r.config.RequestStandbyFeedback(ctx); err != nil {
-				r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
-			}
-		}
 	}
 	logIgnoredSettings(r.transitions, r.input(), step.DB)
 	return nil

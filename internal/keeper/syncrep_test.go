@@ -143,7 +143,7 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 		defer func() { h.stop() }()
 		h.goSynchronous()
 		settle(time.Second)
-		h.wantCalls("synchronous", "reload", "checkpoint", "checkpoint", "request feedback")
+		h.wantCalls("synchronous", "reload", "request feedback", "checkpoint", "checkpoint")
 		h.pg.kill()
 		settle(time.Second)
 		h.wantCalls("started again", "start")
@@ -182,6 +182,6 @@ func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 		h.pg.set(func() { h.pg.staleShows = 3 })
 		h.goSynchronous()
 		settle(time.Second)
-		h.wantCalls("synchronous", "reload", "checkpoint", "checkpoint", "request feedback")
+		h.wantCalls("synchronous", "reload", "request feedback", "checkpoint", "checkpoint")
 	})
 }

@@ -18,13 +18,6 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 	return value, nil
 }
 
-// ConfigLoadTime returns when the postmaster last loaded its configuration, as an opaque value for
-// comparisons. It uses a new connection, because an existing backend may not have reloaded yet.
-func (c *Client) ConfigLoadTime(ctx context.Context) (loadTime string, err error) {
-	err = c.inNewSession(ctx, selectValue(&loadTime, "select pg_conf_load_time()::text"))
-	return loadTime, err
-}
-
 // inNewSession runs f in a new connection. If the server is full it uses the shared one, so that clients can't keep
 // the keeper from controlling the instance (doc/protocol.md K21).
 func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
@@ -34,9 +27,10 @@ func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
 	return c.shared.run(ctx, f)
 }
 
-// ConfigLoadedBefore reports whether the configuration was last loaded before t.
+// ConfigLoadedBefore reports whether the configuration was last loaded before t. It uses a new connection,
+// because an existing backend may not have reloaded yet.
 func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bool, err error) {
-	err = c.shared.run(ctx, selectValue(&before, "select pg_conf_load_time() < $1", t))
+	err = c.inNewSession(ctx, selectValue(&before, "select pg_conf_load_time() < $1", t))
 	return before, err
 }
 

@@ -29,7 +29,6 @@ var errNotRunning = errors.New("postgres is not running")
 type Client interface {
 	InRecovery(ctx context.Context) (bool, error)
 	StartupPID(ctx context.Context) (int, error)
-	ConfigLoadTime(ctx context.Context) (string, error)
 	ConfigLoadedBefore(ctx context.Context, t time.Time) (bool, error)
 	TerminateLaggingWALSenders(ctx context.Context, keep string) (others []int, err error)
 	Suspend() (resume func())

@@ -30,18 +30,18 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 		c = withSocketDirs(c, dirs)
 	}
 
-	before, queryErr := p.client.ConfigLoadTime(ctx)
 	if err := p.dir.Config().Write(c); err != nil {
 		return err
 	}
-	if err := process.Signal(unix.SIGHUP); err != nil || queryErr != nil {
-		return err // a server that can't be queried is only signaled
+	written := time.Now()
+	if err := process.Signal(unix.SIGHUP); err != nil {
+		return err
 	}
 
 	timeout := time.After(reloadTimeout)
 	for {
-		if now, err := p.client.ConfigLoadTime(ctx); err != nil || now != before {
-			return ctx.Err()
+		if outdated, err := p.client.ConfigLoadedBefore(ctx, written); err != nil || !outdated {
+			return ctx.Err() // a server that can't be queried is only signaled
 		}
 		select {
 		case <-timeout:
