@@ -52,9 +52,7 @@ func TestKeeperLoginFallbacks(t *testing.T) {
 
 // The keeper measures what clients get, although its own sessions override the settings (doc/protocol.md K19).
 func TestKeeperNoticesRefusedWritesAndLogins(t *testing.T) {
-	if !asPostgres(t) {
-		return
-	}
+	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.options.ListenAddress = "127.0.0.1"
 	n.instance = n.another()
