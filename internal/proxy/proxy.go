@@ -43,12 +43,13 @@ type Proxy struct {
 	checker *checker
 	dialer  *masterDialer
 
-	statusChanged     mono.Signal // the relay has observed something new about the master
-	dialFailed        mono.Signal // the relay couldn't dial the master
-	leaseChanged      mono.Signal // wakes supervise
-	requestDue        mono.Signal // wakes requestGrants
-	refutationDue     mono.Signal // wakes refuteSuspicions
-	switchoverChanged mono.Signal // wakes followSwitchovers; so does every call of enforce
+	statusChanged mono.Signal // the relay has observed something new about the master
+	dialFailed    mono.Signal // the relay couldn't dial the master
+	leaseChanged  mono.Signal // wakes supervise
+	requestDue    mono.Signal // wakes requestGrants
+	refutationDue mono.Signal // wakes refuteSuspicions
+	wakeDrain     mono.Signal // wakes runDrains
+	wakeHooks     mono.Signal // wakes runHooks
 
 	lastSuccess atomic.Int64                // the mono.Time at which the last successful check was sent
 	published   atomic.Pointer[lease.Check] // by that check; nil before the first
@@ -66,6 +67,8 @@ type Proxy struct {
 	suspicions   store.Suspicions
 	suspicionsAt mono.Time // when they were read
 	switchover   switchoverState
+
+	sessionsPerSource int // the default limit that the relay has
 
 	shuttingDown    bool      // the ports stay closed
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
@@ -91,18 +94,19 @@ func New(o Options) (*Proxy, error) {
 	o.setDefaults()
 
 	p := &Proxy{
-		opts:              o,
-		log:               o.Log,
-		statusChanged:     mono.NewSignal(),
-		dialFailed:        mono.NewSignal(),
-		leaseChanged:      mono.NewSignal(),
-		refutationDue:     mono.NewSignal(),
-		switchoverChanged: mono.NewSignal(),
-		requestDue:        mono.NewSignal(),
-		mu:                mono.NewMutex(),
-		lease:             lease.New(o.UID),
-		listener:          &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
-		expired:           true,
+		opts:          o,
+		log:           o.Log,
+		statusChanged: mono.NewSignal(),
+		dialFailed:    mono.NewSignal(),
+		leaseChanged:  mono.NewSignal(),
+		refutationDue: mono.NewSignal(),
+		wakeDrain:     mono.NewSignal(),
+		wakeHooks:     mono.NewSignal(),
+		requestDue:    mono.NewSignal(),
+		mu:            mono.NewMutex(),
+		lease:         lease.New(o.UID),
+		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
+		expired:       true,
 	}
 	if o.Replicas.Port != "" {
 		p.replicas.listener = &listener{
@@ -163,7 +167,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.watchSuspicions(ctx) })
 	loops.Go(func() { p.refuteSuspicions(ctx) })
 	loops.Go(func() { p.watchSwitchover(ctx) })
-	loops.Go(func() { p.followSwitchovers(ctx) })
+	loops.Go(func() { p.runDrains(ctx) })
 	if p.replicas.listener != nil {
 		loops.Go(func() { p.watchStandbys(ctx) })
 	}
@@ -177,11 +181,21 @@ func (p *Proxy) Run(ctx context.Context) error {
 			}
 		})
 	}
+	var hooks sync.WaitGroup // the fence doesn't wait for them
+	var resumeDue bool
+	if p.opts.Hooks.Resume != nil {
+		hooks.Go(func() { resumeDue = p.runHooks(ctx) })
+	}
 	p.supervise(ctx)
 
 	loops.Wait()
 	p.resolver.lookups.Wait()
 	p.shutDown()
+
+	hooks.Wait()
+	if resumeDue {
+		p.resume(ctx)
+	}
 	return nil
 }
 
@@ -236,7 +250,7 @@ func (p *Proxy) route() routing.Route { return p.lease.Terms().Route }
 // every change of the lease, before mu is released.
 func (p *Proxy) enforce(ctx context.Context) {
 	defer p.leaseChanged.Notify()
-	defer p.switchoverChanged.Notify()
+	defer p.notifySwitchover()
 
 	now := p.opts.Clock()
 	permission := p.lease.Permission(now)
@@ -339,7 +353,8 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	p.applied.data = data.Value
 	p.applied.unusable = data.Unusable
 	if p.opts.Access.MaxPerSource == 0 {
-		p.relay.LimitSessionsPerSource(routing.SessionsPerSource(data.Value))
+		p.sessionsPerSource = routing.SessionsPerSource(data.Value, p.sessionsPerSource)
+		p.relay.LimitSessionsPerSource(p.sessionsPerSource)
 	}
 	p.applyStandbys() // before any route is enabled with this data
 	p.lease.Apply(terms)

@@ -22,7 +22,7 @@ const (
 	resumeRetryInterval = time.Second
 )
 
-// Hooks are run around a switchover. Either may be nil. No fence and no route waits for them in a failover.
+// Hooks are run around a switchover. Pause requires Resume. No fence and no route waits for them in a failover.
 type Hooks struct {
 	// Pause runs before the drain, while clients are served.
 	Pause hook.Func
@@ -50,67 +50,96 @@ func (p *Proxy) watchSwitchover(ctx context.Context) {
 			p.switchover.watched = true
 			p.switchover.record = event.Value
 		})
-		p.switchoverChanged.Notify()
+		p.notifySwitchover()
 	}
 }
 
-// followSwitchovers does the proxy's part of each switchover, until ctx ends (doc/protocol.md W6). It only
-// holds data, so an outdated record can't affect safety.
-func (p *Proxy) followSwitchovers(ctx context.Context) {
-	if p.opts.Hooks.Resume != nil {
-		p.awaitSwitchover(ctx, maxRouteWait, p.routeIsBack)
-		p.resume(ctx)
-	}
+// notifySwitchover wakes the loops that follow switchovers.
+func (p *Proxy) notifySwitchover() {
+	p.wakeDrain.Notify()
+	p.wakeHooks.Notify()
+}
 
+// runDrains drains for each switchover, until ctx ends (doc/protocol.md W6). It only holds data, so an outdated
+// record can't affect safety.
+func (p *Proxy) runDrains(ctx context.Context) {
 	var last string
 	for ctx.Err() == nil {
-		sw, begun := p.awaitSwitchover(ctx, time.Hour, func(sw *cluster.Switchover) bool {
-			return sw.AwaitsProxies() && sw.Attempt != last
+		sw, begun := p.awaitSwitchover(ctx, p.wakeDrain, time.Hour, func(sw *cluster.Switchover) bool {
+			return sw != nil && sw.Phase == cluster.Draining && sw.Attempt != last
 		})
-		if !begun {
-			continue
+		if begun {
+			last = sw.Attempt
+			p.drain(ctx, sw)
 		}
-		last = sw.Attempt
-
-		if fenced := p.prepareFence(ctx, sw); fenced && p.opts.Hooks.Resume != nil {
-			p.awaitSwitchover(ctx, maxRouteWait, func(now *cluster.Switchover) bool {
-				return p.routeIsBack(now) || (now != nil && now.Attempt != last)
-			})
-		}
-		p.resume(ctx)
 	}
 }
 
-// prepareFence runs the pause hook and drains, as far as the switchover gets. When it returns, the drain holds
-// nothing any more. It returns false if the leader has not taken its next step in time.
-func (p *Proxy) prepareFence(ctx context.Context, sw *cluster.Switchover) bool {
-	attempt := sw.Attempt
-	if sw.Phase == cluster.Pausing {
-		var ended bool
-		if sw, ended = p.runPhase(ctx, sw, p.pause); !ended {
-			return false
-		}
-	}
-	if sw == nil || sw.Attempt != attempt || sw.Phase != cluster.Draining {
-		return true
-	}
-
+// drain holds requests until the fence, the end of the attempt, or a timeout. If ctx ends first, they stay held:
+// the proxy is about to reset their sessions.
+func (p *Proxy) drain(ctx context.Context, sw *cluster.Switchover) {
 	var release func()
-	next, ended := p.runPhase(ctx, sw, func(ctx context.Context, done func()) { release = p.relay.Drain(ctx, done) })
-	defer release()
+	next, _ := p.runPhase(ctx, p.wakeDrain, sw, func(ctx context.Context, done func()) {
+		release = p.relay.Drain(ctx, done)
+	})
 	if next.Stops() {
 		// The fence is in the same write, but arrives by another watch.
-		p.awaitSwitchover(ctx, leaderDelay, func(now *cluster.Switchover) bool {
+		p.awaitSwitchover(ctx, p.wakeDrain, leaderDelay, func(now *cluster.Switchover) bool {
 			return !now.Stops() || p.route().DB != sw.Master
 		})
 	}
-	return ended
+	if ctx.Err() == nil {
+		release()
+	}
+}
+
+// runHooks runs the hooks around each switchover, one at a time, until ctx ends. It returns whether the resume
+// hook is still due.
+func (p *Proxy) runHooks(ctx context.Context) (resumeDue bool) {
+	p.awaitSwitchover(ctx, p.wakeHooks, maxRouteWait, p.routeIsBack)
+
+	var last string
+	for ctx.Err() == nil {
+		p.resume(ctx)
+
+		var sw *cluster.Switchover
+		for begun := false; !begun; {
+			sw, begun = p.awaitSwitchover(ctx, p.wakeHooks, time.Hour, func(sw *cluster.Switchover) bool {
+				return sw.AwaitsProxies() && sw.Attempt != last
+			})
+			if ctx.Err() != nil {
+				return false
+			}
+		}
+		last = sw.Attempt
+
+		if p.pauseUntilFence(ctx, sw) {
+			p.awaitSwitchover(ctx, p.wakeHooks, maxRouteWait, func(now *cluster.Switchover) bool {
+				return p.routeIsBack(now) || (now != nil && now.Attempt != last)
+			})
+		}
+	}
+	return true
+}
+
+// pauseUntilFence runs the pause hook, and waits for the end of the drain. It returns false if the leader has not
+// taken its next step in time.
+func (p *Proxy) pauseUntilFence(ctx context.Context, sw *cluster.Switchover) (inTime bool) {
+	attempt := sw.Attempt
+	inTime = true
+	if sw.Phase == cluster.Pausing {
+		sw, inTime = p.runPhase(ctx, p.wakeHooks, sw, p.pause)
+	}
+	if inTime && sw.AwaitsProxies() && sw.Attempt == attempt {
+		_, inTime = p.runPhase(ctx, p.wakeHooks, sw, func(context.Context, func()) {})
+	}
+	return inTime
 }
 
 // runPhase runs part, whose call of done is reported to the leader. It cancels part when the phase ends or has
 // timed out, and returns the record at that time and whether the phase has ended.
 func (p *Proxy) runPhase(
-	ctx context.Context, sw *cluster.Switchover, part func(ctx context.Context, done func()),
+	ctx context.Context, wake mono.Signal, sw *cluster.Switchover, part func(ctx context.Context, done func()),
 ) (next *cluster.Switchover, ended bool) {
 	partCtx, cancel := context.WithCancel(ctx)
 	done := func() { p.reportProgress(cluster.ProxyProgress{Attempt: sw.Attempt, Phase: sw.Phase}) }
@@ -118,7 +147,7 @@ func (p *Proxy) runPhase(
 	running.Go(func() { part(partCtx, done) })
 
 	timeout := min(sw.Timeout, cluster.MaxHookTimeout) + leaderDelay
-	next, ended = p.awaitSwitchover(ctx, timeout, func(now *cluster.Switchover) bool {
+	next, ended = p.awaitSwitchover(ctx, wake, timeout, func(now *cluster.Switchover) bool {
 		return now == nil || now.Attempt != sw.Attempt || now.Phase != sw.Phase
 	})
 	cancel()
@@ -129,11 +158,14 @@ func (p *Proxy) runPhase(
 	return next, ended
 }
 
-// reportProgress publishes the progress with an immediate check.
+// reportProgress publishes the progress with an immediate check, unless its phase has ended.
 func (p *Proxy) reportProgress(progress cluster.ProxyProgress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	if sw := p.switchover.record; sw == nil || sw.Attempt != progress.Attempt || sw.Phase != progress.Phase {
+		return
+	}
 	p.switchover.progress = progress
 	p.checker.schedule(p.opts.Clock())
 }
@@ -141,7 +173,7 @@ func (p *Proxy) reportProgress(progress cluster.ProxyProgress) {
 // awaitSwitchover waits until match, which is called with mu, accepts the record. It returns the record, and
 // false if the timeout has passed or ctx has ended first.
 func (p *Proxy) awaitSwitchover(
-	ctx context.Context, timeout time.Duration, match func(*cluster.Switchover) bool,
+	ctx context.Context, wake mono.Signal, timeout time.Duration, match func(*cluster.Switchover) bool,
 ) (sw *cluster.Switchover, matched bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -150,7 +182,7 @@ func (p *Proxy) awaitSwitchover(
 			sw = p.switchover.record
 			matched = match(sw)
 		})
-		if matched || !p.switchoverChanged.Wait(ctx, timeout, nil) {
+		if matched || !wake.Wait(ctx, timeout, nil) {
 			return sw, matched
 		}
 	}
@@ -174,9 +206,6 @@ func (p *Proxy) pause(ctx context.Context, done func()) {
 
 // resume runs the resume hook, once even if ctx has ended: a proxy that stops must leave nothing paused.
 func (p *Proxy) resume(ctx context.Context) {
-	if p.opts.Hooks.Resume == nil {
-		return
-	}
 	for attempt := 1; ; attempt++ {
 		err := p.opts.Hooks.Resume(context.WithoutCancel(ctx))
 		if err == nil {

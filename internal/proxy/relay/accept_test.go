@@ -130,6 +130,19 @@ func TestRefusedClientsDoNotBlockCancelRequests(t *testing.T) {
 	}
 }
 
+func TestFenceResetsTheConnectionOfACancelRequest(t *testing.T) {
+	w := newWorld(t, dialTCP, func(o *Options) { o.Access.MaxClients = 1 })
+	w.setTarget()
+	w.establish()
+	cancel := startup(cancelRequest, "12345678")
+	w.connectFrom("127.0.0.1", cancel)
+	canceller := w.accept()
+	receive(t, canceller, cancel)
+
+	w.relay.Fence()
+	wantReset(t, "the server", canceller)
+}
+
 func TestConnectionLogMapsClientToTheSourceThatTheServerSees(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	w := newWorld(t, dialTCP, func(o *Options) { o.LogConnections, o.Log = true, zap.New(core) })

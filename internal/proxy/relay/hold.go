@@ -9,11 +9,13 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
+	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 )
 
 const (
 	// maxHeld bounds the held clients that have sent a startup packet. Each needs a file descriptor.
+	// One source gets nine tenths.
 	maxHeld = 1000
 	// maxSilent bounds those that haven't. Such connections are cheap to open, and must not
 	// displace real clients.
@@ -252,7 +254,7 @@ func (c *pendingClient) enqueue() bool {
 	r.mu.Lock()
 	switch {
 	case c.queue == want:
-	case want == heldQueue && r.held >= maxHeld:
+	case want == heldQueue && (r.held >= maxHeld || !r.heldSources.Add(c.source, access.DefaultMaxPerSource(maxHeld))):
 		r.mu.Unlock()
 		return false
 	case want == heldQueue:
@@ -286,6 +288,7 @@ func (c *pendingClient) dequeueLocked() {
 	switch c.queue {
 	case heldQueue:
 		r.held--
+		r.heldSources.Remove(c.source)
 	case silentQueue:
 		r.silent = slices.DeleteFunc(r.silent, func(other *pendingClient) bool { return other == c })
 	}

@@ -81,12 +81,13 @@ type Relay struct {
 	refused  atomic.Int64
 	fenced   atomic.Int64
 
-	mu       sync.Mutex
-	master   *target // nil or fenced if there is none
-	standbys []*target
-	wanted   []Standby        // the argument of SetStandbys
-	held     int              // held clients that have sent a startup packet
-	silent   []*pendingClient // held clients that haven't, oldest first
+	mu          sync.Mutex
+	master      *target // nil or fenced if there is none
+	standbys    []*target
+	wanted      []Standby        // the argument of SetStandbys
+	held        int              // held clients that have sent a startup packet
+	heldSources access.Counter   // of those
+	silent      []*pendingClient // held clients that haven't, oldest first
 }
 
 // New returns a Relay without a target.

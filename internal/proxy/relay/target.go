@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -202,7 +203,12 @@ func (t *target) deliverCancelRequest(ctx context.Context, packet []byte) {
 	if err != nil {
 		return
 	}
-	defer conn.Close()
+	member := &cancelConn{socket: connSocket{conn: conn}, route: t.route}
+	if !t.route.Join(member) {
+		member.socket.reset()
+		return
+	}
+	defer member.Reset()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	if !t.route.MayForward() {
@@ -211,6 +217,21 @@ func (t *target) deliverCancelRequest(ctx context.Context, packet []byte) {
 	if _, err := conn.Write(packet); err == nil {
 		_, _ = conn.Read(make([]byte, 1))
 	}
+}
+
+// cancelConn is the connection of a cancel request, which a fence ends like a session.
+type cancelConn struct {
+	socket connSocket
+	route  *fence.Route
+	once   sync.Once
+}
+
+// Reset implements fence.Member.
+func (c *cancelConn) Reset() {
+	c.once.Do(func() {
+		c.socket.reset()
+		c.route.Leave(c)
+	})
 }
 
 // masterServer returns what is known about the master, or nil if there is none.
