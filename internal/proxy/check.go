@@ -323,6 +323,9 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		if refuses {
 			info.Refused = route.DB
 		}
+		if p.relay.Unreachable() {
+			info.Unreachable = route.DB
+		}
 		if p.relay.Unresponsive() {
 			info.Unanswered = route.DB
 		}

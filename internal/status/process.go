@@ -139,7 +139,7 @@ func routeState(cd *cluster.ClusterData, info cluster.ProxyInfo) ProcessState {
 		return NotEnabled
 	case info.Waiting > 0:
 		return Holding
-	case info.Refused == cd.RoutedDB(), info.Unanswered == cd.RoutedDB():
+	case slices.Contains([]string{info.Refused, info.Unreachable, info.Unanswered}, cd.RoutedDB()):
 		return Unreachable
 	}
 	return Forwarding

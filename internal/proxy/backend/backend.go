@@ -54,7 +54,7 @@ type Options struct {
 	HoldTimeout time.Duration
 
 	OnChange       func() // clients that wait should try again
-	OnStatusChange func() // the result of Status or Unresponsive has changed
+	OnStatusChange func() // the result of Status, Unreachable or Unresponsive has changed
 	OnDialError    func()
 	Log            *zap.Logger
 }
@@ -118,6 +118,9 @@ func (s *Server) Refuses() bool { return s.refuses.Load() }
 // same session, or 0 for never. It may be too early by a millisecond.
 func (s *Server) LastAnswered() mono.Time { return mono.Time(s.lastAnswered.Load()) }
 
+// Unreachable reports whether the last dial has failed, for any reason. The server is probed until one succeeds.
+func (s *Server) Unreachable() bool { return s.unreachable.Load() }
+
 // Unresponsive reports whether the server accepts connections but doesn't respond to startup packets.
 func (s *Server) Unresponsive() bool {
 	s.mu.Lock()
@@ -173,7 +176,12 @@ func (s *Server) CheckAccepting(timeout time.Duration) (reason string) {
 // evidence that the server is down.
 func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 	conn, err := s.opts.Dial(ctx, s.opts.Address)
-	s.unreachable.Store(err != nil)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		return nil, err // the caller has given up, which says nothing about the server
+	}
+	if s.unreachable.Swap(err != nil) != (err != nil) {
+		s.opts.OnStatusChange()
+	}
 	if err == nil {
 		s.lastDialed.Store(int64(s.opts.Clock()))
 		if s.refuses.Swap(false) {
@@ -194,9 +202,7 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 	if refused && !s.refuses.Swap(true) {
 		s.opts.OnStatusChange()
 	}
-	if refused || s.opts.Role == Standby { // clients avoid a standby until a probe succeeds
-		s.startProbing()
-	}
+	s.startProbing()
 	return nil, err
 }
 

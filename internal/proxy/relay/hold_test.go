@@ -157,13 +157,14 @@ func TestClientIsHeldWhileMasterRefuses(t *testing.T) {
 
 func TestHeldClientRetriesTheSameTarget(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
+		h.masters.Store("m1", &fakeMaster{})
 		h.down.Store("m1")
 		h.routeTo("m1")
-		client := h.l.connect()
+		_, answer := h.startClient(userStartup)
 		time.Sleep(5 * time.Second)
 		h.down.Store("")
 		time.Sleep(maxRetryBackoff)
-		h.wantForwarded(client)
+		h.want("the held client", answer, authSASL)
 	})
 }
 

@@ -262,6 +262,12 @@ func (r *Relay) LastAnswered() mono.Time {
 	return 0
 }
 
+// Unreachable reports whether the last attempt to connect to the master has failed.
+func (r *Relay) Unreachable() bool {
+	master := r.masterServer()
+	return master != nil && master.Unreachable()
+}
+
 // Unresponsive reports whether the master accepts connections but doesn't respond to startup packets.
 func (r *Relay) Unresponsive() bool {
 	master := r.masterServer()

@@ -1,7 +1,10 @@
 package relay
 
 import (
+	"context"
 	"net"
+	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -53,6 +56,33 @@ func TestRefusingMasterIsReported(t *testing.T) {
 	w.awaitRefusing(false) // there is no target
 	if _, ago := w.relay.TargetStatus(); ago != 0 {
 		t.Errorf("the master was seen %s ago, with no master", ago)
+	}
+}
+
+// One client's timeout suffices, and the report ends without another client.
+func TestMasterThatDropsPacketsIsReportedUntilItIsReached(t *testing.T) {
+	var dropping atomic.Bool
+	dropping.Store(true)
+	w := newWorld(t, func(ctx context.Context, address string) (net.Conn, error) {
+		if dropping.Load() {
+			return nil, os.ErrDeadlineExceeded
+		}
+		return dialTCP(ctx, address)
+	})
+	changed := make(chan bool, 10)
+	w.relay.opts.OnStatusChange = func() { changed <- true }
+	w.setTarget()
+
+	wantClosed(t, w.connect())
+	if !w.relay.Unreachable() {
+		t.Fatal("Unreachable() = false after a timeout")
+	}
+	<-changed
+
+	dropping.Store(false)
+	<-changed
+	if w.relay.Unreachable() {
+		t.Error("Unreachable() = true after a probe has connected")
 	}
 }
 
