@@ -19,7 +19,7 @@ import (
 func TestMeasureWritePauses(t *testing.T) {
 	times, _ := strconv.Atoi(os.Getenv("TIMES"))
 	if times == 0 {
-		t.Skip("TIMES is not how often")
+		t.Skip("TIMES is not set")
 	}
 	e := start(t)
 	w := harness.StartWriter(e.proxies...)
@@ -34,6 +34,8 @@ func TestMeasureWritePauses(t *testing.T) {
 		{"kill", func(master string) { e.docker("kill", master) }},
 		{"stop", func(master string) { e.docker("stop", "-t", "120", master) }},
 		{"switchover", func(string) { e.ctl("switchover", "--yes") }},
+		{"pause", func(string) { e.run("pause-master") }},
+		{"cut", func(string) { e.run("cut-master") }},
 	} {
 		if chosen := os.Getenv("FAULTS"); chosen != "" && !slices.Contains(strings.Fields(chosen), fault.name) {
 			continue
