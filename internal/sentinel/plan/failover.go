@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -144,6 +145,9 @@ func hasLostMaster(d *detector.Detector, m *election.Member) bool {
 
 // electionCanFollow reports whether an election could follow a fence (doc/protocol.md S21).
 func electionCanFollow(c *election.Cluster) bool {
+	if masterReportMayBeStale(c) {
+		return false
+	}
 	if c.Fenced() || !masterIsSilent(c) || c.Detector.Suspected(c.Master.DB) {
 		return c.HasReportingCandidate()
 	}
@@ -153,6 +157,22 @@ func electionCanFollow(c *election.Cluster) bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *election.Member) bool {
 		return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
 	})
+}
+
+// masterReportMayBeStale reports whether the master's keeper has only just ended a silence that all candidates' keepers
+// have shared. A keeper that was suspended reports an unhealthy instance until it has taken a new sample.
+func masterReportMayBeStale(c *election.Cluster) bool {
+	d, master := c.Detector, c.Master
+	if !c.Routed() || d.Suspected(master.DB) || c.MasterLostCommits() || d.Diagnose(master.DB) != detector.Unresponsive {
+		return false
+	}
+
+	resumedWithin := func(m *election.Member, period time.Duration) bool {
+		return !m.Keeper.ResumedAt.IsZero() && !d.Timer.Expired(m.Keeper.ResumedAt.Add(period))
+	}
+	keptReporting := func(m *election.Member) bool { return !resumedWithin(m, d.Settings.FailInterval.Duration) }
+	return resumedWithin(master, detector.MaxHeartbeatGap(&d.Settings)) &&
+		!slices.ContainsFunc(c.Candidates(), keptReporting)
 }
 
 // masterIsSilent reports whether the master has failed only because its keeper sends no heartbeats.
