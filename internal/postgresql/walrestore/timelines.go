@@ -17,7 +17,7 @@ import (
 const maxProbes = 1000
 
 // ProbeTimelines asks the archive for the history files from that of a timeline on, and records the first that it
-// lacks. After an error the previous record stays.
+// lacks. The record never decreases, because most commands report an unreachable archive like a missing file.
 func (a Archive) ProbeTimelines(ctx context.Context, first uint64) error {
 	// The archive is never asked to remove anything, whatever the command does with %r.
 	a.restartPoint = cmp.Or(a.restartPoint, "000000000000000000000000")
@@ -27,6 +27,9 @@ func (a Archive) ProbeTimelines(ctx context.Context, first uint64) error {
 		err := a.run(ctx, wal.HistoryFileName(timeline), target)
 		delivered := os.Remove(filepath.Join(a.DataDir, target)) == nil
 		if errors.Is(err, errNotArchived) || (err == nil && !delivered) {
+			if timeline <= a.FreeTimeline(0) {
+				return nil
+			}
 			return os.WriteFile(a.path(timelineFile), []byte(strconv.FormatUint(timeline, 10)), 0o600)
 		}
 		if err != nil {
@@ -36,7 +39,7 @@ func (a Archive) ProbeTimelines(ctx context.Context, first uint64) error {
 	return fmt.Errorf("restore_command delivers more than %d history files", maxProbes)
 }
 
-// FreeTimeline returns the first timeline after current that the archive lacked at the last successful probe.
+// FreeTimeline returns the first timeline after current that is beyond all that probes have found in the archive.
 func (a Archive) FreeTimeline(current uint64) uint64 {
 	text, _ := os.ReadFile(a.path(timelineFile))           // no probe may have succeeded
 	recorded, _ := strconv.ParseUint(string(text), 10, 32) // and then this is 0

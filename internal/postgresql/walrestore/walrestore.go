@@ -33,7 +33,7 @@ import (
 // Files in pg_wal, besides conf.RestoreSuspendedFile.
 const (
 	rejectionFile = "stolon_restore_rejected" // why a segment was last rejected
-	timelineFile  = "stolon_restore_timeline" // the first timeline that the archive lacked at the last successful probe
+	timelineFile  = "stolon_restore_timeline" // the highest result of ProbeTimelines
 )
 
 // suspendPollInterval is how often a running command is checked for its suspension.

@@ -78,7 +78,7 @@ func newArchive(t *testing.T, command string) Archive {
 	return a
 }
 
-func TestFreeTimelineIsThatOfTheLastAnswer(t *testing.T) {
+func TestFreeTimelineNeverDecreases(t *testing.T) {
 	a := newArchive(t, "case %f in 0000000[23].history) echo garbage > %p;; *) exit 1;; esac")
 	if got := a.FreeTimeline(1); got != 2 {
 		t.Errorf("before any answer: timeline %d, want 2", got)
@@ -89,6 +89,8 @@ func TestFreeTimelineIsThatOfTheLastAnswer(t *testing.T) {
 	if err := a.ProbeTimelines(t.Context(), 2); err == nil {
 		t.Error("a killed command counts as an answer")
 	}
+	a.Command = "exit 1" // unreachable
+	testutil.Must(t, a.ProbeTimelines(t.Context(), 2))
 	if got := a.FreeTimeline(1); got != 4 {
 		t.Errorf("timeline %d, want 4", got)
 	}
