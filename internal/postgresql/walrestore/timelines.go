@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/postgresql/waldir"
 )
 
 // maxProbes bounds ProbeTimelines, in case the command succeeds for every file.
@@ -54,6 +55,31 @@ func (a Archive) SkipTimelines(current, next uint64) error {
 			if err := os.WriteFile(a.path(name), nil, 0o600); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// excludeSkippedTimelines marks the empty history files of SkipTimelines as archived. With archive_mode = always a WAL
+// receiver marks them as ready, and the archiver would fail forever on the archive's file of the same name.
+func (a Archive) excludeSkippedTimelines() error {
+	dir := waldir.Of(a.DataDir)
+	statuses, err := dir.ArchiveStatuses()
+	if err != nil {
+		return err
+	}
+
+	for name, status := range statuses {
+		if status != wal.Ready || filepath.Ext(name) != ".history" {
+			continue
+		}
+		if info, err := os.Stat(dir.Path(name)); err != nil || info.Size() > 0 {
+			continue
+		}
+		prefix := filepath.Join(dir.StatusDir(), name) + "."
+		err := os.Rename(prefix+string(wal.Ready), prefix+string(wal.Done))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
 		}
 	}
 	return nil

@@ -70,6 +70,11 @@ func Main(args []string, stderr *os.File) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT)
 	defer stop()
 
+	// A WAL receiver that has fetched a history file asks for the next one at once.
+	if err := a.excludeSkippedTimelines(); err != nil {
+		_, _ = fmt.Fprintf(stderr, "stolon: exclude empty history files from archiving: %v\n", err)
+	}
+
 	err := errNotArchived
 	if wal.IsSegmentName(name) {
 		err = a.restoreSegment(ctx, name, path)
@@ -161,10 +166,10 @@ func (a Archive) Suspend(suspended bool) error {
 	if suspended {
 		return os.WriteFile(a.path(conf.RestoreSuspendedFile), nil, 0o600)
 	}
-	if err := os.Remove(a.path(conf.RestoreSuspendedFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(a.path(conf.RestoreSuspendedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return nil
+	return a.excludeSkippedTimelines() // Main was not called meanwhile
 }
 
 // Suspended reports whether Suspend is in effect.

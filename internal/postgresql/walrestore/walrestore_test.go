@@ -115,3 +115,24 @@ func TestResetKeepsOnlyTheSkippedTimelinesOfAPromotion(t *testing.T) {
 		t.Errorf("history files = %q, want those of timelines 2 and 3", left)
 	}
 }
+
+func TestSkippedTimelinesAreNotArchived(t *testing.T) {
+	for name, trigger := range map[string]func(Archive){
+		"next request": func(Archive) { Main([]string{"00000003.history", "target", "", "false"}, os.Stderr) },
+		"resumption":   func(a Archive) { testutil.Must(t, a.Suspend(false)) },
+	} {
+		a := newArchive(t, "")
+		t.Chdir(a.DataDir)
+		testutil.Must(t, a.SkipTimelines(1, 3))
+		testutil.Must(t, os.WriteFile(a.path("00000003.history"), []byte("1\t0/3000000\t\n"), 0o600))
+		testutil.Must(t, os.Mkdir(a.path("archive_status"), 0o700))
+		testutil.Must(t, os.WriteFile(a.path("archive_status/00000002.history.ready"), nil, 0o600))
+		testutil.Must(t, os.WriteFile(a.path("archive_status/00000003.history.ready"), nil, 0o600))
+
+		trigger(a)
+		if !a.has("archive_status/00000002.history.done") || !a.has("archive_status/00000003.history.ready") {
+			got, _ := filepath.Glob(a.path("archive_status/*"))
+			t.Errorf("%s: statuses = %q, want timeline 2 done and 3 ready", name, got)
+		}
+	}
+}
