@@ -5,6 +5,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 )
 
@@ -33,14 +35,16 @@ type archiveTracker struct {
 	abandonedAt  mono.Time // zero while the archive is used
 	// retries counts how often abandoning it has not helped. Each doubles the timeouts, because the upstream may lack
 	// the WAL, and the archive may only be slow.
-	retries int
+	retries  int
+	upstream string // the healthyUpstream for which retries are counted
 
 	rejection string // the last DataDirStatus.RestoreRejection
 	incident  ArchiveIncident
 }
 
 // observe resumes an abandoned archive when that is due, and records how long the command has run and its rejections.
-func (a *archiveTracker) observe(r Report) {
+// upstream is the result of healthyUpstream.
+func (a *archiveTracker) observe(r Report, upstream string) {
 	recovered := r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp)
 	switch {
 	case recovered && r.At.Sub(a.abandonedAt) > archiveRetryInterval:
@@ -49,6 +53,10 @@ func (a *archiveTracker) observe(r Report) {
 	case a.abandoned() && r.At.Sub(max(a.abandonedAt, r.AdvancedAt)) > archiveRetryInterval:
 		a.abandonedAt = 0
 		a.retries = min(a.retries+1, maxArchiveRetries)
+	}
+	if upstream == "" || upstream != a.upstream { // streaming has not failed if there was nothing to stream from
+		a.upstream = upstream
+		a.retries = 0
 	}
 
 	switch {
@@ -64,6 +72,16 @@ func (a *archiveTracker) observe(r Report) {
 		a.rejection = why
 		a.incident = ArchiveIncident{At: r.At, Why: why}
 	}
+}
+
+// healthyUpstream returns the UID of the followed DB, or "" if there is none or it is unhealthy.
+func healthyUpstream(view clusterview.View) string {
+	if db := view.DB(); db != nil {
+		if followed := pgconfig.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
+			return followed.UID
+		}
+	}
+	return ""
 }
 
 func (a *archiveTracker) abandoned() bool { return !a.abandonedAt.IsZero() }

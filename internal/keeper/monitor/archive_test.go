@@ -27,7 +27,7 @@ func TestRestoreCommandHangsOnlyWhileNothingAdvances(t *testing.T) {
 		{Report{At: at(8)}, false},
 		{restoring(at(12), at(4)), false},
 	} {
-		tracker.observe(tt.report)
+		tracker.observe(tt.report, "master")
 		if got := tracker.hangs(tt.report.At, RestoreCommandTimeout); got != tt.want {
 			t.Errorf("at %v: hangs = %t, want %t", tt.report.At, got, tt.want)
 		}
@@ -35,13 +35,13 @@ func TestRestoreCommandHangsOnlyWhileNothingAdvances(t *testing.T) {
 }
 
 func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
-	tracker := archiveTracker{abandonedAt: at(1)}
-	tracker.observe(Report{At: at(20), AdvancedAt: at(19)})
+	tracker := archiveTracker{abandonedAt: at(1), upstream: "master"}
+	tracker.observe(Report{At: at(20), AdvancedAt: at(19)}, "master")
 	if !tracker.abandoned() {
 		t.Fatal("the archive is retried while replay advances without it")
 	}
 
-	tracker.observe(restoring(at(30), at(19)))
+	tracker.observe(restoring(at(30), at(19)), "master")
 	if tracker.hangs(at(35), RestoreCommandTimeout) || !tracker.hangs(at(36), RestoreCommandTimeout) {
 		t.Errorf("the timeout of the retry is not doubled: %+v", tracker)
 	}
@@ -50,10 +50,20 @@ func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
 func TestArchiveStaysAbandonedDuringTheTimelineSwitch(t *testing.T) {
 	streaming := &postgresql.Sample{ReceiverUp: true}
 	tracker := archiveTracker{abandonedAt: at(1)}
-	if tracker.observe(Report{At: at(2), Sample: streaming}); !tracker.abandoned() {
+	if tracker.observe(Report{At: at(2), Sample: streaming}, "master"); !tracker.abandoned() {
 		t.Error("the archive is used as soon as the standby streams")
 	}
-	if tracker.observe(Report{At: at(12), AdvancedAt: at(12), Sample: streaming}); tracker.abandoned() {
+	if tracker.observe(Report{At: at(12), AdvancedAt: at(12), Sample: streaming}, "master"); tracker.abandoned() {
 		t.Error("the archive is not used again")
+	}
+}
+
+func TestRestoreTimeoutIsDoubledOnlyForOneHealthyUpstream(t *testing.T) {
+	for _, tt := range []struct{ before, after string }{{"", ""}, {"old", ""}, {"", "new"}, {"old", "new"}} {
+		tracker := archiveTracker{abandonedAt: at(1), retries: 3, upstream: tt.before}
+		tracker.observe(restoring(at(30), 0), tt.after)
+		if !tracker.hangs(at(33), RestoreCommandTimeout) {
+			t.Errorf("upstream %q, then %q: got %d retries, want 0", tt.before, tt.after, tracker.retries)
+		}
 	}
 }

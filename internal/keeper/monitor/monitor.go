@@ -219,7 +219,7 @@ func (m *Monitor) record(r *Report, listEpoch int) {
 	}
 
 	r.AdvancedAt = m.progress.observe(*r)
-	m.archive.observe(*r)
+	m.archive.observe(*r, healthyUpstream(view))
 	r.ArchiveIncident = m.archive.incident
 
 	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
