@@ -233,7 +233,7 @@ func (f fakePostmaster) Stop(_ context.Context, mode postgresql.StopMode) error 
 	if !running {
 		return nil
 	}
-	if mode == postgresql.FastWithoutArchiver { // the fake has no archiver
+	if mode != postgresql.Immediate { // the fake has no archiver
 		mode = postgresql.Fast
 	}
 	return f.do("stop "+string(mode), func() {

@@ -182,7 +182,7 @@ func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error 
 	r.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
 	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
 	defer r.resetInstance()
-	return r.shutDown(ctx, postgresql.FastWithoutArchiver, stopTimeout) // clients wait, and the archiver resumes later
+	return r.shutDown(ctx, postgresql.FastAfterArchiveCommand, stopTimeout) // the archiver resumes later
 }
 
 // crash executes reconcile.Crash.

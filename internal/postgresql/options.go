@@ -70,4 +70,6 @@ const (
 	// FastWithoutArchiver is like Fast, but starts no further archive_command, and terminates a
 	// running one after 1 s.
 	FastWithoutArchiver StopMode = "fast without archiver"
+	// FastAfterArchiveCommand is like FastWithoutArchiver, but gives a running archive_command 10 s.
+	FastAfterArchiveCommand StopMode = "fast after archive_command"
 )

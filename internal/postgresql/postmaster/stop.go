@@ -53,12 +53,16 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	case postgresql.Immediate:
 		err = process.Signal(unix.SIGQUIT)
 		kill = time.After(killTimeout)
-	case postgresql.FastWithoutArchiver:
+	case postgresql.FastWithoutArchiver, postgresql.FastAfterArchiveCommand:
 		// After SIGTERM an archiver starts no further command.
 		p.signalArchivers() // before the shutdown completes the last segment
 		err = p.requestFastShutdown(process)
 		p.signalArchivers() // the postmaster replaces an archiver that exits before the shutdown
-		defer time.AfterFunc(archiveCommandTimeout, p.terminateArchiveCommand).Stop()
+		timeout := archiverTimeout
+		if mode == postgresql.FastWithoutArchiver {
+			timeout = archiveCommandTimeout
+		}
+		defer time.AfterFunc(timeout, p.terminateArchiveCommand).Stop()
 	default:
 		err = p.requestFastShutdown(process)
 	}
