@@ -42,7 +42,7 @@ type Client struct {
 	// rejectedByTCP is set once the server has rejected a test login at its TCP address, as in the strict access mode.
 	rejectedByTCP atomic.Bool
 
-	shared  *session // for everything but Sample
+	shared  *session // for everything else, and for Sample on a full server
 	sampler *sampler // has its own session, so that no other query delays a sample
 	// checks counts the connections of runCheck. Suspend acquires all of it.
 	checks *semaphore.Weighted

@@ -26,10 +26,17 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	}
 
 	var sample postgresql.Sample
-	err = c.sampler.session.run(ctx, func(ctx context.Context, _ *sql.Conn) (err error) {
-		sample, err = c.sampler.take(ctx, c.sampler.session.current)
-		return err
-	})
+	takeWith := func(s *session) error {
+		return s.run(ctx, func(ctx context.Context, _ *sql.Conn) (err error) {
+			sample, err = c.sampler.take(ctx, s.current)
+			return err
+		})
+	}
+	err = takeWith(c.sampler.session)
+	if lock := c.sampler.session.lock; isFull(err) && lock.Acquire(ctx, 1) == nil { // doc/protocol.md K21
+		err = takeWith(c.shared)
+		lock.Release(1)
+	}
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}

@@ -3,11 +3,13 @@ package client
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -77,5 +79,42 @@ func TestSessionDoesNotReconnectDuringShutdown(t *testing.T) {
 		if n := connections.Load(); n != want {
 			t.Errorf("%s: %d connections, want %d", status, n, want)
 		}
+	}
+}
+
+func TestSampleUsesTheSharedSessionOfAFullServer(t *testing.T) {
+	dir := testutil.SocketDir(t)
+	o := testutil.Options(t)
+	o.DataDir, o.SocketDir = dir, dir
+	c := newClient(t, o, os.Getpid())
+	server, err := net.Listen("unix", socket.NewLayout(o).Path(dir))
+	testutil.Must(t, err)
+	defer server.Close()
+
+	const ready = "Z\x00\x00\x00\x05I"
+	errorResponse := func(fields string) string {
+		return string(binary.BigEndian.AppendUint32([]byte("E"), uint32(len(fields)+6))) + fields + "\x00\x00"
+	}
+	serve := func(conn net.Conn, replies []string) {
+		defer conn.Close()
+		for _, reply := range replies {
+			_, _ = conn.Read(make([]byte, 1<<16))
+			_, _ = io.WriteString(conn, reply)
+		}
+	}
+	go func() {
+		replies := []string{
+			"R\x00\x00\x00\x08\x00\x00\x00\x00" + ready,
+			errorResponse("SERROR\x00CXX000\x00Mqueried") + ready,
+		}
+		for conn, err := server.Accept(); err == nil; conn, err = server.Accept() {
+			go serve(conn, replies)
+			replies = []string{errorResponse("SFATAL\x00C53300\x00Mtoo many clients")}
+		}
+	}()
+
+	testutil.Must(t, c.shared.run(t.Context(), noQuery))
+	if _, err := c.Sample(t.Context()); err == nil || !strings.Contains(err.Error(), "queried") {
+		t.Errorf("Sample = %v, want the reply to its query", err)
 	}
 }
