@@ -37,6 +37,8 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
+	// CheckpointedMiB is how much the checkpointer of such a server has written.
+	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
 	// RestoreSuspended and RestoreRejection are Suspended and Rejection of walrestore.Archive.

@@ -13,6 +13,7 @@ import (
 type progressTracker struct {
 	dbUID    string
 	segment  string // the highest since the instance last accepted connections
+	written  uint64 // likewise, of DataDirStatus.CheckpointedMiB
 	replayed wal.LSN
 
 	advancedAt mono.Time
@@ -25,13 +26,18 @@ func (p *progressTracker) observe(r Report) mono.Time {
 	if r.DBUID != p.dbUID {
 		p.dbUID = r.DBUID
 		p.segment, p.replayed = "", 0
+		p.written = 0
 	}
 
-	advanced := r.DataDir.RecoverySegment > p.segment
+	// Recovery ends with a checkpoint. A restartpoint must not hide a restore_command that hangs.
+	checkpointing := r.DataDir.CheckpointedMiB > p.written && !r.DataDir.RunsRestoreCommand
+	advanced := r.DataDir.RecoverySegment > p.segment || checkpointing
+	p.written = max(p.written, r.DataDir.CheckpointedMiB)
 	p.segment = max(p.segment, r.DataDir.RecoverySegment)
 	if r.Sample != nil {
 		advanced = r.isStandby() && r.Sample.Replayed > p.replayed
 		p.segment = ""
+		p.written = 0
 		p.replayed = max(p.replayed, r.Sample.Replayed)
 	}
 

@@ -33,3 +33,21 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
+	var tracker progressTracker
+	for i, tt := range []struct {
+		dir  postgresql.DataDirStatus
+		want uint64
+	}{
+		{postgresql.DataDirStatus{CheckpointedMiB: 5}, 1},
+		{postgresql.DataDirStatus{CheckpointedMiB: 9}, 2},
+		{postgresql.DataDirStatus{}, 2}, // it has failed, and starts again
+		{postgresql.DataDirStatus{CheckpointedMiB: 9}, 2},
+		{postgresql.DataDirStatus{CheckpointedMiB: 12, RunsRestoreCommand: true}, 2},
+	} {
+		if tracker.observe(Report{DataDir: tt.dir}); tracker.count != tt.want {
+			t.Errorf("report %d: progress = %d, want %d", i, tracker.count, tt.want)
+		}
+	}
+}

@@ -80,6 +80,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		}
 		if file.Status != proc.StatusReady {
 			status.RecoverySegment = d.tracker.RecoverySegment()
+			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			status.RunsRestoreCommand = postmaster.StartupHasChild()

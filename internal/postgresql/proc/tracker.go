@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -133,6 +134,20 @@ func (p *Process) StartupHasChild() bool {
 		}
 	}
 	return false
+}
+
+// CheckpointerWrites returns how many bytes the checkpointer of a postmaster has written, or 0 if that is unknown.
+func (p *Process) CheckpointerWrites() uint64 {
+	for _, pid := range children(p.PID) {
+		if !hasType(pid, "checkpointer") {
+			continue
+		}
+		if process, err := procfs.NewProc(pid); err == nil {
+			counters, _ := process.IO() // it may have exited
+			return counters.WChar
+		}
+	}
+	return 0
 }
 
 func hasType(pid int, backendType string) bool {
