@@ -29,14 +29,14 @@ type connection struct {
 
 // connect logs in at the first host that reaches the server.
 func (e endpoint) connect(ctx context.Context) (*connection, error) {
-	var result error // the first error, unless a later one is a rejected login
+	var result error // the first error, unless a later one is a rejected login or a full server
 	for _, host := range e.hosts() {
 		for _, database := range e.databases {
 			c, err := e.login(ctx, host, database)
 			if err == nil {
 				return c, nil
 			}
-			if result == nil || (isRejected(err) && !isRejected(result)) {
+			if result == nil || (isRejected(err) && !isRejected(result)) || (isFull(err) && isUnreachable(result)) {
 				result = err
 			}
 			if ctx.Err() != nil || !isDatabaseUnavailable(err) {
