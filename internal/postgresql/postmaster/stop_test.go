@@ -2,13 +2,18 @@ package postmaster
 
 import (
 	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/proc"
 )
 
 // A stop that waits for an archive command logs the archiver's title.
@@ -32,5 +37,46 @@ func TestSlowStopLogsRemainingProcesses(t *testing.T) {
 	logged, ok := logs.All()[0].ContextMap()["processes"].([]any)
 	if !ok || len(logged) != 1 || logged[0] != "archiver archiving 000000010000000000000003" {
 		t.Errorf("logged %v", logs.All()[0].ContextMap())
+	}
+}
+
+func TestRestartLetsARunningArchiveCommandFinish(t *testing.T) {
+	for mode, want := range map[postgresql.StopMode]bool{
+		postgresql.FastAfterArchiveCommand: true,
+		postgresql.FastWithoutArchiver:     false,
+	} {
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			o := testutil.Options(t)
+			testutil.Must(t, os.MkdirAll(o.DataDir, 0o700))
+			shell, err := os.ReadFile("/bin/sh")
+			testutil.Must(t, err)
+			program := filepath.Join(t.TempDir(), "postgres")
+			syscall.ForkLock.RLock() // a child that inherited the open file would make it busy
+			err = os.WriteFile(program, shell, 0o700)
+			syscall.ForkLock.RUnlock()
+			testutil.Must(t, err)
+
+			// One process stands for both the postmaster and its archiver.
+			server := &exec.Cmd{
+				Path: program, Dir: o.DataDir, SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
+				Args: []string{"postgres: archiver", "-c", "trap : INT TERM; echo; sleep 4 && touch finished"},
+			}
+			started, err := server.StdoutPipe()
+			testutil.Must(t, err)
+			testutil.Must(t, server.Start())
+			defer func() { _ = server.Wait() }()
+			_, err = started.Read(make([]byte, 1))
+			testutil.Must(t, err)
+			process, err := proc.Open(server.Process.Pid)
+			testutil.Must(t, err)
+
+			p := newPostmaster(t, o)
+			p.tracker.Track(process)
+			testutil.Must(t, p.Stop(t.Context(), mode))
+			if got := testutil.Exists(filepath.Join(o.DataDir, "finished")); got != want {
+				t.Errorf("the command has finished: %t, want %t", got, want)
+			}
+		})
 	}
 }
