@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // takeTCPOptions removes libpq's TCP keywords from parameters, and returns a dialer that applies them.
@@ -38,9 +36,7 @@ func takeTCPOptions(parameters map[string]string) (net.Dialer, error) {
 		if network == "unix" {
 			return nil
 		}
-		controlErr := c.Control(func(fd uintptr) {
-			err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, userTimeout)
-		})
+		controlErr := c.Control(func(fd uintptr) { err = setUserTimeout(fd, userTimeout) })
 		return errors.Join(controlErr, err)
 	}
 	return dialer, invalid
