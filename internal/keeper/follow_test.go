@@ -113,14 +113,16 @@ func TestFollowingInvalidatesEndOfWAL(t *testing.T) {
 		})
 		settle(3 * time.Second)
 		h.wantCalls("to follow db3", "stop fast", "start", "reload")
-		h.edit(func(cd *cluster.ClusterData) {
-			db := cd.DBs["db1"]
-			delete(cd.DBs, "db1")
-			db.UID, db.Spec.InitMode = "db4", cluster.InitResync
-			cd.DBs["db4"] = db
+		h.pg.set(func() { // the keeper must see both changes at once
+			h.edit(func(cd *cluster.ClusterData) {
+				db := cd.DBs["db1"]
+				delete(cd.DBs, "db1")
+				db.UID, db.Spec.InitMode = "db4", cluster.InitResync
+				cd.DBs["db4"] = db
+			})
+			h.pg.down()
+			h.pg.silent = false
 		})
-		h.pg.kill()
-		h.pg.set(func() { h.pg.silent = false })
 		settle(time.Minute)
 		h.wantCalls("replaced by another db", "start", "stop fast", "start")
 	})

@@ -46,7 +46,7 @@ type harness struct {
 	keeper *Keeper // the process that was started last
 	files  *memFiles
 	logs   *zaplog.ObservedLogs
-	hook   memory.Hook
+	hook   atomic.Value // memory.Hook
 	boots  int
 	compat bool // --log-compat
 	gauges *prometheus.Registry
@@ -83,10 +83,10 @@ func (h *harness) start() {
 		Replication:   credentials.Login{User: "repl", Password: passwordPrefix + "2", Method: credentials.MD5},
 		CanBeMaster:   true, CanBeSynchronousReplica: true,
 		Store: store.NewClient(h.server.Client("keeper1", func(ctx context.Context, r memory.Request) error {
-			if h.hook == nil {
-				return nil
+			if hook, _ := h.hook.Load().(memory.Hook); hook != nil {
+				return hook(ctx, r)
 			}
-			return h.hook(ctx, r)
+			return nil
 		}), "stolon/cluster", "c"),
 		Postmaster: fakePostmaster{h.pg}, Client: fakeClient{h.pg}, DataDirectory: fakeDataDir{h.pg},
 		Files: h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
@@ -104,6 +104,9 @@ func (h *harness) start() {
 	h.done = make(chan error, 1)
 	go func() { h.done <- k.Run(ctx) }()
 }
+
+// setHook intercepts the keeper's requests to the store; nil ends that.
+func (h *harness) setHook(hook memory.Hook) { h.hook.Store(hook) }
 
 // dial connects the keeper to another instance, which sends nothing.
 func (h *harness) dial(context.Context, string) (net.Conn, error) {

@@ -82,13 +82,13 @@ func TestKeeperIsReadyWhileInstanceMatchesClusterData(t *testing.T) {
 				t.Errorf("%s: stalled loops: %q", when, loops)
 			}
 		}
-		h.hook = func(context.Context, memory.Request) error { return errors.New("down") }
+		h.setHook(func(context.Context, memory.Request) error { return errors.New("down") })
 		h.start()
 		settle(time.Minute)
 		want("without a store", "the store has not answered yet")
 		h.stop()
 
-		h.hook = nil
+		h.setHook(nil)
 		h.start()
 		defer h.stop()
 		settle(time.Minute)
@@ -133,12 +133,12 @@ func TestStalledLoopIsDetected(t *testing.T) {
 		h.health = health.New()
 		returns := make(chan struct{})
 		var hangs atomic.Bool
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && hangs.Load() {
 				<-returns // the call ignores its deadline
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()

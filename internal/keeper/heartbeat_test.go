@@ -19,7 +19,7 @@ import (
 // hang makes the next request of that kind hang at that stage until the keeper cancels it.
 func (h *harness) hang(kind memory.Kind, stage memory.Stage) (armed chan struct{}) {
 	armed = make(chan struct{}, 1)
-	h.hook = func(ctx context.Context, r memory.Request) error {
+	h.setHook(func(ctx context.Context, r memory.Request) error {
 		if r.Kind != kind || r.Stage != stage {
 			return nil
 		}
@@ -30,7 +30,7 @@ func (h *harness) hang(kind memory.Kind, stage memory.Stage) (armed chan struct{
 		default:
 			return nil
 		}
-	}
+	})
 	return armed
 }
 
@@ -93,7 +93,7 @@ func TestLateHeartbeatIsRejected(t *testing.T) {
 		h := newHarness(t)
 		armed := make(chan struct{}, 1)
 		var late atomic.Pointer[[]byte]
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == h.client.Raw().KeeperKey("keeper1") {
 				select {
 				case <-armed:
@@ -103,7 +103,7 @@ func TestLateHeartbeatIsRejected(t *testing.T) {
 				}
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
@@ -127,14 +127,14 @@ func TestIdleKeeperLogsNothingAndOnlyWritesHeartbeats(t *testing.T) {
 		var mu sync.Mutex
 		requests := map[memory.Kind]int{}
 		h := newHarness(t)
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if r.Stage == memory.After {
 				requests[r.Kind]++
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()

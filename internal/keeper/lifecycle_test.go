@@ -111,12 +111,12 @@ func TestInstanceIsLeftAloneWhileStoreIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var away atomic.Bool
 		h := newHarness(t)
-		h.hook = func(context.Context, memory.Request) error {
+		h.setHook(func(context.Context, memory.Request) error {
 			if away.Load() {
 				return errors.New("away")
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		settle(3 * time.Second)
@@ -173,7 +173,7 @@ func TestRestartIsAnnounced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var downtime, unannounced atomic.Bool
 		h := newHarness(t)
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && r.Stage == memory.After && strings.Contains(r.Key, "keepers/info") {
 				var i cluster.KeeperInfo
 				err := json.Unmarshal(r.Ops[0].Value, &i)
@@ -188,7 +188,7 @@ func TestRestartIsAnnounced(t *testing.T) {
 				})
 			}
 			return nil
-		}
+		})
 		on := true
 		h.create(master(), func(cd *cluster.ClusterData) { cd.Cluster.Spec.AutomaticPgRestart = &on })
 		h.start()

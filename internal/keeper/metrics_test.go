@@ -79,12 +79,12 @@ func TestClusterDataMetricIsRecentWhileStoreIsReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var away atomic.Bool
 		h := newHarness(t)
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if away.Load() && r.Stage == memory.Before {
 				return errors.New("no store")
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()

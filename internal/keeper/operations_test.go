@@ -196,13 +196,13 @@ func TestPauseEndsDrill(t *testing.T) {
 		settle(time.Second)
 		h.pg.takeCalls()
 		var paused atomic.Bool
-		h.hook = func(context.Context, memory.Request) error {
+		h.setHook(func(context.Context, memory.Request) error {
 			if dir, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !dir.Running &&
 				paused.CompareAndSwap(false, true) {
 				h.pause()
 			}
 			return nil
-		}
+		})
 		withdraw := h.requestCrash("boot1")
 		settle(time.Minute)
 		h.wantCalls("paused after the crash", "stop immediate", "start", "reload")
@@ -217,13 +217,13 @@ func TestUnannouncedRestartIsRetried(t *testing.T) {
 		var away atomic.Bool
 		away.Store(true)
 		h := newHarness(t)
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			publishes := r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "keepers/info")
 			if publishes && strings.Contains(string(r.Ops[0].Value), `"downtime"`) && away.Load() {
 				return errors.New("away")
 			}
 			return nil
-		}
+		})
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()

@@ -149,13 +149,13 @@ func TestPostgreSQLOutlivesKeeperPausedDuringShutdown(t *testing.T) {
 		settle(time.Second)
 		h.pg.takeCalls()
 		var writes atomic.Int32
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			published := r.Kind == memory.Commit && r.Stage == memory.After && r.Key == h.client.Raw().KeeperKey("keeper1")
 			if published && writes.Add(1) == 1 {
 				h.pause()
 			}
 			return nil
-		}
+		})
 		h.stop()
 		h.wantCalls("the keeper is stopped")
 	})

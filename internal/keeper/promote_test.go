@@ -194,12 +194,12 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
 		replace := sync.OnceFunc(func() { h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Status.Master = "db2" }) })
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && r.Stage == memory.Before && strings.Contains(r.Key, "/timelines/") {
 				replace()
 			}
 			return nil
-		}
+		})
 		h.elect()
 		settle(3 * time.Second)
 		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
@@ -264,12 +264,12 @@ func TestPromotionTakesFourRoundTrips(t *testing.T) {
 		settle(10 * time.Second)
 		h.pg.takeCalls()
 		const trip = 100 * time.Millisecond
-		h.hook = func(_ context.Context, r memory.Request) error {
+		h.setHook(func(_ context.Context, r memory.Request) error {
 			if r.Stage == memory.Before && r.Kind != memory.Event {
 				time.Sleep(trip)
 			}
 			return nil
-		}
+		})
 		h.elect()
 		settle(4*trip + trip/2)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "promote") {

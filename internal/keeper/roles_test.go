@@ -38,7 +38,7 @@ func TestPrimaryEndpointNeedsTheRouteAndTheStore(t *testing.T) {
 		h.wantHTTPStatus("routed", "/primary", http.StatusOK)
 		h.wantHTTPStatus("routed", "/replica", http.StatusServiceUnavailable)
 
-		h.hook = func(context.Context, memory.Request) error { return errors.New("down") }
+		h.setHook(func(context.Context, memory.Request) error { return errors.New("down") })
 		settle(11 * time.Second)
 		h.wantHTTPStatus("without the store", "/primary", http.StatusServiceUnavailable)
 	})

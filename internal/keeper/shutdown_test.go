@@ -199,12 +199,12 @@ func checkMasterStops(t *testing.T, tt impossibleSwitchoverCase) {
 		}
 	}
 	began := time.Now().Add(5 * time.Second)
-	h.hook = func(context.Context, memory.Request) error {
+	h.setHook(func(context.Context, memory.Request) error {
 		if tt.away && time.Since(began) > time.Second {
 			return errors.New("no answer")
 		}
 		return nil
-	}
+	})
 	h.start()
 	settle(time.Until(began))
 	h.stop()

@@ -107,10 +107,10 @@ func TestSlowStoreDeposesNoLeader(t *testing.T) {
 func TestLeadersThatCannotWriteAreDeposedEverMoreRarely(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		defer f.startThree()()
-		f.makeRouteDue()
 		f.hangIf(func(r memory.Request) bool {
 			return slices.ContainsFunc(r.Ops, func(op kv.Op) bool { return op.Key == f.raw.ClusterDataKey() })
 		})
+		f.makeRouteDue()
 
 		time.Sleep(5 * time.Minute)
 		if n := f.depositions(); n == 0 || n > 30 {
