@@ -40,8 +40,10 @@ type Suspicion struct {
 	// Count is the number of consecutive writes without a refutation, from 1 to ConfirmedCount.
 	Count int            `json:"count"`
 	Cause SuspicionCause `json:"cause"`
-	// Lost is for how long the master had not answered the writer.
-	Lost time.Duration `json:"lost,omitempty"` // nanoseconds in JSON
+	// Lost is for how long the writer had seen no sign of life, and Unanswered for how long it had got no answer. That is
+	// longer if WAL has arrived meanwhile. Both are nanoseconds in JSON.
+	Lost       time.Duration `json:"lost,omitempty"`
+	Unanswered time.Duration `json:"unanswered,omitempty"`
 }
 
 // Concerns reports whether s is about the current generation of the master of cd, which may be nil.

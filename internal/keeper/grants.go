@@ -48,6 +48,7 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 	s := g.status.load()
 	k := grant.Keeper{UID: s.cluster.KeeperUID, BootUUID: s.cluster.BootUUID}
 	k.Primary = g.becomingMaster || s.hasPrimaryData()
+	k.UsersLockedOut = s.reconciler.UsersLockedOut && s.masterDB() != nil
 	if !s.cluster.Absent {
 		k.Data = s.cluster.Data
 	}

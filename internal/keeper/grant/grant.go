@@ -15,12 +15,13 @@ type Refusal string
 
 // The refusals, in the order in which they are checked.
 const (
-	NotRegistered Refusal = "the keeper has no cluster data that names its process"
-	OtherCluster  Refusal = "the keeper belongs to another cluster"
-	Disabled      Refusal = "leaseGrants is false"
-	OtherRoute    Refusal = "the route doesn't lead to that master"
-	OmitsDB       Refusal = "the request omits a db"
-	IsPrimary     Refusal = "the keeper's own instance may be a primary"
+	NotRegistered  Refusal = "the keeper has no cluster data that names its process"
+	OtherCluster   Refusal = "the keeper belongs to another cluster"
+	Disabled       Refusal = "leaseGrants is false"
+	OtherRoute     Refusal = "the route doesn't lead to that master"
+	OmitsDB        Refusal = "the request omits a db"
+	IsPrimary      Refusal = "the keeper's own instance may be a primary"
+	UsersLockedOut Refusal = "the keeper's instance admits no users yet"
 )
 
 // Keeper is what a keeper knows when it answers a request.
@@ -32,6 +33,9 @@ type Keeper struct {
 	// Primary reports that it could serve as the master without waiting for its grants: its data is a
 	// primary's, or is becoming one.
 	Primary bool
+	// UsersLockedOut reports that its primary admits no users (K10). Only the store can end that, so a grant would
+	// keep a master that serves no client from being replaced (S7).
+	UsersLockedOut bool
 }
 
 // Check returns why the request can't be granted, or "" if it can (L4).
@@ -50,6 +54,8 @@ func (k Keeper) Check(request cluster.GrantRequest) Refusal {
 		return OmitsDB
 	case k.Primary && cd.Master().Spec.KeeperUID != k.UID:
 		return IsPrimary
+	case k.UsersLockedOut:
+		return UsersLockedOut
 	}
 	return ""
 }

@@ -29,6 +29,9 @@ func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
 		"elected":        {func(k *Keeper, _ *cluster.GrantRequest) { k.Data.Cluster.Status.Master = "s" }, OtherRoute},
 		"omitted DB":     {func(_ *Keeper, r *cluster.GrantRequest) { r.DBs = []string{"m"} }, OmitsDB},
 		"former master":  {func(k *Keeper, _ *cluster.GrantRequest) { k.Primary = true }, IsPrimary},
+		"starting master": {func(k *Keeper, _ *cluster.GrantRequest) {
+			k.UID, k.Primary, k.UsersLockedOut = "km", true, true
+		}, UsersLockedOut},
 		"fenced": {func(k *Keeper, r *cluster.GrantRequest) {
 			k.Data.Proxy.Spec.MasterDBUID, r.Master = "", ""
 		}, OtherRoute},

@@ -27,6 +27,7 @@ func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.V
 	if l := w.link; l != nil {
 		s.ClusterUID, s.DB, s.MasterBootUUID = l.clusterUID, l.db, l.bootUUID
 		s.Generation = view.Data.Master().Generation
+		s.Unanswered = now.Sub(l.evidence.UnansweredSince())
 	}
 
 	call, next := w.counter.Next(now, loss, s.Generation, t)
@@ -127,7 +128,12 @@ func (w *Watcher) watchSuspicions(ctx context.Context) {
 
 // refute deletes the suspicions that the keeper knows to be wrong, and returns when to try again.
 func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
-	known := suspicion.Knowledge{KeeperUID: view.KeeperUID, Data: view.Data, HealthySince: w.healthySince}
+	known := suspicion.Knowledge{
+		KeeperUID:    view.KeeperUID,
+		Data:         view.Data,
+		HealthySince: w.healthySince,
+		Stages:       w.opts.Monitor.Observation().Report.Stages,
+	}
 	if w.link != nil {
 		known.HeardAt = w.link.evidence.HeardAt()
 	}

@@ -50,10 +50,10 @@ func neverRefute(kind world.Kind) Injection {
 	})
 }
 
-// refuteForever hides from the keepers for how long the others have lost the master.
+// refuteForever hides from the keepers that the proxies refute suspicions.
 func refuteForever(_ *world.Process, b kv.Backend) kv.Backend {
 	return forgedStore{b, func(all pairs) pairs {
-		return edit(all, suspicionPath, func(s *cluster.Suspicion) { s.Lost = 0 })
+		return edit(all, world.ProxyInfoPath, func(info *cluster.ProxyInfo) { info.Features = nil })
 	}}
 }
 

@@ -43,6 +43,7 @@ var nearMisses = []Scenario{
 
 	// The master seems alive, but must be replaced.
 	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
+	{"store-lost-during-lockout", storeLostDuringLockout, requires(selected, twoStandbys, anyMaster, fullReports)},
 	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},
 	{"leader-freezes-with-master", leaderFreezesWithMaster, requires(selected, candidate, twoSentinels, fullReports)},
 
@@ -349,6 +350,20 @@ func startFails(n *faults.Nemesis) {
 		n.Check.Failf(invariants.FastStartFailover, "%s can't start PostgreSQL and is not replaced within %s",
 			master.Name, timeout)
 	}
+}
+
+// storeLostDuringLockout disconnects the master's keeper from the store when it has started PostgreSQL, which admits no
+// users yet. Without the store it never will, so the master must be replaced (doc/protocol.md S7, K10).
+func storeLostDuringLockout(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer allowFailover(n)()
+	n.KillPostgres(master, true)
+	for !master.Host.Instance.State().Running && !n.Check.Violated() {
+		w.Sleep(time.Millisecond)
+	}
+
+	defer n.DisconnectFromStore(master)()
+	expectFailover(n, master, "its keeper lost the store during a start", 2*w.Config.FailInterval()+20*time.Second)
 }
 
 func postmasterHangs(n *faults.Nemesis) {

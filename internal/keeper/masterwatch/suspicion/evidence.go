@@ -1,6 +1,7 @@
 package suspicion
 
 import (
+	"cmp"
 	"time"
 
 	"stolon/internal/cluster"
@@ -43,7 +44,7 @@ type Probes struct {
 	Sample  bool // of the local standby, which may still receive WAL
 }
 
-// A Loss is a period in which the master has answered no probe. The zero value means that it has answered.
+// A Loss is a period in which the master has answered no probe and sent no WAL. The zero value means none.
 type Loss struct {
 	// Since is when the first unanswered probe was sent. It identifies the Loss.
 	Since mono.Time
@@ -56,6 +57,9 @@ type Loss struct {
 // ready for use.
 type Evidence struct {
 	lostSince mono.Time
+	// unansweredSince is like lostSince, but new WAL doesn't reset it.
+	unansweredSince mono.Time
+
 	heardAt   mono.Time // when the latest answered probe was sent
 	roundTrip time.Duration
 	// closed reports that the session has ended or a connection was refused, and none was accepted since.
@@ -107,8 +111,8 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 	}
 	p.Sample = p.Connect && e.standby.Streaming && !e.lostSince.IsZero()
 
-	if e.lostSince.IsZero() && (p.Ping || p.Connect) {
-		e.lostSince = now
+	if p.Ping || p.Connect {
+		e.lostSince, e.unansweredSince = cmp.Or(e.lostSince, now), cmp.Or(e.unansweredSince, now)
 	}
 	e.probedAt, e.urgent = now, false
 	return p, now.Add(interval)
@@ -144,6 +148,10 @@ func (e *Evidence) Closed() bool { return e.closed }
 // HeardAt returns a time at or after which the master was alive; zero if it has never answered.
 func (e *Evidence) HeardAt() mono.Time { return e.heardAt }
 
+// UnansweredSince returns when the first unanswered probe was sent, even if WAL has arrived since; zero if there is
+// none.
+func (e *Evidence) UnansweredSince() mono.Time { return e.unansweredSince }
+
 // ProbeNow makes a probe due at once.
 func (e *Evidence) ProbeNow() { e.urgent = true }
 
@@ -152,10 +160,15 @@ func (e *Evidence) heard(sentAt mono.Time) {
 	e.lostSince, e.closed = 0, false
 }
 
+func (e *Evidence) answered(sentAt mono.Time) {
+	e.unansweredSince = 0
+	e.heard(sentAt)
+}
+
 // PingAnswered records the answer to the last Ping.
 func (e *Evidence) PingAnswered(now mono.Time) {
 	e.session, e.roundTrip = idle, now.Sub(e.pingedAt)
-	e.heard(e.pingedAt)
+	e.answered(e.pingedAt)
 }
 
 // SessionEnded records that a Ping has failed. closed is false if it has timed out.
@@ -182,14 +195,14 @@ func (e *Evidence) ConnectAnswered(sentAt, now mono.Time) {
 	}
 	if !e.foreign {
 		e.roundTrip = now.Sub(sentAt)
-		e.heard(sentAt)
+		e.answered(sentAt)
 	}
 }
 
 // LoggedIn records that a Login has reached the master.
 func (e *Evidence) LoggedIn(sentAt mono.Time) {
 	e.session, e.foreign, e.loginFailures = idle, false, 0
-	e.heard(sentAt)
+	e.answered(sentAt)
 }
 
 // LoginFailed records that a Login has failed. foreign reports that it has reached another server, whose answers then

@@ -28,6 +28,8 @@ type Knowledge struct {
 	HeardAt mono.Time
 	// HealthySince is since when the keeper's instance has been healthy; zero if it isn't.
 	HealthySince mono.Time
+	// Stages are those of the instance's latest sample.
+	Stages cluster.Stages
 }
 
 // A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3, D5). The zero value is ready for
@@ -130,7 +132,11 @@ func (r *Refuter) isIsolated(now mono.Time, k Knowledge, t Timing) bool {
 		}
 		s := r.seen[db.Spec.KeeperUID]
 		recent := s.goneAt.IsZero() || now.Sub(s.goneAt) <= 2*t.slowGap()
-		if s.DB != master.UID || s.Lost < t.Lasting() || !recent {
+		lost := s.Lost
+		if k.Stages.Flush(db.UID).Backlog > 0 {
+			lost = max(lost, s.Unanswered) // WAL also arrives if only the packets to the master are dropped
+		}
+		if s.DB != master.UID || lost < t.Lasting() || !recent {
 			return false
 		}
 		standbys++

@@ -155,6 +155,22 @@ func TestCounter(t *testing.T) {
 	}
 }
 
+func TestWALEndsALossButIsNoAnswer(t *testing.T) {
+	var e Evidence
+	e.NextProbes(at(0), timing)
+	e.Sampled(Standby{Began: at(time.Second), Streaming: true, Position: 1})
+	e.Sampled(Standby{Began: at(2 * time.Second), Streaming: true, Position: 2})
+	e.NextProbes(at(3*time.Second), timing)
+	if lost, unanswered := e.Loss().Since, e.UnansweredSince(); lost != at(3*time.Second) || unanswered != at(0) {
+		t.Errorf("lost since %v, unanswered since %v; want %v and %v", lost, unanswered, at(3*time.Second), at(0))
+	}
+
+	e.ConnectAnswered(at(3*time.Second), at(4*time.Second))
+	if got := e.UnansweredSince(); !got.IsZero() {
+		t.Errorf("unanswered since %v after an answer, want zero", got)
+	}
+}
+
 func TestBrokenLinkCausesFewStoreCalls(t *testing.T) {
 	run := counterRun{cause: cluster.CauseRefused, refuteUntil: 10 * time.Minute}
 	run.confirm()
@@ -202,6 +218,11 @@ func TestRefuter(t *testing.T) {
 	recent := map[string]Record{"kb": against("a", time.Minute), "kc": against("a", time.Second)}
 	master := Knowledge{KeeperUID: "ka", HealthySince: at(-time.Minute)}
 	restarted := Knowledge{KeeperUID: "ka", HealthySince: at(-time.Second)}
+	walArrived := map[string]Record{"kb": against("a", time.Minute), "kc": {
+		Suspicion: cluster.Suspicion{DB: "a", Count: 1, Lost: time.Second, Unanswered: time.Minute}, Revision: 1,
+	}}
+	unconfirmed := master
+	unconfirmed.Stages = cluster.Stages{{Kind: cluster.StageFlush, DB: "c", Backlog: 56}}
 	b, bc := []string{"kb"}, []string{"kb", "kc"}
 
 	for name, tt := range map[string]struct {
@@ -214,6 +235,9 @@ func TestRefuter(t *testing.T) {
 		"PostgreSQL was down":     {both, restarted, Deletion{Keepers: bc}},
 		"one standby lost lately": {recent, master, Deletion{Keepers: bc}},
 		"all lost for long":       {both, master, Deletion{Keepers: bc, Isolated: true}},
+		"WAL is confirmed":        {walArrived, master, Deletion{Keepers: bc}},
+		"WAL is unconfirmed":      {walArrived, unconfirmed, Deletion{Keepers: bc, Isolated: true}},
+		"slow standby":            {recent, unconfirmed, Deletion{Keepers: bc}},
 		"former master":           {map[string]Record{"kb": against("c", 0)}, master, Deletion{}},
 		"removed writer":          {map[string]Record{"kx": against("x", 0)}, master, Deletion{Keepers: []string{"kx"}}},
 		"heard before":            {one, Knowledge{KeeperUID: "kc", HeardAt: at(-ms)}, Deletion{}},
