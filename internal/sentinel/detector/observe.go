@@ -173,9 +173,11 @@ func (o *observer) observeDBs() {
 }
 
 // extendTimeoutsUntilRegistered excludes the time in which a restarted keeper waits for a leader to
-// record its process. Without a leader, the delay is no fault of the keeper or its instance.
+// record its process. Without a leader, the delay is no fault of the keeper or its instance. The first
+// such process gets a whole failInterval for the start; later ones don't, or a crash loop would never end.
 func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster.DB) {
-	if obs.AwaitingRegistration {
+	awaited := obs.AwaitingRegistration
+	if awaited {
 		waited := o.now.Sub(obs.ObservedAt)
 		obs.Failing.Since = min(obs.Failing.Since.Add(waited), o.now)
 		obs.Generation.Since = min(obs.Generation.Since.Add(waited), o.now)
@@ -184,6 +186,13 @@ func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster
 	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
 	obs.AwaitingRegistration = stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID
 	obs.ObservedAt = o.now
+
+	switch registered := awaited && !obs.AwaitingRegistration; {
+	case !obs.Failing.Active:
+		obs.Restarted = false
+	case registered && !obs.Restarted:
+		obs.Restarted, obs.Failing.Since = true, o.now
+	}
 }
 
 func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
