@@ -130,6 +130,31 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 	})
 }
 
+// A standby receives the empty history file of a skipped timeline, and PostgreSQL marks it for archiving.
+func TestSkippedTimelineKeepsItsHistoryInTheArchive(t *testing.T) {
+	t.Parallel()
+	const history = "1\t0/1000000\tno recovery target specified\n"
+	a := harness.NewArchive(t)
+	must(t, os.WriteFile(a.Path("wal/00000002.history"), []byte(history), 0o600))
+	overwrite := "cp %p " + a.Path("wal/%f")
+	c := startSyncCluster(t, map[string]string{
+		"archive_mode": "always", "archive_command": overwrite, "restore_command": a.RestoreCommand(),
+	})
+
+	c.killAndAwaitCommits(t, c.master)
+	c.spare.SQL().AwaitQuery(waitTimeout,
+		"select count(*) from pg_ls_archive_statusdir() where name ~ '^0000000[23].history.done'", "2")
+	if got, err := os.ReadFile(a.Path("wal/00000002.history")); string(got) != history {
+		t.Errorf("the archive's history of timeline 2 = %q, %v, want %q", got, err, history)
+	}
+	if got, err := os.ReadFile(a.Path("wal/00000003.history")); len(got) == 0 {
+		t.Errorf("the history of timeline 3 is not archived: %v", err)
+	}
+	if got := c.Data().Cluster.Spec.PGParameters["archive_command"]; got != overwrite {
+		t.Errorf("the spec's archive_command = %q, want %q", got, overwrite)
+	}
+}
+
 // restoreRejection returns why the keeper's standby has last rejected a segment of the archive, if it has.
 func restoreRejection(k *harness.Keeper) (string, bool) {
 	why := walrestore.Archive{DataDir: k.PGDir()}.Rejection()

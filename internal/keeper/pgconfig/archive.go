@@ -2,6 +2,7 @@ package pgconfig
 
 import (
 	"maps"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
@@ -48,4 +49,14 @@ func SuspendArchiving(config conf.Config) conf.Config {
 	config.Parameters = maps.Clone(config.Parameters)
 	config.Parameters["archive_command"] = ""
 	return config
+}
+
+// guardArchiveCommand keeps the empty history files of skipped timelines from archive_command. Only a WAL receiver with
+// archive_mode = always marks them for archiving, and it wakes the archiver at once. That mode may still be in effect
+// after it has left the spec, so the guard also applies wherever a promotion can skip timelines.
+func guardArchiveCommand(params map[string]string) {
+	needed := strings.EqualFold(params["archive_mode"], "always") || params[RestoreCommand] != ""
+	if command := params[conf.ArchiveCommand]; needed && command != "" {
+		params[conf.ArchiveCommand] = conf.GuardArchiveCommand(command)
+	}
 }

@@ -146,6 +146,7 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 	if command := params[RestoreCommand]; command != "" && !r.mayDependOnArchive() {
 		params[RestoreCommand] = conf.WrapRestoreCommand(r.Setup.Executable, command)
 	}
+	guardArchiveCommand(params)
 	if r.syncsSlots() {
 		r.addSlotSync(params, mode)
 	}

@@ -61,7 +61,8 @@ func (a Archive) SkipTimelines(current, next uint64) error {
 }
 
 // excludeSkippedTimelines marks the empty history files of SkipTimelines as archived. With archive_mode = always a WAL
-// receiver marks them as ready, and the archiver would fail forever on the archive's file of the same name.
+// receiver marks them as ready, and an archive_library would fail forever on the archive's file of the same name. An
+// archive_command never gets them (conf.GuardArchiveCommand).
 func (a Archive) excludeSkippedTimelines() error {
 	dir := waldir.Of(a.DataDir)
 	statuses, err := dir.ArchiveStatuses()
