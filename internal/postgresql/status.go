@@ -41,6 +41,8 @@ type DataDirStatus struct {
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
+	// RestoreSuspendable reports whether that command runs through the keeper's program.
+	RestoreSuspendable bool
 	// RestoreSuspended and RestoreRejection are Suspended and Rejection of walrestore.Archive.
 	RestoreSuspended bool
 	RestoreRejection string

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
@@ -143,6 +145,40 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 		t.Errorf("%s standbys stream", n)
 	}
 	promoted(t, c)
+}
+
+// doc/protocol.md K21. The archive is still used for a timeline that the primary can't deliver.
+func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	source := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
+	})})
+	primary, successor := pair(source)
+	primary.SQL().Query("create table rows as select 1 as n")
+	config := streaming(primary)
+	config["archiveRecoverySettings"] = harness.Spec{
+		"restoreCommand": "test -e " + a.Path("hang") + " && sleep 600; " + a.RestoreCommand(),
+	}
+	c := standbyCluster(t, primary, 1, config, nil)
+	k := c.Keepers[0]
+	k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
+
+	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
+	k.SignalServer("walreceiver", unix.SIGTERM) // then it tries the archive
+	awaitProblem(t, c, "restore_command hangs")
+	primary.SQL().Query("insert into rows values (2)")
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	c.AwaitHistory(waitTimeout, "restore_command hung")
+
+	must(t, os.Remove(a.Path("hang")))
+	source.AwaitCaughtUp(waitTimeout, primary, successor)
+	primary.Stop()
+	source.AwaitMaster(waitTimeout, successor)
+	successor.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	successor.SQL().Query("insert into rows values (3)")
+	successor.SQL().Query("select pg_switch_wal()")
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 }
 
 // HA-2, HA-5 and HA-15 in a standby cluster: another keeper follows the external primary, clients are

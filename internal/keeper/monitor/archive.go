@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
@@ -74,12 +75,18 @@ func (a *archiveTracker) observe(r Report, upstream string) {
 	}
 }
 
-// healthyUpstream returns the UID of the followed DB, or "" if there is none or it is unhealthy.
+// healthyUpstream returns the UID of the followed DB, or "" if there is none or it is unhealthy. An external primary
+// always counts as healthy: no successor will be elected, so a slow archive may be the only source of WAL.
 func healthyUpstream(view clusterview.View) string {
-	if db := view.DB(); db != nil {
-		if followed := pgconfig.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
-			return followed.UID
-		}
+	db := view.DB()
+	if db == nil {
+		return ""
+	}
+	if pgconfig.FollowsExternal(db) {
+		return string(cluster.FollowExternal)
+	}
+	if followed := pgconfig.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
+		return followed.UID
 	}
 	return ""
 }
@@ -100,21 +107,20 @@ func (m *Monitor) AbandonArchive(why string) {
 	m.RequestRefresh()
 }
 
-// superviseRestoreCommand abandons the archive if its command hangs and the instance gets its WAL from a DB of the
-// cluster. It suspends the command while the archive is abandoned.
+// superviseRestoreCommand abandons the archive if its command hangs and the instance can stream instead.
+// It suspends the command while the archive is abandoned.
 func (m *Monitor) superviseRestoreCommand(r Report) {
 	timeout := RestoreCommandTimeout
 	if replayNeededFor(m.opts.Cluster.View(), r) == "" {
 		timeout = unneededRestoreTimeout
 	}
-	saved := m.opts.Saved.State()
-	followsMember := saved.Followed.DB != "" && !saved.DB.Initializing
+	optional := r.DataDir.RestoreSuspendable && !m.opts.Saved.State().DB.Initializing
 	m.mu.Lock()
 	archive := m.archive
 	m.mu.Unlock()
 
 	suspend := archive.abandoned()
-	if followsMember && archive.hangs(r.At, timeout) {
+	if optional && archive.hangs(r.At, timeout) {
 		m.log.Warn("restore_command hangs, continuing without it")
 		m.AbandonArchive("restore_command hung")
 		suspend = true

@@ -3,6 +3,7 @@ package pgconfig
 import (
 	"testing"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -16,6 +17,28 @@ func TestArchiveCommandIsGuardedWhereItMayGetEmptyHistoryFiles(t *testing.T) {
 		params := map[string]string{"archive_mode": tt.mode, RestoreCommand: tt.restore, conf.ArchiveCommand: tt.command}
 		if guardArchiveCommand(params); params[conf.ArchiveCommand] != tt.want {
 			t.Errorf("%+v: got %q", tt, params[conf.ArchiveCommand])
+		}
+	}
+}
+
+func TestRestoreCommandIsWrappedUnlessTheArchiveIsTheOnlySource(t *testing.T) {
+	external := func(conninfo string) *cluster.FollowConfig {
+		settings := &cluster.StandbySettings{PrimaryConninfo: conninfo}
+		return &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: settings}
+	}
+	for name, tt := range map[string]struct {
+		spec cluster.DBSpec
+		want string
+	}{
+		"member": {cluster.DBSpec{}, conf.WrapRestoreCommand("", "fetch", conf.UpstreamOnly)},
+		"streaming": {
+			cluster.DBSpec{FollowConfig: external("host=outside")}, conf.WrapRestoreCommand("", "fetch", conf.AlsoArchive),
+		},
+		"archive only": {cluster.DBSpec{FollowConfig: external("")}, "fetch"},
+		"restore":      {cluster.DBSpec{InitMode: cluster.InitPITR}, "fetch"},
+	} {
+		if got := (Renderer{DB: &cluster.DB{Spec: &tt.spec}}).wrapRestoreCommand("fetch"); got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
 }

@@ -32,10 +32,27 @@ func FollowsExternal(db *cluster.DB) bool {
 	return follow != nil && follow.Type == cluster.FollowExternal
 }
 
-// mayDependOnArchive reports whether the DB is restored or follows an external primary. The archive may then be its
-// only source of WAL, so PostgreSQL must get its failures and history files.
-func (r Renderer) mayDependOnArchive() bool {
-	return FollowsExternal(r.DB) || r.DB.Spec.InitMode == cluster.InitPITR
+// wrapRestoreCommand returns the command to run for the user's restore_command (doc/protocol.md K21). Where the archive
+// may be the only source of WAL, that is the command itself: PostgreSQL must get its failures, and it can't be
+// suspended.
+func (r Renderer) wrapRestoreCommand(command string) string {
+	switch {
+	case command == "":
+		return ""
+	case streamsFromExternal(r.DB):
+		return conf.WrapRestoreCommand(r.Setup.Executable, command, conf.AlsoArchive)
+	case FollowsExternal(r.DB), r.DB.Spec.InitMode == cluster.InitPITR:
+		return command
+	}
+	return conf.WrapRestoreCommand(r.Setup.Executable, command, conf.UpstreamOnly)
+}
+
+func streamsFromExternal(db *cluster.DB) bool {
+	if !FollowsExternal(db) {
+		return false
+	}
+	settings := db.Spec.FollowConfig.StandbySettings
+	return settings != nil && settings.PrimaryConninfo != ""
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.
@@ -47,7 +64,7 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 		// Not "latest": it must not switch to a timeline of which a history file is left over.
 		return &conf.Recovery{Standby: true, TargetTimeline: "current"}
 	case FollowsExternal(r.DB):
-		return externalRecovery(r.DB.Spec.FollowConfig)
+		return r.externalRecovery()
 	}
 
 	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(r.DB.UID)}
@@ -80,7 +97,8 @@ func (r Renderer) upstream(from *cluster.DB, applicationName string) conf.Primar
 
 // externalRecovery returns the settings for following a primary outside of the cluster: by streaming, from its
 // archive, or both.
-func externalRecovery(follow *cluster.FollowConfig) *conf.Recovery {
+func (r Renderer) externalRecovery() *conf.Recovery {
+	follow := r.DB.Spec.FollowConfig
 	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest"}
 	if s := follow.StandbySettings; s != nil {
 		recovery.PrimaryConninfo = s.PrimaryConninfo
@@ -88,7 +106,8 @@ func externalRecovery(follow *cluster.FollowConfig) *conf.Recovery {
 		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
 	}
 	if archive := follow.ArchiveRecoverySettings; archive != nil {
-		recovery.RestoreCommand = &archive.RestoreCommand
+		command := r.wrapRestoreCommand(archive.RestoreCommand)
+		recovery.RestoreCommand = &command
 	}
 	return recovery
 }

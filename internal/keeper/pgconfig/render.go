@@ -143,8 +143,8 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
 	}
 	// A primary gets the same value as a standby, because a change needs a restart before PostgreSQL 14.
-	if command := params[RestoreCommand]; command != "" && !r.mayDependOnArchive() {
-		params[RestoreCommand] = conf.WrapRestoreCommand(r.Setup.Executable, command)
+	if command := params[RestoreCommand]; command != "" {
+		params[RestoreCommand] = r.wrapRestoreCommand(command)
 	}
 	guardArchiveCommand(params)
 	if r.syncsSlots() {

@@ -5,6 +5,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // standbyClusterInput returns the input of keeper2, whose db2 is the master of a standby cluster.
@@ -50,7 +51,8 @@ func TestExternalPrimaryIsFollowed(t *testing.T) {
 	}
 	got := start.Config.Recovery.Parameters()
 	for name, want := range map[string]string{"primary_conninfo": "host=outside", "primary_slot_name": "slot",
-		"recovery_min_apply_delay": "5s", "restore_command": "fetch %f %p", "recovery_target_timeline": "latest"} {
+		"recovery_min_apply_delay": "5s", "recovery_target_timeline": "latest",
+		"restore_command": conf.WrapRestoreCommand("", "fetch %f %p", conf.AlsoArchive)} {
 		if got[name] != want {
 			t.Errorf("%s = %q at the first start, want %q", name, got[name], want)
 		}
@@ -109,7 +111,7 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 			"restored, and follows its own archive",
 			initInput(cluster.InitPITR, external("from its own")),
 			is[Restore](),
-			"from its own",
+			conf.WrapRestoreCommand("", "from its own", conf.AlsoArchive),
 		},
 		{"restored without an archive", initInput(cluster.InitPITR, bare), is[Restore](), ""},
 	} {

@@ -83,7 +83,9 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
 		if status.StandbySignal || status.State != postgresql.InProduction {
-			status.RunsRestoreCommand = postmaster.StartupHasChild()
+			command := postmaster.StartupCommand()
+			status.RunsRestoreCommand = command != ""
+			status.RestoreSuspendable = conf.IsWrappedRestoreCommand(command)
 		}
 		status.RestoreSuspended = d.Archive().Suspended()
 		status.RestoreRejection = d.Archive().Rejection()

@@ -125,26 +125,31 @@ func (p *Process) PendingLogins() []int {
 	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" })
 }
 
-// StartupHasChild reports whether the startup process of a postmaster is running a command. PostgreSQL has no wait
-// event for that before version 15, and can't be asked for it before recovery is consistent.
-func (p *Process) StartupHasChild() bool {
-	for _, pid := range children(p.PID) {
-		if hasType(pid, "startup") {
-			return len(children(pid)) > 0
-		}
+// StartupCommand returns the command line of the command that the startup process of a postmaster is running, or "".
+// PostgreSQL has no wait event for that before version 15, and can't be asked for it before recovery is consistent.
+func (p *Process) StartupCommand() string {
+	commands := children(p.childOfType("startup"))
+	if len(commands) == 0 {
+		return ""
 	}
-	return false
+	return strings.Join(CommandLine(commands[0]), " ")
 }
 
 // CheckpointerWrites returns how many bytes the checkpointer of a postmaster has written, or 0 if that is unknown.
 func (p *Process) CheckpointerWrites() uint64 {
+	process, err := procfs.NewProc(p.childOfType("checkpointer"))
+	if err != nil {
+		return 0
+	}
+	counters, _ := process.IO() // it may have exited
+	return counters.WChar
+}
+
+// childOfType returns the process ID of a postmaster's oldest child of that type, or 0, which is no process.
+func (p *Process) childOfType(backendType string) int {
 	for _, pid := range children(p.PID) {
-		if !hasType(pid, "checkpointer") {
-			continue
-		}
-		if process, err := procfs.NewProc(pid); err == nil {
-			counters, _ := process.IO() // it may have exited
-			return counters.WChar
+		if hasType(pid, backendType) {
+			return pid
 		}
 	}
 	return 0

@@ -1,5 +1,5 @@
-// Package walrestore runs the restore_command of a standby that also streams from a DB of the cluster, so that the
-// archive's failures and content can't block or damage the standby (doc/protocol.md K21).
+// Package walrestore runs the restore_command of a standby that also streams, so that the archive's failures and
+// content can't block or damage the standby (doc/protocol.md K21).
 //
 // PostgreSQL exits if restore_command is killed or a history file is invalid. It also replaces a segment in pg_wal with
 // the archive's file before it has validated that, although the segment may have the only copy of a commit. So it is
@@ -32,7 +32,7 @@ import (
 
 // Files in pg_wal, besides conf.RestoreSuspendedFile.
 const (
-	rejectionFile = "stolon_restore_rejected" // why a segment was last rejected
+	rejectionFile = "stolon_restore_rejected" // why a file was last rejected
 	timelineFile  = "stolon_restore_timeline" // the highest result of ProbeTimelines
 )
 
@@ -56,11 +56,9 @@ type Archive struct {
 }
 
 // Main restores one file into the current directory, and returns the exit status. args are the values of %f, %p and
-// %r, and the user's restore_command.
-//
-// It delivers no history files, because a standby receives those of its own history from its upstream.
+// %r, the user's restore_command, and a conf.HistorySource.
 func Main(args []string, stderr *os.File) int {
-	if len(args) != 4 {
+	if len(args) != 5 {
 		_, _ = fmt.Fprintln(stderr, "stolon: this mode is only for PostgreSQL's restore_command")
 		return 2
 	}
@@ -75,11 +73,16 @@ func Main(args []string, stderr *os.File) int {
 		_, _ = fmt.Fprintf(stderr, "stolon: exclude empty history files from archiving: %v\n", err)
 	}
 
-	err := errNotArchived
-	if wal.IsSegmentName(name) {
+	var err error
+	switch timeline, parseErr := strconv.ParseUint(strings.TrimSuffix(name, ".history"), 16, 32); {
+	case wal.IsSegmentName(name):
 		err = a.restoreSegment(ctx, name, path)
-	} else if timeline, e := strconv.ParseUint(strings.TrimSuffix(name, ".history"), 16, 32); e == nil && !a.has(name) {
-		err = cmp.Or(a.ProbeTimelines(ctx, timeline), err)
+	case parseErr != nil || a.has(name):
+		err = errNotArchived
+	case conf.HistorySource(args[4]) == conf.AlsoArchive:
+		err = a.restoreHistory(ctx, name, path)
+	default:
+		err = cmp.Or(a.ProbeTimelines(ctx, timeline), errNotArchived)
 	}
 
 	if err == nil {
@@ -110,10 +113,31 @@ func (a Archive) restoreSegment(ctx context.Context, name, path string) error {
 	}
 
 	if err := checkSegment(name, archived, local, systemID); err != nil {
-		why := fmt.Sprintf("the archive's segment %s was rejected: %v", name, err)
-		return errors.Join(err, os.WriteFile(a.path(rejectionFile), []byte(why), 0o600))
+		return a.reject("segment "+name, err)
 	}
 	return nil
+}
+
+// restoreHistory restores a timeline history file to path, and returns nil if it is valid.
+func (a Archive) restoreHistory(ctx context.Context, name, path string) error {
+	if err := a.run(ctx, name, path); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+
+	if entries, err := wal.ParseHistory(string(text)); len(entries) == 0 {
+		return a.reject("file "+name, cmp.Or(err, errors.New("it is empty")))
+	}
+	return nil
+}
+
+// reject records why a file of the archive is not used, and returns that reason.
+func (a Archive) reject(file string, reason error) error {
+	why := fmt.Sprintf("the archive's %s was rejected: %v", file, reason)
+	return errors.Join(reason, os.WriteFile(a.path(rejectionFile), []byte(why), 0o600))
 }
 
 // run runs the command for one file, until ctx ends or the archive is suspended.
@@ -175,7 +199,7 @@ func (a Archive) Suspend(suspended bool) error {
 // Suspended reports whether Suspend is in effect.
 func (a Archive) Suspended() bool { return a.has(conf.RestoreSuspendedFile) }
 
-// Rejection returns why a segment of the archive was last rejected, or "".
+// Rejection returns why a file of the archive was last rejected, or "".
 func (a Archive) Rejection() string {
 	why, _ := os.ReadFile(a.path(rejectionFile)) // usually there is none
 	return string(why)

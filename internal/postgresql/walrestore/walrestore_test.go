@@ -118,7 +118,7 @@ func TestResetKeepsOnlyTheSkippedTimelinesOfAPromotion(t *testing.T) {
 
 func TestSkippedTimelinesAreNotArchived(t *testing.T) {
 	for name, trigger := range map[string]func(Archive){
-		"next request": func(Archive) { Main([]string{"00000003.history", "target", "", "false"}, os.Stderr) },
+		"next request": func(Archive) { Main([]string{"00000003.history", "target", "", "false", "upstream"}, os.Stderr) },
 		"resumption":   func(a Archive) { testutil.Must(t, a.Suspend(false)) },
 	} {
 		a := newArchive(t, "")
@@ -133,6 +133,25 @@ func TestSkippedTimelinesAreNotArchived(t *testing.T) {
 		if !a.has("archive_status/00000002.history.done") || !a.has("archive_status/00000003.history.ready") {
 			got, _ := filepath.Glob(a.path("archive_status/*"))
 			t.Errorf("%s: statuses = %q, want timeline 2 done and 3 ready", name, got)
+		}
+	}
+}
+
+func TestOnlyAStandbyClusterGetsValidHistoryFilesFromTheArchive(t *testing.T) {
+	for _, tt := range []struct {
+		source  conf.HistorySource
+		content string
+		want    int
+	}{
+		{conf.UpstreamOnly, "1 0/3000000", 1},
+		{conf.AlsoArchive, "1 0/3000000", 0},
+		{conf.AlsoArchive, "garbage", 1},
+		{conf.AlsoArchive, "", 1},
+	} {
+		t.Chdir(newArchive(t, "").DataDir)
+		command := "test %f = 00000002.history && echo " + tt.content + " > %p"
+		if got := Main([]string{"00000002.history", "target", "", command, string(tt.source)}, os.Stderr); got != tt.want {
+			t.Errorf("%s, %q: exit status %d, want %d", tt.source, tt.content, got, tt.want)
 		}
 	}
 }
