@@ -37,6 +37,9 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
+	// RecoveryScan changes with each file while such a server passes over its directories, for example to fsync them.
+	// It is empty at other times.
+	RecoveryScan string
 	// CheckpointedMiB is how much the checkpointer of such a server has written.
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -15,6 +16,7 @@ type progressTracker struct {
 	segment  string // the highest since the instance last accepted connections
 	written  uint64 // likewise, of DataDirStatus.CheckpointedMiB
 	replayed wal.LSN
+	scan     scanTracker
 
 	advancedAt mono.Time
 	waiters    int    // calls of WhileAdvancing
@@ -27,17 +29,20 @@ func (p *progressTracker) observe(r Report) mono.Time {
 		p.dbUID = r.DBUID
 		p.segment, p.replayed = "", 0
 		p.written = 0
+		p.scan = scanTracker{}
 	}
 
 	// Recovery ends with a checkpoint. A restartpoint must not hide a restore_command that hangs.
 	checkpointing := r.DataDir.CheckpointedMiB > p.written && !r.DataDir.RunsRestoreCommand
-	advanced := r.DataDir.RecoverySegment > p.segment || checkpointing
+	scanning := p.scan.advances(r.DataDir)
+	advanced := r.DataDir.RecoverySegment > p.segment || checkpointing || scanning
 	p.written = max(p.written, r.DataDir.CheckpointedMiB)
 	p.segment = max(p.segment, r.DataDir.RecoverySegment)
 	if r.Sample != nil {
 		advanced = r.isStandby() && r.Sample.Replayed > p.replayed
 		p.segment = ""
 		p.written = 0
+		p.scan = scanTracker{}
 		p.replayed = max(p.replayed, r.Sample.Replayed)
 	}
 
@@ -49,6 +54,30 @@ func (p *progressTracker) observe(r Report) mono.Time {
 		p.count++
 	}
 	return p.advancedAt
+}
+
+// scanTracker orders the values of DataDirStatus.RecoveryScan, by counting how many each postmaster has shown.
+type scanTracker struct {
+	pid      int
+	position string
+	steps    int // of that postmaster
+	most     int // of any postmaster
+}
+
+// advances reports whether a scan has come further than all earlier ones.
+func (s *scanTracker) advances(dir postgresql.DataDirStatus) bool {
+	if dir.PID != s.pid {
+		*s = scanTracker{pid: dir.PID, most: s.most}
+	}
+	if dir.RecoveryScan == "" || dir.RecoveryScan == s.position {
+		return false
+	}
+
+	s.position = dir.RecoveryScan
+	s.steps++
+	further := s.steps > s.most
+	s.most = max(s.most, s.steps)
+	return further
 }
 
 // WhileAdvancing calls wait with a context that ends after the timeout, and calls it again as long as recovery has

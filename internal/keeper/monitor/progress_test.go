@@ -11,6 +11,9 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	starting := func(segment string) Report {
 		return Report{DataDir: postgresql.DataDirStatus{RecoverySegment: segment}}
 	}
+	scanning := func(pid int, file string) Report {
+		return Report{DataDir: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
+	}
 	replayed := func(position wal.LSN) Report { return Report{Sample: &postgresql.Sample{Replayed: position}} }
 
 	for _, tt := range []struct {
@@ -21,6 +24,9 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	}{
 		{"crash recovery", 0, []Report{starting("1"), starting("1"), starting("2")}, 2},
 		{"recovery that starts again", 0, []Report{starting("2"), starting(""), starting("1"), starting("2")}, 1},
+		{"fsync", 0, []Report{scanning(1, "b"), scanning(1, "a"), scanning(1, ""), scanning(1, "a")}, 2},
+		{"fsync that starts again", 0, []Report{scanning(1, "a"), scanning(2, "b"), scanning(3, "c")}, 1},
+		{"fsync after a later crash", 0, []Report{scanning(1, "a"), replayed(1), scanning(2, "a")}, 2},
 		{"promotion", 1, []Report{replayed(1), replayed(2), replayed(2)}, 2},
 		{"standby in service", 0, []Report{replayed(1), replayed(2)}, 0},
 	} {

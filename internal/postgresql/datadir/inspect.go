@@ -79,7 +79,8 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 			status.Address, status.Port = file.Address, file.Port
 		}
 		if file.Status != proc.StatusReady {
-			status.RecoverySegment = d.tracker.RecoverySegment()
+			position := postmaster.RecoveryPosition()
+			status.RecoverySegment, status.RecoveryScan = position.Segment, position.Scan
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
 		if status.StandbySignal || status.State != postgresql.InProduction {

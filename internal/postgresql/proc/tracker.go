@@ -97,18 +97,6 @@ func (t *Tracker) Children() ([]string, error) {
 	return titles, err
 }
 
-// RecoverySegment returns the name of the WAL segment that the startup process has in its title, or "".
-func (t *Tracker) RecoverySegment() string {
-	titles, _ := t.Children() // without /proc no other process is found either
-	for _, title := range titles {
-		if _, rest, found := strings.Cut(title, "startup recovering "); found {
-			segment, _, _ := strings.Cut(rest, " ")
-			return segment
-		}
-	}
-	return ""
-}
-
 // Archivers returns the process ID of the server's archiver, if it has one.
 func (t *Tracker) Archivers() []int { return t.processesOfType("archiver") }
 
