@@ -18,6 +18,7 @@ const (
 	StepFails        Code = "step-fails"
 	NoLogin          Code = "no-login"
 	NoReplication    Code = "no-replication"
+	NoWALSender      Code = "no-wal-sender"
 	KeeperLostMaster Code = "keeper-lost-master"
 	BadCertificates  Code = "bad-certificates"
 	RefusedSetting   Code = "refused-setting"
@@ -158,6 +159,14 @@ var keeperEvents = []Definition{
 			{Do: "if the role's password was changed, write the new one into the keepers' password files " +
 				"(--pg-repl-passwordfile), and set it in PostgreSQL (ALTER ROLE)"},
 			{Do: "otherwise, allow the role to log in again"},
+		},
+	},
+	{
+		Code: NoWALSender, Class: ClassProblem, Severity: Warning,
+		Text: "all WAL senders are in use, so no further standby or backup can connect",
+		Remedy: []Action{
+			{Do: "end the replication connections that you don't need (see pg_stat_replication)"},
+			{Do: "otherwise, raise additionalWalSenders, which needs a restart"},
 		},
 	},
 	{

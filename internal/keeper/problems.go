@@ -45,6 +45,10 @@ func problems(s status, c *conditions) []event.Problem {
 		add(event.NoReplication, "the master refuses new connections of the replication role, "+
 			"so a standby that has to connect again receives no WAL: "+rejection)
 	}
+	if sample := s.sample(); sample != nil && sample.SendersExhausted {
+		add(event.NoWALSender, fmt.Sprintf("all %d WAL senders (max_wal_senders) are in use, "+
+			"so no further standby or backup can connect", len(sample.Standbys)))
+	}
 
 	if certificateError := c.certificateError.get(); certificateError != "" {
 		add(event.BadCertificates, certificateError)

@@ -47,6 +47,8 @@ type Sample struct {
 
 	// Standbys are the rows of pg_stat_replication.
 	Standbys []ReplicationRow
+	// SendersExhausted reports that there are max_wal_senders of them, so that no standby can connect.
+	SendersExhausted bool
 	// Flushed is the flush position that each physical replication slot of a primary has recorded,
 	// or 0 if that is beyond the primary's own position. It outlives the standby's connection.
 	Flushed map[string]wal.LSN
@@ -92,6 +94,8 @@ type ReplicationRow struct {
 	FlushDelay, ReplayDelay time.Duration
 	PID                     int    // of the WAL sender
 	Slot                    string // the replication slot that the WAL sender holds, if any
+	// Age is how long the client has been connected.
+	Age time.Duration
 }
 
 // PeerState is the state of another instance of the cluster.

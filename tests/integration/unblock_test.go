@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -159,6 +160,36 @@ func TestSkippedTimelineKeepsItsHistoryInTheArchive(t *testing.T) {
 func restoreRejection(k *harness.Keeper) (string, bool) {
 	why := walrestore.Archive{DataDir: k.PGDir()}.Rejection()
 	return why, why != ""
+}
+
+// doc/protocol.md K21.
+func TestSynchronousStandbyGetsAWALSender(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "maxStandbys": 3}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	writer := harness.StartWriter(c.Proxies[0].SQL())
+	writer.AwaitRows(t, waitTimeout, 5)
+
+	// The standby loses its connection, and other clients are faster than its next attempt.
+	standby.SignalServer("startup", unix.SIGSTOP)
+	defer standby.SignalServer("startup", unix.SIGCONT)
+	standby.SignalServer("walreceiver", unix.SIGTERM)
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication", "0")
+	master.SQL().With("replication=database").ExhaustConnections()
+	at := time.Now()
+	standby.SignalServer("startup", unix.SIGCONT)
+
+	writer.AwaitRowsSince(t, waitTimeout, at, 20)
+	t.Logf("commits resumed after %s", writer.FirstSince(at).Sub(at).Round(time.Millisecond))
+	harness.Await(t, waitTimeout, "the exhausted WAL senders are reported", func() (string, bool) {
+		master.SQL().With("replication=database").ExhaustConnections() // a keeper's probe may have held one
+		out, _, _ := c.RunCtl("", "status")
+		return out, strings.Contains(out, "max_wal_senders")
+	})
+	writer.WantAll(t, c.Proxies[0].SQL())
 }
 
 // A standby that was down catches up from the archive if the master no longer has the WAL.

@@ -1,7 +1,7 @@
 // Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
-// It never starts or reconfigures the instance. It only ends what blocks a replay that the cluster waits for
+// It never starts or reconfigures the instance. It only ends what blocks a standby that the cluster waits for
 // (unblock.go, archive.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
 // upstream is back.
 //

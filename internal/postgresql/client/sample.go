@@ -104,6 +104,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if s.Flushed, err = querySlotPositions(ctx, conn); err != nil {
 		return postgresql.Sample{}, err
 	}
+	s.SendersExhausted = len(s.Standbys) >= max(state.maxSenders, 1)
 	s.SenderExited = m.senders.anyExited(s.Standbys)
 	s.FileParameters, err = queryMap(ctx, conn, `
 		select name, setting from pg_file_settings
@@ -181,6 +182,7 @@ type serverState struct {
 	checkpointTimeline uint64
 	syncNames          string
 	archiveMode        string
+	maxSenders         int
 	pendingRestart     bool
 	commitWait         float64 // seconds
 
@@ -225,6 +227,7 @@ func queryState(ctx context.Context, q querier) (serverState, error) {
 			(select timeline_id from pg_control_checkpoint()),
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
+			current_setting('max_wal_senders')::int,
 			exists (select 1 from pg_settings where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
 				from pg_stat_activity where wait_event = 'SyncRep'), 0),
@@ -240,7 +243,7 @@ func queryState(ctx context.Context, q querier) (serverState, error) {
 			err = rows.Scan(&s.inRecovery, &s.systemID, &s.segmentSize, &s.receiverPID, &s.awaitsWAL,
 				&s.inserted, &s.flushed, &s.segment, &s.received, &s.replayed,
 				&s.receivedTimeline, &s.minRecoveryTimeline, &s.checkpointTimeline,
-				&s.syncNames, &s.archiveMode, &s.pendingRestart, &s.commitWait,
+				&s.syncNames, &s.archiveMode, &s.maxSenders, &s.pendingRestart, &s.commitWait,
 				&s.awaitsDisk, &s.receiverSilent, &s.replayWait, &s.archived, &s.archivingFails)
 			return s, err
 		})
@@ -255,18 +258,20 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		select coalesce(application_name, ''), coalesce(state, ''), coalesce(sync_state, ''),
 			sent_lsn::text, flush_lsn::text, replay_lsn::text,
 			coalesce(extract(epoch from flush_lag), 0)::float8, coalesce(extract(epoch from replay_lag), 0)::float8, pid,
-			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), '')
+			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), ''),
+			coalesce(extract(epoch from now() - backend_start), 0)::float8
 		from pg_stat_replication order by 1, pid`,
 		func(rows *sql.Rows) (r postgresql.ReplicationRow, err error) {
 			var sent, flush, replay nullLSN
-			var flushLag, replayLag float64
+			var flushLag, replayLag, age float64
 			err = rows.Scan(&r.ApplicationName, &r.State, &r.SyncState, &sent, &flush, &replay,
-				&flushLag, &replayLag, &r.PID, &r.Slot)
+				&flushLag, &replayLag, &r.PID, &r.Slot, &age)
 			r.Sent = sent.lsn
 			r.Flush = flush.lsn
 			r.Replay = replay.lsn
 			r.FlushDelay = fromSeconds(flushLag)
 			r.ReplayDelay = fromSeconds(replayLag)
+			r.Age = fromSeconds(age)
 			return r, err
 		})
 }
