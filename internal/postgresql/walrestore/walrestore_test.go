@@ -155,3 +155,18 @@ func TestOnlyAStandbyClusterGetsValidHistoryFilesFromTheArchive(t *testing.T) {
 		}
 	}
 }
+
+func TestOutdatedSegmentIsNotDelivered(t *testing.T) {
+	a := newArchive(t, "")
+	t.Chdir(a.DataDir)
+	testutil.Must(t, os.Mkdir("global", 0o700))
+	testutil.Must(t, os.WriteFile("global/pg_control", []byte{1, 0, 0, 0, 0, 0, 0, 0}, 0o600))
+	testutil.Must(t, os.WriteFile(a.path(testSegment), segment(1, 'a', 'b'), 0o600))
+
+	for records, want := range map[string]int{"a": 1, "abc": 0} {
+		testutil.Must(t, os.WriteFile("archived", segment(1, []byte(records)...), 0o600))
+		if got := Main([]string{testSegment, "target", "", "cp archived %p", "upstream"}, os.Stderr); got != want {
+			t.Errorf("records %q: exit status %d, want %d", records, got, want)
+		}
+	}
+}
