@@ -70,6 +70,7 @@ const (
 	// FastWithoutArchiver is like Fast, but starts no further archive_command, and terminates a
 	// running one after 1 s.
 	FastWithoutArchiver StopMode = "fast without archiver"
-	// FastAfterArchiveCommand is like FastWithoutArchiver, but gives a running archive_command 10 s.
+	// FastAfterArchiveCommand is like FastWithoutArchiver, but gives a running archive_command 10 s, unless it
+	// hangs already.
 	FastAfterArchiveCommand StopMode = "fast after archive_command"
 )

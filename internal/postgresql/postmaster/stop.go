@@ -26,6 +26,8 @@ const (
 	archiveCommandTimeout = time.Second
 	// archiverTimeout is how long any other shutdown waits for an archiver that doesn't proceed to another file.
 	archiverTimeout = 10 * time.Second
+	// hungArchiveCommandAge is after how long a running archive_command is not expected to finish any more.
+	hungArchiveCommandAge = 30 * time.Second
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
 
@@ -58,9 +60,9 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		p.signalArchivers() // before the shutdown completes the last segment
 		err = p.requestFastShutdown(process)
 		p.signalArchivers() // the postmaster replaces an archiver that exits before the shutdown
-		timeout := archiverTimeout
-		if mode == postgresql.FastWithoutArchiver {
-			timeout = archiveCommandTimeout
+		timeout := archiveCommandTimeout
+		if mode == postgresql.FastAfterArchiveCommand {
+			timeout = archiveCommandGracePeriod(process.ArchiveCommandAge())
 		}
 		defer time.AfterFunc(timeout, p.terminateArchiveCommand).Stop()
 	default:
@@ -94,6 +96,12 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 			}
 		}
 	}
+}
+
+// archiveCommandGracePeriod returns how long a restart waits for an archive_command that has been running for age. One
+// that may only be slow gets all of archiverTimeout, because it could leave an incomplete file in the archive.
+func archiveCommandGracePeriod(age time.Duration) time.Duration {
+	return min(max(hungArchiveCommandAge-age, archiveCommandTimeout), archiverTimeout)
 }
 
 // requestFastShutdown begins a fast shutdown. The keeper's own sessions are suspended until

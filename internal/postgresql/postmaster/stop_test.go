@@ -80,3 +80,13 @@ func TestRestartLetsARunningArchiveCommandFinish(t *testing.T) {
 		})
 	}
 }
+
+func TestRestartDoesNotWaitForAnArchiveCommandThatHangsAlready(t *testing.T) {
+	for age, want := range map[time.Duration]time.Duration{
+		0: 10 * time.Second, 20 * time.Second: 10 * time.Second, 25 * time.Second: 5 * time.Second, time.Hour: time.Second,
+	} {
+		if got := archiveCommandGracePeriod(age); got != want {
+			t.Errorf("after %s: got %s, want %s", age, got, want)
+		}
+	}
+}

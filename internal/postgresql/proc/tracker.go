@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -121,6 +122,27 @@ func (p *Process) StartupCommand() string {
 		return ""
 	}
 	return strings.Join(CommandLine(commands[0]), " ")
+}
+
+// ArchiveCommandAge returns how long the archiver of a postmaster has been running its current command, or 0 if it runs
+// none or that is unknown.
+func (p *Process) ArchiveCommandAge() time.Duration {
+	commands := children(p.childOfType("archiver"))
+	if len(commands) == 0 {
+		return 0
+	}
+	command, err := procfs.NewProc(commands[len(commands)-1])
+	if err != nil {
+		return 0
+	}
+
+	var sinceBoot unix.Timespec
+	stat, err := command.Stat()
+	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &sinceBoot) != nil {
+		return 0
+	}
+	const tick = 10 * time.Millisecond // USER_HZ is 100
+	return time.Duration(sinceBoot.Nano()) - time.Duration(stat.Starttime)*tick
 }
 
 // CheckpointerWrites returns how many bytes the checkpointer of a postmaster has written, or 0 if that is unknown.
