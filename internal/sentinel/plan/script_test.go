@@ -268,6 +268,7 @@ func (w *world) keeperFaults() commands {
 
 		// What the master's keeper does in a switchover.
 		"ignore-switchover": each(func(k *fakeKeeper) { k.ignoresSwitchover = true }),
+		"answer-switchover": each(func(k *fakeKeeper) { k.ignoresSwitchover = false }),
 		"shutdown-fails":    each(func(k *fakeKeeper) { k.shutdownFails = true }),
 		"shutdown-hangs":    each(func(k *fakeKeeper) { k.shutdownHangs = true }),
 

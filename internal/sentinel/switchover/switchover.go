@@ -219,8 +219,8 @@ func (m *machine) cancellation() string {
 
 // targetLoss returns why waiting for the target is pointless, or "".
 func (m *machine) targetLoss() string {
-	switch {
-	case !m.target.Promotable():
+	switch mayConverge := m.sw.Phase == cluster.Preparing && isConverging(m.target); {
+	case !m.target.Promotable() && !mayConverge:
 		return "the target can't be elected any more"
 	case m.target.Leaving:
 		return "the target's keeper is stopping"

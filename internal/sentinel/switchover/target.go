@@ -126,7 +126,7 @@ func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
 
 	switch needsSync := c.Synchronous() && !m.InSync; {
 	case !m.Promotable():
-		return disqualified(m.InstanceDisqualifiers().String(), false)
+		return disqualified(m.InstanceDisqualifiers().String(), isConverging(m))
 	case len(m.TargetDisqualifiers) > 0:
 		// A new leader doesn't rely on a keeper's features before its next heartbeat.
 		maySupport := m.SupportsSwitchover() || !m.Keeper.HeartbeatSeen
@@ -140,4 +140,11 @@ func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
 		return disqualified(m.Disqualifiers.String(), true)
 	}
 	return nil
+}
+
+// isConverging reports whether the standby becomes promotable by applying its generation, and still has time to.
+// The sentinel itself gives a standby new generations, such as a second one after its resync.
+func isConverging(m *election.Member) bool {
+	applying := m.State == election.Initializing || m.State == election.Converging
+	return applying && m.Healthy && m.CanBeMaster
 }
