@@ -23,9 +23,9 @@ func newWaitCommand(e *env) *cobra.Command {
 	o := &waitOptions{}
 	cmd := &cobra.Command{
 		Use:   "wait",
-		Short: `wait until "stolonctl status" calls the cluster healthy`,
-		Long: "Wait until \"stolonctl status\" calls the cluster healthy. The store and the cluster need not exist " +
-			"yet.\nAfter the timeout, print the status and exit with code 1.",
+		Short: "wait until the cluster is healthy and all standbys stream",
+		Long: "Wait until \"stolonctl status\" calls the cluster healthy, and shows all standbys as streaming.\n" +
+			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1.",
 		Example: examples("stolonctl init --yes && stolonctl wait", "stolonctl wait --timeout 2h"),
 		RunE:    e.withStore(0, o.run),
 	}
@@ -45,7 +45,11 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	start := time.Now()
 	for {
 		s, err := e.loadVerifiedSnapshot()
-		if err == nil && s.Report.Condition == status.Healthy {
+		loaded := err == nil
+		if loaded {
+			err = checkSettled(s.Report)
+		}
+		if err == nil {
 			e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
 			return nil
 		}
@@ -53,10 +57,23 @@ func (o *waitOptions) run(e *env, _ []string) error {
 			continue
 		}
 
-		if err == nil {
+		if loaded {
 			e.notef("%s\n", statustext.Report(s.Report, e.style()))
-			err = fmt.Errorf("it is %s", s.Report.Condition)
 		}
 		return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), err)
 	}
+}
+
+// checkSettled returns why a script should not continue yet, or nil. A standby that is joining or catching up is not
+// a problem of the cluster, but it can't take over.
+func checkSettled(rep status.Report) error {
+	if rep.Condition != status.Healthy {
+		return fmt.Errorf("it is %s", rep.Condition)
+	}
+	for _, k := range rep.Keepers {
+		if k.Role == status.Standby && k.State != status.Streaming {
+			return fmt.Errorf("the standby of keeper %s is not streaming yet (%s)", k.UID, k.State)
+		}
+	}
+	return nil
 }

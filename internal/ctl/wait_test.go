@@ -43,3 +43,19 @@ func TestWaitSaysWhyItTimedOut(t *testing.T) {
 		t.Errorf("with a dead keeper: got %+v, want code 1 and the status", r)
 	}
 }
+
+func TestWaitAwaitsAJoiningStandby(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	cd := f.data()
+	db := cd.DBOf("keeper2")
+	delete(cd.DBs, db.UID)
+	db.UID, db.Spec.InitMode, db.Status.CurrentGeneration = "new", cluster.InitResync, 0
+	cd.DBs[db.UID] = db
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+
+	r := f.run("", "wait", "--timeout", "1ms")
+	if r.code != 1 || !strings.Contains(r.stderr, "keeper2 is not streaming yet (joining)") {
+		t.Errorf("got %+v, want code 1 and the joining standby", r)
+	}
+}
