@@ -24,6 +24,8 @@ type Checkup struct {
 	Volumes []Volume `json:"volumes,omitempty"`
 	// SuperuserAuth is the method by which pg_hba.conf admits the superuser from other hosts.
 	SuperuserAuth string `json:"superuserAuth,omitempty"`
+	// ReplicationAuth is the same for the replication user.
+	ReplicationAuth string `json:"replicationAuth,omitempty"`
 
 	// The remaining fields are set only if the instance responds; otherwise Settings is nil.
 

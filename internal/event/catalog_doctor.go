@@ -44,6 +44,7 @@ const (
 	OneProxy               Code = "one-proxy"
 	ProxyNotEnabled        Code = "proxy-not-enabled"
 	ProxyAdmitsSuperuser   Code = "proxy-admits-superuser"
+	ProxyAdmitsReplication Code = "proxy-admits-replication"
 	ClocksDiffer           Code = "clocks-differ"
 	OwnClockDiffers        Code = "own-clock-differs"
 	VersionsDiffer         Code = "versions-differ"
@@ -282,6 +283,17 @@ var doctorProblems = []Definition{
 		Params: []string{"proxies"},
 		Remedy: []Action{
 			{Do: "start the keepers with --pg-su-auth-method cert (doc/operations/ssl.md), " +
+				"or move these proxies to other hosts"},
+		},
+	},
+	{
+		Code: ProxyAdmitsReplication, Class: ClassProblem, Severity: Warning,
+		Text: "a proxy on a keeper's host admits the replication user despite the strict access mode",
+		Message: "Every client can take a base backup, given the replication user's password, through the proxies on " +
+			"keepers' hosts ({proxies}). PostgreSQL sees a keeper's address, which defaultSUReplAccessMode strict admits.",
+		Params: []string{"proxies"},
+		Remedy: []Action{
+			{Do: "start the keepers with --pg-repl-auth-method cert (doc/operations/ssl.md), " +
 				"or move these proxies to other hosts"},
 		},
 	},

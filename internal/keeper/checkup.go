@@ -47,6 +47,7 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 
 		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
 		checkup.SuperuserAuth = string(k.opts.Superuser.Method)
+		checkup.ReplicationAuth = string(k.opts.Replication.Method)
 		k.conditions.checkup.set(&checkup)
 	}
 }

@@ -64,7 +64,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkPendingRestarts,
 	checkRewind,
 	checkSharedMachines,
-	checkSuperuserAccess,
+	checkStrictAccess,
 	checkRedundancy,
 	checkProxiesEnabled,
 	checkClocks,

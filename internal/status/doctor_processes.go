@@ -99,14 +99,10 @@ func checkSharedMachines(f Facts) []event.Problem {
 	return problems
 }
 
-// checkSuperuserAccess finds proxies that defeat the strict access mode: PostgreSQL sees their clients at the
-// address of a keeper, from which it admits the superuser. Only a certificate then tells them apart.
-func checkSuperuserAccess(f Facts) []event.Problem {
-	withoutCertificate := f.keepersWhere(func(k Keeper) bool {
-		method := f.checkup(k.UID).SuperuserAuth
-		return method != "" && method != "cert"
-	})
-	if f.settings().DefaultSUReplAccessMode != cluster.AccessStrict || len(withoutCertificate) == 0 {
+// checkStrictAccess finds proxies that defeat the strict access mode: PostgreSQL sees their clients at the address
+// of a keeper, from which it admits the superuser and the replication user. Only a certificate then tells them apart.
+func checkStrictAccess(f Facts) []event.Problem {
+	if f.settings().DefaultSUReplAccessMode != cluster.AccessStrict {
 		return nil
 	}
 
@@ -117,8 +113,19 @@ func checkSuperuserAccess(f Facts) []event.Problem {
 			proxies = append(proxies, proxy.UID)
 		}
 	}
-	return problemOfAll(event.ProxyAdmitsSuperuser, proxies)
+
+	var problems []event.Problem
+	if len(f.keepersWhere(func(k Keeper) bool { return needsNoCertificate(f.checkup(k.UID).SuperuserAuth) })) > 0 {
+		problems = problemOfAll(event.ProxyAdmitsSuperuser, proxies)
+	}
+	if len(f.keepersWhere(func(k Keeper) bool { return needsNoCertificate(f.checkup(k.UID).ReplicationAuth) })) > 0 {
+		problems = append(problems, problemOfAll(event.ProxyAdmitsReplication, proxies)...)
+	}
+	return problems
 }
+
+// needsNoCertificate reports whether the authentication method is known, and is not "cert".
+func needsNoCertificate(method string) bool { return method != "" && method != "cert" }
 
 // checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
 func checkRedundancy(f Facts) []event.Problem {

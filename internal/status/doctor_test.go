@@ -376,23 +376,29 @@ func TestFindings(t *testing.T) {
 
 func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
 	for _, tt := range []struct {
-		mode              cluster.SUReplAccessMode
-		proxyHost, method string
-		found             bool
+		mode                              cluster.SUReplAccessMode
+		proxyHost, superuser, replication string
+		want                              []event.Code
 	}{
-		{cluster.AccessStrict, "h1", "scram-sha-256", true},
-		{cluster.AccessStrict, "h1", "cert", false},
-		{cluster.AccessStrict, "elsewhere", "md5", false},
-		{cluster.AccessAll, "h1", "md5", false},
+		{cluster.AccessStrict, "h1", "scram-sha-256", "cert", []event.Code{event.ProxyAdmitsSuperuser}},
+		{cluster.AccessStrict, "h1", "cert", "scram-sha-256", []event.Code{event.ProxyAdmitsReplication}},
+		{cluster.AccessStrict, "h1", "cert", "cert", nil},
+		{cluster.AccessStrict, "elsewhere", "md5", "md5", nil},
+		{cluster.AccessAll, "h1", "md5", "md5", nil},
 	} {
 		f := healthy()
 		f.Data.Cluster.Spec.DefaultSUReplAccessMode = &tt.mode
 		keeper, proxy := f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID]
-		keeper.Host, keeper.Checkup.SuperuserAuth, proxy.Host = "h1", tt.method, tt.proxyHost
+		keeper.Host, proxy.Host = "h1", tt.proxyHost
+		keeper.Checkup.SuperuserAuth, keeper.Checkup.ReplicationAuth = tt.superuser, tt.replication
 		f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID] = keeper, proxy
-		found := f.examine()
-		if got := len(found) == 1 && found[0].Code == event.ProxyAdmitsSuperuser; got != tt.found {
-			t.Errorf("with %+v found %+v", tt, found)
+
+		var got []event.Code
+		for _, p := range f.examine() {
+			got = append(got, p.Code)
+		}
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("with %+v: got %v", tt, got)
 		}
 	}
 }
