@@ -288,7 +288,7 @@ type ProxyInfo struct {
 	// or if that isn't known. It is only reported, and is not a Suspicion (doc/protocol.md P9).
 	Refused string `json:"suspect,omitempty"`
 	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. It is only
-	// reported.
+	// reported. At most one of Refused, Unanswered and Unreachable is set.
 	Unreachable string `json:"unreachable,omitempty"`
 	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
 	// if it never has on this route.

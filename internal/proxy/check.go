@@ -12,6 +12,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
@@ -317,17 +318,17 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		info.HookTimeout = p.opts.Hooks.Timeout
 	}
 
-	refuses, sinceAlive := p.relay.TargetStatus()
+	fault, sinceAlive := p.relay.TargetStatus()
 	if route := p.route(); route.Enabled {
 		info.MasterSeen = sinceAlive
-		if refuses {
+		switch fault {
+		case backend.Refused:
 			info.Refused = route.DB
-		}
-		if p.relay.Unreachable() {
-			info.Unreachable = route.DB
-		}
-		if p.relay.Unresponsive() {
+		case backend.Unanswered:
 			info.Unanswered = route.DB
+		case backend.Unreachable:
+			info.Unreachable = route.DB
+		case backend.NoFault:
 		}
 	}
 	return info

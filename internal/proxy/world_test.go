@@ -47,7 +47,7 @@ type world struct {
 	stop   context.CancelFunc
 	ended  chan struct{}
 
-	backend  *backend
+	backend  *replaceableStore
 	keepers  keepers
 	registry *prometheus.Registry
 	health   *health.Health
@@ -86,7 +86,7 @@ func newWorld(t *testing.T, edits ...func(*Options)) *world {
 	}
 	w.admin = store.NewClient(w.server.Client("admin", nil), "stolon/cluster", "c")
 	inner := w.server.Client("proxy", w.request)
-	w.backend = &backend{Backend: inner, now: inner, injected: make(chan kv.Change)}
+	w.backend = &replaceableStore{Backend: inner, now: inner, injected: make(chan kv.Change)}
 	core, log := observer.New(zap.DebugLevel)
 	w.log = log
 	n := 0
@@ -148,8 +148,8 @@ func (w *world) advanceTo(at time.Duration) {
 	synctest.Wait()
 }
 
-// backend is the proxy's store. Tests can replace it, and inject watch events.
-type backend struct {
+// replaceableStore is the proxy's store. Tests can replace it, and inject watch events.
+type replaceableStore struct {
 	kv.Backend
 	injected chan kv.Change
 
@@ -157,31 +157,31 @@ type backend struct {
 	now kv.Backend // serves everything but the watch
 }
 
-func (b *backend) replace(by kv.Backend) {
+func (b *replaceableStore) replace(by kv.Backend) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.now = by
 }
 
-func (b *backend) current() kv.Backend {
+func (b *replaceableStore) current() kv.Backend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.now
 }
 
-func (b *backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
+func (b *replaceableStore) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	return b.current().Get(ctx, key)
 }
 
-func (b *backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
+func (b *replaceableStore) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	return b.current().Grant(ctx, ttl)
 }
 
-func (b *backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+func (b *replaceableStore) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	return b.current().Commit(ctx, conds, ops)
 }
 
-func (b *backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+func (b *replaceableStore) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	if !strings.HasSuffix(prefix, "/clusterdata") {
 		return b.Backend.Watch(ctx, prefix)
 	}

@@ -54,7 +54,7 @@ type Options struct {
 	HoldTimeout time.Duration
 
 	OnChange       func() // clients that wait should try again
-	OnStatusChange func() // the result of Status, Unreachable or Unresponsive has changed
+	OnStatusChange func() // the result of Status has changed
 	OnDialError    func()
 	Log            *zap.Logger
 }
@@ -101,32 +101,46 @@ func (s *Server) NotAccepting(message string) string {
 // NotReachable returns the reason for clients if a dial fails.
 func (s *Server) NotReachable() string { return string(s.opts.Role) + " can't be reached" }
 
-// Status reports whether the server refuses connections, and how long ago it last accepted a
-// connection or sent a byte: 0 if it has done neither (doc/protocol.md P9).
-func (s *Server) Status() (refuses bool, sinceAlive time.Duration) {
+// A Fault is why new connections to a server fail. The server is probed as long as it has one.
+type Fault string
+
+// The faults. If several apply, the first counts.
+const (
+	NoFault     Fault = ""
+	Refused     Fault = "refused"     // the last conclusive dial was refused
+	Unanswered  Fault = "unanswered"  // it accepted a connection, and has not responded to a startup packet since
+	Unreachable Fault = "unreachable" // the last dial has failed for another reason, such as a timeout
+)
+
+// Status returns the server's fault, and how long ago it last accepted a connection or sent a byte: 0 if it has done
+// neither (doc/protocol.md P9).
+func (s *Server) Status() (fault Fault, sinceAlive time.Duration) {
 	lastAlive := max(mono.Time(s.lastDialed.Load()), mono.Time(s.lastReceived.Load()))
 	if !lastAlive.IsZero() {
 		sinceAlive = max(s.opts.Clock.Since(lastAlive), 1)
 	}
-	return s.refuses.Load(), sinceAlive
+	return s.Fault(), sinceAlive
 }
 
-// Refuses reports whether the server refuses connections. It is probed as long as it does.
-func (s *Server) Refuses() bool { return s.refuses.Load() }
+// Fault returns why new connections to the server fail.
+func (s *Server) Fault() Fault {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	switch {
+	case s.refuses.Load():
+		return Refused
+	case s.unresponsive:
+		return Unanswered
+	case s.unreachable.Load():
+		return Unreachable
+	}
+	return NoFault
+}
 
 // LastAnswered returns when the latest data was sent to the server that was followed by data from it on the
 // same session, or 0 for never. It may be too early by a millisecond.
 func (s *Server) LastAnswered() mono.Time { return mono.Time(s.lastAnswered.Load()) }
-
-// Unreachable reports whether the last dial has failed, for any reason. The server is probed until one succeeds.
-func (s *Server) Unreachable() bool { return s.unreachable.Load() }
-
-// Unresponsive reports whether the server accepts connections but doesn't respond to startup packets.
-func (s *Server) Unresponsive() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.unresponsive
-}
 
 // Unavailable returns why the server is known to reject every client, or "".
 func (s *Server) Unavailable() string {

@@ -84,17 +84,17 @@ func TestUnresponsiveMasterIsReportedUntilItResponds(t *testing.T) {
 	withMaster(t, m, func(h *holdWorld) {
 		h.startClient(userStartup)
 		time.Sleep(responseTimeout - time.Second)
-		if h.Unresponsive() {
-			t.Errorf("Unresponsive() = true after %s", responseTimeout-time.Second)
+		if fault, _ := h.TargetStatus(); fault != backend.NoFault {
+			t.Errorf("fault = %q after %s, want none", fault, responseTimeout-time.Second)
 		}
 		time.Sleep(2 * time.Second)
-		if !h.Unresponsive() {
-			t.Errorf("Unresponsive() = false after %s", responseTimeout+time.Second)
+		if fault, _ := h.TargetStatus(); fault != backend.Unanswered {
+			t.Errorf("fault = %q after %s, want %q", fault, responseTimeout+time.Second, backend.Unanswered)
 		}
 		m.set("")
 		time.Sleep(backend.DialTimeout + time.Second)
-		if h.Unresponsive() {
-			t.Error("Unresponsive() = true though it answers")
+		if fault, _ := h.TargetStatus(); fault != backend.NoFault {
+			t.Errorf("fault = %q though it answers, want none", fault)
 		}
 	})
 }

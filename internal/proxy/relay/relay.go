@@ -49,7 +49,7 @@ type Options struct {
 	// With 0, and for connections other than TCP sockets, each session has two goroutines instead.
 	EventLoops int
 
-	// OnStatusChange, unless nil, is called when TargetStatus, Unreachable or Unresponsive changes. It must not block.
+	// OnStatusChange, unless nil, is called when TargetStatus changes. It must not block.
 	OnStatusChange func()
 	// OnDialError, unless nil, is called when dialing the master fails. It must not block.
 	OnDialError func()

@@ -161,7 +161,7 @@ func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
 	case !hasLease:
 		return nil, reasonNoLease
 	case p == MasterPort:
-		if master.server.Refuses() {
+		if master.server.Fault() == backend.Refused {
 			return nil, master.server.NotReachable()
 		}
 		if reason := master.server.Unavailable(); reason != "" {
@@ -245,13 +245,13 @@ func (r *Relay) masterServer() *backend.Server {
 	return nil
 }
 
-// TargetStatus reports whether the master refuses connections, and how long ago it last accepted a
+// TargetStatus returns why new connections to the master fail, and how long ago it last accepted a
 // connection or sent a byte: 0 if it has done neither since it became the target.
-func (r *Relay) TargetStatus() (refuses bool, sinceAlive time.Duration) {
+func (r *Relay) TargetStatus() (fault backend.Fault, sinceAlive time.Duration) {
 	if master := r.masterServer(); master != nil {
 		return master.Status()
 	}
-	return false, 0
+	return backend.NoFault, 0
 }
 
 // LastAnswered returns backend.Server.LastAnswered of the master, or 0 if there is none.
@@ -260,16 +260,4 @@ func (r *Relay) LastAnswered() mono.Time {
 		return master.LastAnswered()
 	}
 	return 0
-}
-
-// Unreachable reports whether the last attempt to connect to the master has failed.
-func (r *Relay) Unreachable() bool {
-	master := r.masterServer()
-	return master != nil && master.Unreachable()
-}
-
-// Unresponsive reports whether the master accepts connections but doesn't respond to startup packets.
-func (r *Relay) Unresponsive() bool {
-	master := r.masterServer()
-	return master != nil && master.Unresponsive()
 }

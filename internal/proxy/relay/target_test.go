@@ -7,13 +7,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"stolon/internal/proxy/backend"
 )
 
 // awaitRefusing waits until TargetStatus reports want.
 func (w *world) awaitRefusing(want bool) {
 	w.t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		if refuses, _ := w.relay.TargetStatus(); refuses == want {
+		if fault, _ := w.relay.TargetStatus(); (fault == backend.Refused) == want {
 			return
 		}
 		if time.Now().After(deadline) {
@@ -33,8 +35,8 @@ func TestRefusingMasterIsReported(t *testing.T) {
 	server := w.accept()
 	send(t, server, "hello")
 	receive(t, client, "hello")
-	if refuses, ago := w.relay.TargetStatus(); refuses || ago == 0 {
-		t.Errorf("TargetStatus() = %t, %s with a client, want the master seen", refuses, ago)
+	if fault, ago := w.relay.TargetStatus(); fault != backend.NoFault || ago == 0 {
+		t.Errorf("TargetStatus() = %q, %s with a client, want the master seen", fault, ago)
 	}
 	w.back.Close()
 	server.Close()
@@ -74,15 +76,15 @@ func TestMasterThatDropsPacketsIsReportedUntilItIsReached(t *testing.T) {
 	w.setTarget()
 
 	wantClosed(t, w.connect())
-	if !w.relay.Unreachable() {
-		t.Fatal("Unreachable() = false after a timeout")
+	if fault, _ := w.relay.TargetStatus(); fault != backend.Unreachable {
+		t.Fatalf("fault = %q after a timeout, want %q", fault, backend.Unreachable)
 	}
 	<-changed
 
 	dropping.Store(false)
 	<-changed
-	if w.relay.Unreachable() {
-		t.Error("Unreachable() = true after a probe has connected")
+	if fault, _ := w.relay.TargetStatus(); fault != backend.NoFault {
+		t.Errorf("fault = %q after a probe has connected, want none", fault)
 	}
 }
 
