@@ -527,7 +527,7 @@ func TestFenceRacingWithFirstResponse(t *testing.T) {
 		<-fenced
 		server.Write([]byte("after the fence"))
 		got, err := io.ReadAll(client)
-		waited := err == nil && strings.Contains(string(got), "no master at present")
+		waited := err == nil && strings.Contains(string(got), "--hold-timeout") // the reason depends on when that expired
 		forwarded := errors.Is(err, syscall.ECONNRESET) && strings.HasPrefix(authSASL, string(got))
 		if !forwarded && !waited {
 			t.Fatalf("the client read %q, %v, want a reset or a refusal", got, err)

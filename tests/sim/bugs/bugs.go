@@ -138,6 +138,10 @@ var table = []Bug{
 		"grants-of-silent-keeper-ignored", needlessFailover, when(disturbances("broken-store-link")),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.LeaseMode = cluster.LeaseNotGranted }),
 	},
+	{ // L4, S7
+		"locked-out-master-grants", by(invariants.BoundedOutage), when(scenario("store-lost-during-lockout")),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.Withheld = nil }),
+	},
 	{ // C8
 		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-member-link"), allEndpoints, noGrants),
 		func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true },
