@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,8 +24,8 @@ func newWaitCommand(e *env) *cobra.Command {
 	o := &waitOptions{}
 	cmd := &cobra.Command{
 		Use:   "wait",
-		Short: "wait until the cluster is healthy and all standbys stream",
-		Long: "Wait until \"stolonctl status\" calls the cluster healthy, and shows all standbys as streaming.\n" +
+		Short: "wait until the cluster is healthy and all standbys receive WAL",
+		Long: "Wait until \"stolonctl status\" calls the cluster healthy and all standbys receive WAL, even with lag.\n" +
 			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1.",
 		Example: examples("stolonctl init --yes && stolonctl wait", "stolonctl wait --timeout 2h"),
 		RunE:    e.withStore(0, o.run),
@@ -64,14 +65,16 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	}
 }
 
-// checkSettled returns why a script should not continue yet, or nil. A standby that is joining or catching up is not
-// a problem of the cluster, but it can't take over.
+// checkSettled returns why a script should not continue yet, or nil. A standby that is joining is not a problem of
+// the cluster, but it can't take over. Lag doesn't count, because it may never end, as with recovery_min_apply_delay.
 func checkSettled(rep status.Report) error {
 	if rep.Condition != status.Healthy {
 		return fmt.Errorf("it is %s", rep.Condition)
 	}
+
+	receiving := []status.KeeperState{status.Streaming, status.CatchingUp, status.Replaying}
 	for _, k := range rep.Keepers {
-		if k.Role == status.Standby && k.State != status.Streaming {
+		if k.Role == status.Standby && !slices.Contains(receiving, k.State) {
 			return fmt.Errorf("the standby of keeper %s is not streaming yet (%s)", k.UID, k.State)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/status"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -57,5 +58,16 @@ func TestWaitAwaitsAJoiningStandby(t *testing.T) {
 	r := f.run("", "wait", "--timeout", "1ms")
 	if r.code != 1 || !strings.Contains(r.stderr, "keeper2 is not streaming yet (joining)") {
 		t.Errorf("got %+v, want code 1 and the joining standby", r)
+	}
+}
+
+func TestWaitIgnoresTheLagOfAStandbyThatReceivesWAL(t *testing.T) {
+	for state, want := range map[status.KeeperState]bool{
+		status.Replaying: true, status.CatchingUp: true, status.NotStreaming: false, status.Copying: false,
+	} {
+		rep := status.Report{Condition: status.Healthy, Keepers: []status.Keeper{{Role: status.Standby, State: state}}}
+		if err := checkSettled(rep); (err == nil) != want {
+			t.Errorf("%s: got %v, want settled = %t", state, err, want)
+		}
 	}
 }
