@@ -178,7 +178,7 @@ func (m *machine) prepare() Action {
 		return m.fail(sw.ID, why)
 	}
 	if why := m.targetLoss(); why != "" {
-		if sw.Cause != "" || m.in.Records.Operation(cluster.OpSwitchover).Args.To != "" {
+		if !m.mayRetarget() {
 			return m.fail(sw.ID, why)
 		}
 		m.emit(m.target.Event(event.SwitchoverRetargeted, why))
@@ -217,10 +217,19 @@ func (m *machine) cancellation() string {
 	return ""
 }
 
+// mayRetarget reports whether the switchover was requested without a target, so that any standby will do.
+func (m *machine) mayRetarget() bool {
+	return m.sw.Cause == "" && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
+}
+
 // targetLoss returns why waiting for the target is pointless, or "".
 func (m *machine) targetLoss() string {
-	switch mayConverge := m.sw.Phase == cluster.Preparing && isConverging(m.target); {
-	case !m.target.Promotable() && !mayConverge:
+	mayConverge := m.sw.Phase == cluster.Preparing && onlyAwaitsConvergence(m.target)
+	replaceable := m.mayRetarget() && preferredTarget(m.c) != nil
+	awaited := mayConverge && !replaceable
+
+	switch {
+	case !m.target.Promotable() && !awaited:
 		return "the target can't be elected any more"
 	case m.target.Leaving:
 		return "the target's keeper is stopping"

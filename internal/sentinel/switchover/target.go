@@ -42,14 +42,8 @@ func chooseTarget(
 	if obstacle := checkCluster(c, args.Force); obstacle != nil {
 		return nil, obstacle
 	}
-
-	// Progress doesn't matter: any target replays the last record before it is elected.
-	candidates := c.Candidates()
-	election.SortByPreference(candidates)
-	for _, m := range candidates {
-		if len(m.TargetDisqualifiers) == 0 {
-			return m, nil
-		}
+	if m := preferredTarget(c); m != nil {
+		return m, nil
 	}
 
 	anyStays := slices.ContainsFunc(c.Members, func(m *election.Member) bool {
@@ -60,6 +54,19 @@ func chooseTarget(
 	}
 	loss, remedy := c.LastResort()
 	return nil, temporary("no standby can take over; %s", event.WithRemedy(c.ExplainNoCandidates()+loss, remedy))
+}
+
+// preferredTarget returns the target of a switchover that names none, or nil if no standby can take over.
+func preferredTarget(c *election.Cluster) *election.Member {
+	// Progress doesn't matter: any target replays the last record before it is elected.
+	candidates := c.Candidates()
+	election.SortByPreference(candidates)
+	for _, m := range candidates {
+		if len(m.TargetDisqualifiers) == 0 {
+			return m
+		}
+	}
+	return nil
 }
 
 // checkCluster returns what prevents a switchover to any target, or nil. force ignores slow proxies.
@@ -126,7 +133,7 @@ func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
 
 	switch needsSync := c.Synchronous() && !m.InSync; {
 	case !m.Promotable():
-		return disqualified(m.InstanceDisqualifiers().String(), isConverging(m))
+		return disqualified(m.InstanceDisqualifiers().String(), onlyAwaitsConvergence(m))
 	case len(m.TargetDisqualifiers) > 0:
 		// A new leader doesn't rely on a keeper's features before its next heartbeat.
 		maySupport := m.SupportsSwitchover() || !m.Keeper.HeartbeatSeen
@@ -142,9 +149,8 @@ func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
 	return nil
 }
 
-// isConverging reports whether the standby becomes promotable by applying its generation, and still has time to.
+// onlyAwaitsConvergence reports whether the standby becomes promotable by applying its generation.
 // The sentinel itself gives a standby new generations, such as a second one after its resync.
-func isConverging(m *election.Member) bool {
-	applying := m.State == election.Initializing || m.State == election.Converging
-	return applying && m.Healthy && m.CanBeMaster
+func onlyAwaitsConvergence(m *election.Member) bool {
+	return slices.Equal(m.InstanceDisqualifiers(), election.Reasons{election.NotConverged})
 }
