@@ -285,7 +285,7 @@ type ProxyInfo struct {
 	// Replicas describes the read-only port; nil if there is none.
 	Replicas *ReplicaPort `json:"replicas,omitempty"`
 	// Refused is the DB to which clients are forwarded, if its address refuses connections; "" if it doesn't,
-	// or if that isn't known. It is only reported, and is not a Suspicion (doc/protocol.md P9).
+	// or if that isn't known. It is not a Suspicion, but voids the keeper's grants as a sign of life (doc/protocol.md P9).
 	Refused string `json:"suspect,omitempty"`
 	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. It is only
 	// reported. At most one of Refused, Unanswered and Unreachable is set.
@@ -293,7 +293,7 @@ type ProxyInfo struct {
 	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
 	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON
-	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
+	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets. It counts like Refused.
 	Unanswered string `json:"unanswered,omitempty"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON

@@ -54,7 +54,7 @@ type Options struct {
 	HoldTimeout time.Duration
 
 	OnChange       func() // clients that wait should try again
-	OnStatusChange func() // the result of Status has changed
+	OnStatusChange func() // the fault may have changed, or a server that refuses connections has sent data
 	OnDialError    func()
 	Log            *zap.Logger
 }
@@ -82,9 +82,9 @@ type Server struct {
 	probed        bool // a probe got a response, and the server hasn't been down since
 	probeAdmitted bool
 
-	accepting    bool // it accepted a client, and nothing has contradicted that since
-	acceptingAt  mono.Time
-	unresponsive bool // it accepted a connection but didn't respond in time
+	accepting   bool // it accepted a client, and nothing has contradicted that since
+	acceptingAt mono.Time
+	unanswered  bool // it accepted a connection but didn't respond in time
 
 	down bool      // it refused or rejected everybody, and hasn't been seen to accept since
 	upAt mono.Time // when it was first seen to accept after being down; 0 for never
@@ -130,7 +130,7 @@ func (s *Server) Fault() Fault {
 	switch {
 	case s.refuses.Load():
 		return Refused
-	case s.unresponsive:
+	case s.unanswered:
 		return Unanswered
 	case s.unreachable.Load():
 		return Unreachable
@@ -158,7 +158,7 @@ func (s *Server) Healthy() bool {
 
 func (s *Server) healthyLocked() bool {
 	rejects := s.unavailable != "" || s.restricted != ""
-	return !s.unreachable.Load() && !rejects && !s.unresponsive
+	return !s.unreachable.Load() && !rejects && !s.unanswered
 }
 
 // KnownToAccept reports whether the server is known to accept clients. An open session keeps that
@@ -259,11 +259,11 @@ func (s *Server) RecordSessionLost() {
 	s.startProbing()
 }
 
-// RecordUnresponsive records that the server has not responded to a startup packet in time.
-func (s *Server) RecordUnresponsive() {
+// RecordUnanswered records that the server has not responded to a startup packet in time.
+func (s *Server) RecordUnanswered() {
 	s.mu.Lock()
-	changed := !s.unresponsive
-	s.unresponsive = true
+	changed := !s.unanswered
+	s.unanswered = true
 	s.accepting = false
 	s.mu.Unlock()
 
@@ -305,7 +305,7 @@ func (s *Server) RecordAccepting() (recentlyUp bool) {
 	}
 	s.accepting = true
 	s.acceptingAt = now
-	s.unresponsive = false
+	s.unanswered = false
 
 	recovered := s.unavailable != ""
 	s.unavailable = ""

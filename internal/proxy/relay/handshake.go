@@ -130,7 +130,7 @@ func (s *session) awaitResponse(c *pendingClient) bool {
 			if c.disconnected() {
 				return false
 			}
-			s.target.server.RecordUnresponsive()
+			s.target.server.RecordUnanswered()
 		}
 	}
 }

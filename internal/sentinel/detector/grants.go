@@ -26,7 +26,7 @@ func (o *observer) observeGrants() {
 	for _, proxyUID := range cd.Proxy.Spec.EnabledProxies {
 		p := o.next.Proxies[proxyUID]
 		granted := p.Info.LeaseMode == cluster.LeaseShort && !slices.Contains(p.Info.Withheld, uid)
-		serving := p.Info.Generation == cd.Proxy.Generation && p.Info.Unanswered == ""
+		serving := p.Info.Generation == cd.Proxy.Generation && p.Info.Refused == "" && p.Info.Unanswered == ""
 		recent := p.HeartbeatSeen && p.HeartbeatAt > silentFrom
 		if granted && serving && recent {
 			k.GrantedAt = max(k.GrantedAt, p.HeartbeatAt)

@@ -237,8 +237,8 @@ func (w *world) keeperOf(dbUID string) *fakeKeeper {
 
 // fakeProxy is a proxy that applies the route within one heartbeat.
 type fakeProxy struct {
-	legacy, silent, unanswered, granted bool
-	staleGeneration                     int64
+	legacy, silent, refused, unanswered, granted bool
+	staleGeneration                              int64
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
@@ -256,6 +256,9 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	}
 	if p.granted {
 		info.LeaseMode = cluster.LeaseShort
+	}
+	if p.refused {
+		info.Refused = w.cd.RoutedDB()
 	}
 	if p.unanswered {
 		info.Unanswered = w.cd.RoutedDB()

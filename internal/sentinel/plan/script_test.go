@@ -316,6 +316,8 @@ func (w *world) walCommands() commands {
 // proxyFaults change what proxies report. All take "UID...".
 func (w *world) proxyFaults() commands {
 	return commands{
+		// refused: the master refuses their connections.
+		"refused": w.eachProxy(func(p *fakeProxy) { p.refused = true }),
 		// unanswered: the master accepts their connections, but doesn't answer.
 		"unanswered": w.eachProxy(func(p *fakeProxy) { p.unanswered = true }),
 		// granted, not-granted: whether all keepers grant their leases.
