@@ -22,11 +22,13 @@ func TestOnlyEmptyHistoryFilesAreKeptFromTheArchive(t *testing.T) {
 	for name, want := range map[string]int{
 		"00000002.history": 0, "00000003.history": 7, "00000004.history": 7, "000000030000000000000003": 7,
 	} {
-		cmd := exec.Command("/bin/sh", "-c",
-			strings.NewReplacer("%f", name, "%p", name).Replace(GuardArchiveCommand("exit 7 # the user's")))
-		cmd.Dir = dir
-		if err := cmd.Run(); cmd.ProcessState.ExitCode() != want {
-			t.Errorf("%s: got %v, want exit status %d", name, err, want)
+		for command, want := range map[string]int{"exit 7 # the user's": want, " ": 0, "# disabled": 0} {
+			cmd := exec.Command("/bin/sh", "-c",
+				strings.NewReplacer("%f", name, "%p", name).Replace(GuardArchiveCommand(command)))
+			cmd.Dir = dir
+			if err := cmd.Run(); cmd.ProcessState.ExitCode() != want {
+				t.Errorf("%q for %s: got %v, want exit status %d", command, name, err, want)
+			}
 		}
 	}
 }
