@@ -106,7 +106,7 @@ func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB
 	source := postgresql.Source{
 		Host:            followed.Status.ListenAddress,
 		Port:            followed.Status.Port,
-		ApplicationName: "login_" + conf.ApplicationName(db.UID),
+		ApplicationName: conf.LoginApplicationName(db.UID),
 	}
 	for _, withPassword := range p.credentials.ReplicationLogins(source) {
 		login := postgresql.LoginOf(p.client.CheckReplicationLogin(ctx, withPassword))

@@ -89,7 +89,7 @@ func (r *reconciler) probeResyncSource(ctx context.Context, in reconcile.Input, 
 	source := r.credentials.AsReplication(postgresql.Source{
 		Host:            followed.Status.ListenAddress,
 		Port:            followed.Status.Port,
-		ApplicationName: "copy_" + conf.ApplicationName(starvation.DB),
+		ApplicationName: conf.CopyApplicationName(starvation.DB),
 	})
 
 	r.liveness.Suspend() // it queries the size of the data

@@ -178,14 +178,26 @@ func TestSynchronousStandbyGetsAWALSender(t *testing.T) {
 	defer standby.SignalServer("startup", unix.SIGCONT)
 	standby.SignalServer("walreceiver", unix.SIGTERM)
 	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication", "0")
-	master.SQL().With("replication=database").ExhaustConnections()
+	user := master.SQL().With("replication=database application_name=backup-of-stolon")
+	const userSenders = "from pg_stat_replication where application_name = 'backup-of-stolon'"
+	var pids string
+	harness.Await(t, waitTimeout, "the user has all WAL senders", func() (string, bool) {
+		user.ExhaustConnections() // a keeper's probe may have held one, or the keeper has already terminated one
+		pids = master.SQL().Query("select case when count(*) = current_setting('max_wal_senders')::int " +
+			"then string_agg(pid::text, ',') else '' end " + userSenders)
+		return "some are free", pids != ""
+	})
 	at := time.Now()
 	standby.SignalServer("startup", unix.SIGCONT)
 
 	writer.AwaitRowsSince(t, waitTimeout, at, 20)
 	t.Logf("commits resumed after %s", writer.FirstSince(at).Sub(at).Round(time.Millisecond))
+	left := master.SQL().Query("select count(*) " + userSenders + " and pid in (" + pids + ")")
+	if left == master.SQL().Query("show max_wal_senders") {
+		t.Errorf("none of the user's WAL senders %s was terminated", pids)
+	}
 	harness.Await(t, waitTimeout, "the exhausted WAL senders are reported", func() (string, bool) {
-		master.SQL().With("replication=database").ExhaustConnections() // a keeper's probe may have held one
+		user.ExhaustConnections() // a keeper's probe may have held one
 		out, _, _ := c.RunCtl("", "status")
 		return out, strings.Contains(out, "max_wal_senders")
 	})

@@ -77,11 +77,15 @@ func (m *Monitor) terminateImpostors(ctx context.Context, r Report) {
 		m.opts.Transitions.LogTransition("impostor "+row.ApplicationName, "present", zap.ErrorLevel,
 			"a WAL client that is not the synchronous standby uses its application_name, terminating its connection",
 			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
+		m.terminateWALSender(ctx, row.PID)
+	}
+}
 
-		ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
-		if err := m.opts.Client.TerminateWALSender(ctx, row.PID); err != nil {
-			m.log.Debug("cannot terminate a WAL sender", zap.Int("pid", row.PID), zap.Error(err))
-		}
-		cancel()
+// terminateWALSender only logs a failure, because the next sample leads to another attempt.
+func (m *Monitor) terminateWALSender(ctx context.Context, pid int) {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
+	defer cancel()
+	if err := m.opts.Client.TerminateWALSender(ctx, pid); err != nil {
+		m.log.Debug("cannot terminate a WAL sender", zap.Int("pid", pid), zap.Error(err))
 	}
 }

@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -88,11 +87,7 @@ func (m *Monitor) freeWALSender(ctx context.Context, r Report) {
 
 	m.log.Warn("max_wal_senders is reached while commits wait for a standby, terminating the newest WAL sender",
 		zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
-	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
-	defer cancel()
-	if err := m.opts.Client.TerminateWALSender(ctx, row.PID); err != nil {
-		m.log.Debug("cannot terminate a WAL sender", zap.Int("pid", row.PID), zap.Error(err))
-	}
+	m.terminateWALSender(ctx, row.PID)
 }
 
 // lacksNeededStandby reports whether the primary is the master, and a healthy standby that its commits need is not
@@ -117,8 +112,7 @@ func lacksNeededStandby(cd *cluster.ClusterData, r Report) bool {
 func newestOptionalSender(s *postgresql.Sample) (newest postgresql.ReplicationRow, found bool) {
 	listed, _ := conf.ParseSyncNames(s.SyncNames) // PostgreSQL has accepted it
 	for _, row := range s.Standbys {
-		// The names of standbys, base backups and probes all contain this.
-		needed := strings.Contains(row.ApplicationName, "stolon") || slices.Contains(listed, row.ApplicationName)
+		needed := conf.IsOwnApplicationName(row.ApplicationName) || slices.Contains(listed, row.ApplicationName)
 		if !needed && (!found || row.Age < newest.Age) {
 			newest, found = row, true
 		}

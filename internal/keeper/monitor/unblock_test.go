@@ -11,15 +11,18 @@ func TestOnlyTheNewestWALSenderOfAUserIsTerminated(t *testing.T) {
 	s := &postgresql.Sample{SyncNames: "2 (stolon_a,external)", Standbys: []postgresql.ReplicationRow{
 		{ApplicationName: "stolon_b", Age: 1},
 		{ApplicationName: "copy_stolon_c", Age: 1},
+		{ApplicationName: "login_stolon_c", Age: 1},
+		{ApplicationName: "stolon keeper", Age: 1},
+		{ApplicationName: "stolon-catch-up", Age: 1},
 		{ApplicationName: "external", Age: 1},
 		{ApplicationName: "pg_basebackup", Age: 3},
-		{ApplicationName: "pg_receivewal", Age: 2},
+		{ApplicationName: "backup-of-stolon", Age: 2},
 		{ApplicationName: "subscriber", Age: 4},
 	}}
-	if got, _ := newestOptionalSender(s); got.ApplicationName != "pg_receivewal" {
-		t.Errorf("got %+v, want pg_receivewal", got)
+	if got, _ := newestOptionalSender(s); got.ApplicationName != "backup-of-stolon" {
+		t.Errorf("got %+v, want backup-of-stolon", got)
 	}
-	s.Standbys = s.Standbys[:3]
+	s.Standbys = s.Standbys[:6]
 	if got, found := newestOptionalSender(s); found {
 		t.Errorf("got %+v, want none", got)
 	}

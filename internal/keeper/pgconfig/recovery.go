@@ -8,10 +8,6 @@ import (
 )
 
 const (
-	// catchUpApplicationName is the application_name of an elected or restored standby that fetches WAL. It is in no
-	// list of synchronous standbys.
-	catchUpApplicationName = "stolon-catch-up"
-
 	// RestoreCommand is the name of that parameter.
 	RestoreCommand = "restore_command"
 	// NoArchive is the restore_command of an archive that has no files.
@@ -116,7 +112,7 @@ func (r Renderer) externalRecovery() *conf.Recovery {
 // uses no replication slot, because the peer has none for it.
 func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
 	config := r.RenderForReload(Parked, AllUsers)
-	config.Recovery.PrimaryConninfo = r.upstream(peer, catchUpApplicationName).Conninfo()
+	config.Recovery.PrimaryConninfo = r.upstream(peer, conf.CatchUpApplicationName).Conninfo()
 	disableApplyDelay(config.Parameters) // the promotion ignores it too
 	return config
 }
@@ -126,7 +122,7 @@ func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
 // commits.
 func (r Renderer) RenderForResync(timeline uint64) conf.Config {
 	config := r.Render(Standby, InternalOnly)
-	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), catchUpApplicationName).Conninfo()
+	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), conf.CatchUpApplicationName).Conninfo()
 	config.Recovery.RestoreCommand = &r.Data.Cluster.Spec.ResyncConfig.RestoreCommand
 	config.Recovery.TargetTimeline = strconv.FormatUint(timeline, 10) // the archive's latest may be another cluster's
 	disableApplyDelay(config.Parameters)

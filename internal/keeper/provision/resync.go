@@ -78,7 +78,7 @@ func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 		Slot: conf.SlotName(step.DB.UID),
 		// Not the standby's name: pg_basebackup reports its flush position, and PostgreSQL would take
 		// that for a synchronous standby's confirmation.
-		ApplicationName: "copy_" + conf.ApplicationName(step.DB.UID),
+		ApplicationName: conf.CopyApplicationName(step.DB.UID),
 	})
 	p.log.Info("syncing from followed db",
 		zap.String("followedDB", step.FollowedDB), zap.String("keeper", followed.Spec.KeeperUID))

@@ -18,9 +18,6 @@ import (
 	"stolon/internal/postgresql/socket"
 )
 
-// applicationName identifies the keeper's own sessions.
-const applicationName = "stolon keeper"
-
 // An endpoint describes how to reach a server and log in to it.
 type endpoint struct {
 	config pq.Config // without the password; Host and Database are the preferred ones
@@ -59,7 +56,7 @@ func newEndpoint(host, port, user string, programs *program.Runner, timeout time
 			Passfile:           conf.NoPassfile,
 			SSLSNI:             true,
 			ConnectTimeout:     timeout,
-			ApplicationName:    applicationName,
+			ApplicationName:    conf.KeeperApplicationName,
 			ClientEncoding:     "UTF8",
 			MinProtocolVersion: "3.0",
 			MaxProtocolVersion: "3.0",

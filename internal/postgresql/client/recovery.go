@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"time"
+
+	"stolon/internal/postgresql/conf"
 )
 
 // cancelTimeout is how long a transaction that blocks replay may outlive its cancellation.
@@ -55,7 +57,7 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 				and pid <> pg_backend_pid() and application_name <> '%s'
 				and exists (select from pg_stat_activity where backend_type = 'startup'
 					and (wait_event like 'RecoveryConflict%%' or wait_event_type in ('Lock', 'BufferPin')))`,
-			overdue.UnixMicro(), applicationName))(ctx, conn)
+			overdue.UnixMicro(), conf.KeeperApplicationName))(ctx, conn)
 		if len(signaled) > 0 && overdue.Equal(c.canceledAt) {
 			c.canceledAt = began
 		}

@@ -5,6 +5,8 @@
 // renders it as postgresql.conf.
 package conf
 
+import "strings"
+
 // Config is the complete configuration of an instance.
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
@@ -67,6 +69,33 @@ const FakeStandby = "stolonfakestandby"
 // ApplicationName returns the application_name of the standby with this DB UID, by which
 // synchronous_standby_names lists it.
 func ApplicationName(dbUID string) string { return namePrefix + dbUID }
+
+// The application names of stolon's other connections. No list of synchronous standbys has them.
+const (
+	// KeeperApplicationName identifies the keeper's own sessions.
+	KeeperApplicationName = "stolon keeper"
+	// CatchUpApplicationName is that of an elected or restored standby that fetches WAL.
+	CatchUpApplicationName = "stolon-catch-up"
+
+	copyPrefix  = "copy_"
+	loginPrefix = "login_"
+)
+
+// CopyApplicationName returns the application_name with which data is copied for the DB.
+func CopyApplicationName(dbUID string) string { return copyPrefix + ApplicationName(dbUID) }
+
+// LoginApplicationName returns the application_name with which the DB's keeper tests a replication login.
+func LoginApplicationName(dbUID string) string { return loginPrefix + ApplicationName(dbUID) }
+
+// IsOwnApplicationName reports whether stolon connects with this application_name.
+func IsOwnApplicationName(name string) bool {
+	for _, prefix := range []string{"", copyPrefix, loginPrefix} {
+		if strings.HasPrefix(name, prefix+namePrefix) {
+			return true
+		}
+	}
+	return name == KeeperApplicationName || name == CatchUpApplicationName
+}
 
 // SlotName returns the name of the replication slot of the standby with the DB UID, or
 // of an additional slot.
