@@ -46,6 +46,8 @@ type DataDirStatus struct {
 	RunsRestoreCommand bool
 	// RestoreSuspendable reports whether that command runs through the keeper's program.
 	RestoreSuspendable bool
+	// RestoresExternalWAL reports whether it also reads the archive of a primary outside of the cluster.
+	RestoresExternalWAL bool
 	// RestoreSuspended and RestoreRejection are Suspended and Rejection of walrestore.Archive.
 	RestoreSuspended bool
 	RestoreRejection string

@@ -14,6 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/postgresql/walrestore"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -179,6 +180,41 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	successor.SQL().Query("insert into rows values (3)")
 	successor.SQL().Query("select pg_switch_wal()")
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
+}
+
+// doc/protocol.md K21. The promotion begins while restore_command is suspended, and the command then takes longer than
+// that of an elected standby may. With synchronous replication the configuration is also reloaded before it.
+func TestStandbyClusterIsPromotedWithAllOfASlowArchive(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	config := streaming(primary)
+	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": fmt.Sprintf(
+		"test -e %s && sleep 600; test -e %s && test -e %s && sleep 6; %s",
+		a.Path("hang"), a.Path("slow"), a.Path("wal/%f"), a.RestoreCommand())}
+	c := standbyCluster(t, primary, 1, config, harness.Spec{"synchronousReplication": true})
+	k := c.Keepers[0]
+	k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
+
+	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
+	must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
+	k.SignalServer("walreceiver", unix.SIGTERM)
+	k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
+	primary.SQL().Query("insert into rows values (2)")
+	segment := primary.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+	primary.SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+	primary.Stop()
+	harness.Await(t, waitTimeout, "restore_command is suspended", func() (string, bool) {
+		return "", walrestore.Archive{DataDir: k.PGDir()}.Suspended()
+	})
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1")
+
+	must(t, os.Remove(a.Path("hang")))
+	c.Ctl("promote", "-y")
+	k.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	if got := k.SQL().Query(allRows); got != "1,2" {
+		t.Errorf("rows after the promotion = %s, want 1,2", got)
+	}
 }
 
 // HA-2, HA-5 and HA-15 in a standby cluster: another keeper follows the external primary, clients are

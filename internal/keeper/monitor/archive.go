@@ -9,6 +9,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -21,6 +22,9 @@ const (
 	archiveRetryInterval = 10 * time.Second
 	// maxArchiveRetries limits how often the timeouts are doubled.
 	maxArchiveRetries = 6
+
+	// externalUpstream stands for a primary outside of the cluster, which has no DB UID.
+	externalUpstream = "external"
 )
 
 // An ArchiveIncident is an occasion on which a standby has continued without its archive.
@@ -75,15 +79,15 @@ func (a *archiveTracker) observe(r Report, upstream string) {
 	}
 }
 
-// healthyUpstream returns the UID of the followed DB, or "" if there is none or it is unhealthy. An external primary
-// always counts as healthy: no successor will be elected, so a slow archive may be the only source of WAL.
+// healthyUpstream returns the UID of the followed DB, or "" if there is none or it is unhealthy. For an external
+// primary it always returns externalUpstream: no successor will be elected, so a slow archive may be the only source.
 func healthyUpstream(view clusterview.View) string {
 	db := view.DB()
 	if db == nil {
 		return ""
 	}
 	if pgconfig.FollowsExternal(db) {
-		return string(cluster.FollowExternal)
+		return externalUpstream
 	}
 	if followed := pgconfig.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
 		return followed.UID
@@ -107,14 +111,38 @@ func (m *Monitor) AbandonArchive(why string) {
 	m.RequestRefresh()
 }
 
+// ResumeArchive ends the suspension of restore_command before it returns.
+func (m *Monitor) ResumeArchive() error {
+	m.suspensionMu.Lock()
+	defer m.suspensionMu.Unlock()
+
+	m.mu.Lock()
+	m.archive.abandonedAt = 0
+	m.mu.Unlock()
+	return m.opts.Postmaster.SuspendRestoreCommand(false)
+}
+
+// maySuspend reports whether the running restore_command may be suspended. A promotion takes its failure for the end of
+// WAL, and no DB has the rest of an external primary's. db is nil if it is unknown.
+func maySuspend(db *cluster.DB, dir postgresql.DataDirStatus) bool {
+	if dir.RestoresExternalWAL {
+		return db != nil && db.Spec.Role == cluster.RoleStandby
+	}
+	return dir.RestoreSuspendable
+}
+
 // superviseRestoreCommand abandons the archive if its command hangs and the instance can stream instead.
 // It suspends the command while the archive is abandoned.
 func (m *Monitor) superviseRestoreCommand(r Report) {
+	m.suspensionMu.Lock()
+	defer m.suspensionMu.Unlock()
+
+	view := m.opts.Cluster.View()
 	timeout := RestoreCommandTimeout
-	if replayNeededFor(m.opts.Cluster.View(), r) == "" {
+	if replayNeededFor(view, r) == "" {
 		timeout = unneededRestoreTimeout
 	}
-	optional := r.DataDir.RestoreSuspendable && !m.opts.Saved.State().DB.Initializing
+	optional := maySuspend(view.DB(), r.DataDir) && !m.opts.Saved.State().DB.Initializing
 	m.mu.Lock()
 	archive := m.archive
 	m.mu.Unlock()

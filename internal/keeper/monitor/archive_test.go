@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
@@ -64,6 +65,24 @@ func TestRestoreTimeoutIsDoubledOnlyForOneHealthyUpstream(t *testing.T) {
 		tracker.observe(restoring(at(30), 0), tt.after)
 		if !tracker.hangs(at(33), RestoreCommandTimeout) {
 			t.Errorf("upstream %q, then %q: got %d retries, want 0", tt.before, tt.after, tracker.retries)
+		}
+	}
+}
+
+func TestExternalArchiveIsNotSuspendedForAPromotion(t *testing.T) {
+	withRole := func(role cluster.Role) *cluster.DB { return &cluster.DB{Spec: &cluster.DBSpec{Role: role}} }
+	for name, tt := range map[string]struct {
+		db             *cluster.DB
+		external, want bool
+	}{
+		"standby cluster":          {withRole(cluster.RoleStandby), true, true},
+		"promoted standby cluster": {withRole(cluster.RoleMaster), true, false},
+		"no cluster data":          {nil, true, false},
+		"elected standby":          {withRole(cluster.RoleMaster), false, true},
+	} {
+		dir := postgresql.DataDirStatus{RestoreSuspendable: true, RestoresExternalWAL: tt.external}
+		if got := maySuspend(tt.db, dir); got != tt.want {
+			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }

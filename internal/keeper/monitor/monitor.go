@@ -104,6 +104,7 @@ type Monitor struct {
 
 	refreshRequested mono.Signal
 	refreshing       *semaphore.Weighted // held during Refresh
+	suspensionMu     sync.Mutex          // serializes changes of the suspension of restore_command; taken before mu
 
 	mu        sync.Mutex // guards what follows
 	report    Report

@@ -4,6 +4,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
@@ -12,6 +13,10 @@ func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
 	if !in.State.Applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) {
 		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
+		if applied := in.State.Applied; applied != nil && applied.Recovery != nil {
+			// The promotion of a standby cluster replays the rest of its archive (doc/protocol.md K21).
+			config.Recovery.RestoreCommand = applied.Recovery.RestoreCommand
+		}
 		return Reload{
 			Reason:     Because(event.BeforePromotion),
 			Run:        Run{DB: db, Mode: pgconfig.Parked, Config: config},
@@ -59,7 +64,7 @@ func FetchFrom(in Input, db, peer *cluster.DB) Reload {
 // fails before it has clients, its successor creates WAL files with the same names, which the archive would reject
 // (doc/protocol.md K18).
 func (s State) MustSuspendArchiving() bool {
-	return !s.ArchivingSuspended && s.Applied != nil && s.Applied.Parameters["archive_command"] != ""
+	return !s.ArchivingSuspended && s.Applied != nil && s.Applied.Parameters[conf.ArchiveCommand] != ""
 }
 
 // awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.

@@ -35,3 +35,8 @@ func WrapRestoreCommand(program, command string, history HistorySource) string {
 func IsWrappedRestoreCommand(commandLine string) bool {
 	return strings.Contains(commandLine, "test ! -e pg_wal/"+RestoreSuspendedFile)
 }
+
+// ReadsExternalArchive reports whether a shell's command line runs a result of WrapRestoreCommand for AlsoArchive.
+func ReadsExternalArchive(commandLine string) bool {
+	return IsWrappedRestoreCommand(commandLine) && strings.Contains(commandLine, "' "+string(AlsoArchive)+" || exit 1")
+}

@@ -80,13 +80,15 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		}
 		if file.Status != proc.StatusReady {
 			position := postmaster.RecoveryPosition()
-			status.RecoverySegment, status.RecoveryScan = position.Segment, position.Scan
+			status.RecoverySegment = position.Segment
+			status.RecoveryScan = position.Scan
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			command := postmaster.StartupCommand()
 			status.RunsRestoreCommand = command != ""
 			status.RestoreSuspendable = conf.IsWrappedRestoreCommand(command)
+			status.RestoresExternalWAL = conf.ReadsExternalArchive(command)
 		}
 		status.RestoreSuspended = d.Archive().Suspended()
 		status.RestoreRejection = d.Archive().Rejection()
