@@ -137,8 +137,8 @@ var specTable = []specRow{
 		defaultValue: uint16(5),
 		bounds:       integerRange{max: maxSenders},
 		effect:       effectRestart,
-		description: "How many replication connections are reserved for other purposes than standbys, such as " +
-			"backups.",
+		description: "How many replication connections are added for other purposes than standbys, such as " +
+			"backups. If all are in use while commits wait for a standby, the keeper terminates a user's newest one.",
 	},
 	{
 		path: "additionalMasterReplicationSlots",
