@@ -115,17 +115,23 @@ func checkStrictAccess(f Facts) []event.Problem {
 	}
 
 	var problems []event.Problem
-	if len(f.keepersWhere(func(k Keeper) bool { return needsNoCertificate(f.checkup(k.UID).SuperuserAuth) })) > 0 {
+	if f.admitsWithoutCertificate(func(c cluster.Checkup) string { return c.SuperuserAuth }) {
 		problems = problemOfAll(event.ProxyAdmitsSuperuser, proxies)
 	}
-	if len(f.keepersWhere(func(k Keeper) bool { return needsNoCertificate(f.checkup(k.UID).ReplicationAuth) })) > 0 {
+	if f.admitsWithoutCertificate(func(c cluster.Checkup) string { return c.ReplicationAuth }) {
 		problems = append(problems, problemOfAll(event.ProxyAdmitsReplication, proxies)...)
 	}
 	return problems
 }
 
-// needsNoCertificate reports whether the authentication method is known, and is not "cert".
-func needsNoCertificate(method string) bool { return method != "" && method != "cert" }
+// admitsWithoutCertificate reports whether any keeper is known to have another authentication method than "cert".
+func (f Facts) admitsWithoutCertificate(methodOf func(cluster.Checkup) string) bool {
+	keepers := f.keepersWhere(func(k Keeper) bool {
+		method := methodOf(f.checkup(k.UID))
+		return method != "" && method != "cert"
+	})
+	return len(keepers) > 0
+}
 
 // checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
 func checkRedundancy(f Facts) []event.Problem {

@@ -11,6 +11,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive/policy"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -191,7 +192,7 @@ type archiveFunc func(ctx context.Context, path string) error
 // method returns how this keeper can archive a file now.
 func (d *drainer) method(s State) (archiveFunc, error) {
 	library := s.parameter("archive_library")
-	command := s.parameter("archive_command")
+	command := s.parameter(conf.ArchiveCommand)
 	switch {
 	case library != "" && !s.hasArchiver():
 		return nil, errNoArchiver

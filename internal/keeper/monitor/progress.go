@@ -58,25 +58,25 @@ func (p *progressTracker) observe(r Report) mono.Time {
 
 // scanTracker orders the values of DataDirStatus.RecoveryScan, by counting how many each postmaster has shown.
 type scanTracker struct {
-	pid      int
-	position string
-	steps    int // of that postmaster
-	most     int // of any postmaster
+	pid              int
+	position         string
+	positionsSeen    int // of that postmaster
+	maxPositionsSeen int // of any postmaster
 }
 
 // advances reports whether a scan has come further than all earlier ones.
 func (s *scanTracker) advances(dir postgresql.DataDirStatus) bool {
 	if dir.PID != s.pid {
-		*s = scanTracker{pid: dir.PID, most: s.most}
+		*s = scanTracker{pid: dir.PID, maxPositionsSeen: s.maxPositionsSeen}
 	}
 	if dir.RecoveryScan == "" || dir.RecoveryScan == s.position {
 		return false
 	}
 
 	s.position = dir.RecoveryScan
-	s.steps++
-	further := s.steps > s.most
-	s.most = max(s.most, s.steps)
+	s.positionsSeen++
+	further := s.positionsSeen > s.maxPositionsSeen
+	s.maxPositionsSeen = max(s.maxPositionsSeen, s.positionsSeen)
 	return further
 }
 

@@ -23,7 +23,7 @@ func (r Renderer) RenderForInit() conf.Config {
 // only the settings in db's spec apply.
 func DisableForeignArchive(db *cluster.DB, config conf.Config) conf.Config {
 	config.Parameters = maps.Clone(config.Parameters)
-	for name, off := range map[string]string{"archive_mode": "off", "archive_command": ""} {
+	for name, off := range map[string]string{"archive_mode": "off", conf.ArchiveCommand: ""} {
 		if _, isSet := db.Spec.PGParameters[name]; !isSet {
 			config.Parameters[name] = off
 		}
@@ -35,7 +35,7 @@ func DisableForeignArchive(db *cluster.DB, config conf.Config) conf.Config {
 // db's spec doesn't have.
 func OmitForeignArchive(db *cluster.DB, inherited map[string]string) map[string]string {
 	inherited = maps.Clone(inherited)
-	for _, name := range []string{"archive_mode", "archive_command", "archive_library"} {
+	for _, name := range []string{"archive_mode", conf.ArchiveCommand, "archive_library"} {
 		if _, isSet := db.Spec.PGParameters[name]; !isSet {
 			delete(inherited, name)
 		}
@@ -47,7 +47,7 @@ func OmitForeignArchive(db *cluster.DB, inherited map[string]string) map[string]
 // archive.
 func SuspendArchiving(config conf.Config) conf.Config {
 	config.Parameters = maps.Clone(config.Parameters)
-	config.Parameters["archive_command"] = ""
+	config.Parameters[conf.ArchiveCommand] = ""
 	return config
 }
 

@@ -114,7 +114,7 @@ func archive(s *postgresql.Sample) reading {
 		Backlog: uint64(s.Unarchived) * s.SegmentSize,
 		Idle:    s.ArchiveWait,
 		Cause:   cluster.WaitsForCommand,
-		Command: "archive_command",
+		Command: conf.ArchiveCommand,
 	}
 	if s.FileParameters["archive_library"] != "" {
 		stage.Command = "archive_library"

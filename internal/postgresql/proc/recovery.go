@@ -13,8 +13,8 @@ import (
 
 // RecoveryPosition is what the open files of a startup process show. At most one field is set.
 //
-// The title would depend on update_process_title. CPU time and I/O counters also grow while the process only polls for
-// WAL, and the counters don't while it calls fsync.
+// Open files are the only reliable sign of progress. The process title names the segment only if update_process_title
+// is on. CPU time and I/O counters also grow while the process merely polls for WAL.
 type RecoveryPosition struct {
 	// Segment is the name of the WAL segment that is being replayed.
 	Segment string
@@ -26,7 +26,8 @@ type RecoveryPosition struct {
 func (p *Process) RecoveryPosition() RecoveryPosition {
 	startup := p.childOfType("startup")
 
-	// The files are not read atomically, and a scan that has just begun also opens segments that are not in use yet.
+	// A scan also opens the preallocated segments in pg_wal. If it begins while the descriptors are being listed, that
+	// read can show such a segment without the directory, as if it were being replayed. A second read shows the scan.
 	first, second := positionOf(startup), positionOf(startup)
 	if second.Scan != "" {
 		return second

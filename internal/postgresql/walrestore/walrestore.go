@@ -9,7 +9,6 @@
 package walrestore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,6 +62,7 @@ func Main(args []string, stderr *os.File) int {
 		return 2
 	}
 	name, path := args[0], args[1]
+	history := conf.HistorySource(args[4])
 	a := Archive{DataDir: ".", Command: args[3], restartPoint: args[2], output: stderr}
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT)
@@ -73,18 +73,7 @@ func Main(args []string, stderr *os.File) int {
 		_, _ = fmt.Fprintf(stderr, "stolon: exclude empty history files from archiving: %v\n", err)
 	}
 
-	var err error
-	switch timeline, parseErr := strconv.ParseUint(strings.TrimSuffix(name, ".history"), 16, 32); {
-	case wal.IsSegmentName(name):
-		err = a.restoreSegment(ctx, name, path)
-	case parseErr != nil || a.has(name):
-		err = errNotArchived
-	case conf.HistorySource(args[4]) == conf.AlsoArchive:
-		err = a.restoreHistory(ctx, name, path)
-	default:
-		err = cmp.Or(a.ProbeTimelines(ctx, timeline), errNotArchived)
-	}
-
+	err := a.restore(ctx, name, path, history)
 	if err == nil {
 		return 0
 	}
@@ -92,6 +81,25 @@ func Main(args []string, stderr *os.File) int {
 		_, _ = fmt.Fprintf(stderr, "stolon: %s is not restored: %v\n", name, err)
 	}
 	return 1
+}
+
+// restore restores the file that PostgreSQL asks for to path, and returns nil if PostgreSQL may use it.
+func (a Archive) restore(ctx context.Context, name, path string, history conf.HistorySource) error {
+	if wal.IsSegmentName(name) {
+		return a.restoreSegment(ctx, name, path)
+	}
+
+	timeline, err := strconv.ParseUint(strings.TrimSuffix(name, ".history"), 16, 32)
+	if err != nil || a.has(name) {
+		return errNotArchived
+	}
+	if history == conf.AlsoArchive {
+		return a.restoreHistory(ctx, name, path)
+	}
+	if err := a.ProbeTimelines(ctx, timeline); err != nil {
+		return err
+	}
+	return errNotArchived
 }
 
 // restoreSegment restores a segment to path, and returns nil if it may replace the one in pg_wal.
@@ -128,8 +136,12 @@ func (a Archive) restoreHistory(ctx context.Context, name, path string) error {
 		return err
 	}
 
-	if entries, err := wal.ParseHistory(string(text)); len(entries) == 0 {
-		return a.reject("file "+name, cmp.Or(err, errors.New("it is empty")))
+	entries, err := wal.ParseHistory(string(text))
+	if err != nil {
+		return a.reject("file "+name, err)
+	}
+	if len(entries) == 0 {
+		return a.reject("file "+name, errors.New("it is empty"))
 	}
 	return nil
 }

@@ -187,11 +187,13 @@ func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster
 	obs.AwaitingRegistration = stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID
 	obs.ObservedAt = o.now
 
-	switch registered := awaited && !obs.AwaitingRegistration; {
+	registered := awaited && !obs.AwaitingRegistration
+	switch {
 	case !obs.Failing.Active:
-		obs.Restarted = false
-	case registered && !obs.Restarted:
-		obs.Restarted, obs.Failing.Since = true, o.now
+		obs.StartTimeoutReset = false
+	case registered && !obs.StartTimeoutReset:
+		obs.StartTimeoutReset = true
+		obs.Failing.Since = o.now
 	}
 }
 

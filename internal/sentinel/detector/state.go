@@ -116,8 +116,8 @@ type DBObservation struct {
 	// process at ObservedAt. The keeper doesn't start PostgreSQL before that.
 	AwaitingRegistration bool `json:",omitempty"`
 	ObservedAt           mono.Time
-	// Restarted is true if a new keeper process has been recorded while the DB was failing.
-	Restarted bool `json:",omitempty"`
+	// StartTimeoutReset is true if Failing.Since has been reset for a new keeper process. That happens once per failure.
+	StartTimeoutReset bool `json:",omitempty"`
 }
 
 // resetTimeouts restarts every timeout of the DB.

@@ -112,7 +112,8 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 	p.Sample = p.Connect && e.standby.Streaming && !e.lostSince.IsZero()
 
 	if p.Ping || p.Connect {
-		e.lostSince, e.unansweredSince = cmp.Or(e.lostSince, now), cmp.Or(e.unansweredSince, now)
+		e.lostSince = cmp.Or(e.lostSince, now)
+		e.unansweredSince = cmp.Or(e.unansweredSince, now)
 	}
 	e.probedAt, e.urgent = now, false
 	return p, now.Add(interval)
