@@ -49,6 +49,12 @@ func WhileRunning(dir wal.Directory, l Ledger, r Running) []Action {
 
 	var actions []Action
 	for _, e := range dir.Entries {
+		// A checkpoint would offer it to the archiver, although each instance has other bytes under that name.
+		if e.Timeline < r.Timeline && endsPastFork(dir, e) && e.Status != wal.Done {
+			actions = append(actions, Action{File: e.File, MarkDone: true})
+			continue
+		}
+
 		leftToArchiver := r.Primary && (e.Timeline == r.Timeline || e.Status == wal.Ready)
 		if leftToArchiver || e.Timeline > r.Timeline || !isComplete(dir, e, r.Replayed) {
 			continue
@@ -106,10 +112,17 @@ func isComplete(dir wal.Directory, e wal.Entry, written wal.LSN) bool {
 		return true
 	}
 	// A standby marks the last segment of a timeline as done, although it has only its beginning.
-	if left, known := dir.Newest.Left(e.Timeline); known && left < e.End {
+	if endsPastFork(dir, e) {
 		return false
 	}
 	return e.Status != "" || e.End <= written
+}
+
+// endsPastFork reports whether e is a segment that the directory's history has left before its end. It may have
+// diverged WAL, or be a recycled file that was never written.
+func endsPastFork(dir wal.Directory, e wal.Entry) bool {
+	left, known := dir.Newest.Left(e.Timeline)
+	return e.Kind == wal.Segment && known && left < e.End
 }
 
 // KeepSize returns a value of wal_keep_size in bytes. It returns 0, the most cautious, for one that it can't parse.

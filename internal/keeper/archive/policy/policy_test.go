@@ -113,7 +113,20 @@ func TestPrimarySpoolsOnlyEarlierTimelines(t *testing.T) {
 		"2/3.partial:ready 3.history:done 3/3:done 3/4:ready 3/5")
 	primary := Running{Primary: true, Timeline: 3, Position: inside(5), Replayed: inside(5), HasArchiver: true}
 	wantActions(t, WhileRunning(dir, ledger(""), primary),
-		Action{file("1/2"), Copy, false}, Action{file("2.history"), Copy, false})
+		Action{file("1/2"), Copy, false}, Action{file("1/4"), None, true}, Action{file("2.history"), Copy, false})
+}
+
+// A checkpoint marks every old segment without a status as ready.
+func TestSegmentsPastAForkAreTakenFromTheArchiver(t *testing.T) {
+	dir := directory(branch(3*size), "1/2:done 1/3 1/4:ready 1/5:done 2.history:done 2/3")
+	archived := ledger("1/2 2.history")
+	for _, primary := range []bool{false, true} {
+		r := Running{Primary: primary, Timeline: 2, Position: inside(3), Replayed: inside(3), HasArchiver: primary}
+		wantActions(t, WhileRunning(dir, archived, r), Action{file("1/3"), None, true}, Action{file("1/4"), None, true})
+	}
+
+	hasNotSwitched := Running{Timeline: 1, Position: 3 * size, Replayed: 3 * size, KeepSize: 128 << 20}
+	wantActions(t, WhileRunning(dir, archived, hasNotSwitched))
 }
 
 func TestStoppedInstanceHandsOverItsBacklog(t *testing.T) {
