@@ -12,10 +12,10 @@
 //	freeze  SIGSTOP of the keeper and PostgreSQL, SIGCONT once another is elected
 //	stop    SIGTERM to the keeper
 //
-// With -size it instead times a failover, a rejoin, a switchover and new standbys with a database of
-// that size. That needs pgBackRest, and about eight times as much disk space.
+// With -size it instead times new standbys, and -n failovers, rejoins and switchovers, with a database
+// of that size. That needs pgBackRest, and about four times as much disk space.
 //
-//	go run ./tests/bench/rejoin -size 10000 -sync
+//	STOLON_TEST_SCRATCH=/var/tmp go run ./tests/bench/rejoin -size 10240 -sync -n 3
 //
 // As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
 // variables that select other binaries.
@@ -37,8 +37,8 @@ var (
 	seed  = flag.Uint64("seed", uint64(time.Now().UnixNano()), "what the faults are drawn from")
 	plain = flag.Bool("plain", false, "without usePgrewind: an old master that wrote past the fork needs a copy")
 	sync  = flag.Bool("sync", false, "synchronous replication")
-	load  = flag.Int("load", 1, "megabytes that a second client writes every 50 ms; its checkpoints make old WAL go")
-	size  = flag.Int("size", 0, "megabytes of data with which to time each operation once, instead of counting")
+	load  = flag.Int("load", 1, "megabytes that a second client writes every 50 ms, or with -size every second")
+	size  = flag.Int("size", 0, "megabytes of data with which to time each operation, instead of counting")
 	away  = flag.Duration("away", 10*time.Second, "how long an old master stays away at most after another is elected")
 )
 
@@ -104,7 +104,7 @@ func measure(t *harness.Script) {
 		}),
 	})
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-	stop := startLoad(c)
+	stop := startLoad(c, 50*time.Millisecond) // its checkpoints remove old WAL
 	defer stop()
 	count := map[int]int{}
 	for n := range *runs {
@@ -142,8 +142,8 @@ func measure(t *harness.Script) {
 	}
 }
 
-// startLoad writes heavily to the current master until the returned function is called.
-func startLoad(c *harness.Cluster) (stop func()) {
+// startLoad writes -load megabytes to the current master after each interval, until the returned function is called.
+func startLoad(c *harness.Cluster, interval time.Duration) (stop func()) {
 	end, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -151,12 +151,11 @@ func startLoad(c *harness.Cluster) (stop func()) {
 			select {
 			case <-end:
 				return
-			case <-time.After(50 * time.Millisecond):
+			case <-time.After(interval):
 			}
 			// It fails while there is no master.
 			_, _ = c.Proxies[0].SQL().Try(5*time.Second, fmt.Sprintf("create table if not exists poured (b text); "+
-				"truncate poured; insert into poured select string_agg(md5(random()::text), '') from generate_series(1, "+
-				"%d) n group by n %% 100", *load*30000))
+				"truncate poured; insert into poured select repeat('x', 1000) from generate_series(1, %d)", *load*1000))
 		}
 	}()
 	return func() { close(end); <-done }
