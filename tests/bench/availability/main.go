@@ -55,7 +55,7 @@ func main() {
 	os.Exit(harness.RunIsolated(func() int {
 		status := 0
 		for _, name := range selected {
-			status = max(status, harness.Run(func(t *harness.Script) { measure(newSite(t), name) }))
+			status = max(status, measure(name))
 		}
 		return status
 	}))
@@ -119,40 +119,65 @@ const (
 	observation = 25 * time.Second
 )
 
-// measure prints one line for each run, and a summary.
-func measure(s *site, name string) {
+// measure prints one line for each run and a summary, and returns the exit status.
+func measure(name string) int {
 	f := faults[name]
 	label := fmt.Sprintf("%s, %s, sync %t", *systemName, name, *synchronous)
+	runsPerSite := *runs
+	if systems[*systemName].singleRun {
+		runsPerSite = 1
+	}
+
+	var results []result
+	lost := 0
+	for len(results) < *runs {
+		status := harness.Run(func(t *harness.Script) {
+			s := newSite(t)
+			for range runsPerSite {
+				results = append(results, run(s, f))
+				printRun(fmt.Sprintf("%s, run %d", label, len(results)), f, results[len(results)-1])
+			}
+			lost += s.lostRows()
+		})
+		if status != 0 {
+			return status
+		}
+	}
+
+	printSummary(label, f, results, lost)
+	if *synchronous && lost > 0 {
+		return 1
+	}
+	return 0
+}
+
+func printRun(label string, f fault, r result) {
+	fmt.Printf("%s: %.2f s without a commit, failover: %t", label, r.gap.Seconds(), r.failedOver)
+	if f.electsStoreLeader {
+		fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
+	}
+	if f.lasting {
+		fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
+			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
+	}
+	fmt.Println()
+}
+
+func printSummary(label string, f fault, results []result, lostRows int) {
 	var gaps, storeOutages []time.Duration
 	failovers := 0
-
-	for i := range *runs {
-		r := run(s, f)
+	for _, r := range results {
 		gaps = append(gaps, r.gap)
 		storeOutages = append(storeOutages, r.storeOutage)
 		if r.failedOver {
 			failovers++
 		}
-
-		fmt.Printf("%s, run %d: %.2f s without a commit, failover: %t", label, i+1, r.gap.Seconds(), r.failedOver)
-		if f.electsStoreLeader {
-			fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
-		}
-		if f.lasting {
-			fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
-				r.clientGap.Seconds(), r.disconnects, r.failedLogins)
-		}
-		fmt.Println()
 	}
 
-	lost := s.lostRows()
 	fmt.Printf("%s: n %d, median %.2f s, maximum %.2f s, %d failovers, %d acknowledged rows lost",
-		label, *runs, harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lost)
+		label, len(results), harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lostRows)
 	if f.electsStoreLeader {
 		fmt.Printf(", median of the store's election %.2f s", harness.Median(storeOutages).Seconds())
 	}
 	fmt.Println()
-	if *synchronous && lost > 0 {
-		s.t.Errorf("synchronous replication lost %d acknowledged rows", lost)
-	}
 }

@@ -15,16 +15,18 @@ import (
 type system struct {
 	store string
 	start func(*site) manager
+	// singleRun gives each run a new cluster. Patroni's standbys didn't stream again after a silent host had returned.
+	singleRun bool
 }
 
 var systems = map[string]system{
-	"stolon":        {servers.Etcd, startStolon},
-	"stolon-consul": {servers.Consul, startStolon},
-	"patroni": {servers.Etcd, func(s *site) manager {
+	"stolon":        {store: servers.Etcd, start: startStolon},
+	"stolon-consul": {store: servers.Consul, start: startStolon},
+	"patroni": {store: servers.Etcd, singleRun: true, start: func(s *site) manager {
 		return startPatroni(s, map[string]any{}, patroni.DefaultChecks)
 	}},
 	// The smallest values that Patroni's documentation allows.
-	"patroni-fastest": {servers.Etcd, func(s *site) manager {
+	"patroni-fastest": {store: servers.Etcd, singleRun: true, start: func(s *site) manager {
 		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
 		return startPatroni(s, dcs, "inter 500ms fall 3 rise 1")
 	}},
