@@ -104,9 +104,6 @@ func chart(results []result) string {
 				fill = ` fill="#475569"`
 			}
 			label := fmt.Sprintf("%s s (n = %s)", seconds(r.median), r.runs)
-			if r.lostRows != "0" {
-				label += fmt.Sprintf(", %s rows lost", r.lostRows)
-			}
 
 			text(margin, "", r.system)
 			bar(r.maximum, fill+` opacity="0.3"`)
