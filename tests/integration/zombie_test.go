@@ -69,9 +69,9 @@ func TestKeeperWaitsForZombiePostmaster(t *testing.T) {
 // a base backup because it couldn't start the instance.
 func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{
-		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"fastFailover": false}),
-	})
+	// The standby must catch up within failInterval, while the master has no keeper.
+	spec := harness.FastSpec(harness.Spec{"failInterval": "15s", "fastFailover": false})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 	old, standbys := c.Roles()
 	old.Kill()
 	reap := ourPostmaster(t, old)
