@@ -111,6 +111,14 @@ func TestNoNeedlessFailover(t *testing.T) {
 	runAndReport(t, jobs)
 }
 
+func TestNoNeedlessFailoverInCoincidences(t *testing.T) {
+	var jobs []Job
+	for n := range shortOr(2, 8) {
+		jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Disturbances: scenarios.Coincidences})
+	}
+	runAndReport(t, jobs)
+}
+
 func selectedSeeds(t *testing.T) []uint64 {
 	if *oneSeed != 0 {
 		return []uint64{*oneSeed}

@@ -61,6 +61,8 @@ var laneGaps = map[string]time.Duration{
 	"store":     3 * time.Minute,
 	"disks":     3 * time.Minute,
 	"processes": 30 * time.Second,
+
+	Coincidences: 15 * time.Second,
 }
 
 const minGap = 10 * time.Second
@@ -82,6 +84,9 @@ var disturbances = []disturbance{
 	{"pause-machine", "processes", pauseMachine},
 	{"restart-process", "processes", restartProcess},
 	{"restart-postgres", "processes", restartPostgres},
+
+	{"pause-as-delay-begins", Coincidences, pauseAsDelayBegins},
+	{"restart-before-slow-writes", Coincidences, restartBeforeSlowWrites},
 }
 
 // ConfigureDisturbances selects the profile Disturbances, with the default timeouts. only is "all", or a list of the
@@ -105,7 +110,7 @@ func ConfigureDisturbances(c *world.Config, only string) error {
 	for name := range strings.SplitSeq(only, ",") {
 		before := len(c.OptionalFaults)
 		for _, d := range disturbances {
-			if slices.Contains([]string{"all", d.name, d.lane}, name) {
+			if name == d.name || name == d.lane || (name == "all" && d.lane != Coincidences) {
 				c.OptionalFaults = append(c.OptionalFaults, d.name)
 			}
 		}
@@ -232,11 +237,16 @@ func isProxy(node string) bool { return strings.HasPrefix(node, string(world.Pro
 // restartWithoutStore kills the master's keeper while that has no link to the store. PostgreSQL keeps serving, but the
 // new process can't show that it is alive, so the link returns within failInterval.
 func restartWithoutStore(n disturber) {
-	w := n.World
 	defer n.excludeRestart()()
+	restartDisconnected(n, n.RNG.Duration(time.Second, 2*n.World.Config.FailInterval()))
+}
+
+// restartDisconnected kills the master's keeper when it has had no link to the store for that long.
+func restartDisconnected(n disturber, after time.Duration) {
+	w := n.World
 	master := w.Master()
 	heal := n.DisconnectFromStore(master)
-	w.Sleep(n.RNG.Duration(time.Second, 2*w.Config.FailInterval()))
+	w.Sleep(after)
 
 	restart := n.Kill(master)
 	master.Wait()
@@ -249,11 +259,13 @@ func slowDownStore(n disturber) {
 	field := rng.Pick(n.RNG,
 		func(f *world.StoreFaults) *time.Duration { return &f.Latency },
 		func(f *world.StoreFaults) *time.Duration { return &f.Jitter },
-		func(f *world.StoreFaults) *time.Duration { return &f.WriteLatency },
+		storeWriteLatency,
 	)
 	latency := n.RNG.Duration(50*time.Millisecond, 2*time.Second)
 	hold(n, 5*time.Second, time.Minute, faults.SetStoreFault(n.Nemesis, field, latency))
 }
+
+func storeWriteLatency(f *world.StoreFaults) *time.Duration { return &f.WriteLatency }
 
 // slowDownDisk makes the writes of an instance take up to 3 s each.
 func slowDownDisk(n disturber) {
@@ -286,10 +298,11 @@ func pausePostgres(n disturber) {
 	n.World.Sleep(pauseLength(n))
 }
 
-// pauseMachine stops a virtual machine, with its member of the store. Packets to it are lost meanwhile.
-func pauseMachine(n disturber) {
-	w, keeper := n.World, n.Pick(world.Keeper)
-	machine := keeper.Machine()
+func pauseMachine(n disturber) { pauseMachineOf(n, n.Pick(world.Keeper), pauseLength(n)) }
+
+// pauseMachineOf stops a virtual machine, with its member of the store. Packets to it are lost meanwhile.
+func pauseMachineOf(n disturber, keeper *world.Process, length time.Duration) {
+	w, machine := n.World, keeper.Machine()
 	defer n.FreezePostgres(keeper)()
 	for _, p := range w.Processes(world.Keeper, world.Sentinel, world.Proxy) {
 		if p.Machine() == machine {
@@ -298,7 +311,7 @@ func pauseMachine(n disturber) {
 	}
 	defer w.Network.Isolate(machine)()
 
-	length, election := pauseLength(n), n.RNG.Duration(time.Second, 2*time.Second)
+	election := n.RNG.Duration(time.Second, 2*time.Second)
 	if w.Store.LeadingMember() == machine && election < length {
 		w.Sleep(election)
 		w.Store.ElectNextMember()

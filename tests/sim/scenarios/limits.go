@@ -11,6 +11,7 @@ import (
 // must fail if the code waits longer than the protocol says.
 const (
 	probeInterval        = 250 * time.Millisecond // D1
+	firstSuspicionDelay  = 500 * time.Millisecond // D2
 	exitedGap            = 50 * time.Millisecond  // D2: between the suspicions against a master that has exited
 	silentStandbyTimeout = 500 * time.Millisecond // S9: for a standby that may have died with the master
 	finalPositionTimeout = 300 * time.Millisecond // S9: for standbys that still receive WAL
@@ -43,7 +44,7 @@ const (
 	// confirmationLimit is from the death of a master to its fencing.
 	confirmationLimit = 2*exitedGap + 2*roundTrips
 	// suspicionSlack is what the probes and writes of three suspicions add to silenceTimeout.
-	suspicionSlack = 2*probeInterval + 2*roundTrips
+	suspicionSlack = firstSuspicionDelay + 2*probeInterval + 2*roundTrips
 	// deposeLimit is from a decision that the leader doesn't write to the next leader.
 	deposeLimit = deposeTimeout + roundTrips
 	// switchoverLimit is from the request of a switchover to the election. The drain is one of its steps.

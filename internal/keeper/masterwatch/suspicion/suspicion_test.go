@@ -141,8 +141,8 @@ func TestCounter(t *testing.T) {
 	}{
 		"exited":          {counterRun{cause: cluster.CauseExited}, 100 * ms},
 		"refused":         {counterRun{cause: cluster.CauseRefused}, 500 * ms},
-		"silent":          {counterRun{cause: silent}, 3000 * ms},
-		"duplicate write": {counterRun{cause: silent, duplicate: true}, 3000 * ms},
+		"silent":          {counterRun{cause: silent}, 3500 * ms},
+		"duplicate write": {counterRun{cause: silent, duplicate: true}, 3500 * ms},
 		"store election":  {counterRun{cause: silent, outage: 2000 * ms}, 3500 * ms},
 		"store outage":    {counterRun{cause: silent, outage: time.Minute}, time.Minute + 10750*ms},
 		"slow network":    {counterRun{cause: silent, roundTrip: time.Second}, 5000 * ms},

@@ -51,11 +51,12 @@ func (t Timing) firstDelay(cause cluster.SuspicionCause) time.Duration {
 	return 0
 }
 
-// window is the least time from the first attempt to write a suspicion until its confirmation. For silence it is most
-// of silenceTimeout: if a link breaks during a shorter pause of the master, the master can still refute.
+// window is the least time from the first attempt to write a suspicion until its confirmation. For silence it is all
+// of silenceTimeout. The master can then refute after a shorter pause, even if a link has broken meanwhile, or the
+// round trip has grown and no answer has shown that yet.
 func (t Timing) window(cause cluster.SuspicionCause) time.Duration {
 	if cause == cluster.CauseSilent {
-		return t.Silence - t.firstDelay(cause)
+		return t.Silence
 	}
 	return 0
 }
