@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -85,6 +86,25 @@ func checkHeartbeatsDuringHang(t *testing.T, interval time.Duration, kind memory
 	if len(armed) > 0 {
 		t.Errorf("no %s hung", kind)
 	}
+}
+
+func TestHeartbeatsContinueIfEachOverlapsWithAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		key := h.client.Raw().KeeperKey("keeper1")
+		h.setHook(func(ctx context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == key {
+				h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.XLogPos++ })
+				mono.Sleep(ctx, 2*time.Second)
+			}
+			return ctx.Err()
+		})
+
+		if got := len(h.heartbeats(time.Minute)); got < 6 {
+			t.Errorf("got %d heartbeats in a minute, want at least 6", got)
+		}
+	})
 }
 
 // An abandoned write that arrives late doesn't replace a later one (C7).

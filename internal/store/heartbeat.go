@@ -99,6 +99,9 @@ func (h *Heartbeat) PublishProxy(ctx context.Context, info cluster.ProxyInfo, da
 	return err
 }
 
+// AnyRevision makes PublishKeeper accept every revision of the cluster data.
+const AnyRevision int64 = -1
+
 // PublishKeeper writes a keeper's info and returns its revision. It returns ErrConflict unless the
 // cluster data has dataRevision and the info has the revision previous. The latter keeps a write that
 // was abandoned, and arrives late, from replacing a newer report (doc/protocol.md C7).
@@ -107,7 +110,11 @@ func (h *Heartbeat) PublishKeeper(
 ) (int64, error) {
 	keys := h.client.keys
 	key := keys.KeeperKey(info.UID)
-	return h.publish(ctx, key, info, keys.dataUnchanged(dataRevision), kv.Condition{Key: key, Revision: previous})
+	infoUnchanged := kv.Condition{Key: key, Revision: previous}
+	if dataRevision == AnyRevision {
+		return h.publish(ctx, key, info, infoUnchanged)
+	}
+	return h.publish(ctx, key, info, keys.dataUnchanged(dataRevision), infoUnchanged)
 }
 
 // publish writes an info under the lease. After ErrLeaseLost, the next renewal grants a new lease.

@@ -28,6 +28,8 @@ const (
 	retryInterval = time.Second
 	// maxAttempts limits the conflicts of one publication.
 	maxAttempts = 10
+	// conflictTimeout is how long changes of the cluster data may delay a publication.
+	conflictTimeout = time.Second
 )
 
 // Options configures a Publisher.
@@ -168,12 +170,16 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 // Publish writes the info on condition that the view's cluster data is current. Otherwise it updates the view and tries
 // again. So each heartbeat makes up for an event that the watch has missed, without a read of its own. Before there is
 // a cluster it writes nothing.
+//
+// A conflict after conflictTimeout ends that condition. In a slow store every attempt could overlap with a write of the
+// leader, and the keeper would count as silent (doc/protocol.md S7).
 func (p *Publisher) Publish(ctx context.Context) error {
 	if err := p.publishing.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer p.publishing.Release(1)
 
+	start, conditional := p.log.Clock(), true
 	for attempt := range maxAttempts {
 		view := p.opts.Cluster.View()
 		// The first write would conflict with the info of the previous process.
@@ -184,11 +190,11 @@ func (p *Publisher) Publish(ctx context.Context) error {
 			view = p.opts.Cluster.View()
 		}
 
-		switch err := p.write(ctx); {
+		switch err := p.write(ctx, conditional); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
-			// The leader writes once per sleepInterval, which the reads of a slow store may take too. So if the watch has
-			// delivered a change meanwhile, the first repetition doesn't wait for them.
+			conditional = p.log.Clock.Since(start) < conflictTimeout
+			// If the watch has delivered a change meanwhile, the first repetition doesn't wait for the reads.
 			if attempt == 0 && p.opts.Cluster.View().Revision != view.Revision {
 				continue
 			}
@@ -202,8 +208,8 @@ func (p *Publisher) Publish(ctx context.Context) error {
 	return errors.New("cluster data changes faster than it can be read")
 }
 
-// write makes one attempt to publish the current info.
-func (p *Publisher) write(ctx context.Context) error {
+// write makes one attempt to publish the current info. If conditional, the view's cluster data must be current.
+func (p *Publisher) write(ctx context.Context, conditional bool) error {
 	view := p.opts.Cluster.View() // before the info, which may reflect later cluster data
 	ttl := max(view.Settings().SleepInterval.Duration, cluster.MinInfoTTL)
 	if err := p.heartbeat.RenewIfOld(ctx, ttl, p.log.Clock()); err != nil {
@@ -216,11 +222,15 @@ func (p *Publisher) write(ctx context.Context) error {
 	previous := p.revision
 	p.mu.Unlock()
 
-	revision, err := p.heartbeat.PublishKeeper(ctx, info, view.Revision, previous)
+	dataRevision := store.AnyRevision
+	if conditional {
+		dataRevision = view.Revision
+	}
+	revision, err := p.heartbeat.PublishKeeper(ctx, info, dataRevision, previous)
 	if err != nil {
 		return fmt.Errorf("publish keeper info: %w", err)
 	}
-	if view.Data != nil {
+	if conditional && view.Data != nil {
 		p.opts.UpToDate()
 	}
 
