@@ -58,6 +58,7 @@ type fake struct {
 	typo                string // the suffix that makes a value of work_mem invalid
 	onRestore           func() // changes the data that RestoreStandby has placed
 	onReadWAL           func() // called by HasWALUpTo
+	onStop              func() // called when a shutdown has begun
 }
 
 // tooLarge is a value of shared_buffers that a reload accepts, but with which the start fails.
@@ -235,6 +236,9 @@ func (f fakePostmaster) Stop(_ context.Context, mode postgresql.StopMode) error 
 	}
 	if mode != postgresql.Immediate { // the fake has no archiver
 		mode = postgresql.Fast
+	}
+	if f.onStop != nil {
+		f.onStop()
 	}
 	return f.do("stop "+string(mode), func() {
 		f.down()

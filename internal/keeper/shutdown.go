@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,8 +24,10 @@ const (
 	switchoverRetryInterval = 500 * time.Millisecond
 	// drainTimeout is how long a keeper waits for the replacement of its synchronous standby before it stops it.
 	drainTimeout = 3 * time.Second
-	// finalPublishTimeout limits each of the last calls to the store.
+	// finalPublishTimeout limits the last calls to the store, before the instance is stopped and after that.
 	finalPublishTimeout = 2 * time.Second
+	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
+	announceRetryInterval = 250 * time.Millisecond
 )
 
 // drain moves the cluster's dependencies away from this keeper's DB before a shutdown, while the loops still run.
@@ -130,11 +133,14 @@ func (k *Keeper) shutDown() error {
 	phase.stopping = true
 	k.shutdown.set(phase)
 
-	ctx, cancel := context.WithTimeout(context.Background(), finalPublishTimeout)
-	defer cancel()
-	if err := k.publisher.Publish(ctx); err != nil {
-		k.log.Warn("cannot publish that this keeper is stopping", zap.Error(err))
+	timeout := finalPublishTimeout
+	if k.status.load().masterDB() != nil { // an unannounced restart causes a failover (doc/protocol.md S14)
+		timeout = max(timeout, k.opts.StoreTimeout)
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	endRetries := k.announceShutdown(ctx)
+	defer endRetries()
 	if k.reader.IsPaused(ctx) {
 		k.log.Info("the cluster is paused, leaving PostgreSQL running")
 		return nil
@@ -143,8 +149,32 @@ func (k *Keeper) shutDown() error {
 	if err := k.reconciler.shutDown(context.Background(), postgresql.Fast, stopTimeout); err != nil {
 		return fmt.Errorf("stop postgres: %w", err)
 	}
+	endRetries()
 	k.publishShutdownCheckpoint()
 	return nil
+}
+
+// announceShutdown publishes the keeper's info. If that fails, it retries in the background until endRetries is called.
+func (k *Keeper) announceShutdown(ctx context.Context) (endRetries func()) {
+	err := k.publisher.Publish(ctx)
+	if err == nil {
+		return func() {}
+	}
+	k.log.Warn("cannot publish that this keeper is stopping, retrying", zap.Error(err))
+
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var retries sync.WaitGroup
+	retries.Go(func() {
+		for k.publisher.Publish(ctx) != nil {
+			if !mono.Sleep(ctx, announceRetryInterval) {
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		retries.Wait()
+	}
 }
 
 // publishShutdownCheckpoint publishes where the WAL of a cleanly stopped master ends. If another DB is elected, that

@@ -44,6 +44,24 @@ func TestLastInfoReportsStopping(t *testing.T) {
 	})
 }
 
+func TestStoppingIsPublishedIfStoreReturnsDuringShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		h.setHook(func(context.Context, memory.Request) error { return errors.New("no answer") })
+
+		var announced bool
+		h.pg.onStop = func() {
+			h.setHook(func(context.Context, memory.Request) error { return nil })
+			time.Sleep(time.Second)
+			announced = h.info().Stopping
+		}
+		h.stop()
+		if !announced {
+			t.Error("a second after the store has returned, the info doesn't say that the keeper is stopping")
+		}
+	})
+}
+
 func TestSyncStandbyIsDrainedBeforeStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := listedStandby(t, true)
