@@ -66,7 +66,7 @@ func (c *Client) RefuteSuspicions(ctx context.Context, keeperUIDs ...string) err
 		ops = append(ops, c.keys.delete(ExtSuspicions+uid))
 	}
 
-	if _, err := c.backend.Commit(ctx, nil, ops); err != nil {
+	if _, err := c.backend.Commit(kv.WithUrgency(ctx), nil, ops); err != nil {
 		return fmt.Errorf("delete suspicions: %w", err)
 	}
 	return nil

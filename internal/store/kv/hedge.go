@@ -49,6 +49,14 @@ type Throttled interface {
 	RetryAfter() time.Duration
 }
 
+type urgentKey struct{}
+
+// WithUrgency returns a context whose requests reach each endpoint in turn after HedgeDelay, even if the store has
+// been slow. It is for rare requests that another process awaits only briefly.
+func WithUrgency(ctx context.Context) context.Context {
+	return context.WithValue(ctx, urgentKey{}, true)
+}
+
 // A Hedger sends the requests of one backend so that a silent member or a dead connection delays none of them by more
 // than HedgeDelay (doc/protocol.md C8). It is safe for concurrent use, and must not be copied.
 type Hedger struct {
@@ -102,6 +110,7 @@ func Hedge[T any](
 	r := hedgedRequest[T]{hedger: h, access: access, send: send, group: &group, start: time.Now()}
 	deadline, _ := ctx.Deadline()
 	r.maxDelay = max(HedgeDelay, time.Until(deadline)/2)
+	r.urgent = ctx.Value(urgentKey{}) != nil
 	r.results = make(chan attemptResult[T])
 	r.next = h.preferredEndpoint()
 	value, err = r.run(ctx)
@@ -118,6 +127,7 @@ type hedgedRequest[T any] struct {
 	start   time.Time
 	// maxDelay leaves time for a second attempt, also if the caller's deadline is earlier than the Timeout.
 	maxDelay time.Duration
+	urgent   bool // see WithUrgency
 
 	next     int            // the endpoint of the next attempt
 	sent     int            // number of attempts
@@ -240,6 +250,10 @@ func (r *hedgedRequest[T]) retryDelay(err error) time.Duration {
 // length of an outage, so that the attempts don't multiply the load of a store that is merely slow.
 func (r *hedgedRequest[T]) delay() time.Duration {
 	h := r.hedger
+	if r.urgent && r.sent < h.Endpoints {
+		return HedgeDelay
+	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.pace[r.access]

@@ -129,6 +129,24 @@ func TestShortRequestIsRepeatedAfterStoreWasSlow(t *testing.T) {
 	})
 }
 
+func TestUrgentRequestReachesEachMemberAfterStoreWasSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		write(t, h, func(Attempt, time.Duration) reply { return reply{after: 2 * time.Second} })
+
+		start := time.Now()
+		_, _, err := Hedge(WithUrgency(t.Context()), h, Write, func(ctx context.Context, a Attempt) (struct{}, error) {
+			if a.Endpoint != 2 {
+				<-ctx.Done()
+			}
+			return struct{}{}, nil
+		})
+		if got, want := time.Since(start), 2*HedgeDelay; err != nil || got != want {
+			t.Errorf("got %v after %s, want the answer of the third member after %s", err, got, want)
+		}
+	})
+}
+
 func TestAttemptsSlowDownDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHedger(3)
