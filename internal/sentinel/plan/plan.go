@@ -133,7 +133,11 @@ func reconcile(d *draft) {
 	}
 
 	if failure != "" {
+		wasRouted := c.Routed()
 		failOver(d, c, failure)
+		if wasRouted && d.data.IsMasterRouted() {
+			updateEnabledProxies(d) // PostgreSQL may still serve, also the clients of a new proxy
+		}
 		clearForceFail(d, c.Master.DB)
 		return
 	}
