@@ -39,6 +39,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 	if written {
 		s.checkStoreRecovered()
 		s.evidence.RecordWrite(s.settings, sent)
+		s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
 	}
 	return nil
 }

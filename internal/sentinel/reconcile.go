@@ -109,9 +109,11 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 
 // read reads the store linearizably.
 func (s *Sentinel) read(ctx context.Context) (*store.State, error) {
+	sent := s.opts.Clock()
 	st, err := s.opts.Store.State(ctx)
 	if err == nil {
 		s.newestRead = st.Newest
+		s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
 	}
 	return st, err
 }
@@ -148,12 +150,14 @@ func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, *plan.
 func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
 	entries := historyEntries(st.Data, d.Events, s.opts.UID, recording.Input.Wall)
 	decision := store.Decision{Data: d.Data, Records: d.Records, History: nextHistory(st, entries)}
+	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
 		s.reporter.commitFailed(d.Waiting, s.settings)
 		return err
 	}
 
+	s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
 	s.session.role = leader
 	s.reporter.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)

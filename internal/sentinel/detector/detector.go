@@ -90,9 +90,9 @@ func (d *Detector) HeartbeatDeadline(k KeeperObservation) mono.Time {
 	case k.IsLegacy():
 		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
 	case k.Info.Stopping:
-		return k.HeartbeatAt.Add(fail) // no further heartbeat can be delayed (doc/protocol.md S14)
+		return k.HeartbeatAt.Add(fail + d.heartbeatLatency()) // no further heartbeat was due (doc/protocol.md S14)
 	}
-	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()))
+	return k.HeartbeatAt.Add(max(fail+d.heartbeatLatency(), d.ReportTimeout()))
 }
 
 // Reporting reports whether the keeper's next heartbeat is not overdue.

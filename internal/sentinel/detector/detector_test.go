@@ -34,6 +34,7 @@ func TestTimerWakesAfterTheEarliestPendingDeadline(t *testing.T) {
 func TestKeeperVerdict(t *testing.T) {
 	dead := func(f *fixture.Cluster) { f.A.Keeper.Status.DiedAfter = "i" }
 	shortFailInterval := func(f *fixture.Cluster) { f.Settings.FailInterval.Duration = time.Second }
+	slowStore := func(f *fixture.Cluster) { f.State.Store.Latency.Value = time.Second }
 	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
 
 	for _, tt := range []struct {
@@ -51,6 +52,8 @@ func TestKeeperVerdict(t *testing.T) {
 		{"timeout in a store outage", fixture.StoreRejectsWrites, failInterval + 1, detector.Unknown},
 		{"0.17 gets another sleepInterval", fixture.Legacy("a"), failInterval + sleepInterval, detector.Alive},
 		{"0.17 times out", fixture.Legacy("a"), failInterval + sleepInterval + 1, detector.Failed},
+		{"slow store", slowStore, failInterval + 4*time.Second, detector.Alive},
+		{"slow store times out", slowStore, failInterval + 4*time.Second + 1, detector.Failed},
 		{"short failInterval", shortFailInterval, reportTimeout, detector.Alive},
 		{"short failInterval times out", shortFailInterval, reportTimeout + 1, detector.Failed},
 		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},

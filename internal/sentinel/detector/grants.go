@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 )
 
 // observeGrants records that the master's keeper still answers a proxy although it sends no heartbeats.
@@ -25,14 +26,30 @@ func (o *observer) observeGrants() {
 
 	for _, proxyUID := range cd.Proxy.Spec.EnabledProxies {
 		p := o.next.Proxies[proxyUID]
-		granted := p.Info.LeaseMode == cluster.LeaseShort && !slices.Contains(p.Info.Withheld, uid)
+		grantedAt := lastGrant(uid, o.previous.Proxies[proxyUID], p, &settings)
 		serving := p.Info.Generation == cd.Proxy.Generation && p.Info.Refused == "" && p.Info.Unanswered == ""
-		recent := p.HeartbeatSeen && p.HeartbeatAt > silentFrom
-		if granted && serving && recent {
-			k.GrantedAt = max(k.GrantedAt, p.HeartbeatAt)
+		if serving && grantedAt > silentFrom {
+			k.GrantedAt = max(k.GrantedAt, grantedAt)
 		}
 	}
 	o.next.Keepers[uid] = k
+}
+
+// lastGrant returns until when two consecutive observations of a proxy show grants of a keeper, or zero. A proxy
+// reports the end of the grants at once. So they have lasted until that report, unless it is overdue.
+func lastGrant(keeperUID string, previous, current ProxyObservation, settings *cluster.Settings) mono.Time {
+	showsGrants := func(p ProxyObservation) bool {
+		return p.HeartbeatSeen && p.Info.LeaseMode == cluster.LeaseShort && !slices.Contains(p.Info.Withheld, keeperUID)
+	}
+
+	switch {
+	case showsGrants(current):
+		return current.HeartbeatAt
+	case showsGrants(previous):
+		dueAt := previous.HeartbeatAt.Add(settings.ProxyCheckInterval.Duration + cluster.LeaseDuration)
+		return min(current.HeartbeatAt, dueAt)
+	}
+	return 0
 }
 
 // StillGrants reports whether the master's silent keeper has only lost the store: within failInterval a proxy has

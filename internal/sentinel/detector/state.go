@@ -56,6 +56,8 @@ type StoreObservation struct {
 	LastResponse mono.Time
 	// LastWrite is when a write of any process was last observed.
 	LastWrite mono.Time
+	// Latency is the duration of the slowest recent call of this sentinel that has succeeded.
+	Latency Tracked[time.Duration] `json:",omitzero"`
 	// Revision is that of the newest key.
 	Revision int64
 }

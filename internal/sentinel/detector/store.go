@@ -35,6 +35,21 @@ func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 	s.Store.LastWrite = now
 }
 
+// RecordLatency records that the store has answered a call of this sentinel that was sent at that time.
+func (s *State) RecordLatency(settings cluster.Settings, sent, now mono.Time) {
+	latency, slowest := now.Sub(sent), s.Store.Latency
+	if latency >= slowest.Value || now.Sub(slowest.Since) > MaxHeartbeatGap(&settings) {
+		s.Store.Latency = Tracked[time.Duration]{Value: latency, Since: now}
+	}
+}
+
+// heartbeatLatency returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected,
+// at most failInterval.
+func (d *Detector) heartbeatLatency() time.Duration {
+	const calls = 4 // two reads, a lease and the write
+	return min(calls*d.State.Store.Latency.Value, d.Settings.FailInterval.Duration)
+}
+
 func (s *State) resetTimeouts(now mono.Time) {
 	s.Keepers = maps.Clone(s.Keepers)
 	for uid, k := range s.Keepers {
