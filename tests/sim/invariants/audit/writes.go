@@ -183,6 +183,9 @@ func (u *update) checkProxyLeases() error {
 		if lease.holder == nil || lease.holder.Dead() || lease.generation == u.after.Proxy.Generation {
 			continue
 		}
+		if slices.Contains(u.view.Withdrawn, uid) { // it has closed its connections, and is about to exit
+			continue
+		}
 		if left := time.Until(lease.expiry); left > 0 {
 			return fmt.Errorf("%s is elected while %s may forward to the former master for another %s",
 				u.after.Master().UID, lease.holder.ID, left)
