@@ -93,16 +93,18 @@ func TestHeartbeatsContinueIfEachOverlapsWithAChange(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
 		key := h.client.Raw().KeeperKey("keeper1")
+		var changes atomic.Int64
 		h.setHook(func(ctx context.Context, r memory.Request) error {
 			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == key {
+				changes.Add(1)
 				h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.XLogPos++ })
 				mono.Sleep(ctx, 2*time.Second)
 			}
 			return ctx.Err()
 		})
 
-		if got := len(h.heartbeats(time.Minute)); got < 6 {
-			t.Errorf("got %d heartbeats in a minute, want at least 6", got)
+		if got := len(h.heartbeats(time.Minute)); got < 6 || changes.Load() < int64(got) {
+			t.Errorf("got %d heartbeats and %d changes in a minute, want at least 6 of each", got, changes.Load())
 		}
 	})
 }

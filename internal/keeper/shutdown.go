@@ -24,7 +24,8 @@ const (
 	switchoverRetryInterval = 500 * time.Millisecond
 	// drainTimeout is how long a keeper waits for the replacement of its synchronous standby before it stops it.
 	drainTimeout = 3 * time.Second
-	// finalPublishTimeout limits the last calls to the store, before the instance is stopped and after that.
+	// finalPublishTimeout limits the last calls to the store, before the instance is stopped and after that. A master's
+	// announcement gets at least Options.StoreTimeout.
 	finalPublishTimeout = 2 * time.Second
 	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
 	announceRetryInterval = 250 * time.Millisecond

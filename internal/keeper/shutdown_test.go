@@ -51,6 +51,9 @@ func TestStoppingIsPublishedIfStoreReturnsDuringShutdown(t *testing.T) {
 
 		var announced bool
 		h.pg.onStop = func() {
+			if h.info().Stopping {
+				t.Error("the first announcement has not failed")
+			}
 			h.setHook(func(context.Context, memory.Request) error { return nil })
 			time.Sleep(time.Second)
 			announced = h.info().Stopping

@@ -111,10 +111,10 @@ func TestNoNeedlessFailover(t *testing.T) {
 	runAndReport(t, jobs)
 }
 
-func TestNoNeedlessFailoverInCoincidences(t *testing.T) {
+func TestNeedlessFailoversDoNotRecur(t *testing.T) {
 	var jobs []Job
 	for n := range shortOr(2, 8) {
-		jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Disturbances: scenarios.Coincidences})
+		jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Disturbances: scenarios.Regressions})
 	}
 	runAndReport(t, jobs)
 }

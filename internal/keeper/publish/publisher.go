@@ -171,15 +171,16 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 // again. So each heartbeat makes up for an event that the watch has missed, without a read of its own. Before there is
 // a cluster it writes nothing.
 //
-// A conflict after conflictTimeout ends that condition. In a slow store every attempt could overlap with a write of the
-// leader, and the keeper would count as silent (doc/protocol.md S7).
+// After conflictTimeout the master's keeper retries without that condition. In a slow store every attempt could overlap
+// with a write of the leader, and it would count as silent (doc/protocol.md S7). Other keepers keep the condition,
+// because an election compares the reports that they have written since the fence.
 func (p *Publisher) Publish(ctx context.Context) error {
 	if err := p.publishing.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer p.publishing.Release(1)
 
-	start, conditional := p.log.Clock(), true
+	start, requireCurrentData := p.log.Clock(), true
 	for attempt := range maxAttempts {
 		view := p.opts.Cluster.View()
 		// The first write would conflict with the info of the previous process.
@@ -190,10 +191,10 @@ func (p *Publisher) Publish(ctx context.Context) error {
 			view = p.opts.Cluster.View()
 		}
 
-		switch err := p.write(ctx, conditional); {
+		switch err := p.write(ctx, requireCurrentData); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
-			conditional = p.log.Clock.Since(start) < conflictTimeout
+			requireCurrentData = p.log.Clock.Since(start) < conflictTimeout || !isMaster(p.opts.Cluster.View())
 			// If the watch has delivered a change meanwhile, the first repetition doesn't wait for the reads.
 			if attempt == 0 && p.opts.Cluster.View().Revision != view.Revision {
 				continue
@@ -208,8 +209,13 @@ func (p *Publisher) Publish(ctx context.Context) error {
 	return errors.New("cluster data changes faster than it can be read")
 }
 
-// write makes one attempt to publish the current info. If conditional, the view's cluster data must be current.
-func (p *Publisher) write(ctx context.Context, conditional bool) error {
+func isMaster(view clusterview.View) bool {
+	db := view.DB()
+	return db != nil && db == view.Data.Master()
+}
+
+// write makes one attempt to publish the current info.
+func (p *Publisher) write(ctx context.Context, requireCurrentData bool) error {
 	view := p.opts.Cluster.View() // before the info, which may reflect later cluster data
 	ttl := max(view.Settings().SleepInterval.Duration, cluster.MinInfoTTL)
 	if err := p.heartbeat.RenewIfOld(ctx, ttl, p.log.Clock()); err != nil {
@@ -223,14 +229,14 @@ func (p *Publisher) write(ctx context.Context, conditional bool) error {
 	p.mu.Unlock()
 
 	dataRevision := store.AnyRevision
-	if conditional {
+	if requireCurrentData {
 		dataRevision = view.Revision
 	}
 	revision, err := p.heartbeat.PublishKeeper(ctx, info, dataRevision, previous)
 	if err != nil {
 		return fmt.Errorf("publish keeper info: %w", err)
 	}
-	if conditional && view.Data != nil {
+	if requireCurrentData && view.Data != nil {
 		p.opts.UpToDate()
 	}
 

@@ -67,7 +67,7 @@ func (d *Detector) Keeper(uid string) Verdict {
 	switch {
 	case d.diedAfter(uid, k.Info.InfoUID):
 		v.Liveness = Dead
-	case d.Timer.Expired(d.HeartbeatDeadline(k)):
+	case d.Timer.Expired(d.HeartbeatDeadline(uid)):
 		if !d.StoreRejectsWrites() {
 			v.Liveness = Failed
 		}
@@ -84,15 +84,16 @@ func (d *Detector) diedAfter(keeperUID, infoUID string) bool {
 }
 
 // HeartbeatDeadline returns when the keeper fails without another heartbeat (doc/protocol.md S7).
-func (d *Detector) HeartbeatDeadline(k KeeperObservation) mono.Time {
+func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
+	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
 	switch {
 	case k.IsLegacy():
 		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
 	case k.Info.Stopping:
-		return k.HeartbeatAt.Add(fail + d.heartbeatLatency()) // no further heartbeat was due (doc/protocol.md S14)
+		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due (doc/protocol.md S14)
 	}
-	return k.HeartbeatAt.Add(max(fail+d.heartbeatLatency(), d.ReportTimeout()))
+	return k.HeartbeatAt.Add(max(fail+d.slowStoreMargin(uid), d.ReportTimeout()))
 }
 
 // Reporting reports whether the keeper's next heartbeat is not overdue.

@@ -34,7 +34,10 @@ func TestTimerWakesAfterTheEarliestPendingDeadline(t *testing.T) {
 func TestKeeperVerdict(t *testing.T) {
 	dead := func(f *fixture.Cluster) { f.A.Keeper.Status.DiedAfter = "i" }
 	shortFailInterval := func(f *fixture.Cluster) { f.Settings.FailInterval.Duration = time.Second }
-	slowStore := func(f *fixture.Cluster) { f.State.Store.Latency.Value = time.Second }
+	latency := func(d time.Duration) fixture.Edit {
+		return func(f *fixture.Cluster) { f.State.Store.MaxLatency.Value = d }
+	}
+	slowStore := latency(time.Second)
 	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
 
 	for _, tt := range []struct {
@@ -54,6 +57,9 @@ func TestKeeperVerdict(t *testing.T) {
 		{"0.17 times out", fixture.Legacy("a"), failInterval + sleepInterval + 1, detector.Failed},
 		{"slow store", slowStore, failInterval + 4*time.Second, detector.Alive},
 		{"slow store times out", slowStore, failInterval + 4*time.Second + 1, detector.Failed},
+		{"slow store, stopped", fixture.All(slowStore, fixture.Stopping("a")), failInterval + 4*time.Second, detector.Alive},
+		{"slow store after failure", fixture.All(slowStore, fixture.KeeperUnhealthy("a")), failInterval + 1, detector.Failed},
+		{"very slow store", latency(time.Minute), 2*failInterval + 1, detector.Failed},
 		{"short failInterval", shortFailInterval, reportTimeout, detector.Alive},
 		{"short failInterval times out", shortFailInterval, reportTimeout + 1, detector.Failed},
 		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},

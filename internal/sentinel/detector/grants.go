@@ -26,7 +26,7 @@ func (o *observer) observeGrants() {
 
 	for _, proxyUID := range cd.Proxy.Spec.EnabledProxies {
 		p := o.next.Proxies[proxyUID]
-		grantedAt := lastGrant(uid, o.previous.Proxies[proxyUID], p, &settings)
+		grantedAt := grantedUntil(uid, o.previous.Proxies[proxyUID], p, &settings)
 		serving := p.Info.Generation == cd.Proxy.Generation && p.Info.Refused == "" && p.Info.Unanswered == ""
 		if serving && grantedAt > silentFrom {
 			k.GrantedAt = max(k.GrantedAt, grantedAt)
@@ -35,9 +35,9 @@ func (o *observer) observeGrants() {
 	o.next.Keepers[uid] = k
 }
 
-// lastGrant returns until when two consecutive observations of a proxy show grants of a keeper, or zero. A proxy
-// reports the end of the grants at once. So they have lasted until that report, unless it is overdue.
-func lastGrant(keeperUID string, previous, current ProxyObservation, settings *cluster.Settings) mono.Time {
+// grantedUntil returns how long two consecutive observations of a proxy show that a keeper has granted its lease, or
+// zero. A proxy reports the end of the grants at once, so they have lasted until that report, unless it is overdue.
+func grantedUntil(keeperUID string, previous, current ProxyObservation, settings *cluster.Settings) mono.Time {
 	showsGrants := func(p ProxyObservation) bool {
 		return p.HeartbeatSeen && p.Info.LeaseMode == cluster.LeaseShort && !slices.Contains(p.Info.Withheld, keeperUID)
 	}

@@ -26,7 +26,7 @@ func TestGrantsLastUntilTheirEndIsReported(t *testing.T) {
 		"still withheld":       {report(time.Second, "k"), report(2*time.Second, "k"), 0},
 		"new proxy":            {ProxyObservation{}, report(time.Second, "k"), 0},
 	} {
-		if got := time.Duration(lastGrant("k", tt.previous, tt.current, &settings)); got != tt.want {
+		if got := time.Duration(grantedUntil("k", tt.previous, tt.current, &settings)); got != tt.want {
 			t.Errorf("%s: got %s, want %s", name, got, tt.want)
 		}
 	}

@@ -503,3 +503,18 @@ func TestStateIsASnapshotThatSurvivesJSON(t *testing.T) {
 		t.Errorf("decoded %+v, want %+v", decoded, snapshot)
 	}
 }
+
+func TestSlowestCallIsRememberedForOneHeartbeatGap(t *testing.T) {
+	var s State
+	for _, call := range []struct{ answered, latency, want time.Duration }{
+		{2 * time.Second, time.Second, time.Second},
+		{5 * time.Second, 2 * time.Second, 2 * time.Second},
+		{5*time.Second + maxGap, time.Millisecond, 2 * time.Second},
+		{6*time.Second + maxGap, time.Millisecond, time.Millisecond},
+	} {
+		s.RecordLatency((&cluster.Spec{}).Settings(), mono.Time(call.answered-call.latency), mono.Time(call.answered))
+		if got := s.Store.MaxLatency.Value; got != call.want {
+			t.Errorf("at %s: got %s, want %s", call.answered, got, call.want)
+		}
+	}
+}

@@ -56,8 +56,9 @@ type StoreObservation struct {
 	LastResponse mono.Time
 	// LastWrite is when a write of any process was last observed.
 	LastWrite mono.Time
-	// Latency is the duration of the slowest recent call of this sentinel that has succeeded.
-	Latency Tracked[time.Duration] `json:",omitzero"`
+	// MaxLatency is the duration of this sentinel's slowest successful call. A faster call replaces it after
+	// MaxHeartbeatGap.
+	MaxLatency Tracked[time.Duration] `json:",omitzero"`
 	// Revision is that of the newest key.
 	Revision int64
 }

@@ -37,17 +37,21 @@ func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 
 // RecordLatency records that the store has answered a call of this sentinel that was sent at that time.
 func (s *State) RecordLatency(settings cluster.Settings, sent, now mono.Time) {
-	latency, slowest := now.Sub(sent), s.Store.Latency
+	latency, slowest := now.Sub(sent), s.Store.MaxLatency
 	if latency >= slowest.Value || now.Sub(slowest.Since) > MaxHeartbeatGap(&settings) {
-		s.Store.Latency = Tracked[time.Duration]{Value: latency, Since: now}
+		s.Store.MaxLatency = Tracked[time.Duration]{Value: latency, Since: now}
 	}
 }
 
-// heartbeatLatency returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected,
-// at most failInterval.
-func (d *Detector) heartbeatLatency() time.Duration {
+// slowStoreMargin returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected,
+// at most failInterval. A keeper that has failed gets none, or a slow call would make it healthy again.
+func (d *Detector) slowStoreMargin(keeperUID string) time.Duration {
+	if stored := d.Data.Keepers[keeperUID]; stored == nil || !stored.Status.Healthy {
+		return 0
+	}
+
 	const calls = 4 // two reads, a lease and the write
-	return min(calls*d.State.Store.Latency.Value, d.Settings.FailInterval.Duration)
+	return min(calls*d.State.Store.MaxLatency.Value, d.Settings.FailInterval.Duration)
 }
 
 func (s *State) resetTimeouts(now mono.Time) {

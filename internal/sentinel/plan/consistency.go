@@ -18,7 +18,7 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	var infos []cluster.KeeperInfo
 	observed := d.detector.State.Keepers
 	for _, uid := range cluster.SortedKeys(observed) {
-		if k := observed[uid]; k.HeartbeatSeen && !k.Info.Stopping && d.timer.Now <= d.detector.HeartbeatDeadline(k) {
+		if k := observed[uid]; k.HeartbeatSeen && !k.Info.Stopping && d.timer.Now <= d.detector.HeartbeatDeadline(uid) {
 			infos = append(infos, k.Info)
 		}
 	}

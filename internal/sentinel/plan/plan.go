@@ -133,7 +133,7 @@ func reconcile(d *draft) {
 	}
 
 	if failure != "" {
-		wasRouted := c.Routed()
+		wasRouted := c.Routed() // one write changes the route only once
 		failOver(d, c, failure)
 		if wasRouted && d.data.IsMasterRouted() {
 			updateEnabledProxies(d) // PostgreSQL may still serve, also the clients of a new proxy

@@ -51,8 +51,8 @@ type Throttled interface {
 
 type urgentKey struct{}
 
-// WithUrgency returns a context whose requests reach each endpoint in turn after HedgeDelay, even if the store has
-// been slow. It is for rare requests that another process awaits only briefly.
+// WithUrgency returns a context whose requests reach each endpoint in turn, at intervals of HedgeDelay, even if
+// the store has been slow. It is for rare requests that another process awaits only briefly.
 func WithUrgency(ctx context.Context) context.Context {
 	return context.WithValue(ctx, urgentKey{}, true)
 }

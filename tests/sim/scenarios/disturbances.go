@@ -62,7 +62,7 @@ var laneGaps = map[string]time.Duration{
 	"disks":     3 * time.Minute,
 	"processes": 30 * time.Second,
 
-	Coincidences: 15 * time.Second,
+	Regressions: 15 * time.Second,
 }
 
 const minGap = 10 * time.Second
@@ -85,8 +85,8 @@ var disturbances = []disturbance{
 	{"restart-process", "processes", restartProcess},
 	{"restart-postgres", "processes", restartPostgres},
 
-	{"pause-as-delay-begins", Coincidences, pauseAsDelayBegins},
-	{"restart-before-slow-writes", Coincidences, restartBeforeSlowWrites},
+	{"pause-as-delay-begins", Regressions, pauseAsDelayBegins},
+	{"restart-before-slow-writes", Regressions, restartBeforeSlowWrites},
 }
 
 // ConfigureDisturbances selects the profile Disturbances, with the default timeouts. only is "all", or a list of the
@@ -110,7 +110,8 @@ func ConfigureDisturbances(c *world.Config, only string) error {
 	for name := range strings.SplitSeq(only, ",") {
 		before := len(c.OptionalFaults)
 		for _, d := range disturbances {
-			if name == d.name || name == d.lane || (name == "all" && d.lane != Coincidences) {
+			inAll := d.lane != Regressions
+			if name == d.name || name == d.lane || (name == "all" && inAll) {
 				c.OptionalFaults = append(c.OptionalFaults, d.name)
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"stolon/tests/sim/world"
 )
 
-// Coincidences is the lane of the combinations of disturbances that have caused a needless failover. The other lanes
+// Regressions is the lane of the combinations of disturbances that have caused a needless failover. The other lanes
 // produce each only once in hundreds of hours. They would overlap with it, so "all" doesn't include it.
-const Coincidences = "coincidences"
+const Regressions = "regressions"
 
 // pauseAsDelayBegins pauses the master's machine before any standby has measured the longer round trip.
 func pauseAsDelayBegins(n disturber) {
