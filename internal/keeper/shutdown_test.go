@@ -175,6 +175,28 @@ func TestStandbyThatCannotBeDrainedStopsAnyway(t *testing.T) {
 	}
 }
 
+// The sentinel assigns no DB to a keeper that is draining.
+func TestDrainEndsIfStandbyIsRemovedDuringRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := listedStandby(t, true)
+		defer h.stop()
+		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
+		settle(time.Second)
+		_ = withdraw()
+		h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
+		settle(time.Second)
+		h.wantCalls("replaced in the list", "stop fast")
+
+		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1") })
+		h.pg.set(func() { delete(h.pg.fails, "inspect") })
+		settle(time.Minute)
+		if i := h.info(); i.Draining || i.Downtime != "" {
+			t.Errorf("it has no DB, and reports draining: %t, downtime: %q", i.Draining, i.Downtime)
+		}
+	})
+}
+
 type impossibleSwitchoverCase struct {
 	leader string // its info
 	other  string // the info of a sentinel that doesn't lead

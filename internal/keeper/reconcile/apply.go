@@ -118,6 +118,9 @@ type Settled struct {
 func (r Settled) applyTo(s *State) {
 	in := r.Input
 	s.AckedPauseID = in.PauseID
+	if in.DB() == nil { // no start will end the downtime, and a draining keeper is assigned no DB
+		s.Downtime = Downtime{}
+	}
 	if s.StopCause != NotStopped && in.DB() != nil {
 		s.AckedPauseID = "" // the instance has yet to be started again
 	}
