@@ -144,6 +144,9 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 	if sw := d.Records.Switchover; sw != nil && sw.Phase == cluster.RollingBack && sw.Master == db.UID {
 		return max(d.Settings.FailInterval.Duration, rollbackTimeout)
 	}
+	if uid := db.Spec.KeeperUID; d.State.Keepers[uid].Info.Stopping { // it fails together with its keeper
+		return d.Settings.FailInterval.Duration + d.slowStoreMargin(uid)
+	}
 	return d.Settings.FailInterval.Duration
 }
 

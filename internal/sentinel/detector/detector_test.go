@@ -95,6 +95,8 @@ func TestDBVerdict(t *testing.T) {
 	p.False("failkeeper", fixture.ForceFailed("a"))
 	p.True("failing for failInterval", failing("a", failInterval))
 	p.False("failing for longer", failing("a", failInterval+1))
+	p.True("its stopped keeper has time left", failing("a", failInterval+1), fixture.Stopping("a"),
+		func(f *fixture.Cluster) { f.State.Store.MaxLatency.Value = time.Second })
 	p.True("failing during a store outage", failing("a", failInterval+1), fixture.StoreRejectsWrites)
 
 	p = fixture.Check(t, isHealthy("a"), fixture.Unhealthy("a"), failing("a", 1))
