@@ -61,6 +61,9 @@ func (m *maintenance) checkReinit(uid string, ch world.Change) {
 	if db == nil || m.expendable[uid] {
 		return
 	}
+	if ch.Before.Keepers[db.Spec.KeeperUID].Status.ForceFail { // the operator has declared it unhealthy
+		return
+	}
 	if !isConverged(db) || !m.w.Host(db.Spec.KeeperUID).Instance.State().Streaming {
 		return
 	}
