@@ -38,15 +38,28 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		// The next keeper process gets no session at all.
 		c.Sentinels[0].Stop() // StallLogins may take longer than failInterval
 		master.Kill()
-		freeSecond := master.SQL().StallLogins()
+		// Its sessions and the standby's probes may free their slots only after a round of stalled logins.
+		frees := []func(){freeFirst}
+		refusals := 0
+		harness.Await(t, waitTimeout, "the server stays full", func() (string, bool) {
+			err := master.SQL().Connect(5 * time.Second)
+			if err == nil {
+				refusals = 0
+				frees = append(frees, master.SQL().StallLogins())
+			} else {
+				refusals++
+			}
+			return fmt.Sprint(err), refusals == 10
+		})
 		master.Start()
 		c.Sentinels[0].Start()
 		awaitStatus(t, c, waitTimeout, "no login", func(s status) bool { return s.state(master) == "no login" })
 		harness.WantSameMaster(t, c, 7*time.Second) // longer than failInterval
 		w.AwaitRows(t, waitTimeout, 5)
 
-		freeFirst()
-		freeSecond()
+		for _, free := range frees {
+			free()
+		}
 		awaitHealthyStatus(t, c)
 		if master.Postmaster() != postmaster || w.Connections() > 0 {
 			t.Errorf("the postmaster is %d, want %d; the writer lost %d connections",
