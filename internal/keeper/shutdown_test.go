@@ -129,19 +129,25 @@ func TestSyncStandbyIsDrainedBeforeRestart(t *testing.T) {
 	}
 }
 
+// stopForRestart drains a listedStandby and stops it for a restart. It stays down while "inspect" fails.
+func (h *harness) stopForRestart() {
+	h.t.Helper()
+	withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
+	settle(time.Second)
+	_ = withdraw()
+	h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
+	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
+	settle(time.Second)
+	h.wantCalls("replaced in the list", "stop fast")
+}
+
 // A standby that is replaced while it is down for a restart may follow again without a base backup, and may then be
 // listedStandby again.
 func TestDrainEndsIfStandbyIsReplacedDuringRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := listedStandby(t, true)
 		defer h.stop()
-		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
-		settle(time.Second)
-		_ = withdraw()
-		h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
-		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
-		settle(time.Second)
-		h.wantCalls("replaced in the list", "stop fast")
+		h.stopForRestart()
 		h.edit(func(cd *cluster.ClusterData) {
 			db := cd.DBs["db1"]
 			delete(cd.DBs, "db1")
@@ -180,13 +186,7 @@ func TestDrainEndsIfStandbyIsRemovedDuringRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := listedStandby(t, true)
 		defer h.stop()
-		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
-		settle(time.Second)
-		_ = withdraw()
-		h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
-		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
-		settle(time.Second)
-		h.wantCalls("replaced in the list", "stop fast")
+		h.stopForRestart()
 
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1") })
 		h.pg.set(func() { delete(h.pg.fails, "inspect") })

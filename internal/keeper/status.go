@@ -164,12 +164,7 @@ func (s status) login() cluster.Login {
 }
 
 // masterDB returns the keeper's DB if it is the elected master, and otherwise nil.
-func (s status) masterDB() *cluster.DB {
-	if db := s.cluster.DB(); db != nil && s.cluster.Data.Cluster.Status.Master == db.UID {
-		return db
-	}
-	return nil
-}
+func (s status) masterDB() *cluster.DB { return s.cluster.MasterDB() }
 
 // hasPrimaryData reports whether the data could serve as the master's without a promotion. That holds from when a
 // promotion is recorded, and until the first inspection.

@@ -55,6 +55,14 @@ func (v View) DB() *cluster.DB {
 	return v.Data.DBOf(v.KeeperUID)
 }
 
+// MasterDB returns the keeper's DB if that is the master, and otherwise nil.
+func (v View) MasterDB() *cluster.DB {
+	if db := v.DB(); db != nil && v.Data.Cluster.Status.Master == db.UID {
+		return db
+	}
+	return nil
+}
+
 // PauseID returns the ID of the pause of this keeper's cluster, or "" if it is not paused.
 func (v View) PauseID() string {
 	if p := v.Requests.Pause; p.ClusterUID == v.ClusterUID {

@@ -194,7 +194,7 @@ func (p *Publisher) Publish(ctx context.Context) error {
 		switch err := p.write(ctx, requireCurrentData); {
 		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
-			requireCurrentData = p.log.Clock.Since(start) < conflictTimeout || !isMaster(p.opts.Cluster.View())
+			requireCurrentData = p.log.Clock.Since(start) < conflictTimeout || p.opts.Cluster.View().MasterDB() == nil
 			// If the watch has delivered a change meanwhile, the first repetition doesn't wait for the reads.
 			if attempt == 0 && p.opts.Cluster.View().Revision != view.Revision {
 				continue
@@ -207,11 +207,6 @@ func (p *Publisher) Publish(ctx context.Context) error {
 		}
 	}
 	return errors.New("cluster data changes faster than it can be read")
-}
-
-func isMaster(view clusterview.View) bool {
-	db := view.DB()
-	return db != nil && db == view.Data.Master()
 }
 
 // write makes one attempt to publish the current info.
