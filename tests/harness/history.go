@@ -24,6 +24,9 @@ var outagePattern = regexp.MustCompile(
 	`in total, clients (?:had no master|could not commit) for (\S+?)(?: to (\S+?),| What may be lost:)`,
 )
 
+// synchronizationPattern matches the last phase of an outage with synchronous replication.
+var synchronizationPattern = regexp.MustCompile(`(\d\S*) until its synchronous standbys confirmed commits`)
+
 // reconnectMargin is how much longer than reported clients may take to reconnect on a loaded machine.
 const reconnectMargin = 5 * time.Second
 
@@ -64,6 +67,12 @@ func (c *Cluster) WantExplained(
 	most := least
 	if err == nil && found[2] != "" {
 		most, err = time.ParseDuration(found[2])
+	}
+	if phase := synchronizationPattern.FindStringSubmatch(flat); err == nil && phase != nil {
+		// Clients get acknowledgements before the keeper's next sample shows that, and the sentinel records it.
+		var synchronization time.Duration
+		synchronization, err = time.ParseDuration(phase[1])
+		least -= min(synchronization, reconnectMargin)
 	}
 	if err != nil || gap < least-time.Second || gap > most+reconnectMargin {
 		t.Errorf("clients had no master for %s, and the explanation says %q (%v)", gap, found[0], err)
