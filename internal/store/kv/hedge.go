@@ -51,8 +51,8 @@ type Throttled interface {
 
 type urgentKey struct{}
 
-// WithUrgency returns a context whose requests reach each endpoint in turn, at intervals of HedgeDelay, even if
-// the store has been slow. It is for rare requests that another process awaits only briefly.
+// WithUrgency returns a context whose requests are repeated after HedgeDelay even if the store has been slow. It is
+// for rare requests that another process awaits only briefly.
 func WithUrgency(ctx context.Context) context.Context {
 	return context.WithValue(ctx, urgentKey{}, true)
 }
@@ -112,7 +112,7 @@ func Hedge[T any](
 	r.maxDelay = max(HedgeDelay, time.Until(deadline)/2)
 	r.urgent = ctx.Value(urgentKey{}) != nil
 	r.results = make(chan attemptResult[T])
-	r.next = h.preferredEndpoint()
+	r.first = h.preferredEndpoint()
 	value, err = r.run(ctx)
 	return value, r.lost || len(r.open) > 0, err
 }
@@ -129,7 +129,7 @@ type hedgedRequest[T any] struct {
 	maxDelay time.Duration
 	urgent   bool // see WithUrgency
 
-	next     int            // the endpoint of the next attempt
+	first    int            // the endpoint of the first attempt; the others follow in turn
 	sent     int            // number of attempts
 	open     []*openAttempt // oldest first
 	failures int            // number of transient errors
@@ -184,10 +184,10 @@ func (r *hedgedRequest[T]) startAttempt(ctx context.Context) {
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	a := &openAttempt{Attempt: Attempt{Endpoint: r.next, Repeated: r.sent > 0}, sent: time.Now(), cancel: cancel}
+	endpoint := (r.first + r.sent) % r.hedger.Endpoints
+	a := &openAttempt{Attempt: Attempt{Endpoint: endpoint, Repeated: r.sent > 0}, sent: time.Now(), cancel: cancel}
 	r.open = append(r.open, a)
 	r.sent++
-	r.next = (r.next + 1) % r.hedger.Endpoints
 	r.group.Go(func() {
 		defer cancel()
 		value, err := r.send(ctx, a.Attempt)
@@ -247,10 +247,11 @@ func (r *hedgedRequest[T]) retryDelay(err error) time.Duration {
 }
 
 // delay returns how long to wait for an answer before the next attempt. It grows with the store's latency and with the
-// length of an outage, so that the attempts don't multiply the load of a store that is merely slow.
+// length of an outage, so that the attempts don't multiply the load of a store that is merely slow. But
+// once the first attempt is overdue, the request reaches all other endpoints without that growth: only one may work.
 func (r *hedgedRequest[T]) delay() time.Duration {
 	h := r.hedger
-	if r.urgent && r.sent < h.Endpoints {
+	if overdue := r.urgent || r.sent > 1; overdue && r.sent < h.Endpoints {
 		return HedgeDelay
 	}
 
@@ -284,7 +285,9 @@ func (r *hedgedRequest[T]) giveUp(ctx context.Context) error {
 	h, elapsed := r.hedger, time.Since(r.start)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.preferred = (h.preferred + 1) % h.Endpoints
+	if r.sent < h.Endpoints && h.preferred == r.first {
+		h.preferred = (r.first + r.sent) % h.Endpoints // the next request starts with an endpoint that this one missed
+	}
 	h.pace[r.access].silence += elapsed
 	const precision = 100 * time.Millisecond
 	return &UnansweredError{After: max(elapsed.Round(precision), precision), Cause: r.cause}

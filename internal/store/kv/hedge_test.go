@@ -129,6 +129,58 @@ func TestShortRequestIsRepeatedAfterStoreWasSlow(t *testing.T) {
 	})
 }
 
+// Behind a broken link, one member can't be reached and another has lost the leader.
+func TestRequestReachesEachMemberAfterStoreWasSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		write(t, h, func(Attempt, time.Duration) reply { return reply{after: 2 * time.Second} })
+
+		got := write(t, h, func(a Attempt, _ time.Duration) reply {
+			if a.Endpoint != 2 {
+				return silent()
+			}
+			return reply{}
+		})
+		if want := h.Timeout/2 + HedgeDelay; got.err != nil || got.took != want {
+			t.Errorf("got %+v, want the answer of the third member after %s", got, want)
+		}
+	})
+}
+
+// If all members were asked, a timeout says nothing against the one that answered last.
+func TestTimeoutKeepsMemberThatAnsweredLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		onlyThird := func(a Attempt, _ time.Duration) reply {
+			if a.Endpoint != 2 {
+				return silent()
+			}
+			return reply{}
+		}
+		write(t, h, onlyThird)
+		write(t, h, func(Attempt, time.Duration) reply { return silent() })
+
+		if got, want := write(t, h, onlyThird), (hedgeOutcome{attempts: 1}); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestRequestsTooShortForRepetitionReachEachMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		h.Timeout = HedgeDelay / 2
+		for endpoint := range h.Endpoints {
+			write(t, h, func(a Attempt, _ time.Duration) reply {
+				if a.Endpoint != endpoint {
+					t.Errorf("got endpoint %d, want %d", a.Endpoint, endpoint)
+				}
+				return silent()
+			})
+		}
+	})
+}
+
 func TestUrgentRequestReachesEachMemberAfterStoreWasSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHedger(3)
