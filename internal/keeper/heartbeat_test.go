@@ -3,6 +3,7 @@ package keeper
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -105,6 +107,37 @@ func TestHeartbeatsContinueIfEachOverlapsWithAChange(t *testing.T) {
 
 		if got := len(h.heartbeats(time.Minute)); got < 6 || changes.Load() < int64(got) {
 			t.Errorf("got %d heartbeats and %d changes in a minute, want at least 6 of each", got, changes.Load())
+		}
+	})
+}
+
+// The watch is slower than the heartbeat, so the view is still stale when the store answers again.
+func TestFirstHeartbeatAfterFailureNeedsNoCurrentData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		key := h.client.Raw().KeeperKey("keeper1")
+		recoversAt := time.Now().Add(12 * time.Second)
+		results := make(chan error, 100)
+		h.setHook(func(ctx context.Context, r memory.Request) error {
+			switch {
+			case r.Kind == memory.Event:
+				mono.Sleep(ctx, time.Minute)
+			case time.Now().Before(recoversAt):
+				<-ctx.Done()
+			case r.Kind == memory.Commit && r.Stage == memory.After && r.Key == key:
+				results <- r.Err
+			}
+			return ctx.Err()
+		})
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.XLogPos++ })
+
+		if err := <-results; err != nil {
+			t.Errorf("first heartbeat: got %v, want success", err)
+		}
+		start := time.Now()
+		if err := <-results; !errors.Is(err, kv.ErrConflict) || time.Since(start) > time.Second {
+			t.Errorf("second heartbeat: got %v after %s, want a conflict at once", err, time.Since(start))
 		}
 	})
 }

@@ -100,6 +100,7 @@ func (p *Publisher) Run(ctx context.Context) {
 		sentAt mono.Time // of the last publication; zero if that has failed
 		dueAt  mono.Time
 		delay  time.Duration
+		failed bool // the last publication
 	)
 	for p.opts.StatusChanged.Wait(ctx, delay, nil) {
 		view, now := p.opts.Cluster.View(), p.log.Clock()
@@ -117,13 +118,18 @@ func (p *Publisher) Run(ctx context.Context) {
 		}
 		awaited := awaitedSince > sentAt && sampledAt >= awaitedSince
 		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
-			err := p.Publish(ctx)
+			// The master's keeper is close to counting as silent, and a conflict would cost three more calls.
+			overdue := failed && view.MasterDB() != nil
+			err := p.publish(ctx, !overdue)
+			failed = err != nil
 			switch {
 			case ctx.Err() != nil:
 				return
 			case err != nil:
 				sentAt, dueAt = 0, p.log.Clock().Add(retryInterval)
 				p.log.LogTransition("publish", "down", zap.ErrorLevel, "cannot publish keeper info", zap.Error(err))
+			case overdue:
+				dueAt = now // only a conditional write shows whether the view is current
 			default:
 				last = info
 				sentAt, dueAt = now, now.Add(interval)
@@ -174,13 +180,16 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 // After conflictTimeout the master's keeper retries without that condition. In a slow store every attempt could overlap
 // with a write of the leader, and it would count as silent (doc/protocol.md S7). Other keepers keep the condition,
 // because an election compares the reports that they have written since the fence.
-func (p *Publisher) Publish(ctx context.Context) error {
+func (p *Publisher) Publish(ctx context.Context) error { return p.publish(ctx, true) }
+
+// publish is Publish. requireCurrentData applies to the first attempt.
+func (p *Publisher) publish(ctx context.Context, requireCurrentData bool) error {
 	if err := p.publishing.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer p.publishing.Release(1)
 
-	start, requireCurrentData := p.log.Clock(), true
+	start := p.log.Clock()
 	for attempt := range maxAttempts {
 		view := p.opts.Cluster.View()
 		// The first write would conflict with the info of the previous process.
