@@ -55,6 +55,7 @@ const (
 	StandbyClusterPromoted Code = "standby-cluster-promoted"
 	EnabledProxiesChanged  Code = "enabled-proxies-changed"
 	MasterWithoutStore     Code = "master-without-store"
+	WaitingForMaster       Code = "waiting-for-master"
 	WaitingForCandidate    Code = "waiting-for-candidate"
 	WaitingForCatchUp      Code = "waiting-for-catch-up"
 	WaitingForLastWAL      Code = "waiting-for-last-wal"
@@ -275,6 +276,10 @@ var sentinelEvents = []Definition{
 	{
 		Code: MasterWithoutStore, Class: ClassLog, Severity: Warning,
 		Text: "not replacing the master: it serves clients, but its keeper does not reach the store",
+	},
+	{
+		Code: WaitingForMaster, Class: ClassLog, Severity: Warning,
+		Text: "not replacing the master yet: its PostgreSQL has failInterval to answer again",
 	},
 	{
 		Code: WaitingForCandidate, Class: ClassLog, Severity: Warning,

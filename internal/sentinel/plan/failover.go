@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -66,6 +65,9 @@ func failOver(d *draft, c *election.Cluster, why string) {
 	case servesWithoutStore(c):
 		d.wait(master.Event(event.MasterWithoutStore, why))
 
+	case masterMayRecover(c):
+		d.wait(master.Event(event.WaitingForMaster, why))
+
 	case !electionCanFollow(c):
 		d.wait(master.Event(event.WaitingForCandidate, why))
 		restoreRoute(d, c)
@@ -89,19 +91,26 @@ func failOver(d *draft, c *election.Cluster, why string) {
 // servesWithoutStore reports whether the master's keeper has lost only the store, and clients don't notice that
 // (doc/protocol.md S7).
 func servesWithoutStore(c *election.Cluster) bool {
+	if !c.Routed() || !masterIsSilent(c) || c.Detector.Suspected(c.Master.DB) {
+		return false
+	}
+	return c.Detector.StillGrants(c.Master.Keeper) && admitsUsers(c) && standbysConfirm(c)
+}
+
+// masterMayRecover reports whether the master's failInterval is still running, although the DB was recorded as
+// unhealthy before, such as while its keeper was silent. It counts from the first bad report or from the keeper's last
+// grant, whichever is later (doc/protocol.md S7).
+func masterMayRecover(c *election.Cluster) bool {
 	d, master := c.Detector, c.Master
-	if !c.Routed() || !d.StillGrants(master.Keeper) || d.Suspected(master.DB) || c.MasterLostCommits() {
+	if !c.Routed() || master.Healthy || d.Suspected(master.DB) || c.MasterLostCommits() {
+		return false
+	}
+	if cause := d.Diagnose(master.DB); cause != detector.Unresponsive && cause != detector.ConnectionsStall {
 		return false
 	}
 
-	switch d.Diagnose(master.DB) {
-	case detector.KeeperSilent:
-		return admitsUsers(c) && standbysConfirm(c)
-	case detector.Unresponsive, detector.ConnectionsStall:
-		return true // the keeper has just returned, and one bad report is no failure
-	default:
-		return false
-	}
+	failing := master.Observed.Failing
+	return d.StillGrants(master.Keeper) || (failing.Active && !failing.HeldFor(d.Settings.FailInterval.Duration, d.Timer))
 }
 
 // admitsUsers reports whether the master was in service when its keeper fell silent. Without the store, the keeper
@@ -145,9 +154,6 @@ func hasLostMaster(d *detector.Detector, m *election.Member) bool {
 
 // electionCanFollow reports whether an election could follow a fence (doc/protocol.md S21).
 func electionCanFollow(c *election.Cluster) bool {
-	if masterReportMayBeStale(c) {
-		return false
-	}
 	if c.Fenced() || !masterIsSilent(c) || c.Detector.Suspected(c.Master.DB) {
 		return c.HasReportingCandidate()
 	}
@@ -157,22 +163,6 @@ func electionCanFollow(c *election.Cluster) bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *election.Member) bool {
 		return c.Detector.Outlived(m.Keeper, c.Master.Keeper)
 	})
-}
-
-// masterReportMayBeStale reports whether the master's keeper has only just ended a silence that all candidates' keepers
-// have shared. A keeper that was suspended reports an unhealthy instance until it has taken a new sample.
-func masterReportMayBeStale(c *election.Cluster) bool {
-	d, master := c.Detector, c.Master
-	if !c.Routed() || d.Suspected(master.DB) || c.MasterLostCommits() || d.Diagnose(master.DB) != detector.Unresponsive {
-		return false
-	}
-
-	resumedWithin := func(m *election.Member, period time.Duration) bool {
-		return !m.Keeper.ResumedAt.IsZero() && !d.Timer.Expired(m.Keeper.ResumedAt.Add(period))
-	}
-	keptReporting := func(m *election.Member) bool { return !resumedWithin(m, d.Settings.FailInterval.Duration) }
-	return resumedWithin(master, detector.MaxHeartbeatGap(&d.Settings)) &&
-		!slices.ContainsFunc(c.Candidates(), keptReporting)
 }
 
 // masterIsSilent reports whether the master has failed only because its keeper sends no heartbeats.

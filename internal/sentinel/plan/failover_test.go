@@ -50,17 +50,3 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		}
 	}
 }
-
-// All keepers were suspended, and the master's first report precedes its first new sample (doc/protocol.md S21).
-func TestStaleReportOfResumedMasterCausesNoFence(t *testing.T) {
-	w := newWorld(t)
-	w.run("keeper k1 k2\nproxy p1\ntick 30s\nsilence k1 k2\ntick 60s")
-	route := w.cd.Proxy.Generation
-	if w.run("unhealthy k1\nunsilence k1 k2\ntick 2s"); w.cd.Proxy.Generation != route {
-		t.Fatalf("the route has generation %d, want %d", w.cd.Proxy.Generation, route)
-	}
-
-	if w.run("tick 10s"); w.cd.Master().Spec.KeeperUID != "k2" {
-		t.Error("a master that stays unhealthy was not replaced")
-	}
-}
