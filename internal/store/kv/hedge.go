@@ -67,7 +67,7 @@ type Hedger struct {
 	Overtaken func()
 
 	mu        sync.Mutex
-	preferred int // the endpoint that answered last
+	preferred int // the first endpoint of the next request; see recordAnswer and giveUp
 	pace      [Write + 1]pace
 }
 
@@ -251,7 +251,7 @@ func (r *hedgedRequest[T]) retryDelay(err error) time.Duration {
 // once the first attempt is overdue, the request reaches all other endpoints without that growth: only one may work.
 func (r *hedgedRequest[T]) delay() time.Duration {
 	h := r.hedger
-	if overdue := r.urgent || r.sent > 1; overdue && r.sent < h.Endpoints {
+	if firstIsOverdue := r.sent > 1; (r.urgent || firstIsOverdue) && r.sent < h.Endpoints {
 		return HedgeDelay
 	}
 
@@ -285,8 +285,11 @@ func (r *hedgedRequest[T]) giveUp(ctx context.Context) error {
 	h, elapsed := r.hedger, time.Since(r.start)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r.sent < h.Endpoints && h.preferred == r.first {
-		h.preferred = (r.first + r.sent) % h.Endpoints // the next request starts with an endpoint that this one missed
+	// A single timeout of all endpoints says nothing against the one that answered last. But in a slow store only
+	// the first attempt has time for an answer, so each endpoint must get its turn.
+	singleTimeoutOfAll := r.sent >= h.Endpoints && h.pace[r.access].silence == 0
+	if !singleTimeoutOfAll && h.preferred == r.first {
+		h.preferred = (r.first + 1) % h.Endpoints
 	}
 	h.pace[r.access].silence += elapsed
 	const precision = 100 * time.Millisecond

@@ -158,7 +158,10 @@ func TestTimeoutKeepsMemberThatAnsweredLast(t *testing.T) {
 			return reply{}
 		}
 		write(t, h, onlyThird)
-		write(t, h, func(Attempt, time.Duration) reply { return silent() })
+		got := write(t, h, func(Attempt, time.Duration) reply { return silent() })
+		if got.err == nil || got.attempts < h.Endpoints {
+			t.Fatalf("got %+v, want a timeout after an attempt on each member", got)
+		}
 
 		if got, want := write(t, h, onlyThird), (hedgeOutcome{attempts: 1}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -171,12 +174,36 @@ func TestRequestsTooShortForRepetitionReachEachMember(t *testing.T) {
 		h := newHedger(3)
 		h.Timeout = HedgeDelay / 2
 		for endpoint := range h.Endpoints {
-			write(t, h, func(a Attempt, _ time.Duration) reply {
+			got := write(t, h, func(a Attempt, _ time.Duration) reply {
 				if a.Endpoint != endpoint {
 					t.Errorf("got endpoint %d, want %d", a.Endpoint, endpoint)
 				}
 				return silent()
 			})
+			if got.attempts != 1 || got.err == nil {
+				t.Fatalf("got %+v, want one unanswered attempt", got)
+			}
+		}
+	})
+}
+
+// The other members are so slow that only a first attempt has time for an answer.
+func TestSecondTimeoutLeavesSilentMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHedger(3)
+		slow := reply{after: 3 * time.Second}
+		write(t, h, func(Attempt, time.Duration) reply { return slow })
+
+		for i, wantAnswer := range []bool{false, false, true} {
+			got := write(t, h, func(a Attempt, _ time.Duration) reply {
+				if a.Endpoint == 0 {
+					return silent()
+				}
+				return slow
+			})
+			if answered := got.err == nil; answered != wantAnswer {
+				t.Errorf("request %d: got %+v, want an answer: %t", i, got, wantAnswer)
+			}
 		}
 	})
 }
