@@ -119,12 +119,14 @@ func TestFirstHeartbeatAfterFailureNeedsNoCurrentData(t *testing.T) {
 		key := h.client.Raw().KeeperKey("keeper1")
 		recoversAt := time.Now().Add(12 * time.Second)
 		results := make(chan error, 100)
+		var timedOut atomic.Bool
 		h.setHook(func(ctx context.Context, r memory.Request) error {
 			switch {
 			case r.Kind == memory.Event:
 				mono.Sleep(ctx, time.Minute)
 			case time.Now().Before(recoversAt):
 				<-ctx.Done()
+				timedOut.Store(true)
 			case r.Kind == memory.Commit && r.Stage == memory.After && r.Key == key:
 				results <- r.Err
 			}
@@ -132,8 +134,8 @@ func TestFirstHeartbeatAfterFailureNeedsNoCurrentData(t *testing.T) {
 		})
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.XLogPos++ })
 
-		if err := <-results; err != nil {
-			t.Errorf("first heartbeat: got %v, want success", err)
+		if err := <-results; err != nil || !timedOut.Load() {
+			t.Errorf("first heartbeat: got %v, want success after a timeout (seen: %t)", err, timedOut.Load())
 		}
 		start := time.Now()
 		if err := <-results; !errors.Is(err, kv.ErrConflict) || time.Since(start) > time.Second {

@@ -27,6 +27,9 @@ var outagePattern = regexp.MustCompile(
 // synchronizationPattern matches the last phase of an outage with synchronous replication.
 var synchronizationPattern = regexp.MustCompile(`(\d\S*) until its synchronous standbys confirmed commits`)
 
+// observationDelay is how long the keeper and the sentinel may take to record that commits are acknowledged.
+const observationDelay = 5 * time.Second
+
 // reconnectMargin is how much longer than reported clients may take to reconnect on a loaded machine.
 const reconnectMargin = 5 * time.Second
 
@@ -69,10 +72,10 @@ func (c *Cluster) WantExplained(
 		most, err = time.ParseDuration(found[2])
 	}
 	if phase := synchronizationPattern.FindStringSubmatch(flat); err == nil && phase != nil {
-		// Clients get acknowledgements before the keeper's next sample shows that, and the sentinel records it.
+		// Clients get acknowledgements before the keeper samples them and the sentinel records them.
 		var synchronization time.Duration
 		synchronization, err = time.ParseDuration(phase[1])
-		least -= min(synchronization, reconnectMargin)
+		least -= min(synchronization, observationDelay)
 	}
 	if err != nil || gap < least-time.Second || gap > most+reconnectMargin {
 		t.Errorf("clients had no master for %s, and the explanation says %q (%v)", gap, found[0], err)

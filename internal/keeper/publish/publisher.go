@@ -96,11 +96,11 @@ func (p *Publisher) Run(ctx context.Context) {
 	defer p.opts.Liveness.Suspend()
 
 	var (
-		last   cluster.KeeperInfo
-		sentAt mono.Time // of the last publication; zero if that has failed
-		dueAt  mono.Time
-		delay  time.Duration
-		failed bool // the last publication
+		last       cluster.KeeperInfo
+		sentAt     mono.Time // of the last publication; zero if that has failed
+		dueAt      mono.Time
+		delay      time.Duration
+		lastFailed bool // whether the last publication failed
 	)
 	for p.opts.StatusChanged.Wait(ctx, delay, nil) {
 		view, now := p.opts.Cluster.View(), p.log.Clock()
@@ -118,17 +118,18 @@ func (p *Publisher) Run(ctx context.Context) {
 		}
 		awaited := awaitedSince > sentAt && sampledAt >= awaitedSince
 		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
-			// The master's keeper is close to counting as silent, and a conflict would cost three more calls.
-			overdue := failed && view.MasterDB() != nil
-			err := p.publish(ctx, !overdue)
-			failed = err != nil
+			// After a failure the master's keeper is close to counting as silent, and a conflict would cost
+			// three more calls (doc/protocol.md S7).
+			requireCurrentData := !lastFailed || view.MasterDB() == nil
+			err := p.publish(ctx, requireCurrentData)
+			lastFailed = err != nil
 			switch {
 			case ctx.Err() != nil:
 				return
 			case err != nil:
 				sentAt, dueAt = 0, p.log.Clock().Add(retryInterval)
 				p.log.LogTransition("publish", "down", zap.ErrorLevel, "cannot publish keeper info", zap.Error(err))
-			case overdue:
+			case !requireCurrentData:
 				dueAt = now // only a conditional write shows whether the view is current
 			default:
 				last = info
@@ -182,7 +183,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 // because an election compares the reports that they have written since the fence.
 func (p *Publisher) Publish(ctx context.Context) error { return p.publish(ctx, true) }
 
-// publish is Publish. requireCurrentData applies to the first attempt.
+// publish implements Publish. Without requireCurrentData, it omits the data's revision until a conflict.
 func (p *Publisher) publish(ctx context.Context, requireCurrentData bool) error {
 	if err := p.publishing.Acquire(ctx, 1); err != nil {
 		return err

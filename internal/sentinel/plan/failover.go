@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -97,9 +98,8 @@ func servesWithoutStore(c *election.Cluster) bool {
 	return c.Detector.StillGrants(c.Master.Keeper) && admitsUsers(c) && standbysConfirm(c)
 }
 
-// masterMayRecover reports whether the master's failInterval is still running, although the DB was recorded as
-// unhealthy before, such as while its keeper was silent. It counts from the first bad report or from the keeper's last
-// grant, whichever is later (doc/protocol.md S7).
+// masterMayRecover reports whether it is too early to replace a master whose PostgreSQL doesn't answer, although the
+// DB is recorded as unhealthy already, as after a silence of its keeper (doc/protocol.md S7, S21).
 func masterMayRecover(c *election.Cluster) bool {
 	d, master := c.Detector, c.Master
 	if !c.Routed() || master.Healthy || d.Suspected(master.DB) || c.MasterLostCommits() {
@@ -110,7 +110,20 @@ func masterMayRecover(c *election.Cluster) bool {
 	}
 
 	failing := master.Observed.Failing
-	return d.StillGrants(master.Keeper) || (failing.Active && !failing.HeldFor(d.Settings.FailInterval.Duration, d.Timer))
+	failedRecently := failing.Active && !failing.HeldFor(d.Settings.FailInterval.Duration, d.Timer)
+	return failedRecently || d.StillGrants(master.Keeper) || masterReportMayBeStale(c)
+}
+
+// masterReportMayBeStale reports whether the master's keeper has only just ended a silence that all candidates' keepers
+// have shared. A keeper that was suspended reports an unhealthy instance until it has taken a new sample.
+func masterReportMayBeStale(c *election.Cluster) bool {
+	d := c.Detector
+	resumedWithin := func(m *election.Member, period time.Duration) bool {
+		return !m.Keeper.ResumedAt.IsZero() && !d.Timer.Expired(m.Keeper.ResumedAt.Add(period))
+	}
+	keptReporting := func(m *election.Member) bool { return !resumedWithin(m, d.Settings.FailInterval.Duration) }
+	return resumedWithin(c.Master, detector.MaxHeartbeatGap(&d.Settings)) &&
+		!slices.ContainsFunc(c.Candidates(), keptReporting)
 }
 
 // admitsUsers reports whether the master was in service when its keeper fell silent. Without the store, the keeper

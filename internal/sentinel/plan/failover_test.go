@@ -50,3 +50,18 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		}
 	}
 }
+
+// All keepers were suspended, and the master's first report precedes its first new sample (doc/protocol.md S21).
+// Its last report before that was a bad one too, so failInterval has passed.
+func TestStaleReportOfResumedMasterCausesNoFence(t *testing.T) {
+	w := newWorld(t)
+	w.run("keeper k1 k2\nproxy p1\ntick 30s\nunhealthy k1\ntick 1s\nsilence k1 k2\ntick 60s")
+	route := w.cd.Proxy.Generation
+	if w.run("unsilence k1 k2\ntick 2s"); w.cd.Proxy.Generation != route {
+		t.Fatalf("the route has generation %d, want %d", w.cd.Proxy.Generation, route)
+	}
+
+	if w.run("tick 10s"); w.cd.Master().Spec.KeeperUID != "k2" {
+		t.Error("a master that stays unhealthy was not replaced")
+	}
+}
