@@ -107,18 +107,28 @@ func (w *Watcher) probeNow() {
 	}
 }
 
-// watchSuspicions passes the suspicions of other keepers to the refuter until ctx ends.
+// watchSuspicions passes the suspicions of other keepers to the refuter, and the deletions of the keeper's own to the
+// counter, until ctx ends.
 func (w *Watcher) watchSuspicions(ctx context.Context) {
+	ownWasStored := false
 	for suspicions := range w.opts.Store.WatchSuspicions(ctx) {
 		records := map[string]suspicion.Record{}
 		for uid, s := range suspicions {
 			records[uid] = suspicion.Record{Suspicion: s.Value, Revision: s.Revision}
 		}
-		delete(records, w.opts.Cluster.View().KeeperUID)
+
+		own := w.opts.Cluster.View().KeeperUID
+		_, ownIsStored := records[own]
+		ownDeleted := ownWasStored && !ownIsStored
+		ownWasStored = ownIsStored
+		delete(records, own)
 
 		// It is seen now, not when the loop last read its clock.
 		seenAt := w.clock()
 		w.deliver(func(mono.Time) {
+			if ownDeleted {
+				w.counter.Deleted(seenAt)
+			}
 			if w.refuter.Observe(seenAt, records) {
 				w.probeNow()
 			}
@@ -142,7 +152,7 @@ func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.Vi
 	if len(deletion.Keepers) > 0 {
 		w.calls.Go(func() {
 			outcome := w.delete(ctx, deletion)
-			w.deliver(func(now mono.Time) { w.refuter.Finish(now, outcome, t) })
+			w.deliver(func(now mono.Time) { w.refuter.Finish(now, deletion, outcome, t) })
 		})
 	}
 	return next

@@ -49,7 +49,7 @@ type progress struct {
 	// refuted is the cause that the Loss had when it was last refuted; "" if it has not been.
 	refuted cluster.SuspicionCause
 
-	startedAt mono.Time     // of the first attempt to write the first count
+	startedAt mono.Time     // of the first attempt to write the first count, or of the last deletion
 	triedAt   mono.Time     // of the first attempt to write the next count; zero if there was none
 	writeTime time.Duration // of the last count, including failed attempts
 	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
@@ -152,6 +152,14 @@ func (c *Counter) Stored(now mono.Time, count int, revision int64) {
 		c.revision = revision
 	default:
 		c.setCount(now, count, revision)
+	}
+}
+
+// Deleted records that the watch has seen the deletion of the record. The window starts again, because a late
+// repetition of the first write may restore the record, and then no Call shows the refutation.
+func (c *Counter) Deleted(now mono.Time) {
+	if !c.startedAt.IsZero() {
+		c.startedAt = now
 	}
 }
 

@@ -18,6 +18,8 @@ type sighting struct {
 	firstSeenAt mono.Time
 	// goneAt is when it was deleted; zero while it is stored.
 	goneAt mono.Time
+	// deleting reports that a Deletion of this revision is in progress.
+	deleting bool
 }
 
 // Knowledge is what a keeper can hold against a suspicion.
@@ -35,9 +37,8 @@ type Knowledge struct {
 // A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3, D5). The zero value is ready for
 // use.
 type Refuter struct {
-	seen     map[string]sighting // by the writer's UID
-	deleting map[string]int64    // the revisions of the deletion in progress; nil if there is none
-	retryAt  mono.Time
+	seen    map[string]sighting // by the writer's UID
+	retryAt mono.Time
 }
 
 // A Deletion lists the keepers whose suspicions to delete.
@@ -46,6 +47,8 @@ type Deletion struct {
 	// Isolated reports that this keeper's master has been out of every standby's reach for long. The suspicions are
 	// then left to the proxies, provided that those refute suspicions.
 	Isolated bool
+
+	revisions map[string]int64 // by the writer's UID
 }
 
 // Observe records all stored suspicions, and reports whether there is a new one.
@@ -77,24 +80,25 @@ func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool)
 }
 
 // Next returns the Deletion to make now, if any, and when to call it again. Finish must follow each Deletion.
+// Deletions may overlap: in a slow store, a suspicion could be confirmed while its refutation waits for another one.
 func (r *Refuter) Next(now mono.Time, k Knowledge, t Timing) (Deletion, mono.Time) {
-	if r.deleting != nil || k.Data == nil {
+	if k.Data == nil {
 		return Deletion{}, Never
 	}
 	if now < r.retryAt {
 		return Deletion{}, r.retryAt
 	}
 
-	var d Deletion
-	revisions := map[string]int64{}
+	d := Deletion{revisions: map[string]int64{}}
 	for _, uid := range cluster.SortedKeys(r.seen) {
-		if s := r.seen[uid]; s.goneAt.IsZero() && k.refutes(uid, s) {
+		if s := r.seen[uid]; s.goneAt.IsZero() && !s.deleting && k.refutes(uid, s) {
 			d.Keepers = append(d.Keepers, uid)
-			revisions[uid] = s.Revision
+			d.revisions[uid] = s.Revision
+			s.deleting = true
+			r.seen[uid] = s
 		}
 	}
 	if len(d.Keepers) > 0 {
-		r.deleting = revisions
 		d.Isolated = r.isIsolated(now, k, t)
 	}
 	return d, Never
@@ -154,20 +158,25 @@ const (
 	DeletionFailed
 )
 
-// Finish records the end of the last Deletion.
-func (r *Refuter) Finish(now mono.Time, outcome Outcome, t Timing) {
+// Finish records the end of a Deletion that Next has returned.
+func (r *Refuter) Finish(now mono.Time, d Deletion, outcome Outcome, t Timing) {
+	for uid, revision := range d.revisions {
+		s := r.seen[uid]
+		if s.Revision != revision {
+			continue
+		}
+		s.deleting = false
+		if outcome == Deleted && s.goneAt.IsZero() {
+			s.goneAt = now
+		}
+		r.seen[uid] = s
+	}
+
 	switch outcome {
 	case Deleted:
-		for uid, revision := range r.deleting {
-			if s := r.seen[uid]; s.Revision == revision && s.goneAt.IsZero() {
-				s.goneAt = now
-				r.seen[uid] = s
-			}
-		}
 	case LeftToProxies:
 		r.retryAt = now.Add(t.slowGap() / 2)
 	case DeletionFailed:
 		r.retryAt = now.Add(retryInterval)
 	}
-	r.deleting = nil
 }

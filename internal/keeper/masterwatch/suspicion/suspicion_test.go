@@ -88,6 +88,8 @@ type counterRun struct {
 	roundTrip           time.Duration
 	// duplicate applies the first write twice.
 	duplicate bool
+	// deletedAt, if not zero, is when the record is deleted, and restored by a repetition of the first write.
+	deletedAt time.Duration
 
 	counter  Counter
 	count    int
@@ -101,6 +103,10 @@ func (r *counterRun) confirm() time.Duration {
 	for ; d < time.Hour; d += ms {
 		if d < r.refuteUntil {
 			r.count = 0
+		}
+		if d == r.deletedAt && d > 0 {
+			r.counter.Deleted(at(d))
+			r.revision++
 		}
 		call, _ := r.counter.Next(at(d), Loss{Since: at(0), Cause: r.cause, RoundTrip: r.roundTrip}, 1, timing)
 		if call.Kind != NoCall {
@@ -143,6 +149,7 @@ func TestCounter(t *testing.T) {
 		"refused":         {counterRun{cause: cluster.CauseRefused}, 500 * ms},
 		"silent":          {counterRun{cause: silent}, 3500 * ms},
 		"duplicate write": {counterRun{cause: silent, duplicate: true}, 3500 * ms},
+		"restored record": {counterRun{cause: silent, deletedAt: 1000 * ms}, 4000 * ms},
 		"store election":  {counterRun{cause: silent, outage: 2000 * ms}, 3500 * ms},
 		"store outage":    {counterRun{cause: silent, outage: time.Minute}, time.Minute + 10750*ms},
 		"slow network":    {counterRun{cause: silent, roundTrip: time.Second}, 5000 * ms},
@@ -202,6 +209,33 @@ func TestConfirmedSuspicionFollowsMastersGeneration(t *testing.T) {
 	}
 }
 
+func TestRefutationDoesNotWaitForAnotherOne(t *testing.T) {
+	cd := cluster.New("c", &cluster.Spec{}, time.Time{})
+	cd.DBs["a"] = &cluster.DB{UID: "a", Spec: &cluster.DBSpec{KeeperUID: "ka"}}
+	master := Knowledge{KeeperUID: "ka", Data: cd}
+	var r Refuter
+	next := func(now time.Duration, want ...string) Deletion {
+		t.Helper()
+		got, _ := r.Next(at(now), master, timing)
+		if !slices.Equal(got.Keepers, want) {
+			t.Errorf("at %v: got a deletion of %v, want %v", now, got.Keepers, want)
+		}
+		return got
+	}
+
+	records := map[string]Record{"kb": {Suspicion: cluster.Suspicion{DB: "a", Count: 1}, Revision: 1}}
+	r.Observe(at(0), records)
+	first := next(0, "kb")
+	next(0)
+
+	records["kc"] = Record{Suspicion: cluster.Suspicion{DB: "a", Count: 1}, Revision: 2}
+	r.Observe(at(ms), records)
+	next(ms, "kc")
+
+	r.Finish(at(ms), first, DeletionFailed, timing)
+	next(ms+retryInterval, "kb")
+}
+
 func TestRefuter(t *testing.T) {
 	cd := cluster.New("c", &cluster.Spec{}, time.Time{})
 	cd.Cluster.Status.Master = "a"
@@ -251,7 +285,7 @@ func TestRefuter(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
 		}
 
-		r.Finish(at(ms), Deleted, timing)
+		r.Finish(at(ms), got, Deleted, timing)
 		if again, _ := r.Next(at(ms), tt.known, timing); len(again.Keepers) > 0 {
 			t.Errorf("%s: %v are deleted twice", name, again.Keepers)
 		}
