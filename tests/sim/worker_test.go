@@ -50,6 +50,7 @@ func TestWorker(t *testing.T) {
 	}
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(-1)
+	runtime.MemProfileRate = 0 // each collection visits all samples, which takes a tenth of a long run
 
 	for jobs := json.NewDecoder(os.Stdin); jobs.More(); runtime.GC() {
 		var job Job
