@@ -91,7 +91,8 @@ func (g *grantor) isReleased() bool {
 	return until <= g.clock()
 }
 
-// awaitRelease waits until isReleased, and returns an error only if ctx ends first.
+// awaitRelease waits until the present grants have ended, and returns an error only if ctx ends first. Later grants
+// are for this keeper's own DB (see setBecomingMaster), and the proxies would renew them for ever.
 func (g *grantor) awaitRelease(ctx context.Context) error {
 	until, _ := g.deadlines()
 	g.log.Info("waiting for the proxies' leases to end before becoming the master",
@@ -101,7 +102,8 @@ func (g *grantor) awaitRelease(ctx context.Context) error {
 		if !g.released.Wait(ctx, g.clock.Until(until), nil) {
 			return ctx.Err()
 		}
-		until, _ = g.deadlines()
+		remaining, _ := g.deadlines()
+		until = min(until, remaining)
 	}
 	return nil
 }

@@ -56,6 +56,26 @@ func TestPromotionWaitsUntilAGrantHasExpired(t *testing.T) {
 	})
 }
 
+// A sentinel of 0.17 may route the proxies to the elected DB before its promotion.
+func TestGrantsForTheElectedDBDoNotExtendTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		defer h.stop()
+		h.elect()
+		settle(0)
+		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db1" })
+		settle(time.Second)
+
+		got := h.keeper.grantor.answer(cluster.GrantRequest{
+			ClusterUID: "cluster1", Proxy: "p1", Epoch: 2, Master: "db1", DBs: []string{"db1", "db2", "db3"},
+		})
+		if !got.Granted {
+			t.Fatalf("response = %+v, want a grant", got)
+		}
+		h.wantPromotionAfter(cluster.GrantWait - time.Second)
+	})
+}
+
 func TestLaterEpochEndsTheWaitForAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := grantingStandby(t)
