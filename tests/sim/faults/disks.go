@@ -74,6 +74,7 @@ func (n *Nemesis) SnapshotDisk(h *world.Host) (rollBack func(downtime time.Durat
 		if invariants.Healthy(w) != nil {
 			return // other copies may be incomplete too
 		}
+		h.MayHaveLostWAL.Store(true)
 		keeper := w.Process(h.Keeper)
 		n.KillHost(keeper)
 		keeper.Wait()

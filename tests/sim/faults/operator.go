@@ -91,7 +91,10 @@ func allowsManualPromotion(c *world.Config) bool { return !c.StandbyCluster && c
 
 // promoteManually promotes a standby behind stolon's back.
 func promoteManually(n *Nemesis) (func(), time.Duration) {
-	if keeper := n.Pick(world.Keeper); keeper != n.World.Master() && !n.World.Config.MixedVersions {
+	keeper, master := n.Pick(world.Keeper), n.World.Master()
+	// If the master has lost WAL and its last standby is promoted, only an operator can choose the data.
+	needsStandby := master != nil && master.Host.MayHaveLostWAL.Load()
+	if keeper != master && !needsStandby && !n.World.Config.MixedVersions {
 		n.World.Trace.Printf("fault: pg_ctl promote on %s", keeper.Name)
 		keeper.Host.Instance.PromoteExternally()
 	}

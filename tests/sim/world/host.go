@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
@@ -17,6 +18,8 @@ type Host struct {
 	Keeper   string // the name of its keeper
 	Node     string // the network node of its instance, which is also its first IP address
 	Instance *pgtest.Instance
+	// MayHaveLostWAL is set when a rollback of its disk begins.
+	MayHaveLostWAL atomic.Bool
 
 	w      *World
 	number int
