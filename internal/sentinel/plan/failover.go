@@ -99,7 +99,7 @@ func servesWithoutStore(c *election.Cluster) bool {
 }
 
 // masterMayRecover reports whether it is too early to replace a master whose PostgreSQL doesn't answer, although the
-// DB is recorded as unhealthy already, as after a silence of its keeper (doc/protocol.md S7, S21).
+// DB is recorded as unhealthy already, because its keeper has been silent (doc/protocol.md S7, S21).
 func masterMayRecover(c *election.Cluster) bool {
 	d, master := c.Detector, c.Master
 	if !c.Routed() || master.Healthy || d.Suspected(master.DB) || c.MasterLostCommits() {
@@ -109,21 +109,24 @@ func masterMayRecover(c *election.Cluster) bool {
 		return false
 	}
 
-	failing := master.Observed.Failing
-	failedRecently := failing.Active && !failing.HeldFor(d.Settings.FailInterval.Duration, d.Timer)
-	return failedRecently || d.StillGrants(master.Keeper) || masterReportMayBeStale(c)
+	failing, failInterval := master.Observed.Failing, d.Settings.FailInterval.Duration
+	failedRecently := failing.Active && !failing.HeldFor(failInterval, d.Timer)
+	failedOnReturn := failedRecently && resumedWithin(d, master, failInterval)
+	return failedOnReturn || d.StillGrants(master.Keeper) || masterReportMayBeStale(c)
 }
 
 // masterReportMayBeStale reports whether the master's keeper has only just ended a silence that all candidates' keepers
 // have shared. A keeper that was suspended reports an unhealthy instance until it has taken a new sample.
 func masterReportMayBeStale(c *election.Cluster) bool {
 	d := c.Detector
-	resumedWithin := func(m *election.Member, period time.Duration) bool {
-		return !m.Keeper.ResumedAt.IsZero() && !d.Timer.Expired(m.Keeper.ResumedAt.Add(period))
-	}
-	keptReporting := func(m *election.Member) bool { return !resumedWithin(m, d.Settings.FailInterval.Duration) }
-	return resumedWithin(c.Master, detector.MaxHeartbeatGap(&d.Settings)) &&
+	keptReporting := func(m *election.Member) bool { return !resumedWithin(d, m, d.Settings.FailInterval.Duration) }
+	return resumedWithin(d, c.Master, detector.MaxHeartbeatGap(&d.Settings)) &&
 		!slices.ContainsFunc(c.Candidates(), keptReporting)
+}
+
+// resumedWithin reports whether m's keeper has ended a silence within the period.
+func resumedWithin(d *detector.Detector, m *election.Member, period time.Duration) bool {
+	return !m.Keeper.ResumedAt.IsZero() && !d.Timer.Expired(m.Keeper.ResumedAt.Add(period))
 }
 
 // admitsUsers reports whether the master was in service when its keeper fell silent. Without the store, the keeper
