@@ -144,7 +144,7 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 				master,
 				now,
 				"the master's PostgreSQL does not start",
-				"its keeper reported that PostgreSQL had failed to start 2 times",
+				"its keeper reported that PostgreSQL had failed to start", // twice or more, until the fence
 				"No acknowledged commit.",
 			)
 			w.WantAll(t, c.Proxies[0].SQL())
