@@ -160,22 +160,25 @@ func TestFirewallOnMasterCausesNoFailover(t *testing.T) {
 	wantNoFastFailover(t, c)
 }
 
-// A master that is partitioned from the cluster is replaced after failInterval. It is fenced, no
-// acknowledged row is lost, and it rejoins when the partition heals.
+// A master that is partitioned from the cluster is replaced after failInterval or silenceTimeout. It is
+// fenced, no acknowledged row is lost, and it rejoins when the partition heals.
 func TestPartitionedMasterIsReplaced(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, reason string
-		grants       bool
+		spec         harness.Spec
 		cut, heal    func(net *network.Network, master *network.Host)
 	}{
 		{
-			"from the store, without grants", "the master's keeper is silent", false,
+			"from the store, without grants", "the master's keeper is silent",
+			harness.Spec{"synchronousReplication": true, "leaseGrants": false},
 			func(net *network.Network, master *network.Host) { net.Partition(master, net.Host("store")) },
 			func(net *network.Network, _ *network.Host) { net.Heal() },
 		},
 		{
-			"from everybody", "the master does not answer its standbys", true,
+			"from everybody", "the master does not answer its standbys",
+			// failInterval counts from the last heartbeat, so that of FastSpec can expire before silenceTimeout.
+			harness.Spec{"synchronousReplication": true, "failInterval": "20s"},
 			func(_ *network.Network, master *network.Host) { master.Unplug() },
 			func(_ *network.Network, master *network.Host) { master.Plug() },
 		},
@@ -183,12 +186,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c, net := start(t, harness.Options{
-				Keepers:   3,
-				Sentinels: 2,
-				Proxies:   2,
-				Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true, "leaseGrants": tt.grants}),
-			})
+			c, net := start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: harness.FastSpec(tt.spec)})
 			c.AwaitSynchronous(waitTimeout)
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			other := harness.StartWriterFrom(1_000_000, c.Proxies[1].SQL())
@@ -206,7 +204,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 				t.Errorf("the proxies were fenced after %s, silenceTimeout is 3 s", took)
 			}
 			master := c.AwaitNewMaster(waitTimeout, old)
-			t.Logf("another is routed after %s, failInterval is 5 s", time.Since(at).Round(time.Millisecond))
+			t.Logf("another is routed after %s", time.Since(at).Round(time.Millisecond))
 			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			other.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			c.WantExplained(t, w, at, old, master, tt.reason, "No acknowledged commit.")
