@@ -98,6 +98,17 @@ func (p *Process) Running() bool {
 // PID returns the pid of the latest run.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
+// CPUTime returns the CPU time that a running process has used in user and kernel mode, without its children.
+func CPUTime(t testing.TB, pid int) time.Duration {
+	t.Helper()
+	var used unix.Timespec
+	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) calculates it
+	if err := unix.ClockGettime(clock, &used); err != nil {
+		t.Fatalf("read the CPU time of process %d: %v", pid, err)
+	}
+	return time.Duration(used.Nano())
+}
+
 // Stop shuts the process down gracefully and waits for it to exit.
 func (p *Process) Stop() {
 	p.t.Helper()

@@ -6,8 +6,8 @@
 // Requests and bytes are etcd's own counts. Connections are the sessions that
 // the three PostgreSQL have begun, forks those of the whole machine
 // (/proc/stat), so run it alone; PostgreSQL forks for each session and its own
-// background work too. With STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the
-// ConfigMap and their size instead.
+// background work too. A daemon's CPU time is without its children. With
+// STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the ConfigMap and their size instead.
 //
 // As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
 // variables that select other binaries.
@@ -61,6 +61,9 @@ func measure(t *harness.Script) {
 	connections := after.connections - before.connections - float64(len(c.Keepers))
 	fmt.Printf("%-30s %9.2f/s\n", "connections to PostgreSQL", connections/seconds)
 	fmt.Printf("%-30s %9.2f/s\n", "forks on the machine", (after.forks-before.forks)/seconds)
+	for _, name := range cluster.SortedKeys(after.cpu) {
+		fmt.Printf("%-30s %9.2f %% of a core\n", "CPU of "+name, 100*(after.cpu[name]-before.cpu[name]).Seconds()/seconds)
+	}
 }
 
 // measureConfigMap prints the load on a Kubernetes API server, before and after failovers have
@@ -89,18 +92,26 @@ func measureConfigMap(c *harness.Cluster) {
 type counts struct {
 	store              servers.Counts
 	connections, forks float64
+	cpu                map[string]time.Duration // by the name of the daemon
 }
 
 // count reads every counter. Reading costs one session of each PostgreSQL.
 func count(t *harness.Script, c *harness.Cluster) counts {
 	t.Helper()
-	var got counts
+	got := counts{cpu: map[string]time.Duration{}}
 	var err error
 	if got.store, err = c.Server.Counts(); err != nil {
 		t.Fatal(err)
 	}
 	for _, k := range c.Keepers {
 		got.connections += number(t, k.SQL().Query("select sum(sessions) from pg_stat_database"))
+		got.cpu[k.Name] = harness.CPUTime(t, k.PID())
+	}
+	for _, s := range c.Sentinels {
+		got.cpu[s.Name] = harness.CPUTime(t, s.PID())
+	}
+	for _, p := range c.Proxies {
+		got.cpu[p.Name] = harness.CPUTime(t, p.PID())
 	}
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {

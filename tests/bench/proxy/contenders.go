@@ -88,12 +88,7 @@ func (c contender) cpuTime(t *harness.Script) time.Duration {
 	if c.pid == 0 {
 		return 0
 	}
-	var used unix.Timespec
-	clock := int32(^c.pid<<3 | 2) // as clock_getcpuclockid(3) calculates it
-	if err := unix.ClockGettime(clock, &used); err != nil {
-		t.Fatalf("read the CPU time of %s: %v", c.name, err)
-	}
-	return time.Duration(used.Nano())
+	return harness.CPUTime(t, c.pid)
 }
 
 // memoryKiB returns the resident memory of the contender's process, without its program and its sockets.
