@@ -78,23 +78,25 @@ func (g *grantor) setBecomingMaster(becoming bool) {
 	g.becomingMaster = becoming
 }
 
-// deadlines returns grant.Ledger.Until and grant.Ledger.ReleasableUntil.
-func (g *grantor) deadlines() (all, releasable mono.Time) {
+// until returns when no proxy can have a lease any more, except for the DB with the UID exempt.
+func (g *grantor) until(exempt string) mono.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.ledger.Until(), g.ledger.ReleasableUntil()
+	return g.ledger.UntilExcept(exempt)
 }
 
-// isReleased reports whether no proxy can have a lease for another master.
-func (g *grantor) isReleased() bool {
-	until, _ := g.deadlines()
-	return until <= g.clock()
+// releasableUntil returns grant.Ledger.ReleasableUntil.
+func (g *grantor) releasableUntil() mono.Time {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.ledger.ReleasableUntil()
 }
 
-// awaitRelease waits until the present grants have ended, and returns an error only if ctx ends first. Later grants
-// are for this keeper's own DB (see setBecomingMaster), and the proxies would renew them for ever.
-func (g *grantor) awaitRelease(ctx context.Context) error {
-	until, _ := g.deadlines()
+// awaitRelease waits until the present grants have ended, except those for the DB with the UID exempt. It returns an
+// error only if ctx ends first. Later grants are for this keeper's own DB (see setBecomingMaster), and the proxies
+// would renew them for ever.
+func (g *grantor) awaitRelease(ctx context.Context, exempt string) error {
+	until := g.until(exempt)
 	g.log.Info("waiting for the proxies' leases to end before becoming the master",
 		zap.Duration("timeout", g.clock.Until(until)))
 
@@ -102,8 +104,7 @@ func (g *grantor) awaitRelease(ctx context.Context) error {
 		if !g.released.Wait(ctx, g.clock.Until(until), nil) {
 			return ctx.Err()
 		}
-		remaining, _ := g.deadlines()
-		until = min(until, remaining)
+		until = min(until, g.until(exempt))
 	}
 	return nil
 }
@@ -125,7 +126,7 @@ func (g *grantor) run(ctx context.Context) {
 
 // watchProxies returns when the present grants are released or have expired.
 func (g *grantor) watchProxies(ctx context.Context) {
-	_, until := g.deadlines()
+	until := g.releasableUntil()
 	if until <= g.clock() {
 		return
 	}

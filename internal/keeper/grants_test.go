@@ -76,6 +76,18 @@ func TestGrantsForTheElectedDBDoNotExtendTheWait(t *testing.T) {
 	})
 }
 
+func TestEarlyRouteDoesNotEndTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := grantingStandby(t)
+		defer h.stop()
+		h.edit(func(cd *cluster.ClusterData) {
+			electDB1(cd)
+			cd.Proxy.Spec.MasterDBUID = "db1"
+		})
+		h.wantPromotionAfter(cluster.GrantWait)
+	})
+}
+
 func TestLaterEpochEndsTheWaitForAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := grantingStandby(t)

@@ -271,15 +271,17 @@ func runningStandby(t *testing.T, synchronous bool) *harness {
 // elect makes db1 the master, with db3 as its synchronous standby.
 func (h *harness) elect() {
 	h.t.Helper()
-	h.edit(func(cd *cluster.ClusterData) {
-		cd.Cluster.Status.Master = "db1"
-		db := cd.DBs["db1"]
-		db.Generation = 2
-		db.Spec.Role = cluster.RoleMaster
-		db.Spec.FollowConfig = nil
-		db.Spec.Followers = []string{"db3"}
-		db.Spec.SynchronousReplication, db.Spec.SynchronousStandbys = true, []string{"db3"}
-	})
+	h.edit(electDB1)
+}
+
+func electDB1(cd *cluster.ClusterData) {
+	cd.Cluster.Status.Master = "db1"
+	db := cd.DBs["db1"]
+	db.Generation = 2
+	db.Spec.Role = cluster.RoleMaster
+	db.Spec.FollowConfig = nil
+	db.Spec.Followers = []string{"db3"}
+	db.Spec.SynchronousReplication, db.Spec.SynchronousStandbys = true, []string{"db3"}
 }
 
 func (h *harness) save(name, text string) {

@@ -25,9 +25,10 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 	if reconcile.BecomesMaster(in, step) {
 		r.grantor.setBecomingMaster(true)
 		defer r.grantor.setBecomingMaster(false) // from then on, status.hasPrimaryData has that effect
-		if reconcile.MustAwaitLeases(in) && !r.grantor.isReleased() {
+		exempt := reconcile.OwnRoutedDB(in)
+		if reconcile.MustAwaitLeases(in) && r.grantor.until(exempt) > r.clock() {
 			r.conditions.activity.set("it waits for the proxies' leases to end")
-			return cancelable(r.grantor.awaitRelease)
+			return cancelable(func(ctx context.Context) error { return r.grantor.awaitRelease(ctx, exempt) })
 		}
 	}
 	if preserve, forResync := reconcile.PreservesWAL(step); preserve {

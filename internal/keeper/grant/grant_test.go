@@ -91,6 +91,41 @@ func TestForgedEpochHasNoEffectAfterItsGrantHasExpired(t *testing.T) {
 	}
 }
 
+func TestOnlyGrantsForTheExemptMasterAreIgnored(t *testing.T) {
+	for name, recordEarlier := range map[string]func(*Ledger){
+		"another master": func(l *Ledger) { l.Record(cluster.GrantRequest{Proxy: "p", Master: "old"}, start) },
+		"anonymous":      func(l *Ledger) { l.RecordAnonymous(start) },
+		"anonymous after a grant for the same master": func(l *Ledger) {
+			l.Record(cluster.GrantRequest{Proxy: "p", Master: "new"}, start)
+			l.RecordAnonymous(start)
+		},
+	} {
+		var l Ledger
+		recordEarlier(&l)
+		later := start.Add(time.Second)
+		for i := range 2 * maxEntries { // not even a flood extends the wait
+			l.Record(cluster.GrantRequest{Proxy: strconv.Itoa(i), Master: "new"}, later)
+		}
+
+		for exempt, last := range map[string]mono.Time{"new": start, "old": later, "": later} {
+			if got, want := l.UntilExcept(exempt), last.Add(cluster.GrantWait); got != want {
+				t.Errorf("%s: UntilExcept(%q) = %s, want %s", name, exempt, got, want)
+			}
+		}
+	}
+}
+
+func TestReleaseEndsTheWaitDespiteAnExemptMaster(t *testing.T) {
+	var l Ledger
+	l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 1, Master: "old"}, start)
+	l.Record(cluster.GrantRequest{Proxy: "p", Epoch: 2, Master: "new"}, start)
+
+	l.Release(published("p", 3))
+	if until := l.UntilExcept("new"); until > start {
+		t.Errorf("UntilExcept() = %s, want at most %s", until, start)
+	}
+}
+
 func TestHoldersBeyondTheLimitShareADeadline(t *testing.T) {
 	var l Ledger
 	var all cluster.View

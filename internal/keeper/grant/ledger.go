@@ -23,15 +23,26 @@ type Ledger struct {
 	expiries map[holder]mono.Time
 	// anonymous is when the leases end whose holders are unknown. Nothing releases them earlier.
 	anonymous mono.Time
+
+	// lastMaster is the UID of the DB that the last grant was for.
+	lastMaster string
+	// earlierUntil bounds the leases that may be for another DB: anonymous ones, and those granted before lastMaster
+	// changed.
+	earlierUntil mono.Time
 }
 
 // Record adds a grant that is given at now.
 func (l *Ledger) Record(request cluster.GrantRequest, now mono.Time) {
+	if request.Master != l.lastMaster {
+		l.lastMaster = request.Master
+		l.earlierUntil = l.Until()
+	}
+
 	h := holder{request.Proxy, request.Epoch}
 	if _, known := l.expiries[h]; !known {
 		maps.DeleteFunc(l.expiries, func(_ holder, expiry mono.Time) bool { return expiry <= now })
 		if len(l.expiries) >= maxEntries {
-			l.RecordAnonymous(now)
+			l.anonymous = now.Add(cluster.GrantWait) // unlike in RecordAnonymous, the master is known
 			return
 		}
 	}
@@ -44,7 +55,10 @@ func (l *Ledger) Record(request cluster.GrantRequest, now mono.Time) {
 
 // RecordAnonymous records that any proxy may have obtained a lease until now: from an earlier process of
 // the keeper, or without asking a DB that has only just joined (L6).
-func (l *Ledger) RecordAnonymous(now mono.Time) { l.anonymous = now.Add(cluster.GrantWait) }
+func (l *Ledger) RecordAnonymous(now mono.Time) {
+	l.anonymous = now.Add(cluster.GrantWait)
+	l.earlierUntil = l.anonymous // they may be for any master
+}
 
 // Release removes the grants of proxies that have published a later epoch, or have withdrawn (L5). The
 // view may be stale, because neither is ever undone. A missing info proves nothing.
@@ -65,3 +79,12 @@ func (l *Ledger) ReleasableUntil() mono.Time {
 
 // Until returns from when on the keeper may become the master. That may be in the past.
 func (l *Ledger) Until() mono.Time { return max(l.anonymous, l.ReleasableUntil()) }
+
+// UntilExcept is like Until, but ignores the grants for the DB with the UID master since the last grant for another
+// DB. An empty UID matches no grant.
+func (l *Ledger) UntilExcept(master string) mono.Time {
+	if master == "" || master != l.lastMaster {
+		return l.Until()
+	}
+	return min(l.earlierUntil, l.Until()) // Release may have ended them sooner
+}

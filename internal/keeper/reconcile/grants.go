@@ -20,10 +20,17 @@ func BecomesMaster(in Input, step Step) bool {
 
 // MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for
 // another master (doc/protocol.md L5, L6). After a switchover it need not: such a lease is for the old master, which
-// has shut down (S6). Nor need the promotion of a standby cluster, whose master has waited before it was routed to.
-func MustAwaitLeases(in Input) bool {
-	alreadyRouted := in.Data.IsMasterRouted() && in.Stored.DB.Holds(in.Data.RoutedDB())
-	return !alreadyRouted && !in.electedInSwitchover(in.DB())
+// has shut down (S6).
+func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
+
+// OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". They renew their
+// leases for it indefinitely, so its promotion must not wait for those. That applies to the master of a standby
+// cluster, and to a DB that a sentinel of 0.17 has routed to before its promotion (doc/protocol.md L5).
+func OwnRoutedDB(in Input) string {
+	if routed := in.Data.RoutedDB(); in.Data.IsMasterRouted() && in.Stored.DB.Holds(routed) {
+		return routed
+	}
+	return ""
 }
 
 // electedInSwitchover reports whether db is the target of a switchover whose old master has shut down.

@@ -164,6 +164,9 @@ var table = []Bug{
 		"grant-released-by-any-epoch", splitBrain, when(scenario("proxies-on-grants"), asynchronous),
 		editPeerMessages(editedConn{request: claimFirstEpoch}),
 	},
+	{ // L5, L6
+		"no-wait-after-start-if-routed", splitBrain, when(scenario("elected-db-routed-early")), backdateStart,
+	},
 	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart},    // L6
 	{"no-wait-after-join", splitBrain, when(scenario("new-db-elected-during-lease")), skipWaitWhenElected}, // L6
 	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},                // L7

@@ -46,7 +46,7 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 		c.durability.checkMaster(term{keeper: master.Spec.KeeperUID, lossless: true}, "routed to")
 	}
 
-	if master != nil && route != "" {
+	if master != nil && route != "" && !c.awaitsPromotion(master) {
 		c.durability.takeOver(master.Spec.KeeperUID)
 	}
 	if master != nil {
@@ -54,6 +54,13 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 		c.checkRestrictions(cd)
 	}
 	c.durability.syncListChanged(cd)
+}
+
+// awaitsPromotion reports whether the elected DB is still a standby. A route to it lets no client commit, so it takes
+// over only with its promotion.
+func (c *Checker) awaitsPromotion(master *cluster.DB) bool {
+	state := c.w.Host(master.Spec.KeeperUID).Instance.State()
+	return master.Spec.Role == cluster.RoleMaster && !state.Primary
 }
 
 // checkElection checks a change of the cluster data that replaces the master.

@@ -51,6 +51,21 @@ func electedKeeperForgetsGrants(n *faults.Nemesis) {
 	})
 }
 
+// electedDBRoutedEarly is electedKeeperForgetsGrants with a route to the elected DB before its promotion, which a
+// sentinel of 0.17 may write. The scenario writes it itself, because the invariants are suspended beside that sentinel.
+func electedDBRoutedEarly(n *faults.Nemesis) {
+	defer allowFailover(n)()
+	defer forwardOnGrants(n)()
+	failOverOnGrants(n, func() {
+		restart := n.Kill(n.World.Master())
+		n.World.Operator.Update("route to the elected db", func(cd *cluster.ClusterData) {
+			cd.Proxy.Spec.MasterDBUID = cd.Cluster.Status.Master
+			cd.Proxy.Generation++
+		})
+		restart()
+	})
+}
+
 // impostorsGrant has other servers answer at the addresses of the standbys' keepers.
 func impostorsGrant(n *faults.Nemesis) {
 	w := n.World

@@ -69,6 +69,7 @@ var nearMisses = []Scenario{
 	// The proxies forward on grants to a master that is replaced (grants.go).
 	{"proxies-on-grants", proxiesOnGrantsInFailover, requires(candidate, fullReports)},
 	{"elected-keeper-forgets-grants", electedKeeperForgetsGrants, requires(selected, asynchronous, candidate)},
+	{"elected-db-routed-early", electedDBRoutedEarly, requires(selected, asynchronous, candidate)},
 	{"new-db-elected-during-lease", newDBElectedDuringLease, requires(selected, asynchronous, twoStandbys)},
 	{"impostors-grant", impostorsGrant, requires(selected, asynchronous, candidate)},
 
