@@ -45,6 +45,9 @@ func StartConsulClusterAt(t testing.TB, places []Place) []*Store {
 			"retry_join":       []string{fmt.Sprintf("%s:%d", places[0].Address, gossipPort)},
 			"retry_interval":   "1s",
 			"session_ttl_min":  "5s",
+			// A server that was removed doesn't vote for 10 to 20 s after its return. Another fault in that time
+			// would leave no quorum.
+			"autopilot": map[string]any{"cleanup_dead_servers": false},
 		}))
 	}
 	for _, m := range members {
@@ -53,9 +56,11 @@ func StartConsulClusterAt(t testing.TB, places []Place) []*Store {
 	return members
 }
 
-// ConsulLeader returns the server that is the leader. All members must be running.
+// ConsulLeader waits until all members are healthy, and returns the one that is the leader.
 func ConsulLeader(t testing.TB, members []*Store) *Store {
 	t.Helper()
+	members[0].awaitOK(members[0].Endpoint + "/v1/operator/autopilot/health") // 429 until then
+
 	resp, err := http.Get(members[0].Endpoint + "/v1/status/leader")
 	if err != nil {
 		t.Fatal(err)
