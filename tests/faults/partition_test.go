@@ -177,7 +177,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		},
 		{
 			"from everybody", "the master does not answer its standbys",
-			// failInterval counts from the last heartbeat, so that of FastSpec can expire before silenceTimeout.
+			// FastSpec's failInterval counts from the last heartbeat, so it could expire before silenceTimeout.
 			harness.Spec{"synchronousReplication": true, "failInterval": "20s"},
 			func(_ *network.Network, master *network.Host) { master.Unplug() },
 			func(_ *network.Network, master *network.Host) { master.Plug() },

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -144,9 +145,12 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 				master,
 				now,
 				"the master's PostgreSQL does not start",
-				"its keeper reported that PostgreSQL had failed to start", // twice or more, until the fence
+				"its keeper reported that PostgreSQL had failed to start",
 				"No acknowledged commit.",
 			)
+			if text := c.Ctl("history", "--explain", "1"); regexp.MustCompile(`start\s+1\s+times`).MatchString(text) {
+				t.Errorf("the master was replaced after one failed start, want at least two:\n%s", text)
+			}
 			w.WantAll(t, c.Proxies[0].SQL())
 			c.AwaitHealthy(2*waitTimeout, 3)
 		})
