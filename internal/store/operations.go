@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -199,9 +200,7 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 		return lease.Revoke(ctx)
 	}
 
-	key := o.client.keys.OperationKey(op.Kind)
-	put := kv.Op{Key: key, Value: Encode(op), Lease: lease}
-	if _, err := o.client.backend.Commit(ctx, []kv.Condition{{Key: key}}, []kv.Op{put}); err != nil {
+	if err := o.create(ctx, op, lease); err != nil {
 		_ = revoke() // the write may have succeeded
 		if errors.Is(err, ErrConflict) {
 			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
@@ -222,6 +221,25 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 		<-stopped
 		return revoke()
 	}}, nil
+}
+
+// create writes op, or returns ErrConflict if there is another operation of its kind.
+func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease kv.Lease) error {
+	put := kv.Op{Key: o.client.keys.OperationKey(op.Kind), Value: Encode(op), Lease: lease}
+	_, err := o.client.backend.Commit(ctx, []kv.Condition{{Key: put.Key}}, []kv.Op{put})
+	if !errors.Is(err, ErrOutcomeUnknown) {
+		return err
+	}
+
+	stored, readErr := o.client.backend.Get(ctx, put.Key)
+	switch {
+	case readErr != nil || stored == nil:
+		return errors.Join(err, readErr)
+	case !bytes.Equal(stored.Value, put.Value): // it contains the operation's unique ID
+		return ErrConflict
+	default:
+		return nil
+	}
 }
 
 // renewOperation renews the lease until ctx ends. It returns an error if the operation can no longer succeed.

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
 )
 
 // An operation that keepers execute stays under a leader of 0.17, and without any sentinel.
@@ -42,6 +44,42 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A slow write is repeated, and then conflicts with its own first attempt, or with another submitter's operation.
+func TestSubmitToASlowStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var conflicts atomic.Int32
+		c := client(func(ctx context.Context, r memory.Request) error {
+			switch {
+			case r.Kind != memory.Commit || r.Stage != memory.After:
+			case r.N%2 == 1: // the response to each first attempt is lost
+				<-ctx.Done()
+				return ctx.Err()
+			case errors.Is(r.Err, store.ErrConflict):
+				conflicts.Add(1)
+			}
+			return nil
+		})
+
+		first := cluster.Operation{ID: "1", Kind: cluster.OpReload}
+		submission, err := c.Operations().Submit(t.Context(), first)
+		if err != nil {
+			t.Fatalf("Submit() = %v, want nil", err)
+		}
+		defer func() { _ = submission.Withdraw() }()
+
+		_, err = c.Operations().Submit(t.Context(), cluster.Operation{ID: "2", Kind: cluster.OpReload})
+		if !errors.Is(err, store.ErrInProgress) {
+			t.Errorf("second Submit() = %v, want %v", err, store.ErrInProgress)
+		}
+		if got := conflicts.Load(); got != 2 {
+			t.Errorf("%d repeated writes have conflicted, want 2", got)
+		}
+		if got, err := c.Operations().Requests(t.Context()); err != nil || got.Operations[cluster.OpReload].ID != first.ID {
+			t.Errorf("Requests() = %v, %v; want operation %s", got.Operations, err, first.ID)
+		}
+	})
 }
 
 // A keeper may write the key of a switchover. That must not let it submit any other kind.
