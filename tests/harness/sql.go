@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -149,9 +150,11 @@ func (s Server) ExhaustConnections() (free func()) {
 		}
 		all = append(all, db)
 		var full *pq.Error
-		if err := db.Ping(); errors.As(err, &full) && full.Code == "53300" { // too_many_connections
+		switch err := db.Ping(); {
+		case errors.As(err, &full) && full.Code == "53300": // too_many_connections
 			return free
-		} else if err != nil {
+		case errors.Is(err, driver.ErrBadConn): // a keeper has terminated it to free a WAL sender
+		case err != nil:
 			s.t.Fatalf("port %s: connection %d: %v", s.Port, len(all), err)
 		}
 	}

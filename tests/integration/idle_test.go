@@ -49,8 +49,9 @@ func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 
 // A healthy idle cluster logs nothing and writes only heartbeats, which the leading sentinel omits. It
 // makes at most a tenth of 0.17's store reads, and no more writes than 0.17.
+//
+// It doesn't run in parallel with other tests: on a saturated machine, slow requests are repeated and logged.
 func TestIdleClusterIsQuiet(t *testing.T) {
-	t.Parallel()
 	for name, sync := range map[string]bool{"async": false, "sync": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -43,11 +43,9 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = client.Process.Kill(); _ = client.Wait() })
 
-	at := time.Now()
 	standby.KillBoth()
-	harness.Await(t, waitTimeout, "the client confirms commits, or is noticed", func() (string, bool) {
-		return "", !w.FirstSince(at.Add(time.Second)).IsZero() || leader.Logged(0, "in doubt")
-	})
+	// Commits are lost if the master dies before the client is detected (doc/internals/safety.md).
+	leader.AwaitLog(waitTimeout, 0, "in doubt")
 	mark := leader.Mark()
 	master.KillBoth()
 	standby.Start()
