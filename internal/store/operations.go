@@ -232,13 +232,22 @@ func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease
 	}
 
 	stored, readErr := o.client.backend.Get(ctx, put.Key)
-	switch {
-	case readErr != nil || stored == nil:
+	if readErr != nil {
 		return errors.Join(err, readErr)
-	case !bytes.Equal(stored.Value, put.Value): // it contains the operation's unique ID
+	}
+	if stored != nil && bytes.Equal(stored.Value, put.Value) { // it contains the operation's unique ID
+		return nil
+	}
+
+	// The leader deletes an operation in the write that records its result.
+	result, readErr := jsonRecord[*cluster.Result](o.client, o.client.keys.ResultKey(op.Kind)).Get(ctx)
+	switch {
+	case result.Value != nil && result.Value.ID == op.ID:
+		return nil
+	case readErr == nil && stored != nil:
 		return ErrConflict
 	default:
-		return nil
+		return errors.Join(err, readErr)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -78,6 +79,40 @@ func TestSubmitToASlowStore(t *testing.T) {
 		}
 		if got, err := c.Operations().Requests(t.Context()); err != nil || got.Operations[cluster.OpReload].ID != first.ID {
 			t.Errorf("Requests() = %v, %v; want operation %s", got.Operations, err, first.ID)
+		}
+	})
+}
+
+func TestSubmitSucceedsIfTheOperationFinishesBeforeTheResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		op := cluster.Operation{ID: "1", Kind: cluster.OpReload}
+		server := memory.New()
+		executor := store.NewClient(server.Client("executor", nil), "p", "c").Raw()
+		var finished atomic.Bool
+		c := store.NewClient(server.Client("submitter", func(ctx context.Context, r memory.Request) error {
+			switch {
+			case r.Kind != memory.Commit || r.Stage != memory.After:
+			case r.N == 1:
+				<-ctx.Done()
+				return ctx.Err()
+			case errors.Is(r.Err, store.ErrConflict):
+				result := store.Encode(cluster.Result{ID: op.ID, State: cluster.OperationSucceeded})
+				_, err := executor.Commit(ctx, nil, []kv.Op{
+					{Key: executor.OperationKey(op.Kind), Delete: true},
+					{Key: executor.ResultKey(op.Kind), Value: result},
+				})
+				finished.Store(err == nil)
+			}
+			return nil
+		}), "p", "c")
+
+		submission, err := c.Operations().Submit(t.Context(), op)
+		if err != nil {
+			t.Fatalf("Submit() = %v, want nil", err)
+		}
+		defer func() { _ = submission.Withdraw() }()
+		if !finished.Load() {
+			t.Error("the operation was not finished during its submission")
 		}
 	})
 }
