@@ -40,8 +40,9 @@ func (p *PeerConfig) check() error {
 // a failure is only logged; the listener is then nil.
 func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener, cluster.Peer) {
 	const noPeerPort = "no peer port: clients are not served during a store outage (--peer-listen-address, --peer-port)"
-	wanted, _ := strconv.Atoi(c.Peer.Port) // it was validated
-	tcp, err := peer.Listen(ctx, c.peerListenHost(), wanted)
+	wanted, _ := strconv.Atoi(c.Peer.Port) // both were validated
+	postgresPort, _ := strconv.Atoi(c.Port)
+	tcp, err := peer.Listen(ctx, c.peerListenHost(), wanted, postgresPort) // PostgreSQL may not be running yet
 	if err != nil {
 		log.Warn(noPeerPort, zap.Error(err))
 		return nil, cluster.Peer{}
