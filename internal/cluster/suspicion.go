@@ -91,14 +91,11 @@ func (c *ClusterData) ProxyMayRefute(keeperUID string) bool {
 		return true
 	}
 
-	standbys := 0
-	for _, other := range c.DBs {
-		if other != master && other.Status.Healthy {
-			standbys++
-		}
-	}
 	required := int(c.Cluster.Spec.Settings().MinSynchronousStandbys)
-	return required == 0 || standbys <= required // with 0, the master continues without the standby
+	if required == 0 {
+		return true // the master continues without the standby
+	}
+	return c.CountSynchronousCandidates()-1 < required // one of them would be the master
 }
 
 // The defaults of silenceTimeout. A needless failover can lose commits only with asynchronous replication.

@@ -13,8 +13,10 @@ func suspectedMaster() cluster.View {
 	cd.Cluster.Status.Master = "a"
 	for _, uid := range []string{"a", "b", "c"} {
 		cd.DBs[uid] = &cluster.DB{
-			UID: uid, Generation: 4, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}, Status: cluster.DBStatus{Healthy: true},
+			UID: uid, Generation: 4, Spec: &cluster.DBSpec{KeeperUID: "k" + uid},
+			Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 4},
 		}
+		cd.Keepers["k"+uid] = &cluster.Keeper{UID: "k" + uid}
 	}
 	return cluster.View{
 		Data: cd,
@@ -72,6 +74,12 @@ func TestProxyMayRefute(t *testing.T) {
 		}, true},
 		"no standby for a successor": {func(cd *cluster.ClusterData) {
 			cd.DBs["c"].Status.Healthy = false
+		}, true},
+		"the other standby may not be synchronous": {func(cd *cluster.ClusterData) {
+			cd.Keepers["kc"].Status.CanBeSynchronousReplica = new(false)
+		}, true},
+		"the other standby has no data yet": {func(cd *cluster.ClusterData) {
+			cd.DBs["c"].Status.CurrentGeneration = 0
 		}, true},
 		"master may continue alone": {func(cd *cluster.ClusterData) {
 			cd.Cluster.Spec.MinSynchronousStandbys = new(uint16)
