@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -44,10 +45,25 @@ func (r *replicas) streaming() (keepers []string) {
 func (p *Proxy) watchStandbys(ctx context.Context) {
 	for keepers := range p.opts.Store.WatchKeepers(ctx) {
 		p.locked(func() {
-			p.replicas.keepers = keepers
+			p.replicas.keepers = withLastInfos(keepers, p.replicas.keepers, p.applied.data)
 			p.applyStandbys()
 		})
 	}
+}
+
+// withLastInfos returns current, and the previous info of each keeper of cd that has none. An info also expires because
+// of a store outage, so only the cluster data says that a standby has failed. cd may be nil.
+func withLastInfos(
+	current, previous map[string]cluster.KeeperInfo, cd *cluster.ClusterData,
+) map[string]cluster.KeeperInfo {
+	infos := map[string]cluster.KeeperInfo{}
+	for uid, info := range previous {
+		if cd != nil && cd.Keepers[uid] != nil {
+			infos[uid] = info
+		}
+	}
+	maps.Copy(infos, current)
+	return infos
 }
 
 // applyStandbys gives the relay the usable standbys. When it returns, all others have lost their sessions.

@@ -13,9 +13,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -122,6 +124,30 @@ func TestReplicaPort(t *testing.T) {
 
 	other.SQL().Query("select pg_wal_replay_resume()")
 	replicas.AwaitQuery(waitTimeout, "select "+port, other.Port)
+}
+
+// After a long outage, the store may expire the keepers' infos before they publish new ones.
+func TestReadOnlySessionOutlivesTheKeepersInfos(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Spec{"initMode": "new"}})
+	replicas := c.Proxies[0].SQL()
+	replicas.Port = strconv.Itoa(servers.Port(t))
+	url := restartWithHTTP(t, c.Proxies[0], "--replica-port="+replicas.Port)
+	awaitHTTPStatus(t, url+"/replica", http.StatusOK)
+	session := pinSession(t, replicas)
+
+	raw := c.Store.Raw()
+	for _, k := range c.Keepers {
+		k.Process.Freeze()
+		defer k.Process.Resume()
+		if _, err := raw.Commit(t.Context(), nil, []kv.Op{{Key: raw.KeeperKey(k.UID), Delete: true}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	harness.Consistently(t, 2*time.Second, "the session stays open", func() (string, bool) {
+		got := session.value(t, "pg_is_in_recovery()")
+		return got, got == "true"
+	})
 }
 
 func TestProxyLimitsAndLogsClientsAndShutsDownGracefully(t *testing.T) {
