@@ -57,7 +57,7 @@ func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener,
 	port := cmp.Or(c.Peer.AdvertisePort, c.Peer.Port)
 	if opened := l.Addr().(*net.TCPAddr).Port; opened != wanted {
 		port = strconv.Itoa(opened)
-		log.Info("the peer port is in use, listening on another (--peer-port)", zap.Int("port", opened))
+		log.Info("the peer port is in use or equals --pg-port, listening on another (--peer-port)", zap.Int("port", opened))
 	}
 	address := net.JoinHostPort(cmp.Or(c.Peer.AdvertiseAddress, c.AdvertiseAddress), port)
 	return l, cluster.Peer{Address: address, Fingerprint: fingerprint}
