@@ -70,6 +70,10 @@ const (
 	lineHeight = 24
 )
 
+// chartRange is the time that the longest bar represents. A pause that lasts as long as its fault is truncated, so
+// that the other bars remain readable.
+const chartRange = 45 * time.Second
+
 // chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too, and of the
 // two most common changes of master.
 func chart(results []result) string {
@@ -77,11 +81,7 @@ func chart(results []result) string {
 	groups := slices.DeleteFunc(byScenario(results), func(group []result) bool {
 		return !slices.ContainsFunc(group, result.isPatroni) && !slices.Contains(common, group[0].scenario)
 	})
-	var longest time.Duration
-	for _, r := range slices.Concat(groups...) {
-		longest = max(longest, r.maximum)
-	}
-	length := func(d time.Duration) int { return int(longestBar * d / longest) }
+	length := func(d time.Duration) int { return int(longestBar * min(d, chartRange) / chartRange) }
 
 	var b strings.Builder
 	y := margin + barHeight
@@ -93,7 +93,8 @@ func chart(results []result) string {
 			barStart, y-barHeight+3, max(1, length(d)), barHeight, attributes)
 	}
 
-	text(margin, ` font-size="17" font-weight="bold"`, "Time without a commit: median (dark) and maximum (light)")
+	text(margin, ` font-size="17" font-weight="bold"`,
+		fmt.Sprintf("Time without a commit: median (dark) and maximum (light); bars are truncated at %.0f s", chartRange.Seconds()))
 	for _, group := range groups {
 		y += lineHeight * 3 / 2
 		text(margin, ` font-weight="bold"`, fmt.Sprintf("%s, %s replication", group[0].fault, group[0].replication()))
@@ -104,6 +105,9 @@ func chart(results []result) string {
 				fill = ` fill="#475569"`
 			}
 			label := fmt.Sprintf("%s s (n = %s)", seconds(r.median), r.runs)
+			if r.maximum > chartRange {
+				label = "… " + label
+			}
 
 			text(margin, "", r.system)
 			bar(r.maximum, fill+` opacity="0.3"`)
