@@ -93,8 +93,9 @@ func chart(results []result) string {
 			barStart, y-barHeight+3, max(1, length(d)), barHeight, attributes)
 	}
 
-	text(margin, ` font-size="17" font-weight="bold"`,
-		fmt.Sprintf("Time without a commit: median (dark) and maximum (light); bars are truncated at %.0f s", chartRange.Seconds()))
+	title := fmt.Sprintf("Time without a commit: median (dark) and maximum (light); bars are truncated at %.0f s",
+		chartRange.Seconds())
+	text(margin, ` font-size="17" font-weight="bold"`, title)
 	for _, group := range groups {
 		y += lineHeight * 3 / 2
 		text(margin, ` font-weight="bold"`, fmt.Sprintf("%s, %s replication", group[0].fault, group[0].replication()))
