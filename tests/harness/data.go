@@ -39,13 +39,16 @@ func (c *Cluster) tryState() (*store.State, error) {
 	return c.Store.State(ctx)
 }
 
-// Data returns the cluster data, which must exist.
+// Data returns the cluster data, which must exist. It retries failed reads, because an overloaded machine may
+// suspend the test for longer than their timeout.
 func (c *Cluster) Data() *cluster.ClusterData {
 	c.t.Helper()
-	cd, err := c.TryData()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	var cd *cluster.ClusterData
+	Await(c.t, 20*time.Second, "the cluster data can be read", func() (string, bool) {
+		var err error
+		cd, err = c.TryData()
+		return fmt.Sprint(err), err == nil
+	})
 	if cd == nil || cd.Cluster == nil {
 		c.t.Fatal("no cluster data")
 	}

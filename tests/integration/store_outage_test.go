@@ -147,3 +147,14 @@ func TestStoreOutageInterruptsNoClient(t *testing.T) {
 		})
 	}
 }
+
+// Scenarios read the cluster data while the machine is overloaded, so one read that times out must not fail them.
+func TestHarnessRetriesReadsOfTheClusterData(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1})
+
+	c.Server.Freeze()
+	defer c.Server.Resume()
+	defer time.AfterFunc(4*time.Second, c.Server.Resume).Stop() // longer than the timeout of a read
+	c.Data()
+}
