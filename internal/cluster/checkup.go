@@ -12,8 +12,6 @@ type Program struct {
 	Host string `json:"host,omitempty"`
 	// Metrics is the value of --metrics-listen-address; "" if metrics are disabled.
 	Metrics string `json:"metrics,omitempty"`
-	// Supervisor is what starts and stops the process.
-	Supervisor Supervisor `json:"supervisor,omitzero"`
 }
 
 // Checkup holds the diagnostics that a keeper collects once a minute. "stolonctl doctor" evaluates

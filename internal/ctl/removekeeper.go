@@ -50,7 +50,7 @@ func (o *removeKeeperOptions) run(e *env, args []string) error {
 	default:
 		return fmt.Errorf("keeper %[1]s is running, so it would register again within seconds. Stop it first, "+
 			`or run "stolonctl removekeeper --stop %[1]s". To give it a new copy of the master's data, `+
-			`run "stolonctl reinit %[1]s". %[2]s`, uid, k.Location.Disable())
+			`run "stolonctl reinit %[1]s"`, uid)
 	}
 }
 
@@ -67,8 +67,7 @@ func (o *removeKeeperOptions) stopAndRemove(e *env, s snapshot, k *status.Keeper
 				return fmt.Errorf("not stopped: %w", err)
 			}
 			return removeKeeper(e, k.UID, fmt.Sprintf("keeper %s has stopped and is removed. Its data stays on its "+
-				"machine. Make sure that nothing starts it again, or it will register again. %s",
-				k.UID, k.Location.Disable()))
+				"machine. Make sure that nothing starts it again, or it will register again", k.UID))
 		},
 	}, o.planOptions)
 }
@@ -82,8 +81,7 @@ func checkStoppable(s snapshot, uid string) error {
 	case s.Report.Master == uid:
 		return hasMasterError(uid)
 	case !supports(s.State.Keepers[uid], cluster.OpQuit):
-		return fmt.Errorf("keeper %s runs a version that doesn't support this. %s",
-			uid, s.Report.Locate(status.KindKeeper, uid).Disable())
+		return fmt.Errorf("keeper %s runs a version that doesn't support this; stop it on its machine", uid)
 	case db != nil && reconcile.BlocksCommits(cd, db.UID) && !reconcile.Replaceable(cd, db.UID):
 		return fmt.Errorf("commits wait for the standby of keeper %s, and no other standby can take its place, "+
 			"so all writes would wait; start another keeper first", uid)

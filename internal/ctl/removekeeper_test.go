@@ -15,7 +15,7 @@ func TestRemovekeeperStopsRunningKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.load("async")
-		f.mustFail("not stopped: keeper keeper2 runs a version that doesn't support this. Terminate its process", "",
+		f.mustFail("not stopped: keeper keeper2 runs a version that doesn't support this; stop it", "",
 			"removekeeper", "--stop", "keeper2")
 		f.upgradeProcesses()
 		r := f.run("", "removekeeper", "--stop", "keeper2")

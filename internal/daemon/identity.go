@@ -26,11 +26,10 @@ func NewBootUUID() string { return uuid.NewString() }
 // Program returns the description of this process that a daemon publishes in the store.
 func Program(metricsAddress string) cluster.Program {
 	return cluster.Program{
-		Version:    version.String(),
-		Machine:    machine(),
-		Host:       Host(),
-		Metrics:    metricsAddress,
-		Supervisor: currentProcess().supervisor(),
+		Version: version.String(),
+		Machine: machine(),
+		Host:    Host(),
+		Metrics: metricsAddress,
 	}
 }
 

@@ -142,7 +142,7 @@ func checkStandbyLimits(f Facts) []event.Problem {
 			}
 		}
 		if len(lower) > 0 {
-			action := k.Location.showLog("restart its PostgreSQL if the parameter waits for a restart; otherwise read its log")
+			action := k.onHost("restart its PostgreSQL if the parameter waits for a restart; otherwise read its log")
 			problems = append(problems, event.StandbyHasLowerLimits.Problem(k.UID, commaList(lower)).With(action))
 		}
 	}

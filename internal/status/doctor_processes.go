@@ -138,8 +138,8 @@ func checkRedundancy(f Facts) []event.Problem {
 	var problems []event.Problem
 	check := func(kind ProcessKind, code event.Code) {
 		if all := f.liveProcessesOf(kind); len(all) == 1 {
-			uid := all[0].UID
-			problems = append(problems, code.Problem(uid).With(f.Report.Locate(kind, uid).addReplica()))
+			addOne := event.Action{Do: "start a second one on another machine"}
+			problems = append(problems, code.Problem(all[0].UID).With(addOne))
 		}
 	}
 	check(KindSentinel, event.OneSentinel)
@@ -149,14 +149,7 @@ func checkRedundancy(f Facts) []event.Problem {
 
 // checkProxiesEnabled finds proxies that are running, but may not forward clients yet.
 func checkProxiesEnabled(f Facts) []event.Problem {
-	leader := ""
-	for _, s := range f.Report.Sentinels {
-		if s.State == Leading {
-			leader = s.UID
-		}
-	}
-	location := f.Report.Locate(KindSentinel, leader)
-	readLog := location.showLog("find the cause, if this lasts, in the leading sentinel's log")
+	readLog := event.Action{Do: "find the cause, if this lasts, in the leading sentinel's log"}
 
 	var problems []event.Problem
 	for _, p := range f.Report.Proxies {

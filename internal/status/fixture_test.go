@@ -132,7 +132,6 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 		BootUUID:              "boot",
 		PostgresBinaryVersion: version,
 		Published:             now.Add(-age),
-		Program:               cluster.Program{Supervisor: cluster.Supervisor{Kind: cluster.Systemd}},
 		Features:              []cluster.Feature{cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport},
 		PostgresState: &cluster.PostgresState{
 			UID:            db,

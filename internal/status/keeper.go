@@ -40,8 +40,6 @@ type Keeper struct {
 	// Priority is the keeper's --priority, or 0 if it can't be master.
 	Priority int `json:"priority"`
 
-	// Location is where the keeper runs.
-	Location Location `json:"-"`
 	// DetailInProblem is true if one of the report's problems repeats Detail.
 	DetailInProblem bool `json:"-"`
 
@@ -177,7 +175,6 @@ func (b *builder) keeper(uid string) Keeper {
 		b.describeInstance(&k, db, info)
 	}
 
-	k.Location = b.report.supervisors.resolve(KindKeeper, uid, k.Address)
 	k.DetailInProblem = b.isDetailInProblem(k)
 	return k
 }

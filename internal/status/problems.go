@@ -124,12 +124,10 @@ func isMasterNew(b *builder) bool {
 // recoveryAction returns the first thing to do about an absent keeper.
 func (k Keeper) recoveryAction() event.Action {
 	if k.State == KeeperSilent {
-		return k.Location.inspect()
+		return k.onHost("see whether it is running")
 	}
-	return k.Location.start()
+	return k.onHost("start it")
 }
-
-func (k Keeper) readLog() event.Action { return k.Location.showLog("read its log") }
 
 // postgresDownProblems reports that a keeper's PostgreSQL isn't running, unless the keeper publishes
 // a problem itself.
@@ -227,7 +225,7 @@ func allStandbysDisconnected(b *builder) bool {
 func proxyProblems(b *builder) []event.Problem {
 	rep := b.report
 	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return !p.State.IsAbsent() }) {
-		problem := event.NoProxy.Problem().With(rep.Locate(KindProxy, "").restartAny())
+		problem := event.NoProxy.Problem().With(restartAny(KindProxy))
 		if len(rep.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
 			problem.Severity = event.Critical
 		}
@@ -238,7 +236,7 @@ func proxyProblems(b *builder) []event.Problem {
 	for _, p := range rep.Proxies {
 		if p.State == ProcessSilent {
 			problem := event.ProxyGone.Problem(p.UID, FormatDuration(p.LastSeen.Duration()))
-			problems = append(problems, problem.With(rep.Locate(KindProxy, p.UID).inspect()))
+			problems = append(problems, problem.With(event.Action{Do: "see whether it is running"}))
 		}
 	}
 	return problems
@@ -248,7 +246,7 @@ func leaderProblems(b *builder) []event.Problem {
 	if b.Leader != "" {
 		return nil
 	}
-	return []event.Problem{event.NoLeader.Problem().With(b.report.Locate(KindSentinel, "").restartAny())}
+	return []event.Problem{event.NoLeader.Problem().With(restartAny(KindSentinel))}
 }
 
 var provisioningActivities = map[KeeperState]string{
@@ -264,7 +262,7 @@ func stalledProvisioning(b *builder) []event.Problem {
 		activity, provisioning := provisioningActivities[k.State]
 		if provisioning && k.Since.Duration() >= progressTimeout {
 			problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))
-			problems = append(problems, problem.With(k.Location.listChildren(), k.readLog()))
+			problems = append(problems, problem.With(k.listProcesses(), k.readLog()))
 		}
 	}
 	return problems

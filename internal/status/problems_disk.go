@@ -35,8 +35,7 @@ func diskProblem(in Input, keeper string, disk cluster.DegradedDisk) (event.Prob
 	case cluster.DiskSlow:
 		return event.DiskSlow.Problem(keeper, disk.Path, settings.MaxFsyncLatency.Duration), true
 	case cluster.DiskFull:
-		location := supervisorsOf(in).resolve(KindKeeper, keeper, "")
-		showUsage := location.exec("see what uses the space", "du -xh --max-depth=2 "+disk.Path)
+		showUsage := event.Action{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + disk.Path}
 		return event.DiskNearlyFull.Problem(keeper, disk.Path, settings.MinFreeDiskSpace).With(showUsage), true
 	}
 	return event.Problem{}, false

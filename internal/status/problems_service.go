@@ -132,7 +132,7 @@ func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 	case cluster.WaitsForDisk:
 		return event.Action{Do: "see what is using the disk on its machine", Command: "iostat -x 5"}
 	case cluster.WaitsForCommand:
-		return k.Location.listChildren()
+		return k.listProcesses()
 	case cluster.ReplayConflict:
 		return event.Action{Do: "end the long transactions on that standby, or lower max_standby_streaming_delay"}
 	case cluster.ReadOnly:
@@ -142,7 +142,7 @@ func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 		return event.Action{Do: "end old transactions, prepared transactions and replication slots that hold back " +
 			"VACUUM, then run it in the databases with the highest age(datfrozenxid)"}
 	}
-	return k.Location.showLog("find the cause in PostgreSQL's log")
+	return k.onHost("find the cause in PostgreSQL's log")
 }
 
 // replayTime estimates how long the backlog of a replay stage takes. It returns 0 if the rate is unknown.

@@ -58,8 +58,6 @@ type Report struct {
 
 	// Situation is Summary without its ages. It changes with the state of the cluster, but not with time.
 	Situation string `json:"-"`
-
-	supervisors supervisors
 }
 
 // Condition summarizes the state of a cluster in one word.
@@ -114,7 +112,7 @@ func Build(in Input) Report {
 		describe = func(ageFormatter) (Condition, string) { return summarizeStoreRecovery(b) }
 	case silent:
 		rep.Failover = failoverWithoutWrites()
-		rep.Problems = append([]event.Problem{noStoreWrites(*rep, silence)}, recordedProblems(b.Input)...)
+		rep.Problems = append([]event.Problem{noStoreWrites(silence)}, recordedProblems(b.Input)...)
 		describe = func(age ageFormatter) (Condition, string) { return summarizeStoreSilence(b, silence, age) }
 	default:
 		rep.Failover = b.forecast()
@@ -186,7 +184,6 @@ func newBuilder(in Input) *builder {
 
 	rep := &b.report
 	rep.ClockOffset = Seconds(offset)
-	rep.supervisors = supervisorsOf(in)
 	if b.master != nil {
 		rep.Master = b.master.Spec.KeeperUID
 		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"stolon/internal/cluster"
 	"stolon/internal/event"
 )
 
@@ -54,13 +53,10 @@ func failoverWithoutWrites() Failover {
 	return Failover{Why: why, Text: "No keeper can take over while " + why + "."}
 }
 
-func noStoreWrites(rep Report, silence time.Duration) event.Problem {
-	keepers := rep.Locate(KindKeeper, "")
-	findCause := event.Action{Do: "see whether etcd is out of space", Command: "etcdctl alarm list"}
-	if keepers.supervisor.Kind == cluster.Pod { // the store is probably a ConfigMap
-		findCause = keepers.showLog("see whether the store refuses their writes, and why")
-	}
-	return event.NoStoreWrites.Problem(FormatDuration(silence)).With(findCause, keepers.inspectAll())
+func noStoreWrites(silence time.Duration) event.Problem {
+	return event.NoStoreWrites.Problem(FormatDuration(silence)).With(
+		event.Action{Do: "see whether the processes are running, and whether they log that the store refuses writes"},
+		event.Action{Do: "see whether etcd, if that is the store, is out of space", Command: "etcdctl alarm list"})
 }
 
 // storeJustRecovered reports whether a store outage ended so recently that processes may look absent

@@ -68,7 +68,6 @@ problems:
     text: "Keeper keeper1 has been silent for 12s."
     next:
       - do: "see whether it is running on 10.0.0.2"
-        command: "systemctl status stolon-keeper"
       - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper1"
   - severity: "warning"
@@ -76,6 +75,5 @@ problems:
     text: "Keeper keeper2 has been silent for 9s."
     next:
       - do: "see whether it is running on 10.0.0.3"
-        command: "systemctl status stolon-keeper"
       - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper2"
