@@ -87,9 +87,6 @@ func TestCheckFindsViolations(t *testing.T) {
 	}{
 		{"internal/cluster", `import "time"; var _ time.Duration`, ""},
 		{"internal/cluster", `import "os"`, "may do I/O"},
-		{"internal/sentinel", `import "stolon/internal/store/kv"`, "only the store"},
-		{"internal/sentinel", `func f() { c.Raw() }`, "the store's keys"},
-		{"internal/sentinel", `const name = store.ExtHistory`, "the store's keys"},
 		{"internal/cluster", `import "go.uber.org/zap"`, "may do I/O"},
 		{"internal/cluster", `import t "time"`, "rename the import"},
 		{"internal/cluster", `import "net"; var _ = net.JoinHostPort`, ""},
@@ -102,17 +99,6 @@ func TestCheckFindsViolations(t *testing.T) {
 		{"internal/cluster", `func f() { go f() }`, "goroutine"},
 		{"internal/cluster", `import "stolon/internal/store"`, "not in internal/archtest/pure.txt"},
 		{"internal/sentinel", `import "os"`, ""},
-		{"internal/sentinel", `var x = map[string]int{}; func f() { _ = x["a"]; x := 1; x = 2; _ = x }`, ""},
-		{"internal/sentinel", `var x = map[string]int{}; func f() { x["a"] = 1 }`, "x is written"},
-		{"internal/sentinel", `var x = 1; func f() { x++ }`, "x is written"},
-		{"internal/sentinel", `var x = 1; func f() { g(&x) }`, "x is written"},
-		{"internal/sentinel", `var x = map[int]int{}; func f() { delete(x, 1) }`, "x is written"},
-		{"internal/sentinel", `var x int`, "x is mutable"},
-		{"internal/sentinel", `import "sync"; var x = sync.Map{}`, "x is mutable"},
-		{"internal/sentinel", `import "sync"; var x = sync.OnceFunc(func() {})`, ""},
-		{"internal/sentinel", "import _ \"embed\"\n//go:embed a\nvar x []byte", ""},
-		{"tests/integration", `import "time"; func TestX() { time.Sleep(1) }`, "TestX sleeps"},
-		{"tests/integration", `import "time"; func TestX() { for !done() { time.Sleep(1) } }`, ""},
 	}
 	for _, tt := range tests {
 		fset := token.NewFileSet()

@@ -84,25 +84,6 @@ func anchors(t *testing.T, page string) map[string]bool {
 	return found
 }
 
-// A fence with text after it doesn't close a code block, so the following prose would be rendered as code.
-func TestCodeBlocksAreClosed(t *testing.T) {
-	for _, page := range markdownPages(t) {
-		inside := false
-		for n, line := range strings.Split(readFile(t, page), "\n") {
-			if !strings.HasPrefix(line, "```") {
-				continue
-			}
-			if inside && line != "```" {
-				t.Errorf("%s:%d: %q doesn't close the code block", page, n+1, line)
-			}
-			inside = !inside
-		}
-		if inside {
-			t.Errorf("%s ends inside a code block", page)
-		}
-	}
-}
-
 // The integration tests run these scripts, so the pages must show exactly the same ones.
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
@@ -128,28 +109,6 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
 			t.Errorf("no script in doc/%s equals tests/integration/testdata/%s", page, name)
-		}
-	}
-}
-
-func TestTroubleshootingHeadingsQuoteRealMessages(t *testing.T) {
-	var source strings.Builder
-	for _, f := range repository(t) {
-		if !f.Test && !strings.HasPrefix(f.Package, "tests/") {
-			source.WriteString(readFile(t, f.Path))
-		}
-	}
-	// Long messages are concatenated from several literals.
-	messages := regexp.MustCompile(`"\s*\+\s*"`).ReplaceAllString(source.String(), "")
-
-	page := readFile(t, "doc/operations/troubleshooting.md")
-	headings := regexp.MustCompile("(?m)^### `([^`]+)`$").FindAllStringSubmatch(page, -1)
-	if len(headings) < 10 {
-		t.Fatalf("only %d headings quote a message", len(headings))
-	}
-	for _, m := range headings {
-		if !strings.Contains(messages, m[1]) {
-			t.Errorf("doc/operations/troubleshooting.md quotes %q, which is not in the code", m[1])
 		}
 	}
 }

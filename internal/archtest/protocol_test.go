@@ -1,8 +1,10 @@
 package archtest
 
 import (
+	"go/ast"
 	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -103,4 +105,21 @@ func citedRules(comment string) []string {
 		numbers = append(numbers, ruleNumber.FindAllString(m[1], -1)...)
 	}
 	return numbers
+}
+
+// testNames returns the names of all test functions, and of the sentinel's decision scripts.
+func testNames(t *testing.T) map[string]bool {
+	t.Helper()
+	tests := map[string]bool{}
+	for _, f := range repository(t) {
+		for _, d := range f.AST.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && f.Test {
+				tests[fn.Name.Name] = true
+			}
+		}
+	}
+	for _, script := range findFiles(t, "internal/sentinel", ".txt") {
+		tests[path.Base(script)] = true
+	}
+	return tests
 }

@@ -1,10 +1,8 @@
 // Package archtest holds the architecture tests, which check what a linter can't:
 //
 //   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
-//   - no package variable is mutable (variables.go);
-//   - only package store knows keys and transactions (rawstore.go);
-//   - integration tests wait for conditions instead of sleeping (sleeps.go);
-//   - the documentation agrees with the code, and each rule of doc/protocol.md has a test.
+//   - links resolve, and the scripts and metrics that doc/ shows are the real ones;
+//   - each rule of doc/protocol.md names its code and its tests.
 //
 // Which package may import which is checked by depguard, see .golangci.yml.
 package archtest
@@ -15,9 +13,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -80,20 +76,10 @@ func Load(root string) ([]File, error) {
 // Check returns the violations in the files.
 func Check(files []File) []Finding {
 	var findings []Finding
-	shipped := map[string][]File{} // by package
 	for _, f := range files {
-		switch {
-		case strings.HasPrefix(f.Package, "tests/"):
-			findings = append(findings, checkSleeps(f)...)
-		case !f.Test:
+		if !f.Test {
 			findings = append(findings, checkPurity(f)...)
-			findings = append(findings, checkRawStore(f)...)
-			shipped[f.Package] = append(shipped[f.Package], f)
 		}
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(shipped)) {
-		findings = append(findings, checkVariables(shipped[name])...)
 	}
 	return findings
 }

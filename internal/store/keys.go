@@ -102,7 +102,7 @@ type Raw struct {
 	client *Client
 }
 
-// Raw gives tests access to keys and values. Programs must not call it, which internal/archtest checks.
+// Raw gives tests access to keys and values. Programs must not call it.
 func (c *Client) Raw() Raw { return Raw{Backend: c.backend, layout: c.keys, client: c} }
 
 // Decode returns the State of a snapshot of the cluster's keys.

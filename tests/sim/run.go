@@ -39,7 +39,7 @@ type Job struct {
 	Disturbances string // "all" or some disturbances, to run instead of faults
 	Bug          string // a bug to inject, under the conditions that expose it
 	Control      bool   // apply the conditions of Bug, but don't inject it
-	// Liveness is the number of liveness checks at the end. If it isn't 0, decisions are audited too.
+	// Liveness is the number of liveness checks at the end.
 	Liveness int
 
 	Print      bool // print the trace and the logs
@@ -66,7 +66,7 @@ func Run(job Job, printLine func(string)) (Result, error) {
 	}
 
 	w := world.New(config, opts)
-	r := run{job: job, w: w, check: invariants.NewChecker(w, job.Liveness > 0)}
+	r := run{job: job, w: w, check: invariants.NewChecker(w)}
 	for _, phase := range []func(){r.start, r.injectFaults, r.recover, r.checkFinalState, r.checkLiveness} {
 		if !r.check.Violated() {
 			phase()

@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +21,6 @@ import (
 var (
 	seedCount = flag.Int("seeds", 0, "number of seeds (default 200, or 40 with -short)")
 	firstSeed = flag.Uint64("start", 1, "first seed")
-	seedList  = flag.String("seed-list", "", "run these comma-separated seeds, and log the hash of each")
 	oneSeed   = flag.Uint64("seed", 0, "run only this seed, and print its trace and all logs")
 )
 
@@ -33,7 +31,7 @@ var (
 	upgradeName  = flag.String("upgrade", "", "run this upgrade instead of faults")
 	disturbances = flag.String("disturbances", "", "run these comma-separated disturbances, or all, instead of faults")
 	bugName      = flag.String("bug", "", "inject this bug")
-	liveness     = flag.Int("liveness", 0, "audit all decisions, and end each seed with this many liveness checks")
+	liveness     = flag.Int("liveness", 0, "end each seed with this many liveness checks")
 )
 
 // The other flags.
@@ -125,18 +123,8 @@ func selectedSeeds(t *testing.T) []uint64 {
 	}
 
 	var seeds []uint64
-	if *seedList == "" {
-		for n := range cmp.Or(*seedCount, shortOr(40, 200)) {
-			seeds = append(seeds, *firstSeed+uint64(n))
-		}
-		return seeds
-	}
-	for word := range strings.SplitSeq(*seedList, ",") {
-		seed, err := strconv.ParseUint(word, 10, 64)
-		if err != nil {
-			t.Fatalf("-seed-list: %v", err)
-		}
-		seeds = append(seeds, seed)
+	for n := range cmp.Or(*seedCount, shortOr(40, 200)) {
+		seeds = append(seeds, *firstSeed+uint64(n))
 	}
 	return seeds
 }
@@ -176,7 +164,7 @@ func runAndReport(t *testing.T, jobs []Job) {
 			failed++
 			t.Errorf("seed %d (%s): %s\nreplay: %s\n%s",
 				o.job.Seed, o.Profile, o.Violation, replayCommand(o.job), strings.Join(o.Violation.Trace, "\n"))
-		case *seedList != "" || *oneSeed != 0:
+		case *oneSeed != 0:
 			t.Logf("seed %d: %x", o.job.Seed, o.Hash)
 		}
 		if failed >= limit {

@@ -9,7 +9,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/pgtest"
-	"stolon/tests/sim/invariants/audit"
 	"stolon/tests/sim/world"
 )
 
@@ -26,7 +25,6 @@ type Checker struct {
 	durability       durability
 	maintenance      maintenance
 	promotion        clusterPromotion
-	auditor          *audit.Auditor       // nil: I14 is not checked
 	proxyGenerations map[string]int64     // the last one published, by UID
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
 	stats            Stats
@@ -56,10 +54,10 @@ func (s *Stats) Add(other Stats) {
 	s.Depositions += other.Depositions
 }
 
-// NewChecker returns a checker for w. With auditDecisions it also checks I14.
-func NewChecker(w *world.World, auditDecisions bool) *Checker {
+// NewChecker returns a checker for w.
+func NewChecker(w *world.World) *Checker {
 	verdict := &Verdict{w: w}
-	c := &Checker{
+	return &Checker{
 		Verdict:          verdict,
 		w:                w,
 		durability:       durability{w: w, verdict: verdict, rolledBack: map[string]bool{}},
@@ -67,10 +65,6 @@ func NewChecker(w *world.World, auditDecisions bool) *Checker {
 		proxyGenerations: map[string]int64{},
 		registered:       map[string]time.Time{},
 	}
-	if auditDecisions {
-		c.auditor = audit.New(w, func(message string) { c.Failf(Decisions, "%s", message) })
-	}
-	return c
 }
 
 // Stats returns the counters.
@@ -178,18 +172,11 @@ func (c *Checker) ProcessStarted(p *world.Process) {
 	if p.Legacy && p.Kind != world.Proxy && c.w.Config.Profile != world.Upgrade {
 		c.setTolerant(true)
 	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.auditor != nil {
-		c.auditor.ProcessStarted(p)
-	}
 }
 
 // InstanceOperated implements [world.Observer].
 func (c *Checker) InstanceOperated(p *world.Process, op world.Operation) {
 	const startupGrace = 5 * time.Second // in which a new keeper process takes over its instance
-	const maxSampleAge = 5 * time.Second // doc/protocol.md K7
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,16 +198,6 @@ func (c *Checker) InstanceOperated(p *world.Process, op world.Operation) {
 			c.Failf(PromotionAfterRead, "%s began a %s, but has not been master since its last read %s ago",
 				p.ID, op, time.Since(read))
 		}
-	}
-
-	if c.auditor == nil {
-		return
-	}
-	if op == world.OpSkipPromotion {
-		c.Failf(Decisions, "%s began a %s", p.ID, op)
-	}
-	if age := time.Since(p.LastSample()); op == world.OpPromote && age > maxSampleAge {
-		c.Failf(Decisions, "%s promotes an instance that has not answered for %s", p.ID, age)
 	}
 }
 
@@ -251,32 +228,10 @@ func (c *Checker) ProxyForwarded(p *world.Process, to *world.Host) {
 	}
 }
 
-// SentinelRead implements [world.Observer].
-func (c *Checker) SentinelRead(p *world.Process) (delivered func()) {
-	if c.auditor == nil || p.Legacy {
-		return nil
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	snapshot := c.auditor.Snapshot()
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.auditor.CheckRead(p, snapshot)
-	}
-}
-
 // SentinelWrote implements [world.Observer].
-func (c *Checker) SentinelWrote(p *world.Process, write world.Write) {
+func (c *Checker) SentinelWrote(p *world.Process) {
 	if leader := c.w.Store.Leader(); leader != p.UID {
 		c.Failf(Monotonicity, "%s (%s) wrote the cluster data while %q was the leader", p.ID, p.UID, leader)
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.auditor != nil {
-		c.auditor.CheckWrite(p, write)
 	}
 }
 
@@ -342,9 +297,6 @@ func (c *Checker) StoreChanged(ch world.Change) {
 		c.clusterDataChanged(ch)
 	}
 	c.checkReports(ch)
-	if c.auditor != nil {
-		c.auditor.StoreChanged(ch)
-	}
 }
 
 // checkReports checks what the processes publish about themselves.

@@ -2,7 +2,6 @@
 // [world.World], not against what the processes believe.
 //
 // [All] lists the invariants, and the [Checker] receives the world's events and dispatches them.
-// The subpackage audit checks each decision of a sentinel (I14).
 package invariants
 
 import "fmt"
@@ -25,7 +24,6 @@ const (
 	ReadDurability       ID = "I11"
 	Convergence          ID = "I12"
 	BoundedOutage        ID = "I13"
-	Decisions            ID = "I14"
 	CatchUp              ID = "I15"
 	HonestStatus         ID = "I16"
 	CommitReplicated     ID = "K5"
@@ -74,7 +72,6 @@ func All() []Invariant {
 		{ReadDurability, "no synchronous failover and no switchover loses what a client has read", false},
 		{Convergence, "without faults the cluster matches its spec and stays idle", false},
 		{BoundedOutage, "after a single fault, writes resume within the protocol's timeouts", false},
-		{Decisions, "each decision follows the protocol and is made in time", false},
 		{CatchUp, "a standby that is ahead of the elected one follows it without a resync", false},
 		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},

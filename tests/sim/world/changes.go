@@ -50,17 +50,6 @@ type Change struct {
 	Resumed    bool // the pause record was deleted
 }
 
-// A Write is a sentinel's update of the cluster data, with the records in the same transaction.
-type Write struct {
-	Data *cluster.ClusterData // nil if it is unusable
-
-	WritesSwitchover bool
-	WritesReplayed   bool
-	WritesElection   bool
-	DeletesElection  bool
-	Forked           []string // the dbs that it marks as possible creators of a timeline
-}
-
 // watch reports each transaction at the instant that it happens, until the run ends.
 func (s *Store) watch() {
 	client := s.Server.Client("observer", nil)
@@ -110,9 +99,8 @@ func appendDecoded[T any](values []*T, pair kv.Pair, path string) []*T {
 	return values
 }
 
-// observe reports a request that the store has just executed. If it returns a function, that must
-// be called when the response reaches the process.
-func (s *Store) observe(p *Process, r memory.Request) (delivered func()) {
+// observe reports a request that the store has just executed.
+func (s *Store) observe(p *Process, r memory.Request) {
 	isCommit := r.Kind == memory.Commit
 	switch {
 	case s.readsClusterData(r):
@@ -123,34 +111,9 @@ func (s *Store) observe(p *Process, r memory.Request) (delivered func()) {
 		s.w.observer.MasterSuspected(p)
 		s.w.Events.publish(Event{Kind: MasterSuspected})
 	case p.Kind != Sentinel:
-	case r.Kind == memory.List && r.Key == s.Keys.Base():
-		return s.w.observer.SentinelRead(p)
 	case isCommit && r.Key == s.Keys.ClusterDataKey():
 		if isUpdate := len(r.Conds) > 0 && r.Conds[0].Revision != 0; isUpdate {
-			s.w.observer.SentinelWrote(p, s.decodeWrite(r.Ops))
+			s.w.observer.SentinelWrote(p)
 		}
 	}
-	return nil
-}
-
-func (s *Store) decodeWrite(ops []kv.Op) Write {
-	var write Write
-	for _, op := range ops {
-		switch op.Key {
-		case s.Keys.ClusterDataKey():
-			write.Data, _ = s.Client.Raw().Usable(op.Value) // Change.Invalid reports the error
-		case s.Keys.ExtKey(store.ExtSwitchover):
-			write.WritesSwitchover = !op.Delete
-		case s.Keys.ExtKey(store.ExtReplayed):
-			write.WritesReplayed = !op.Delete
-		case s.Keys.ExtKey(store.ExtElection):
-			write.WritesElection = !op.Delete
-			write.DeletesElection = op.Delete
-		default:
-			if db, ok := strings.CutPrefix(op.Key, s.Keys.ExtKey(store.ExtForked)); ok && !op.Delete {
-				write.Forked = append(write.Forked, db)
-			}
-		}
-	}
-	return write
 }

@@ -23,8 +23,6 @@ const (
 
 	// OpStartPrimary follows OpStart if existing data is started as a primary.
 	OpStartPrimary Operation = "start as a primary"
-	// OpSkipPromotion precedes OpStartPrimary if that data is a standby's.
-	OpSkipPromotion Operation = "start of a standby's data as a primary"
 )
 
 // Instance is all that a keeper uses of PostgreSQL.
@@ -94,9 +92,6 @@ func (i instance) report(op Operation) { i.p.World.observer.InstanceOperated(i.p
 func (i instance) Start(ctx context.Context, config conf.Config, firstStart bool) error {
 	return i.operate(ctx, OpStart, func(ctx context.Context) error {
 		if config.Recovery == nil && !firstStart {
-			if dir, err := i.Instance.Inspect(ctx); err == nil && dir.StandbySignal {
-				i.report(OpSkipPromotion)
-			}
 			i.report(OpStartPrimary)
 		}
 		if d := i.recoveryTime(); d > 0 {
@@ -157,13 +152,7 @@ func (i instance) ProbeConnection(ctx context.Context) error {
 func (i instance) CheckLogin(ctx context.Context) error { return i.call(ctx, i.Instance.CheckLogin) }
 
 func (i instance) Sample(ctx context.Context) (postgresql.Sample, error) {
-	sample, err := query(ctx, i, i.Instance.Sample)
-	if err == nil {
-		i.p.mu.Lock()
-		defer i.p.mu.Unlock()
-		i.p.lastSample = time.Now()
-	}
-	return sample, err
+	return query(ctx, i, i.Instance.Sample)
 }
 
 func (i instance) Show(ctx context.Context, name string) (string, error) {

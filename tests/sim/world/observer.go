@@ -22,11 +22,8 @@ type Observer interface {
 
 	// StoreChanged is called for each transaction.
 	StoreChanged(Change)
-	// SentinelRead is called when the store answers a sentinel's read of all keys. The returned
-	// function, unless it is nil, is called if and when the answer arrives.
-	SentinelRead(p *Process) (delivered func())
 	// SentinelWrote is called when the store accepts a sentinel's update of the cluster data.
-	SentinelWrote(p *Process, write Write)
+	SentinelWrote(p *Process)
 	// MasterSuspected is called when a keeper has written a suspicion.
 	MasterSuspected(by *Process)
 

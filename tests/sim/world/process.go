@@ -63,7 +63,6 @@ type Process struct {
 	startDelay  time.Duration
 	readSent    time.Time // when the latest read of the cluster data was sent
 	lastRead    time.Time // the same for the latest read that the store has answered
-	lastSample  time.Time
 }
 
 // newProcess registers the next incarnation of a process.
@@ -257,13 +256,6 @@ func (p *Process) LastRead() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lastRead
-}
-
-// LastSample returns when a keeper last sampled its instance successfully.
-func (p *Process) LastSample() time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.lastSample
 }
 
 // SetStartDelay makes each start of a keeper's instance take d longer, in the profile NearMisses.

@@ -138,9 +138,8 @@ func (s *Store) connect(p *Process) *memory.Client {
 
 // deliver carries one message between a process and the store: a request, a response or a watch event.
 func (s *Store) deliver(ctx context.Context, p *Process, r memory.Request) error {
-	var delivered func()
 	if r.Stage == memory.After && r.Err == nil {
-		delivered = s.observe(p, r)
+		s.observe(p, r)
 	}
 	s.w.Trace.Debugf("%s %s %s %d/%d %v", p.ID, r.Kind, r.Key, r.N, r.Stage, r.Err)
 	if err := p.Schedule(); err != nil {
@@ -169,9 +168,6 @@ func (s *Store) deliver(ctx context.Context, p *Process, r memory.Request) error
 			After: random.Duration(10*time.Millisecond, 9*time.Second),
 			Stuck: func() bool { return s.Faults().Writes != WritesSucceed && needsSpace(r) },
 		}
-	}
-	if err == nil && ctx.Err() == nil && delivered != nil {
-		delivered()
 	}
 	return err
 }
