@@ -105,23 +105,24 @@ type outcome struct {
 	expired bool // the test gave up before the driver did
 }
 
-// startDrivers runs a statement with each driver. wait returns when all of them have returned, or have
-// been ended after a time that is shorter than their connect_timeout.
+// startDrivers runs a statement with each driver. wait returns when all of them have returned. It ends them after a
+// time that is shorter than their connect_timeout. That time counts from the call of wait, because on a busy machine
+// Java takes many seconds to compile the client and connect, which its socketTimeout doesn't cover.
 func startDrivers(t *testing.T, hosts, statement string) (wait func() []outcome) {
 	t.Helper()
 	drivers := documentedDrivers(t)
 	outcomes := make(chan outcome, len(drivers))
 	began := time.Now()
+	ctx, cancel := context.WithCancel(t.Context())
 	for name, query := range drivers {
 		go func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 34*time.Second)
-			defer cancel()
 			err := query(ctx, hosts, statement)
 			outcomes <- outcome{driver: name, err: err, elapsed: time.Since(began), expired: ctx.Err() != nil}
 		}()
 	}
 
 	return func() (all []outcome) {
+		defer time.AfterFunc(34*time.Second, cancel).Stop()
 		for range drivers {
 			o := <-outcomes
 			t.Logf("%s returned after %s", o.driver, o.elapsed.Round(100*time.Millisecond))

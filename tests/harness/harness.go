@@ -339,6 +339,7 @@ func (c *Cluster) AddKeeper() *Keeper {
 	k := &Keeper{
 		Process: newProcess(c.t, c.Dir, c.place(uid), uid, os.Getenv("STKEEPER_BIN")), UID: uid,
 		Port: strconv.Itoa(servers.Port(c.t)), DataDir: filepath.Join(c.Dir, uid), c: c,
+		peerPort: strconv.Itoa(servers.Port(c.t)),
 	}
 	c.applyOptions(k.Process)
 	c.createPod(k.Process, "keeper")
@@ -385,6 +386,12 @@ func (c *Cluster) storeFlags(by *servers.Relay) []string {
 	return append(flags, c.flags...)
 }
 
+// ctlArgs returns the command line of stolonctl. It keeps the default --store-timeout: the daemons retry after their
+// short one, but a command fails.
+func (c *Cluster) ctlArgs(args []string) []string {
+	return append(override(c.storeFlags(nil), []string{"--store-timeout"}), args...)
+}
+
 // Environment returns the variables that point stolonctl in a script to the cluster.
 func (c *Cluster) Environment() []string {
 	env := []string{
@@ -405,7 +412,7 @@ func (c *Cluster) RunCtl(stdin string, args ...string) (stdout, stderr string, c
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, os.Getenv("STCTL_BIN"), append(c.storeFlags(nil), args...)...)
+	cmd := exec.CommandContext(ctx, os.Getenv("STCTL_BIN"), c.ctlArgs(args)...)
 	cmd.Env = append(cmd.Environ(), c.Environment()...)
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &errs
@@ -421,7 +428,7 @@ func (c *Cluster) StartCtl(args ...string) *Process {
 	c.t.Helper()
 	p := newProcess(c.t, c.Dir, servers.Here, "stolonctl", os.Getenv("STCTL_BIN"))
 	p.env = c.Environment
-	p.start(append(c.storeFlags(nil), args...)...)
+	p.start(c.ctlArgs(args)...)
 	return p
 }
 

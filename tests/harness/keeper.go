@@ -29,9 +29,12 @@ type Keeper struct {
 	// Flags replace or follow the usual ones at the next Start.
 	Flags []string
 
-	c       *Cluster
-	stopped []int    // PostgreSQL processes, while frozen
-	shared  []string // shared memory of killed postmasters
+	c *Cluster
+	// peerPort is reserved for this keeper. With the default, a keeper of another test could take it over after a kill,
+	// and the standbys would conclude that this one has restarted.
+	peerPort string
+	stopped  []int    // PostgreSQL processes, while frozen
+	shared   []string // shared memory of killed postmasters
 }
 
 // Start starts the keeper.
@@ -43,7 +46,7 @@ func (k *Keeper) Start() {
 func (k *Keeper) args() []string {
 	usual := append(k.c.storeFlags(k.Relay),
 		"--uid="+k.UID, "--data-dir="+k.DataDir, "--pg-bin-path="+PGBin(),
-		"--pg-listen-address="+k.place.Address, "--pg-port="+k.Port,
+		"--pg-listen-address="+k.place.Address, "--pg-port="+k.Port, "--peer-port="+k.peerPort,
 		"--pg-su-username="+Superuser, "--pg-su-passwordfile="+k.c.passwordFile("su"),
 		"--pg-repl-username="+Replication, "--pg-repl-passwordfile="+k.c.passwordFile("repl"))
 	return override(usual, k.Flags)
@@ -73,6 +76,14 @@ func (k *Keeper) Restart() {
 func (k *Keeper) SQL() Server {
 	s := Server{Host: k.place.Address, Port: k.Port, User: Superuser, Password: k.c.Password, t: k.t}
 	return s.With(k.c.ClientOptions)
+}
+
+// AwaitProbed waits until the keepers of n standbys ping the instance. Until a master has answered them, they take a
+// refused connection for a start in progress rather than for a crash (doc/protocol.md D1).
+func (k *Keeper) AwaitProbed(timeout time.Duration, n int) {
+	k.t.Helper()
+	const pings = "select count(*) from pg_stat_activity where query = ';' and client_addr is not null"
+	k.SQL().AwaitQuery(timeout, pings, strconv.Itoa(n))
 }
 
 // PGDir is PostgreSQL's data directory.
