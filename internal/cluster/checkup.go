@@ -46,7 +46,7 @@ const MinRetainedWAL = 256 << 20
 // InactiveSlot is a replication slot without a consumer.
 type InactiveSlot struct {
 	Name     string `json:"name"`
-	Retained int64  `json:"held"` // WAL, in bytes
+	Retained int64  `json:"retained"` // WAL, in bytes
 }
 
 // StandbyMinimums are the parameters that a standby may not have lower than its primary.

@@ -84,7 +84,7 @@ type KeeperStatus struct {
 	DiedAfter string `json:"diedAfter,omitempty"`
 	// LastHeartbeat is when an unhealthy keeper sent its last heartbeat, by the sentinel's wall clock. It
 	// is informational. Unknown to 0.17.
-	LastHeartbeat time.Time `json:"lastHeard,omitzero"`
+	LastHeartbeat time.Time `json:"lastHeartbeat,omitzero"`
 }
 
 // End is how a process terminated.

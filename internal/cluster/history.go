@@ -31,13 +31,13 @@ type History []HistoryEntry
 // HistoryEntry is a change to the cluster, or an observation that led to one.
 type HistoryEntry struct {
 	Time   time.Time  `json:"time"` // by the clock of the process that wrote it
-	What   event.Code `json:"what"` // encoded as its event.Code.StoredName
+	What   event.Code `json:"what"`
 	Keeper string     `json:"keeper,omitempty"`
 	DB     string     `json:"db,omitempty"`
 	Why    string     `json:"why,omitempty"`
 	By     string     `json:"by"` // "sentinel UID", "keeper UID", "proxy UID", or the operator's user@host
 	// Evidence is the basis of a change of master; nil for other entries.
-	Evidence *event.Evidence `json:"account,omitempty"`
+	Evidence *event.Evidence `json:"evidence,omitempty"`
 }
 
 // IsByOperator reports whether an operator caused the entry, rather than a daemon.
@@ -49,24 +49,6 @@ func (e HistoryEntry) IsByOperator() bool {
 	return daemon != "sentinel" && daemon != "proxy"
 }
 
-// entryFields is HistoryEntry without its methods.
-type entryFields HistoryEntry
-
-// MarshalJSON writes the entry with the stored name of its code.
-func (e HistoryEntry) MarshalJSON() ([]byte, error) {
-	e.What = event.Code(e.What.StoredName())
-	return json.Marshal(entryFields(e))
-}
-
-// UnmarshalJSON is the inverse of MarshalJSON.
-func (e *HistoryEntry) UnmarshalJSON(data []byte) error {
-	if err := json.Unmarshal(data, (*entryFields)(e)); err != nil {
-		return err
-	}
-	e.What = event.ParseStoredName(string(e.What))
-	return nil
-}
-
 // size estimates the length of the entry's JSON.
 func (e HistoryEntry) size() int {
 	// The overheads cover the field names, the punctuation and the times.
@@ -76,7 +58,7 @@ func (e HistoryEntry) size() int {
 		factOverhead     = 3
 	)
 
-	size := entryOverhead + len(e.What.StoredName()) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By)
+	size := entryOverhead + len(e.What) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By)
 	if e.Evidence != nil {
 		size += evidenceOverhead
 		for _, fact := range e.Evidence.Facts {

@@ -170,8 +170,8 @@ func TestCrashLoopDoesNotEvictDecisions(t *testing.T) {
 }
 
 func TestHistoryKeepsItsStoredForm(t *testing.T) {
-	const stored = `[{"time":"2026-01-02T03:04:05Z","what":"master failed, cutting the proxies off","by":"sentinel s",` +
-		`"account":{"facts":["x"]}},{"time":"2026-01-02T03:04:06Z","what":"of a later version","by":"ann@db1"}]`
+	const stored = `[{"time":"2026-01-02T03:04:05Z","what":"master-failed","by":"sentinel s",` +
+		`"evidence":{"facts":["x"]}},{"time":"2026-01-02T03:04:06Z","what":"of a later version","by":"ann@db1"}]`
 
 	h := ParseHistory([]byte(stored))
 	if len(h) != 2 || h[0].What != event.MasterFailed || h[0].Evidence == nil {

@@ -1,41 +1,25 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 
 	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
-// A Feature is a capability that a process announces in its info. A process is never asked for a
-// feature that it doesn't announce. One that announces none runs 0.17 (doc/protocol.md V1).
-type Feature string
+// Protocol is the version of doc/protocol.md that a process implements. It is published in the process's info.
+type Protocol int
 
-// Features other than those of operations, which are declared with their OperationKind.
+// The protocol versions.
 const (
-	// AtomicCheck means that the proxy publishes its info and verifies the cluster data in one
-	// transaction, and counts its deadline from when it sent that.
-	AtomicCheck Feature = "atomicCheck"
-	// FailClosedPromotion means that the keeper promotes with a synchronous list that no standby can
-	// satisfy, and verifies flush positions before it reports standbys in sync (doc/protocol.md K5, K6,
-	// K8).
-	FailClosedPromotion Feature = "failClosedPromotion"
-	// DrainSupport means that the proxy drains its sessions for a switchover (doc/protocol.md W6).
-	DrainSupport Feature = "drain"
-	// PauseSupport means that the keeper or sentinel honors a Pause.
-	PauseSupport Feature = "pause"
-	// ArchiveLedger means that the keeper records in the store which WAL its master has archived.
-	ArchiveLedger Feature = "archiveLedger"
-	// ScheduleSupport means that the sentinel starts a ScheduledSwitchover.
-	ScheduleSupport Feature = "schedule"
+	// LegacyProtocol is that of 0.17, which publishes none.
+	LegacyProtocol Protocol = 0
+	// CurrentProtocol is that of this release.
+	CurrentProtocol Protocol = 1
 )
 
-// Features is the set of features that a process announces.
-type Features []Feature
-
-// Has reports whether the process supports the feature.
-func (f Features) Has(feature Feature) bool { return slices.Contains(f, feature) }
+// IsLegacy reports whether the process runs 0.17 (doc/protocol.md V1).
+func (p Protocol) IsLegacy() bool { return p == LegacyProtocol }
 
 // KeeperInfo is a keeper's heartbeat. It is published at least every sleepInterval.
 type KeeperInfo struct {
@@ -50,18 +34,18 @@ type KeeperInfo struct {
 
 	// Unknown to 0.17, which ignores them.
 
-	Features Features `json:"features,omitempty"`
+	Protocol Protocol `json:"protocol,omitempty"`
 	// Published is when this was written, by the keeper's wall clock. It is informational.
 	Published time.Time `json:"published,omitzero"`
 	// Activity describes what the keeper is doing or waiting for; "" if the instance is reconciled. It may
 	// be a sleepInterval old.
-	Activity string `json:"doing,omitempty"`
+	Activity string `json:"activity,omitempty"`
 	// ActivitySince is when the activity began or, for a base backup or a restore, last made progress.
-	ActivitySince time.Time `json:"doingSince,omitzero"`
+	ActivitySince time.Time `json:"activitySince,omitzero"`
 	// Progress increases while a base backup, restore, recovery or promotion advances (doc/protocol.md K20).
-	Progress uint64 `json:"advances,omitempty"`
+	Progress uint64 `json:"progress,omitempty"`
 	// BaseBackup is the progress of the running base backup; nil for none.
-	BaseBackup *BaseBackupProgress `json:"copy,omitempty"`
+	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
@@ -79,7 +63,7 @@ type KeeperInfo struct {
 	ShutDownAt wal.LSN `json:"shutDownAt,omitempty"`
 	// Draining asks the sentinel to remove the instance from the synchronous standbys, because the keeper
 	// is about to stop it. A draining keeper gets no new DB.
-	Draining bool `json:"leaving,omitempty"`
+	Draining bool `json:"draining,omitempty"`
 	// Downtime is the reason for a planned restart of the healthy instance (doc/protocol.md K11); "" if
 	// none is imminent.
 	Downtime string `json:"downtime,omitempty"`
@@ -168,7 +152,7 @@ type PostgresState struct {
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`
 	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
 	// confirmed commits, and that were not proven in sync since; DB UIDs.
-	UnverifiedStandbys []string `json:"doubted,omitempty"`
+	UnverifiedStandbys []string `json:"unverifiedStandbys,omitempty"`
 	// Replayed has the replay positions that the followers report, by DB UID.
 	Replayed map[string]wal.LSN `json:"replayed,omitempty"`
 	// Flushed has the flush positions that the followers have reported, by DB UID. They persist after a
@@ -246,7 +230,7 @@ type SentinelInfo struct {
 	LeadingSince time.Time `json:"leadingSince,omitzero"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"activeProblems,omitempty"`
-	Features Features        `json:"features,omitempty"`
+	Protocol Protocol        `json:"protocol,omitempty"`
 	Program
 	Surroundings
 }
@@ -266,7 +250,11 @@ type ProxyInfo struct {
 	ProxyTimeout time.Duration `json:"ProxyTimeout"` // nanoseconds in JSON
 
 	// Unknown to 0.17, which ignores them.
-	Features Features `json:"features,omitempty"`
+	Protocol Protocol `json:"protocol,omitempty"`
+	// Refutes reports that the proxy refutes suspicions (doc/protocol.md D3). It may lack the permission in the store.
+	Refutes bool `json:"refutes,omitempty"`
+	// Drains reports that the proxy watches the switchover record, and drains its sessions (doc/protocol.md W6).
+	Drains bool `json:"drains,omitempty"`
 	// Published is when this was written, see KeeperInfo.
 	Published time.Time `json:"published,omitzero"`
 	// Lease is how long the proxy forwards after this check, unless it is renewed; 0 means ProxyTimeout

@@ -7,7 +7,7 @@ import "slices"
 // version of its cluster data is restored, nor data that a keeper brings from another cluster.
 type InitRecord struct {
 	ClusterUID  string         `json:"clusterUID"`
-	Discardable []DataIdentity `json:"givenUp,omitempty"`
+	Discardable []DataIdentity `json:"discardable,omitempty"`
 }
 
 // DataIdentity identifies the contents of a data directory.

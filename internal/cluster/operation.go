@@ -40,26 +40,6 @@ const (
 	OpInventory OperationKind = "inventory"
 )
 
-// The features of operations. A keeper announces all that operationKinds names.
-const (
-	// SwitchoverSupport means that the keeper takes part in switchovers.
-	SwitchoverSupport Feature = "switchover"
-	// ReinitSupport means that the keeper resyncs on request, or that the sentinel orders such a resync.
-	ReinitSupport Feature = "reinit"
-	// RestartSupport means that the keeper restarts PostgreSQL on request.
-	RestartSupport Feature = "restart"
-	// ReloadSupport means that the keeper reloads PostgreSQL's configuration on request.
-	ReloadSupport Feature = "reload"
-	// CrashSupport means that the keeper kills PostgreSQL on request, for a failover drill.
-	CrashSupport Feature = "crash"
-	// QuitSupport means that the keeper shuts down on request.
-	QuitSupport Feature = "quit"
-	// ParameterCheckSupport means that the keeper validates parameters on request.
-	ParameterCheckSupport Feature = "parameters"
-	// InventorySupport means that the keeper executes OpInventory.
-	InventorySupport Feature = "inventory"
-)
-
 // Executor says which processes execute a kind of operation.
 type Executor int
 
@@ -78,8 +58,6 @@ type OperationTraits struct {
 	// Name is what messages call it.
 	Name     string
 	Executor Executor
-	// Feature is announced by the keepers that support it.
-	Feature Feature
 	// NeedsLeader reports that it fails unless a sentinel of this version leads, or is about to.
 	NeedsLeader bool
 	// Alternative is a command that has a similar effect under a leader of 0.17; "" if there is none.
@@ -88,16 +66,16 @@ type OperationTraits struct {
 
 var operationKinds = map[OperationKind]OperationTraits{
 	OpSwitchover: {
-		Name: "switchover", Executor: LeadingSentinel, Feature: SwitchoverSupport, NeedsLeader: true,
+		Name: "switchover", Executor: LeadingSentinel, NeedsLeader: true,
 		Alternative: "stolonctl failkeeper",
 	},
-	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, Feature: ReinitSupport, NeedsLeader: true},
-	OpRestart:         {Name: "restart", Executor: KeeperOfDB, Feature: RestartSupport},
-	OpReload:          {Name: "reload", Executor: KeeperOfDB, Feature: ReloadSupport},
-	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, Feature: CrashSupport, NeedsLeader: true},
-	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess, Feature: QuitSupport},
-	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers, Feature: ParameterCheckSupport},
-	OpInventory:       {Name: "inventory", Executor: AllKeepers, Feature: InventorySupport},
+	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
+	OpRestart:         {Name: "restart", Executor: KeeperOfDB},
+	OpReload:          {Name: "reload", Executor: KeeperOfDB},
+	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, NeedsLeader: true},
+	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess},
+	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers},
+	OpInventory:       {Name: "inventory", Executor: AllKeepers},
 }
 
 // Traits returns the description of the kind, or the zero value if the kind is unknown.

@@ -134,7 +134,7 @@ type ElectionRecord struct {
 	Route int64 `json:"route,omitempty"`
 	// AllFenced reports that every proxy had published that generation, had passed its deadline or had exited. This
 	// also holds for later elections, until the route changes.
-	AllFenced bool `json:"allCut,omitempty"`
+	AllFenced bool `json:"allFenced,omitempty"`
 	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
 	// primary. This holds only for this election, because the previous master could be elected next.
 	PreviousDown bool `json:"previousDown,omitempty"`

@@ -5,10 +5,6 @@ import (
 	"time"
 )
 
-// Refutation means that the keeper or proxy refutes suspicions (doc/protocol.md D3). A master whose keeper lacks it is
-// never suspected.
-const Refutation Feature = "refutation"
-
 // ConfirmedCount is the Count of a suspicion that nobody has refuted in time.
 const ConfirmedCount = 3
 
@@ -71,7 +67,7 @@ func (v View) ConfirmedSuspicion() (s Suspicion, keeperUID string, ok bool) {
 }
 
 // countsAgainstMaster reports whether the keeper of the master, which s concerns, would have refuted s. If its info
-// has expired, the writer of s has seen its features.
+// has expired, the writer of s has seen its protocol number.
 func (v View) countsAgainstMaster(s Suspicion) bool {
 	master := v.Data.Master()
 	if master.Spec == nil || !v.Data.Cluster.Spec.Settings().FastFailover {
@@ -79,7 +75,7 @@ func (v View) countsAgainstMaster(s Suspicion) bool {
 	}
 	info, published := v.Keepers[master.Spec.KeeperUID]
 	sameProcess := s.MasterBootUUID == "" || s.MasterBootUUID == info.BootUUID
-	return !published || (sameProcess && info.Features.Has(Refutation))
+	return !published || (sameProcess && !info.Protocol.IsLegacy())
 }
 
 // ProxyMayRefute reports whether a proxy that reaches the master refutes the suspicion of that keeper. It doesn't if

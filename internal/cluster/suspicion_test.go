@@ -21,7 +21,7 @@ func suspectedMaster() cluster.View {
 	return cluster.View{
 		Data: cd,
 		Keepers: map[string]cluster.KeeperInfo{
-			"ka": {BootUUID: "a1", Features: cluster.Features{cluster.Refutation}},
+			"ka": {BootUUID: "a1", Protocol: cluster.CurrentProtocol},
 			"kb": {BootUUID: "b1"},
 		},
 		Records: cluster.Records{Suspicions: map[string]cluster.Suspicion{"kb": {
@@ -50,7 +50,7 @@ func TestConfirmedSuspicion(t *testing.T) {
 		"writer has died":      {func(v *cluster.View) { delete(v.Keepers, "kb") }, false},
 		"writer restarted":     {func(v *cluster.View) { v.Keepers["kb"] = cluster.KeeperInfo{BootUUID: "b2"} }, false},
 		"master's keeper restarted": {func(v *cluster.View) {
-			v.Keepers["ka"] = cluster.KeeperInfo{BootUUID: "a2", Features: cluster.Features{cluster.Refutation}}
+			v.Keepers["ka"] = cluster.KeeperInfo{BootUUID: "a2", Protocol: cluster.CurrentProtocol}
 		}, false},
 		"master's keeper of 0.17": {func(v *cluster.View) { v.Keepers["ka"] = cluster.KeeperInfo{BootUUID: "a1"} }, false},
 		"fastFailover is off":     {func(v *cluster.View) { v.Data.Cluster.Spec.FastFailover = new(false) }, false},

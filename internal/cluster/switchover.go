@@ -15,7 +15,7 @@ const (
 	Pausing     SwitchoverPhase = "pausing"   // the proxies run their hooks; skipped if none has one
 	Draining    SwitchoverPhase = "draining"  // the proxies hold requests and forward responses
 	Stopping    SwitchoverPhase = "stopping"  // the master shuts down
-	Replaying   SwitchoverPhase = "shipping"  // the target replays the master's last record
+	Replaying   SwitchoverPhase = "replaying" // the target replays the master's last record
 	Electing    SwitchoverPhase = "electing"  // the target is elected; irreversible
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )

@@ -214,7 +214,7 @@ func (f *fixture) publishHeartbeats(keepers ...string) (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// upgradeProcesses makes the keepers and sentinels of 0.17 announce the features of this version.
+// upgradeProcesses makes the keepers and sentinels of 0.17 announce the protocol of this version.
 func (f *fixture) upgradeProcesses() {
 	f.t.Helper()
 	st, err := f.store.State(f.t.Context())
@@ -222,17 +222,11 @@ func (f *fixture) upgradeProcesses() {
 		f.t.Fatal(err)
 	}
 	for uid, info := range st.Sentinels {
-		info.InfoUID, info.Features = "i", cluster.Features{cluster.PauseSupport, cluster.ReinitSupport,
-			cluster.ScheduleSupport}
+		info.InfoUID, info.Protocol = "i", cluster.CurrentProtocol
 		f.put(f.store.Raw().SentinelKey(uid), string(store.Encode(info)))
 	}
 	for uid, info := range st.Keepers {
-		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport,
-			cluster.PauseSupport, cluster.RestartSupport,
-			cluster.ReloadSupport, cluster.CrashSupport, cluster.QuitSupport, cluster.ParameterCheckSupport,
-			cluster.ReinitSupport,
-		}
+		info.Protocol = cluster.CurrentProtocol
 		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}
 }

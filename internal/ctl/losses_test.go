@@ -36,7 +36,7 @@ func TestDryRunListsWhatIsLostWithTheMaster(t *testing.T) {
 				op := cluster.Operation{ID: "0badcafe", Kind: cluster.OpInventory}
 				for _, uid := range []string{"keeper0", "keeper1"} {
 					f.updateKeeperInfo(uid, func(info *cluster.KeeperInfo) {
-						info.Features = append(info.Features, op.Kind.Traits().Feature)
+						info.Protocol = cluster.CurrentProtocol
 						if inventory, ok := tt.inventories[uid]; ok {
 							result := cluster.Result{State: cluster.OperationSucceeded, Inventory: inventory}
 							info.Results = info.Results.With(op, result)

@@ -10,7 +10,7 @@ import (
 
 // supports reports whether a running keeper has announced that it executes operations of that kind.
 func supports(info cluster.KeeperInfo, kind cluster.OperationKind) bool {
-	return info.Features.Has(kind.Traits().Feature)
+	return !info.Protocol.IsLegacy()
 }
 
 // checkLeader returns store.ErrOldLeader or store.ErrNoSentinel if no sentinel would execute an operation. Commands
@@ -43,11 +43,11 @@ func pausedError(pause *cluster.Pause) error {
 	return errors.New(cluster.PausedBy(pause.By))
 }
 
-// errUnsupportedLeader reports that the leading sentinel doesn't announce a feature.
+// errUnsupportedLeader reports that the leading sentinel runs 0.17.
 var errUnsupportedLeader = errors.New("no sentinel is leading, or its version doesn't support this; " +
 	"start or upgrade the sentinels")
 
-// unsupportedKeeperError reports that a keeper doesn't announce a feature.
+// unsupportedKeeperError reports that a keeper runs 0.17.
 func unsupportedKeeperError(uid string) error {
 	return fmt.Errorf("keeper %s is not running, or its version doesn't support this; start or upgrade it", uid)
 }

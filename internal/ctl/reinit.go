@@ -95,7 +95,7 @@ func (o *reinitOptions) validate(s snapshot, uid string) error {
 		return fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
 	case !supports(s.State.Keepers[uid], cluster.OpReinit):
 		return unsupportedKeeperError(uid)
-	case !s.State.Sentinels[s.Leader].Features.Has(cluster.OpReinit.Traits().Feature):
+	case s.State.Sentinels[s.Leader].Protocol.IsLegacy():
 		return errUnsupportedLeader
 	}
 

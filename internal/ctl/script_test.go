@@ -25,7 +25,7 @@ type session struct {
 //	answer TEXT        the standard input of the next stolonctl
 //	code N             the exit code of the last one
 //	load NAME          fill the store from testdata/NAME.store.json, of a cluster of 0.17
-//	upgrade            make its processes announce the features of this version
+//	upgrade            make its processes announce the protocol of this version
 //
 // The editor is $EDITOR of the script.
 func TestSessions(t *testing.T) {

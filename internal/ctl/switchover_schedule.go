@@ -24,7 +24,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 	if err != nil {
 		return err
 	}
-	if !s.State.Sentinels[s.Leader].Features.Has(cluster.ScheduleSupport) {
+	if s.State.Sentinels[s.Leader].Protocol.IsLegacy() {
 		return fmt.Errorf("not scheduled: %w", errUnsupportedLeader)
 	}
 

@@ -152,7 +152,7 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 	var r rollout
 	for _, uid := range cluster.SortedKeys(st.Keepers) {
 		info, db := st.Keepers[uid], st.Data.DBOf(uid)
-		if db == nil || !db.Status.Healthy || !info.Features.Has(cluster.FailClosedPromotion) {
+		if db == nil || !db.Status.Healthy || info.Protocol.IsLegacy() {
 			continue // it has no DB, is down, or runs 0.17, which doesn't report this
 		}
 

@@ -91,7 +91,7 @@ func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
 		cd := f.data()
 		for _, db := range cd.DBs {
 			db.Spec.PGParameters, db.Status.Healthy = cd.Cluster.Spec.Settings().PGParameters, true
-			info := cluster.KeeperInfo{UID: db.Spec.KeeperUID, Features: []cluster.Feature{cluster.FailClosedPromotion},
+			info := cluster.KeeperInfo{UID: db.Spec.KeeperUID, Protocol: cluster.CurrentProtocol,
 				PostgresState: &cluster.PostgresState{UID: db.UID, Generation: db.Generation}}
 			if db.Spec.PGParameters["wrok_mem"] != "" {
 				info.Problems = []event.Problem{{Code: event.RefusedSetting, Text: "pgParameters: PostgreSQL refuses wrok_mem"}}

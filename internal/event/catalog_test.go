@@ -25,9 +25,6 @@ func TestCodesAreUniqueAndWellFormed(t *testing.T) {
 		if d.Class == "" || d.Text == "" {
 			t.Errorf("%s has no class or no text", d.Code)
 		}
-		if got := ParseStoredName(d.Code.StoredName()); d.Class == ClassHistory && got != d.Code {
-			t.Errorf("%s is read back from the history as %s", d.Code, got)
-		}
 	}
 }
 
@@ -84,8 +81,19 @@ func TestLogLinesOf017AreKept(t *testing.T) {
 }
 
 func TestUnknownCodeIsDisplayedAsItIs(t *testing.T) {
-	code := ParseStoredName("written by a later version")
-	if code.Text() != "written by a later version" || code.StoredName() != "written by a later version" {
-		t.Errorf("text = %q, stored name = %q, want both unchanged", code.Text(), code.StoredName())
+	const code Code = "of-a-later-version"
+	if got := code.Text(); got != string(code) {
+		t.Errorf("text = %q, want the code", got)
 	}
+}
+
+// goldenLines returns the lines of a file in testdata, without comments.
+func goldenLines(t *testing.T, name string) []string {
+	t.Helper()
+	data, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
+	return slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "#") })
 }

@@ -16,7 +16,7 @@ type Evidence struct {
 
 	// LastHealthy is when the failed master was last known to be healthy: the time of its keeper's last
 	// heartbeat, or of the first report that PostgreSQL is unhealthy.
-	LastHealthy time.Time `json:"heard,omitzero"`
+	LastHealthy time.Time `json:"lastHealthy,omitzero"`
 	// Stopped is true if the failed master's keeper was shut down gracefully. LastHealthy is then the time
 	// of its final report.
 	Stopped bool `json:"stopped,omitempty"`

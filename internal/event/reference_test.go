@@ -62,9 +62,9 @@ func referencePage() string {
 			})
 	}
 
-	heading("## History", "`stolonctl history` prints the text. Its JSON has the stored name in the field `what`.")
-	writeTable(&b, ofClass(Catalog(), ClassHistory), "stored name | text", func(d Definition) []string {
-		return []string{"`" + d.Code.StoredName() + "`", d.Text}
+	heading("## History", "`stolonctl history` prints the text. Its JSON has the code in the field `what`.")
+	writeTable(&b, ofClass(Catalog(), ClassHistory), "code | text", func(d Definition) []string {
+		return []string{"`" + string(d.Code) + "`", d.Text}
 	})
 
 	heading("## Log lines", "The sentinel also logs the history events and problems above.")

@@ -26,7 +26,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DataDirectory:           k.dataDirID,
 		Program:                 k.opts.Program,
 		Surroundings:            k.opts.Surroundings.Current(),
-		Features:                supportedFeatures(),
+		Protocol:                cluster.CurrentProtocol,
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,
 		Peer:                    k.opts.Peer,
@@ -72,16 +72,6 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		info.Activity = "every login fails: " + login.Error
 	}
 	return info, s.instance.Report.Began
-}
-
-func supportedFeatures() []cluster.Feature {
-	features := []cluster.Feature{
-		cluster.FailClosedPromotion, cluster.Refutation, cluster.PauseSupport, cluster.ArchiveLedger,
-	}
-	for _, kind := range cluster.OperationKinds() {
-		features = append(features, kind.Traits().Feature)
-	}
-	return features
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.

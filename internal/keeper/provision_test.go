@@ -59,7 +59,7 @@ func TestNewDBIsInitializedStartedAndReported(t *testing.T) {
 		if !isDB1 || !serves {
 			t.Errorf("reported %+v", s)
 		}
-		if i.BootUUID != "boot1" || i.PostgresBinaryVersion.Maj != 15 || !i.Features.Has(cluster.FailClosedPromotion) {
+		if i.BootUUID != "boot1" || i.PostgresBinaryVersion.Maj != 15 || i.Protocol.IsLegacy() {
 			t.Errorf("reported %+v", i)
 		}
 	})
@@ -110,7 +110,7 @@ func TestForeignDataIsReplacedOnlyWithPermission(t *testing.T) {
 		if got := h.pg.takeCalls(); slices.Contains(got, "initdb") {
 			t.Fatalf("calls = %q, but nobody has allowed discarding the data", got)
 		}
-		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","givenUp":[{"clusterUID":"cluster1"}]}`)
+		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","discardable":[{"clusterUID":"cluster1"}]}`)
 		settle(time.Minute)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "initdb") {
 			t.Errorf("calls after the permission = %q, want a new database", got)

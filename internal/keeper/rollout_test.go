@@ -165,7 +165,7 @@ func TestLastGoodValuesAreNotUsedForAnotherCluster(t *testing.T) {
 			db.Spec.PGParameters, db.Spec.PGHBA = map[string]string{"work_mem": "8MB"}, []string{"host old"}
 		})
 		settle(time.Second)
-		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","givenUp":[{"clusterUID":"cluster1"}]}`)
+		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","discardable":[{"clusterUID":"cluster1"}]}`)
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.Cluster.UID, cd.Cluster.Status = "cluster2", cluster.ClusterStatus{Phase: cluster.Initializing, Master: "db9"}
 			delete(cd.DBs, "db1")

@@ -293,7 +293,7 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 		UID:          p.opts.UID,
 		Generation:   generation,
 		ProxyTimeout: check.Timeout,
-		Features:     []cluster.Feature{cluster.AtomicCheck},
+		Protocol:     cluster.CurrentProtocol,
 		Lease:        check.Length,
 		Epoch:        check.Epoch,
 		LeaseMode:    check.Mode,
@@ -308,10 +308,10 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 	}
 
 	if p.suspicions != nil {
-		info.Features = append(info.Features, cluster.Refutation)
+		info.Refutes = true
 	}
 	if p.switchover.watched {
-		info.Features = append(info.Features, cluster.DrainSupport)
+		info.Drains = true
 		info.SwitchoverProgress = p.switchover.progress
 	}
 	if p.opts.Hooks.Pause != nil {

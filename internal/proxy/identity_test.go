@@ -206,14 +206,14 @@ func TestProxyAnnouncesRefutationOnlyWithThePermissions(t *testing.T) {
 			w.startProxy()
 			w.put(data(1))
 			w.wantForwardedTo(m1)
-			if features := w.info().Features; features.Has(cluster.Refutation) {
-				t.Errorf("published the features %v although each %s is denied", features, denied)
+			if w.info().Refutes {
+				t.Errorf("announces that it refutes although each %s is denied", denied)
 			}
 
 			w.setHook(nil)
 			w.advance(time.Minute)
-			if features := w.info().Features; !features.Has(cluster.Refutation) {
-				t.Errorf("published the features %v after %s was permitted", features, denied)
+			if !w.info().Refutes {
+				t.Errorf("does not announce that it refutes after %s was permitted", denied)
 			}
 			w.stopProxy()
 		})

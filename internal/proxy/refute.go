@@ -31,7 +31,7 @@ const (
 )
 
 // watchSuspicions records the suspicions in the store, until they end. They never begin if the proxy
-// lacks the permission to read or to delete them, so it doesn't announce cluster.Refutation then.
+// lacks the permission to read or to delete them, so it doesn't announce that it refutes.
 func (p *Proxy) watchSuspicions(ctx context.Context) {
 	// Deleting a record that doesn't exist tests the permission.
 	backoff := mono.Backoff{Min: refutationInterval, Max: maxPermissionRetryInterval}

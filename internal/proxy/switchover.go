@@ -45,7 +45,7 @@ func (p *Proxy) watchSwitchover(ctx context.Context) {
 	for event := range p.opts.Store.SwitchoverRecord().Watch(ctx) {
 		p.locked(func() {
 			if !p.switchover.watched && p.published.Load() != nil {
-				p.checker.schedule(p.opts.Clock()) // to announce the feature
+				p.checker.schedule(p.opts.Clock()) // to announce that it drains
 			}
 			p.switchover.watched = true
 			p.switchover.record = event.Value

@@ -104,7 +104,7 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 		return nil
 	}
 
-	if len(st.Sentinels[uid].Features) == 0 {
+	if st.Sentinels[uid].Protocol.IsLegacy() {
 		// It may be of 0.17, which decides only once per sleepInterval, and would continue without its session.
 		s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
 		return nil

@@ -31,7 +31,7 @@ func (f *fixture) startThree() (stop func()) {
 // makeRouteDue reports the master as ready, so that the leader must route clients to it.
 func (f *fixture) makeRouteDue() {
 	f.put(f.raw.KeeperKey("k"), cluster.KeeperInfo{
-		UID: "k", ClusterUID: "c", InfoUID: "ready", Features: cluster.Features{cluster.FailClosedPromotion},
+		UID: "k", ClusterUID: "c", InfoUID: "ready", Protocol: cluster.CurrentProtocol,
 		PostgresState: &cluster.PostgresState{
 			UID: "db", Generation: f.data().DBs["db"].Generation, Healthy: true, Primary: true,
 			ListenAddress: "host", Port: "5432",

@@ -196,7 +196,7 @@ func (f *fixture) commit(op kv.Op) {
 func (f *fixture) publishKeeper(infoUID string, events ...cluster.HistoryEntry) {
 	f.t.Helper()
 	f.put(f.raw.KeeperKey("k"), cluster.KeeperInfo{
-		UID: "k", ClusterUID: "c", InfoUID: infoUID, Features: cluster.Features{cluster.FailClosedPromotion}, Events: events,
+		UID: "k", ClusterUID: "c", InfoUID: infoUID, Protocol: cluster.CurrentProtocol, Events: events,
 	})
 }
 

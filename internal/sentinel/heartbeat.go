@@ -55,7 +55,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 		UID:          s.opts.UID,
 		Program:      s.opts.Program,
 		Surroundings: s.opts.Surroundings.Current(),
-		Features:     cluster.Features{cluster.PauseSupport, cluster.ReinitSupport, cluster.ScheduleSupport},
+		Protocol:     cluster.CurrentProtocol,
 		LeadingSince: s.session.leadingSince,
 		Problems:     s.problems,
 	}

@@ -46,9 +46,9 @@ func TestDecisionIsRecordedInHistory(t *testing.T) {
 			t.Helper()
 			var got []string
 			for _, e := range f.state().History() {
-				got = append(got, e.By+": "+e.What.StoredName()+" "+e.Keeper)
+				got = append(got, e.By+": "+string(e.What)+" "+e.Keeper)
 			}
-			if want := []string{"sentinel s1: initialising cluster k"}; !slices.Equal(got, want) {
+			if want := []string{"sentinel s1: cluster-initializing k"}; !slices.Equal(got, want) {
 				t.Errorf("%s: history = %q, want %q", when, got, want)
 			}
 		}

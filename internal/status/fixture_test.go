@@ -55,7 +55,7 @@ func newFixture() *fixture {
 			InfoUID:      "i",
 			Generation:   4,
 			ProxyTimeout: 15 * time.Second,
-			Features:     []cluster.Feature{cluster.AtomicCheck},
+			Protocol:     cluster.CurrentProtocol,
 			Published:    now.Add(-900 * time.Millisecond),
 			Clients:      41 - 3*i,
 			MasterSeen:   20 * time.Millisecond,
@@ -132,7 +132,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 		BootUUID:              "boot",
 		PostgresBinaryVersion: version,
 		Published:             now.Add(-age),
-		Features:              []cluster.Feature{cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport},
+		Protocol:              cluster.CurrentProtocol,
 		PostgresState: &cluster.PostgresState{
 			UID:            db,
 			Generation:     2,
@@ -222,10 +222,10 @@ func (s *fixture) pause() {
 		By:         "ann@db1",
 	}
 	for uid := range s.Keepers {
-		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Features, k.Paused = append(k.Features, cluster.PauseSupport), "p" })
+		s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Protocol, k.Paused = cluster.CurrentProtocol, "p" })
 	}
 	for uid, info := range s.Sentinels {
-		info.Features = cluster.Features{cluster.PauseSupport}
+		info.Protocol = cluster.CurrentProtocol
 		s.Sentinels[uid] = info
 	}
 }

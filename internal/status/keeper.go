@@ -313,7 +313,7 @@ func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInf
 // replicationState returns the state of a healthy instance, and its detail.
 func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
 	// Keepers of 0.17 report neither Primary nor ReceiverUp.
-	detailed := info.Features.Has(cluster.FailClosedPromotion)
+	detailed := !info.Protocol.IsLegacy()
 	inRecovery := detailed && !info.PostgresState.Primary
 	receiverDown := detailed && !info.PostgresState.ReceiverUp
 	lag := max(valueOrZero(k.ReceiveLag), valueOrZero(k.ReplayLag))

@@ -29,12 +29,12 @@ func pauseProblems(b *builder) []event.Problem {
 
 	var ignoring []string
 	for _, uid := range cluster.SortedKeys(b.Sentinels) {
-		if !b.Sentinels[uid].Features.Has(cluster.PauseSupport) {
+		if b.Sentinels[uid].Protocol.IsLegacy() {
 			ignoring = append(ignoring, "sentinel "+uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		if info := b.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.PauseSupport) {
+		if info := b.Keepers[uid]; !info.Stopping && info.Protocol.IsLegacy() {
 			ignoring = append(ignoring, "keeper "+uid)
 		}
 	}

@@ -181,7 +181,7 @@ var scenarios = []struct {
 				Generation:   3,
 				ProxyTimeout: 15 * time.Second,
 				Published:    now.Add(-4 * time.Minute),
-				Features:     []cluster.Feature{cluster.AtomicCheck},
+				Protocol:     cluster.CurrentProtocol,
 			}
 			s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = -1
 		}
@@ -361,7 +361,7 @@ var scenarios = []struct {
 	}},
 	{"paused", status.Impaired, func(s *fixture) {
 		s.pause()
-		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Features = nil }) // a keeper of 0.17 that was started since
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Protocol = cluster.LegacyProtocol }) // a keeper of 0.17 that was started since
 	}},
 	// The keeper is being upgraded, and its PostgreSQL keeps running.
 	{"paused_keeper_stopped", status.Impaired, func(s *fixture) {

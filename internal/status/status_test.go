@@ -105,8 +105,8 @@ func TestBuildToleratesMissingData(t *testing.T) {
 			for name, drop := range map[string]func(*fixture){
 				"info":     func(s *fixture) { delete(s.Keepers, uid) },
 				"instance": func(s *fixture) { s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresState = nil }) },
-				"features": func(s *fixture) {
-					s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Features, k.Published = nil, time.Time{} })
+				"protocol": func(s *fixture) {
+					s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Protocol, k.Published = cluster.LegacyProtocol, time.Time{} })
 				},
 				"db": func(s *fixture) {
 					if db := s.Data.DBOf(uid); db != nil && db.UID != s.Data.Cluster.Status.Master {

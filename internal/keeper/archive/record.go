@@ -100,7 +100,7 @@ func (r *recorder) checkMaster(ctx context.Context, s State) error {
 	if err != nil {
 		return fmt.Errorf("read the info of the master's keeper: %w", err)
 	}
-	if info.Value == nil || info.Value.Features.Has(cluster.ArchiveLedger) {
+	if info.Value == nil || !info.Value.Protocol.IsLegacy() {
 		return nil
 	}
 	return r.ledger.update(ctx, s, deactivate)

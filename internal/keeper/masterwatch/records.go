@@ -184,7 +184,7 @@ func (w *Watcher) proxiesRefute(ctx context.Context) bool {
 		return false
 	}
 	for _, proxy := range st.Proxies {
-		if !proxy.Features.Has(cluster.Refutation) {
+		if !proxy.Refutes {
 			return false
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/masterwatch/suspicion"
 	"stolon/internal/keeper/monitor"
@@ -188,7 +187,7 @@ func (w *Watcher) canBeSuspected(ctx context.Context, keeperUID string) bool {
 	backoff := mono.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for {
 		if info, err := w.opts.Store.KeeperRecord(keeperUID).Get(ctx); err == nil && info.Value != nil {
-			return info.Value.Features.Has(cluster.Refutation)
+			return !info.Value.Protocol.IsLegacy()
 		}
 		if !backoff.Wait(ctx) {
 			return false

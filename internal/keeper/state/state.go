@@ -133,7 +133,7 @@ type Promotion struct {
 	Created uint64 `json:"created"`
 	// StaleSenders reports that WAL senders from before the promotion may still be connected. They could confirm WAL
 	// that the promotion discarded.
-	StaleSenders bool `json:"doubtful,omitempty"`
+	StaleSenders bool `json:"staleSenders,omitempty"`
 }
 
 // Followed records how the data last ran as a standby.
@@ -156,18 +156,18 @@ type Rejoin struct {
 	// DB is the UID of the DB that the data is to become, as long as the data is intact.
 	DB string `json:"db"`
 	// BackupID identifies the base backup that is being taken. A data directory with that ID is the complete backup.
-	BackupID string `json:"copy,omitempty"`
+	BackupID string `json:"backupID,omitempty"`
 	// BackupSource is the UID of the DB from which it is taken.
-	BackupSource string `json:"copyOf,omitempty"`
+	BackupSource string `json:"backupSource,omitempty"`
 	// WALStarved reports that the standby received no WAL, for an unknown reason. Its master may have lost WAL that
 	// only this data has, so the data is kept until an operator removes it.
 	WALStarved bool `json:"dry,omitempty"`
 	// DiskRolledBack reports that the disk of a former master was restored to an earlier state. What was written
 	// since may exist nowhere else.
-	DiskRolledBack bool `json:"wentBack,omitempty"`
+	DiskRolledBack bool `json:"diskRolledBack,omitempty"`
 	// Forced reports that an operator requested a base backup. That applies to each DB that the data is to become,
 	// until a backup has completed.
-	Forced bool `json:"asked,omitempty"`
+	Forced bool `json:"forced,omitempty"`
 }
 
 // KeepsOldData reports whether the old data is kept after a base backup, regardless of its position.

@@ -39,15 +39,15 @@ func filesOf(s *state.State) []file {
 }
 
 // load decodes the file, and reports whether it exists.
-func (f file) load(files Files) (exists bool, err error) {
+func (f file) load(files Files) error {
 	data, err := files.Load(f.name)
 	if err == nil && data != nil {
 		err = json.Unmarshal(data, f.value)
 	}
 	if err != nil {
-		return false, fmt.Errorf("read local state %s: %w", f.name, err)
+		return fmt.Errorf("read local state %s: %w", f.name, err)
 	}
-	return data != nil, nil
+	return nil
 }
 
 func (f file) encode() string {
@@ -75,11 +75,7 @@ type Store struct {
 func Open(files Files) (*Store, error) {
 	s := &Store{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
 	for _, f := range filesOf(&s.state) {
-		exists, err := f.load(files)
-		if err == nil && !exists && f.name == rolloutsFile {
-			s.state.Rollouts, err = loadLegacyRollouts(files, s.state.Keeper.ClusterUID)
-		}
-		if err != nil {
+		if err := f.load(files); err != nil {
 			return nil, err
 		}
 		s.contents[f.name] = f.encode()

@@ -43,7 +43,7 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
 				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
-			coalesce((select json_agg(json_build_object('name', slot_name, 'held', held)) from (
+			coalesce((select json_agg(json_build_object('name', slot_name, 'retained', held)) from (
 				select slot_name, pg_wal_lsn_diff(
 					case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end,
 					restart_lsn)::bigint as held

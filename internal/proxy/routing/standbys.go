@@ -39,7 +39,7 @@ func Standbys(cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, ma
 
 		info := keepers[db.Spec.KeeperUID]
 		replayed, receives := max(state.ReplayPos, masterState.Replayed[uid]), state.ReceiverUp
-		if len(info.Features) == 0 { // a keeper of 0.17 reports neither
+		if info.Protocol.IsLegacy() { // a keeper of 0.17 reports neither
 			replayed, receives = state.XLogPos, true
 		}
 		end := max(master.Status.XLogPos, masterState.XLogPos)

@@ -33,10 +33,9 @@ func newPair() pair {
 		master:  &cluster.PostgresState{UID: "m", Healthy: true, Primary: true, XLogPos: 1000},
 		standby: &cluster.PostgresState{UID: "s", Healthy: true, ReceiverUp: true, XLogPos: 1000, ReplayPos: 900},
 	}
-	features := cluster.Features{cluster.PauseSupport}
 	p.keepers = map[string]cluster.KeeperInfo{
-		"km": {PostgresState: p.master, Features: features},
-		"ks": {PostgresState: p.standby, Features: features, Zone: "z"},
+		"km": {PostgresState: p.master, Protocol: cluster.CurrentProtocol},
+		"ks": {PostgresState: p.standby, Protocol: cluster.CurrentProtocol, Zone: "z"},
 	}
 	return p
 }

@@ -86,9 +86,9 @@ type KeeperObservation struct {
 	DiskDegraded Condition `json:",omitzero"`
 }
 
-// IsLegacy reports whether the keeper runs 0.17, judging by its features (doc/protocol.md V1).
+// IsLegacy reports whether the keeper runs 0.17 (doc/protocol.md V1).
 func (k KeeperObservation) IsLegacy() bool {
-	return !k.Info.Features.Has(cluster.FailClosedPromotion)
+	return k.Info.Protocol.IsLegacy()
 }
 
 // DBObservation is the evidence about a DB.
@@ -147,7 +147,7 @@ type ProxyObservation struct {
 }
 
 // IsLegacy reports whether the proxy runs 0.17 or was never observed.
-func (p ProxyObservation) IsLegacy() bool { return !p.Info.Features.Has(cluster.AtomicCheck) }
+func (p ProxyObservation) IsLegacy() bool { return p.Info.Protocol.IsLegacy() }
 
 // RetainUntil returns when a proxy that has no key and is not enabled certainly has no clients.
 func (p ProxyObservation) RetainUntil() mono.Time {

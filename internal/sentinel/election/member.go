@@ -206,7 +206,7 @@ func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }
 
 // SupportsSwitchover reports whether its keeper is known to run and to support switchovers.
 func (m *Member) SupportsSwitchover() bool {
-	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && m.Keeper.Info.Features.Has(cluster.SwitchoverSupport)
+	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && !m.Keeper.Info.Protocol.IsLegacy()
 }
 
 // SwitchoverProgress returns what its keeper has done for this attempt of the switchover, or nil.

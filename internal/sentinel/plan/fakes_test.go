@@ -66,9 +66,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		info.CanBeSynchronousReplica = new(false)
 	}
 	if !k.legacy {
-		info.Features = cluster.Features{
-			cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport, cluster.ReinitSupport,
-		}
+		info.Protocol = cluster.CurrentProtocol
 	}
 	if k.downtime {
 		info.Downtime = "restart for a parameter"
@@ -249,7 +247,7 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 		InfoUID: w.newUID("i"), UID: uid, Generation: w.cd.Proxy.Generation, ProxyTimeout: proxyTimeout,
 	}
 	if !p.legacy {
-		info.Features = cluster.Features{cluster.AtomicCheck}
+		info.Protocol = cluster.CurrentProtocol
 	}
 	if p.staleGeneration != 0 {
 		info.Generation = p.staleGeneration

@@ -20,7 +20,7 @@ const (
 // secondRoute makes the fence generation 2 of the route, which the fixture's proxy has not applied.
 func secondRoute(f *fixture.Cluster) { f.Data.Proxy.Generation = 2 }
 
-func legacyProxy(f *fixture.Cluster) { f.Proxy().Info.Features = nil }
+func legacyProxy(f *fixture.Cluster) { f.Proxy().Info.Protocol = cluster.LegacyProtocol }
 
 func proxyHeartbeat(afterFence time.Duration) fixture.Edit {
 	return func(f *fixture.Cluster) { f.Proxy().HeartbeatAt = fixture.FencedAt.Add(afterFence) }

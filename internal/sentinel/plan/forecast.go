@@ -181,7 +181,7 @@ func (s *simulation) publishHeartbeats() {
 			continue
 		}
 		info.InfoUID = infoUID
-		probes := info.Features.Has(cluster.Refutation) && s.in.Data.DBOf(uid) != nil
+		probes := !info.Protocol.IsLegacy() && s.in.Data.DBOf(uid) != nil
 		if probes && s.cause != "" && s.in.Now >= s.confirmedAt {
 			s.in.Suspicions[uid] = cluster.Suspicion{
 				ClusterUID: info.ClusterUID, DB: master.UID, Generation: s.in.Data.Master().Generation,

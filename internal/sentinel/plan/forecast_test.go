@@ -66,7 +66,7 @@ func noReport(keeper string) edit {
 }
 
 func legacy(keepers ...string) edit {
-	return info(func(info *cluster.KeeperInfo) { info.Features = nil }, keepers...)
+	return info(func(info *cluster.KeeperInfo) { info.Protocol = cluster.LegacyProtocol }, keepers...)
 }
 
 // masterAhead has the master write farLag bytes, and report that its standbys have flushed that many of them.

@@ -22,12 +22,12 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	const unsupported = "%s %s runs a version without pauses, and would ignore this one; " +
 		"upgrade it, or stop it and wait 20 s"
 	for _, uid := range cluster.SortedKeys(sentinels) {
-		if !sentinels[uid].Features.Has(cluster.PauseSupport) {
+		if sentinels[uid].Protocol.IsLegacy() {
 			return fmt.Sprintf(unsupported, "sentinel", uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(v.Keepers) {
-		if info := v.Keepers[uid]; !info.Stopping && !info.Features.Has(cluster.PauseSupport) {
+		if info := v.Keepers[uid]; !info.Stopping && info.Protocol.IsLegacy() {
 			return fmt.Sprintf(unsupported, "keeper", uid)
 		}
 	}

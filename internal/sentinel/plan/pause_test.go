@@ -14,7 +14,7 @@ func TestWhyNotPausable(t *testing.T) {
 		cluster.View
 		sentinels map[string]cluster.SentinelInfo
 	}
-	pausing := cluster.Features{cluster.PauseSupport}
+	pausing := cluster.CurrentProtocol
 
 	for _, tt := range []struct {
 		name string
@@ -34,8 +34,8 @@ func TestWhyNotPausable(t *testing.T) {
 		{"old keeper has stopped", func(s *state) { s.Keepers["k2"] = cluster.KeeperInfo{Stopping: true} }, ""},
 	} {
 		s := state{
-			View:      cluster.View{Data: fixture.New().Data, Keepers: map[string]cluster.KeeperInfo{"km": {Features: pausing}}},
-			sentinels: map[string]cluster.SentinelInfo{"s1": {Features: pausing}},
+			View:      cluster.View{Data: fixture.New().Data, Keepers: map[string]cluster.KeeperInfo{"km": {Protocol: pausing}}},
+			sentinels: map[string]cluster.SentinelInfo{"s1": {Protocol: pausing}},
 		}
 		tt.edit(&s)
 		if got := PauseRefusal(s.View, s.sentinels); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {

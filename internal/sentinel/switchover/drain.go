@@ -66,7 +66,7 @@ func (m *machine) approachFence() Action {
 func (m *machine) awaitedProxies(phase cluster.SwitchoverPhase) []string {
 	done := cluster.ProxyProgress{Attempt: m.sw.Attempt, Phase: phase}
 	return m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {
-		hasPart := info.Features.Has(cluster.DrainSupport) && (phase == cluster.Draining || info.HookTimeout > 0)
+		hasPart := info.Drains && (phase == cluster.Draining || info.HookTimeout > 0)
 		return hasPart && info.SwitchoverProgress != done
 	})
 }

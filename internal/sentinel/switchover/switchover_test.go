@@ -102,7 +102,7 @@ func TestFenceAwaitsProxies(t *testing.T) {
 	proxy := func(edit func(*cluster.ProxyInfo)) fixture.Edit {
 		return func(f *fixture.Cluster) { edit(&f.Proxy().Info) }
 	}
-	drains := proxy(func(i *cluster.ProxyInfo) { i.Features = append(i.Features, cluster.DrainSupport) })
+	drains := proxy(func(i *cluster.ProxyInfo) { i.Drains = true })
 	hooked := proxy(func(i *cluster.ProxyInfo) { i.HookTimeout = time.Second })
 	done := func(attempt string, phase cluster.SwitchoverPhase) fixture.Edit {
 		return proxy(func(i *cluster.ProxyInfo) {

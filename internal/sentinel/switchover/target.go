@@ -135,7 +135,7 @@ func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
 	case !m.Promotable():
 		return disqualified(m.InstanceDisqualifiers().String(), onlyAwaitsConvergence(m))
 	case len(m.TargetDisqualifiers) > 0:
-		// A new leader doesn't rely on a keeper's features before its next heartbeat.
+		// A new leader doesn't rely on a keeper's protocol before its next heartbeat.
 		maySupport := m.SupportsSwitchover() || !m.Keeper.HeartbeatSeen
 		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), maySupport && !m.Leaving)
 	case needsSync && !m.CanBeSynchronous:

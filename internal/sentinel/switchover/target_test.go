@@ -110,7 +110,7 @@ func TestSlowProxy(t *testing.T) {
 	p.True("silent", fixture.After(silentAfter+1))
 	p.True("silent until its timeout", fixture.After(fencedAfter))
 	p.False("fenced by its timeout", fixture.After(fencedAfter+1))
-	p.True("0.17", func(f *fixture.Cluster) { f.Proxy().Info.Features = nil })
+	p.True("0.17", func(f *fixture.Cluster) { f.Proxy().Info.Protocol = cluster.LegacyProtocol })
 	p.True("key expired", func(f *fixture.Cluster) { f.Proxy().Present = false })
 }
 

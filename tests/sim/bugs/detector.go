@@ -53,7 +53,7 @@ func neverRefute(kind world.Kind) Injection {
 // refuteForever hides from the keepers that the proxies refute suspicions.
 func refuteForever(_ *world.Process, b kv.Backend) kv.Backend {
 	return forgedStore{b, func(all pairs) pairs {
-		return edit(all, world.ProxyInfoPath, func(info *cluster.ProxyInfo) { info.Features = nil })
+		return edit(all, world.ProxyInfoPath, func(info *cluster.ProxyInfo) { info.Refutes = false })
 	}}
 }
 

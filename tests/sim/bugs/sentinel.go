@@ -43,16 +43,14 @@ func missingProxiesAsFenced(s *world.Store, all pairs) pairs {
 			UID:          uid,
 			Generation:   cd.Proxy.Generation,
 			ProxyTimeout: time.Second,
-			Features:     []cluster.Feature{cluster.AtomicCheck},
+			Protocol:     cluster.CurrentProtocol,
 		})})
 	}
 	return forged
 }
 
 func claimAtomicCheck(info *cluster.ProxyInfo) {
-	if info.Features == nil {
-		info.Features = []cluster.Feature{cluster.AtomicCheck}
-	}
+	info.Protocol = cluster.CurrentProtocol
 }
 
 // dropLeaderCondition lets a sentinel write without being the leader.

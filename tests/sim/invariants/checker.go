@@ -309,7 +309,7 @@ func (c *Checker) checkReports(ch world.Change) {
 
 	for _, info := range ch.Proxies {
 		// A proxy of 0.17 writes unconditionally, so an old write may arrive late. That is harmless.
-		isLegacy := info.Features == nil
+		isLegacy := info.Protocol.IsLegacy()
 		if previous := c.proxyGenerations[info.UID]; info.Generation < previous && !isLegacy {
 			c.Failf(Monotonicity, "proxy %s published generation %d after %d", info.UID, info.Generation, previous)
 		}

@@ -42,7 +42,7 @@ func (b legacyReports) Commit(ctx context.Context, conds []kv.Condition, ops []k
 			continue
 		}
 
-		info.Features = nil
+		info.Protocol = cluster.LegacyProtocol
 		info.Stopping = false
 		info.Downtime = ""
 		info.Refuses = nil

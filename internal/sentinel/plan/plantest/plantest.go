@@ -81,7 +81,7 @@ func (c *Cluster) publish(keepers int) {
 		uid := "keeper" + strconv.Itoa(n)
 		info := cluster.KeeperInfo{
 			InfoUID: c.infoUID(), UID: uid, ClusterUID: cd.Cluster.UID, BootUUID: "boot-" + uid,
-			Features: cluster.Features{cluster.FailClosedPromotion, cluster.Refutation, cluster.SwitchoverSupport},
+			Protocol: cluster.CurrentProtocol,
 		}
 		if db := cd.DBOf(uid); db != nil {
 			info.PostgresState = &cluster.PostgresState{
@@ -96,7 +96,7 @@ func (c *Cluster) publish(keepers int) {
 	for _, uid := range []string{"proxy1", "proxy2"} {
 		c.In.Proxies[uid] = cluster.ProxyInfo{
 			InfoUID: c.infoUID(), UID: uid, Generation: cd.Proxy.Generation,
-			ProxyTimeout: 15 * time.Second, Features: cluster.Features{cluster.AtomicCheck},
+			ProxyTimeout: 15 * time.Second, Protocol: cluster.CurrentProtocol,
 		}
 	}
 }

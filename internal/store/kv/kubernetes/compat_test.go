@@ -178,7 +178,7 @@ const proxyKey = "t/proxies/info/0b0b0b0b"
 
 func proxyInfo(generation int64, timeout time.Duration) string {
 	return string(store.Encode(cluster.ProxyInfo{
-		UID: "0b0b0b0b", Generation: generation, ProxyTimeout: timeout, Features: cluster.Features{cluster.AtomicCheck},
+		UID: "0b0b0b0b", Generation: generation, ProxyTimeout: timeout, Protocol: cluster.CurrentProtocol,
 	}))
 }
 
@@ -226,7 +226,7 @@ func publishesToPod(t *testing.T, n *namespace) {
 func watchesLegacyInfos(t *testing.T, n *namespace) {
 	const key = "t/keepers/info/k"
 	b := n.open()
-	kvtest.Put(t, b, key, `{"uid":"k","features":["ping"]}`)
+	kvtest.Put(t, b, key, `{"uid":"k","protocol":1}`)
 	m := follow(t, b)
 	n.server.CreatePod(n.name, "k", "keeper", "t")
 	for _, info := range []string{`{"infoUID":"1","uid":"k"}`, `{"infoUID":"2","uid":"k"}`} {

@@ -46,7 +46,7 @@ func (b *Backend) coversInfos(prefix string) bool {
 // infoFields are the fields of any info that this package reads.
 type infoFields struct {
 	UID          string
-	Features     cluster.Features // 0.17 publishes none
+	Protocol     cluster.Protocol
 	ProxyTimeout time.Duration
 }
 
@@ -161,7 +161,7 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 		}
 
 		delete(infos, directory+info.UID)
-		if len(info.Features) == 0 && pod.Metadata.Name != ownPod {
+		if info.Protocol.IsLegacy() && pod.Metadata.Name != ownPod {
 			infos[directory+info.UID] = value
 		}
 	}

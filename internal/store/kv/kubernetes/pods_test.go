@@ -64,7 +64,7 @@ func TestOnlyTheNewestPodOfAKeeperCounts(t *testing.T) {
 	const (
 		stale  = `{"infoUID":"1","uid":"k"}`
 		legacy = `{"infoUID":"2","uid":"k"}`
-		ours   = `{"infoUID":"3","uid":"k","features":["ping"]}`
+		ours   = `{"infoUID":"3","uid":"k","protocol":1}`
 	)
 	for _, test := range []struct{ name, older, newer, want string }{
 		{"both of 0.17", stale, legacy, legacy},
