@@ -57,7 +57,7 @@ tests:
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k2"}', values: 1x200}
       - {series: 'stolon_keeper_needs_reload{cluster="main",instance="k2"}', values: 1x200}
-      - {series: 'stolon_keeper_disk_degraded{cluster="main",instance="k2",path="/wal",state="slow"}', values: 1x200}
+      - {series: 'stolon_keeper_disk_degraded{cluster="main",instance="k2",path="/wal",state="full"}', values: 1x200}
       - {series: 'stolon_proxy_last_check_success_age_seconds{cluster="main",instance="p1"}', values: 20x200}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{cluster="main",instance="e1"}', values: 1900000000x200}
       - {series: 'etcd_server_quota_backend_bytes{cluster="main",instance="e1"}', values: 2147483648x200}

@@ -22,7 +22,6 @@ const (
 	DiskStalled DiskState = "hangs" // a write doesn't return
 	DiskFailing DiskState = "fails" // writes fail
 	DiskFull    DiskState = "full"  // free space is below minFreeDiskSpace
-	DiskSlow    DiskState = "slow"  // writes take longer than maxFsyncLatency
 )
 
 // DegradedDisk is a disk that impairs a master, or soon will.

@@ -53,8 +53,6 @@ type Records struct {
 
 	// Switchover is the switchover in progress.
 	Switchover *Switchover
-	// Planned is the last switchover that a sentinel began by itself, during its cooldown.
-	Planned *PlannedSwitchover `json:",omitempty"`
 	// Scheduled is a switchover that an operator has scheduled.
 	Scheduled *ScheduledSwitchover `json:",omitempty"`
 

@@ -37,16 +37,13 @@ type Spec struct {
 
 	// Extensions: 0.17 drops these fields when it writes the cluster data. See SpecExtensions.
 
-	SyncLogicalSlots     *bool         `json:"syncLogicalSlots,omitempty"`
-	FastFailover         *bool         `json:"fastFailover,omitempty"`
-	LeaseGrants          *bool         `json:"leaseGrants,omitempty"`
-	SilenceTimeout       *Duration     `json:"silenceTimeout,omitempty"`
-	SwitchoverOnDegraded *bool         `json:"switchoverOnDegraded,omitempty"`
-	FailbackWindow       *string       `json:"failbackWindow,omitempty"`
-	MaxFsyncLatency      *Duration     `json:"maxFsyncLatency,omitempty"`
-	MinFreeDiskSpace     *uint16       `json:"minFreeDiskSpace,omitempty"`
-	MaxBaseBackupRate    *uint32       `json:"maxBaseBackupRate,omitempty"`
-	ResyncConfig         *ResyncConfig `json:"resyncConfig,omitempty"`
+	SyncLogicalSlots  *bool         `json:"syncLogicalSlots,omitempty"`
+	FastFailover      *bool         `json:"fastFailover,omitempty"`
+	LeaseGrants       *bool         `json:"leaseGrants,omitempty"`
+	SilenceTimeout    *Duration     `json:"silenceTimeout,omitempty"`
+	MinFreeDiskSpace  *uint16       `json:"minFreeDiskSpace,omitempty"`
+	MaxBaseBackupRate *uint32       `json:"maxBaseBackupRate,omitempty"`
+	ResyncConfig      *ResyncConfig `json:"resyncConfig,omitempty"`
 }
 
 // Settings is a Spec with its defaults applied. It has the same fields in the same order; those
@@ -86,9 +83,6 @@ type Settings struct {
 	FastFailover                     bool
 	LeaseGrants                      bool
 	SilenceTimeout                   Duration // 0: see EffectiveSilenceTimeout
-	SwitchoverOnDegraded             bool
-	FailbackWindow                   string   // "": never; see ParseWindow
-	MaxFsyncLatency                  Duration // 0: no limit
 	MinFreeDiskSpace                 uint16   // percent
 	MaxBaseBackupRate                uint32   // MiB/s; 0: no limit
 	ResyncConfig                     *ResyncConfig

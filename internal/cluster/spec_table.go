@@ -350,36 +350,11 @@ var specTable = []specRow{
 			"means 3s with synchronousReplication and 8s without, or failInterval if that is above 20s.",
 	},
 	{
-		path:         "switchoverOnDegraded",
-		defaultValue: false,
-		extension:    true,
-		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
-		description: "Whether the master automatically moves to another keeper when its disk is degraded. While " +
-			"the disk accepts writes, this happens at most once a day.",
-	},
-	{
-		path:         "failbackWindow",
-		defaultValue: "",
-		extension:    true,
-		page:         "operations/switchover.md",
-		description: "The time of day, in UTC, when the master automatically returns to the keeper with the " +
-			"highest --priority, such as 02:00-04:00. By default it never returns.",
-	},
-	{
-		path:         "maxFsyncLatency",
-		defaultValue: Duration{time.Second},
-		bounds:       durationRange{min: time.Millisecond, max: day, zeroDisables: true},
-		extension:    true,
-		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
-		description: "A keeper's disk that takes longer than this to sync a block, several times in a row, counts " +
-			"as slow. 0 means no limit.",
-	},
-	{
 		path:         "minFreeDiskSpace",
 		defaultValue: uint16(5),
 		bounds:       integerRange{max: 90},
 		extension:    true,
-		page:         "operations/runbook.md#disks-that-fail-fill-up-or-get-slow",
+		page:         "operations/runbook.md#disks-that-fail-or-fill-up",
 		description:  "The percentage of a keeper's disk that must be free. With less, the disk counts as full.",
 	},
 	{

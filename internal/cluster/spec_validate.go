@@ -116,11 +116,6 @@ func (s Settings) validateExtensions() error {
 	if c := s.ResyncConfig; c != nil && (c.DataRestoreCommand == "" || c.RestoreCommand == "") {
 		return errors.New("resyncConfig needs both dataRestoreCommand and restoreCommand")
 	}
-	if s.FailbackWindow != "" {
-		if _, err := ParseWindow(s.FailbackWindow); err != nil {
-			return fmt.Errorf("failbackWindow: %w", err)
-		}
-	}
 	return nil
 }
 

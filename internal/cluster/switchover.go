@@ -50,22 +50,10 @@ type Switchover struct {
 	Position wal.LSN `json:"position,omitempty"`
 	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
 	Failed bool `json:"failed,omitempty"`
-	// Cause is why the leading sentinel started it; "" if an operator requested it.
-	Cause SwitchoverCause `json:"cause,omitempty"`
-	Why   string          `json:"why,omitempty"` // of a rollback
+	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
+	Scheduled bool   `json:"scheduled,omitempty"`
+	Why       string `json:"why,omitempty"` // of a rollback
 }
-
-// SwitchoverCause is the reason for an automatic switchover.
-type SwitchoverCause string
-
-const (
-	// CauseDegradedDisk means that a disk of the master is degraded.
-	CauseDegradedDisk SwitchoverCause = "degraded-disk"
-	// CauseFailback means that the master returns to the preferred keeper.
-	CauseFailback SwitchoverCause = "preferred-keeper"
-	// CauseScheduled means that an operator scheduled the switchover for this time.
-	CauseScheduled SwitchoverCause = "scheduled"
-)
 
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer
 // expects it.
@@ -79,19 +67,6 @@ type ScheduledSwitchover struct {
 	Target     string    `json:"target,omitempty"` // keeper UID; "" the best
 	At         time.Time `json:"at"`
 	By         string    `json:"by"` // who asked for it
-}
-
-// PlannedSwitchover records the last automatic switchover or, with failback enabled, the last
-// requested one. It applies only to the cluster with this UID.
-type PlannedSwitchover struct {
-	ID         string          `json:"id"`
-	ClusterUID string          `json:"clusterUID"`
-	Cause      SwitchoverCause `json:"cause"`  // "" when an operator asked
-	Keeper     string          `json:"keeper"` // that the master was to leave
-	// Disconnected reports that clients were disconnected for it.
-	Disconnected bool `json:"disconnected,omitempty"`
-	// Failed reports that the keeper was failed, as by failkeeper, because its disk rejects writes.
-	Failed bool `json:"failed,omitempty"`
 }
 
 // SwitchoverProgress is the progress of the master's keeper in a switchover.

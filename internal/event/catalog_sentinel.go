@@ -93,13 +93,10 @@ const (
 	SwitchoverFailed           Code = "switchover-failed"
 	UnreplicatedDataLost       Code = "unreplicated-data-lost"
 	UncleanMasterShutdown      Code = "unclean-master-shutdown"
-	MasterDiskFailed           Code = "master-disk-failed"
 	ScheduledSwitchoverDropped Code = "scheduled-switchover-dropped"
 	WaitingForTarget           Code = "waiting-for-target"
 	WaitingForPreparation      Code = "waiting-for-preparation"
 	ScheduledSwitchoverBlocked Code = "scheduled-switchover-blocked"
-	DiskSwitchoverBlocked      Code = "disk-switchover-blocked"
-	FailbackDelayed            Code = "failback-delayed"
 )
 
 // Events of the sentinel: operator requests.
@@ -357,16 +354,10 @@ var sentinelEvents = []Definition{
 		Code: UncleanMasterShutdown, Class: ClassHistory, Severity: Warning,
 		Text: "the failed master did not shut down normally",
 	},
-	{Code: MasterDiskFailed, Class: ClassHistory, Severity: Warning, Text: "replacing a master whose disk rejects writes"},
 	{Code: ScheduledSwitchoverDropped, Class: ClassHistory, Severity: Warning, Text: "scheduled switchover dropped"},
 	{Code: WaitingForTarget, Class: ClassLog, Severity: Info, Text: "waiting for the target of a switchover"},
 	{Code: WaitingForPreparation, Class: ClassLog, Severity: Debug, Text: "waiting for the switchover to be prepared"},
 	{Code: ScheduledSwitchoverBlocked, Class: ClassLog, Severity: Warning, Text: "scheduled switchover can't start"},
-	{
-		Code: DiskSwitchoverBlocked, Class: ClassLog, Severity: Warning,
-		Text: "master's disk is degraded, but no other keeper can take over",
-	},
-	{Code: FailbackDelayed, Class: ClassLog, Severity: Info, Text: "failback to the preferred keeper is delayed"},
 
 	{Code: PauseExpired, Class: ClassHistory, Severity: Info, Text: "pause expired"},
 	{Code: FailkeeperRefused, Class: ClassHistory, Severity: Warning, Text: "failkeeper refused"},

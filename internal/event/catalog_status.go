@@ -29,7 +29,6 @@ const (
 	DiskHangs          Code = "disk-hangs"
 	DiskFails          Code = "disk-fails"
 	DiskNearlyFull     Code = "disk-nearly-full"
-	DiskSlow           Code = "disk-slow"
 )
 
 // Codes under which "stolonctl status" lists what processes have published.
@@ -209,13 +208,6 @@ var statusProblems = []Definition{
 		Text:    "a keeper's disk has less free space than minFreeDiskSpace",
 		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL stops when it is full.",
 		Params:  []string{"keeper", "path", "percent"},
-	},
-	{
-		Code: DiskSlow, Class: ClassProblem, Severity: Warning,
-		Text:    "a keeper's disk is slower than maxFsyncLatency",
-		Message: "The disk of keeper {keeper} at {path} is slow: it takes longer than {latency} to store a block.",
-		Params:  []string{"keeper", "path", "latency"},
-		Remedy:  []Action{{Do: "see what is using it on its machine", Command: "iostat -x 5"}},
 	},
 
 	{

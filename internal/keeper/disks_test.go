@@ -59,21 +59,20 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 func TestDegradedDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
-		var took atomic.Int64
+		var free atomic.Uint64
 		h.disks = func(func(string)) ([]postgresql.Disk, error) {
 			return []postgresql.Disk{
-				{Volume: cluster.Volume{Path: "/data", Free: 50, Total: 100, Fsync: time.Duration(took.Load())}},
+				{Volume: cluster.Volume{Path: "/data", Free: free.Load(), Total: 100}},
 			}, nil
 		}
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		took.Store(int64(2 * time.Second))
 		settle(20 * time.Second)
-		if d := h.info().DegradedDisks; len(d) != 1 || d[0].State != cluster.DiskSlow {
-			t.Fatalf("slow disk reported as %v", d)
+		if d := h.info().DegradedDisks; len(d) != 1 || d[0].State != cluster.DiskFull {
+			t.Fatalf("full disk reported as %v", d)
 		}
-		took.Store(int64(time.Millisecond))
+		free.Store(50)
 		settle(30 * time.Second)
 		if d := h.info().DegradedDisks; len(d) != 1 {
 			t.Errorf("healthy after only a few good measurements: %v", d)

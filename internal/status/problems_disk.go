@@ -32,8 +32,6 @@ func diskProblem(in Input, keeper string, disk cluster.DegradedDisk) (event.Prob
 		return event.DiskHangs.Problem(keeper, disk.Path), true
 	case cluster.DiskFailing:
 		return event.DiskFails.Problem(keeper, disk.Path), true
-	case cluster.DiskSlow:
-		return event.DiskSlow.Problem(keeper, disk.Path, settings.MaxFsyncLatency.Duration), true
 	case cluster.DiskFull:
 		showUsage := event.Action{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + disk.Path}
 		return event.DiskNearlyFull.Problem(keeper, disk.Path, settings.MinFreeDiskSpace).With(showUsage), true

@@ -265,7 +265,7 @@ var scenarios = []struct {
 	}},
 	{"disks_degraded", status.Impaired, func(s *fixture) {
 		for uid, disks := range map[string][]cluster.DegradedDisk{
-			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskSlow}, {Path: "/wal", State: cluster.DiskStalled}},
+			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskFull}, {Path: "/wal", State: cluster.DiskStalled}},
 			"keeper1": {{Path: "/wal", State: cluster.DiskFailing}},
 			"keeper2": {{Path: "/wal", State: cluster.DiskFull}, {Path: "/wal", State: "of a later version"}},
 		} {

@@ -80,12 +80,6 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 	if db := cd.DBs[s.Target]; db != nil {
 		target = db.Spec.KeeperUID
 	}
-	switch s.Cause {
-	case cluster.CauseDegradedDisk:
-		target += ", off a degraded disk,"
-	case cluster.CauseFailback:
-		target += ", the preferred keeper,"
-	}
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])
 }
 

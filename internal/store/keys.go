@@ -26,7 +26,6 @@ const (
 	ExtResults        = "results/"
 	ExtSwitchover     = "switchover/state"
 	ExtScheduled      = "switchover/scheduled"
-	ExtPlanned        = "switchover/planned"
 	ExtForceResync    = "reinit/db/"
 )
 

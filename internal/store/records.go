@@ -170,14 +170,6 @@ var definitions = []definition{
 			func(v *cluster.ScheduledSwitchover, clusterUID string) bool { return v.ClusterUID == clusterUID }),
 	},
 	{
-		name:     ExtPlanned,
-		content:  "the last automatic switchover, which prevents another one",
-		writer:   byLeader,
-		lifetime: "its cooldown ends, after a day at most",
-		validFor: "its cluster",
-		field:    single(func(r *cluster.Records) **cluster.PlannedSwitchover { return &r.Planned }, nil),
-	},
-	{
 		name:     ExtForceResync,
 		id:       "<db>",
 		content:  "that the DB needs a base backup, whatever data its keeper has",

@@ -41,7 +41,6 @@ var storedRecords = map[string]string{
 	ExtResults + "reinit":        `{"id":"1"}`,
 	ExtSwitchover:                `{"clusterUID":"c","id":"1"}`,
 	ExtScheduled:                 `{"clusterUID":"c"}`,
-	ExtPlanned:                   `{"clusterUID":"c"}`,
 	ExtForceResync + "a":         `{"clusterUID":"c","db":"a"}`,
 }
 
@@ -99,7 +98,7 @@ func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 	}
 
 	after.Pause = nil
-	after.Planned = &cluster.PlannedSwitchover{ID: "2"}
+	after.Switchover = &cluster.Switchover{ID: "2"}
 	after.Forked["b"] = cluster.ForkedRecord{DB: "b"}
 	delete(after.Forked, "a")
 
@@ -109,7 +108,7 @@ func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s deleted=%t", name, changed[name] == nil))
 	}
 	want := []string{
-		"forked/a deleted=true", "forked/b deleted=false", "requests/pause deleted=true", "switchover/planned deleted=false",
+		"forked/a deleted=true", "forked/b deleted=false", "requests/pause deleted=true", ExtSwitchover + " deleted=false",
 	}
 	if !slices.Equal(got, want) || before.Equal(after) {
 		t.Errorf("changes = %q, want %q", got, want)

@@ -233,7 +233,7 @@ func TestComposeExample(t *testing.T) {
 	}
 	e.run("psql", "-c", "delete from written")
 	e.ctl("update", "--patch", `{"pgHBA": ["host all all samenet scram-sha-256"], "maxStandbyLag": 12345,
-		"failbackWindow": "03:00-04:00", "pgParameters": {"work_mem": "7MB"}}`)
+		"minFreeDiskSpace": 7, "pgParameters": {"work_mem": "7MB"}}`)
 	settings := e.settings()
 	e.run("restore")
 	if got := e.settings(); !reflect.DeepEqual(got, settings) {

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/event"
 	"stolon/tests/harness"
 	"stolon/tests/network"
 )
@@ -119,14 +120,14 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 	}
 }
 
-// A master whose disk is filling up is switched over before PostgreSQL fails. Nothing is lost, even
-// with asynchronous replication.
+// A master whose disk is filling up is reported, and can be switched over before PostgreSQL fails.
+// Nothing is lost, even with asynchronous replication.
 func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	t.Parallel()
 	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1,
-		Spec:        harness.FastSpec(harness.Spec{"switchoverOnDegraded": true}),
+		Spec:        harness.FastSpec(nil),
 		BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1"),
 	})
 	c.AwaitHealthy(waitTimeout, 2)
@@ -139,19 +140,14 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	if file, err := os.Stat(ballast); err != nil || os.Truncate(ballast, file.Size()-free) != nil {
 		t.Fatalf("make some room: %v", err)
 	}
-	at := time.Now()
-	now := c.AwaitNewMaster(waitTimeout, master)
-	w.AwaitRowsSince(t, waitTimeout, at, 20)
-	c.WantExplained(
-		t,
-		w,
-		at,
-		master,
-		now,
-		"a disk of keeper "+master.UID+" is nearly full",
-		"in a switchover.",
-		"Nothing.",
-	)
+	harness.Await(t, waitTimeout, "status reports the full disk", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status", "--format", "json")
+		return out, strings.Contains(out, string(event.DiskNearlyFull))
+	})
+
+	c.Ctl("switchover", "--yes")
+	c.AwaitNewMaster(waitTimeout, master)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	w.WantAll(t, c.Proxies[0].SQL())
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ package diskhealth
 import "stolon/internal/cluster"
 
 // A disk is degraded after failureThreshold consecutive bad measurements, and healthy again after successThreshold
-// good ones. So a disk that is intermittently slow is reported once, and the master doesn't move back and forth.
+// good ones. So a disk that is intermittently degraded is reported once.
 const (
 	failureThreshold = 3
 	successThreshold = 12
@@ -19,16 +19,13 @@ type Health struct {
 }
 
 // Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades
-// the disk at once, because it has already lasted long.
+// the disk at once, because it has already lasted long, and only until a write returns.
 func (h Health) Next(measured cluster.DiskState) Health {
 	if measured == "" {
 		h.failures = 0
 		h.successes++
-		switch {
-		case h.successes >= successThreshold:
+		if h.successes >= successThreshold || h.State == cluster.DiskStalled {
 			h.State = ""
-		case h.State == cluster.DiskStalled:
-			h.State = cluster.DiskSlow // the write has returned
 		}
 		return h
 	}
@@ -43,13 +40,8 @@ func (h Health) Next(measured cluster.DiskState) Health {
 
 // Classify returns the result of one measurement whose write succeeded; "" is a good one.
 func Classify(v cluster.Volume, settings cluster.Settings) cluster.DiskState {
-	maxLatency := settings.MaxFsyncLatency.Duration
-	switch {
-	case v.Free < v.Total/100*uint64(settings.MinFreeDiskSpace):
+	if v.Free < v.Total/100*uint64(settings.MinFreeDiskSpace) {
 		return cluster.DiskFull
-	case maxLatency != 0 && v.Fsync > maxLatency:
-		return cluster.DiskSlow
-	default:
-		return ""
 	}
+	return ""
 }

@@ -4,21 +4,20 @@ import (
 	"cmp"
 	"strings"
 	"testing"
-	"time"
 
 	"stolon/internal/cluster"
 )
 
 func TestDiskIsDegradedByConsecutiveBadMeasurements(t *testing.T) {
 	tests := []struct{ name, measurements, want string }{
-		{"intermittently slow", "slow slow - slow slow -", "- - - - - -"},
-		{"persistently slow", "slow slow slow slow", "- - slow slow"},
-		{"the latest result is reported", "slow slow slow full", "- - slow full"},
-		{"a write hangs", "hangs slow -", "hangs slow slow"},
+		{"intermittently full", "full full - full full -", "- - - - - -"},
+		{"persistently full", "full full full full", "- - full full"},
+		{"the latest result is reported", "full full full fails", "- - full fails"},
+		{"a write hangs", "hangs hangs -", "hangs hangs -"},
 		{
 			"too few good measurements",
-			"hangs" + strings.Repeat(" -", 11) + " slow" + strings.Repeat(" -", 12),
-			"hangs" + strings.Repeat(" slow", 12) + strings.Repeat(" slow", 11) + " -",
+			"full full full" + strings.Repeat(" -", 11) + " full" + strings.Repeat(" -", 12),
+			"- - full" + strings.Repeat(" full", 12) + strings.Repeat(" full", 11) + " -",
 		},
 	}
 	for _, tt := range tests {
@@ -38,9 +37,6 @@ func TestDiskIsDegradedByConsecutiveBadMeasurements(t *testing.T) {
 
 func TestClassify(t *testing.T) {
 	defaults := new(cluster.Spec).Settings()
-	limits := func(fsync time.Duration, free uint16) cluster.Settings {
-		return cluster.Settings{MaxFsyncLatency: cluster.Duration{Duration: fsync}, MinFreeDiskSpace: free}
-	}
 	const tb = 1 << 40
 	tests := []struct {
 		name     string
@@ -48,12 +44,10 @@ func TestClassify(t *testing.T) {
 		settings cluster.Settings
 		want     cluster.DiskState
 	}{
-		{"healthy", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: time.Second}, defaults, ""},
-		{"slow", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: 1001 * time.Millisecond}, defaults, cluster.DiskSlow},
-		{"slow without a limit", cluster.Volume{Free: tb, Total: 2 * tb, Fsync: time.Minute}, limits(0, 5), ""},
-		{"nearly full", cluster.Volume{Free: 4 * tb, Total: 100 * tb, Fsync: time.Minute}, defaults, cluster.DiskFull},
+		{"healthy", cluster.Volume{Free: tb, Total: 2 * tb}, defaults, ""},
+		{"nearly full", cluster.Volume{Free: 4 * tb, Total: 100 * tb}, defaults, cluster.DiskFull},
 		{"at the limit", cluster.Volume{Free: 5 * tb, Total: 100 * tb}, defaults, ""},
-		{"full without a limit", cluster.Volume{Total: tb}, limits(0, 0), ""},
+		{"full without a limit", cluster.Volume{Total: tb}, cluster.Settings{}, ""},
 		{"unknown size", cluster.Volume{}, defaults, ""},
 	}
 	for _, tt := range tests {

@@ -212,7 +212,7 @@ func newDiskMetrics() diskMetrics {
 		size: gauge("stolon_keeper_disk_size_bytes",
 			"Size of a disk that holds the instance's data, WAL or a tablespace.", "path"),
 		degraded: gauge("stolon_keeper_disk_degraded",
-			"1 while the disk is in this state: slow, full, fails or hangs.", "path", "state"),
+			"1 while the disk is in this state: full, fails or hangs.", "path", "state"),
 		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "stolon_keeper_disk_fsync_seconds",
 			Help:    "How long the disk took to store a new block.",

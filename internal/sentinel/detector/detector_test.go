@@ -203,7 +203,7 @@ func TestDisksCountAsDegradedForAnHourAfterRecovery(t *testing.T) {
 
 	p := fixture.Check(t, func(f *fixture.Cluster) bool { return f.Detector().DisksHealthy("ka") })
 	p.True("never degraded")
-	p.False("slow", fixture.Disk(cluster.DiskSlow, "a"), fixture.After(2*detector.DiskRecoveryInterval))
+	p.False("full", fixture.Disk(cluster.DiskFull, "a"), fixture.After(2*detector.DiskRecoveryInterval))
 	p.False("recovered an hour ago", recovered, fixture.After(detector.DiskRecoveryInterval))
 	p.True("recovered before that", recovered, fixture.After(detector.DiskRecoveryInterval+1))
 }

@@ -83,7 +83,7 @@ func (s *summary) addReport() {
 	}
 
 	for _, disk := range info.DegradedDisks {
-		s.add("its keeper reported that the disk at %s %s", disk.Path, DescribeDisk(disk.State))
+		s.add("its keeper reported that the disk at %s %s", disk.Path, describeDisk(disk.State))
 	}
 }
 

@@ -72,15 +72,6 @@ func (o *observer) observeRecords() {
 		stage = SwitchoverStage{ID: request.ID}
 	}
 	s.Switchover.update(stage, o.now)
-
-	if v.Planned == nil {
-		s.Planned = Tracked[PlannedStage]{}
-		return
-	}
-	s.Planned.update(PlannedStage{ID: v.Planned.ID, Disconnected: v.Planned.Disconnected}, o.now)
-	if v.Switchover != nil {
-		s.Planned.Since = o.now
-	}
 }
 
 // observeKeepers observes the registered keepers, and others that have published info for this cluster.
@@ -131,9 +122,6 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
 
 	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)
-	if k.DiskRejectsWrites() && !before.DiskRejectsWrites() {
-		k.DiskDegraded.Since = o.now // a slow disk stalls for moments, which must not count as a long stall
-	}
 	return k
 }
 
@@ -218,13 +206,6 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 
 	obs.Disconnected.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
 	obs.Missing.update(master != nil && master.Healthy && slices.Contains(master.Missing, db.UID), o.now)
-
-	caughtUp := false
-	if healthy && report.ReceiverUp && master != nil {
-		// The master's report has both positions from the same moment.
-		caughtUp = master.XLogPos <= max(report.ReplayPos, master.Replayed[db.UID])+MaxCatchUpLag
-	}
-	obs.CaughtUp.update(caughtUp, o.now)
 }
 
 func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {

@@ -248,7 +248,6 @@ func TestTimeoutsDoNotRunUntilARestartedKeeperIsRegistered(t *testing.T) {
 func TestReplicationConditions(t *testing.T) {
 	disconnected := func(db DBObservation) bool { return db.Disconnected.Active }
 	missing := func(db DBObservation) bool { return db.Missing.Active }
-	caughtUp := func(db DBObservation) bool { return db.CaughtUp.Active }
 
 	// Both reports are edited; the standby streams at position 10, and the master misses it.
 	type report = cluster.PostgresState
@@ -265,11 +264,6 @@ func TestReplicationConditions(t *testing.T) {
 		{"another one is missed", missing, func(_, m *report) { m.Missing = []string{"other"} }, false},
 		{"missed by an unhealthy master", missing, func(_, m *report) { m.Healthy = false }, false},
 		{"missed, no report of the master", missing, func(_, m *report) { m.UID = "other" }, false},
-		{"largest lag", caughtUp, func(_, m *report) { m.XLogPos = 10 + MaxCatchUpLag }, true},
-		{"too much lag", caughtUp, func(_, m *report) { m.XLogPos = 10 + MaxCatchUpLag + 1 }, false},
-		{"unhealthy", caughtUp, func(s, _ *report) { s.Healthy = false }, false},
-		{"not streaming", caughtUp, func(s, _ *report) { s.ReceiverUp = false }, false},
-		{"no report of the master", caughtUp, func(_, m *report) { m.UID = "other" }, false},
 	} {
 		s := newSentinel()
 		master := &report{UID: "m", Healthy: true, Missing: []string{"db"}}
@@ -293,7 +287,7 @@ func TestIncompleteClusterDataIsTolerated(t *testing.T) {
 		cd.Keepers["nil"], cd.DBs["nil"] = nil, nil
 		cd.DBs["no spec"] = &cluster.DB{UID: "no spec"}
 		cd.Cluster.Status.Master, cd.Proxy = master, nil
-		if db := s.read(); db.Missing.Active || db.CaughtUp.Active || len(s.DBs) != 1 {
+		if db := s.read(); db.Missing.Active || len(s.DBs) != 1 {
 			t.Errorf("master %q: observed %+v", master, s.DBs)
 		}
 	}
@@ -383,11 +377,8 @@ func TestDiskDegradedSince(t *testing.T) {
 		restart bool
 	}{
 		{"", false},
-		{cluster.DiskSlow, true},
-		{cluster.DiskFull, false},
-		{cluster.DiskStalled, true},
-		{cluster.DiskFailing, false},
-		{cluster.DiskSlow, false},
+		{cluster.DiskFull, true},
+		{cluster.DiskStalled, false},
 		{"", true},
 		{"", false},
 	} {
@@ -451,27 +442,6 @@ func TestRouteSince(t *testing.T) {
 	s.view.Data.Proxy = nil
 	if s.read(); s.Route != (Tracked[int64]{Since: s.now}) {
 		t.Errorf("without a proxy object the route is %+v", s.Route)
-	}
-}
-
-func TestPlannedSince(t *testing.T) {
-	for _, tt := range []struct {
-		name        string
-		edit        func(*cluster.View)
-		wantRestart bool
-	}{
-		{"unchanged", func(*cluster.View) {}, false},
-		{"clients were disconnected", func(v *cluster.View) { v.Planned.Disconnected = true }, true},
-		{"in progress", func(v *cluster.View) { v.Switchover = &cluster.Switchover{} }, true},
-		{"another switchover", func(v *cluster.View) { v.Planned.ID = "2" }, true},
-	} {
-		s := newSentinel()
-		s.view.Planned = &cluster.PlannedSwitchover{ID: "1"}
-		s.read()
-		tt.edit(&s.view)
-		if s.read(); (s.Planned.Since == s.now) != tt.wantRestart {
-			t.Errorf("%s: got %+v at %s, want a restart: %t", tt.name, s.Planned, s.now, tt.wantRestart)
-		}
 	}
 }
 

@@ -28,9 +28,6 @@ type State struct {
 	Route Tracked[int64]
 	// Switchover is the current phase of a switchover, or the pending request for one.
 	Switchover Tracked[SwitchoverStage] `json:",omitzero"`
-	// Planned identifies the record of the last planned switchover. Planned.Since advances until
-	// that switchover has ended.
-	Planned Tracked[PlannedStage] `json:",omitzero"`
 	// Paused is true if the cluster was paused at the last observation.
 	Paused bool `json:",omitempty"`
 }
@@ -39,12 +36,6 @@ type State struct {
 type SwitchoverStage struct {
 	ID    string
 	Phase cluster.SwitchoverPhase
-}
-
-// PlannedStage identifies a version of a cluster.PlannedSwitchover.
-type PlannedStage struct {
-	ID           string
-	Disconnected bool
 }
 
 // StoreObservation is the evidence that the store works.
@@ -99,8 +90,6 @@ type DBObservation struct {
 	Missing Condition
 	// Disconnected holds while it is a healthy standby without a WAL receiver.
 	Disconnected Condition
-	// CaughtUp holds while it streams from the master and lags by at most MaxCatchUpLag.
-	CaughtUp Condition
 
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState
@@ -128,7 +117,6 @@ func (o *DBObservation) resetTimeouts(now mono.Time) {
 	o.Failing.Since = now
 	o.Missing.Since = now
 	o.Disconnected.Since = now
-	o.CaughtUp.Since = now
 	o.Generation.Since = now
 	o.Position.Since = now
 }

@@ -111,7 +111,7 @@ func TestPriorityOnlyBreaksTies(t *testing.T) {
 	p.True("preferred")
 	p.False("a has more WAL", fixture.AtPosition(1001, "a"))
 	p.False("b runs 0.17", fixture.Legacy("b"))
-	p.False("b has a slow disk", fixture.Disk(cluster.DiskSlow, "b"))
+	p.False("b has a full disk", fixture.Disk(cluster.DiskFull, "b"))
 	p.True("b has little to replay", received(1001+detector.MaxCatchUpLag))
 	p.False("b has much to replay", received(1001+detector.MaxCatchUpLag+1))
 	p.True("both have much to replay", received(5000+detector.MaxCatchUpLag+1))

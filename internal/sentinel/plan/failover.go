@@ -9,7 +9,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
-	"stolon/internal/sentinel/switchover"
 	"stolon/internal/sentinel/syncrep"
 )
 
@@ -35,7 +34,7 @@ func masterFailure(c *election.Cluster) string {
 func explainMasterUnhealthy(c *election.Cluster) string {
 	switch c.Detector.Diagnose(c.Master.DB) {
 	case detector.ForceFailed:
-		return switchover.ExplainForceFail(c.Detector, c.Master.KeeperUID)
+		return "the master was failed by an operator"
 	case detector.KeeperStopped:
 		return "the master's keeper was stopped"
 	case detector.KeeperSilent:

@@ -24,7 +24,6 @@ type fakeKeeper struct {
 	partitioned, outOfSync, impostor, alwaysStreams bool
 	ignoresSwitchover, shutdownFails, shutdownHangs bool
 
-	disk          cluster.DiskState
 	foreign       *cluster.ForeignData
 	needsResync   string // the UID of the DB that can't follow
 	override      string
@@ -55,9 +54,6 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		Foreign:    k.foreign,
 		Zone:       k.zone,
 		Priority:   k.priority,
-	}
-	if k.disk != "" {
-		info.DegradedDisks = []cluster.DegradedDisk{{Path: "/data", State: k.disk}}
 	}
 	if k.neverMaster {
 		info.CanBeMaster = new(false)

@@ -106,8 +106,6 @@ func newSimulation(in Input, silent map[string]time.Duration, mode FailureMode) 
 	// Nothing but the failure may change the master.
 	in.Operations, in.Suspicions = nil, nil
 	in.Switchover, in.Scheduled = nil, nil
-	in.Data.Cluster.Spec.SwitchoverOnDegraded = new(bool)
-	in.Data.Cluster.Spec.FailbackWindow = new(string)
 	for _, k := range in.Data.Keepers {
 		k.Status.ForceFail = false
 	}

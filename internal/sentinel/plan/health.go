@@ -10,7 +10,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
-	"stolon/internal/sentinel/switchover"
 )
 
 // recordKeepers registers new keepers, and records the detector's verdict about each keeper.
@@ -108,10 +107,6 @@ func recordDB(d *draft, db *cluster.DB) {
 }
 
 func explainUnhealthy(d *draft, db *cluster.DB, verdict detector.Verdict) string {
-	if switchover.FailedForDisk(d.detector, db.Spec.KeeperUID) {
-		return "its disk accepts no writes"
-	}
-
 	switch d.detector.Diagnose(db) {
 	case detector.ForceFailed:
 		return "an operator failed its keeper"

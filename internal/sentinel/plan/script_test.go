@@ -276,8 +276,6 @@ func (w *world) keeperFaults() commands {
 		"needs-resync": each(func(k *fakeKeeper) { k.needsResync = k.report.UID }),
 		// start-failures UID N: PostgreSQL has failed to start N times in a row.
 		"start-failures": func(a arguments) { w.keeper(a[0]).startFailures = int(w.number(a[1])) },
-		// disk UID [STATE]: a disk is in that cluster.DiskState, or healthy again.
-		"disk": func(a arguments) { w.keeper(a[0]).disk = cluster.DiskState(a.optional(1)) },
 		// foreign UID N: the keeper has data of another cluster, on timeline N.
 		"foreign": func(a arguments) {
 			w.keeper(a[0]).foreign = &cluster.ForeignData{ClusterUID: "cluster0", TimelineID: w.number(a[1])}
@@ -538,7 +536,6 @@ func encodeRecords(r cluster.Records) map[string]string {
 		"spec":                 r.SpecExtensions,
 		"requests/pause":       r.Pause,
 		"switchover/state":     r.Switchover,
-		"switchover/planned":   r.Planned,
 		"switchover/scheduled": r.Scheduled,
 	}
 	if r.Replayed.DBs != nil {

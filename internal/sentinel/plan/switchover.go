@@ -25,8 +25,6 @@ func advanceSwitchover(d *draft, c *election.Cluster, masterFailure string) bool
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
 		d.elected.PreviousDown = true
-	case switchover.ForceFail:
-		d.keeperOf(c.Master.DB).Status.ForceFail = true
 	}
 	return true
 }

@@ -30,7 +30,7 @@ func (m *machine) awaitProxies() Action {
 
 // repeat ends the attempt before the fence. A request stays, and starts another one.
 func (m *machine) repeat(why string) Action {
-	if m.sw.Cause != "" {
+	if m.sw.Scheduled {
 		return m.fail(m.sw.ID, why)
 	}
 	m.emit(m.target.Event(event.SwitchoverAborted, why))
@@ -58,7 +58,9 @@ func (m *machine) approachFence() Action {
 
 	m.emit(m.c.Master.Event(event.SwitchoverFenced, ""))
 	m.enter(sw, cluster.Stopping)
-	recordDisconnect(&m.step.Records, &sw)
+	if m.sw.Scheduled {
+		m.step.Records.Scheduled = nil // clients are disconnected for it only once
+	}
 	return Fence
 }
 

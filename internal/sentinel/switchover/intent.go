@@ -12,27 +12,15 @@ import (
 // takes long on a slow disk, and clients are served meanwhile.
 const unattendedTimeout = 5 * time.Minute
 
-// Method is how an Intent is carried out.
-type Method int
-
-const (
-	// Graceful passes through all phases, and can be rolled back.
-	Graceful Method = iota
-	// Immediate skips the preparation. If it fails, a failover follows instead of a rollback.
-	Immediate
-	// MarkFailed marks the master's keeper as "stolonctl failkeeper" does. The next pass continues
-	// with an Immediate switchover or a failover.
-	MarkFailed
-)
-
 // Intent is a policy's decision that the master should change now.
 type Intent struct {
-	Method Method
 	Target *election.Member
 	// Request is the request that it fulfills, or nil.
 	Request *cluster.Operation
-	// Cause is set if the sentinel starts it by itself.
-	Cause cluster.SwitchoverCause
+	// Scheduled is true if it fulfills the scheduled switchover.
+	Scheduled bool
+	// Immediate skips the preparation. If the switchover fails, a failover follows instead of a rollback.
+	Immediate bool
 	// Why is a clause for the history.
 	Why string
 }
@@ -47,32 +35,7 @@ func (m *machine) selectIntent() *Intent {
 	if request := records.Operation(cluster.OpSwitchover); request != nil {
 		return m.considerRequest(request)
 	}
-	if intent := m.considerSchedule(records.Scheduled); intent != nil {
-		return intent
-	}
-
-	cooldown := activeCooldown(c, records.Planned)
-	m.step.Records.Planned = cooldown
-	if !c.MasterServing() {
-		return nil
-	}
-
-	if shouldLeaveDisk(c) {
-		intent, obstacle := diskPolicy(c, cooldown)
-		if obstacle != nil {
-			m.wait(c.Master.Event(event.DiskSwitchoverBlocked, obstacle.Why))
-		}
-		return intent
-	}
-
-	if cooldown != nil {
-		return nil
-	}
-	intent, obstacle := failbackPolicy(c)
-	if obstacle != nil {
-		m.wait(preferredStandby(c).Event(event.FailbackDelayed, obstacle.Why))
-	}
-	return intent
+	return m.considerSchedule(records.Scheduled)
 }
 
 // considerRequest returns the intent of the request, or delays or refuses it.
@@ -115,31 +78,16 @@ func (m *machine) start(intent *Intent) Action {
 	}
 
 	master, id := m.c.Master, m.in.NewUID()
-	if isAutomatic(intent.Cause) {
-		m.step.Records.Planned = &cluster.PlannedSwitchover{
-			ID:           id,
-			ClusterUID:   m.c.Data.Cluster.UID,
-			Cause:        intent.Cause,
-			Keeper:       master.KeeperUID,
-			Disconnected: intent.Method == MarkFailed,
-			Failed:       intent.Method == MarkFailed,
-		}
-	}
 	sw := cluster.Switchover{
 		ID:         id,
 		Attempt:    id,
 		ClusterUID: m.c.Data.Cluster.UID,
 		Master:     master.UID,
 		Target:     intent.Target.UID,
-		Cause:      intent.Cause,
+		Scheduled:  intent.Scheduled,
 	}
 
-	switch intent.Method {
-	case MarkFailed:
-		m.emit(master.Event(event.MasterDiskFailed, intent.Why))
-		return ForceFail
-
-	case Immediate:
+	if intent.Immediate {
 		failed := master.Event(event.MasterFailed, intent.Why)
 		failed.Evidence = m.c.Detector.FailureEvidence(master.DB)
 		failed.Evidence.Facts = append(failed.Evidence.Facts,
@@ -164,13 +112,11 @@ func (m *machine) start(intent *Intent) Action {
 }
 
 // isWanted reports whether the intent of a switchover in preparation still exists. A request
-// takes precedence over all other intents.
+// takes precedence over a schedule.
 func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bool {
-	switch request := records.Operation(cluster.OpSwitchover); {
-	case sw.Cause == "":
-		return request != nil && request.ID == sw.ID
-	case request != nil:
-		return false
+	request := records.Operation(cluster.OpSwitchover)
+	if sw.Scheduled {
+		return request == nil && isDue(records.Scheduled, now)
 	}
-	return sw.Cause != cluster.CauseScheduled || isDue(records.Scheduled, now)
+	return request != nil && request.ID == sw.ID
 }

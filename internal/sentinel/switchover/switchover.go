@@ -54,8 +54,6 @@ const (
 	Fence
 	// Elect means that Step.Target must be elected. The old master is down.
 	Elect
-	// ForceFail means that the master's keeper must be marked as "stolonctl failkeeper" does.
-	ForceFail
 )
 
 // Step is the result of Advance.
@@ -205,21 +203,18 @@ func (m *machine) prepare() Action {
 
 // cancellation returns why the preparation should end regardless of its target, or "".
 func (m *machine) cancellation() string {
-	master := m.c.Master
 	switch {
 	case m.in.MasterFailure != "":
 		return m.in.MasterFailure
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
-	case m.sw.Cause == cluster.CauseDegradedDisk && master.Keeper.DiskRejectsWrites() && shouldLeaveDisk(m.c):
-		return "the disk accepts no more writes"
 	}
 	return ""
 }
 
 // mayRetarget reports whether the switchover was requested without a target, so that any standby will do.
 func (m *machine) mayRetarget() bool {
-	return m.sw.Cause == "" && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
+	return !m.sw.Scheduled && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
 }
 
 // targetLoss returns why waiting for the target is pointless, or "".
@@ -307,7 +302,6 @@ func (m *machine) elect(sw cluster.Switchover) Action {
 	m.step.Target = m.target
 	m.step.Why = fmt.Sprintf("the old master was shut down at %s", sw.Position)
 	m.enter(sw, cluster.Electing)
-	suspendFailback(m.c, &m.step.Records, &sw)
 	return Elect
 }
 

@@ -67,15 +67,17 @@ func progress(edit func(*cluster.SwitchoverProgress)) fixture.Edit {
 	return func(f *fixture.Cluster) { edit(f.M.Heartbeat.Info.SwitchoverProgress) }
 }
 
-func causedBy(cause cluster.SwitchoverCause) fixture.Edit {
-	return func(f *fixture.Cluster) { f.Records.Switchover.Cause, f.Records.Operations = cause, nil }
+// scheduled replaces the request of the switchover in progress by a schedule.
+func scheduled(f *fixture.Cluster) {
+	scheduledIn(0, "")(f)
+	f.Records.Switchover.Scheduled = true
+	f.Records.Operations = nil
 }
 
-func noHandover(f *fixture.Cluster)         { f.M.Heartbeat.Info.SwitchoverProgress = nil }
-func shutdownFailed(f *fixture.Cluster)     { f.M.Heartbeat.Info.SwitchoverProgress.Failed = "it hangs" }
-func lastRecordMissing(f *fixture.Cluster)  { f.A.Report.ReplayPos = 1000 }
-func requestWithdrawn(f *fixture.Cluster)   { f.Records.Operations = nil }
-func leaveDegradedDisks(f *fixture.Cluster) { f.Settings.SwitchoverOnDegraded = true }
+func noHandover(f *fixture.Cluster)        { f.M.Heartbeat.Info.SwitchoverProgress = nil }
+func shutdownFailed(f *fixture.Cluster)    { f.M.Heartbeat.Info.SwitchoverProgress.Failed = "it hangs" }
+func lastRecordMissing(f *fixture.Cluster) { f.A.Report.ReplayPos = 1000 }
+func requestWithdrawn(f *fixture.Cluster)  { f.Records.Operations = nil }
 
 func TestPreparingEndsWithTheFence(t *testing.T) {
 	lag := func(bytes wal.LSN) fixture.Edit {
@@ -148,7 +150,7 @@ func TestFenceAwaitsProxies(t *testing.T) {
 
 	p = fixture.Check(t, emits(event.SwitchoverFailed), fixture.All(prepared, drains, in(cluster.Draining), resumed("t")))
 	p.False("a request is repeated")
-	p.True("automatic", causedBy(cluster.CauseDegradedDisk))
+	p.True("scheduled", scheduled)
 }
 
 func TestPreparingIsCanceled(t *testing.T) {
@@ -163,28 +165,21 @@ func TestPreparingIsCanceled(t *testing.T) {
 	p.True("master's keeper unhealthy", fixture.KeeperUnhealthy("m"))
 	p.True("failkeeper", fixture.ForceFailed("m"))
 
-	stalled := fixture.All(leaveDegradedDisks, fixture.Disk(cluster.DiskStalled, "m"))
 	p = fixture.Check(t, emits(event.SwitchoverFailed), prepared)
 	p.False("requested")
 	p.True("request withdrawn", requestWithdrawn)
 	p.False("requested, another target is chosen", fixture.Unhealthy("a"))
 	p.True("requested for this target", fixture.Unhealthy("a"),
 		editRequest(func(op *cluster.Operation) { op.Args.To = "ka" }))
-	p.False("requested, the disk stalls", stalled)
-	p.False("automatic", causedBy(cluster.CauseDegradedDisk))
-	p.True("automatic, target unhealthy", causedBy(cluster.CauseDegradedDisk), fixture.Unhealthy("a"))
-	p.True("automatic, no checkpoint is possible", causedBy(cluster.CauseDegradedDisk), stalled)
+	p.False("scheduled", scheduled)
+	p.True("scheduled, target unhealthy", scheduled, fixture.Unhealthy("a"))
 }
 
-func TestFenceIsRecordedForTheCooldown(t *testing.T) {
-	planned := func(id string) fixture.Edit {
-		return func(f *fixture.Cluster) { f.Records.Planned = &cluster.PlannedSwitchover{ID: id} }
-	}
-
-	disconnected := func(f *fixture.Cluster) bool { return advance(f).Records.Planned.Disconnected }
-	p := fixture.Check(t, disconnected, prepared, causedBy(cluster.CauseDegradedDisk))
-	p.True("this switchover", planned("r"))
-	p.False("an earlier switchover", planned("earlier"))
+func TestFenceRemovesTheSchedule(t *testing.T) {
+	removed := func(f *fixture.Cluster) bool { return advance(f).Records.Scheduled == nil }
+	p := fixture.Check(t, removed, prepared, scheduled)
+	p.True("fenced")
+	p.False("not prepared", noHandover)
 }
 
 func TestTargetIsElectedWithTheLastRecord(t *testing.T) {
@@ -256,20 +251,4 @@ func TestUnreplicatedDataIsReported(t *testing.T) {
 	p.False("no inventory", inventory(nil))
 	p.False("synchronized to the target", func(f *fixture.Cluster) { f.A.Heartbeat.Info.SyncedSlots = []string{"app"} })
 	p.True("synchronized to another one", func(f *fixture.Cluster) { f.B.Heartbeat.Info.SyncedSlots = []string{"app"} })
-}
-
-func TestOperatorsSwitchoverSuspendsFailback(t *testing.T) {
-	suspended := func(f *fixture.Cluster) bool {
-		step := advance(f)
-		return step.Action == Elect && step.Records.Planned != f.Records.Planned
-	}
-
-	p := fixture.Check(t, suspended, shutDown(cluster.Replaying), func(f *fixture.Cluster) {
-		f.Settings.FailbackWindow = "02:00-04:00"
-	})
-	p.True("requested")
-	p.True("scheduled", causedBy(cluster.CauseScheduled))
-	p.False("automatic", causedBy(cluster.CauseFailback))
-	p.False("no failback window", func(f *fixture.Cluster) { f.Settings.FailbackWindow = "" })
-	p.False("failed for its disk", planned(cluster.PlannedSwitchover{Failed: true, Keeper: "km"}, 0))
 }

@@ -285,15 +285,6 @@ var table = []Bug{
 		"last-standby-reinitialized", by(invariants.ReinitKeepsStandby),
 		when(profile(world.Crashes), twoKeepers, fault(faults.Reinit)), allowReinitOfLast,
 	},
-	{ // S20
-		"switchover-cooldown-ignored", by(invariants.NoFlapping),
-		when(profile(world.DegradedDisks), fault(faults.DegradedDisk)), hideRecords(store.ExtPlanned),
-	},
-	{ // S20
-		"stalled-disk-failover-loses-wal", lostCommit,
-		when(scenario("disk-stalls-while-standbys-lag")),
-		editKeeperInfos(understateDegradedMaster),
-	},
 }
 
 func by(ids ...invariants.ID) []invariants.ID { return ids }

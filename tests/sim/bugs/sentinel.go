@@ -166,13 +166,6 @@ func allowReinitOfLast(p *world.Process, deps *world.Dependencies) {
 	})(p, deps)
 }
 
-// understateDegradedMaster makes a master with a degraded disk seem to have no more WAL than any standby.
-func understateDegradedMaster(info *cluster.KeeperInfo) {
-	if state := info.PostgresState; state != nil && state.Primary && len(info.DegradedDisks) > 0 {
-		state.XLogPos = 1
-	}
-}
-
 // keepHealthOnResume keeps "stolonctl resume" from resetting the master's health.
 func keepHealthOnResume(p *world.Process, deps *world.Dependencies) {
 	if p.Kind == world.Stolonctl {

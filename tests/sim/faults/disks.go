@@ -14,7 +14,7 @@ import (
 
 // monitorDisks leaves time for the three measurements that it takes to notice a degraded disk.
 func monitorDisks(c *world.Config) {
-	c.UseDiskMonitoring()
+	c.MonitorDisks = true
 	c.FaultPeriod += 2 * time.Minute
 }
 
@@ -28,7 +28,7 @@ func degradeDisk(n *Nemesis) (func(), time.Duration) {
 		}
 	}
 
-	state := rng.Pick(n.RNG, cluster.DiskSlow, cluster.DiskFull, cluster.DiskFailing, cluster.DiskStalled)
+	state := rng.Pick(n.RNG, cluster.DiskFull, cluster.DiskFailing, cluster.DiskStalled)
 	return n.DegradeDisk(keeper, state), n.RNG.Duration(10*time.Second, 90*time.Second)
 }
 

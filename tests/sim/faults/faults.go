@@ -93,7 +93,7 @@ var table = []Fault{
 	{Name: "partition-keeper-store", Weights: weights(5, 2, 8, 4, 0), Inject: disconnect(world.Keeper)},
 	{Name: "partition-keeper-and-proxy-store", Weights: weights(4, 2, 8, 0, 0), Inject: disconnectKeeperAndProxy},
 	{
-		Name: "partition-replication", Weights: weights(4, 2, 8, 0, 3).and(world.DegradedDisks, 5),
+		Name: "partition-replication", Weights: weights(4, 2, 8, 0, 3),
 		Inject: partitionReplication,
 	},
 	{Name: "partition-proxy-postgres", Weights: weights(3, 1, 6, 0, 3), Inject: partitionProxyFromPostgres},
@@ -118,7 +118,7 @@ var table = []Fault{
 		Optional: &Optional{Percent: 20},
 	},
 	{
-		Name: DegradedDisk, Weights: weights(15, 15, 15, 0, 0).and(world.DegradedDisks, 10), Inject: degradeDisk,
+		Name: DegradedDisk, Weights: weights(15, 15, 15, 0, 0), Inject: degradeDisk,
 		Optional: &Optional{Percent: 3, Applies: allowsFailover, Configure: monitorDisks},
 	},
 	{

@@ -87,7 +87,7 @@ func (c *Checker) checkElection(ch world.Change) {
 
 	c.durability.beginTerm(term{
 		keeper:              keeper,
-		lossless:            previous.Spec.SynchronousReplication || isSwitchover || c.maintenance.diskStillHangs(previous),
+		lossless:            previous.Spec.SynchronousReplication || isSwitchover,
 		mayLoseExternalData: c.promotion.incomplete(c.w, previous),
 	})
 }

@@ -36,7 +36,6 @@ const (
 	StableSyncList       ID = "S16"
 	NoElectionInPause    ID = "S18"
 	ReinitKeepsStandby   ID = "S19"
-	NoFlapping           ID = "S20"
 	SwitchoverRollback   ID = "W2"
 	SwitchoverIgnoresLag ID = "W3"
 	StandbyCluster       ID = "standby-cluster"
@@ -84,7 +83,6 @@ func All() []Invariant {
 		{StableSyncList, "standbys that are all slow do not replace each other", false},
 		{NoElectionInPause, "no master is elected while the cluster is paused", false},
 		{ReinitKeepsStandby, "reinit does not discard the last standby that could take over", false},
-		{NoFlapping, "degraded disks do not move the master back and forth", false},
 		{SwitchoverRollback, "the master restarts if a switchover loses its leader", false},
 		{SwitchoverIgnoresLag, "a switchover does not wait for a standby other than its target", false},
 		{StandbyCluster, "a standby cluster has no primary", false},

@@ -80,7 +80,6 @@ var nearMisses = []Scenario{
 	{"promotion-never-reported", promotionNeverReported, requires(asynchronous, twoStandbys, anyMaster, fullReports)},
 	{"promotion-completes-late", promotionCompletesLate, requires(selected, asynchronous, threeStandbys)},
 	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
-	{"disk-stalls-while-standbys-lag", diskStallsWhileStandbysLag, requires(monitoredDisks, asynchronous)},
 
 	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},

@@ -3,7 +3,6 @@ package scenarios
 import (
 	"time"
 
-	"stolon/internal/cluster"
 	"stolon/tests/sim/faults"
 	"stolon/tests/sim/world"
 )
@@ -143,16 +142,4 @@ func masterDiesWithinRecord(n *faults.Nemesis) {
 			defer n.KillHost(keeper)()
 		}
 	}
-}
-
-// diskStallsWhileStandbysLag expects that no standby replaces the master unless it has all WAL
-// (doc/protocol.md S20).
-func diskStallsWhileStandbysLag(n *faults.Nemesis) {
-	w, master := n.World, n.World.Master()
-	defer allowFailover(n)()
-	defer w.Network.Partition(n.ReplicationLinks(master)...)()
-	w.Sleep(n.RNG.Duration(500*time.Millisecond, 2*time.Second))
-
-	defer n.DegradeDisk(master, cluster.DiskStalled)()
-	awaitFailover(n, master, 45*time.Second)
 }

@@ -49,10 +49,6 @@ var (
 		Holds:     func(w *world.World) bool { return w.Config.PartialRecords },
 		Configure: func(c *world.Config) { c.PartialRecords = true },
 	}
-	monitoredDisks = Requirement{
-		Holds:     func(w *world.World) bool { return w.Config.MonitorDisks },
-		Configure: (*world.Config).UseDiskMonitoring,
-	}
 	threeStandbys = Requirement{
 		Holds:     func(w *world.World) bool { return len(standbys(w)) >= 3 },
 		Configure: func(c *world.Config) { c.Keepers = 4 },

@@ -44,7 +44,6 @@ type Change struct {
 	Proxies   []*cluster.ProxyInfo
 
 	Switchover *cluster.Switchover
-	Planned    *cluster.PlannedSwitchover
 	Resyncs    []*cluster.ForceResync
 	Pause      *cluster.Pause
 	Resumed    bool // the pause record was deleted
@@ -78,8 +77,6 @@ func (s *Store) decodeChange(raw kv.Change) Change {
 			}
 		case s.Keys.ExtKey(store.ExtSwitchover):
 			ch.Switchover = Decode[cluster.Switchover](pair, "")
-		case s.Keys.ExtKey(store.ExtPlanned):
-			ch.Planned = Decode[cluster.PlannedSwitchover](pair, "")
 		case s.Keys.ExtKey(store.ExtPause):
 			ch.Pause = Decode[cluster.Pause](pair, "")
 		default:

@@ -30,7 +30,6 @@ const (
 	Upgrade        Profile = "upgrade"      // no faults; processes are replaced by the other version
 	Disturbances   Profile = "disturbances" // the default timeouts, and faults that must not change the master
 	PartialCrashes Profile = "partial-crashes"
-	DegradedDisks  Profile = "degraded-disks"
 )
 
 // Config describes the cluster and the faults of one run.
@@ -173,12 +172,6 @@ func (c *Config) UseSynchronous(minStandbys, maxStandbys uint16) {
 
 // UseAsynchronous disables synchronous replication.
 func (c *Config) UseAsynchronous() { c.Spec.SynchronousReplication = new(false) }
-
-// UseDiskMonitoring makes keepers measure their volumes, and the master leave a degraded one.
-func (c *Config) UseDiskMonitoring() {
-	c.MonitorDisks = true
-	c.Spec.SwitchoverOnDegraded = new(true)
-}
 
 // Synchronous reports whether the cluster starts with synchronous replication.
 func (c *Config) Synchronous() bool { return c.Spec.Settings().Synchronous() }

@@ -106,8 +106,6 @@ func (p *Process) measureDisks(begin func(path string)) ([]postgresql.Disk, erro
 			case <-p.alive.Done():
 				return nil, errKilled
 			}
-		case cluster.DiskSlow:
-			disk.Fsync = 3 * time.Second
 		case cluster.DiskFull:
 			disk.Free = 1 << 30
 		case cluster.DiskFailing:
