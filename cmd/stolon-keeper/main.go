@@ -23,10 +23,6 @@ import (
 	"stolon/internal/postgresql/walrestore"
 )
 
-// statusRemoved is the exit status of a keeper that was removed from the cluster and must not be
-// restarted. The systemd unit lists it in RestartPreventExitStatus=.
-const statusRemoved = daemon.ExitStatus(3)
-
 func main() {
 	if os.Getpid() == 1 {
 		os.Exit(pid1.Run(os.Args[1:], os.Stderr))
@@ -142,11 +138,6 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		}
 
 		k.ServeHealth(s.Mux)
-		err = k.Run(ctx)
-		if errors.Is(err, keeper.ErrQuitRequested) {
-			s.Log.Info(err.Error())
-			return statusRemoved
-		}
-		return err
+		return k.Run(ctx)
 	})
 }

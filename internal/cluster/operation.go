@@ -32,8 +32,6 @@ const (
 	// OpCrash stops PostgreSQL in immediate mode, for a drill. While the operation exists, the keeper leaves it
 	// down for a limited time, so that another DB is elected.
 	OpCrash OperationKind = "crash"
-	// OpQuit shuts a keeper process down, as its service manager would. Its result is OperationStarted.
-	OpQuit OperationKind = "quit"
 	// OpCheckParameters validates a change of pgParameters without applying it.
 	OpCheckParameters OperationKind = "parameters"
 	// OpInventory lists what PostgreSQL doesn't replicate.
@@ -49,7 +47,6 @@ const (
 	LeadingSentinel
 	AllKeepers
 	KeeperOfDB        // ClusterUID and DBUID; a restarted keeper executes the operation again
-	KeeperProcess     // BootUUID
 	KeeperProcessOfDB // ClusterUID, DBUID and BootUUID
 )
 
@@ -73,7 +70,6 @@ var operationKinds = map[OperationKind]OperationTraits{
 	OpRestart:         {Name: "restart", Executor: KeeperOfDB},
 	OpReload:          {Name: "reload", Executor: KeeperOfDB},
 	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, NeedsLeader: true},
-	OpQuit:            {Name: "keeper shutdown", Executor: KeeperProcess},
 	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers},
 	OpInventory:       {Name: "inventory", Executor: AllKeepers},
 }
@@ -132,8 +128,6 @@ func (op Operation) IsFor(self OperationTarget) bool {
 		return true
 	case KeeperOfDB:
 		return sameDB
-	case KeeperProcess:
-		return sameProcess
 	case KeeperProcessOfDB:
 		return sameDB && sameProcess
 	default:

@@ -20,7 +20,6 @@ func TestOperationIsOnlyForItsTarget(t *testing.T) {
 		OpRestart:         {true, false, false, true, false},
 		OpReload:          {true, false, false, true, false},
 		OpCrash:           {true, false, false, false, false},
-		OpQuit:            {true, true, true, false, false},
 		OpCheckParameters: {true, true, true, true, true},
 		OpInventory:       {true, true, true, true, true},
 		"unknown":         {false, false, false, false, false},

@@ -21,9 +21,6 @@ func TestFailkeeperAndRemovekeeper(t *testing.T) {
 	if !f.data().Keepers["keeper1"].Status.ForceFail {
 		t.Error("failkeeper did nothing")
 	}
-	f.mustFail("keeper keeper2 is running, so it would register again within seconds. Stop it first", "", "removekeeper",
-		"keeper2")
-	f.markStopping("keeper2")
 	f.mustRun("", "removekeeper", "keeper2")
 	cd := f.data()
 	removed := cd.Keepers["keeper2"] == nil && cd.DBOf("keeper2") == nil

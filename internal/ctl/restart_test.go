@@ -18,3 +18,17 @@ func TestRestartPreconditions(t *testing.T) {
 		t.Errorf("restart --pending: %+v", r)
 	}
 }
+
+// A failover may move the master while the prompt waits for an answer.
+func TestKeeperElectedDuringPromptIsNotRestarted(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.upgradeProcesses()
+	f.markStreaming("keeper2")
+	f.columns, f.stdin = 80, yesAfter(func() { f.elect("keeper2") })
+
+	r := f.run("", "restart", "keeper2")
+	if r.code != 1 || !strings.Contains(r.stderr, "keeper2: not restarted: the master has moved in the meantime") {
+		t.Errorf("restart: %+v", r)
+	}
+}

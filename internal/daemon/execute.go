@@ -1,10 +1,8 @@
 package daemon
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
@@ -12,12 +10,6 @@ import (
 
 	"stolon/internal/flagutil"
 )
-
-// ExitStatus is an error that makes Execute return this status without logging anything.
-type ExitStatus int
-
-// Error implements error.
-func (s ExitStatus) Error() string { return "exit status " + strconv.Itoa(int(s)) }
 
 // Execute runs a daemon's root command with flags from the environment and from args, and returns
 // the exit status. An error is logged as one fatal line.
@@ -37,9 +29,6 @@ func Execute(
 	}
 	if err == nil {
 		return 0
-	}
-	if status, ok := errors.AsType[ExitStatus](err); ok {
-		return int(status)
 	}
 
 	newLogger(cmd, stderr, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(err.Error())

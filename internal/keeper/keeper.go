@@ -31,9 +31,6 @@ import (
 	"stolon/internal/tcpdial"
 )
 
-// ErrQuitRequested reports that an operator has stopped the keeper with "stolonctl removekeeper --stop".
-var ErrQuitRequested = errors.New("stopped because an operator is removing this keeper from the cluster")
-
 // Keeper is one keeper process.
 type Keeper struct {
 	opts        Options
@@ -67,7 +64,6 @@ type Keeper struct {
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
 	statusChanged   mono.Signal // wakes the publisher
-	quit            func()      // ends Run, which sets it
 }
 
 // New validates the options and loads the local state.
@@ -255,13 +251,8 @@ func (k *Keeper) newArchiver() *archive.Archiver {
 	})
 }
 
-// Run manages the instance until ctx ends, then shuts it down gracefully and returns nil. It returns
-// ErrQuitRequested if an operator has ended it.
+// Run manages the instance until ctx ends, then shuts it down gracefully and returns nil.
 func (k *Keeper) Run(ctx context.Context) error {
-	ctx, quit := context.WithCancelCause(ctx)
-	defer quit(nil)
-	k.quit = func() { quit(ErrQuitRequested) }
-
 	defer k.servePeers(ctx)()
 
 	k.log.Info("keeper uid", zap.String("uid", k.uid)) // the field name is that of 0.17
@@ -287,9 +278,6 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	if k.opts.RoleHook != nil && k.status.load().cluster.PauseID() == "" { // PostgreSQL outlives a paused keeper
 		k.roleHook.report(loopCtx, roleStopped)
-	}
-	if errors.Is(context.Cause(ctx), ErrQuitRequested) {
-		return ErrQuitRequested
 	}
 	return nil
 }

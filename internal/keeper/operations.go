@@ -38,7 +38,6 @@ type operationWorker struct {
 
 func (k *Keeper) newOperationWorkers() []*operationWorker {
 	return []*operationWorker{
-		{kind: cluster.OpQuit, execute: k.executeQuit, wake: mono.NewSignal()},
 		{kind: cluster.OpCheckParameters, execute: k.executeParameterCheck, wake: mono.NewSignal()},
 		{kind: cluster.OpInventory, execute: k.executeInventory, wake: mono.NewSignal()},
 	}
@@ -76,11 +75,6 @@ func (w *operationWorker) run(ctx context.Context, source statusSource, changed 
 			changed.Notify()
 		}
 	}
-}
-
-func (k *Keeper) executeQuit(context.Context, cluster.Operation) cluster.Result {
-	k.quit()
-	return cluster.Result{State: cluster.OperationStarted}
 }
 
 func (k *Keeper) executeInventory(ctx context.Context, op cluster.Operation) cluster.Result {

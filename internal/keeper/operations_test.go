@@ -243,27 +243,6 @@ func TestUnannouncedRestartIsRetried(t *testing.T) {
 	})
 }
 
-// Only the targeted keeper process quits.
-func TestQuitOperationStopsKeeper(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := running(t, nil)
-		for _, boot := range []string{"boot0", "boot1"} {
-			withdraw := h.submit(cluster.Operation{
-				ID: "r", Kind: cluster.OpQuit, Target: cluster.OperationTarget{BootUUID: boot},
-			})
-			settle(time.Second)
-			if stopped := h.info().Stopping; stopped != (boot == "boot1") {
-				t.Errorf("quit for process %s: %v", boot, stopped)
-			}
-			_ = withdraw()
-		}
-		if err := <-h.done; !errors.Is(err, ErrQuitRequested) {
-			t.Errorf("Run returned %v", err)
-		}
-		h.wantCalls("quit requested", "stop fast")
-	})
-}
-
 // A keeper reports what its PostgreSQL would accept for as long as the operation exists, and changes nothing.
 func TestParameterCheckOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -128,7 +128,7 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 		string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpCrash})),
 	)
 	put(t, c, c.Raw().OperationKey(cluster.OpRestart), `{"kind":"restart"}`)
-	put(t, c, c.Raw().OperationKey(cluster.OpQuit), `{"id":`)
+	put(t, c, c.Raw().OperationKey(cluster.OpReinit), `{"id":`)
 	put(t, c, c.Raw().OperationKey(cluster.OpReload), string(store.Encode(reload)))
 
 	got, err := c.Operations().Requests(t.Context())

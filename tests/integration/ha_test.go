@@ -420,36 +420,34 @@ func TestDeadKeeperIsRemoved(t *testing.T) {
 	awaitStandby(c, spare)
 }
 
-// "stolonctl removekeeper" refuses the master and a keeper that runs, unless it is to stop that; a
-// removed standby comes back with a new db (HA-12).
+// "stolonctl removekeeper" refuses the master. A removed standby comes back with a new db, whether its
+// keeper was stopped or running (HA-12).
 func TestRemoveKeeper(t *testing.T) {
 	forEachVariant(t, both, 3, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
-		for _, k := range []*harness.Keeper{master, standby} {
-			if _, _, code := c.RunCtl("", "removekeeper", k.UID); code == 0 {
-				c.t.Errorf("removekeeper of %s succeeded, which runs", k.UID)
-			}
+		if _, _, code := c.RunCtl("", "removekeeper", master.UID); code == 0 {
+			c.t.Error("removekeeper of the master succeeded")
 		}
+
 		old := c.DB(standby).UID
 		if v.sync() {
-			c.Ctl("removekeeper", "--stop", standby.UID)
-			if status := standby.AwaitExit(waitTimeout); status != 3 || standby.Postmaster() != 0 {
-				c.t.Errorf("the keeper has ended with status %d, and its PostgreSQL is process %d", status, standby.Postmaster())
-			}
+			c.Ctl("removekeeper", standby.UID)
 		} else {
 			standby.Stop()
 			c.Ctl("removekeeper", standby.UID)
+			if n := len(c.Data().Keepers); n != 2 {
+				c.t.Errorf("%d keepers left, want 2", n)
+			}
+			standby.Start()
 		}
-		if n := len(c.Data().Keepers); n != 2 {
-			c.t.Errorf("%d keepers left, want 2", n)
-		}
+
 		c.insert(1)
-		standby.Start()
+		c.AwaitData(waitTimeout, "the keeper has a new db", func(cd *cluster.ClusterData) bool {
+			db := cd.DBOf(standby.UID)
+			return db != nil && db.UID != old && db.Status.Healthy && db.Status.CurrentGeneration > 0
+		})
 		c.awaitRows(standby, "1")
-		if got := c.DB(standby).UID; got == old {
-			c.t.Errorf("the db is still %s", got)
-		}
 	})
 }
 
