@@ -184,9 +184,6 @@ type PostgresState struct {
 	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is the reason for the last of them, if known. It is informational.
 	StartError string `json:"startError,omitempty"`
-	// Killed reports that an operator had the keeper kill PostgreSQL for a drill. StartFailures is
-	// MaxStartFailures then, because it isn't started before another DB is the master.
-	Killed bool `json:"killed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.
 	RestartDue bool `json:"restartDue,omitempty"`

@@ -29,9 +29,6 @@ const (
 	OpRestart OperationKind = "restart"
 	// OpReload makes PostgreSQL reload its configuration.
 	OpReload OperationKind = "reload"
-	// OpCrash stops PostgreSQL in immediate mode, for a drill. While the operation exists, the keeper leaves it
-	// down for a limited time, so that another DB is elected.
-	OpCrash OperationKind = "crash"
 	// OpCheckParameters validates a change of pgParameters without applying it.
 	OpCheckParameters OperationKind = "parameters"
 	// OpInventory lists what PostgreSQL doesn't replicate.
@@ -46,8 +43,7 @@ const (
 	UnknownExecutor Executor = iota // of a kind that this version doesn't know
 	LeadingSentinel
 	AllKeepers
-	KeeperOfDB        // ClusterUID and DBUID; a restarted keeper executes the operation again
-	KeeperProcessOfDB // ClusterUID, DBUID and BootUUID
+	KeeperOfDB // ClusterUID and DBUID; a restarted keeper executes the operation again
 )
 
 // OperationTraits describes a kind of operation.
@@ -69,7 +65,6 @@ var operationKinds = map[OperationKind]OperationTraits{
 	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
 	OpRestart:         {Name: "restart", Executor: KeeperOfDB},
 	OpReload:          {Name: "reload", Executor: KeeperOfDB},
-	OpCrash:           {Name: "drill", Executor: KeeperProcessOfDB, NeedsLeader: true},
 	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers},
 	OpInventory:       {Name: "inventory", Executor: AllKeepers},
 }
@@ -87,12 +82,11 @@ func OperationKinds() []OperationKind {
 type OperationTarget struct {
 	ClusterUID string `json:"clusterUID,omitempty"`
 	KeeperUID  string `json:"keeperUID,omitempty"`
-	BootUUID   string `json:"bootUUID,omitempty"` // of the keeper's process
 	DBUID      string `json:"dbUID,omitempty"`
 	Generation int64  `json:"generation,omitempty"` // of the DB; only OpReinit checks it
 }
 
-// TargetOf returns the target that identifies db and its keeper. The caller adds a BootUUID if it needs one.
+// TargetOf returns the target that identifies db and its keeper.
 func (c *ClusterData) TargetOf(db *DB) OperationTarget {
 	return OperationTarget{
 		ClusterUID: c.Cluster.UID, KeeperUID: db.Spec.KeeperUID, DBUID: db.UID, Generation: db.Generation,
@@ -121,15 +115,12 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	sameProcess := op.Target.BootUUID == self.BootUUID
 
 	switch op.Kind.Traits().Executor {
 	case AllKeepers:
 		return true
 	case KeeperOfDB:
 		return sameDB
-	case KeeperProcessOfDB:
-		return sameDB && sameProcess
 	default:
 		return false
 	}

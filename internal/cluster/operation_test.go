@@ -19,7 +19,6 @@ func TestOperationIsOnlyForItsTarget(t *testing.T) {
 		OpReinit:          {false, false, false, false, false},
 		OpRestart:         {true, false, false, true, false},
 		OpReload:          {true, false, false, true, false},
-		OpCrash:           {true, false, false, false, false},
 		OpCheckParameters: {true, true, true, true, true},
 		OpInventory:       {true, true, true, true, true},
 		"unknown":         {false, false, false, false, false},

@@ -57,7 +57,6 @@ const (
 	RecoveringLocally       Code = "recovering-locally"
 	FollowedTimelineBehind  Code = "followed-timeline-behind"
 	FollowedTimelineUnknown Code = "followed-timeline-unknown"
-	KilledForDrill          Code = "killed-for-drill"
 	KeeperStopping          Code = "keeper-stopping"
 	StartPaused             Code = "start-paused"
 	StopPaused              Code = "stop-paused"
@@ -97,7 +96,6 @@ const (
 	ListenAddressChanged Code = "listen-address-changed"
 	LoginsBroken         Code = "logins-broken"
 	OperatorRestart      Code = "operator-restart"
-	OperatorDrill        Code = "operator-drill"
 	OperatorReload       Code = "operator-reload"
 	CreatedTimeline      Code = "created-timeline"
 	SwitchoverTo         Code = "switchover-to"
@@ -255,10 +253,6 @@ var keeperEvents = []Definition{
 		Params: []string{"followed", "timeline"},
 	},
 	{
-		Code: KilledForDrill, Class: ClassReason, Severity: Info,
-		Text: "PostgreSQL was killed for a drill, and stays down until another keeper has the master",
-	},
-	{
 		Code: KeeperStopping, Class: ClassReason, Severity: Info,
 		Text: "the keeper is stopping, so PostgreSQL is not started",
 	},
@@ -366,7 +360,6 @@ var keeperEvents = []Definition{
 	},
 	{Code: LoginsBroken, Class: ClassReason, Severity: Info, Text: "every login failed with an error of the server"},
 	{Code: OperatorRestart, Class: ClassReason, Severity: Info, Text: "an operator requested a restart"},
-	{Code: OperatorDrill, Class: ClassReason, Severity: Info, Text: "an operator requested a drill"},
 	{Code: OperatorReload, Class: ClassReason, Severity: Info, Text: "an operator requested a reload"},
 	{
 		Code: CreatedTimeline, Class: ClassReason, Severity: Info,

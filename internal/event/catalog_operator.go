@@ -10,7 +10,6 @@ const (
 	RemovekeeperRequested Code = "removekeeper-requested"
 	ReinitRequested       Code = "reinit-requested"
 	RestartRequested      Code = "restart-requested"
-	CrashRequested        Code = "crash-requested"
 	Paused                Code = "pause-started"
 	Resumed               Code = "pause-ended"
 	SwitchoverScheduled   Code = "switchover-scheduled"
@@ -26,7 +25,6 @@ var operatorEvents = []Definition{
 	{Code: RemovekeeperRequested, Class: ClassHistory, Severity: Info, Text: "removekeeper requested"},
 	{Code: ReinitRequested, Class: ClassHistory, Severity: Info, Text: "reinit requested"},
 	{Code: RestartRequested, Class: ClassHistory, Severity: Info, Text: "restart requested"},
-	{Code: CrashRequested, Class: ClassHistory, Severity: Info, Text: "crash requested, as a drill"},
 	{Code: Paused, Class: ClassHistory, Severity: Info, Text: "paused"},
 	{Code: Resumed, Class: ClassHistory, Severity: Info, Text: "resumed"},
 	{Code: SwitchoverScheduled, Class: ClassHistory, Severity: Info, Text: "switchover scheduled"},

@@ -126,11 +126,6 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 		Forked:             forked != "" && forked == db.UID,
 		UnverifiedStandbys: s.instance.Unverified,
 	}
-	if in.IsHeldDownForDrill() {
-		// The sentinel need not wait for starts that won't happen.
-		st.Killed = true
-		st.StartFailures, st.StartError = cluster.MaxStartFailures, ""
-	}
 	if login := s.login(); report.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
 		st.Login = login
 	}

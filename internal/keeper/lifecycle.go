@@ -185,21 +185,6 @@ func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error 
 	return r.shutDown(ctx, postgresql.FastAfterArchiveCommand, stopTimeout) // the archiver resumes later
 }
 
-// crash executes reconcile.Crash.
-func (r *reconciler) crash(ctx context.Context, step reconcile.Crash) error {
-	r.log.Warn("stopping postgres in immediate mode to simulate a crash", zap.Stringer("why", step.Reason))
-	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
-	err := r.process.Stop(ctx, postgresql.Immediate)
-	r.resetInstance()
-	if err != nil {
-		return err
-	}
-
-	r.monitor.RecordStopped() // before the result can be published
-	r.apply(reconcile.Killed{Operation: step.Operation, Now: r.clock()})
-	return nil
-}
-
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout.
 func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
 	if r.monitor.Observation().Login().IsFatal() {

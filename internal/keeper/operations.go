@@ -66,7 +66,6 @@ func (w *operationWorker) run(ctx context.Context, source statusSource, changed 
 		s := source.load()
 		self := cluster.OperationTarget{
 			ClusterUID: s.cluster.ClusterUID,
-			BootUUID:   s.cluster.BootUUID,
 			DBUID:      s.stored.DB.UID,
 		}
 		op, exists := s.cluster.Requests.Operations[w.kind]

@@ -13,7 +13,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
 
@@ -30,21 +29,6 @@ func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
 		h.t.Fatal(err)
 	}
 	return submission.Withdraw
-}
-
-// requestCrash submits a drill for the keeper process with that boot UUID, under a running sentinel.
-func (h *harness) requestCrash(boot string) (withdraw func() error) {
-	h.t.Helper()
-	if _, err := h.client.Raw().Commit(h.t.Context(), nil,
-		[]kv.Op{
-			{Key: h.client.Raw().SentinelKey("s"), Value: store.Encode(cluster.SentinelInfo{InfoUID: "i"})},
-		}); err != nil {
-		h.t.Fatal(err)
-	}
-	op := operationOn(cluster.OpCrash, "r", "db1")
-	op.Target.BootUUID = boot
-	withdraw = h.submit(op)
-	return withdraw
 }
 
 func TestRestartOperationIsExecutedOnce(t *testing.T) {
@@ -94,119 +78,6 @@ func TestReloadOperationIsExecutedOnce(t *testing.T) {
 			}
 			_ = withdraw()
 		}
-	})
-}
-
-// A drill kills the targeted instance once. It stays down until another DB is the master, but no longer than a failover
-// takes, and only while the operation exists.
-func TestDrillKeepsMasterDownUntilFailover(t *testing.T) {
-	killed := []string{"stop immediate"}
-	for _, tt := range []struct {
-		name, boot string
-		then       func(h *harness, withdraw func() error)
-		wait       time.Duration
-		before     []string // the calls until then
-		after      []string
-	}{
-		{name: "another process is targeted", boot: "boot9"},
-		{
-			name:   "another db is elected",
-			boot:   "boot1",
-			before: killed,
-			after:  []string{"start"},
-			wait:   time.Second,
-			then: func(h *harness, _ func() error) {
-				h.edit(func(cd *cluster.ClusterData) {
-					cd.DBs["db2"] = &cluster.DB{
-						UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleMaster},
-					}
-					cd.Cluster.Status.Master = "db2"
-				})
-			},
-		},
-		{name: "no db can be elected", boot: "boot1", before: killed, after: []string{"start", "reload"}, wait: time.Minute},
-		{
-			name:   "the command ends",
-			boot:   "boot1",
-			before: killed,
-			after:  []string{"start", "reload"},
-			wait:   time.Second,
-			then:   func(_ *harness, withdraw func() error) { _ = withdraw() },
-		},
-		{
-			name:   "a pause begins",
-			boot:   "boot1",
-			before: killed,
-			after:  []string{"start", "reload"},
-			wait:   time.Second,
-			then:   func(h *harness, _ func() error) { h.pause() },
-		},
-		{
-			name:   "the keeper is started again",
-			boot:   "boot1",
-			before: killed,
-			after:  []string{"start", "reload"},
-			wait:   time.Second,
-			then: func(h *harness, _ func() error) {
-				h.stop()
-				h.start()
-				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-			},
-		},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				h := running(t, nil)
-				defer func() { h.stop() }()
-				settle(time.Second)
-				h.pg.takeCalls()
-				withdraw := h.requestCrash(tt.boot)
-				defer func() { _ = withdraw() }()
-				settle(20 * time.Second)
-				h.wantCalls("requested", tt.before...)
-				down := len(tt.before) > 0
-				i := h.info()
-				signs := []bool{
-					i.Results[cluster.OpCrash].ID == "r",
-					i.PostgresState.Killed,
-					!i.PostgresState.Healthy,
-					i.PostgresState.StartFailures >= cluster.MaxStartFailures,
-				}
-				if slices.Contains(signs, !down) {
-					t.Errorf("reported %+v, %+v", i, i.PostgresState)
-				}
-				if tt.then != nil {
-					tt.then(h, withdraw)
-				}
-				settle(tt.wait)
-				h.wantCalls("afterwards", tt.after...)
-				if i := h.info(); i.PostgresState.Killed || i.PostgresState.StartFailures != 0 {
-					t.Errorf("afterwards it reports %+v", i.PostgresState)
-				}
-			})
-		})
-	}
-}
-
-// A pause that begins at that moment leaves nothing down that no operator has stopped.
-func TestPauseEndsDrill(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := running(t, nil)
-		defer func() { h.stop() }()
-		settle(time.Second)
-		h.pg.takeCalls()
-		var paused atomic.Bool
-		h.setHook(func(context.Context, memory.Request) error {
-			if dir, _ := (fakeDataDir{h.pg}).Inspect(context.Background()); !dir.Running &&
-				paused.CompareAndSwap(false, true) {
-				h.pause()
-			}
-			return nil
-		})
-		withdraw := h.requestCrash("boot1")
-		settle(time.Minute)
-		h.wantCalls("paused after the crash", "stop immediate", "start", "reload")
-		_ = withdraw()
 	})
 }
 

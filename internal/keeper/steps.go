@@ -57,8 +57,6 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 		return r.stop(ctx, step)
 	case reconcile.Restart:
 		return r.restart(ctx, step)
-	case reconcile.Crash:
-		return r.crash(ctx, step)
 	case reconcile.Promote:
 		return cancelable(func(ctx context.Context) error { return r.promote(ctx, in, step) })
 	case reconcile.Reload:
@@ -176,8 +174,6 @@ func describe(step reconcile.Step) stepInfo {
 		return stepInfo{"stop", stopping, event.StopFailed, ""}
 	case reconcile.Restart:
 		return stepInfo{"restart", starting, failed, ""}
-	case reconcile.Crash:
-		return stepInfo{"crash", starting, failed, ""}
 	case reconcile.Promote:
 		return stepInfo{"promote", "PostgreSQL is being promoted", event.PromoteFailed, ""}
 	case reconcile.Reload:

@@ -300,7 +300,7 @@ func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInf
 		return Copying, fmt.Sprintf("%d %%", min(99, 100*backup.Done/backup.Total))
 	case st != nil && st.Healthy:
 		return b.replicationState(k, db, info)
-	case st != nil && st.StartFailures > 0 && !st.Killed:
+	case st != nil && st.StartFailures > 0:
 		return StartFailing, st.StartError
 	case st == nil || db.Status.CurrentGeneration == 0:
 		return provisioningStates[db.Spec.InitMode], info.Activity

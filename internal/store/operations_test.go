@@ -19,7 +19,6 @@ import (
 func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 	needsLeader := map[cluster.OperationKind]bool{
 		cluster.OpSwitchover: true,
-		cluster.OpCrash:      true,
 		cluster.OpReinit:     true,
 	}
 	for _, kind := range cluster.OperationKinds() {
@@ -125,7 +124,7 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 		t,
 		c,
 		c.Raw().OperationKey(cluster.OpSwitchover),
-		string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpCrash})),
+		string(store.Encode(cluster.Operation{ID: "2", Kind: cluster.OpRestart})),
 	)
 	put(t, c, c.Raw().OperationKey(cluster.OpRestart), `{"kind":"restart"}`)
 	put(t, c, c.Raw().OperationKey(cluster.OpReinit), `{"id":`)

@@ -88,39 +88,26 @@ func switchToUnlisted(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// drill measures a switchover, and a failover after a crash. The old master comes back as a
-// standby.
+// drill measures a switchover. The old master comes back as a standby.
 func drill(t *testing.T, c *harness.Cluster) {
 	t.Helper()
+	c.AwaitHealthy(waitTimeout, 3)
+	c.AwaitSynchronous(waitTimeout)
+	master, _ := c.Roles()
 	proxy := c.Proxies[0].SQL()
-	for _, args := range [][]string{{"drill"}, {"drill", "--kill"}} {
-		c.AwaitHealthy(waitTimeout, 3)
-		c.AwaitSynchronous(waitTimeout)
-		master, _ := c.Roles()
-		pid := master.Postmaster()
-		output := c.Ctl(append(args, "--yes", "--connect", proxy.ConnInfo())...)
-		t.Logf("%v: %s", args, output)
-		if !strings.Contains(output, "the longest pause was ") ||
-			!strings.Contains(output, "no acknowledged row is missing") {
-			t.Errorf("stolonctl %v printed %q", args, output)
-		}
-		now, _ := c.Roles()
-		if now == master || !strings.Contains(output, " keeper "+master.UID) ||
-			!strings.Contains(output, " keeper "+now.UID) {
-			t.Errorf("stolonctl %v: %s was the master, and %s is; it printed %q", args, master.UID, now.UID, output)
-		}
-		c.AwaitHealthy(waitTimeout, 3)
-		if master.Postmaster() == pid {
-			t.Errorf("stolonctl %v: PostgreSQL of %s is still process %d", args, master.UID, pid)
-		}
-		if left := proxy.Query("select to_regclass('stolon_drill') is null"); left != "true" && left != "t" {
-			t.Errorf("stolonctl %v: the table is left: %q", args, left)
-		}
+
+	output := c.Ctl("drill", "--yes", "--connect", proxy.ConnInfo())
+	if !strings.Contains(output, "the longest pause was ") || !strings.Contains(output, "no acknowledged row is missing") {
+		t.Errorf("stolonctl drill printed %q", output)
 	}
-	if output := c.Ctl("history", "--explain",
-		"1"); !strings.Contains(output, "its keeper reported that it had killed PostgreSQL for a drill") ||
-		!strings.Contains(output, "No acknowledged commit.") {
-		t.Errorf("stolonctl explains the drill by %q", output)
+	now, _ := c.Roles()
+	if now == master || !strings.Contains(output, " keeper "+master.UID) || !strings.Contains(output, " keeper "+now.UID) {
+		t.Errorf("%s was the master, and %s is; stolonctl drill printed %q", master.UID, now.UID, output)
+	}
+
+	c.AwaitHealthy(waitTimeout, 3)
+	if left := proxy.Query("select to_regclass('stolon_drill') is null"); left != "true" && left != "t" {
+		t.Errorf("the table is left: %q", left)
 	}
 }
 

@@ -24,7 +24,6 @@ func (r Started) applyTo(s *State) {
 	s.Lifecycle = Launched
 	s.StartedAt = r.Now
 	s.StopCause = NotStopped
-	s.Drill = Drill{}
 	if s.Restart == RestartInProgress {
 		s.Restart = RestartComplete
 	}
@@ -56,7 +55,7 @@ func (r MasterLostWAL) applyTo(s *State) {
 	s.StartFailures.Count = max(s.StartFailures.Count, cluster.MaxStartFailures)
 }
 
-// StopBegun means that the instance is about to be stopped by the step, which is a Stop, Restart, Crash or
+// StopBegun means that the instance is about to be stopped by the step, which is a Stop, Restart or
 // StopForSwitchover.
 type StopBegun struct {
 	Step     Step
@@ -71,8 +70,6 @@ func (r StopBegun) applyTo(s *State) {
 	switch step := r.Step.(type) {
 	case StopForSwitchover:
 		s.StopCause = StoppedForSwitchover
-	case Crash:
-		s.beginOutage(Outage{Code: event.PostgresStartedAgain, Cause: step.String(), Since: r.WallTime})
 	case Restart:
 		s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: r.WallTime})
 		s.RestartedForLogins = s.RestartedForLogins || step.LoginsBroken
@@ -91,17 +88,6 @@ func (Stopped) applyTo(s *State) {
 	s.Applied = nil
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
-}
-
-// Killed means that the instance was stopped for the operation, a drill.
-type Killed struct {
-	Operation cluster.Operation
-	Now       mono.Time
-}
-
-func (r Killed) applyTo(s *State) {
-	s.Drill = Drill{OperationID: r.Operation.ID, KilledAt: r.Now}
-	OperationExecuted{r.Operation, cluster.OperationSucceeded}.applyTo(s)
 }
 
 // DrainBegun means that the standby asks to be removed from the synchronous standbys before a restart.

@@ -282,7 +282,6 @@ func TestTimeouts(t *testing.T) {
 			"zombie", master(func(in *Input) { down(in); in.State.Zombie = Zombie{PID: 7, Since: in.Now} }),
 			ZombieTimeout, is[Wait](), is[Start](),
 		},
-		{"drill", master(func(in *Input) { down(in); killForDrill(in) }), drillTimeout, is[Idle](), is[Start]()},
 		{
 			"local recovery", standby(func(in *Input) { runIsolated(in); forgetWALEnd(in) }),
 			LocalRecoveryTimeout + 1, is[Wait](), is[Refuse](),

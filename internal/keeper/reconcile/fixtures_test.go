@@ -106,19 +106,10 @@ func setApplied(in *Input, mode pgconfig.Mode, lockOutUsers bool) {
 
 // request submits an operation for the keeper's instance.
 func request(in *Input, kind cluster.OperationKind) cluster.Operation {
-	target := cluster.OperationTarget{ClusterUID: "c", BootUUID: in.Process.BootUUID, DBUID: in.Stored.DB.UID}
+	target := cluster.OperationTarget{ClusterUID: "c", DBUID: in.Stored.DB.UID}
 	op := cluster.Operation{ID: "op1", Kind: kind, Target: target}
 	in.Operations = cluster.Operations{kind: op}
 	return op
-}
-
-// killForDrill records that the instance was killed for a drill. It leaves a pending drill pending.
-func killForDrill(in *Input) {
-	if op, pending := in.PendingOperation(cluster.OpCrash); pending {
-		in.State.Drill = Drill{OperationID: op.ID, KilledAt: in.Now}
-		return
-	}
-	in.State = Apply(in.State, Killed{Operation: request(in, cluster.OpCrash), Now: in.Now})
 }
 
 // starve confirms that the standby needs a base backup because it receives no WAL.

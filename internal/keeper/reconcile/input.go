@@ -196,7 +196,6 @@ func (in Input) PendingOperation(kind cluster.OperationKind) (cluster.Operation,
 
 	self := cluster.OperationTarget{
 		ClusterUID: in.Data.Cluster.UID,
-		BootUUID:   in.Process.BootUUID,
 		DBUID:      in.Stored.DB.UID,
 	}
 	if !op.IsFor(self) || in.State.Results.Has(op) {

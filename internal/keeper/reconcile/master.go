@@ -3,7 +3,6 @@ package reconcile
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -37,8 +36,6 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 
 func startMaster(in Input, db *cluster.DB) Step {
 	switch {
-	case in.IsHeldDownForDrill():
-		return Idle{Because(event.KilledForDrill)}
 	case in.State.LostWALDB == db.UID: // K14
 		return Refuse{Reason: Because(event.DataBehind, db.UID, in.Process.KeeperUID)}
 	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
@@ -65,9 +62,6 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	// promoted the instance has not registered the timeline.
 	if timeline := in.Observed.Timeline; timeline > 1 && in.State.RegisteredTimeline != timeline {
 		return RegisterTimeline{Because(event.CreatedTimeline, timeline), timeline}
-	}
-	if op, pending := in.PendingOperation(cluster.OpCrash); pending {
-		return Crash{Because(event.OperatorDrill), op}
 	}
 	if step := restartOrRecord(in, db); step != nil {
 		return step
@@ -121,21 +115,4 @@ func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 		return Idle{Because(event.MasterSwitchoverPending)}
 	}
 	return StopForSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
-}
-
-// drillTimeout is how long PostgreSQL stays down after a drill has killed it.
-const drillTimeout = 30 * time.Second
-
-// IsHeldDownForDrill reports whether the master was killed for a drill and must not be started yet, so
-// that another DB is elected. That ends when the operation is withdrawn, the cluster is paused, or
-// drillTimeout has passed.
-func (in Input) IsHeldDownForDrill() bool {
-	drill := in.State.Drill
-	if drill.KilledAt.IsZero() || in.Now.Sub(drill.KilledAt) >= drillTimeout {
-		return false
-	}
-
-	db := in.DB()
-	isMaster := db != nil && in.Data.Cluster.Status.Master == db.UID
-	return isMaster && in.Operations[cluster.OpCrash].ID == drill.OperationID && !in.paused()
 }

@@ -283,8 +283,6 @@ var situations = []situation{
 			in.State.SwitchoverProgress = cluster.SwitchoverProgress{Attempt: "a0", Stopped: true}
 		},
 	},
-	{"drill requested", func(in *Input, _ *cluster.DB) { request(in, cluster.OpCrash) }},
-	{"killed for a drill", func(in *Input, _ *cluster.DB) { killForDrill(in) }},
 	{"stopped for a switchover", func(in *Input, _ *cluster.DB) { in.State.StopCause = StoppedForSwitchover }},
 	{"logical slots", func(in *Input, _ *cluster.DB) {
 		on := true

@@ -44,7 +44,6 @@ type State struct {
 	// LostWALDB is the UID of the DB whose data ends before a position that it has reported
 	// (doc/protocol.md K14).
 	LostWALDB string
-	Drill     Drill
 
 	// The remaining fields are published in the keeper's info.
 
@@ -105,7 +104,7 @@ type StopCause int
 const (
 	// NotStopped means that the instance runs, or is down for another reason.
 	NotStopped StopCause = iota
-	// StoppedByStep is the result of Stop, Restart or Crash.
+	// StoppedByStep is the result of Stop or Restart.
 	StoppedByStep
 	// StoppedForSwitchover means that the shutdown for a switchover has begun. It may still be in progress.
 	StoppedForSwitchover
@@ -174,12 +173,6 @@ func ElectionOf(db *cluster.DB) Election { return Election{DB: db.UID, Generatio
 type Zombie struct {
 	PID   int
 	Since mono.Time
-}
-
-// Drill is the operation for which the instance was killed, until the next start.
-type Drill struct {
-	OperationID string
-	KilledAt    mono.Time
 }
 
 // StartFailures counts the failed starts since the instance last answered.

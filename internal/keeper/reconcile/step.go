@@ -6,7 +6,7 @@ import "stolon/internal/cluster"
 //
 //	Done, Idle, Wait, Refuse                      leave the instance as it is
 //	InitNew, Adopt, Restore, Resync, FindWALEnd   give the DB its data
-//	Start, Stop, Restart, Crash, Promote          change what runs
+//	Start, Stop, Restart, Promote                 change what runs
 //	Reload, ChangeSlots, DropMasterSlots          change how it runs
 //	RegisterTimeline, RecordGeneration            record what was done
 //	PrepareSwitchover, StopForSwitchover          hand the master role over
@@ -150,12 +150,6 @@ type (
 		Primary bool
 		// LoginsBroken reports that the keeper can open no new connection.
 		LoginsBroken bool
-	}
-
-	// Crash stops the instance in immediate mode, for a drill.
-	Crash struct {
-		Reason
-		Operation cluster.Operation
 	}
 
 	// Promote promotes the running standby.

@@ -192,7 +192,6 @@ const (
 	ForceFailed      Cause = iota // its keeper has the mark of "stolonctl failkeeper"
 	KeeperStopped                 // its keeper has shut down gracefully
 	KeeperSilent                  // its keeper sends no heartbeats
-	KilledForDrill                // its keeper has killed PostgreSQL on request
 	StartFailed                   // PostgreSQL doesn't start
 	LoginRejected                 // its keeper can't log in
 	ConnectionsStall              // PostgreSQL answers no new connections
@@ -211,8 +210,6 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 		return KeeperSilent
 	case report == nil:
 		return Unresponsive
-	case report.Killed:
-		return KilledForDrill
 	case report.StartFailures >= cluster.MaxStartFailures:
 		return StartFailed
 	case report.Login.ShowsServing():

@@ -69,8 +69,6 @@ func (s *summary) addReport() {
 
 	switch report := s.detector.State.Report(s.master); {
 	case report == nil || report.Healthy || info.Stopping:
-	case report.Killed:
-		s.add("its keeper reported that it had killed PostgreSQL for a drill")
 	case report.StartFailures > 0 && report.StartError != "":
 		s.add("its keeper reported that PostgreSQL had failed to start %d times: %s", report.StartFailures, report.StartError)
 	case report.StartFailures > 0:

@@ -36,7 +36,6 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		{report(func(r *cluster.PostgresState) { r.Login.Failure = cluster.LoginUnanswered }),
 			"had answered no new connections for", "not answered"},
 		{report(func(r *cluster.PostgresState) { r.StartFailures = 1 }), "failed to start 1 times;", "not answered"},
-		{report(func(r *cluster.PostgresState) { r.StartFailures, r.Killed = 2, true }), "for a drill", "failed to start"},
 		{fixture.NoHeartbeat("m"), "had not reported for at least 100ms", "last reported"},
 		{fixture.All(down, fixture.Stopping("m")), "stopped normally 100ms earlier, and not started again", "PostgreSQL"},
 		{fixture.All(fixture.Stopping("m"), fixture.NoHeartbeat("m")), "stopped normally at least 100ms", "last reported"},

@@ -39,8 +39,6 @@ func explainMasterUnhealthy(c *election.Cluster) string {
 		return "the master's keeper was stopped"
 	case detector.KeeperSilent:
 		return "the master's keeper is silent"
-	case detector.KilledForDrill:
-		return "the master's PostgreSQL was killed for a drill"
 	case detector.StartFailed:
 		return "the master's PostgreSQL does not start"
 	case detector.LoginRejected:

@@ -27,7 +27,6 @@ func TestMasterFailure(t *testing.T) {
 func TestMasterFailureNamesTheCause(t *testing.T) {
 	stopped := func(f *fixture.Cluster) { f.M.Keeper.Status.Ended = cluster.Stopped }
 	startFailed := func(f *fixture.Cluster) { f.M.Report.StartFailures = cluster.MaxStartFailures }
-	killed := func(f *fixture.Cluster) { f.M.Report.Killed = true }
 
 	for _, tt := range []struct {
 		edit fixture.Edit
@@ -37,7 +36,6 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		{fixture.KeeperUnhealthy("m"), "the master's keeper is silent"},
 		{fixture.All(fixture.KeeperUnhealthy("m"), stopped), "the master's keeper was stopped"},
 		{startFailed, "the master's PostgreSQL does not start"},
-		{fixture.All(startFailed, killed), "the master's PostgreSQL was killed for a drill"},
 		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "rejected" },
 			"the master's keeper can't log in to PostgreSQL"},
 		{func(f *fixture.Cluster) { f.M.Report.Login.Failure = "unanswered" },

@@ -112,8 +112,6 @@ func explainUnhealthy(d *draft, db *cluster.DB, verdict detector.Verdict) string
 		return "an operator failed its keeper"
 	case detector.KeeperStopped, detector.KeeperSilent:
 		return "its keeper is unhealthy"
-	case detector.KilledForDrill:
-		return "its keeper killed PostgreSQL for a drill"
 	case detector.StartFailed:
 		return fmt.Sprintf("its keeper failed to start PostgreSQL %d times", d.detector.State.Report(db).StartFailures)
 	default:

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/fixture"
 )
 
@@ -97,18 +96,6 @@ func TestReportInvalidatesStandbysInSync(t *testing.T) {
 		master := record(d)
 		return master.Generation == 4 && master.Status.SynchronousStandbys == nil && d.records.Election == nil
 	}, fixture.Elected).True("after a restore the generation is an unused one", restored)
-}
-
-func TestDrillIsNotReportedAsAFault(t *testing.T) {
-	f := fixture.New(fixture.ReportedUnhealthy("m"))
-	f.M.Observed.Failing = detector.Condition{Active: true, Since: f.Now}
-	f.M.Report.StartFailures, f.M.Report.Killed = cluster.MaxStartFailures, true
-
-	d := draftOf(f)
-	recordDB(d, f.M.DB)
-	if want := "its keeper killed PostgreSQL for a drill"; len(d.out.Events) != 1 || d.out.Events[0].Why != want {
-		t.Errorf("events are %+v, want one with %q", d.out.Events, want)
-	}
 }
 
 func TestForceFailMarkLastsUntilTheElection(t *testing.T) {
