@@ -29,8 +29,6 @@ const (
 	OpRestart OperationKind = "restart"
 	// OpReload makes PostgreSQL reload its configuration.
 	OpReload OperationKind = "reload"
-	// OpCheckParameters validates a change of pgParameters without applying it.
-	OpCheckParameters OperationKind = "parameters"
 	// OpInventory lists what PostgreSQL doesn't replicate.
 	OpInventory OperationKind = "inventory"
 )
@@ -62,11 +60,10 @@ var operationKinds = map[OperationKind]OperationTraits{
 		Name: "switchover", Executor: LeadingSentinel, NeedsLeader: true,
 		Alternative: "stolonctl failkeeper",
 	},
-	OpReinit:          {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
-	OpRestart:         {Name: "restart", Executor: KeeperOfDB},
-	OpReload:          {Name: "reload", Executor: KeeperOfDB},
-	OpCheckParameters: {Name: "parameter check", Executor: AllKeepers},
-	OpInventory:       {Name: "inventory", Executor: AllKeepers},
+	OpReinit:    {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
+	OpRestart:   {Name: "restart", Executor: KeeperOfDB},
+	OpReload:    {Name: "reload", Executor: KeeperOfDB},
+	OpInventory: {Name: "inventory", Executor: AllKeepers},
 }
 
 // Traits returns the description of the kind, or the zero value if the kind is unknown.
@@ -106,10 +103,6 @@ type OperationArgs struct {
 	By string `json:"by,omitempty"`
 	// LastStandby lets an OpReinit proceed although no other standby could take over from the master.
 	LastStandby bool `json:"lastStandby,omitempty"`
-	// SetParameters and RemovedParameters are the change that an OpCheckParameters validates.
-	// The JSON name of the former makes package redact hide secrets in it.
-	SetParameters     map[string]string `json:"pgParameters,omitempty"`
-	RemovedParameters []string          `json:"removedParameters,omitempty"`
 }
 
 // IsFor reports whether the keeper that self identifies must execute the operation.
@@ -149,16 +142,8 @@ type Result struct {
 
 	// DBUID is the DB that replaces the target of an OpReinit.
 	DBUID string `json:"dbUID,omitempty"`
-	// Parameters is the output of an OpCheckParameters. It may be incomplete if the operation failed.
-	Parameters ParameterCheck `json:"parameters,omitzero"`
 	// Inventory is the output of an OpInventory.
 	Inventory Inventory `json:"inventory,omitzero"`
-}
-
-// ParameterCheck is what one PostgreSQL instance reports about a change of its parameters.
-type ParameterCheck struct {
-	Rejected     map[string]string `json:"rejected,omitempty"` // by parameter: why, and what is used instead
-	NeedsRestart []string          `json:"needsRestart,omitempty"`
 }
 
 // Results holds a keeper's last result of each kind. It is never modified, only replaced.

@@ -15,13 +15,12 @@ func TestOperationIsOnlyForItsTarget(t *testing.T) {
 		{},
 	}
 	want := map[OperationKind][]bool{ // by target
-		OpSwitchover:      {false, false, false, false, false},
-		OpReinit:          {false, false, false, false, false},
-		OpRestart:         {true, false, false, true, false},
-		OpReload:          {true, false, false, true, false},
-		OpCheckParameters: {true, true, true, true, true},
-		OpInventory:       {true, true, true, true, true},
-		"unknown":         {false, false, false, false, false},
+		OpSwitchover: {false, false, false, false, false},
+		OpReinit:     {false, false, false, false, false},
+		OpRestart:    {true, false, false, true, false},
+		OpReload:     {true, false, false, true, false},
+		OpInventory:  {true, true, true, true, true},
+		"unknown":    {false, false, false, false, false},
 	}
 	for kind, want := range want {
 		for i, target := range targets {

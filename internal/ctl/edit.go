@@ -64,6 +64,10 @@ func (o *editOptions) run(e *env, _ []string) error {
 	var saveErr error
 	err = e.runPlan(actionPlan{prompt: promptAlways, apply: func() error {
 		saveErr = saveEditedSpec(e, before, next)
+		after := next.Settings()
+		if saveErr == nil && !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA) {
+			awaitRollout(e, after)
+		}
 		return saveErr
 	}}, o.planOptions)
 	if saveErr != nil {

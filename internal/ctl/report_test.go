@@ -111,9 +111,6 @@ func TestReportContainsNoSecrets(t *testing.T) {
 			By: "s",
 		},
 	})))
-	check := cluster.Operation{ID: "1", Kind: cluster.OpCheckParameters}
-	check.Args.SetParameters = map[string]string{"other.key": "only-here"}
-	f.put(f.store.Raw().OperationKey(check.Kind), string(store.Encode(check)))
 	stop := f.publishHeartbeats("keeper1", "keeper2")
 
 	dir := t.TempDir()
@@ -144,9 +141,6 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s is %q, without %q", name, files[name], want)
 		}
-	}
-	if strings.Contains(files["store.json"], "only-here") {
-		t.Error("store.json has the secret of an operation")
 	}
 	if !json.Valid([]byte(files["store.json"])) {
 		t.Error("store.json is not JSON")

@@ -15,8 +15,13 @@ import (
 	"stolon/internal/store"
 )
 
-// rolloutPollInterval is how often "update" checks whether the keepers have applied a change.
-const rolloutPollInterval = 50 * time.Millisecond
+const (
+	// rolloutTimeout is how long a command waits until the keepers report whether PostgreSQL accepts a change. That
+	// normally takes a fraction of a second.
+	rolloutTimeout = 3 * time.Second
+	// rolloutPollInterval is how often it checks.
+	rolloutPollInterval = 50 * time.Millisecond
+)
 
 type updateOptions struct {
 	file   string
@@ -113,9 +118,9 @@ func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, 
 }
 
 // awaitRollout waits until the keepers have applied pgParameters and pgHBA, and prints what PostgreSQL rejects or
-// applies only after a restart. It prints nothing if that isn't known within parameterTimeout.
+// applies only after a restart. It prints nothing if that isn't known within rolloutTimeout.
 func awaitRollout(e *env, settings cluster.Settings) {
-	ctx, cancel := context.WithTimeout(context.Background(), parameterTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), rolloutTimeout)
 	defer cancel()
 
 	var r rollout

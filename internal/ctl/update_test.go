@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -119,7 +118,7 @@ func TestUpdateDryRun(t *testing.T) {
 	f.load("async")
 	before := f.server.Revision()
 	patch := `{"pgParameters":{"max_connections":"300","work_mem":"1GB"},"maxStandbys":9}`
-	out := f.run("", "update", "--dry-run", "-p", patch).stdout // no keeper here can ask PostgreSQL
+	out := f.mustRun("", "update", "--dry-run", "-p", patch)
 	for _, want := range []string{
 		"+ maxStandbys: 9\n", `+ pgParameters.max_connections: "300"` + "\n", `+ pgParameters.work_mem: "1GB"` + "\n",
 		"PostgreSQL must be restarted for max_connections, max_replication_slots, max_wal_senders on keeper0, keeper2, " +
@@ -145,104 +144,5 @@ func TestUpdateDryRun(t *testing.T) {
 		"--dry-run", "-p", `{"maxStandbys":0}`)
 	if f.server.Revision() != before {
 		t.Error("update --dry-run wrote")
-	}
-}
-
-// executeParameterCheck acts as the keepers, which answer with these results.
-func (f *fixture) executeParameterCheck(checks map[string]cluster.ParameterCheck) {
-	op, ok := f.awaitOperation(cluster.OpCheckParameters)
-	if !ok {
-		return
-	}
-	if set := op.Args.SetParameters; set["wrok_mem"] != "1GB" || set["hba_file"] != "" {
-		f.t.Errorf("unexpected operation %+v", op)
-	}
-	for uid, check := range checks {
-		f.updateKeeperInfo(uid, func(info *cluster.KeeperInfo) {
-			info.Results = info.Results.With(op, cluster.Result{State: cluster.OperationSucceeded, Parameters: check})
-		})
-	}
-}
-
-func TestDryRunChecksParametersWithPostgreSQL(t *testing.T) {
-	patch := `{"pgParameters":{"wrok_mem":"1GB","pg_stat_statements.max":"9000","hba_file":"x"}}`
-	refused := map[string]string{"wrok_mem": `unrecognized configuration parameter "wrok_mem"`}
-	restart := []string{"pg_stat_statements.max"}
-	for _, tt := range []struct {
-		name     string
-		old      bool
-		answers  map[string]cluster.ParameterCheck
-		out, err string
-	}{
-		{
-			name: "of 0.17", old: true, err: "WARNING: PostgreSQL was not asked about the parameters: its keeper runs a " +
-				"version that doesn't support this\n",
-		},
-		{
-			name: "all answer", answers: map[string]cluster.ParameterCheck{
-				"keeper0": {Rejected: refused, NeedsRestart: restart}, "keeper1": {Rejected: refused, NeedsRestart: restart},
-				"keeper2": {Rejected: refused, NeedsRestart: restart},
-			},
-			out: "PostgreSQL must be restarted for pg_stat_statements.max on keeper0, keeper2, keeper1.\n",
-			err: "WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\"\n",
-		},
-		{
-			name: "one does not", answers: map[string]cluster.ParameterCheck{"keeper0": {Rejected: refused}, "keeper1": {}},
-			err: "WARNING: PostgreSQL was not asked about the parameters: its keeper has not answered within 3s (keeper2)\n" +
-				"WARNING: pgParameters: PostgreSQL refuses wrok_mem: unrecognized configuration parameter \"wrok_mem\" (keeper0)\n",
-		},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f := newFixture(t)
-				f.load("async")
-				if !tt.old {
-					f.upgradeProcesses()
-				}
-				f.daemons.Go(func() { f.executeParameterCheck(tt.answers) })
-				r := f.run("", "update", "--dry-run", "--patch", patch)
-				warns := strings.HasSuffix(r.stderr, tt.err) && strings.Contains(r.stderr, "hba_file is ignored")
-				if r.code != 0 || !strings.Contains(r.stdout, tt.out) || !warns {
-					t.Errorf("update --dry-run: %+v", r)
-				}
-			})
-		})
-	}
-}
-
-func TestRejectedValueRequiresNoRestart(t *testing.T) {
-	refused := cluster.ParameterCheck{
-		Rejected: map[string]string{"max_locks_per_transaction": "invalid value", "shared_buffers": "invalid value"},
-	}
-	for _, tt := range []struct {
-		name string
-		last cluster.ParameterCheck // of the third keeper
-		out  string
-	}{
-		{"all refuse", refused, ""},
-		{
-			"one accepts", cluster.ParameterCheck{
-				NeedsRestart: []string{"max_locks_per_transaction"},
-			}, "PostgreSQL must be restarted for max_locks_per_transaction, shared_buffers on ",
-		},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f := newFixture(t)
-				f.load("async")
-				f.upgradeProcesses()
-				f.daemons.Go(func() {
-					f.executeParameterCheck(map[string]cluster.ParameterCheck{
-						"keeper0": refused, "keeper1": refused, "keeper2": tt.last,
-					})
-				})
-				r := f.run("", "update", "--dry-run", "--patch",
-					`{"pgParameters":{"wrok_mem":"1GB","max_locks_per_transaction":"many","shared_buffers":"nonsense"}}`)
-				if !strings.Contains(r.stdout, tt.out) || strings.Contains(r.stdout, "must be restarted") != (tt.out != "") ||
-					!strings.Contains(r.stderr, "pgParameters: PostgreSQL refuses shared_buffers: invalid value") {
-					t.Errorf("update --dry-run: %+v", r)
-				}
-			})
-		})
 	}
 }

@@ -315,10 +315,6 @@ func (f fakeClient) CheckReplicationLogin(context.Context, postgresql.Source) er
 	return f.fails["replication login"]
 }
 
-func (f fakeClient) RestartOnlyParameters(context.Context) ([]string, error) {
-	return []string{"fixed"}, nil
-}
-
 func (f fakeClient) ConfigFileErrors(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -2,8 +2,6 @@ package keeper
 
 import (
 	"context"
-	"slices"
-	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -25,7 +23,6 @@ type inventoryClient interface {
 // operationClient is the SQL that operation workers run.
 type operationClient interface {
 	inventoryClient
-	RestartOnlyParameters(ctx context.Context) ([]string, error)
 }
 
 // operationWorker executes the operations of one kind, even while the reconciler is busy with a long step.
@@ -38,7 +35,6 @@ type operationWorker struct {
 
 func (k *Keeper) newOperationWorkers() []*operationWorker {
 	return []*operationWorker{
-		{kind: cluster.OpCheckParameters, execute: k.executeParameterCheck, wake: mono.NewSignal()},
 		{kind: cluster.OpInventory, execute: k.executeInventory, wake: mono.NewSignal()},
 	}
 }
@@ -86,40 +82,4 @@ func takeInventory(ctx context.Context, client inventoryClient, timeout time.Dur
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return client.Inventory(ctx, maxNames)
-}
-
-func (k *Keeper) executeParameterCheck(ctx context.Context, op cluster.Operation) cluster.Result {
-	check, err := k.checkParameters(ctx, op.Args.SetParameters, op.Args.RemovedParameters)
-	if err != nil {
-		return cluster.Result{State: cluster.OperationFailed, Reason: err.Error(), Parameters: check}
-	}
-	return cluster.Result{State: cluster.OperationSucceeded, Parameters: check}
-}
-
-// checkParameters validates a change of parameters without applying it. With an error it returns what it has found
-// so far.
-func (k *Keeper) checkParameters(
-	ctx context.Context, set map[string]string, removed []string,
-) (cluster.ParameterCheck, error) {
-	check := cluster.ParameterCheck{Rejected: map[string]string{}}
-	rejected, err := k.opts.Postmaster.ValidateParameters(ctx, set)
-	if err != nil {
-		return check, err
-	}
-
-	s := k.status.load()
-	for name, r := range rejected {
-		check.Rejected[name] = r.Reason + "; " + describeFallback(name, s.reconciler.Rollouts.Parameters[name])
-	}
-	if !s.instance.Report.DataDir.Running {
-		return check, nil
-	}
-
-	restartOnly, err := k.opts.Client.RestartOnlyParameters(ctx)
-	for _, name := range append(cluster.SortedKeys(set), removed...) {
-		if slices.Contains(restartOnly, strings.ToLower(name)) && check.Rejected[name] == "" {
-			check.NeedsRestart = append(check.NeedsRestart, name)
-		}
-	}
-	return check, err
 }

@@ -3,7 +3,6 @@ package keeper
 import (
 	"context"
 	"errors"
-	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -110,38 +109,6 @@ func TestUnannouncedRestartIsRetried(t *testing.T) {
 		settle(3 * time.Second) // the operation expires, because no sentinel runs
 		if calls := h.pg.takeCalls(); !slices.Contains(calls, "stop fast") || h.info().Results[cluster.OpRestart].ID != "r" {
 			t.Errorf("after the store has recovered: %v, reported %+v", calls, h.info())
-		}
-	})
-}
-
-// A keeper reports what its PostgreSQL would accept for as long as the operation exists, and changes nothing.
-func TestParameterCheckOperation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := running(t, nil)
-		defer h.stop()
-		withdraw := h.submit(cluster.Operation{ID: "r", Kind: cluster.OpCheckParameters, Args: cluster.OperationArgs{
-			SetParameters:     map[string]string{"wrong": "1", "Fixed": "2", "work_mem": "3"},
-			RemovedParameters: []string{"fixed", "jit"},
-		}})
-		settle(time.Second)
-		check := cluster.ParameterCheck{
-			Rejected: map[string]string{
-				"wrong": `unrecognized configuration parameter "wrong"; it is left out, as if it were not set`,
-			},
-			NeedsRestart: []string{"Fixed", "fixed"},
-		}
-		want := cluster.Results{cluster.OpCheckParameters: {ID: "r", State: cluster.OperationSucceeded, Parameters: check}}
-		if got := h.info().Results; !reflect.DeepEqual(got, want) {
-			t.Errorf("result = %+v, want %+v", got, want)
-		}
-		_ = withdraw()
-		settle(10 * time.Second)
-		if got := h.info().Results; got != nil {
-			t.Errorf("result after the withdrawal = %+v", got)
-		}
-		h.wantCalls("parameters checked")
-		if got := (cluster.Results{cluster.OpCheckParameters: {}}).For(nil); got != nil {
-			t.Errorf("result of an operation that was withdrawn before its execution = %+v", got)
 		}
 	})
 }

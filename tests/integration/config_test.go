@@ -30,12 +30,6 @@ func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 		!strings.Contains(output, "not a valid parameter name") {
 		t.Errorf("update takes a name that is none: exit status %d, %s", code, output)
 	}
-	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
-		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p",
-			`{"pgParameters":{"wrok_mem":"1MB","max_locks_per_transaction":"many","work_mem":"5MB"}}`)
-		return out + output, strings.Count(output, "PostgreSQL refuses ") == 2 && !strings.Contains(output, "not asked") &&
-			!strings.Contains(out, "must be restarted")
-	})
 	// update reports PostgreSQL's verdict only if it arrives in time, which it may not under load.
 	c.Patch(
 		`{"pgParameters":{"wrok_mem":"1MB","max_connections":"many","work_mem":"5MB"},"pgHBA":["host all all ` +
@@ -122,13 +116,6 @@ func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 		k.SQL().AwaitQuery(waitTimeout, show, "24MB|120")
 	}
 	typo := `{"pgParameters":{"shared_buffers":"9GBB"}}`
-	harness.Await(t, waitTimeout, "the dry run reports the invalid parameters", func() (string, bool) { // each may be late
-		out, output, _ := c.RunCtl("", "update", "--dry-run", "-p", typo)
-		return out + output, strings.Contains(output, "PostgreSQL refuses shared_buffers: ") &&
-			strings.Contains(output, "; its last accepted value stays in use: 24MB") &&
-			!strings.Contains(output, "not asked") &&
-			!strings.Contains(out, "must be restarted")
-	})
 	c.Patch(typo)
 	wantReported(all, "shared_buffers", stays+"24MB")
 	// The same applies to a parameter that requires a restart.

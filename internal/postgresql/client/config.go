@@ -34,16 +34,6 @@ func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bo
 	return before, err
 }
 
-// RestartOnlyParameters returns the lower-case names of the parameters that can be set only at
-// server start, including those of loaded extensions.
-func (c *Client) RestartOnlyParameters(ctx context.Context) (names []string, err error) {
-	err = c.shared.run(ctx, selectColumn(&names, "select lower(name) from pg_settings where context = 'postmaster'"))
-	if err != nil {
-		return nil, fmt.Errorf("list the parameters that require a restart: %w", err)
-	}
-	return names, nil
-}
-
 // PendingRestart returns the current values of the parameters whose change is waiting for a restart.
 func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
 	err = c.shared.run(ctx, selectMap(&current, "select name, setting from pg_settings where pending_restart"))

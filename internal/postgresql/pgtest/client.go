@@ -190,9 +190,6 @@ func (c Client) ConfigFileErrors(ctx context.Context) (map[string]string, error)
 	return nil, ctx.Err()
 }
 
-// RestartOnlyParameters lists none.
-func (c Client) RestartOnlyParameters(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
-
 // PendingRestart lists none.
 func (c Client) PendingRestart(ctx context.Context) (map[string]string, error) {
 	return nil, ctx.Err()
