@@ -29,19 +29,16 @@ const (
 	OpRestart OperationKind = "restart"
 	// OpReload makes PostgreSQL reload its configuration.
 	OpReload OperationKind = "reload"
-	// OpInventory lists what PostgreSQL doesn't replicate.
-	OpInventory OperationKind = "inventory"
 )
 
 // Executor says which processes execute a kind of operation.
 type Executor int
 
-// The executors. Each keeper executor names the fields of OperationTarget that must match.
+// The executors.
 const (
 	UnknownExecutor Executor = iota // of a kind that this version doesn't know
 	LeadingSentinel
-	AllKeepers
-	KeeperOfDB // ClusterUID and DBUID; a restarted keeper executes the operation again
+	KeeperOfDB // the keeper that has the target's DB; a restarted keeper executes the operation again
 )
 
 // OperationTraits describes a kind of operation.
@@ -60,10 +57,9 @@ var operationKinds = map[OperationKind]OperationTraits{
 		Name: "switchover", Executor: LeadingSentinel, NeedsLeader: true,
 		Alternative: "stolonctl failkeeper",
 	},
-	OpReinit:    {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
-	OpRestart:   {Name: "restart", Executor: KeeperOfDB},
-	OpReload:    {Name: "reload", Executor: KeeperOfDB},
-	OpInventory: {Name: "inventory", Executor: AllKeepers},
+	OpReinit:  {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
+	OpRestart: {Name: "restart", Executor: KeeperOfDB},
+	OpReload:  {Name: "reload", Executor: KeeperOfDB},
 }
 
 // Traits returns the description of the kind, or the zero value if the kind is unknown.
@@ -92,8 +88,7 @@ func (c *ClusterData) TargetOf(db *DB) OperationTarget {
 
 // OperationArgs holds the arguments of all kinds. Each field names the kinds that use it.
 type OperationArgs struct {
-	// Timeout limits the preparation of an OpSwitchover, during which clients are served. For OpInventory it is when
-	// a keeper answers with what it has found so far. It is in nanoseconds in JSON.
+	// Timeout limits the preparation of an OpSwitchover, during which clients are served. It is in nanoseconds in JSON.
 	Timeout time.Duration `json:"timeout,omitempty"`
 	// To is the UID of the keeper that takes over in an OpSwitchover; "" selects the best standby.
 	To string `json:"to,omitempty"`
@@ -108,15 +103,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-
-	switch op.Kind.Traits().Executor {
-	case AllKeepers:
-		return true
-	case KeeperOfDB:
-		return sameDB
-	default:
-		return false
-	}
+	return op.Kind.Traits().Executor == KeeperOfDB && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.
@@ -142,8 +129,8 @@ type Result struct {
 
 	// DBUID is the DB that replaces the target of an OpReinit.
 	DBUID string `json:"dbUID,omitempty"`
-	// Inventory is the output of an OpInventory.
-	Inventory Inventory `json:"inventory,omitzero"`
+	// Losses is Switchover.Losses of an OpSwitchover that has succeeded.
+	Losses string `json:"losses,omitempty"`
 }
 
 // Results holds a keeper's last result of each kind. It is never modified, only replaced.

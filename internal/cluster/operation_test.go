@@ -6,21 +6,14 @@ import (
 )
 
 func TestOperationIsOnlyForItsTarget(t *testing.T) {
-	self := OperationTarget{ClusterUID: "c", DBUID: "db", BootUUID: "boot"}
-	targets := []OperationTarget{
-		self,
-		{ClusterUID: "other", DBUID: "db", BootUUID: "boot"},
-		{ClusterUID: "c", DBUID: "other", BootUUID: "boot"},
-		{ClusterUID: "c", DBUID: "db", BootUUID: "other"},
-		{},
-	}
+	self := OperationTarget{ClusterUID: "c", DBUID: "db"}
+	targets := []OperationTarget{self, {ClusterUID: "other", DBUID: "db"}, {ClusterUID: "c", DBUID: "other"}, {}}
 	want := map[OperationKind][]bool{ // by target
-		OpSwitchover: {false, false, false, false, false},
-		OpReinit:     {false, false, false, false, false},
-		OpRestart:    {true, false, false, true, false},
-		OpReload:     {true, false, false, true, false},
-		OpInventory:  {true, true, true, true, true},
-		"unknown":    {false, false, false, false, false},
+		OpSwitchover: {false, false, false, false},
+		OpReinit:     {false, false, false, false},
+		OpRestart:    {true, false, false, false},
+		OpReload:     {true, false, false, false},
+		"unknown":    {false, false, false, false},
 	}
 	for kind, want := range want {
 		for i, target := range targets {

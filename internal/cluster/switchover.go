@@ -48,6 +48,8 @@ type Switchover struct {
 	// Position is where the master's last record begins; known from
 	// Replaying on.
 	Position wal.LSN `json:"position,omitempty"`
+	// Losses describes what the target lacks because PostgreSQL doesn't replicate it; known from Electing on.
+	Losses string `json:"losses,omitempty"`
 	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
 	Failed bool `json:"failed,omitempty"`
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.

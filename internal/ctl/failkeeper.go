@@ -58,16 +58,9 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 				"It first makes sure that the other keeper can take over."
 		}
 
-		switch {
-		case failover.Successor == "":
-			if !e.prompts(plan.prompt, o.planOptions) {
-				warning = effect
-			}
-		case o.dryRun:
-			plan.movesMaster = true
-		case !keeper.IsAbsent() && providesInventory(s.State.Keepers[uid]):
-			// Scripts for 0.17 expect no standard output, and no message at all from a cluster of 0.17.
-			e.notef("%s", describeLosses(e, "", urgentInventoryTimeout))
+		plan.movesMaster = failover.Successor != ""
+		if !plan.movesMaster && !e.prompts(plan.prompt, o.planOptions) {
+			warning = effect
 		}
 	}
 	plan.apply = func() error { return failKeeper(e, uid, warning) }

@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,10 +19,8 @@ type actionPlan struct {
 	summary string
 	// preview is printed after it, with --dry-run only.
 	preview string
-	// movesMaster makes runPlan list what would be lost if the master moved to the keeper successor; "" is the
-	// likely one.
+	// movesMaster adds unreplicatedWarning to the preview and to the prompt.
 	movesMaster bool
-	successor   string
 
 	prompt promptPolicy
 	// question is printed to standard error before a prompt.
@@ -53,6 +50,10 @@ const (
 	yesOnTerminalUsage = yesUsage + " (asked only on a terminal)"
 )
 
+// unreplicatedWarning precedes a change of master. What was lost is known only once the master's keeper has listed it.
+const unreplicatedWarning = "PostgreSQL doesn't replicate unlogged tables or your own replication slots. " +
+	"If there are any, they will be lost with the master."
+
 // runPlan prints the plan, asks for confirmation, and applies it. It returns nil if the user declines.
 func (e *env) runPlan(plan actionPlan, opts planOptions) error {
 	if plan.summary != "" {
@@ -61,12 +62,8 @@ func (e *env) runPlan(plan actionPlan, opts planOptions) error {
 	if opts.dryRun && plan.preview != "" {
 		e.printf("%s\n", plan.preview)
 	}
-	if plan.movesMaster {
-		losses := describeLosses(e, plan.successor, inventoryTimeout)
-		if opts.dryRun {
-			losses = cmp.Or(losses, "No replication slot or unlogged table will be lost.\n")
-		}
-		e.printf("%s", losses)
+	if plan.movesMaster && (opts.dryRun || e.prompts(plan.prompt, opts)) {
+		e.printf("%s\n", unreplicatedWarning)
 	}
 	if opts.dryRun {
 		return nil

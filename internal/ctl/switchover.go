@@ -107,7 +107,6 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	return e.runPlan(actionPlan{
 		preview:     effect,
 		movesMaster: true,
-		successor:   o.to,
 		prompt:      promptAlways,
 		question:    effect,
 		apply:       func() error { return runSwitchover(e, op) },
@@ -182,6 +181,9 @@ func runSwitchover(e *env, op cluster.Operation) error {
 			move, phases.total().Seconds())
 	} else {
 		e.printf("%s in %.3f s\n", move, phases.total().Seconds())
+	}
+	if losses := phases.result.Losses; losses != "" {
+		e.warnf("not replicated, and lost with the old master: %s", cluster.Printable(losses))
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -43,7 +42,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Downtime:   s.reconciler.Downtime.Reason,
 		Refuses:    s.reconciler.Refusal.Problem,
 		Paused:     s.reconciler.AckedPauseID,
-		Results:    k.operationResults(s),
+		Results:    s.reconciler.Results.For(s.cluster.Requests.Operations),
 
 		Activity:      activity.description,
 		ActivitySince: activity.since,
@@ -84,16 +83,6 @@ func (k *Keeper) binaryVersion() cluster.BinaryVersion {
 		return cluster.BinaryVersion{}
 	}
 	return cluster.BinaryVersion{Maj: major, Min: minor}
-}
-
-// operationResults returns the results of the operations that still exist.
-func (k *Keeper) operationResults(s status) cluster.Results {
-	all := cluster.Results{}
-	maps.Copy(all, s.reconciler.Results)
-	for _, worker := range k.workers {
-		maps.Copy(all, worker.results.get())
-	}
-	return all.For(s.cluster.Requests.Operations)
 }
 
 // foreignData describes the local data if it doesn't belong to the cluster, and otherwise returns nil.

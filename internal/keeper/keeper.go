@@ -52,7 +52,6 @@ type Keeper struct {
 	archiver    *archive.Archiver
 	grantor     *grantor
 	reconciler  *reconciler
-	workers     []*operationWorker
 	compatLog   *compatLogger
 	roleHook    *roleHook
 
@@ -153,7 +152,7 @@ func (k *Keeper) createComponents() (err error) {
 		BootUUID:         o.BootUUID,
 		Timeout:          o.StoreTimeout,
 		Updated:          k.onClusterSeen,
-		OperationChanged: k.onOperationChanged,
+		OperationChanged: k.wakeReconciler.Notify,
 	})
 	k.monitor = monitor.New(monitor.Options{
 		Transitions:   k.transitions,
@@ -225,7 +224,6 @@ func (k *Keeper) createComponents() (err error) {
 
 	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
 	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
-	k.workers = k.newOperationWorkers()
 	k.grantor = newGrantor(o, stored)
 	k.reconciler = newReconciler(k)
 	k.status = k.reconciler.status
@@ -309,9 +307,6 @@ func (k *Keeper) loops() []func(context.Context) {
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
 		k.lostWAL.Run, k.credentials.Run, k.disks.Run, k.grantor.run, logins.run,
-	}
-	for _, worker := range k.workers {
-		loops = append(loops, func(ctx context.Context) { worker.run(ctx, k.status, k.statusChanged) })
 	}
 
 	if k.opts.WAL != nil {

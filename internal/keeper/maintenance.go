@@ -16,7 +16,7 @@ import (
 
 // maintenanceClient is the SQL that the reconciler runs besides that for configuration and slots.
 type maintenanceClient interface {
-	inventoryClient
+	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 	SetRoles(ctx context.Context, r postgresql.Roles) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error

@@ -31,7 +31,6 @@ type Client interface {
 	configClient
 	loginClient
 	maintenanceClient
-	operationClient
 	slotClient
 
 	SetPassword(current, previous string)

@@ -22,7 +22,7 @@ const (
 	// The inventory of a switchover is taken during its preparation. Without one, clients are already waiting.
 	preparedInventoryTimeout   = 3 * time.Second
 	unpreparedInventoryTimeout = time.Second
-	// maxRecordedNames is how many unlogged relations that inventory names, for the history.
+	// maxRecordedNames is how many unlogged relations that inventory names.
 	maxRecordedNames = 10
 )
 
@@ -32,7 +32,7 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 	if err := r.sql.Checkpoint(ctx, true); err != nil {
 		return err
 	}
-	inventory := takeInventory(ctx, r.sql, preparedInventoryTimeout, maxRecordedNames)
+	inventory := r.takeInventory(ctx, preparedInventoryTimeout)
 
 	// While clients write, the last record that is known to be flushed may precede the checkpoint. A later one
 	// follows in a moment.
@@ -67,7 +67,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 		return fmt.Errorf("switchover: announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
-		inventory := takeInventory(ctx, r.sql, unpreparedInventoryTimeout, maxRecordedNames)
+		inventory := r.takeInventory(ctx, unpreparedInventoryTimeout)
 		progress.Inventory = &inventory
 	}
 
@@ -89,4 +89,11 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
 	defer r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress})
 	return r.publisher.Publish(ctx)
+}
+
+// takeInventory returns what was found within the timeout.
+func (r *reconciler) takeInventory(ctx context.Context, timeout time.Duration) cluster.Inventory {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return r.sql.Inventory(ctx, maxRecordedNames)
 }

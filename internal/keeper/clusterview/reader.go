@@ -27,7 +27,7 @@ type Options struct {
 	// before, and positionsNeeded that the proxies were fenced or the switchover has changed.
 	Updated func(changed, positionsNeeded bool)
 	// OperationChanged is called when an operation for keepers has been submitted or withdrawn.
-	OperationChanged func(cluster.OperationKind)
+	OperationChanged func()
 }
 
 // Reader reads the store for the whole keeper, and holds the View. It is safe for concurrent use.

@@ -45,7 +45,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 		was, is := before.Requests.Operations[kind], next.Operations[kind]
 		changed := was.ID != is.ID || was.Target != is.Target
 		if changed && kind.Traits().Executor != cluster.LeadingSentinel {
-			r.opts.OperationChanged(kind)
+			r.opts.OperationChanged()
 		}
 	}
 

@@ -111,7 +111,7 @@ func (m *machine) advance() Action {
 	}
 	if m.target == c.Master {
 		if c.Routed() {
-			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded})
+			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Losses: sw.Losses})
 		}
 		return Continue
 	}
@@ -294,9 +294,10 @@ func (m *machine) canElect(sw cluster.Switchover) bool {
 
 func (m *machine) elect(sw cluster.Switchover) Action {
 	if inventory := m.c.Master.SwitchoverProgress(&sw).Inventory; inventory != nil {
-		if losses := inventory.Losses(m.target.Keeper.Info.SyncedSlots); len(losses) > 0 {
-			m.emit(m.c.Master.Event(event.UnreplicatedDataLost, strings.Join(losses, "; ")))
-		}
+		sw.Losses = strings.Join(inventory.Losses(m.target.Keeper.Info.SyncedSlots), "; ")
+	}
+	if sw.Losses != "" {
+		m.emit(m.c.Master.Event(event.UnreplicatedDataLost, sw.Losses))
 	}
 
 	m.step.Target = m.target
