@@ -141,7 +141,7 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 		t.Fatalf("make some room: %v", err)
 	}
 	harness.Await(t, waitTimeout, "status reports the full disk", func() (string, bool) {
-		out, _, _ := c.RunCtl("", "status", "--format", "json")
+		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
 		return out, strings.Contains(out, string(event.DiskNearlyFull))
 	})
 
