@@ -121,7 +121,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			DataDirectory: pg.dataDir,
 			Checkup:       pg.client.Checkup,
 			Disks:         pg.dataDir.MeasureDisks,
-			WAL:           pg.dataDir.WALFiles(),
+			Backlog:       pg.dataDir.NewBacklog(),
 			Files:         statefile.Dir(c.DataDir),
 
 			Store:        s.Store,

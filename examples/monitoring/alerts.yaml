@@ -115,17 +115,11 @@ groups:
         annotations:
           summary: "WAL on {{ $labels.instance }} is not archived, and fills the disk. PostgreSQL's log has the errors of archive_command."
       - alert: StolonArchiveBacklog
-        expr: stolon_keeper_wal_files_spooled > 0
+        expr: stolon_keeper_wal_files_backlog > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} WAL files of a former master that are not archived. A restore may end before them."
-      - alert: StolonArchiveGap
-        expr: stolon_keeper_wal_files_missing > 0 unless on (cluster) stolon_keeper_wal_files_spooled > 0
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: "The WAL archive of {{ $labels.cluster }} lacks {{ $value }} files that no keeper has. Start the former master's keeper, or take a base backup."
       - alert: StolonDiskDegraded
         expr: stolon_keeper_disk_degraded == 1
         for: 1m

@@ -96,20 +96,14 @@ tests:
   - name: the WAL archive after a change of master
     interval: 10s
     input_series:
-      # A backlog that is archived within ten minutes, one that stays, and files that no keeper has.
-      - {series: 'stolon_keeper_wal_files_missing{cluster="slow",instance="k1"}', values: 3x60 0x140}
-      - {series: 'stolon_keeper_wal_files_spooled{cluster="slow",instance="k2"}', values: 3x60 0x140}
-      - {series: 'stolon_keeper_wal_files_missing{cluster="failing",instance="k1"}', values: 3x200}
-      - {series: 'stolon_keeper_wal_files_spooled{cluster="failing",instance="k2"}', values: 3x200}
-      - {series: 'stolon_keeper_wal_files_missing{cluster="lost",instance="k1"}', values: 2x200}
-      - {series: 'stolon_keeper_wal_files_spooled{cluster="lost",instance="k2"}', values: 0x200}
+      # A backlog that is archived within ten minutes, and one that stays.
+      - {series: 'stolon_keeper_wal_files_backlog{cluster="slow",instance="k2"}', values: 3x60 0x140}
+      - {series: 'stolon_keeper_wal_files_backlog{cluster="failing",instance="k2"}', values: 3x200}
     promql_expr_test:
       - expr: count by (alertname, cluster) (ALERTS{alertstate="firing",alertname=~"StolonArchive.*"})
         eval_time: 9m
-        exp_samples:
-          - {labels: '{alertname="StolonArchiveGap",cluster="lost"}', value: 1}
+        exp_samples: []
       - expr: count by (alertname, cluster) (ALERTS{alertstate="firing",alertname=~"StolonArchive.*"})
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="StolonArchiveBacklog",cluster="failing"}', value: 1}
-          - {labels: '{alertname="StolonArchiveGap",cluster="lost"}', value: 1}

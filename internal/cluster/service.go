@@ -51,7 +51,7 @@ const (
 	StageReceive StageKind = "receive"
 	// StageReplay is a standby's replay of the WAL that it has.
 	StageReplay StageKind = "replay"
-	// StageArchive is a primary's archiver.
+	// StageArchive is the archiver of a primary, or of a standby with archive_mode = always.
 	StageArchive StageKind = "archive"
 )
 

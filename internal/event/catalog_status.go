@@ -111,9 +111,9 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
-		Text: "the master's archiver fails, hangs or is too slow",
-		Message: "The master {keeper} has not archived {backlog} of WAL for {duration}{cause}. That WAL is missing " +
-			"from backups, and fills the disk.",
+		Text: "an instance's archiver fails, hangs or is too slow",
+		Message: "Keeper {keeper} has not archived {backlog} of WAL for {duration}{cause}. That WAL fills its disk, " +
+			"and may be missing from backups.",
 		Params: []string{"keeper", "backlog", "duration", "cause"},
 	},
 	{
@@ -179,14 +179,14 @@ var statusProblems = []Definition{
 		Text: "WAL is not archived yet, but a running keeper has it",
 	},
 	{
-		Code: ArchiveGap, Class: ClassProblem, Severity: Critical,
-		Text: "WAL is not archived, and no running keeper has it",
-		Message: "The archive lacks {files} of a former master, beginning with {first}. No running keeper has " +
-			"{lost} of them, so a restore ends early.",
-		Params: []string{"files", "first", "lost"},
+		Code: ArchiveGap, Class: ClassProblem, Severity: Warning,
+		Text: "the archive may lack WAL of a former master that has not rejoined",
+		Message: "The former master {keeper} has not rejoined. If it had unarchived WAL, the archive has a gap, " +
+			"and a restore ends there.",
+		Params: []string{"keeper"},
 		Remedy: []Action{
-			{Do: "start the former master's keeper, if its disk still exists"},
-			{Do: "otherwise take a new base backup of the master"},
+			{Do: "start its keeper, if its disk still exists"},
+			{Do: "otherwise take a new base backup and remove that keeper; archive_mode \"always\" prevents such gaps"},
 		},
 	},
 	{

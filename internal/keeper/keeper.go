@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
@@ -28,6 +29,7 @@ import (
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/tcpdial"
 )
 
@@ -233,19 +235,12 @@ func (k *Keeper) createComponents() (err error) {
 }
 
 func (k *Keeper) newArchiver() *archive.Archiver {
-	o := k.opts
 	return archive.New(archive.Options{
-		Transitions:  k.transitions,
-		KeeperUID:    k.uid,
-		DataDir:      o.DataDir,
-		WAL:          o.WAL,
-		Store:        o.Store,
-		StoreTimeout: o.StoreTimeout,
-		Changed:      k.statusChanged,
-		State:        func() archive.State { return k.status.load().forArchiver() },
-		Ambiguous: func(ctx context.Context, clusterUID string, timeline uint64) (bool, error) {
-			return k.timelines.Ambiguous(ctx, clusterUID, timeline, timeline, state.Promotion{})
-		},
+		Transitions: k.transitions,
+		Backlog:     k.opts.Backlog,
+		Data:        func() *cluster.ClusterData { return k.reader.View().Data },
+		Branch:      func() wal.Branch { return k.status.load().branch() },
+		Changed:     k.statusChanged,
 	})
 }
 
@@ -309,7 +304,7 @@ func (k *Keeper) loops() []func(context.Context) {
 		k.lostWAL.Run, k.credentials.Run, k.disks.Run, k.grantor.run, logins.run,
 	}
 
-	if k.opts.WAL != nil {
+	if k.opts.Backlog != nil {
 		loops = append(loops, k.archiver.Run)
 	}
 	if k.opts.Checkup != nil {

@@ -82,8 +82,8 @@ type Options struct {
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
-	// WAL is the instance's pg_wal. If it is nil, archiving is left to PostgreSQL.
-	WAL archive.WALFiles
+	// Backlog keeps unarchived WAL through a resync. If it is nil, archiving is left to PostgreSQL.
+	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.
 	Checkup func(ctx context.Context, size bool) (cluster.Checkup, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.

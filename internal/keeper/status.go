@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/pgconfig"
@@ -181,16 +180,11 @@ func (s status) streamsIfStandby() bool {
 	return s.sample() != nil && s.sample().ReceiverUp
 }
 
-func (s status) forArchiver() archive.State {
-	report := s.instance.Report
-	st := archive.State{
-		Data:     s.cluster.Data,
-		Revision: s.cluster.Revision,
-		Local:    s.stored,
-		Running:  report.DataDir.Running,
+// branch returns the history of the running instance, or the zero value if it didn't answer.
+func (s status) branch() wal.Branch {
+	sample := s.sample()
+	if sample == nil {
+		return wal.Branch{}
 	}
-	if st.Running && report.DBUID == s.stored.DB.UID {
-		st.Sample = report.Sample
-	}
-	return st
+	return reconcile.Branch(sample.TimelineID, sample.Position, sample.History)
 }

@@ -31,12 +31,6 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 			return cancelable(func(ctx context.Context) error { return r.grantor.awaitRelease(ctx, exempt) })
 		}
 	}
-	if preserve, forResync := reconcile.PreservesWAL(step); preserve {
-		err := cancelable(func(ctx context.Context) error { return r.archiver.Preserve(ctx, forResync) })
-		if err != nil {
-			return err
-		}
-	}
 
 	switch step := step.(type) {
 	case reconcile.InitNew:
@@ -48,7 +42,14 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Resync:
 		// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (doc/protocol.md L6).
 		defer r.grantor.recordAnonymous()
-		return cancelable(func(ctx context.Context) error { return r.provisioner.Resync(ctx, in, step) })
+		return cancelable(func(ctx context.Context) error {
+			if step.Fork != nil {
+				if err := r.archiver.Keep(ctx, in.Data, *step.Fork); err != nil {
+					return err
+				}
+			}
+			return r.provisioner.Resync(ctx, in, step)
+		})
 	case reconcile.FindWALEnd:
 		return cancelable(func(ctx context.Context) error { return r.provisioner.FindWALEnd(ctx, step.Run) })
 	case reconcile.Start:

@@ -71,7 +71,7 @@ type Sample struct {
 
 	OldestWAL   string // name of the oldest segment in pg_wal
 	SegmentSize uint64 // in bytes
-	// Unarchived is the number of WAL files that a primary has yet to archive, and ArchiveWait is how
+	// Unarchived is the number of WAL files that the instance has yet to archive, and ArchiveWait is how
 	// long the first of them has waited.
 	Unarchived  int
 	ArchiveWait time.Duration

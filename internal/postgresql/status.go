@@ -88,13 +88,3 @@ type Disk struct {
 	WriteFailure cluster.DiskState
 	Err          error
 }
-
-// WALListing is the content of pg_wal, with the related state of the data directory.
-type WALListing struct {
-	wal.Directory
-	Standby     bool    // standby.signal exists
-	Unrecovered bool    // backup_label exists: the server has not run since a base backup or rewind
-	Redo        wal.LSN // where recovery of the stopped instance begins; 0 if pg_control is unreadable
-	// Backup is the backup history file of the latest base backup that was not taken for a resync.
-	Backup wal.File
-}

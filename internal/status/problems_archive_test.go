@@ -10,30 +10,34 @@ import (
 )
 
 func TestArchiveProblems(t *testing.T) {
-	type archive = cluster.ArchiveStatus
-	missing := archive{Missing: 2, FirstMissing: "000000010000000000000003", Stalled: true}
+	failed := cluster.HistoryEntry{What: event.MasterFailed, Keeper: "keeper1"}
+	rewound := cluster.HistoryEntry{What: event.StandbyRewound, Keeper: "keeper1"}
+	stop := func(k *cluster.KeeperInfo) { k.Stopping = true }
 	for _, c := range []struct {
-		name            string
-		master, standby archive
-		want            []event.Code
+		name, mode string
+		history    cluster.History
+		keeper1    func(*cluster.KeeperInfo)
+		want       []event.Code
 	}{
-		{"all is archived", archive{}, archive{}, nil},
-		{"a spool is full", archive{}, archive{SpoolFull: true}, []event.Code{event.ArchiveBacklog}},
-		{"keepers have yet to report", archive{Missing: 2}, archive{}, []event.Code{event.ArchiveBacklog}},
-		{"a standby has the files", missing, archive{Spooled: 2}, []event.Code{event.ArchiveBacklog}},
+		{"a standby is down", "on", nil, stop, nil},
+		{"a former master is down", "on", cluster.History{failed}, stop, []event.Code{event.ArchiveGap}},
+		{"it had rejoined", "on", cluster.History{failed, rewound}, stop, nil},
+		{"standbys archive too", "always", cluster.History{failed}, stop, nil},
+		{"nothing is archived", "off", cluster.History{failed}, stop, nil},
 		{
-			"it fails to archive them", missing, archive{Spooled: 2, Failure: "exit status 1"},
-			[]event.Code{event.ArchiveBacklog},
+			"it has a backlog", "on", cluster.History{failed, rewound},
+			func(k *cluster.KeeperInfo) { k.Archive.Backlog = 2 }, []event.Code{event.ArchiveBacklog},
 		},
-		{"it has only some", missing, archive{Spooled: 1}, []event.Code{event.ArchiveBacklog, event.ArchiveGap}},
-		{"no keeper has them", missing, archive{}, []event.Code{event.ArchiveGap}},
 	} {
 		s := newFixture()
-		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Archive = c.master })
-		s.editInfo("keeper1", func(k *cluster.KeeperInfo) { k.Archive = c.standby })
+		s.Data.Cluster.Spec.PGParameters = map[string]string{"archive_mode": c.mode}
+		s.History = c.history
+		s.editInfo("keeper1", c.keeper1)
 		var got []event.Code
 		for _, p := range status.Build(s.Input).Problems {
-			got = append(got, p.Code)
+			if p.Code == event.ArchiveGap || p.Code == event.ArchiveBacklog {
+				got = append(got, p.Code)
+			}
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)

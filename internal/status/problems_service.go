@@ -68,11 +68,11 @@ func stalledStages(b *builder) []event.Problem {
 	if s, stalled := b.stall(master, cluster.StageReceive); stalled && b.report.StandbyCluster {
 		add(event.PrimaryLost.Problem(FormatDuration(s.Idle), because(s)), master, s)
 	}
-	if s, stalled := b.stall(master, cluster.StageArchive); stalled {
-		add(event.ArchivingFails.Problem(master.UID, FormatBytes(s.Backlog), FormatDuration(s.Idle), because(s)), master, s)
-	}
 
 	for _, k := range b.report.Keepers {
+		if s, stalled := b.stall(k, cluster.StageArchive); stalled {
+			add(event.ArchivingFails.Problem(k.UID, FormatBytes(s.Backlog), FormatDuration(s.Idle), because(s)), k, s)
+		}
 		if s, stalled := b.stall(k, cluster.StageReplay); stalled {
 			add(event.ReplayStalled.Problem(k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), because(s)), k, s)
 		}

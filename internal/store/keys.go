@@ -18,7 +18,6 @@ const (
 	ExtWithdrawn      = "withdrawn/"
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
-	ExtArchive        = "archive"
 	ExtHistory        = "history"
 	ExtDecisions      = "decisions"
 	ExtPause          = "requests/pause"

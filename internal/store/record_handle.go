@@ -83,11 +83,6 @@ func (r MutableRecord[T]) CompareAndSwap(ctx context.Context, revision int64, va
 	return r.put(ctx, value, kv.Condition{Key: r.key, Revision: revision})
 }
 
-// CompareAndSwapWithData is like CompareAndSwap, but also requires that the cluster data has dataRevision.
-func (r MutableRecord[T]) CompareAndSwapWithData(ctx context.Context, revision, dataRevision int64, value T) error {
-	return r.put(ctx, value, r.client.keys.dataUnchanged(dataRevision), kv.Condition{Key: r.key, Revision: revision})
-}
-
 func (r MutableRecord[T]) put(ctx context.Context, value T, conds ...kv.Condition) error {
 	_, err := r.client.backend.Commit(ctx, conds, []kv.Op{{Key: r.key, Value: Encode(value)}})
 	return err
@@ -145,9 +140,4 @@ func (c *Client) SpecExtensionsRecord() Record[*cluster.SpecExtensions] {
 // ForceResyncRecord returns the order to give a DB its data by a base backup. It may be another cluster's.
 func (c *Client) ForceResyncRecord(dbUID string) Record[*cluster.ForceResync] {
 	return jsonRecord[*cluster.ForceResync](c, c.keys.ExtKey(ExtForceResync+dbUID))
-}
-
-// ArchiveRecord returns the ledger of WAL archiving. Its type is a parameter because it belongs to the keeper.
-func ArchiveRecord[Ledger any](c *Client) MutableRecord[Ledger] {
-	return MutableRecord[Ledger]{jsonRecord[Ledger](c, c.keys.ExtKey(ExtArchive))}
 }

@@ -91,12 +91,6 @@ var definitions = []definition{
 		validFor: "its cluster",
 	},
 	{
-		name:     ExtArchive,
-		content:  "the WAL files that are known to be archived, and the file that each keeper is archiving",
-		writer:   byKeeper,
-		validFor: "its cluster",
-	},
-	{
 		name:     ExtWithdrawn,
 		id:       "<proxy>",
 		content:  "that a proxy has shut down and will forward no more clients",

@@ -33,7 +33,7 @@ func must(t *testing.T, err error) {
 func configurePgBackRest(t *testing.T, a harness.Archive) string {
 	t.Helper()
 	config := fmt.Sprintf("[global]\nrepo1-path=%s\nlock-path=%s\nlog-level-file=off\nstart-fast=y\n"+
-		"compress-type=lz4\nrepo1-retention-full=1\n", a.Path("wal"), a.Path("lock"))
+		"compress-type=lz4\nrepo1-retention-full=1\narchive-mode-check=n\n", a.Path("wal"), a.Path("lock"))
 	must(t, os.WriteFile(a.Path("pgbackrest.conf"), []byte(config), 0o600))
 	return "pgbackrest --config=" + a.Path("pgbackrest.conf") + " --stanza=main"
 }
@@ -78,7 +78,7 @@ func awaitArchived(t *testing.T, c *harness.Cluster, timeout time.Duration) {
 // command has not stored. The long form is -archive-changes=20.
 func TestRestoreAfterChangesOfMaster(t *testing.T) {
 	t.Parallel()
-	for _, tool := range []string{"plain", "pgbackrest"} {
+	for tool, mode := range map[string]string{"plain": "on", "pgbackrest": "always"} {
 		t.Run(tool, func(t *testing.T) {
 			t.Parallel()
 			a := harness.NewArchive(t)
@@ -95,7 +95,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 				"synchronousReplication": true,
 				"usePgrewind":            true,
 				"pgParameters": harness.Parameters(map[string]string{
-					"archive_mode": "on", "archive_command": slow,
+					"archive_mode": mode, "archive_command": slow,
 				}),
 			})})
 
@@ -120,7 +120,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			for i := range *archiveChanges {
 				c.AwaitSynchronous(waitTimeout)
 				w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
-				changeMasterWithBacklog(t, c, i)
+				changeMasterWithBacklog(t, c, i, mode == "always" && i%8 == 3)
 			}
 			w.Stop()
 			awaitArchived(t, c, 4*waitTimeout)
@@ -138,7 +138,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 }
 
 // changeMasterWithBacklog makes the i-th change of master, and waits until the old master has rejoined.
-func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
+func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int, loseDisk bool) {
 	old, _ := c.Roles()
 	fillSegments(old, 2)
 	if old.ReadyFiles() == 0 {
@@ -150,28 +150,24 @@ func changeMasterWithBacklog(t *testing.T, c *harness.Cluster, i int) {
 	} else {
 		old.KillBoth()
 		c.AwaitNewMaster(2*waitTimeout, old)
-		if i%8 == 3 { // with an empty disk
-			if err := os.RemoveAll(old.PGDir()); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.RemoveAll(filepath.Join(old.DataDir, "wal-spool")); err != nil {
-				t.Fatal(err)
-			}
+		if loseDisk {
+			must(t, os.RemoveAll(old.PGDir()))
 		}
 		old.Start()
 	}
 	c.AwaitHealthy(4*waitTimeout, 3)
 }
 
-// The master is lost permanently with an archive backlog, part of which the standby has recycled.
-func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
+// The master is lost permanently with an archive backlog. With archive_mode = always both standbys offer its files,
+// and the segment with the fork, of which each has other bytes.
+func TestStandbysArchiveTheBacklogOfALostMaster(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"archive_command", "archive_library"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := harness.NewArchive(t)
 			t.Cleanup(func() { a.SetWritable(true) })
-			parameters := map[string]string{"archive_mode": "on"}
+			parameters := map[string]string{"archive_mode": "always"}
 			if name == "archive_library" {
 				version, err := exec.Command(filepath.Join(harness.PGBin(), "postgres"), "-V").Output()
 				must(t, err)
@@ -181,38 +177,35 @@ func TestStandbyArchivesTheBacklogOfALostMaster(t *testing.T) {
 				parameters[name] = "basic_archive"
 				parameters["basic_archive.archive_directory"] = a.Path("wal")
 			} else {
-				// The command of PostgreSQL's manual, which fails for a file that is offered twice.
-				parameters[name] = fmt.Sprintf("test ! -f %[1]s && cp %%p %[1]s", a.Path("wal/%f"))
+				parameters[name] = a.ArchiveCommand()
 			}
-			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1,
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1,
 				Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
-			master, standby := pair(c)
+			master, standbys := c.Roles()
 			pitr := a.BackUp(master)
 
 			a.SetWritable(false)
-			fillSegments(master, 1)
-			first := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
-			fillSegments(master, 11) // more than wal_keep_size
-			harness.Await(t, waitTimeout, "the standby has recycled "+first, func() (string, bool) {
-				master.SQL().Query("checkpoint")
-				c.AwaitCaughtUp(waitTimeout, master, standby)
-				standby.SQL().Query("checkpoint")
-				_, err := os.Stat(filepath.Join(standby.PGDir(), "pg_wal", first))
-				return fmt.Sprint(err), err != nil
-			})
+			fillSegments(master, 3)
+			master.SQL().Query("insert into segments default values")
+			c.AwaitCaughtUp(waitTimeout, master, standbys...)
+			lastSegment := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
 			master.KillBoth()
-			c.AwaitNewMaster(2*waitTimeout, master)
-			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
+			successor := c.AwaitNewMaster(2*waitTimeout, master)
 
-			standby.Kill() // the spool outlives its keeper
-			mark := standby.Mark()
-			standby.Start()
-			standby.AwaitLog(waitTimeout, mark, "already master")
-			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
 			a.SetWritable(true)
-			awaitArchived(t, c, 3*waitTimeout)
-			if got := harness.Restore(t, pitr).Query(countSegments); got != "13" {
-				t.Errorf("rows of %s segments are restored, want 13", got)
+			must(t, os.WriteFile(a.Path("wal/"+lastSegment), []byte("another standby's"), 0o600))
+			fillSegments(successor, 1)
+			for _, k := range standbys {
+				k.SQL().AwaitQuery(waitTimeout, countSegments, "5")
+				harness.Await(t, 3*waitTimeout, "the archiver of "+k.UID+" is idle", func() (string, bool) {
+					k.SignalServer("archiver", unix.SIGUSR1) // after three failures it would wait for a minute
+					n := k.ReadyFiles()
+					return fmt.Sprint(n, " files are ready"), n == 0
+				})
+			}
+			awaitArchiveProblem(t, c, waitTimeout, "")
+			if got := harness.Restore(t, pitr).Query(countSegments); got != "5" {
+				t.Errorf("%s rows are restored, want 5", got)
 			}
 		})
 	}
@@ -226,7 +219,9 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			t.Parallel()
 			a := harness.NewArchive(t)
 			t.Cleanup(func() { a.SetWritable(true) })
-			c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+			walDir := t.TempDir()
+			withWALDir := func(k *harness.Keeper) { k.Flags = []string{"--wal-dir=" + walDir} }
+			c := harness.Start(t, harness.Options{Keepers: 1, Keeper: withWALDir, Spec: harness.FastSpec(harness.Spec{
 				"usePgrewind":   mode == "on",
 				"maxStandbyLag": 1 << 30,
 				"pgParameters": harness.Parameters(map[string]string{
@@ -250,12 +245,22 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 				must(t, unix.Kill(pid, unix.SIGKILL))
 			}
 			c.AwaitNewMaster(2*waitTimeout, old)
-			awaitArchiveProblem(t, c, 2*waitTimeout, "archive-gap")
+			if mode == "on" {
+				awaitArchiveProblem(t, c, 2*waitTimeout, "archive-gap")
+			}
 
-			a.SetWritable(true)
+			// The rejoin doesn't wait for the archive, and the backlog outlives its keeper.
 			old.Start()
 			c.AwaitHealthy(4*waitTimeout, 2)
 			old.AwaitLog(waitTimeout, 0, rejoin)
+			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
+			if kept, _ := filepath.Glob(filepath.Join(walDir, "*.backlog.*", "0*")); len(kept) == 0 {
+				t.Errorf("%s has no backlog", walDir)
+			}
+			old.Kill()
+			old.Start()
+			c.AwaitHealthy(4*waitTimeout, 2)
+			a.SetWritable(true)
 			awaitArchived(t, c, 3*waitTimeout)
 			if got := harness.Restore(t, pitr).Query(countSegments); got != "3" {
 				t.Errorf("rows of %s segments are restored, want 3", got)

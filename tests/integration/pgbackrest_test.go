@@ -68,7 +68,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	run(env(c, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
 		"su_passwordfile="+filepath.Join(c.Dir, "su.password")), "bash", "-c", backupScript)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(4*waitTimeout, "show archive_mode", "on")
+		k.SQL().AwaitQuery(4*waitTimeout, "show archive_mode", "always")
 	}
 	c.AwaitHealthy(2*waitTimeout, 2)
 	pgbackrest("check")

@@ -65,7 +65,7 @@ func newSite(t *recorder) *site {
 			"synchronousReplication": true,
 			"usePgrewind":            true,
 			"pgParameters": map[string]string{
-				"archive_mode":    "on",
+				"archive_mode":    "always",
 				"archive_command": s.archive.ArchiveCommand(),
 				"restore_command": fmt.Sprintf("while test -e %s; do sleep 1; done; %s",
 					s.archive.Path(hangFile), s.archive.RestoreCommand()),

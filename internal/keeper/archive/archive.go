@@ -1,18 +1,13 @@
-// Package archive keeps the WAL archive free of gaps when the master changes (doc/protocol.md K18).
+// Package archive archives the WAL that a former master had not archived when it was replaced (doc/protocol.md K18).
 //
-// PostgreSQL archives only what the current primary writes. The backlog of a replaced master would be recycled,
-// rewound or deleted, on that master and on its standbys. So the master records its archiver's progress in a ledger
-// in the store (record.go), each keeper spools the files that the ledger lacks before its instance can lose them
-// (collect.go), and archives those that turn out to be part of the surviving history (drain.go).
-//
-// Start with Archiver. The decisions are in package policy.
+// PostgreSQL would recycle that WAL as a standby, and a rewind or a base backup would delete it. Start with Archiver.
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
+	"fmt"
 	"sync"
 	"time"
 
@@ -20,98 +15,168 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/store"
 )
 
-// interval is the time between two passes over the ledger and over the spool.
-const interval = 500 * time.Millisecond
+const (
+	// interval is the time between two passes over the backlog or over pg_wal.
+	interval = time.Second
+	// maxBackoff is the longest delay after a pass in which a file has failed.
+	maxBackoff = 8 * time.Second
+	// commandTimeout bounds one attempt to archive a file.
+	commandTimeout = 5 * time.Minute
+)
 
-// WALFiles is the instance's pg_wal and its means of archiving; see datadir.WALFiles.
-type WALFiles interface {
-	List() (postgresql.WALListing, error)
-	Copy(f wal.File, path string) error
-	Move(f wal.File, path string) error
-	MarkDone(name string) error
-	RunCommand(ctx context.Context, command, path string) error
-	Resubmit(ctx context.Context, path string) error
-}
+var (
+	errArchivingOff = errors.New("archive_mode is off")
+	errNoCommand    = errors.New("archive_command is empty")
+)
 
-// State is what the keeper knows at one moment.
-type State struct {
-	Data     *cluster.ClusterData // nil: none
-	Revision int64                // of Data
-	Local    state.State
-	Running  bool               // a postmaster owns the data directory
-	Sample   *postgresql.Sample // of the instance of Local.DB; nil if it doesn't respond
+// Backlog stores the unarchived files of each cluster; see datadir.Backlog.
+type Backlog interface {
+	Keep(ctx context.Context, clusterUID string, fork wal.Fork, keepSize uint64) error
+	List(clusterUID string) ([]string, error)
+	Archive(ctx context.Context, clusterUID, name, command string) error
+	RemoveIfEmpty(clusterUID string) error
+	SkipPastFork(own wal.Branch) error
 }
 
 // Options configures an Archiver.
 type Options struct {
-	Transitions  *log.Transitions
-	KeeperUID    string
-	DataDir      string   // the keeper's
-	WAL          WALFiles // nil: Preserve does nothing, and Run must not be called
-	Store        *store.Client
-	StoreTimeout time.Duration
-	State        func() State
-	// Ambiguous reports whether several DBs may have created the timeline.
-	Ambiguous func(ctx context.Context, clusterUID string, timeline uint64) (bool, error)
-	Changed   mono.Signal // notified when Status changes
+	Transitions *log.Transitions
+	// Backlog may be nil. Then Keep does nothing, and Run must not be called.
+	Backlog Backlog
+	// Data returns the current cluster data, or nil.
+	Data func() *cluster.ClusterData
+	// Branch returns the history of the running instance, or the zero value.
+	Branch func() wal.Branch
+	// Changed is notified when Status changes.
+	Changed mono.Signal
 }
 
-// Archiver spools and archives the WAL files for which no archiver of PostgreSQL is responsible.
-// It is safe for concurrent use.
+// Archiver fills the backlog before a resync, and archives it in the background. It is safe for concurrent use.
 type Archiver struct {
-	opts   Options
-	ledger *storedLedger
-
-	collecting sync.Mutex // held while files enter the spool
+	opts Options
 
 	mu     sync.Mutex
 	status cluster.ArchiveStatus
 }
 
 // New returns an Archiver. It does no I/O.
-func New(o Options) *Archiver {
-	return &Archiver{opts: o, ledger: newStoredLedger(o.Store, o.StoreTimeout)}
+func New(o Options) *Archiver { return &Archiver{opts: o} }
+
+// archiveMode returns cluster.Settings.ArchiveMode, or "" if there is no cluster.
+func archiveMode(cd *cluster.ClusterData) string {
+	if cd == nil {
+		return ""
+	}
+	return cd.Cluster.Spec.Settings().ArchiveMode()
 }
 
-// Run works until ctx ends. The loops are independent, so that neither a slow archive nor an unreachable store
-// delays the spooling.
+// Keep puts the stopped instance's unarchived files up to the fork into the backlog. It doesn't wait for the archive.
+// After an error the data must not be resynced.
+func (a *Archiver) Keep(ctx context.Context, cd *cluster.ClusterData, fork wal.Fork) error {
+	parameters, mode := cd.Cluster.Spec.Settings().PGParameters, archiveMode(cd)
+	leftToStandbys := mode == "always" && parameters["archive_library"] != "" // only PostgreSQL can call a library
+	if a.opts.Backlog == nil || mode == "" || leftToStandbys {
+		return nil
+	}
+
+	if err := a.opts.Backlog.Keep(ctx, cd.Cluster.UID, fork, keepSize(parameters)); err != nil {
+		return fmt.Errorf("keep unarchived WAL: %w", err)
+	}
+	return nil
+}
+
+// keepSize returns wal_keep_size in bytes, or 0 if it is invalid.
+func keepSize(parameters map[string]string) uint64 {
+	text := cmp.Or(parameters["wal_keep_size"], conf.DefaultKeepSize)
+	size, err := wal.ParseSize(text + "MB") // the default unit
+	if err != nil {
+		size, _ = wal.ParseSize(text)
+	}
+	return size
+}
+
+// Run works until ctx ends.
 func (a *Archiver) Run(ctx context.Context) {
-	d := &drainer{Archiver: a}
-	r := &recorder{Archiver: a}
 	var wg sync.WaitGroup
-	wg.Go(func() { a.ledger.watch(ctx) })
-	wg.Go(func() {
-		for delay := interval; mono.Sleep(ctx, delay); {
-			var err error
-			delay, err = a.collect(ctx)
-			a.logOutcome(ctx, "cannot spool unarchived WAL", err)
-		}
-	})
+	defer wg.Wait()
 	wg.Go(func() {
 		for mono.Sleep(ctx, interval) {
-			a.logOutcome(ctx, "cannot record archived WAL", r.record(ctx))
+			if own := a.opts.Branch(); len(own.History) > 0 && archiveMode(a.opts.Data()) != "" {
+				a.logOutcome(ctx, "cannot exclude WAL past a fork from archiving", a.opts.Backlog.SkipPastFork(own))
+			}
 		}
 	})
-	wg.Go(func() {
-		for mono.Sleep(ctx, interval) {
-			a.logOutcome(ctx, "cannot archive spooled WAL", d.drain(ctx))
+
+	backoff := mono.Backoff{Min: interval, Max: maxBackoff}
+	for mono.Sleep(ctx, backoff.Next()) {
+		err := a.drain(ctx)
+		a.logOutcome(ctx, "cannot archive the WAL backlog", err)
+		if err == nil {
+			backoff.Reset()
 		}
-	})
-	wg.Wait()
+	}
+}
+
+// drain attempts to archive each file once, so that one which the archive refuses blocks no other. It returns the
+// last failure.
+func (a *Archiver) drain(ctx context.Context) (failure error) {
+	cd := a.opts.Data()
+	if cd == nil {
+		return nil
+	}
+	names, err := a.opts.Backlog.List(cd.Cluster.UID)
+	if err != nil {
+		return err
+	}
+	if len(names) == 0 {
+		a.setStatus(cluster.ArchiveStatus{})
+		return a.opts.Backlog.RemoveIfEmpty(cd.Cluster.UID)
+	}
+
+	status := cluster.ArchiveStatus{Backlog: len(names), Failure: a.Status().Failure}
+	a.setStatus(status)
+	for _, name := range names {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err := a.archive(ctx, cd.Cluster.UID, name); err != nil {
+			failure = err
+			status.Failure = err.Error()
+		} else {
+			a.opts.Transitions.Logger.Info("WAL file of the backlog archived", zap.String("file", name))
+			status = cluster.ArchiveStatus{Backlog: status.Backlog - 1}
+		}
+		a.setStatus(status)
+	}
+	return failure
+}
+
+// archive archives one file with the current archive_command of its cluster.
+func (a *Archiver) archive(ctx context.Context, clusterUID, name string) error {
+	cd := a.opts.Data()
+	if archiveMode(cd) == "" || cd.Cluster.UID != clusterUID {
+		return errArchivingOff
+	}
+	command := cd.Cluster.Spec.Settings().PGParameters[conf.ArchiveCommand]
+	if command == "" {
+		return errNoCommand
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	return a.opts.Backlog.Archive(ctx, clusterUID, name, command)
 }
 
 // logOutcome logs the error of a pass with the message failure, unless the previous pass has failed too.
 func (a *Archiver) logOutcome(ctx context.Context, failure string, err error) {
 	switch {
-	case ctx.Err() != nil || errors.Is(err, store.ErrConflict): // the next pass has newer cluster data
+	case ctx.Err() != nil:
 	case err != nil:
 		a.opts.Transitions.LogTransition(failure, "failing", zap.WarnLevel, failure, zap.Error(err))
 	default:
@@ -126,66 +191,22 @@ func (a *Archiver) Status() cluster.ArchiveStatus {
 	return a.status
 }
 
-func (a *Archiver) updateStatus(edit func(*cluster.ArchiveStatus)) {
+func (a *Archiver) setStatus(status cluster.ArchiveStatus) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	before := a.status
-	edit(&a.status)
-	if a.status != before {
+	if a.status != status {
+		a.status = status
 		a.opts.Changed.Notify()
 	}
 }
 
-// Register registers the metrics of doc/reference/metrics.md, unless r is nil.
+// Register registers the metric of doc/reference/metrics.md, unless r is nil.
 func (a *Archiver) Register(r prometheus.Registerer) error {
 	if r == nil {
 		return nil
 	}
-	spooled := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "stolon_keeper_wal_files_spooled",
-		Help: "Number of WAL files of former masters that this keeper has yet to archive.",
-	}, func() float64 { return float64(a.Status().Spooled) })
-	missing := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "stolon_keeper_wal_files_missing",
-		Help: "Number of WAL files of former masters, since the last base backup, that are not known to be archived.",
-	}, func() float64 { return float64(a.Status().Missing) })
-	return errors.Join(r.Register(spooled), r.Register(missing))
-}
-
-// parameter returns a parameter of the cluster specification.
-func (s State) parameter(name string) string {
-	return s.Data.Cluster.Spec.Settings().PGParameters[name]
-}
-
-// archives reports whether the cluster specification asks for archiving.
-func (s State) archives() bool {
-	if s.Data == nil {
-		return false
-	}
-	mode := strings.ToLower(s.parameter("archive_mode"))
-	return !slices.Contains([]string{"", "off", "false", "no", "0"}, mode)
-}
-
-func (s State) isStandbyCluster() bool {
-	return s.Data.Cluster.Spec.Settings().Role != cluster.RoleMaster
-}
-
-// routed returns the master if clients are routed to it, or else nil.
-func (s State) routed() *cluster.DB {
-	if s.Data.IsMasterRouted() {
-		return s.Data.Master()
-	}
-	return nil
-}
-
-// isMaster reports whether the data here is the elected master's.
-func (s State) isMaster() bool { return s.Data.Cluster.Status.Master == s.Local.DB.UID }
-
-// hasArchiver reports whether the instance is running an archiver.
-func (s State) hasArchiver() bool {
-	m := s.Sample
-	if m == nil {
-		return false
-	}
-	return m.ArchiveMode == "always" || (m.ArchiveMode == "on" && m.Primary)
+	return r.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "stolon_keeper_wal_files_backlog",
+		Help: "Number of WAL files from before its last rejoin that this keeper has yet to archive.",
+	}, func() float64 { return float64(a.Status().Backlog) }))
 }

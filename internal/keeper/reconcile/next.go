@@ -89,7 +89,7 @@ func stop(in Input, why Reason) Stop {
 	case in.State.StopCause == StoppedForSwitchover:
 		return Stop{why, FinishShutdown}
 	case in.Stored.Origin.ClusterUID != in.Data.Cluster.UID:
-		// Nothing spools the WAL of a previous cluster, and the new one may be restored from its archive.
+		// No backlog keeps the WAL of a previous cluster, and the new one may be restored from its archive.
 		return Stop{why, StopAfterArchiving}
 	default:
 		return Stop{why, StopWithoutArchiving}

@@ -5,6 +5,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -56,6 +57,10 @@ func resync(in Input, db *cluster.DB) Step {
 
 	step.KeepOldData = diskRolledBack(in, source)
 	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
+	if reusable && !step.KeepOldData {
+		_, end := in.Observed.minimumEnd()
+		step.Fork = &wal.Fork{Master: sourceBranch(source), OwnEnd: end}
+	}
 	if reusable && !step.KeepOldData && !step.Forced {
 		step.Methods = inPlaceMethods(in, db, source)
 	}
@@ -85,6 +90,9 @@ func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bo
 func findWALEnd(in Input, db *cluster.DB) Step {
 	config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.InternalOnly)
 	config.Parameters["wal_keep_size"] = keepAllWAL
+	if config.Parameters[conf.ArchiveCommand] != "" {
+		config = pgconfig.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
+	}
 	return FindWALEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: pgconfig.Parked, Config: config}}
 }
 
@@ -119,7 +127,7 @@ func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 	if end.Position < oldest {
 		return false // the source has removed the WAL that follows
 	}
-	return !wal.Diverged(sourceBranch(source), branch(end.Timeline, end.Position, end.History))
+	return !wal.Diverged(sourceBranch(source), Branch(end.Timeline, end.Position, end.History))
 }
 
 // diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
@@ -147,10 +155,11 @@ func isStandbyCluster(cd *cluster.ClusterData) bool {
 }
 
 func sourceBranch(source cluster.PostgresState) wal.Branch {
-	return branch(source.TimelineID, source.XLogPos, source.TimelinesHistory)
+	return Branch(source.TimelineID, source.XLogPos, source.TimelinesHistory)
 }
 
-func branch(timeline uint64, position wal.LSN, history []cluster.TimelineHistory) wal.Branch {
+// Branch converts a reported timeline, position and history.
+func Branch(timeline uint64, position wal.LSN, history []cluster.TimelineHistory) wal.Branch {
 	b := wal.Branch{Timeline: timeline, Position: position}
 	for _, entry := range history {
 		b.History = append(b.History, wal.HistoryEntry{Timeline: entry.TimelineID, SwitchPoint: entry.SwitchPoint})

@@ -1,6 +1,9 @@
 package reconcile
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+)
 
 // Step is the next thing to do. Its type says what, and its fields say how.
 //
@@ -30,20 +33,6 @@ func IsAction(step Step) bool {
 func NeedsFreshRead(step Step) bool {
 	_, refuses := step.(Refuse)
 	return refuses || IsAction(step)
-}
-
-// PreservesWAL reports whether unarchived WAL must be spooled before the step, which may recycle, rewind or delete it
-// (doc/protocol.md K18), and whether the step is part of a resync. InitNew and Restore set the old data aside, with
-// its WAL.
-func PreservesWAL(step Step) (preserve, forResync bool) {
-	switch step.(type) {
-	case Start:
-		return true, false
-	case FindWALEnd, Resync:
-		return true, true
-	default:
-		return false, false
-	}
 }
 
 // Steps that leave the instance as it is.
@@ -105,6 +94,9 @@ type (
 		KeepOldData bool
 		// Forced reports that an operator has requested a base backup.
 		Forced bool
+		// Fork says which unarchived WAL must be kept first (doc/protocol.md K18). It is nil if the local WAL is not
+		// known to have the followed DB's history.
+		Fork *wal.Fork
 	}
 
 	// FindWALEnd runs the instance without a source of WAL until it has replayed everything, and stops it.

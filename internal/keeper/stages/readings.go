@@ -24,6 +24,9 @@ type reading struct {
 
 // readings returns the stages that the instance has in its role, in the order in which WAL passes them.
 func readings(s *postgresql.Sample, commitWait time.Duration) []reading {
+	if !s.Primary && s.ArchiveMode == "always" {
+		return []reading{receive(s), replay(s), archive(s)}
+	}
 	if !s.Primary {
 		return []reading{receive(s), replay(s)}
 	}

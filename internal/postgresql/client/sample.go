@@ -94,6 +94,9 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
+	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
+		return postgresql.Sample{}, err
+	}
 	if s.History, err = m.history(s.TimelineID); err != nil {
 		return postgresql.Sample{}, err
 	}
@@ -136,9 +139,6 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 	}
 	s.Position = state.flushed.lsn
 	s.Replayed = m.boundaries.lastFlushed(conn, state.inserted.lsn, s.Position)
-	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
-		return err
-	}
 	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, state.segmentSize)
 	return err
 }

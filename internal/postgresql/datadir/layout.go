@@ -50,6 +50,7 @@ const (
 	asideSuffix        = ".aside"         // old data: "postgres.aside", "postgres.aside.2", …
 	removedSuffix      = ".removed"       // a directory whose removal is in progress
 	incompleteSuffix   = ".unfinished"    // identifies the directory that initdb or a restore is filling
+	backlogSuffix      = ".backlog"       // unarchived WAL: "postgres.backlog.<cluster UID>"
 	savedWALSuffix     = ".wal"           // WAL segments saved during a rewind
 )
 

@@ -51,6 +51,13 @@ func ParseFile(name string, segmentSize uint64) (File, bool) {
 	return f, true
 }
 
+// IsArchivable reports whether PostgreSQL archives files with that name.
+func IsArchivable(name string) bool {
+	const minSegmentSize = 1 << 20 // it allows the most names
+	_, ok := ParseFile(name, minSegmentSize)
+	return ok
+}
+
 // ArchiveStatus is the suffix of a file's entry in pg_wal/archive_status, or "" if it has none.
 type ArchiveStatus string
 
@@ -69,12 +76,28 @@ type Entry struct {
 	Status ArchiveStatus
 }
 
-// Directory describes a pg_wal directory.
-type Directory struct {
-	SegmentSize uint64  // in bytes
-	Entries     []Entry // sorted by name; includes preallocated and recycled segments
-	// Newest is the highest timeline that has a history file here, or timeline 1. Its Position is 0.
-	Newest Branch
-	// Skipped has the empty history files, which stand for timelines that only the archive has. They are no Entries.
-	Skipped []File
+// Fork relates an instance's WAL to that of the master which it is to follow.
+type Fork struct {
+	Master Branch
+	// OwnEnd is a position up to which the instance's WAL is complete.
+	OwnEnd LSN
+}
+
+// Contains reports whether a file of an instance with the same timelines belongs to the branch. If the history doesn't
+// reach back to the file's timeline it is assumed to, because a restore ignores a superfluous file.
+func (b Branch) Contains(f File) bool {
+	if f.Timeline >= b.Timeline {
+		return f.Timeline == b.Timeline && f.End <= b.Position
+	}
+	left, known := b.Left(f.Timeline)
+	switch {
+	case !known:
+		return true
+	case f.Kind == Segment:
+		return f.End <= left
+	case f.Kind == Partial: // each attempt at a promotion makes its own, and a restore reads none
+		return false
+	default:
+		return f.Start < left
+	}
 }

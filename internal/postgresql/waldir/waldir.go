@@ -32,6 +32,11 @@ func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
 // StatusDir returns the path of archive_status.
 func (d Dir) StatusDir() string { return d.Path("archive_status") }
 
+// StatusPath returns the path of the file that gives the named one that status.
+func (d Dir) StatusPath(name string, status wal.ArchiveStatus) string {
+	return filepath.Join(d.StatusDir(), name+"."+string(status))
+}
+
 // Segments lists the segment files. size is their size in bytes, or 0 if the caller needs only the
 // names.
 func (d Dir) Segments(size uint64) (Segments, error) {
@@ -123,6 +128,31 @@ func (d Dir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
 		}
 	}
 	return statuses, nil
+}
+
+// Entries returns the archivable files in the order of their names, including preallocated and recycled segments.
+func (d Dir) Entries() ([]wal.Entry, error) {
+	statuses, err := d.ArchiveStatuses()
+	if err != nil {
+		return nil, err
+	}
+	segments, err := d.Segments(0)
+	if err != nil {
+		return nil, err
+	}
+	size, err := d.SegmentSize(segments.Names...)
+	if err != nil || size == 0 {
+		return nil, err
+	}
+
+	files, err := os.ReadDir(string(d))
+	var entries []wal.Entry
+	for _, file := range files {
+		if f, ok := wal.ParseFile(file.Name(), size); ok {
+			entries = append(entries, wal.Entry{File: f, Status: statuses[f.Name]})
+		}
+	}
+	return entries, err
 }
 
 // Unarchived returns the number of files that the archiver has yet to archive, and for how long the first

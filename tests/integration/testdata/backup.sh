@@ -6,6 +6,7 @@ repo1-path=$repo
 repo1-retention-full=2
 start-fast=y
 archive-copy=y
+archive-mode-check=n
 
 [$stanza]
 pg1-path=$keeper/postgres
@@ -22,7 +23,7 @@ stolonctl update --patch --file - <<JSON
 {
   "automaticPgRestart": true,
   "pgParameters": {
-    "archive_mode": "on",
+    "archive_mode": "always",
     "archive_command": "pgbackrest --config=$config --stanza=$stanza archive-push %p"
   }
 }
