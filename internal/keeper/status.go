@@ -118,6 +118,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		Restored:       dir.Incomplete || stored.IsRestoredBackup(dir.BackupID, dir.StandbySignal),
 		Checkpoint:     dir.Checkpoint,
 		Timeline:       dir.CheckpointTimeline,
+		LaterTimeline:  dir.LaterTimeline,
 		Running:        dir.Running,
 		Address:        dir.Address,
 		Port:           dir.Port,

@@ -25,6 +25,9 @@ type DataDirStatus struct {
 	// Checkpoint and CheckpointTimeline locate the latest checkpoint in pg_control.
 	Checkpoint         wal.LSN
 	CheckpointTimeline uint64
+	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
+	// server is not running. Otherwise it is 0. See waldir.Dir.LastTimeline.
+	LaterTimeline uint64
 
 	StandbySignal  bool // standby.signal exists
 	RecoverySignal bool // recovery.signal exists

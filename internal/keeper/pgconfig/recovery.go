@@ -57,8 +57,7 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 	case mode == Primary:
 		return nil
 	case mode == Parked:
-		// Not "latest": it must not switch to a timeline of which a history file is left over.
-		return &conf.Recovery{Standby: true, TargetTimeline: "current"}
+		return r.parkedRecovery()
 	case FollowsExternal(r.DB):
 		return r.externalRecovery()
 	}
@@ -74,6 +73,17 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 		primary.Database = conf.SyncDatabase
 	}
 	recovery.PrimaryConninfo = primary.Conninfo()
+	return recovery
+}
+
+// parkedRecovery returns the settings for replaying all local WAL, up to the last timeline that the data has followed
+// (doc/protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
+// which only a history file is left over.
+func (r Renderer) parkedRecovery() *conf.Recovery {
+	recovery := &conf.Recovery{Standby: true, TargetTimeline: "current"}
+	if later := r.Instance.LaterTimeline; later != 0 {
+		recovery.TargetTimeline = strconv.FormatUint(later, 10)
+	}
 	return recovery
 }
 

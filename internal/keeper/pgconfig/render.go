@@ -102,6 +102,8 @@ type Instance struct {
 	Disconnected bool
 	// Timeline is the latest timeline that the data is on, or that its promotion created.
 	Timeline uint64
+	// LaterTimeline is the last timeline that stopped data has followed since its last checkpoint, or 0.
+	LaterTimeline uint64
 	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
 	TargetTimeline string
 	// Joined holds the DB UIDs of the standbys that stream this primary's timeline.
@@ -159,6 +161,9 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 func (r Renderer) RenderForReload(mode Mode, access Access) conf.Config {
 	config := r.Render(mode, access)
 	target := r.Instance.TargetTimeline
+	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {
+		target = r.Applied.Recovery.TargetTimeline // it accepts no connections yet
+	}
 	switch {
 	case target == "":
 	case config.Recovery != nil:

@@ -344,3 +344,20 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 		})
 	}
 }
+
+// doc/protocol.md K4.
+func TestParkedInstanceStartsOnItsLastTimeline(t *testing.T) {
+	in := standbyInput()
+	in.Observed.LaterTimeline = 3
+	config := in.Renderer(in.DB()).Render(pgconfig.Parked, pgconfig.AllUsers)
+	if got := config.Recovery.TargetTimeline; got != "3" {
+		t.Errorf("recovery_target_timeline at the start = %q, want 3", got)
+	}
+
+	in.State.Applied = &pgconfig.Applied{Config: config}
+	in.Observed.LaterTimeline, in.Observed.TargetTimeline = 0, ""
+	config = in.Renderer(in.DB()).RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
+	if got := config.Recovery.TargetTimeline; got != "3" {
+		t.Errorf("recovery_target_timeline at a reload during the recovery = %q, want 3", got)
+	}
+}

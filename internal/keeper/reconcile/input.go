@@ -78,6 +78,8 @@ type Observed struct {
 	Checkpoint wal.LSN
 	// Timeline is the current timeline. Unless Sampled is true it is that of Checkpoint, which may be an earlier one.
 	Timeline uint64
+	// LaterTimeline is the last timeline that stopped data has followed since Checkpoint, or 0 if there is none.
+	LaterTimeline uint64
 	// End is where the data's WAL ends, or nil if that is unknown.
 	End *WALEnd
 	// StandbyMinimums holds the parameter values that the data requires to start as a standby. It is only read if
@@ -223,6 +225,7 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		ReceiverDown:    observed.Sampled && !observed.Primary && !observed.ReceiverUp,
 		Disconnected:    observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		Timeline:        observed.Timeline,
+		LaterTimeline:   observed.LaterTimeline,
 		TargetTimeline:  observed.TargetTimeline,
 		Joined:          observed.Joined,
 		Slots:           slotNames(observed.Slots),

@@ -23,7 +23,7 @@ type Recovery struct {
 	PrimarySlotName string
 	MinApplyDelay   string
 	RestoreCommand  *string // nil: the user's, but none for a standby that follows no server
-	// TargetTimeline is "latest" or "current" (or a number, for PITR).
+	// TargetTimeline is "latest", "current" or a number.
 	TargetTimeline string
 	// Target holds the recovery_target* parameters of a PITR by their full
 	// names; nil otherwise.

@@ -95,6 +95,13 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		return status, nil
 	}
 
+	if status.Initialized {
+		// WAL that can't be read fails the start, or the check before a promotion. It must not prevent a resync.
+		last, err := d.layout.wal().LastTimeline(status.CheckpointTimeline, status.Checkpoint)
+		if err == nil && last > status.CheckpointTimeline {
+			status.LaterTimeline = last
+		}
+	}
 	if pid := max(file.PID, -file.PID); proc.IsZombie(pid) {
 		status.ZombiePID = pid
 	}

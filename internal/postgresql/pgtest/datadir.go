@@ -88,6 +88,9 @@ func (dir DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error
 		l.SystemID, l.BackupID = d.systemID, d.backupID
 		l.State, l.StandbySignal = d.state, d.standbySignal
 		l.Checkpoint, l.CheckpointTimeline = d.checkpoint, d.checkpointTimeline.id
+		if i.srv == nil && d.timeline.id > d.checkpointTimeline.id {
+			l.LaterTimeline = d.timeline.id
+		}
 	}
 	if i.srv != nil {
 		l.Running, l.PID = true, i.srv.pid

@@ -1,0 +1,112 @@
+//go:build integration
+
+package integration
+
+import (
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
+	"stolon/tests/harness"
+)
+
+// controlTimeline is the timeline that recovery_target_timeline = current selects.
+const controlTimeline = `select greatest(timeline_id, min_recovery_end_timeline)
+	from pg_control_checkpoint(), pg_control_recovery()`
+
+// writtenSinceSwitchover returns a cluster of two whose standby has acknowledged commits in several segments of
+// timeline 2, while its pg_control still names timeline 1. The writer has stopped.
+func writtenSinceSwitchover(t *testing.T, synchronous bool) (*harness.Cluster, *harness.Writer) {
+	t.Helper()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": synchronous,
+		// A standby records its timeline when it writes a page.
+		"pgParameters": harness.Parameters(map[string]string{"bgwriter_lru_maxpages": "0", "checkpoint_timeout": "1h"}),
+	})})
+	standby, master := pair(c)
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+	w.Stop()
+	if synchronous {
+		c.AwaitSynchronous(waitTimeout)
+	}
+
+	c.Ctl("switchover", "--yes")
+	c.AwaitMaster(waitTimeout, master)
+	c.AwaitHealthy(waitTimeout, 2)
+	if synchronous {
+		c.AwaitSynchronous(waitTimeout)
+	}
+
+	w = harness.StartWriterFrom(1_000_000, c.Proxies[0].SQL())
+	for range 3 {
+		w.AwaitRows(t, waitTimeout, 20)
+		master.SQL().Query("select pg_switch_wal()")
+	}
+	w.AwaitRows(t, waitTimeout, 20)
+	w.Stop()
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+	if got := standby.SQL().Query(controlTimeline); got != "1" {
+		t.Fatalf("the standby's pg_control has timeline %s, want 1", got)
+	}
+	return c, w
+}
+
+// crashAfterElection kills the master, and then its standby between the election and the promotion.
+func crashAfterElection(t *testing.T, c *harness.Cluster) (elected *harness.Keeper) {
+	t.Helper()
+	master, standby := pair(c)
+	if pids := standby.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 { // so that no promotion completes
+		t.Fatalf("%d startup processes instead of 1", len(pids))
+	}
+	master.KillBoth()
+	c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
+		return cd.Master() != nil && cd.Master().Spec.KeeperUID == standby.UID
+	})
+
+	standby.Kill()
+	startup := standby.SignalServer("startup", unix.SIGKILL)
+	standby.StopPostgres()
+	if len(startup) != 1 {
+		t.Fatal("the standby was promoted before the crash")
+	}
+	return standby
+}
+
+// adoptStandby kills both members, and initializes a new cluster with the standby's data. Its keeper is left stopped.
+func adoptStandby(c *harness.Cluster) (adopted *harness.Keeper) {
+	master, standby := pair(c)
+	standby.Kill()
+	standby.StopPostgres()
+	master.KillBoth()
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{
+		"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": standby.UID},
+	})))
+	return standby
+}
+
+func TestCrashedStandbyIsPromotedOnItsLastTimeline(t *testing.T) {
+	t.Parallel()
+	for name, synchronous := range map[string]bool{"synchronous": true, "asynchronous": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, w := writtenSinceSwitchover(t, synchronous)
+			elected := crashAfterElection(t, c)
+			elected.Start()
+			elected.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+			w.WantAll(t, elected.SQL())
+		})
+	}
+}
+
+func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
+	t.Parallel()
+	c, w := writtenSinceSwitchover(t, true)
+	old := c.Data().Cluster.UID
+	adopted := adoptStandby(c)
+	adopted.Start()
+	awaitNormal(c, old)
+	adopted.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	w.WantAll(t, adopted.SQL())
+}
