@@ -1,7 +1,9 @@
 package pgtest
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -200,6 +202,23 @@ func Login(conn io.ReadWriter) error {
 		return fmt.Errorf("login rejected: %q", answer[:n])
 	}
 	return nil
+}
+
+// Insert commits a row over a connection of its own, as the superuser.
+func (i *Instance) Insert(row int64) error {
+	client, server := net.Pipe()
+	defer client.Close()
+	i.Serve(server, fmt.Sprintf("insert %d", row))
+
+	ctx := context.Background() // a killed server closes the connection
+	if _, err := exchange(ctx, client, string(startupPacket(superuser))); err != nil {
+		return err
+	}
+	reply, err := exchange(ctx, client, fmt.Sprintf("I %d\n", row))
+	if err == nil && reply != "A\n" {
+		return errors.New(reply)
+	}
+	return err
 }
 
 func (b *backend) ping(srv *server) string {

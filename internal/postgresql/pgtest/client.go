@@ -89,7 +89,7 @@ func (c Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own post
 	i := c.instance
 	var isPrefix bool
 	err := c.queryPeer(ctx, peer, func(srv *server) {
-		isPrefix = i.data != nil && isWALPrefix(i.data, srv.data) && srv.data.newest <= own.TimelineID
+		isPrefix = i.data != nil && isWALPrefix(i.data, srv.data) && srv.data.newest.id <= own.TimelineID
 	})
 	return isPrefix, err
 }
@@ -153,6 +153,12 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 			}
 		} else if srv.primary || srv.received {
 			s.Position = d.received()
+		}
+		if srv.restoring {
+			s.AwaitsWAL, s.AtEnd, s.Recovering = false, false, !srv.received
+		}
+		if len(d.unreplayed) > 0 {
+			s.AtEnd = false
 		}
 		srv.lag.addTo(&s)
 		return nil
@@ -280,7 +286,7 @@ func (c Client) CreateSlot(ctx context.Context, name string) error {
 		if srv.data.slots[name] {
 			return fmt.Errorf("replication slot %q already exists", name)
 		}
-		srv.data.slots[name], srv.flushed[name] = true, srv.data.checkpoint
+		srv.data.slots[name], srv.flushed[name] = true, srv.data.checkpoint.end
 		return nil
 	})
 }

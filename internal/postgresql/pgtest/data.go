@@ -1,6 +1,7 @@
 package pgtest
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -26,7 +27,19 @@ type record struct {
 	serial   int64
 	timeline *timeline
 	row      int64 // the row that a client inserted; 0 for an internal record
+
+	isCheckpoint bool
+	snapshot     snapshot
 }
+
+// A snapshot is what a record says about the running transactions.
+type snapshot int
+
+const (
+	noSnapshot snapshot = iota
+	completeSnapshot
+	overflowedSnapshot // a transaction has more than 64 subtransactions, which are not listed
+)
 
 const (
 	firstLSN    = wal.LSN(0x1000000)
@@ -44,11 +57,13 @@ type data struct {
 	partial  int     // flushed bytes of the next record, which recovery discards
 	written  wal.LSN // the highest position that was flushed before the last start
 	timeline *timeline
-	newest   uint64 // highest known timeline number
-	// pg_control.
-	state              postgresql.ControlState
-	checkpoint         wal.LSN
-	checkpointTimeline *timeline
+	newest   *timeline // the history file with the highest number, which the WAL may not follow
+	// unreplayed continues wal beyond the target timeline of the last start. A promotion discards it.
+	unreplayed []record
+	archived   int // records that precede the next file to archive
+
+	state postgresql.ControlState
+	control
 
 	standbySignal bool
 	config        conf.Config // as in the configuration files
@@ -78,13 +93,22 @@ func (d *data) end() wal.LSN {
 	return d.wal[d.flushed-1].end
 }
 
-// halfway returns a position between the last checkpoint and the end.
+// recordsAfter returns the flushed records that end after a position.
+func (d *data) recordsAfter(position wal.LSN) []record {
+	flushed := d.wal[:d.flushed]
+	n, _ := slices.BinarySearchFunc(flushed, position+1, func(r record, lsn wal.LSN) int {
+		return cmp.Compare(r.end, lsn)
+	})
+	return flushed[n:]
+}
+
+// halfway returns a position between the minimum recovery point and the end.
 func (d *data) halfway() wal.LSN {
-	n := slices.IndexFunc(d.wal[:d.flushed], func(r record) bool { return r.end > d.checkpoint })
-	if n < 0 {
+	rest := d.recordsAfter(d.minRecovery.end)
+	if len(rest) == 0 {
 		return d.end()
 	}
-	return d.wal[(n+d.flushed-1)/2].end
+	return rest[(len(rest)-1)/2].end
 }
 
 // addRecord appends a record without flushing it, and returns its index.
@@ -128,24 +152,25 @@ func (d *data) discardUnflushed() {
 	d.wal, d.partial = d.wal[:d.flushed], 0
 }
 
-// makeCheckpoint records where a recovery would begin.
-func (d *data) makeCheckpoint() {
-	d.checkpoint, d.checkpointTimeline = d.end(), d.timeline
-}
-
 // baseBackupOf returns a base backup of d.
 func baseBackupOf(d *data) *data {
 	return &data{
 		complete: true, systemID: d.systemID, wal: d.wal[:d.flushed:d.flushed], flushed: d.flushed,
-		timeline: d.timeline, newest: d.newest, state: postgresql.InProduction,
-		checkpoint: d.checkpoint, checkpointTimeline: d.checkpointTimeline,
-		config: d.config, initParams: maps.Clone(d.initParams), slots: map[string]bool{}, bulk: d.bulk,
+		timeline: d.timeline, newest: d.timeline, state: postgresql.InProduction,
+		control: control{checkpoint: d.checkpoint, minRecovery: d.wal[d.flushed-1]},
+		config:  d.config, initParams: maps.Clone(d.initParams), slots: map[string]bool{}, bulk: d.bulk,
 	}
 }
 
 // hasFlushed reports whether the record is flushed here.
 func (d *data) hasFlushed(index int, serial int64) bool {
-	return d.isComplete() && index < d.flushed && d.wal[index].serial == serial
+	if !d.isComplete() {
+		return false
+	}
+	if n := index - d.flushed; n >= 0 {
+		return n < len(d.unreplayed) && d.unreplayed[n].serial == serial
+	}
+	return d.wal[index].serial == serial
 }
 
 // ancestor returns the position at which t's history left the timeline with this number, if it contains
@@ -157,6 +182,19 @@ func (t *timeline) ancestor(id uint64) (left wal.LSN, ok bool) {
 		}
 	}
 	return 0, false
+}
+
+// contains reports whether a record is part of t's history, judging only by timeline numbers and positions.
+func (t *timeline) contains(r record) bool {
+	left, isAncestor := t.ancestor(r.timeline.id)
+	return r.timeline.id == t.id || (isAncestor && r.end <= left)
+}
+
+// addHistoryFile records that pg_wal has the history file of a timeline.
+func (d *data) addHistoryFile(t *timeline) {
+	if t.id >= d.newest.id {
+		d.newest = t
+	}
 }
 
 // history returns the content of the timeline's history file.

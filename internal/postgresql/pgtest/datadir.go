@@ -87,13 +87,14 @@ func (dir DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error
 		l.Initialized, l.MajorVersion = true, 15
 		l.SystemID, l.BackupID = d.systemID, d.backupID
 		l.State, l.StandbySignal = d.state, d.standbySignal
-		l.Checkpoint, l.CheckpointTimeline = d.checkpoint, d.checkpointTimeline.id
-		if i.srv == nil && d.timeline.id > d.checkpointTimeline.id {
-			l.LaterTimeline = d.timeline.id
+		l.Checkpoint, l.CheckpointTimeline = d.checkpoint.end, d.checkpoint.timeline.id
+		if last := d.lastOnDisk().timeline.id; i.srv == nil && last > l.CheckpointTimeline {
+			l.LaterTimeline = last
 		}
 	}
 	if i.srv != nil {
 		l.Running, l.PID = true, i.srv.pid
+		l.RunsRestoreCommand = i.srv.restoring
 	}
 	return l, nil
 }
@@ -116,13 +117,13 @@ func (dir DataDir) InitDB(ctx context.Context, _ postgresql.InitDBOptions) error
 	defer i.world.mu.Unlock()
 	i.counts["system"]++
 	id := hashSeed(i.world.opts.Seed, i.counts["system"], i.host, "system") >> 1
+	first := &timeline{id: 1, creator: i.host}
 	d := &data{
-		complete: true, systemID: fmt.Sprint(id), timeline: &timeline{id: 1, creator: i.host}, newest: 1,
+		complete: true, systemID: fmt.Sprint(id), timeline: first, newest: first,
 		state: postgresql.ShutDown, slots: map[string]bool{}, bulk: i.world.opts.PartialRecords,
 		initParams: map[string]string{"max_connections": "100"},
 	}
-	d.appendInternal(i.world.nextSerial())
-	d.makeCheckpoint()
+	d.appendCheckpoint(i.world.nextSerial(), completeSnapshot)
 	i.data = d
 	return nil
 }
@@ -319,9 +320,7 @@ func (dir DataDir) Rewind(ctx context.Context, from postgresql.Source, _ func(st
 		})
 		mixed = n > 0 && (n > theirs.flushed || own.wal[n-1].serial != theirs.wal[n-1].serial)
 		changed = true
-		slots := own.slots
 		i.data = baseBackupOf(theirs)
-		i.data.slots = slots
 	}
 	i.world.mu.Unlock()
 	if mixed {

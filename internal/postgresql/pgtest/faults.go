@@ -108,7 +108,7 @@ func (i *Instance) Diverge(from wal.LSN) {
 	d := i.data
 	end := d.end() + 100*recordSize
 	d.wal = slices.DeleteFunc(slices.Clone(d.wal), func(r record) bool { return r.end >= from })
-	d.flushed = len(d.wal)
+	d.flushed, d.unreplayed = len(d.wal), nil
 	for d.end() < end {
 		d.appendInternal(i.world.nextSerial())
 	}
@@ -121,6 +121,30 @@ func (i *Instance) WriteWAL() {
 	if srv := i.srv; srv != nil && srv.primary && !srv.stopping {
 		srv.data.appendInternal(i.world.nextSerial())
 		srv.broadcast()
+	}
+}
+
+// OverflowSnapshot opens a transaction with more than 64 subtransactions on a running primary. It lasts until end is
+// called or the server exits.
+func (i *Instance) OverflowSnapshot() (end func()) {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	srv := i.srv
+	if srv == nil || !srv.primary {
+		return func() {}
+	}
+
+	srv.overflowed = true
+	return func() {
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		srv.overflowed = false
+		if !srv.hasExited() && !srv.stopping { // the background writer logs the next snapshot
+			d := srv.data
+			d.appendInternal(i.world.nextSerial())
+			d.wal[d.flushed-1].snapshot = completeSnapshot
+			srv.broadcast()
+		}
 	}
 }
 

@@ -81,6 +81,7 @@ func (i *Instance) elapse(ctx context.Context, name string, lo, hi time.Duration
 type State struct {
 	Running, Ready, Primary, Streaming bool
 	Timeline                           uint64
+	NewestHistoryFile                  uint64
 	Position                           wal.LSN
 	SyncNames                          string
 	Waiting                            int
@@ -97,6 +98,7 @@ func (i *Instance) State() State {
 	var s State
 	if d := i.data; d != nil && d.complete {
 		s.Timeline, s.Position = d.timeline.id, d.end()
+		s.NewestHistoryFile = d.newest.id
 	}
 	if srv := i.srv; srv != nil {
 		s.Running, s.Ready = true, srv.ready
@@ -114,6 +116,19 @@ func (i *Instance) Holds(c Commit) bool {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	return i.data.hasFlushed(c.Index, c.Serial)
+}
+
+// Rows returns the rows that a server in the data directory shows once it has replayed its WAL.
+func (i *Instance) Rows() []int64 {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	var rows []int64
+	for _, r := range i.data.recordsAfter(0) {
+		if r.row != 0 {
+			rows = append(rows, r.row)
+		}
+	}
+	return rows
 }
 
 // HeldElsewhere reports whether any other data directory has the commit, including those that were set

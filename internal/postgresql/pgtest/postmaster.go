@@ -67,6 +67,9 @@ func (p Postmaster) Exited() <-chan struct{} {
 // Start writes the configuration and starts the server.
 func (p Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	i := p.instance
+	if err := i.requireModeled(c); err != nil {
+		return err
+	}
 	if err := i.elapse(ctx, "start", 5*time.Millisecond, 50*time.Millisecond); err != nil {
 		return err
 	}
@@ -91,8 +94,7 @@ func (p Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) e
 	if i.breakStart {
 		return errors.New("postgres exited unexpectedly: exit status 1")
 	}
-	i.launch()
-	return nil
+	return i.launch()
 }
 
 // WaitReady waits until the server accepts connections.
@@ -215,6 +217,9 @@ func (p Postmaster) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, e
 // Reload writes the configuration and signals the server, which loads it with a delay.
 func (p Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	i := p.instance
+	if err := i.requireModeled(c); err != nil {
+		return err
+	}
 	if err := i.elapse(ctx, "reload", time.Millisecond, 5*time.Millisecond); err != nil {
 		return err
 	}

@@ -1,9 +1,7 @@
 package pgtest
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -77,15 +75,19 @@ func (srv *server) replayRecord(lag *replayLag) bool {
 		return false
 	}
 
-	flushed := srv.data.wal[:srv.data.flushed]
-	next, _ := slices.BinarySearchFunc(flushed, lag.position+1, func(r record, lsn wal.LSN) int {
-		return cmp.Compare(r.end, lsn)
-	})
-	if next < len(flushed) {
-		lag.position = flushed[next].end
+	if rest := srv.data.recordsAfter(lag.position); len(rest) > 0 {
+		lag.position = rest[0].end
 		srv.broadcast()
 	}
 	return true
+}
+
+// replayed returns the position up to which a standby has replayed. World.mu must be held.
+func (srv *server) replayed() wal.LSN {
+	if srv.lag != nil {
+		return srv.lag.position
+	}
+	return srv.data.end()
 }
 
 // waitReplayed waits until a promotion has no WAL left to replay. It returns false if the server exits first.
@@ -95,7 +97,7 @@ func (srv *server) waitReplayed() bool {
 		if srv.lag != nil && srv.lag.position >= srv.data.end() {
 			srv.lag = nil
 		}
-		done, changed := srv.lag == nil, srv.changed
+		done, changed := srv.booted && srv.lag == nil, srv.changed
 		srv.instance.world.mu.Unlock()
 		if done {
 			return true

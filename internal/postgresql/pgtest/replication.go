@@ -59,12 +59,14 @@ func (srv *server) slotActive(name string) bool {
 	return slices.ContainsFunc(srv.senders, func(s *sender) bool { return s.slot == name })
 }
 
-// receive keeps a standby's WAL receiver running until it is halted.
+// receive fetches WAL from the archive and the upstream in turn, until it is halted.
 func (srv *server) receive() {
 	i := srv.instance
 	for {
+		srv.restoreArchive(srv.halt)
 		i.world.mu.Lock()
 		done := srv.isDoneReceiving()
+		hasArchive := srv.hasArchive()
 		var follow conf.Recovery
 		if srv.config.Recovery != nil {
 			follow = *srv.config.Recovery
@@ -74,7 +76,7 @@ func (srv *server) receive() {
 		if done {
 			return
 		}
-		if follow.PrimaryConninfo == "" {
+		if follow.PrimaryConninfo == "" && !hasArchive {
 			select {
 			case <-changed:
 			case <-srv.halt:
@@ -95,15 +97,6 @@ func (srv *server) receive() {
 		if !i.waitUnfrozen(srv.halt) {
 			return
 		}
-	}
-}
-
-func (srv *server) isReceiverHalted() bool {
-	select {
-	case <-srv.halt:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -205,7 +198,7 @@ func (srv *server) reach(upstream *Instance, changed <-chan struct{}) bool {
 }
 
 // isDoneReceiving reports whether the server has exited or its WAL receiver has stopped permanently.
-func (srv *server) isDoneReceiving() bool { return srv.hasExited() || srv.isReceiverHalted() }
+func (srv *server) isDoneReceiving() bool { return srv.hasExited() || isClosed(srv.halt) }
 
 func (i *Instance) logEventOnce(format, host, why string) {
 	i.world.mu.Lock()
@@ -236,6 +229,9 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 	case s.slot != "" && remote.slotActive(s.slot):
 		return nil, nil, "replication slot is active"
 	}
+	if srv.data.systemID == remote.data.systemID {
+		srv.data.addHistoryFile(remote.data.timeline) // even if it can't follow that timeline
+	}
 	if ok, why := canStream(srv.data, remote.data); !ok {
 		if why == divergedEarlier && remote.primary && i.world.opts.DivergedStandbysConfirm {
 			srv.confirmDiverged(upstream, remote, s)
@@ -245,6 +241,9 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 	if !isWALPrefix(srv.data, remote.data) {
 		return nil, nil, mixedHistories
 	}
+	if srv.isAtEndOfTarget(remote.data) {
+		return nil, nil, "the target timeline has ended"
+	}
 	upstream.pids++
 	s.pid, s.flush = upstream.pids, srv.data.end()
 	remote.senders = append(remote.senders, s)
@@ -253,6 +252,12 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 	srv.receiverExited = make(chan struct{})
 	srv.broadcast()
 	return remote, remote.data.timeline, ""
+}
+
+// isAtEndOfTarget reports whether the upstream's next WAL is beyond the standby's target timeline.
+func (srv *server) isAtEndOfTarget(upstream *data) bool {
+	next := srv.data.flushed
+	return next < upstream.flushed && upstream.wal[next].timeline.id > srv.target
 }
 
 // confirmDiverged reproduces what PostgreSQL does with a standby that is beyond the upstream's switch
@@ -284,12 +289,15 @@ func (srv *server) replicate(
 ) bool {
 	i := srv.instance
 	i.world.mu.Lock()
-	if srv.isDoneReceiving() || remote.data.timeline != tl || s.terminated {
+	if srv.isDoneReceiving() || remote.data.timeline != tl || s.terminated || srv.isAtEndOfTarget(remote.data) {
 		i.world.mu.Unlock()
 		return false
 	}
-	have, available := len(srv.data.wal), remote.data.flushed
+	have, available := len(srv.data.wal), countUpTo(remote.data.wal[:remote.data.flushed], srv.target)
 	part := remote.data.partial
+	if available < remote.data.flushed {
+		part = 0
+	}
 	if have == available && part <= srv.data.partial {
 		if !s.streaming {
 			s.streaming, s.sent = true, remote.data.received()
@@ -332,13 +340,8 @@ func (srv *server) replicate(
 		i.world.mu.Unlock()
 		return false
 	}
-	d := srv.data
-	d.wal = append(d.wal, batch...)
-	d.flushed, d.partial = len(d.wal), part
-	d.timeline = d.wal[d.flushed-1].timeline
-	d.newest = max(d.newest, d.timeline.id)
-	at := d.received()
-	srv.broadcast()
+	srv.appendReceived(batch, part)
+	at := srv.data.received()
 	i.world.mu.Unlock()
 
 	if !takes("reply", 2*time.Millisecond) || !srv.reach(upstream, changed) {

@@ -1,6 +1,8 @@
 package pgtest
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,13 +13,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-const syncNames = "synchronous_standby_names"
-
-// restartOnly lists the parameters that a reload can't change. None is a recovery setting.
-var restartOnly = []string{
-	"max_connections", "max_wal_senders", "max_replication_slots", "wal_level", "port", "listen_addresses",
-}
-
 // A server is a running postmaster with its children. World.mu guards all its fields.
 type server struct {
 	instance *Instance
@@ -26,16 +21,19 @@ type server struct {
 	exited   chan struct{} // closed when it exits
 	halt     chan struct{} // closed when its WAL receiver must stop permanently
 
-	ready, primary, promoting, stopping bool
-	changed                             chan struct{} // closed and replaced by broadcast
-	upstreamChanged                     chan struct{} // closed and replaced when primary_conninfo may have changed
-	receiverExited                      chan struct{} // of the current or latest WAL receiver
-	senderExited                        chan struct{} // closed and replaced when a WAL sender exits
-	receiverUp                          bool
-	upstream                            string     // host and port from which the receiver streams
-	received                            bool       // WAL was received since the start
-	replaying                           bool       // it is replaying WAL from before the start
-	lag                                 *replayLag // nil while it replays WAL as that arrives
+	booted, ready, primary, promoting, stopping bool
+	changed                                     chan struct{} // closed and replaced by broadcast
+	upstreamChanged                             chan struct{} // closed and replaced when primary_conninfo may have changed
+	receiverExited                              chan struct{} // of the current or latest WAL receiver
+	senderExited                                chan struct{} // closed and replaced when a WAL sender exits
+	receiverUp                                  bool
+	upstream                                    string     // host and port from which the receiver streams
+	received                                    bool       // WAL was received since the start
+	replaying                                   bool       // it is replaying WAL from before the start
+	lag                                         *replayLag // nil while it replays WAL as that arrives
+	restoring                                   bool       // it is waiting for restore_command
+	target                                      uint64     // the last timeline that a standby follows
+	overflowed                                  bool       // a primary's snapshots are overflowed
 
 	// A setting takes effect at different times in different processes.
 	config             conf.Config // in new backends
@@ -64,22 +62,23 @@ func (srv *server) broadcast() {
 	srv.changed = make(chan struct{})
 }
 
-func (srv *server) hasExited() bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-srv.exited:
+	case <-c:
 		return true
 	default:
 		return false
 	}
 }
 
+func (srv *server) hasExited() bool { return isClosed(srv.exited) }
+
 // haltReceiver stops the WAL receiver and prevents its restart.
 func (srv *server) haltReceiver() {
-	select {
-	case <-srv.halt:
-	default:
+	if !isClosed(srv.halt) {
 		close(srv.halt)
 	}
+	srv.restoring = false
 	srv.stopReceiver()
 }
 
@@ -116,23 +115,6 @@ func (srv *server) updateSyncRepDefined() {
 	}
 }
 
-// settings returns the parameters in the configuration files.
-func settings(c conf.Config) map[string]string {
-	out := maps.Clone(c.Parameters)
-	if out == nil {
-		out = map[string]string{}
-	}
-	if c.Recovery != nil {
-		maps.Copy(out, c.Recovery.Parameters())
-	}
-	return out
-}
-
-func (srv *server) pendingRestart() bool {
-	return slices.ContainsFunc(restartOnly,
-		func(name string) bool { return srv.config.Parameters[name] != srv.started[name] })
-}
-
 // admitsUsers reports whether pg_hba.conf has an entry for all users and databases.
 func admitsUsers(hba []string) bool {
 	return slices.ContainsFunc(hba, func(line string) bool {
@@ -142,12 +124,16 @@ func admitsUsers(hba []string) bool {
 }
 
 // launch starts a server in the data directory. World.mu must be held.
-func (i *Instance) launch() *server {
+func (i *Instance) launch() error {
 	d := i.data
+	target, err := d.beginRecovery(cmp.Or(settings(d.config)[targetTimeline], "latest"))
+	if err != nil {
+		return fmt.Errorf("postgres exited unexpectedly: %w", err)
+	}
+
 	i.pids++
-	d.discardUnflushed()
 	srv := &server{
-		instance: i, data: d, pid: i.pids,
+		instance: i, data: d, pid: i.pids, target: target,
 		exited: make(chan struct{}), halt: make(chan struct{}), changed: make(chan struct{}),
 		upstreamChanged: make(chan struct{}), senderExited: make(chan struct{}),
 		config: d.config, started: settings(d.config), senderNames: parseSyncConfig(d.config.Parameters[syncNames]),
@@ -155,7 +141,7 @@ func (i *Instance) launch() *server {
 	}
 	i.srv = srv
 	i.world.wg.Go(func() { srv.boot() })
-	return srv
+	return nil
 }
 
 // boot performs recovery and then accepts connections.
@@ -170,25 +156,26 @@ func (srv *server) boot() {
 		return
 	}
 	d := srv.data
+	srv.booted = true
 	if d.standbySignal {
 		// It accepts connections once its data is consistent, which is before it has
 		// replayed all the WAL that it has.
-		srv.replaying = d.state != postgresql.ShutDown && d.end() > d.checkpoint
+		srv.replaying = d.state != postgresql.ShutDown && d.end() > d.minRecovery.end
 		d.state = postgresql.InArchiveRecovery
-		srv.ready = true
+		srv.ready = d.hasCompleteSnapshot()
 		srv.broadcast()
 		if srv.replaying {
 			i.world.wg.Go(func() { srv.replay() })
 		}
+		at, id, ready := d.end(), d.timeline.id, srv.ready
 		i.world.mu.Unlock()
-		i.logEvent("standby ready at %s on timeline %d", d.end(), d.timeline.id)
+		i.logEvent("standby started at %s on timeline %d, accepts connections: %t", at, id, ready)
 		srv.receive()
 		return
 	}
 	if d.state != postgresql.ShutDown {
-		d.appendInternal(i.world.nextSerial())
+		d.appendCheckpoint(i.world.nextSerial(), completeSnapshot)
 	}
-	d.makeCheckpoint()
 	d.state = postgresql.InProduction
 	srv.primary, srv.ready = true, true
 	srv.broadcast()
@@ -258,14 +245,14 @@ func (srv *server) shutDown() {
 	if !srv.primary {
 		if d.standbySignal {
 			d.state = postgresql.ShutDownInRecovery
+			d.makeRestartpoint(srv.replayed())
 		}
 		i.logEvent("standby shut down at %s", d.end())
 		srv.exit()
 		i.world.mu.Unlock()
 		return
 	}
-	d.appendInternal(i.world.nextSerial())
-	d.makeCheckpoint()
+	d.appendCheckpoint(i.world.nextSerial(), completeSnapshot)
 	d.state = postgresql.ShutDown
 	end := d.end()
 	limit := time.Now().Add(i.delayLocked("wal_sender_timeout", 60*time.Second, 61*time.Second))
@@ -337,7 +324,7 @@ func (srv *server) handleSIGHUP() {
 	}
 }
 
-// promote ends recovery and starts a new timeline.
+// promote replays the rest of the archive, ends recovery and starts a new timeline.
 func (srv *server) promote() {
 	i := srv.instance
 	if !i.waitPostmasterResponsive(srv.exited) || !srv.waitReplayed() ||
@@ -345,20 +332,28 @@ func (srv *server) promote() {
 		return
 	}
 	i.world.mu.Lock()
-	if srv.hasExited() || srv.stopping || !srv.ready {
-		srv.promoting = false
+	srv.haltReceiver()
+	i.world.mu.Unlock()
+	srv.restoreArchive(srv.exited)
+
+	i.world.mu.Lock()
+	if srv.hasExited() || srv.stopping {
 		i.world.mu.Unlock()
 		return
 	}
 	d := srv.data
-	srv.haltReceiver()
 	d.discardUnflushed()
-	d.newest = max(d.newest, d.timeline.id) + 1
-	d.timeline = &timeline{id: d.newest, creator: i.host, parent: d.timeline, switchPoint: d.end()}
+	if n := len(d.unreplayed); n > 0 {
+		i.world.opts.Watcher.Abandoned(i.host, d.end(), d.unreplayed[n-1].end)
+	}
+	d.unreplayed, d.archived = nil, d.flushed
+	d.timeline = &timeline{id: d.newest.id + 1, creator: i.host, parent: d.timeline, switchPoint: d.end()}
+	d.newest = d.timeline
 	d.appendInternal(i.world.nextSerial())
+	d.minRecovery = d.wal[d.flushed-1]
 	d.standbySignal = false
 	d.state = postgresql.InProduction
-	srv.primary = true
+	srv.primary, srv.ready, srv.replaying = true, true, false
 	srv.broadcast()
 	at, id := d.end(), d.timeline.id
 	i.world.mu.Unlock()
@@ -382,11 +377,23 @@ func (srv *server) writeCheckpoint() {
 		srv.updateSyncRepDefined()
 	}
 	srv.checkpointStarting = false
-	if srv.primary && !srv.stopping {
-		srv.data.appendInternal(i.world.nextSerial())
-		srv.broadcast()
+	switch {
+	case !srv.primary:
+		srv.data.makeRestartpoint(srv.replayed())
+	case srv.stopping:
+	case srv.overflowed:
+		srv.data.appendCheckpoint(i.world.nextSerial(), overflowedSnapshot)
+	default:
+		srv.data.appendCheckpoint(i.world.nextSerial(), completeSnapshot)
 	}
-	srv.data.makeCheckpoint()
+	srv.broadcast()
+}
+
+// appendReceived gives a standby more WAL. World.mu must be held.
+func (srv *server) appendReceived(records []record, partial int) {
+	srv.data.appendReceived(records, partial)
+	srv.ready = srv.ready || srv.data.hasCompleteSnapshot()
+	srv.broadcast()
 }
 
 // stopReceiver stops the WAL receiver, if one is running. World.mu must be held.

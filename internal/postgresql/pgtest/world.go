@@ -1,12 +1,15 @@
 // Package pgtest simulates PostgreSQL in memory, for the simulator and for tests. It models what stolon
 // depends on: data directories, WAL and timelines, processes, settings that take effect with a delay,
-// and streaming replication over a network that can be partitioned. It reproduces PostgreSQL's pitfalls
-// (doc/protocol.md K5 to K10, S2). It uses only package time, so testing/synctest makes it run on
+// an archive, and streaming replication over a network that can be partitioned. It reproduces PostgreSQL's
+// pitfalls (doc/protocol.md K5 to K10, S2). It uses only package time, so testing/synctest makes it run on
 // virtual time, and it derives all delays from a seed.
 //
 // Start with World, which creates instances. An Instance has the same three parts as a real one:
 // Postmaster, Client and DataDir. faults.go injects faults. server.go, replication.go and backend.go
-// simulate the server's processes, and data.go its WAL.
+// simulate the server's processes, data.go its WAL, and recovery.go and archive.go what a standby replays.
+//
+// TestConformance in tests/integration runs the same cases against this package and a real server. A setting
+// that settings.go doesn't list is an error.
 package pgtest
 
 import (
@@ -47,6 +50,8 @@ type Watcher interface {
 	Committed(Commit)
 	// BecamePrimary is called when an instance begins to run as a primary.
 	BecamePrimary(host string, promoted bool)
+	// Abandoned is called when a promotion discards WAL that is beyond the target timeline.
+	Abandoned(host string, from, to wal.LSN)
 	// Dropped is called when a data directory that was set aside is removed by request.
 	Dropped(host string, rows []Commit)
 	// Mixed is called when two different histories with the same timeline number were combined,
@@ -54,6 +59,8 @@ type Watcher interface {
 	Mixed(host, from, how string)
 	// Event is called with a line for the trace.
 	Event(host, what string)
+	// Failed is called when an instance gets a setting that is not modeled.
+	Failed(err error)
 }
 
 // A Commit is a row and the position of its record in the WAL. A data directory that has the record
@@ -74,6 +81,7 @@ type World struct {
 
 	instances map[string]*Instance // by host
 	addresses map[string]*Instance // by host:port
+	archive   []archivedFile
 	serial    int64
 	closed    chan struct{}
 	wg        sync.WaitGroup
@@ -183,11 +191,13 @@ func durationIn(x uint64, lo, hi time.Duration) time.Duration {
 
 type noWatcher struct{}
 
-func (noWatcher) Committed(Commit)             {}
-func (noWatcher) BecamePrimary(string, bool)   {}
-func (noWatcher) Dropped(string, []Commit)     {}
-func (noWatcher) Mixed(string, string, string) {}
-func (noWatcher) Event(string, string)         {}
+func (noWatcher) Committed(Commit)                   {}
+func (noWatcher) BecamePrimary(string, bool)         {}
+func (noWatcher) Abandoned(string, wal.LSN, wal.LSN) {}
+func (noWatcher) Dropped(string, []Commit)           {}
+func (noWatcher) Mixed(string, string, string)       {}
+func (noWatcher) Event(string, string)               {}
+func (noWatcher) Failed(error)                       {}
 
 func (i *Instance) logEvent(format string, args ...any) {
 	i.world.opts.Watcher.Event(i.host, fmt.Sprintf(format, args...))

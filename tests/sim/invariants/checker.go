@@ -9,6 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/pgtest"
+	"stolon/internal/postgresql/wal"
 	"stolon/tests/sim/world"
 )
 
@@ -140,6 +141,11 @@ func (c *Checker) BecamePrimary(node string, promoted bool) {
 	if node != world.ExternalHost && isStandbyCluster(c.w.ClusterData()) {
 		c.Failf(StandbyCluster, "%s became a primary (promoted: %t) in a standby cluster", node, promoted)
 	}
+}
+
+// Abandoned implements [pgtest.Watcher].
+func (c *Checker) Abandoned(node string, from, to wal.LSN) {
+	c.Failf(PromotionAtEnd, "%s was promoted at %s, although it had WAL up to %s", node, from, to)
 }
 
 // Dropped implements [pgtest.Watcher].

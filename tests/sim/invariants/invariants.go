@@ -28,6 +28,7 @@ const (
 	HonestStatus         ID = "I16"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
+	PromotionAtEnd       ID = "K4"
 	SessionsOutliveLease ID = "L2"
 	ServiceWithoutStore  ID = "L3"
 	ElectionOrder        ID = "S2"
@@ -75,6 +76,7 @@ func All() []Invariant {
 		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
+		{PromotionAtEnd, "a promotion discards no WAL that is on the instance's disk", false},
 		{SessionsOutliveLease, "a lease that is renewed within proxyTimeout costs no session", false},
 		{ServiceWithoutStore, "a store outage interrupts no client while all keepers answer", false},
 		{ElectionOrder, "proxies are fenced before an election, which honors --can-be-master", false},

@@ -81,6 +81,9 @@ var nearMisses = []Scenario{
 	{"promotion-completes-late", promotionCompletesLate, requires(selected, asynchronous, threeStandbys)},
 	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
 
+	// An elected standby doesn't replay all of its WAL by itself (recovery.go).
+	{"elected-standby-crashes", electedStandbyCrashes, requires(twoStandbys, anyMaster, anySynchronous, fullReports)},
+
 	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},
 	{"master-wal-hangs", masterWALHangs, requires(selected)},

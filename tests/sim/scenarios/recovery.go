@@ -1,0 +1,50 @@
+package scenarios
+
+import (
+	"fmt"
+	"time"
+
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
+	"stolon/tests/sim/world"
+)
+
+// electedStandbyCrashes elects a standby that has made no restartpoint since the last timeline switch, and kills it
+// before its promotion. Its pg_control then shows the previous timeline (doc/protocol.md K4).
+func electedStandbyCrashes(n *faults.Nemesis) {
+	w, former := n.World, n.World.Master()
+	defer allowFailover(n)()
+	w.Operator.SwitchoverTo("")
+	if !awaitFailover(n, former, 10*time.Second) {
+		return // it was refused
+	}
+	awaitRecovery(n, "a switchover")
+	w.Sleep(n.RNG.Duration(time.Second, 3*time.Second))
+
+	elected := w.Events.Next(world.OfKind(world.Elected))
+	defer n.KillHost(w.Master())()
+	if !awaitEvent(elected, w.Config.RecoveryTimeout) {
+		n.Check.Failf(invariants.Recovery, "%s is not replaced", w.MasterKeeper())
+		return
+	}
+
+	w.Sleep(n.RNG.Duration(time.Microsecond, 20*time.Millisecond))
+	restart := n.KillHost(w.Master())
+	restart()
+	awaitPrimary(n, "the crash of the elected standby")
+}
+
+// awaitRecovery waits until the cluster has a master and all its standbys.
+func awaitRecovery(n *faults.Nemesis, after string) {
+	n.Check.Eventually(invariants.Recovery, after, func() error { return invariants.Healthy(n.World) })
+}
+
+// awaitPrimary waits until the elected master runs as a primary.
+func awaitPrimary(n *faults.Nemesis, after string) {
+	n.Check.Eventually(invariants.Recovery, after, func() error {
+		if master := n.World.Master(); !master.Host.Instance.State().Primary {
+			return fmt.Errorf("%s runs no primary", master.Name)
+		}
+		return nil
+	})
+}
