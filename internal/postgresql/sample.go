@@ -94,8 +94,6 @@ type ReplicationRow struct {
 	FlushDelay, ReplayDelay time.Duration
 	PID                     int    // of the WAL sender
 	Slot                    string // the replication slot that the WAL sender holds, if any
-	// Age is how long the client has been connected.
-	Age time.Duration
 }
 
 // PeerState is the state of another instance of the cluster.

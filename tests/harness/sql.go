@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -153,7 +152,6 @@ func (s Server) ExhaustConnections() (free func()) {
 		switch err := db.Ping(); {
 		case errors.As(err, &full) && full.Code == "53300": // too_many_connections
 			return free
-		case errors.Is(err, driver.ErrBadConn): // a keeper has terminated it to free a WAL sender
 		case err != nil:
 			s.t.Fatalf("port %s: connection %d: %v", s.Port, len(all), err)
 		}

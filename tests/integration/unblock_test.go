@@ -162,8 +162,8 @@ func restoreRejection(k *harness.Keeper) (string, bool) {
 	return why, why != ""
 }
 
-// doc/protocol.md K21.
-func TestSynchronousStandbyGetsAWALSender(t *testing.T) {
+// Users who have all WAL senders keep them, although commits wait for the standby. Status says so.
+func TestExhaustedWALSendersAreReported(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "maxStandbys": 3}),
@@ -178,29 +178,28 @@ func TestSynchronousStandbyGetsAWALSender(t *testing.T) {
 	defer standby.SignalServer("startup", unix.SIGCONT)
 	standby.SignalServer("walreceiver", unix.SIGTERM)
 	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication", "0")
-	user := master.SQL().With("replication=database application_name=backup-of-stolon")
-	const userSenders = "from pg_stat_replication where application_name = 'backup-of-stolon'"
-	var pids string
+	user := master.SQL().With("replication=database application_name=backup")
+	const userHasAll = "select count(*) = current_setting('max_wal_senders')::int " +
+		"from pg_stat_replication where application_name = 'backup'"
+	var frees []func()
 	harness.Await(t, waitTimeout, "the user has all WAL senders", func() (string, bool) {
-		user.ExhaustConnections() // a keeper's probe may have held one, or the keeper has already terminated one
-		pids = master.SQL().Query("select case when count(*) = current_setting('max_wal_senders')::int " +
-			"then string_agg(pid::text, ',') else '' end " + userSenders)
-		return "some are free", pids != ""
+		frees = append(frees, user.ExhaustConnections()) // a keeper's probe may have held one
+		return "some are free", master.SQL().Query(userHasAll) == "true"
 	})
-	at := time.Now()
 	standby.SignalServer("startup", unix.SIGCONT)
 
-	writer.AwaitRowsSince(t, waitTimeout, at, 20)
-	t.Logf("commits resumed after %s", writer.FirstSince(at).Sub(at).Round(time.Millisecond))
-	left := master.SQL().Query("select count(*) " + userSenders + " and pid in (" + pids + ")")
-	if left == master.SQL().Query("show max_wal_senders") {
-		t.Errorf("none of the user's WAL senders %s was terminated", pids)
-	}
 	harness.Await(t, waitTimeout, "the exhausted WAL senders are reported", func() (string, bool) {
-		user.ExhaustConnections() // a keeper's probe may have held one
 		out, _, _ := c.RunCtl("", "status")
 		return out, strings.Contains(out, "max_wal_senders")
 	})
+	if master.SQL().Query(userHasAll) != "true" {
+		t.Error("a WAL sender of the user was terminated")
+	}
+
+	for _, free := range frees {
+		free()
+	}
+	writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	writer.WantAll(t, c.Proxies[0].SQL())
 }
 

@@ -39,7 +39,6 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		m.unblockReplay(ctx, r)
 		m.superviseRestoreCommand(r)
 		m.terminateImpostors(ctx, r)
-		m.freeWALSender(ctx, r)
 		m.opts.Publish.Notify()
 
 		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())

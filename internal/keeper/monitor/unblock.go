@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -10,7 +9,6 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 )
 
 // replayNeededFor returns what waits for the standby's replay, or "" if nothing does.
@@ -71,53 +69,6 @@ func (m *Monitor) unblockReplay(ctx context.Context, r Report) {
 	if err != nil {
 		m.log.Debug("cannot unblock replay", zap.Error(err))
 	}
-}
-
-// freeWALSender terminates a user's replication connection if a standby that commits wait for finds no free WAL sender
-// (doc/protocol.md K21). PostgreSQL can't reserve any.
-func (m *Monitor) freeWALSender(ctx context.Context, r Report) {
-	view := m.opts.Cluster.View()
-	if !r.isPrimary() || !r.Sample.SendersExhausted || !lacksNeededStandby(view.Data, r) {
-		return
-	}
-	row, found := newestOptionalSender(r.Sample)
-	if !found {
-		return
-	}
-
-	m.log.Warn("max_wal_senders is reached while commits wait for a standby, terminating the newest WAL sender",
-		zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
-	m.terminateWALSender(ctx, row.PID)
-}
-
-// lacksNeededStandby reports whether the primary is the master, and a healthy standby that its commits need is not
-// connected. cd may be nil.
-func lacksNeededStandby(cd *cluster.ClusterData, r Report) bool {
-	if cd == nil || cd.Cluster.Status.Master != r.DBUID {
-		return false
-	}
-	for _, db := range cd.DBs {
-		connected := slices.ContainsFunc(r.Sample.Standbys, func(row postgresql.ReplicationRow) bool {
-			return row.ApplicationName == conf.ApplicationName(db.UID)
-		})
-		if !connected && db.Status.Healthy && pgconfig.CommitsNeed(cd, db) {
-			return true
-		}
-	}
-	return false
-}
-
-// newestOptionalSender returns the WAL sender that has the least work to lose, among those that neither serve a keeper
-// nor may confirm commits.
-func newestOptionalSender(s *postgresql.Sample) (newest postgresql.ReplicationRow, found bool) {
-	listed, _ := conf.ParseSyncNames(s.SyncNames) // PostgreSQL has accepted it
-	for _, row := range s.Standbys {
-		needed := conf.IsOwnApplicationName(row.ApplicationName) || slices.Contains(listed, row.ApplicationName)
-		if !needed && (!found || row.Age < newest.Age) {
-			newest, found = row, true
-		}
-	}
-	return newest, found
 }
 
 // limitsTooLow returns Report.LimitsTooLow for a sample, which may be nil.

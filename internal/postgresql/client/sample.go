@@ -258,20 +258,18 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		select coalesce(application_name, ''), coalesce(state, ''), coalesce(sync_state, ''),
 			sent_lsn::text, flush_lsn::text, replay_lsn::text,
 			coalesce(extract(epoch from flush_lag), 0)::float8, coalesce(extract(epoch from replay_lag), 0)::float8, pid,
-			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), ''),
-			coalesce(extract(epoch from now() - backend_start), 0)::float8
+			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), '')
 		from pg_stat_replication order by 1, pid`,
 		func(rows *sql.Rows) (r postgresql.ReplicationRow, err error) {
 			var sent, flush, replay nullLSN
-			var flushLag, replayLag, age float64
+			var flushLag, replayLag float64
 			err = rows.Scan(&r.ApplicationName, &r.State, &r.SyncState, &sent, &flush, &replay,
-				&flushLag, &replayLag, &r.PID, &r.Slot, &age)
+				&flushLag, &replayLag, &r.PID, &r.Slot)
 			r.Sent = sent.lsn
 			r.Flush = flush.lsn
 			r.Replay = replay.lsn
 			r.FlushDelay = fromSeconds(flushLag)
 			r.ReplayDelay = fromSeconds(replayLag)
-			r.Age = fromSeconds(age)
 			return r, err
 		})
 }

@@ -5,8 +5,6 @@
 // renders it as postgresql.conf.
 package conf
 
-import "strings"
-
 // Config is the complete configuration of an instance.
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
@@ -86,16 +84,6 @@ func CopyApplicationName(dbUID string) string { return copyPrefix + ApplicationN
 
 // LoginApplicationName returns the application_name with which the DB's keeper tests a replication login.
 func LoginApplicationName(dbUID string) string { return loginPrefix + ApplicationName(dbUID) }
-
-// IsOwnApplicationName reports whether stolon connects with this application_name.
-func IsOwnApplicationName(name string) bool {
-	for _, prefix := range []string{"", copyPrefix, loginPrefix} {
-		if strings.HasPrefix(name, prefix+namePrefix) {
-			return true
-		}
-	}
-	return name == KeeperApplicationName || name == CatchUpApplicationName
-}
 
 // SlotName returns the name of the replication slot of the standby with the DB UID, or
 // of an additional slot.
