@@ -123,7 +123,6 @@ const (
 	RestartNeedsSyncStandbys Code = "restart-needs-sync-standbys"
 	RequestNeedsSyncStandbys Code = "request-needs-sync-standbys"
 	TimelineAmbiguous        Code = "timeline-ambiguous"
-	WALStarved               Code = "wal-starved"
 )
 
 var keeperEvents = []Definition{
@@ -511,9 +510,5 @@ var keeperEvents = []Definition{
 		Code: TimelineAmbiguous, Class: ClassReason, Severity: Error,
 		Text:   "not following db {followed}: two dbs may have created timeline {timeline}, a new base backup is needed",
 		Params: []string{"followed", "timeline"},
-	},
-	{
-		Code: WALStarved, Class: ClassReason, Severity: Error,
-		Text: "no WAL has arrived for a long time, although the followed db is available: a new base backup is needed",
 	},
 }

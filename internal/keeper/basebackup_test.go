@@ -319,3 +319,32 @@ func TestForcedResyncTakesBaseBackup(t *testing.T) {
 		})
 	}
 }
+
+// replaceDB assigns the keeper another DB in place of db1, as the sentinel does.
+func (h *harness) replaceDB() {
+	h.t.Helper()
+	h.edit(func(cd *cluster.ClusterData) {
+		db := cd.DBs["db1"]
+		delete(cd.DBs, "db1")
+		db.UID = "db4"
+		db.Generation = 1
+		db.Spec.InitMode = cluster.InitResync
+		cd.DBs["db4"] = db
+	})
+	settle(5 * time.Second)
+}
+
+// Its master may have lost WAL that only this standby has, so replacing its data is left to the operator.
+func TestStandbyWithoutWALRequestsNoResync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.Healthy = true })
+		h.pg.set(func() { h.pg.sample.ReceiverUp, h.pg.sample.AwaitsWAL = false, true })
+
+		settle(20 * time.Minute)
+		if s := h.info().PostgresState; s.Forked || s.ReceiverUp || !s.Healthy {
+			t.Errorf("it reported %+v, want a healthy standby without a WAL receiver", s)
+		}
+	})
+}

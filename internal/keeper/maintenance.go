@@ -7,11 +7,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 )
 
 // maintenanceClient is the SQL that the reconciler runs besides that for configuration and slots.
@@ -19,7 +17,6 @@ type maintenanceClient interface {
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 	SetRoles(ctx context.Context, r postgresql.Roles) error
-	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 }
 
 // maintain does the work that waits until the instance has converged. Failures are logged, and retried next time.
@@ -27,9 +24,6 @@ func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reco
 	r.metrics.recordConverged(rejectedSettings(r.status.load()))
 	if step.SetPasswords {
 		r.setPasswords(ctx)
-	}
-	if step.ProbeResyncSource != nil {
-		r.probeResyncSource(ctx, in, step.ProbeResyncSource)
 	}
 	r.reloadCertificates(ctx)
 
@@ -80,40 +74,4 @@ func (r *reconciler) reloadCertificates(ctx context.Context) {
 	}
 	r.transitions.LogTransition("certificates", "", zap.InfoLevel, "")
 	r.conditions.certificateError.set("")
-}
-
-// probeResyncSource checks whether a standby that gets no WAL could get a base backup from the followed DB.
-func (r *reconciler) probeResyncSource(ctx context.Context, in reconcile.Input, followed *cluster.DB) {
-	starvation := in.State.Starvation
-	result := reconcile.ResyncSourceProbed{At: r.clock()}
-	source := r.credentials.AsReplication(postgresql.Source{
-		Host:            followed.Status.ListenAddress,
-		Port:            followed.Status.Port,
-		ApplicationName: conf.CopyApplicationName(starvation.DB),
-	})
-
-	r.liveness.Suspend() // it queries the size of the data
-	err := r.longStep.run(ctx, func(ctx context.Context) error {
-		if err := r.sql.CheckReplicationLogin(ctx, source); err != nil {
-			return err
-		}
-		return r.provisioner.CheckSpace(ctx, source, starvation.Resyncs > 0)
-	})
-
-	switch {
-	case ctx.Err() != nil || errors.Is(err, clusterview.ErrStepObsolete): // it may have been elected
-	case err != nil:
-		r.transitions.LogTransition("starvation", err.Error(), zap.ErrorLevel,
-			"the standby receives no WAL, and a new base backup is not possible",
-			zap.Duration("for", result.At.Sub(starvation.Since)), zap.Error(err))
-	case starvation.Resyncs > 0: // the data is a base backup that never streamed, and not worth keeping
-		result.Available = true
-	default: // this must be on disk first, because another keeper process may do the resync
-		result.Available = r.trySave("starvation", func(s *state.State) { s.Rejoin.WALStarved = true })
-	}
-
-	r.apply(result)
-	if result.Available {
-		r.wake.Notify()
-	}
 }

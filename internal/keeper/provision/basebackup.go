@@ -149,7 +149,7 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 // describeReplaced returns the note for the data that the step replaces.
 func (p *Provisioner) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
 	note, err := p.oldData.describe(ctx, step.DB.UID)
-	note.Exact = note.Exact && !p.opts.Saved.State().Rejoin.KeepsOldData()
+	note.Exact = note.Exact && !p.opts.Saved.State().Rejoin.DiskRolledBack
 	return note, err
 }
 

@@ -121,7 +121,7 @@ func (p *Provisioner) waitForSlot(ctx context.Context, dbUID string, followed *c
 // that DB's address, which strict access needs.
 func (p *Provisioner) beginResync(step reconcile.Resync) error {
 	return p.Save(func(s *state.State) {
-		rejoin := state.Rejoin{WALStarved: s.Rejoin.WALStarved, DiskRolledBack: step.KeepOldData, Forced: step.Forced}
+		rejoin := state.Rejoin{DiskRolledBack: step.KeepOldData, Forced: step.Forced}
 		if isIntact := !s.DB.Initializing || s.Rejoin.DB == s.DB.UID; isIntact {
 			rejoin.DB = step.DB.UID
 		}

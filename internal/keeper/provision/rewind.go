@@ -30,7 +30,7 @@ func (p *Provisioner) rewind(
 	}
 
 	// From here on the old data is no longer intact.
-	err = p.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{WALStarved: s.Rejoin.WALStarved} })
+	err = p.opts.Saved.Update(func(s *state.State) { s.Rejoin = state.Rejoin{} })
 	if err != nil {
 		return false, err
 	}

@@ -12,17 +12,6 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// CheckSpace returns nil if there is space for a base backup of the source. The old data counts as
-// free space only if mayRemoveOldData is set and the operator allows that.
-func (p *Provisioner) CheckSpace(ctx context.Context, from postgresql.Source, mayRemoveOldData bool) error {
-	space, err := p.estimateSpace(ctx, from)
-	if err != nil {
-		return err
-	}
-	_, err = planSpace(space, p.opts.WithoutAside && mayRemoveOldData)
-	return err
-}
-
 func (p *Provisioner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
 	return p.opts.DataDirectory.EstimateSpace(ctx, p.opts.Credentials.AsSuperuser(from))
 }
@@ -46,7 +35,7 @@ func (p *Provisioner) ensureSpace(
 		}
 	}
 
-	removeFirst, err := planSpace(space, p.opts.WithoutAside && !p.opts.Saved.State().Rejoin.KeepsOldData())
+	removeFirst, err := planSpace(space, p.opts.WithoutAside && !p.opts.Saved.State().Rejoin.DiskRolledBack)
 	if err != nil {
 		p.opts.Runner.Refuse(err.Error())
 		return space, err

@@ -90,7 +90,6 @@ func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running
 	s.StartFailures = StartFailures{}
 	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken
-	s.Starvation = s.Starvation.afterSample(r.Now, r.Stored, r.Observed)
 
 	if r.Observed.ReceiverUp || r.Observed.Primary {
 		s.NoReceiverSince = 0

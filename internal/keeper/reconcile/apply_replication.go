@@ -1,9 +1,6 @@
 package reconcile
 
-import (
-	"stolon/internal/cluster"
-	"stolon/internal/mono"
-)
+import "stolon/internal/cluster"
 
 // LastWALAwaited means that the elected DB waits for the old master's last WAL.
 type LastWALAwaited struct{ DB *cluster.DB }
@@ -36,21 +33,5 @@ type BaseBackupBegun struct{}
 func (BaseBackupBegun) applyTo(s *State) {
 	if s.Rejoin.Phase == RejoinFollowFailed {
 		s.Rejoin = Rejoin{}
-	}
-}
-
-// ResyncSourceProbed is the outcome of Done.ProbeResyncSource.
-type ResyncSourceProbed struct {
-	// At is when the probe began.
-	At mono.Time
-	// Available reports that a base backup is possible.
-	Available bool
-}
-
-func (r ResyncSourceProbed) applyTo(s *State) {
-	s.Starvation.probedAt = r.At
-	if r.Available {
-		s.Starvation.Confirmed = true
-		s.Starvation.Resyncs++
 	}
 }

@@ -169,7 +169,7 @@ func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
 	settled := func(step Step) Result { return Settled{Input: masterInput(), Step: step} }
 	refused := settled(Refuse{Reason: Because(event.DataMissing, "db1", "keeper1")})
 	other := settled(Refuse{Reason: Because(event.DataMissing, "db2", "keeper1")})
-	forked := settled(Refuse{Reason: Because(event.WALStarved), Forked: true})
+	forked := settled(Refuse{Reason: Because(event.WasMaster), Forked: true})
 	tests := []struct {
 		name          string
 		results       []Result

@@ -112,9 +112,6 @@ func request(in *Input, kind cluster.OperationKind) cluster.Operation {
 	return op
 }
 
-// starve confirms that the standby needs a base backup because it receives no WAL.
-func starve(in *Input) { in.State.Starvation = Starvation{DB: in.Stored.DB.UID, Confirmed: true} }
-
 func forgetWALEnd(in *Input) { in.Observed.End = nil }
 
 // failRejoin records a failed attempt to reuse the data. Data without a known end is never tried as a standby.

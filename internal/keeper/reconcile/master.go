@@ -81,7 +81,7 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	case restartDue:
 		return Refuse{Reason: Because(event.RestartNeedsSyncStandbys, strings.Join(lagging, ", "))}
 	default:
-		return converged(in, db)
+		return converged(in)
 	}
 }
 

@@ -105,20 +105,14 @@ func stopFirst(in Input, why Reason, then Step) Step {
 }
 
 // converged returns the step for an instance that matches the cluster data, with the maintenance that is due.
-func converged(in Input, db *cluster.DB) Done {
-	return Done{
-		SetPasswords:      in.Observed.Primary && in.State.PasswordsVersion != in.Process.PasswordsVersion,
-		ProbeResyncSource: starvationProbeTarget(in, db),
-	}
+func converged(in Input) Done {
+	return Done{SetPasswords: in.Observed.Primary && in.State.PasswordsVersion != in.Process.PasswordsVersion}
 }
 
 // RecordConverged updates what is on disk after Next has returned Done for in.
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.Rollouts = in.State.Rollouts.Durable()
-	if in.Observed.Primary {
-		stored.Rejoin.WALStarved = false // every other DB gets the master's WAL
-	}
 }
 
 // DataIsUnusable reports whether nothing can be decided, because the instance is down and its data is unreadable. It

@@ -105,7 +105,7 @@ func inPlaceMethods(in Input, db *cluster.DB, source cluster.PostgresState) []Re
 
 	// A rewind keeps no old data (doc/protocol.md K9). The source in a standby cluster is in recovery, which
 	// pg_rewind accepts only since PostgreSQL 14.
-	allowed := db.Spec.UsePgrewind && !in.Stored.Rejoin.WALStarved && !isStandbyCluster(in.Data)
+	allowed := db.Spec.UsePgrewind && !isStandbyCluster(in.Data)
 	if timeline, _ := in.Observed.minimumEnd(); allowed && timeline < source.TimelineID {
 		methods = append(methods, Rewind)
 	}

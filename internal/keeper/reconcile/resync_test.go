@@ -41,11 +41,6 @@ func TestNextResyncs(t *testing.T) {
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 101); in.Data.DBs["db4"].Spec.UsePgrewind = false }),
 			is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) }),
 		},
-		{
-			"starved data is not rewound",
-			master(func(in *Input) { assignResync(in); setWALEnd(in, 101); in.Stored.Rejoin.WALStarved = true }),
-			is(func(s Resync) bool { return !tries(s, Rewind) && tries(s, BaseBackup) }),
-		},
 		{"data is not rewound in a standby cluster", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 101)

@@ -62,14 +62,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
 	if step := restartOrRecord(in, db); step != nil {
 		return step
 	}
-
-	// If the followed DB fails before the resync begins, this standby must remain electable.
-	followed := pgconfig.Followed(in.Data, db)
-	followedHealthy := mode == pgconfig.Standby && followed != nil && followed.Status.Healthy
-	if followedHealthy && in.State.Starvation.needsResync(in.Stored.DB.UID) {
-		return Refuse{Reason: Because(event.WALStarved), Forked: true}
-	}
-	return converged(in, db)
+	return converged(in)
 }
 
 // promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is

@@ -178,24 +178,6 @@ func TestNextConfiguresStandby(t *testing.T) {
 			in.Data.DBs["db1"].Status.ListenAddress = "host9"
 		}), is[Reload]()},
 		{
-			"a starved standby of a healthy master needs a resync",
-			standby(func(in *Input) { starve(in) }),
-			is(func(s Refuse) bool { return s.Forked }),
-		},
-		{
-			"a starved standby of an unhealthy master needs none",
-			standby(func(in *Input) { starve(in); in.Data.DBs["db1"].Status.Healthy = false }),
-			is[Done](),
-		},
-		{"a parked master is never starved", master(func(in *Input) {
-			elect(in)
-			in.Observed.Primary = false
-			in.Observed.StandbySignal = true
-			starve(in)
-			in.Data.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db2"}
-			setApplied(in, pgconfig.Parked, false)
-		}), is[Done]()},
-		{
 			"a standby whose followed db is gone is left alone",
 			standby(func(in *Input) { delete(in.Data.DBs, "db1") }),
 			is[Refuse](),

@@ -40,10 +40,6 @@ func TestExternalPrimaryIsFollowed(t *testing.T) {
 	if got := Next(in); !is[Done]().matches(got) {
 		t.Errorf("after following another db: %T (%s), want Done", got, got.Why())
 	}
-	starve(&in)
-	if got := Next(in); !is[Done]().matches(got) {
-		t.Errorf("starved: %T (%s), want Done, because there is no db to resynchronize from", got, got.Why())
-	}
 	down(&in)
 	start, ok := Next(in).(Start)
 	if !ok || start.Mode != pgconfig.Standby {

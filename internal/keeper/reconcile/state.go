@@ -36,7 +36,6 @@ type State struct {
 
 	// NoReceiverSince is since when a standby has had no WAL receiver. It is zero while there is one.
 	NoReceiverSince mono.Time
-	Starvation      Starvation
 	Rejoin          Rejoin
 	Promotion       PromotionProgress
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.

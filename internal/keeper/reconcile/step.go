@@ -42,9 +42,6 @@ type (
 		Reason
 		// SetPasswords is true if the roles of a primary must get the current passwords.
 		SetPasswords bool
-		// ProbeResyncSource is the followed DB if it must be checked whether it could serve a base backup, because
-		// the standby has been without WAL for long. Otherwise it is nil.
-		ProbeResyncSource *cluster.DB
 	}
 
 	// Idle means that nothing is required of the instance, or that it must not be touched yet.

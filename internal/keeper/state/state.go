@@ -159,9 +159,6 @@ type Rejoin struct {
 	BackupID string `json:"backupID,omitempty"`
 	// BackupSource is the UID of the DB from which it is taken.
 	BackupSource string `json:"backupSource,omitempty"`
-	// WALStarved reports that the standby received no WAL, for an unknown reason. Its master may have lost WAL that
-	// only this data has, so the data is kept until an operator removes it.
-	WALStarved bool `json:"dry,omitempty"`
 	// DiskRolledBack reports that the disk of a former master was restored to an earlier state. What was written
 	// since may exist nowhere else.
 	DiskRolledBack bool `json:"diskRolledBack,omitempty"`
@@ -169,9 +166,6 @@ type Rejoin struct {
 	// until a backup has completed.
 	Forced bool `json:"forced,omitempty"`
 }
-
-// KeepsOldData reports whether the old data is kept after a base backup, regardless of its position.
-func (r Rejoin) KeepsOldData() bool { return r.WALStarved || r.DiskRolledBack }
 
 // Restored is the progress of restoring a DB from a backup.
 type Restored struct {
