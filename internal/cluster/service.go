@@ -92,7 +92,6 @@ const (
 	ReplayPaused     StallCause = "paused"     // by pg_wal_replay_pause, a recovery target or a parameter that is too low
 	ReplayConflict   StallCause = "conflict"   // a query on the standby
 	ReplayDelayed    StallCause = "delay"      // recovery_min_apply_delay; this is never a stall
-	ReadOnly         StallCause = "readOnly"   // default_transaction_read_only is on for all applications
 	Wraparound       StallCause = "wraparound" // PostgreSQL assigns no transaction IDs until VACUUM has frozen old ones
 )
 

@@ -61,8 +61,8 @@ type Sample struct {
 	CommitWait time.Duration
 	// AwaitsDisk reports whether a process is waiting for WAL to be written or flushed.
 	AwaitsDisk bool
-	// WriteRefusal is why a primary rejects the writes of all applications: cluster.ReadOnly, cluster.Wraparound or "".
-	WriteRefusal cluster.StallCause
+	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound.
+	Wraparound bool
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string

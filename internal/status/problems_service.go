@@ -116,8 +116,6 @@ func because(s cluster.Stage) string {
 		return ": replay waits for a query that conflicts with it"
 	case cluster.ReplayDelayed:
 		return ": replay waits for recovery_min_apply_delay"
-	case cluster.ReadOnly:
-		return ": default_transaction_read_only is on"
 	case cluster.Wraparound:
 		return ": PostgreSQL rejects writes to prevent transaction ID wraparound"
 	}
@@ -135,9 +133,6 @@ func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 		return k.listProcesses()
 	case cluster.ReplayConflict:
 		return event.Action{Do: "end the long transactions on that standby, or lower max_standby_streaming_delay"}
-	case cluster.ReadOnly:
-		return event.Action{Do: `unless that is intended, remove it from pgParameters or from the roles and databases ` +
-			`that psql's \drds lists`}
 	case cluster.Wraparound:
 		return event.Action{Do: "end old transactions, prepared transactions and replication slots that hold back " +
 			"VACUUM, then run it in the databases with the highest age(datfrozenxid)"}

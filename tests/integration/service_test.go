@@ -85,8 +85,6 @@ func TestStatusAgreesWithClients(t *testing.T) {
 
 		postmaster := master.Postmaster()
 		standby.SQL().Query("select pg_wal_replay_pause()")
-		master.SQL().Query("alter database postgres set default_transaction_read_only = on")
-		awaitProblem(t, c, master.UID+" has committed nothing", "default_transaction_read_only")
 		awaitProblem(t, c, standby.UID+" has replayed no WAL", "replay is paused")
 		cert, key := certs.New(t, t.TempDir(), "authority").SignUntil("server", time.Now().Add(-time.Hour))
 		c.Patch(fmt.Sprintf(`{"pgParameters": {"ssl": "on", "ssl_cert_file": %q, "ssl_key_file": %q}}`, cert, key))

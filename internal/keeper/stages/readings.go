@@ -44,8 +44,8 @@ func readings(s *postgresql.Sample, commitWait time.Duration) []reading {
 func commit(s *postgresql.Sample, commitWait time.Duration) reading {
 	r := reading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
 	switch slowest, confirmed := slowestSyncStandby(s); {
-	case s.WriteRefusal != "":
-		r.stage.Cause = s.WriteRefusal
+	case s.Wraparound:
+		r.stage.Cause = cluster.Wraparound
 		r.position = 0
 	case confirmed < s.Position || commitWait > 0:
 		r.stage.Cause, r.stage.DB = cluster.WaitsForStandby, slowest

@@ -94,8 +94,8 @@ func TestStalledStagesNameTheirCause(t *testing.T) {
 		},
 		{
 			"read-only",
-			sample{Primary: true, WriteRefusal: cluster.ReadOnly},
-			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.ReadOnly},
+			sample{Primary: true, Wraparound: true},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.Wraparound},
 		},
 		{
 			"archive",

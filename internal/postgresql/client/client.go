@@ -9,7 +9,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -39,8 +38,6 @@ type Client struct {
 	dataDir string
 	local   endpoint
 	server  *localServer
-	// rejectedByTCP is set once the server has rejected a test login at its TCP address, as in the strict access mode.
-	rejectedByTCP atomic.Bool
 
 	shared  *session // for everything else, and for Sample on a full server
 	sampler *sampler // has its own session, so that no other query delays a sample

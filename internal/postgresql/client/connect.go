@@ -86,8 +86,6 @@ func classifyLoginError(err error) cluster.LoginFailure {
 	switch reply, ok := errors.AsType[*pq.Error](err); {
 	case !ok || reply.Code == "57P03" || reply.Code == "57P01" || reply.Code == "57P02":
 		return ""
-	case isFromLoginTrigger(err):
-		return cluster.LoginBlocked
 	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
 		return cluster.LoginRejected
 	case reply.Code == "53300": // too_many_connections
@@ -186,12 +184,6 @@ func isFull(err error) bool {
 	return ok && failed.Failure == cluster.LoginFull
 }
 
-// isFromLoginTrigger reports whether the error of a login was raised in a function, which can choose any code.
-func isFromLoginTrigger(err error) bool {
-	reply, ok := errors.AsType[*pq.Error](err)
-	return ok && reply.Where != ""
-}
-
 func isAuthenticationFailure(err error) bool {
 	var reply *pq.Error
 	return errors.As(err, &reply) && reply.Code.Class() == "28"
@@ -201,7 +193,7 @@ func isAuthenticationFailure(err error) bool {
 // denies the user the CONNECT privilege.
 func isDatabaseUnavailable(err error) bool {
 	var reply *pq.Error
-	if !errors.As(err, &reply) || isFromLoginTrigger(err) {
+	if !errors.As(err, &reply) {
 		return false
 	}
 	return reply.Code == "3D000" || reply.Code == "55000" || reply.Code == "42501"

@@ -28,7 +28,7 @@ type endpoint struct {
 	dial      func(ctx context.Context, host string) (net.Conn, error)
 	// requireAuth lists the accepted authentication methods, like libpq's require_auth.
 	requireAuth string
-	// testLogin selects testLoginSettings instead of keeperSettings.
+	// testLogin leaves out the settings noLibraries.
 	testLogin bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool

@@ -60,14 +60,11 @@ func probe(ctx context.Context, e endpoint, host string) error {
 	return fmt.Errorf("the server cannot handle a new connection: %s", message)
 }
 
-// maxTriggerDatabases limits the databases with a login trigger to which CheckLogin logs in.
-const maxTriggerDatabases = 4
-
-// CheckLogin logs in as the superuser, and disconnects. It repeats that for databases that have a login trigger. The
-// error wraps a postgresql.LoginError if the server ends a login, or if no connection slot is left for other roles.
+// CheckLogin logs in as the superuser, and disconnects. The error wraps a postgresql.LoginError if the server
+// ends the login, or if no connection slot is left for other roles.
 func (c *Client) CheckLogin(ctx context.Context) error {
 	var state loginState
-	if err := c.testLogin(ctx, c.local, state.query); err != nil {
+	if err := c.testLogin(ctx, state.query); err != nil {
 		return err
 	}
 	if state.known && state.usedSlots >= state.slots {
@@ -76,56 +73,17 @@ func (c *Client) CheckLogin(ctx context.Context) error {
 			Cause:   fmt.Errorf("all %d connection slots that are not reserved are in use", state.slots),
 		}
 	}
-
-	for _, database := range state.triggerDatabases {
-		if err := c.checkLoginTrigger(ctx, database); err != nil {
-			return err
-		}
-	}
 	return nil
 }
 
-// checkLoginTrigger makes a test login to another database than the keeper's. It returns nil if the keeper has no
-// access to it.
-func (c *Client) checkLoginTrigger(ctx context.Context, database string) error {
-	if c.rejectedByTCP.Load() {
-		return nil // the server logs each rejection
-	}
-
-	// Through a socket, pg_hba.conf admits the superuser only to the database postgres.
-	hosts := c.local.hosts()
-	e := c.local
-	e.hosts = func() []string { return hosts[len(hosts)-1:] }
-	e.databases = []string{database}
-	err := c.testLogin(ctx, e, noQuery)
-
-	switch failed, ok := errors.AsType[*postgresql.LoginError](err); {
-	case isDatabaseUnavailable(err) || isUnreachable(err):
-		return nil
-	case isRejected(err):
-		c.rejectedByTCP.Store(true)
-		return nil
-	case ok:
-		failed.Cause = fmt.Errorf("database %q: %s", database, postgresql.LoginOf(err).Error)
-		failed.Failure = cluster.LoginBlocked // the instance itself admits logins
-	}
-	return err
-}
-
-// testLogin runs f in a new session with testLoginSettings. If a login trigger only fails because these don't let it
-// write, f runs in one with keeperSettings.
-func (c *Client) testLogin(ctx context.Context, e endpoint, f queryFunc) error {
-	asClient := e
+// testLogin runs f in a new session that loads the configured libraries, as a client's does.
+func (c *Client) testLogin(ctx context.Context, f queryFunc) error {
+	asClient := c.local
 	asClient.testLogin = true
 	err := c.runCheck(ctx, asClient, f)
 
-	if reply, ok := errors.AsType[*pq.Error](err); ok && reply.Code == "25006" { // read_only_sql_transaction
-		if inRecovery, _ := c.InRecovery(ctx); !inRecovery { // on a standby it fails for clients too
-			return c.runCheck(ctx, e, f)
-		}
-	}
 	if failed, ok := errors.AsType[*postgresql.LoginError](err); ok && failed.Failure == cluster.LoginBroken {
-		// If it works with keeperSettings, the configuration is at fault, and a restart wouldn't help.
+		// If it works with noLibraries, the configuration is at fault, and a restart wouldn't help.
 		if c.runCheck(ctx, c.local, noQuery) == nil {
 			failed.Failure = cluster.LoginBlocked
 		}
@@ -138,24 +96,15 @@ type loginState struct {
 	known bool
 	// slots is the number of connection slots that are not reserved. usedSlots doesn't count the session's own.
 	slots, usedSlots int
-	triggerDatabases []string // other than the session's
 }
 
 // query never fails: the login has worked, and a failing query would show in the samples.
 func (s *loginState) query(ctx context.Context, conn *sql.Conn) error {
-	_, err := conn.ExecContext(ctx, "set search_path = pg_catalog")
-	if err == nil {
-		// The column dathasloginevt exists since version 17.
-		err = conn.QueryRowContext(ctx, `
-			select (select count(*) - 1 from pg_stat_get_activity(null) where backend_type = 'client backend'),
-				current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
-					- coalesce(current_setting('reserved_connections', true)::int, 0),
-				array(select datname::text from pg_database as d
-					where to_jsonb(d) ->> 'dathasloginevt' = 'true' and datname <> current_database()
-						and datallowconn and not datistemplate and datconnlimit <> -2
-					order by oid limit `+strconv.Itoa(maxTriggerDatabases)+`)`).
-			Scan(&s.usedSlots, &s.slots, pq.Array(&s.triggerDatabases))
-	}
+	err := conn.QueryRowContext(ctx, `
+		select (select count(*) - 1 from pg_stat_get_activity(null) where backend_type = 'client backend'),
+			current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+				- coalesce(current_setting('reserved_connections', true)::int, 0)`).
+		Scan(&s.usedSlots, &s.slots)
 	s.known = err == nil
 	return nil
 }

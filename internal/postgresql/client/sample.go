@@ -113,7 +113,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		select name, setting from pg_file_settings
 		where name is not null and setting is not null order by seqno`)
 	if err == nil && s.Primary {
-		s.WriteRefusal, err = queryWriteRefusal(ctx, conn, s.FileParameters)
+		s.Wraparound, err = queryWraparound(ctx, conn)
 	}
 	return s, err
 }

@@ -15,6 +15,9 @@ var sessionSettings = []string{
 	// The keeper's commits never wait for a standby.
 	"synchronous_commit=local",
 	"role=none",
+	"default_transaction_read_only=off",
+	// No object in another schema can shadow a system function.
+	"search_path=pg_catalog",
 	"session_replication_role=origin",
 	// A hot standby rejects serializable transactions.
 	"default_transaction_isolation=read committed",
@@ -54,36 +57,8 @@ var sessionSettings = []string{
 	"debug_print_plan=off",
 }
 
-// loginTriggersMajor is the first major version with login triggers and transaction_timeout.
-const loginTriggersMajor = 17
-
-// keeperSettings are added for the sessions in which the keeper works.
-func keeperSettings(major int) []string {
-	settings := []string{
-		"search_path=pg_catalog", // no object in another schema can shadow a system function
-		"default_transaction_read_only=off",
-		// A missing library or a login trigger could reject the keeper.
-		"session_preload_libraries=",
-		"local_preload_libraries=",
-	}
-	if major >= loginTriggersMajor {
-		settings = append(settings, "event_triggers=off", "transaction_timeout=0")
-	}
-	return settings
-}
-
-// testLoginSettings are added for a test login, which loads libraries and fires login triggers as a client's does.
-func testLoginSettings(major int, timeout time.Duration) []string {
-	if major < loginTriggersMajor {
-		return nil
-	}
-	// A trigger can't write, log, or keep a connection slot by hanging.
-	return []string{
-		"default_transaction_read_only=on",
-		"log_min_messages=panic",
-		fmt.Sprintf("transaction_timeout=%d", timeout.Milliseconds()),
-	}
-}
+// noLibraries are added except for a test login, because a missing library would reject the keeper.
+var noLibraries = []string{"session_preload_libraries=", "local_preload_libraries="}
 
 // startupOptions returns the "options" parameter of the startup packet for a major version.
 func startupOptions(major int, timeout time.Duration, testLogin bool) string {
@@ -91,10 +66,11 @@ func startupOptions(major int, timeout time.Duration, testLogin bool) string {
 	if major >= 14 {
 		all = append(all, "idle_session_timeout=0")
 	}
-	if testLogin {
-		all = append(all, testLoginSettings(major, timeout)...)
-	} else {
-		all = append(all, keeperSettings(major)...)
+	if major >= 17 {
+		all = append(all, "event_triggers=off", "transaction_timeout=0") // a login trigger could reject the keeper
+	}
+	if !testLogin {
+		all = append(all, noLibraries...)
 	}
 
 	var b strings.Builder
