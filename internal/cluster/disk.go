@@ -9,9 +9,6 @@ type Volume struct {
 	Total uint64 `json:"total"`
 	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
 	Fsync time.Duration `json:"fsync,omitempty"` // nanoseconds in JSON
-	// FullIn is the time until it is full at the last hour's rate; 0 if usage isn't growing or the rate is
-	// unknown.
-	FullIn time.Duration `json:"fullIn,omitempty"` // nanoseconds in JSON
 }
 
 // DiskState is the way in which a disk is degraded; "" means healthy.

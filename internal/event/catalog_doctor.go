@@ -152,10 +152,9 @@ var doctorProblems = []Definition{
 
 	{
 		Code: DiskFillsUp, Class: ClassProblem, Severity: Warning,
-		Text: "a disk has under 10 % free, or will be full within a day; " +
-			"critical under 3 %, or within 2 hours",
-		Message: "Keeper {keeper} has only {free} of {total} free at {path}. PostgreSQL stops when it is full{estimate}.",
-		Params:  []string{"keeper", "free", "total", "path", "estimate"},
+		Text:    "a disk has under 10 % free; critical under 3 %",
+		Message: "Keeper {keeper} has only {free} of {total} free at {path}. PostgreSQL stops when it is full.",
+		Params:  []string{"keeper", "free", "total", "path"},
 		Remedy: []Action{
 			{
 				Do:      "see what uses the space, such as WAL that can't be archived or that a replication slot retains",

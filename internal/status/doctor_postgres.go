@@ -10,33 +10,27 @@ import (
 	"stolon/internal/event"
 )
 
-// A disk is reported if its free fraction, or the time until it is full, is below these thresholds.
+// A disk is reported if its free fraction is below these thresholds.
 const (
 	warningFreeFraction  = 0.1
 	criticalFreeFraction = 0.03
 	warningTimeToFull    = 24 * time.Hour
-	criticalTimeToFull   = 2 * time.Hour
 )
 
-// checkDiskSpace finds disks that will soon be full.
+// checkDiskSpace finds disks that are nearly full.
 func checkDiskSpace(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, k := range f.Report.presentKeepers() {
 		for _, v := range f.checkup(k.UID).Volumes {
 			free := float64(v.Free) / float64(max(v.Total, 1))
-			fillsUp := v.FullIn != 0 && v.FullIn < warningTimeToFull
 			full := cluster.DegradedDisk{Path: v.Path, State: cluster.DiskFull}
 			reported := slices.Contains(f.Keepers[k.UID].DegradedDisks, full)
-			if reported || (free >= warningFreeFraction && !fillsUp) {
+			if reported || free >= warningFreeFraction {
 				continue
 			}
 
-			estimate := ""
-			if fillsUp {
-				estimate = ", in about " + FormatDuration(v.FullIn) + " if it fills up as fast as in the last hour"
-			}
-			p := event.DiskFillsUp.Problem(k.UID, FormatBytes(v.Free), FormatBytes(v.Total), v.Path, estimate)
-			if free < criticalFreeFraction || (fillsUp && v.FullIn < criticalTimeToFull) {
+			p := event.DiskFillsUp.Problem(k.UID, FormatBytes(v.Free), FormatBytes(v.Total), v.Path)
+			if free < criticalFreeFraction {
 				p.Severity = event.Critical
 			}
 			problems = append(problems, p)

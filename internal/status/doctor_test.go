@@ -222,15 +222,6 @@ func TestFindings(t *testing.T) {
 			c := f.Keepers["keeper1"].Checkup
 			c.Volumes = append(c.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
 		}, event.Critical, "disk-fills-up", "0 B"},
-		{"a disk will be full tomorrow", func(f *facts) {
-			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = 20 * time.Hour
-		}, event.Warning, "disk-fills-up", "in about 20h if it fills up as fast as in the last hour"},
-		{"a disk will be full soon", func(f *facts) {
-			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = time.Hour
-		}, event.Critical, "disk-fills-up", "in about 60m"},
-		{"a disk will be full in a month", func(f *facts) {
-			f.Keepers["keeper1"].Checkup.Volumes[0].FullIn = 30 * 24 * time.Hour
-		}, 0, "", ""},
 		{"status reports that disk already", func(f *facts) {
 			k := f.Keepers["keeper1"]
 			k.Checkup.Volumes = append(k.Checkup.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})

@@ -1,5 +1,5 @@
-// Package diskhealth derives the health of a disk, and the time until it is full, from periodic measurements. It is
-// pure; package monitor takes the measurements.
+// Package diskhealth derives the health of a disk from periodic measurements. It is pure;
+// package monitor takes the measurements.
 package diskhealth
 
 import "stolon/internal/cluster"

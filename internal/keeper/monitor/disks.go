@@ -38,7 +38,6 @@ type Disks struct {
 	measure     MeasureFunc
 	changed     mono.Signal
 	metrics     diskMetrics
-	trends      map[string]diskhealth.Trend // by path; used only by Run
 
 	mu           sync.Mutex // guards what follows
 	current      string     // the disk that is being measured
@@ -123,7 +122,6 @@ func (d *Disks) recordMeasurement(m measurement) {
 	}
 	settings := d.reader.View().Settings()
 	health := map[string]diskhealth.Health{}
-	trends := map[string]diskhealth.Trend{}
 	var volumes []cluster.Volume
 
 	d.metrics.free.Reset()
@@ -135,15 +133,11 @@ func (d *Disks) recordMeasurement(m measurement) {
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
 		health[disk.Path] = d.health[disk.Path].Next(state)
-		trends[disk.Path] = d.trends[disk.Path].Next(d.transitions.Clock(), disk.Free)
-
-		disk.FullIn = trends[disk.Path].FullIn()
 		volumes = append(volumes, disk.Volume)
 		d.metrics.free.WithLabelValues(disk.Path).Set(float64(disk.Free))
 		d.metrics.size.WithLabelValues(disk.Path).Set(float64(disk.Total))
 	}
 
-	d.trends = trends
 	d.update(health, volumes)
 }
 
