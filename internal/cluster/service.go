@@ -18,6 +18,7 @@ type LoginFailure string
 // Failures of an instance that is alive. Neither a restart nor a failover would help, so they are only reported.
 const (
 	LoginRejected LoginFailure = "rejected" // the keeper's role, password or line in pg_hba.conf is wrong
+	LoginNoSocket LoginFailure = "noSocket" // the socket files have been removed; clients connect by TCP
 	LoginFull     LoginFailure = "full"     // no connection slot is free
 	LoginClosed   LoginFailure = "closed"   // users wait for the synchronous standbys (doc/protocol.md K10)
 	LoginBlocked  LoginFailure = "blocked"  // the postmaster answers, but logins time out or fail for another reason
@@ -35,8 +36,10 @@ func (l Login) IsFatal() bool { return l.Failure == LoginBroken || l.Failure == 
 // IsRefused reports whether logins fail although the postmaster answers.
 func (l Login) IsRefused() bool { return l.Failure != "" && !l.IsFatal() }
 
-// ShowsServing reports whether the failure is the answer of a working server, which may serve other clients.
-func (l Login) ShowsServing() bool { return l.Failure == LoginRejected || l.Failure == LoginFull }
+// ShowsServing reports whether the failure is that of a working server, which may serve other clients.
+func (l Login) ShowsServing() bool {
+	return l.Failure == LoginRejected || l.Failure == LoginNoSocket || l.Failure == LoginFull
+}
 
 // StageKind names a stage through which WAL passes.
 type StageKind string

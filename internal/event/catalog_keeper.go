@@ -17,6 +17,7 @@ const (
 const (
 	StepFails        Code = "step-fails"
 	NoLogin          Code = "no-login"
+	NoSocket         Code = "no-socket"
 	NoReplication    Code = "no-replication"
 	NoWALSender      Code = "no-wal-sender"
 	KeeperLostMaster Code = "keeper-lost-master"
@@ -139,6 +140,11 @@ var keeperEvents = []Definition{
 	{
 		Code: StepFails, Class: ClassProblem, Severity: Error,
 		Text: "PostgreSQL can't be initialized, restored, resynchronized or started",
+	},
+	{
+		Code: NoSocket, Class: ClassProblem, Severity: Error,
+		Text:   "the socket files of PostgreSQL have been removed, so the keeper can't open new connections",
+		Remedy: []Action{{Do: "restart the keeper, which restarts PostgreSQL"}},
 	},
 	{
 		Code: NoLogin, Class: ClassProblem, Severity: Error,

@@ -33,6 +33,8 @@ func problems(s status, c *conditions) []event.Problem {
 	}
 
 	switch login := s.instance.Login(); {
+	case login.Failure == cluster.LoginNoSocket:
+		found = append(found, event.NoSocket.Problem())
 	case login.Failure != cluster.LoginRejected: // "stolonctl status" derives the problem from the login
 	case s.sample() == nil:
 		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+login.Error+

@@ -23,9 +23,7 @@ type Options struct {
 	// SocketDir is a comma-separated list of directories with a socket for clients. The keeper has
 	// its own socket in a private directory beside DataDir.
 	SocketDir string
-	// ListenAddress is the value of listen_addresses, or empty if that is unknown.
-	ListenAddress string
-	Port          string
+	Port      string
 
 	Superuser         string
 	SuperuserPassword string // empty with trust

@@ -162,7 +162,7 @@ func describeWait(master Keeper, clients string) string {
 // summarizeRefusedLogins handles a routed master that is alive, but refuses new logins.
 func summarizeRefusedLogins(master Keeper, login cluster.Login) (Condition, string) {
 	switch login.Failure {
-	case cluster.LoginRejected:
+	case cluster.LoginRejected, cluster.LoginNoSocket:
 		return Impaired, fmt.Sprintf("Clients are served by %s, but its keeper can't log in to PostgreSQL.", master.UID)
 	case cluster.LoginClosed:
 		return Interrupted, fmt.Sprintf(

@@ -11,14 +11,14 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/tests/harness"
 )
 
-// The keeper can log in without its socket file and without the database postgres. It distinguishes a
+// The keeper can log in without its private socket and without the database postgres. It distinguishes a
 // rejected login from an unresponsive PostgreSQL.
 func TestKeeperLoginFallbacks(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
-	n.options.ListenAddress = "127.0.0.1"
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
 	n.query("create role admin superuser login")
 	n.client.Close()
@@ -28,11 +28,9 @@ func TestKeeperLoginFallbacks(t *testing.T) {
 		_, err := i.client.Sample(short(t))
 		return err
 	}
-	for _, dir := range []string{n.options.SocketDir, filepath.Join(n.options.DataDir, "..", "sockets")} {
-		n.must(os.Remove(filepath.Join(dir, ".s.PGSQL."+n.options.Port)))
-	}
+	n.must(os.Remove(filepath.Join(n.options.DataDir, "..", "sockets", ".s.PGSQL."+n.options.Port)))
 	if err := sample(); err != nil {
-		t.Errorf("without the socket's file: %v", err)
+		t.Errorf("without the private socket: %v", err)
 	}
 	n.as("admin", "alter database postgres rename to other")
 	if err := sample(); err != nil {
@@ -47,6 +45,33 @@ func TestKeeperLoginFallbacks(t *testing.T) {
 	if err := sample(); err == nil || errors.Is(err, postgresql.ErrLoginRejected) {
 		t.Errorf("while PostgreSQL is down: %v", err)
 	}
+}
+
+// Clients connect by TCP, so a master whose socket files have been removed is reported, and neither restarted nor
+// replaced.
+func TestRemovedSocketsAreReported(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	master, _ := c.Roles()
+	postmaster := master.Postmaster()
+	for _, dir := range []string{"/tmp", filepath.Join(master.DataDir, "sockets")} {
+		if err := os.Remove(filepath.Join(dir, ".s.PGSQL."+master.Port)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	awaitProblem(t, c, "socket files of PostgreSQL have been removed", master.UID)
+
+	master.Kill() // the next keeper process has no session that it could still use
+	master.Start()
+	harness.WantSameMaster(t, c, c.Data().Cluster.Spec.Settings().FailInterval.Duration+2*sleepInterval)
+	awaitProblem(t, c, "socket files of PostgreSQL have been removed", master.UID)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "show port", master.Port)
+	if got := master.Postmaster(); got != postmaster {
+		t.Errorf("the postmaster is %d, want %d", got, postmaster)
+	}
+
+	master.Restart()
+	c.AwaitHealthy(2*waitTimeout, 2)
 }
 
 // doc/protocol.md K19

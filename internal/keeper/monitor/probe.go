@@ -96,6 +96,9 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 
 	if err := m.opts.Client.ProbeConnection(ctx); err != nil {
 		p.loggedInAt = 0
+		if login := postgresql.LoginOf(err); login.Failure == cluster.LoginNoSocket {
+			return login, false
+		}
 		return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error()}, errors.Is(err, context.DeadlineExceeded)
 	}
 	if !p.loggedInAt.IsZero() && start.Sub(p.loggedInAt) < loginInterval {

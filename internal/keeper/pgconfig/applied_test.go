@@ -38,11 +38,11 @@ func TestContainsUserHBA(t *testing.T) {
 		hba, lines []string
 		want       bool
 	}{
-		{[]string{"a", "b", "c"}, []string{"b", "c"}, true},
-		{[]string{"b", "c"}, []string{"b", "c"}, true},
-		{[]string{"b", "c", "a"}, []string{"b", "c"}, false},
-		{[]string{"c"}, []string{"b", "c"}, false},
-		{nil, nil, true},
+		{[]string{"a", "b", "c", "last"}, []string{"b", "c"}, true},
+		{[]string{"b", "c", "last"}, []string{"b", "c"}, true},
+		{[]string{"b", "c", "a", "last"}, []string{"b", "c"}, false},
+		{[]string{"c", "last"}, []string{"b", "c"}, false},
+		{[]string{"last"}, nil, true},
 	}
 	for _, tt := range tests {
 		if got := ContainsUserHBA(conf.Config{HBA: tt.hba}, tt.lines); got != tt.want {

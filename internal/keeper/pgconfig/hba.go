@@ -74,8 +74,8 @@ func userHBA(rollout Rollout[[]string], desired []string, running bool) []string
 	return slices.Clip(desired[:min(rollout.Rejected.Index, len(desired))])
 }
 
-// ContainsUserHBA reports whether config has the given lines of the user, which are always the last ones.
+// ContainsUserHBA reports whether config has the given lines of the user.
 func ContainsUserHBA(config conf.Config, lines []string) bool {
-	first := len(config.HBA) - len(lines)
-	return first >= 0 && slices.Equal(config.HBA[first:], lines)
+	first := conf.UserHBAStart(config.HBA, lines)
+	return first >= 0 && slices.Equal(config.HBA[first:first+len(lines)], lines)
 }

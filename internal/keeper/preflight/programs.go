@@ -25,7 +25,6 @@ func (c *Config) PostgresOptions(log *zap.Logger) postgresql.Options {
 		BinDir:            c.BinDir,
 		WALDir:            c.WALDir,
 		SocketDir:         c.SocketDirs,
-		ListenAddress:     c.ListenAddress,
 		Port:              c.Port,
 		Superuser:         c.Superuser.User,
 		SuperuserPassword: c.Superuser.Password,

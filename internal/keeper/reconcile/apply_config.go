@@ -91,7 +91,7 @@ func (r HBAChecked) applyTo(s *State) {
 		return
 	}
 
-	ownLines := len(r.Run.Config.HBA) - len(lines)
+	ownLines := conf.UserHBAStart(r.Run.Config.HBA, lines)
 	index := max(r.InvalidLine-1-ownLines, 0)
 	s.Rollouts.HBA = s.Rollouts.HBA.Reject(pgconfig.Rejection[[]string]{Value: lines, Reason: r.Error, Index: index})
 

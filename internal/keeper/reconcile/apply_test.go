@@ -213,7 +213,7 @@ func TestRejectedReloadIsRewritten(t *testing.T) {
 	before := runWith(map[string]string{"work_mem": "8MB", pgconfig.SyncStandbyNames: "old"})
 	run := runWith(map[string]string{"work_mem": "8MBB", pgconfig.SyncStandbyNames: "new"})
 	run.DB.Spec.PGHBA = []string{"host a", "wrong"}
-	run.Config.HBA = []string{"local", "host a", "wrong"}
+	run.Config.HBA = []string{"local", "host a", "wrong", "local"}
 	s := Apply(State{}, Started{Run: before})
 
 	rejected := map[string]conf.Refusal{"work_mem": {Value: "8MBB"}}

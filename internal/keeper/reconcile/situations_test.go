@@ -397,7 +397,7 @@ func describeConfig(c conf.Config) string {
 	if i := slices.IndexFunc(c.HBA, func(l string) bool {
 		return l == "host a" || l == "host b" || l == "host old"
 	}); i >= 0 {
-		out = append(out, fmt.Sprint(c.HBA[i:]))
+		out = append(out, fmt.Sprint(c.HBA[i:len(c.HBA)-1]))
 	}
 	return strings.Join(out, ", ")
 }

@@ -55,7 +55,12 @@ func New(o postgresql.Options, tracker *proc.Tracker, programs *program.Runner) 
 	}
 	o = o.WithDefaults()
 
-	server := &localServer{sockets: socket.NewLayout(o), tracker: tracker, passwords: []string{o.SuperuserPassword}}
+	server := &localServer{
+		dataDir:   o.DataDir,
+		sockets:   socket.NewLayout(o),
+		tracker:   tracker,
+		passwords: []string{o.SuperuserPassword},
+	}
 	local, err := localEndpoint(o, server, programs)
 	if err != nil {
 		return nil, err

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/lib/pq"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
@@ -64,14 +66,14 @@ func newEndpoint(host, port, user string, programs *program.Runner, timeout time
 	}, nil
 }
 
-// localEndpoint reaches the local server through a socket, or else at its TCP address.
+// localEndpoint reaches the local server through a socket.
 func localEndpoint(o postgresql.Options, server *localServer, programs *program.Runner) (endpoint, error) {
 	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, o.RequestTimeout)
 	if err != nil {
 		return endpoint{}, err
 	}
-	e.config.SSLMode = pq.SSLModePrefer // pg_hba.conf may require TLS at the address
-	e.hosts = server.sockets.Hosts
+	e.config.SSLMode = pq.SSLModeDisable
+	e.hosts = server.sockets.Dirs
 	e.passwords = server.currentPasswords
 	e.dial = server.dial
 	// The kernel has identified the server. Its pg_hba.conf may still have the superuser's previous
@@ -115,6 +117,7 @@ func (e endpoint) once(ctx context.Context, f queryFunc) error {
 
 // localServer connects to the local postmaster, and holds the superuser's current passwords.
 type localServer struct {
+	dataDir string
 	sockets socket.Layout
 	tracker *proc.Tracker
 
@@ -143,9 +146,24 @@ func (l *localServer) dial(ctx context.Context, host string) (conn net.Conn, err
 		err = errors.New("postgres is not running")
 	default:
 		conn, err = l.sockets.Dial(ctx, postmaster.PID, host)
+		if err != nil && l.hasLostSockets() {
+			err = &postgresql.LoginError{Failure: cluster.LoginNoSocket, Cause: err}
+		}
 	}
 	if err != nil && !isUnreachable(err) {
 		err = &net.OpError{Op: "dial", Err: err}
 	}
 	return conn, err
+}
+
+// hasLostSockets reports whether all socket files of the server have been removed. The server doesn't notice that,
+// and removes them itself only after it has announced its shutdown in postmaster.pid.
+func (l *localServer) hasLostSockets() bool {
+	for _, dir := range l.sockets.Dirs() {
+		if _, err := os.Lstat(l.sockets.Path(dir)); !errors.Is(err, os.ErrNotExist) {
+			return false
+		}
+	}
+	file, err := proc.ReadPIDFile(l.dataDir)
+	return err == nil && file.Status == proc.StatusReady
 }

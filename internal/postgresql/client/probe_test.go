@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,9 +18,9 @@ import (
 )
 
 // serve sends reply on each connection, or nothing if it is empty.
-func serve(t *testing.T, network, address, reply string) net.Addr {
+func serve(t *testing.T, path, reply string) {
 	t.Helper()
-	l, err := net.Listen(network, address)
+	l, err := net.Listen("unix", path)
 	testutil.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {
@@ -38,7 +37,6 @@ func serve(t *testing.T, network, address, reply string) net.Addr {
 			}
 		}
 	}()
-	return l.Addr()
 }
 
 func TestProbeTriesEachHost(t *testing.T) {
@@ -46,18 +44,15 @@ func TestProbeTriesEachHost(t *testing.T) {
 		dirs     int    // of sockets
 		socket   int    // the one that has a socket's file, from 1; 0: none
 		reply    string // "": nothing
-		address  bool   // it listens there too
 		accepted bool
 		wantErr  string
 	}{
-		"one socket":                             {dirs: 1, socket: 1, reply: "N", accepted: true},
-		"the first of two sockets":               {dirs: 2, socket: 1, reply: "S", accepted: true},
-		"the second of two sockets":              {dirs: 2, socket: 2, reply: "N", accepted: true},
-		"the socket's file was removed":          {dirs: 2, reply: "N", address: true, accepted: true},
-		"no server":                              {dirs: 2, wantErr: "no such file"},
-		"the server hangs":                       {dirs: 2, socket: 1, wantErr: "deadline exceeded"},
-		"the server hangs, and its file is gone": {dirs: 1, address: true, wantErr: "deadline exceeded"},
-		"the server can't fork":                  {dirs: 1, socket: 1, reply: "Ecould not fork", wantErr: "could not fork"},
+		"one socket":                {dirs: 1, socket: 1, reply: "N", accepted: true},
+		"the first of two sockets":  {dirs: 2, socket: 1, reply: "S", accepted: true},
+		"the second of two sockets": {dirs: 2, socket: 2, reply: "N", accepted: true},
+		"no server":                 {dirs: 2, wantErr: "no such file"},
+		"the server hangs":          {dirs: 2, socket: 1, wantErr: "deadline exceeded"},
+		"the server can't fork":     {dirs: 1, socket: 1, reply: "Ecould not fork", wantErr: "could not fork"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := testutil.Options(t)
@@ -66,12 +61,8 @@ func TestProbeTriesEachHost(t *testing.T) {
 				dirs = append(dirs, testutil.SocketDir(t))
 			}
 			o.SocketDir = strings.Join(dirs, ", ")
-			if tt.address {
-				at := serve(t, "tcp", "127.0.0.1:0", tt.reply).(*net.TCPAddr)
-				o.ListenAddress, o.Port = "0.0.0.0", strconv.Itoa(at.Port)
-			}
 			if tt.socket > 0 {
-				serve(t, "unix", filepath.Join(dirs[tt.socket-1], ".s.PGSQL."+o.Port), tt.reply)
+				serve(t, filepath.Join(dirs[tt.socket-1], ".s.PGSQL."+o.Port), tt.reply)
 			}
 			timeout := 10 * time.Second
 			if tt.reply == "" {
@@ -94,31 +85,23 @@ func TestClientConnectsOnlyToThePostmaster(t *testing.T) {
 		_ = other.Process.Kill()
 		_ = other.Wait() // it was killed
 	}()
-	for _, network := range []string{"unix", "tcp"} {
-		for name, pid := range map[string]int{"listener": os.Getpid(), "other": other.Process.Pid, "none": 0} {
-			t.Run(network+"-"+name, func(t *testing.T) {
-				o := testutil.Options(t)
-				var server *impostor.Server
-				if network == "unix" {
-					o.SocketDir = testutil.SocketDir(t)
-					server = impostor.Listen(t, network, socket.NewLayout(o).Path(o.SocketDir), impostor.NoAuthentication(), nil)
-				} else {
-					server = impostor.Listen(t, network, "127.0.0.1:0", impostor.NoAuthentication(), nil)
-					o.ListenAddress, o.Port, _ = net.SplitHostPort(server.Addr().String())
-				}
+	for name, pid := range map[string]int{"listener": os.Getpid(), "other": other.Process.Pid, "none": 0} {
+		t.Run(name, func(t *testing.T) {
+			o := testutil.Options(t)
+			o.SocketDir = testutil.SocketDir(t)
+			server := impostor.Listen(t, "unix", socket.NewLayout(o).Path(o.SocketDir), impostor.NoAuthentication(), nil)
 
-				c := newClient(t, o, pid)
-				want := name == "listener"
-				if err := c.CheckLogin(t.Context()); (err == nil) != want {
-					t.Errorf("CheckLogin = %v, want success: %t", err, want)
-				}
-				if err := c.ProbeConnection(t.Context()); (err == nil) != want {
-					t.Errorf("ProbeConnection = %v, want success: %t", err, want)
-				}
-				if got := server.Startups(); !want && len(got) > 0 {
-					t.Errorf("the impostor received %q", got)
-				}
-			})
-		}
+			c := newClient(t, o, pid)
+			want := name == "listener"
+			if err := c.CheckLogin(t.Context()); (err == nil) != want {
+				t.Errorf("CheckLogin = %v, want success: %t", err, want)
+			}
+			if err := c.ProbeConnection(t.Context()); (err == nil) != want {
+				t.Errorf("ProbeConnection = %v, want success: %t", err, want)
+			}
+			if got := server.Startups(); !want && len(got) > 0 {
+				t.Errorf("the impostor received %q", got)
+			}
+		})
 	}
 }

@@ -345,6 +345,7 @@ func TestHBA(t *testing.T) {
 			if tt.in.UsersKeptOut {
 				tt.want = slices.Concat(tt.want, keptOut)
 			}
+			tt.want = append(slices.Clip(tt.want), strings.Replace(tt.want[0], "local postgres", "local all", 1))
 			if got := HBA(tt.in); !slices.Equal(got, tt.want) {
 				t.Errorf("HBA(%+v) =\n%s\nwant\n%s", tt.in, strings.Join(got, "\n"), strings.Join(tt.want, "\n"))
 			}
@@ -481,8 +482,8 @@ func TestHBAMatches017(t *testing.T) {
 		HBA: HBA(HBAInput{Superuser: HBALogin{User: "stolon", Method: "trust"},
 			Replication: HBALogin{User: "repl", Method: "trust"}}),
 	}
-	if got := HBAFile(c); got != string(text) {
-		t.Errorf("HBAFile = %s\nwant %s", got, text)
+	if got, want := HBAFile(c), string(text)+"local all stolon trust\n"; got != want {
+		t.Errorf("HBAFile = %s\nwant %s", got, want)
 	}
 }
 

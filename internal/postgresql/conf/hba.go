@@ -119,8 +119,14 @@ func HBA(in HBAInput) []string {
 		lines = append(lines, proberLines(false)...)
 		lines = append(lines, in.Users...)
 	}
-	return lines
+
+	// The keeper needs other databases than postgres if that is missing, and to list unlogged tables. This line is
+	// the last one, so that it overrides none of the user's.
+	return append(lines, in.Superuser.local("all"))
 }
+
+// UserHBAStart returns the index at which a result of HBA has the user's lines, if it has them.
+func UserHBAStart(hba, users []string) int { return len(hba) - 1 - len(users) }
 
 var plainHBAToken = regexp.MustCompile(`^[A-Za-z0-9_.:$][A-Za-z0-9_.:$-]*$`)
 

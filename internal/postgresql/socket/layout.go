@@ -27,24 +27,22 @@ const (
 	lockSuffix    = ".lock"
 )
 
-// Layout is the configured sockets and address of one instance.
+// Layout is the configured sockets of one instance.
 type Layout struct {
-	dataDir       string
-	privateDir    string
-	clientDirs    []string
-	listenAddress string
-	port          string
-	log           *zap.Logger
+	dataDir    string
+	privateDir string
+	clientDirs []string
+	port       string
+	log        *zap.Logger
 }
 
 // NewLayout returns the layout of an instance. It does no I/O.
 func NewLayout(o postgresql.Options) Layout {
 	l := Layout{
-		dataDir:       o.DataDir,
-		privateDir:    filepath.Join(filepath.Dir(o.DataDir), privateDirName),
-		listenAddress: o.ListenAddress,
-		port:          o.Port,
-		log:           o.WithDefaults().Log,
+		dataDir:    o.DataDir,
+		privateDir: filepath.Join(filepath.Dir(o.DataDir), privateDirName),
+		port:       o.Port,
+		log:        o.WithDefaults().Log,
 	}
 	for dir := range strings.SplitSeq(o.SocketDir, ",") {
 		dir = strings.TrimSpace(dir)
@@ -73,24 +71,9 @@ func (l Layout) PrivateDir() string { return l.privateDir }
 // Path returns the path of the instance's socket in a directory.
 func (l Layout) Path(dir string) string { return dir + "/.s.PGSQL." + l.port }
 
-// Hosts returns the socket directories, followed by the TCP address. The address is a fallback for
-// a socket file that was removed, which the server doesn't notice.
-func (l Layout) Hosts() []string {
-	address, _, _ := strings.Cut(l.listenAddress, ",")
-	switch address = strings.TrimSpace(address); address {
-	case "":
-		return l.dirs()
-	case "*", "0.0.0.0":
-		address = "127.0.0.1"
-	case "::":
-		address = "::1"
-	}
-	return append(l.dirs(), address)
-}
-
-// dirs returns the absolute paths of the directories in which the instance may have a socket. The
+// Dirs returns the absolute paths of the directories in which the instance may have a socket. The
 // one in postmaster.pid comes first, because another keeper may have started the instance.
-func (l Layout) dirs() []string {
+func (l Layout) Dirs() []string {
 	dirs := append([]string{l.privateDir}, l.clientDirs...)
 	file, err := proc.ReadPIDFile(l.dataDir)
 	if err != nil || file.SocketDir == "" {

@@ -14,7 +14,7 @@ import (
 // RemoveStaleLockFiles removes the sockets' lock files that would prevent a start, and logs
 // failures. The instance must be stopped.
 func (l Layout) RemoveStaleLockFiles() {
-	for _, dir := range l.dirs() {
+	for _, dir := range l.Dirs() {
 		socket := l.Path(dir)
 		if checkOwnership(socket) != nil {
 			continue // Plan leaves the directory out
@@ -31,7 +31,7 @@ func (l Layout) RemoveStaleLockFiles() {
 // CheckUnused returns an error if a process of this user listens on one of the sockets. If the
 // instance is stopped, that is most likely another PostgreSQL server with the same port.
 func (l Layout) CheckUnused() error {
-	for _, dir := range l.dirs() {
+	for _, dir := range l.Dirs() {
 		socket := l.Path(dir)
 		if checkOwnership(socket) == nil && tryConnect(socket) == nil {
 			return fmt.Errorf("another process listens at %s%s", socket, describeLockHolder(socket))
