@@ -95,7 +95,9 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	p := event.StandbyWithoutWAL.Problem(k.UID)
 	s := b.reportOf(k).Stages.Get(cluster.StageReceive)
 	if s.Cause == "" || s.Cause == cluster.WaitsForUpstream {
-		return p.With(k.readLog(), event.Action{Do: "check the network between the two machines, such as firewalls"})
+		return p.With(k.readLog(),
+			event.Action{Do: "check the network between the two machines, such as firewalls"},
+			event.Action{Do: "replace its data with a new base backup", Command: "stolonctl reinit " + k.UID, LastResort: true})
 	}
 	p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
 	return p.With(stallRemedy(k, s))
