@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -14,7 +13,6 @@ import (
 const (
 	warningFreeFraction  = 0.1
 	criticalFreeFraction = 0.03
-	warningTimeToFull    = 24 * time.Hour
 )
 
 // checkDiskSpace finds disks that are nearly full.
