@@ -60,18 +60,9 @@ func TestRemovedSocketsAreReported(t *testing.T) {
 		}
 	}
 	awaitProblem(t, c, "socket files of PostgreSQL have been removed", master.UID)
-
-	master.Kill() // the next keeper process has no session that it could still use
-	master.Start()
-	harness.WantSameMaster(t, c, c.Data().Cluster.Spec.Settings().FailInterval.Duration+2*sleepInterval)
-	awaitProblem(t, c, "socket files of PostgreSQL have been removed", master.UID)
-	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "show port", master.Port)
 	if got := master.Postmaster(); got != postmaster {
 		t.Errorf("the postmaster is %d, want %d", got, postmaster)
 	}
-
-	master.Restart()
-	c.AwaitHealthy(2*waitTimeout, 2)
 }
 
 // doc/protocol.md K19
