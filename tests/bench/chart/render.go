@@ -77,7 +77,7 @@ const chartRange = 45 * time.Second
 // chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too, and of the
 // two most common changes of master.
 func chart(results []result) string {
-	common := []scenario{{faults["kill"], true}, {faults["switchover"], true}}
+	common := []scenario{{faults["kill-master"], true}, {faults["switchover"], true}}
 	groups := slices.DeleteFunc(byScenario(results), func(group []result) bool {
 		return !slices.ContainsFunc(group, result.isPatroni) && !slices.Contains(common, group[0].scenario)
 	})

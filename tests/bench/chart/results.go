@@ -31,17 +31,17 @@ var summaryLine = regexp.MustCompile(`^(?:(?P<system>\S+), )?(?P<fault>\S+), syn
 
 // faults describes the values of the benchmarks' flag -fault.
 var faults = map[string]string{
-	"kill":        "the master is killed",
-	"killpg":      "only the master's PostgreSQL is killed",
-	"switchover":  "switchover",
-	"host":        "the master's host is silent",
-	"port":        "the master's port is blocked",
-	"standby":     "the synchronous standby's host is silent",
-	"receiver":    "the synchronous standby's WAL receiver is frozen",
-	"replication": "the synchronous standby's packets are dropped",
-	"store":       "the store is frozen",
-	"keepers":     "all keepers are frozen",
-	"load":        "CPUs and disk are saturated",
+	"kill-master":          "the master is killed",
+	"kill-master-postgres": "only the master's PostgreSQL is killed",
+	"switchover":           "switchover",
+	"silent-master":        "the master's host is silent",
+	"drop-master-port":     "the master's port is blocked",
+	"silent-sync-standby":  "the synchronous standby's host is silent",
+	"freeze-wal-receiver":  "the synchronous standby's WAL receiver is frozen",
+	"drop-replication":     "the synchronous standby's packets are dropped",
+	"freeze-store":         "the store is frozen",
+	"freeze-all-keepers":   "all keepers are frozen",
+	"saturate":             "CPUs and disk are saturated",
 }
 
 // systems describes the values of the flag -system.

@@ -24,7 +24,7 @@ func (s *soak) report() {
 	fmt.Printf("\n| soak | result |\n|---|---|\n")
 	fmt.Printf("| duration | %.0f min, seed %d |\n", time.Since(s.started).Minutes(), *seed)
 	fmt.Printf("| faults | %d, of %d kinds |\n", len(s.rounds), len(byFault))
-	fmt.Printf("| acknowledged commits | %d, of which %d were lost |\n", acked, s.lostRows)
+	fmt.Printf("| acknowledged commits | %d, of which %d were lost |\n", acked, s.missingRows)
 	fmt.Printf("| checks of the status after 15 s of failures | %d |\n", s.outageChecks.Load())
 	fmt.Printf("| restores to the last row | %d |\n", s.restores)
 	fmt.Printf("| violations | %d |\n", len(violations))

@@ -16,7 +16,7 @@ import (
 
 // compareStatusWithClient logs in through a proxy and commits, once a second. It is a violation if that has failed
 // for 15 s, the status is healthy, and the next attempt fails too.
-func (s *site) compareStatusWithClient(ctx context.Context, p *harness.Proxy) {
+func (s *soak) compareStatusWithClient(ctx context.Context, p *harness.Proxy) {
 	lastSuccess := time.Now()
 	reported := false
 	for mono.Sleep(ctx, time.Second) {
@@ -48,7 +48,7 @@ func (s *soak) checkRows(server harness.Server, from, to time.Time) bool {
 	if len(lost) > 0 {
 		s.t.Errorf("%d acknowledged rows are missing, the first is %d", len(lost), lost[0])
 	}
-	s.lostRows = max(s.lostRows, len(lost))
+	s.missingRows = max(s.missingRows, len(lost))
 	return len(lost) == 0
 }
 

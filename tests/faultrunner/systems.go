@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"stolon/internal/cluster"
@@ -12,9 +13,24 @@ import (
 	"stolon/tests/servers"
 )
 
+// A manager is an HA manager that runs on the hosts of a site.
+type manager interface {
+	// proxies returns the address for clients on each host.
+	proxies() []harness.Server
+	// awaitHealthy waits until all standbys stream and all proxies serve.
+	awaitHealthy()
+	// masterHost returns the index of the master's host.
+	masterHost() int
+	// colocateLeaders brings the master, the store's leader and the manager's own leader together on one host.
+	colocateLeaders()
+	// kill kills PostgreSQL and the process that manages it on a host.
+	kill(host int) (repair func())
+	switchover()
+}
+
 type system struct {
 	store string
-	start func(*site) manager
+	start func(*site, harness.Spec) manager
 	// singleRun gives each run a new cluster. Patroni's standbys didn't stream again after a silent host had returned.
 	singleRun bool
 }
@@ -22,32 +38,35 @@ type system struct {
 var systems = map[string]system{
 	"stolon":        {store: servers.Etcd, start: startStolon},
 	"stolon-consul": {store: servers.Consul, start: startStolon},
-	"patroni": {store: servers.Etcd, singleRun: true, start: func(s *site) manager {
-		return startPatroni(s, map[string]any{}, patroni.DefaultChecks)
+	"patroni": {store: servers.Etcd, singleRun: true, start: func(s *site, spec harness.Spec) manager {
+		return startPatroni(s, spec, map[string]any{}, patroni.DefaultChecks)
 	}},
 	// The smallest values that Patroni's documentation allows.
-	"patroni-fastest": {store: servers.Etcd, singleRun: true, start: func(s *site) manager {
+	"patroni-fastest": {store: servers.Etcd, singleRun: true, start: func(s *site, spec harness.Spec) manager {
 		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
-		return startPatroni(s, dcs, "inter 500ms fall 3 rise 1")
+		return startPatroni(s, spec, dcs, "inter 500ms fall 3 rise 1")
 	}},
 }
 
 // stolonManager is a keeper, a sentinel and a proxy on each host, with default settings.
 type stolonManager struct {
 	*harness.Cluster
-	t *harness.Script
+	t           testing.TB
+	synchronous bool
 }
 
-func startStolon(s *site) manager {
-	spec := harness.Spec{"initMode": "new", "synchronousReplication": *synchronous, "usePgrewind": true}
+func startStolon(s *site, spec harness.Spec) manager {
+	spec["initMode"] = "new"
+	spec["usePgrewind"] = true
 	if err := json.Unmarshal([]byte(*extraSpec), &spec); err != nil {
 		s.t.Fatalf("-spec: %v", err)
 	}
 	c := harness.Start(s.t, harness.Options{ // with the first sentinel
-		Store:  s.members,
-		Spec:   spec,
-		Flags:  []string{},
-		NoWait: true,
+		Store:   s.members,
+		Spec:    spec,
+		Flags:   []string{},
+		NoWait:  true,
+		Metrics: true,
 		// Processes are named by their kind and a digit.
 		Place: func(name string) servers.Place { return s.places[name[len(name)-1]-'0'] },
 	})
@@ -69,7 +88,8 @@ func startStolon(s *site) manager {
 		proxy.Flags = flags
 		proxy.Start()
 	}
-	return stolonManager{Cluster: c, t: s.t}
+	s.Cluster = c
+	return stolonManager{Cluster: c, t: s.t, synchronous: spec["synchronousReplication"] == true}
 }
 
 func (m stolonManager) proxies() (all []harness.Server) {
@@ -81,7 +101,7 @@ func (m stolonManager) proxies() (all []harness.Server) {
 
 func (m stolonManager) awaitHealthy() {
 	m.AwaitHealthy(timeout, hostCount)
-	if *synchronous {
+	if m.synchronous {
 		m.AwaitSynchronous(timeout)
 	}
 	m.AwaitData(timeout, "all proxies are enabled", func(cd *cluster.ClusterData) bool {
@@ -89,7 +109,16 @@ func (m stolonManager) awaitHealthy() {
 	})
 }
 
-func (m stolonManager) colocateLeaders() int {
+func (m stolonManager) masterHost() int {
+	master, _ := m.Roles()
+	return slices.Index(m.Keepers, master)
+}
+
+func (m stolonManager) kill(host int) func() { return kill(m.Keepers[host]) }
+
+func (m stolonManager) switchover() { m.Ctl("switchover", "--yes") }
+
+func (m stolonManager) colocateLeaders() {
 	i := slices.Index(m.Sentinels, m.Leader())
 	if m.Server.Backend == servers.Consul {
 		i = slices.Index(m.Members, servers.ConsulLeader(m.t, m.Members)) // it can't be moved
@@ -102,7 +131,6 @@ func (m stolonManager) colocateLeaders() int {
 		m.Ctl("switchover", "--yes", "--to", m.Keepers[i].UID)
 		m.awaitHealthy()
 	}
-	return i
 }
 
 // moveLeadingSentinel restarts the other sentinels, so that target is elected.
@@ -131,9 +159,9 @@ type patroniManager struct {
 	fronts  []harness.Server
 }
 
-func startPatroni(s *site, dcs map[string]any, checks string) manager {
-	dcs["synchronous_mode"] = *synchronous
-	dcs["synchronous_mode_strict"] = *synchronous
+func startPatroni(s *site, spec harness.Spec, dcs map[string]any, checks string) manager {
+	dcs["synchronous_mode"] = spec["synchronousReplication"]
+	dcs["synchronous_mode_strict"] = spec["synchronousReplication"]
 	m := patroniManager{site: s, cluster: patroni.Start(s.t, patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs})}
 	for _, at := range s.places {
 		m.fronts = append(m.fronts, m.cluster.StartHAProxy(at, checks))
@@ -154,14 +182,25 @@ func (m patroniManager) awaitHealthy() {
 	}
 }
 
-func (m patroniManager) colocateLeaders() int {
-	i := slices.Index(m.cluster.Nodes, m.cluster.Leader())
-	servers.MoveEtcdLeader(m.site.t, m.site.members, m.site.members[i])
+func (m patroniManager) masterHost() int { return slices.Index(m.cluster.Nodes, m.cluster.Leader()) }
+
+func (m patroniManager) kill(host int) func() {
+	node := m.cluster.Nodes[host]
+	node.Kill()
+	harness.KillPostmaster(node.DataDir)
+	return node.Restart
+}
+
+func (m patroniManager) switchover() {
+	m.cluster.Ctl("switchover", patroni.Scope, "--master", m.cluster.Leader().Name, "--force")
+}
+
+func (m patroniManager) colocateLeaders() {
+	servers.MoveEtcdLeader(m.site.t, m.site.members, m.site.members[m.masterHost()])
 	if *synchronous {
 		harness.Await(m.site.t, timeout, "Patroni has recorded its synchronous standby", func() (string, bool) {
 			list := m.cluster.Ctl("list")
 			return list, strings.Contains(list, "Sync Standby")
 		})
 	}
-	return i
 }

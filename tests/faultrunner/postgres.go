@@ -19,10 +19,26 @@ func between(first, last string) *regexp.Regexp {
 	return regexp.MustCompile(`(?ms)` + prefix + first + `.*?` + prefix + last)
 }
 
-// postgresTime returns how long PostgreSQL itself took to shut the old master down and to promote the new one,
-// according to the logs since the marks. A part that did not occur counts as 0.
-func postgresTime(old, next *harness.Keeper, marks map[*harness.Keeper]int) time.Duration {
-	return loggedTime(old.Log()[marks[old]:], shutdownLines) + loggedTime(next.Log()[marks[next]:], promotionLines)
+// timePostgres returns a function that says how long PostgreSQL itself has taken since this call to shut the old master
+// down and to promote the new one, according to the logs. A part that did not occur counts as 0, as does Patroni.
+func (s *site) timePostgres() func() time.Duration {
+	marks := map[*harness.Keeper]int{}
+	if s.Cluster != nil {
+		for _, k := range s.Keepers {
+			marks[k] = k.Mark()
+		}
+	}
+
+	return func() (total time.Duration) {
+		for k, mark := range marks {
+			lines := promotionLines
+			if k == s.master() {
+				lines = shutdownLines
+			}
+			total += loggedTime(k.Log()[mark:], lines)
+		}
+		return total
+	}
 }
 
 func loggedTime(log string, lines *regexp.Regexp) time.Duration {
@@ -33,12 +49,4 @@ func loggedTime(log string, lines *regexp.Regexp) time.Duration {
 	began, _ := time.Parse(time.DateTime, match[1]) // the default log_line_prefix
 	ended, _ := time.Parse(time.DateTime, match[2])
 	return ended.Sub(began)
-}
-
-func logMarks(c *harness.Cluster) map[*harness.Keeper]int {
-	marks := map[*harness.Keeper]int{}
-	for _, k := range c.Keepers {
-		marks[k] = k.Mark()
-	}
-	return marks
 }

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+const (
+	// settleTime is how long the cluster is healthy before a fault. A standby that has just joined isn't promoted
+	// (doc/protocol.md L6), and one that has stalled isn't chosen as a replacement (S16).
+	settleTime = 10 * time.Second
+	// observation is how long a run continues after a fault of fixed duration, whose end may cause a failover too.
+	observation = 25 * time.Second
+)
+
+// runMeasurements prints what each fault costs the clients. One client per proxy commits a row every 10 ms, and another
+// one logs in twice a second. The result of a run is the longest time in which no client got an acknowledgement, so it
+// doesn't depend on the clients' TCP timeouts.
+func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
+	for _, f := range faults {
+		if f.lasts > 0 {
+			f.lasts = cmp.Or(*lasting, f.lasts)
+		}
+		exitStatus = max(exitStatus, measure(ctx, f))
+	}
+	return exitStatus
+}
+
+// A result is what the clients have observed in one run.
+type result struct {
+	gap          time.Duration // in which no client got an acknowledgement
+	clientGap    time.Duration // the longest of any single client
+	storeOutage  time.Duration // until the store accepted a write; 0 if not measured
+	postgres     time.Duration // of gap, what PostgreSQL took for its shutdown and promotion
+	disconnects  int
+	failedLogins int
+	failedOver   bool
+}
+
+// measureOnce injects a fault, and returns when the cluster is healthy again.
+func measureOnce(s *site, f fault) result {
+	if f.electsStoreLeader {
+		s.manager.colocateLeaders()
+	}
+	s.awaitHealthy()
+	time.Sleep(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
+	s.recordRoles()
+
+	var failedLogins atomic.Int64
+	defer repeat(500*time.Millisecond, func() {
+		if err := s.manager.proxies()[0].Connect(5 * time.Second); err != nil {
+			failedLogins.Add(1)
+		}
+	})()
+	disconnects := s.disconnects()
+	timeline := s.timeline()
+	postgresTime := s.timePostgres()
+	start := time.Now()
+	repair := f.inject(s)
+
+	var r result
+	if f.electsStoreLeader {
+		r.storeOutage = s.awaitStore(start, s.members[(s.masterHost+1)%hostCount])
+	}
+	s.outlast(f)
+	r.postgres = postgresTime()
+	repair()
+	s.awaitHealthy()
+	if f.lasts > 0 {
+		time.Sleep(observation)
+	}
+
+	r.gap = harness.Gap(start, s.writers...)
+	for _, w := range s.writers {
+		r.clientGap = max(r.clientGap, w.Gap(start))
+	}
+	r.disconnects = s.disconnects() - disconnects
+	r.failedLogins = int(failedLogins.Load())
+	r.failedOver = s.timeline() != timeline
+	return r
+}
+
+// measure prints one line for each run and a summary, and returns the exit status.
+func measure(ctx context.Context, f fault) int {
+	label := fmt.Sprintf("%s, %s, sync %t", *systemName, f.name, *synchronous)
+	runsPerSite := *runs
+	if systems[*systemName].singleRun {
+		runsPerSite = 1
+	}
+
+	var results []result
+	lost := 0
+	for len(results) < *runs {
+		status := harness.Run(func(t *harness.Script) {
+			s := newSite(t, harness.Spec{"synchronousReplication": *synchronous})
+			for range runsPerSite {
+				if ctx.Err() != nil {
+					t.Fatal("interrupted")
+				}
+				results = append(results, measureOnce(s, f))
+				printRun(fmt.Sprintf("%s, run %d", label, len(results)), f, results[len(results)-1])
+			}
+			lost += s.lostRows()
+		})
+		if status != 0 {
+			return status
+		}
+	}
+
+	printSummary(label, f, results, lost)
+	if *synchronous && lost > 0 {
+		return 1
+	}
+	return 0
+}
+
+func printRun(label string, f fault, r result) {
+	fmt.Printf("%s: %.2f s without a commit, failover: %t", label, r.gap.Seconds(), r.failedOver)
+	if f.electsStoreLeader {
+		fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
+	}
+	if f.lasts > 0 {
+		fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
+			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
+	}
+	fmt.Println()
+}
+
+func printSummary(label string, f fault, results []result, lostRows int) {
+	var gaps, storeOutages, postgresTimes []time.Duration
+	failovers := 0
+	for _, r := range results {
+		gaps = append(gaps, r.gap)
+		storeOutages = append(storeOutages, r.storeOutage)
+		postgresTimes = append(postgresTimes, r.postgres)
+		if r.failedOver {
+			failovers++
+		}
+	}
+
+	fmt.Printf("%s: n %d, median %.2f s, maximum %.2f s, %d failovers, %d acknowledged rows lost",
+		label, len(results), harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lostRows)
+	if f.electsStoreLeader {
+		fmt.Printf(", median of the store's election %.2f s", harness.Median(storeOutages).Seconds())
+	}
+	if share := harness.Median(postgresTimes); share > 0 {
+		fmt.Printf(", median of PostgreSQL's shutdown and promotion %.2f s", share.Seconds())
+	}
+	fmt.Println()
+}
+
+// awaitStore waits until member accepts a write, and returns the time since start.
+func (s *site) awaitStore(start time.Time, member *servers.Store) time.Duration {
+	for time.Since(start) < timeout && !member.AcceptsWrite(100*time.Millisecond) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return time.Since(start)
+}
+
+// timeline returns the master's timeline, which changes with every promotion.
+func (s *site) timeline() (timeline string) {
+	harness.Await(s.t, timeout, "the master answers", func() (string, bool) {
+		var err error
+		timeline, err = s.manager.proxies()[0].Try(5*time.Second, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
+		return fmt.Sprint(err), err == nil
+	})
+	return timeline
+}
+
+// disconnects returns how many of the writers' sessions have ended.
+func (s *site) disconnects() (n int) {
+	for _, w := range s.writers {
+		failed, _ := w.FailedConnects()
+		n += w.Connections() - failed
+	}
+	return n
+}
