@@ -223,8 +223,8 @@ type SentinelInfo struct {
 	// Published is as in KeeperInfo. The leading sentinel publishes only after a change, or if no other
 	// process has written.
 	Published time.Time `json:"published,omitzero"`
-	// LeadingSince is when it became the leader, by its wall clock; zero if it isn't the leader.
-	LeadingSince time.Time `json:"leadingSince,omitzero"`
+	// Verdicts is nil unless it is the leader, and until it has reached any.
+	Verdicts *Verdicts `json:"verdicts,omitempty"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"activeProblems,omitempty"`
 	Protocol Protocol        `json:"protocol,omitempty"`

@@ -71,7 +71,7 @@ func (o *drillOptions) validate(e *env, s snapshot) (cluster.Operation, error) {
 	if s.State.Pause != nil {
 		return cluster.Operation{}, pausedError(s.State.Pause)
 	}
-	if failover.Successor == "" {
+	if failover.Impossible {
 		return cluster.Operation{}, fmt.Errorf("no other keeper could take over: %s", cluster.Printable(failover.Why))
 	}
 	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to, Timeout: defaultPrepareTimeout})

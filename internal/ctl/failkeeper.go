@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -58,8 +59,8 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 				"It first makes sure that the other keeper can take over."
 		}
 
-		plan.movesMaster = failover.Successor != ""
-		if !plan.movesMaster && !e.prompts(plan.prompt, o.planOptions) {
+		plan.movesMaster = !failover.Impossible
+		if failover.Impossible && !e.prompts(plan.prompt, o.planOptions) {
 			warning = effect
 		}
 	}
@@ -92,11 +93,11 @@ func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 			"The master stays.", k.UID)
 	case k.Role != status.Master:
 		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so no client notices.", k.UID)
-	case failover.Successor == "":
+	case failover.Impossible:
 		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",
 			k.UID, failover.Why)
 	default:
 		return fmt.Sprintf("Keeper %s has the master. %s takes over, and clients are disconnected.",
-			k.UID, failover.Successor)
+			k.UID, cmp.Or(failover.Successor, "If possible, another keeper"))
 	}
 }

@@ -29,6 +29,7 @@ func TestFailkeeperAndRemovekeeper(t *testing.T) {
 	}
 	f.markStopping("keeper0")
 	f.mustRun("", "removekeeper", "keeper0")
+	f.publishCandidates()
 	if r := f.run("", "failkeeper", "keeper1"); r.code != 0 || !strings.Contains(r.stderr, "no keeper can take over") {
 		t.Errorf("failkeeper of the only keeper: %+v", r)
 	}
@@ -91,5 +92,17 @@ func TestFailkeeperPromptsOnTerminal(t *testing.T) {
 	f.mustRun("", "failkeeper", "-y", "keeper1")
 	if !f.data().Keepers["keeper1"].Status.ForceFail {
 		t.Error("failkeeper -y did nothing")
+	}
+}
+
+// With 0.17, a long failInterval is the way to turn automatic failover off.
+func TestFailKeeperWithAFailIntervalOfAYear(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.mustRun("", "update", "--patch", `{"failInterval": "8760h"}`)
+
+	f.mustRun("", "failkeeper", "keeper1")
+	if !f.data().Keepers["keeper1"].Status.ForceFail {
+		t.Error("the master's keeper is not marked as failed")
 	}
 }

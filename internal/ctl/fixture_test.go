@@ -229,6 +229,25 @@ func (f *fixture) upgradeProcesses() {
 		info.Protocol = cluster.CurrentProtocol
 		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}
+	f.publishCandidates("keeper0", "keeper2")
+}
+
+// publishCandidates makes the sentinels publish that these keepers could replace the master.
+func (f *fixture) publishCandidates(keepers ...string) {
+	f.t.Helper()
+	st, err := f.store.State(f.t.Context())
+	if err != nil {
+		f.t.Fatal(err)
+	}
+
+	verdicts := &cluster.Verdicts{Master: st.Data.Cluster.Status.Master, Candidates: keepers}
+	if len(keepers) == 0 {
+		verdicts.WhyNoCandidate = "no other healthy standby is close enough to it"
+	}
+	for uid, info := range st.Sentinels {
+		info.Protocol, info.Verdicts = cluster.CurrentProtocol, verdicts
+		f.put(f.store.Raw().SentinelKey(uid), string(store.Encode(info)))
+	}
 }
 
 // markStopping makes the keeper report that it is shutting down.

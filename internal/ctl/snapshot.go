@@ -16,10 +16,7 @@ import (
 const writePollInterval = 250 * time.Millisecond
 
 // A snapshot is the state of the cluster at one revision, with its status. After an error it has at most the State.
-type snapshot struct {
-	loader.Snapshot
-	sinceLastWrite time.Duration // for how long no write to the store has been observed
-}
+type snapshot struct{ loader.Snapshot }
 
 // keeper returns the status of a keeper, or nil if it doesn't exist.
 func (s snapshot) keeper(uid string) *status.Keeper {
@@ -37,27 +34,24 @@ func (e *env) loadSnapshot() (snapshot, error) {
 	if err != nil {
 		return snapshot{}, err
 	}
-	return e.snapshotOf(context.Background(), st, loader.Options{})
+	return e.snapshotOf(context.Background(), st, 0)
 }
 
 // loadVerifiedSnapshot is loadSnapshot for display. If every heartbeat seems to be late, either this machine's clock is
 // ahead or the store accepts no writes. To distinguish these, it reads again until a process has written or should
 // have.
 func (e *env) loadVerifiedSnapshot() (snapshot, error) {
-	start := time.Now()
-	var firstRevision int64
-	for {
+	var writes loader.WriteTimer
+	for first := true; ; first = false {
 		st, err := e.readState()
 		if err != nil {
 			return snapshot{}, storeDownError(err)
 		}
-		firstRevision = cmp.Or(firstRevision, st.Newest)
-		if st.Newest != firstRevision {
-			return e.snapshotOf(context.Background(), st, loader.Options{})
-		}
 
-		s, err := e.snapshotOf(context.Background(), st, loader.Options{SinceLastWrite: time.Since(start)})
-		if err != nil || s.Report.ClockOffset <= 0 {
+		sinceLastWrite := writes.Observe(st)
+		s, err := e.snapshotOf(context.Background(), st, sinceLastWrite)
+		written := !first && sinceLastWrite == 0
+		if err != nil || written || !s.Report.MayLackWrites {
 			return s, err
 		}
 		time.Sleep(writePollInterval)
@@ -74,16 +68,13 @@ func storeDownError(err error) error {
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }
 
-// snapshotOf computes the status of a state. The caller sets what it has observed of writes in opts.
-func (e *env) snapshotOf(ctx context.Context, st *store.State, opts loader.Options) (snapshot, error) {
-	opts.ClusterName = e.flags.ClusterName
-	opts.Now = e.Now()
-	opts.StoreTimeout = e.flags.StoreTimeout
-
+// snapshotOf computes the status of a state. sinceLastWrite is as in status.Input.
+func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (snapshot, error) {
+	opts := loader.Options{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
 	loaded, err := loader.Load(ctx, e.store, st, opts)
-	s := snapshot{Snapshot: loaded, sinceLastWrite: opts.SinceLastWrite}
+	s := snapshot{loaded}
 	switch {
 	case err == nil:
 		return s, nil

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/status"
 	"stolon/internal/status/loader"
@@ -41,13 +39,11 @@ func watchStatus(e *env, format string) error {
 	defer cancel()
 
 	watcher := e.store.NewWatcher(ctx)
-	activity := storeActivity{lastWrite: time.Now()}
-	first, err := e.loadVerifiedSnapshot()
-	if err != nil && first.State == nil {
-		return err // the store is unreachable; later outages are displayed instead
+	if _, err := e.readState(); err != nil {
+		return storeDownError(err) // later outages are displayed instead
 	}
-	activity.lastWrite = activity.lastWrite.Add(-first.sinceLastWrite)
 
+	var writes loader.WriteTimer
 	var display statusDisplay = &streamDisplay{env: e}
 	if e.isTerminal() {
 		display = &terminalDisplay{env: e, showTransitions: format == "table"}
@@ -59,7 +55,7 @@ func watchStatus(e *env, format string) error {
 		if st == nil {
 			continue
 		}
-		s, err := activity.snapshotOf(ctx, e, st)
+		s, err := e.snapshotOf(ctx, st, writes.Observe(st))
 		var text string
 		if err == nil {
 			text, err = renderStatus(s, format, e.style())
@@ -94,49 +90,6 @@ func awaitRedraw(ctx context.Context, watcher *store.Watcher, ticker *time.Ticke
 		watcher.Drain()
 	}
 	return true
-}
-
-// storeActivity tracks whether the store answers and accepts writes. The status needs that to distinguish processes
-// that have failed from those that could not report.
-type storeActivity struct {
-	revision  int64 // of the last write
-	lastWrite time.Time
-	// failed and rejectsWrites describe the last snapshot.
-	failed        bool
-	rejectsWrites bool
-	recoveredAt   time.Time // when either of them last ended; zero if never
-}
-
-// snapshotOf records the state and computes its status.
-func (a *storeActivity) snapshotOf(ctx context.Context, e *env, st *store.State) (snapshot, error) {
-	if st.Newest != a.revision {
-		if a.revision != 0 {
-			a.lastWrite = time.Now()
-		}
-		if a.rejectsWrites {
-			a.recoveredAt = time.Now()
-		}
-		a.revision = st.Newest
-	}
-
-	s, err := e.snapshotOf(ctx, st, a.input())
-	if err == nil && a.failed {
-		a.recoveredAt = time.Now()
-		s, err = e.snapshotOf(ctx, st, a.input())
-	}
-	a.failed = err != nil
-	a.rejectsWrites = slices.ContainsFunc(s.Report.Problems, func(p event.Problem) bool {
-		return p.Code == event.NoStoreWrites
-	})
-	return s, err
-}
-
-func (a *storeActivity) input() loader.Options {
-	in := loader.Options{SinceLastWrite: time.Since(a.lastWrite)}
-	if !a.recoveredAt.IsZero() {
-		in.SinceRecovery = max(1, time.Since(a.recoveredAt))
-	}
-	return in
 }
 
 // streamDisplay appends the status to a file or pipe whenever a process has changed its state.
@@ -212,7 +165,7 @@ type transitionLog struct {
 }
 
 func (l *transitionLog) record(r status.Report) {
-	if current := string(r.Condition) + r.Situation; current != l.last {
+	if current := string(r.Condition) + r.Summary; current != l.last {
 		l.last = current
 		l.reports = append(l.reports, r)
 		l.reports = l.reports[max(0, len(l.reports)-maxTransitions):]

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -43,21 +44,26 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	ctx, cancel := mono.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
+	// The cluster must be settled in two consecutive reads, because the leader's verdicts follow the keepers' reports
+	// with a short delay, and the script's next command may need them.
 	start := time.Now()
+	wasSettled := false
 	for {
 		s, err := e.loadVerifiedSnapshot()
 		loaded := err == nil
 		if loaded {
 			err = checkSettled(s.Report)
 		}
-		if err == nil {
-			e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
-			return nil
-		}
-		if mono.Sleep(ctx, healthPollInterval) {
+		settled := err == nil
+		if !(settled && wasSettled) && mono.Sleep(ctx, healthPollInterval) {
+			wasSettled = settled
 			continue
 		}
 
+		if settled {
+			e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
+			return nil
+		}
 		if loaded {
 			e.notef("%s\n", statustext.Report(s.Report, e.style()))
 		}
@@ -70,6 +76,9 @@ func (o *waitOptions) run(e *env, _ []string) error {
 func checkSettled(rep status.Report) error {
 	if rep.Condition != status.Healthy {
 		return fmt.Errorf("it is %s", rep.Condition)
+	}
+	if rep.Verdicts == status.Pending {
+		return errors.New(rep.Verdicts.Explanation())
 	}
 
 	receiving := []status.KeeperState{status.Streaming, status.CatchingUp, status.Replaying}

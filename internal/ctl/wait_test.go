@@ -45,6 +45,13 @@ func TestWaitSaysWhyItTimedOut(t *testing.T) {
 	}
 }
 
+func TestWaitAwaitsTheVerdictsAboutANewMaster(t *testing.T) {
+	healthy := status.Report{Condition: status.Healthy, Verdicts: status.Pending}
+	if err := checkSettled(healthy); err == nil {
+		t.Error("the cluster is settled, although the leader's candidates are unknown")
+	}
+}
+
 func TestWaitAwaitsAJoiningStandby(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")

@@ -139,10 +139,9 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: ProxyGone, Class: ClassProblem, Severity: Warning,
-		Text: "a proxy is silent",
-		Message: "Proxy {proxy} has been silent for {duration}. Its clients may fail, and a change of master may " +
-			"have to wait for it.",
-		Params: []string{"proxy", "duration"},
+		Text:    "a proxy is silent",
+		Message: "Proxy {proxy} is silent. Its clients may fail, and a change of master may have to wait for it.",
+		Params:  []string{"proxy"},
 	},
 	{
 		Code: NoLeader, Class: ClassProblem, Severity: Critical,

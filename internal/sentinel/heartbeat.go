@@ -56,7 +56,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 		Program:      s.opts.Program,
 		Surroundings: s.opts.Surroundings.Current(),
 		Protocol:     cluster.CurrentProtocol,
-		LeadingSince: s.session.leadingSince,
+		Verdicts:     s.session.verdicts,
 		Problems:     s.problems,
 	}
 	if s.canSkipWrite(info) {
@@ -86,7 +86,7 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	}
 
 	last := s.heartbeat.published
-	return info.LeadingSince.Equal(last.LeadingSince) && reflect.DeepEqual(info.Surroundings, last.Surroundings) &&
+	return reflect.DeepEqual(info.Verdicts, last.Verdicts) && reflect.DeepEqual(info.Surroundings, last.Surroundings) &&
 		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 

@@ -75,6 +75,7 @@ func (s *Sentinel) decideFromCache(cached *store.State) bool {
 		return false
 	}
 	s.recordWaiting(d)
+	s.updateVerdicts(cached, s.opts.Clock())
 	return true
 }
 
@@ -101,6 +102,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	}
 
 	s.recordWaiting(d)
+	s.updateVerdicts(st, sent)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.saveRecordings(ctx, st)
 	s.saveReportedEvents(ctx, st)
@@ -134,7 +136,12 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 }
 
 func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, *plan.Recording) {
-	d, recording := plan.NextRecorded(plan.Input{
+	d, recording := plan.NextRecorded(s.input(st, now), s.evidence)
+	return d.Validated(), recording
+}
+
+func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
+	return plan.Input{
 		View:         st.View,
 		Now:          now,
 		Wall:         s.opts.Wall(),
@@ -142,8 +149,7 @@ func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, *plan.
 		NewLeader:    s.session.role == newLeader,
 		NewUID:       s.opts.NewUID,
 		Pick:         s.opts.Pick,
-	}, s.evidence)
-	return d.Validated(), recording
+	}
 }
 
 // commit writes a decision that is based on st, and reports its events once they are true.

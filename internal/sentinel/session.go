@@ -3,7 +3,6 @@ package sentinel
 import (
 	"context"
 	"errors"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -26,9 +25,11 @@ const (
 
 // session is the sentinel's membership in the leader election.
 type session struct {
-	role         role
-	candidate    *store.Candidate // nil with noSession
-	leadingSince time.Time        // by the wall clock; zero unless it leads
+	role      role
+	candidate *store.Candidate // nil with noSession
+
+	verdicts      *cluster.Verdicts // nil unless it leads
+	verdictsDueAt mono.Time         // they are not updated before this
 
 	renewAt   mono.Time
 	renewedAt mono.Time // when the last successful renewal was sent
@@ -99,7 +100,6 @@ func (s *Sentinel) checkElected() {
 	select {
 	case <-s.session.candidate.Elected():
 		s.session.role = newLeader
-		s.session.leadingSince = cluster.Published(s.opts.Wall())
 		s.metrics.recordElected()
 		s.log.Info("sentinel leadership acquired")
 		s.reconcileAt = s.opts.Clock()

@@ -10,8 +10,8 @@ import (
 // maxAcceptableLoss is the WAL, in bytes, that an asynchronous failover may lose without a warning.
 const maxAcceptableLoss = 16 << 20
 
-// isMasterAbsent reports whether the master's keeper has stopped reporting. The forecast then says what
-// will happen, not what would.
+// isMasterAbsent reports whether the master's keeper has stopped reporting. A failover is then no
+// longer hypothetical.
 func (f Facts) isMasterAbsent() bool {
 	master, ok := f.Report.masterKeeper()
 	return ok && master.IsAbsent()
@@ -23,7 +23,7 @@ func checkSuccessor(f Facts) []event.Problem {
 	switch {
 	case f.Report.Paused != nil: // the pause is reported already
 		return nil
-	case f.Report.Master == "", failover.Successor != "", failover.Why == "":
+	case f.Report.Master == "", !failover.Impossible:
 		return nil
 	case f.isMasterAbsent():
 		return []event.Problem{event.NewProblem(event.NoSuccessor, failover.Text)}
@@ -55,7 +55,7 @@ func checkSpareSyncStandby(f Facts) []event.Problem {
 func checkDataLoss(f Facts) []event.Problem {
 	failover := f.Report.Failover
 	switch {
-	case failover.Successor == "", failover.Synchronous:
+	case failover.Impossible, failover.Synchronous:
 		return nil
 	case f.isMasterAbsent(), f.settings().Role != cluster.RoleMaster:
 		return nil

@@ -27,12 +27,10 @@ func (f Facts) liveProcesses() []liveProcess {
 		}
 	}
 	for _, s := range f.Report.Sentinels {
-		if !s.State.IsAbsent() {
-			all = append(all, liveProcess{Process{KindSentinel, s.UID}, f.Sentinels[s.UID].Program})
-		}
+		all = append(all, liveProcess{Process{KindSentinel, s.UID}, f.Sentinels[s.UID].Program})
 	}
 	for _, p := range f.Report.Proxies {
-		if !p.State.IsAbsent() {
+		if p.State != ProxySilent {
 			all = append(all, liveProcess{Process{KindProxy, p.UID}, f.Proxies[p.UID].Program})
 		}
 	}

@@ -136,14 +136,14 @@ func TestFindings(t *testing.T) {
 			f.Report.Problems = []event.Problem{event.NoEligibleMasters.Problem()}
 		}, event.Critical, "no-eligible-masters", "no eligible masters"},
 		{"no successor", func(f *facts) {
-			f.Report.Failover = status.Failover{Why: "it is the only keeper"}
+			f.Report.Failover = status.Failover{Impossible: true, Why: "it is the only keeper"}
 		}, event.Critical, "no-successor", "keeper0 died now, no keeper would take over: it is the only keeper."},
 		{"no successor of a dead master", func(f *facts) {
 			f.Report.Keepers[0].State, f.Report.Keepers[2].State = status.KeeperDead, status.KeeperDead
-			f.Report.Failover = status.Failover{Why: "why", Text: "The master is dead, and no keeper can take over."}
-		}, event.Critical, "no-successor", "The master is dead, and no keeper can take over."},
+			f.Report.Failover = status.Failover{Impossible: true, Text: "No keeper can take over from the master."}
+		}, event.Critical, "no-successor", "No keeper can take over from the master."},
 		{"no successor, as the cluster is paused", func(f *facts) {
-			f.Report.Failover, f.Report.Paused = status.Failover{Why: "the cluster is paused"}, &status.Pause{}
+			f.Report.Failover, f.Report.Paused = status.Failover{Impossible: true}, &status.Pause{}
 		}, 0, "", ""},
 		{"one synchronous standby", func(f *facts) {
 			f.Report.Keepers[2].State = status.KeeperDead
@@ -289,7 +289,7 @@ func TestFindings(t *testing.T) {
 			f.moveTo("a", "proxyb")
 		}, event.Warning, "same-machine", "All proxies"},
 		{"one sentinel", func(f *facts) {
-			f.Report.Sentinels[1].State = status.ProcessGone
+			f.Report.Sentinels = f.Report.Sentinels[:1]
 		}, event.Warning, "one-sentinel", "There is only one sentinel, sentinela."},
 		{"one proxy", func(f *facts) {
 			f.Report.Proxies = f.Report.Proxies[:1]

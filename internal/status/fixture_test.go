@@ -14,6 +14,7 @@ import (
 type fixture struct {
 	status.Input
 	revision int64
+	verdicts *cluster.Verdicts // of the leader
 }
 
 var now = time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC)
@@ -33,22 +34,23 @@ func newFixture() *fixture {
 				Keepers: map[string]cluster.KeeperInfo{},
 				Proxies: map[string]cluster.ProxyInfo{},
 			},
-			ClusterName:  "prod",
-			Sentinels:    map[string]cluster.SentinelInfo{},
-			Leader:       "db1-5a1c07de",
-			Revisions:    map[status.Process]int64{},
-			Now:          now,
-			StoreTimeout: 5 * time.Second,
+			ClusterName:     "prod",
+			Sentinels:       map[string]cluster.SentinelInfo{},
+			Leader:          "db1-5a1c07de",
+			KeeperRevisions: map[string]int64{},
+			Now:             now,
 		},
+		verdicts: &cluster.Verdicts{Master: "db0", Candidates: []string{"keeper1"}},
 	}
 
-	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{UID: "db1-5a1c07de", Published: now.Add(-3 * time.Hour)}
-	s.recordWrite(status.KindSentinel, "db1-5a1c07de")
+	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{
+		UID: "db1-5a1c07de", InfoUID: "i", Published: now.Add(-3 * time.Hour), Verdicts: s.verdicts,
+		Protocol: cluster.CurrentProtocol,
+	}
 	for i, age := range []time.Duration{4200, 2800, 1100} {
 		s.addKeeper(i, age*time.Millisecond)
 	}
 	s.Sentinels["db2-97f3ab21"] = cluster.SentinelInfo{UID: "db2-97f3ab21", Published: now.Add(-time.Second)}
-	s.recordWrite(status.KindSentinel, "db2-97f3ab21")
 	for i, uid := range cd.Proxy.Spec.EnabledProxies {
 		s.Proxies[uid] = cluster.ProxyInfo{
 			UID:          uid,
@@ -60,7 +62,6 @@ func newFixture() *fixture {
 			Clients:      41 - 3*i,
 			MasterSeen:   20 * time.Millisecond,
 		}
-		s.recordWrite(status.KindProxy, uid)
 	}
 
 	master := cd.Master()
@@ -89,9 +90,9 @@ func newFixture() *fixture {
 
 const position = 0x5_0000_0000
 
-func (s *fixture) recordWrite(kind status.ProcessKind, uid string) {
+func (s *fixture) recordWrite(keeper string) {
 	s.revision++
-	s.Revisions[status.Process{Kind: kind, UID: uid}] = s.revision
+	s.KeeperRevisions[keeper] = s.revision
 }
 
 func (s *fixture) addKeeper(i int, age time.Duration) {
@@ -147,7 +148,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 			ReceiverUp:     true,
 		},
 	}
-	s.recordWrite(status.KindKeeper, uid)
+	s.recordWrite(uid)
 }
 
 // postgres returns the state that a keeper reports, for modification.
@@ -160,29 +161,35 @@ func (s *fixture) editInfo(uid string, edit func(*cluster.KeeperInfo)) {
 	s.Keepers[uid] = k
 }
 
-// silenceKeeper sets the age of a keeper's last report.
+// silenceKeeper sets the age of a keeper's last report, and the leader's verdict.
 func (s *fixture) silenceKeeper(uid string, age time.Duration) {
 	s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Published = now.Add(-age) })
-	s.Revisions[status.Process{Kind: status.KindKeeper, UID: uid}] = -int64(age)
+	s.KeeperRevisions[uid] = -int64(age)
+	s.verdicts.SilentKeepers = append(s.verdicts.SilentKeepers, uid)
+	if uid == "keeper1" {
+		s.noCandidate("keeper1, keeper0")
+	}
 }
 
-// silenceProxy sets the age of a proxy's last report.
+// noCandidate makes the leader publish that only these keepers have all commits.
+func (s *fixture) noCandidate(keepers string) {
+	s.verdicts.Candidates = nil
+	s.verdicts.WhyNoCandidate = "only its synchronous standbys hold every acknowledged commit: " +
+		"one of these keepers must return: " + keepers
+}
+
+// silenceProxy sets the age of a proxy's last report, and the leader's verdict.
 func (s *fixture) silenceProxy(uid string, age time.Duration) {
 	p := s.Proxies[uid]
 	p.Published = now.Add(-age)
-	s.Proxies[uid], s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = p, -int64(age)
+	s.Proxies[uid] = p
+	s.verdicts.SilentProxies = append(s.verdicts.SilentProxies, uid)
 }
 
 // rejectWritesFor simulates a store that has rejected writes for that long, and a caller that has
 // waited for one.
 func (s *fixture) rejectWritesFor(age time.Duration) {
-	for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
-		s.silenceKeeper(uid, age)
-	}
-	for uid := range s.Proxies {
-		s.silenceProxy(uid, age)
-	}
-	s.Sentinels["db2-97f3ab21"] = cluster.SentinelInfo{UID: "db2-97f3ab21", Published: now.Add(-age)}
+	s.Now = now.Add(age)
 	s.SinceLastWrite = 7 * time.Second
 }
 
@@ -210,6 +217,7 @@ func (s *fixture) asynchronous() {
 	m.Spec.SynchronousReplication = false
 	m.Spec.SynchronousStandbys = nil
 	m.Status.SynchronousStandbys = nil
+	s.verdicts.Candidates = []string{"keeper1", "keeper2"}
 }
 
 // pause pauses the cluster, with the acknowledgement of every process.

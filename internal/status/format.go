@@ -25,9 +25,6 @@ func (s Seconds) MarshalJSON() ([]byte, error) {
 	return strconv.AppendFloat(nil, math.Round(time.Duration(s).Seconds()*10)/10, 'f', -1, 64), nil
 }
 
-// ageFormatter formats the time since something happened.
-type ageFormatter func(time.Duration) string
-
 // FormatDuration truncates a duration to one unit: 7s, 3m, 2h, 5d.
 func FormatDuration(d time.Duration) string {
 	const day = 24 * time.Hour

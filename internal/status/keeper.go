@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -31,7 +32,7 @@ type Keeper struct {
 	// Since is the duration of the activity in Detail. For a base backup or a restore, it is the time
 	// since the last progress.
 	Since *Seconds `json:"sinceSeconds,omitempty"`
-	// LastSeen is how long ago the keeper last reported.
+	// LastSeen is how long ago the keeper last reported. It is wrong by the difference of the clocks.
 	LastSeen       *Seconds `json:"lastSeenSeconds,omitempty"`
 	PostgreSQL     string   `json:"postgresql,omitempty"` // version of the installed binaries
 	RestartPending bool     `json:"restartPending,omitempty"`
@@ -124,23 +125,12 @@ func (k Keeper) isServing() bool {
 	return slices.Contains([]KeeperState{Running, Streaming, CatchingUp, Replaying}, k.State)
 }
 
-// absence describes how and when an absent keeper stopped reporting, as the predicate of a sentence.
-func (k Keeper) absence(formatAge ageFormatter) string {
-	age := formatAge(k.LastSeen.Duration())
-	known := k.LastSeen != nil
-	switch {
-	case k.State == KeeperStopped && known:
-		return "was stopped " + age + " ago"
-	case k.State == KeeperStopped:
-		return "was stopped"
-	case k.State == KeeperDead && known:
-		return "is dead (last seen " + age + " ago)"
-	case k.State == KeeperDead:
-		return "is dead"
-	case known:
-		return "has been silent for " + age
+// absence describes how an absent keeper stopped reporting, as the predicate of a sentence.
+func (k Keeper) absence() string {
+	if k.LastSeen == nil {
+		return "is " + string(k.State)
 	}
-	return "is silent"
+	return fmt.Sprintf("is %s (last seen %s ago)", k.State, FormatDuration(k.LastSeen.Duration()))
 }
 
 func (b *builder) keeper(uid string) Keeper {
@@ -158,8 +148,8 @@ func (b *builder) keeper(uid string) Keeper {
 		k.Priority = 0
 	}
 
-	var absence KeeperState
-	absence, k.LastSeen = b.keeperLiveness(uid)
+	absence := b.keeperAbsence(uid)
+	k.LastSeen = cmp.Or(b.age(info.Published), b.age(recorded.LastHeartbeat))
 
 	db := b.Data.DBOf(uid)
 	if db != nil {
@@ -179,37 +169,23 @@ func (b *builder) keeper(uid string) Keeper {
 	return k
 }
 
-// keeperLiveness returns the state of a keeper that has stopped reporting, or "" if it reports, and
-// the age of its last report.
-func (b *builder) keeperLiveness(uid string) (KeeperState, *Seconds) {
+// keeperAbsence returns the state of a keeper that has stopped reporting, or "".
+func (b *builder) keeperAbsence(uid string) KeeperState {
 	recorded := b.Data.Keepers[uid].Status
 	info, present := b.Keepers[uid]
+	silent := !present || slices.Contains(b.verdicts.SilentKeepers, uid)
 
-	var lastSeen *Seconds
-	switch age, known := b.ages[Process{KindKeeper, uid}]; {
-	case known:
-		lastSeen = seconds(age)
-	case present: // it runs 0.17, which publishes no time
-	case recorded.Healthy: // no sentinel has recorded the expiry of its info yet
-		lastSeen = seconds(minAgeOfExpiredInfo)
-	case recorded.LastHeartbeat.IsZero(): // recorded by a sentinel of 0.17
-		lastSeen = seconds(max(0, b.Now.Sub(recorded.LastHealthyTime)))
-	default:
-		lastSeen = seconds(max(0, b.Now.Sub(recorded.LastHeartbeat)))
-	}
-
-	reporting := present && !isOverdue(lastSeen.Duration(), b.settings.SleepInterval.Duration)
 	switch {
-	case reporting && !info.Stopping && info.BootUUID != recorded.BootUUID:
-		return "", lastSeen // a new process, which no sentinel has recorded yet
+	case !silent && !info.Stopping && info.BootUUID != recorded.BootUUID:
+		return "" // a new process, which no sentinel has recorded yet
 	case recorded.Ended == cluster.Died:
-		return KeeperDead, lastSeen
+		return KeeperDead
 	case info.Stopping, !present && recorded.Ended == cluster.Stopped:
-		return KeeperStopped, lastSeen
-	case !reporting, recorded.Ended == cluster.Lost:
-		return KeeperSilent, lastSeen
+		return KeeperStopped
+	case silent, !recorded.Healthy && b.Leader != "":
+		return KeeperSilent
 	}
-	return "", lastSeen
+	return ""
 }
 
 // describeDB fills in what the cluster data says about the keeper's DB.
@@ -250,7 +226,7 @@ func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.Keepe
 		b.describeLag(k, db)
 	}
 	if !info.ActivitySince.IsZero() {
-		k.Since = seconds(max(0, b.Now.Sub(info.ActivitySince)))
+		k.Since = seconds(max(0, info.Published.Sub(info.ActivitySince)))
 	}
 
 	k.State, k.Detail = b.instanceState(*k, db, info)
@@ -375,12 +351,7 @@ func (b *builder) isDisconnectedFromMaster(standby *cluster.DB) bool {
 	if master == nil || !slices.Contains(master.Missing, standby.UID) {
 		return false
 	}
-	return b.masterReportedAfter(Process{KindKeeper, standby.Spec.KeeperUID})
-}
-
-// masterReportedAfter reports whether the info of the master's keeper is newer than that of p.
-func (b *builder) masterReportedAfter(p Process) bool {
-	return b.Revisions[Process{KindKeeper, b.master.Spec.KeeperUID}] > b.Revisions[p]
+	return b.KeeperRevisions[b.master.Spec.KeeperUID] > b.KeeperRevisions[standby.Spec.KeeperUID]
 }
 
 func formatAddress(host, port string) string {

@@ -45,9 +45,9 @@ func findProblems(b *builder) []event.Problem {
 	}
 
 	for _, p := range b.Sentinels[b.Leader].Problems {
-		duplicate := p.Code != "" && event.Contains(problems, p.Code)
-		outdated := p.Code == event.WritesBlocked && writesHaveResumed(b)
-		if !duplicate && !outdated {
+		// blockedWrites has the master's latest report.
+		duplicate := p.Code == event.WritesBlocked || p.Code != "" && event.Contains(problems, p.Code)
+		if !duplicate {
 			p.Code = cmp.Or(p.Code, event.SentinelProblem)
 			p.Severity = max(p.Severity, event.Warning)
 			problems = append(problems, p)
@@ -66,17 +66,17 @@ func masterProblems(b *builder) []event.Problem {
 		if b.report.Failover.Successor != "" && master.State != KeeperDead {
 			remedy = append(remedy, replaceMaster(b, master))
 		}
-		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence(FormatDuration)).With(remedy...)}
+		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
 	case master.isPostgresDown():
 		return postgresDownProblems(b, master)
-	case master.State != Running:
-		return nil
+	case master.State != Running, b.hasJustHappened(event.Resumed), b.hasJustHappened(event.PauseExpired):
+		return nil // the proxies may have tried to reach it before it was started
 	}
 
 	var failing []string
 	for _, p := range b.report.Proxies {
-		holdsRoutedClients := p.State == Holding && !b.Data.IsFenced()
-		if (p.State == Unreachable || holdsRoutedClients) && !mayBeTransient(b, p) {
+		holdsRoutedClients := p.State == Holding && !b.Data.IsFenced() && !isMasterNew(b)
+		if p.State == Unreachable || holdsRoutedClients {
 			failing = append(failing, p.UID)
 		}
 	}
@@ -95,31 +95,16 @@ func replaceMaster(b *builder, master Keeper) event.Action {
 	}
 }
 
-// mayBeTransient reports whether a proxy may have failed to reach the master only because that was not
-// ready yet: just after clients were routed to it, or just after a pause, when it may have been started.
-func mayBeTransient(b *builder, p Proxy) bool {
-	interval := b.settings.ProxyCheckInterval.Duration
-	for _, e := range slices.Backward(b.History) {
-		switch age := b.Now.Sub(e.Time); e.What {
-		case event.ProxiesRouted:
-			return p.State == Holding && !isOverdue(age, interval)
-		case event.Resumed, event.PauseExpired:
-			return !isOverdue(age, startGracePeriod+interval)
-		}
-	}
-	return false
+// hasJustHappened reports whether the history has such an entry from within startGracePeriod.
+func (b *builder) hasJustHappened(what event.Code) bool {
+	return slices.ContainsFunc(b.History, func(e cluster.HistoryEntry) bool {
+		return e.What == what && b.Now.Sub(e.Time).Abs() < startGracePeriod
+	})
 }
 
-// isMasterNew reports whether clients were routed to the master so recently that its standbys may
+// isMasterNew reports whether clients were routed to the master so recently that they and its standbys may
 // still be connecting.
-func isMasterNew(b *builder) bool {
-	for _, e := range slices.Backward(b.History) {
-		if e.What == event.ProxiesRouted {
-			return b.Now.Sub(e.Time) < startGracePeriod
-		}
-	}
-	return false
-}
+func isMasterNew(b *builder) bool { return b.hasJustHappened(event.ProxiesRouted) }
 
 // recoveryAction returns the first thing to do about an absent keeper.
 func (k Keeper) recoveryAction() event.Action {
@@ -184,7 +169,7 @@ func standbyProblems(b *builder) []event.Problem {
 					Command: "stolonctl removekeeper " + k.UID,
 				})
 			}
-			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence(FormatDuration)).With(remedy...))
+			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...))
 		case k.isPostgresDown():
 			problems = append(problems, postgresDownProblems(b, k)...)
 		case k.State == NotStreaming && expectStreaming && !isReplicationRejected(b.Keepers[k.UID]):
@@ -224,7 +209,7 @@ func allStandbysDisconnected(b *builder) bool {
 
 func proxyProblems(b *builder) []event.Problem {
 	rep := b.report
-	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return !p.State.IsAbsent() }) {
+	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
 		problem := event.NoProxy.Problem().With(restartAny(KindProxy))
 		if len(rep.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
 			problem.Severity = event.Critical
@@ -234,8 +219,8 @@ func proxyProblems(b *builder) []event.Problem {
 
 	var problems []event.Problem
 	for _, p := range rep.Proxies {
-		if p.State == ProcessSilent {
-			problem := event.ProxyGone.Problem(p.UID, FormatDuration(p.LastSeen.Duration()))
+		if p.State == ProxySilent {
+			problem := event.ProxyGone.Problem(p.UID)
 			problems = append(problems, problem.With(event.Action{Do: "see whether it is running"}))
 		}
 	}
@@ -247,6 +232,12 @@ func leaderProblems(b *builder) []event.Problem {
 		return nil
 	}
 	return []event.Problem{event.NoLeader.Problem().With(restartAny(KindSentinel))}
+}
+
+func noStoreWrites(b *builder) event.Problem {
+	return event.NoStoreWrites.Problem(FormatDuration(b.newestHeartbeatAge())).With(
+		event.Action{Do: "see whether the processes are running, and whether they log that the store refuses writes"},
+		event.Action{Do: "see whether etcd, if that is the store, is out of space", Command: "etcdctl alarm list"})
 }
 
 var provisioningActivities = map[KeeperState]string{

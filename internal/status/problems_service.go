@@ -23,10 +23,9 @@ func (b *builder) reportOf(k Keeper) cluster.PostgresState {
 	return valueOrZero(b.postgresState(db))
 }
 
-// stall returns a stage of the keeper's instance, and whether it has stalled. Idle includes the age of the report.
+// stall returns a stage of the keeper's instance, and whether it has stalled.
 func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) {
 	stage := b.reportOf(k).Stages.Get(kind)
-	stage.Idle += k.LastSeen.Duration()
 	return stage, stage.State == cluster.Stalled
 }
 
@@ -81,7 +80,7 @@ func stalledStages(b *builder) []event.Problem {
 		}
 		if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
 			text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
-				k.UID, FormatDuration(s.Idle+master.LastSeen.Duration()), FormatBytes(s.Backlog))
+				k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog))
 			check := event.Action{Do: "check its disk, its WAL receiver, and the network between the two machines"}
 			problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, check))
 		}

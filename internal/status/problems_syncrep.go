@@ -47,7 +47,7 @@ func blockedWrites(b *builder) []event.Problem {
 		switch {
 		case !missing && !waitsForPlaceholder:
 		case k.IsAbsent():
-			causes = append(causes, k.UID+" "+k.absence(FormatDuration))
+			causes = append(causes, k.UID+" "+k.absence())
 			action = "start that keeper, or another one"
 		case !justElected:
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())
@@ -89,17 +89,4 @@ func (k Keeper) whyNotConfirming() string {
 		return "is not in sync yet"
 	}
 	return "receives no WAL from the master"
-}
-
-// writesHaveResumed reports whether the leader's report of blocked writes is outdated: no clients are
-// routed to the master, or it has since reported that all synchronous standbys are connected.
-func writesHaveResumed(b *builder) bool {
-	if b.master == nil || b.Data.IsFenced() {
-		return true
-	}
-	state := b.healthyState(b.master)
-	if state == nil || len(state.Missing) > 0 || len(b.master.Spec.SynchronousStandbys) == 0 {
-		return false
-	}
-	return b.masterReportedAfter(Process{KindSentinel, b.Leader})
 }

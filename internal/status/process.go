@@ -2,7 +2,6 @@ package status
 
 import (
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 )
@@ -59,56 +58,25 @@ const (
 	Outdated    ProcessState = "outdated"    // it has not applied the current route yet
 	NotEnabled  ProcessState = "not enabled" // no sentinel has allowed it to forward clients yet
 	Unreachable ProcessState = "can't reach" // the master refuses its connections, or doesn't answer
+	ProxySilent ProcessState = "silent"      // it has missed two heartbeats
 )
-
-// States of both.
-const (
-	ProcessSilent ProcessState = "silent" // it has missed a heartbeat
-	ProcessGone   ProcessState = "gone"   // it has been silent for longer than the TTL of its info
-)
-
-// IsAbsent reports whether the process has stopped publishing.
-func (s ProcessState) IsAbsent() bool { return s == ProcessSilent || s == ProcessGone }
 
 // Health rates the state.
 func (s ProcessState) Health() Health {
 	switch s {
 	case Leading, StandingBy, Forwarding:
 		return Good
-	case ProcessSilent, ProcessGone, Unreachable:
+	case ProxySilent, Unreachable:
 		return Bad
 	}
 	return Degraded
 }
 
 func (b *builder) sentinel(uid string) Sentinel {
-	s := Sentinel{UID: uid, State: StandingBy}
 	if uid == b.Leader {
-		s.State = Leading // it rarely publishes, but its lease proves that it is alive
-		return s
+		return Sentinel{UID: uid, State: Leading} // it rarely publishes, but its lease proves that it is alive
 	}
-
-	if age, known := b.ages[Process{KindSentinel, uid}]; known {
-		age = min(age, b.maxAgeOfFormerLeader(uid))
-		s.State = stateByAge(age, b.settings.SleepInterval.Duration, StandingBy)
-		s.LastSeen = seconds(age)
-	}
-	return s
-}
-
-// maxAgeOfFormerLeader bounds the silence of a sentinel that led when it last published. That may be
-// long ago, but it was alive until one session TTL before it lost the leadership.
-func (b *builder) maxAgeOfFormerLeader(uid string) time.Duration {
-	elected := b.Sentinels[uid].LeadingSince
-	if elected.IsZero() {
-		return maxAge
-	}
-
-	var sinceDeposed time.Duration // 0 if its successor has not published yet
-	if next := b.Sentinels[b.Leader].LeadingSince; next.After(elected) {
-		sinceDeposed = max(0, b.Now.Sub(next))
-	}
-	return sinceDeposed + cluster.LeaderSessionTTL
+	return Sentinel{UID: uid, State: StandingBy, LastSeen: b.age(b.Sentinels[uid].Published)}
 }
 
 func (b *builder) proxy(info cluster.ProxyInfo) Proxy {
@@ -120,10 +88,10 @@ func (b *builder) proxy(info cluster.ProxyInfo) Proxy {
 		Waiting:    info.Waiting,
 		Lease:      leaseOf(info),
 		Replicas:   info.Replicas,
+		LastSeen:   b.age(info.Published),
 	}
-	if age, known := b.ages[Process{KindProxy, info.UID}]; known {
-		p.State = stateByAge(age, b.settings.ProxyCheckInterval.Duration, p.State)
-		p.LastSeen = seconds(age)
+	if slices.Contains(b.verdicts.SilentProxies, info.UID) {
+		p.State = ProxySilent
 	}
 	return p
 }
@@ -143,16 +111,4 @@ func routeState(cd *cluster.ClusterData, info cluster.ProxyInfo) ProcessState {
 		return Unreachable
 	}
 	return Forwarding
-}
-
-// stateByAge returns the state of a process that publishes once per interval. alive is its state if it
-// is not overdue.
-func stateByAge(age, interval time.Duration, alive ProcessState) ProcessState {
-	switch {
-	case isOverdue(age, max(interval, cluster.MinInfoTTL)):
-		return ProcessGone // its info would have expired, had the store been available
-	case isOverdue(age, interval):
-		return ProcessSilent
-	}
-	return alive
 }

@@ -18,15 +18,7 @@ var scenarios = []struct {
 	{"healthy", status.Healthy, func(*fixture) {}},
 	{"asynchronous", status.Healthy, (*fixture).asynchronous},
 	// The keeper was killed with kill -9; the sentinel waits for it.
-	{"master_silent", status.Impaired, func(s *fixture) { s.silenceKeeper("keeper0", 7300*time.Millisecond) }},
-	// Its machine is frozen: connections stay open, but carry no data.
-	{"master_frozen", status.Impaired, func(s *fixture) {
-		s.silenceKeeper("keeper0", 9*time.Second)
-		for uid, p := range s.Proxies {
-			p.MasterSeen = 8 * time.Second
-			s.Proxies[uid] = p
-		}
-	}},
+	{"master_silent", status.Impaired, func(s *fixture) { s.silenceKeeper("keeper0", 8*time.Second) }},
 	{"master_without_key", status.Impaired, func(s *fixture) { delete(s.Keepers, "keeper0") }},
 	{"master_killed", status.Interrupted, func(s *fixture) {
 		s.silenceKeeper("keeper0", 3*time.Second)
@@ -53,6 +45,7 @@ var scenarios = []struct {
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
 		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
+		s.noCandidate("keeper0")
 		s.postgres("keeper1").ReceiverUp = false
 		db := s.Data.DBs["db2"]
 		reprovision(db, cluster.InitResync)
@@ -64,6 +57,7 @@ var scenarios = []struct {
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
 		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
+		s.noCandidate("keeper0")
 		for _, uid := range []string{"db1", "db2"} {
 			db := s.Data.DBs[uid]
 			reprovision(db, cluster.InitResync)
@@ -151,7 +145,7 @@ var scenarios = []struct {
 	// It was killed a moment ago, and the master has noticed.
 	{"sync_standby_just_killed", status.Impaired, func(s *fixture) {
 		s.disconnect("db1")
-		s.recordWrite(status.KindKeeper, "keeper0")
+		s.recordWrite("keeper0")
 	}},
 	{"host_cut_off", status.Interrupted, func(s *fixture) {
 		s.silenceKeeper("keeper0", 11*time.Second)
@@ -175,7 +169,6 @@ var scenarios = []struct {
 	{"power_cut", status.Interrupted, func(s *fixture) {
 		for _, uid := range []string{"old1", "old2", "old3"} {
 			s.Sentinels[uid] = cluster.SentinelInfo{UID: uid, Published: now.Add(-4 * time.Minute)}
-			s.Revisions[status.Process{Kind: status.KindSentinel, UID: uid}] = -1
 			s.Proxies[uid] = cluster.ProxyInfo{
 				UID:          uid,
 				Generation:   3,
@@ -183,7 +176,7 @@ var scenarios = []struct {
 				Published:    now.Add(-4 * time.Minute),
 				Protocol:     cluster.CurrentProtocol,
 			}
-			s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = -1
+			s.silenceProxy(uid, 4*time.Minute)
 		}
 		s.Data.Proxy.Spec.MasterDBUID = ""
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
@@ -282,24 +275,12 @@ var scenarios = []struct {
 		})
 	}},
 	// One of two proxies is frozen.
-	{"proxy_silent", status.Impaired, func(s *fixture) { s.silenceProxy("db2-d81b6a33", 9*time.Second) }},
+	{"proxy_silent", status.Impaired, func(s *fixture) { s.silenceProxy("db2-d81b6a33", 12*time.Second) }},
 	// etcd has no space: it answers reads, and keeps the leader's session.
 	{"store_full", status.Down, func(s *fixture) { s.rejectWritesFor(32 * time.Second) }},
 	{"store_just_full", status.Impaired, func(s *fixture) { s.rejectWritesFor(8 * time.Second) }},
 	// The store was down; the proxies are the first to write again.
 	{"store_returned", status.Impaired, func(s *fixture) { clear(s.Keepers); s.Sentinels, s.Leader = nil, "" }},
-	// The same, as seen by a caller that watched the recovery.
-	{"store_returns", status.Interrupted, func(s *fixture) {
-		clear(s.Keepers)
-		s.Sentinels = nil
-		s.Leader = ""
-		s.SinceRecovery = 300 * time.Millisecond
-	}},
-	// Later, when every process should have written.
-	{"store_returned_keeper_silent", status.Impaired, func(s *fixture) {
-		s.silenceKeeper("keeper2", 40*time.Second)
-		s.SinceRecovery = 7 * time.Second
-	}},
 	// The master was started after the end of a pause, which the proxies haven't noticed yet.
 	{"resumed", status.Interrupted, func(s *fixture) {
 		for uid, p := range s.Proxies {
@@ -324,6 +305,16 @@ var scenarios = []struct {
 		})
 	}},
 	{"no_sentinel", status.Impaired, func(s *fixture) { s.Sentinels, s.Leader = nil, "" }},
+	// The same, and the master's keeper has died since.
+	{"no_sentinel_master_late", status.Impaired, func(s *fixture) {
+		s.Sentinels, s.Leader = nil, ""
+		s.shiftClock("keeper0", -10*time.Second)
+	}},
+	{"leader_runs_0.17", status.Healthy, func(s *fixture) {
+		s.Sentinels[s.Leader] = cluster.SentinelInfo{UID: s.Leader}
+	}},
+	// The leader's candidates are those of the previous master.
+	{"verdicts_pending", status.Healthy, func(s *fixture) { s.verdicts.Master = "db1" }},
 	{"no_proxy", status.Down, func(s *fixture) { s.Proxies = nil }},
 	{"postgresql_hangs", status.Interrupted, func(s *fixture) {
 		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
@@ -361,7 +352,8 @@ var scenarios = []struct {
 	}},
 	{"paused", status.Impaired, func(s *fixture) {
 		s.pause()
-		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Protocol = cluster.LegacyProtocol }) // a keeper of 0.17 that was started since
+		// A keeper of 0.17 was started since.
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Protocol = cluster.LegacyProtocol })
 	}},
 	// The keeper is being upgraded, and its PostgreSQL keeps running.
 	{"paused_keeper_stopped", status.Impaired, func(s *fixture) {

@@ -1,6 +1,7 @@
-// Package status derives the state of a cluster from one read of the store: the role and state of each
-// process, what would happen if the master died now, and each problem with its remedy. It is pure.
-// The failover forecast runs the sentinel's own decision code, so the two can't disagree.
+// Package status describes a cluster from one read of the store: the role and state of each process, which keeper
+// would take over if the master died now, and each problem with its remedy. It is pure. It detects no failures and
+// ranks no candidates, but shows the verdicts of the leading sentinel. Ages, which depend on the clocks of different
+// machines, are only displayed.
 //
 // Start with Build, which returns the Report of "stolonctl status". Examine adds the checks of
 // "stolonctl doctor". Both describe what they find as an event.Problem. Package loader reads the input,
@@ -24,16 +25,13 @@ type Input struct {
 	Leader      string   // UID of the leading sentinel; "" if there is none
 	StrayKeys   []string // keys in the leader election that have no lease
 	History     cluster.History
-	// Revisions has the store revision at which each process last published its info.
-	Revisions map[Process]int64
+	// KeeperRevisions has the store revision at which each keeper last published its info.
+	KeeperRevisions map[string]int64
 
-	Now          time.Time
-	StoreTimeout time.Duration
+	Now time.Time
 	// SinceLastWrite is how long the caller has watched the store without seeing a write. It is 0 if
 	// the caller has read the store only once.
 	SinceLastWrite time.Duration
-	// SinceRecovery is the time since the end of a store outage that the caller has seen, or 0.
-	SinceRecovery time.Duration
 }
 
 // Report is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
@@ -52,12 +50,11 @@ type Report struct {
 	Proxies        []Proxy         `json:"proxies"`
 	Failover       Failover        `json:"ifMasterDied"`
 	Problems       []event.Problem `json:"problems"`
-	// ClockOffset is how far the caller's clock is ahead of the cluster's, or 0 if they agree within a
-	// few seconds. All times in the report are corrected for it.
-	ClockOffset Seconds `json:"clockOffsetSeconds,omitempty"`
+	Verdicts       Verdicts        `json:"verdicts,omitempty"`
 
-	// Situation is Summary without its ages. It changes with the state of the cluster, but not with time.
-	Situation string `json:"-"`
+	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough
+	// to know whether that is due to its clock.
+	MayLackWrites bool `json:"-"`
 }
 
 // Condition summarizes the state of a cluster in one word.
@@ -104,24 +101,14 @@ func Build(in Input) Report {
 	b := newBuilder(in)
 	rep := &b.report
 
-	var describe func(ageFormatter) (Condition, string)
-	switch silence, silent := b.storeSilence(); {
-	case b.storeJustRecovered():
-		rep.Failover = failoverAfterStoreRecovery()
-		rep.Problems = append(rep.Problems, recordedProblems(b.Input)...)
-		describe = func(ageFormatter) (Condition, string) { return summarizeStoreRecovery(b) }
-	case silent:
-		rep.Failover = failoverWithoutWrites()
-		rep.Problems = append([]event.Problem{noStoreWrites(silence)}, recordedProblems(b.Input)...)
-		describe = func(age ageFormatter) (Condition, string) { return summarizeStoreSilence(b, silence, age) }
-	default:
-		rep.Failover = b.forecast()
+	rep.Failover = b.failover()
+	if rep.Verdicts == Unpublishable {
+		rep.Problems = append([]event.Problem{noStoreWrites(b)}, recordedProblems(b.Input)...)
+		rep.Condition, rep.Summary = summarizeNoStoreWrites(b)
+	} else {
 		rep.Problems = append(rep.Problems, findProblems(b)...)
-		describe = func(age ageFormatter) (Condition, string) { return summarize(b, age) }
+		rep.Condition, rep.Summary = summarize(b)
 	}
-
-	rep.Condition, rep.Summary = describe(FormatDuration)
-	_, rep.Situation = describe(func(time.Duration) string { return "" })
 	return *rep
 }
 
@@ -130,7 +117,6 @@ func BuildInvalid(in Input, why string) Report {
 	rep := emptyReport(in)
 	rep.Condition = Down
 	rep.Summary = "The cluster data is invalid. Every process ignores it and continues as before."
-	rep.Situation = rep.Summary
 	rep.Problems = append(recordedProblems(in), event.NewProblem(event.ClusterDataInvalid, why))
 	return rep
 }
@@ -149,11 +135,16 @@ func emptyReport(in Input) Report {
 
 // masterKeeper returns the keeper of the elected master, and false if there is none.
 func (rep Report) masterKeeper() (Keeper, bool) {
-	i := slices.IndexFunc(rep.Keepers, func(k Keeper) bool { return k.Role == Master })
-	if i < 0 {
-		return Keeper{}, false
+	k := rep.Keeper(rep.Master)
+	return k, k.Role == Master
+}
+
+// Keeper returns the keeper with that UID, or the zero value.
+func (rep Report) Keeper(uid string) Keeper {
+	if i := slices.IndexFunc(rep.Keepers, func(k Keeper) bool { return k.UID == uid }); i >= 0 {
+		return rep.Keepers[i]
 	}
-	return rep.Keepers[i], true
+	return Keeper{}
 }
 
 // presentKeepers returns the keepers that report, including spares.
@@ -165,25 +156,24 @@ func (rep Report) presentKeepers() []Keeper {
 type builder struct {
 	Input
 	settings cluster.Settings
-	master   *cluster.DB               // nil if there is none
-	ages     map[Process]time.Duration // since the last publication, if that is known
+	master   *cluster.DB      // nil if there is none
+	verdicts cluster.Verdicts // of the leader; zero if it has published none
 	report   Report
 }
 
 // newBuilder returns a builder whose report describes the processes, but has no conclusions yet.
 func newBuilder(in Input) *builder {
-	offset := clockOffset(in)
-	in.Now = in.Now.Add(-offset)
 	b := &builder{
 		Input:    in,
 		settings: in.Data.Cluster.Spec.Settings(),
 		master:   in.Data.Master(),
-		ages:     publicationAges(in),
+		verdicts: valueOrZero(in.Sentinels[in.Leader].Verdicts),
 		report:   emptyReport(in),
 	}
 
 	rep := &b.report
-	rep.ClockOffset = Seconds(offset)
+	rep.Verdicts = b.stateOfVerdicts()
+	rep.MayLackWrites = b.isOverdue(b.newestHeartbeatAge()) && rep.Verdicts != Unpublishable
 	if b.master != nil {
 		rep.Master = b.master.Spec.KeeperUID
 		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby

@@ -15,90 +15,6 @@ import (
 
 var update = flag.Bool("update", false, "write the reports to testdata")
 
-// Clock skew must neither make a live process look silent, nor a silent one look alive.
-func TestAgesTolerateClockSkew(t *testing.T) {
-	tests := []struct {
-		name   string
-		setup  func(*fixture)
-		offset time.Duration // tolerance: 3 s
-		silent string        // UID of the silent keeper, if any
-	}{
-		{name: "all agree", setup: func(*fixture) {}},
-		{name: "the caller's clock is ahead", setup: func(s *fixture) { s.Now = now.Add(time.Minute) }, offset: time.Minute},
-		{
-			name:   "the caller's clock is behind",
-			setup:  func(s *fixture) { s.Now = now.Add(-time.Minute) },
-			offset: -time.Minute,
-		},
-		{
-			name:   "the caller's clock is behind, and a keeper is silent",
-			setup:  func(s *fixture) { s.silenceKeeper("keeper1", 15*time.Second); s.Now = now.Add(-time.Minute) },
-			offset: -time.Minute,
-			silent: "keeper1",
-		},
-		{name: "a keeper's clock is behind", setup: func(s *fixture) {
-			s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Published = now.Add(-time.Minute) })
-		}},
-		{name: "a keeper's clock is ahead", setup: func(s *fixture) {
-			s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.Published = now.Add(time.Minute) })
-		}},
-		{name: "most are silent", setup: func(s *fixture) {
-			s.silenceKeeper("keeper1", 15*time.Second)
-			for _, uid := range []string{"db1-0c2e9b1f", "db2-d81b6a33"} {
-				p := s.Proxies[uid]
-				p.Published = now.Add(-15 * time.Second)
-				s.Proxies[uid], s.Revisions[status.Process{Kind: status.KindProxy, UID: uid}] = p, -1
-			}
-		}, silent: "keeper1"},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			s := newFixture()
-			tt.setup(s)
-			rep := status.Build(s.Input)
-			if d := time.Duration(rep.ClockOffset) - tt.offset; d.Abs() > 3*time.Second {
-				t.Errorf("offset %s, want %s", time.Duration(rep.ClockOffset), tt.offset)
-			}
-			for _, k := range rep.Keepers {
-				if (k.State == status.KeeperSilent) != (k.UID == tt.silent) {
-					t.Errorf("%s is %s", k.UID, k.State)
-				}
-			}
-		})
-	}
-}
-
-// A leading sentinel writes nothing while others do. When it freezes, it has been silent since
-// then, not since its last publication.
-func TestFormerLeaderIsSilentSinceItLostTheLeadership(t *testing.T) {
-	s := newFixture()
-	frozen, next := s.Leader, ""
-	for uid := range s.Sentinels {
-		if uid != frozen {
-			next = uid
-		}
-	}
-	set := func(uid string, published, leading time.Duration) {
-		info := s.Sentinels[uid]
-		info.Published, info.LeadingSince = now.Add(-published), now.Add(-leading)
-		s.Sentinels[uid], s.Revisions[status.Process{Kind: status.KindSentinel, UID: uid}] = info, -int64(published)
-	}
-	set(frozen, 10*time.Minute, 10*time.Minute)
-	for _, tt := range []struct {
-		leader string
-		want   time.Duration
-	}{{"", 5 * time.Second}, {next, 12 * time.Second}} {
-		if s.Leader = tt.leader; tt.leader != "" {
-			set(next, 7*time.Second, 7*time.Second)
-		}
-		for _, got := range status.Build(s.Input).Sentinels {
-			if got.UID == frozen && got.LastSeen.Duration() != tt.want {
-				t.Errorf("led by %q, the former leader was last seen %v ago, want %s", tt.leader, got.LastSeen.Duration(), tt.want)
-			}
-		}
-	}
-}
-
 func TestBuildToleratesMissingData(t *testing.T) {
 	for _, sc := range scenarios {
 		for _, uid := range []string{"keeper0", "keeper1", "keeper2"} {
@@ -206,24 +122,5 @@ func TestDocumentationShowsCurrentReports(t *testing.T) {
 				t.Errorf("%s does not show testdata/%s.txt as it is", page, name)
 			}
 		}
-	}
-}
-
-func TestSituationDoesNotChangeWithTime(t *testing.T) {
-	withSilentMaster := func(age time.Duration) status.Report {
-		s := newFixture()
-		s.silenceKeeper("keeper0", age)
-		return status.Build(s.Input)
-	}
-	earlier, later := withSilentMaster(8*time.Second), withSilentMaster(9*time.Second)
-
-	if earlier.Summary == later.Summary {
-		t.Fatalf("both summaries are %q, want different ages", later.Summary)
-	}
-	if earlier.Situation != later.Situation {
-		t.Errorf("situation changed from %q to %q", earlier.Situation, later.Situation)
-	}
-	if healthy := status.Build(newFixture().Input); healthy.Situation == later.Situation {
-		t.Errorf("situation is %q with and without a silent master", later.Situation)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -21,9 +20,9 @@ var switchoverPhases = map[cluster.SwitchoverPhase]string{
 }
 
 // summarize returns the condition of the cluster and its explanation. The report must already have its
-// forecast and its problems.
-func summarize(b *builder, formatAge ageFormatter) (Condition, string) {
-	condition, text := summarizeService(b, formatAge)
+// failover and its problems.
+func summarize(b *builder) (Condition, string) {
+	condition, text := summarizeService(b)
 	if b.Pause == nil {
 		return condition, text
 	}
@@ -35,7 +34,7 @@ func summarize(b *builder, formatAge ageFormatter) (Condition, string) {
 	return condition, text + " The cluster is paused."
 }
 
-func summarizeService(b *builder, formatAge ageFormatter) (Condition, string) {
+func summarizeService(b *builder) (Condition, string) {
 	master, hasKeeper := b.report.masterKeeper()
 	switch {
 	case !b.isInitialized():
@@ -44,18 +43,14 @@ func summarizeService(b *builder, formatAge ageFormatter) (Condition, string) {
 		return Down, "The cluster data names a master that has no keeper."
 	case b.Switchover != nil && switchoverPhases[b.Switchover.Phase] != "":
 		return Interrupted, describeSwitchover(b.Data, b.Switchover)
-	case master.IsAbsent() && b.report.Failover.Successor == "":
-		return summarizeIrreplaceableMaster(b, master, formatAge)
-	case b.Data.IsFenced():
+	case b.Data.IsFenced() && !(master.IsAbsent() && b.report.Failover.Impossible):
 		return Interrupted, describeMasterChange(b, master)
 	case master.IsAbsent():
-		condition, clients := summarizeClients(b, formatAge)
-		return condition, fmt.Sprintf("The master %s %s. %s. If it stays %s, %s takes over.",
-			master.UID, master.absence(formatAge), clients, master.State, b.report.Failover.Successor)
+		return summarizeAbsentMaster(b, master)
 	case b.reportOf(master).Login.IsRefused():
 		return summarizeRefusedLogins(master, b.reportOf(master).Login)
 	case master.State != Running:
-		return Interrupted, describeUnreadyMaster(b.report, master)
+		return Interrupted, describeWait(master)
 	}
 	return summarizeRunningMaster(b.report)
 }
@@ -83,16 +78,33 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])
 }
 
-// summarizeIrreplaceableMaster handles an absent master that has no successor.
-func summarizeIrreplaceableMaster(b *builder, master Keeper, formatAge ageFormatter) (Condition, string) {
-	text := fmt.Sprintf("The master %s %s, and no keeper can take over.", master.UID, master.absence(formatAge))
-	if !b.postgresMayRun(master) || b.Data.IsFenced() {
-		return Down, text
+// summarizeAbsentMaster handles a master whose keeper doesn't report. Its PostgreSQL may still serve clients.
+func summarizeAbsentMaster(b *builder, master Keeper) (Condition, string) {
+	rep := b.report
+	text := fmt.Sprintf("The master %s is %s", master.UID, master.State)
+	if rep.Failover.Impossible {
+		text += ", and no keeper can take over"
 	}
-	if condition, clients := summarizeClients(b, formatAge); condition == Impaired {
-		return Impaired, text + " " + clients + "."
+
+	switch {
+	case b.postgresMayRun(master) && rep.hasProxy(Forwarding) && !rep.hasProxy(Unreachable):
+		return Impaired, text + ". Clients are still forwarded to it."
+	case rep.Failover.Impossible:
+		return Down, text + "."
 	}
-	return Down, text
+	return Interrupted, text + ". Clients can't reach it."
+}
+
+// summarizeNoStoreWrites handles a store that rejects writes, or a cluster in which no process runs.
+func summarizeNoStoreWrites(b *builder) (Condition, string) {
+	const text = "No process writes to the store"
+	switch {
+	case b.report.hasGrantedLease():
+		return Impaired, text + ". Proxies that run serve clients as long as every keeper answers them."
+	case b.newestHeartbeatAge() < b.settings.ProxyTimeout.Duration:
+		return Impaired, text + ". The proxies will soon disconnect all clients."
+	}
+	return Down, text + ", so the proxies have disconnected all clients."
 }
 
 // postgresMayRun reports whether the keeper's PostgreSQL can still be running. A keeper that stops
@@ -104,59 +116,25 @@ func (b *builder) postgresMayRun(k Keeper) bool {
 	return k.State != KeeperDead
 }
 
-// summarizeClients says what the proxies see of a master whose keeper is absent. Its PostgreSQL may
-// still serve them.
-func summarizeClients(b *builder, formatAge ageFormatter) (Condition, string) {
-	sinceAnswer := maxAge
-	for _, p := range b.report.Proxies {
-		if age := b.Proxies[p.UID].MasterSeen; p.State == Forwarding && age != 0 {
-			sinceAnswer = min(sinceAnswer, age+p.LastSeen.Duration())
-		}
-	}
-
-	answered := sinceAnswer != maxAge
-	switch {
-	case !b.report.hasProxy(Forwarding), b.report.hasProxy(Unreachable) && !answered:
-		return Interrupted, "No proxy can reach it"
-	case !answered:
-		return Impaired, "Clients are still forwarded to it"
-	case isOverdue(sinceAnswer, b.settings.ProxyCheckInterval.Duration):
-		// There may just have been no queries.
-		return Impaired, "No proxy has heard from its PostgreSQL for " + formatAge(sinceAnswer)
-	}
-	return Impaired, "Its PostgreSQL last answered " + formatAge(max(sinceAnswer, time.Second)) + " ago"
-}
-
 // describeMasterChange says how far a change of master has come while the proxies are fenced.
 func describeMasterChange(b *builder, master Keeper) string {
 	if b.master.Status.Healthy && !master.IsAbsent() {
-		return describeWait(master, "clients")
-	}
-
-	fenced := 0
-	for _, p := range b.report.Proxies {
-		if p.Generation == b.Data.Proxy.Generation {
-			fenced++
-		}
+		return describeWait(master)
 	}
 
 	successor := cmp.Or(b.report.Failover.Successor, "another keeper")
-	text := fmt.Sprintf("The master %s has failed, and %s is taking over", master.UID, successor)
-	if total := len(b.report.Proxies); fenced < total {
-		return fmt.Sprintf("%s; %d of %d proxies have disconnected their clients.", text, fenced, total)
-	}
-	return text + "; clients wait."
+	return fmt.Sprintf("The master %s has failed, and %s is taking over; clients wait.", master.UID, successor)
 }
 
-// describeWait says what the given clients wait for.
-func describeWait(master Keeper, clients string) string {
+// describeWait says what clients wait for.
+func describeWait(master Keeper) string {
 	switch master.State {
 	case Promoting:
-		return fmt.Sprintf("%s was elected and is becoming the master; %s wait.", master.UID, clients)
+		return fmt.Sprintf("%s was elected and is becoming the master; clients wait.", master.UID)
 	case Running:
 		return fmt.Sprintf("Clients are about to be forwarded to the master %s.", master.UID)
 	}
-	return fmt.Sprintf("PostgreSQL on the master %s is not ready; %s wait.", master.UID, clients)
+	return fmt.Sprintf("PostgreSQL on the master %s is not ready; new clients wait.", master.UID)
 }
 
 // summarizeRefusedLogins handles a routed master that is alive, but refuses new logins.
@@ -169,27 +147,6 @@ func summarizeRefusedLogins(master Keeper, login cluster.Login) (Condition, stri
 			"The master %s was restarted, and admits clients when its synchronous standbys have caught up.", master.UID)
 	}
 	return Impaired, fmt.Sprintf("New clients can't log in to the master %s.", master.UID)
-}
-
-// describeUnreadyMaster handles a routed master whose keeper reports, but whose PostgreSQL isn't running.
-func describeUnreadyMaster(rep Report, master Keeper) string {
-	if !master.isPostgresDown() || rep.Paused != nil {
-		return describeWait(master, "clients")
-	}
-
-	clients := "clients"
-	if slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State == Forwarding && p.Clients > 0 }) {
-		clients = "new clients" // established sessions may still be served
-	}
-	text := describeWait(master, clients)
-	switch successor := rep.Failover.Successor; {
-	case successor == "":
-	case rep.Failover.Synchronous:
-		text += fmt.Sprintf(" If this persists, %s takes over.", successor)
-	default: // doc/protocol.md K20
-		text += fmt.Sprintf(" If this persists and no recovery advances, %s takes over.", successor)
-	}
-	return text
 }
 
 func summarizeRunningMaster(rep Report) (Condition, string) {

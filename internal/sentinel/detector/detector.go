@@ -101,6 +101,13 @@ func (d *Detector) Reporting(k KeeperObservation) bool {
 	return !d.Timer.Expired(k.HeartbeatAt.Add(MaxHeartbeatGap(&d.Settings)))
 }
 
+// KeeperSilent reports whether the keeper has missed a heartbeat by so much that an operator should know. Unlike
+// Reporting, it allows for a delay of one second however short sleepInterval is.
+func (d *Detector) KeeperSilent(k KeeperObservation) bool {
+	gap := max(MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
+	return d.Timer.Expired(k.HeartbeatAt.Add(gap))
+}
+
 // Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
 // the silence may be common to both, and end for the silent one in a moment (doc/protocol.md S21).
 func (d *Detector) Outlived(k, silent KeeperObservation) bool {

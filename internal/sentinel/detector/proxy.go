@@ -38,7 +38,7 @@ func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 
 // ProxySilent reports whether the proxy has missed two heartbeats, with a margin of one second.
 func (d *Detector) ProxySilent(p ProxyObservation) bool {
-	return d.Timer.Now > d.proxyReportExpiry(p).Add(time.Second)
+	return d.Timer.Expired(d.proxyReportExpiry(p).Add(time.Second))
 }
 
 // ProxiesReporting returns the sorted UIDs of the live proxies whose current info matches.

@@ -118,6 +118,30 @@ func (c *Cluster) Candidates() []*Member {
 	return candidates
 }
 
+// Successors returns the candidates that an election would compare if the master failed now, the best first.
+//
+// An election waits for final positions, but the standbys' current reports are from different moments, so that under
+// load each of them would seem to lag. Therefore a streaming standby has the positions that the master has reported.
+func (c *Cluster) Successors() []*Member {
+	failed := *c
+	failed.Members = nil
+	for _, original := range c.Members {
+		m := *original
+		if last := c.Master.Observed.LastHealthy; last != nil && m.Streaming && m.Timeline == last.TimelineID {
+			m.Position = cmp.Or(last.Flushed[m.UID], m.Position)
+			m.ReplayPosition = cmp.Or(last.Replayed[m.UID], m.ReplayPosition)
+		}
+		failed.Members = append(failed.Members, &m)
+	}
+	failed.Master = failed.Member(c.Master.UID)
+	failed.evaluateEligibility()
+
+	return slices.DeleteFunc(failed.Candidates(), func(m *Member) bool {
+		reports := m.Report != nil && !m.Keeper.Info.Stopping && !c.Detector.KeeperSilent(m.Keeper)
+		return !reports || c.positionPending(c.Member(m.UID))
+	})
+}
+
 // HasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
 func (c *Cluster) HasReportingCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return c.Detector.Reporting(m.Keeper) })

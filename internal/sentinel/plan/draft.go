@@ -18,7 +18,9 @@ type draft struct {
 	wal     walProgress
 	// elected is the record of an election in this pass, or nil.
 	elected *cluster.ElectionRecord
-	out     Decision
+	// irreplaceable is true if the master has failed, and there is no candidate.
+	irreplaceable bool
+	out           Decision
 
 	// detector evaluates data. settings and timer are those of the detector.
 	detector *detector.Detector

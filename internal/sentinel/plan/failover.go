@@ -201,9 +201,9 @@ func reportNoCandidates(d *draft, c *election.Cluster, why string) {
 		return
 	}
 
-	d.out.WhyNotReplaced = c.ExplainNoCandidates()
+	d.irreplaceable = true
 	loss, remedy := c.LastResort()
-	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+d.out.WhyNotReplaced+loss)
+	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+c.ExplainNoCandidates()+loss)
 	problem.Remedy = remedy
 	d.wait(problem)
 }

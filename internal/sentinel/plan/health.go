@@ -182,7 +182,7 @@ func recordMasterDeath(d *draft, master *election.Member) {
 // master takes several passes. So the mark of failedMaster, which may be nil, stays until the election
 // is done or has proved impossible.
 func clearForceFail(d *draft, failedMaster *cluster.DB) {
-	replacing := failedMaster != nil && failedMaster == d.data.Master() && d.out.WhyNotReplaced == ""
+	replacing := failedMaster != nil && failedMaster == d.data.Master() && !d.irreplaceable
 	for uid, k := range d.data.Keepers {
 		if !replacing || uid != failedMaster.Spec.KeeperUID {
 			k.Status.ForceFail = false

@@ -99,19 +99,19 @@ func TestReportInvalidatesStandbysInSync(t *testing.T) {
 }
 
 func TestForceFailMarkLastsUntilTheElection(t *testing.T) {
-	stays := func(keeper, whyNotReplaced string) func(*draft) bool {
+	stays := func(keeper string, irreplaceable bool) func(*draft) bool {
 		return func(d *draft) bool {
-			d.out.WhyNotReplaced = whyNotReplaced
+			d.irreplaceable = irreplaceable
 			clearForceFail(d, d.data.DBs["m"])
 			return d.data.Keepers[keeper].Status.ForceFail
 		}
 	}
 	marked := fixture.ForceFailed("m", "a")
 
-	check(t, stays("km", ""), marked).True("master being replaced")
-	check(t, stays("km", ""), marked).False("after the election", fixture.MasterIs("a"))
-	check(t, stays("km", "no standby"), marked).False("no election possible")
-	check(t, stays("ka", ""), marked).False("standby")
+	check(t, stays("km", false), marked).True("master being replaced")
+	check(t, stays("km", false), marked).False("after the election", fixture.MasterIs("a"))
+	check(t, stays("km", true), marked).False("no election possible")
+	check(t, stays("ka", false), marked).False("standby")
 }
 
 func TestForceFailedKeeperCanBeRemovedInTheSamePass(t *testing.T) {

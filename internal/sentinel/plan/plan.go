@@ -44,8 +44,6 @@ type Decision struct {
 	Events []event.Event
 	// Waiting says what is not done yet, and why.
 	Waiting []event.Event
-	// WhyNotReplaced says why a failed master can't be replaced, or is "".
-	WhyNotReplaced string
 	// Wake is when to decide again even if nothing changes, or zero for never.
 	Wake mono.Time
 }

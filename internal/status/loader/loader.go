@@ -25,9 +25,22 @@ type Election interface {
 type Options struct {
 	ClusterName    string
 	Now            time.Time
-	StoreTimeout   time.Duration
 	SinceLastWrite time.Duration
-	SinceRecovery  time.Duration
+}
+
+// WriteTimer measures Options.SinceLastWrite for a caller that reads the store repeatedly. Its zero value is ready.
+type WriteTimer struct {
+	newest int64
+	since  time.Time
+}
+
+// Observe returns for how long the states that it was given have had no write.
+func (t *WriteTimer) Observe(state *store.State) time.Duration {
+	if t.since.IsZero() || state.Newest != t.newest {
+		*t = WriteTimer{newest: state.Newest, since: time.Now()}
+		return 0
+	}
+	return time.Since(t.since)
 }
 
 // Snapshot is a cluster at one moment.
@@ -61,17 +74,15 @@ func Load(ctx context.Context, election Election, state *store.State, opts Optio
 	}
 
 	in := status.Input{
-		View:           state.View,
-		ClusterName:    opts.ClusterName,
-		Sentinels:      state.Sentinels,
-		Leader:         s.Leader,
-		StrayKeys:      state.Strays,
-		History:        state.History(),
-		Revisions:      Revisions(state),
-		Now:            opts.Now,
-		StoreTimeout:   opts.StoreTimeout,
-		SinceLastWrite: opts.SinceLastWrite,
-		SinceRecovery:  opts.SinceRecovery,
+		View:            state.View,
+		ClusterName:     opts.ClusterName,
+		Sentinels:       state.Sentinels,
+		Leader:          s.Leader,
+		StrayKeys:       state.Strays,
+		History:         state.History(),
+		KeeperRevisions: state.InfoRevisions().Keepers,
+		Now:             opts.Now,
+		SinceLastWrite:  opts.SinceLastWrite,
 	}
 	if s.Invalid != nil {
 		s.Report = status.BuildInvalid(in, invalidData(s.Invalid).Error())
@@ -83,20 +94,4 @@ func Load(ctx context.Context, election Election, state *store.State, opts Optio
 
 func invalidData(err error) error {
 	return fmt.Errorf("the cluster data can't be used: %w; %s", err, cluster.Repair(err))
-}
-
-// Revisions returns the revision at which each process last published its info.
-func Revisions(state *store.State) map[status.Process]int64 {
-	all := map[status.Process]int64{}
-	add := func(kind status.ProcessKind, byUID map[string]int64) {
-		for uid, revision := range byUID {
-			all[status.Process{Kind: kind, UID: uid}] = revision
-		}
-	}
-
-	revisions := state.InfoRevisions()
-	add(status.KindKeeper, revisions.Keepers)
-	add(status.KindSentinel, revisions.Sentinels)
-	add(status.KindProxy, revisions.Proxies)
-	return all
 }

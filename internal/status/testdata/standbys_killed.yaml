@@ -50,14 +50,15 @@ proxies:
     waitingClients: 0
     lastSeenSeconds: 0.9
 ifMasterDied:
+  impossible: true
+  why: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
   lossBytes: 0
   synchronous: true
-  why: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
-  text: "If the master died now, no keeper would take over. Only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0."
+  text: "No keeper can take over from the master. Only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0."
 problems:
   - severity: "critical"
     code: "writes-wait-for-a-synchronous-standby"
-    text: "writes wait for a synchronous standby: keeper1 has been silent for 12s."
+    text: "writes wait for a synchronous standby: keeper1 is silent (last seen 12s ago)."
     next:
       - do: "start that keeper, or another one"
       - do: "accept writes without a standby, at the risk of losing commits"
@@ -65,15 +66,16 @@ problems:
         lastResort: true
   - severity: "warning"
     code: "keeper-gone"
-    text: "Keeper keeper1 has been silent for 12s."
+    text: "Keeper keeper1 is silent (last seen 12s ago)."
     next:
       - do: "see whether it is running on 10.0.0.2"
       - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper1"
   - severity: "warning"
     code: "keeper-gone"
-    text: "Keeper keeper2 has been silent for 9s."
+    text: "Keeper keeper2 is silent (last seen 9s ago)."
     next:
       - do: "see whether it is running on 10.0.0.3"
       - do: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper2"
+verdicts: "current"

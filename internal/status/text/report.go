@@ -48,14 +48,8 @@ func headline(rep status.Report, s Style) string {
 // notes returns what the table of keepers has no room for.
 func notes(rep status.Report) []string {
 	var all []string
-	if offset := rep.ClockOffset.Duration(); offset != 0 {
-		direction := "behind"
-		if offset > 0 {
-			direction = "ahead of"
-		}
-		all = append(all, fmt.Sprintf(
-			"This machine's clock is about %s %s the cluster's. All times shown are corrected for that.",
-			status.FormatDuration(offset.Abs()), direction))
+	if rep.Verdicts != status.Current {
+		all = append(all, status.Sentence(rep.Verdicts.Explanation())+" A process whose SEEN is high may have failed.")
 	}
 	if rep.Scheduled != nil {
 		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
@@ -125,7 +119,7 @@ var sentinelColumns = []column[status.Sentinel]{
 func renderLeases(proxies []status.Proxy, s Style) string {
 	uids := map[string][]string{} // by the text of the lease
 	for _, p := range proxies {
-		if p.Lease != nil && !p.State.IsAbsent() {
+		if p.Lease != nil && p.State != status.ProxySilent {
 			uids[p.Lease.Text] = append(uids[p.Lease.Text], p.UID)
 		}
 	}
@@ -175,8 +169,6 @@ func keeperState(k status.Keeper) string {
 		return state + " " + k.Detail
 	case k.State == status.Restoring && k.Since.Duration() >= time.Minute:
 		return state + " " + age(k.Since)
-	case k.State == status.KeeperSilent && k.LastSeen != nil:
-		return state + " " + age(k.LastSeen)
 	}
 	return state
 }

@@ -52,6 +52,7 @@ type Page struct {
 	renderedAt time.Time
 	known      content // of the last successful read
 	knownAt    time.Time
+	writes     loader.WriteTimer
 }
 
 // New returns the page of a cluster.
@@ -177,7 +178,7 @@ func (p *Page) load(ctx context.Context) (content, error) {
 		return content{}, fmt.Errorf("the cluster data can't be read: %w; %s", err, cluster.Repair(err))
 	}
 
-	opts := loader.Options{ClusterName: p.clusterName, Now: time.Now(), StoreTimeout: p.storeTimeout}
+	opts := loader.Options{ClusterName: p.clusterName, Now: time.Now(), SinceLastWrite: p.writes.Observe(state)}
 	snapshot, err := loader.Load(ctx, p.store, state, opts)
 	if err != nil {
 		return content{}, err

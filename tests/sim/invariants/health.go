@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/sentinel"
-	"stolon/internal/sentinel/plan"
 	"stolon/tests/sim/world"
 )
 
@@ -274,16 +272,8 @@ func checkReplay(w *world.World, verdict *Verdict) {
 	}
 }
 
-// ForecastsFailover returns nil if "stolonctl status" predicts that the master's death would lead
-// to an election within the limit.
-func ForecastsFailover(w *world.World, limit time.Duration) error {
-	input := plan.Input{
-		View:         w.Store.State().View,
-		Wall:         time.Now(),
-		StoreTimeout: world.StoreTimeout,
-	}
-	if forecast := plan.SimulateFailover(input, nil, plan.Crash); forecast.Keeper == "" || forecast.After > limit {
-		return fmt.Errorf("the forecast for the master's death is %+v, want an election within %s", forecast, limit)
-	}
-	return nil
+// LacksSuccessor reports whether the leader has published that no keeper could replace the master.
+func LacksSuccessor(w *world.World) bool {
+	verdicts := w.Store.State().Sentinels[w.Store.Leader()].Verdicts
+	return verdicts != nil && len(verdicts.Candidates) == 0
 }

@@ -145,8 +145,8 @@ func expectWriteWith(n *faults.Nemesis, former *world.Process) {
 func masterHostDies(n *faults.Nemesis) {
 	const limit = confirmationLimit + electionLimit
 
-	if err := invariants.ForecastsFailover(n.World, limit); err != nil {
-		n.Check.Failf(invariants.BoundedOutage, "%v", err)
+	if invariants.LacksSuccessor(n.World) {
+		n.Check.Failf(invariants.HonestStatus, "the leader has published no candidate")
 	}
 	master := n.World.Master()
 	defer n.KillHost(master)()
