@@ -36,8 +36,8 @@ type HistoryEntry struct {
 	DB     string     `json:"db,omitempty"`
 	Why    string     `json:"why,omitempty"`
 	By     string     `json:"by"` // "sentinel UID", "keeper UID", "proxy UID", or the operator's user@host
-	// Evidence is the basis of a change of master; nil for other entries.
-	Evidence *event.Evidence `json:"evidence,omitempty"`
+	// Change is set in the entry with which a change of master began.
+	Change *MasterChange `json:"change,omitempty"`
 }
 
 // IsByOperator reports whether an operator caused the entry, rather than a daemon.
@@ -53,15 +53,15 @@ func (e HistoryEntry) IsByOperator() bool {
 func (e HistoryEntry) size() int {
 	// The overheads cover the field names, the punctuation and the times.
 	const (
-		entryOverhead    = 120
-		evidenceOverhead = 100
-		factOverhead     = 3
+		entryOverhead  = 120
+		changeOverhead = 450
+		factOverhead   = 3
 	)
 
 	size := entryOverhead + len(e.What) + len(e.Keeper) + len(e.DB) + len(e.Why) + len(e.By)
-	if e.Evidence != nil {
-		size += evidenceOverhead
-		for _, fact := range e.Evidence.Facts {
+	if c := e.Change; c != nil {
+		size += changeOverhead + len(c.From) + len(c.To) + len(c.Why) + len(c.By)
+		for _, fact := range slices.Concat(c.Failure.Facts, c.Election.Facts) {
 			size += factOverhead + len(fact)
 		}
 	}

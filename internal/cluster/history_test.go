@@ -168,16 +168,3 @@ func TestCrashLoopDoesNotEvictDecisions(t *testing.T) {
 		t.Errorf("%d entries are left, the first one is %+v", len(h), h[0])
 	}
 }
-
-func TestHistoryKeepsItsStoredForm(t *testing.T) {
-	const stored = `[{"time":"2026-01-02T03:04:05Z","what":"master-failed","by":"sentinel s",` +
-		`"evidence":{"facts":["x"]}},{"time":"2026-01-02T03:04:06Z","what":"of a later version","by":"ann@db1"}]`
-
-	h := ParseHistory([]byte(stored))
-	if len(h) != 2 || h[0].What != event.MasterFailed || h[0].Evidence == nil {
-		t.Fatalf("ParseHistory = %+v, want %s with evidence, and an unknown entry", h, event.MasterFailed)
-	}
-	if got, err := json.Marshal(h); err != nil || string(got) != stored {
-		t.Errorf("encoded as %s, %v, want %s", got, err, stored)
-	}
-}

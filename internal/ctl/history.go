@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel"
-	"stolon/internal/status"
 	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
@@ -77,11 +76,11 @@ func (o *historyOptions) run(e *env, _ []string) error {
 	case o.export > 0:
 		return o.exportDecisions(e, history)
 	case o.explain > 0:
-		text, ok := statustext.Explain(history, o.explain, e.Now().Location(), e.style())
-		if !ok {
-			return noSuchChangeError("--explain", o.explain, history)
+		change, err := selectChange(history, "--explain", o.explain)
+		if err != nil {
+			return err
 		}
-		e.printf("%s", text)
+		e.printf("%s", statustext.Explain(change, e.Now().Location(), e.style()))
 	case o.format == "text":
 		e.printf("%s", statustext.History(history, o.last, e.Now().Location(), e.style()))
 	default:
@@ -111,25 +110,29 @@ func readHistory(e *env) (cluster.History, error) {
 	return cluster.History{}, nil
 }
 
-func noSuchChangeError(flag string, n int, history cluster.History) error {
-	return fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(status.MasterChanges(history)))
+// selectChange returns the nth latest change of master, counting from 1.
+func selectChange(history cluster.History, flag string, n int) (cluster.MasterChange, error) {
+	changes := history.MasterChanges()
+	if n > len(changes) {
+		return cluster.MasterChange{}, fmt.Errorf("%s %d: the history has only %d changes of master", flag, n, len(changes))
+	}
+	return changes[n-1], nil
 }
 
 // exportDecisions writes the recorded decisions of one change of master to a file.
 func (o *historyOptions) exportDecisions(e *env, history cluster.History) error {
-	changes := status.MasterChanges(history)
-	if o.export > len(changes) {
-		return noSuchChangeError("--export", o.export, history)
+	change, err := selectChange(history, "--export", o.export)
+	if err != nil {
+		return err
 	}
-	change := changes[o.export-1]
 
-	recordings, err := readRecordings(e, change.Includes)
+	recordings, err := readRecordings(e, change)
 	if err != nil {
 		return err
 	}
 	if len(recordings) == 0 {
 		return fmt.Errorf("the data for the change of master at %s is not available: it is stored a few seconds after "+
-			"each change, and only for the last few", change.Elected.Time.In(e.Now().Location()).Format(time.DateTime))
+			"each change, and only for the last few", change.Elected.In(e.Now().Location()).Format(time.DateTime))
 	}
 	text, err := json.MarshalIndent(recordings, "", " ")
 	if err != nil {
@@ -140,7 +143,7 @@ func (o *historyOptions) exportDecisions(e *env, history cluster.History) error 
 		e.printf("%s\n", text)
 		return nil
 	}
-	name := cmp.Or(o.output, outputName("stolon-decision", e.flags.ClusterName, change.Elected.Time)+".json")
+	name := cmp.Or(o.output, outputName("stolon-decision", e.flags.ClusterName, change.Elected)+".json")
 	err = createOutputFile("decision", name, func(w io.Writer) error {
 		_, err := w.Write(append(text, '\n'))
 		return err
@@ -152,9 +155,9 @@ func (o *historyOptions) exportDecisions(e *env, history cluster.History) error 
 	return nil
 }
 
-// readRecordings returns the recorded decisions for whose time include reports true. It doesn't decode them, which
+// readRecordings returns the recorded decisions of a change of master. It doesn't decode them, which
 // would drop the fields of another version.
-func readRecordings(e *env, include func(time.Time) bool) ([]json.RawMessage, error) {
+func readRecordings(e *env, change cluster.MasterChange) ([]json.RawMessage, error) {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 	decisions, err := e.store.Decisions(ctx)
@@ -164,7 +167,7 @@ func readRecordings(e *env, include func(time.Time) bool) ([]json.RawMessage, er
 
 	var recordings []json.RawMessage
 	for _, decision := range decisions {
-		if !include(decision.Time) {
+		if decision.Time.Before(change.Fenced) || decision.Time.After(change.Elected) {
 			continue
 		}
 		recording, err := sentinel.RecordingJSON(decision)

@@ -33,7 +33,7 @@ func TestHistoryShowsChangesAndUsers(t *testing.T) {
 	if err := json.Unmarshal([]byte(f.mustRun("", "history", "-f", "json")), &stored); err != nil || len(stored) != 2 {
 		t.Fatalf("%d entries as JSON, %v", len(stored), err)
 	}
-	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(stored.With(
+	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(record(stored,
 		cluster.HistoryEntry{Time: at, What: event.MasterFailed, Keeper: "db1", Why: "dead", By: "sentinel s"},
 		cluster.HistoryEntry{
 			Time: at.Add(300 * time.Millisecond), What: event.MasterElected, Keeper: "db2", By: "sentinel s",
@@ -86,7 +86,7 @@ func TestHistoryExportsDecisions(t *testing.T) {
 	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(stored)))
 	var h cluster.History
 	for _, from := range []time.Time{at.Add(-time.Hour), at} {
-		h = h.With(cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
+		h = record(h, cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
 			cluster.HistoryEntry{Time: from.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"})
 	}
 	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(h)))
@@ -119,10 +119,10 @@ func TestHistoryExportsDecisionsOfAnotherVersionUnchanged(t *testing.T) {
 	f.mustRun("", "init", "--yes")
 	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
 	decisions := cluster.RecordedDecisions{{Time: at, Recording: packed.Bytes()}}
-	history := cluster.History{
+	history := record(nil, cluster.History{
 		{Time: at, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
 		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"},
-	}
+	}...)
 	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(decisions)))
 	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(history)))
 
@@ -130,4 +130,12 @@ func TestHistoryExportsDecisionsOfAnotherVersionUnchanged(t *testing.T) {
 	if got, want := strings.Join(strings.Fields(exported), ""), "["+recording+"]"; got != want {
 		t.Errorf("exported %s, want %s", got, want)
 	}
+}
+
+// record returns the history after the leader has written the entries.
+func record(h cluster.History, entries ...cluster.HistoryEntry) cluster.History {
+	for _, e := range entries {
+		h = h.Record(e, nil)
+	}
+	return h
 }

@@ -12,7 +12,7 @@ const maxFacts = 12
 // It is stored in the history. Its times are from the sentinel's wall clock.
 type Evidence struct {
 	// Facts are sentences without a full stop, about the master or the candidates.
-	Facts []string `json:"facts"`
+	Facts []string `json:"facts,omitempty"`
 
 	// LastHealthy is when the failed master was last known to be healthy: the time of its keeper's last
 	// heartbeat, or of the first report that PostgreSQL is unhealthy.
@@ -36,9 +36,6 @@ type Evidence struct {
 	// A later CommitsAcknowledged event marks the end of the outage.
 	CommitsWait bool `json:"commitsWait,omitempty"`
 }
-
-// CommitsStillWait returns CommitsWait, or false if e is nil.
-func (e *Evidence) CommitsStillWait() bool { return e != nil && e.CommitsWait }
 
 // Bounded replaces the facts beyond maxFacts with their count, and returns e.
 func (e *Evidence) Bounded() *Evidence {

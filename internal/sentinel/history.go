@@ -15,36 +15,25 @@ import (
 // historyTimeout limits a write of the history alone, because the next decision waits for it.
 const historyTimeout = 200 * time.Millisecond
 
-// historyEntries returns the entries for those events of a decision that belong in the history. cd is the cluster data
-// before the decision.
-func historyEntries(cd *cluster.ClusterData, events []event.Event, uid string, at time.Time) []cluster.HistoryEntry {
-	var entries []cluster.HistoryEntry
+// nextHistory returns the history of st with the events that keepers and proxies have reported, and then those events
+// of a decision that belong in it. It returns nil if there is nothing to add.
+func (s *Sentinel) nextHistory(st *store.State, events []event.Event, at time.Time) cluster.History {
+	history := st.History()
+	history, changed := history.Merge(append(keeperEvents(st.Keepers), proxyEvents(st.Proxies, history)...))
 	for _, e := range events {
 		if e.Code.Class() != event.ClassHistory {
 			continue
 		}
-		entries = append(entries, cluster.HistoryEntry{
-			Time:     at,
-			What:     e.Code,
-			Keeper:   keeperOf(cd, e),
-			DB:       e.DB,
-			Why:      e.Explanation(),
-			By:       "sentinel " + uid,
-			Evidence: e.Evidence,
-		})
+		entry := cluster.HistoryEntry{
+			Time: at, What: e.Code, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID,
+		}
+		history, changed = history.Record(entry, e.Evidence), true
 	}
-	return entries
-}
 
-// nextHistory returns the history of st with the events that keepers and proxies have reported, and then entries. It
-// returns nil if there is nothing to add.
-func nextHistory(st *store.State, entries []cluster.HistoryEntry) cluster.History {
-	history := st.History()
-	history, merged := history.Merge(append(keeperEvents(st.Keepers), proxyEvents(st.Proxies, history)...))
-	if len(entries) == 0 && !merged {
+	if !changed {
 		return nil
 	}
-	return history.With(entries...)
+	return history
 }
 
 // keeperEvents returns the events that the keepers have reported, ordered by keeper.
@@ -79,7 +68,7 @@ func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
 	if st.Data.IsFenced() {
 		return // clients are waiting for the next decision
 	}
-	history := nextHistory(st, nil)
+	history := s.nextHistory(st, nil, time.Time{})
 	if history == nil {
 		return
 	}

@@ -6,8 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"stolon/internal/event"
-	"stolon/internal/mono"
+	"stolon/internal/cluster"
 )
 
 // Values of the labels "cause" and "phase".
@@ -28,15 +27,6 @@ type metrics struct {
 	paused        prometheus.Gauge
 	masterChanges *prometheus.CounterVec
 	phaseSeconds  *prometheus.HistogramVec
-
-	change masterChange
-}
-
-// masterChange is the progress of a change of master that this sentinel carries out. Each instant is zero until its
-// step has happened.
-type masterChange struct {
-	cause                         string // "" if no change is in progress
-	fencedAt, electedAt, routedAt mono.Time
 }
 
 // newMetrics registers the metrics with r, which may be nil.
@@ -81,11 +71,6 @@ func (m *metrics) recordElected() {
 	m.isLeader.Set(1)
 }
 
-func (m *metrics) recordLeadershipLost() {
-	m.isLeader.Set(0)
-	m.change = masterChange{}
-}
-
 func (m *metrics) recordCheck(now time.Time) { m.lastCheck.Set(float64(now.UnixNano()) / 1e9) }
 
 func (m *metrics) recordPaused(paused bool) {
@@ -96,57 +81,20 @@ func (m *metrics) recordPaused(paused bool) {
 	}
 }
 
-// recordEvents advances the change of master with the events that were written at now.
-func (m *metrics) recordEvents(events []event.Event, now mono.Time) {
-	for _, e := range events {
-		inProgress := m.change.cause != ""
-		switch {
-		case e.Code.Fences():
-			m.recordFenced(e, now)
-		case e.Code == event.SwitchoverFailed && inProgress && m.change.routedAt.IsZero():
-			m.change.cause = causeFailover // in case another master is elected later
-		case e.Code == event.MasterElected && inProgress:
-			m.change.electedAt = now
-		case e.Code == event.ProxiesRouted:
-			m.recordRouted(e, now)
-		case e.Code == event.CommitsAcknowledged:
-			m.endChange(now)
-		}
+// recordMasterChange measures the phases that have ended with the decision of that time, whose history is given.
+func (m *metrics) recordMasterChange(history cluster.History, decidedAt time.Time) {
+	c, _ := history.LastChange()
+	cause := causeFailover
+	if c.Planned {
+		cause = causeSwitchover
 	}
-}
 
-func (m *metrics) recordFenced(e event.Event, now mono.Time) {
-	if !m.change.routedAt.IsZero() { // the outage continues as part of the next change
-		m.endChange(now)
+	if c.To != "" && c.Routed.Equal(decidedAt) {
+		m.masterChanges.WithLabelValues(cause).Inc()
+		m.phaseSeconds.WithLabelValues(cause, phaseElection).Observe(c.ElectionTime().Seconds())
+		m.phaseSeconds.WithLabelValues(cause, phasePromotion).Observe(c.PromotionTime().Seconds())
 	}
-	if m.change.cause == "" { // otherwise the first fencing counts
-		m.change = masterChange{cause: causeSwitchover, fencedAt: now}
+	if c.To != "" && c.Writable.Equal(decidedAt) {
+		m.phaseSeconds.WithLabelValues(cause, phaseSynchronization).Observe(c.SynchronizationTime().Seconds())
 	}
-	if e.Code == event.MasterFailed {
-		m.change.cause = causeFailover
-	}
-}
-
-func (m *metrics) recordRouted(e event.Event, now mono.Time) {
-	if !m.change.electedAt.IsZero() { // otherwise clients got the same master again
-		m.masterChanges.WithLabelValues(m.change.cause).Inc()
-		m.observePhase(phaseElection, m.change.electedAt.Sub(m.change.fencedAt))
-		m.observePhase(phasePromotion, now.Sub(m.change.electedAt))
-		m.change.routedAt = now
-	}
-	if m.change.routedAt.IsZero() || !e.Evidence.CommitsStillWait() {
-		m.endChange(now)
-	}
-}
-
-// endChange ends the change of master, and measures its last phase if it has reached it.
-func (m *metrics) endChange(now mono.Time) {
-	if !m.change.routedAt.IsZero() {
-		m.observePhase(phaseSynchronization, now.Sub(m.change.routedAt))
-	}
-	m.change = masterChange{}
-}
-
-func (m *metrics) observePhase(phase string, d time.Duration) {
-	m.phaseSeconds.WithLabelValues(m.change.cause, phase).Observe(d.Seconds())
 }

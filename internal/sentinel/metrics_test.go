@@ -7,11 +7,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/mono"
 )
 
-func second(n int) mono.Time { return mono.Time(0).Add(time.Duration(n) * time.Second) }
+// measure records the events as decisions of the given seconds.
+func measure(m *metrics, events []event.Event, seconds ...int64) {
+	var history cluster.History
+	for i, e := range events {
+		at := time.Unix(seconds[i], 0)
+		history = history.Record(cluster.HistoryEntry{Time: at, What: e.Code, Keeper: "k"}, e.Evidence)
+		m.recordMasterChange(history, at)
+	}
+}
 
 // observedPhases returns the number of phases that have an observation, and the sum of all observations in seconds.
 func observedPhases(t *testing.T, registry *prometheus.Registry) (phases int, seconds float64) {
@@ -39,7 +47,7 @@ func TestMasterChangesAreMeasured(t *testing.T) {
 		cause  string       // "" if no change is counted
 	}{
 		"failover": {
-			[]event.Code{event.DBUnhealthy, event.MasterFailed, elected, routed}, causeFailover,
+			[]event.Code{event.MasterFailed, elected, routed, event.DBUnhealthy}, causeFailover,
 		},
 		"switchover": {
 			[]event.Code{event.SwitchoverFenced, event.SwitchoverFencedAgain, elected, routed}, causeSwitchover,
@@ -50,16 +58,17 @@ func TestMasterChangesAreMeasured(t *testing.T) {
 		"switchover whose master dies after the fencing": {
 			[]event.Code{event.SwitchoverFenced, event.SwitchoverFailed, elected, routed}, causeFailover,
 		},
-		"same master again":         {events: []event.Code{event.ProxiesFenced, routed}},
-		"begun by another sentinel": {events: []event.Code{elected, routed}},
+		"same master again": {events: []event.Code{event.ProxiesFenced, routed}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			registry := prometheus.NewRegistry()
 			m := newMetrics(registry)
-			for i, code := range tt.events {
-				m.recordEvents([]event.Event{{Code: code}}, second(i+1))
+			var events []event.Event
+			for _, code := range tt.events {
+				events = append(events, event.Event{Code: code})
 			}
+			measure(m, events, 1, 2, 3, 4)
 
 			wantChanges, wantPhases := map[string]float64{tt.cause: 1}, 3
 			if tt.cause == "" {
@@ -80,10 +89,12 @@ func TestMasterChangesAreMeasured(t *testing.T) {
 func TestSynchronizationPhaseLastsUntilCommitsAreAcknowledged(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	m := newMetrics(registry)
-	m.recordEvents([]event.Event{{Code: event.SwitchoverFenced}}, second(1))
-	m.recordEvents([]event.Event{{Code: event.MasterElected}}, second(2))
-	m.recordEvents([]event.Event{{Code: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}}}, second(3))
-	m.recordEvents([]event.Event{{Code: event.CommitsAcknowledged}}, second(31))
+	measure(m, []event.Event{
+		{Code: event.SwitchoverFenced},
+		{Code: event.MasterElected},
+		{Code: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}},
+		{Code: event.CommitsAcknowledged},
+	}, 1, 2, 3, 31)
 
 	if _, got := observedPhases(t, registry); got != 30 {
 		t.Errorf("the phases add up to %v s, want 30 s", got)

@@ -154,8 +154,8 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 
 // commit writes a decision that is based on st, and reports its events once they are true.
 func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
-	entries := historyEntries(st.Data, d.Events, s.opts.UID, recording.Input.Wall)
-	decision := store.Decision{Data: d.Data, Records: d.Records, History: nextHistory(st, entries)}
+	history := s.nextHistory(st, d.Events, recording.Input.Wall)
+	decision := store.Decision{Data: d.Data, Records: d.Records, History: history}
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
@@ -167,7 +167,7 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision,
 	s.session.role = leader
 	s.reporter.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
-	s.metrics.recordEvents(d.Events, s.opts.Clock())
+	s.metrics.recordMasterChange(history, recording.Input.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.queueRecording(recording, d.Events)
 	s.recordWaiting(d)

@@ -72,7 +72,7 @@ func (s *Sentinel) renewSession(ctx context.Context) {
 	case errors.Is(err, store.ErrLeaseLost):
 		if s.session.leads() {
 			s.log.Warn("sentinel leadership lost")
-			s.metrics.recordLeadershipLost()
+			s.metrics.isLeader.Set(0)
 		}
 		s.session = session{role: noSession, renewAt: s.opts.Clock(), backoff: s.session.backoff}
 		s.problems = nil

@@ -63,7 +63,7 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 				at,
 				master,
 				now,
-				"requested by ",
+				"to replace keeper "+master.UID+"; requested by ",
 				"in a switchover.",
 				"Nothing. "+master.UID+" was shut down normally",
 			)
@@ -338,7 +338,7 @@ func TestSwitchoverOnStop(t *testing.T) {
 		at,
 		master,
 		now,
-		"requested by keeper "+master.UID+", which was being stopped",
+		"to replace keeper "+master.UID+"; requested by keeper "+master.UID+", which was being stopped",
 		"in a switchover.",
 		"Nothing.",
 	) // 0.3 s on an idle machine

@@ -43,7 +43,7 @@ func routeToMaster(d *draft, c *election.Cluster) bool {
 	master.DB.Status.CommitsWait = syncrep.CommitsBlocked(master.DB, master.Report)
 	if master.DB.Status.CommitsWait {
 		routed.Why = "commits wait for a synchronous standby"
-		routed.Evidence = &event.Evidence{Facts: []string{}, CommitsWait: true}
+		routed.Evidence = &event.Evidence{CommitsWait: true}
 	}
 	d.emit(routed)
 	return true

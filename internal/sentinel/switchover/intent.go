@@ -99,9 +99,7 @@ func (m *machine) start(intent *Intent) Action {
 		return Fence
 	}
 
-	started := intent.Target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+intent.Why)
-	started.Evidence = &event.Evidence{Facts: []string{intent.Why}}
-	m.emit(started)
+	m.emit(intent.Target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+intent.Why))
 
 	sw.Timeout = unattendedTimeout
 	if intent.Request != nil {

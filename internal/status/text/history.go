@@ -6,32 +6,26 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/status"
 )
 
 const timestampLayout = "2006-01-02 15:04:05.000"
 
 // History returns the last entries of a history, or all if last is 0, the oldest first. An entry that
-// ends an outage also has its duration, if the same sentinel recorded its start.
+// ends an outage also has its duration.
 func History(h cluster.History, last int, location *time.Location, s Style) string {
 	if len(h) == 0 {
 		return "Nothing has been recorded yet.\n"
 	}
 
 	var entries []string
-	var outageStart *cluster.HistoryEntry
-	for i := range h {
-		e := &h[i]
+	var change cluster.MasterChange
+	for _, e := range h {
+		if e.Change != nil {
+			change = *e.Change
+		}
 		text := describeEntry(e)
-		switch {
-		case e.What.Fences() && outageStart == nil:
-			outageStart = e
-		case status.EndsOutage(e):
-			if outage, known := status.Elapsed(outageStart, e); known {
-				effect := outageEffect(e.What == event.CommitsAcknowledged)
-				text += " Clients " + effect + " for " + outage.Round(10*time.Millisecond).String() + "."
-			}
-			outageStart = nil
+		if (e.What == event.ProxiesRouted || e.What == event.CommitsAcknowledged) && e.Time.Equal(change.Writable) {
+			text += " Clients " + change.Effect() + " for " + change.Outage().Round(10*time.Millisecond).String() + "."
 		}
 
 		timestamp := e.Time.In(location).Format(timestampLayout) + "  "
@@ -45,7 +39,7 @@ func History(h cluster.History, last int, location *time.Location, s Style) stri
 	return strings.Join(entries, "")
 }
 
-func describeEntry(e *cluster.HistoryEntry) string {
+func describeEntry(e cluster.HistoryEntry) string {
 	text := e.What.Text()
 	if e.Keeper != "" {
 		text = e.Keeper + ": " + text
@@ -57,12 +51,4 @@ func describeEntry(e *cluster.HistoryEntry) string {
 		text += ": " + e.Why
 	}
 	return strings.TrimSuffix(text, ".") + "."
-}
-
-// outageEffect returns what an outage meant for clients, as the predicate of a sentence.
-func outageEffect(commitsWaited bool) string {
-	if commitsWaited {
-		return "could not commit"
-	}
-	return "had no master"
 }

@@ -9,17 +9,15 @@ import (
 	"stolon/internal/event"
 )
 
-func TestOutageIsOnlyMeasuredByOneClock(t *testing.T) {
-	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for author, want := range map[string]string{"sentinel a": "Clients had no master for 900ms.", "sentinel b": ""} {
-		h := cluster.History{
-			{Time: at, What: event.ProxiesFenced, Keeper: "k1", By: "sentinel a"},
-			{Time: at.Add(900 * time.Millisecond), What: event.ProxiesRouted, Keeper: "k2", By: author},
-		}
-		text := strings.Join(strings.Fields(History(h, 0, time.UTC, Style{Width: 200})), " ")
-		if shown := strings.Contains(text, "Clients had no master"); shown != (want != "") || !strings.Contains(text, want) {
-			t.Errorf("routed by %s: got %q, want %q", author, text, want)
-		}
+func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
+	h := cluster.History{}.
+		Record(cluster.HistoryEntry{Time: at(0), What: event.MasterFailed}, nil).
+		Record(cluster.HistoryEntry{Time: at(900), What: event.ProxiesRouted}, &event.Evidence{CommitsWait: true}).
+		Record(cluster.HistoryEntry{Time: at(30_000), What: event.CommitsAcknowledged}, nil)
+
+	got := History(h, 0, time.UTC, Style{Width: 200})
+	if strings.Count(got, ". Clients ") != 1 || !strings.HasSuffix(got, "Clients could not commit for 30s.\n") {
+		t.Errorf("got\n%swant the length of the outage only at its end", got)
 	}
 }
 

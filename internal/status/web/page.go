@@ -62,6 +62,7 @@ func New(st Store, clusterName string, storeTimeout time.Duration) (*Page, error
 		"lastResortWarning": func() string { return event.LastResortWarning },
 		"bytes":             status.FormatBytes,
 		"age":               func(s *status.Seconds) string { return status.FormatDuration(s.Duration()) },
+		"phase":             func(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) },
 		"customPriority":    func(priority int) bool { return priority != cluster.DefaultPriority },
 	}).ParseFS(files, "page.html")
 	if err != nil {
@@ -183,5 +184,5 @@ func (p *Page) load(ctx context.Context) (content, error) {
 	if err != nil {
 		return content{}, err
 	}
-	return content{Report: snapshot.Report, Changes: chart(status.MasterChanges(state.History()))}, nil
+	return content{Report: snapshot.Report, Changes: chart(state.History().MasterChanges())}, nil
 }

@@ -58,7 +58,7 @@ func recorded(t *testing.T) map[string][]byte {
 	}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	before := at.Add(-time.Hour)
-	out["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
+	out["stolon/cluster/bench/ext/history"] = encodeHistory(nil, cluster.History{
 		{Time: before, What: event.SwitchoverFenced, Keeper: "keeper0"},
 		{Time: before.Add(150 * time.Millisecond), What: event.MasterElected, Keeper: "keeper1"},
 		{Time: before.Add(220 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper1"},
@@ -67,6 +67,15 @@ func recorded(t *testing.T) map[string][]byte {
 		{Time: at.Add(900 * time.Millisecond), What: event.ProxiesRouted, Keeper: "keeper0"},
 	})
 	return out
+}
+
+// encodeHistory returns the history after the leader has written each of the entries with that evidence.
+func encodeHistory(evidence *event.Evidence, entries []cluster.HistoryEntry) []byte {
+	var h cluster.History
+	for _, e := range entries {
+		h = h.Record(e, evidence)
+	}
+	return store.Encode(h)
 }
 
 func get(t *testing.T, url string) (string, http.Header) {
@@ -184,10 +193,10 @@ func TestEventStreamSendsChanges(t *testing.T) {
 func TestPageCountsTheWaitForAStandbyAsOutage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keys := recorded(t)
-	keys["stolon/cluster/bench/ext/history"] = store.Encode(cluster.History{
+	keys["stolon/cluster/bench/ext/history"] = encodeHistory(&event.Evidence{CommitsWait: true}, cluster.History{
 		{Time: at, What: event.MasterFailed, Keeper: "keeper1"},
 		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "keeper0"},
-		{Time: at.Add(2 * time.Second), What: event.ProxiesRouted, Evidence: &event.Evidence{CommitsWait: true}},
+		{Time: at.Add(2 * time.Second), What: event.ProxiesRouted},
 		{Time: at.Add(8 * time.Second), What: event.CommitsAcknowledged},
 	})
 	url, _ := serve(t, keys)
