@@ -123,6 +123,9 @@ type ElectionRecord struct {
 	Timeline            uint64   `json:"timeline"`         // the timeline before the promotion
 	Previous            string   `json:"previous"`         // the master before the election
 	Routed              bool     `json:"routed,omitempty"` // clients were routed to the elected DB
+	// PositionFinal reports that the DB had all the WAL that it would get from the previous master, so that no
+	// commit that it has confirmed lies beyond its recorded position.
+	PositionFinal bool `json:"positionFinal,omitempty"`
 	// AlwaysWaited reports that each commit since the election had to wait for a standby on the master's timeline,
 	// or for the placeholder. An operator may have let the master continue alone in between, and a keeper of 0.17
 	// counts a standby that is still on the previous timeline (doc/protocol.md K5).

@@ -109,6 +109,7 @@ const (
 	PrimaryNewer             Code = "primary-newer"
 	DataMissing              Code = "data-missing"
 	DataBehind               Code = "data-behind"
+	ReplayEndsEarly          Code = "replay-ends-early"
 	DataAhead                Code = "data-ahead"
 	DataSwapped              Code = "data-swapped"
 	StoreSwapped             Code = "store-swapped"
@@ -421,6 +422,19 @@ var keeperEvents = []Definition{
 			{
 				Do:      "replace its data with a new base backup, once another db is master",
 				Command: "stolonctl reinit {keeper}", LastResort: true,
+			},
+		},
+	},
+	{
+		Code: ReplayEndsEarly, Class: ClassReason, Severity: Error,
+		Text: "a promotion would lose commits: replay ends at {replayed} on timeline {replayedTimeline}, " +
+			"but the data had WAL up to {position} on timeline {timeline}",
+		Params: []string{"replayed", "replayedTimeline", "position", "timeline", "keeper"},
+		Remedy: []Action{
+			{Do: "copy the missing or damaged segment into pg_wal from another keeper or the archive, and restart the keeper"},
+			{
+				Do:      "move the later segments out of pg_wal, and continue without their commits",
+				Command: adoptCommand, LastResort: true,
 			},
 		},
 	},

@@ -47,18 +47,19 @@ type fake struct {
 	block               bool             // base backups and the creation of slots wait until they are canceled
 	silent              bool             // it runs, but answers no query
 	silentAfterReload   bool
-	hung                bool   // it answers only on existing connections
-	cannotStream        bool   // until the next base backup
-	discardsWAL         bool   // a promotion discards an incomplete record
-	disconnectsStandbys bool   // when stale WAL senders are terminated
-	restartStaysPending bool   // even after a start
-	sizeEstimated       bool   // the source of a base backup doesn't report its size
-	unfinishedBackupID  string // of a complete base backup that was not moved into place
-	staleShows          int    // how often a new session still sees no synchronous standbys after a reload
-	typo                string // the suffix that makes a value of work_mem invalid
-	onRestore           func() // changes the data that RestoreStandby has placed
-	onReadWAL           func() // called by HasWALUpTo
-	onStop              func() // called when a shutdown has begun
+	hung                bool    // it answers only on existing connections
+	cannotStream        bool    // until the next base backup
+	discardsWAL         bool    // a promotion discards an incomplete record
+	disconnectsStandbys bool    // when stale WAL senders are terminated
+	restartStaysPending bool    // even after a start
+	sizeEstimated       bool    // the source of a base backup doesn't report its size
+	unfinishedBackupID  string  // of a complete base backup that was not moved into place
+	staleShows          int     // how often a new session still sees no synchronous standbys after a reload
+	typo                string  // the suffix that makes a value of work_mem invalid
+	lastRecord          wal.LSN // the result of LastRecord
+	onRestore           func()  // changes the data that RestoreStandby has placed
+	onReadWAL           func()  // called by HasWALUpTo
+	onStop              func()  // called when a shutdown has begun
 }
 
 // tooLarge is a value of shared_buffers that a reload accepts, but with which the start fails.
@@ -455,6 +456,12 @@ func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.dataDir, f.fails["inspect"]
+}
+
+func (f fakeDataDir) LastRecord(context.Context, wal.LSN) (uint64, wal.LSN, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sample.TimelineID, f.lastRecord, nil
 }
 
 func (f fakeDataDir) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {

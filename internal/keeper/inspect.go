@@ -16,6 +16,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // stoppedDataDirectory is what the reconciler does with the data directory itself. All of it works without a server.
@@ -23,6 +24,8 @@ type stoppedDataDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 	RemoveUserSlots(ctx context.Context) ([]string, error)
+	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
+	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 }
 
 func setupOf(o Options, manager *credentials.Manager) pgconfig.Setup {

@@ -46,6 +46,7 @@ type processController interface {
 	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
 	FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error)
 	SkipTimelines(current, next uint64) error
+	WakeRecovery(ctx context.Context) error
 	Promote(ctx context.Context) error
 	TerminateWALReceiver(pid int)
 }

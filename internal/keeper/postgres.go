@@ -6,7 +6,6 @@ import (
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/provision"
-	"stolon/internal/postgresql/wal"
 )
 
 // The three interfaces in this file only combine those of the keeper's components, each of which is declared next to
@@ -40,6 +39,4 @@ type Client interface {
 type DataDirectory interface {
 	provision.DataDirectory
 	stoppedDataDirectory
-
-	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 }

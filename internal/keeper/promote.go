@@ -10,14 +10,17 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
 
@@ -28,6 +31,8 @@ const (
 	maxPromotionInputAge = promotionCallTimeout / 2
 	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
 	lastWALTimeout = 2 * time.Second
+	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
+	replayStallTimeout = 3 * time.Second
 )
 
 // promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
@@ -64,6 +69,10 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 			return err
 		}
 		r.apply(reconcile.ArchivingSuspended{})
+	}
+
+	if replayed, err := r.replayAll(ctx, in, step.DB); !replayed {
+		return err
 	}
 
 	sample := r.status.load().sample() // without one, the timeline is unknown
@@ -114,6 +123,106 @@ func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step 
 			"timeline %d; if archiving fails, a switchover begins another timeline", timeline))
 	}
 	return timeline
+}
+
+// replayAll waits until the standby has replayed all that it must have before its promotion (doc/protocol.md K22), and
+// reports whether it has. If replay ends earlier, it stops the instance.
+func (r *reconciler) replayAll(ctx context.Context, in reconcile.Input, db *cluster.DB) (bool, error) {
+	sample := r.status.load().sample()
+	if sample == nil {
+		return false, nil
+	}
+	target, err := r.replayTarget(ctx, db, sample.Replayed)
+	if err != nil {
+		return false, fmt.Errorf("read the end of the WAL: %w", err)
+	}
+	if target.IsReached(sample.TimelineID, sample.Replayed) {
+		return true, nil
+	}
+
+	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
+	err = r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) (err error) {
+		sample, err = r.awaitReplay(ctx, target)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("replay the WAL up to %s: %w", target.Position, err)
+	}
+	if target.IsReached(sample.TimelineID, sample.Replayed) {
+		return true, nil
+	}
+
+	why := reconcile.Because(event.ReplayEndsEarly,
+		sample.Replayed, sample.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
+	if in.PauseID != "" {
+		return false, errors.New(why.String()) // doc/protocol.md K15
+	}
+	if err := r.stop(ctx, reconcile.Stop{Reason: why}); err != nil {
+		return false, err
+	}
+	r.apply(reconcile.ReplayEndedEarly{DB: db.UID, Reason: why})
+	return false, nil
+}
+
+// replayTarget returns how far the elected db must replay: to the last valid record on its disk, and to where it was
+// when it was elected. That is determined once, because an old master that still runs may keep sending WAL.
+func (r *reconciler) replayTarget(
+	ctx context.Context, db *cluster.DB, replayed wal.LSN,
+) (reconcile.ReplayTarget, error) {
+	if known := r.state.get().Promotion.Target; known.Election == reconcile.ElectionOf(db) {
+		return known, nil
+	}
+	timeline, end, err := r.dataDir.LastRecord(ctx, replayed)
+	if err != nil {
+		return reconcile.ReplayTarget{}, err
+	}
+	target := reconcile.ReplayTarget{
+		Election: reconcile.ElectionOf(db),
+		Timeline: max(timeline, reconcile.ElectedTimeline(db)),
+		Position: max(end, replayed),
+	}
+
+	// The elected position may be inside a record of which the rest never arrived. Replay then ends before it.
+	if elected := db.Status.XLogPos; elected > target.Position {
+		complete, err := r.dataDir.HasWALUpTo(ctx, elected)
+		if err != nil {
+			return reconcile.ReplayTarget{}, err
+		}
+		if !complete {
+			target.Position = elected
+		}
+	}
+	r.apply(reconcile.ReplayTargetFound(target))
+	return target, nil
+}
+
+// awaitReplay returns the first sample in which replay has reached the target, or has found no further WAL for
+// replayStallTimeout.
+func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTarget) (*postgresql.Sample, error) {
+	var sample *postgresql.Sample
+	var stalledAt wal.LSN
+	var stalledSince mono.Time
+	err := r.monitor.Await(ctx, func(report monitor.Report) bool {
+		sample = report.Sample
+		switch {
+		case sample.Primary || target.IsReached(sample.TimelineID, sample.Replayed):
+			return true
+		case !sample.AwaitsWAL:
+			return false
+		case sample.Replayed == stalledAt:
+			return r.clock.Since(stalledSince) > replayStallTimeout
+		}
+
+		// After the end of streaming, it reads pg_wal again only when wal_retrieve_retry_interval has passed.
+		if r.process.WakeRecovery(ctx) == nil {
+			stalledAt, stalledSince = sample.Replayed, r.clock()
+		}
+		return false
+	})
+	if err == nil && sample.Primary {
+		return nil, errors.New("the instance has been promoted meanwhile")
+	}
+	return sample, err
 }
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys

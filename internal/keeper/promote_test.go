@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
@@ -276,4 +277,54 @@ func TestPromotionTakesFourRoundTrips(t *testing.T) {
 			t.Errorf("calls after four round trips = %q", got)
 		}
 	})
+}
+
+// doc/protocol.md K22.
+func TestPromotionWaitsForReplay(t *testing.T) {
+	for name, fallBehind := range map[string]func(*harness){
+		"a record on disk": func(h *harness) { h.pg.set(func() { h.pg.lastRecord = 200 }) },
+		"the elected position": func(h *harness) {
+			h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.XLogPos = 200 })
+		},
+		"the elected timeline": func(h *harness) {
+			h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Status.TimelineID = 3 })
+		},
+	} {
+		t.Run(name+" is reached", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, true)
+				defer h.stop()
+				fallBehind(h)
+				h.elect()
+				settle(10 * time.Second)
+				h.wantCalls("while it replays", "slot stolon_db3")
+
+				h.pg.set(func() { h.pg.sample.TimelineID, h.pg.sample.Position = 3, 200 })
+				settle(time.Second)
+				if calls := h.pg.takeCalls(); !slices.Contains(calls, "promote") {
+					t.Errorf("calls after the replay = %q, want a promotion", calls)
+				}
+			})
+		})
+		t.Run(name+" is not reached", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := runningStandby(t, true)
+				defer h.stop()
+				fallBehind(h)
+				h.pg.set(func() { h.pg.sample.AwaitsWAL = true })
+				h.elect()
+				settle(time.Minute)
+				if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") || !slices.Contains(calls, "start") {
+					t.Errorf("calls = %q, want a restart and no promotion", calls)
+				}
+				info := h.info()
+				if info.Refuses == nil || info.Refuses.Code != event.ReplayEndsEarly {
+					t.Errorf("refusal = %v, want %s", info.Refuses, event.ReplayEndsEarly)
+				}
+				if s := info.PostgresState; s.Healthy || s.StartFailures < cluster.MaxStartFailures {
+					t.Errorf("reported %+v, want an instance that doesn't start", s)
+				}
+			})
+		})
+	}
 }

@@ -3,6 +3,8 @@
 package integration
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -109,4 +111,99 @@ func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
 	awaitNormal(c, old)
 	adopted.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	w.WantAll(t, adopted.SQL())
+}
+
+// secondSegment returns the path of the second segment of timeline 2, which has commits before and after it.
+func secondSegment(t *testing.T, k *harness.Keeper) string {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(k.PGDir(), "pg_wal", "00000002????????????????"))
+	if err != nil || len(segments) < 4 {
+		t.Fatalf("segments of timeline 2 = %q, %v, want at least 4", segments, err)
+	}
+	return segments[1]
+}
+
+// doc/protocol.md K22. Only the WAL beyond the gap shows that commits are missing.
+func TestAdoptedStandbyWithGapIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	c, w := writtenSinceSwitchover(t, true)
+	adopted := adoptStandby(c)
+	segment := secondSegment(t, adopted)
+	must(t, os.Rename(segment, segment+".lost"))
+
+	adopted.Start()
+	awaitProblem(t, c, "a promotion would lose commits")
+
+	must(t, os.Rename(segment+".lost", segment))
+	adopted.Restart()
+	c.AwaitMaster(waitTimeout, adopted)
+	w.WantAll(t, adopted.SQL())
+}
+
+// doc/protocol.md K4. The history file is that of a timeline which branched off before the last commits.
+func TestStandbyWithForeignHistoryFileIsPromotedWithAllWAL(t *testing.T) {
+	t.Parallel()
+	c, w := writtenSinceSwitchover(t, true)
+	adopted := adoptStandby(c)
+	history, err := os.ReadFile(filepath.Join(adopted.PGDir(), "pg_wal", "00000002.history"))
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(adopted.PGDir(), "pg_wal", "00000003.history"), history, 0o600))
+
+	adopted.Start()
+	c.AwaitMaster(waitTimeout, adopted)
+	w.WantAll(t, adopted.SQL())
+}
+
+// doc/protocol.md K22, S11. The elected standby loses WAL that it had confirmed but not replayed.
+func TestStandbyThatLacksWALIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	t.Run("it fetches the WAL from another standby", func(t *testing.T) { electedStandbyLosesWAL(t, true) })
+	t.Run("the other standby is elected", func(t *testing.T) { electedStandbyLosesWAL(t, false) })
+}
+
+func electedStandbyLosesWAL(t *testing.T, canFetch bool) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	elected, other := standbys[0], standbys[1]
+	if elected != c.SyncStandby() {
+		elected, other = other, elected
+	}
+	master.SQL().Query(makeTable)
+	master.SQL().Query("select pg_switch_wal()")
+	master.SQL().Query(insert(1))
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	if pids := elected.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
+		t.Fatalf("%d startup processes instead of 1", len(pids))
+	}
+	master.SQL().Query("select pg_switch_wal()")
+	master.SQL().Query(insert(2))
+	segment := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+	c.AwaitCaughtUp(waitTimeout, master, other)
+
+	// A frozen proxy delays the election until the standbys have reported that they have lost the master.
+	c.Proxies[0].Freeze()
+	master.KillBoth()
+	c.AwaitData(waitTimeout, "the master is fenced", (*cluster.ClusterData).IsFenced)
+	c.AwaitHeartbeats(waitTimeout, standbys...)
+	path, want := filepath.Join(elected.PGDir(), "pg_wal", segment), elected
+	must(t, os.Remove(path))
+	if !canFetch {
+		must(t, os.Mkdir(path, 0o700))
+		want = other
+	}
+	c.Proxies[0].Resume()
+	c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
+		return cd.Master().Spec.KeeperUID == elected.UID
+	})
+	elected.SignalServer("startup", unix.SIGCONT)
+
+	c.AwaitMaster(2*waitTimeout, want)
+	if got := want.SQL().Query(selectRows); got != "1 2" {
+		t.Errorf("rows = %q, want 1 2", got)
+	}
 }

@@ -25,6 +25,15 @@ func (a *Applied) HasSyncList(names string) bool {
 	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names
 }
 
+// DelaysReplay reports whether recovery_min_apply_delay is set. a must not be nil.
+func (a *Applied) DelaysReplay() bool {
+	delay := a.Parameters[applyDelay]
+	if a.Recovery != nil && a.Recovery.MinApplyDelay != "" {
+		delay = a.Recovery.MinApplyDelay
+	}
+	return delay != "" && delay != "0"
+}
+
 // MayHaveEmptySyncList reports whether some backends may commit without waiting for a standby.
 func (a *Applied) MayHaveEmptySyncList() bool {
 	return a == nil || a.ListState == ListUnknown || a.HasSyncList("")

@@ -123,7 +123,6 @@ func (r Renderer) externalRecovery() *conf.Recovery {
 func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
 	config := r.RenderForReload(Parked, AllUsers)
 	config.Recovery.PrimaryConninfo = r.upstream(peer, conf.CatchUpApplicationName).Conninfo()
-	disableApplyDelay(config.Parameters) // the promotion ignores it too
 	return config
 }
 

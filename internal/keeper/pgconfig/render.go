@@ -138,7 +138,7 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry
 	}
-	if r.blocksCommits() {
+	if awaitsPromotion := mode == Parked && ModeOf(r.Data, r.DB) == Primary; awaitsPromotion || r.blocksCommits() {
 		disableApplyDelay(params)
 	}
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {

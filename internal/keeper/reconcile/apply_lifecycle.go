@@ -86,6 +86,7 @@ type Stopped struct{}
 func (Stopped) applyTo(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
+	s.Promotion.Target = ReplayTarget{}
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
 }

@@ -17,6 +17,28 @@ type ArchiveProbed struct{ FreeTimeline uint64 }
 
 func (r ArchiveProbed) applyTo(s *State) { s.Promotion.FreeTimeline = r.FreeTimeline }
 
+// ReplayTargetFound means that the end of the elected DB's WAL has been read.
+type ReplayTargetFound ReplayTarget
+
+func (r ReplayTargetFound) applyTo(s *State) { s.Promotion.Target = ReplayTarget(r) }
+
+// ReplayEndedEarly means that the elected DB with that UID was stopped, because it can't reach its ReplayTarget.
+type ReplayEndedEarly struct {
+	DB     string
+	Reason Reason
+}
+
+func (r ReplayEndedEarly) applyTo(s *State) {
+	again := s.Promotion.EndedEarly == r.DB
+	s.Promotion = PromotionProgress{EndedEarly: r.DB}
+	if again {
+		s.Promotion.Refused = &r.Reason
+		s.StopCause = NotStopped // no start is due
+		// The sentinel need not wait for further attempts (doc/protocol.md S13).
+		s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: r.Reason.String()}
+	}
+}
+
 // TimelineRegistered means that the store lists the DB as a creator of the timeline.
 type TimelineRegistered struct{ Timeline uint64 }
 

@@ -38,6 +38,8 @@ func startMaster(in Input, db *cluster.DB) Step {
 	switch {
 	case in.State.LostWALDB == db.UID: // K14
 		return Refuse{Reason: Because(event.DataBehind, db.UID, in.Process.KeeperUID)}
+	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
+		return Refuse{Reason: *in.State.Promotion.Refused}
 	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
 		config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.AllUsers)
 		return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: pgconfig.Parked, Config: config}}

@@ -8,10 +8,11 @@ import (
 )
 
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
-// first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5).
+// first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5). Its replay,
+// for which the promotion waits (K22), must not be delayed.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
-	if !in.State.Applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) {
+	if !in.State.Applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) || in.State.Applied.DelaysReplay() {
 		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
 		if applied := in.State.Applied; applied != nil && applied.Recovery != nil {
 			// The promotion of a standby cluster replays the rest of its archive (doc/protocol.md K21).
@@ -34,6 +35,18 @@ func promote(in Input, db *cluster.DB) Step {
 		CatchUp:         !caughtUp,
 		Peers:           catchUpPeers(in, db),
 	}
+}
+
+// ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
+// position until db is a primary (doc/protocol.md K22). A standby reports a timeline as soon as it streams it, which
+// may be before it has any of its records.
+func ElectedTimeline(db *cluster.DB) uint64 {
+	for _, earlier := range db.Status.TimelinesHistory {
+		if db.Status.XLogPos <= earlier.SwitchPoint {
+			return earlier.TimelineID
+		}
+	}
+	return db.Status.TimelineID
 }
 
 // catchUpPeers returns the standbys that may have more WAL than the elected db (doc/protocol.md K17). After a

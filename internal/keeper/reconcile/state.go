@@ -6,6 +6,7 @@ import (
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 )
 
 // State is what a keeper process knows about its instance from earlier inspections and steps. Only
@@ -155,8 +156,26 @@ type PromotionProgress struct {
 	AwaitedLastWAL string
 	// CaughtUp is the election for which the missing WAL has been fetched, as far as that was possible.
 	CaughtUp Election
+	// Target is how far the running instance must replay, once that is known.
+	Target ReplayTarget
+	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
+	// more, on its last timeline. If that doesn't help, Refused says why it stays down (doc/protocol.md K22).
+	EndedEarly string
+	Refused    *Reason
 	// FreeTimeline is the first timeline that the archive lacked at that election, or 0 without an archive.
 	FreeTimeline uint64
+}
+
+// ReplayTarget is the timeline and position that an elected standby must have replayed before its promotion.
+type ReplayTarget struct {
+	Election Election
+	Timeline uint64
+	Position wal.LSN
+}
+
+// IsReached reports whether a standby that has replayed that far may be promoted.
+func (t ReplayTarget) IsReached(timeline uint64, replayed wal.LSN) bool {
+	return timeline >= t.Timeline && replayed >= t.Position
 }
 
 // Election identifies one election of a DB.

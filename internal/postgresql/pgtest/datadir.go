@@ -64,6 +64,20 @@ func (dir DataDir) HasWALUpTo(ctx context.Context, position wal.LSN) (bool, erro
 	return max(i.data.received(), i.data.written) >= position, nil
 }
 
+// LastRecord returns the timeline and the end of the last flushed record.
+func (dir DataDir) LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error) {
+	i := dir.instance
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.data == nil {
+		return 0, 0, errors.New("no data directory")
+	}
+	if i.data.end() > replayed {
+		end = i.data.end()
+	}
+	return i.data.timeline.id, end, ctx.Err()
+}
+
 // StandbyMinimums returns zeros: a simulated standby starts with any settings.
 func (dir DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) {
 	return map[string]int{"max_connections": 0, "max_worker_processes": 0, "max_wal_senders": 0,

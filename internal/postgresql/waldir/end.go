@@ -54,16 +54,47 @@ func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 	return d.scanNewest(segments, timeline, after, true)
 }
 
+// HasWALUpTo reports whether a timeline has every record that ends at or before position, which may be inside a record.
+// It reads only the last segments, and none before the checkpoint.
+func (d Dir) HasWALUpTo(checkpoint, position wal.LSN) (bool, error) {
+	if checkpoint >= position {
+		return true, nil
+	}
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 {
+		return false, err
+	}
+
+	for _, timeline := range segments.TimelinesAt(position - 1) {
+		reader, err := d.newReader(timeline, segments.Size)
+		if err != nil {
+			return false, err
+		}
+		if complete, err := reader.reaches(checkpoint, position); complete || err != nil {
+			return complete, err
+		}
+	}
+	return false, nil
+}
+
+func (d Dir) newReader(timeline, segmentSize uint64) (*recordReader, error) {
+	history, err := d.History(timeline)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	reader := &recordReader{dir: d, timeline: timeline, segmentSize: wal.LSN(segmentSize)}
+	if n := len(history); n > 0 {
+		reader.switchPoint = history[n-1].SwitchPoint
+	}
+	return reader, nil
+}
+
 // scanNewest finds the newest segment of a timeline in which one of its records begins after the given position. It
 // returns the end of the first such record in that segment, or of the last one, or 0 if there is none.
 func (d Dir) scanNewest(segments Segments, timeline uint64, after wal.LSN, last bool) (end wal.LSN, err error) {
-	reader := recordReader{dir: d, timeline: timeline, segmentSize: wal.LSN(segments.Size)}
-	history, err := d.History(timeline)
+	reader, err := d.newReader(timeline, segments.Size)
 	if err != nil {
 		return 0, err
-	}
-	if n := len(history); n > 0 {
-		reader.switchPoint = history[n-1].SwitchPoint
 	}
 	after = max(after, reader.switchPoint)
 

@@ -65,7 +65,7 @@ func (w *testWAL) add(length wal.LSN) wal.LSN {
 		w.bytes = append(w.bytes, record[:n]...)
 		record = record[n:]
 	}
-	w.bytes = append(w.bytes, make([]byte, align(w.end())-w.end())...)
+	w.bytes = append(w.bytes, make([]byte, align(w.end(), recordAlignment)-w.end())...)
 	return w.end()
 }
 
@@ -154,6 +154,48 @@ func TestLastRecordEnd(t *testing.T) {
 				if got, err := d.LastRecordEnd(1, after); got != want || err != nil {
 					t.Errorf("LastRecordEnd(1, %s) = %s, %v, want %s", after, got, err, want)
 				}
+			}
+		})
+	}
+}
+
+func TestHasWALUpTo(t *testing.T) {
+	// Each case extends or damages the WAL, and returns the position to check.
+	for name, tt := range map[string]struct {
+		extend func(w *testWAL) wal.LSN
+		want   bool
+	}{
+		"the end of a record": {want: true, extend: func(w *testWAL) wal.LSN { return w.add(50) }},
+		"the end of a record that is longer than a segment": {want: true, extend: func(w *testWAL) wal.LSN {
+			return w.add(2 * testSegment)
+		}},
+		"the end of a partly received record": {want: true, extend: func(w *testWAL) wal.LSN {
+			w.add(2 * testSegment)
+			w.bytes = w.bytes[:2*testSegment+testPage]
+			return w.end()
+		}},
+		"a lost page of a partly received record": {extend: func(w *testWAL) wal.LSN {
+			w.add(4 * testPage)
+			w.bytes = w.bytes[:testSegment+testPage]
+			return w.end() + testPage
+		}},
+		"a lost record":  {extend: func(w *testWAL) wal.LSN { return w.end() + 56 }},
+		"a lost segment": {extend: func(w *testWAL) wal.LSN { return w.end() + testSegment }},
+		"a damaged record": {extend: func(w *testWAL) wal.LSN {
+			w.bytes[w.add(50)-16]++
+			return w.end()
+		}},
+		"an old record of a recycled segment": {extend: func(w *testWAL) wal.LSN {
+			w.previous -= testSegment
+			return w.add(200) - 64
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, w := Dir(t.TempDir()), newTestWAL()
+			position := tt.extend(w)
+			w.write(t, d)
+			if got, err := d.HasWALUpTo(testSegment, position); got != tt.want || err != nil {
+				t.Errorf("HasWALUpTo(%s) = %t, %v, want %t", position, got, err, tt.want)
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package waldir
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
@@ -22,11 +23,15 @@ const (
 
 	continuesRecord  = 0x1 // XLP_FIRST_IS_CONTRECORD
 	overwritesRecord = 0x8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD
+
+	xlogManager = 0    // RM_XLOG_ID
+	xlogSwitch  = 0x40 // XLOG_SWITCH, which ends its segment
 )
 
 var (
 	// errEndOfWAL means that the WAL doesn't continue: a segment is missing, or a page or a record is invalid.
 	errEndOfWAL = errors.New("end of WAL")
+	errChecksum = fmt.Errorf("%w: incorrect checksum", errEndOfWAL)
 	// errOverwritten means that a record was left incomplete by a crash, and that the next one begins on this page.
 	errOverwritten = errors.New("overwritten record")
 )
@@ -44,6 +49,7 @@ type recordReader struct {
 	page        []byte
 	pageAddress wal.LSN
 	position    wal.LSN // of the next byte to read
+	previous    wal.LSN // the start of the last record that was read, or 0
 }
 
 // scan calls found with the end of each valid record that begins in the segment of from, until that returns false.
@@ -53,34 +59,44 @@ func (r *recordReader) scan(from wal.LSN, found func(end wal.LSN) bool) error {
 	limit := from - from%r.segmentSize + r.segmentSize
 
 	err := r.seek(from)
-	var previous wal.LSN
 	for err == nil && r.position < limit {
-		var start, link wal.LSN
-		start, link, err = r.readRecord()
-		if errors.Is(err, errOverwritten) {
-			err = nil
-			continue
-		}
-		if err != nil || (previous != 0 && link != previous) {
+		var isLinked bool
+		if isLinked, err = r.readRecord(); isLinked && !found(r.position) {
 			break
 		}
+	}
+	return ignoreEndOfWAL(err)
+}
 
-		// The rest of a partly written page has the old records of a recycled segment. They link to a position that
-		// is more than a segment earlier.
-		isLinked := previous != 0 || start-link <= r.segmentSize
-		if isLinked && !found(r.position) {
+// reaches reports whether there is every record that ends at or before position. It begins in the last segment in
+// which a record begins before position, but not before the segment of the checkpoint.
+func (r *recordReader) reaches(checkpoint, position wal.LSN) (bool, error) {
+	defer r.closeSegment()
+
+	for number := (position - 1) / r.segmentSize; ; number-- {
+		err := r.seek(number * r.segmentSize)
+		if err == nil && r.position < position {
 			break
 		}
-		previous = start
+		if err := ignoreEndOfWAL(err); err != nil || number <= checkpoint/r.segmentSize {
+			return false, err
+		}
 	}
-	if errors.Is(err, errEndOfWAL) {
-		return nil
+
+	for r.position < position {
+		_, err := r.readRecord()
+		if errors.Is(err, errChecksum) {
+			return r.position > position, nil // the record ends there
+		} else if err != nil {
+			return r.position >= position, ignoreEndOfWAL(err) // the record, if any, ends later
+		}
 	}
-	return err
+	return true, nil
 }
 
 // seek moves to the first record that begins at or after from.
 func (r *recordReader) seek(from wal.LSN) error {
+	r.previous = 0
 	if err := r.openSegment(from); err != nil {
 		return err
 	}
@@ -94,66 +110,81 @@ func (r *recordReader) seek(from wal.LSN) error {
 		if err != nil {
 			return err
 		}
-		if r.position = align(r.position + remaining); r.position < page+r.pageSize {
+		if r.position = align(r.position+remaining, recordAlignment); r.position < page+r.pageSize {
 			return nil
 		}
 	}
 	return errEndOfWAL
 }
 
-// readRecord reads the next record, and returns its start and that of the record to which it links.
-func (r *recordReader) readRecord() (start, link wal.LSN, err error) {
+// readRecord reads the next record. If it is valid, isLinked reports whether it is known to be part of the WAL: the
+// rest of a partly written page has the old records of a recycled segment, which link to a position that is more than
+// a segment earlier. After an error, the position is the end of what may belong to the record.
+func (r *recordReader) readRecord() (isLinked bool, err error) {
 	if r.position%r.pageSize == 0 {
 		if _, remaining, err := r.loadPage(r.position); err != nil {
-			return 0, 0, err
+			return false, err
 		} else if remaining != 0 {
-			return 0, 0, errEndOfWAL
+			return false, errEndOfWAL
 		}
 	}
-	start = r.position
-	length := wal.LSN(binary.NativeEndian.Uint32(r.page[start-r.pageAddress:])) // never split, being aligned
+	order, start := binary.NativeEndian, r.position
+	length := wal.LSN(order.Uint32(r.page[start-r.pageAddress:])) // never split, being aligned
 	if length < recordHeaderSize {
-		return 0, 0, errEndOfWAL
+		return false, errEndOfWAL
 	}
 
-	header := make([]byte, 0, recordHeaderSize)
-	table, crc := crc32.MakeTable(crc32.Castagnoli), uint32(0)
-	for remaining := length; remaining > 0; {
-		part, err := r.readPart(remaining)
-		if err != nil {
-			return 0, 0, err
-		}
-		remaining -= wal.LSN(len(part))
+	var header []byte
+	err = r.read(recordHeaderSize, length, func(part []byte) { header = append(header, part...) })
+	if err != nil {
+		return false, ignoreOverwritten(err)
+	}
+	link := wal.LSN(order.Uint64(header[8:]))
+	if r.previous != 0 && link != r.previous {
+		r.position = start
+		return false, errEndOfWAL
+	}
 
-		n := min(len(part), recordHeaderSize-len(header))
-		header = append(header, part[:n]...)
-		crc = crc32.Update(crc, table, part[n:])
+	table, crc, rest := crc32.MakeTable(crc32.Castagnoli), uint32(0), length-recordHeaderSize
+	if err := r.read(rest, rest, func(part []byte) { crc = crc32.Update(crc, table, part) }); err != nil {
+		return false, ignoreOverwritten(err)
 	}
-	if crc32.Update(crc, table, header[:recordCRCOffset]) != binary.NativeEndian.Uint32(header[recordCRCOffset:]) {
-		return 0, 0, errEndOfWAL
+	r.position = align(r.position, recordAlignment)
+	if crc32.Update(crc, table, header[:recordCRCOffset]) != order.Uint32(header[recordCRCOffset:]) {
+		return false, errChecksum
 	}
-	r.position = align(r.position)
-	return start, wal.LSN(binary.NativeEndian.Uint64(header[8:])), nil
+
+	if info, manager := header[16], header[17]; manager == xlogManager && info&0xF0 == xlogSwitch {
+		r.position = align(r.position, r.segmentSize)
+	}
+	isLinked = r.previous != 0 || start-link <= r.segmentSize
+	r.previous = start
+	return isLinked, nil
 }
 
-// readPart returns as many of the remaining bytes of a record as one page has.
-func (r *recordReader) readPart(remaining wal.LSN) ([]byte, error) {
-	if r.position%r.pageSize == 0 {
-		flags, continued, err := r.loadPage(r.position)
-		switch {
-		case err != nil:
-			return nil, err
-		case flags&overwritesRecord != 0:
-			return nil, errOverwritten
-		case continued != remaining:
-			return nil, errEndOfWAL
+// read passes the next n bytes of a record to use, page by page. remaining is how many the record has left.
+func (r *recordReader) read(n, remaining wal.LSN, use func(part []byte)) error {
+	for n > 0 {
+		if r.position%r.pageSize == 0 {
+			flags, continued, err := r.loadPage(r.position)
+			switch {
+			case err != nil:
+				return err
+			case flags&overwritesRecord != 0:
+				return errOverwritten
+			case continued != remaining:
+				return errEndOfWAL
+			}
 		}
-	}
 
-	offset := r.position - r.pageAddress
-	part := r.page[offset:min(offset+remaining, r.pageSize)]
-	r.position += wal.LSN(len(part))
-	return part, nil
+		offset := r.position - r.pageAddress
+		size := min(n, r.pageSize-offset)
+		use(r.page[offset : offset+size])
+		r.position += size
+		remaining -= size
+		n -= size
+	}
+	return nil
 }
 
 // loadPage reads the page at address, and moves past its header. It returns the page's flags, and how many bytes
@@ -225,6 +256,19 @@ func (r *recordReader) closeSegment() {
 	}
 }
 
-func align(position wal.LSN) wal.LSN {
-	return (position + recordAlignment - 1) &^ (recordAlignment - 1)
+// align rounds a position up to a multiple of size, which is a power of two.
+func align(position, size wal.LSN) wal.LSN { return (position + size - 1) &^ (size - 1) }
+
+func ignoreEndOfWAL(err error) error {
+	if errors.Is(err, errEndOfWAL) {
+		return nil
+	}
+	return err
+}
+
+func ignoreOverwritten(err error) error {
+	if errors.Is(err, errOverwritten) {
+		return nil
+	}
+	return err
 }

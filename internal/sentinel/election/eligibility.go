@@ -158,7 +158,7 @@ func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
 		return previousTimeline, ""
 	case m.Timeline != c.Master.Timeline:
 		return 0, OtherTimeline
-	case sync && (m.InSync || c.followedBeforeSeenInSync(m)):
+	case sync && (m.InSync || c.followedBeforeSeenInSync(m) || c.hasWALOfUnpromotableMaster(m)):
 		return masterTimeline, ""
 	case !lagDecides:
 		return 0, NotInSync

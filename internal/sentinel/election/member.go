@@ -195,6 +195,11 @@ func branchOf(db *cluster.DB) wal.Branch {
 // doesn't allow for failInterval.
 func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Healthy }
 
+// HasFinalPosition reports whether, according to its last report, it has no upstream and has read all of its WAL.
+func (m *Member) HasFinalPosition() bool {
+	return m.ReportedHealthy() && !m.Streaming && m.ReplayPosition != 0
+}
+
 // Running reports whether PostgreSQL runs according to the last report, even if it rejects its
 // keeper's login.
 func (m *Member) Running() bool {

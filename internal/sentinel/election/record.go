@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/sentinel/detector"
 )
 
 // A master may fail before a sentinel has seen its new timeline, or its standbys in sync. The record
@@ -51,6 +52,17 @@ func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 		return false
 	}
 	return m.Timeline == c.Record.Timeline && m.ReportedSinceFence && !m.NeedsResync
+}
+
+// hasWALOfUnpromotableMaster reports whether the master can't be started or has lost WAL before it served clients, and
+// the member is a standby with all the WAL for which the master was elected (doc/protocol.md K22).
+func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
+	if !c.masterNeverRouted() || !c.Record.PositionFinal {
+		return false
+	}
+	unpromotable := c.MasterLostCommits() || c.Detector.Diagnose(c.Master.DB) == detector.StartFailed
+	hasWAL := m.Timeline == c.Record.Timeline && m.Position >= c.Master.Position
+	return unpromotable && hasWAL && m.IsStandby && m.ReportedSinceFence
 }
 
 // masterNeverRouted reports whether no client can have reached the master since its election. Like

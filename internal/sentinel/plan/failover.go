@@ -242,6 +242,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 		Route:      d.data.Proxy.Generation,
 		AllFenced:  len(unfencedProxies(c)) == 0,
 	}
+	record.PositionFinal = elected.Evidence.Complete || winner.HasFinalPosition()
 	if c.MayHaveForked(winner) {
 		d.records.Forked[old.UID] = cluster.ForkedRecord{ClusterUID: clusterUID, DB: old.UID, ReplacedBy: winner.UID}
 	}

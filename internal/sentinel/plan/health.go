@@ -92,7 +92,7 @@ func recordDB(d *draft, db *cluster.DB) {
 		recordReport(d, db, report)
 	}
 	observed := state.DBs[db.UID]
-	if observed.LastHealthy != nil {
+	if observed.LastHealthy != nil && !isBehindItsElection(d, db, observed.LastHealthy) {
 		recordPosition(&db.Status, observed.LastHealthy)
 	}
 
@@ -145,6 +145,17 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 
 	status.ListenAddress, status.Port = report.ListenAddress, report.Port
 	status.CurrentGeneration = report.Generation
+}
+
+// isBehindItsElection reports whether the DB is an elected standby that reports less WAL than is recorded. The record
+// stays, because its keeper must not promote it before that position (doc/protocol.md K22).
+func isBehindItsElection(d *draft, db *cluster.DB, report *cluster.PostgresState) bool {
+	isElected := db.UID == d.data.Cluster.Status.Master && db.Spec.Role == cluster.RoleMaster
+	isLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].IsLegacy() // it never reports a primary
+	if !isElected || isLegacy || report.Primary {
+		return false
+	}
+	return cmp.Or(cmp.Compare(report.TimelineID, db.Status.TimelineID), cmp.Compare(report.XLogPos, db.Status.XLogPos)) < 0
 }
 
 func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
