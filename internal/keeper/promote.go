@@ -19,7 +19,6 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
@@ -38,7 +37,7 @@ const (
 // promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
 // decided again on a fresh read.
 func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
-	if readsExternalArchive(in) {
+	if in.ExternalArchive().Master {
 		if err := r.monitor.ResumeArchive(); err != nil {
 			return fmt.Errorf("resume restore_command: %w", err)
 		}
@@ -90,16 +89,6 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
 }
 
-// readsExternalArchive reports whether the instance is the master of a standby cluster that streams and has an archive.
-// Its promotion must replay all of that archive (doc/protocol.md K21).
-func readsExternalArchive(in reconcile.Input) bool {
-	if in.State.Applied == nil || in.State.Applied.Recovery == nil {
-		return false
-	}
-	command := in.State.Applied.Recovery.RestoreCommand
-	return command != nil && conf.ReadsExternalArchive(*command)
-}
-
 // freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
 // would refuse the files of a second timeline with the same number.
 func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step reconcile.Promote) uint64 {
@@ -118,7 +107,7 @@ func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step 
 
 	r.log.Warn("cannot probe the archive, it may already have the new timeline",
 		zap.Uint64("timeline", timeline), zap.Error(err))
-	if !readsExternalArchive(in) {
+	if !in.ExternalArchive().Master {
 		r.monitor.AbandonArchive(fmt.Sprintf("restore_command hung or failed, so the archive may already have "+
 			"timeline %d; if archiving fails, a switchover begins another timeline", timeline))
 	}

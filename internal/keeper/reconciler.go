@@ -214,6 +214,9 @@ func (r *reconciler) reconcile(ctx context.Context) time.Duration {
 
 	for range maxSteps {
 		in, step, ok := r.decide(ctx)
+		if archive := in.ExternalArchive(); ok && archive != in.Stored.ExternalArchive {
+			r.trySave("external archive", func(s *state.State) { s.ExternalArchive = archive })
+		}
 		switch {
 		case ctx.Err() != nil:
 			return 0

@@ -354,3 +354,66 @@ func TestStandbyClusterFollowsChangedAddress(t *testing.T) {
 	standbys[0].SQL().AwaitQuery(60*time.Second, allRows, "1,2")
 	awaitStandbyLeader(c, master)
 }
+
+// doc/protocol.md K22. The promotion is interrupted while the archive is several segments ahead.
+func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
+	t.Parallel()
+	// Each interruption returns the keeper that completes the promotion.
+	for name, tt := range map[string]struct {
+		keepers   int
+		interrupt func(c *harness.Cluster, master *harness.Keeper) *harness.Keeper
+	}{
+		"the keeper is killed": {1, func(_ *harness.Cluster, master *harness.Keeper) *harness.Keeper {
+			master.Kill()
+			mark := master.Mark()
+			master.Start()
+			master.AwaitLog(waitTimeout, mark, "promoting to master")
+			return master
+		}},
+		"the machine restarts": {1, func(_ *harness.Cluster, master *harness.Keeper) *harness.Keeper {
+			master.Kill()
+			master.StopPostgres()
+			master.Start()
+			return master
+		}},
+		"the machine is lost": {2, func(c *harness.Cluster, master *harness.Keeper) *harness.Keeper {
+			_, successor := pair(c)
+			master.Kill()
+			master.StopPostgres()
+			return successor
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := harness.NewArchive(t)
+			primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+			restore := fmt.Sprintf("while test -e %s; do sleep 0.2; done; %s", a.Path("hang"), a.RestoreCommand())
+			c := standbyCluster(t, primary, tt.keepers,
+				harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
+				harness.Spec{"maxStandbyLag": 1 << 30})
+			master, _ := c.Roles()
+
+			must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
+			var segment string
+			for n := 2; n <= 4; n++ {
+				primary.SQL().Query(insert(n))
+				segment = primary.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+			}
+			primary.SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+			awaitProblem(t, c, "restore_command hangs")
+
+			c.Ctl("promote", "-y")
+			master.AwaitLog(waitTimeout, 0, "promoting to master")
+			if got := master.SQL().Query("select pg_is_in_recovery(), max(n) < 4 from rows"); got != "true|true" {
+				t.Fatalf("in recovery, and behind the archive = %s, want both", got)
+			}
+			k := tt.interrupt(c, master)
+			must(t, os.Remove(a.Path("hang")))
+
+			c.AwaitMaster(2*waitTimeout, k)
+			if got := k.SQL().Query(allRows); got != "1,2,3,4" {
+				t.Errorf("rows after the promotion = %s, want 1,2,3,4", got)
+			}
+		})
+	}
+}

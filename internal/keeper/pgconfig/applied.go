@@ -25,6 +25,11 @@ func (a *Applied) HasSyncList(names string) bool {
 	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names
 }
 
+// RestoresWith reports whether command is known to be the standby's restore_command.
+func (a *Applied) RestoresWith(command string) bool {
+	return a != nil && a.Recovery != nil && a.Recovery.Parameters()[RestoreCommand] == command
+}
+
 // DelaysReplay reports whether recovery_min_apply_delay is set. a must not be nil.
 func (a *Applied) DelaysReplay() bool {
 	delay := a.Parameters[applyDelay]

@@ -80,6 +80,11 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 // (doc/protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
 // which only a history file is left over.
 func (r Renderer) parkedRecovery() *conf.Recovery {
+	if command := r.Instance.ExternalArchive; command != "" {
+		// The promotion of a standby cluster replays the rest of its archive, on any timeline (K22).
+		return &conf.Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: &command}
+	}
+
 	recovery := &conf.Recovery{Standby: true, TargetTimeline: "current"}
 	if later := r.Instance.LaterTimeline; later != 0 {
 		recovery.TargetTimeline = strconv.FormatUint(later, 10)

@@ -106,6 +106,8 @@ type Instance struct {
 	LaterTimeline uint64
 	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
 	TargetTimeline string
+	// ExternalArchive is the restore_command of a standby cluster whose master the DB is, until its promotion.
+	ExternalArchive string
 	// Joined holds the DB UIDs of the standbys that stream this primary's timeline.
 	Joined []string
 	// Slots holds the names of the replication slots. It is nil if they are unknown.

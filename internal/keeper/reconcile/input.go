@@ -232,6 +232,9 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		StandbyMinimums: observed.StandbyMinimums,
 		InitParameters:  in.Stored.DB.InitParametersOf(db.UID),
 	}
+	if archive := in.ExternalArchive(); archive.Master {
+		instance.ExternalArchive = archive.RestoreCommand
+	}
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {
 		instance.Timeline = max(instance.Timeline, promotion.Created) // pg_control has it only after a checkpoint
 	}

@@ -4,24 +4,29 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
 
+// restoreCommandReloadMajor is the first version in which a change of restore_command needs no restart.
+const restoreCommandReloadMajor = 14
+
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
 // first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5). Its replay,
-// for which the promotion waits (K22), must not be delayed.
+// for which the promotion waits (K22), must not be delayed, and must include the archive of a standby cluster.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
-	if !in.State.Applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) || in.State.Applied.DelaysReplay() {
+	applied, archive := in.State.Applied, renderer.Instance.ExternalArchive
+	lacksArchive := archive != "" && !applied.RestoresWith(archive)
+	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
+		return stop(in, Because(event.BeforePromotion))
+	}
+	if lacksArchive || !applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) || applied.DelaysReplay() {
 		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
-		if applied := in.State.Applied; applied != nil && applied.Recovery != nil {
-			// The promotion of a standby cluster replays the rest of its archive (doc/protocol.md K21).
-			config.Recovery.RestoreCommand = applied.Recovery.RestoreCommand
-		}
 		return Reload{
 			Reason:     Because(event.BeforePromotion),
 			Run:        Run{DB: db, Mode: pgconfig.Parked, Config: config},
-			Checkpoint: needsCheckpoint(in.State.Applied, config),
+			Checkpoint: needsCheckpoint(applied, config),
 		}
 	}
 
@@ -35,6 +40,43 @@ func promote(in Input, db *cluster.DB) Step {
 		CatchUp:         !caughtUp,
 		Peers:           catchUpPeers(in, db),
 	}
+}
+
+// ExternalArchive returns what Stored.ExternalArchive must be before the next step. Every member of a standby cluster
+// records it, and keeps it until its data is on a timeline that the cluster may have created. The archive may have
+// another timeline with that number.
+func (in Input) ExternalArchive() state.ExternalArchive {
+	archive, db, observed := in.Stored.ExternalArchive, in.DB(), in.Observed
+	if db == nil || in.Data.Master() == nil {
+		return archive
+	}
+	master, hasData := in.Data.Master(), in.Stored.DB.Holds(db.UID) && observed.Initialized
+	isMaster := hasData && db.UID == master.UID
+
+	if pgconfig.FollowsExternal(master) {
+		settings := master.Spec.FollowConfig.ArchiveRecoverySettings
+		if settings == nil {
+			return state.ExternalArchive{}
+		}
+		return state.ExternalArchive{
+			ClusterUID:     in.Data.Cluster.UID,
+			RestoreCommand: settings.RestoreCommand,
+			Timeline:       master.Status.TimelineID,
+			Master:         isMaster,
+		}
+	}
+
+	isPromoted := hasData && !observed.StandbySignal
+	followedPromotion := hasData && !archive.Master && max(observed.Timeline, observed.LaterTimeline) > archive.Timeline
+	switch {
+	case archive.ClusterUID != in.Data.Cluster.UID, isPromoted, followedPromotion:
+		return state.ExternalArchive{}
+	case !isMaster:
+		archive.Master = false
+	case observed.Sampled || !observed.Running: // otherwise its timeline is unknown
+		archive.Master = true
+	}
+	return archive
 }
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that

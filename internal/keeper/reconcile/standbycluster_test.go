@@ -122,3 +122,53 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 		}
 	}
 }
+
+// doc/protocol.md K22.
+func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
+	const command = "fetch %f %p"
+	// member returns the input of a standby that has recorded the archive, after the cluster's promotion.
+	member := func() Input {
+		in := standbyInput()
+		master := in.Data.Master()
+		master.Status.TimelineID = in.Observed.Timeline
+		master.Spec.FollowConfig = standbyClusterInput(nil, command).DB().Spec.FollowConfig
+		in.Stored.ExternalArchive = in.ExternalArchive()
+		master.Spec.FollowConfig = nil
+		in.Stored.ExternalArchive = in.ExternalArchive()
+		in.Observed.MajorVersion = 15
+		return in
+	}
+
+	for name, tt := range map[string]struct {
+		edit func(*Input)
+		want string
+	}{
+		"a running successor": {func(*Input) {}, command},
+		"a stopped successor": {down, command},
+		"a successor that has reached a later timeline of the archive": {func(in *Input) {
+			in.Stored.ExternalArchive = in.ExternalArchive()
+			down(in)
+			in.Observed.LaterTimeline = 9
+		}, command},
+		"a successor that had followed the promotion": {func(in *Input) { down(in); in.Observed.LaterTimeline = 9 }, ""},
+		"another cluster": {func(in *Input) { down(in); in.Stored.ExternalArchive.ClusterUID = "old" }, ""},
+	} {
+		in := member()
+		elect(&in)
+		tt.edit(&in)
+		run, configures := RunOf(Next(in))
+		if !configures {
+			t.Errorf("%s: %T, want a start or a reload", name, Next(in))
+		} else if got := run.Config.Recovery.Parameters()[pgconfig.RestoreCommand]; got != tt.want {
+			t.Errorf("%s: restore_command = %q, want %q", name, got, tt.want)
+		}
+	}
+
+	in := member()
+	elect(&in)
+	in.Stored.ExternalArchive = in.ExternalArchive()
+	in.Observed.StandbySignal = false
+	if got := in.ExternalArchive().RestoreCommand; got != "" {
+		t.Errorf("restore_command after the promotion = %q, want none", got)
+	}
+}

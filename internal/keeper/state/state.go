@@ -12,17 +12,18 @@ import (
 
 // State is everything that outlives the keeper process. Its maps and slices are never modified, only replaced.
 type State struct {
-	Keeper      Keeper
-	Identity    Identity
-	DB          DB
-	Origin      Origin
-	Promotion   Promotion
-	Followed    Followed
-	UserAccess  UserAccess
-	Rejoin      Rejoin
-	Restored    Restored
-	Reached     Reached
-	MasterSlots MasterSlots
+	Keeper          Keeper
+	Identity        Identity
+	DB              DB
+	Origin          Origin
+	Promotion       Promotion
+	Followed        Followed
+	UserAccess      UserAccess
+	Rejoin          Rejoin
+	Restored        Restored
+	Reached         Reached
+	MasterSlots     MasterSlots
+	ExternalArchive ExternalArchive
 	// Rollouts is the durable part of the reconciler's rollouts.
 	Rollouts pgconfig.Rollouts
 }
@@ -142,6 +143,17 @@ type Followed struct {
 	DB string `json:"db"`
 	// Standby reports that the data last ran as a standby, and that the keeper has not promoted it since.
 	Standby bool `json:"standby,omitempty"`
+}
+
+// ExternalArchive is the archive of a standby cluster's external primary. The cluster data loses it when the cluster is
+// promoted, but whichever member completes the promotion must replay the rest of it (doc/protocol.md K22).
+type ExternalArchive struct {
+	ClusterUID     string `json:"clusterUID"`
+	RestoreCommand string `json:"restoreCommand"`
+	// Timeline is the last one that is known to be the external primary's.
+	Timeline uint64 `json:"timeline"`
+	// Master reports that the data has followed no other DB since, so that any later timeline is the archive's too.
+	Master bool `json:"master,omitempty"`
 }
 
 // UserAccess records that a primary admits no users until its synchronous standbys have caught up, in case the keeper

@@ -34,6 +34,7 @@ func filesOf(s *state.State) []file {
 		{rolloutsFile, &s.Rollouts},
 		{"reachedstate", &s.Reached},
 		{"slotstate", &s.MasterSlots},
+		{"externalstate", &s.ExternalArchive},
 		{"dbstate", &s.DB},
 	}
 }
