@@ -114,6 +114,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		MajorVersion:   dir.MajorVersion,
 		SCRAM:          dir.Scram,
 		StandbySignal:  dir.StandbySignal,
+		InRecovery:     dir.State == postgresql.InArchiveRecovery || dir.State == postgresql.ShutDownInRecovery,
 		BackupComplete: stored.IsCompleteBackup(dir.BackupID),
 		Restored:       dir.Incomplete || stored.IsRestoredBackup(dir.BackupID, dir.StandbySignal),
 		Checkpoint:     dir.Checkpoint,

@@ -102,15 +102,26 @@ func TestCrashedStandbyIsPromotedOnItsLastTimeline(t *testing.T) {
 	}
 }
 
+// doc/protocol.md K4.
 func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
 	t.Parallel()
-	c, w := writtenSinceSwitchover(t, true)
-	old := c.Data().Cluster.UID
-	adopted := adoptStandby(c)
-	adopted.Start()
-	awaitNormal(c, old)
-	adopted.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
-	w.WantAll(t, adopted.SQL())
+	for name, edit := range map[string]func(dir string) error{
+		"as it is":               func(string) error { return nil },
+		"without standby.signal": func(dir string) error { return os.Remove(filepath.Join(dir, "standby.signal")) },
+		"with the history file of a timeline that it never reached": func(dir string) error {
+			return os.Link(filepath.Join(dir, "pg_wal/00000002.history"), filepath.Join(dir, "pg_wal/00000003.history"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, w := writtenSinceSwitchover(t, true)
+			adopted := adoptStandby(c)
+			must(t, edit(adopted.PGDir()))
+			adopted.Start()
+			c.AwaitMaster(waitTimeout, adopted)
+			w.WantAll(t, adopted.SQL())
+		})
+	}
 }
 
 // secondSegment returns the path of the second segment of timeline 2, which has commits before and after it.
@@ -136,20 +147,6 @@ func TestAdoptedStandbyWithGapIsNotPromoted(t *testing.T) {
 
 	must(t, os.Rename(segment+".lost", segment))
 	adopted.Restart()
-	c.AwaitMaster(waitTimeout, adopted)
-	w.WantAll(t, adopted.SQL())
-}
-
-// doc/protocol.md K4. The history file is that of a timeline which branched off before the last commits.
-func TestStandbyWithForeignHistoryFileIsPromotedWithAllWAL(t *testing.T) {
-	t.Parallel()
-	c, w := writtenSinceSwitchover(t, true)
-	adopted := adoptStandby(c)
-	history, err := os.ReadFile(filepath.Join(adopted.PGDir(), "pg_wal", "00000002.history"))
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(adopted.PGDir(), "pg_wal", "00000003.history"), history, 0o600))
-
-	adopted.Start()
 	c.AwaitMaster(waitTimeout, adopted)
 	w.WantAll(t, adopted.SQL())
 }

@@ -69,6 +69,8 @@ type Observed struct {
 	SCRAM bool
 	// StandbySignal reports that the data directory has the file standby.signal.
 	StandbySignal bool
+	// InRecovery reports that pg_control shows the state of a standby.
+	InRecovery bool
 	// BackupComplete reports that the data directory is the finished base backup of the resync in progress.
 	BackupComplete bool
 	// Restored reports that the data is from an unfinished restore or initdb. It may be of any cluster or timeline, and

@@ -36,8 +36,10 @@ func adopt(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: Because(event.NoExistingData, in.Process.Setup.DataDir)}
 	}
 
+	// If an operator has removed standby.signal, crash recovery may end on the timeline in pg_control (K22).
+	wouldMissTimeline := in.Observed.InRecovery && in.Observed.LaterTimeline != 0
 	mode := pgconfig.ModeOf(in.Data, db)
-	if mode == pgconfig.Primary && in.Observed.StandbySignal {
+	if mode == pgconfig.Primary && (in.Observed.StandbySignal || wouldMissTimeline) {
 		mode = pgconfig.Parked // it is promoted afterwards
 	}
 
