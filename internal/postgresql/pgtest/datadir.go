@@ -72,10 +72,11 @@ func (dir DataDir) LastRecord(ctx context.Context, replayed wal.LSN) (timeline u
 	if i.data == nil {
 		return 0, 0, errors.New("no data directory")
 	}
-	if i.data.end() > replayed {
-		end = i.data.end()
+	last := i.data.lastOnDisk()
+	if last.end > replayed {
+		end = last.end
 	}
-	return i.data.timeline.id, end, ctx.Err()
+	return last.timeline.id, end, ctx.Err()
 }
 
 // StandbyMinimums returns zeros: a simulated standby starts with any settings.
