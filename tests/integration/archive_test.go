@@ -355,8 +355,13 @@ func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, old, standby)
 
 	// The promotion ends only after its keeper is dead, so the sentinel never routes clients to it.
+	// It begins only when all WAL is replayed (doc/protocol.md K22). A frozen proxy delays the election until then.
+	c.Proxies[0].Freeze()
+	old.KillBoth()
+	standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
+	standby.SQL().AwaitQuery(waitTimeout, "select pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn()", "true")
 	standby.SignalServer("startup", unix.SIGSTOP)
-	old.Stop()
+	c.Proxies[0].Resume()
 	harness.Await(t, 2*waitTimeout, "the standby is told to promote", func() (string, bool) {
 		_, err := os.Stat(filepath.Join(standby.PGDir(), "promote"))
 		return fmt.Sprint(err), err == nil
