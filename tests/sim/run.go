@@ -170,7 +170,8 @@ func (r run) available(since time.Time) error {
 func (r run) injectFaults() {
 	if r.w.Config.StandbyCluster {
 		r.w.Go(func() {
-			if err := faults.PromoteStandbyCluster(r.w); err != nil && r.w.Context().Err() == nil {
+			nemesis := faults.NewNemesis(r.w, r.check, "cluster promotion")
+			if err := faults.PromoteStandbyCluster(nemesis); err != nil && r.w.Context().Err() == nil {
 				r.check.Failed(err)
 			}
 		})

@@ -41,11 +41,19 @@ const (
 	Reinit        = "reinit"
 )
 
+const manualPromotion = "manual-promotion"
+
 // All returns the table of faults.
 func All() []Fault { return slices.Clone(table) }
 
 // The columns of weights are: Mixed, Crashes, Partitions, Transitions, Transient.
 var table = []Fault{
+	// This comes first, because other faults don't apply to a standby cluster (standbycluster.go).
+	{
+		Name:     "external-archive",
+		Optional: &Optional{Percent: 6, Applies: allowsExternalArchive, Configure: useExternalArchive},
+	},
+
 	// Keepers and PostgreSQL (crashes.go).
 	{Name: "kill-host", Weights: weights(6, 14, 3, 6, 0), Inject: killHost},
 	{Name: "kill-keeper-and-postmaster", Weights: weights(3, 8, 1, 0, 0), Inject: killKeeperAndPostmaster},
@@ -133,7 +141,7 @@ var table = []Fault{
 	{Name: ClusterPause, Weights: weights(12, 12, 12, 12, 12), Inject: pauseCluster, Optional: &Optional{Percent: 20}},
 	{Name: Reinit, Weights: weights(12, 12, 12, 12, 12), Inject: reinit, Optional: &Optional{Percent: 15}},
 	{
-		Name: "manual-promotion", Weights: weights(8, 8, 8, 8, 8), Inject: promoteManually,
+		Name: manualPromotion, Weights: weights(8, 8, 8, 8, 8), Inject: promoteManually,
 		Optional: &Optional{Percent: 15, Applies: allowsManualPromotion},
 	},
 	{

@@ -25,7 +25,8 @@ type Nemesis struct {
 	wg     sync.WaitGroup
 }
 
-// NewNemesis returns a nemesis. The name of the phase seeds its RNG. The caller must call Heal.
+// NewNemesis returns a nemesis. The name of the phase seeds its RNG. A caller that injects random faults
+// must call Heal.
 func NewNemesis(w *world.World, check *invariants.Checker, phase string) *Nemesis {
 	return &Nemesis{World: w, Check: check, RNG: new(w.RNG(phase)), ending: make(chan struct{})}
 }

@@ -125,25 +125,3 @@ func randomizeTimeouts(c *world.Config) {
 	c.Spec.ProxyTimeout = world.SpecDuration(proxyTimeout)
 	c.RecoveryTimeout += 3*proxyTimeout + 3*failInterval + 10*sleepInterval
 }
-
-// PromoteStandbyCluster promotes a standby cluster during the fault period. The external primary
-// may fail before that.
-func PromoteStandbyCluster(w *world.World) error {
-	r, period := w.RNG("cluster promotion"), w.Config.FaultPeriod
-	var err error
-
-	w.Sleep(r.Duration(period/10, period/2))
-	if r.Chance(50) {
-		w.Trace.Printf("fault: kill the external primary")
-		w.KillExternalPrimary()
-		w.Sleep(r.Duration(100*time.Millisecond, 10*time.Second))
-		if r.Chance(50) {
-			w.Trace.Printf("undo: kill the external primary")
-			err = w.RestartExternalPrimary()
-		}
-	}
-
-	w.Sleep(r.Duration(period/10, period/3))
-	w.Operator.Promote()
-	return err
-}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
@@ -19,6 +20,8 @@ type Checker struct {
 
 	w       *world.World
 	commits commitLog
+	// archived is the record that the promotion of a standby cluster must reach; nil before and after that.
+	archived atomic.Pointer[pgtest.Commit]
 
 	// mu guards the fields below. It is held across calls to the instances, so the methods of
 	// pgtest.Watcher, which an instance calls with its own lock held, must not take it.
@@ -109,6 +112,13 @@ func (c *Checker) AllowReinitOfLast(db string) {
 	c.maintenance.expendable[db] = true
 }
 
+// ExpectArchiveRestored requires that the next primary has all that the archive has now (I18).
+func (c *Checker) ExpectArchiveRestored() {
+	if last, ok := c.w.Postgres.LastArchived(); ok {
+		c.archived.Store(&last)
+	}
+}
+
 // EndLegacyTolerance enforces all invariants again, starting from the data that the master has
 // now. It reports whether any were suspended.
 func (c *Checker) EndLegacyTolerance() bool {
@@ -138,8 +148,15 @@ func (c *Checker) Committed(commit pgtest.Commit) { c.commits.add(commit) }
 
 // BecamePrimary implements [pgtest.Watcher].
 func (c *Checker) BecamePrimary(node string, promoted bool) {
-	if node != world.ExternalHost && isStandbyCluster(c.w.ClusterData()) {
+	h := c.w.Host(node)
+	if h == nil {
+		return
+	}
+	if isStandbyCluster(c.w.ClusterData()) {
 		c.Failf(StandbyCluster, "%s became a primary (promoted: %t) in a standby cluster", node, promoted)
+	}
+	if last := c.archived.Swap(nil); last != nil && !h.Instance.Holds(*last) {
+		c.Failf(WholeArchive, "%s was promoted without the WAL up to %s, which the archive had", h.Keeper, last.LSN)
 	}
 }
 

@@ -56,10 +56,11 @@ func Healthy(w *world.World) error {
 
 func allStreaming(w *world.World) error {
 	for _, h := range w.Hosts() {
+		onlyRestores := w.Config.ExternalSource == world.ArchiveOnly && h.Keeper == w.MasterKeeper()
 		switch state := h.Instance.State(); {
 		case state.Primary:
 			return fmt.Errorf("%s runs a primary", h.Keeper)
-		case !state.Ready || !state.Streaming:
+		case !state.Ready || !(state.Streaming || onlyRestores):
 			return fmt.Errorf("%s is not streaming", h.Keeper)
 		}
 	}

@@ -26,9 +26,10 @@ const (
 	BoundedOutage        ID = "I13"
 	CatchUp              ID = "I15"
 	HonestStatus         ID = "I16"
+	WholeArchive         ID = "I18"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
-	PromotionAtEnd       ID = "K4"
+	PromotionAtEnd       ID = "K22"
 	SessionsOutliveLease ID = "L2"
 	ServiceWithoutStore  ID = "L3"
 	ElectionOrder        ID = "S2"
@@ -74,6 +75,7 @@ func All() []Invariant {
 		{BoundedOutage, "after a single fault, writes resume within the protocol's timeouts", false},
 		{CatchUp, "a standby that is ahead of the elected one follows it without a resync", false},
 		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
+		{WholeArchive, "a standby cluster is promoted with its whole archive", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
 		{PromotionAtEnd, "a promotion discards no WAL that is on the instance's disk", false},

@@ -1,7 +1,6 @@
 package world
 
 import (
-	"fmt"
 	"net"
 	"time"
 
@@ -50,7 +49,9 @@ type Config struct {
 	Zones            []string // by keeper; may be shorter than Keepers
 	Priorities       []int    // by keeper; as long as Zones
 
-	StandbyCluster bool // the cluster follows an external primary until it is promoted
+	StandbyCluster bool           // the cluster follows an external primary until it is promoted
+	ExternalSource ExternalSource // of a standby cluster
+
 	Hostnames      bool // keepers advertise names, so that their addresses can change
 	MonitorDisks   bool // keepers measure their volumes
 	PartialRecords bool // WAL may be flushed and sent up to the middle of a record
@@ -195,9 +196,7 @@ func (c *Config) initialSpec() *cluster.Spec {
 		spec.InitMode = new(cluster.InitPITR)
 		spec.Role = new(cluster.RoleStandby)
 		spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: net.JoinHostPort(ExternalHost, PostgresPort)}
-		spec.StandbyConfig = &cluster.StandbyConfig{StandbySettings: &cluster.StandbySettings{
-			PrimaryConninfo: fmt.Sprintf("host=%s port=%s", ExternalHost, PostgresPort),
-		}}
+		spec.StandbyConfig = c.ExternalSource.standbyConfig()
 	}
 	return &spec
 }

@@ -2,16 +2,41 @@ package world
 
 import (
 	"fmt"
-	"net"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgtest"
 )
 
 // ExternalHost is the node of the primary that a standby cluster follows.
 const ExternalHost = "10.0.9.9"
+
+// rowsPerArchivedFile makes the external primary archive more slowly than restore_command restores. Otherwise a
+// promotion would never end.
+const rowsPerArchivedFile = 10
+
+// An ExternalSource is how a standby cluster gets the WAL of the external primary.
+type ExternalSource int
+
+// The sources of a standby cluster.
+const (
+	StreamingOnly ExternalSource = iota
+	ArchiveOnly
+	StreamingAndArchive
+)
+
+func (s ExternalSource) standbyConfig() *cluster.StandbyConfig {
+	config := &cluster.StandbyConfig{}
+	if s != ArchiveOnly {
+		conninfo := fmt.Sprintf("host=%s port=%s", ExternalHost, PostgresPort)
+		config.StandbySettings = &cluster.StandbySettings{PrimaryConninfo: conninfo}
+	}
+	if s != StreamingOnly {
+		config.ArchiveRecoverySettings = &cluster.ArchiveRecoverySettings{RestoreCommand: "cp /archive/%f %p"}
+	}
+	return config
+}
 
 // startExternalPrimary creates the external primary, and a client that writes to it.
 func (w *World) startExternalPrimary() error {
@@ -25,9 +50,12 @@ func (w *World) startExternalPrimary() error {
 
 	w.Go(func() {
 		r := w.RNG("external client")
-		for row := 1; w.ctx.Err() == nil; row++ {
+		for row := int64(1); w.ctx.Err() == nil; row++ {
 			w.Sleep(r.Duration(50*time.Millisecond, 300*time.Millisecond))
-			insert(w.external, row)
+			_ = w.external.Insert(row) // it may be down
+			if row%rowsPerArchivedFile == 0 {
+				w.external.SwitchWAL()
+			}
 		}
 	})
 	return nil
@@ -38,7 +66,19 @@ func (w *World) KillExternalPrimary() { w.external.Kill(true) }
 
 // RestartExternalPrimary starts that primary after it was killed.
 func (w *World) RestartExternalPrimary() error {
-	return w.external.Postmaster().Start(w.ctx, conf.Config{HBA: []string{"host all all 0.0.0.0/0 md5"}}, false)
+	config := conf.Config{
+		Parameters: map[string]string{"archive_mode": "on", conf.ArchiveCommand: "cp %p /archive/%f"},
+		HBA:        []string{"host all all 0.0.0.0/0 md5"},
+	}
+	return w.external.Postmaster().Start(w.ctx, config, false)
+}
+
+// ArchiveExternalWAL makes that primary archive this many files at once, if it is running.
+func (w *World) ArchiveExternalWAL(files int) {
+	w.Trace.Printf("fault: the external primary archives %d files", files)
+	for range files {
+		w.external.SwitchWAL()
+	}
 }
 
 // GiveAddressAway starts a primary of another cluster at the IP address of a host, which gets a new one.
@@ -76,14 +116,3 @@ func (w *World) GiveAddressAway(h *Host, vacate func()) (giveBack func(), err er
 
 // Writable returns a channel that is closed once the cluster is not, or no longer, a standby cluster.
 func (w *World) Writable() <-chan struct{} { return w.writable }
-
-// insert tries to insert a row over a direct connection.
-func insert(instance *pgtest.Instance, row int) {
-	client, server := net.Pipe()
-	defer func() { _ = client.Close() }()
-
-	instance.Serve(server, fmt.Sprintf("external %d", row))
-	if pgtest.Login(client) == nil {
-		_, _ = roundTrip(client, fmt.Sprintf("I %d\n", row)) // the instance may be down
-	}
-}
