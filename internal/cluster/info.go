@@ -46,6 +46,8 @@ type KeeperInfo struct {
 	Progress uint64 `json:"progress,omitempty"`
 	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
+	// MasterPosition is nil unless the keeper has read a position from the master.
+	MasterPosition *MasterPosition `json:"masterPosition,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
@@ -278,6 +280,9 @@ type ProxyInfo struct {
 	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
 	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON
+	// Served is how long before this heartbeat a client last sent a request that the master has answered; 0 if none has
+	// on this route (doc/protocol.md S22).
+	Served time.Duration `json:"served,omitempty"` // nanoseconds in JSON
 	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets. It counts like Refused.
 	Unanswered string `json:"unanswered,omitempty"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.

@@ -14,6 +14,7 @@ import (
 
 // info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
 func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
+	masterPosition := k.masterWatch.MasterPosition() // before the standby's own position
 	s, activity := k.status.load(), k.conditions.activity.get()
 	in := s.input(k.opts.Clock())
 	canBeMaster, canBeSync := k.opts.CanBeMaster, k.opts.CanBeSynchronousReplica
@@ -34,6 +35,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 		PostgresBinaryVersion: k.binaryVersion(),
 		PostgresState:         k.postgresState(s, in),
+		MasterPosition:        masterPosition,
 		Foreign:               foreignData(s, in),
 
 		Stopping:   s.shutdown.stopping,

@@ -206,6 +206,7 @@ func (k *Keeper) createComponents() (err error) {
 		Cluster:     k.reader,
 		Monitor:     k.monitor,
 		Store:       o.Store,
+		Saved:       k.stored,
 		Prober:      o.Prober,
 		AsSuperuser: k.credentials.AsSuperuser,
 		DialPeer:    o.DialPeer,

@@ -3,6 +3,8 @@ package postgresql
 import (
 	"context"
 	"errors"
+
+	"stolon/internal/postgresql/wal"
 )
 
 // ErrNotListening reports that a host has responded, but no PostgreSQL listens at the address.
@@ -13,8 +15,9 @@ var ErrOtherServer = errors.New("another server has the address")
 
 // A PeerSession is an idle session on another instance. It is not safe for concurrent use.
 type PeerSession interface {
-	// Ping sends an empty query. After an error the session can only be closed.
-	Ping(ctx context.Context) error
+	// Ping returns the flush position of a primary, or 0 if the server has answered without one. After an error the
+	// session can only be closed.
+	Ping(ctx context.Context) (wal.LSN, error)
 	// Close ends the session without waiting for the server.
 	Close()
 }

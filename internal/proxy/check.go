@@ -321,6 +321,9 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 	fault, sinceAlive := p.relay.TargetStatus()
 	if route := p.route(); route.Enabled {
 		info.MasterSeen = sinceAlive
+		if answered := p.relay.LastAnswered(); !answered.IsZero() {
+			info.Served = max(p.opts.Clock.Since(answered), 1)
+		}
 		switch fault {
 		case backend.Refused:
 			info.Refused = route.DB

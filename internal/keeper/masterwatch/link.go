@@ -32,7 +32,7 @@ type target struct {
 // has none.
 func targetOf(view clusterview.View) target {
 	own := view.DB()
-	if own == nil || own.Spec.InitMode != cluster.InitNone || !view.Settings().FastFailover {
+	if own == nil || own.Spec.InitMode != cluster.InitNone {
 		return target{}
 	}
 	master := view.Data.Master()
@@ -63,7 +63,7 @@ type link struct {
 	// ping makes the goroutine that owns the session send a ping, with the given timeout.
 	ping chan time.Duration
 
-	probing  bool // the target is known to refute suspicions
+	refutes  bool // the target is known to refute suspicions
 	evidence suspicion.Evidence
 }
 
@@ -84,17 +84,20 @@ func (w *Watcher) retarget(ctx context.Context, view clusterview.View) {
 	w.link = l
 	l.start(func(ctx context.Context) {
 		if w.canBeSuspected(ctx, l.keeper) {
-			w.deliver(func(mono.Time) { l.probing = true })
+			w.deliver(func(mono.Time) { l.refutes = true })
 			w.holdKeeperConnection(ctx, l)
 		}
 	})
 }
 
 // probe sends the probes that are due, and returns when the next ones are.
-func (w *Watcher) probe(now mono.Time, timing suspicion.Timing) mono.Time {
+func (w *Watcher) probe(now mono.Time, view clusterview.View, timing suspicion.Timing) mono.Time {
 	l := w.link
-	if l == nil || !l.probing {
+	if l == nil {
 		return suspicion.Never
+	}
+	if hasPeerPort := !view.Data.Keepers[l.keeper].Status.Peer.IsZero(); !hasPeerPort && !l.refutes {
+		return suspicion.Never // its keeper runs 0.17
 	}
 
 	probes, next := l.evidence.NextProbes(now, timing)
@@ -153,14 +156,20 @@ func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
 		}
 
 		pingCtx, cancel := context.WithTimeout(ctx, timeout)
-		err := session.Ping(pingCtx)
+		pingedAt := w.clock()
+		position, err := session.Ping(pingCtx)
 		closed := pingCtx.Err() == nil
 		cancel()
 		if err != nil {
 			w.deliver(func(mono.Time) { l.evidence.SessionEnded(closed) })
 			return
 		}
-		w.deliver(l.evidence.PingAnswered)
+		w.deliver(func(now mono.Time) {
+			l.evidence.PingAnswered(now)
+			if position != 0 && l.db == w.position.db {
+				w.position.latest = reading{position: position, at: pingedAt}
+			}
+		})
 	}
 }
 

@@ -22,7 +22,10 @@ const (
 
 // suspect makes the call that is due on the keeper's own suspicion, and returns when the next one is.
 func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
-	loss := w.loss()
+	var loss suspicion.Loss
+	if w.link != nil && w.link.refutes && view.Settings().FastFailover {
+		loss = w.loss()
+	}
 	s := cluster.Suspicion{BootUUID: view.BootUUID, Cause: loss.Cause, Lost: now.Sub(loss.Since)}
 	if l := w.link; l != nil {
 		s.ClusterUID, s.DB, s.MasterBootUUID = l.clusterUID, l.db, l.bootUUID

@@ -1,6 +1,6 @@
 // Package masterwatch is a keeper's part of the failure detector (doc/protocol.md D1 to D5). It probes the master,
 // writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
-// answer of the local PostgreSQL.
+// answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //
 // Start with Watcher.Run. Package suspicion makes the decisions. One goroutine owns their state; it starts another for
 // each call that may block, whose result returns to it through a queue.
@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/masterwatch/suspicion"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
@@ -37,6 +38,7 @@ type Options struct {
 	Cluster     *clusterview.Reader
 	Monitor     *monitor.Monitor
 	Store       *store.Client
+	Saved       *statefile.Store
 
 	// Prober may be nil. The keeper then only refutes the suspicions against its own DB.
 	Prober Prober
@@ -67,6 +69,8 @@ type Watcher struct {
 	status  atomic.Pointer[Status]
 	calls   sync.WaitGroup
 
+	sharedPosition atomic.Pointer[positionTracker] // a copy of position
+
 	mu      sync.Mutex
 	results []result
 
@@ -76,6 +80,9 @@ type Watcher struct {
 	refuter      suspicion.Refuter
 	healthySince mono.Time
 	suspectedAt  mono.Time
+	position     positionTracker
+	saving       bool // the position
+	savedAt      mono.Time
 }
 
 // A result records the outcome of a call, in Run's goroutine.
@@ -85,6 +92,7 @@ type result func(now mono.Time)
 func New(o Options) *Watcher {
 	w := &Watcher{opts: o, clock: o.Transitions.Clock, metrics: newMetrics()}
 	w.status.Store(&Status{})
+	w.sharedPosition.Store(&positionTracker{})
 	return w
 }
 
@@ -111,7 +119,8 @@ func (w *Watcher) Run(ctx context.Context) {
 		w.retarget(ctx, view)
 		w.observeInstance(now, view, observation)
 
-		next := min(w.probe(now, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view, timing))
+		next := min(w.probe(now, view, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view, timing))
+		w.trackPosition(now, view, observation.Report.Began)
 		w.updateStatus(now, timing)
 		delay = min(next.Sub(now), view.Settings().SleepInterval.Duration)
 	}

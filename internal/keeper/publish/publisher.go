@@ -158,6 +158,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	info.BaseBackup = nil
 	info.Progress = 0
 	info.Checkup = nil
+	info.MasterPosition = nil
 	if info.PostgresState == nil {
 		return info
 	}

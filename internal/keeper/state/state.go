@@ -24,6 +24,8 @@ type State struct {
 	Reached         Reached
 	MasterSlots     MasterSlots
 	ExternalArchive ExternalArchive
+	// MasterPosition is zero unless the position is current.
+	MasterPosition MasterPosition
 	// Rollouts is the durable part of the reconciler's rollouts.
 	Rollouts pgconfig.Rollouts
 }
@@ -200,6 +202,12 @@ type Reached struct {
 	// the loss; otherwise 0. Losses is how many the cluster had recorded at that start.
 	Lost   wal.LSN `json:"lost,omitempty"`
 	Losses int     `json:"losses,omitempty"`
+}
+
+// MasterPosition is the position that the keeper of a standby last read from its master (doc/protocol.md S22).
+type MasterPosition struct {
+	DB       string  `json:"db"`
+	Position wal.LSN `json:"position"`
 }
 
 // MasterSlots records that the replication slots in the data directory are from its time as master

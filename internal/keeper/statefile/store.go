@@ -35,6 +35,7 @@ func filesOf(s *state.State) []file {
 		{"reachedstate", &s.Reached},
 		{"slotstate", &s.MasterSlots},
 		{"externalstate", &s.ExternalArchive},
+		{"masterstate", &s.MasterPosition},
 		{"dbstate", &s.DB},
 	}
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/identity"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/tcpdial"
 )
 
@@ -85,11 +85,18 @@ func (c *Client) OpenPeerSession(
 type peerSession struct{ session *session }
 
 // Ping never reconnects, because another server might answer.
-func (s *peerSession) Ping(ctx context.Context) error {
+func (s *peerSession) Ping(ctx context.Context) (wal.LSN, error) {
 	if s.session.current == nil {
-		return net.ErrClosed
+		return 0, net.ErrClosed
 	}
-	return s.session.attempt(ctx, func(ctx context.Context, conn *sql.Conn) error { return conn.PingContext(ctx) })
+
+	var position nullLSN
+	err := s.session.attempt(ctx,
+		selectValue(&position, "select case when not pg_is_in_recovery() then pg_current_wal_flush_lsn()::text end"))
+	if !breaksConnection(err) {
+		return position.lsn, nil // an error of the query is an answer too
+	}
+	return 0, err
 }
 
 func (s *peerSession) Close() { s.session.disconnect() }

@@ -19,7 +19,7 @@ import (
 //
 //	I <row>   A                       committed and acknowledged
 //	R         V <host> <index> <serial>   the last row that is visible; index -1: none
-//	P         A                       an empty query
+//	P         A [position]            a ping; a primary sends its flush position
 //	          E <why>                 failed
 //
 // If the connection closes without a reply, the outcome is unknown.
@@ -227,7 +227,10 @@ func (b *backend) ping(srv *server) string {
 	if srv.hasExited() {
 		return ""
 	}
-	return "A\n"
+	if !srv.primary {
+		return "A\n"
+	}
+	return fmt.Sprintf("A %d\n", uint64(srv.data.end()))
 }
 
 func (b *backend) read(srv *server) string {

@@ -13,6 +13,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/postgresql/wal"
 )
 
 const (
@@ -88,9 +89,11 @@ func (p Prober) startUp(ctx context.Context, peer postgresql.Source, user string
 
 type peerSession struct{ conn net.Conn }
 
-func (s *peerSession) Ping(ctx context.Context) error {
-	_, err := exchange(ctx, s.conn, "P\n")
-	return err
+func (s *peerSession) Ping(ctx context.Context) (wal.LSN, error) {
+	reply, err := exchange(ctx, s.conn, "P\n")
+	var position uint64
+	_, _ = fmt.Sscanf(reply, "A %d", &position) // a standby sends none
+	return wal.LSN(position), err
 }
 
 func (s *peerSession) Close() { _ = s.conn.Close() }

@@ -33,6 +33,7 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o.observeDBs()
 	o.observeProxies()
 	o.observeGrants()
+	o.observeService(storeRecovered)
 }
 
 // observeEmptyStore forgets the cluster. Proxies may still have clients, so they are kept.

@@ -20,6 +20,8 @@ type State struct {
 	DBs     map[string]DBObservation
 	Proxies map[string]ProxyObservation
 
+	// Service is the evidence of how old the master's last known position is.
+	Service ServiceObservation `json:",omitzero"`
 	// Suspicion is the confirmed suspicion against the master.
 	Suspicion SuspicionObservation `json:",omitzero"`
 

@@ -30,6 +30,7 @@ func (s *State) WriteDue(settings cluster.Settings) mono.Time {
 func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 	if s.Store.responseOverdue(&settings, now) || s.Store.writeOverdue(&settings, now) {
 		s.resetTimeouts(now)
+		s.Service.recordGap(now)
 	}
 	s.Store.LastResponse = now
 	s.Store.LastWrite = now

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 )
@@ -28,6 +29,7 @@ const (
 	Diverged      Reason = "data diverged from the master's"
 	NotInSync     Reason = "not known to have every acknowledged commit"
 	Lagging       Reason = "lag exceeds maxStandbyLag"
+	LagUnknown    Reason = "lag unknown, because the master may have served long after its last known position"
 	OtherTimeline Reason = "not on the master's timeline"
 	Superseded    Reason = "another standby is on a later timeline"
 )
@@ -154,7 +156,7 @@ func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
 		return 0, NotConverged
 	case m.State != Ready:
 		return 0, Unhealthy
-	case lagDecides && c.isOnPreviousTimeline(m) && c.lagAcceptable(m):
+	case lagDecides && c.isOnPreviousTimeline(m) && c.checkLag(m) == "":
 		return previousTimeline, ""
 	case m.Timeline != c.Master.Timeline:
 		return 0, OtherTimeline
@@ -162,10 +164,8 @@ func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
 		return masterTimeline, ""
 	case !lagDecides:
 		return 0, NotInSync
-	case !c.lagAcceptable(m):
-		return 0, Lagging
 	}
-	return masterTimeline, ""
+	return masterTimeline, c.checkLag(m)
 }
 
 // targetDisqualifiers returns why the member can't be the target of a switchover, even if it is eligible.
@@ -211,13 +211,36 @@ func (m *Member) mayLackConfirmedCommits() bool {
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
 
-// lagAcceptable reports whether electing the member would lose at most maxStandbyLag. After the
-// fence the master's report may be newer than the member's, which then gets time to report.
-func (c *Cluster) lagAcceptable(m *Member) bool {
+// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason. After
+// the fence the master's report may be newer than the member's, which then gets time to report.
+func (c *Cluster) checkLag(m *Member) Reason {
 	if c.Fenced() && c.Timer.Now <= c.reportDeadline {
 		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline) {
-			return true
+			return ""
 		}
 	}
-	return int64(c.Master.Position)-int64(m.Position) <= int64(c.Settings.MaxStandbyLag)
+
+	end, known := c.masterEnd(m)
+	switch {
+	case int64(end)-int64(m.Position) > int64(c.Settings.MaxStandbyLag):
+		return Lagging
+	case !known:
+		return LagUnknown
+	}
+	return ""
+}
+
+// masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master
+// may have served for longer than proxyTimeout after it (doc/protocol.md S22).
+func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
+	// Keepers of 0.17 neither grant leases nor read the master's position. One whose info has expired looks like them.
+	withLegacy := m.Legacy || (c.Master.Legacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
+	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
+	failed := !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
+	if !failed || withLegacy || neverRouted || c.Master.DB.Spec.Role != cluster.RoleMaster {
+		return c.Master.Position, true
+	}
+
+	read, known := c.Detector.FinalPosition(m.Keeper)
+	return max(c.Master.Position, read), known
 }

@@ -17,6 +17,8 @@ func (c *Cluster) MasterLostCommits() bool { return c.Synchronous() && c.Master.
 // ExplainNoCandidates returns why there is no candidate, and which keepers must return.
 func (c *Cluster) ExplainNoCandidates() string {
 	switch {
+	case !c.Synchronous() && slices.ContainsFunc(c.Members, (*Member).lagIsUnknown):
+		return "it may have served long after its last known position, and no standby is known to have streamed until the end"
 	case !c.Synchronous():
 		return "no other healthy standby is close enough to it"
 	case c.MasterLostCommits():
@@ -42,6 +44,8 @@ func (c *Cluster) ExplainNoCandidates() string {
 	return fmt.Sprintf("only %s every acknowledged commit: one of these keepers must return: %s",
 		holders, strings.Join(keepers, ", "))
 }
+
+func (m *Member) lagIsUnknown() bool { return m.Disqualifiers.Has(LagUnknown) }
 
 // holdsAllCommits reports whether the member may turn out to have every acknowledged commit when it returns.
 func (c *Cluster) holdsAllCommits(m *Member) bool {
@@ -79,7 +83,7 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 		condition = "if none of these keepers can return"
 	}
 	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
-		best.KeeperUID, best.Position, master.Position)
+		best.KeeperUID, best.Position, c.LastKnownPosition())
 	return loss, []event.Action{{
 		Do:         "continue with this data and lose all later commits, " + condition,
 		Command:    event.AdoptCommand(best.KeeperUID),
@@ -112,7 +116,7 @@ func (c *Cluster) Evidence(winner *Member) *event.Evidence {
 	evidence := &event.Evidence{
 		Facts:       []string{fmt.Sprintf("%s had WAL up to %s and was elected", winner.KeeperUID, winner.Position)},
 		Synchronous: c.Synchronous(),
-		Behind:      uint64(max(c.Master.Position, winner.Position) - winner.Position),
+		Behind:      uint64(max(c.LastKnownPosition(), winner.Position) - winner.Position),
 	}
 	if shutdown := c.shutdownPosition(); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown
@@ -135,6 +139,17 @@ func (c *Cluster) Evidence(winner *Member) *event.Evidence {
 		evidence.Facts = append(evidence.Facts, fact)
 	}
 	return evidence.Bounded()
+}
+
+// LastKnownPosition returns the highest position that the master has reported, or that a keeper has read from it.
+func (c *Cluster) LastKnownPosition() wal.LSN {
+	position := c.Master.Position
+	for _, m := range c.Members {
+		if read := m.Keeper.Info.MasterPosition; read != nil && read.DB == c.Master.UID {
+			position = max(position, read.Position)
+		}
+	}
+	return position
 }
 
 // shutdownPosition returns the start of the master's shutdown checkpoint, or 0 if it is not known

@@ -230,7 +230,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	old, clusterUID := c.Master, d.data.Cluster.UID
 	elected := winner.Event(event.MasterElected, fmt.Sprintf(
 		"replaces keeper %s (%s); position %s, the old master's last known position %s",
-		old.KeeperUID, why, winner.Position, old.Position))
+		old.KeeperUID, why, winner.Position, c.LastKnownPosition()))
 	elected.Evidence = c.Evidence(winner)
 	d.emit(elected)
 

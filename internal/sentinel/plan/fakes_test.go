@@ -24,6 +24,7 @@ type fakeKeeper struct {
 	partitioned, outOfSync, impostor, alwaysStreams bool
 	ignoresSwitchover, shutdownFails, shutdownHangs bool
 
+	withoutStore  bool
 	foreign       *cluster.ForeignData
 	needsResync   string // the UID of the DB that can't follow
 	override      string
@@ -37,6 +38,10 @@ type fakeKeeper struct {
 	history        []cluster.TimelineHistory
 	oldestSegment  string
 	segmentSize    uint64
+
+	// What it has last read from the master, and when.
+	read   cluster.MasterPosition
+	readAt mono.Time
 
 	report    *cluster.PostgresState
 	progress  *cluster.SwitchoverProgress
@@ -63,6 +68,8 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 	}
 	if !k.legacy {
 		info.Protocol = cluster.CurrentProtocol
+		k.readMaster(w)
+		info.MasterPosition = k.masterPosition(w)
 	}
 	if k.downtime {
 		info.Downtime = "restart for a parameter"
@@ -79,6 +86,32 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		}
 	}
 	return info
+}
+
+// readMaster reads the position of a running master, unless the keeper is partitioned from it.
+func (k *fakeKeeper) readMaster(w *world) {
+	uid := w.cd.Cluster.Status.Master
+	master := w.keeperOf(uid)
+	if master == nil || master == k || k.partitioned {
+		return
+	}
+	if !master.unhealthy && (!master.silent || master.withoutStore) {
+		k.read, k.readAt = cluster.MasterPosition{DB: uid, Position: master.position}, w.now
+	}
+}
+
+// masterPosition returns what readMaster has read. Only a master that was killed refuses connections.
+func (k *fakeKeeper) masterPosition(w *world) *cluster.MasterPosition {
+	master, read := w.keeperOf(k.read.DB), k.read
+	if master == nil {
+		return nil
+	}
+
+	read.Age = w.now.Sub(k.readAt)
+	if master.dead && !k.partitioned {
+		read.DownFor = read.Age
+	}
+	return &read
 }
 
 func (k *fakeKeeper) publishedReport() *cluster.PostgresState {
@@ -236,6 +269,7 @@ type fakeProxy struct {
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
+	servedAt    mono.Time
 }
 
 func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
@@ -247,6 +281,9 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	}
 	if p.staleGeneration != 0 {
 		info.Generation = p.staleGeneration
+	}
+	if !p.servedAt.IsZero() {
+		info.Served = max(w.now.Sub(p.servedAt), 1)
 	}
 	if p.granted {
 		info.LeaseMode = cluster.LeaseShort

@@ -174,7 +174,12 @@ func (w *world) timeCommands() commands {
 			}
 		},
 		// store-outage D: no process reaches the store for D.
-		"store-outage": func(a arguments) { w.now = w.now.Add(w.duration(a[0])) },
+		"store-outage": func(a arguments) {
+			w.now = w.now.Add(w.duration(a[0]))
+			for _, k := range w.keepers {
+				k.readMaster(w)
+			}
+		},
 	}
 }
 
@@ -207,6 +212,8 @@ func (w *world) processCommands() commands {
 		"unsilence": w.eachProcess(
 			func(k *fakeKeeper) { k.silent, k.dead = false, false },
 			func(p *fakeProxy) { p.silent = false }),
+		// lose-store: keepers are silent, but their PostgreSQL answers the other keepers.
+		"lose-store": w.eachKeeper(func(k *fakeKeeper) { k.silent, k.withoutStore = true, true }),
 		// expire: the keys of silent processes expire.
 		"expire": eachUID(func(uid string) {
 			delete(w.proxyInfos, uid)
@@ -321,6 +328,8 @@ func (w *world) proxyFaults() commands {
 		// granted, not-granted: whether all keepers grant their leases.
 		"granted":     w.eachProxy(func(p *fakeProxy) { p.granted = true }),
 		"not-granted": w.eachProxy(func(p *fakeProxy) { p.granted = false }),
+		// served: the master has just answered one of their clients.
+		"served": w.eachProxy(func(p *fakeProxy) { p.servedAt = w.now }),
 		// stale-route: they keep publishing the previous generation of the route.
 		"stale-route": w.eachProxy(func(p *fakeProxy) { p.staleGeneration = w.cd.Proxy.Generation - 1 }),
 	}

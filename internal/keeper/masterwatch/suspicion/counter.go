@@ -55,6 +55,9 @@ type progress struct {
 	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
 }
 
+// Count returns the count of the suspicion that is in the store, as far as that is known, or 0.
+func (c *Counter) Count() int { return c.count }
+
 // ProbeSent records that a probe was sent. A gap begins only then, so the time for which the store or this process
 // has stalled doesn't count against the master.
 func (c *Counter) ProbeSent(now mono.Time) {

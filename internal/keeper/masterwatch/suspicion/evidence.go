@@ -38,7 +38,7 @@ const (
 
 // Probes are the requests that are due.
 type Probes struct {
-	Ping    bool // an empty query on the session
+	Ping    bool // a query on the session
 	Connect bool // a new connection, without a login
 	Login   bool // a new session
 	Sample  bool // of the local standby, which may still receive WAL

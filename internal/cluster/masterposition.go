@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"time"
+
+	"stolon/internal/postgresql/wal"
+)
+
+// MasterPosition is the position that a standby's keeper last read from the master's PostgreSQL. Unlike the master's
+// own report, it stays current without the store and without the master's keeper (doc/protocol.md S22).
+type MasterPosition struct {
+	DB string `json:"db"`
+	// Position was read before the standby's own position in the same heartbeat.
+	Position wal.LSN `json:"position"`
+	// Age is how long before the heartbeat it was read, in nanoseconds.
+	Age time.Duration `json:"age,omitempty"`
+	// DownFor is for how long the master has refused connections, or an unrefuted suspicion has stood; otherwise 0.
+	DownFor time.Duration `json:"downFor,omitempty"`
+	// Inherited reports that an earlier process of the keeper has read the position, and that it was current when that
+	// process ended. Age then counts from when this process could first grant a lease.
+	Inherited bool `json:"inherited,omitempty"`
+}
+
+// MaxPositionAge returns for how long a master may have served after a position from which a lag is measured. That is
+// proxyTimeout, unless positions are reported less often.
+func (s Settings) MaxPositionAge() time.Duration {
+	return max(s.ProxyTimeout.Duration, 2*s.SleepInterval.Duration)
+}
