@@ -172,6 +172,9 @@ type PostgresState struct {
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`
+	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted (doc/protocol.md
+	// K23).
+	AwaitsSnapshot bool `json:"awaitsSnapshot,omitempty"`
 	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.
 	// It decreases only if WAL was lost. It is 0 while a standby still replays the WAL that it had at its
 	// start.

@@ -53,6 +53,7 @@ const (
 	MasterSwitchoverPending Code = "handover-pending"
 	PostmasterNotReaped     Code = "postmaster-not-reaped"
 	NotAcceptingConnections Code = "not-accepting-connections"
+	AwaitsSnapshot          Code = "awaits-snapshot"
 	SyncStandbysBehind      Code = "sync-standbys-behind"
 	RestartQueued           Code = "restart-queued"
 	RecoveringLocally       Code = "recovering-locally"
@@ -235,6 +236,10 @@ var keeperEvents = []Definition{
 	{
 		Code: NotAcceptingConnections, Class: ClassReason, Severity: Info,
 		Text: "waiting for the instance to accept connections",
+	},
+	{
+		Code: AwaitsSnapshot, Class: ClassReason, Severity: Info,
+		Text: "it accepts no connections until a master sends a complete snapshot of the running transactions",
 	},
 	{
 		Code: SyncStandbysBehind, Class: ClassReason, Severity: Info,

@@ -587,6 +587,10 @@ func (f fakeDataDir) ExistingConfig(context.Context) (postgresql.ExistingConfig,
 
 func (f fakeDataDir) RollbackAdoption(context.Context) error { return f.do("roll back", func() {}) }
 
+func (f fakeDataDir) SampleRecovery(context.Context, *postgresql.Sample) (*postgresql.Sample, error) {
+	return nil, nil
+}
+
 func (f fakeDataDir) StandbyMinimums(context.Context) (map[string]int, error) {
 	return map[string]int{
 		"max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,

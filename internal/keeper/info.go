@@ -137,6 +137,10 @@ func hasPublishableSample(s status, now mono.Time) bool {
 		return false
 	}
 
+	if db := s.cluster.DB(); report.AwaitsSnapshot() && db != nil && pgconfig.FollowsExternal(db) {
+		return false // the master of a standby cluster must accept clients
+	}
+
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
 	promotedManually := report.Sample.Primary && s.stored.Followed.Standby && s.masterDB() == nil
@@ -149,12 +153,14 @@ func isStale(s status, now mono.Time) bool {
 }
 
 func addSample(st *cluster.PostgresState, s status) {
-	report, sample := s.instance.Report, s.sample()
+	report := s.instance.Report
+	sample := report.Sample
 
 	st.Generation = report.Generation
 	st.SystemID = sample.SystemID
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
+	st.AwaitsSnapshot = sample.AwaitsSnapshot
 	st.TimelineID = sample.TimelineID
 	st.TimelinesHistory = relevantHistory(sample.History, s.cluster.Data)
 	st.XLogPos = sample.Position

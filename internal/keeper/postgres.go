@@ -6,6 +6,7 @@ import (
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/provision"
+	"stolon/internal/postgresql"
 )
 
 // The three interfaces in this file only combine those of the keeper's components, each of which is declared next to
@@ -39,4 +40,6 @@ type Client interface {
 type DataDirectory interface {
 	provision.DataDirectory
 	stoppedDataDirectory
+
+	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
 }

@@ -136,7 +136,8 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 	}
 
 	if sample := report.Sample; sample != nil {
-		observed.Sampled = true
+		observed.Sampled = !sample.AwaitsSnapshot
+		observed.AwaitsSnapshot = sample.AwaitsSnapshot
 		observed.Primary = sample.Primary
 		observed.Timeline = sample.TimelineID
 		observed.Position = sample.Position
@@ -153,7 +154,12 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 }
 
 // sample returns the instance's last answer, or nil if it didn't answer.
-func (s status) sample() *postgresql.Sample { return s.instance.Report.Sample }
+func (s status) sample() *postgresql.Sample {
+	if s.instance.Report.AwaitsSnapshot() {
+		return nil
+	}
+	return s.instance.Report.Sample
+}
 
 // login returns why new logins to the running instance fail.
 func (s status) login() cluster.Login {

@@ -29,6 +29,9 @@ type Sample struct {
 	AwaitsWAL bool
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
+	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
+	// transactions are running. The sample is then from its files and processes; see datadir.Dir.SampleRecovery.
+	AwaitsSnapshot bool
 	// ReplayWait is what a standby's replay waits for, other than WAL. ReplayCommand names the parameter
 	// if that is a command; the monitor adds that from DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause

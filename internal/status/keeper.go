@@ -74,21 +74,22 @@ type KeeperState string
 
 // States of a keeper that reports.
 const (
-	Running       KeeperState = "running"     // a primary
-	Streaming     KeeperState = "streaming"   // a standby with little lag
-	CatchingUp    KeeperState = "catching up" // a standby with much WAL to receive
-	Replaying     KeeperState = "replaying"   // a standby with much WAL to replay
-	NotStreaming  KeeperState = "no WAL"      // a standby that receives nothing from the master
-	Joining       KeeperState = "joining"     // it is being resynchronized as a standby
-	Copying       KeeperState = "copying"     // it is taking a base backup
-	Restoring     KeeperState = "restoring"
-	Initializing  KeeperState = "initializing"
-	Promoting     KeeperState = "promoting"
-	StartFailing  KeeperState = "can't start"
-	NotReady      KeeperState = "not ready" // PostgreSQL is starting or unresponsive
-	LoginRejected KeeperState = "no login"  // PostgreSQL answers, but its keeper can't log in
-	Parked        KeeperState = "parked"    // the keeper leaves it as it is
-	Idle          KeeperState = "idle"      // a spare
+	Running        KeeperState = "running"     // a primary
+	Streaming      KeeperState = "streaming"   // a standby with little lag
+	CatchingUp     KeeperState = "catching up" // a standby with much WAL to receive
+	Replaying      KeeperState = "replaying"   // a standby with much WAL to replay
+	NotStreaming   KeeperState = "no WAL"      // a standby that receives nothing from the master
+	Joining        KeeperState = "joining"     // it is being resynchronized as a standby
+	Copying        KeeperState = "copying"     // it is taking a base backup
+	Restoring      KeeperState = "restoring"
+	Initializing   KeeperState = "initializing"
+	Promoting      KeeperState = "promoting"
+	StartFailing   KeeperState = "can't start"
+	NotReady       KeeperState = "not ready"       // PostgreSQL is starting or unresponsive
+	LoginRejected  KeeperState = "no login"        // PostgreSQL answers, but its keeper can't log in
+	AwaitsSnapshot KeeperState = "awaits snapshot" // a standby that accepts no connections, but can be promoted
+	Parked         KeeperState = "parked"          // the keeper leaves it as it is
+	Idle           KeeperState = "idle"            // a spare
 )
 
 // States of a keeper that has stopped reporting.
@@ -299,6 +300,8 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 		return Promoting, describeReplayBacklog(info.PostgresState.Stages.Get(cluster.StageReplay))
 	case k.Role == Master:
 		return Running, ""
+	case info.PostgresState.AwaitsSnapshot:
+		return AwaitsSnapshot, event.AwaitsSnapshot.Text()
 	case db.Spec.Role == cluster.RoleMaster:
 		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
 	case receiverDown || b.isDisconnectedFromMaster(db):

@@ -53,6 +53,7 @@ var ErrExited = errors.New("postgres is not running any more")
 type DataDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
+	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
 }
 
 // Client is the part of client.Client that a Monitor uses. It is called concurrently, also while
@@ -104,6 +105,7 @@ type Monitor struct {
 
 	refreshRequested mono.Signal
 	refreshing       *semaphore.Weighted // held during Refresh
+	snapshotWait     snapshotWait        // guarded by refreshing
 	suspensionMu     sync.Mutex          // serializes changes of the suspension of restore_command; taken before mu
 
 	mu        sync.Mutex // guards what follows
@@ -192,6 +194,9 @@ func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
 		if r.Sample, r.impostors, err = m.sample(ctx); err != nil && ctx.Err() == nil {
 			m.log.Debug("the instance does not respond", zap.Error(err))
 			r.Login = postgresql.LoginOf(err)
+		}
+		if r.Sample == nil && r.DataDir.StandbySignal {
+			r.Sample = m.sampleWithoutConnection(ctx, r.DataDir)
 		}
 	}
 	if r.isStandby() && r.DataDir.RunsRestoreCommand {

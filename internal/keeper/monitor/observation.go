@@ -50,7 +50,7 @@ type Report struct {
 	Generation int64
 
 	DataDir postgresql.DataDirStatus
-	// Sample is nil if the instance is not running or doesn't respond.
+	// Sample is nil if the instance is not running or doesn't respond, unless it awaits a snapshot.
 	Sample *postgresql.Sample
 	// Login is why there is no Sample, if the server has ended the keeper's login.
 	Login cluster.Login
@@ -190,6 +190,7 @@ type reportSummary struct {
 	running, sampled, limitsTooLow      bool
 	login                               cluster.Login
 	primary, receiverUp, pendingRestart bool
+	awaitsSnapshot                      bool
 	timeline                            uint64
 }
 
@@ -197,6 +198,7 @@ func (r Report) summary() reportSummary {
 	s := reportSummary{pid: r.DataDir.PID, running: r.DataDir.Running, login: r.Login, limitsTooLow: r.LimitsTooLow}
 	if r.Sample != nil {
 		s.sampled = true
+		s.awaitsSnapshot = r.Sample.AwaitsSnapshot
 		s.primary = r.Sample.Primary
 		s.receiverUp = r.Sample.ReceiverUp
 		s.pendingRestart = r.Sample.PendingRestart

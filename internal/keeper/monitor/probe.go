@@ -60,7 +60,7 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 // may be starting.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation().Report
-	if before.Sample == nil && !before.Login.IsFatal() {
+	if before.AwaitsSnapshot() || (before.Sample == nil && !before.Login.IsFatal()) {
 		*p = prober{}
 		return
 	}

@@ -102,6 +102,8 @@ type Instance struct {
 	Disconnected bool
 	// Timeline is the latest timeline that the data is on, or that its promotion created.
 	Timeline uint64
+	// Sampled reports that the instance accepts connections.
+	Sampled bool
 	// LaterTimeline is the last timeline that stopped data has followed since its last checkpoint, or 0.
 	LaterTimeline uint64
 	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
@@ -131,11 +133,16 @@ type Renderer struct {
 	Rollouts Rollouts
 }
 
+const processTitle = "update_process_title"
+
 // Render returns the configuration with which the instance starts in the given mode. The caller may modify it.
 func (r Renderer) Render(mode Mode, access Access) conf.Config {
 	params, _ := r.baseParameters(r.SyncNames(mode))
 	if mode != Primary {
 		r.raiseToStandbyMinimums(params)
+	}
+	if _, isSet := params[processTitle]; isSet && mode != Primary && !r.Instance.Sampled {
+		params[processTitle] = "on" // it shows whether recovery has exhausted the local WAL (doc/protocol.md K23)
 	}
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry

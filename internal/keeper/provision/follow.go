@@ -56,7 +56,7 @@ func (p *Provisioner) recoverLocally(ctx context.Context, run reconcile.Run) err
 }
 
 func (p *Provisioner) awaitWALEnd(ctx context.Context) error {
-	if err := p.opts.Postmaster.WaitReady(ctx); err != nil {
+	if err := p.waitStarted(ctx); err != nil {
 		return err
 	}
 

@@ -7,6 +7,7 @@ package provision
 
 import (
 	"context"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -140,10 +141,31 @@ func (p *Provisioner) stopAndReset(ctx context.Context) error {
 	return p.opts.Runner.Stop(ctx)
 }
 
-// waitReady waits until the instance accepts connections, or its recovery has not advanced for dbWaitReadyTimeout.
+// snapshotCheckInterval is how often waitStarted checks whether the instance awaits a snapshot.
+const snapshotCheckInterval = time.Second
+
+// waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
 func (p *Provisioner) waitReady(ctx context.Context) error {
 	timeout := p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration
-	return p.opts.Monitor.WhileAdvancing(ctx, timeout, p.opts.Postmaster.WaitReady)
+	return p.opts.Monitor.WhileAdvancing(ctx, timeout, p.waitStarted)
+}
+
+// waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. That may have
+// to come from a master that no longer exists (doc/protocol.md K23).
+func (p *Provisioner) waitStarted(ctx context.Context) error {
+	for {
+		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
+		err := p.opts.Postmaster.WaitReady(attemptCtx)
+		timedOut := attemptCtx.Err() != nil
+		cancel()
+		if err == nil || !timedOut || ctx.Err() != nil {
+			return err
+		}
+
+		if report, err := p.opts.Monitor.Refresh(ctx); err == nil && report.AwaitsSnapshot() && !report.Sample.Recovering {
+			return nil
+		}
+	}
 }
 
 // removeData removes the stopped data directory without keeping it.

@@ -100,6 +100,9 @@ type Observed struct {
 	// Exit describes how an instance that isn't running has ended.
 	Exit Exit
 
+	// AwaitsSnapshot reports that a standby accepts no connections, but can be promoted (doc/protocol.md K23). The
+	// fields from Position on are then from its files.
+	AwaitsSnapshot bool
 	// Sampled reports that the instance has answered the keeper's queries. The remaining fields are from its answer.
 	Sampled  bool
 	Primary  bool
@@ -223,6 +226,7 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		MajorVersion:    observed.MajorVersion,
 		SCRAM:           observed.SCRAM,
 		Running:         observed.Running,
+		Sampled:         observed.Sampled,
 		Recovering:      observed.Recovering,
 		ReceiverDown:    observed.Sampled && !observed.Primary && !observed.ReceiverUp,
 		Disconnected:    observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,

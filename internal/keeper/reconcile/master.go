@@ -25,6 +25,8 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return restart(in, Because(event.LoginsBroken))
 	case listensElsewhere(in):
 		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
+	case observed.AwaitsSnapshot && !observed.Recovering:
+		return promote(in, db)
 	case !observed.Sampled:
 		return Wait{Because(event.NotAcceptingConnections)}
 	case !observed.Primary:

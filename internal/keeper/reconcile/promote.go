@@ -21,7 +21,11 @@ func promote(in Input, db *cluster.DB) Step {
 	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
 		return stop(in, Because(event.BeforePromotion))
 	}
-	if lacksArchive || !applied.HasSyncList(renderer.SyncNames(pgconfig.Parked)) || applied.DelaysReplay() {
+	hasSyncList := applied.HasSyncList(renderer.SyncNames(pgconfig.Parked))
+	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
+		return stop(in, Because(event.BeforePromotion))
+	}
+	if lacksArchive || !hasSyncList || applied.DelaysReplay() {
 		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
 		return Reload{
 			Reason:     Because(event.BeforePromotion),
@@ -92,9 +96,10 @@ func ElectedTimeline(db *cluster.DB) uint64 {
 }
 
 // catchUpPeers returns the standbys that may have more WAL than the elected db (doc/protocol.md K17). After a
-// switchover there are none, because db has replayed the old master's last record.
+// switchover there are none, because db has replayed the old master's last record. Without a connection to db,
+// their histories can't be compared with its own.
 func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
-	if in.electedInSwitchover(db) {
+	if in.electedInSwitchover(db) || in.Observed.AwaitsSnapshot {
 		return nil
 	}
 

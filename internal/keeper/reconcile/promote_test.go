@@ -220,3 +220,32 @@ func TestPromotionIsPreparedOnce(t *testing.T) {
 		},
 	})
 }
+
+// See doc/protocol.md K23.
+func TestStandbyThatAwaitsASnapshot(t *testing.T) {
+	awaiting := func(edit func(*Input)) Input {
+		return standby(func(in *Input) {
+			in.Observed.Sampled, in.Observed.AwaitsSnapshot = false, true
+			in.Observed.Slots = nil
+			edit(in)
+		})
+	}
+
+	checkNext(t, []nextCase{
+		{"it waits", awaiting(func(*Input) {}), is[Wait]()},
+		{"it records its generation", awaiting(func(in *Input) { in.DB().Generation++ }), is[RecordGeneration]()},
+		{"it is promoted without a query", awaiting(elect), is(func(s Promote) bool {
+			return len(s.Peers) == 0 && s.Slots.IsEmpty()
+		})},
+		{
+			"it is not promoted before recovery has reached its last segment",
+			awaiting(func(in *Input) { elect(in); in.Observed.Recovering = true }),
+			is[Wait](),
+		},
+		{
+			"it is restarted if its list is unknown",
+			awaiting(func(in *Input) { elect(in); in.State.Applied = nil }),
+			is[Stop](),
+		},
+	})
+}

@@ -46,12 +46,19 @@ var fileUnescaper = strings.NewReplacer(
 	`\\`, `\`, `''`, `'`, `\n`, "\n", `\r`, "\r", `\t`, "\t", `\f`, "\f", `\b`, "\b",
 )
 
-// Lookup returns the value of a parameter in a text that File has returned.
-func Lookup(text, name string) (value string, ok bool) {
+// Parse returns the parameters in a text that File has returned.
+func Parse(text string) map[string]string {
+	parameters := map[string]string{}
 	for l := range strings.Lines(text) {
-		if quoted, found := strings.CutPrefix(l, name+" = '"); found {
-			return fileUnescaper.Replace(strings.TrimSuffix(quoted, "'\n")), true
+		if name, quoted, found := strings.Cut(l, " = '"); found {
+			parameters[name] = fileUnescaper.Replace(strings.TrimSuffix(quoted, "'\n"))
 		}
 	}
-	return "", false
+	return parameters
+}
+
+// Lookup returns the value of a parameter in a text that File has returned.
+func Lookup(text, name string) (value string, ok bool) {
+	value, ok = Parse(text)[name]
+	return value, ok
 }

@@ -127,11 +127,14 @@ func (f Config) originalConfigFile() (string, error) {
 // start. Configuration files outside of the data directory are copied into it, so that standbys get
 // them too.
 func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error) {
+	saved := d.layout.path(adoptingDir)
 	config, err := d.client.ConfigOutside(ctx, firstStartConf)
+	if err != nil && !exists(saved) && d.Config().HasStandbySignal() {
+		config, err = d.standbyConfig() // it may await a snapshot
+	}
 	if err != nil {
 		return postgresql.ExistingConfig{}, err
 	}
-	saved := d.layout.path(adoptingDir)
 	if !exists(saved) {
 		conf.DropDefaults(config.Parameters)
 		return config, nil
@@ -151,6 +154,16 @@ func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, er
 		}
 	}
 	return config, nil
+}
+
+// standbyConfig returns the configuration of a keeper's standby without a query.
+func (d *Dir) standbyConfig() (postgresql.ExistingConfig, error) {
+	parameters, err := d.Config().parameters()
+	if err != nil {
+		return postgresql.ExistingConfig{}, err
+	}
+	prepared, err := os.ReadDir(d.layout.path("pg_twophase"))
+	return postgresql.ExistingConfig{Parameters: parameters, Prepared: len(prepared)}, err
 }
 
 // RollbackAdoption undoes the changes of a first start to the configuration files, so that the data

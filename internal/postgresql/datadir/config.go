@@ -94,6 +94,12 @@ func (f Config) Lookup(name string) (value string, ok bool) {
 	return conf.Lookup(string(text), name)
 }
 
+// parameters returns the content of a postgresql.conf that a keeper has written.
+func (f Config) parameters() (map[string]string, error) {
+	text, err := readOptional(f.layout.path(mainConf))
+	return conf.Parse(text), err
+}
+
 // HasStandbySignal reports whether standby.signal exists.
 func (f Config) HasStandbySignal() bool { return exists(f.layout.path(standbySignal)) }
 

@@ -85,6 +85,11 @@ func (dir DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) 
 		"max_prepared_transactions": 0, "max_locks_per_transaction": 0}, ctx.Err()
 }
 
+// SampleRecovery returns nil: a simulated standby accepts connections once it has recovered.
+func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*postgresql.Sample, error) {
+	return nil, ctx.Err()
+}
+
 // RemoveUserSlots finds none: simulated users create no slots.
 func (dir DataDir) RemoveUserSlots(ctx context.Context) ([]string, error) { return nil, ctx.Err() }
 

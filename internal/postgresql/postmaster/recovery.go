@@ -92,7 +92,7 @@ func (p *Postmaster) SuspendRestoreCommand(suspended bool) error {
 // Only the startup process is signaled. If the others reloaded their configuration too, a change that
 // is still being written would appear to be in effect (doc/protocol.md K6).
 func (p *Postmaster) WakeRecovery(ctx context.Context) error {
-	pid, err := p.client.StartupPID(ctx)
+	pid, err := p.startupPID(ctx)
 	if err != nil {
 		return fmt.Errorf("wake the startup process: %w", err)
 	}
@@ -100,6 +100,18 @@ func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 		p.tracker.SignalChild(pid, unix.SIGHUP)
 	}
 	return nil
+}
+
+func (p *Postmaster) startupPID(ctx context.Context) (int, error) {
+	if file, err := proc.ReadPIDFile(p.dir.Path()); err != nil || file.Status == proc.StatusReady {
+		return p.client.StartupPID(ctx)
+	}
+
+	process, err := p.requireRunning("find the startup process")
+	if err != nil {
+		return 0, err
+	}
+	return process.StartupPID(), nil
 }
 
 // TerminateWALReceiver terminates the WAL receiver with this process ID, if it is still running.

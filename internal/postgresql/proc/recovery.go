@@ -3,7 +3,6 @@ package proc
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/procfs"
@@ -24,7 +23,7 @@ type RecoveryPosition struct {
 
 // RecoveryPosition returns the position of a postmaster's startup process, or the zero value if it is unknown.
 func (p *Process) RecoveryPosition() RecoveryPosition {
-	startup := p.childOfType("startup")
+	startup := p.StartupPID()
 
 	// A scan also opens the preallocated segments in pg_wal. If it begins while the descriptors are being listed, that
 	// read can show such a segment without the directory, as if it were being replayed. A second read shows the scan.
@@ -35,20 +34,41 @@ func (p *Process) RecoveryPosition() RecoveryPosition {
 	return first
 }
 
+// RequestedSegment returns the name of the WAL segment that the startup process has last opened or looked for, or "" if
+// that is unknown. It requires update_process_title.
+func (p *Process) RequestedSegment() string {
+	words := strings.Fields(Title(p.StartupPID()))
+	if len(words) == 0 || !wal.IsSegmentName(words[len(words)-1]) {
+		return ""
+	}
+	return words[len(words)-1]
+}
+
+// StartupPID returns the process ID of a postmaster's startup process, or 0.
+func (p *Process) StartupPID() int { return p.childOfType("startup") }
+
+// HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
+func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }
+
 func positionOf(pid int) RecoveryPosition {
 	links, _ := filepath.Glob(pathOf(procfs.Proc{PID: pid}, "fd/*")) // the pattern is valid
 
 	var position RecoveryPosition
 	var paths []string
+	scans := false
 	for _, link := range links {
 		path, _ := os.Readlink(link) // it may have been closed
 		paths = append(paths, path)
-		if name := filepath.Base(path); wal.IsSegmentName(name) {
+
+		name := filepath.Base(path)
+		if wal.IsSegmentName(name) {
 			position.Segment = name
 		}
+		// PostgreSQL leaves pg_tblspc open when it has reached a consistent state.
+		scans = scans || (name != "pg_tblspc" && isDirectory(link))
 	}
 
-	if slices.ContainsFunc(links, isDirectory) {
+	if scans {
 		return RecoveryPosition{Scan: strings.Join(paths, " ")}
 	}
 	return position

@@ -32,7 +32,7 @@ func Standbys(cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, ma
 		db := cd.DBs[uid]
 		isStandby := db != master && db.Spec.Role == cluster.RoleStandby
 		state := stateOf(db, keepers)
-		works := db.Status.Healthy && state.Healthy && !state.Primary
+		works := db.Status.Healthy && state.Healthy && !state.Primary && !state.AwaitsSnapshot
 		if !isStandby || !works {
 			continue
 		}

@@ -1,0 +1,119 @@
+package datadir
+
+import (
+	"context"
+	"fmt"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
+)
+
+// SampleRecovery returns the state of a standby that awaits a snapshot, from its files and processes, and nil for any
+// other instance. previous is the last result for the same postmaster, or nil.
+//
+// Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more than
+// 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
+// standby is in this state for a moment before it accepts connections.
+func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
+	status, err := d.Inspect(ctx)
+	if err != nil || !status.StandbySignal || status.State != postgresql.InArchiveRecovery {
+		return nil, err
+	}
+	postmaster, err := d.tracker.Running()
+	if err != nil || postmaster == nil {
+		return nil, err
+	}
+	file, err := proc.ReadPIDFile(d.Path())
+	if err != nil || file.Status == proc.StatusReady || file.Status == proc.StatusStopping {
+		return nil, err
+	}
+
+	// Recovery has no segment open while it waits for a source of WAL.
+	requested := postmaster.RequestedSegment()
+	streaming := status.RecoverySegment != "" && postmaster.HasWALReceiver()
+	waiting := status.RecoverySegment == "" && status.RecoveryScan == "" && !status.RunsRestoreCommand
+	if requested == "" || (previous == nil && !streaming && !waiting) {
+		return nil, nil
+	}
+
+	s, err := d.sampleWAL(status, previous)
+	if err != nil || s.Position == 0 {
+		return nil, err
+	}
+	if previous == nil {
+		if consistent, err := d.isConsistentAt(ctx, s.Position); !consistent {
+			return nil, err
+		}
+	}
+
+	// Recovery doesn't get to the last segment if an earlier one is damaged.
+	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
+	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
+	if !s.Recovering {
+		s.Replayed = s.Position
+		s.AwaitsWAL, s.AtEnd = true, true
+	}
+	s.ReceiverUp = streaming
+	s.FileParameters, err = d.Config().parameters()
+	return s, err
+}
+
+// sampleWAL returns a sample with the end of the WAL on disk. Its Position is 0 if there is no valid record.
+func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sample) (*postgresql.Sample, error) {
+	dir := d.layout.wal()
+	timeline, err := dir.LastTimeline(status.CheckpointTimeline, status.Checkpoint)
+	if err != nil {
+		return nil, err
+	}
+	var known wal.LSN
+	if previous != nil && previous.TimelineID == timeline {
+		known = previous.Position
+	}
+	end, err := dir.LastRecordEnd(timeline, known)
+	if err != nil {
+		return nil, err
+	}
+
+	history, err := dir.History(timeline)
+	if err != nil {
+		return nil, err
+	}
+	segments, err := dir.Segments(0)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &postgresql.Sample{
+		AwaitsSnapshot: true,
+		SystemID:       status.SystemID,
+		TimelineID:     timeline,
+		Position:       max(end, known),
+		OldestWAL:      segments.Oldest(),
+	}
+	for _, e := range history {
+		s.History = append(s.History,
+			cluster.TimelineHistory{TimelineID: e.Timeline, SwitchPoint: e.SwitchPoint, Reason: e.Reason})
+	}
+	s.SegmentSize, err = dir.SegmentSize(segments.Names...)
+	return s, err
+}
+
+// isConsistentAt reports whether recovery reaches a consistent state at that position. Otherwise the standby can't be
+// promoted, and needs more WAL rather than a snapshot.
+func (d *Dir) isConsistentAt(ctx context.Context, position wal.LSN) (bool, error) {
+	data, err := runControlData(ctx, d.programs, d.Path())
+	if err != nil {
+		return false, err
+	}
+	minimum, err := wal.ParseLSN(data["Minimum recovery ending location"])
+	if err != nil {
+		return false, fmt.Errorf("parse the output of pg_controldata: %w", err)
+	}
+	backupStart, err := wal.ParseLSN(data["Backup start location"])
+	if err != nil {
+		return false, fmt.Errorf("parse the output of pg_controldata: %w", err)
+	}
+	return backupStart == 0 && minimum <= position, nil
+}

@@ -1,0 +1,79 @@
+//go:build integration
+
+package integration
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"stolon/tests/harness"
+)
+
+// overflowSnapshot makes a restartpoint on the standbys at which a transaction with 100 savepoints is open. A standby
+// that starts from there accepts no connections until a primary has sent it a complete snapshot.
+func overflowSnapshot(c *harness.Cluster) {
+	master, standbys := c.Roles()
+	master.SQL().Query("create table savepoints (n int)")
+	master.SQL().Hold("begin; " + strings.Repeat("savepoint s; insert into savepoints values (1); ", 100))
+	master.SQL().Query("checkpoint")
+	master.SQL().Query("insert into savepoints values (2)")
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+	for _, standby := range standbys {
+		standby.SQL().Query("checkpoint")
+	}
+}
+
+// awaitSnapshotStatus waits until status says that a standby awaits a snapshot.
+func awaitSnapshotStatus(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	harness.Await(t, waitTimeout, "status says that a standby awaits a snapshot", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status")
+		return out, strings.Contains(out, "awaits snapshot")
+	})
+}
+
+func TestSynchronousStandbyWithoutSnapshotTakesOver(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	inSync := c.SyncStandby()
+	overflowSnapshot(c)
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+
+	cutPower(c)
+	w.Stop()
+	restorePower(c, standbys...)
+	c.AwaitMaster(2*waitTimeout, inSync)
+	c.AwaitRoute(waitTimeout, inSync)
+	w.WantAll(t, inSync.SQL())
+	c.AwaitSynchronous(2 * waitTimeout)
+
+	// The old master recovers from the same checkpoint.
+	master.Start()
+	c.AwaitHealthy(2*waitTimeout, 3)
+}
+
+func TestOperatorContinuesWithStandbyWithoutSnapshot(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	_, standbys := c.Roles()
+	inSync := c.SyncStandby()
+	other := slices.DeleteFunc(standbys, func(k *harness.Keeper) bool { return k == inSync })[0]
+	overflowSnapshot(c)
+
+	cutPower(c)
+	restorePower(c, other)
+	awaitSnapshotStatus(t, c)
+	continueWithDataOf(t, c, other)
+	if got := other.SQL().Query("select sum(n) from savepoints"); got != "2" {
+		t.Errorf("the sum of the committed rows is %s, want 2", got)
+	}
+}
