@@ -103,7 +103,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [stolon-cluster-stolon, stolon-decisions-stolon]
+    resourceNames: [stolon-cluster-stolon]
     verbs: [get, watch, patch]
   # Kubernetes can't restrict "create" to a name.
   - apiGroups: [""]

@@ -83,7 +83,7 @@ func ParseHistory(value []byte) History {
 func (h History) With(entries ...HistoryEntry) History {
 	all := append(append(History{}, h...), entries...)
 	all = all[max(0, len(all)-maxHistoryEntries):]
-	return newestWithin(all, maxHistorySize, HistoryEntry.size)
+	return all.withinSizeLimit()
 }
 
 // entryID identifies a published event.
@@ -149,4 +149,15 @@ func (h History) count(ids map[entryID]bool) int {
 		}
 	}
 	return n
+}
+
+// withinSizeLimit returns the longest suffix of the history that is within maxHistorySize.
+func (h History) withinSizeLimit() History {
+	total := 0
+	for i, e := range slices.Backward(h) {
+		if total += e.size(); total > maxHistorySize {
+			return h[i+1:]
+		}
+	}
+	return h
 }

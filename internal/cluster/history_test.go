@@ -41,19 +41,6 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-func TestRecordedDecisionsAreBounded(t *testing.T) {
-	var r RecordedDecisions
-	for n := range 20 {
-		r = r.With(RecordedDecision{Recording: make([]byte, 5000+n)})
-	}
-	if len(r) != 4 || len(r[3].Recording) != 5019 {
-		t.Errorf("%d recordings are kept, the last of %d bytes; want the last 4", len(r), len(r[len(r)-1].Recording))
-	}
-	if r = r.With(RecordedDecision{Recording: make([]byte, maxDecisionsSize+1)}); len(r) != 0 {
-		t.Errorf("%d recordings are kept after one that is too large", len(r))
-	}
-}
-
 func TestEventsAreMergedOnce(t *testing.T) {
 	at := func(second int) time.Time { return time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC) }
 	entry := func(second int, keeper, why string) HistoryEntry {

@@ -36,7 +36,7 @@ type Records struct {
 	// Init says which data an operator allowed to be discarded for a new cluster.
 	Init *InitRecord
 	// SpecExtensions has the last known values of the spec's fields that programs of 0.17 remove.
-	SpecExtensions *SpecExtensions `json:"NewFields"` // the name in stored recordings
+	SpecExtensions *SpecExtensions
 	// Withdrawn has the UIDs of the proxies that have shut down, sorted. Only proxies write it.
 	Withdrawn []string
 	// Suspicions has the suspicions against a master, by the UID of the keeper that wrote them. They may be outdated;

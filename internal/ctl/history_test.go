@@ -1,12 +1,7 @@
 package ctl
 
 import (
-	"bytes"
-	"compress/gzip"
 	"encoding/json"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -59,83 +54,4 @@ func TestHistoryShowsChangesAndUsers(t *testing.T) {
 	}
 	f.mustFail("--last must not be negative", "", "history", "--last=-1")
 	f.mustFail(`unknown format "xml"`, "", "history", "-f", "xml")
-}
-
-func TestHistoryExportsDecisions(t *testing.T) {
-	const file = "../../tests/sim/testdata/failover.json"
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var recordings []json.RawMessage
-	if err := json.Unmarshal(want, &recordings); err != nil || len(recordings) != 2 {
-		t.Fatalf("%s: %d decisions, %v", file, len(recordings), err)
-	}
-	f := newFixture(t)
-	f.mustRun("", "init", "--yes")
-	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
-	var stored cluster.RecordedDecisions
-	for n, r := range recordings {
-		var z bytes.Buffer
-		w := gzip.NewWriter(&z)
-		if _, err := w.Write(r); err != nil || w.Close() != nil {
-			t.Fatal(err)
-		}
-		stored = stored.With(cluster.RecordedDecision{Time: at.Add(time.Duration(n) * time.Second), Recording: z.Bytes()})
-	}
-	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(stored)))
-	var h cluster.History
-	for _, from := range []time.Time{at.Add(-time.Hour), at} {
-		h = record(h, cluster.HistoryEntry{Time: from, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
-			cluster.HistoryEntry{Time: from.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"})
-	}
-	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(h)))
-
-	if got := f.mustRun("", "history", "--export", "1", "-o", "-"); got != string(want) {
-		t.Errorf("exported %d bytes, want the %d that were recorded", len(got), len(want))
-	}
-	name := filepath.Join(t.TempDir(), "decision.json")
-	if got := f.mustRun("", "history", "--export", "1", "-o", name); !strings.HasPrefix(got, name+"\n") {
-		t.Errorf("it says %q, not the name of the file", got)
-	}
-	if got, err := os.ReadFile(name); err != nil || string(got) != string(want) {
-		t.Errorf("the file has %d bytes, %v", len(got), err)
-	}
-	f.mustFail("cannot write the decision: open "+name, "", "history", "--export", "1", "-o", name)
-	f.mustFail("the data for the change of master at 2026-01-02 02:05:01 is not available", "", "history", "--export", "2")
-	f.mustFail("--export 3: the history has only 2 changes of master", "", "history", "--export", "3")
-	f.mustFail("--export must not be negative", "", "history", "--export=-1")
-}
-
-func TestHistoryExportsDecisionsOfAnotherVersionUnchanged(t *testing.T) {
-	const recording = `{"Input":{"Forked":["db1"]},"Memory":{"Written":true}}`
-	var packed bytes.Buffer
-	w := gzip.NewWriter(&packed)
-	if _, err := w.Write([]byte(recording)); err != nil || w.Close() != nil {
-		t.Fatal(err)
-	}
-
-	f := newFixture(t)
-	f.mustRun("", "init", "--yes")
-	at := time.Date(2026, 1, 2, 3, 5, 0, 0, time.UTC)
-	decisions := cluster.RecordedDecisions{{Time: at, Recording: packed.Bytes()}}
-	history := record(nil, cluster.History{
-		{Time: at, What: event.MasterFailed, Keeper: "db1", By: "sentinel s"},
-		{Time: at.Add(time.Second), What: event.MasterElected, Keeper: "db2", By: "sentinel s"},
-	}...)
-	f.put(f.store.Raw().ExtKey(store.ExtDecisions), string(store.Encode(decisions)))
-	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(history)))
-
-	exported := f.mustRun("", "history", "--export", "1", "-o", "-")
-	if got, want := strings.Join(strings.Fields(exported), ""), "["+recording+"]"; got != want {
-		t.Errorf("exported %s, want %s", got, want)
-	}
-}
-
-// record returns the history after the leader has written the entries.
-func record(h cluster.History, entries ...cluster.HistoryEntry) cluster.History {
-	for _, e := range entries {
-		h = h.Record(e, nil)
-	}
-	return h
 }

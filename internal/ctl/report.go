@@ -108,7 +108,7 @@ func collectBundle(e *env, client *daemonClient) (*bundle, error) {
 	}
 
 	b := &bundle{}
-	b.addStore(e.store.Dump(ctx, st)) // first, so that the redactor knows all secrets
+	b.addStore(e.store.Dump(st)) // first, so that the redactor knows all secrets
 	b.addText("history.txt", statustext.History(st.History(), 0, time.UTC, statustext.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
 	b.addDaemonPages(client, daemonEndpoints(st))

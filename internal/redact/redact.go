@@ -1,5 +1,5 @@
 // Package redact removes secrets from data that people other than the cluster's operators
-// may read: bug reports, recorded decisions and the output of programs.
+// may read: bug reports, logs and the output of programs.
 package redact
 
 import (

@@ -2,6 +2,7 @@ package sentinel
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/redact"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -96,15 +98,14 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 		return nil
 	}
 
-	d, recording := s.decide(st, sent)
+	d, in := s.decide(st, sent)
 	if d.Data != nil {
-		return s.commit(ctx, st, d, recording)
+		return s.commit(ctx, st, in, d)
 	}
 
 	s.recordWaiting(d)
 	s.updateVerdicts(st, sent)
 	s.metrics.recordCheck(s.opts.Wall())
-	s.saveRecordings(ctx, st)
 	s.saveReportedEvents(ctx, st)
 	return nil
 }
@@ -135,9 +136,10 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 	return true
 }
 
-func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, *plan.Recording) {
-	d, recording := plan.NextRecorded(s.input(st, now), s.evidence)
-	return d.Validated(), recording
+// decide returns the next decision and its input.
+func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.Input) {
+	in := s.input(st, now)
+	return plan.Next(in, s.evidence).Validated(), in
 }
 
 func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
@@ -153,8 +155,8 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 }
 
 // commit writes a decision that is based on st, and reports its events once they are true.
-func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision, recording *plan.Recording) error {
-	history := s.nextHistory(st, d.Events, recording.Input.Wall)
+func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d plan.Decision) error {
+	history := s.nextHistory(st, d.Events, in.Wall)
 	decision := store.Decision{Data: d.Data, Records: d.Records, History: history}
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
@@ -167,12 +169,23 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, d plan.Decision,
 	s.session.role = leader
 	s.reporter.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
-	s.metrics.recordMasterChange(history, recording.Input.Wall)
+	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
-	s.queueRecording(recording, d.Events)
+	if slices.ContainsFunc(d.Events, func(e event.Event) bool { return e.Code == event.MasterElected }) {
+		s.logElectionInput(in)
+	}
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
 	return nil
+}
+
+// logElectionInput logs, without secrets, everything on which an election was decided.
+func (s *Sentinel) logElectionInput(in plan.Input) {
+	redactor := redact.Redactor{KeepSingleWords: true}
+	field := func(name string, value any) zap.Field {
+		return zap.Reflect(name, json.RawMessage(redactor.JSON(store.Encode(value))))
+	}
+	s.log.Info("input of the election", field("input", in), field("evidence", s.evidence))
 }
 
 // recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.

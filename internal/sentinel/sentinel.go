@@ -17,7 +17,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
-	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -51,8 +50,7 @@ type Sentinel struct {
 	// Each kind of store call has its own backoff, because reads may succeed while writes fail.
 	reconcileBackoff mono.Backoff
 
-	problems   []event.Problem   // that an operator must fix, as of the last decision
-	recordings []*plan.Recording // that have not been stored yet
+	problems []event.Problem // that an operator must fix, as of the last decision
 }
 
 // New returns a Sentinel, or an error if the options are incomplete.

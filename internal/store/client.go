@@ -74,13 +74,3 @@ func (c *Client) History(ctx context.Context) (cluster.History, error) {
 	}
 	return history.Value, nil
 }
-
-// Decisions reads the recordings of the last decisions about the master. They are not part of a State, because the
-// Kubernetes backend keeps them in another object.
-func (c *Client) Decisions(ctx context.Context) (cluster.RecordedDecisions, error) {
-	decisions, err := jsonRecord[cluster.RecordedDecisions](c, c.keys.ExtKey(ExtDecisions)).Get(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("read the recorded decisions: %w", err)
-	}
-	return decisions.Value, nil
-}

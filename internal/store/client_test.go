@@ -119,7 +119,7 @@ func TestState(t *testing.T) {
 	if got := st.Proxies["p0"].ProxyTimeout; got != 15*time.Second {
 		t.Errorf("ProxyTimeout = %s, want 15s", got)
 	}
-	if got := string(c.Dump(t.Context(), st)["ext/a/b"]); got != "x" {
+	if got := string(c.Dump(st)["ext/a/b"]); got != "x" {
 		t.Errorf("dump of an unknown key = %q, want x", got)
 	}
 	undecodable := []string{raw.KeeperKey("k1"), raw.KeeperKey("k2"), raw.KeeperKey("k3")}

@@ -82,15 +82,6 @@ func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.
 		c.client.keys.dataUnchanged(st.DataRevision), kv.Condition{Key: key, Revision: st.pair(key).Revision})
 }
 
-// AppendDecisions adds recordings to those that Client.Decisions returns.
-func (c *Candidate) AppendDecisions(ctx context.Context, decisions ...cluster.RecordedDecision) error {
-	stored, err := c.client.Decisions(ctx)
-	if err != nil {
-		return err
-	}
-	return c.write(ctx, c.recordOp(ExtDecisions, Encode(stored.With(decisions...))))
-}
-
 // recordOp returns the write of a key below ext/. A nil value deletes it.
 func (c *Candidate) recordOp(name string, value []byte) kv.Op {
 	op := kv.Op{Key: c.client.keys.ExtKey(name), Value: value, Delete: value == nil}

@@ -19,7 +19,6 @@ const (
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtHistory        = "history"
-	ExtDecisions      = "decisions"
 	ExtPause          = "requests/pause"
 	ExtOperations     = "requests/"
 	ExtResults        = "results/"

@@ -177,11 +177,6 @@ var definitions = []definition{
 		content: "the events that `stolonctl history` shows: the last 200, up to 32 KiB",
 		writer:  byCtlOrLeader,
 	},
-	{
-		name:    ExtDecisions,
-		content: "the inputs of the last changes of master, for `stolonctl history --export`: up to 32 KiB, without secrets",
-		writer:  byLeader,
-	},
 }
 
 // lookup returns the definition of a key below ext/ and the ID that follows its name. An exact name takes precedence

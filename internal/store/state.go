@@ -164,14 +164,11 @@ func (st *State) InfoRevisions() InfoRevisions {
 }
 
 // Dump returns every stored value by its key below the cluster's prefix, for a support bundle. The values may contain
-// secrets. It includes the recorded decisions, which not every backend lists, if they can be read.
-func (c *Client) Dump(ctx context.Context, st *State) map[string][]byte {
+// secrets.
+func (c *Client) Dump(st *State) map[string][]byte {
 	values := map[string][]byte{}
 	for _, pair := range st.pairs {
 		values[strings.TrimPrefix(pair.Key, c.keys.Base())] = pair.Value
-	}
-	if decisions, err := c.Decisions(ctx); err == nil && len(decisions) > 0 {
-		values[extDir+ExtDecisions] = Encode(decisions)
 	}
 	return values
 }

@@ -207,7 +207,7 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 			}
 		}
 	}
-	for _, prefix := range []string{"ext/withdrawn/", "ext/timelines/", "ext/decisions"} {
+	for _, prefix := range []string{"ext/withdrawn/", "ext/timelines/"} {
 		if snap, err := c.Store.Raw().List(t.Context(), testBase+prefix); err != nil || len(snap.Pairs) == 0 {
 			t.Errorf("no key %s was written: %v", prefix, err)
 		}

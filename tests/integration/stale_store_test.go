@@ -12,7 +12,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 )
@@ -248,8 +247,8 @@ func wipe(t *testing.T, c *harness.Cluster) {
 	for uid := range st.Keepers {
 		ops = append(ops, kv.Op{Key: c.Store.Raw().KeeperKey(uid), Delete: true})
 	}
-	for name := range c.Store.Dump(ctx, st) {
-		if record, ok := strings.CutPrefix(name, "ext/"); ok && record != store.ExtDecisions {
+	for name := range c.Store.Dump(st) {
+		if record, ok := strings.CutPrefix(name, "ext/"); ok {
 			ops = append(ops, kv.Op{Key: c.Store.Raw().ExtKey(record), Delete: true})
 		}
 	}

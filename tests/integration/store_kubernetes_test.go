@@ -249,10 +249,6 @@ func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
 	})
 	master.Start()
 	c.AwaitHealthy(2*waitTimeout, 3)
-	harness.Await(t, waitTimeout, "the decision can be exported", func() (string, bool) {
-		_, stderr, code := c.RunCtl("", "history", "--export", "1", "--output", t.TempDir()+"/decision")
-		return stderr, code == 0
-	})
 	if status := c.Ctl("status"); !strings.Contains(status, "01701701") {
 		t.Errorf("status doesn't show the proxy of 0.17:\n%s", status)
 	}

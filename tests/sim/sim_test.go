@@ -48,8 +48,6 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	only := ""
 	switch {
-	case *recordingFile != "":
-		only = "^TestRecordedDecisionsReplay$"
 	case *oneSeed != 0:
 		only = "^TestSim$"
 	case *hours != 0:

@@ -445,7 +445,7 @@ func TestRouteSince(t *testing.T) {
 	}
 }
 
-// A recording of a decision holds a copy of the State, and stores it as JSON later.
+// A copy of a State is a snapshot, and the leader logs it as JSON.
 func TestStateIsASnapshotThatSurvivesJSON(t *testing.T) {
 	s := newSentinel()
 	s.view.Proxies["p"] = cluster.ProxyInfo{UID: "p", InfoUID: "1"}

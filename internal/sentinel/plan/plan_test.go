@@ -3,7 +3,6 @@ package plan
 import (
 	"encoding/json"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -120,33 +119,4 @@ func TestSpecFieldsOfALaterVersionAreKept(t *testing.T) {
 	p.True("beside a changed field")
 	p.False("of another cluster", func(f *fixture.Cluster) { f.Records.SpecExtensions.ClusterUID = "old" })
 	p.False("none stored", func(f *fixture.Cluster) { f.Records.SpecExtensions = nil })
-}
-
-func TestReplayUsesRecordedUIDsAndPicks(t *testing.T) {
-	w := newWorld(t)
-	w.run("keeper k1 k2 k3\ntick 1s")
-	w.now = w.now.Add(time.Second)
-	w.publish()
-
-	in := w.input()
-	in.Pick = func(n int) int { return n - 1 }
-	w.state.Observe(in.View, w.now, true)
-	_, r := NextRecorded(in, w.state)
-
-	expect := func(o Outcome, db, keeper string) {
-		t.Helper()
-		want := strings.Join([]string{string(event.ClusterInitializing), db, keeper}, " ")
-		if !slices.Contains(o.Events, want) {
-			t.Errorf("events are %q, want %q", o.Events, want)
-		}
-	}
-	if len(r.UIDs) != 1 {
-		t.Fatalf("recorded the UIDs %q, want one", r.UIDs)
-	}
-	expect(r.Outcome, r.UIDs[0], "k3")
-	expect(r.Replay(), r.UIDs[0], "k3")
-
-	// Another version may need a UID or a pick that the recorded decision did not.
-	r.UIDs, r.Picks = nil, nil
-	expect(r.Replay(), "new0", "k1")
 }

@@ -477,6 +477,17 @@ func (w *world) printEvent(e event.Event) {
 	w.printf("%4ds %s\n", w.now.Sub(start)/time.Second, describe(e))
 }
 
+// summarize returns the event's code and subject.
+func summarize(e event.Event) string {
+	summary := string(e.Code)
+	for _, subject := range []string{e.DB, e.Keeper, e.Proxy} {
+		if subject != "" {
+			summary += " " + subject
+		}
+	}
+	return summary
+}
+
 // describe returns what the decision has put into the event, without the texts of the catalog.
 func describe(e event.Event) string {
 	text := summarize(e)

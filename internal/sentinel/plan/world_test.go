@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
@@ -169,10 +168,7 @@ func (w *world) pass() (Input, Decision) {
 	w.now = w.now.Add(w.latency)
 	w.state.Observe(in.View, w.now, true)
 
-	d, recording := NextRecorded(in, w.state)
-	if len(d.Events) > 0 {
-		checkReplay(w.t, recording)
-	}
+	d := Next(in, w.state)
 	for _, e := range d.Events {
 		w.printEvent(e)
 	}
@@ -270,18 +266,6 @@ func checkWrite(t testing.TB, old, next *cluster.ClusterData) {
 		if before := old.DBs[uid]; before != nil && !equalJSON(before.Spec, db.Spec) && db.Generation != before.Generation+1 {
 			t.Errorf("db %s: spec changed, generation %d -> %d", uid, before.Generation, db.Generation)
 		}
-	}
-}
-
-// checkReplay checks that a recording has the same outcome after it was stored.
-func checkReplay(t testing.TB, r *Recording) {
-	t.Helper()
-	var stored Recording
-	if err := json.Unmarshal(mustMarshal(r), &stored); err != nil {
-		t.Fatal(err)
-	}
-	for _, d := range cluster.Diff(stored.Outcome, stored.Replay()) {
-		t.Errorf("replay of %v: %s was %v, is %v", stored.Outcome.Events, d.Path, d.Removed, d.Added)
 	}
 }
 

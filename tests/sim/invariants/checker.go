@@ -137,7 +137,6 @@ func (c *Checker) CheckFinalState() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.durability.checkMaster(term{keeper: c.w.MasterKeeper(), lossless: true}, "the last master")
-	checkReplay(c.w, c.Verdict)
 }
 
 // Failed implements [world.Observer].

@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/sentinel"
 	"stolon/tests/sim/world"
 )
 
@@ -257,20 +256,6 @@ func HistoryComplete(w *world.World) error {
 		return fmt.Errorf("the history lacks some of the keepers' events: %+v", events)
 	}
 	return nil
-}
-
-// checkReplay replays the decisions that are recorded in the store.
-func checkReplay(w *world.World, verdict *Verdict) {
-	for _, stored := range w.Store.Decisions() {
-		recording, err := sentinel.UnpackRecording(stored)
-		if err != nil {
-			verdict.Failf(Replayable, "%v", err)
-			return
-		}
-		if differences := sentinel.Replay(recording); len(differences) > 0 {
-			verdict.Failf(Replayable, "the decision of %s has another outcome: %v", recording.Input.Wall, differences)
-		}
-	}
 }
 
 // LacksSuccessor reports whether the leader has published that no keeper could replace the master.

@@ -44,7 +44,6 @@ const (
 	NoNeedlessResync     ID = "resync"
 	ValidClusterData     ID = "cluster-data"
 	CompleteHistory      ID = "history"
-	Replayable           ID = "replay"
 	Simulator            ID = "simulator"
 )
 
@@ -93,7 +92,6 @@ func All() []Invariant {
 		{NoNeedlessResync, "no base backup replaces data that only has to catch up", false},
 		{ValidClusterData, "the cluster data is always valid", true},
 		{CompleteHistory, "the events that keepers publish reach the history", true},
-		{Replayable, "a recorded decision has the same outcome when it is replayed", false},
 		{Simulator, "the simulator's own actions succeed", false},
 	}
 }

@@ -88,16 +88,6 @@ func (s *Store) SetFaults(edit func(*StoreFaults)) {
 // State returns what the store holds now.
 func (s *Store) State() *store.State { return s.Client.Raw().Decode(s.Server.Dump()) }
 
-// Decisions returns the recorded decisions that the store holds now.
-func (s *Store) Decisions() cluster.RecordedDecisions {
-	for _, pair := range s.Server.Dump().Pairs {
-		if decisions := Decode[cluster.RecordedDecisions](pair, s.Keys.ExtKey(store.ExtDecisions)); decisions != nil {
-			return *decisions
-		}
-	}
-	return nil
-}
-
 // Leader returns the UID of the leading sentinel, or "" if there is none.
 func (s *Store) Leader() string {
 	var oldest kv.Pair

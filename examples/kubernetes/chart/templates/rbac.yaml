@@ -16,7 +16,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [stolon-cluster-{{ $cluster }}, stolon-decisions-{{ $cluster }}]
+    resourceNames: [stolon-cluster-{{ $cluster }}]
     verbs: [get, watch, patch]
   # Kubernetes can't restrict "create" to a name.
   - apiGroups: [""]

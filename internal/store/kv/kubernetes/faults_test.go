@@ -25,7 +25,6 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/mono"
-	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kubernetes"
 	"stolon/internal/store/kv/kubernetes/fakeapi"
@@ -395,24 +394,6 @@ func recordsEvents(t *testing.T, n *namespace) {
 	})
 	if got, want := fmt.Sprint(events.Items), "[{MasterElected keeper k {ConfigMap stolon-cluster-t}}]"; got != want {
 		t.Errorf("events = %s, want %s", got, want)
-	}
-}
-
-func keepsDecisionsApart(t *testing.T, n *namespace) {
-	const key = "t/ext/" + store.ExtDecisions
-	b := n.open()
-	leader := campaign(t, b, "a")
-	write := func(value string) error {
-		ops := []kv.Op{{Key: key, Value: []byte(value)}}
-		_, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, ops)
-		return err
-	}
-	kvtest.WantErr(t, "write of the leader", write("1"), nil)
-	kvtest.WantErr(t, "Resign", leader.Resign(t.Context()), nil)
-	kvtest.WantErr(t, "write of the former leader", write("2"), kv.ErrConflict)
-	kvtest.WantValue(t, n.open(), key, "1")
-	if data := n.get(configMap).Data; len(data) > 0 {
-		t.Errorf("the cluster's ConfigMap has %q", data)
 	}
 }
 

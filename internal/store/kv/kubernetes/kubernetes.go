@@ -22,9 +22,6 @@ import (
 
 // Get implements kv.Backend.
 func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
-	if b.isDecisions(key) {
-		return b.decisions.Get(ctx, key)
-	}
 	name, err := b.nameOf(key)
 	if err != nil {
 		return nil, err
@@ -109,9 +106,6 @@ func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op)
 	if err := b.checkKeys(conds, ops); err != nil {
 		return 0, err
 	}
-	if len(ops) == 1 && b.isDecisions(ops[0].Key) {
-		return b.commitDecisions(ctx, conds, ops[0])
-	}
 
 	sent := b.cache.clock()
 	written, lost, err := b.update(ctx, func(ctx context.Context, t *txn) error {
@@ -158,9 +152,6 @@ func (b *Backend) checkKeys(conds []kv.Condition, ops []kv.Op) error {
 		}
 		if name == b.cache.lockName && !op.Delete {
 			return fmt.Errorf("kubernetes: key %s is written only by the election", op.Key)
-		}
-		if b.isDecisions(op.Key) && len(ops) > 1 {
-			return fmt.Errorf("kubernetes: key %s can't be written together with others", op.Key)
 		}
 		if slices.ContainsFunc(ops[:i], func(other kv.Op) bool { return other.Key == op.Key }) {
 			return fmt.Errorf("kubernetes: key %s is written twice in one commit", op.Key)

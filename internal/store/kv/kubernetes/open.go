@@ -53,8 +53,6 @@ type Backend struct {
 	cache  *cache
 	ownPod *ownPod // nil unless this is a daemon
 	pods   *podLister
-	// decisions is the backend of the ConfigMap for decisionsName; nil in that backend itself.
-	decisions *Backend
 
 	work                             kv.Background
 	streaming, expiring, pollingPods sync.Once
@@ -87,7 +85,6 @@ func Open(c Config) (*Backend, error) {
 	}
 
 	b := newBackend(c, api, name)
-	b.decisions = newBackend(c, api, "stolon-decisions-"+c.Cluster)
 	if c.Component != "" {
 		b.ownPod = newOwnPod(api, c.Pod, c.Component)
 	}

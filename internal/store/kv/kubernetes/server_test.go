@@ -123,7 +123,6 @@ var cases = map[string]func(*testing.T, *namespace){
 	"a test for null is a test for absence": testForNull,
 	"puts renew long leases":                putsRenewLongLeases,
 	"events are recorded":                   recordsEvents,
-	"decisions have their own ConfigMap":    keepsDecisionsApart,
 
 	"objects of 0.17 are read":             readsLegacyObjects,
 	"a write of 0.17 changes the revision": detectsLegacyWrites,
