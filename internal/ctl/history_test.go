@@ -55,3 +55,11 @@ func TestHistoryShowsChangesAndUsers(t *testing.T) {
 	f.mustFail("--last must not be negative", "", "history", "--last=-1")
 	f.mustFail(`unknown format "xml"`, "", "history", "-f", "xml")
 }
+
+// record returns the history after the leader has written the entries.
+func record(h cluster.History, entries ...cluster.HistoryEntry) cluster.History {
+	for _, e := range entries {
+		h = h.Record(e, nil)
+	}
+	return h
+}

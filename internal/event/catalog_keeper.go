@@ -20,6 +20,7 @@ const (
 	NoSocket         Code = "no-socket"
 	NoReplication    Code = "no-replication"
 	NoWALSender      Code = "no-wal-sender"
+	AwaitsSnapshot   Code = "awaits-snapshot"
 	KeeperLostMaster Code = "keeper-lost-master"
 	BadCertificates  Code = "bad-certificates"
 	RefusedSetting   Code = "refused-setting"
@@ -53,7 +54,6 @@ const (
 	MasterSwitchoverPending Code = "handover-pending"
 	PostmasterNotReaped     Code = "postmaster-not-reaped"
 	NotAcceptingConnections Code = "not-accepting-connections"
-	AwaitsSnapshot          Code = "awaits-snapshot"
 	SyncStandbysBehind      Code = "sync-standbys-behind"
 	RestartQueued           Code = "restart-queued"
 	RecoveringLocally       Code = "recovering-locally"
@@ -175,6 +175,11 @@ var keeperEvents = []Definition{
 		},
 	},
 	{
+		Code: AwaitsSnapshot, Class: ClassProblem, Severity: Warning,
+		Text:   "the standby awaits a snapshot of the running transactions: it accepts no connections, but can be promoted",
+		Remedy: []Action{{Do: "if there is a master, end its transactions that have more than 64 subtransactions"}},
+	},
+	{
 		Code: KeeperLostMaster, Class: ClassProblem, Severity: Warning,
 		Text: "a keeper has not reached the master's PostgreSQL for half of failInterval",
 		Remedy: []Action{
@@ -236,10 +241,6 @@ var keeperEvents = []Definition{
 	{
 		Code: NotAcceptingConnections, Class: ClassReason, Severity: Info,
 		Text: "waiting for the instance to accept connections",
-	},
-	{
-		Code: AwaitsSnapshot, Class: ClassReason, Severity: Info,
-		Text: "it accepts no connections until a master sends a complete snapshot of the running transactions",
 	},
 	{
 		Code: SyncStandbysBehind, Class: ClassReason, Severity: Info,

@@ -153,8 +153,7 @@ func isStale(s status, now mono.Time) bool {
 }
 
 func addSample(st *cluster.PostgresState, s status) {
-	report := s.instance.Report
-	sample := report.Sample
+	report, sample := s.instance.Report, s.sample()
 
 	st.Generation = report.Generation
 	st.SystemID = sample.SystemID

@@ -50,6 +50,8 @@ func (s status) whyNotReplica(maxLag uint64, now mono.Time) string {
 		return "PostgreSQL is not healthy"
 	case s.sample().Primary:
 		return "PostgreSQL is not in recovery"
+	case s.sample().AwaitsSnapshot:
+		return "the standby awaits a snapshot"
 	case maxLag == health.AnyLag:
 		return ""
 	case !s.sample().ReceiverUp:

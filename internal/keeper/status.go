@@ -154,12 +154,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 }
 
 // sample returns the instance's last answer, or nil if it didn't answer.
-func (s status) sample() *postgresql.Sample {
-	if s.instance.Report.AwaitsSnapshot() {
-		return nil
-	}
-	return s.instance.Report.Sample
-}
+func (s status) sample() *postgresql.Sample { return s.instance.Report.Sample }
 
 // login returns why new logins to the running instance fail.
 func (s status) login() cluster.Login {

@@ -87,7 +87,7 @@ const (
 	StartFailing   KeeperState = "can't start"
 	NotReady       KeeperState = "not ready"       // PostgreSQL is starting or unresponsive
 	LoginRejected  KeeperState = "no login"        // PostgreSQL answers, but its keeper can't log in
-	AwaitsSnapshot KeeperState = "awaits snapshot" // a standby that accepts no connections, but can be promoted
+	AwaitsSnapshot KeeperState = "awaits snapshot" // a standby that accepts no connections
 	Parked         KeeperState = "parked"          // the keeper leaves it as it is
 	Idle           KeeperState = "idle"            // a spare
 )
@@ -301,7 +301,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 	case k.Role == Master:
 		return Running, ""
 	case info.PostgresState.AwaitsSnapshot:
-		return AwaitsSnapshot, event.AwaitsSnapshot.Text()
+		return AwaitsSnapshot, ""
 	case db.Spec.Role == cluster.RoleMaster:
 		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
 	case receiverDown || b.isDisconnectedFromMaster(db):

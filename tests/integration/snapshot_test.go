@@ -29,7 +29,7 @@ func awaitSnapshotStatus(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	harness.Await(t, waitTimeout, "status says that a standby awaits a snapshot", func() (string, bool) {
 		out, _, _ := c.RunCtl("", "status")
-		return out, strings.Contains(out, "awaits snapshot")
+		return out, strings.Contains(out, "awaits a snapshot")
 	})
 }
 
@@ -40,7 +40,6 @@ func TestSynchronousStandbyWithoutSnapshotTakesOver(t *testing.T) {
 	})
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
-	inSync := c.SyncStandby()
 	overflowSnapshot(c)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
@@ -48,9 +47,10 @@ func TestSynchronousStandbyWithoutSnapshotTakesOver(t *testing.T) {
 	cutPower(c)
 	w.Stop()
 	restorePower(c, standbys...)
-	c.AwaitMaster(2*waitTimeout, inSync)
-	c.AwaitRoute(waitTimeout, inSync)
-	w.WantAll(t, inSync.SQL())
+	successor := c.AwaitNewMaster(waitTimeout, master)
+	c.AwaitRoute(waitTimeout, successor)
+	w.WantAll(t, successor.SQL())
+	successor.WantLog("standby awaits a snapshot")
 	c.AwaitSynchronous(2 * waitTimeout)
 
 	// The old master recovers from the same checkpoint.
@@ -65,12 +65,13 @@ func TestOperatorContinuesWithStandbyWithoutSnapshot(t *testing.T) {
 	})
 	c.AwaitSynchronous(waitTimeout)
 	_, standbys := c.Roles()
-	inSync := c.SyncStandby()
-	other := slices.DeleteFunc(standbys, func(k *harness.Keeper) bool { return k == inSync })[0]
 	overflowSnapshot(c)
 
 	cutPower(c)
-	restorePower(c, other)
+	restorePower(c)
+	inSync := c.SyncStandby()
+	other := slices.DeleteFunc(standbys, func(k *harness.Keeper) bool { return k == inSync })[0]
+	other.Start()
 	awaitSnapshotStatus(t, c)
 	continueWithDataOf(t, c, other)
 	if got := other.SQL().Query("select sum(n) from savepoints"); got != "2" {

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -34,9 +35,12 @@ func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.Da
 		m.log.Debug("cannot read the position of the standby from its files", zap.Error(err))
 		return nil
 	}
-	if w.sample = sample; m.clock.Since(w.since) < snapshotDelay {
+	w.sample = sample
+	if sample == nil || m.clock.Since(w.since) < snapshotDelay {
 		return nil
 	}
+	m.opts.Transitions.LogTransition("snapshot", strconv.Itoa(dir.PID), zap.WarnLevel,
+		"standby awaits a snapshot, reporting its position from its files")
 	return sample
 }
 

@@ -53,11 +53,8 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}
-	if in.Observed.AwaitsSnapshot {
-		if in.Stored.DB.Generation != db.Generation && !pgconfig.FollowsExternal(db) { // otherwise it can't be elected
-			return RecordGeneration{Generation: db.Generation}
-		}
-		return Wait{Because(event.AwaitsSnapshot)}
+	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !pgconfig.FollowsExternal(db) {
+		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
 	}
 	if !in.Observed.Sampled {
 		return Wait{Because(event.NotAcceptingConnections)}

@@ -13,8 +13,8 @@ import (
 // SampleRecovery returns the state of a standby that awaits a snapshot, from its files and processes, and nil for any
 // other instance. previous is the last result for the same postmaster, or nil.
 //
-// Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more than
-// 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
+// Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more
+// than 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
 // standby is in this state for a moment before it accepts connections.
 func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
 	status, err := d.Inspect(ctx)

@@ -85,9 +85,22 @@ func (dir DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) 
 		"max_prepared_transactions": 0, "max_locks_per_transaction": 0}, ctx.Err()
 }
 
-// SampleRecovery returns nil: a simulated standby accepts connections once it has recovered.
+// SampleRecovery returns the state of a standby that awaits a snapshot, and nil for any other instance.
 func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*postgresql.Sample, error) {
-	return nil, ctx.Err()
+	i := dir.instance
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	srv := i.srv
+	if srv == nil || !srv.booted || srv.ready || srv.primary || srv.stopping || srv.replaying {
+		return nil, ctx.Err()
+	}
+
+	d := srv.data
+	return &postgresql.Sample{
+		AwaitsSnapshot: true, SystemID: d.systemID, TimelineID: d.timeline.id, History: d.timeline.history(),
+		Position: d.end(), Replayed: d.end(), AwaitsWAL: true, AtEnd: len(d.unreplayed) == 0, ReceiverUp: srv.receiverUp,
+		SegmentSize: segmentSize, FileParameters: settings(srv.config),
+	}, ctx.Err()
 }
 
 // RemoveUserSlots finds none: simulated users create no slots.

@@ -119,7 +119,8 @@ func TestTargetDisqualifiers(t *testing.T) {
 }
 
 func TestLagAcceptable(t *testing.T) {
-	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return c.checkLag(m) == "" }), fixture.AtPosition(1000+maxStandbyLag+1, "m"))
+	acceptable := func(c *Cluster, m *Member) bool { return c.checkLag(m) == "" }
+	p := fixture.Check(t, about("a", acceptable), fixture.AtPosition(1000+maxStandbyLag+1, "m"))
 	p.False("one byte too many")
 	p.True("at the limit", fixture.AtPosition(1001, "a"))
 	p.True("may still report", fixture.ReportBeforeFence("a"), fixture.After(reportTimeout))
