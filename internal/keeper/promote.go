@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	// promotionCallTimeout limits each call that delays a promotion: to the store, or to create the slots.
-	promotionCallTimeout = time.Second
+	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
+	promotionSlotsTimeout = time.Second
 	// maxPromotionInputAge is the time after which the preparations have made the step's input stale.
-	maxPromotionInputAge = promotionCallTimeout / 2
+	maxPromotionInputAge = promotionSlotsTimeout / 2
 	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
@@ -43,15 +43,14 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		}
 	}
 
-	storeTimeout := min(r.storeTimeout, promotionCallTimeout)
-	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store, storeTimeout) {
+	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store) {
 		r.apply(reconcile.LastWALAwaited{DB: step.DB})
 		return awaitLastWAL(ctx, r.monitor, r.log)
 	}
 
 	began := r.clock()
 	if !step.Slots.IsEmpty() {
-		slotsCtx, cancel := context.WithTimeout(ctx, promotionCallTimeout)
+		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
 		r.slots.change(slotsCtx, step.Slots)
 		cancel()
 	}
@@ -86,7 +85,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		Created:      max(sample.TimelineID+1, r.state.get().Promotion.FreeTimeline),
 		StaleSenders: true,
 	}
-	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
+	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion)
 }
 
 // freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
@@ -216,14 +215,10 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
 // have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
-func (r *reconciler) createTimeline(
-	ctx context.Context, clusterUID string, p state.Promotion, storeTimeout time.Duration,
-) error {
-	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
+func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p state.Promotion) error {
 	// Standbys read the successors of their timeline under the next number, even if that is skipped.
 	for _, timeline := range slices.Compact([]uint64{p.Timeline + 1, p.Created}) {
-		if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, timeline, p.DB); err != nil {
+		if err := r.timelines.AddMasterAsCreator(ctx, clusterUID, timeline, p.DB); err != nil {
 			return fmt.Errorf("register timeline %d: %w", timeline, err)
 		}
 	}
@@ -248,9 +243,7 @@ func (r *reconciler) createTimeline(
 
 // leaderRuns017 reports whether a sentinel of 0.17 leads. It elects while clients are still writing, for example after
 // "stolonctl failkeeper".
-func leaderRuns017(ctx context.Context, client *store.Client, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func leaderRuns017(ctx context.Context, client *store.Client) bool {
 	return errors.Is(client.Operations().CheckLeader(ctx), store.ErrOldLeader)
 }
 
@@ -303,9 +296,6 @@ func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, ste
 // registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the
 // promotion, or has turned out to be another one.
 func (r *reconciler) registerTimeline(ctx context.Context, in reconcile.Input, timeline uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, r.storeTimeout)
-	defer cancel()
-
 	dbUID := in.Stored.DB.UID
 	err := r.stored.Update(func(s *state.State) {
 		if s.Promotion.DB != dbUID {
