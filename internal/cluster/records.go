@@ -39,6 +39,8 @@ type Records struct {
 	SpecExtensions *SpecExtensions
 	// Withdrawn has the UIDs of the proxies that have shut down, sorted. Only proxies write it.
 	Withdrawn []string
+	// Duplicates has the keepers that were refused recently, by UID. Only keepers write it, and it is informational.
+	Duplicates map[string]DuplicateKeeper `json:",omitempty"`
 	// Suspicions has the suspicions against a master, by the UID of the keeper that wrote them. They may be outdated;
 	// see View.ConfirmedSuspicion.
 	Suspicions map[string]Suspicion `json:",omitempty"`
@@ -60,9 +62,16 @@ type Records struct {
 	ForceResync map[string]ForceResync `json:",omitempty"`
 }
 
+// DuplicateKeeper describes two keepers with one UID (doc/protocol.md K24), by the host:port of their instances.
+type DuplicateKeeper struct {
+	Running string `json:"running"`
+	Refused string `json:"refused"` // it has exited
+}
+
 // Clone returns records that can be edited without affecting r. None of their map fields is nil.
 func (r Records) Clone() Records {
 	r.Forked = cloneMap(r.Forked)
+	r.Duplicates = cloneMap(r.Duplicates)
 	r.Suspicions = cloneMap(r.Suspicions)
 	r.ForceResync = cloneMap(r.ForceResync)
 	r.Operations = cloneMap(r.Operations)

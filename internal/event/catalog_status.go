@@ -20,6 +20,7 @@ const (
 	ProxyGone          Code = "proxy-gone"
 	NoLeader           Code = "no-leading-sentinel"
 	NoStoreWrites      Code = "no-writes-to-the-store"
+	DuplicateKeeper    Code = "duplicate-keeper"
 	StrayKey           Code = "stray-key"
 	ClusterDataInvalid Code = "cluster-data-unusable"
 	SpecProblem        Code = "cluster-spec"
@@ -154,6 +155,14 @@ var statusProblems = []Definition{
 		Message: "No process has written to the store for {duration}. Either the store accepts no writes, or all " +
 			"processes are down or can't reach it.",
 		Params: []string{"duration"},
+	},
+	{
+		Code: DuplicateKeeper, Class: ClassProblem, Severity: Warning,
+		Text: "a second keeper was started with the uid of a running one",
+		Message: "keeper {uid} runs at {running}. Another one with its uid was started at {refused}, and has exited. " +
+			"Was the machine cloned?",
+		Params: []string{"uid", "running", "refused"},
+		Remedy: []Action{{Do: "give the second one an empty data directory and a uid of its own"}},
 	},
 	{
 		Code: StrayKey, Class: ClassProblem, Severity: Warning,

@@ -3,7 +3,9 @@ package keeper
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"go.uber.org/zap"
@@ -11,88 +13,211 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/identity"
+	"stolon/internal/store"
 )
 
-// claimPollInterval is how often a keeper that claims its UID checks for another keeper's heartbeat.
-const claimPollInterval = 250 * time.Millisecond
+// A keeper publishes its info only while no other keeper can be running with its UID (doc/protocol.md K24). The
+// cluster would take it for that keeper's next process, and that keeper would stop its PostgreSQL.
 
-// claimUID makes sure that no other keeper runs with this UID. It reports whether the data directory belongs to the
-// UID, which is false only if ctx ended before a new directory could be claimed.
-//
-// A keeper that starts with a running keeper's UID and another data directory is misconfigured. The cluster would take
-// it for that keeper's next process, and the real keeper would stop its PostgreSQL. So either the last info with this
-// UID must be from this data directory, or its publisher must stay silent for as long as a heartbeat can take. If the
-// store is unreachable, a directory that has been in use proceeds, because its PostgreSQL may be running.
-func (k *Keeper) claimUID(ctx context.Context) (owned bool, err error) {
-	isNew := k.stored.State().Keeper.UID == ""
-	claim := func() (bool, error) {
-		if isNew {
-			return true, k.saveIdentity()
-		}
-		return true, nil
-	}
+const (
+	// claimPollInterval is how often a keeper that claims its UID checks whether the holder still runs.
+	claimPollInterval = 250 * time.Millisecond
+	// claimProbeTimeout limits a connection to the holder or its instance.
+	claimProbeTimeout = 3 * time.Second
+)
 
-	var lastInfoUID string
-	var silentSince mono.Time
-	for ctx.Err() == nil {
-		info, heartbeatInterval, err := k.readOwnInfo(ctx)
-		switch {
-		case err != nil && !isNew:
-			return true, nil
-		case err != nil:
-			k.transitions.LogTransition("claim", "down", zap.ErrorLevel,
-				"store unreachable, cannot check whether another keeper has this uid", zap.Error(err))
-			k.conditions.activity.set(awaitingStore)
-			lastInfoUID = ""
-		case excludesOtherKeeper(info, k.dataDirID, isNew):
-			return claim()
-		case lastInfoUID == "":
-			lastInfoUID, silentSince = info.InfoUID, k.opts.Clock()
-			k.log.Info("another data directory had this uid; waiting until its keeper is known to be silent",
-				zap.String("keeper", k.uid))
-			k.conditions.activity.set("another data directory had this uid, and its keeper may still run")
-		case info.InfoUID != lastInfoUID:
-			return false, fmt.Errorf("uid %q belongs to a keeper that runs with another data directory%s: "+
-				"give this one a uid of its own, or stop the other one first", k.uid, describeAddress(info))
-		case k.opts.Clock.Since(silentSince) > heartbeatInterval+k.opts.StoreTimeout:
-			return claim()
-		}
-		mono.Sleep(ctx, claimPollInterval)
-	}
-	return !isNew, nil
+// errUIDTaken means that another keeper runs with this keeper's UID.
+var errUIDTaken = errors.New("another keeper runs with this uid")
+
+// A uidClaim is the permission to publish. The zero value is none.
+type uidClaim struct {
+	granted bool
+	// replaces is the InfoUID of the previous holder's last info; "" if there was none.
+	replaces string
 }
 
-// excludesOtherKeeper reports whether the last info with this UID, which may be nil, shows that no other keeper runs
-// with it. An info that names no data directory is assumed to be from this one, unless this one is new.
-func excludesOtherKeeper(info *cluster.KeeperInfo, dataDirID string, isNew bool) bool {
-	if info == nil || info.Stopping {
+// mayReplace reports whether the publisher may overwrite the stored info, which is nil if there is none. Otherwise the
+// UID is claimed again.
+func (k *Keeper) mayReplace(stored *cluster.KeeperInfo) bool {
+	claim := k.claim.get()
+	if !claim.granted {
+		return false
+	}
+	if stored == nil || stored.BootUUID == k.opts.BootUUID || stored.InfoUID == claim.replaces {
 		return true
 	}
-	return info.DataDirectory == dataDirID || (info.DataDirectory == "" && !isNew)
+
+	k.claim.set(uidClaim{})
+	k.claimLost.Notify()
+	return false
 }
 
-// readOwnInfo returns the last info with this keeper's UID, or nil, and the interval at which keepers publish.
-func (k *Keeper) readOwnInfo(ctx context.Context) (*cluster.KeeperInfo, time.Duration, error) {
-	var spec *cluster.Spec // nil has the defaults
-	var reads errgroup.Group
-	reads.Go(func() error {
-		data, err := k.reader.Store().DataRecord().Get(ctx)
-		if data.Value != nil {
-			spec = data.Value.Cluster.Spec
+// claimAtStart claims the UID. If the store is unreachable, a data directory that has been in use leaves that to
+// keepClaim, because its PostgreSQL may be running.
+func (k *Keeper) claimAtStart(ctx context.Context) error {
+	if k.stored.State().Keeper.UID == "" {
+		if err := k.awaitClaim(ctx); err != nil {
+			return err
 		}
+		return k.saveIdentity()
+	}
+
+	if err := k.claimUID(ctx); errors.Is(err, errUIDTaken) {
+		return err
+	}
+	return nil
+}
+
+// keepClaim claims the UID whenever this keeper lacks the claim. It returns the error of awaitClaim.
+func (k *Keeper) keepClaim(ctx context.Context) error {
+	for {
+		if !k.claim.get().granted {
+			if err := k.awaitClaim(ctx); err != nil {
+				return err
+			}
+		}
+
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-k.claimLost:
+		}
+	}
+}
+
+// awaitClaim repeats claimUID while the store is unreachable. It returns errUIDTaken, or the error of ctx.
+func (k *Keeper) awaitClaim(ctx context.Context) error {
+	for {
+		err := k.claimUID(ctx)
+		if err == nil || errors.Is(err, errUIDTaken) {
+			return err
+		}
+
+		if ctx.Err() == nil {
+			k.conditions.activity.set(awaitingStore)
+			k.transitions.LogTransition("claim", "down", zap.ErrorLevel,
+				"store unreachable, cannot check whether another keeper has this uid", zap.Error(err))
+		}
+		if !mono.Sleep(ctx, claimPollInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// claimUID sets the claim once the previous holder of the UID is known to be gone. It returns errUIDTaken if that
+// keeper still runs, and any other error if the store is unreachable or ctx has ended.
+func (k *Keeper) claimUID(ctx context.Context) error {
+	previous, err := k.readHolder(ctx)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case previous.stopped, previous.bootUUID == k.opts.BootUUID:
+	case previous.mayBeElsewhere(k.address(), k.dataDirID, k.stored.State().Keeper.UID == ""):
+		if previous, err = k.awaitHolderGone(ctx, previous); err != nil {
+			return err
+		}
+	case k.keeperAnswers(ctx, previous): // a clone that advertises the original's address
+		return k.refuseClaim(ctx, previous)
+	}
+
+	k.claim.set(uidClaim{granted: true, replaces: previous.infoUID})
+	k.statusChanged.Notify()
+	return nil
+}
+
+// awaitHolderGone waits until the holder has been silent for as long as a heartbeat can take, and no member of the
+// cluster reaches it or its instance. It returns what was last read of it.
+func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, error) {
+	k.log.Info("another keeper had this uid, waiting until no member reaches it",
+		zap.String("keeper", k.uid), zap.String("address", first.address))
+	k.conditions.activity.set("the keeper at " + first.address + " had this uid, and may still run")
+
+	before, err := k.opts.Store.State(ctx)
+	if err != nil {
+		return holder{}, err
+	}
+	silentAt := k.opts.Clock().Add(first.heartbeatInterval + k.opts.StoreTimeout)
+
+	for mono.Sleep(ctx, claimPollInterval) {
+		silent := k.opts.Clock() > silentAt
+		current, err := k.readHolder(ctx)
+		switch {
+		case err != nil, current.stopped:
+			return current, err
+		case current.infoUID != "" && current.infoUID != first.infoUID, k.keeperAnswers(ctx, current):
+			return current, k.refuseClaim(ctx, current)
+		case !silent:
+			continue
+		case k.opts.Postmaster.Exited() != nil:
+			return current, nil // the instance that others reach is this keeper's own, from before a change of address
+		}
+
+		now, err := k.opts.Store.State(ctx)
+		if err != nil {
+			return current, err
+		}
+		if !reachedByMembers(k.uid, before.View, now.View) && !k.instanceAnswers(ctx, current) {
+			return current, ctx.Err()
+		}
+	}
+	return holder{}, ctx.Err()
+}
+
+// refuseClaim records the duplicate for "stolonctl status", and returns errUIDTaken with both addresses.
+func (k *Keeper) refuseClaim(ctx context.Context, running holder) error {
+	duplicate := cluster.DuplicateKeeper{Running: running.address, Refused: k.address()}
+	if err := k.opts.Store.ReportDuplicateKeeper(ctx, k.uid, duplicate); err != nil {
+		k.log.Warn("cannot record the duplicate uid in the store", zap.Error(err))
+	}
+	return fmt.Errorf("%w: keeper %q is at %s, and this one at %s. Give this one an empty --data-dir and a --uid of "+
+		"its own, or stop the other one first", errUIDTaken, k.uid, duplicate.Running, duplicate.Refused)
+}
+
+// address returns the advertised address of the instance.
+func (k *Keeper) address() string {
+	return net.JoinHostPort(k.opts.AdvertiseAddress, k.opts.AdvertisePort)
+}
+
+// readHolder reads which process had this keeper's UID last.
+func (k *Keeper) readHolder(ctx context.Context) (holder, error) {
+	var data store.Versioned[*cluster.ClusterData]
+	var reads errgroup.Group
+	reads.Go(func() (err error) {
+		data, err = k.opts.Store.DataRecord().Get(ctx)
 		return err
 	})
 
-	info, err := k.reader.Store().KeeperRecord(k.uid).Get(ctx)
+	info, err := k.opts.Store.KeeperRecord(k.uid).Get(ctx)
 	if err := cmp.Or(reads.Wait(), err); err != nil {
-		return nil, 0, err
+		return holder{}, err
 	}
-	return info.Value, spec.Settings().SleepInterval.Duration, nil
+	return holderOf(k.uid, info.Value, data.Value), nil
 }
 
-func describeAddress(info *cluster.KeeperInfo) string {
-	if s := info.PostgresState; s != nil && s.ListenAddress != "" {
-		return fmt.Sprintf(" (its PostgreSQL is at %s port %s)", s.ListenAddress, s.Port)
+// keeperAnswers reports whether the holder's process answers on its peer port. Only that process has the certificate.
+func (k *Keeper) keeperAnswers(ctx context.Context, h holder) bool {
+	hasItsPort := h.host == k.opts.Program.Host && h.peer.Address == k.opts.Peer.Address
+	if h.peer.IsZero() || hasItsPort || k.opts.DialPeer == nil {
+		return false
 	}
-	return ""
+
+	ctx, cancel := context.WithTimeout(ctx, claimProbeTimeout)
+	defer cancel()
+	conn, err := k.opts.DialPeer(ctx, h.peer)
+	if err != nil {
+		return false
+	}
+	_ = conn.Close() // nothing was sent
+	return true
+}
+
+// instanceAnswers reports whether the server at the holder's address has the holder's DB.
+func (k *Keeper) instanceAnswers(ctx context.Context, h holder) bool {
+	ctx, cancel := context.WithTimeout(ctx, claimProbeTimeout)
+	defer cancel()
+	dial := func(ctx context.Context) (net.Conn, error) { return k.opts.Dial(ctx, h.address) }
+	return h.db != "" && identity.Verify(ctx, dial, h.db) == nil
 }

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -29,6 +31,7 @@ func (h *harness) publishAs(info cluster.KeeperInfo) {
 
 type claimCase struct {
 	name      string
+	host      string // of the other keeper; this one is at host1
 	directory string // published by the other keeper
 	own       string // state of this keeper's data directory
 	lives     bool
@@ -38,12 +41,16 @@ type claimCase struct {
 
 func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
 	for _, tt := range []claimCase{
-		{"new directory, other keeper alive", "there", "", true, true, 0},
-		{"new directory, other keeper of 0.17 alive", "", "", true, true, 0},
-		{"used directory, other keeper alive", "there", `{"id":"here"}`, true, true, 0},
-		{"new directory, other keeper dead", "there", "", false, false, 10 * time.Second},
-		{"next process of the same keeper", "here", `{"id":"here"}`, false, false, 0},
-		{"next process of the same keeper after an upgrade", "", `{"id":"here"}`, false, false, 0},
+		{"new directory, other keeper alive", "host9", "there", "", true, true, 0},
+		{"new directory, other keeper of 0.17 alive", "host9", "", "", true, true, 0},
+		{"used directory, other keeper alive", "host9", "there", `{"id":"here"}`, true, true, 0},
+		{"copied directory, other keeper alive", "host9", "here", `{"id":"here"}`, true, true, 0},
+		{"copied directory, other keeper of 0.17 alive", "host9", "", `{"id":"here"}`, true, true, 0},
+		{"new directory, other keeper dead", "host9", "there", "", false, false, 10 * time.Second},
+		{"new directory at the same address", "host1", "there", "", false, false, 10 * time.Second},
+		{"moved after a crash", "host9", "here", `{"id":"here"}`, false, false, 10 * time.Second},
+		{"next process of the same keeper", "host1", "here", `{"id":"here"}`, false, false, 0},
+		{"next process of the same keeper after an upgrade", "host1", "", `{"id":"here"}`, false, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { checkClaim(t, tt) })
@@ -62,7 +69,7 @@ func checkClaim(t *testing.T, tt claimCase) {
 		InfoUID:       "0",
 		DataDirectory: tt.directory,
 		BootUUID:      "other",
-		PostgresState: &cluster.PostgresState{ListenAddress: "host9", Port: "5432"},
+		PostgresState: &cluster.PostgresState{ListenAddress: tt.host, Port: "5432"},
 	}
 	h.publishAs(other)
 	began := time.Now()
@@ -84,21 +91,97 @@ func checkClaim(t *testing.T, tt claimCase) {
 		h.stop()
 		return
 	}
-	select {
-	case err := <-h.done:
-		if err == nil || !strings.Contains(err.Error(),
-			`uid "keeper1" belongs to a keeper that runs with another data directory `+
-				`(its PostgreSQL is at host9 port 5432)`) {
-			t.Errorf("Run = %v", err)
-		}
-	default:
-		t.Fatal("the keeper is running")
-	}
-	if h.info().BootUUID != "other" {
-		t.Error("the keeper has published its info")
-	}
+	h.wantUIDTaken()
 	if tt.own == "" && h.files.m["keeperstate"] != nil {
 		t.Error("the UID was saved in the data directory")
+	}
+}
+
+// wantUIDTaken requires that the keeper has exited, and has left the other keeper's info alone.
+func (h *harness) wantUIDTaken() {
+	h.t.Helper()
+	select {
+	case err := <-h.done:
+		if !errors.Is(err, errUIDTaken) || !strings.Contains(err.Error(), "host9:5432, and this one at host1:5432") {
+			h.t.Errorf("Run() = %v, want %v with both addresses", err, errUIDTaken)
+		}
+	default:
+		h.stop()
+		h.t.Fatal("the keeper is running")
+	}
+	if h.info().BootUUID != "other" {
+		h.t.Error("the keeper has published its info")
+	}
+}
+
+// Another keeper has taken the UID while this one could not reach the store: since its start, or later.
+func TestReplacedKeeperExits(t *testing.T) {
+	for _, connectedAtStart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			h.create(nil, func(*cluster.ClusterData) {})
+			h.files.m["identitystate"] = []byte(`{"id":"here"}`)
+			h.files.m["keeperstate"] = []byte(`{"UID":"keeper1","ClusterUID":"cluster1"}`)
+			unreachable := func(context.Context, memory.Request) error { return errors.New("unreachable") }
+			if !connectedAtStart {
+				h.setHook(unreachable)
+			}
+			h.start()
+			settle(10 * time.Second)
+			h.setHook(unreachable)
+
+			other := cluster.KeeperInfo{
+				DataDirectory: "here",
+				BootUUID:      "other",
+				PostgresState: &cluster.PostgresState{ListenAddress: "host9", Port: "5432"},
+			}
+			for n := range 6 {
+				other.InfoUID = fmt.Sprint(n)
+				h.publishAs(other)
+				h.setHook(nil)
+				settle(5 * time.Second)
+			}
+			h.wantUIDTaken()
+		})
+	}
+}
+
+func TestMembersThatReachTheHolder(t *testing.T) {
+	cd := cluster.New("c", &cluster.Spec{}, time.Time{})
+	cd.Cluster.Status.Master = "m"
+	cd.Proxy.Spec.MasterDBUID = "m"
+	for _, uid := range []string{"m", "s"} {
+		cd.DBs[uid] = &cluster.DB{UID: uid, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}}
+	}
+	keeper := func(report cluster.PostgresState) cluster.View {
+		report.Healthy = true
+		return cluster.View{Data: cd, Keepers: map[string]cluster.KeeperInfo{"k": {InfoUID: "1", PostgresState: &report}}}
+	}
+	proxy := func(info cluster.ProxyInfo) cluster.View {
+		info.InfoUID, info.Generation = "1", cd.Proxy.Generation
+		return cluster.View{Data: cd, Proxies: map[string]cluster.ProxyInfo{"p": info}}
+	}
+
+	for _, test := range []struct {
+		name, holder string
+		view         cluster.View
+		want         bool
+	}{
+		{"a standby streams from it", "km", keeper(cluster.PostgresState{ReceiverUp: true}), true},
+		{"a standby streams from another", "ks", keeper(cluster.PostgresState{ReceiverUp: true}), false},
+		{"a standby has lost it", "km", keeper(cluster.PostgresState{}), false},
+		{"the master sends it WAL", "ks", keeper(cluster.PostgresState{Replayed: map[string]wal.LSN{"s": 1}}), true},
+		{"it grants", "ks", proxy(cluster.ProxyInfo{LeaseMode: cluster.LeaseShort}), true},
+		{"it doesn't grant", "ks", proxy(cluster.ProxyInfo{LeaseMode: cluster.LeaseShort, Withheld: []string{"ks"}}), false},
+		{"it serves clients", "km", proxy(cluster.ProxyInfo{MasterSeen: time.Second}), true},
+		{"it served clients long ago", "km", proxy(cluster.ProxyInfo{MasterSeen: time.Minute}), false},
+	} {
+		if got := reachedByMembers(test.holder, cluster.View{}, test.view); got != test.want {
+			t.Errorf("%s: reachedByMembers() = %t, want %t", test.name, got, test.want)
+		}
+		if reachedByMembers(test.holder, test.view, test.view) {
+			t.Errorf("%s: an old report counts", test.name)
+		}
 	}
 }
 

@@ -59,9 +59,11 @@ type Keeper struct {
 
 	status     statusSource
 	conditions conditions
+	claim      latest[uidClaim]
 	shutdown   latest[shutdownPhase]
 	upToDateAt latest[mono.Time] // when the store last confirmed the view's cluster data
 
+	claimLost       mono.Signal
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
 	statusChanged   mono.Signal // wakes the publisher
@@ -86,6 +88,7 @@ func New(o Options) (*Keeper, error) {
 		transitions:     log.NewTransitions(o.Log, o.Clock),
 		metrics:         newMetrics(),
 		stored:          stored,
+		claimLost:       mono.NewSignal(),
 		wakeReconciler:  mono.NewSignal(),
 		wakeMasterWatch: mono.NewSignal(),
 		statusChanged:   mono.NewSignal(),
@@ -179,6 +182,7 @@ func (k *Keeper) createComponents() (err error) {
 		NewUID:        o.NewUID,
 		Liveness:      o.Health.Loop("publish"),
 		Info:          k.info,
+		MayReplace:    k.mayReplace,
 		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
 		StatusChanged: k.statusChanged,
 		Published:     published,
@@ -245,12 +249,15 @@ func (k *Keeper) newArchiver() *archive.Archiver {
 	})
 }
 
-// Run manages the instance until ctx ends, then shuts it down gracefully and returns nil.
+// Run manages the instance until ctx ends, then shuts it down gracefully and returns nil. It does that
+// earlier, and returns an error, if another keeper has its UID.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.servePeers(ctx)()
 
 	k.log.Info("keeper uid", zap.String("uid", k.uid)) // the field name is that of 0.17
-	if owned, err := k.claimUID(ctx); err != nil || !owned {
+	if err := k.claimAtStart(ctx); errors.Is(err, context.Canceled) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 
@@ -262,8 +269,10 @@ func (k *Keeper) Run(ctx context.Context) error {
 		loops.Go(func() { loop(loopCtx) })
 	}
 
-	<-ctx.Done()
-	k.drain(loopCtx)
+	claimErr := k.keepClaim(ctx)
+	if k.claim.get().granted { // otherwise the DB is another keeper's
+		k.drain(loopCtx)
+	}
 	stopLoops()
 	loops.Wait() // a step in progress must not start the instance again
 
@@ -272,6 +281,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	if k.opts.RoleHook != nil && k.status.load().cluster.PauseID() == "" { // PostgreSQL outlives a paused keeper
 		k.roleHook.report(loopCtx, roleStopped)
+	}
+	if errors.Is(claimErr, errUIDTaken) {
+		return claimErr
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"net"
 	"slices"
 	"strconv"
 
@@ -11,7 +12,8 @@ import (
 // recordedProblems returns the problems that keepers have published, and those of the stored data.
 // They hold whether or not the processes are alive.
 func recordedProblems(in Input) []event.Problem {
-	return slices.Concat(keeperRefusals(in), strayKeys(in), specProblems(in), diskProblems(in), keeperProblems(in))
+	return slices.Concat(
+		keeperRefusals(in), duplicateKeepers(in), strayKeys(in), specProblems(in), diskProblems(in), keeperProblems(in))
 }
 
 func keeperRefusals(in Input) []event.Problem {
@@ -19,6 +21,18 @@ func keeperRefusals(in Input) []event.Problem {
 	for _, uid := range cluster.SortedKeys(in.Keepers) {
 		if refusal := in.Keepers[uid].Refuses; refusal != nil {
 			problems = append(problems, event.KeeperRefuses.Problem(uid, refusal.Text).With(refusal.Remedy...))
+		}
+	}
+	return problems
+}
+
+func duplicateKeepers(in Input) []event.Problem {
+	var problems []event.Problem
+	for _, uid := range cluster.SortedKeys(in.Duplicates) {
+		d, report := in.Duplicates[uid], in.Keepers[uid].PostgresState
+		hasMoved := report != nil && net.JoinHostPort(report.ListenAddress, report.Port) != d.Running
+		if !hasMoved {
+			problems = append(problems, event.DuplicateKeeper.Problem(uid, d.Running, d.Refused))
 		}
 	}
 	return problems

@@ -16,6 +16,9 @@ import (
 // deadline, as for any silent proxy.
 const withdrawnTTL = 10 * time.Minute
 
+// duplicateTTL is how long the store holds that a keeper was refused. It spans the restarts by a supervisor.
+const duplicateTTL = 5 * time.Minute
+
 // A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each
 // publication: nothing renews the lease in the background, because a stuck process must fall silent
 // (doc/protocol.md P6).
@@ -152,12 +155,23 @@ func (h *Heartbeat) setLease(lease kv.Lease) {
 // WithdrawProxy records that a proxy has closed all its connections and will never forward a client
 // again. A missing info would not show that, because keys can disappear for other reasons.
 func (c *Client) WithdrawProxy(ctx context.Context, uid string) error {
-	lease, err := c.backend.Grant(ctx, withdrawnTTL)
+	return c.putExpiring(ctx, ExtWithdrawn+uid, struct{}{}, withdrawnTTL)
+}
+
+// ReportDuplicateKeeper records that a keeper exits because another one runs with its UID.
+func (c *Client) ReportDuplicateKeeper(ctx context.Context, uid string, d cluster.DuplicateKeeper) error {
+	return c.putExpiring(ctx, ExtDuplicates+uid, d, duplicateTTL)
+}
+
+// putExpiring writes a record below ext/ that is deleted after ttl.
+func (c *Client) putExpiring(ctx context.Context, name string, value any, ttl time.Duration) error {
+	lease, err := c.backend.Grant(ctx, ttl)
 	if err != nil {
 		return err
 	}
 
-	op := kv.Op{Key: c.keys.ExtKey(ExtWithdrawn + uid), Value: []byte("{}"), Lease: lease}
+	op := c.keys.put(name, value)
+	op.Lease = lease
 	_, err = c.backend.Commit(ctx, nil, []kv.Op{op})
 	return err
 }

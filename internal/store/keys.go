@@ -16,6 +16,7 @@ const (
 	ExtInit           = "init"
 	ExtSpecExtensions = "spec"
 	ExtWithdrawn      = "withdrawn/"
+	ExtDuplicates     = "duplicates/"
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtHistory        = "history"

@@ -99,6 +99,15 @@ var definitions = []definition{
 		field:    markers(func(r *cluster.Records) *[]string { return &r.Withdrawn }),
 	},
 	{
+		name:     ExtDuplicates,
+		id:       "<keeper>",
+		content:  "the addresses of a running keeper, and of another one with its uid that has exited",
+		writer:   byKeeper,
+		lifetime: "5 minutes have passed",
+		field: family(func(r *cluster.Records) *map[string]cluster.DuplicateKeeper { return &r.Duplicates },
+			func(_ string, d cluster.DuplicateKeeper) bool { return d.Refused != "" }),
+	},
+	{
 		name:     ExtInit,
 		content:  "the data that `stolonctl init` allowed to be discarded",
 		writer:   byCtl,

@@ -33,6 +33,7 @@ var storedRecords = map[string]string{
 	ExtReplayed:                  `{"clusterUID":"c"}`,
 	ExtInit:                      `{"clusterUID":"c"}`,
 	ExtSpecExtensions:            `{"clusterUID":"c"}`,
+	ExtDuplicates + "k":          `{"running":"a:1","refused":"b:1"}`,
 	ExtWithdrawn + "p":           `{}`,
 	ExtSuspicions + "k":          `{"clusterUID":"c","db":"a","count":1}`,
 	ExtPause:                     `{"clusterUID":"c","id":"1"}`,

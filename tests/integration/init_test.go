@@ -35,7 +35,7 @@ func TestDuplicateKeeperUIDIsRejected(t *testing.T) {
 	if code := second.AwaitExit(waitTimeout); code != 1 {
 		t.Errorf("exit status %d, want 1", code)
 	}
-	second.WantLog("belongs to a keeper that runs with another data directory")
+	second.WantLog("another keeper runs with this uid")
 	if now := first.Postmaster(); now != pid {
 		t.Errorf("postmaster %d runs, it was %d", now, pid)
 	}

@@ -44,6 +44,8 @@ type Options struct {
 
 	// Info returns the current info, and when PostgreSQL was last sampled for it.
 	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
+	// MayReplace reports whether the stored info, nil if there is none, may be overwritten (doc/protocol.md K24).
+	MayReplace func(stored *cluster.KeeperInfo) bool
 	// SuspectedAt returns when the keeper last began to suspect the master. It may be nil.
 	SuspectedAt func() mono.Time
 	// StatusChanged is notified by the keeper when the info may have changed.
@@ -270,12 +272,17 @@ func (p *Publisher) refresh(ctx context.Context, view clusterview.View) error {
 	})
 	reads.Go(func() error {
 		stored, err := p.opts.Cluster.Store().KeeperRecord(p.opts.UID).Get(ctx)
-		if err == nil {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.revision = stored.Revision
+		if err != nil {
+			return err
 		}
-		return err
+		if !p.opts.MayReplace(stored.Value) {
+			return errors.New("another keeper may have this uid")
+		}
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.revision = stored.Revision
+		return nil
 	})
 	return reads.Wait()
 }

@@ -1,0 +1,112 @@
+//go:build integration
+
+package integration
+
+import (
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/harness"
+	"stolon/tests/servers"
+)
+
+// awaitsHolder is logged by a keeper that doesn't start at once (doc/protocol.md K24).
+const awaitsHolder = "another keeper had this uid, waiting"
+
+// cloneOf returns a keeper, not started yet, with another port and with the uid and a copy of the data directory of k.
+func cloneOf(t *testing.T, c *harness.Cluster, k *harness.Keeper) *harness.Keeper {
+	t.Helper()
+	clone := c.AddKeeper()
+	clone.Flags = []string{"--uid=" + k.UID}
+	harness.Await(t, waitTimeout, "the data directory is copied", func() (string, bool) {
+		out, err := exec.Command("cp", "-aT", k.DataDir, clone.DataDir).CombinedOutput()
+		return string(out), err == nil // a file may vanish meanwhile
+	})
+	return clone
+}
+
+// awaitServesAt waits until the keeper's DB is the master at the keeper's port, and admits the role app.
+func awaitServesAt(c *harness.Cluster, k *harness.Keeper) {
+	c.AwaitData(2*waitTimeout, "the master is at port "+k.Port, func(cd *cluster.ClusterData) bool {
+		return cd.Master().Status.Port == k.Port && cd.Master().Status.Healthy
+	})
+	k.SQL().As("app", "app").AwaitQuery(2*waitTimeout, "select 1", "1")
+}
+
+// Only a keeper that is gone can be replaced, so the clone is also refused while the original can't write heartbeats.
+func TestClonedKeeperIsRefused(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"failInterval": "1m"})
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: spec, Relays: true, Flags: []string{"--store-timeout=5s"}})
+	original := c.Keepers[0]
+	postmaster, process := original.Postmaster(), c.Data().Keepers[original.UID].Status.BootUUID
+	clone := cloneOf(t, c, original)
+
+	wantRefused := func() {
+		t.Helper()
+		clone.Start()
+		if code := clone.AwaitExit(waitTimeout); code != 1 {
+			t.Errorf("exit status of the clone = %d, want 1", code)
+		}
+		if pid := clone.Postmaster(); pid != 0 {
+			t.Errorf("the clone has started postmaster %d", pid)
+		}
+		if pid := original.Postmaster(); pid != postmaster {
+			t.Errorf("the original has postmaster %d, want %d", pid, postmaster)
+		}
+		if got := c.Data().Keepers[original.UID].Status.BootUUID; got != process {
+			t.Errorf("process %s is recorded, want %s", got, process)
+		}
+	}
+	wantRefused()
+
+	status, _, _ := c.RunCtl("", "status", "--format=json-v2")
+	for _, want := range []string{"duplicate-keeper", "127.0.0.1:" + original.Port, "127.0.0.1:" + clone.Port} {
+		if !strings.Contains(status, want) {
+			t.Errorf("the status lacks %q:\n%s", want, status)
+		}
+	}
+
+	original.Relay.Partition()
+	wantRefused()
+}
+
+// The steps share a cluster. Each begins with a master that serves.
+func TestKeeperStartsAtAnotherAddress(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1})
+	k := c.Keepers[0]
+	k.SQL().Query("create role app login password 'app'")
+	startAtOnce := func(after string) {
+		t.Helper()
+		mark := k.Mark()
+		k.Start()
+		awaitServesAt(c, k)
+		if k.Logged(mark, awaitsHolder) {
+			t.Errorf("the keeper has waited for its predecessor after %s", after)
+		}
+	}
+
+	k.KillBoth()
+	startAtOnce("a kill, at the same address")
+
+	k.Stop()
+	k.Port = strconv.Itoa(servers.Port(t))
+	startAtOnce("an announced stop")
+
+	// The old instance outlives its keeper, and must be gone before its copy starts.
+	k.Kill()
+	moved := cloneOf(t, c, k)
+	moved.Start()
+	moved.AwaitLog(waitTimeout, 0, awaitsHolder)
+	harness.Consistently(t, 6*time.Second, "the old instance stays the master", func() (string, bool) {
+		cd := c.Data()
+		return harness.Summary(cd), cd.Master().Status.Port == k.Port && moved.Postmaster() == 0
+	})
+	k.KillPostgres()
+	awaitServesAt(c, moved)
+}
