@@ -113,7 +113,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&o.access.MaxClients, "max-connections", 0,
 		"maximum number of clients; 0 for as many as the limit of open files allows")
 	fs.IntVar(&o.access.MaxPerSource, "max-connections-per-source", 0,
-		"maximum number of clients from one IP address; 0 for nearly all of --max-connections and of max_connections")
+		"maximum number of clients from one IP address; 0 for no limit")
 	fs.BoolVar(&o.logConnections, "log-connections", false,
 		"log each client with the address and port that pg_stat_activity shows for it")
 

@@ -35,7 +35,6 @@ type Options struct {
 
 	Replicas ReplicaOptions
 	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
-	// Without MaxPerSource, both access.DefaultMaxPerSource and routing.SessionsPerSource apply.
 	Access          access.Policy
 	LogConnections  bool
 	ShutdownTimeout time.Duration // how long clients may stay once the context of Run has ended
@@ -85,7 +84,6 @@ func (o *Options) accessPolicy() access.Policy {
 		}
 		policy.MaxClients = min(cmp.Or(policy.MaxClients, limit), limit)
 	}
-	policy.MaxPerSource = cmp.Or(policy.MaxPerSource, access.DefaultMaxPerSource(policy.MaxClients))
 	return policy
 }
 

@@ -68,8 +68,6 @@ type Proxy struct {
 	suspicionsAt mono.Time // when they were read
 	switchover   switchoverState
 
-	sessionsPerSource int // the default limit that the relay has
-
 	shuttingDown    bool      // the ports stay closed
 	expired         bool      // clients have been disconnected, or no check has succeeded yet
 	expiredAt       time.Time // zero until that has first happened
@@ -352,10 +350,6 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	}
 	p.applied.data = data.Value
 	p.applied.unusable = data.Unusable
-	if p.opts.Access.MaxPerSource == 0 {
-		p.sessionsPerSource = routing.SessionsPerSource(data.Value, p.sessionsPerSource)
-		p.relay.LimitSessionsPerSource(p.sessionsPerSource)
-	}
 	p.applyStandbys() // before any route is enabled with this data
 	p.lease.Apply(terms)
 	p.enforce(ctx)

@@ -177,33 +177,6 @@ func TestProxyLimitsAndLogsClientsAndShutsDownGracefully(t *testing.T) {
 	}
 }
 
-func TestOneSourceLeavesConnectionSlotsToOthers(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"max_connections": "20"}),
-	})})
-	master, _ := c.Roles()
-	master.SQL().Query("create role app login password 'app'")
-
-	db, err := sql.Open("postgres", c.Proxies[0].SQL().As("app", "app").ConnInfo())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	sessions := 0
-	for ; ; sessions++ {
-		var conn *sql.Conn
-		if conn, err = db.Conn(t.Context()); err != nil {
-			break
-		}
-		defer conn.Close()
-	}
-	if sessions < 10 || !strings.Contains(err.Error(), "--max-connections-per-source") {
-		t.Errorf("after %d sessions: %v; want at least 10, and then the proxy's refusal", sessions, err)
-	}
-	master.SQL().As("app", "app").AwaitQuery(waitTimeout, "select 1", "1")
-}
-
 // The configuration is one for Patroni: HAProxy connects to PostgreSQL, and checks one HTTP port on each host.
 func TestHAProxyFollowsTheKeepersEndpoints(t *testing.T) {
 	t.Parallel()

@@ -20,14 +20,6 @@ func (p Policy) Allows(source netip.Addr) bool {
 	return len(p.Networks) == 0 || slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Contains(source) })
 }
 
-// DefaultMaxPerSource returns a limit that leaves a tenth of maxClients, and at least one, to other sources.
-func DefaultMaxPerSource(maxClients int) int {
-	if maxClients < 2 {
-		return maxClients
-	}
-	return maxClients - max(1, maxClients/10)
-}
-
 // Verdict is the result of Admit.
 type Verdict int
 

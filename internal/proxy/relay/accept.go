@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -108,14 +107,12 @@ func (c *pendingClient) serve() {
 		return
 	}
 
-	switch s, result, reason := c.connect(); {
-	case s != nil:
-		s.establish(c)
-	case result == sourceFull:
-		c.refuse(access.SourceFull)
-	default:
+	s, reason := c.connect()
+	if s == nil {
 		c.reject(context.Background(), pgwire.CannotConnectNow, reason)
+		return
 	}
+	s.establish(c)
 }
 
 // releaseAdmission frees the client's slot, unless that has happened or its session has taken it over.
@@ -134,7 +131,7 @@ func (c *pendingClient) refuse(verdict access.Verdict) {
 	case access.NotAllowed:
 		sqlstate, reason = pgwire.InvalidAuthorization, c.source.String()+" is not in --allowed-networks"
 	case access.SourceFull:
-		reason = sourceFullReason(c.source)
+		reason = "too many clients from " + c.source.String() + " (--max-connections-per-source)"
 	}
 	r.refused.Add(1)
 	r.refusalLog.Warn("client refused", zap.Stringer("client", c.conn.RemoteAddr()), zap.String("why", reason))
@@ -147,10 +144,6 @@ func (c *pendingClient) refuse(verdict access.Verdict) {
 		defer r.refusing.Remove(conn)
 		c.reject(ctx, sqlstate, reason)
 	})
-}
-
-func sourceFullReason(source netip.Addr) string {
-	return "too many clients from " + source.String() + " (--max-connections-per-source)"
 }
 
 // refusedConn is an entry of Relay.refusing.

@@ -72,47 +72,6 @@ func TestConnectionLimits(t *testing.T) {
 	w.establish()
 }
 
-func TestSessionsOfOneSourceWithAServerAreLimited(t *testing.T) {
-	w := newWorld(t, dialTCP)
-	w.relay.LimitSessionsPerSource(1)
-	w.setTarget()
-	client, server := w.establish()
-	w.wantRefused("127.0.0.1", pgwire.TooManyConnections, "--max-connections-per-source")
-	w.connectFrom("127.0.0.2", userStartup)
-	receive(t, w.accept(), userStartup)
-
-	cancel := startup(cancelRequest, "12345678")
-	w.connectFrom("127.0.0.1", cancel)
-	receive(t, w.accept(), cancel)
-
-	server.Close() // the client stays connected, but has no slot of the server any more
-	io.ReadAll(client)
-	w.await("the source can connect again", func() bool {
-		return w.relay.master.sources.Add(netip.MustParseAddr("127.0.0.1"), 1)
-	})
-}
-
-func TestHeldClientsOfOneSourceTakeTurns(t *testing.T) {
-	w := newWorld(t, dialTCP, holdClients)
-	w.relay.LimitSessionsPerSource(1)
-	w.relay.SetTarget("", Until(w.clock.Now().Add(time.Hour)))
-	const clients = 3
-	for range clients {
-		w.connectFrom("127.0.0.1", userStartup)
-	}
-	w.awaitHeld(clients)
-
-	w.setTarget()
-	for served := 0; served < clients; {
-		server := w.accept()
-		if packet, _ := pgwire.ReadPacket(server); string(packet) == userStartup { // others are probes
-			served++
-		}
-		send(t, server, authSASL)
-		server.Close()
-	}
-}
-
 func TestRefusedClientsDoNotBlockCancelRequests(t *testing.T) {
 	w := newWorld(t, dialTCP, func(o *Options) { o.Access.MaxClients = 1 })
 	w.setTarget()

@@ -9,14 +9,13 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 )
 
 const (
 	// maxHeld bounds the held clients that have sent a startup packet. Each needs a file descriptor.
-	// One source gets nine tenths.
-	maxHeld = 1000
+	maxHeld          = 1000
+	maxHeldPerSource = 900
 	// maxSilent bounds those that haven't. Such connections are cheap to open, and must not
 	// displace real clients.
 	maxSilent = 1000
@@ -49,17 +48,15 @@ const (
 	connected  outcome = iota
 	retryLater         // after a backoff
 	retryNow
-	sourceFull // its source has too many sessions with the server
 	clientGone // it has disconnected, or was fenced
 )
 
-// connect connects the client to the master, or returns nil, the last outcome and the reason to give
-// the client.
+// connect connects the client to the master, or returns nil and the reason to give the client.
 //
 // While there is no master, or it is unreachable or rejects clients, a client that wants a session
 // is held: for up to HoldTimeout, and only until the deadline (doc/protocol.md P8). Whatever it has
 // sent after its startup packet stays in its socket.
-func (c *pendingClient) connect() (*session, outcome, string) {
+func (c *pendingClient) connect() (*session, string) {
 	defer c.dequeue()
 
 	r := c.relay
@@ -70,20 +67,18 @@ func (c *pendingClient) connect() (*session, outcome, string) {
 		s, result, reason := c.attemptInTurn(timeout)
 		switch {
 		case result == connected || result == clientGone:
-			return s, result, reason
-		case result == sourceFull && !c.wasHeld: // held clients all arrive at once, and take turns
-			return nil, result, reason
+			return s, reason
 		case !r.BeforeDeadline():
-			return nil, result, reasonExpired
+			return nil, reasonExpired
 		case result == retryNow && !c.hasWaitedTooLong():
 			continue
 		case c.awaitsLease(changed):
 			r.awaitChange(changed, minRetryBackoff)
 			continue
 		case c.wantsNoSession():
-			return nil, result, reason
+			return nil, reason
 		case c.holdTimeLeft() > 0 && !c.enqueue():
-			return nil, result, reason + ", and too many clients wait for one already"
+			return nil, reason + ", and too many clients wait for one already"
 		}
 
 		if r.awaitChange(changed, min(backoff.Next(), c.holdTimeLeft())) {
@@ -93,9 +88,9 @@ func (c *pendingClient) connect() (*session, outcome, string) {
 		timeout = min(backend.DialTimeout, c.holdTimeLeft())
 		switch {
 		case r.isClosing():
-			return nil, result, reasonStopping
+			return nil, reasonStopping
 		case timeout <= 0:
-			return nil, result, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
+			return nil, fmt.Sprintf("%s (waited %s, --hold-timeout)", reason, r.opts.HoldTimeout)
 		}
 	}
 }
@@ -254,7 +249,7 @@ func (c *pendingClient) enqueue() bool {
 	r.mu.Lock()
 	switch {
 	case c.queue == want:
-	case want == heldQueue && (r.held >= maxHeld || !r.heldSources.Add(c.source, access.DefaultMaxPerSource(maxHeld))):
+	case want == heldQueue && (r.held >= maxHeld || !r.heldSources.Add(c.source, maxHeldPerSource)):
 		r.mu.Unlock()
 		return false
 	case want == heldQueue:

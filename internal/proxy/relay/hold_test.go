@@ -284,7 +284,7 @@ func TestHeldClientsAreBounded(t *testing.T) {
 		if n := h.Stats().Held; n != maxSilent {
 			t.Errorf("Held = %d with more silent clients than that, want %d", n, maxSilent)
 		}
-		for range maxHeld - maxHeld/10 { // the share of one source
+		for range maxHeldPerSource {
 			client := h.l.connect()
 			go io.WriteString(client, startup(protocol3, userPacket))
 		}

@@ -75,8 +75,6 @@ type Relay struct {
 	changed broadcast // wakes held clients: a server or its health has changed
 	renewed broadcast // wakes the goroutines that hold data
 
-	sessionsPerSource atomic.Int64 // see LimitSessionsPerSource
-
 	accepted atomic.Int64
 	refused  atomic.Int64
 	fenced   atomic.Int64
@@ -195,10 +193,6 @@ func (r *Relay) SetTarget(address string, d Deadlines) {
 		r.changed.notify()
 	}
 }
-
-// LimitSessionsPerSource limits the sessions that each IP address has with each server; 0 means no limit.
-// Existing sessions stay.
-func (r *Relay) LimitSessionsPerSource(n int) { r.sessionsPerSource.Store(int64(n)) }
 
 // Fence closes every session with the master and clears the target. Held clients keep waiting. Sessions
 // with standbys hold their data until there is a target again.

@@ -80,13 +80,10 @@ func (r *Relay) newSession(c *pendingClient, cancelDial context.CancelFunc) (*se
 		return nil, retryLater, reason
 	case !hasLease:
 		return nil, retryLater, reasonNoLease
-	case !t.sources.Add(c.source, int(r.sessionsPerSource.Load())):
-		return nil, sourceFull, sourceFullReason(c.source)
 	}
 
 	s := &session{relay: r, target: t, source: c.source, cancelDial: cancelDial}
 	if !t.route.Join(s) {
-		t.sources.Remove(c.source)
 		return nil, retryLater, reasonChanging
 	}
 	return s, connected, ""
@@ -167,7 +164,6 @@ func (s *session) finish(from side) {
 	case from == serverSide:
 		s.state = serverFinished
 		s.target.server.AddSessions(-1)
-		s.target.sources.Remove(s.source)
 		// An idle client in a connection pool may never notice, and must not keep two file descriptors.
 		s.halfClosed = time.AfterFunc(halfCloseTimeout, s.close)
 	case s.flows[clientSide].used:
@@ -227,9 +223,6 @@ func (s *session) closeLocked(closeSocket func(socket)) {
 		closeSocket(s.sockets[serverSide])
 	}
 
-	if s.state != serverFinished {
-		s.target.sources.Remove(s.source)
-	}
 	switch s.state {
 	case established, clientFinished:
 		s.target.server.AddSessions(-1)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
 )
@@ -22,8 +21,7 @@ type target struct {
 	route      *fence.Route
 	server     *backend.Server
 	role       backend.Role
-	preference Preference     // guarded by Relay.mu
-	sources    access.Counter // of the sessions whose server has not closed them
+	preference Preference // guarded by Relay.mu
 
 	drain     atomic.Int32 // a drainStage
 	lastLogin atomic.Int64 // the mono.Time at which the last login began

@@ -56,7 +56,6 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 	proxy.Stop() // the next process has no garbage from the workloads
 	master.Flags = []string{"--pg-advertise-port=" + serverPort}
 	master.Restart()
-	proxy.Flags = []string{fmt.Sprint("--max-connections-per-source=", n+1)} // this server has no max_connections
 	mark := proxy.Mark()
 	proxy.Start()
 	proxy.AwaitLog(time.Minute, mark, ":"+serverPort)
