@@ -160,7 +160,7 @@ func (l *lease) keepAlive(ctx context.Context, c *clientv3.Client) (int64, error
 	if err != nil {
 		return 0, err
 	}
-	if err := l.b.checkCluster(ctx, slices.Index(l.b.clients, c), resp.Header); err != nil {
+	if err := l.b.checkCluster(slices.Index(l.b.clients, c), resp.Header); err != nil {
 		return 0, err
 	}
 	if resp.TTL <= 0 {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -39,8 +40,8 @@ type Backend struct {
 	clients   []*clientv3.Client // by endpoint; they connect when first used
 	conns     []trackedConn      // by endpoint
 	hedger    kv.Hedger
-	login     *login // nil without a user
-	identity  identity
+	login     *login        // nil without a user
+	clusterID atomic.Uint64 // of the first response; see checkCluster
 	timeout   time.Duration
 	work      kv.Background
 }
@@ -98,7 +99,7 @@ func (b *Backend) newClient(endpoint int, tlsConfig *tls.Config) (*clientv3.Clie
 		if err := invoke(ctx, method, req, reply, cc, append(opts, grpc.WaitForReady(false))...); err != nil {
 			return err
 		}
-		return b.checkCluster(ctx, endpoint, headerOf(method, reply))
+		return b.checkCluster(endpoint, headerOf(method, reply))
 	}
 
 	// With this backoff, a store that comes back is found within a second.

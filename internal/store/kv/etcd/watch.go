@@ -137,7 +137,7 @@ func (w *watch) stream(ctx context.Context, member int, from int64, handle func(
 			if resp.Canceled {
 				w.b.login.forgetToken(member, token) // it may have expired, and no request may use this member
 			}
-			if err = w.checkResponse(ctx, member, resp); err == nil {
+			if err = w.checkResponse(member, resp); err == nil {
 				err = handle(resp.Events)
 			}
 		case <-idle.C:
@@ -173,7 +173,7 @@ func (w *watch) openStream(
 }
 
 // checkResponse returns an error if the stream of a response doesn't continue the list.
-func (w *watch) checkResponse(ctx context.Context, member int, resp *etcdserverpb.WatchResponse) error {
+func (w *watch) checkResponse(member int, resp *etcdserverpb.WatchResponse) error {
 	// Other members may lag behind the one that has answered the list.
 	answeredList := resp.Header.GetMemberId() == w.listed.MemberId
 	switch revision := resp.Header.GetRevision(); {
@@ -184,7 +184,7 @@ func (w *watch) checkResponse(ctx context.Context, member int, resp *etcdserverp
 	case answeredList && revision < w.listed.Revision:
 		return fmt.Errorf("the store went back from revision %d to %d", w.listed.Revision, revision)
 	}
-	return w.b.checkCluster(ctx, member, resp.Header)
+	return w.b.checkCluster(member, resp.Header)
 }
 
 // A streamProbe detects that the connection of a stream is dead.
