@@ -87,7 +87,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		k, err := keeper.New(keeper.Options{
 			UID:          o.uid,
 			BootUUID:     daemon.NewBootUUID(),
-			Program:      daemon.Program(o.MetricsAddress),
+			Program:      daemon.Program(),
 			Surroundings: s.Surroundings,
 
 			Executable:       executable,

@@ -134,7 +134,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		p, err := proxy.New(proxy.Options{
 			UID:          o.name.NewUID(),
-			Program:      daemon.Program(d.ReachableMetricsAddress(ctx)),
+			Program:      daemon.Program(),
 			Surroundings: s.Surroundings,
 
 			ListenAddress: o.listenAddress,

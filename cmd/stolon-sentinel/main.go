@@ -88,7 +88,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 
 		loop, err := sentinel.New(sentinel.Options{
 			UID:          o.name.NewUID(),
-			Program:      daemon.Program(d.ReachableMetricsAddress(ctx)),
+			Program:      daemon.Program(),
 			Surroundings: s.Surroundings,
 			InitialSpec:  initialSpec,
 

@@ -10,8 +10,6 @@ type Program struct {
 	Machine string `json:"machine,omitempty"`
 	// Host identifies the network namespace: processes with the same Host share their loopback addresses.
 	Host string `json:"host,omitempty"`
-	// Metrics is the value of --metrics-listen-address; "" if metrics are disabled.
-	Metrics string `json:"metrics,omitempty"`
 }
 
 // Checkup holds the diagnostics that a keeper collects once a minute. "stolonctl doctor" evaluates

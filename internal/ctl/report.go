@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,8 +24,7 @@ import (
 const bundleWidth = 120
 
 type reportOptions struct {
-	output         string
-	httpConfigFile string
+	output string
 }
 
 func newReportCommand(e *env) *cobra.Command {
@@ -39,20 +37,13 @@ func newReportCommand(e *env) *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&o.output, "output", "o", "",
 		`file to write, "-" for standard output (default stolon-report-CLUSTER-TIME.tar.gz)`)
-	cmd.Flags().StringVar(&o.httpConfigFile, "http-config-file", "",
-		"file with the TLS settings and credentials for daemons that have a --web-config-file, in promtool's format")
 	return cmd
 }
 
 func (o *reportOptions) run(e *env, _ []string) error {
-	client, err := newDaemonClient(o.httpConfigFile)
-	if err != nil {
-		return fmt.Errorf("invalid --http-config-file %s (see doc/reference/metrics.md): %w", o.httpConfigFile, err)
-	}
-
 	dir := outputName("stolon-report", e.flags.ClusterName, e.Now())
 	write := func(w io.Writer) error {
-		b, err := collectBundle(e, client)
+		b, err := collectBundle(e)
 		if err != nil {
 			return err
 		}
@@ -73,9 +64,8 @@ func (o *reportOptions) run(e *env, _ []string) error {
 	if err := createOutputFile("report", name, write); err != nil {
 		return err
 	}
-	e.printf("%s\nIt contains no commands, passwords or connection strings, but names, addresses, other settings and "+
-		"log lines of stolon. Check it before you send it.\nPostgreSQL's log isn't in it. It is in the output of the "+
-		"keepers, or where log_directory says.\n", name)
+	e.printf("%s\nIt contains no commands, passwords or connection strings, but names, addresses and other settings. "+
+		"Check it before you send it.\nIt contains no logs: add those of the daemons and of PostgreSQL.\n", name)
 	return nil
 }
 
@@ -90,18 +80,13 @@ type bundleFile struct {
 	content string
 }
 
-// collectBundle collects the files. It fails only if the store is empty.
-func collectBundle(e *env, client *daemonClient) (*bundle, error) {
+// collectBundle collects the files. It fails only if the store is unreachable or empty.
+func collectBundle(e *env) (*bundle, error) {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 	st, err := e.store.State(ctx)
 	if err != nil {
-		e.notef("Cannot read the store, so the report has only what this machine knows: %v\n", err)
-		b := &bundle{}
-		b.add("store.json", "", errors.New(b.redactor.Text(err.Error())))
-		b.add("stolonctl.version", version.String()+"\n", nil)
-		b.addDaemonPages(client, localEndpoints(os.DirFS("/proc"), e.flags.ClusterName))
-		return b, nil
+		return nil, fmt.Errorf("cannot read the store: %w", err)
 	}
 	if st.Newest == 0 {
 		return nil, e.noDataError()
@@ -111,7 +96,6 @@ func collectBundle(e *env, client *daemonClient) (*bundle, error) {
 	b.addStore(e.store.Dump(st)) // first, so that the redactor knows all secrets
 	b.addText("history.txt", statustext.History(st.History(), 0, time.UTC, statustext.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
-	b.addDaemonPages(client, daemonEndpoints(st))
 	b.addDiagnosis(e)
 	return b, nil
 }
@@ -141,15 +125,6 @@ func (b *bundle) addStore(values map[string][]byte) {
 	}
 	document, err := json.MarshalIndent(redacted, "", "  ")
 	b.add("store.json", string(document)+"\n", err)
-}
-
-func (b *bundle) addDaemonPages(client *daemonClient, endpoints []daemonEndpoint) {
-	for _, page := range []string{metricsPage, logsPage} {
-		for i, response := range client.fetchAll(endpoints, page) {
-			name := fmt.Sprintf("%s/%s-%s.txt", page, endpoints[i].Kind, endpoints[i].UID)
-			b.addText(name, response.body, response.err)
-		}
-	}
 }
 
 // addDiagnosis adds the output of status and doctor.

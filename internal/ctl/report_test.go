@@ -7,18 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/daemon"
 	"stolon/internal/event"
 	"stolon/internal/store"
 )
@@ -50,28 +45,10 @@ func readArchive(t *testing.T, archive []byte) map[string]string {
 	}
 }
 
-// startDaemon starts a server with these pages, and returns what a daemon at its address would publish.
-func startDaemon(t *testing.T, pages map[string]string) cluster.Program {
-	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text, ok := pages[r.URL.Path]
-		if !ok {
-			w.WriteHeader(http.StatusNotFound)
-		}
-		_, _ = io.WriteString(w, text)
-	}))
-	t.Cleanup(srv.Close)
-	return daemon.Program(srv.Listener.Addr().String())
-}
-
 // The test puts secrets wherever they may occur: in commands, connection strings, pg_hba.conf, parameters of
-// extensions, errors that quote them, and a daemon's log.
+// extensions, and errors that quote them.
 func TestReportContainsNoSecrets(t *testing.T) {
 	secret := func(what string) string { return what + " --password " + secretMarker + what + " " + secretMarker }
-	log := `INFO	uid generated	{"uid": "keeper0"}` + "\n" +
-		`ERROR	cannot restore	{"error": "/bin/sh: exit status 1: ` + secret("data") + `: denied"}` + "\n" +
-		`INFO	data restore command	{"output": "+ PGPASSWORD=\"x ` + secretMarker + `new\" fetch --token ` +
-		secretMarker + `newer https://me:` + secretMarker + `newest@host/x"}` + "\n"
-	program := startDaemon(t, map[string]string{"/metrics": "stolon_up 1\n", "/logs": log})
 	f := newFixture(t)
 	f.load("async")
 	cd := f.data()
@@ -103,7 +80,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		UID: "keeper0", Published: now, Refuses: &event.Problem{
 			Text: "the backup command failed: " + secretMarker + "data is wrong",
 		}, Problems: []event.Problem{{Text: "pgParameters: " + secretMarker + " is refused"}},
-		PostgresState: &cluster.PostgresState{PGParameters: parameters}, Program: program,
+		PostgresState: &cluster.PostgresState{PGParameters: parameters},
 	})))
 	f.put(f.store.Raw().ExtKey(store.ExtHistory), string(store.Encode(cluster.History{
 		{
@@ -135,8 +112,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		"store.json": `"work_mem": "4MB"`, "status.txt": "Cluster bench: ", "status.json": `"keeper1"`,
 		"doctor.txt": "Cluster bench: ", "history.txt": "failed",
 		"spec-with-defaults.json": `"failInterval":"20s"`, "stolonctl.version": "version",
-		"store-members.json": "WriteTime", "metrics/keeper-keeper0.txt": "stolon_up 1",
-		"logs/keeper-keeper0.txt": "uid generated",
+		"store-members.json": "WriteTime",
 	} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s is %q, without %q", name, files[name], want)
@@ -155,60 +131,9 @@ func TestReportOfInvalidClusterData(t *testing.T) {
 	f.mustFail("nil cluster data: <nil>; ", "", "report", "-o", "-")
 	f.put(f.store.Raw().ClusterDataKey(),
 		`{"formatVersion":1,"cluster":{"spec":{}},"x":{"archive_command":"`+secretMarker+`"}}`)
-	f.put(f.store.Raw().SentinelKey("sentinel0"), string(store.Encode(cluster.SentinelInfo{
-		UID: "sentinel0", Program: startDaemon(t, map[string]string{"/logs": "cluster data can't be used\n"}),
-	})))
 	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
 	if !strings.Contains(files["status.txt.missing"], "initMode undefined") ||
-		files["logs/sentinel-sentinel0.txt"] == "" || !strings.Contains(files["store.json"], `"archive_command": "***"`) {
+		!strings.Contains(files["store.json"], `"archive_command": "***"`) {
 		t.Errorf("the report is %q", files)
-	}
-}
-
-// A daemon may be older, unreachable, dead or unresponsive. The report then says where to find its log.
-func TestReportExplainsMissingLogs(t *testing.T) {
-	f := newFixture(t)
-	f.load("async")
-	hangs, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = hangs.Close() }()
-	older := startDaemon(t, map[string]string{"/metrics": "stolon_up 1\n"})
-	elsewhere := older
-	elsewhere.Host = "another one"
-	everywhere := daemon.Program(strings.Replace(older.Metrics, "127.0.0.1", "0.0.0.0", 1))
-	programs := map[string]cluster.Program{
-		"older": older, "elsewhere": elsewhere, "everywhere": everywhere, "oldest": {},
-		"hangs": daemon.Program(hangs.Addr().String()),
-	}
-	for uid, p := range programs {
-		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(cluster.KeeperInfo{UID: uid, Program: p})))
-	}
-	cd := f.data()
-	cd.Keepers["gone"] = cd.Keepers["keeper0"]
-	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
-	files := readArchive(t, []byte(f.mustRun("", "report", "-o", "-")))
-	for uid, want := range map[string]string{
-		"older": "answers 404", "elsewhere": "of another machine", "everywhere": "address of its machine is not known",
-		"oldest": "no address of its metrics", "gone": "no address of its metrics", "hangs": "Timeout exceeded",
-	} {
-		got := files["logs/keeper-"+uid+".txt.missing"]
-		if !strings.Contains(got, want) || !strings.Contains(got, "standard error of stolon-keeper") {
-			t.Errorf("instead of the log of %s there is %q, want %q and where the log is", uid, got, want)
-		}
-	}
-	if files["metrics/keeper-older.txt"] != "stolon_up 1\n" {
-		t.Errorf("the older one's metrics are missing: %q", files)
-	}
-
-	client, err := newDaemonClient("")
-	if err != nil {
-		t.Fatal(err)
-	}
-	start := time.Now()
-	client.fetchAll(slices.Repeat([]daemonEndpoint{{address: hangs.Addr().String()}}, 20), "logs")
-	if took := time.Since(start); took > 10*fetchTimeout {
-		t.Errorf("twenty daemons that hang took %s", took)
 	}
 }

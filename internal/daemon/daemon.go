@@ -34,7 +34,6 @@ type Daemon struct {
 
 	component string
 	flags     *Flags
-	logBuffer *logBuffer // nil unless the log is served
 	notifier  systemd.Notifier
 }
 
@@ -68,11 +67,6 @@ func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Cont
 		flags:     f,
 		notifier:  systemd.FromEnv(),
 	}
-	if f.serveLog && f.MetricsAddress != "" {
-		d.logBuffer = new(logBuffer)
-		// The buffer comes first, so that it has a line even if the write to stderr blocks.
-		d.Log = tee(newLogger(cmd, d.logBuffer, level, false), d.Log)
-	}
 	flagutil.WarnAboutPositionalArgs(d.Log, cmd)
 
 	restoreSIGHUP := handleSIGHUP(func() {
@@ -97,9 +91,6 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 	defer cancel()
 
 	services := Services{Store: st, Log: d.Log, Metrics: registry, Health: health.New(), Mux: http.NewServeMux()}
-	if d.logBuffer != nil {
-		services.Mux.Handle("GET /logs", d.logBuffer)
-	}
 	options := httpOptions{Address: d.flags.MetricsAddress, WebConfigFile: d.flags.webConfigFile, Log: d.Log}
 	httpCtx := ctx
 	if d.GracefulShutdown {

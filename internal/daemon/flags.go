@@ -25,7 +25,6 @@ type Flags struct {
 
 	logColor      bool
 	logFormat     string
-	serveLog      bool
 	webConfigFile string
 	healthCheck   healthCheck
 }
@@ -37,8 +36,6 @@ func (f *Flags) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&f.logFormat, logFormatFlag, "text", "text, or json for one object per line")
 	fs.BoolVar(&f.Debug, "debug", false, "the same as --log-level=debug")
 	_ = fs.MarkDeprecated("debug", "use --log-level=debug instead") // the flag exists
-	fs.BoolVar(&f.serveLog, "serve-log", false,
-		`serve the latest lines of this process's log at /logs of --metrics-listen-address, for "stolonctl report"`)
 	fs.StringVar(&f.webConfigFile, "web-config-file", "",
 		"file that enables TLS and authentication at --metrics-listen-address, in the format of Prometheus exporters")
 	f.healthCheck.addFlag(fs)

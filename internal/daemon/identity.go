@@ -24,12 +24,11 @@ func NewUID() string {
 func NewBootUUID() string { return uuid.NewString() }
 
 // Program returns the description of this process that a daemon publishes in the store.
-func Program(metricsAddress string) cluster.Program {
+func Program() cluster.Program {
 	return cluster.Program{
 		Version: version.String(),
 		Machine: machine(),
 		Host:    Host(),
-		Metrics: metricsAddress,
 	}
 }
 

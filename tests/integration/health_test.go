@@ -169,7 +169,7 @@ func TestStalledLoopFailsLiveness(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer read.Close()
-	cmd := exec.Command(d.program, d.flag(), "--serve-log", "--cluster-name=test", "--store-backend="+c.Server.Backend,
+	cmd := exec.Command(d.program, d.flag(), "--cluster-name=test", "--store-backend="+c.Server.Backend,
 		"--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
 	cmd.Stderr = write
 	if err := cmd.Start(); err != nil {
@@ -186,15 +186,6 @@ func TestStalledLoopFailsLiveness(t *testing.T) {
 		out, alive := d.healthcheck("--healthcheck")
 		return out, !alive && strings.Contains(out, "stalled: watch and decide")
 	})
-	// Its log can be read all the same.
-	resp, err := http.Get("http://" + d.address + "/logs")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if log, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(log), "store unreachable") {
-		t.Errorf("its log is %q, %v, without the line that can't be printed", log, err)
-	}
 }
 
 // fill fills a pipe through a separate non-blocking descriptor.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"golang.org/x/crypto/bcrypt"
@@ -21,7 +20,7 @@ import (
 )
 
 // With TLS, client certificates and a password, no path of any daemon answers a client that lacks
-// one of them, while --healthcheck and "stolonctl report" keep working.
+// one of them, while --healthcheck keeps working.
 func TestWebConfigProtectsEveryPath(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -43,15 +42,12 @@ func TestWebConfigProtectsEveryPath(t *testing.T) {
 tls_server_config:
   {cert_file: server.crt, key_file: server.key, client_auth_type: RequireAndVerifyClientCert, client_ca_file: ca.pem}
 basic_auth_users: {monitor: "`+string(hash)+`"}`)
-	httpConfig := write("client.yaml", `
-tls_config: {ca_file: ca.pem, cert_file: client.crt, key_file: client.key}
-basic_auth: {username: monitor, password: secret}`)
 
 	var daemons []checked
 	flags := func(name, program string) []string {
 		d := checked{name, os.Getenv(program), fmt.Sprintf("127.0.0.1:%d", servers.Port(t))}
 		daemons = append(daemons, d)
-		return []string{d.flag(), webConfig, "--serve-log=true"}
+		return []string{d.flag(), webConfig}
 	}
 	c := harness.New(t)
 	keeper := c.AddKeeper()
@@ -100,7 +96,7 @@ basic_auth: {username: monitor, password: secret}`)
 		if out, ok := d.healthcheck("--healthcheck"); !ok {
 			t.Errorf("%s --healthcheck without --web-config-file fails: %s", d.name, out)
 		}
-		paths := []string{"/metrics", "/logs", "/healthz", "/readyz"}
+		paths := []string{"/metrics", "/healthz", "/readyz"}
 		if d.name == "sentinel" {
 			paths = append(paths, "/")
 		}
@@ -122,8 +118,6 @@ basic_auth: {username: monitor, password: secret}`)
 		}
 	}
 
-	wantReportNeedsCredentials(t, c, httpConfig, len(daemons))
-
 	// An invalid file closes the port, and must not get the daemons restarted.
 	write("web.yaml", "basic_auth_user: {}")
 	for _, d := range daemons {
@@ -131,26 +125,5 @@ basic_auth: {username: monitor, password: secret}`)
 			t.Errorf("%s serves /metrics with an invalid web configuration", d.name)
 		}
 		awaitReady(d)
-	}
-}
-
-func wantReportNeedsCredentials(t *testing.T, c *harness.Cluster, httpConfig string, daemons int) {
-	t.Helper()
-	report := func(tarFlag string, args ...string) string {
-		t.Helper()
-		archive := filepath.Join(t.TempDir(), "report.tar.gz")
-		c.Ctl(append([]string{"report", "-o", archive}, args...)...)
-		out, err := exec.Command("tar", tarFlag, "-f", archive).CombinedOutput()
-		if err != nil {
-			t.Fatalf("tar: %v: %s", err, out)
-		}
-		return string(out)
-	}
-	names := report("-tz", "--http-config-file", httpConfig)
-	if strings.Contains(names, ".missing") || strings.Count(names, "/logs/") != daemons {
-		t.Errorf("the report has the files\n%s\nwant the metrics and logs of all daemons", names)
-	}
-	if !strings.Contains(report("-xzO"), "--http-config-file") {
-		t.Error("a report without credentials doesn't name --http-config-file")
 	}
 }

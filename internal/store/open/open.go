@@ -88,15 +88,6 @@ func (c Config) checkKubernetes() error {
 	return nil
 }
 
-// Addresses returns the hosts or URLs by which the store is reached.
-func (c Config) Addresses() ([]string, error) {
-	if c.Backend == "kubernetes" {
-		server, err := c.kubernetesAccess().Server()
-		return []string{server}, err
-	}
-	return strings.Split(cmp.Or(c.Endpoints, "127.0.0.1"), ","), nil // the default host of etcd and Consul
-}
-
 // Backend opens the store. It sends no request, so an unreachable store is no error. Each error names the flag at
 // fault.
 func Backend(c Config) (kv.Backend, error) {

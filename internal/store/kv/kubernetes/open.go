@@ -108,15 +108,6 @@ func newBackend(c Config, api *client, name string) *Backend {
 	}
 }
 
-// Server returns the URL of the API server.
-func (a Access) Server() (string, error) {
-	config, _, err := a.load()
-	if err != nil {
-		return "", err
-	}
-	return config.Host, nil
-}
-
 func (a Access) load() (config *rest.Config, namespace string, err error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = a.Kubeconfig
