@@ -202,9 +202,10 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 		}
 
 		// After the end of streaming, it reads pg_wal again only when wal_retrieve_retry_interval has passed.
-		if r.process.WakeRecovery(ctx) == nil {
-			stalledAt, stalledSince = sample.Replayed, r.clock()
+		if err := r.process.WakeRecovery(ctx); err != nil {
+			r.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 		}
+		stalledAt, stalledSince = sample.Replayed, r.clock()
 		return false
 	})
 	if err == nil && sample.Primary {

@@ -177,6 +177,10 @@ func electedStandbyLosesWAL(t *testing.T, canFetch bool) {
 	if pids := elected.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
 		t.Fatalf("%d startup processes instead of 1", len(pids))
 	}
+	// A record of the background writer might reach only one standby.
+	for _, pid := range master.SignalServer("background writer", unix.SIGSTOP) {
+		t.Cleanup(func() { _ = unix.Kill(pid, unix.SIGCONT) }) // it then notices that its postmaster is dead
+	}
 	master.SQL().Query("select pg_switch_wal()")
 	master.SQL().Query(insert(2))
 	segment := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
