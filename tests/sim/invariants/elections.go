@@ -85,6 +85,9 @@ func (c *Checker) checkElection(ch world.Change) {
 		}
 	}
 
+	if !previous.Spec.SynchronousReplication {
+		c.durability.checkLag(keeper, ch.After.Cluster.Spec.Settings())
+	}
 	c.durability.beginTerm(term{
 		keeper:              keeper,
 		lossless:            previous.Spec.SynchronousReplication || isSwitchover,

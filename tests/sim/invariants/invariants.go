@@ -26,6 +26,7 @@ const (
 	BoundedOutage        ID = "I13"
 	CatchUp              ID = "I15"
 	HonestStatus         ID = "I16"
+	LagBound             ID = "I17"
 	WholeArchive         ID = "I18"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
@@ -74,6 +75,7 @@ func All() []Invariant {
 		{BoundedOutage, "after a single fault, writes resume within the protocol's timeouts", false},
 		{CatchUp, "a standby that is ahead of the elected one follows it without a resync", false},
 		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
+		{LagBound, "an asynchronous failover loses at most maxStandbyLag and the last unreported commits", false},
 		{WholeArchive, "a standby cluster is promoted with its whole archive", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},

@@ -91,6 +91,9 @@ var nearMisses = []Scenario{
 	// An elected standby doesn't replay all of its WAL by itself (recovery.go).
 	{"elected-standby-crashes", electedStandbyCrashes, requires(twoStandbys, anyMaster, anySynchronous, fullReports)},
 
+	// The store doesn't know how far the standbys are behind (lag.go).
+	{"standbys-lag-in-store-outage", standbysLagInStoreOutage, requires(selected, asynchronous, smallMaxLag)},
+
 	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},
 	{"master-wal-hangs", masterWALHangs, requires(selected)},

@@ -1,0 +1,39 @@
+package scenarios
+
+import (
+	"time"
+
+	"stolon/tests/sim/faults"
+	"stolon/tests/sim/world"
+)
+
+// smallMaxLag is a maxStandbyLag that the clients exceed within seconds.
+var smallMaxLag = Requirement{
+	Holds:     func(w *world.World) bool { return w.Config.Spec.MaxStandbyLag != nil },
+	Configure: func(c *world.Config) { c.Spec.MaxStandbyLag = new(uint32(4096)) },
+}
+
+// standbysLagInStoreOutage lets the master serve on grants while neither the store nor a standby learns of its WAL, and
+// then kills it. It relies on I17 (doc/protocol.md S22).
+func standbysLagInStoreOutage(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	if !awaitGrants(n) {
+		return
+	}
+	defer allowFailover(n)()
+
+	startStore := n.StopStore()
+	w.Sleep(n.RNG.Duration(time.Millisecond, 5*time.Second))
+	var reconnect func()
+	if n.RNG.Chance(50) {
+		reconnect = disconnectStandbys(n, master)
+	} else {
+		reconnect = w.Network.Partition(n.ReplicationLinks(master)...) // the WAL receivers don't notice
+	}
+	w.Sleep(w.Config.Spec.Settings().ProxyTimeout.Duration + n.RNG.Duration(20*time.Second, 40*time.Second))
+
+	defer n.KillHost(master)()
+	reconnect()
+	startStore()
+	awaitFailover(n, master, 3*w.Config.SilenceTimeout())
+}
