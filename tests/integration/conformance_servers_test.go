@@ -43,6 +43,7 @@ type conformanceServer struct {
 	}
 	dataDir interface {
 		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+		SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
 		InitDB(ctx context.Context, o postgresql.InitDBOptions) error
 		BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
 		PrepareRewind(ctx context.Context, from postgresql.Source) error

@@ -258,6 +258,11 @@ func conformOverflowedSnapshot(t *testing.T, newServer func() *conformanceServer
 	if _, err := waiting.client.Sample(short(t)); err == nil {
 		t.Fatal("a standby accepts connections without a complete snapshot")
 	}
+	waiting.await("its files show that the standby awaits a snapshot", func() bool {
+		s, err := waiting.dataDir.SampleRecovery(short(t), nil)
+		waiting.must(err)
+		return s != nil && s.AwaitsSnapshot && s.ReceiverUp && s.TimelineID == 1 && s.Replayed >= position
+	})
 
 	promoted.promote()
 	promoted.await("the promoted standby answers", func() bool {

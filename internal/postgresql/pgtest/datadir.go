@@ -85,22 +85,34 @@ func (dir DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) 
 		"max_prepared_transactions": 0, "max_locks_per_transaction": 0}, ctx.Err()
 }
 
-// SampleRecovery returns the state of a standby that awaits a snapshot, and nil for any other instance.
+// SampleRecovery returns the state of a standby that has replayed its WAL without finding a complete snapshot.
 func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*postgresql.Sample, error) {
 	i := dir.instance
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	srv := i.srv
-	if srv == nil || !srv.booted || srv.ready || srv.primary || srv.stopping || srv.replaying {
+	if srv == nil || !srv.booted || srv.ready || srv.stopping || srv.replaying || srv.restoring {
 		return nil, ctx.Err()
 	}
 
-	d := srv.data
-	return &postgresql.Sample{
-		AwaitsSnapshot: true, SystemID: d.systemID, TimelineID: d.timeline.id, History: d.timeline.history(),
-		Position: d.end(), Replayed: d.end(), AwaitsWAL: true, AtEnd: len(d.unreplayed) == 0, ReceiverUp: srv.receiverUp,
-		SegmentSize: segmentSize, FileParameters: settings(srv.config),
-	}, ctx.Err()
+	d, last := srv.data, srv.data.lastOnDisk()
+	s := &postgresql.Sample{
+		AwaitsSnapshot: true,
+		SystemID:       d.systemID,
+		TimelineID:     last.timeline.id,
+		History:        last.timeline.history(),
+		Position:       last.end,
+		Recovering:     len(d.unreplayed) > 0,
+		ReceiverUp:     srv.receiverUp,
+		FileParameters: settings(d.config),
+		OldestWAL:      wal.SegmentName(d.timeline.id, firstLSN, segmentSize),
+		SegmentSize:    segmentSize,
+	}
+	if !s.Recovering {
+		s.Replayed = s.Position
+		s.AwaitsWAL, s.AtEnd = true, true
+	}
+	return s, ctx.Err()
 }
 
 // RemoveUserSlots finds none: simulated users create no slots.

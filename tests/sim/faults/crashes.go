@@ -60,6 +60,14 @@ func hangPostmaster(n *Nemesis) (func(), time.Duration) {
 	return n.HangPostmaster(n.Pick(world.Keeper)), 2 * n.AnyDuration()
 }
 
+func overflowSnapshot(n *Nemesis) (func(), time.Duration) {
+	master := n.World.Master()
+	if master == nil {
+		return nil, 0
+	}
+	return n.OverflowSnapshot(master), 3 * n.AnyDuration()
+}
+
 // killMachine kills one process of each kind at once (doc/protocol.md S4 and S15).
 func killMachine(n *Nemesis) (func(), time.Duration) {
 	return sequence(

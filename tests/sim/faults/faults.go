@@ -78,6 +78,10 @@ var table = []Fault{
 		Name: AddressChange, Weights: weights(14, 14, 14, 14, 0), Inject: changeAddress,
 		Optional: &Optional{Percent: 20, Configure: func(c *world.Config) { c.Hostnames = true }},
 	},
+	{
+		Name: "overflowed-snapshot", Weights: weights(12, 12, 12, 12, 0), Inject: overflowSnapshot,
+		Optional: &Optional{Percent: 20},
+	},
 
 	// Sentinels and proxies (crashes.go).
 	{Name: "kill-sentinel", Weights: weights(3, 3, 3, 0, 3), Inject: kill(world.Sentinel)},

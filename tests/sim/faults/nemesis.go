@@ -219,6 +219,25 @@ func (n *Nemesis) BreakPostgres(keeper *world.Process) (repair func()) {
 	return n.traced("break the postgres of "+keeper.Name, func() { instance.BreakStart(false) })
 }
 
+// OverflowSnapshot opens a transaction with many savepoints on the master, and runs a checkpoint there and then on the
+// standbys. A standby that restarts from that checkpoint accepts no connections until the transaction has ended.
+func (n *Nemesis) OverflowSnapshot(master *world.Process) (end func()) {
+	end = n.traced("overflow the snapshot of "+master.Name, master.Host.Instance.OverflowSnapshot())
+	checkpoint := func(h *world.Host) {
+		ctx, cancel := context.WithTimeout(n.World.Context(), time.Second)
+		defer cancel()
+		_ = h.Instance.Client().Checkpoint(ctx, false) // it may be down
+	}
+
+	checkpoint(master.Host)
+	for _, h := range n.World.Hosts() {
+		if h != master.Host {
+			checkpoint(h)
+		}
+	}
+	return end
+}
+
 // DisconnectFromStore partitions processes from the store.
 func (n *Nemesis) DisconnectFromStore(processes ...*world.Process) (heal func()) {
 	var links []world.Link

@@ -88,8 +88,9 @@ var nearMisses = []Scenario{
 	{"promotion-completes-late", promotionCompletesLate, requires(selected, asynchronous, threeStandbys)},
 	{"master-dies-within-record", masterDiesWithinRecord, requires(partialRecords, synchronous, fullReports)},
 
-	// An elected standby doesn't replay all of its WAL by itself (recovery.go).
+	// An elected standby has crashed, and doesn't recover to a usable state by itself (recovery.go).
 	{"elected-standby-crashes", electedStandbyCrashes, requires(twoStandbys, anyMaster, anySynchronous, fullReports)},
+	{"power-fails-during-savepoints", powerFailsDuringSavepoints, requires(selected, synchronous, candidate)},
 
 	// The store doesn't know how far the standbys are behind (lag.go).
 	{"standbys-lag-in-store-outage", standbysLagInStoreOutage, requires(selected, asynchronous, smallMaxLag)},

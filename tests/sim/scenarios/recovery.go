@@ -48,3 +48,22 @@ func awaitPrimary(n *faults.Nemesis, after string) {
 		return nil
 	})
 }
+
+// powerFailsDuringSavepoints kills all hosts after a checkpoint with an overflowed snapshot. The master's stays off,
+// so no standby accepts connections before its promotion (doc/protocol.md K23).
+func powerFailsDuringSavepoints(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	defer allowFailover(n)()
+	defer n.OverflowSnapshot(master)()
+	w.Sleep(n.RNG.Duration(time.Millisecond, 2*time.Second))
+
+	others := standbys(w)
+	defer n.KillHost(master)()
+	for _, standby := range others {
+		n.KillHost(standby)
+	}
+	for _, standby := range others {
+		standby.Restart()
+	}
+	awaitPrimary(n, "a power failure")
+}
