@@ -12,6 +12,12 @@ const pollInterval = 50 * time.Millisecond
 // returned.
 func Await(t testing.TB, timeout time.Duration, what string, ok func() (string, bool)) {
 	t.Helper()
+	AwaitEvery(t, pollInterval, timeout, what, ok)
+}
+
+// AwaitEvery is like Await, with another interval between the polls.
+func AwaitEvery(t testing.TB, interval, timeout time.Duration, what string, ok func() (string, bool)) {
+	t.Helper()
 	deadline := time.Now().Add(timeout)
 	for {
 		observed, done := ok()
@@ -21,7 +27,7 @@ func Await(t testing.TB, timeout time.Duration, what string, ok func() (string, 
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out after %s waiting until %s; last state: %s", timeout, what, observed)
 		}
-		time.Sleep(pollInterval)
+		time.Sleep(interval)
 	}
 }
 

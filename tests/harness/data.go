@@ -165,29 +165,38 @@ func (c *Cluster) DB(k *Keeper) *cluster.DB {
 func (c *Cluster) AwaitHealthy(timeout time.Duration, n int) {
 	c.t.Helper()
 	Await(c.t, timeout, fmt.Sprintf("%d dbs are healthy and the route is open", n), func() (string, bool) {
-		cd, observed, ok := c.checkData(func(cd *cluster.ClusterData) bool { return isHealthy(cd, n) })
-		if !ok {
-			return observed, false
-		}
-		i := slices.IndexFunc(c.Keepers, func(k *Keeper) bool { return k.UID == cd.Master().Spec.KeeperUID })
-		if i < 0 {
-			return "the master's keeper is none of ours: " + observed, false
-		}
-		master := c.Keepers[i]
-		const senders = "select count(*) from pg_stat_replication where state = 'streaming'"
-		if observed, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
-			return observed, false
-		}
-		for _, p := range c.Proxies {
-			if !p.Running() {
-				continue
-			}
-			if observed, ok := p.SQL().answers(serverPort, master.Port); !ok {
-				return observed, false
-			}
-		}
-		return "", true
+		return c.checkHealthy(n, func(*cluster.ClusterData) bool { return true })
 	})
+}
+
+// IsHealthyAndSynchronous checks the conditions of AwaitHealthy and AwaitSynchronous once.
+func (c *Cluster) IsHealthyAndSynchronous(n int) (observed string, ok bool) {
+	return c.checkHealthy(n, isSynchronous)
+}
+
+func (c *Cluster) checkHealthy(n int, also func(*cluster.ClusterData) bool) (observed string, ok bool) {
+	cd, observed, ok := c.checkData(func(cd *cluster.ClusterData) bool { return isHealthy(cd, n) && also(cd) })
+	if !ok {
+		return observed, false
+	}
+	i := slices.IndexFunc(c.Keepers, func(k *Keeper) bool { return k.UID == cd.Master().Spec.KeeperUID })
+	if i < 0 {
+		return "the master's keeper is none of ours: " + observed, false
+	}
+	master := c.Keepers[i]
+	const senders = "select count(*) from pg_stat_replication where state = 'streaming'"
+	if observed, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
+		return observed, false
+	}
+	for _, p := range c.Proxies {
+		if !p.Running() {
+			continue
+		}
+		if observed, ok := p.SQL().answers(serverPort, master.Port); !ok {
+			return observed, false
+		}
+	}
+	return "", true
 }
 
 // isHealthy reports whether the cluster data has n healthy DBs and a route.
@@ -305,11 +314,13 @@ func (c *Cluster) AwaitHeartbeats(timeout time.Duration, keepers ...*Keeper) {
 // them are known in sync.
 func (c *Cluster) AwaitSynchronous(timeout time.Duration) {
 	c.t.Helper()
-	c.AwaitData(timeout, "the synchronous standbys are known in sync", func(cd *cluster.ClusterData) bool {
-		m := cd.Master()
-		return m != nil && len(m.Spec.SynchronousStandbys) > 0 && len(m.Spec.ExternalSynchronousStandbys) == 0 &&
-			slices.Equal(m.Spec.SynchronousStandbys, m.Status.SynchronousStandbys)
-	})
+	c.AwaitData(timeout, "the synchronous standbys are known in sync", isSynchronous)
+}
+
+func isSynchronous(cd *cluster.ClusterData) bool {
+	m := cd.Master()
+	return m != nil && len(m.Spec.SynchronousStandbys) > 0 && len(m.Spec.ExternalSynchronousStandbys) == 0 &&
+		slices.Equal(m.Spec.SynchronousStandbys, m.Status.SynchronousStandbys)
 }
 
 // Leader waits for a running sentinel to be the leader, and returns it. A dead leader's session takes

@@ -128,6 +128,26 @@ func (k *Keeper) KillPostgres() {
 	}
 }
 
+// KillAllOfPostgres kills the postmaster and its children at once, and reports whether it was running.
+func (k *Keeper) KillAllOfPostgres() bool {
+	pid := k.Postmaster()
+	if pid == 0 {
+		return false
+	}
+	_ = unix.Kill(pid, unix.SIGSTOP) // so that it forks no more children
+	shared, segment := sharedMemory(pid), segmentOf(k.PGDir())
+	for _, pid := range append(children(pid), pid) {
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have ended
+	}
+
+	// The shared memory would leak if the data is never started again. Otherwise that start may have removed it.
+	_, _ = unix.SysvShmCtl(segment, unix.IPC_RMID, nil)
+	for _, name := range shared {
+		_ = os.Remove(name)
+	}
+	return true
+}
+
 // SignalServer signals the instance's processes of that kind, such as "walreceiver", and
 // returns their pids.
 func (k *Keeper) SignalServer(kind string, s unix.Signal) (pids []int) {

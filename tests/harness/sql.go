@@ -298,12 +298,22 @@ func StartWriter(servers ...Server) *Writer { return StartWriterFrom(0, servers.
 // StartWriterFrom is like StartWriter, with row numbers that start after first, for concurrent
 // writers.
 func StartWriterFrom(first int, servers ...Server) *Writer {
-	t := servers[0].t
-	t.Helper()
+	servers[0].t.Helper()
 	servers[0].Query("create table if not exists written (n int primary key)")
+	return startWriter(first, servers)
+}
+
+// StartWriterOfExistingTable is like StartWriterFrom for a server that need not accept writes yet. It doesn't check
+// the status.
+func StartWriterOfExistingTable(first int, server Server) *Writer {
+	server.cluster = nil
+	return startWriter(first, []Server{server})
+}
+
+func startWriter(first int, servers []Server) *Writer {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Writer{servers: servers, stop: cancel, done: make(chan struct{})}
-	t.Cleanup(w.Stop)
+	servers[0].t.Cleanup(w.Stop)
 	go w.run(ctx, first)
 	return w
 }

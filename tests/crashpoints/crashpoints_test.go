@@ -1,0 +1,109 @@
+//go:build integration
+
+// Package crashpoints kills a keeper, its PostgreSQL or both before each call with which the keeper changes the
+// instance or its files (doc/internals/testing.md). Start with TestCrashPoints, then read scenarios_test.go.
+package crashpoints
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"stolon/internal/keeper"
+)
+
+// Wherever a crash falls, no acknowledged synchronous commit is lost, and the cluster converges without an operator.
+func TestCrashPoints(t *testing.T) {
+	env := newEnvironment(t)
+	if *update {
+		updatePoints(t, env)
+		return
+	}
+
+	var results results
+	t.Cleanup(func() { results.report(t) })
+	for _, s := range scenarios() {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			for _, c := range selectCrashes(t, env, s) {
+				t.Run(c.String(), func(t *testing.T) {
+					t.Parallel()
+					trial := runTrial(t, env, s, c)
+					results.add(t.Name(), trial.calls.hasCrashed())
+					if !trial.calls.hasCrashed() {
+						t.Skip("the point was not reached")
+					}
+				})
+			}
+		})
+	}
+}
+
+// selectCrashes returns the crashes to try in a scenario. A sample is taken from the stored points alone, because some
+// calls occur only in some runs, so a recording would make it differ from run to run.
+func selectCrashes(t *testing.T, env *environment, s scenario) []crash {
+	points := storedPoints(t, s.name)
+	if *sampleSeed != "" {
+		return sample(crashesAt(points), *sampleSeed+s.name)
+	}
+
+	t.Run("record", func(t *testing.T) {
+		for _, p := range record(t, env, s) {
+			if !slices.ContainsFunc(points, p.hasSameName) {
+				t.Logf("%s lacks %s", pointsFile, p.name)
+				points = append(points, p)
+			}
+		}
+	})
+	return crashesAt(points)
+}
+
+// record runs a scenario without a crash, and returns its points.
+func record(t *testing.T, env *environment, s scenario) []point {
+	points := runTrial(t, env, s, crash{}).calls.recorded()
+	if !slices.ContainsFunc(points, func(p point) bool { return p.name == s.essential }) {
+		t.Fatalf("the scenario has not reached %s, only %v", s.essential, points)
+	}
+	return points
+}
+
+// results collects which trials have reached their points.
+type results struct {
+	mu        sync.Mutex
+	reached   int
+	unreached []string
+}
+
+func (r *results) add(trial string, reached bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if reached {
+		r.reached++
+	} else {
+		r.unreached = append(r.unreached, trial)
+	}
+}
+
+// report fails the test if most points were not reached, which can't be due to calls that occur only in some runs.
+func (r *results) report(t *testing.T) {
+	slices.Sort(r.unreached)
+	t.Logf("%d trials have reached their point, and %d have not\n%s",
+		r.reached, len(r.unreached), strings.Join(r.unreached, "\n"))
+	if len(r.unreached) > r.reached {
+		t.Errorf("most points were not reached; if the keeper has changed, run ./test crashpoints -update")
+	}
+}
+
+// The compiler finds a new method that package intercept doesn't know, and this test finds a new interface.
+func TestEveryInterfaceIsIntercepted(t *testing.T) {
+	intercepted := []string{"Postmaster", "Client", "DataDirectory", "Backlog", "Files"}
+	changeNothing := []string{"PeerListener", "Prober", "Metrics"}
+	for field := range reflect.TypeFor[keeper.Options]().Fields() {
+		isKnown := slices.Contains(intercepted, field.Name) || slices.Contains(changeNothing, field.Name)
+		if field.Type.Kind() == reflect.Interface && !isKnown {
+			t.Errorf("keeper.Options.%s is new: wrap it in package intercept, unless it changes nothing", field.Name)
+		}
+	}
+}

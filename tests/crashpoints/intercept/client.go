@@ -1,0 +1,77 @@
+package intercept
+
+import (
+	"context"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper"
+	"stolon/internal/postgresql"
+)
+
+type clientReader interface {
+	CheckLogin(ctx context.Context) error
+	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	ConfigFileErrors(ctx context.Context) (map[string]string, error)
+	HBAFileError(ctx context.Context) (line int, reason string, err error)
+	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	Inventory(ctx context.Context, maxNames int) cluster.Inventory
+	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
+	PendingRestart(ctx context.Context) (map[string]string, error)
+	ProbeConnection(ctx context.Context) error
+	Sample(ctx context.Context) (postgresql.Sample, error)
+	SetPassword(current, previous string)
+	Show(ctx context.Context, name string) (string, error)
+	Slots(ctx context.Context) ([]postgresql.Slot, error)
+}
+
+type client struct {
+	clientReader
+	next   keeper.Client
+	before func(name string)
+}
+
+func (c client) Checkpoint(ctx context.Context, unlogged bool) error {
+	c.before("Checkpoint")
+	return c.next.Checkpoint(ctx, unlogged)
+}
+
+func (c client) SetRoles(ctx context.Context, r postgresql.Roles) error {
+	c.before("SetRoles")
+	return c.next.SetRoles(ctx, r)
+}
+
+func (c client) CreateSlot(ctx context.Context, name string) error {
+	c.before("CreateSlot")
+	return c.next.CreateSlot(ctx, name)
+}
+
+func (c client) DropSlot(ctx context.Context, name string) error {
+	c.before("DropSlot")
+	return c.next.DropSlot(ctx, name)
+}
+
+func (c client) RequestStandbyFeedback(ctx context.Context) error {
+	c.before("RequestStandbyFeedback")
+	return c.next.RequestStandbyFeedback(ctx)
+}
+
+func (c client) TerminateStaleWALSenders(ctx context.Context) (bool, error) {
+	c.before("TerminateStaleWALSenders")
+	return c.next.TerminateStaleWALSenders(ctx)
+}
+
+func (c client) TerminateWALSender(ctx context.Context, pid int) error {
+	c.before("TerminateWALSender")
+	return c.next.TerminateWALSender(ctx, pid)
+}
+
+func (c client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
+	c.before("CancelRecoveryConflicts")
+	return c.next.CancelRecoveryConflicts(ctx)
+}
+
+func (c client) ResumeReplay(ctx context.Context) error {
+	c.before("ResumeReplay")
+	return c.next.ResumeReplay(ctx)
+}

@@ -1,0 +1,140 @@
+package intercept
+
+import (
+	"context"
+
+	"stolon/internal/keeper"
+	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+type dataDirectoryReader interface {
+	Asides(ctx context.Context) ([]postgresql.Aside, error)
+	CheckRestore(tablespaces []string, inPlace bool) error
+	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
+	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
+	LastWrittenSegment() (wal.LSN, error)
+	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
+	StandbyMinimums(ctx context.Context) (map[string]int, error)
+}
+
+type dataDirectory struct {
+	dataDirectoryReader
+	next   keeper.DataDirectory
+	before func(name string)
+}
+
+func (d dataDirectory) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
+	d.before("InitDB")
+	return d.next.InitDB(ctx, o)
+}
+
+func (d dataDirectory) Restore(ctx context.Context, command string, progress func(string)) error {
+	d.before("Restore")
+	return d.next.Restore(ctx, command, progress)
+}
+
+func (d dataDirectory) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error) {
+	d.before("ExistingConfig")
+	return d.next.ExistingConfig(ctx)
+}
+
+func (d dataDirectory) RollbackAdoption(ctx context.Context) error {
+	d.before("RollbackAdoption")
+	return d.next.RollbackAdoption(ctx)
+}
+
+func (d dataDirectory) EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+	d.before("EstimateSpace")
+	return d.next.EstimateSpace(ctx, from)
+}
+
+func (d dataDirectory) BaseBackup(
+	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string),
+) error {
+	d.before("BaseBackup")
+	return d.next.BaseBackup(ctx, from, meta, progress)
+}
+
+func (d dataDirectory) FinishBaseBackup(id string) (bool, error) {
+	d.before("FinishBaseBackup")
+	return d.next.FinishBaseBackup(id)
+}
+
+func (d dataDirectory) PrepareRewind(ctx context.Context, from postgresql.Source) error {
+	d.before("PrepareRewind")
+	return d.next.PrepareRewind(ctx, from)
+}
+
+func (d dataDirectory) Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error {
+	d.before("Rewind")
+	return d.next.Rewind(ctx, from, progress)
+}
+
+func (d dataDirectory) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
+	d.before("RestoreStandby")
+	return d.next.RestoreStandby(ctx, command, id, progress)
+}
+
+func (d dataDirectory) RemoveUserSlots(ctx context.Context) ([]string, error) {
+	d.before("RemoveUserSlots")
+	return d.next.RemoveUserSlots(ctx)
+}
+
+func (d dataDirectory) SetAside(ctx context.Context, note string) (string, error) {
+	d.before("SetAside")
+	return d.next.SetAside(ctx, note)
+}
+
+func (d dataDirectory) DropAside(ctx context.Context, name string) error {
+	d.before("DropAside")
+	return d.next.DropAside(ctx, name)
+}
+
+type backlogReader interface {
+	List(clusterUID string) ([]string, error)
+}
+
+type backlog struct {
+	backlogReader
+	next   archive.Backlog
+	before func(name string)
+}
+
+func (b backlog) Keep(ctx context.Context, clusterUID string, fork wal.Fork, keepSize uint64) error {
+	b.before("Keep")
+	return b.next.Keep(ctx, clusterUID, fork, keepSize)
+}
+
+func (b backlog) Archive(ctx context.Context, clusterUID, name, command string) error {
+	b.before("Archive")
+	return b.next.Archive(ctx, clusterUID, name, command)
+}
+
+func (b backlog) RemoveIfEmpty(clusterUID string) error {
+	b.before("RemoveIfEmpty")
+	return b.next.RemoveIfEmpty(clusterUID)
+}
+
+func (b backlog) SkipPastFork(own wal.Branch) error {
+	b.before("SkipPastFork")
+	return b.next.SkipPastFork(own)
+}
+
+type filesReader interface {
+	Load(name string) ([]byte, error)
+}
+
+type files struct {
+	filesReader
+	next   statefile.Files
+	before func(name string)
+}
+
+func (f files) Save(name string, data []byte) error {
+	f.before("Save-" + name)
+	return f.next.Save(name, data)
+}

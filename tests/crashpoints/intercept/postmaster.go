@@ -1,0 +1,71 @@
+package intercept
+
+import (
+	"context"
+
+	"stolon/internal/keeper"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+type postmasterReader interface {
+	Exited() <-chan struct{}
+	ExitError() error
+	FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error)
+	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) // no scenario has any
+	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+	Version(ctx context.Context) (major, minor int, err error)
+	WaitReady(ctx context.Context) error
+}
+
+type postmaster struct {
+	postmasterReader
+	next   keeper.Postmaster
+	before func(name string)
+}
+
+func (p postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
+	p.before("Start")
+	return p.next.Start(ctx, c, firstStart)
+}
+
+func (p postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
+	p.before("Stop")
+	return p.next.Stop(ctx, mode)
+}
+
+func (p postmaster) StopForSwitchover(ctx context.Context, target string) (wal.LSN, error) {
+	p.before("StopForSwitchover")
+	return p.next.StopForSwitchover(ctx, target)
+}
+
+func (p postmaster) Reload(ctx context.Context, c conf.Config) error {
+	p.before("Reload")
+	return p.next.Reload(ctx, c)
+}
+
+func (p postmaster) SkipTimelines(current, next uint64) error {
+	p.before("SkipTimelines")
+	return p.next.SkipTimelines(current, next)
+}
+
+func (p postmaster) Promote(ctx context.Context) error {
+	p.before("Promote")
+	return p.next.Promote(ctx)
+}
+
+func (p postmaster) TerminateWALReceiver(pid int) {
+	p.before("TerminateWALReceiver")
+	p.next.TerminateWALReceiver(pid)
+}
+
+func (p postmaster) WakeRecovery(ctx context.Context) error {
+	p.before("WakeRecovery")
+	return p.next.WakeRecovery(ctx)
+}
+
+func (p postmaster) SuspendRestoreCommand(suspended bool) error {
+	p.before("SuspendRestoreCommand")
+	return p.next.SuspendRestoreCommand(suspended)
+}
