@@ -16,38 +16,6 @@ import (
 	"stolon/tests/servers"
 )
 
-// With synchronous replication no acknowledged row is lost when the master is repeatedly killed under
-// continuous writes. STOLON_TEST_KILLS sets the number of kills.
-func TestKillsLoseNoAcknowledgedRow(t *testing.T) {
-	t.Parallel()
-	kills := 3
-	if n, err := strconv.Atoi(os.Getenv("STOLON_TEST_KILLS")); err == nil {
-		kills = n
-	}
-	c := harness.Start(t, harness.Options{
-		Keepers:   3,
-		Sentinels: 2,
-		Proxies:   2,
-		Spec:      harness.FastSpec(harness.Spec{"synchronousReplication": true}),
-	})
-	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-	for i := range kills {
-		w.AwaitRows(t, waitTimeout, 20)
-		master, _ := c.Roles()
-		at := time.Now()
-		master.KillBoth()
-		w.AwaitRowsSince(t, 2*waitTimeout, at, 20)
-		if now, _ := c.Roles(); now == master {
-			t.Errorf("%s is still master", master.UID)
-		}
-		master.Start()
-		c.AwaitHealthy(2*waitTimeout, 3)
-		c.AwaitSynchronous(waitTimeout)
-		t.Logf("kill %d of %s: %s without an acknowledgement", i+1, master.UID, w.Gap(at).Round(time.Millisecond))
-	}
-	w.WantAll(t, c.Proxies[0].SQL())
-}
-
 // The keeper restarts a killed PostgreSQL in place, without a failover or a lost row. Fast failover is
 // off, because on a loaded machine the keeper may refute a suspicion too late.
 func TestKilledPostgresIsRestartedInPlace(t *testing.T) {

@@ -146,28 +146,25 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	}
 }
 
-// Whichever process dies during a switchover, no acknowledged row is lost and the cluster recovers.
+// If the target or the leader dies during a switchover, no acknowledged row is lost and the cluster recovers.
+// Package crashpoints kills the master.
 func TestSwitchoverSurvivesCrashes(t *testing.T) {
 	t.Parallel()
 	deaths := map[string]struct {
 		after string // what the master's keeper says just before
-		kill  func(c *harness.Cluster, master, target *harness.Keeper)
+		kill  func(c *harness.Cluster, target *harness.Keeper)
 	}{
 		"the target": {
 			"stopping postgres for a switchover",
-			func(_ *harness.Cluster, _, target *harness.Keeper) { target.KillBoth() },
-		},
-		"the master's keeper": {
-			"postgres has shut down for a switchover",
-			func(_ *harness.Cluster, master, _ *harness.Keeper) { master.Kill() },
+			func(_ *harness.Cluster, target *harness.Keeper) { target.KillBoth() },
 		},
 		"the leading sentinel": {
 			"stopping postgres for a switchover",
-			func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() },
+			func(c *harness.Cluster, _ *harness.Keeper) { c.Leader().Kill() },
 		},
 		"the leader, in checkpoint": {
 			"preparing a switchover",
-			func(c *harness.Cluster, _, _ *harness.Keeper) { c.Leader().Kill() },
+			func(c *harness.Cluster, _ *harness.Keeper) { c.Leader().Kill() },
 		},
 	}
 	for name, death := range deaths {
@@ -179,7 +176,7 @@ func TestSwitchoverSurvivesCrashes(t *testing.T) {
 			master, standbys := c.Roles()
 			ctl := c.StartCtl("switchover", "--yes", "--to="+standbys[0].UID)
 			harness.Await(t, waitTimeout, "it has begun", func() (string, bool) { return "", master.Logged(0, death.after) })
-			death.kill(c, master, standbys[0])
+			death.kill(c, standbys[0])
 			w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
 			code := ctl.AwaitExit(2 * time.Minute)
 			t.Logf("stolonctl ended with %d: %s", code, ctl.Log())
