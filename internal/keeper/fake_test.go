@@ -489,6 +489,7 @@ func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
 	return f.do("restore", func() {
 		f.dataDir = postgresql.DataDirStatus{
 			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
+			RecoverySignal: true,
 		}
 		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
 	})

@@ -48,21 +48,20 @@ func (p *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 	if err != nil {
 		return err
 	}
-	if !progress.Data || !status.Initialized {
+	config := run.Config
+	switch {
+	case !progress.Data || !status.Initialized:
 		if err := p.runRestoreCommand(ctx, run); err != nil {
 			return err
 		}
-		progress.Data, progress.Started = true, false
+		progress.Data = true
 		if err := p.saveRestoreProgress(progress); err != nil {
 			return err
 		}
-	}
-
-	config := run.Config
-	if progress.Started && !status.RecoverySignal && run.Mode == pgconfig.Primary {
+	case run.Mode == pgconfig.Primary && !status.RecoverySignal && !status.StandbySignal:
 		config.Recovery = nil // recovery has finished, and would not reach its target a second time
 	}
-	return p.recoverRestored(ctx, run, config, progress)
+	return p.recoverRestored(ctx, run, config)
 }
 
 func (p *Provisioner) saveRestoreProgress(progress state.Restored) error {
@@ -85,17 +84,11 @@ func (p *Provisioner) logRestoreOutput(line string) {
 }
 
 // recoverRestored starts the restored data with config, waits for its recovery, and adopts it.
-func (p *Provisioner) recoverRestored(
-	ctx context.Context, run reconcile.Run, config conf.Config, progress state.Restored,
-) error {
+func (p *Provisioner) recoverRestored(ctx context.Context, run reconcile.Run, config conf.Config) error {
 	if err := p.opts.Postmaster.Start(ctx, config, true); err != nil {
 		return fmt.Errorf("start of the restored data: %w", err)
 	}
 	defer p.opts.Runner.ResetInstanceState()
-	progress.Started = true
-	if err := p.saveRestoreProgress(progress); err != nil {
-		return errors.Join(err, p.opts.Runner.Stop(ctx))
-	}
 
 	if err := p.waitForRecovery(ctx); err != nil {
 		return errors.Join(fmt.Errorf("recovery of the restored data: %w", err), p.opts.Runner.Stop(ctx))

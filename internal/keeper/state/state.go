@@ -188,9 +188,7 @@ type Restored struct {
 	Aside bool `json:"aside"`
 	// Data reports that the restore command has succeeded. It is not run again.
 	Data bool `json:"data"`
-	// Started reports that PostgreSQL was started to recover the data. It removes recovery.signal when it is done.
-	Started bool `json:"started,omitempty"`
-	// BackupID identifies the backup that a resync has restored. It uses none of the three fields above.
+	// BackupID identifies the backup that a resync has restored. It uses neither Aside nor Data.
 	BackupID string `json:"backup,omitempty"`
 }
 

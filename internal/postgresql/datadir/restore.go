@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/program"
 )
@@ -23,6 +24,9 @@ const restoreVariable = "STOLON_RESTORES"
 //
 // The remains of an interrupted attempt are removed. Any other data was put there by an operator,
 // and is set aside.
+//
+// The result has a recovery.signal, which PostgreSQL removes at the end of its recovery. So the data
+// itself shows whether that has finished, whenever the keeper is killed.
 func (d *Dir) Restore(ctx context.Context, command string, progress func(string)) error {
 	name, err := d.SetAside(ctx, "")
 	if err != nil {
@@ -39,6 +43,9 @@ func (d *Dir) Restore(ctx context.Context, command string, progress func(string)
 	if err := d.runRestore(ctx, command, progress); err != nil {
 		// The marker is removed too: data that appears later is an operator's.
 		return errors.Join(err, d.external.removeDataDir(ctx, d.Path()), d.layout.markComplete())
+	}
+	if err := errors.Join(writeFile(d.layout.path(recoverySignal), ""), atomicfile.SyncDir(d.Path())); err != nil {
+		return err
 	}
 	return d.layout.markComplete()
 }

@@ -63,6 +63,19 @@ func TestRestoreSetsExistingDataAside(t *testing.T) {
 	}
 }
 
+// Without the file, a keeper that is killed before the first start would take the recovery for finished.
+func TestRestoredDataHasRecoverySignal(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	backup := filepath.Join(t.TempDir(), "backup")
+	testutil.DataDir(t, backup, 1)
+	if err := d.Restore(t.Context(), "cp -a "+backup+"/. %d", nil); err != nil {
+		t.Fatal(err)
+	}
+	if status, err := d.ReadFiles(); err != nil || !status.RecoverySignal {
+		t.Errorf("recovery.signal exists: %t, %v, want true", status.RecoverySignal, err)
+	}
+}
+
 func TestCanceledRestoreIsCleanedUp(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	ctx, cancel := context.WithCancel(t.Context())
