@@ -18,7 +18,7 @@ type holder struct {
 
 	db      string
 	address string // host:port of its instance
-	// stopped reports that it has announced its shutdown, and that of its instance.
+	// stopped reports that it has announced its shutdown outside a pause. Its instance may still be shutting down.
 	stopped bool
 
 	heartbeatInterval time.Duration
