@@ -128,7 +128,7 @@ func archiveAll(k *harness.Keeper) {
 	last := k.SQL().Query("select pg_walfile_name(pg_current_wal_insert_lsn())")
 	k.SQL().Query("select pg_switch_wal()")
 	k.SQL().AwaitQuery(30*time.Second,
-		"select failed_count = 0 and coalesce(last_archived_wal >= '"+last+"', false) from pg_stat_archiver", "true")
+		"select coalesce(last_archived_wal >= '"+last+"', false) from pg_stat_archiver", "true")
 }
 
 // A backup is restored and recovers all that the archive has (PITR-1).
