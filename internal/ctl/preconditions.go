@@ -8,11 +8,6 @@ import (
 	"stolon/internal/store"
 )
 
-// supports reports whether a running keeper has announced that it executes operations of that kind.
-func supports(info cluster.KeeperInfo, kind cluster.OperationKind) bool {
-	return !info.Protocol.IsLegacy()
-}
-
 // checkLeader returns store.ErrOldLeader or store.ErrNoSentinel if no sentinel would execute an operation. Commands
 // call it before they change anything.
 func (e *env) checkLeader() error {

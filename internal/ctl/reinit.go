@@ -93,7 +93,7 @@ func (o *reinitOptions) validate(s snapshot, uid string) error {
 		return hasMasterError(uid)
 	case s.State.Data.DBOf(uid) == nil:
 		return fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
-	case !supports(s.State.Keepers[uid], cluster.OpReinit):
+	case s.State.Keepers[uid].Protocol.IsLegacy():
 		return unsupportedKeeperError(uid)
 	case s.State.Sentinels[s.Leader].Protocol.IsLegacy():
 		return errUnsupportedLeader

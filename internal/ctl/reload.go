@@ -52,7 +52,7 @@ func (o *reloadOptions) run(e *env, args []string) error {
 			return fmt.Errorf(`not reloaded: keeper %s has no PostgreSQL; "stolonctl status" lists the keepers`,
 				cluster.Printable(uid))
 		}
-		if !supports(s.State.Keepers[uid], cluster.OpReload) {
+		if s.State.Keepers[uid].Protocol.IsLegacy() {
 			return fmt.Errorf("not reloaded: %w", unsupportedKeeperError(uid))
 		}
 		summary = append(summary, uid+": PostgreSQL will read its configuration again; no client notices")

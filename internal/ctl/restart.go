@@ -89,7 +89,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 
 	var summary []string
 	for _, step := range steps {
-		if !step.Switchover && !supports(s.State.Keepers[step.Keeper], cluster.OpRestart) {
+		if !step.Switchover && s.State.Keepers[step.Keeper].Protocol.IsLegacy() {
 			return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; "+
 				"restart the keeper itself instead", step.Keeper)
 		}
