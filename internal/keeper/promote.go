@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
-	promotionSlotsTimeout = time.Second
+	// promotionCallTimeout limits each call that delays a promotion: to the store, or to create the slots.
+	promotionCallTimeout = time.Second
 	// maxPromotionInputAge is the time after which the preparations have made the step's input stale.
-	maxPromotionInputAge = promotionSlotsTimeout / 2
+	maxPromotionInputAge = promotionCallTimeout / 2
 	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
@@ -43,14 +43,15 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		}
 	}
 
-	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store) {
+	storeTimeout := min(r.storeTimeout, promotionCallTimeout)
+	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store, storeTimeout) {
 		r.apply(reconcile.LastWALAwaited{DB: step.DB})
 		return awaitLastWAL(ctx, r.monitor, r.log)
 	}
 
 	began := r.clock()
 	if !step.Slots.IsEmpty() {
-		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
+		slotsCtx, cancel := context.WithTimeout(ctx, promotionCallTimeout)
 		r.slots.change(slotsCtx, step.Slots)
 		cancel()
 	}
@@ -85,7 +86,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		Created:      max(sample.TimelineID+1, r.state.get().Promotion.FreeTimeline),
 		StaleSenders: true,
 	}
-	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion)
+	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
 }
 
 // freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
@@ -216,10 +217,14 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
 // have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
-func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p state.Promotion) error {
+func (r *reconciler) createTimeline(
+	ctx context.Context, clusterUID string, p state.Promotion, storeTimeout time.Duration,
+) error {
+	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
 	// Standbys read the successors of their timeline under the next number, even if that is skipped.
 	for _, timeline := range slices.Compact([]uint64{p.Timeline + 1, p.Created}) {
-		if err := r.timelines.AddMasterAsCreator(ctx, clusterUID, timeline, p.DB); err != nil {
+		if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, timeline, p.DB); err != nil {
 			return fmt.Errorf("register timeline %d: %w", timeline, err)
 		}
 	}
@@ -244,7 +249,9 @@ func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p st
 
 // leaderRuns017 reports whether a sentinel of 0.17 leads. It elects while clients are still writing, for example after
 // "stolonctl failkeeper".
-func leaderRuns017(ctx context.Context, client *store.Client) bool {
+func leaderRuns017(ctx context.Context, client *store.Client, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	return errors.Is(client.Operations().CheckLeader(ctx), store.ErrOldLeader)
 }
 
@@ -297,6 +304,9 @@ func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, ste
 // registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the
 // promotion, or has turned out to be another one.
 func (r *reconciler) registerTimeline(ctx context.Context, in reconcile.Input, timeline uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, r.storeTimeout)
+	defer cancel()
+
 	dbUID := in.Stored.DB.UID
 	err := r.stored.Update(func(s *state.State) {
 		if s.Promotion.DB != dbUID {

@@ -43,12 +43,13 @@ const (
 // from reconcile.Next, executes it, and repeats. Only its goroutine starts, stops or configures the instance, and
 // only apply changes its state.
 type reconciler struct {
-	keeperUID   string
-	setup       pgconfig.Setup
-	store       *store.Client
-	clock       mono.Clock
-	log         *zap.Logger
-	transitions *log.Transitions
+	keeperUID    string
+	setup        pgconfig.Setup
+	store        *store.Client
+	storeTimeout time.Duration
+	clock        mono.Clock
+	log          *zap.Logger
+	transitions  *log.Transitions
 
 	process processController
 	loader  configLoader
@@ -87,12 +88,13 @@ type reconciler struct {
 func newReconciler(k *Keeper) *reconciler {
 	o := k.opts
 	r := &reconciler{
-		keeperUID:   k.uid,
-		setup:       setupOf(o, k.credentials),
-		store:       o.Store,
-		clock:       o.Clock,
-		log:         k.log,
-		transitions: k.transitions,
+		keeperUID:    k.uid,
+		setup:        setupOf(o, k.credentials),
+		store:        o.Store,
+		storeTimeout: o.StoreTimeout,
+		clock:        o.Clock,
+		log:          k.log,
+		transitions:  k.transitions,
 
 		process: o.Postmaster,
 		loader:  o.Postmaster,

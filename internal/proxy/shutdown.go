@@ -9,8 +9,12 @@ import (
 	"stolon/internal/mono"
 )
 
-// clientPollInterval is how often a proxy that is shutting down counts its clients.
-const clientPollInterval = 50 * time.Millisecond
+const (
+	// clientPollInterval is how often a proxy that is shutting down counts its clients.
+	clientPollInterval = 50 * time.Millisecond
+	// withdrawTimeout bounds the store calls at shutdown.
+	withdrawTimeout = 2 * time.Second
+)
 
 // awaitLastClient makes the proxy unready and closes its ports. It returns when the last client has gone, after
 // ShutdownTimeout, or when ctx ends. Checks and fences continue meanwhile.
@@ -37,7 +41,9 @@ func (p *Proxy) shutDown() {
 	p.relay.Fence()
 	p.lease.End()
 
-	p.checker.withdraw(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
+	defer cancel()
+	p.checker.withdraw(ctx)
 
 	for _, l := range p.ports() {
 		l.wait()

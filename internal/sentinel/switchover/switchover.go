@@ -20,7 +20,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
 
@@ -187,7 +186,7 @@ func (m *machine) prepare() Action {
 	if sw.AwaitsProxies() {
 		return m.awaitProxies()
 	}
-	if m.keepersLate(sw.Timeout) {
+	if m.phaseExpired(sw.Timeout) {
 		return m.fail(sw.ID, fmt.Sprintf(
 			"the preparation (a checkpoint, and the target catching up) took longer than %s (--timeout)", sw.Timeout))
 	}
@@ -260,9 +259,9 @@ func (m *machine) awaitShutdown() Action {
 			return m.elect(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
-	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
+	case m.phaseExpired(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
-	case m.keepersLate(responseTimeout) && m.sw.Failed && h == nil:
+	case m.phaseExpired(responseTimeout) && m.sw.Failed && h == nil:
 		return m.rollBack("the keeper of the failed master does not answer")
 	}
 	return Hold
@@ -272,7 +271,7 @@ func (m *machine) awaitReplay() Action {
 	switch {
 	case m.canElect(*m.sw):
 		return m.elect(*m.sw)
-	case m.keepersLate(replayTimeout):
+	case m.phaseExpired(replayTimeout):
 		return m.rollBack(fmt.Sprintf("the target did not replay the old master's last record within %s", replayTimeout))
 	}
 	return Hold
@@ -355,11 +354,6 @@ func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
 
 func (m *machine) phaseExpired(timeout time.Duration) bool {
 	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
-}
-
-// keepersLate is phaseExpired for a phase that waits for keepers. Their calls to the store don't count.
-func (m *machine) keepersLate(timeout time.Duration) bool {
-	return m.phaseExpired(timeout + m.c.Detector.State.Store.Delay(detector.ConvergenceCalls))
 }
 
 func (m *machine) emit(e event.Event) { m.step.Events = append(m.step.Events, e) }

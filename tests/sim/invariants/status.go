@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/status"
 	"stolon/internal/status/loader"
 	"stolon/tests/sim/world"
@@ -26,11 +25,8 @@ func (c *Checker) WatchStatus() {
 		outage := c.outage()
 		delay = time.Second - outage%time.Second
 
-		// A report takes that many round trips to the store (doc/protocol.md C9).
-		reportDelay := detector.ReportCalls * 2 * c.w.Store.Faults().Latency
-
 		switch {
-		case outage < maxUnreportedOutage+reportDelay-clientRecovery || !c.isShownHealthy():
+		case outage < maxUnreportedOutage-clientRecovery || !c.isShownHealthy():
 			healthySince = time.Time{}
 		case healthySince.IsZero():
 			healthySince = time.Now()

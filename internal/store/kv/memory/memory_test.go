@@ -133,7 +133,7 @@ func TestEveryRequestPassesTheHook(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-cand.Elected()
-		synctest.Wait() // for the first renewal
+		_ = cand.Lease().Renew(t.Context())
 		_, _ = b.Leader(t.Context(), "e")
 		_, _ = b.Get(t.Context(), "k")
 		_ = cand.Resign(t.Context())
