@@ -82,7 +82,8 @@ func (k *Keeper) SQL() Server {
 // refused connection for a start in progress rather than for a crash (doc/protocol.md D1).
 func (k *Keeper) AwaitProbed(timeout time.Duration, n int) {
 	k.t.Helper()
-	const pings = "select count(*) from pg_stat_activity where query = ';' and client_addr is not null"
+	const pings = `select count(*) from pg_stat_activity
+		where query like 'select case when not pg_is_in_recovery() %' and client_addr is not null`
 	k.SQL().AwaitQuery(timeout, pings, strconv.Itoa(n))
 }
 
