@@ -18,7 +18,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"stolon/internal/daemon/systemd"
 	"stolon/internal/flagutil"
 	"stolon/internal/health"
 	"stolon/internal/store"
@@ -34,7 +33,7 @@ type Daemon struct {
 
 	component string
 	flags     *Flags
-	notifier  systemd.Notifier
+	notifier  systemdNotifier
 }
 
 // Services is what Daemon.Run provides to a main loop.
@@ -65,7 +64,7 @@ func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Cont
 		Log:       newLogger(cmd, cmd.ErrOrStderr(), level, f.useColor(cmd)),
 		component: component,
 		flags:     f,
-		notifier:  systemd.FromEnv(),
+		notifier:  systemdFromEnv(),
 	}
 	flagutil.WarnAboutPositionalArgs(d.Log, cmd)
 

@@ -1,4 +1,4 @@
-package systemd
+package daemon
 
 import (
 	"context"
@@ -14,16 +14,16 @@ import (
 	"go.uber.org/zap"
 )
 
-type health struct {
+type fakeHealth struct {
 	mu      sync.Mutex
 	waiting string
 	stalled []string
 }
 
-func (h *health) Waiting() string   { h.mu.Lock(); defer h.mu.Unlock(); return h.waiting }
-func (h *health) Stalled() []string { h.mu.Lock(); defer h.mu.Unlock(); return h.stalled }
+func (h *fakeHealth) Waiting() string   { h.mu.Lock(); defer h.mu.Unlock(); return h.waiting }
+func (h *fakeHealth) Stalled() []string { h.mu.Lock(); defer h.mu.Unlock(); return h.stalled }
 
-func (h *health) set(waiting string, stalled ...string) {
+func (h *fakeHealth) set(waiting string, stalled ...string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.waiting, h.stalled = waiting, stalled
@@ -39,7 +39,7 @@ func TestRunReportsReadinessAndLiveness(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", socket)
 	t.Setenv("WATCHDOG_USEC", "4000") // a keep-alive at each poll
 	t.Setenv("WATCHDOG_PID", "")
-	m := FromEnv()
+	m := systemdFromEnv()
 	if left := os.Getenv("NOTIFY_SOCKET") + os.Getenv("WATCHDOG_USEC"); left != "" {
 		t.Errorf("children would inherit %q", left)
 	}
@@ -58,7 +58,7 @@ func TestRunReportsReadinessAndLiveness(t *testing.T) {
 			before = append(before, string(b[:n]))
 		}
 	}
-	h := &health{waiting: "store unreachable"}
+	h := &fakeHealth{waiting: "store unreachable"}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { m.Run(ctx, h, zap.NewNop()); close(ended) }()
@@ -86,13 +86,13 @@ func TestRunReportsReadinessAndLiveness(t *testing.T) {
 
 func TestRunReturnsWithoutServiceManager(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
-	FromEnv().Run(t.Context(), nil, zap.NewNop())
+	systemdFromEnv().Run(t.Context(), nil, zap.NewNop())
 }
 
 func TestWatchdogOfAnotherProcessIsIgnored(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "1000000")
 	t.Setenv("WATCHDOG_PID", "1")
-	if m := FromEnv(); m.watchdog != 0 {
+	if m := systemdFromEnv(); m.watchdog != 0 {
 		t.Errorf("watchdog %s, want none", m.watchdog)
 	}
 }
@@ -117,7 +117,7 @@ func TestUnresponsiveManagerDoesNotBlockShutdown(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	ended := make(chan struct{})
-	go func() { FromEnv().Run(ctx, &health{}, zap.NewNop()); close(ended) }()
+	go func() { systemdFromEnv().Run(ctx, &fakeHealth{}, zap.NewNop()); close(ended) }()
 	select {
 	case <-ended:
 	case <-time.After(45 * time.Second):

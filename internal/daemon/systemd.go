@@ -1,5 +1,5 @@
 // Package systemd reports a daemon's readiness and liveness to the service manager, as sd_notify(3) does.
-package systemd
+package daemon
 
 import (
 	"context"
@@ -18,24 +18,24 @@ const (
 	writeTimeout = time.Second
 )
 
-// Health is the state of a daemon's loops.
-type Health interface {
+// healthReporter is the state of a daemon's loops.
+type healthReporter interface {
 	// Waiting returns what the daemon is waiting for, or "" if it is ready.
 	Waiting() string
 	// Stalled returns the names of the loops that make no progress.
 	Stalled() []string
 }
 
-// Notifier sends notifications to the service manager. The zero value sends none.
-type Notifier struct {
+// systemdNotifier sends notifications to the service manager. The zero value sends none.
+type systemdNotifier struct {
 	socket   string
 	watchdog time.Duration // 0 if disabled
 }
 
-// FromEnv returns the Notifier that the environment describes. It unsets those variables,
+// systemdFromEnv returns the Notifier that the environment describes. It unsets those variables,
 // or PostgreSQL would inherit them and send notifications in the keeper's name.
-func FromEnv() Notifier {
-	n := Notifier{socket: os.Getenv("NOTIFY_SOCKET")}
+func systemdFromEnv() systemdNotifier {
+	n := systemdNotifier{socket: os.Getenv("NOTIFY_SOCKET")}
 	if pid := os.Getenv("WATCHDOG_PID"); pid == "" || pid == strconv.Itoa(os.Getpid()) {
 		usec, _ := strconv.ParseInt(os.Getenv("WATCHDOG_USEC"), 10, 64) // unset or invalid disables it
 		n.watchdog = max(0, time.Duration(usec)*time.Microsecond)
@@ -49,7 +49,7 @@ func FromEnv() Notifier {
 
 // Run reports each change of h, and sends watchdog keep-alives as long as no loop is stalled.
 // When ctx ends it reports that the daemon is stopping, which also disables the watchdog.
-func (n Notifier) Run(ctx context.Context, h Health, log *zap.Logger) {
+func (n systemdNotifier) Run(ctx context.Context, h healthReporter, log *zap.Logger) {
 	if n.socket == "" {
 		return
 	}
