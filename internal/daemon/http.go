@@ -21,8 +21,8 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/sync/errgroup"
 
-	"stolon/internal/connlimit"
 	"stolon/internal/health"
+	"stolon/internal/netutil"
 )
 
 // maxHTTPConnections bounds the connections to the HTTP port. Each costs a file descriptor,
@@ -121,7 +121,7 @@ func newServer(ctx context.Context, handler http.Handler, log errorLog) *http.Se
 
 // limitConnections returns an http.Server.ConnState hook that enforces maxHTTPConnections.
 func limitConnections() func(net.Conn, http.ConnState) {
-	conns := connlimit.New(maxHTTPConnections, abort)
+	conns := netutil.NewConnLimiter(maxHTTPConnections, abort)
 	return func(conn net.Conn, state http.ConnState) {
 		switch state {
 		case http.StateNew:

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/connlimit"
+	"stolon/internal/netutil"
 )
 
 func grantForM(request cluster.GrantRequest) cluster.GrantResponse {
@@ -236,7 +236,7 @@ func FuzzServerSurvivesAnyInput(f *testing.F) {
 		var g sync.WaitGroup
 		defer g.Wait()
 		defer client.Close()
-		g.Go(func() { serveConn(t.Context(), server, connlimit.New(1, reset), new(rateLimiter), grantForM) })
+		g.Go(func() { serveConn(t.Context(), server, netutil.NewConnLimiter(1, reset), new(rateLimiter), grantForM) })
 		g.Go(func() { _, _ = io.Copy(io.Discard, client) })
 		_, _ = client.Write(input) // it fails if the server rejects the input
 	})

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/connlimit"
 	"stolon/internal/mono"
+	"stolon/internal/netutil"
 )
 
 // These limits bound the memory and the CPU time that unauthenticated clients can consume.
@@ -45,7 +45,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 
-	conns := connlimit.New(maxConnections, reset)
+	conns := netutil.NewConnLimiter(maxConnections, reset)
 	requests := new(rateLimiter)
 	for {
 		conn, err := l.Accept()
@@ -69,7 +69,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 }
 
 // serveConn answers requests until the connection fails or carries anything else.
-func serveConn(ctx context.Context, conn net.Conn, conns *connlimit.Limiter, requests *rateLimiter, handle Handler) {
+func serveConn(ctx context.Context, conn net.Conn, conns *netutil.ConnLimiter, requests *rateLimiter, handle Handler) {
 	s := newStream(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, func() { reset(conn) })()

@@ -24,8 +24,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/connlimit"
 	"stolon/internal/mono"
+	"stolon/internal/netutil"
 	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
@@ -66,10 +66,10 @@ type Relay struct {
 	access *access.Controller
 	loops  []*loop
 
-	group      sync.WaitGroup     // every goroutine
-	closing    chan struct{}      // closed by Close
-	connecting chan struct{}      // a semaphore of maxConnecting slots
-	refusing   *connlimit.Limiter // of refusedConns
+	group      sync.WaitGroup       // every goroutine
+	closing    chan struct{}        // closed by Close
+	connecting chan struct{}        // a semaphore of maxConnecting slots
+	refusing   *netutil.ConnLimiter // of refusedConns
 	refusalLog *zap.Logger
 
 	changed broadcast // wakes held clients: a server or its health has changed
@@ -101,7 +101,7 @@ func New(o Options) *Relay {
 		access:     access.NewController(o.Access),
 		closing:    make(chan struct{}),
 		connecting: make(chan struct{}, maxConnecting),
-		refusing:   connlimit.New(maxRefusing, evictRefused),
+		refusing:   netutil.NewConnLimiter(maxRefusing, evictRefused),
 		refusalLog: newRefusalLog(o.Log),
 	}
 	r.gate = fence.NewGate(o.Clock, func() {

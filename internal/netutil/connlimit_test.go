@@ -1,4 +1,4 @@
-package connlimit
+package netutil
 
 import (
 	"net"
@@ -31,7 +31,7 @@ func TestAddEvictsAtTheLimit(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var conns []net.Conn
 			var got []int
-			l := New(len(tt.peers), func(c net.Conn) { got = append(got, slices.Index(conns, c)) })
+			l := NewConnLimiter(len(tt.peers), func(c net.Conn) { got = append(got, slices.Index(conns, c)) })
 			for i, peer := range tt.peers {
 				conns = append(conns, &fakeConn{peer: peer})
 				l.Add(conns[i])

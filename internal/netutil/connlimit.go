@@ -2,7 +2,7 @@
 //
 // It evicts an old connection instead of refusing the new one, so that a client that
 // opens many connections can't lock the others out.
-package connlimit
+package netutil
 
 import (
 	"net"
@@ -11,29 +11,29 @@ import (
 	"sync"
 )
 
-// Limiter tracks the open connections of one listener. It is safe for concurrent use.
-type Limiter struct {
+// ConnLimiter tracks the open connections of one listener. It is safe for concurrent use.
+type ConnLimiter struct {
 	limit int
 	evict func(net.Conn)
 
 	mu   sync.Mutex
-	open []entry // oldest first
+	open []limitedConn // oldest first
 }
 
-type entry struct {
+type limitedConn struct {
 	conn net.Conn
 	peer netip.Addr
 	busy bool
 }
 
-// New returns a Limiter of at most limit connections. evict must close the connection without blocking.
-func New(limit int, evict func(net.Conn)) *Limiter {
-	return &Limiter{limit: limit, evict: evict}
+// NewConnLimiter returns a Limiter of at most limit connections. evict must close the connection without blocking.
+func NewConnLimiter(limit int, evict func(net.Conn)) *ConnLimiter {
+	return &ConnLimiter{limit: limit, evict: evict}
 }
 
 // Add tracks a new connection, which starts as idle. At the limit it first evicts the oldest idle
 // connection of the peer that has the most. Busy connections are evicted only if none is idle.
-func (l *Limiter) Add(conn net.Conn) {
+func (l *ConnLimiter) Add(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -42,29 +42,29 @@ func (l *Limiter) Add(conn net.Conn) {
 		l.evict(l.open[i].conn)
 		l.open = slices.Delete(l.open, i, i+1)
 	}
-	l.open = append(l.open, entry{conn: conn, peer: peerAddress(conn)})
+	l.open = append(l.open, limitedConn{conn: conn, peer: peerAddress(conn)})
 }
 
 // SetBusy records whether a request is in progress on conn. It ignores an evicted connection.
-func (l *Limiter) SetBusy(conn net.Conn, busy bool) {
+func (l *ConnLimiter) SetBusy(conn net.Conn, busy bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if i := slices.IndexFunc(l.open, func(e entry) bool { return e.conn == conn }); i >= 0 {
+	if i := slices.IndexFunc(l.open, func(e limitedConn) bool { return e.conn == conn }); i >= 0 {
 		l.open[i].busy = busy
 	}
 }
 
 // Remove stops tracking conn. It ignores an evicted connection.
-func (l *Limiter) Remove(conn net.Conn) {
+func (l *ConnLimiter) Remove(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.open = slices.DeleteFunc(l.open, func(e entry) bool { return e.conn == conn })
+	l.open = slices.DeleteFunc(l.open, func(e limitedConn) bool { return e.conn == conn })
 }
 
 // victim returns the index of the connection to evict.
-func (l *Limiter) victim() int {
+func (l *ConnLimiter) victim() int {
 	idle := map[netip.Addr]int{}
 	var topPeer netip.Addr
 	for _, e := range l.open {
@@ -76,7 +76,7 @@ func (l *Limiter) victim() int {
 			topPeer = e.peer
 		}
 	}
-	return max(0, slices.IndexFunc(l.open, func(e entry) bool { return !e.busy && e.peer == topPeer }))
+	return max(0, slices.IndexFunc(l.open, func(e limitedConn) bool { return !e.busy && e.peer == topPeer }))
 }
 
 // peerAddress returns the IP address of the remote end, or the zero value if it has none.
