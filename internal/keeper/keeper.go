@@ -28,9 +28,9 @@ import (
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/netutil"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/tcpdial"
 )
 
 // Keeper is one keeper process.
@@ -75,7 +75,7 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 	if o.Dial == nil {
-		o.Dial = tcpdial.Dial
+		o.Dial = netutil.Dial
 	}
 
 	stored, err := statefile.Open(o.Files)

@@ -9,18 +9,18 @@ import (
 	"net"
 	"syscall"
 
+	"stolon/internal/netutil"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/identity"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/tcpdial"
 )
 
 // ProbePeer opens a connection to another instance, calls accepted, and returns nil once PostgreSQL has responded in
 // any way. It doesn't log in, so the server's state, its connection limit and pg_hba.conf don't matter. The error wraps
 // postgresql.ErrNotListening if the connection is refused or closed, or if another program responds.
 func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error {
-	conn, err := tcpdial.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
+	conn, err := netutil.Dial(ctx, net.JoinHostPort(peer.Host, peer.Port))
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return errors.Join(postgresql.ErrNotListening, err)
 	}

@@ -1,4 +1,4 @@
-package tcpdial
+package netutil
 
 import (
 	"context"

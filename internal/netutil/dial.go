@@ -1,5 +1,5 @@
 // Package tcpdial opens TCP connections for callers to which a refusal is evidence.
-package tcpdial
+package netutil
 
 import (
 	"cmp"
