@@ -12,12 +12,11 @@ import (
 	"stolon/internal/daemon"
 	"stolon/internal/flagutil"
 	"stolon/internal/register"
-	"stolon/internal/register/consul"
 )
 
 type registerOptions struct {
 	backend         string
-	agent           consul.Config
+	agent           register.ConsulConfig
 	registerMaster  bool
 	masterTags      string
 	standbyTags     string
@@ -88,10 +87,10 @@ func (o *registerOptions) run(ctx context.Context, e *env, d *daemon.Daemon) err
 	return nil
 }
 
-func (o *registerOptions) openCatalog() (*consul.Agent, error) {
+func (o *registerOptions) openCatalog() (*register.ConsulAgent, error) {
 	switch o.backend {
 	case "consul":
-		return consul.New(o.agent)
+		return register.NewConsulAgent(o.agent)
 	case "":
 		return nil, errors.New("register backend required (--register-backend)")
 	default:

@@ -1,17 +1,15 @@
-package consul
+package register
 
 import (
 	"reflect"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
-
-	"stolon/internal/register"
 )
 
 // REG-C6
 func TestClientConfig(t *testing.T) {
-	got, err := Config{
+	got, err := ConsulConfig{
 		Endpoint: "https://consul:8501", CertFile: "c", KeyFile: "k", CA: "ca", SkipTLSVerify: true,
 	}.client()
 	if err != nil {
@@ -23,7 +21,7 @@ func TestClientConfig(t *testing.T) {
 	if !hasEndpoint || !hasFiles || !tls.InsecureSkipVerify {
 		t.Errorf("the client's configuration is %+v", got)
 	}
-	got, err = (Config{Endpoint: "http://127.0.0.1:8500", CertFile: "c"}).client()
+	got, err = (ConsulConfig{Endpoint: "http://127.0.0.1:8500", CertFile: "c"}).client()
 	if err != nil || got.Scheme != "http" || got.TLSConfig.CertFile != "" {
 		t.Errorf("without TLS: %+v, %v", got, err)
 	}
@@ -31,7 +29,7 @@ func TestClientConfig(t *testing.T) {
 
 // REG-D1, REG-D2
 func TestRegistrationHasTCPCheck(t *testing.T) {
-	got := registration(register.Service{ID: "i", Name: "n", Address: "::1", Port: 5432, Tags: []string{"slave"}})
+	got := registration(Service{ID: "i", Name: "n", Address: "::1", Port: 5432, Tags: []string{"slave"}})
 	want := &api.AgentServiceRegistration{
 		ID: "i", Name: "n", Address: "::1", Port: 5432, Tags: []string{"slave"},
 		Check: &api.AgentServiceCheck{TCP: "[::1]:5432", Interval: "10s"},
@@ -48,7 +46,7 @@ func TestServicesOfOtherNodesAreForeign(t *testing.T) {
 		{Node: "here", ServiceID: "a", ServiceName: "n", ServiceAddress: "h", ServicePort: 1, ServiceTags: []string{"x"}},
 		{Node: "there", ServiceID: "b"},
 	}, "here")
-	want := []register.Service{{ID: "a", Name: "n", Address: "h", Port: 1, Tags: []string{"x"}}, {ID: "b", Foreign: true}}
+	want := []Service{{ID: "a", Name: "n", Address: "h", Port: 1, Tags: []string{"x"}}, {ID: "b", Foreign: true}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("services = %+v, want %+v", got, want)
 	}

@@ -1,5 +1,5 @@
 // Package consul registers services with a Consul agent.
-package consul
+package register
 
 import (
 	"context"
@@ -10,23 +10,21 @@ import (
 	"strings"
 
 	"github.com/hashicorp/consul/api"
-
-	"stolon/internal/register"
 )
 
 // CheckInterval is how often Consul tries to connect to a service.
 const CheckInterval = "10s"
 
-// Config says how to connect to an agent. The token and other settings of Consul's clients come
+// ConsulConfig says how to connect to an agent. The token and other settings of Consul's clients come
 // from their own environment, such as CONSUL_HTTP_TOKEN.
-type Config struct {
+type ConsulConfig struct {
 	Endpoint              string // one URL, of http or https
 	CertFile, KeyFile, CA string
 	SkipTLSVerify         bool
 }
 
 // client returns the configuration of Consul's library.
-func (c Config) client() (*api.Config, error) {
+func (c ConsulConfig) client() (*api.Config, error) {
 	if strings.Contains(c.Endpoint, ",") {
 		return nil, fmt.Errorf("consul does not support multiple endpoints: %s; name one agent (--register-endpoints)",
 			c.Endpoint)
@@ -47,11 +45,11 @@ func (c Config) client() (*api.Config, error) {
 	return out, nil
 }
 
-// Agent is a Consul agent as a catalog.
-type Agent struct{ c *api.Client }
+// ConsulAgent is a Consul agent as a catalog.
+type ConsulAgent struct{ c *api.Client }
 
-// New validates the configuration. It opens no connection.
-func New(c Config) (*Agent, error) {
+// NewConsulAgent validates the configuration. It opens no connection.
+func NewConsulAgent(c ConsulConfig) (*ConsulAgent, error) {
 	config, err := c.client()
 	if err != nil {
 		return nil, err
@@ -60,11 +58,11 @@ func New(c Config) (*Agent, error) {
 	if err != nil {
 		return nil, fmt.Errorf("consul client: %w", err)
 	}
-	return &Agent{client}, nil
+	return &ConsulAgent{client}, nil
 }
 
 // Services lists the services with that name in the whole datacenter.
-func (a *Agent) Services(ctx context.Context, name string) ([]register.Service, error) {
+func (a *ConsulAgent) Services(ctx context.Context, name string) ([]Service, error) {
 	q := (&api.QueryOptions{}).WithContext(ctx)
 	entries, _, err := a.c.Catalog().Service(name, "", q)
 	if err != nil || len(entries) == 0 {
@@ -78,7 +76,7 @@ func (a *Agent) Services(ctx context.Context, name string) ([]register.Service, 
 }
 
 // node returns the name of the agent's node.
-func (a *Agent) node(ctx context.Context) (string, error) {
+func (a *ConsulAgent) node(ctx context.Context) (string, error) {
 	var self struct{ Config struct{ NodeName string } }
 	if _, err := a.c.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
 		return "", fmt.Errorf("name of the agent: %w", err)
@@ -86,11 +84,11 @@ func (a *Agent) node(ctx context.Context) (string, error) {
 	return self.Config.NodeName, nil
 }
 
-func servicesOf(entries []*api.CatalogService, node string) []register.Service {
-	var out []register.Service
+func servicesOf(entries []*api.CatalogService, node string) []Service {
+	var out []Service
 	for _, e := range entries {
 		if e != nil {
-			out = append(out, register.Service{
+			out = append(out, Service{
 				ID: e.ServiceID, Name: e.ServiceName, Address: e.ServiceAddress, Port: e.ServicePort,
 				Tags: e.ServiceTags, Foreign: e.Node != node,
 			})
@@ -100,11 +98,11 @@ func servicesOf(entries []*api.CatalogService, node string) []register.Service {
 }
 
 // Register registers the service with a check that connects to it.
-func (a *Agent) Register(ctx context.Context, s register.Service) error {
+func (a *ConsulAgent) Register(ctx context.Context, s Service) error {
 	return a.c.Agent().ServiceRegisterOpts(registration(s), api.ServiceRegisterOpts{}.WithContext(ctx))
 }
 
-func registration(s register.Service) *api.AgentServiceRegistration {
+func registration(s Service) *api.AgentServiceRegistration {
 	return &api.AgentServiceRegistration{
 		ID: s.ID, Name: s.Name, Address: s.Address, Port: s.Port, Tags: s.Tags,
 		Check: &api.AgentServiceCheck{TCP: net.JoinHostPort(s.Address, strconv.Itoa(s.Port)), Interval: CheckInterval},
@@ -112,6 +110,6 @@ func registration(s register.Service) *api.AgentServiceRegistration {
 }
 
 // Deregister removes the service from the agent.
-func (a *Agent) Deregister(ctx context.Context, id string) error {
+func (a *ConsulAgent) Deregister(ctx context.Context, id string) error {
 	return a.c.Agent().ServiceDeregisterOpts(id, (&api.QueryOptions{}).WithContext(ctx))
 }
