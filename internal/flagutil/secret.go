@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"stolon/internal/log"
-	"stolon/internal/store/kv/connconfig"
+	"stolon/internal/store/kv"
 )
 
 // secretFile is the value of a flag that ends with -file and names a file with a secret.
@@ -30,6 +30,6 @@ func (s *secretFile) setFromEnv(name string, getenv func(string) string) {
 // secretVariable returns the variable that holds the secret itself, given the variable of its file.
 func secretVariable(name string) string { return strings.TrimSuffix(name, "_FILE") }
 
-func (s *secretFile) password() connconfig.Password {
-	return connconfig.Password{File: s.File, Value: s.Secret, Variable: s.Variable}
+func (s *secretFile) password() kv.Password {
+	return kv.Password{File: s.File, Value: s.Secret, Variable: s.Variable}
 }

@@ -16,7 +16,6 @@ import (
 
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -76,7 +75,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 			must(root.UserAdd(ctx, user, password))
 			must(root.RoleAdd(ctx, user))
 			must(root.UserGrantRole(ctx, user, user))
-			users[user] = open.Config{Username: user, Password: connconfig.Password{File: secretFile(t, password)}}
+			users[user] = open.Config{Username: user, Password: kv.Password{File: secretFile(t, password)}}
 		}
 		permission, err := clientv3.StrToPermissionType(m[2])
 		must(permission, err)

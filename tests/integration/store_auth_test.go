@@ -22,7 +22,6 @@ import (
 
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/kv/kvtest"
 	"stolon/internal/store/open"
 	"stolon/tests/certs"
@@ -104,7 +103,7 @@ func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration)
 		Endpoints: endpoints,
 		Timeout:   timeout,
 		Username:  etcdUser,
-		Password:  connconfig.Password{File: passwordFile},
+		Password:  kv.Password{File: passwordFile},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +131,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	ca := certs.New(t, t.TempDir(), "ca")
 	serverCert, serverKey := ca.Sign("server")
 	cert, key := ca.Sign(etcdUser)
-	files := connconfig.TLS{CAFile: ca.File, CertFile: cert, KeyFile: key}
+	files := kv.TLS{CAFile: ca.File, CertFile: cert, KeyFile: key}
 	e := servers.StartEtcdTLS(t, serverCert, serverKey, ca.File)
 	conf, err := files.Config(e.Endpoint)
 	if err != nil {
@@ -327,20 +326,20 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 		{"nobody", open.Config{}, "set --store-username and --store-password-file"},
 		{
 			"an unknown user",
-			open.Config{Username: "whoever", Password: connconfig.Password{File: file}},
+			open.Config{Username: "whoever", Password: kv.Password{File: file}},
 			`etcd refuses user "whoever" with the password given; check --store-username and --store-password-file ` + file,
 		},
 		{
 			"a wrong password of the environment",
 			open.Config{
 				Username: etcdUser,
-				Password: connconfig.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"},
+				Password: kv.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"},
 			},
 			"check --store-username and STX_STORE_PASSWORD",
 		},
 		{
 			"who may not",
-			open.Config{Username: etcdUser, Password: connconfig.Password{File: file}},
+			open.Config{Username: etcdUser, Password: kv.Password{File: file}},
 			"the keys below --store-prefix",
 		},
 	}

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/store/kv"
-	"stolon/internal/store/kv/connconfig"
 	"stolon/internal/store/kv/consul"
 	"stolon/internal/store/kv/etcd"
 	"stolon/internal/store/kv/kubernetes"
@@ -22,16 +21,16 @@ const DefaultTimeout = 5 * time.Second
 
 // Config has the values of the --store-* flags.
 type Config struct {
-	Backend       string              // --store-backend
-	Endpoints     string              // --store-endpoints, comma separated; "" is the backend's default
-	Timeout       time.Duration       // --store-timeout, of one request; 0 is DefaultTimeout
-	CertFile      string              // --store-cert-file
-	KeyFile       string              // --store-key
-	CAFile        string              // --store-ca-file; "" is the system's roots
-	SkipTLSVerify bool                // --store-skip-tls-verify
-	TokenFile     string              // --store-token-file, for Consul
-	Username      string              // --store-username, for etcd
-	Password      connconfig.Password // --store-password-file or the environment
+	Backend       string        // --store-backend
+	Endpoints     string        // --store-endpoints, comma separated; "" is the backend's default
+	Timeout       time.Duration // --store-timeout, of one request; 0 is DefaultTimeout
+	CertFile      string        // --store-cert-file
+	KeyFile       string        // --store-key
+	CAFile        string        // --store-ca-file; "" is the system's roots
+	SkipTLSVerify bool          // --store-skip-tls-verify
+	TokenFile     string        // --store-token-file, for Consul
+	Username      string        // --store-username, for etcd
+	Password      kv.Password   // --store-password-file or the environment
 
 	// Only for Kubernetes.
 	ResourceKind string // --kube-resource-kind
@@ -98,7 +97,7 @@ func Backend(c Config) (kv.Backend, error) {
 	var b kv.Backend
 	var err error
 	timeout := cmp.Or(c.Timeout, DefaultTimeout)
-	tls := connconfig.TLS{CertFile: c.CertFile, KeyFile: c.KeyFile, CAFile: c.CAFile, SkipVerify: c.SkipTLSVerify}
+	tls := kv.TLS{CertFile: c.CertFile, KeyFile: c.KeyFile, CAFile: c.CAFile, SkipVerify: c.SkipTLSVerify}
 	switch c.Backend {
 	case "etcdv3":
 		b, err = etcd.Open(etcd.Config{

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store/kv/connconfig"
+	"stolon/internal/store/kv"
 	"stolon/internal/store/open"
 )
 
@@ -87,10 +87,10 @@ func TestBackend(t *testing.T) {
 		{"a token for etcd", open.Config{Backend: "etcdv3", TokenFile: junk}, "--store-token-file is Consul's"},
 		{
 			"a user for consul",
-			open.Config{Backend: "consul", Username: "u", Password: connconfig.Password{File: cert}},
+			open.Config{Backend: "consul", Username: "u", Password: kv.Password{File: cert}},
 			"--store-username and --store-password-file are etcd's",
 		},
-		{"a user", open.Config{Backend: "etcdv3", Username: "u", Password: connconfig.Password{File: junk}}, ""},
+		{"a user", open.Config{Backend: "etcdv3", Username: "u", Password: kv.Password{File: junk}}, ""},
 		{
 			"a user without password",
 			open.Config{Backend: "etcdv3", Username: "u"},
@@ -98,17 +98,17 @@ func TestBackend(t *testing.T) {
 		},
 		{
 			"a password without user",
-			open.Config{Backend: "etcdv3", Password: connconfig.Password{File: junk}},
+			open.Config{Backend: "etcdv3", Password: kv.Password{File: junk}},
 			"(--store-password-file " + junk + ") without --store-username",
 		},
 		{
 			"missing password",
-			open.Config{Backend: "etcdv3", Username: "u", Password: connconfig.Password{File: "/no/such"}},
+			open.Config{Backend: "etcdv3", Username: "u", Password: kv.Password{File: "/no/such"}},
 			"--store-password-file: open /no/such",
 		},
 		{
 			"empty password",
-			open.Config{Backend: "etcdv3", Username: "u", Password: connconfig.Password{File: "/dev/null"}},
+			open.Config{Backend: "etcdv3", Username: "u", Password: kv.Password{File: "/dev/null"}},
 			"--store-password-file /dev/null holds no password",
 		},
 		{"default endpoints", open.Config{Backend: "etcdv3"}, ""},

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"stolon/internal/store/kv"
-	"stolon/internal/store/kv/connconfig"
 )
 
 // DefaultEndpoint is the default of --store-endpoints, as in 0.17.
@@ -23,7 +22,7 @@ const DefaultEndpoint = "http://127.0.0.1:8500"
 type Config struct {
 	Endpoint string        // one agent's host:port, http:// or https:// URL; "" is DefaultEndpoint
 	Timeout  time.Duration // of one request
-	TLS      connconfig.TLS
+	TLS      kv.TLS
 	// TokenFile holds the ACL token. It is read for every request, so that a new token needs no restart. If it is empty,
 	// the token comes from the environment, like the other settings of Consul's clients: CONSUL_HTTP_TOKEN,
 	// CONSUL_HTTP_TOKEN_FILE, CONSUL_HTTP_AUTH, CONSUL_NAMESPACE.
@@ -48,7 +47,7 @@ var _ kv.Backend = (*Backend)(nil)
 // Open returns a client. It checks the configuration and reads the files, but
 // doesn't wait for Consul to answer.
 func Open(c Config) (*Backend, error) {
-	endpoints, https, err := connconfig.Endpoints(cmp.Or(c.Endpoint, DefaultEndpoint))
+	endpoints, https, err := kv.ParseEndpoints(cmp.Or(c.Endpoint, DefaultEndpoint))
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"stolon/internal/log"
-	"stolon/internal/store/kv/connconfig"
+	"stolon/internal/store/kv"
 )
 
 // loginRetryInterval is how long a rejected password is not tried again. Each attempt costs etcd a tenth of a second,
@@ -26,7 +26,7 @@ const loginRetryInterval = 3 * time.Second
 // It also never rereads the password, and doesn't renew the token for the streams that this package opens.
 type login struct {
 	user          string
-	password      connconfig.Password
+	password      kv.Password
 	tokenRequests []chan struct{} // by member; a semaphore for its authentication
 
 	mu           sync.Mutex
@@ -40,7 +40,7 @@ type login struct {
 
 // newLogin returns nil if there is no user. It reads the password, so that a mistake is reported when the process
 // starts.
-func newLogin(user string, password connconfig.Password, members int) (*login, error) {
+func newLogin(user string, password kv.Password, members int) (*login, error) {
 	if err := password.Check(user); err != nil {
 		return nil, err
 	}

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"stolon/internal/store/kv"
-	"stolon/internal/store/kv/connconfig"
 )
 
 // DefaultEndpoints is the default of --store-endpoints, as in 0.17.
@@ -28,9 +27,9 @@ const DefaultEndpoints = "http://127.0.0.1:2379"
 type Config struct {
 	Endpoints string        // comma separated host:port, http:// or https:// URLs; "" is DefaultEndpoints
 	Timeout   time.Duration // of one request
-	TLS       connconfig.TLS
+	TLS       kv.TLS
 	User      string // "" is none
-	Password  connconfig.Password
+	Password  kv.Password
 }
 
 // A Backend is a client of one etcd cluster. It has a separate connection to each endpoint. Requests use the one that
@@ -58,7 +57,7 @@ var silenceGRPC = sync.OnceFunc(func() {
 // doesn't wait for etcd to answer.
 func Open(c Config) (*Backend, error) {
 	silenceGRPC()
-	endpoints, https, err := connconfig.Endpoints(cmp.Or(c.Endpoints, DefaultEndpoints))
+	endpoints, https, err := kv.ParseEndpoints(cmp.Or(c.Endpoints, DefaultEndpoints))
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package connconfig
+package kv
 
 import (
 	"crypto/tls"

@@ -1,6 +1,6 @@
 // Package connconfig parses --store-endpoints and the TLS and password flags, which mean the same for every backend. It
 // opens no connection.
-package connconfig
+package kv
 
 import (
 	"crypto/tls"
@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// Endpoints returns the URLs in the value of --store-endpoints, by 0.17's rules: they
+// ParseEndpoints returns the URLs in the value of --store-endpoints, by 0.17's rules: they
 // have no path, and are all http or all https.
-func Endpoints(s string) (endpoints []string, https bool, err error) {
+func ParseEndpoints(s string) (endpoints []string, https bool, err error) {
 	scheme := ""
 	for _, item := range strings.Split(s, ",") {
 		if !strings.Contains(item, "://") {
