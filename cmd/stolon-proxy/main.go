@@ -25,7 +25,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/proxy"
-	"stolon/internal/proxy/access"
+	"stolon/internal/proxy/relay"
 )
 
 func main() {
@@ -71,7 +71,7 @@ type options struct {
 	replicas      proxy.ReplicaOptions // MaxLag is parsed from replicaMaxLag
 	replicaMaxLag string
 
-	access          access.Policy // Networks is parsed from allowedNetworks
+	access          relay.AccessPolicy // Networks is parsed from allowedNetworks
 	allowedNetworks []string
 	logConnections  bool
 

@@ -14,7 +14,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/proxy/access"
+	"stolon/internal/proxy/relay"
 	"stolon/internal/store"
 	"stolon/internal/surroundings"
 )
@@ -35,7 +35,7 @@ type Options struct {
 
 	Replicas ReplicaOptions
 	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
-	Access          access.Policy
+	Access          relay.AccessPolicy
 	LogConnections  bool
 	ShutdownTimeout time.Duration // how long clients may stay once the context of Run has ended
 	Hooks           Hooks
@@ -76,7 +76,7 @@ func (o *Options) validate() error {
 }
 
 // accessPolicy returns Access with the defaults that don't depend on the cluster.
-func (o *Options) accessPolicy() access.Policy {
+func (o *Options) accessPolicy() relay.AccessPolicy {
 	policy := o.Access
 	if limit := maxClients(); limit > 0 {
 		if policy.MaxClients > limit {

@@ -12,7 +12,6 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
-	"stolon/internal/proxy/access"
 )
 
 const (
@@ -75,14 +74,14 @@ func (r *Relay) serve(ctx context.Context, l net.Listener, p Port) {
 // admit starts serving a new client, or refuses it. At a limit it replaces a held client that has sent nothing.
 func (r *Relay) admit(conn net.Conn, p Port) {
 	r.accepted.Add(1)
-	c := &pendingClient{relay: r, conn: conn, port: p, source: access.Source(conn), heldSince: time.Now()}
+	c := &pendingClient{relay: r, conn: conn, port: p, source: Source(conn), heldSince: time.Now()}
 
 	verdict := r.access.Admit(c.source)
-	makesRoom := func(other *pendingClient) bool { return verdict == access.ProxyFull || other.source == c.source }
-	if (verdict == access.ProxyFull || verdict == access.SourceFull) && r.evictSilentClient(makesRoom) {
+	makesRoom := func(other *pendingClient) bool { return verdict == ProxyFull || other.source == c.source }
+	if (verdict == ProxyFull || verdict == SourceFull) && r.evictSilentClient(makesRoom) {
 		verdict = r.access.Admit(c.source)
 	}
-	if verdict != access.Admitted {
+	if verdict != Admitted {
 		c.refuse(verdict)
 		return
 	}
@@ -124,13 +123,13 @@ func (c *pendingClient) releaseAdmission() {
 
 // refuse sends the client the error for verdict, and closes its connection. It doesn't block.
 // Beyond maxRefusing, the oldest refused client of the source that has the most gets its error early.
-func (c *pendingClient) refuse(verdict access.Verdict) {
+func (c *pendingClient) refuse(verdict AccessVerdict) {
 	r := c.relay
 	sqlstate, reason := pgwire.TooManyConnections, "too many clients (--max-connections, or the limit of open files)"
 	switch verdict {
-	case access.NotAllowed:
+	case NotAllowed:
 		sqlstate, reason = pgwire.InvalidAuthorization, c.source.String()+" is not in --allowed-networks"
-	case access.SourceFull:
+	case SourceFull:
 		reason = "too many clients from " + c.source.String() + " (--max-connections-per-source)"
 	}
 	r.refused.Add(1)

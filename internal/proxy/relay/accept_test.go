@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/postgresql/pgwire"
-	"stolon/internal/proxy/access"
 )
 
 // connectFrom connects from a loopback address, and sends the packets.
@@ -51,7 +50,7 @@ func TestClientsOutsideAllowedNetworksAreRefused(t *testing.T) {
 }
 
 func TestConnectionLimits(t *testing.T) {
-	w := newWorld(t, dialTCP, func(o *Options) { o.Access = access.Policy{MaxClients: 2, MaxPerSource: 1} })
+	w := newWorld(t, dialTCP, func(o *Options) { o.Access = AccessPolicy{MaxClients: 2, MaxPerSource: 1} })
 	w.setTarget()
 	first, server := w.establish()
 	w.wantRefused("127.0.0.1", pgwire.TooManyConnections, "--max-connections-per-source")

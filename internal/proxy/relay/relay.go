@@ -26,7 +26,6 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
-	"stolon/internal/proxy/access"
 	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
 )
@@ -40,7 +39,7 @@ type Options struct {
 	// HoldTimeout is how long a client waits for a usable server. 0 disables holding.
 	HoldTimeout time.Duration
 	// Access applies to the clients of all ports together. Each needs two file descriptors.
-	Access access.Policy
+	Access AccessPolicy
 	// LogConnections logs each session with the source address that its server sees.
 	LogConnections bool
 	// FallBackToMaster sends the clients of the read-only port to the master while no standby is usable.
@@ -63,7 +62,7 @@ type Options struct {
 type Relay struct {
 	opts   Options
 	gate   *fence.Gate
-	access *access.Controller
+	access *AccessController
 	loops  []*loop
 
 	group      sync.WaitGroup       // every goroutine
@@ -84,7 +83,7 @@ type Relay struct {
 	standbys    []*target
 	wanted      []Standby        // the argument of SetStandbys
 	held        int              // held clients that have sent a startup packet
-	heldSources access.Counter   // of those
+	heldSources Counter          // of those
 	silent      []*pendingClient // held clients that haven't, oldest first
 }
 
@@ -98,7 +97,7 @@ func New(o Options) *Relay {
 	}
 	r := &Relay{
 		opts:       o,
-		access:     access.NewController(o.Access),
+		access:     NewAccessController(o.Access),
 		closing:    make(chan struct{}),
 		connecting: make(chan struct{}, maxConnecting),
 		refusing:   netutil.NewConnLimiter(maxRefusing, evictRefused),

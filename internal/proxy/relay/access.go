@@ -1,5 +1,5 @@
 // Package access decides which clients a proxy admits: by their address, and by the number of connections.
-package access
+package relay
 
 import (
 	"net"
@@ -8,27 +8,27 @@ import (
 	"sync"
 )
 
-// Policy says which clients are admitted. The zero value admits all.
-type Policy struct {
+// AccessPolicy says which clients are admitted. The zero value admits all.
+type AccessPolicy struct {
 	Networks     []netip.Prefix // none means all
 	MaxClients   int            // 0 for no limit
 	MaxPerSource int            // for each IP address; 0 for no limit
 }
 
 // Allows reports whether source is in one of the networks.
-func (p Policy) Allows(source netip.Addr) bool {
+func (p AccessPolicy) Allows(source netip.Addr) bool {
 	return len(p.Networks) == 0 || slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Contains(source) })
 }
 
-// Verdict is the result of Admit.
-type Verdict int
+// AccessVerdict is the result of Admit.
+type AccessVerdict int
 
 // The verdicts.
 const (
-	Admitted   Verdict = iota
-	NotAllowed         // its address is in none of the networks
-	SourceFull         // its address has MaxPerSource connections
-	ProxyFull          // there are MaxClients connections
+	Admitted   AccessVerdict = iota
+	NotAllowed               // its address is in none of the networks
+	SourceFull               // its address has MaxPerSource connections
+	ProxyFull                // there are MaxClients connections
 )
 
 // Counter counts connections by their source. The zero value is ready to use, also concurrently.
@@ -63,18 +63,18 @@ func (c *Counter) Remove(source netip.Addr) {
 	}
 }
 
-// Controller counts the admitted clients. It is safe for concurrent use.
-type Controller struct {
-	policy Policy
+// AccessController counts the admitted clients. It is safe for concurrent use.
+type AccessController struct {
+	policy AccessPolicy
 
 	mu       sync.Mutex
 	total    int
 	bySource Counter
 }
 
-// NewController returns a Controller without clients.
-func NewController(p Policy) *Controller {
-	return &Controller{policy: p}
+// NewAccessController returns a Controller without clients.
+func NewAccessController(p AccessPolicy) *AccessController {
+	return &AccessController{policy: p}
 }
 
 // Source returns the IP address of the remote end of conn, or the zero value if it has none. The IPv4
@@ -88,7 +88,7 @@ func Source(conn net.Conn) netip.Addr {
 }
 
 // Admit decides on a new client. If it is Admitted, the caller must call Release when it has gone.
-func (c *Controller) Admit(source netip.Addr) Verdict {
+func (c *AccessController) Admit(source netip.Addr) AccessVerdict {
 	p := c.policy
 	if !p.Allows(source) {
 		return NotAllowed
@@ -108,7 +108,7 @@ func (c *Controller) Admit(source netip.Addr) Verdict {
 }
 
 // Release frees the slot of an admitted client.
-func (c *Controller) Release(source netip.Addr) {
+func (c *AccessController) Release(source netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -117,7 +117,7 @@ func (c *Controller) Release(source netip.Addr) {
 }
 
 // Clients returns the number of admitted clients.
-func (c *Controller) Clients() int {
+func (c *AccessController) Clients() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.total
