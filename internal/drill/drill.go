@@ -17,7 +17,7 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgauth"
+	"stolon/internal/postgresql/pgwire"
 
 	"github.com/lib/pq"
 )
@@ -189,15 +189,15 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 // connector reads the connection string as libpq does, which by default uses TLS if the server
 // supports it. The user's authentication method isn't known here, so without require_auth
 // any is accepted that doesn't send the password in cleartext.
-func connector(connInfo string) (pgauth.Connector, error) {
+func connector(connInfo string) (pgwire.Connector, error) {
 	c, err := pq.NewConfig(connInfo)
 	if err != nil {
-		return pgauth.Connector{}, err
+		return pgwire.Connector{}, err
 	}
 	// lib/pq would send this keyword to the server as a parameter.
-	policy, err := pgauth.ParsePolicy(cmp.Or(c.Runtime["require_auth"], conf.AnyButCleartext))
+	policy, err := pgwire.ParseAuthPolicy(cmp.Or(c.Runtime["require_auth"], conf.AnyButCleartext))
 	delete(c.Runtime, "require_auth")
-	return pgauth.Connector{Config: c, Policy: policy}, err
+	return pgwire.Connector{Config: c, Policy: policy}, err
 }
 
 // withConnection calls use with a single connection, so that database/sql repeats no statement.

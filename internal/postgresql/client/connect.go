@@ -16,7 +16,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/pgauth"
+	"stolon/internal/postgresql/pgwire"
 )
 
 // A connection is one established connection to a server.
@@ -70,7 +70,7 @@ func (e endpoint) login(ctx context.Context, host, database string) (c *connecti
 		}
 	}
 
-	if errors.Is(err, pgauth.ErrMethod) {
+	if errors.Is(err, pgwire.ErrAuthMethod) {
 		return nil, &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: fmt.Errorf(
 			"%w; all keepers need the same --pg-su-auth-method and --pg-repl-auth-method, "+
 				"and no other program may listen on PostgreSQL's port", err)}
@@ -106,7 +106,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	if isReplication := config.Runtime != nil; !isReplication {
 		config.Options = startupOptions(major, e.timeout, e.testLogin)
 	}
-	policy, err := pgauth.ParsePolicy(e.requireAuth)
+	policy, err := pgwire.ParseAuthPolicy(e.requireAuth)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 		return c, nil
 	}
 
-	db := sql.OpenDB(pgauth.Connector{Config: config, Policy: policy, Dial: dial})
+	db := sql.OpenDB(pgwire.Connector{Config: config, Policy: policy, Dial: dial})
 	db.SetMaxOpenConns(1)
 	conn, err := db.Conn(context.WithoutCancel(ctx))
 	if err != nil {

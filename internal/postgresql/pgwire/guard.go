@@ -1,4 +1,4 @@
-package pgauth
+package pgwire
 
 import (
 	"bytes"
@@ -52,7 +52,7 @@ const (
 // After a violation, every Read fails.
 type guard struct {
 	net.Conn
-	policy Policy
+	policy AuthPolicy
 
 	phase   phase
 	checked bytes.Reader // the unread rest of the last message
@@ -99,7 +99,7 @@ func readMessage(r io.Reader) ([]byte, error) {
 }
 
 // next returns the phase after a message from the server. With an error, the phase is unchanged.
-func (p Policy) next(now phase, kind byte, body []byte) (phase, error) {
+func (p AuthPolicy) next(now phase, kind byte, body []byte) (phase, error) {
 	switch {
 	case kind == typeError || kind == typeNotice || kind == typeNegotiate:
 		return now, nil
@@ -108,7 +108,7 @@ func (p Policy) next(now phase, kind byte, body []byte) (phase, error) {
 	case now == awaitingReady && kind != typeAuthentication:
 		return now, nil
 	case kind != typeAuthentication || len(body) < 4:
-		return now, fmt.Errorf("%w: the server sent message %q instead of authenticating", ErrMethod, kind)
+		return now, fmt.Errorf("%w: the server sent message %q instead of authenticating", ErrAuthMethod, kind)
 	}
 
 	var err error
@@ -131,7 +131,7 @@ func (p Policy) next(now phase, kind byte, body []byte) (phase, error) {
 	case now == awaitingOK && request == requestOK:
 		after = awaitingReady
 	default:
-		err = fmt.Errorf("%w: the server sent the unexpected authentication request %d", ErrMethod, request)
+		err = fmt.Errorf("%w: the server sent the unexpected authentication request %d", ErrAuthMethod, request)
 	}
 	if err != nil {
 		return now, err
@@ -144,7 +144,7 @@ func checkIterations(message []byte) error {
 	_, count, _ := bytes.Cut(message, []byte(",i="))
 	if n, err := strconv.Atoi(string(count)); err != nil || n < minIterations || n > maxIterations {
 		return fmt.Errorf("%w: the server's SCRAM iteration count is not from %d to %d",
-			ErrMethod, minIterations, maxIterations)
+			ErrAuthMethod, minIterations, maxIterations)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@
 // the driver sees them. The guard must sit above TLS, so this package negotiates that too.
 //
 // Start with Connector.
-package pgauth
+package pgwire
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // error of Connect wraps ErrMethod, and nothing derived from the password was sent in response.
 type Connector struct {
 	Config pq.Config
-	Policy Policy
+	Policy AuthPolicy
 	// Dial opens a network connection. A login may need several, of which the last is the one in use.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }

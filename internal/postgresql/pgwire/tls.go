@@ -1,4 +1,4 @@
-package pgauth
+package pgwire
 
 import (
 	"cmp"
@@ -14,8 +14,6 @@ import (
 	"slices"
 
 	"github.com/lib/pq"
-
-	"stolon/internal/postgresql/pgwire"
 )
 
 // dialTLS connects, and negotiates TLS as the sslmode of c.Config demands.
@@ -46,7 +44,7 @@ func (c Connector) dialTLS(ctx context.Context, network, address string) (net.Co
 
 // startTLS upgrades a new connection. After pq.ErrSSLNotSupported it can be used without TLS.
 func (c Connector) startTLS(raw net.Conn, address string) (net.Conn, error) {
-	if _, err := io.WriteString(raw, pgwire.SSLRequest); err != nil {
+	if _, err := io.WriteString(raw, SSLRequest); err != nil {
 		return nil, err
 	}
 	var answer [1]byte

@@ -1,4 +1,4 @@
-package pgauth
+package pgwire
 
 import (
 	"crypto/tls"
@@ -44,7 +44,7 @@ func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := Connector{Config: config, Policy: Policy{methods: []string{none}}, Dial: new(net.Dialer).DialContext}
+		c := Connector{Config: config, Policy: AuthPolicy{methods: []string{none}}, Dial: new(net.Dialer).DialContext}
 
 		conn, err := c.Connect(t.Context())
 
@@ -86,7 +86,7 @@ func TestHostNameIsMatchedAsInLibpq(t *testing.T) {
 
 func TestParsePolicyRejectsInvalidLists(t *testing.T) {
 	for _, text := range []string{"", "scram", "md5,", "md5,!password", "!md5,password"} {
-		if _, err := ParsePolicy(text); err == nil {
+		if _, err := ParseAuthPolicy(text); err == nil {
 			t.Errorf("%q: got no error", text)
 		}
 	}

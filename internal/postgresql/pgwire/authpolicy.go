@@ -1,4 +1,4 @@
-package pgauth
+package pgwire
 
 import (
 	"errors"
@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// ErrMethod reports that the server did not authenticate the client by an accepted method.
-var ErrMethod = errors.New("authentication method requirement failed")
+// ErrAuthMethod reports that the server did not authenticate the client by an accepted method.
+var ErrAuthMethod = errors.New("authentication method requirement failed")
 
 // The methods that lib/pq supports, by their names in require_auth.
 const (
@@ -18,21 +18,21 @@ const (
 	scram     = "scram-sha-256"
 )
 
-// Policy is a set of accepted authentication methods. The zero value accepts none.
-type Policy struct {
+// AuthPolicy is a set of accepted authentication methods. The zero value accepts none.
+type AuthPolicy struct {
 	methods []string
 	negated bool // all but methods are accepted
 }
 
-// ParsePolicy parses a value of libpq's require_auth: a comma-separated list of methods, of which
+// ParseAuthPolicy parses a value of libpq's require_auth: a comma-separated list of methods, of which
 // either all or none have the prefix "!".
-func ParsePolicy(requireAuth string) (Policy, error) {
-	p := Policy{negated: strings.HasPrefix(requireAuth, "!")}
+func ParseAuthPolicy(requireAuth string) (AuthPolicy, error) {
+	p := AuthPolicy{negated: strings.HasPrefix(requireAuth, "!")}
 	for element := range strings.SplitSeq(requireAuth, ",") {
 		method, negated := strings.CutPrefix(element, "!")
 		known := slices.Contains([]string{none, cleartext, md5, scram, "gss", "sspi", "oauth"}, method)
 		if !known || negated != p.negated {
-			return Policy{}, fmt.Errorf("invalid require_auth %q; use a list such as md5,scram-sha-256", requireAuth)
+			return AuthPolicy{}, fmt.Errorf("invalid require_auth %q; use a list such as md5,scram-sha-256", requireAuth)
 		}
 		p.methods = append(p.methods, method)
 	}
@@ -40,9 +40,9 @@ func ParsePolicy(requireAuth string) (Policy, error) {
 }
 
 // check returns an error unless the method is accepted.
-func (p Policy) check(method string) error {
+func (p AuthPolicy) check(method string) error {
 	if slices.Contains(p.methods, method) != p.negated {
 		return nil
 	}
-	return fmt.Errorf("%w: the server chose %q", ErrMethod, method)
+	return fmt.Errorf("%w: the server chose %q", ErrAuthMethod, method)
 }
