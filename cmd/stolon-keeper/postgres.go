@@ -12,7 +12,6 @@ import (
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/postmaster"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // postgres holds the components through which a keeper manages its instance.
@@ -28,7 +27,7 @@ type postgres struct {
 func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg postgres, err error) {
 	options := c.PostgresOptions(log)
 	tracker := proc.NewTracker(options.DataDir)
-	programs := program.NewRunner(options.BinDir)
+	programs := proc.NewRunner(options.BinDir)
 	sql, err := client.New(options, tracker, programs)
 	if err != nil {
 		return pg, fmt.Errorf("cannot create keeper: %w", err)
@@ -49,7 +48,7 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 		return pg, fmt.Errorf("%w; end it, or give this keeper another --pg-port", err)
 	}
 
-	program.LogEnvironment(log)
+	proc.LogEnvironment(log)
 	if pg.libpq, err = programs.Libpq(ctx); err != nil {
 		return pg, fmt.Errorf("%w (--pg-bin-path)", err)
 	}

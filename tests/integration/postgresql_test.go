@@ -30,7 +30,6 @@ import (
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/postmaster"
 	"stolon/internal/postgresql/proc"
-	pgprogram "stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -80,7 +79,7 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 func (n *node) another() instance {
 	n.t.Helper()
 	tracker := proc.NewTracker(n.options.DataDir)
-	programs := pgprogram.NewRunner(n.options.BinDir)
+	programs := proc.NewRunner(n.options.BinDir)
 	sql, err := pgclient.New(n.options, tracker, programs)
 	if err != nil {
 		n.t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 )
 
 // requiredPrograms are the PostgreSQL programs that a keeper runs.
@@ -42,7 +42,7 @@ func (c *Config) checkPrograms(ctx context.Context) error {
 		}
 	}
 
-	major, _, err := program.NewRunner(c.BinDir).Version(ctx)
+	major, _, err := proc.NewRunner(c.BinDir).Version(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w", where, err)
 	}

@@ -16,7 +16,6 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/socket"
 	"stolon/internal/postgresql/waldir"
 )
@@ -49,7 +48,7 @@ type Client struct {
 }
 
 // New returns a client of the instance. It connects on first use.
-func New(o postgresql.Options, tracker *proc.Tracker, programs *program.Runner) (*Client, error) {
+func New(o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}

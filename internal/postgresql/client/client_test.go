@@ -10,7 +10,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // newClient returns a client that takes process pid for the running postmaster. With pid 0 none is
@@ -23,7 +22,7 @@ func newClient(t *testing.T, o postgresql.Options, pid int) *Client {
 		testutil.Must(t, err)
 		tracker.Track(process)
 	}
-	c, err := New(o, tracker, program.NewRunner(o.BinDir))
+	c, err := New(o, tracker, proc.NewRunner(o.BinDir))
 	testutil.Must(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -39,7 +38,7 @@ func TestNewNamesTheInvalidField(t *testing.T) {
 	} {
 		o := good
 		edit(&o)
-		_, err := New(o, proc.NewTracker(o.DataDir), program.NewRunner(""))
+		_, err := New(o, proc.NewTracker(o.DataDir), proc.NewRunner(""))
 		if (err == nil) != (field == "") || err != nil && !strings.Contains(err.Error(), field) {
 			t.Errorf("New(%+v) = %v, want an error about %q", o, err, field)
 		}

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/socket"
 )
 
@@ -35,12 +34,12 @@ type endpoint struct {
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
 	// programs provides the server's version. Peers have the same major version as the local server.
-	programs *program.Runner
+	programs *proc.Runner
 	timeout  time.Duration
 }
 
 // newEndpoint returns an endpoint with the fields that all servers have in common.
-func newEndpoint(host, port, user string, programs *program.Runner, timeout time.Duration) (endpoint, error) {
+func newEndpoint(host, port, user string, programs *proc.Runner, timeout time.Duration) (endpoint, error) {
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
 		return endpoint{}, fmt.Errorf("port %q is not a number from 0 to 65535", port)
@@ -67,7 +66,7 @@ func newEndpoint(host, port, user string, programs *program.Runner, timeout time
 }
 
 // localEndpoint reaches the local server through a socket.
-func localEndpoint(o postgresql.Options, server *localServer, programs *program.Runner) (endpoint, error) {
+func localEndpoint(o postgresql.Options, server *localServer, programs *proc.Runner) (endpoint, error) {
 	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, o.RequestTimeout)
 	if err != nil {
 		return endpoint{}, err

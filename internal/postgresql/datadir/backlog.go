@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/atomicfile"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/postgresql/waldir"
 )
@@ -31,7 +31,7 @@ const backlogReserve = 64 << 20
 // is a symbolic link, so is the backlog, to a sibling of that link's target. It is safe for concurrent use.
 type Backlog struct {
 	layout   layout
-	programs *program.Runner
+	programs *proc.Runner
 
 	mu sync.Mutex // held while files enter a backlog, and while an empty one is removed
 }
@@ -252,7 +252,7 @@ func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
 		return err
 	}
 
-	c := program.Shell(strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path)).Replace(command))
+	c := proc.Shell(strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path)).Replace(command))
 	c.Dir = dataDir
 	c.OnLine = func(line string) { fmt.Fprintln(os.Stderr, line) }
 	err = b.programs.Run(ctx, c)

@@ -8,13 +8,13 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 )
 
 // commandFor returns a command, without arguments, that has the credentials for the source.
-func commandFor(source postgresql.Source, name string) (program.Command, error) {
+func commandFor(source postgresql.Source, name string) (proc.Command, error) {
 	if strings.ContainsAny(source.Password, "\r\n") {
-		return program.Command{}, fmt.Errorf("the password of %s contains a line break", source.User)
+		return proc.Command{}, fmt.Errorf("the password of %s contains a line break", source.User)
 	}
 	// There is always a password file, because libpq would otherwise use the operator's.
 	passfile := "# no password\n"
@@ -23,8 +23,8 @@ func commandFor(source postgresql.Source, name string) (program.Command, error) 
 	}
 	// require_auth is set in the environment: a libpq before 16 ignores the variable, but would
 	// reject the keyword.
-	env := []string{"PGPASSFILE=" + program.SecretPath, "PGREQUIREAUTH=" + conf.RequireAuth(source.Method)}
-	return program.Command{Name: name, Secret: passfile, Env: env}, nil
+	env := []string{"PGPASSFILE=" + proc.SecretPath, "PGREQUIREAUTH=" + conf.RequireAuth(source.Method)}
+	return proc.Command{Name: name, Secret: passfile, Env: env}, nil
 }
 
 // conninfo returns the connection string for the source, without the password. A connection to a

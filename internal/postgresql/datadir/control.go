@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -107,10 +107,10 @@ func controlState(n uint32) postgresql.ControlState {
 type controlData map[string]string
 
 // runControlData runs pg_controldata. It fails if PostgreSQL was writing pg_control at the time.
-func runControlData(ctx context.Context, programs *program.Runner, dataDir string) (controlData, error) {
+func runControlData(ctx context.Context, programs *proc.Runner, dataDir string) (controlData, error) {
 	data := controlData{}
 	torn := false
-	err := programs.Run(ctx, program.Command{
+	err := programs.Run(ctx, proc.Command{
 		Name: "pg_controldata",
 		Args: []string{"-D", dataDir},
 		Env:  []string{"LC_ALL=C"},

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/walrestore"
 )
 
@@ -35,7 +34,7 @@ type Dir struct {
 	layout   layout
 	external externalDirs
 	tracker  *proc.Tracker
-	programs *program.Runner
+	programs *proc.Runner
 	client   Client
 	log      *zap.Logger
 
@@ -44,7 +43,7 @@ type Dir struct {
 }
 
 // New returns the data directory o.DataDir, which need not exist. It does no I/O.
-func New(o postgresql.Options, tracker *proc.Tracker, programs *program.Runner, client Client) *Dir {
+func New(o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner, client Client) *Dir {
 	o = o.WithDefaults()
 	l := layout{dataDir: o.DataDir}
 	return &Dir{

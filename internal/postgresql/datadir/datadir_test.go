@@ -10,13 +10,12 @@ import (
 	"stolon/internal/postgresql/client"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 func newDir(t *testing.T, o postgresql.Options) *Dir {
 	t.Helper()
 	tracker := proc.NewTracker(o.DataDir)
-	programs := program.NewRunner(o.BinDir)
+	programs := proc.NewRunner(o.BinDir)
 	sql, err := client.New(o, tracker, programs)
 	testutil.Must(t, err)
 	return New(o, tracker, programs, sql)

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // managedPrefix, followed by a number, is the name of an external directory that stolon has created.
@@ -29,7 +28,7 @@ const managedPrefix = "stolon_"
 type externalDirs struct {
 	layout    layout
 	walParent string // Options.WALDir
-	programs  *program.Runner
+	programs  *proc.Runner
 	log       *zap.Logger
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 )
 
 // InitDB creates a new data directory with initdb. The directory must be missing or empty.
@@ -34,13 +34,13 @@ func (d *Dir) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
 	return errors.Join(err, d.layout.markComplete())
 }
 
-func initdbCommand(dataDir string, o postgresql.InitDBOptions) (program.Command, error) {
-	c := program.Command{Name: "initdb", Args: []string{"-D", dataDir, "-U", o.Superuser}}
+func initdbCommand(dataDir string, o postgresql.InitDBOptions) (proc.Command, error) {
+	c := proc.Command{Name: "initdb", Args: []string{"-D", dataDir, "-U", o.Superuser}}
 	if o.Password != "" {
 		if strings.ContainsAny(o.Password, "\r\n") {
-			return program.Command{}, errors.New("the superuser's password contains a line break")
+			return proc.Command{}, errors.New("the superuser's password contains a line break")
 		}
-		c.Args = append(c.Args, "--pwfile", program.SecretPath)
+		c.Args = append(c.Args, "--pwfile", proc.SecretPath)
 		c.Secret = o.Password + "\n"
 	}
 	if o.Scram {
@@ -59,7 +59,7 @@ func initdbCommand(dataDir string, o postgresql.InitDBOptions) (program.Command,
 }
 
 // runInitdb runs the command, with an external WAL directory if one is configured.
-func (d *Dir) runInitdb(ctx context.Context, c program.Command) error {
+func (d *Dir) runInitdb(ctx context.Context, c proc.Command) error {
 	if d.external.walParent == "" {
 		return d.programs.Run(ctx, c)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // restoreVariable is set to the data directory in the environment of a restore command. It
@@ -51,7 +50,7 @@ func (d *Dir) Restore(ctx context.Context, command string, progress func(string)
 }
 
 func (d *Dir) runRestore(ctx context.Context, command string, progress func(string)) error {
-	c := program.Shell(expandCommand(command, d.Path()))
+	c := proc.Shell(expandCommand(command, d.Path()))
 	c.Env = []string{restoreEnv(d.Path())}
 	c.OnLine = throttle(progress)
 	if err := d.programs.Run(ctx, c); err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/postgresql/waldir"
 )
@@ -97,7 +97,7 @@ func (d *Dir) Rewind(ctx context.Context, from postgresql.Source, progress func(
 
 // runRewind runs pg_rewind and returns the position at which the servers diverged, or 0.
 func (d *Dir) runRewind(
-	ctx context.Context, c program.Command, from postgresql.Source, progress func(string),
+	ctx context.Context, c proc.Command, from postgresql.Source, progress func(string),
 ) (divergence wal.LSN, err error) {
 	if err := checkAuthMethod(ctx, from, d.client.CheckPeerLogin); err != nil {
 		return 0, err
@@ -141,7 +141,7 @@ func (d *Dir) prepareStandbyForRewind(ctx context.Context, state postgresql.Cont
 	if err := removeFile(d.layout.path(standbySignal)); err != nil {
 		return err
 	}
-	return d.programs.Run(ctx, program.Command{Name: "postgres", Args: []string{"--single", "-D", d.Path(), "template1"}})
+	return d.programs.Run(ctx, proc.Command{Name: "postgres", Args: []string{"--single", "-D", d.Path(), "template1"}})
 }
 
 // saveWAL makes hard links to all WAL segments and returns their directory. Before PostgreSQL 17,

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 	"stolon/internal/postgresql/socket"
 )
 
@@ -42,7 +41,7 @@ type Postmaster struct {
 	dir      *datadir.Dir
 	sockets  socket.Layout
 	tracker  *proc.Tracker
-	programs *program.Runner
+	programs *proc.Runner
 	client   Client
 	log      *zap.Logger
 
@@ -58,7 +57,7 @@ type Postmaster struct {
 
 // New returns the postmaster of a data directory. It does no I/O.
 func New(
-	o postgresql.Options, tracker *proc.Tracker, programs *program.Runner, dir *datadir.Dir, client Client,
+	o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner, dir *datadir.Dir, client Client,
 ) *Postmaster {
 	return &Postmaster{
 		dir:      dir,

@@ -18,7 +18,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 const (
@@ -116,7 +115,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 		args = append(args, "-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C")
 	}
 	cmd := exec.Command(path, args...)
-	cmd.Env = program.ServerEnvironment()
+	cmd.Env = proc.ServerEnvironment()
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 

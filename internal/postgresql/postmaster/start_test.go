@@ -19,13 +19,12 @@ import (
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 func newPostmaster(t *testing.T, o postgresql.Options) *Postmaster {
 	t.Helper()
 	tracker := proc.NewTracker(o.DataDir)
-	programs := program.NewRunner(o.BinDir)
+	programs := proc.NewRunner(o.BinDir)
 	sql, err := client.New(o, tracker, programs)
 	testutil.Must(t, err)
 	t.Cleanup(sql.Close)

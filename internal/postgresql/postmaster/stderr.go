@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/program"
 )
 
 // stderrTimeout bounds the wait for the end of the output, which orphaned processes may keep open.
@@ -65,7 +64,7 @@ func captureStderr() (*stderrTail, *os.File, error) {
 	go func() {
 		defer close(t.eof)
 		defer pipe.Close()
-		_, _ = io.Copy(&program.LineWriter{OnLine: t.record}, pipe) // it ends with the server, or when it is closed
+		_, _ = io.Copy(&proc.LineWriter{OnLine: t.record}, pipe) // it ends with the server, or when it is closed
 	}()
 	return t, output, nil
 }
@@ -91,7 +90,7 @@ func collectedFatalError(dataDir string) string {
 
 	var t stderrTail
 	_, _ = file.Seek(-tailBytes, io.SeekEnd) // a shorter file is read from its start
-	_, _ = io.Copy(&program.LineWriter{OnLine: t.record}, file)
+	_, _ = io.Copy(&proc.LineWriter{OnLine: t.record}, file)
 	return strings.Join(t.fatal, "; ")
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 )
 
 const (
@@ -82,7 +82,7 @@ func (p *Postmaster) loadConfig(ctx context.Context, dir string, parameters map[
 	}
 
 	var lines []string
-	err := p.programs.Run(ctx, program.Command{
+	err := p.programs.Run(ctx, proc.Command{
 		Name: "postgres",
 		// The file's own logging parameters must not hide or change the messages.
 		Args: []string{

@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/program"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/postgresql/waldir"
 )
@@ -161,7 +161,7 @@ func (a Archive) run(ctx context.Context, name, path string) error {
 	placeholders := strings.NewReplacer("%%", "%", "%f", name, "%p", path, "%r", a.restartPoint)
 	cmd := exec.Command("/bin/sh", "-c", placeholders.Replace(a.Command))
 	cmd.Dir = a.DataDir
-	cmd.Env = program.ServerEnvironment()
+	cmd.Env = proc.ServerEnvironment()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if a.output != nil {
 		cmd.Stdout, cmd.Stderr = a.output, a.output

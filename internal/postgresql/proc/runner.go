@@ -1,6 +1,6 @@
 // Package program runs PostgreSQL's utilities and the user's shell commands, with a controlled
 // environment and without exposing secrets. Start with Runner.
-package program
+package proc
 
 import (
 	"context"
