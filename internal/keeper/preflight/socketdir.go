@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/socket"
+	"stolon/internal/postgresql/proc"
 )
 
 // makeSocketDirs creates the directories of --pg-socket-dir and makes their paths absolute.
@@ -43,7 +43,7 @@ func makeSocketDir(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := socket.CheckDir(dir); err != nil {
+	if err := proc.CheckSocketDir(dir); err != nil {
 		return "", err
 	}
 	return dir, os.MkdirAll(dir, 0o700)

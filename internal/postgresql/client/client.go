@@ -16,7 +16,6 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/socket"
 	"stolon/internal/postgresql/waldir"
 )
 
@@ -56,7 +55,7 @@ func New(o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner) (*C
 
 	server := &localServer{
 		dataDir:   o.DataDir,
-		sockets:   socket.NewLayout(o),
+		sockets:   proc.NewSocketLayout(o),
 		tracker:   tracker,
 		passwords: []string{o.SuperuserPassword},
 	}

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/socket"
 )
 
 // An endpoint describes how to reach a server and log in to it.
@@ -117,7 +116,7 @@ func (e endpoint) once(ctx context.Context, f queryFunc) error {
 // localServer connects to the local postmaster, and holds the superuser's current passwords.
 type localServer struct {
 	dataDir string
-	sockets socket.Layout
+	sockets proc.SocketLayout
 	tracker *proc.Tracker
 
 	mu        sync.Mutex

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/pgwire"
-	"stolon/internal/postgresql/socket"
+	"stolon/internal/postgresql/proc"
 	"stolon/tests/impostor"
 )
 
@@ -89,7 +89,7 @@ func TestClientConnectsOnlyToThePostmaster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := testutil.Options(t)
 			o.SocketDir = testutil.SocketDir(t)
-			server := impostor.Listen(t, "unix", socket.NewLayout(o).Path(o.SocketDir), impostor.NoAuthentication(), nil)
+			server := impostor.Listen(t, "unix", proc.NewSocketLayout(o).Path(o.SocketDir), impostor.NoAuthentication(), nil)
 
 			c := newClient(t, o, pid)
 			want := name == "listener"

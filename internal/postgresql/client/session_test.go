@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/internal/testutil"
-	"stolon/internal/postgresql/socket"
+	"stolon/internal/postgresql/proc"
 )
 
 // A PostgreSQL that starts up logs each connection as a fatal error.
@@ -53,7 +53,7 @@ func TestSessionDoesNotReconnectDuringShutdown(t *testing.T) {
 		o := testutil.Options(t)
 		o.DataDir, o.SocketDir = dir, dir
 		c := newClient(t, o, os.Getpid())
-		server, err := net.Listen("unix", socket.NewLayout(o).Path(dir))
+		server, err := net.Listen("unix", proc.NewSocketLayout(o).Path(dir))
 		testutil.Must(t, err)
 		defer server.Close()
 		var connections atomic.Int32
@@ -87,7 +87,7 @@ func TestSampleUsesTheSharedSessionOfAFullServer(t *testing.T) {
 	o := testutil.Options(t)
 	o.DataDir, o.SocketDir = dir, dir
 	c := newClient(t, o, os.Getpid())
-	server, err := net.Listen("unix", socket.NewLayout(o).Path(dir))
+	server, err := net.Listen("unix", proc.NewSocketLayout(o).Path(dir))
 	testutil.Must(t, err)
 	defer server.Close()
 

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/socket"
 )
 
 // pollInterval is how often the server's state is checked while waiting for a change.
@@ -39,7 +38,7 @@ type Client interface {
 // methods may be called concurrently with any method.
 type Postmaster struct {
 	dir      *datadir.Dir
-	sockets  socket.Layout
+	sockets  proc.SocketLayout
 	tracker  *proc.Tracker
 	programs *proc.Runner
 	client   Client
@@ -61,7 +60,7 @@ func New(
 ) *Postmaster {
 	return &Postmaster{
 		dir:      dir,
-		sockets:  socket.NewLayout(o),
+		sockets:  proc.NewSocketLayout(o),
 		tracker:  tracker,
 		programs: programs,
 		client:   client,

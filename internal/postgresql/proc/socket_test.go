@@ -1,4 +1,4 @@
-package socket
+package proc
 
 import (
 	"fmt"
@@ -18,12 +18,12 @@ func TestPlanOmitsUnusableDirectories(t *testing.T) {
 	squatted := t.TempDir()
 	testutil.Must(t, os.Chmod(exclusive, 0o755))
 	testutil.Must(t, os.Chmod(shared, 0o777))
-	testutil.Must(t, os.Mkdir(NewLayout(o).Path(squatted)+".lock", 0o700))
+	testutil.Must(t, os.Mkdir(NewSocketLayout(o).Path(squatted)+".lock", 0o700))
 	testutil.Must(t, os.Mkdir(o.DataDir, 0o700))
-	testutil.Must(t, os.Symlink(shared, NewLayout(o).PrivateDir()))
+	testutil.Must(t, os.Symlink(shared, NewSocketLayout(o).PrivateDir()))
 	o.SocketDir = strings.Join([]string{squatted, shared, "/missing", exclusive}, ",")
 
-	plan := NewLayout(o).Plan()
+	plan := NewSocketLayout(o).Plan()
 
 	private := plan.All[0]
 	if got, want := strings.Join(plan.All, ","), private+","+shared+","+exclusive; got != want {
@@ -47,7 +47,7 @@ func TestLockFileOfListeningSocketIsKept(t *testing.T) {
 	l, err := net.Listen("unix", filepath.Join(o.SocketDir, ".s.PGSQL.5432"))
 	testutil.Must(t, err)
 	defer l.Close()
-	NewLayout(o).RemoveStaleLockFiles()
+	NewSocketLayout(o).RemoveStaleLockFiles()
 	if !testutil.Exists(lock) {
 		t.Error("the lock of another server's socket was removed")
 	}

@@ -1,4 +1,4 @@
-package socket
+package proc
 
 import (
 	"errors"
@@ -7,13 +7,11 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
-
-	"stolon/internal/postgresql/proc"
 )
 
 // RemoveStaleLockFiles removes the sockets' lock files that would prevent a start, and logs
 // failures. The instance must be stopped.
-func (l Layout) RemoveStaleLockFiles() {
+func (l SocketLayout) RemoveStaleLockFiles() {
 	for _, dir := range l.Dirs() {
 		socket := l.Path(dir)
 		if checkOwnership(socket) != nil {
@@ -22,7 +20,7 @@ func (l Layout) RemoveStaleLockFiles() {
 		if mayBeListening(socket) {
 			continue // PostgreSQL will report who owns it
 		}
-		if err := proc.RemoveStaleLockFile(socket+lockSuffix, l.log); err != nil {
+		if err := RemoveStaleLockFile(socket+lockSuffix, l.log); err != nil {
 			l.log.Warn("cannot remove a stale lock file", zap.String("socket", socket), zap.Error(err))
 		}
 	}
@@ -30,7 +28,7 @@ func (l Layout) RemoveStaleLockFiles() {
 
 // CheckUnused returns an error if a process of this user listens on one of the sockets. If the
 // instance is stopped, that is most likely another PostgreSQL server with the same port.
-func (l Layout) CheckUnused() error {
+func (l SocketLayout) CheckUnused() error {
 	for _, dir := range l.Dirs() {
 		socket := l.Path(dir)
 		if checkOwnership(socket) == nil && tryConnect(socket) == nil {
@@ -41,7 +39,7 @@ func (l Layout) CheckUnused() error {
 }
 
 func describeLockHolder(socket string) string {
-	text, err := proc.ReadLockFile(socket + lockSuffix)
+	text, err := ReadLockFile(socket + lockSuffix)
 	lines := strings.SplitN(text, "\n", 3)
 	if err != nil || len(lines) < 3 {
 		return ""

@@ -3,7 +3,7 @@
 //
 // The server has a socket in a private directory, for the keeper, and one in each directory of
 // Options.SocketDir, for clients. Start with Layout.
-package socket
+package proc
 
 import (
 	"fmt"
@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/proc"
 )
 
 const (
@@ -27,8 +26,8 @@ const (
 	lockSuffix    = ".lock"
 )
 
-// Layout is the configured sockets of one instance.
-type Layout struct {
+// SocketLayout is the configured sockets of one instance.
+type SocketLayout struct {
 	dataDir    string
 	privateDir string
 	clientDirs []string
@@ -36,9 +35,9 @@ type Layout struct {
 	log        *zap.Logger
 }
 
-// NewLayout returns the layout of an instance. It does no I/O.
-func NewLayout(o postgresql.Options) Layout {
-	l := Layout{
+// NewSocketLayout returns the layout of an instance. It does no I/O.
+func NewSocketLayout(o postgresql.Options) SocketLayout {
+	l := SocketLayout{
 		dataDir:    o.DataDir,
 		privateDir: filepath.Join(filepath.Dir(o.DataDir), privateDirName),
 		port:       o.Port,
@@ -53,8 +52,8 @@ func NewLayout(o postgresql.Options) Layout {
 	return l
 }
 
-// CheckDir returns an error if path can't be an element of unix_socket_directories.
-func CheckDir(path string) error {
+// CheckSocketDir returns an error if path can't be an element of unix_socket_directories.
+func CheckSocketDir(path string) error {
 	const maxLength = maxPathLength - len("/.s.PGSQL.65535")
 	switch {
 	case len(path) > maxLength:
@@ -66,16 +65,16 @@ func CheckDir(path string) error {
 }
 
 // PrivateDir returns the path of the directory with the keeper's socket.
-func (l Layout) PrivateDir() string { return l.privateDir }
+func (l SocketLayout) PrivateDir() string { return l.privateDir }
 
 // Path returns the path of the instance's socket in a directory.
-func (l Layout) Path(dir string) string { return dir + "/.s.PGSQL." + l.port }
+func (l SocketLayout) Path(dir string) string { return dir + "/.s.PGSQL." + l.port }
 
 // Dirs returns the absolute paths of the directories in which the instance may have a socket. The
 // one in postmaster.pid comes first, because another keeper may have started the instance.
-func (l Layout) Dirs() []string {
+func (l SocketLayout) Dirs() []string {
 	dirs := append([]string{l.privateDir}, l.clientDirs...)
-	file, err := proc.ReadPIDFile(l.dataDir)
+	file, err := ReadPIDFile(l.dataDir)
 	if err != nil || file.SocketDir == "" {
 		return dirs
 	}

@@ -1,4 +1,4 @@
-package socket
+package proc
 
 import (
 	"errors"
@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Plan lists the socket directories for one start. PostgreSQL doesn't start unless it can create a
+// SocketPlan lists the socket directories for one start. PostgreSQL doesn't start unless it can create a
 // lock file in each of them, so they are chosen again every time.
-type Plan struct {
+type SocketPlan struct {
 	All []string
 	// Exclusive is the subset of All in which no other user can create files.
 	Exclusive []string
@@ -22,12 +22,12 @@ type Plan struct {
 
 // Plan creates the private directory and returns the directories in which PostgreSQL can create a
 // socket now. It logs why any other is left out.
-func (l Layout) Plan() Plan {
-	var plan Plan
+func (l SocketLayout) Plan() SocketPlan {
+	var plan SocketPlan
 	if dir, err := l.createPrivateDir(); err != nil {
 		l.log.Warn("starting PostgreSQL without its private socket", zap.Error(err))
 	} else {
-		plan = Plan{All: []string{dir}, Exclusive: []string{dir}}
+		plan = SocketPlan{All: []string{dir}, Exclusive: []string{dir}}
 	}
 
 	for _, dir := range l.clientDirs {
@@ -46,7 +46,7 @@ func (l Layout) Plan() Plan {
 
 // createPrivateDir returns a directory that only this user can enter. If its absolute path is
 // unusable, the result is relative to the data directory, the postmaster's working directory.
-func (l Layout) createPrivateDir() (string, error) {
+func (l SocketLayout) createPrivateDir() (string, error) {
 	dir := l.privateDir
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
@@ -67,7 +67,7 @@ func (l Layout) createPrivateDir() (string, error) {
 			return "", err
 		}
 	}
-	if CheckDir(dir) == nil {
+	if CheckSocketDir(dir) == nil {
 		return dir, nil
 	}
 
@@ -79,12 +79,12 @@ func (l Layout) createPrivateDir() (string, error) {
 	if dir, err = filepath.Rel(from, to); err != nil {
 		return "", err
 	}
-	return dir, CheckDir(dir)
+	return dir, CheckSocketDir(dir)
 }
 
 // inspectDir returns an error if PostgreSQL can't create its socket in dir. shared reports whether
 // other users can create files there.
-func (l Layout) inspectDir(dir string) (shared bool, err error) {
+func (l SocketLayout) inspectDir(dir string) (shared bool, err error) {
 	info, err := os.Stat(dir)
 	if err != nil {
 		return false, err

@@ -1,4 +1,4 @@
-package socket
+package proc
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 // Dial connects to the postmaster with process ID pid at its socket in dir, which is an element of Dirs.
 // Any local user can bind a socket in /tmp while PostgreSQL is down. So Dial sends nothing, and returns
 // the connection only if the kernel confirms that the peer is that process.
-func (l Layout) Dial(ctx context.Context, pid int, dir string) (net.Conn, error) {
+func (l SocketLayout) Dial(ctx context.Context, pid int, dir string) (net.Conn, error) {
 	path := l.Path(dir)
 	address, release, err := connectAddress(path)
 	if err != nil {
