@@ -6,11 +6,11 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"stolon/internal/surroundings"
+	"stolon/internal/health"
 )
 
 // certificateFiles returns the certificates that every daemon may use.
-func (f *Flags) certificateFiles() []surroundings.File {
+func (f *Flags) certificateFiles() []health.CertificateFile {
 	var web struct {
 		TLS struct {
 			Cert     string `yaml:"cert_file"`
@@ -27,7 +27,7 @@ func (f *Flags) certificateFiles() []surroundings.File {
 		return filepath.Join(filepath.Dir(f.webConfigFile), path)
 	}
 
-	return []surroundings.File{
+	return []health.CertificateFile{
 		{Source: "--store-cert-file", Path: f.StoreCertFile},
 		{Source: "--store-ca-file", Path: f.StoreCAFile, Authorities: true},
 		{Source: "cert_file of --web-config-file", Path: resolve(web.TLS.Cert)},

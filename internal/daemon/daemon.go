@@ -21,7 +21,6 @@ import (
 	"stolon/internal/flagutil"
 	"stolon/internal/health"
 	"stolon/internal/store"
-	"stolon/internal/surroundings"
 )
 
 // Daemon is a process whose logging and signal handling are set up.
@@ -43,7 +42,7 @@ type Services struct {
 	Metrics      prometheus.Registerer
 	Health       *health.Health // the loops report their progress here
 	Mux          *http.ServeMux // for further handlers on the HTTP port
-	Surroundings *surroundings.Watcher
+	Surroundings *health.DependencyWatcher
 }
 
 // Main sets up logging and calls run with a context that the first SIGINT or SIGTERM cancels.
@@ -102,7 +101,7 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 		return err
 	}
 
-	services.Surroundings = surroundings.New(registry)
+	services.Surroundings = health.NewDependencyWatcher(registry)
 	services.Surroundings.AddFiles(d.flags.certificateFiles)
 
 	var g errgroup.Group

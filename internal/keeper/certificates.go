@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"slices"
 
-	"stolon/internal/surroundings"
+	"stolon/internal/health"
 )
 
 // certificateFiles returns the certificates of the keeper's roles, and those of the running instance.
-func (k *Keeper) certificateFiles() []surroundings.File {
-	files := []surroundings.File{
+func (k *Keeper) certificateFiles() []health.CertificateFile {
+	files := []health.CertificateFile{
 		{Source: "--pg-sslrootcert", Path: k.opts.SSLRootCert, Authorities: true},
 		{Source: "--pg-su-sslcert", Path: k.credentials.TLS(k.opts.Superuser).Cert},
 		{Source: "--pg-repl-sslcert", Path: k.credentials.TLS(k.opts.Replication).Cert},
@@ -28,6 +28,6 @@ func (k *Keeper) certificateFiles() []surroundings.File {
 		return filepath.Join(k.opts.DataDir, "postgres", name)
 	}
 	return append(files,
-		surroundings.File{Source: "ssl_cert_file", Path: path("ssl_cert_file", "server.crt")},
-		surroundings.File{Source: "ssl_ca_file", Path: path("ssl_ca_file", ""), Authorities: true})
+		health.CertificateFile{Source: "ssl_cert_file", Path: path("ssl_cert_file", "server.crt")},
+		health.CertificateFile{Source: "ssl_ca_file", Path: path("ssl_ca_file", ""), Authorities: true})
 }

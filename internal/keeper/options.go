@@ -23,7 +23,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
-	"stolon/internal/surroundings"
 )
 
 // Options configures a Keeper.
@@ -60,7 +59,7 @@ type Options struct {
 	Priority                int
 	Program                 cluster.Program
 	// Surroundings is published too. It may be nil.
-	Surroundings *surroundings.Watcher
+	Surroundings *health.DependencyWatcher
 
 	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
 	PeerListener net.Listener

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/peer"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/store"
-	"stolon/internal/surroundings"
 )
 
 // Options configure a Proxy.
@@ -24,7 +23,7 @@ type Options struct {
 	UID     string          // different at each start
 	Program cluster.Program // published in the ProxyInfo
 	// Surroundings is published too. It may be nil.
-	Surroundings *surroundings.Watcher
+	Surroundings *health.DependencyWatcher
 
 	ListenAddress string
 	Port          string

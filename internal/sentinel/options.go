@@ -11,7 +11,6 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/mono"
 	"stolon/internal/store"
-	"stolon/internal/surroundings"
 )
 
 // Options configures a Sentinel. All values are parsed already.
@@ -22,7 +21,7 @@ type Options struct {
 
 	Program cluster.Program // published in the sentinel's info
 	// Surroundings is published too. It may be nil.
-	Surroundings *surroundings.Watcher
+	Surroundings *health.DependencyWatcher
 
 	Store  *store.Client
 	Clock  mono.Clock

@@ -1,4 +1,4 @@
-package surroundings
+package health
 
 import (
 	"slices"
@@ -12,9 +12,9 @@ import (
 func TestExpiryOfCertificatesIsRead(t *testing.T) {
 	end := time.Now().Add(-time.Hour).Truncate(time.Second)
 	cert, key := certs.New(t, t.TempDir(), "ca").SignUntil("server", end)
-	w := New(nil)
-	w.AddFiles(func() []File {
-		return []File{{Source: "unset"}, {Source: "key", Path: key}, {Source: "cert", Path: cert}}
+	w := NewDependencyWatcher(nil)
+	w.AddFiles(func() []CertificateFile {
+		return []CertificateFile{{Source: "unset"}, {Source: "key", Path: key}, {Source: "cert", Path: cert}}
 	})
 	w.readCertificates()
 	if got := w.Current().Certificates; len(got) != 1 || got[0].Source != "cert" || !got[0].Expires.Equal(end) {
@@ -23,7 +23,7 @@ func TestExpiryOfCertificatesIsRead(t *testing.T) {
 }
 
 func TestOnlyAMinorityOfMembersIsReportedAsUnreachable(t *testing.T) {
-	w := New(nil)
+	w := NewDependencyWatcher(nil)
 	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Error: "refused"}})
 	if got := w.Current(); got.StoreVoters != 3 || !slices.Equal(got.UnreachableVoters, []string{"c"}) {
 		t.Errorf("got %+v, want c of 3", got)

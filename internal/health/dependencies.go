@@ -2,7 +2,7 @@
 // the members of the store. The daemon publishes the result for "stolonctl status".
 //
 // Start with Watcher.
-package surroundings
+package health
 
 import (
 	"context"
@@ -26,36 +26,36 @@ const (
 	memberInterval      = 30 * time.Second
 )
 
-// File is a PEM file with certificates. One without a Path, or without a readable certificate, is ignored.
-type File struct {
+// CertificateFile is a PEM file with certificates. One without a Path, or without a readable certificate, is ignored.
+type CertificateFile struct {
 	Source string // the flag or parameter that names it
 	Path   string
 	// Authorities is true if any of its certificates is enough. Otherwise they are a chain.
 	Authorities bool
 }
 
-// Watcher keeps the latest cluster.Surroundings. It is safe for concurrent use.
-type Watcher struct {
+// DependencyWatcher keeps the latest cluster.Surroundings. It is safe for concurrent use.
+type DependencyWatcher struct {
 	expiry, members *prometheus.GaugeVec
 
 	mu      sync.Mutex
-	files   []func() []File
+	files   []func() []CertificateFile
 	current cluster.Surroundings
 }
 
-// New returns a Watcher whose metrics are registered with r, which may be nil.
-func New(r prometheus.Registerer) *Watcher {
+// NewDependencyWatcher returns a Watcher whose metrics are registered with r, which may be nil.
+func NewDependencyWatcher(r prometheus.Registerer) *DependencyWatcher {
 	gauge := func(name, help, label string) *prometheus.GaugeVec {
 		return promauto.With(r).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label})
 	}
-	return &Watcher{
+	return &DependencyWatcher{
 		expiry:  gauge("stolon_certificate_expiry_seconds", "Unix time at which the certificate expires.", "source"),
 		members: gauge("stolon_store_members", "Voting members of the store that are reachable or unreachable.", "state"),
 	}
 }
 
 // Current returns the latest result. A nil Watcher has none.
-func (w *Watcher) Current() cluster.Surroundings {
+func (w *DependencyWatcher) Current() cluster.Surroundings {
 	if w == nil {
 		return cluster.Surroundings{}
 	}
@@ -65,7 +65,7 @@ func (w *Watcher) Current() cluster.Surroundings {
 }
 
 // AddFiles adds a function that returns files to watch. It does nothing on a nil Watcher.
-func (w *Watcher) AddFiles(list func() []File) {
+func (w *DependencyWatcher) AddFiles(list func() []CertificateFile) {
 	if w == nil {
 		return
 	}
@@ -75,13 +75,13 @@ func (w *Watcher) AddFiles(list func() []File) {
 }
 
 // WatchCertificates reads the files periodically until ctx ends.
-func (w *Watcher) WatchCertificates(ctx context.Context) {
+func (w *DependencyWatcher) WatchCertificates(ctx context.Context) {
 	for delay := time.Second; mono.Sleep(ctx, delay); delay = certificateInterval {
 		w.readCertificates()
 	}
 }
 
-func (w *Watcher) readCertificates() {
+func (w *DependencyWatcher) readCertificates() {
 	w.mu.Lock()
 	lists := w.files
 	w.mu.Unlock()
@@ -109,7 +109,7 @@ func (w *Watcher) readCertificates() {
 }
 
 // expiry returns when the file becomes unusable.
-func (f File) expiry() (time.Time, bool) {
+func (f CertificateFile) expiry() (time.Time, bool) {
 	content, _ := os.ReadFile(f.Path) // the code that uses the file reports that it is unreadable
 	var times []time.Time
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
@@ -128,7 +128,7 @@ func (f File) expiry() (time.Time, bool) {
 }
 
 // WatchMembers queries the members of the store periodically until ctx ends. list has its own timeout.
-func (w *Watcher) WatchMembers(ctx context.Context, list func(context.Context) ([]store.Member, error)) {
+func (w *DependencyWatcher) WatchMembers(ctx context.Context, list func(context.Context) ([]store.Member, error)) {
 	for mono.Sleep(ctx, memberInterval) {
 		if members, err := list(ctx); err == nil { // an outage of the whole store is reported elsewhere
 			w.recordMembers(members)
@@ -136,7 +136,7 @@ func (w *Watcher) WatchMembers(ctx context.Context, list func(context.Context) (
 	}
 }
 
-func (w *Watcher) recordMembers(members []store.Member) {
+func (w *DependencyWatcher) recordMembers(members []store.Member) {
 	voters := 0
 	var unreachable []string
 	for _, m := range members {
