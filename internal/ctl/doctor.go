@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/status"
-	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
 
@@ -72,7 +71,7 @@ func (o *doctorOptions) run(e *env, _ []string) error {
 		}
 		e.printf("%s\n", out)
 	} else {
-		e.printf("%s", statustext.Findings(e.flags.ClusterName, findings, e.style()))
+		e.printf("%s", status.RenderFindings(e.flags.ClusterName, findings, e.style()))
 	}
 
 	if code := status.ExitCode(findings); code != 0 {

@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/flagutil"
-	statustext "stolon/internal/status/text"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -90,10 +90,10 @@ func (e *env) isInteractive() bool {
 }
 
 // style returns the style of human-readable output.
-func (e *env) style() statustext.Style {
+func (e *env) style() status.Style {
 	width, terminal := e.Terminal()
 	colorDisabled := e.Getenv("NO_COLOR") != "" || e.Getenv("TERM") == "dumb"
-	return statustext.Style{Width: max(width, 80), Color: terminal && !colorDisabled}
+	return status.Style{Width: max(width, 80), Color: terminal && !colorDisabled}
 }
 
 // signed returns the history entry with the current time and user.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	statustext "stolon/internal/status/text"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -66,9 +66,9 @@ func (o *historyOptions) run(e *env, _ []string) error {
 		if o.explain > len(changes) {
 			return fmt.Errorf("--explain %d: the history has only %d changes of master", o.explain, len(changes))
 		}
-		e.printf("%s", statustext.Explain(changes[o.explain-1], e.Now().Location(), e.style()))
+		e.printf("%s", status.RenderExplanation(changes[o.explain-1], e.Now().Location(), e.style()))
 	case o.format == "text":
-		e.printf("%s", statustext.History(history, o.last, e.Now().Location(), e.style()))
+		e.printf("%s", status.RenderHistory(history, o.last, e.Now().Location(), e.style()))
 	default:
 		if o.last > 0 && o.last < len(history) {
 			history = history[len(history)-o.last:]

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/redact"
 	"stolon/internal/status"
-	statustext "stolon/internal/status/text"
 	"stolon/internal/version"
 )
 
@@ -94,7 +93,7 @@ func collectBundle(e *env) (*bundle, error) {
 
 	b := &bundle{}
 	b.addStore(e.store.Dump(st)) // first, so that the redactor knows all secrets
-	b.addText("history.txt", statustext.History(st.History(), 0, time.UTC, statustext.Style{Width: bundleWidth}), nil)
+	b.addText("history.txt", status.RenderHistory(st.History(), 0, time.UTC, status.Style{Width: bundleWidth}), nil)
 	b.add("stolonctl.version", version.String()+"\n", nil)
 	b.addDiagnosis(e)
 	return b, nil
@@ -134,12 +133,12 @@ func (b *bundle) addDiagnosis(e *env) {
 		b.add("status.txt", "", errors.New(b.redactor.Text(err.Error())))
 		return
 	}
-	style := statustext.Style{Width: bundleWidth}
+	style := status.Style{Width: bundleWidth}
 
-	b.addText("status.txt", statustext.Report(facts.Report, style), nil)
+	b.addText("status.txt", status.RenderReport(facts.Report, style), nil)
 	document, err := json.MarshalIndent(facts.Report, "", "  ")
 	b.addJSON("status.json", document, err)
-	b.addText("doctor.txt", statustext.Findings(e.flags.ClusterName, status.Examine(facts), style), nil)
+	b.addText("doctor.txt", status.RenderFindings(e.flags.ClusterName, status.Examine(facts), style), nil)
 	document, err = json.MarshalIndent(facts.Store, "", "  ")
 	b.addJSON("store-members.json", document, err)
 	document, err = facts.Data.Cluster.Spec.MarshalSettings()

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	statustext "stolon/internal/status/text"
+	"stolon/internal/status"
 )
 
 type specOptions struct {
@@ -79,7 +79,7 @@ func explainField(e *env, name string) error {
 			if field.Default != "" {
 				heading += "; default " + field.Default
 			}
-			body := statustext.Paragraph(field.Description+" "+field.Effect, e.style(), "  ")
+			body := status.Paragraph(field.Description+" "+field.Effect, e.style(), "  ")
 			descriptions = append(descriptions, heading+"\n"+body)
 		case strings.Contains(path, query):
 			similar = append(similar, field.Path)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	statustext "stolon/internal/status/text"
+	"stolon/internal/status"
 )
 
 // statusFormats are the values of "status --format". The first two are those of 0.17, and never change.
@@ -73,7 +73,7 @@ func (o *statusOptions) run(e *env, _ []string) error {
 }
 
 // renderStatus returns the status in one of statusFormats.
-func renderStatus(s snapshot, format string, style statustext.Style) (string, error) {
+func renderStatus(s snapshot, format string, style status.Style) (string, error) {
 	switch {
 	case format == "json":
 		out, err := json.MarshalIndent(newLegacyStatus(s), "", "\t")
@@ -82,9 +82,9 @@ func renderStatus(s snapshot, format string, style statustext.Style) (string, er
 		out, err := json.MarshalIndent(s.Report, "", "  ")
 		return string(out) + "\n", err
 	case format == "yaml":
-		return statustext.YAML(s.Report)
+		return status.YAML(s.Report)
 	case format == "table" && s.Invalid == nil: // only the text format can show invalid cluster data
-		return statustext.Report(s.Report, style), nil
+		return status.RenderReport(s.Report, style), nil
 	default:
 		return newLegacyStatus(s).text(s.State.Data), nil
 	}

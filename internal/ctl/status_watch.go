@@ -11,7 +11,6 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/status"
 	"stolon/internal/status/loader"
-	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 )
 
@@ -173,7 +172,7 @@ func (l *transitionLog) record(r status.Report) {
 }
 
 // text lists the states; "" until there has been a transition.
-func (l *transitionLog) text(style statustext.Style) string {
+func (l *transitionLog) text(style status.Style) string {
 	if len(l.reports) < 2 {
 		return ""
 	}
@@ -181,7 +180,7 @@ func (l *transitionLog) text(style statustext.Style) string {
 	b.WriteString("\nLast changes:\n")
 	for _, r := range l.reports {
 		prefix := fmt.Sprintf("%s  %-11s  ", r.Time.Local().Format("15:04:05.000"), r.Condition)
-		indented := statustext.Paragraph(cluster.Printable(r.Summary), style, strings.Repeat(" ", len(prefix)))
+		indented := status.Paragraph(cluster.Printable(r.Summary), style, strings.Repeat(" ", len(prefix)))
 		b.WriteString(prefix + indented[len(prefix):])
 	}
 	return b.String()

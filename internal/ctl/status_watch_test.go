@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/status"
-	statustext "stolon/internal/status/text"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -76,7 +75,7 @@ func TestTransitionLogIsWrapped(t *testing.T) {
 		Condition: status.Interrupted,
 		Summary:   "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients.",
 	})
-	text := s.text(statustext.Style{Width: 80})
+	text := s.text(status.Style{Width: 80})
 	if !strings.Contains(text, "\n                           writing a checkpoint, and still serves clients.\n") {
 		t.Errorf("the changes are %q", text)
 	}

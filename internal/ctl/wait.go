@@ -11,7 +11,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/status"
-	statustext "stolon/internal/status/text"
 )
 
 // healthPollInterval is how often "wait" reads the cluster.
@@ -65,7 +64,7 @@ func (o *waitOptions) run(e *env, _ []string) error {
 			return nil
 		}
 		if loaded {
-			e.notef("%s\n", statustext.Report(s.Report, e.style()))
+			e.notef("%s\n", status.RenderReport(s.Report, e.style()))
 		}
 		return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), err)
 	}

@@ -10,7 +10,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/status"
-	"stolon/internal/status/text"
 )
 
 const gigabyte = 1e9
@@ -419,7 +418,7 @@ func TestRemedyForSlotOfStandbyNamesItsKeeper(t *testing.T) {
 
 func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	f := healthy()
-	got := text.Findings("prod", f.examine(), text.Style{Width: 80})
+	got := status.RenderFindings("prod", f.examine(), status.Style{Width: 80})
 	if code := status.ExitCode(f.examine()); code != 0 || got != "Cluster prod: no problems found.\n" {
 		t.Errorf("exit code %d, text %q", code, got)
 	}
@@ -438,7 +437,7 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	if code := status.ExitCode(found); code != 2 || !slices.IsSortedFunc(found, bySeverity) {
 		t.Errorf("exit code %d of %+v", code, found)
 	}
-	got = text.Findings("prod", found, text.Style{Width: 80})
+	got = status.RenderFindings("prod", found, status.Style{Width: 80})
 	if !strings.HasPrefix(got, "Cluster prod: 1 critical, 2 warnings, 1 note.\n\nCritical") ||
 		!strings.Contains(got, "\n    etcdctl alarm disarm\n") {
 		t.Errorf("text is\n%s", got)

@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/status"
-	"stolon/internal/status/text"
 )
 
 var update = flag.Bool("update", false, "write the reports to testdata")
@@ -49,14 +48,14 @@ func TestReports(t *testing.T) {
 			s := newFixture()
 			sc.setup(s)
 			rep := status.Build(s.Input)
-			got := text.Report(rep, text.Style{Width: 80})
+			got := status.RenderReport(rep, status.Style{Width: 80})
 			compareGolden(t, sc.name+".txt", got)
 			for line := range strings.Lines(got) {
 				if len([]rune(line)) > 81 && !strings.Contains(line, "stolonctl") {
 					t.Errorf("longer than 80 columns: %q", line)
 				}
 			}
-			if yaml, err := text.YAML(rep); err != nil {
+			if yaml, err := status.YAML(rep); err != nil {
 				t.Error(err)
 			} else if sc.name == "standbys_killed" {
 				compareGolden(t, sc.name+".yaml", yaml)

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"cmp"
@@ -8,11 +8,10 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/status"
 )
 
-// Explain describes a change of master: its reason, what was known, how long it took and what may be lost.
-func Explain(c cluster.MasterChange, location *time.Location, s Style) string {
+// RenderExplanation describes a change of master: its reason, what was known, how long it took and what may be lost.
+func RenderExplanation(c cluster.MasterChange, location *time.Location, s Style) string {
 	c.From = cmp.Or(c.From, "another keeper")
 	headline := fmt.Sprintf("%s: %s took over from %s", c.Elected.In(location).Format(timestampLayout), c.To, c.From)
 	if c.Planned {
@@ -106,5 +105,5 @@ func describeLoss(c cluster.MasterChange) string {
 	return fmt.Sprintf("Commits that %s had not received, because replication was asynchronous. When it was elected, "+
 		"it lacked %s of the WAL up to the last known position of %s, and it may lack any later WAL. "+
 		"If the old data of %[3]s diverges from the new master's, these commits are kept there.",
-		c.To, status.FormatBytes(c.Election.Behind), c.From)
+		c.To, FormatBytes(c.Election.Behind), c.From)
 }

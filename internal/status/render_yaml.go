@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"encoding/json"
@@ -7,15 +7,13 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"stolon/internal/status"
 )
 
 // unescapedInJSON matches the characters that encoding/json doesn't escape, but YAML requires escaped.
 var unescapedInJSON = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
 // YAML returns the report as YAML, with the names and the order of its JSON.
-func YAML(rep status.Report) (string, error) {
+func YAML(rep Report) (string, error) {
 	data, err := json.Marshal(rep)
 	if err != nil {
 		return "", fmt.Errorf("encode the report: %w", err)

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"strings"
@@ -10,9 +10,9 @@ import (
 
 const timestampLayout = "2006-01-02 15:04:05.000"
 
-// History returns the last entries of a history, or all if last is 0, the oldest first. An entry that
+// RenderHistory returns the last entries of a history, or all if last is 0, the oldest first. An entry that
 // ends an outage also has its duration.
-func History(h cluster.History, last int, location *time.Location, s Style) string {
+func RenderHistory(h cluster.History, last int, location *time.Location, s Style) string {
 	if len(h) == 0 {
 		return "Nothing has been recorded yet.\n"
 	}

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"strings"
@@ -15,7 +15,7 @@ func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 		Record(cluster.HistoryEntry{Time: at(900), What: event.ProxiesRouted}, &event.Evidence{CommitsWait: true}).
 		Record(cluster.HistoryEntry{Time: at(30_000), What: event.CommitsAcknowledged}, nil)
 
-	got := History(h, 0, time.UTC, Style{Width: 200})
+	got := RenderHistory(h, 0, time.UTC, Style{Width: 200})
 	if strings.Count(got, ". Clients ") != 1 || !strings.HasSuffix(got, "Clients could not commit for 30s.\n") {
 		t.Errorf("got\n%swant the length of the outage only at its end", got)
 	}
@@ -33,7 +33,7 @@ func TestEventsOfKeepersNeedNoAuthor(t *testing.T) {
 	}
 	const want = "2026-01-02 03:04:05.000  keeper1: PostgreSQL started again: " +
 		"it had ended unexpectedly (signal: killed). Clients had no master for 620ms.\n"
-	if got := History(h, 0, time.UTC, Style{Width: 200}); got != want {
+	if got := RenderHistory(h, 0, time.UTC, Style{Width: 200}); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"fmt"
@@ -18,8 +18,8 @@ var findingSections = []struct {
 	{event.Note, "notes", "Notes"},
 }
 
-// Findings returns the output of "stolonctl doctor": the problems, grouped by severity.
-func Findings(clusterName string, problems []event.Problem, s Style) string {
+// RenderFindings returns the output of "stolonctl doctor": the problems, grouped by severity.
+func RenderFindings(clusterName string, problems []event.Problem, s Style) string {
 	var counts []string
 	var body strings.Builder
 	for _, section := range findingSections {

@@ -1,16 +1,14 @@
-package text
+package status
 
 import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
-
-	"stolon/internal/status"
 )
 
 func TestYAMLPreservesAnyString(t *testing.T) {
 	for _, want := range []string{"no", "17.20", "a: b\n- c", "<\x1b\x7f\u0085\ufeff>", "ü🐘"} {
-		text, err := YAML(status.Report{Summary: want})
+		text, err := YAML(Report{Summary: want})
 		if err != nil {
 			t.Fatalf("%q: %v", want, err)
 		}

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"os"
@@ -21,8 +21,8 @@ func TestDocumentationShowsCurrentHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	h, style := cluster.ParseHistory(recorded), Style{Width: 80}
-	explained := Explain(h.MasterChanges()[0], time.UTC, style)
-	for _, text := range []string{History(h, 5, time.UTC, style), explained} {
+	explained := RenderExplanation(h.MasterChanges()[0], time.UTC, style)
+	for _, text := range []string{RenderHistory(h, 5, time.UTC, style), explained} {
 		if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
 			t.Errorf("doc/operations/status.md doesn't show this:\n%s", text)
 		}

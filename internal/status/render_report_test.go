@@ -1,11 +1,9 @@
-package text
+package status
 
 import (
 	"strings"
 	"testing"
 	"time"
-
-	"stolon/internal/status"
 )
 
 func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
@@ -15,14 +13,14 @@ func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
 		time.Minute: "scheduled for 2030-01-01 03:00 UTC " +
 			"(due; it begins as soon as nothing prevents it, by 03:10 UTC at the latest), by",
 	} {
-		if got := scheduledNote(status.Scheduled{At: at, By: "op"}, at.Add(after)); !strings.Contains(got, want) {
+		if got := scheduledNote(Scheduled{At: at, By: "op"}, at.Add(after)); !strings.Contains(got, want) {
 			t.Errorf("%s after its time: %q, want %q", after, got, want)
 		}
 	}
 }
 
 func TestHeadlineColorsTheConditionAndNotTheName(t *testing.T) {
-	rep := status.Report{Cluster: "downtown", Condition: status.Down, Summary: "No master."}
+	rep := Report{Cluster: "downtown", Condition: Down, Summary: "No master."}
 	got := headline(rep, Style{Width: 80, Color: true})
 	if want := "Cluster downtown: \x1b[31mdown\x1b[0m. No master.\n"; got != want {
 		t.Errorf("headline = %q, want %q", got, want)

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"unicode/utf8"
 
 	"stolon/internal/cluster"
-	"stolon/internal/status"
 )
 
 // columnGap is the number of spaces between two columns.
@@ -17,7 +16,7 @@ type column[T any] struct {
 	title      string
 	alignRight bool
 	value      func(T) string
-	health     func(T) status.Health // for the color; may be nil
+	health     func(T) Health // for the color; may be nil
 }
 
 // renderTable returns a table with one row per item. Columns that don't fit follow in another table,
@@ -53,7 +52,7 @@ type laidOutColumn struct {
 
 type cell struct {
 	text   string
-	health status.Health
+	health Health
 }
 
 func layOut[T any](c column[T], items []T) laidOutColumn {

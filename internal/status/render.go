@@ -1,6 +1,6 @@
 // Package text renders the results of package status for terminals, and as YAML. It is pure. Text that
 // comes from the store is escaped, so that it can't send control sequences to a terminal.
-package text
+package status
 
 import (
 	"strings"
@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/status"
 )
 
 // Style describes the terminal.
@@ -17,16 +16,16 @@ type Style struct {
 	Color bool // colors only repeat what the words say
 }
 
-var ansiColors = map[status.Health]string{
-	status.Good:     "\x1b[32m",
-	status.Degraded: "\x1b[33m",
-	status.Bad:      "\x1b[31m",
+var ansiColors = map[Health]string{
+	Good:     "\x1b[32m",
+	Degraded: "\x1b[33m",
+	Bad:      "\x1b[31m",
 }
 
 const ansiReset = "\x1b[0m"
 
 // colorize returns the text in the color of health, which may be "" for none.
-func (s Style) colorize(health status.Health, text string) string {
+func (s Style) colorize(health Health, text string) string {
 	if !s.Color || health == "" {
 		return text
 	}
@@ -69,7 +68,7 @@ func wrap(text string, width int, indent string) string {
 
 // problemItem returns the problem and its remedy as an item of a list.
 func problemItem(p event.Problem, s Style) string {
-	item := s.lines("- "+status.Sentence(p.Text), "  ")
+	item := s.lines("- "+Sentence(p.Text), "  ")
 	for _, action := range p.Remedy {
 		item += actionLines(action, s)
 	}
@@ -80,10 +79,10 @@ func problemItem(p event.Problem, s Style) string {
 func actionLines(a event.Action, s Style) string {
 	if a.LastResort {
 		a.LastResort = false
-		return "  " + s.colorize(status.Bad, event.LastResortWarning) + "\n" + actionLines(a, s)
+		return "  " + s.colorize(Bad, event.LastResortWarning) + "\n" + actionLines(a, s)
 	}
 	if a.Command == "" {
-		return s.lines("  "+status.Sentence(a.Do), "  ")
+		return s.lines("  "+Sentence(a.Do), "  ")
 	}
 
 	command := cluster.Printable(a.Command)

@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"cmp"
@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/status"
 )
 
-// Report returns the output of "stolonctl status".
-func Report(rep status.Report, s Style) string {
+// RenderReport returns the output of "stolonctl status".
+func RenderReport(rep Report, s Style) string {
 	var b strings.Builder
 	b.WriteString(headline(rep, s) + "\n")
 	b.WriteString(renderTable(keeperColumns(rep.Keepers), rep.Keepers, s))
@@ -28,14 +27,14 @@ func Report(rep status.Report, s Style) string {
 	if len(rep.Problems) == 0 {
 		return b.String() + "No problems.\n"
 	}
-	b.WriteString(s.colorize(status.Bad, "Problems:") + "\n")
+	b.WriteString(s.colorize(Bad, "Problems:") + "\n")
 	for _, p := range rep.Problems {
 		b.WriteString(problemItem(p, s))
 	}
 	return b.String()
 }
 
-func headline(rep status.Report, s Style) string {
+func headline(rep Report, s Style) string {
 	name := "Cluster " + rep.Cluster + ":"
 	condition := string(rep.Condition)
 	text := s.lines(name+" "+condition+". "+rep.Summary, "")
@@ -46,27 +45,27 @@ func headline(rep status.Report, s Style) string {
 }
 
 // notes returns what the table of keepers has no room for.
-func notes(rep status.Report) []string {
+func notes(rep Report) []string {
 	var all []string
-	if rep.Verdicts != status.Current {
-		all = append(all, status.Sentence(rep.Verdicts.Explanation())+" A process whose SEEN is high may have failed.")
+	if rep.Verdicts != Current {
+		all = append(all, Sentence(rep.Verdicts.Explanation())+" A process whose SEEN is high may have failed.")
 	}
 	if rep.Scheduled != nil {
 		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
 	}
-	if slices.ContainsFunc(rep.Keepers, func(k status.Keeper) bool { return k.RestartPending }) {
+	if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
 	}
 	for _, k := range rep.Keepers {
 		if k.Detail != "" && !k.DetailInProblem && !hasQuantity(k) {
-			all = append(all, fmt.Sprintf("%s, %s: %s", k.UID, k.State, status.Sentence(k.Detail)))
+			all = append(all, fmt.Sprintf("%s, %s: %s", k.UID, k.State, Sentence(k.Detail)))
 		}
 	}
 	return all
 }
 
-func scheduledNote(s status.Scheduled, now time.Time) string {
-	when := "in " + status.FormatDuration(s.At.Sub(now))
+func scheduledNote(s Scheduled, now time.Time) string {
+	when := "in " + FormatDuration(s.At.Sub(now))
 	if now.After(s.At) {
 		deadline := s.At.Add(cluster.MaxScheduleDelay).UTC().Format("15:04 MST")
 		when = "due; it begins as soon as nothing prevents it, by " + deadline + " at the latest"
@@ -76,17 +75,17 @@ func scheduledNote(s status.Scheduled, now time.Time) string {
 }
 
 // hasQuantity reports whether the keeper's Detail is a size or a percentage, which fits in the table.
-func hasQuantity(k status.Keeper) bool {
-	return k.State == status.CatchingUp || k.State == status.Replaying || k.State == status.Copying
+func hasQuantity(k Keeper) bool {
+	return k.State == CatchingUp || k.State == Replaying || k.State == Copying
 }
 
 // keeperColumns includes zones and priorities only if the cluster uses them.
-func keeperColumns(keepers []status.Keeper) []column[status.Keeper] {
-	type keeper = status.Keeper
+func keeperColumns(keepers []Keeper) []column[Keeper] {
+	type keeper = Keeper
 	columns := []column[keeper]{
 		{title: "KEEPER", value: func(k keeper) string { return k.UID }},
 		{title: "ROLE", value: func(k keeper) string { return strings.TrimSpace(string(k.Sync) + " " + string(k.Role)) }},
-		{title: "STATE", value: keeperState, health: func(k keeper) status.Health { return k.State.Health() }},
+		{title: "STATE", value: keeperState, health: func(k keeper) Health { return k.State.Health() }},
 		{title: "TL", alignRight: true, value: timeline},
 		{title: "LAG", alignRight: true, value: func(k keeper) string { return lag(k.ReceiveLag, k.ReceiveDelay) }},
 		{title: "REPLAY", alignRight: true, value: func(k keeper) string { return lag(k.ReplayLag, k.ReplayDelay) }},
@@ -105,21 +104,21 @@ func keeperColumns(keepers []status.Keeper) []column[status.Keeper] {
 	return columns
 }
 
-var sentinelColumns = []column[status.Sentinel]{
-	{title: "SENTINEL", value: func(s status.Sentinel) string { return s.UID }},
+var sentinelColumns = []column[Sentinel]{
+	{title: "SENTINEL", value: func(s Sentinel) string { return s.UID }},
 	{
 		title:  "STATE",
-		value:  func(s status.Sentinel) string { return string(s.State) },
-		health: func(s status.Sentinel) status.Health { return s.State.Health() },
+		value:  func(s Sentinel) string { return string(s.State) },
+		health: func(s Sentinel) Health { return s.State.Health() },
 	},
-	{title: "SEEN", value: func(s status.Sentinel) string { return age(s.LastSeen) }},
+	{title: "SEEN", value: func(s Sentinel) string { return age(s.LastSeen) }},
 }
 
 // renderLeases returns a paragraph for each distinct lease of the running proxies.
-func renderLeases(proxies []status.Proxy, s Style) string {
+func renderLeases(proxies []Proxy, s Style) string {
 	uids := map[string][]string{} // by the text of the lease
 	for _, p := range proxies {
-		if p.Lease != nil && p.State != status.ProxySilent {
+		if p.Lease != nil && p.State != ProxySilent {
 			uids[p.Lease.Text] = append(uids[p.Lease.Text], p.UID)
 		}
 	}
@@ -135,25 +134,25 @@ func renderLeases(proxies []status.Proxy, s Style) string {
 	return b.String()
 }
 
-var proxyColumns = []column[status.Proxy]{
-	{title: "PROXY", value: func(p status.Proxy) string { return p.UID }},
+var proxyColumns = []column[Proxy]{
+	{title: "PROXY", value: func(p Proxy) string { return p.UID }},
 	{
 		title:  "STATE",
-		value:  func(p status.Proxy) string { return string(p.State) },
-		health: func(p status.Proxy) status.Health { return p.State.Health() },
+		value:  func(p Proxy) string { return string(p.State) },
+		health: func(p Proxy) Health { return p.State.Health() },
 	},
-	{title: "CLIENTS", alignRight: true, value: func(p status.Proxy) string { return strconv.Itoa(p.Clients) }},
-	{title: "WAITING", alignRight: true, value: func(p status.Proxy) string { return strconv.Itoa(p.Waiting) }},
-	{title: "SEEN", value: func(p status.Proxy) string { return age(p.LastSeen) }},
-	{title: "GENERATION", alignRight: true, value: func(p status.Proxy) string { return fmt.Sprint(p.Generation) }},
+	{title: "CLIENTS", alignRight: true, value: func(p Proxy) string { return strconv.Itoa(p.Clients) }},
+	{title: "WAITING", alignRight: true, value: func(p Proxy) string { return strconv.Itoa(p.Waiting) }},
+	{title: "SEEN", value: func(p Proxy) string { return age(p.LastSeen) }},
+	{title: "GENERATION", alignRight: true, value: func(p Proxy) string { return fmt.Sprint(p.Generation) }},
 }
 
 // proxyColumnsFor includes the read-only ports only if a proxy has one.
-func proxyColumnsFor(proxies []status.Proxy) []column[status.Proxy] {
-	if !slices.ContainsFunc(proxies, func(p status.Proxy) bool { return p.Replicas != nil }) {
+func proxyColumnsFor(proxies []Proxy) []column[Proxy] {
+	if !slices.ContainsFunc(proxies, func(p Proxy) bool { return p.Replicas != nil }) {
 		return proxyColumns
 	}
-	return slices.Concat(proxyColumns, []column[status.Proxy]{{title: "READ-ONLY", value: func(p status.Proxy) string {
+	return slices.Concat(proxyColumns, []column[Proxy]{{title: "READ-ONLY", value: func(p Proxy) string {
 		if p.Replicas == nil {
 			return ""
 		}
@@ -162,25 +161,25 @@ func proxyColumnsFor(proxies []status.Proxy) []column[status.Proxy] {
 	}}})
 }
 
-func keeperState(k status.Keeper) string {
+func keeperState(k Keeper) string {
 	state := string(k.State)
 	switch {
 	case hasQuantity(k):
 		return state + " " + k.Detail
-	case k.State == status.Restoring && k.Since.Duration() >= time.Minute:
+	case k.State == Restoring && k.Since.Duration() >= time.Minute:
 		return state + " " + age(k.Since)
 	}
 	return state
 }
 
-func timeline(k status.Keeper) string {
+func timeline(k Keeper) string {
 	if k.Timeline == 0 {
 		return ""
 	}
 	return fmt.Sprint(k.Timeline)
 }
 
-func postgresVersion(k status.Keeper) string {
+func postgresVersion(k Keeper) string {
 	if k.RestartPending {
 		return k.PostgreSQL + "*"
 	}
@@ -188,19 +187,19 @@ func postgresVersion(k status.Keeper) string {
 }
 
 // lag returns the size, followed by the delay if that is a second or more.
-func lag(bytes *uint64, delay *status.Seconds) string {
+func lag(bytes *uint64, delay *Seconds) string {
 	switch {
 	case bytes == nil:
 		return ""
 	case delay.Duration() < time.Second:
-		return status.FormatBytes(*bytes)
+		return FormatBytes(*bytes)
 	}
-	return status.FormatBytes(*bytes) + " " + age(delay)
+	return FormatBytes(*bytes) + " " + age(delay)
 }
 
-func age(s *status.Seconds) string {
+func age(s *Seconds) string {
 	if s == nil {
 		return ""
 	}
-	return status.FormatDuration(s.Duration())
+	return FormatDuration(s.Duration())
 }

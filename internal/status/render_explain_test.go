@@ -1,4 +1,4 @@
-package text
+package status
 
 import (
 	"strings"
@@ -76,7 +76,7 @@ func TestExplainVariantsOfAFailover(t *testing.T) {
 		}
 		tt.edit(&c)
 
-		got := Explain(c, time.UTC, Style{Width: 400})
+		got := RenderExplanation(c, time.UTC, Style{Width: 400})
 		for _, part := range tt.want {
 			if !strings.Contains(got, part) {
 				t.Errorf("%s: got\n%s\nwant %q in it", name, got, part)
