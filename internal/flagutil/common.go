@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/kv/instrumented"
 	"stolon/internal/store/open"
 )
 
@@ -128,7 +127,7 @@ func (c *Common) OpenMeasured(config open.Config, r prometheus.Registerer) (*sto
 		return nil, err
 	}
 	if r != nil {
-		b = instrumented.New(b, r)
+		b = open.Instrument(b, r)
 	}
 	return store.NewClient(b, config.Prefix(c.StorePrefix), c.ClusterName), nil
 }

@@ -1,5 +1,5 @@
 // Package instrumented adds Prometheus metrics to a kv.Backend.
-package instrumented
+package open
 
 import (
 	"context"
@@ -12,18 +12,18 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// backend is a store whose requests are measured, except those of candidates.
-type backend struct {
+// instrumentedBackend is a store whose requests are measured, except those of candidates.
+type instrumentedBackend struct {
 	kv.Backend
 	seconds       *prometheus.HistogramVec
 	errors        *prometheus.CounterVec
 	watchRestarts prometheus.Counter
 }
 
-// New returns b with metrics, which it registers with r.
-func New(b kv.Backend, r prometheus.Registerer) kv.Backend {
+// Instrument returns b with metrics, which it registers with r.
+func Instrument(b kv.Backend, r prometheus.Registerer) kv.Backend {
 	factory := promauto.With(r)
-	m := backend{
+	m := instrumentedBackend{
 		Backend: b,
 		seconds: factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "stolon_store_request_seconds",
@@ -49,7 +49,7 @@ func New(b kv.Backend, r prometheus.Registerer) kv.Backend {
 
 // measure records a request that was sent at start. A conflict, a lost lease or a cancellation is not a failure of the
 // store.
-func (b backend) measure(ctx context.Context, request string, start time.Time, err error) {
+func (b instrumentedBackend) measure(ctx context.Context, request string, start time.Time, err error) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return
 	}
@@ -60,44 +60,44 @@ func (b backend) measure(ctx context.Context, request string, start time.Time, e
 	b.seconds.WithLabelValues(request).Observe(time.Since(start).Seconds())
 }
 
-func (b backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
+func (b instrumentedBackend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	start := time.Now()
 	pair, err := b.Backend.Get(ctx, key)
 	b.measure(ctx, "get", start, err)
 	return pair, err
 }
 
-func (b backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
+func (b instrumentedBackend) List(ctx context.Context, prefix string) (kv.Snapshot, error) {
 	start := time.Now()
 	all, err := b.Backend.List(ctx, prefix)
 	b.measure(ctx, "list", start, err)
 	return all, err
 }
 
-func (b backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
+func (b instrumentedBackend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	start := time.Now()
 	revision, err := b.Backend.Commit(ctx, conds, ops)
 	b.measure(ctx, "commit", start, err)
 	return revision, err
 }
 
-func (b backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
+func (b instrumentedBackend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	start := time.Now()
 	granted, err := b.Backend.Grant(ctx, ttl)
 	b.measure(ctx, "grant", start, err)
 	if err != nil {
 		return nil, err
 	}
-	return &lease{granted, b}, nil
+	return &instrumentedLease{granted, b}, nil
 }
 
-// lease measures renewals. While the store is unreachable, they are the only requests of keepers and proxies.
-type lease struct {
+// instrumentedLease measures renewals. While the store is unreachable, they are the only requests of keepers and proxies.
+type instrumentedLease struct {
 	kv.Lease
-	b backend
+	b instrumentedBackend
 }
 
-func (l *lease) Renew(ctx context.Context) error {
+func (l *instrumentedLease) Renew(ctx context.Context) error {
 	start := time.Now()
 	err := l.Lease.Renew(ctx)
 	l.b.measure(ctx, "renew", start, err)
@@ -105,9 +105,9 @@ func (l *lease) Renew(ctx context.Context) error {
 }
 
 // Unwrap returns the lease that the store granted.
-func (l *lease) Unwrap() kv.Lease { return l.Lease }
+func (l *instrumentedLease) Unwrap() kv.Lease { return l.Lease }
 
-func (b backend) Leader(ctx context.Context, prefix string) (string, error) {
+func (b instrumentedBackend) Leader(ctx context.Context, prefix string) (string, error) {
 	start := time.Now()
 	uid, err := b.Backend.Leader(ctx, prefix)
 	b.measure(ctx, "leader", start, err)
@@ -115,7 +115,7 @@ func (b backend) Leader(ctx context.Context, prefix string) (string, error) {
 }
 
 // Members implements kv.MemberLister. It returns none if the measured store can't list them.
-func (b backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, error) {
+func (b instrumentedBackend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, error) {
 	lister, ok := b.Backend.(kv.MemberLister)
 	if !ok {
 		return nil, nil
@@ -124,14 +124,14 @@ func (b backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, err
 }
 
 // RecordEvent implements kv.EventRecorder. It does nothing if the measured store has no events.
-func (b backend) RecordEvent(reason, message string) {
+func (b instrumentedBackend) RecordEvent(reason, message string) {
 	if recorder, ok := b.Backend.(kv.EventRecorder); ok {
 		recorder.RecordEvent(reason, message)
 	}
 }
 
 // Watch counts the resets after the first one.
-func (b backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
+func (b instrumentedBackend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	changes, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
 	go func() {
 		defer close(out)

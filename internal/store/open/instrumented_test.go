@@ -1,4 +1,4 @@
-package instrumented
+package open
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func (r failingLease) Unwrap() kv.Lease          { return r.Lease }
 
 func TestRequestsAreMeasured(t *testing.T) {
 	r := prometheus.NewRegistry()
-	b := New(failingBackend{memory.New().Client("c", nil)}, r)
+	b := Instrument(failingBackend{memory.New().Client("c", nil)}, r)
 	lease, err := b.Grant(t.Context(), 1e10)
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestRequestsAreMeasured(t *testing.T) {
 	given, up := context.WithCancel(t.Context())
 	up()
 	_, _ = b.List(given, "")
-	m := b.(backend)
+	m := b.(instrumentedBackend)
 	if n := testutil.CollectAndCount(m.seconds); n != 2 { // grant and commit
 		t.Errorf("%d kinds of requests were measured, want 2", n)
 	}
@@ -81,14 +81,14 @@ func (w watchStub) Watch(context.Context, string) <-chan kv.Change { return w.ch
 
 func TestWatchRestartsAreCounted(t *testing.T) {
 	changes := make(chan kv.Change)
-	b := New(watchStub{changes: changes}, prometheus.NewRegistry())
+	b := Instrument(watchStub{changes: changes}, prometheus.NewRegistry())
 	out := b.Watch(t.Context(), "")
 	for i, ch := range []kv.Change{{Reset: true, Revision: 1}, {Revision: 2}, {Reset: true, Revision: 3}} {
 		changes <- ch
 		if got := <-out; got.Reset != ch.Reset || got.Revision != ch.Revision {
 			t.Errorf("got %+v, want %+v", got, ch)
 		}
-		if n, want := testutil.ToFloat64(b.(backend).watchRestarts), []float64{0, 0, 1}[i]; n != want {
+		if n, want := testutil.ToFloat64(b.(instrumentedBackend).watchRestarts), []float64{0, 0, 1}[i]; n != want {
 			t.Errorf("%v restarts were counted after change %d, want %v", n, i+1, want)
 		}
 	}
