@@ -12,8 +12,8 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/lease"
+	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
 )
@@ -325,13 +325,13 @@ func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyIn
 			info.Served = max(p.opts.Clock.Since(answered), 1)
 		}
 		switch fault {
-		case backend.Refused:
+		case relay.Refused:
 			info.Refused = route.DB
-		case backend.Unanswered:
+		case relay.Unanswered:
 			info.Unanswered = route.DB
-		case backend.Unreachable:
+		case relay.Unreachable:
 			info.Unreachable = route.DB
-		case backend.NoFault:
+		case relay.NoFault:
 		}
 	}
 	return info

@@ -2,7 +2,6 @@ package relay
 
 import (
 	"io"
-	"stolon/internal/proxy/backend"
 	"strings"
 	"testing"
 	"time"
@@ -84,16 +83,16 @@ func TestUnresponsiveMasterIsReportedUntilItResponds(t *testing.T) {
 	withMaster(t, m, func(h *holdWorld) {
 		h.startClient(userStartup)
 		time.Sleep(responseTimeout - time.Second)
-		if fault, _ := h.TargetStatus(); fault != backend.NoFault {
+		if fault, _ := h.TargetStatus(); fault != NoFault {
 			t.Errorf("fault = %q after %s, want none", fault, responseTimeout-time.Second)
 		}
 		time.Sleep(2 * time.Second)
-		if fault, _ := h.TargetStatus(); fault != backend.Unanswered {
-			t.Errorf("fault = %q after %s, want %q", fault, responseTimeout+time.Second, backend.Unanswered)
+		if fault, _ := h.TargetStatus(); fault != Unanswered {
+			t.Errorf("fault = %q after %s, want %q", fault, responseTimeout+time.Second, Unanswered)
 		}
 		m.set("")
-		time.Sleep(backend.DialTimeout + time.Second)
-		if fault, _ := h.TargetStatus(); fault != backend.NoFault {
+		time.Sleep(DialTimeout + time.Second)
+		if fault, _ := h.TargetStatus(); fault != NoFault {
 			t.Errorf("fault = %q though it answers, want none", fault)
 		}
 	})

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/backend"
 )
 
 const (
@@ -60,7 +59,7 @@ func (c *pendingClient) connect() (*session, string) {
 	defer c.dequeue()
 
 	r := c.relay
-	timeout := backend.DialTimeout // the first dial may take longer than HoldTimeout
+	timeout := DialTimeout // the first dial may take longer than HoldTimeout
 	backoff := mono.Backoff{Min: minRetryBackoff, Max: maxRetryBackoff}
 	for {
 		changed := r.changed.next()
@@ -85,7 +84,7 @@ func (c *pendingClient) connect() (*session, string) {
 			backoff.Reset()
 		}
 
-		timeout = min(backend.DialTimeout, c.holdTimeLeft())
+		timeout = min(DialTimeout, c.holdTimeLeft())
 		switch {
 		case r.isClosing():
 			return nil, reasonStopping
@@ -116,7 +115,7 @@ func (c *pendingClient) awaitsLease(changed <-chan struct{}) bool {
 // hasWaitedTooLong bounds the attempts that follow each other without a delay, which even a client
 // that is never held may make.
 func (c *pendingClient) hasWaitedTooLong() bool {
-	return c.holdTimeLeft() < -backend.DialTimeout
+	return c.holdTimeLeft() < -DialTimeout
 }
 
 // awaitChange reports whether changed is closed before the timeout and before the Relay closes.
@@ -187,7 +186,7 @@ func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, strin
 	}
 
 	s.close()
-	if result == retryLater && s.target.role == backend.Standby && !s.target.server.Healthy() {
+	if result == retryLater && s.target.role == standbyRole && !s.target.server.Healthy() {
 		return nil, retryNow, reason // with another one
 	}
 	return nil, result, reason
@@ -196,7 +195,7 @@ func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, strin
 // dial connects the session to its server and attaches the client, or returns the reason why it can't.
 func (c *pendingClient) dial(ctx context.Context, s *session, timeout time.Duration) (reason string) {
 	server := s.target.server
-	if s.target.role == backend.Standby {
+	if s.target.role == standbyRole {
 		timeout = min(timeout, standbyDialTimeout)
 	}
 

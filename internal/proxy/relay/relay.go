@@ -26,7 +26,6 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
-	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
 )
 
@@ -182,7 +181,7 @@ func (r *Relay) SetTarget(address string, d Deadlines) {
 	r.mu.Lock()
 	changed := route != nil && (r.master == nil || r.master.route != route)
 	if changed {
-		r.master = r.newTarget(route, backend.Master)
+		r.master = r.newTarget(route, masterRole)
 	}
 	r.openStandbysLocked() // the deadline may have fenced them
 	r.mu.Unlock()

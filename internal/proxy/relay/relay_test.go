@@ -18,7 +18,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/backend"
 )
 
 // fakeClock advances only when Advance is called.
@@ -313,7 +312,7 @@ func TestFenceCancelsDialInProgress(t *testing.T) {
 			w.relay.Fence()
 			select {
 			case <-cancelled:
-			case <-time.After(backend.DialTimeout / 2):
+			case <-time.After(DialTimeout / 2):
 				t.Error("the dial continues after the fence")
 			}
 			close(fenced)

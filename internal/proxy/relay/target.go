@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"stolon/internal/mono"
-	"stolon/internal/proxy/backend"
 	"stolon/internal/proxy/fence"
 )
 
@@ -19,8 +18,8 @@ const standbyDialTimeout = 1500 * time.Millisecond
 // target is a server to which clients are forwarded, until its route is fenced.
 type target struct {
 	route      *fence.Route
-	server     *backend.Server
-	role       backend.Role
+	server     *Server
+	role       serverRole
 	preference Preference // guarded by Relay.mu
 
 	drain     atomic.Int32 // a drainStage
@@ -43,8 +42,8 @@ const (
 	Never             // it only keeps its sessions
 )
 
-func (r *Relay) newTarget(route *fence.Route, role backend.Role) *target {
-	o := backend.Options{
+func (r *Relay) newTarget(route *fence.Route, role serverRole) *target {
+	o := serverOptions{
 		Address:        route.Address,
 		Role:           role,
 		Done:           route.Done(),
@@ -57,12 +56,12 @@ func (r *Relay) newTarget(route *fence.Route, role backend.Role) *target {
 		OnDialError:    func() {},
 		Log:            r.opts.Log,
 	}
-	if role == backend.Master {
+	if role == masterRole {
 		o.Dial = r.opts.Dial
 		o.OnStatusChange = r.opts.OnStatusChange
 		o.OnDialError = r.opts.OnDialError
 	}
-	return &target{route: route, server: backend.New(o), role: role}
+	return &target{route: route, server: newServer(o), role: role}
 }
 
 // SetStandbys sets the servers for the read-only port, and resets the sessions with all other standbys.
@@ -96,7 +95,7 @@ func (r *Relay) openStandbysLocked() {
 		if i >= 0 {
 			t = r.standbys[i]
 		} else {
-			t = r.newTarget(r.gate.OpenStandby(standby.Address), backend.Standby)
+			t = r.newTarget(r.gate.OpenStandby(standby.Address), standbyRole)
 		}
 		t.preference = standby.Preference
 		open = append(open, t)
@@ -159,7 +158,7 @@ func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
 	case !hasLease:
 		return nil, reasonNoLease
 	case p == MasterPort:
-		if master.server.Fault() == backend.Refused {
+		if master.server.Fault() == Refused {
 			return nil, master.server.NotReachable()
 		}
 		if reason := master.server.Unavailable(); reason != "" {
@@ -233,7 +232,7 @@ func (c *cancelConn) Reset() {
 }
 
 // masterServer returns what is known about the master, or nil if there is none.
-func (r *Relay) masterServer() *backend.Server {
+func (r *Relay) masterServer() *Server {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -245,11 +244,11 @@ func (r *Relay) masterServer() *backend.Server {
 
 // TargetStatus returns why new connections to the master fail, and how long ago it last accepted a
 // connection or sent a byte: 0 if it has done neither since it became the target.
-func (r *Relay) TargetStatus() (fault backend.Fault, sinceAlive time.Duration) {
+func (r *Relay) TargetStatus() (fault Fault, sinceAlive time.Duration) {
 	if master := r.masterServer(); master != nil {
 		return master.Status()
 	}
-	return backend.NoFault, 0
+	return NoFault, 0
 }
 
 // LastAnswered returns backend.Server.LastAnswered of the master, or 0 if there is none.

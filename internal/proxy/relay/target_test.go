@@ -7,15 +7,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"stolon/internal/proxy/backend"
 )
 
 // awaitRefusing waits until TargetStatus reports want.
 func (w *world) awaitRefusing(want bool) {
 	w.t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		if fault, _ := w.relay.TargetStatus(); (fault == backend.Refused) == want {
+		if fault, _ := w.relay.TargetStatus(); (fault == Refused) == want {
 			return
 		}
 		if time.Now().After(deadline) {
@@ -35,7 +33,7 @@ func TestRefusingMasterIsReported(t *testing.T) {
 	server := w.accept()
 	send(t, server, "hello")
 	receive(t, client, "hello")
-	if fault, ago := w.relay.TargetStatus(); fault != backend.NoFault || ago == 0 {
+	if fault, ago := w.relay.TargetStatus(); fault != NoFault || ago == 0 {
 		t.Errorf("TargetStatus() = %q, %s with a client, want the master seen", fault, ago)
 	}
 	w.back.Close()
@@ -76,14 +74,14 @@ func TestMasterThatDropsPacketsIsReportedUntilItIsReached(t *testing.T) {
 	w.setTarget()
 
 	wantClosed(t, w.connect())
-	if fault, _ := w.relay.TargetStatus(); fault != backend.Unreachable {
-		t.Fatalf("fault = %q after a timeout, want %q", fault, backend.Unreachable)
+	if fault, _ := w.relay.TargetStatus(); fault != Unreachable {
+		t.Fatalf("fault = %q after a timeout, want %q", fault, Unreachable)
 	}
 	<-changed
 
 	dropping.Store(false)
 	<-changed
-	if fault, _ := w.relay.TargetStatus(); fault != backend.NoFault {
+	if fault, _ := w.relay.TargetStatus(); fault != NoFault {
 		t.Errorf("fault = %q after a probe has connected, want none", fault)
 	}
 }

@@ -5,7 +5,7 @@
 // A server that is starting or shutting down accepts connections but rejects every client (57P03).
 // A master that waits for its synchronous standbys rejects users through pg_hba.conf
 // (doc/protocol.md K10), which a probe can detect.
-package backend
+package relay
 
 import (
 	"cmp"
@@ -32,19 +32,19 @@ const (
 	receivedResolution = time.Millisecond
 )
 
-// Role is how messages refer to a server.
-type Role string
+// serverRole is how messages refer to a server.
+type serverRole string
 
 // The roles.
 const (
-	Master  Role = "the master"
-	Standby Role = "the standby"
+	masterRole  serverRole = "the master"
+	standbyRole serverRole = "the standby"
 )
 
-// Options configure a Server. The callbacks must not block.
-type Options struct {
+// serverOptions configure a Server. The callbacks must not block.
+type serverOptions struct {
 	Address string
-	Role    Role
+	Role    serverRole
 	Done    <-chan struct{} // closed when the server is no longer used, which ends its probes
 	Probers *sync.WaitGroup // counts the goroutine that probes
 
@@ -62,7 +62,7 @@ type Options struct {
 // Server is what is known about one server since clients were routed to it. It is safe for concurrent use,
 // and never reads the clock while it holds its mutex.
 type Server struct {
-	opts Options
+	opts serverOptions
 
 	refuses      atomic.Bool  // the last conclusive dial was refused
 	unreachable  atomic.Bool  // the last dial failed
@@ -90,8 +90,8 @@ type Server struct {
 	upAt mono.Time // when it was first seen to accept after being down; 0 for never
 }
 
-// New returns a Server of which nothing is known.
-func New(o Options) *Server { return &Server{opts: o} }
+// newServer returns a Server of which nothing is known.
+func newServer(o serverOptions) *Server { return &Server{opts: o} }
 
 // NotAccepting returns the reason for clients of a server that rejects them with the given error message.
 func (s *Server) NotAccepting(message string) string {
