@@ -12,7 +12,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
@@ -274,7 +273,7 @@ func (c *checker) succeed(ctx context.Context, sent mono.Time) {
 }
 
 // recordPublished makes a check known to the metrics, and logs if it begins or ends the short lease.
-func (c *checker) recordPublished(check lease.Check) {
+func (c *checker) recordPublished(check routing.Check) {
 	previous := c.p.published.Swap(&check)
 	if previous == nil || (previous.Mode == cluster.LeaseShort) == (check.Mode == cluster.LeaseShort) {
 		return
@@ -284,7 +283,7 @@ func (c *checker) recordPublished(check lease.Check) {
 }
 
 // proxyInfo returns the ProxyInfo to publish now.
-func (c *checker) proxyInfo(check lease.Check, generation int64) cluster.ProxyInfo {
+func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.ProxyInfo {
 	p := c.p
 	stats := p.relay.Stats()
 	c.publishedHeld = stats.Held

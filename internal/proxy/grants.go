@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/peer"
-	"stolon/internal/proxy/lease"
+	"stolon/internal/proxy/routing"
 )
 
 // grantTimeout bounds a request for grants. A later response would leave little of the lease.
@@ -43,7 +43,7 @@ func (p *Proxy) requestGrants(ctx context.Context) {
 
 // collectGrants sends the request to the client of each of its grantors, and returns the keepers that
 // have not granted it.
-func (p *Proxy) collectGrants(ctx context.Context, request lease.Request, clients []*peer.Client) (withheld []string) {
+func (p *Proxy) collectGrants(ctx context.Context, request routing.Request, clients []*peer.Client) (withheld []string) {
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
 	defer cancel()
 
@@ -70,7 +70,7 @@ func (p *Proxy) collectGrants(ctx context.Context, request lease.Request, client
 	return withheld
 }
 
-func (p *Proxy) completeRequest(ctx context.Context, request lease.Request, withheld []string) {
+func (p *Proxy) completeRequest(ctx context.Context, request routing.Request, withheld []string) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -89,7 +89,7 @@ type peerClients struct {
 }
 
 // connect returns the clients of the grantors, in their order, and closes all others.
-func (c *peerClients) connect(grantors []lease.Grantor) []*peer.Client {
+func (c *peerClients) connect(grantors []routing.Grantor) []*peer.Client {
 	previous := c.clients
 	c.clients = make(map[cluster.Peer]*peer.Client, len(grantors))
 

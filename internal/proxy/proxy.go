@@ -23,7 +23,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/proxy/lease"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
 	"stolon/internal/store"
@@ -51,14 +50,14 @@ type Proxy struct {
 	wakeDrain     mono.Signal // wakes runDrains
 	wakeHooks     mono.Signal // wakes runHooks
 
-	lastSuccess atomic.Int64                // the mono.Time at which the last successful check was sent
-	published   atomic.Pointer[lease.Check] // by that check; nil before the first
+	lastSuccess atomic.Int64                  // the mono.Time at which the last successful check was sent
+	published   atomic.Pointer[routing.Check] // by that check; nil before the first
 
 	// mu guards the fields below. No goroutine holds it while it waits for the network, so a fence waits
 	// for nothing (doc/protocol.md P5). The clock is read while it is held, and the simulator suspends a
 	// process by blocking in its clock.
 	mu       mono.Mutex
-	lease    *lease.Lease
+	lease    *routing.Lease
 	applied  appliedData
 	listener *listener
 	replicas replicas
@@ -102,7 +101,7 @@ func New(o Options) (*Proxy, error) {
 		wakeHooks:     mono.NewSignal(),
 		requestDue:    mono.NewSignal(),
 		mu:            mono.NewMutex(),
-		lease:         lease.New(o.UID),
+		lease:         routing.NewLease(o.UID),
 		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
 		expired:       true,
 	}
@@ -335,7 +334,7 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	p.applied.current = true
 	p.applied.revision = data.Revision
 
-	before, terms := p.lease.Terms(), lease.TermsOf(data.Value, data.Unusable, p.opts.UID)
+	before, terms := p.lease.Terms(), routing.TermsOf(data.Value, data.Unusable, p.opts.UID)
 	if terms.Data == routing.DataUnusable && before.Data == routing.DataValid {
 		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
 		// applied generation, on condition that the data is unchanged. So a sentinel that elects

@@ -3,7 +3,7 @@
 //
 // Either a check of the store or the grants of all keepers renew the lease. Each has a beginning and a
 // completion, because the time counts from when it was sent. Start with Lease.
-package lease
+package routing
 
 import (
 	"slices"
@@ -60,8 +60,8 @@ type Lease struct {
 	withheld   []string  // the keepers that didn't grant it
 }
 
-// New returns the lease of a proxy that has not read the store.
-func New(proxyUID string) *Lease {
+// NewLease returns the lease of a proxy that has not read the store.
+func NewLease(proxyUID string) *Lease {
 	defaults := TermsOf(nil, nil, proxyUID)
 	return &Lease{proxyUID: proxyUID, interval: defaults.CheckInterval, timeout: defaults.Timeout}
 }

@@ -1,4 +1,4 @@
-package lease
+package routing
 
 import (
 	"slices"
@@ -55,7 +55,7 @@ func request(t *testing.T, l *Lease, sent mono.Time) Request {
 // granted returns a lease that all keepers have granted at 1s, and that a check has renewed at 2s.
 func granted(t *testing.T, edits ...edit) (*Lease, Check) {
 	t.Helper()
-	l := New("p")
+	l := NewLease("p")
 	l.Apply(terms(edits...))
 	check(l, at(1))
 	if r, ok := l.BeginRequest(at(1)); ok {
@@ -112,7 +112,7 @@ func TestModeAndLengthOfAGrantedLease(t *testing.T) {
 }
 
 func TestShortCheckShortensTheLeaseBeforeItIsSent(t *testing.T) {
-	l := New("p")
+	l := NewLease("p")
 	l.Apply(terms())
 	check(l, at(1))
 	l.CompleteRequest(request(t, l, at(1)), nil)

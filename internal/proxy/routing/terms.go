@@ -1,10 +1,9 @@
-package lease
+package routing
 
 import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/proxy/routing"
 )
 
 // maxShortenedTimeout is the default of proxyTimeout. An operator who sets a longer one has asked for
@@ -13,7 +12,7 @@ const maxShortenedTimeout = 15 * time.Second
 
 // Terms are what one version of the cluster data means for the lease.
 type Terms struct {
-	routing.Decision
+	Decision
 	ClusterUID string
 	// MasterPeer is the peer port of the routed DB's keeper. It is zero for a keeper of 0.17.
 	MasterPeer cluster.Peer
@@ -35,8 +34,8 @@ type Grantor struct {
 
 // TermsOf returns the terms for a proxy. The arguments are those of routing.Decide.
 func TermsOf(cd *cluster.ClusterData, unusable error, proxyUID string) Terms {
-	t := Terms{Decision: routing.Decide(cd, unusable, proxyUID), Mode: cluster.LeaseGrantsOff}
-	if t.Data != routing.DataValid {
+	t := Terms{Decision: Decide(cd, unusable, proxyUID), Mode: cluster.LeaseGrantsOff}
+	if t.Data != DataValid {
 		return t
 	}
 	t.ClusterUID = cd.Cluster.UID
