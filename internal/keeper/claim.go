@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql/identity"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
 )
 
@@ -219,5 +219,5 @@ func (k *Keeper) instanceAnswers(ctx context.Context, h holder) bool {
 	ctx, cancel := context.WithTimeout(ctx, claimProbeTimeout)
 	defer cancel()
 	dial := func(ctx context.Context) (net.Conn, error) { return k.opts.Dial(ctx, h.address) }
-	return h.db != "" && identity.Verify(ctx, dial, h.db) == nil
+	return h.db != "" && pgwire.VerifyIdentity(ctx, dial, h.db) == nil
 }

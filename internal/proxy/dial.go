@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/identity"
+	"stolon/internal/postgresql/pgwire"
 )
 
 var errOwnAddress = errors.New("the master's address is this proxy's own; " +
@@ -35,7 +35,7 @@ func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.C
 	}
 	if err := v.verify(ctx); err != nil {
 		_ = conn.Close()
-		if errors.Is(err, postgresql.ErrOtherServer) || errors.Is(err, identity.ErrNotAccepting) {
+		if errors.Is(err, postgresql.ErrOtherServer) || errors.Is(err, pgwire.ErrNotAccepting) {
 			err = errors.Join(err, syscall.ECONNREFUSED) // for the relay the master is down
 		}
 		return nil, err

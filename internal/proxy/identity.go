@@ -13,7 +13,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/identity"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (
@@ -138,5 +138,5 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 
 // identify is identity.Verify for the server at address.
 func identify(ctx context.Context, dial dialFunc, address, db string) error {
-	return identity.Verify(ctx, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) }, db)
+	return pgwire.VerifyIdentity(ctx, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) }, db)
 }

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql/identity"
+	"stolon/internal/postgresql/pgwire"
 )
 
 const (
@@ -131,7 +131,7 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 		case <-ctx.Done():
 			return false
 		case err := <-results:
-			if err == nil || errors.Is(err, identity.ErrNotAccepting) {
+			if err == nil || errors.Is(err, pgwire.ErrNotAccepting) {
 				return true
 			}
 			probed = true
@@ -172,7 +172,7 @@ func (p *Proxy) probeMaster(ctx context.Context, master server) error {
 	}
 
 	err = identify(ctx, p.dialer.Dial, master.address, master.db)
-	if !errors.Is(err, identity.ErrAmbiguous) || master.keeper.IsZero() {
+	if !errors.Is(err, pgwire.ErrAmbiguous) || master.keeper.IsZero() {
 		return err
 	}
 	conn, err := p.opts.DialPeer(ctx, master.keeperAtSameIP())

@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/netutil"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/identity"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/wal"
 )
@@ -66,9 +65,9 @@ func (c *Client) OpenPeerSession(
 	probeCtx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	dial := func(ctx context.Context) (net.Conn, error) { return e.dial(ctx, e.config.Host) }
-	err = identity.Verify(probeCtx, dial, dbUID)
+	err = pgwire.VerifyIdentity(probeCtx, dial, dbUID)
 	// A master that admits no users admits the superuser, whose login refuses to send a cleartext password.
-	if err != nil && !errors.Is(err, identity.ErrAmbiguous) {
+	if err != nil && !errors.Is(err, pgwire.ErrAmbiguous) {
 		return nil, fmt.Errorf("identify the server: %w", err)
 	}
 

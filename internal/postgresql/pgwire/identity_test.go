@@ -1,4 +1,4 @@
-package identity
+package pgwire
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgwire"
 )
 
 func TestVerifyDistinguishesOtherServersFromUnavailableOnes(t *testing.T) {
@@ -20,8 +19,8 @@ func TestVerifyDistinguishesOtherServersFromUnavailableOnes(t *testing.T) {
 		trust     = "R\x00\x00\x00\x08\x00\x00\x00\x00"
 		noFork    = "Ecould not fork new process for connection\n\x00"
 	)
-	noEntry := string(pgwire.FatalError(pgwire.InvalidAuthorization, "no entry"))
-	full := string(pgwire.FatalError(pgwire.TooManyConnections, "too many"))
+	noEntry := string(FatalError(InvalidAuthorization, "no entry"))
+	full := string(FatalError(TooManyConnections, "too many"))
 	unknown := errors.New("any other error")
 
 	for name, test := range map[string]struct {
@@ -38,12 +37,12 @@ func TestVerifyDistinguishesOtherServersFromUnavailableOnes(t *testing.T) {
 		"failed fork":      {noFork, noFork, unknown},
 		"no response":      {"", "", unknown},
 	} {
-		err := Verify(t.Context(), func(context.Context) (net.Conn, error) {
+		err := VerifyIdentity(t.Context(), func(context.Context) (net.Conn, error) {
 			conn, server := net.Pipe()
 			go func() {
 				defer server.Close()
 				response := test.control
-				if startup, _ := pgwire.ReadPacket(server); strings.Contains(string(startup), conf.IdentityDatabase("db1")) {
+				if startup, _ := ReadPacket(server); strings.Contains(string(startup), conf.IdentityDatabase("db1")) {
 					response = test.probe
 				}
 				_, _ = io.WriteString(server, response)

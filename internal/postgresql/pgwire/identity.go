@@ -1,5 +1,5 @@
 // Package identity checks, without credentials, that the server at an address holds a given DB (doc/protocol.md P12).
-package identity
+package pgwire
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgwire"
 )
 
 var (
@@ -21,14 +20,14 @@ var (
 	ErrAmbiguous = errors.New("the server admits no users, or is another one")
 )
 
-// Verify returns nil if the server that dial connects to has the pg_hba.conf of the DB: it asks a probe for a
+// VerifyIdentity returns nil if the server that dial connects to has the pg_hba.conf of the DB: it asks a probe for a
 // cleartext password for the DB's conf.IdentityDatabase, but not a control probe for another database. The server
 // logs neither. The error is postgresql.ErrOtherServer only if it is certainly another one.
-func Verify(ctx context.Context, dial func(context.Context) (net.Conn, error), dbUID string) error {
+func VerifyIdentity(ctx context.Context, dial func(context.Context) (net.Conn, error), dbUID string) error {
 	var control error
 	var probes sync.WaitGroup
-	probes.Go(func() { control = probe(ctx, dial, conf.Prober, false) })
-	err := probe(ctx, dial, conf.IdentityDatabase(dbUID), true)
+	probes.Go(func() { control = probeIdentity(ctx, dial, conf.Prober, false) })
+	err := probeIdentity(ctx, dial, conf.IdentityDatabase(dbUID), true)
 	probes.Wait()
 
 	switch {
@@ -40,9 +39,9 @@ func Verify(ctx context.Context, dial func(context.Context) (net.Conn, error), d
 	return control
 }
 
-// probe sends a startup packet, and returns nil if the server begins an authentication that is, or is not, by
+// probeIdentity sends a startup packet, and returns nil if the server begins an authentication that is, or is not, by
 // a cleartext password.
-func probe(ctx context.Context, dial func(context.Context) (net.Conn, error), database string, cleartext bool) error {
+func probeIdentity(ctx context.Context, dial func(context.Context) (net.Conn, error), database string, cleartext bool) error {
 	conn, err := dial(ctx)
 	if err != nil {
 		return err
@@ -50,19 +49,19 @@ func probe(ctx context.Context, dial func(context.Context) (net.Conn, error), da
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
-	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, database)); err != nil {
+	if _, err := conn.Write(StartupPacket(conf.Prober, database)); err != nil {
 		return fmt.Errorf("send a probe: %w", err)
 	}
-	data, err := pgwire.ReadResponse(conn)
+	data, err := ReadResponse(conn)
 
-	switch response, message := pgwire.ClassifyResponse(data); {
-	case response == pgwire.ResponseIncomplete:
+	switch response, message := ClassifyResponse(data); {
+	case response == ResponseIncomplete:
 		return errors.Join(errors.New("incomplete response to a probe"), err)
-	case response == pgwire.ResponseUnavailable, response == pgwire.ResponseTooManyClients:
+	case response == ResponseUnavailable, response == ResponseTooManyClients:
 		return fmt.Errorf("%w: %s", ErrNotAccepting, message)
-	case data[0] == 'E' && response != pgwire.ResponseRejected: // such as a failed fork
+	case data[0] == 'E' && response != ResponseRejected: // such as a failed fork
 		return fmt.Errorf("error in response to a probe: %q", message)
-	case data[0] != 'R', pgwire.RequestsCleartextPassword(conn, data) != cleartext:
+	case data[0] != 'R', RequestsCleartextPassword(conn, data) != cleartext:
 		return postgresql.ErrOtherServer
 	}
 	return nil
