@@ -96,7 +96,7 @@ linters:
           deny:
             - {pkg: go.etcd.io/etcd, desc: use internal/store}
         consul:
-          files: [$all, "!$test", "!**/tests/**", "!**/internal/**/consul/**"]
+          files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/consul/**", "!**/internal/register/**"]
           deny:
             - {pkg: github.com/hashicorp, desc: use internal/store}
         kubernetes:

@@ -1,4 +1,3 @@
-// Package systemd reports a daemon's readiness and liveness to the service manager, as sd_notify(3) does.
 package daemon
 
 import (

@@ -1,7 +1,3 @@
-// Package surroundings watches what a daemon depends on and can't repair: the expiry of its certificates, and
-// the members of the store. The daemon publishes the result for "stolonctl status".
-//
-// Start with Watcher.
 package health
 
 import (

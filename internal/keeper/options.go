@@ -89,7 +89,7 @@ type Options struct {
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
 	// Files are those in DataDir.
 	Files statefile.Files
-	// Dial opens a TCP connection. The default is tcpdial.Dial.
+	// Dial opens a TCP connection. The default is netutil.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Prober and DialPeer reach the master and its keeper; see masterwatch.Options. Either may be nil.
 	Prober   masterwatch.Prober

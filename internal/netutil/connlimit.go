@@ -1,7 +1,5 @@
-// Package connlimit bounds the number of connections to a port that anybody can reach.
-//
-// It evicts an old connection instead of refusing the new one, so that a client that
-// opens many connections can't lock the others out.
+// Package netutil limits the connections to a port that anybody can reach (ConnLimiter), and opens TCP
+// connections for callers to which a refusal is evidence (Dial).
 package netutil
 
 import (
@@ -12,6 +10,9 @@ import (
 )
 
 // ConnLimiter tracks the open connections of one listener. It is safe for concurrent use.
+//
+// It evicts an old connection instead of refusing the new one, so that a client that opens many
+// connections can't lock the others out.
 type ConnLimiter struct {
 	limit int
 	evict func(net.Conn)
@@ -26,7 +27,7 @@ type limitedConn struct {
 	busy bool
 }
 
-// NewConnLimiter returns a Limiter of at most limit connections. evict must close the connection without blocking.
+// NewConnLimiter allows at most limit connections. evict must close the connection without blocking.
 func NewConnLimiter(limit int, evict func(net.Conn)) *ConnLimiter {
 	return &ConnLimiter{limit: limit, evict: evict}
 }

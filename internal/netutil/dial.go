@@ -1,4 +1,3 @@
-// Package tcpdial opens TCP connections for callers to which a refusal is evidence.
 package netutil
 
 import (

@@ -43,7 +43,9 @@ func (p *Proxy) requestGrants(ctx context.Context) {
 
 // collectGrants sends the request to the client of each of its grantors, and returns the keepers that
 // have not granted it.
-func (p *Proxy) collectGrants(ctx context.Context, request routing.Request, clients []*peer.Client) (withheld []string) {
+func (p *Proxy) collectGrants(
+	ctx context.Context, request routing.Request, clients []*peer.Client,
+) (withheld []string) {
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
 	defer cancel()
 

@@ -1,4 +1,3 @@
-// Package consul registers services with a Consul agent.
 package register
 
 import (

@@ -1,5 +1,5 @@
-// Package register mirrors the healthy DBs of a cluster into a service catalog, for clients that only read. It decides
-// what to register; package consul accesses the catalog. It never writes to the cluster's store.
+// Package register mirrors the healthy DBs of a cluster into a service catalog, for clients that only read. The catalog
+// is a ConsulAgent. It never writes to the cluster's store.
 //
 // Start with Run. Desired and Compare are pure. Messages are as in stolon 0.17.
 package register

@@ -1,5 +1,3 @@
-// Package text renders the results of package status for terminals, and as YAML. It is pure. Text that
-// comes from the store is escaped, so that it can't send control sequences to a terminal.
 package status
 
 import (

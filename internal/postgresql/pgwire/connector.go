@@ -1,8 +1,3 @@
-// Package pgauth adds libpq's require_auth to lib/pq, which answers any authentication request and
-// accepts a server that makes none. A guard below the driver checks the server's messages before
-// the driver sees them. The guard must sit above TLS, so this package negotiates that too.
-//
-// Start with Connector.
 package pgwire
 
 import (

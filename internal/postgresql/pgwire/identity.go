@@ -1,4 +1,3 @@
-// Package identity checks, without credentials, that the server at an address holds a given DB (doc/protocol.md P12).
 package pgwire
 
 import (
@@ -41,7 +40,9 @@ func VerifyIdentity(ctx context.Context, dial func(context.Context) (net.Conn, e
 
 // probeIdentity sends a startup packet, and returns nil if the server begins an authentication that is, or is not, by
 // a cleartext password.
-func probeIdentity(ctx context.Context, dial func(context.Context) (net.Conn, error), database string, cleartext bool) error {
+func probeIdentity(
+	ctx context.Context, dial func(context.Context) (net.Conn, error), database string, cleartext bool,
+) error {
 	conn, err := dial(ctx)
 	if err != nil {
 		return err

@@ -1,7 +1,9 @@
-// Package proc finds, watches and signals the processes of a PostgreSQL server. Processes are
-// referred to by pidfd, so a reused process ID is never mistaken for one of them.
+// Package proc deals with the processes of the local PostgreSQL installation.
 //
-// Start with Tracker, which knows the processes of one data directory.
+// Tracker finds, watches and signals the processes of one data directory. It refers to them by pidfd, so a reused
+// process ID is never mistaken for one of them. Runner runs PostgreSQL's utilities and the user's shell commands,
+// with a controlled environment and without exposing secrets. SocketLayout knows where the server listens, and
+// connects to it without trusting whoever else may listen there.
 package proc
 
 import (

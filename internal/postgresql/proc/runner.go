@@ -1,5 +1,3 @@
-// Package program runs PostgreSQL's utilities and the user's shell commands, with a controlled
-// environment and without exposing secrets. Start with Runner.
 package proc
 
 import (

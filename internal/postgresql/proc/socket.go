@@ -1,8 +1,3 @@
-// Package socket knows where the local server listens, and connects to it without trusting whoever
-// else may listen there.
-//
-// The server has a socket in a private directory, for the keeper, and one in each directory of
-// Options.SocketDir, for clients. Start with Layout.
 package proc
 
 import (

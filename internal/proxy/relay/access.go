@@ -1,4 +1,3 @@
-// Package access decides which clients a proxy admits: by their address, and by the number of connections.
 package relay
 
 import (

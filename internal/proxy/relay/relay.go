@@ -4,8 +4,10 @@
 // Start with Relay. The other files follow a client's connection:
 //
 //	accept.go     admitting or refusing it
+//	access.go     the limits by address and by number of connections
 //	client.go     a client before the server's first response, which has a goroutine
 //	target.go     choosing a server
+//	server.go     whether a server accepts clients; probe.go asks one that didn't
 //	hold.go       holding clients while there is no usable server
 //	handshake.go  the startup packet and the first response
 //	session.go    the states of a session

@@ -1,10 +1,3 @@
-// Package backend tracks whether a PostgreSQL server accepts clients, so that the relay can hold them
-// instead of passing on an error. It learns from the relay's connections, and probes while the server
-// is unhealthy. Nothing here affects safety.
-//
-// A server that is starting or shutting down accepts connections but rejects every client (57P03).
-// A master that waits for its synchronous standbys rejects users through pg_hba.conf
-// (doc/protocol.md K10), which a probe can detect.
 package relay
 
 import (
@@ -61,6 +54,10 @@ type serverOptions struct {
 
 // Server is what is known about one server since clients were routed to it. It is safe for concurrent use,
 // and never reads the clock while it holds its mutex.
+//
+// A server that is starting or shutting down accepts connections but rejects every client (57P03).
+// A master that waits for its synchronous standbys rejects users through pg_hba.conf
+// (doc/protocol.md K10), which a probe can detect. Nothing here affects safety.
 type Server struct {
 	opts serverOptions
 

@@ -1,8 +1,3 @@
-// Package lease decides until when a proxy may forward clients (doc/protocol.md L1 to L3). It is pure,
-// and tests/model checks its rules.
-//
-// Either a check of the store or the grants of all keepers renew the lease. Each has a beginning and a
-// completion, because the time counts from when it was sent. Start with Lease.
 package routing
 
 import (

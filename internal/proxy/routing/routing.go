@@ -1,5 +1,8 @@
-// Package routing decides, from the cluster data, where a proxy forwards clients and what it
-// publishes in its ProxyInfo. It is pure.
+// Package routing decides where a proxy forwards clients (Decide), and until when (Lease, doc/protocol.md L1 to L3).
+// It is pure, and tests/model checks the rules of the lease.
+//
+// Either a check of the store or the grants of all keepers renew the lease. Each has a beginning and a
+// completion, because the time counts from when it was sent.
 package routing
 
 import (

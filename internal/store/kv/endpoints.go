@@ -1,5 +1,3 @@
-// Package connconfig parses --store-endpoints and the TLS and password flags, which mean the same for every backend. It
-// opens no connection.
 package kv
 
 import (

@@ -1,6 +1,6 @@
 // Package kv defines the key-value store below package store: keys, transactions, leases, watches and
 // the leader election. Start with Backend. Each implementation is a package below this one and must
-// pass kvtest.Run.
+// pass kvtest.Run. The endpoints, TLS files and password mean the same for every backend, and are parsed here.
 //
 // Only package store, the wiring of the programs and tests import it.
 package kv

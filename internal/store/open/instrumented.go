@@ -1,4 +1,3 @@
-// Package instrumented adds Prometheus metrics to a kv.Backend.
 package open
 
 import (
@@ -91,7 +90,8 @@ func (b instrumentedBackend) Grant(ctx context.Context, ttl time.Duration) (kv.L
 	return &instrumentedLease{granted, b}, nil
 }
 
-// instrumentedLease measures renewals. While the store is unreachable, they are the only requests of keepers and proxies.
+// instrumentedLease measures renewals. While the store is unreachable, they are the only requests
+// of keepers and proxies.
 type instrumentedLease struct {
 	kv.Lease
 	b instrumentedBackend
