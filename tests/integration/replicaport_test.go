@@ -155,12 +155,13 @@ func TestProxyLimitsAndLogsClientsAndShutsDownGracefully(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	proxy := c.Proxies[0]
 	url := restartWithHTTP(t, proxy,
-		"--allowed-networks=127.0.0.1", "--max-connections=2", "--log-connections=true", "--shutdown-timeout=1h")
+		"--allowed-networks=127.0.0.1", "--max-connections-per-source=1",
+		"--log-connections=true", "--shutdown-timeout=1h")
 
 	session := pinSession(t, proxy.SQL())
 	proxy.WantLog(`"source": "127.0.0.1:` + session.value(t, "inet_client_port()"))
 	if err := proxy.SQL().Connect(waitTimeout); err == nil || !strings.Contains(err.Error(), "too many clients from") {
-		t.Errorf("a source that wants the last slot gets %v, want an error", err)
+		t.Errorf("a source above its limit gets %v, want an error", err)
 	}
 
 	if err := unix.Kill(proxy.PID(), unix.SIGTERM); err != nil {
