@@ -22,7 +22,6 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/pgconfig"
-	"stolon/internal/keeper/stages"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -112,7 +111,7 @@ type Monitor struct {
 	report    Report
 	sync      syncTracker
 	followers followerTracker
-	stages    stages.Tracker
+	stages    stageTracker
 	probed    probeResult
 	progress  progressTracker
 	archive   archiveTracker
@@ -218,7 +217,7 @@ func (m *Monitor) record(r *Report, listEpoch int) {
 	r.Flushed = m.followers.flushed(r.Sample)
 
 	if m.report.DataDir.PID != r.DataDir.PID {
-		m.stages = stages.Tracker{}
+		m.stages = stageTracker{}
 	}
 	if r.Sample != nil {
 		m.stages, r.Stages = m.stages.Observe(r.Sample, r.At)

@@ -1,4 +1,4 @@
-package stages
+package monitor
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ type sample = postgresql.Sample
 
 // run observes one sample per second, from second 0 to second last, and returns the final stages.
 func run(last int, at func(second int) sample) (stages cluster.Stages) {
-	var tracker Tracker
+	var tracker stageTracker
 	for second := range last + 1 {
 		s := at(second)
 		tracker, stages = tracker.Observe(&s, mono.Time(1).Add(time.Duration(second)*time.Second))

@@ -3,7 +3,7 @@
 //
 // Start with Tracker.Observe. readings.go says what work and progress are for each stage; the rest is the
 // same for all of them.
-package stages
+package monitor
 
 import (
 	"time"
@@ -13,23 +13,23 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// Tracker is what is remembered of earlier samples of one postmaster. The zero value has seen none.
-type Tracker struct {
+// stageTracker is what is remembered of earlier samples of one postmaster. The zero value has seen none.
+type stageTracker struct {
 	at      mono.Time // of the last sample
-	history map[identity]history
+	history map[stageID]stageHistory
 	// commitWait is how long the oldest commit had waited for a standby, as far as the samples prove that.
 	commitWait time.Duration
 	hadWaiters bool
 }
 
-// identity distinguishes the stages of an instance. A new WAL sender starts a new StageFlush.
-type identity struct {
+// stageID distinguishes the stages of an instance. A new WAL sender starts a new StageFlush.
+type stageID struct {
 	kind      cluster.StageKind
 	senderPID int
 }
 
-// history is the past of one stage.
-type history struct {
+// stageHistory is the past of one stage.
+type stageHistory struct {
 	position   uint64
 	busy       bool
 	advancedAt mono.Time // or when the stage got work
@@ -41,16 +41,16 @@ type history struct {
 }
 
 // Observe returns the tracker after a sample that was taken at now, and the stages to publish.
-func (t Tracker) Observe(s *postgresql.Sample, now mono.Time) (Tracker, cluster.Stages) {
-	next := Tracker{at: now, history: map[identity]history{}, hadWaiters: s.CommitWait > 0}
+func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker, cluster.Stages) {
+	next := stageTracker{at: now, history: map[stageID]stageHistory{}, hadWaiters: s.CommitWait > 0}
 	if t.hadWaiters {
 		// CommitWait includes the time for which the statement ran before its commit.
 		next.commitWait = min(s.CommitWait, t.commitWait+now.Sub(t.at))
 	}
 
 	var stages cluster.Stages
-	for _, r := range readings(s, next.commitWait) {
-		id := identity{kind: r.stage.Kind, senderPID: r.senderPID}
+	for _, r := range stageReadings(s, next.commitWait) {
+		id := stageID{kind: r.stage.Kind, senderPID: r.senderPID}
 		h, stage := t.history[id].update(r, now)
 		next.history[id] = h
 		if r.busy || stage.State != cluster.Steady {
@@ -62,7 +62,7 @@ func (t Tracker) Observe(s *postgresql.Sample, now mono.Time) (Tracker, cluster.
 
 // update returns the history after a reading, and the measurement. Time counts from the first sample that
 // shows work, because the work may have arrived just before it.
-func (h history) update(r reading, now mono.Time) (history, cluster.Stage) {
+func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, cluster.Stage) {
 	if !h.busy || r.position < h.position {
 		h.busySince, h.busyFrom = now, r.position
 	}

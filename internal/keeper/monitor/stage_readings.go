@@ -1,4 +1,4 @@
-package stages
+package monitor
 
 import (
 	"cmp"
@@ -15,34 +15,34 @@ import (
 const maxPartialRecord = 1 << 20
 
 // A reading is what one sample shows of a stage.
-type reading struct {
+type stageReading struct {
 	stage     cluster.Stage // without State and Rate
 	senderPID int           // of a StageFlush
 	busy      bool          // the stage has work
 	position  uint64        // in bytes; it changes when the stage advances
 }
 
-// readings returns the stages that the instance has in its role, in the order in which WAL passes them.
-func readings(s *postgresql.Sample, commitWait time.Duration) []reading {
+// stageReadings returns the stages that the instance has in its role, in the order in which WAL passes them.
+func stageReadings(s *postgresql.Sample, commitWait time.Duration) []stageReading {
 	if !s.Primary && s.ArchiveMode == "always" {
-		return []reading{receive(s), replay(s), archive(s)}
+		return []stageReading{receiveStage(s), replayStage(s), archiveStage(s)}
 	}
 	if !s.Primary {
-		return []reading{receive(s), replay(s)}
+		return []stageReading{receiveStage(s), replayStage(s)}
 	}
 
-	all := []reading{commit(s, commitWait)}
+	all := []stageReading{commitStage(s, commitWait)}
 	for _, row := range s.Standbys {
 		if uid, ours := conf.DBUID(row.Slot); ours && row.ApplicationName == conf.ApplicationName(uid) {
-			all = append(all, flush(s, uid, row))
+			all = append(all, flushStage(s, uid, row))
 		}
 	}
-	return append(all, archive(s))
+	return append(all, archiveStage(s))
 }
 
-// commit is busy if a commit waits, or would wait if a client made one.
-func commit(s *postgresql.Sample, commitWait time.Duration) reading {
-	r := reading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
+// commitStage is busy if a commit waits, or would wait if a client made one.
+func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
+	r := stageReading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
 	switch slowest, confirmed := slowestSyncStandby(s); {
 	case s.Wraparound:
 		r.stage.Cause = cluster.Wraparound
@@ -80,8 +80,8 @@ func slowestSyncStandby(s *postgresql.Sample) (dbUID string, confirmed wal.LSN) 
 	return dbUID, confirmed
 }
 
-func flush(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) reading {
-	return reading{
+func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) stageReading {
+	return stageReading{
 		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: distance(row.Flush, s.Position)},
 		senderPID: row.PID,
 		busy:      row.Flush < s.Position,
@@ -89,9 +89,9 @@ func flush(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) re
 	}
 }
 
-// receive is busy while the standby should be streaming and isn't, or waits for restore_command. Its backlog is
+// receiveStage is busy while the standby should be streaming and isn't, or waits for restore_command. Its backlog is
 // unknown then.
-func receive(s *postgresql.Sample) reading {
+func receiveStage(s *postgresql.Sample) stageReading {
 	expectsWAL := s.FileParameters["primary_conninfo"] != "" || s.ReplayWait == cluster.WaitsForCommand
 	waits := expectsWAL && !s.ReceiverUp
 	stage := cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream}
@@ -99,19 +99,19 @@ func receive(s *postgresql.Sample) reading {
 		// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
 		stage.Cause, stage.Command = cmp.Or(s.ReplayWait, stage.Cause), s.ReplayCommand
 	}
-	return reading{stage: stage, busy: waits || s.ReceiverSilent, position: uint64(s.Position)}
+	return stageReading{stage: stage, busy: waits || s.ReceiverSilent, position: uint64(s.Position)}
 }
 
-func replay(s *postgresql.Sample) reading {
+func replayStage(s *postgresql.Sample) stageReading {
 	backlog := distance(s.Replayed, s.Position)
-	return reading{
+	return stageReading{
 		stage:    cluster.Stage{Kind: cluster.StageReplay, Backlog: backlog, Cause: s.ReplayWait, Command: s.ReplayCommand},
 		busy:     backlog > maxPartialRecord || (backlog > 0 && !s.AwaitsWAL),
 		position: uint64(s.Replayed),
 	}
 }
 
-func archive(s *postgresql.Sample) reading {
+func archiveStage(s *postgresql.Sample) stageReading {
 	stage := cluster.Stage{
 		Kind:    cluster.StageArchive,
 		Backlog: uint64(s.Unarchived) * s.SegmentSize,
@@ -125,7 +125,7 @@ func archive(s *postgresql.Sample) reading {
 	if s.ArchivingFails {
 		stage.Cause = cluster.CommandFails
 	}
-	return reading{stage: stage, busy: s.Unarchived > 0 && s.ArchiveMode != "off", position: s.Archived * s.SegmentSize}
+	return stageReading{stage: stage, busy: s.Unarchived > 0 && s.ArchiveMode != "off", position: s.Archived * s.SegmentSize}
 }
 
 // distance returns the bytes of WAL between two positions, or 0 if from is the later one.
