@@ -13,7 +13,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/diskhealth"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -42,7 +41,7 @@ type Disks struct {
 	mu           sync.Mutex // guards what follows
 	current      string     // the disk that is being measured
 	currentSince mono.Time
-	health       map[string]diskhealth.Health // by path; replaced, never modified
+	health       map[string]diskHealth // by path; replaced, never modified
 	volumes      []cluster.Volume
 }
 
@@ -121,7 +120,7 @@ func (d *Disks) recordMeasurement(m measurement) {
 		d.transitions.Logger.Debug("some disks could not be measured", zap.Error(m.err))
 	}
 	settings := d.reader.View().Settings()
-	health := map[string]diskhealth.Health{}
+	health := map[string]diskHealth{}
 	var volumes []cluster.Volume
 
 	d.metrics.free.Reset()
@@ -129,7 +128,7 @@ func (d *Disks) recordMeasurement(m measurement) {
 	for _, disk := range m.disks {
 		state := disk.WriteFailure
 		if state == "" {
-			state = diskhealth.Classify(disk.Volume, settings)
+			state = classifyDisk(disk.Volume, settings)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
 		health[disk.Path] = d.health[disk.Path].Next(state)
@@ -150,7 +149,7 @@ func (d *Disks) detectHang() {
 		return
 	}
 
-	health := map[string]diskhealth.Health{}
+	health := map[string]diskHealth{}
 	maps.Copy(health, d.health)
 	health[path] = health[path].Next(cluster.DiskStalled)
 	d.update(health, d.volumes)
@@ -158,7 +157,7 @@ func (d *Disks) detectHang() {
 
 // update replaces the state of all disks, and reports the changes. Only Run calls it, so Run may read
 // that state without the lock.
-func (d *Disks) update(health map[string]diskhealth.Health, volumes []cluster.Volume) {
+func (d *Disks) update(health map[string]diskHealth, volumes []cluster.Volume) {
 	d.mu.Lock()
 	previous := d.health
 	d.health, d.volumes = health, volumes
@@ -180,7 +179,7 @@ func (d *Disks) update(health map[string]diskhealth.Health, volumes []cluster.Vo
 	}
 }
 
-func degradedDisks(health map[string]diskhealth.Health) []cluster.DegradedDisk {
+func degradedDisks(health map[string]diskHealth) []cluster.DegradedDisk {
 	var degraded []cluster.DegradedDisk
 	for _, path := range slices.Sorted(maps.Keys(health)) {
 		if state := health[path].State; state != "" {

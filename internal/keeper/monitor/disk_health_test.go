@@ -1,4 +1,4 @@
-package diskhealth
+package monitor
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ func TestDiskIsDegradedByConsecutiveBadMeasurements(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			var health Health
+			var health diskHealth
 			var states []string
 			for _, m := range strings.Fields(tt.measurements) {
 				health = health.Next(cluster.DiskState(strings.Trim(m, "-")))
@@ -51,7 +51,7 @@ func TestClassify(t *testing.T) {
 		{"unknown size", cluster.Volume{}, defaults, ""},
 	}
 	for _, tt := range tests {
-		if got := Classify(tt.volume, tt.settings); got != tt.want {
+		if got := classifyDisk(tt.volume, tt.settings); got != tt.want {
 			t.Errorf("%s: Classify = %q, want %q", tt.name, got, tt.want)
 		}
 	}

@@ -1,6 +1,6 @@
 // Package diskhealth derives the health of a disk from periodic measurements. It is pure;
 // package monitor takes the measurements.
-package diskhealth
+package monitor
 
 import "stolon/internal/cluster"
 
@@ -11,8 +11,8 @@ const (
 	successThreshold = 12
 )
 
-// Health is the state of a disk according to all of its measurements. The zero value is a healthy disk.
-type Health struct {
+// diskHealth is the state of a disk according to all of its measurements. The zero value is a healthy disk.
+type diskHealth struct {
 	State     cluster.DiskState
 	failures  int
 	successes int
@@ -20,7 +20,7 @@ type Health struct {
 
 // Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades
 // the disk at once, because it has already lasted long, and only until a write returns.
-func (h Health) Next(measured cluster.DiskState) Health {
+func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0
 		h.successes++
@@ -38,8 +38,8 @@ func (h Health) Next(measured cluster.DiskState) Health {
 	return h
 }
 
-// Classify returns the result of one measurement whose write succeeded; "" is a good one.
-func Classify(v cluster.Volume, settings cluster.Settings) cluster.DiskState {
+// classifyDisk returns the result of one measurement whose write succeeded; "" is a good one.
+func classifyDisk(v cluster.Volume, settings cluster.Settings) cluster.DiskState {
 	if v.Free < v.Total/100*uint64(settings.MinFreeDiskSpace) {
 		return cluster.DiskFull
 	}
