@@ -22,7 +22,6 @@ import (
 	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/timelines"
@@ -47,7 +46,7 @@ type Keeper struct {
 	monitor     *monitor.Monitor
 	disks       *monitor.Disks
 	masterWatch *masterwatch.Watcher
-	publisher   *publish.Publisher
+	publisher   *clusterview.Publisher
 	credentials *credentials.Manager
 	timelines   *timelines.Registry
 	lostWAL     *lostwal.Detector
@@ -174,7 +173,7 @@ func (k *Keeper) createComponents() (err error) {
 		Sampled:       k.wakeMasterWatch,
 		OnProbe:       func() { k.conditions.activity.updateHealth() },
 	}, stored.Promotion.Created)
-	k.publisher = publish.New(publish.Options{
+	k.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
 		Transitions:   k.transitions,
 		Cluster:       k.reader,
 		Store:         o.Store,

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/provision"
-	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -61,7 +60,7 @@ type reconciler struct {
 
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
-	publisher   *publish.Publisher
+	publisher   *clusterview.Publisher
 	stored      *statefile.Store
 	credentials *credentials.Manager
 	timelines   *timelines.Registry

@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/publish"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -25,7 +24,7 @@ type Options struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
 	Saved       *statefile.Store
-	Publisher   *publish.Publisher
+	Publisher   *clusterview.Publisher
 	Published   mono.Signal // notified after each publication
 	// HasWALUpTo is datadir.Dir.HasWALUpTo.
 	HasWALUpTo func(ctx context.Context, position wal.LSN) (bool, error)

@@ -1,6 +1,6 @@
 // Package publish writes a keeper's info to the store. The info is the keeper's heartbeat.
 // Start with Publisher.Run.
-package publish
+package clusterview
 
 import (
 	"bytes"
@@ -17,7 +17,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/keeper/clusterview"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/store"
@@ -32,10 +31,10 @@ const (
 	conflictTimeout = time.Second
 )
 
-// Options configures a Publisher.
-type Options struct {
+// PublisherOptions configures a Publisher.
+type PublisherOptions struct {
 	Transitions *log.Transitions
-	Cluster     *clusterview.Reader
+	Cluster     *Reader
 	Store       *store.Client
 	Liveness    *health.Loop // reports that Run is making progress
 
@@ -58,7 +57,7 @@ type Options struct {
 
 // Publisher publishes the info of one keeper. It is safe for concurrent use.
 type Publisher struct {
-	opts      Options
+	opts      PublisherOptions
 	log       *log.Transitions
 	heartbeat *store.Heartbeat
 
@@ -76,8 +75,8 @@ type Publication struct {
 	Revision int64
 }
 
-// New returns a Publisher that has published nothing yet.
-func New(o Options) *Publisher {
+// NewPublisher returns a Publisher that has published nothing yet.
+func NewPublisher(o PublisherOptions) *Publisher {
 	return &Publisher{
 		opts:       o,
 		log:        o.Transitions,
@@ -262,7 +261,7 @@ func (p *Publisher) stamp(info *cluster.KeeperInfo) {
 }
 
 // refresh reads everything that may have caused a conflict of a write that was based on view.
-func (p *Publisher) refresh(ctx context.Context, view clusterview.View) error {
+func (p *Publisher) refresh(ctx context.Context, view View) error {
 	var reads errgroup.Group
 	reads.Go(func() error {
 		if err := p.opts.Cluster.ReadClusterData(ctx); err != nil || view.PauseID() == "" {
