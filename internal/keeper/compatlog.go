@@ -9,10 +9,10 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 )
 
 // compatLogger logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
@@ -60,7 +60,7 @@ func stateLines(s status, bootUUID string) []stateLine {
 
 	// A replaced master keeps its role in the cluster data until its DB is removed. It runs as a standby, and scripts
 	// must not find two masters.
-	isMaster := pgconfig.ModeOf(cd, db) == pgconfig.Primary
+	isMaster := conf.ModeOf(cd, db) == conf.Primary
 	requested, reached := stateLine{code: event.MasterRoleRequested}, stateLine{code: event.AlreadyMaster}
 	if !isMaster {
 		requested, reached = stateLine{event.StandbyRoleRequested, followedUID(db)}, stateLine{code: event.AlreadyStandby}
@@ -123,7 +123,7 @@ func (c *compatLogger) write(line stateLine) {
 }
 
 // logReload logs a reload that is about to begin.
-func (c *compatLogger) logReload(applied *pgconfig.Applied, step reconcile.Reload, plan reconcile.ReloadPlan) {
+func (c *compatLogger) logReload(applied *conf.Applied, step reconcile.Reload, plan reconcile.ReloadPlan) {
 	switch {
 	case plan.AdmitsUsers:
 		c.log.Info("admitting users")

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -144,7 +143,7 @@ func (f *fake) setAside(note string) (name string) {
 func (f *fake) configured() {
 	f.sample.Primary = !f.dataDir.StandbySignal
 	f.sample.AtEnd = f.dataDir.StandbySignal
-	f.sample.SyncNames = f.config.Parameters[pgconfig.SyncStandbyNames]
+	f.sample.SyncNames = f.config.Parameters[conf.SyncStandbyNames]
 	f.sample.FileParameters = maps.Clone(f.config.Parameters)
 	f.sample.ReceiverUp = false
 	if r := f.config.Recovery; r != nil {
@@ -375,7 +374,7 @@ func (f fakeClient) ProbeConnection(ctx context.Context) error {
 func (f fakeClient) Show(_ context.Context, name string) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if name == pgconfig.SyncStandbyNames && f.staleShows > 0 {
+	if name == conf.SyncStandbyNames && f.staleShows > 0 {
 		f.staleShows--
 		return "", nil
 	}

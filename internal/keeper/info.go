@@ -6,7 +6,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
@@ -137,7 +136,7 @@ func hasPublishableSample(s status, now mono.Time) bool {
 		return false
 	}
 
-	if db := s.cluster.DB(); report.AwaitsSnapshot() && db != nil && pgconfig.FollowsExternal(db) {
+	if db := s.cluster.DB(); report.AwaitsSnapshot() && db != nil && conf.FollowsExternal(db) {
 		return false // the master of a standby cluster must accept clients
 	}
 
@@ -176,7 +175,7 @@ func addSample(st *cluster.PostgresState, s status) {
 
 	var desired map[string]string
 	if db := s.cluster.DB(); db != nil {
-		desired = pgconfig.DesiredParameters(db, s.stored.DB.InitParametersOf(db.UID))
+		desired = conf.DesiredParameters(db, s.stored.DB.InitParametersOf(db.UID))
 		st.Reverted = len(s.reconciler.Rollouts.Reverted(db)) > 0
 	}
 	st.PGParameters = conf.Reported(sample.FileParameters, desired)

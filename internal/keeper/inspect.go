@@ -11,7 +11,6 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -28,11 +27,11 @@ type stoppedDataDirectory interface {
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 }
 
-func setupOf(o Options, manager *credentials.Manager) pgconfig.Setup {
+func setupOf(o Options, manager *credentials.Manager) conf.Setup {
 	hbaLogin := func(l credentials.Login) conf.HBALogin {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
-	return pgconfig.Setup{
+	return conf.Setup{
 		Executable:       o.Executable,
 		DataDir:          o.DataDir,
 		ListenAddress:    o.ListenAddress,
@@ -77,7 +76,7 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	after := r.apply(inspected)
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
-		r.monitor.SetSyncList(pgconfig.SyncList{})
+		r.monitor.SetSyncList(conf.SyncList{})
 	}
 	if incident := report.ArchiveIncident; incident != r.archiveIncident {
 		r.archiveIncident = incident

@@ -13,7 +13,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -67,7 +66,7 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 		return nil
 	}
 
-	if run.Mode == pgconfig.Primary {
+	if run.Mode == conf.Primary {
 		// Another DB may have been elected while the WAL was read (doc/protocol.md K2).
 		if err := r.reader.ReadClusterData(ctx); err != nil {
 			return err
@@ -117,7 +116,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 	}
 
 	applied := r.apply(reconcile.Started{Run: run, Now: r.clock()}).Applied
-	if run.Mode == pgconfig.Primary { // its list is in effect before its first connection
+	if run.Mode == conf.Primary { // its list is in effect before its first connection
 		r.monitor.SetSyncList(applied.SyncList())
 	}
 	logIgnoredSettings(r.transitions, r.input(), run.DB)
@@ -208,5 +207,5 @@ func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, tim
 // resetInstance discards what is known about the instance that was running.
 func (r *reconciler) resetInstance() {
 	r.apply(reconcile.Stopped{})
-	r.monitor.SetSyncList(pgconfig.SyncList{})
+	r.monitor.SetSyncList(conf.SyncList{})
 }

@@ -9,7 +9,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/credentials"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -84,7 +83,7 @@ func (p upstreamProbe) probe(ctx context.Context, s status) upstreamErrors {
 	defer cancel()
 
 	if followsMember(db) {
-		return upstreamErrors{member: p.probeMember(ctx, db, pgconfig.Followed(s.cluster.Data, db))}
+		return upstreamErrors{member: p.probeMember(ctx, db, conf.Followed(s.cluster.Data, db))}
 	}
 	conninfo := sample.FileParameters["primary_conninfo"]
 	if conninfo == "" || sample.ReceiverUp {

@@ -7,8 +7,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 var (
@@ -73,7 +73,7 @@ func rejectedSettings(s status) []string {
 
 	var texts []string
 	for _, name := range cluster.SortedKeys(db.Spec.PGParameters) {
-		if rollout := rollouts.Parameters[name]; rollout.Status(db.Spec.PGParameters[name]) == pgconfig.Rejected {
+		if rollout := rollouts.Parameters[name]; rollout.Status(db.Spec.PGParameters[name]) == conf.Rejected {
 			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s",
 				name, rollout.Rejected.Reason, describeFallback(name, rollout)))
 		}
@@ -85,7 +85,7 @@ func rejectedSettings(s status) []string {
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
-	if hba := rollouts.HBA; hba.Status(db.Spec.PGHBA) == pgconfig.Rejected {
+	if hba := rollouts.HBA; hba.Status(db.Spec.PGHBA) == conf.Rejected {
 		lines := hba.Rejected.Value
 		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(hba.Rejected.Index, len(lines)-1)]), "$1=...")
 		fallback := "only the lines before it are in effect"
@@ -98,7 +98,7 @@ func rejectedSettings(s status) []string {
 }
 
 // describeFallback says what PostgreSQL gets instead of a rejected value of the parameter.
-func describeFallback(name string, rollout pgconfig.Rollout[string]) string {
+func describeFallback(name string, rollout conf.Rollout[string]) string {
 	switch {
 	case !rollout.HasLastGood:
 		return "it is left out, as if it were not set"

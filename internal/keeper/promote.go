@@ -14,11 +14,11 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
@@ -64,7 +64,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 	}
 
 	if current := r.apply(reconcile.CaughtUp{DB: step.DB}); current.MustSuspendArchiving() {
-		if err := r.loader.Reload(ctx, pgconfig.SuspendArchiving(current.Applied.Config)); err != nil {
+		if err := r.loader.Reload(ctx, conf.SuspendArchiving(current.Applied.Config)); err != nil {
 			return err
 		}
 		r.apply(reconcile.ArchivingSuspended{})
@@ -92,8 +92,8 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 // freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
 // would refuse the files of a second timeline with the same number.
 func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step reconcile.Promote) uint64 {
-	parameters := pgconfig.DesiredParameters(step.DB, in.Stored.DB.InitParametersOf(step.DB.UID))
-	command := parameters[pgconfig.RestoreCommand]
+	parameters := conf.DesiredParameters(step.DB, in.Stored.DB.InitParametersOf(step.DB.UID))
+	command := parameters[conf.RestoreCommand]
 	if command == "" {
 		return 0
 	}

@@ -13,7 +13,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store/kv/memory"
@@ -54,7 +53,7 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
-		if got := h.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != "stolonfakestandby" {
+		if got := h.pg.config.Parameters[conf.SyncStandbyNames]; got != "stolonfakestandby" {
 			t.Errorf("a standby runs with synchronous_standby_names %q", got)
 		}
 		h.elect()
@@ -102,7 +101,7 @@ func TestStaleSendersAreTerminatedBeforeFirstRealList(t *testing.T) {
 				settle(5 * time.Second)
 				h.wantCalls("promoted", "slot stolon_db3", "promote", "reload", "request feedback")
 				h.pg.set(func() {
-					if got := h.pg.config.Parameters[pgconfig.SyncStandbyNames]; got != conf.FakeStandby {
+					if got := h.pg.config.Parameters[conf.SyncStandbyNames]; got != conf.FakeStandby {
 						t.Errorf("list before the senders are terminated = %q", got)
 					}
 				})
@@ -142,7 +141,7 @@ func TestTerminatedSenderDoesNotCountAsJoined(t *testing.T) {
 		h.pg.stream(100, "db3")
 		settle(5 * time.Second)
 		list := func() (names string) {
-			h.pg.set(func() { names = h.pg.config.Parameters[pgconfig.SyncStandbyNames] })
+			h.pg.set(func() { names = h.pg.config.Parameters[conf.SyncStandbyNames] })
 			return names
 		}
 		if got := list(); got != conf.FakeStandby {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
@@ -55,7 +55,7 @@ func readFollowedReport(
 	if db == nil || in.Stored.DB.Holds(db.UID) {
 		return nil, nil
 	}
-	followed := pgconfig.Followed(in.Data, db)
+	followed := conf.Followed(in.Data, db)
 	if followed == nil {
 		return nil, nil
 	}

@@ -14,7 +14,6 @@ import (
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -22,6 +21,7 @@ import (
 	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
@@ -43,7 +43,7 @@ const (
 // only apply changes its state.
 type reconciler struct {
 	keeperUID    string
-	setup        pgconfig.Setup
+	setup        conf.Setup
 	store        *store.Client
 	storeTimeout time.Duration
 	clock        mono.Clock

@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
@@ -59,8 +58,8 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		return err
 	}
 	if plan.ChangesSyncList {
-		r.monitor.SetSyncList(pgconfig.SyncList{})
-		r.apply(reconcile.SyncListChanging{Names: step.Config.Parameters[pgconfig.SyncStandbyNames]})
+		r.monitor.SetSyncList(conf.SyncList{})
+		r.apply(reconcile.SyncListChanging{Names: step.Config.Parameters[conf.SyncStandbyNames]})
 	}
 	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
 		r.monitor.InvalidateWALEnd() // even if it answers no further query
@@ -78,7 +77,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		return nil
 	}
 	// The standbys' feedback releases the commits that are waiting. It comes first, because the checks take longer.
-	hasList := step.Mode == pgconfig.Primary && step.Config.Parameters[pgconfig.SyncStandbyNames] != ""
+	hasList := step.Mode == conf.Primary && step.Config.Parameters[conf.SyncStandbyNames] != ""
 	if plan.ChangesSyncList && hasList {
 		if err := r.config.RequestStandbyFeedback(ctx); err != nil {
 			r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
@@ -92,11 +91,11 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 
 // confirmReload waits until an accepted configuration is in effect (doc/protocol.md K6).
 func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
-	names := step.Config.Parameters[pgconfig.SyncStandbyNames]
+	names := step.Config.Parameters[conf.SyncStandbyNames]
 	if plan.ChangesSyncList {
 		showCtx, cancel := withRequestTimeout(ctx, r.reader.View())
 		defer cancel()
-		if err := awaitSetting(showCtx, r.config, r.process.Exited(), pgconfig.SyncStandbyNames, names); err != nil {
+		if err := awaitSetting(showCtx, r.config, r.process.Exited(), conf.SyncStandbyNames, names); err != nil {
 			return err
 		}
 	}
@@ -116,7 +115,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 	}
 
 	applied := r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true}).Applied
-	if plan.ChangesSyncList && step.Mode == pgconfig.Primary {
+	if plan.ChangesSyncList && step.Mode == conf.Primary {
 		r.monitor.SetSyncList(applied.SyncList())
 	}
 	logIgnoredSettings(r.transitions, r.input(), step.DB)

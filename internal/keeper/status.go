@@ -6,12 +6,12 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -99,7 +99,7 @@ func (s status) input(now mono.Time) reconcile.Input {
 		Stored:     s.stored,
 		State:      s.reconciler,
 	}
-	in.Observed.SyncListActive = s.instance.SyncList.State == pgconfig.ListActive
+	in.Observed.SyncListActive = s.instance.SyncList.State == conf.ListActive
 	in.Observed.LoginsBroken = s.instance.Login().Failure == cluster.LoginBroken
 	return in
 }
@@ -146,7 +146,7 @@ func observedFrom(report monitor.Report, stored state.State) reconcile.Observed 
 		observed.Recovering = sample.Recovering
 		observed.LimitsTooLow = report.LimitsTooLow
 		observed.PendingRestart = sample.PendingRestart
-		observed.TargetTimeline = sample.FileParameters[pgconfig.TargetTimeline]
+		observed.TargetTimeline = sample.FileParameters[conf.TargetTimeline]
 		observed.InSync = report.InSync
 		observed.Joined = report.Joined()
 	}

@@ -113,7 +113,7 @@ func (n *node) config(r *conf.Recovery) conf.Config {
 func (n *node) behind(name string) *conf.Recovery {
 	return &conf.Recovery{
 		Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(name),
-		PrimaryConninfo: conf.Primary{
+		PrimaryConninfo: conf.Upstream{
 			Host: "127.0.0.1", Port: n.options.Port, User: n.roles.Replication, Password: n.roles.ReplicationPassword,
 			ApplicationName: conf.ApplicationName(name),
 		}.Conninfo(),

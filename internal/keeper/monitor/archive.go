@@ -7,9 +7,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 const (
@@ -86,10 +86,10 @@ func healthyUpstream(view clusterview.View) string {
 	if db == nil {
 		return ""
 	}
-	if pgconfig.FollowsExternal(db) {
+	if conf.FollowsExternal(db) {
 		return externalUpstream
 	}
-	if followed := pgconfig.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
+	if followed := conf.Followed(view.Data, db); followed != nil && followed.Status.Healthy {
 		return followed.UID
 	}
 	return ""

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -21,7 +20,7 @@ const unverifiedTimeout = time.Minute
 // position that was read after the last impostor had gone. Whatever impostors have confirmed is below
 // that position.
 type syncTracker struct {
-	list       pgconfig.SyncList
+	list       conf.SyncList
 	epoch      int      // incremented with every change of the list
 	unverified []string // sorted; replaced, never modified
 
@@ -49,7 +48,7 @@ func (t *syncTracker) observe(r Report, epoch int) (inSync []string) {
 		t.lastImpostor = r.At
 	}
 
-	listIsActive := t.list.State == pgconfig.ListActive && epoch == t.epoch && r.Sample.SyncNames == t.list.Names
+	listIsActive := t.list.State == conf.ListActive && epoch == t.epoch && r.Sample.SyncNames == t.list.Names
 	if !listIsActive {
 		return nil
 	}

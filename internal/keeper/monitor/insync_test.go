@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // Only its slot distinguishes a standby from other clients with its name.
@@ -54,7 +54,7 @@ func TestStandbyStaysUnverifiedAfterLeavingTheList(t *testing.T) {
 		{"disconnected", 5*time.Minute + 30*time.Second, "stolon_db3", nil, 1},
 		{"timed out", 7 * time.Minute, "stolon_db3", nil, 0},
 	} {
-		tracker.list = pgconfig.SyncList{State: pgconfig.ListActive, Names: step.names}
+		tracker.list = conf.SyncList{State: conf.ListActive, Names: step.names}
 		sample := &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}
 		r := Report{At: mono.Time(step.at), Sample: sample, impostors: findImpostors(sample)}
 

@@ -21,11 +21,11 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 const (
@@ -199,7 +199,7 @@ func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
 		}
 	}
 	if r.isStandby() && r.DataDir.RunsRestoreCommand {
-		r.Sample.ReplayWait, r.Sample.ReplayCommand = cluster.WaitsForCommand, pgconfig.RestoreCommand
+		r.Sample.ReplayWait, r.Sample.ReplayCommand = cluster.WaitsForCommand, conf.RestoreCommand
 	}
 	r.LimitsTooLow = m.limitsTooLow(ctx, r.Sample)
 	r.At = m.clock()
@@ -261,7 +261,7 @@ func (m *Monitor) Await(ctx context.Context, done func(Report) bool) error {
 }
 
 // SetSyncList records the instance's list of synchronous standbys, and whether it is in effect.
-func (m *Monitor) SetSyncList(list pgconfig.SyncList) {
+func (m *Monitor) SetSyncList(list conf.SyncList) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sync.list = list

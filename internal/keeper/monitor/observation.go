@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -18,7 +17,7 @@ import (
 type Observation struct {
 	Report Report
 	// SyncList is the list of standbys for which this primary's commits wait.
-	SyncList pgconfig.SyncList
+	SyncList conf.SyncList
 	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that
 	// have not been proven to be in sync since. See syncTracker.
 	Unverified []string
@@ -91,7 +90,7 @@ func walEndOf(s *postgresql.Sample, previous WALEnd) WALEnd {
 	end := WALEnd{Timeline: s.TimelineID, Position: s.Position, History: s.History}
 
 	conninfo, isSet := s.FileParameters["primary_conninfo"]
-	hasNoSource := isSet && conninfo == "" && s.FileParameters[pgconfig.RestoreCommand] == ""
+	hasNoSource := isSet && conninfo == "" && s.FileParameters[conf.RestoreCommand] == ""
 	isIsolated := hasNoSource && !s.Primary && !s.ReceiverUp
 	stillExact := previous.Exact && previous.Timeline == end.Timeline && previous.Position == end.Position
 	end.Exact = isIsolated && (s.AtEnd || stillExact)

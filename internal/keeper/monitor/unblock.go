@@ -7,8 +7,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // replayNeededFor returns what waits for the standby's replay, or "" if nothing does.
@@ -30,9 +30,9 @@ func replayNeededFor(view clusterview.View, r Report) string {
 		return "switchover"
 	case db.UID != r.DBUID:
 		return ""
-	case pgconfig.ModeOf(view.Data, db) == pgconfig.Primary:
+	case conf.ModeOf(view.Data, db) == conf.Primary:
 		return "promotion"
-	case delaysCommits && pgconfig.CommitsNeed(view.Data, db):
+	case delaysCommits && conf.CommitsNeed(view.Data, db):
 		return "commits"
 	}
 	return ""

@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -74,10 +73,10 @@ func (p *Provisioner) importParameters(ctx context.Context, run reconcile.Run) (
 	if run.DB.Spec.IncludePreviousConfig {
 		imported, skipped = conf.Existing(existing.Parameters)
 		if run.ForeignArchive {
-			imported = pgconfig.OmitForeignArchive(run.DB, imported)
+			imported = conf.OmitForeignArchive(run.DB, imported)
 		}
 	}
-	if err := pgconfig.CheckPreparedTransactions(run.DB, existing.Prepared, imported); err != nil {
+	if err := conf.CheckPreparedTransactions(run.DB, existing.Prepared, imported); err != nil {
 		return nil, err
 	}
 	if existing.SavedIn == "" {

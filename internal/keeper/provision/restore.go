@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -58,7 +57,7 @@ func (p *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 		if err := p.saveRestoreProgress(progress); err != nil {
 			return err
 		}
-	case run.Mode == pgconfig.Primary && !status.RecoverySignal && !status.StandbySignal:
+	case run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal:
 		config.Recovery = nil // recovery has finished, and would not reach its target a second time
 	}
 	return p.recoverRestored(ctx, run, config)

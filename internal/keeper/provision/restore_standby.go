@@ -11,11 +11,11 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -202,7 +202,7 @@ func (p *Provisioner) recoverStandby(ctx context.Context, in reconcile.Input, st
 
 	p.opts.Runner.SetWaiting("the restored data is being recovered")
 	config := in.Renderer(step.DB).RenderForResync(source.timeline)
-	err = p.opts.Runner.StartWithConfig(ctx, reconcile.Run{DB: step.DB, Mode: pgconfig.Standby, Config: config})
+	err = p.opts.Runner.StartWithConfig(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
 	if err == nil {
 		err = p.awaitRecovery(ctx, source)
 	}

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -11,7 +10,7 @@ type ReloadBegun struct{ Run Run }
 
 func (r ReloadBegun) applyTo(s *State) {
 	applied := s.Applied
-	known := applied != nil && applied.ListState == pgconfig.ListActive
+	known := applied != nil && applied.ListState == conf.ListActive
 	if !known || len(conf.Changed(applied.Parameters, r.Run.Config.Parameters)) > 0 {
 		s.Restart = NotRestarted
 	}
@@ -39,10 +38,10 @@ type Reloaded struct {
 
 func (r Reloaded) applyTo(s *State) {
 	if !r.Confirmed {
-		s.Applied = &pgconfig.Applied{Config: r.Run.Config, ListState: pgconfig.ListUnknown}
+		s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListUnknown}
 		return
 	}
-	s.Applied = &pgconfig.Applied{Config: r.Run.Config, ListState: pgconfig.ListActive}
+	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
 	s.UsersLockedOut = r.Run.UsersLockedOut
 }
 
@@ -68,9 +67,9 @@ func (r ParametersChecked) applyTo(s *State) {
 		// The next step finds that the files differ, and writes the fallbacks. Nothing new is known about the list
 		// of synchronous standbys.
 		applied := *s.Applied
-		applied.Parameters = pgconfig.Without(*r.Written, pgconfig.SyncStandbyNames).Parameters
-		if names, isSet := s.Applied.Parameters[pgconfig.SyncStandbyNames]; isSet {
-			applied.Parameters[pgconfig.SyncStandbyNames] = names
+		applied.Parameters = conf.Without(*r.Written, conf.SyncStandbyNames).Parameters
+		if names, isSet := s.Applied.Parameters[conf.SyncStandbyNames]; isSet {
+			applied.Parameters[conf.SyncStandbyNames] = names
 		}
 		s.Applied = &applied
 	}
@@ -93,7 +92,7 @@ func (r HBAChecked) applyTo(s *State) {
 
 	ownLines := conf.UserHBAStart(r.Run.Config.HBA, lines)
 	index := max(r.InvalidLine-1-ownLines, 0)
-	s.Rollouts.HBA = s.Rollouts.HBA.Reject(pgconfig.Rejection[[]string]{Value: lines, Reason: r.Error, Index: index})
+	s.Rollouts.HBA = s.Rollouts.HBA.Reject(conf.Rejection[[]string]{Value: lines, Reason: r.Error, Index: index})
 
 	if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
 		applied := *s.Applied
@@ -120,7 +119,7 @@ func (s *State) endArchivingSuspension() {
 	s.ArchivingSuspended = false
 	if s.Applied != nil {
 		applied := *s.Applied
-		applied.Config = pgconfig.SuspendArchiving(applied.Config)
+		applied.Config = conf.SuspendArchiving(applied.Config)
 		s.Applied = &applied
 	}
 }

@@ -5,8 +5,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 )
 
 // StartBegun means that the instance is about to be started.
@@ -28,7 +28,7 @@ func (r Started) applyTo(s *State) {
 		s.Restart = RestartComplete
 	}
 
-	s.Applied = &pgconfig.Applied{Config: r.Run.Config, ListState: pgconfig.ListActive}
+	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
 	s.UsersLockedOut = r.Run.UsersLockedOut
 }
 

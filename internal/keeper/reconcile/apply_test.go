@@ -9,7 +9,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -30,7 +29,7 @@ func inspected(observed Observed) Inspected {
 // runWith returns a Run of a primary with the given parameters.
 func runWith(params map[string]string) Run {
 	db := &cluster.DB{UID: "db1", Spec: &cluster.DBSpec{PGParameters: params}}
-	return Run{DB: db, Mode: pgconfig.Primary, Config: conf.Config{Parameters: params}}
+	return Run{DB: db, Mode: conf.Primary, Config: conf.Config{Parameters: params}}
 }
 
 func TestLifecycle(t *testing.T) {
@@ -210,15 +209,15 @@ func TestPauseIsAcknowledgedWhenNothingIsLeftToStart(t *testing.T) {
 }
 
 func TestRejectedReloadIsRewritten(t *testing.T) {
-	before := runWith(map[string]string{"work_mem": "8MB", pgconfig.SyncStandbyNames: "old"})
-	run := runWith(map[string]string{"work_mem": "8MBB", pgconfig.SyncStandbyNames: "new"})
+	before := runWith(map[string]string{"work_mem": "8MB", conf.SyncStandbyNames: "old"})
+	run := runWith(map[string]string{"work_mem": "8MBB", conf.SyncStandbyNames: "new"})
 	run.DB.Spec.PGHBA = []string{"host a", "wrong"}
 	run.Config.HBA = []string{"local", "host a", "wrong", "local"}
 	s := Apply(State{}, Started{Run: before})
 
 	rejected := map[string]conf.Refusal{"work_mem": {Value: "8MBB"}}
 	got := Apply(s, ParametersChecked{Rejected: rejected, Written: &run.Config})
-	want := map[string]string{"work_mem": "8MBB", pgconfig.SyncStandbyNames: "old"}
+	want := map[string]string{"work_mem": "8MBB", conf.SyncStandbyNames: "old"}
 	if !maps.Equal(got.Applied.Parameters, want) || got.ParametersValidated {
 		t.Errorf("applied parameters = %v, validated %t; want %v", got.Applied.Parameters, got.ParametersValidated, want)
 	}
@@ -250,7 +249,7 @@ func TestArchivingIsSuspendedUntilClientsAreRouted(t *testing.T) {
 	}
 
 	in.Data.Proxy.Spec.MasterDBUID = "db1"
-	if s = Apply(in.State, seen); s.ArchivingSuspended || pgconfig.Equal(s.Applied.Config, run.Config) {
+	if s = Apply(in.State, seen); s.ArchivingSuspended || conf.Equal(s.Applied.Config, run.Config) {
 		t.Errorf("once routed: suspended %t with %v, want a reload to be due", s.ArchivingSuspended, s.Applied.Parameters)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -33,7 +32,7 @@ func TestSCRAMClusterHasNoMD5Lines(t *testing.T) {
 		if tt.encryption != "" {
 			db.Spec.PGParameters = map[string]string{"password_encryption": tt.encryption}
 		}
-		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).HBA; !slices.Contains(got,
+		if got := in.Renderer(db).Render(conf.Primary, conf.AllUsers).HBA; !slices.Contains(got,
 			"host all all 0.0.0.0/0 "+tt.want) {
 			t.Errorf("%s: pg_hba.conf = %q, want the method %s for users", tt.name, got, tt.want)
 		}
@@ -46,13 +45,13 @@ func TestSwitchoverLimitsShutdownOfWALSenders(t *testing.T) {
 	for _, tt := range []struct {
 		major int
 		phase cluster.SwitchoverPhase // "": none
-		mode  pgconfig.Mode
+		mode  conf.Mode
 		want  string
 	}{
-		{19, cluster.Preparing, pgconfig.Primary, "5s"}, {19, cluster.Stopping, pgconfig.Primary, "5s"},
-		{19, cluster.RollingBack, pgconfig.Primary, ""},
-		{19, "", pgconfig.Primary, ""}, {18, cluster.Preparing, pgconfig.Primary, ""},
-		{19, cluster.Stopping, pgconfig.Parked, ""},
+		{19, cluster.Preparing, conf.Primary, "5s"}, {19, cluster.Stopping, conf.Primary, "5s"},
+		{19, cluster.RollingBack, conf.Primary, ""},
+		{19, "", conf.Primary, ""}, {18, cluster.Preparing, conf.Primary, ""},
+		{19, cluster.Stopping, conf.Parked, ""},
 	} {
 		in := masterInput()
 		in.Observed.MajorVersion = tt.major
@@ -60,7 +59,7 @@ func TestSwitchoverLimitsShutdownOfWALSenders(t *testing.T) {
 			in.Switchover = &cluster.Switchover{ClusterUID: "c", Master: "db1", Target: "db2", Phase: tt.phase}
 		}
 		if got := in.Renderer(in.Data.DBs["db1"]).Render(tt.mode,
-			pgconfig.AllUsers).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
+			conf.AllUsers).Parameters["wal_sender_shutdown_timeout"]; got != tt.want {
 			t.Errorf("PostgreSQL %d, switchover %q, %s: wal_sender_shutdown_timeout = %q, want %q", tt.major, tt.phase, tt.mode,
 				got, tt.want)
 		}
@@ -74,40 +73,40 @@ func TestInstanceWithoutWALSourceRetriesSlowly(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name string
-		mode pgconfig.Mode
+		mode conf.Mode
 		edit func(in *Input, db *cluster.DB)
 		want string
 	}{
-		{"standby that has long been disconnected", pgconfig.Standby, func(*Input, *cluster.DB) {}, pgconfig.SlowRetry},
+		{"standby that has long been disconnected", conf.Standby, func(*Input, *cluster.DB) {}, conf.SlowRetry},
 		{
 			"standby that was just disconnected",
-			pgconfig.Standby,
+			conf.Standby,
 			func(in *Input, _ *cluster.DB) { in.State.NoReceiverSince = in.Now },
 			"2s",
 		},
 		{
 			"standby of a healthy master",
-			pgconfig.Standby,
+			conf.Standby,
 			func(in *Input, _ *cluster.DB) { in.Data.DBs["db1"].Status.Healthy = true },
 			"2s",
 		},
 		{
 			"standby without a followed db",
-			pgconfig.Standby,
+			conf.Standby,
 			func(_ *Input, db *cluster.DB) { db.Spec.FollowConfig = nil },
 			"2s",
 		},
-		{"standby of a removed db", pgconfig.Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
-		{"master", pgconfig.Primary, func(in *Input, db *cluster.DB) {
+		{"standby of a removed db", conf.Standby, func(in *Input, _ *cluster.DB) { delete(in.Data.DBs, "db1") }, "2s"},
+		{"master", conf.Primary, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
-		{"elected standby before its promotion", pgconfig.Parked, func(in *Input, db *cluster.DB) {
+		{"elected standby before its promotion", conf.Parked, func(in *Input, db *cluster.DB) {
 			in.Data.Cluster.Status.Master, db.Spec.Role = "db2", cluster.RoleMaster
 		}, "2s"},
 		{
 			"interval set by the user",
-			pgconfig.Standby,
-			func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{pgconfig.RetryInterval: "3s"} },
+			conf.Standby,
+			func(_ *Input, db *cluster.DB) { db.Spec.PGParameters = map[string]string{conf.RetryInterval: "3s"} },
 			"3s",
 		},
 	} {
@@ -115,7 +114,7 @@ func TestInstanceWithoutWALSourceRetriesSlowly(t *testing.T) {
 		deserted(&in)
 		db := in.Data.DBs["db2"]
 		tt.edit(&in, db)
-		if got := in.Renderer(db).Render(tt.mode, pgconfig.AllUsers).Parameters[pgconfig.RetryInterval]; got != tt.want {
+		if got := in.Renderer(db).Render(tt.mode, conf.AllUsers).Parameters[conf.RetryInterval]; got != tt.want {
 			t.Errorf("%s: retry interval = %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -159,7 +158,7 @@ func TestStrictAccessAdmitsOnlyFollowers(t *testing.T) {
 		}
 		tt.edit(&in)
 		var got []string
-		for _, line := range in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers).HBA {
+		for _, line := range in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary, conf.AllUsers).HBA {
 			if strings.HasPrefix(line, "host replication ") {
 				got = append(got, line)
 			}
@@ -211,15 +210,15 @@ func TestSynchronizedStandbySlots(t *testing.T) {
 			"",
 		},
 		{"unknown slots keep the applied value", func(in *Input) {
-			in.Observed.Slots, in.State.Applied.Parameters[pgconfig.SyncStandbySlots] = nil, "stolon_db9"
+			in.Observed.Slots, in.State.Applied.Parameters[conf.SyncStandbySlots] = nil, "stolon_db9"
 		}, "stolon_db9"},
 		{"unknown slots and unknown configuration", func(in *Input) { in.Observed.Slots, in.State.Applied = nil, nil }, ""},
 	} {
 		in := masterInput()
 		syncLogicalSlots(&in)
 		tt.edit(&in)
-		if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary,
-			pgconfig.AllUsers).Parameters[pgconfig.SyncStandbySlots]; got != tt.want {
+		if got := in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary,
+			conf.AllUsers).Parameters[conf.SyncStandbySlots]; got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -239,7 +238,7 @@ func TestInitParametersAreInheritedOnRequest(t *testing.T) {
 		db := in.Data.DBs["db1"]
 		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"work_mem": "9MB"}
 		tt.edit(&in, db)
-		if got := in.Renderer(db).Render(pgconfig.Primary, pgconfig.AllUsers).Parameters["work_mem"]; got != tt.want {
+		if got := in.Renderer(db).Render(conf.Primary, conf.AllUsers).Parameters["work_mem"]; got != tt.want {
 			t.Errorf("%s: work_mem = %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -249,7 +248,7 @@ func TestInitParametersAreInheritedOnRequest(t *testing.T) {
 func TestReloadKeepsTargetTimeline(t *testing.T) {
 	in := standbyInput()
 	in.Observed.TargetTimeline = "current"
-	got := in.Renderer(in.Data.DBs["db2"]).RenderForReload(pgconfig.Standby, pgconfig.AllUsers)
+	got := in.Renderer(in.Data.DBs["db2"]).RenderForReload(conf.Standby, conf.AllUsers)
 	if got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
 		t.Errorf("recovery_target_timeline = %q, want current", got.Recovery.TargetTimeline)
 	}
@@ -279,8 +278,8 @@ func TestReplayThatBlocksCommitsIsNotDelayed(t *testing.T) {
 			in := standbyInput()
 			in.Observed.Recovering, in.Data.DBs["db2"].Spec.PGParameters = true, map[string]string{applyDelay: "1h"}
 			tt.edit(&in)
-			if got := in.Renderer(in.Data.DBs["db2"]).Render(pgconfig.Standby,
-				pgconfig.AllUsers).Parameters[applyDelay]; got != tt.want {
+			if got := in.Renderer(in.Data.DBs["db2"]).Render(conf.Standby,
+				conf.AllUsers).Parameters[applyDelay]; got != tt.want {
 				t.Errorf("%s is %q, want %q", applyDelay, got, tt.want)
 			}
 		})
@@ -337,8 +336,8 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 			in := masterInput()
 			in.Observed.Timeline, in.Observed.Joined = 2, nil
 			tt.edit(&in, in.Data.DBs["db2"])
-			if got := in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary,
-				pgconfig.AllUsers).Parameters[pgconfig.SyncStandbyNames]; got != tt.want {
+			if got := in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary,
+				conf.AllUsers).Parameters[conf.SyncStandbyNames]; got != tt.want {
 				t.Errorf("synchronous_standby_names is %q, want %q", got, tt.want)
 			}
 		})
@@ -349,14 +348,14 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 func TestParkedInstanceStartsOnItsLastTimeline(t *testing.T) {
 	in := standbyInput()
 	in.Observed.LaterTimeline = 3
-	config := in.Renderer(in.DB()).Render(pgconfig.Parked, pgconfig.AllUsers)
+	config := in.Renderer(in.DB()).Render(conf.Parked, conf.AllUsers)
 	if got := config.Recovery.TargetTimeline; got != "3" {
 		t.Errorf("recovery_target_timeline at the start = %q, want 3", got)
 	}
 
-	in.State.Applied = &pgconfig.Applied{Config: config}
+	in.State.Applied = &conf.Applied{Config: config}
 	in.Observed.LaterTimeline, in.Observed.TargetTimeline = 0, ""
-	config = in.Renderer(in.DB()).RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
+	config = in.Renderer(in.DB()).RenderForReload(conf.Parked, conf.AllUsers)
 	if got := config.Recovery.TargetTimeline; got != "3" {
 		t.Errorf("recovery_target_timeline at a reload during the recovery = %q, want 3", got)
 	}

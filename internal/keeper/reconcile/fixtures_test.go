@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
@@ -58,7 +57,7 @@ func masterInput() Input {
 		Data: cd,
 		Process: Process{
 			KeeperUID: "keeper1", BootUUID: "boot1", Registered: true,
-			Setup: pgconfig.Setup{
+			Setup: conf.Setup{
 				DataDir: "/data", ListenAddress: "host1", Port: "5432",
 				Superuser:   conf.HBALogin{User: "postgres", Method: "md5"},
 				Replication: conf.HBALogin{User: "repl", Method: "md5"},
@@ -72,7 +71,7 @@ func masterInput() Input {
 		Stored: state.State{DB: state.DB{UID: "db1", Generation: 5}, Origin: state.Origin{ClusterUID: "c"}},
 	}
 	in.State.StartedAt = in.Now
-	setApplied(&in, pgconfig.Primary, false)
+	setApplied(&in, conf.Primary, false)
 	return in
 }
 
@@ -90,17 +89,17 @@ func standbyInput() Input {
 	in.Observed.Joined = nil
 	in.Observed.Slots = []Slot{}
 	in.Stored.Followed.DB = "db1"
-	setApplied(&in, pgconfig.Standby, false)
+	setApplied(&in, conf.Standby, false)
 	return in
 }
 
 // setApplied makes the configuration for the mode the applied one.
-func setApplied(in *Input, mode pgconfig.Mode, lockOutUsers bool) {
-	access := pgconfig.AllUsers
+func setApplied(in *Input, mode conf.Mode, lockOutUsers bool) {
+	access := conf.AllUsers
 	if lockOutUsers {
-		access = pgconfig.InternalOnly
+		access = conf.InternalOnly
 	}
-	in.State.Applied = &pgconfig.Applied{Config: in.Renderer(in.DB()).Render(mode, access), ListState: pgconfig.ListActive}
+	in.State.Applied = &conf.Applied{Config: in.Renderer(in.DB()).Render(mode, access), ListState: conf.ListActive}
 	in.State.UsersLockedOut = lockOutUsers
 }
 
@@ -288,5 +287,5 @@ func tries(s Resync, method ResyncMethod) bool { return slices.Contains(s.Method
 func isParked(run Run) bool {
 	r := run.Config.Recovery
 	staysOnTimeline := r.PrimaryConninfo == "" && r.TargetTimeline == "current"
-	return run.Mode == pgconfig.Parked && r.Standby && staysOnTimeline
+	return run.Mode == conf.Parked && r.Standby && staysOnTimeline
 }

@@ -3,7 +3,7 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // HasForeignData reports whether the local data doesn't belong to the cluster in the store. Either it was created for
@@ -40,7 +40,7 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 		// Under another cluster UID these modes are an operator's explicit choice, which a wiped store can't produce.
 		return overInit, in.Stored.Origin.ClusterUID == clusterUID
 	case cluster.InitResync:
-		followed := pgconfig.Followed(in.Data, db)
+		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
 			followedUID := db.Spec.FollowConfig.DBUID
 			return Because(event.ResyncOverForeignData, dataOwner(in), clusterUID, followedUID, dataDir), true

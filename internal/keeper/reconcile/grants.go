@@ -2,7 +2,7 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // BecomesMaster reports whether the step makes the instance ready to serve as the master. No grant for another master
@@ -12,7 +12,7 @@ func BecomesMaster(in Input, step Step) bool {
 	case Promote, InitNew, Adopt, Restore:
 		return true
 	case RecordGeneration: // the master of a standby cluster is not promoted, but is routed to afterwards
-		return pgconfig.FollowsExternal(in.DB()) && in.Data.IsFenced()
+		return conf.FollowsExternal(in.DB()) && in.Data.IsFenced()
 	default:
 		return false
 	}

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -40,7 +40,7 @@ type Process struct {
 	ShuttingDown bool
 	// PasswordsVersion increases whenever the password files change.
 	PasswordsVersion int
-	Setup            pgconfig.Setup
+	Setup            conf.Setup
 }
 
 // Records holds what is read from the store only before an action, and only if the action can depend on it.
@@ -220,9 +220,9 @@ func (in Input) isRequested(kind cluster.OperationKind) bool {
 const disconnectedTimeout = time.Minute
 
 // Renderer returns the renderer of db's configuration.
-func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
+func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 	observed, since := in.Observed, in.State.NoReceiverSince
-	instance := pgconfig.Instance{
+	instance := conf.Instance{
 		MajorVersion:    observed.MajorVersion,
 		SCRAM:           observed.SCRAM,
 		Running:         observed.Running,
@@ -245,7 +245,7 @@ func (in Input) Renderer(db *cluster.DB) pgconfig.Renderer {
 		instance.Timeline = max(instance.Timeline, promotion.Created) // pg_control has it only after a checkpoint
 	}
 
-	return pgconfig.Renderer{
+	return conf.Renderer{
 		Data:       in.Data,
 		DB:         db,
 		Switchover: in.switchoverOf(db),
@@ -266,7 +266,7 @@ func (in Input) NeedsStandbyMinimums() bool {
 		return in.Renderer(db).MayLowerLimits()
 	default:
 		// A former primary may have run with higher values than those in its configuration.
-		return !in.Observed.Running && pgconfig.ModeOf(in.Data, db) != pgconfig.Primary
+		return !in.Observed.Running && conf.ModeOf(in.Data, db) != conf.Primary
 	}
 }
 

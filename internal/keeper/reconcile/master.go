@@ -6,7 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // nextForMaster returns the next step toward a running primary.
@@ -43,11 +43,11 @@ func startMaster(in Input, db *cluster.DB) Step {
 	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
 		return Refuse{Reason: *in.State.Promotion.Refused}
 	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
-		config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.AllUsers)
-		return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: pgconfig.Parked, Config: config}}
+		config := in.Renderer(db).Render(conf.Parked, conf.AllUsers)
+		return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: conf.Parked, Config: config}}
 	default:
-		config := in.Renderer(db).Render(pgconfig.Primary, pgconfig.InternalOnly)
-		run := Run{DB: db, Mode: pgconfig.Primary, Config: config, UsersLockedOut: true}
+		config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
+		run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}
 		return Start{Because(event.IsMaster), run}
 	}
 }
@@ -55,7 +55,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 // nextForPrimary returns the next step for a master that runs as a primary.
 func nextForPrimary(in Input, db *cluster.DB) Step {
 	lagging := laggingSyncStandbys(in, db)
-	if step := reload(in, db, pgconfig.Primary, in.State.UsersLockedOut && len(lagging) > 0); step != nil {
+	if step := reload(in, db, conf.Primary, in.State.UsersLockedOut && len(lagging) > 0); step != nil {
 		return step
 	}
 	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -13,14 +12,14 @@ import (
 func TestNextStartsInstance(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a master is started with users locked out", master(down), is(func(s Start) bool {
-			isPrimary := s.Mode == pgconfig.Primary && s.Config.Recovery == nil
+			isPrimary := s.Mode == conf.Primary && s.Config.Recovery == nil
 			lockedOut := s.UsersLockedOut && !admitsUsers(s.Config)
-			return isPrimary && lockedOut && s.Config.Parameters[pgconfig.SyncStandbyNames] == db2Name
+			return isPrimary && lockedOut && s.Config.Parameters[conf.SyncStandbyNames] == db2Name
 		})},
 		{"a standby is started", standby(down), is(func(s Start) bool {
 			r := s.Config.Recovery
 			follows := strings.Contains(r.PrimaryConninfo, "host1") && r.PrimarySlotName == "stolon_db2"
-			return s.Mode == pgconfig.Standby && follows && s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby
+			return s.Mode == conf.Standby && follows && s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby
 		})},
 		{
 			"a lost data directory starts nothing",
@@ -37,24 +36,24 @@ func TestNextStartsInstance(t *testing.T) {
 		},
 		{
 			"users stay locked out while a synchronous standby is behind",
-			master(func(in *Input) { setApplied(in, pgconfig.Primary, true); in.Observed.InSync = nil }),
+			master(func(in *Input) { setApplied(in, conf.Primary, true); in.Observed.InSync = nil }),
 			is[Wait](),
 		},
 		{
 			"users are admitted once all standbys are in sync",
-			master(func(in *Input) { setApplied(in, pgconfig.Primary, true) }),
+			master(func(in *Input) { setApplied(in, conf.Primary, true) }),
 			is(func(s Reload) bool { return admitsUsers(s.Config) && !s.UsersLockedOut && !s.Checkpoint }),
 		},
 		{
 			"users are admitted at once with asynchronous replication",
-			master(func(in *Input) { async(in); setApplied(in, pgconfig.Primary, true); in.Observed.InSync = nil }),
+			master(func(in *Input) { async(in); setApplied(in, conf.Primary, true); in.Observed.InSync = nil }),
 			is(func(s Reload) bool { return admitsUsers(s.Config) }),
 		},
 		{"a leftover list of synchronous standbys locks nobody out", master(func(in *Input) {
-			setApplied(in, pgconfig.Primary, true)
+			setApplied(in, conf.Primary, true)
 			in.Data.DBs["db1"].Spec.SynchronousReplication, in.Observed.InSync = false, nil
 		}), is(func(s Reload) bool {
-			return admitsUsers(s.Config) && s.Config.Parameters[pgconfig.SyncStandbyNames] == ""
+			return admitsUsers(s.Config) && s.Config.Parameters[conf.SyncStandbyNames] == ""
 		})},
 		{
 			"a lockout lasts until a reload ends it",
@@ -63,7 +62,7 @@ func TestNextStartsInstance(t *testing.T) {
 		},
 		{"a generation is recorded while users are locked out", master(func(in *Input) {
 			in.Data.DBs["db1"].Generation = 6
-			setApplied(in, pgconfig.Primary, true)
+			setApplied(in, conf.Primary, true)
 			in.Observed.InSync = nil
 		}), is[RecordGeneration]()},
 	})
@@ -131,7 +130,7 @@ func TestMasterStepsInSwitchover(t *testing.T) {
 		in := masterInput()
 		if tt.phase != "" {
 			in.Switchover = handingOver(in.Data.DBs["db1"], tt.phase)
-			setApplied(&in, pgconfig.Primary, false)
+			setApplied(&in, conf.Primary, false)
 		}
 		if tt.edit != nil {
 			tt.edit(&in)

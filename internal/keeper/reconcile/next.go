@@ -12,8 +12,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 )
 
 // ZombieTimeout is how long the parent of a postmaster that has exited gets to reap it. Init takes milliseconds, but
@@ -64,8 +64,8 @@ func nextUnlessPaused(in Input) Step {
 		return Refuse{Reason: Because(event.DataMissing, db.UID, in.Process.KeeperUID)}
 	}
 
-	mode := pgconfig.ModeOf(in.Data, db)
-	if mode == pgconfig.Primary {
+	mode := conf.ModeOf(in.Data, db)
+	if mode == conf.Primary {
 		return nextForMaster(in, db)
 	}
 	return nextForStandby(in, db, mode)
@@ -77,7 +77,7 @@ func awaitRegistration(in Input, db *cluster.DB) Step {
 	if in.Process.Registered {
 		return stopFirst(in, Because(event.ProcessReplaced), Refuse{Reason: Because(event.DuplicateUID)})
 	}
-	if in.Observed.runsAsPrimary() && pgconfig.ModeOf(in.Data, db) != pgconfig.Primary {
+	if in.Observed.runsAsPrimary() && conf.ModeOf(in.Data, db) != conf.Primary {
 		return stop(in, Because(event.MasterReplaced))
 	}
 	return Idle{Because(event.ProcessNotRecorded)}

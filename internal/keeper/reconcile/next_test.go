@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 )
 
 // See doc/protocol.md K1, K3.
@@ -119,7 +119,7 @@ func TestNextChecksItsAssignment(t *testing.T) {
 		{
 			"an adopted instance is reloaded, not restarted",
 			master(func(in *Input) { in.State.Applied = nil }),
-			is(func(s Reload) bool { return s.Checkpoint && s.Mode == pgconfig.Primary }),
+			is(func(s Reload) bool { return s.Checkpoint && s.Mode == conf.Primary }),
 		},
 	})
 }
@@ -144,7 +144,7 @@ func TestReplacedOrUnregisteredDBNeverStartsAsPrimary(t *testing.T) {
 		}
 		got := Next(in)
 		start, starts := got.(Start)
-		if is[Promote]().matches(got) || starts && start.Mode == pgconfig.Primary {
+		if is[Promote]().matches(got) || starts && start.Mode == conf.Primary {
 			t.Errorf("bits %07b: %T as %s", bits, got, start.Mode)
 		}
 	}

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -21,15 +20,15 @@ func promote(in Input, db *cluster.DB) Step {
 	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
 		return stop(in, Because(event.BeforePromotion))
 	}
-	hasSyncList := applied.HasSyncList(renderer.SyncNames(pgconfig.Parked))
+	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
 	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
 		return stop(in, Because(event.BeforePromotion))
 	}
 	if lacksArchive || !hasSyncList || applied.DelaysReplay() {
-		config := renderer.RenderForReload(pgconfig.Parked, pgconfig.AllUsers)
+		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
 		return Reload{
 			Reason:     Because(event.BeforePromotion),
-			Run:        Run{DB: db, Mode: pgconfig.Parked, Config: config},
+			Run:        Run{DB: db, Mode: conf.Parked, Config: config},
 			Checkpoint: needsCheckpoint(applied, config),
 		}
 	}
@@ -57,7 +56,7 @@ func (in Input) ExternalArchive() state.ExternalArchive {
 	master, hasData := in.Data.Master(), in.Stored.DB.Holds(db.UID) && observed.Initialized
 	isMaster := hasData && db.UID == master.UID
 
-	if pgconfig.FollowsExternal(master) {
+	if conf.FollowsExternal(master) {
 		settings := master.Spec.FollowConfig.ArchiveRecoverySettings
 		if settings == nil {
 			return state.ExternalArchive{}
@@ -116,7 +115,7 @@ func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 
 // FetchFrom returns the step that makes the elected db stream from a peer until its promotion.
 func FetchFrom(in Input, db, peer *cluster.DB) Reload {
-	run := Run{DB: db, Mode: pgconfig.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
+	run := Run{DB: db, Mode: conf.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
 	return Reload{Reason: Because(event.FetchesWAL, peer.UID), Run: run}
 }
 

@@ -5,12 +5,11 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
 func promotedSync(in *Input) {
-	setApplied(in, pgconfig.Standby, false)
+	setApplied(in, conf.Standby, false)
 	elect(in)
 	in.Observed.Primary = true
 	in.Observed.StandbySignal = false
@@ -33,35 +32,35 @@ func TestNextPromotes(t *testing.T) {
 			"an elected standby that is down is started as a standby first",
 			standby(func(in *Input) { elect(in); down(in) }),
 			is(func(s Start) bool {
-				return s.Mode == pgconfig.Parked && s.Config.Recovery != nil &&
-					s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby
+				return s.Mode == conf.Parked && s.Config.Recovery != nil &&
+					s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby
 			}),
 		},
 		{
 			"the list becomes the placeholder before a promotion",
-			standby(func(in *Input) { elect(in); in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "" }),
+			standby(func(in *Input) { elect(in); in.State.Applied.Parameters[conf.SyncStandbyNames] = "" }),
 			is(func(s Reload) bool {
-				return s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
 			}),
 		},
 		{
 			"an adopted standby gets the placeholder before a promotion",
 			standby(func(in *Input) { elect(in); in.State.Applied = nil }),
 			is(func(s Reload) bool {
-				return s.Config.Parameters[pgconfig.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
 			}),
 		},
 		{"an unconfirmed empty list is reloaded before a promotion", standby(func(in *Input) {
 			async(in)
-			setApplied(in, pgconfig.Standby, false)
+			setApplied(in, conf.Standby, false)
 			elect(in)
 			async(in)
-			in.State.Applied.ListState = pgconfig.ListUnknown
+			in.State.Applied.ListState = conf.ListUnknown
 		}), is(func(s Reload) bool { return !s.Checkpoint })},
 		{
 			"before an asynchronous promotion the list is emptied",
 			standby(func(in *Input) { elect(in); async(in) }),
-			is(func(s Reload) bool { return s.Config.Parameters[pgconfig.SyncStandbyNames] == "" }),
+			is(func(s Reload) bool { return s.Config.Parameters[conf.SyncStandbyNames] == "" }),
 		},
 		{
 			"an asynchronous master records its generation before it removes the recovery settings",
@@ -84,7 +83,7 @@ func TestNextPromotes(t *testing.T) {
 			in.Stored.DB.Generation = 4
 			in.Observed.Joined = []string{"db3"}
 		}), is(func(s Reload) bool {
-			return s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" && s.Config.Recovery == nil
+			return s.Config.Parameters[conf.SyncStandbyNames] == "stolon_db3" && s.Config.Recovery == nil
 		})},
 		{"a requested reload removes the recovery settings at once", standby(func(in *Input) {
 			promotedSync(in)
@@ -122,18 +121,18 @@ func TestNextPromotes(t *testing.T) {
 			"the desired list is set after the promotion",
 			standby(func(in *Input) { elect(in); in.Observed.Primary = true; in.Observed.StandbySignal = false }),
 			is(func(s Reload) bool {
-				isPrimary := s.Mode == pgconfig.Primary && s.Config.Recovery == nil
-				return isPrimary && s.Config.Parameters[pgconfig.SyncStandbyNames] == "stolon_db3" && !s.Checkpoint
+				isPrimary := s.Mode == conf.Primary && s.Config.Recovery == nil
+				return isPrimary && s.Config.Parameters[conf.SyncStandbyNames] == "stolon_db3" && !s.Checkpoint
 			}),
 		},
 		{
 			"a list after an empty one needs a checkpoint",
-			master(func(in *Input) { in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "" }),
+			master(func(in *Input) { in.State.Applied.Parameters[conf.SyncStandbyNames] = "" }),
 			is(func(s Reload) bool { return s.Checkpoint }),
 		},
 		{
 			"a list after a non-empty one needs no checkpoint",
-			master(func(in *Input) { in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = "stolon_db9" }),
+			master(func(in *Input) { in.State.Applied.Parameters[conf.SyncStandbyNames] = "stolon_db9" }),
 			is(func(s Reload) bool { return !s.Checkpoint }),
 		},
 		{
@@ -147,13 +146,13 @@ func TestNextPromotes(t *testing.T) {
 			is(func(s Reload) bool { return s.Checkpoint }),
 		},
 		{"an unconfirmed change from an empty list needs a checkpoint", master(func(in *Input) {
-			in.State.Applied.Parameters[pgconfig.SyncStandbyNames] = ""
+			in.State.Applied.Parameters[conf.SyncStandbyNames] = ""
 			in.State.Applied = in.State.Applied.WhileChangingSyncList(db2Name)
 		}), is(func(s Reload) bool { return s.Checkpoint })},
 		{
 			"an empty list needs no checkpoint",
 			master(func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }),
-			is(func(s Reload) bool { return !s.Checkpoint && s.Config.Parameters[pgconfig.SyncStandbyNames] == "" }),
+			is(func(s Reload) bool { return !s.Checkpoint && s.Config.Parameters[conf.SyncStandbyNames] == "" }),
 		},
 		{"the timeline target of the running instance stays", standby(func(in *Input) {
 			elect(in)

@@ -3,7 +3,7 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // provision returns the next step toward giving db its data.
@@ -14,7 +14,7 @@ func provision(in Input, db *cluster.DB) Step {
 
 	switch db.Spec.InitMode {
 	case cluster.InitNew:
-		run := Run{DB: db, Mode: pgconfig.Primary, Config: in.Renderer(db).RenderForInit()}
+		run := Run{DB: db, Mode: conf.Primary, Config: in.Renderer(db).RenderForInit()}
 		return InitNew{Because(event.NewDB, db.UID), run}
 	case cluster.InitExisting:
 		return stopFirst(in, Because(event.ExistingData, db.UID), adopt(in, db))
@@ -38,13 +38,13 @@ func adopt(in Input, db *cluster.DB) Step {
 
 	// If an operator has removed standby.signal, crash recovery may end on the timeline in pg_control (K22).
 	wouldMissTimeline := in.Observed.InRecovery && in.Observed.LaterTimeline != 0
-	mode := pgconfig.ModeOf(in.Data, db)
-	if mode == pgconfig.Primary && (in.Observed.StandbySignal || wouldMissTimeline) {
-		mode = pgconfig.Parked // it is promoted afterwards
+	mode := conf.ModeOf(in.Data, db)
+	if mode == conf.Primary && (in.Observed.StandbySignal || wouldMissTimeline) {
+		mode = conf.Parked // it is promoted afterwards
 	}
 
-	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).Render(mode, pgconfig.InternalOnly)}
-	if pgconfig.FollowsExternal(db) {
+	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).Render(mode, conf.InternalOnly)}
+	if conf.FollowsExternal(db) {
 		run = withForeignArchive(run)
 	}
 	return Adopt{Because(event.ExistingData, db.UID), run}
@@ -62,6 +62,6 @@ func restore(in Input, db *cluster.DB) Step {
 
 func withForeignArchive(run Run) Run {
 	run.ForeignArchive = true
-	run.Config = pgconfig.DisableForeignArchive(run.DB, run.Config)
+	run.Config = conf.DisableForeignArchive(run.DB, run.Config)
 	return run
 }

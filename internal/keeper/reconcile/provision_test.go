@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 )
 
 // initInput returns masterInput with a new DB that has the given init mode.
@@ -157,14 +157,14 @@ func TestDataIsAdoptedOrRestored(t *testing.T) {
 		name string
 		in   Input
 		kind matcher
-		mode pgconfig.Mode
+		mode conf.Mode
 	}{
-		{"existing data is adopted", initInput(cluster.InitExisting, nil), is[Adopt](), pgconfig.Primary},
+		{"existing data is adopted", initInput(cluster.InitExisting, nil), is[Adopt](), conf.Primary},
 		{
 			"a standby's data is adopted as a standby, to be promoted",
 			initInput(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Observed.StandbySignal = true }),
 			is[Adopt](),
-			pgconfig.Parked,
+			conf.Parked,
 		},
 		{
 			"a running instance is stopped before the adoption",
@@ -178,12 +178,12 @@ func TestDataIsAdoptedOrRestored(t *testing.T) {
 			is[Refuse](),
 			"",
 		},
-		{"a backup is restored", initInput(cluster.InitPITR, nil), is[Restore](), pgconfig.Primary},
+		{"a backup is restored", initInput(cluster.InitPITR, nil), is[Restore](), conf.Primary},
 		{
 			"a backup is restored without existing data",
 			initInput(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Observed.Initialized = false }),
 			is[Restore](),
-			pgconfig.Primary,
+			conf.Primary,
 		},
 		{
 			"a running instance is stopped before a restore",
@@ -247,7 +247,7 @@ func TestBackupWithoutArchiveIsRestored(t *testing.T) {
 		edit func(*Input, *cluster.DBSpec)
 		want string
 	}{
-		{"without an archive", nil, pgconfig.NoArchive},
+		{"without an archive", nil, conf.NoArchive},
 		{"with restore_command in pgParameters", func(_ *Input, s *cluster.DBSpec) {
 			s.PGParameters = map[string]string{"restore_command": "cp a/%f %p"}
 		}, ""},
@@ -284,7 +284,7 @@ func TestRestoredDataDoesNotArchive(t *testing.T) {
 			t.Errorf("%s: first start with archive_mode %q, archive_command %q", tt.name, p["archive_mode"],
 				p["archive_command"])
 		}
-		if got := pgconfig.OmitForeignArchive(step.DB, came); !step.ForeignArchive || len(got) != tt.kept {
+		if got := conf.OmitForeignArchive(step.DB, came); !step.ForeignArchive || len(got) != tt.kept {
 			t.Errorf("%s: inherited parameters = %v", tt.name, got)
 		}
 	}
@@ -315,7 +315,7 @@ func TestPreparedTransactionsMustFit(t *testing.T) {
 		},
 	} {
 		step := runOf(Next(initInput(cluster.InitExisting, func(_ *Input, s *cluster.DBSpec) { s.PGParameters = tt.spec })))
-		if err := pgconfig.CheckPreparedTransactions(step.DB, 2, tt.taken); (err == nil) != tt.fits {
+		if err := conf.CheckPreparedTransactions(step.DB, 2, tt.taken); (err == nil) != tt.fits {
 			t.Errorf("%s: CheckPreparedTransactions = %v, want it to fit: %t", tt.name, err, tt.fits)
 		}
 	}

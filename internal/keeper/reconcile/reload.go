@@ -5,16 +5,15 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
 // reload returns the step that gives a running instance its configuration, or nil if it has it. An instance that
 // accepts no connections yet may need the configuration to get there.
-func reload(in Input, db *cluster.DB, mode pgconfig.Mode, lockOutUsers bool) Step {
-	access := pgconfig.AllUsers
+func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
+	access := conf.AllUsers
 	if lockOutUsers {
-		access = pgconfig.InternalOnly
+		access = conf.InternalOnly
 	}
 	desired := in.Renderer(db).RenderForReload(mode, access)
 
@@ -31,12 +30,12 @@ func reload(in Input, db *cluster.DB, mode pgconfig.Mode, lockOutUsers bool) Ste
 	current := applied.Confirmed()
 	sameAccess := in.State.UsersLockedOut == lockOutUsers
 	requested := in.isRequested(cluster.OpReload)
-	if applied.ListState == pgconfig.ListUnknown && !in.Observed.Sampled {
+	if applied.ListState == conf.ListUnknown && !in.Observed.Sampled {
 		// The list can't be confirmed until the instance accepts connections.
-		if pgconfig.Equal(current, pgconfig.Without(desired, pgconfig.SyncStandbyNames)) {
+		if conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
 			return nil
 		}
-	} else if sameAccess && pgconfig.Equal(current, desired) {
+	} else if sameAccess && conf.Equal(current, desired) {
 		if !requested || !in.Observed.Sampled {
 			return nil
 		}
@@ -46,20 +45,20 @@ func reload(in Input, db *cluster.DB, mode pgconfig.Mode, lockOutUsers bool) Ste
 
 	// After a promotion, neither clients nor the list of synchronous standbys should wait for the removal of the
 	// recovery settings. It is combined with the next change.
-	onlyRecoveryDiffers := pgconfig.Equal(pgconfig.WithoutRecovery(current), pgconfig.WithoutRecovery(desired))
+	onlyRecoveryDiffers := conf.Equal(conf.WithoutRecovery(current), conf.WithoutRecovery(desired))
 	postponable := sameAccess && onlyRecoveryDiffers && !requested
 	if postponable && justPromoted(in, db, mode) {
 		return nil
 	}
 
-	step.Reason = Because(event.ConfigDiffers, strings.Join(pgconfig.Diff(current, desired), ", "))
+	step.Reason = Because(event.ConfigDiffers, strings.Join(conf.Diff(current, desired), ", "))
 	return step
 }
 
 // justPromoted reports whether the primary may still be on the critical path of a failover: it has not recorded its
 // generation yet, or it has synchronous standbys, whose arrival changes its list.
-func justPromoted(in Input, db *cluster.DB, mode pgconfig.Mode) bool {
-	if mode != pgconfig.Primary || in.Stored.Promotion.DB != db.UID {
+func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
+	if mode != conf.Primary || in.Stored.Promotion.DB != db.UID {
 		return false
 	}
 	return in.Stored.DB.Generation != db.Generation || len(db.Spec.SynchronousStandbys) > 0
@@ -67,8 +66,8 @@ func justPromoted(in Input, db *cluster.DB, mode pgconfig.Mode) bool {
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
 // checkpoint has every backend noticed that it must wait (doc/protocol.md K6).
-func needsCheckpoint(applied *pgconfig.Applied, desired conf.Config) bool {
-	return desired.Parameters[pgconfig.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
+func needsCheckpoint(applied *conf.Applied, desired conf.Config) bool {
+	return desired.Parameters[conf.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
 }
 
 // ReloadPlan lists what a Reload involves at the moment of its execution.
@@ -89,8 +88,8 @@ type ReloadPlan struct {
 
 // PlanReload returns the plan for a step. It is separate from Next because a promotion executes several reloads.
 func PlanReload(in Input, step Reload) ReloadPlan {
-	names := step.Config.Parameters[pgconfig.SyncStandbyNames]
-	isPrimary := step.Mode == pgconfig.Primary
+	names := step.Config.Parameters[conf.SyncStandbyNames]
+	isPrimary := step.Mode == conf.Primary
 	listsStandbys := names != "" && names != conf.FakeStandby
 
 	previous := in.Stored.Followed
@@ -104,7 +103,7 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 		AdmitsUsers:           in.State.UsersLockedOut && !step.UsersLockedOut,
 	}
 	if in.State.ArchivingSuspended {
-		plan.Config = pgconfig.SuspendArchiving(step.Config)
+		plan.Config = conf.SuspendArchiving(step.Config)
 	}
 	return plan
 }

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"testing"
 
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -44,8 +43,8 @@ func TestPlanReload(t *testing.T) {
 	}
 	for _, tt := range tests {
 		db := tt.in.DB()
-		mode := pgconfig.ModeOf(tt.in.Data, db)
-		run := Run{DB: db, Mode: mode, Config: tt.in.Renderer(db).Render(mode, pgconfig.AllUsers)}
+		mode := conf.ModeOf(tt.in.Data, db)
+		run := Run{DB: db, Mode: mode, Config: tt.in.Renderer(db).Render(mode, conf.AllUsers)}
 
 		got := PlanReload(tt.in, Reload{Run: run})
 		if got.Config = (conf.Config{}); !reflect.DeepEqual(got, tt.want) {

@@ -6,7 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // restartUrgency says whether a running instance should be restarted.
@@ -83,7 +83,7 @@ func rollingRestartTurn(cd *cluster.ClusterData, db *cluster.DB) restartUrgency 
 		return restartDue
 	}
 
-	if pgconfig.ModeOf(cd, db) == pgconfig.Primary {
+	if conf.ModeOf(cd, db) == conf.Primary {
 		anyOutdated := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return !runsDesiredConfig(s) })
 		anyHealthy := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return s.Status.Healthy })
 		if anyOutdated || !anyHealthy {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 func TestNextRestartsUnreachableInstance(t *testing.T) {
@@ -34,7 +34,7 @@ func TestNextRestartsUnreachableInstance(t *testing.T) {
 			in.Observed.Address = "host1"
 			in.Observed.Port = "5432"
 			in.Process.Setup.ListenAddress = "host0, Host1"
-			in.State.Applied.Config = in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers)
+			in.State.Applied.Config = in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary, conf.AllUsers)
 		}), is[Done]()},
 		{"an instance on another port is restarted only once", master(func(in *Input) {
 			in.Observed.Address = "host1"
@@ -46,7 +46,7 @@ func TestNextRestartsUnreachableInstance(t *testing.T) {
 			in.Observed.Port = "5432"
 			in.Process.Setup.ListenAddress = "*"
 			in.Process.Setup.AdvertiseAddress = "host1"
-			in.State.Applied.Config = in.Renderer(in.Data.DBs["db1"]).Render(pgconfig.Primary, pgconfig.AllUsers)
+			in.State.Applied.Config = in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary, conf.AllUsers)
 		}), is[Done]()},
 		{
 			"an instance on a wildcard address is not restarted",
@@ -115,7 +115,7 @@ func TestNextRestartsForParameters(t *testing.T) {
 			in.Observed.PendingRestart = true
 			on := true
 			in.Data.Cluster.Spec.AutomaticPgRestart = &on
-			setApplied(in, pgconfig.Parked, false)
+			setApplied(in, conf.Parked, false)
 		}), is[Restart]()},
 		{
 			"a pending restart waits for an operator",
@@ -130,7 +130,7 @@ func TestNextRestartsForParameters(t *testing.T) {
 		{"a postponed restart names the lagging standbys", master(func(in *Input) {
 			in.Observed.PendingRestart, in.Observed.InSync = true, nil
 			in.Data.DBs["db1"].Spec.SynchronousStandbys = []string{"db2", "gone"}
-			setApplied(in, pgconfig.Primary, false)
+			setApplied(in, conf.Primary, false)
 			on := true
 			in.Data.Cluster.Spec.AutomaticPgRestart = &on
 		}), is(func(s Refuse) bool { return strings.HasSuffix(s.String(), ": db2 of keeper2, gone") })},

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -16,15 +15,15 @@ const keepAllWAL = "2147483647"
 //
 //	running -> stopped -> end of WAL known -> each applicable ResyncMethod -> recorded
 func resync(in Input, db *cluster.DB) Step {
-	followed := pgconfig.Followed(in.Data, db)
+	followed := conf.Followed(in.Data, db)
 	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
 		return Refuse{Reason: Because(event.NoResyncSource)}
 	}
 
-	config := in.Renderer(db).Render(pgconfig.Standby, pgconfig.AllUsers)
+	config := in.Renderer(db).Render(conf.Standby, conf.AllUsers)
 	step := Resync{
 		Reason:     Because(event.ResyncFromFollowed, db.UID, followed.UID),
-		Run:        Run{DB: db, Mode: pgconfig.Standby, Config: config},
+		Run:        Run{DB: db, Mode: conf.Standby, Config: config},
 		FollowedDB: followed.UID,
 	}
 	switch {
@@ -88,12 +87,12 @@ func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bo
 // findWALEnd returns the step that replays all local WAL. Only then can the data be compared with the followed DB's,
 // or be rewound. Meanwhile no WAL may be removed, because pg_rewind reads it.
 func findWALEnd(in Input, db *cluster.DB) Step {
-	config := in.Renderer(db).Render(pgconfig.Parked, pgconfig.InternalOnly)
+	config := in.Renderer(db).Render(conf.Parked, conf.InternalOnly)
 	config.Parameters["wal_keep_size"] = keepAllWAL
 	if config.Parameters[conf.ArchiveCommand] != "" {
-		config = pgconfig.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
+		config = conf.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
 	}
-	return FindWALEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: pgconfig.Parked, Config: config}}
+	return FindWALEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: conf.Parked, Config: config}}
 }
 
 // inPlaceMethods returns the applicable methods that reuse the local data.

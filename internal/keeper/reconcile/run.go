@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -10,7 +9,7 @@ import (
 // Run describes how an instance is to run.
 type Run struct {
 	DB     *cluster.DB
-	Mode   pgconfig.Mode
+	Mode   conf.Mode
 	Config conf.Config
 	// UsersLockedOut reports that Config admits no users until the synchronous standbys have caught up
 	// (doc/protocol.md K10).
@@ -33,10 +32,10 @@ func RunOf(step Step) (Run, bool) {
 func (r Run) Followed(previous state.Followed) state.Followed {
 	recovery := r.Config.Recovery
 	switch {
-	case recovery != nil && (recovery.PrimaryConninfo == "" || r.Mode == pgconfig.Parked):
+	case recovery != nil && (recovery.PrimaryConninfo == "" || r.Mode == conf.Parked):
 		// Without a source, or with a peer that has the same history, its WAL is still that of the previous DB.
 		return state.Followed{DB: previous.DB, Standby: recovery.Standby}
-	case r.Mode == pgconfig.Standby && r.DB.Spec.FollowConfig != nil:
+	case r.Mode == conf.Standby && r.DB.Spec.FollowConfig != nil:
 		return state.Followed{DB: r.DB.Spec.FollowConfig.DBUID, Standby: true}
 	default:
 		return state.Followed{}
@@ -50,8 +49,8 @@ func (r Run) Record(stored *state.State, standbySignal bool) {
 
 	// A primary's data is always parked before it can follow another DB, whether it was stopped or killed, and
 	// whichever version of the keeper ran it. The master of a standby cluster is never a primary.
-	wasPrimary := r.Mode == pgconfig.Parked && !standbySignal
-	leadsStandbyCluster := r.Mode == pgconfig.Standby && pgconfig.FollowsExternal(r.DB)
+	wasPrimary := r.Mode == conf.Parked && !standbySignal
+	leadsStandbyCluster := r.Mode == conf.Standby && conf.FollowsExternal(r.DB)
 	if wasPrimary || leadsStandbyCluster {
 		stored.MasterSlots = state.MasterSlots{Present: true, DB: stored.DB.UID}
 	}
@@ -69,12 +68,12 @@ func (r Run) UserAccess() state.UserAccess {
 // has lost WAL (doc/protocol.md K14). If its disk was restored from before its promotion, it would otherwise start as
 // a standby, and create a second timeline with the same number. cd may be nil.
 func (r Run) StartsMaster(cd *cluster.ClusterData) bool {
-	if r.Mode == pgconfig.Primary {
+	if r.Mode == conf.Primary {
 		return true
 	}
 	if cd == nil {
 		return false
 	}
 	db := cd.DBs[r.DB.UID]
-	return db != nil && pgconfig.ModeOf(cd, db) == pgconfig.Primary
+	return db != nil && conf.ModeOf(cd, db) == conf.Primary
 }

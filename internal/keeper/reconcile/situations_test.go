@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -153,7 +152,7 @@ var situations = []situation{
 	{"unknown configuration", func(in *Input, _ *cluster.DB) { in.State.Applied = nil }},
 	{"unconfirmed list", func(in *Input, _ *cluster.DB) {
 		if in.State.Applied != nil {
-			in.State.Applied.ListState = pgconfig.ListUnknown
+			in.State.Applied.ListState = conf.ListUnknown
 		}
 	}},
 	{"empty list", func(in *Input, _ *cluster.DB) { setActiveList(in, "") }},
@@ -291,7 +290,7 @@ var situations = []situation{
 	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Observed.MajorVersion = 16 }},
 	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
 	{"rejected pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.Rollouts.HBA.Rejected = &pgconfig.Rejection[[]string]{Value: []string{"host a", "host b"}, Index: 1}
+		in.State.Rollouts.HBA.Rejected = &conf.Rejection[[]string]{Value: []string{"host a", "host b"}, Index: 1}
 	}},
 	{"old pgHBA", func(in *Input, _ *cluster.DB) {
 		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host old"})
@@ -303,7 +302,7 @@ var situations = []situation{
 
 func setActiveList(in *Input, names string) {
 	if in.State.Applied != nil {
-		in.State.Applied.Parameters[pgconfig.SyncStandbyNames], in.State.Applied.ListState = names, pgconfig.ListActive
+		in.State.Applied.Parameters[conf.SyncStandbyNames], in.State.Applied.ListState = names, conf.ListActive
 	}
 }
 
@@ -373,7 +372,7 @@ func describeStep(step Step) string {
 
 // describeConfig returns the notable settings of a configuration.
 func describeConfig(c conf.Config) string {
-	out := []string{fmt.Sprintf("waits for %q", c.Parameters[pgconfig.SyncStandbyNames])}
+	out := []string{fmt.Sprintf("waits for %q", c.Parameters[conf.SyncStandbyNames])}
 	if admitsUsers(c) {
 		out = append(out, "users admitted")
 	}
@@ -381,13 +380,13 @@ func describeConfig(c conf.Config) string {
 		out = append(out, fmt.Sprintf("follows %t to %s", r.PrimaryConninfo != "", r.TargetTimeline))
 	}
 	for name, usual := range map[string]string{
-		pgconfig.RetryInterval:    "2s",
-		"wal_keep_size":           "128",
-		"hot_standby":             "on",
-		"sync_replication_slots":  "",
-		"hot_standby_feedback":    "",
-		pgconfig.SyncStandbySlots: "",
-		"archive_mode":            "",
+		conf.RetryInterval:       "2s",
+		"wal_keep_size":          "128",
+		"hot_standby":            "on",
+		"sync_replication_slots": "",
+		"hot_standby_feedback":   "",
+		conf.SyncStandbySlots:    "",
+		"archive_mode":           "",
 	} {
 		if v := c.Parameters[name]; v != usual {
 			out = append(out, name+" "+v)

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 )
 
 func TestNextChangesSlots(t *testing.T) {
@@ -45,13 +45,13 @@ func TestNextHandlesUserSlots(t *testing.T) {
 		{
 			"consumers of logical slots wait for the synchronous standby",
 			master(syncLogicalSlots),
-			is(func(s Reload) bool { return s.Config.Parameters[pgconfig.SyncStandbySlots] == "stolon_db2" }),
+			is(func(s Reload) bool { return s.Config.Parameters[conf.SyncStandbySlots] == "stolon_db2" }),
 		},
 		{
 			"consumers of logical slots don't wait for an unhealthy asynchronous standby",
 			master(func(in *Input) { syncLogicalSlots(in); in.Data.DBs["db1"].Spec.SynchronousReplication = false }),
 			is(func(s Reload) bool {
-				return s.Config.Parameters[pgconfig.SyncStandbySlots] == ""
+				return s.Config.Parameters[conf.SyncStandbySlots] == ""
 			}),
 		},
 		{"a standby synchronizes logical slots", standby(syncLogicalSlots), is(func(s Reload) bool {

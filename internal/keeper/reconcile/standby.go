@@ -5,7 +5,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -15,11 +14,11 @@ import (
 const LocalRecoveryTimeout = 5 * time.Minute
 
 // nextForStandby returns the next step toward a running standby or parked master.
-func nextForStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
+func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	observed := in.Observed
-	config := in.Renderer(db).Render(mode, pgconfig.AllUsers)
-	followsDB := mode == pgconfig.Standby && !pgconfig.FollowsExternal(db)
-	wasMaster := mode == pgconfig.Standby && !observed.StandbySignal && in.Stored.DB.Generation > 0
+	config := in.Renderer(db).Render(mode, conf.AllUsers)
+	followsDB := mode == conf.Standby && !conf.FollowsExternal(db)
+	wasMaster := mode == conf.Standby && !observed.StandbySignal && in.Stored.DB.Generation > 0
 
 	switch {
 	case observed.runsAsPrimary():
@@ -34,7 +33,7 @@ func nextForStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
 		return dropMasterSlots(in)
 	case followsDB && changesFollowedDB(in, db) && in.Records.AmbiguousTimeline:
 		return isolate(in, db, config)
-	case !observed.Running && mode == pgconfig.Parked && in.Process.ShuttingDown:
+	case !observed.Running && mode == conf.Parked && in.Process.ShuttingDown:
 		// A former master would start during its successor's promotion, and the standbys would reconnect to it just
 		// before they have to follow the successor.
 		return Idle{Because(event.KeeperStopping)}
@@ -49,11 +48,11 @@ func nextForStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
 	}
 }
 
-func nextForRunningStandby(in Input, db *cluster.DB, mode pgconfig.Mode) Step {
+func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}
-	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !pgconfig.FollowsExternal(db) {
+	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.FollowsExternal(db) {
 		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
 	}
 	if !in.Observed.Sampled {
@@ -91,7 +90,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 	switch {
 	case !in.Observed.Running:
 		config.Recovery.PrimaryConninfo = ""
-		return Start{Because(event.TimelineUnknown, followed), Run{DB: db, Mode: pgconfig.Standby, Config: config}}
+		return Start{Because(event.TimelineUnknown, followed), Run{DB: db, Mode: conf.Standby, Config: config}}
 	case !in.State.runsIsolated():
 		return stop(in, Because(event.TimelinesMayCollide, in.Stored.Followed.DB, followed))
 	case seeksWALEnd(in, db):

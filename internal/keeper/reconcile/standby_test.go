@@ -7,7 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // See doc/protocol.md K4.
@@ -20,13 +20,13 @@ func TestNextParksReplacedMaster(t *testing.T) {
 		{
 			"a parked master retries WAL retrieval slowly",
 			master(func(in *Input) { elect(in); down(in) }),
-			is(func(s Start) bool { return s.Config.Parameters[pgconfig.RetryInterval] == pgconfig.SlowRetry }),
+			is(func(s Start) bool { return s.Config.Parameters[conf.RetryInterval] == conf.SlowRetry }),
 		},
 		{"a long-disconnected standby retries WAL retrieval slowly", standby(func(in *Input) {
 			in.Data.DBs["db1"].Status.Healthy = false
 			in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
 		}), is(func(s Reload) bool {
-			return s.Config.Parameters[pgconfig.RetryInterval] == pgconfig.SlowRetry
+			return s.Config.Parameters[conf.RetryInterval] == conf.SlowRetry
 		})},
 		{"a long-disconnected standby of a healthy master retries normally", standby(func(in *Input) {
 			in.Data.DBs["db1"].Status.Healthy = true
@@ -35,7 +35,7 @@ func TestNextParksReplacedMaster(t *testing.T) {
 		{"a parked master that is elected again is promoted", master(func(in *Input) {
 			in.Observed.Primary = false
 			in.Observed.StandbySignal = true
-			setApplied(in, pgconfig.Parked, false)
+			setApplied(in, conf.Parked, false)
 		}), is[Promote]()},
 	})
 }
@@ -68,7 +68,7 @@ func TestNextKeepsTimelinesApart(t *testing.T) {
 			down(in)
 			in.Data.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db2"}
 			in.Stored.Followed.DB, in.Records.AmbiguousTimeline = "db0", true
-		}), is(func(s Start) bool { return s.Mode == pgconfig.Parked })},
+		}), is(func(s Start) bool { return s.Mode == conf.Parked })},
 		{
 			"a standby that may still receive another history is stopped first",
 			standby(func(in *Input) { in.Stored.Followed.DB = "db0"; in.Records.AmbiguousTimeline = true }),
@@ -88,7 +88,7 @@ func TestNextKeepsTimelinesApart(t *testing.T) {
 			"a stopped standby is started without a source before an ambiguous timeline",
 			standby(func(in *Input) { in.Stored.Followed.DB = "db0"; in.Records.AmbiguousTimeline = true; down(in) }),
 			is(func(s Start) bool {
-				return s.Mode == pgconfig.Standby && s.Config.Recovery.PrimaryConninfo == "" &&
+				return s.Mode == conf.Standby && s.Config.Recovery.PrimaryConninfo == "" &&
 					s.Config.Recovery.TargetTimeline == "latest"
 			}),
 		},
@@ -147,7 +147,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 		{"a standby that doesn't answer is waited for", standby(func(in *Input) { in.Observed.Sampled = false }), is[Wait]()},
 		{"a formerly promoted standby is reloaded for a changed address", standby(func(in *Input) {
 			async(in)
-			setApplied(in, pgconfig.Standby, false)
+			setApplied(in, conf.Standby, false)
 			in.Stored.Promotion.DB = "db2"
 			in.Data.DBs["db2"].Generation = 4
 			in.Data.DBs["db1"].Status.ListenAddress = "host9"
@@ -164,16 +164,16 @@ func TestNextConfiguresStandby(t *testing.T) {
 		},
 		{
 			"an unconfirmed reload is not repeated while the standby doesn't answer",
-			standby(func(in *Input) { in.State.Applied.ListState, in.Observed.Sampled = pgconfig.ListUnknown, false }),
+			standby(func(in *Input) { in.State.Applied.ListState, in.Observed.Sampled = conf.ListUnknown, false }),
 			is[Wait](),
 		},
 		{
 			"an unconfirmed reload is repeated when the standby answers",
-			standby(func(in *Input) { in.State.Applied.ListState = pgconfig.ListUnknown }),
+			standby(func(in *Input) { in.State.Applied.ListState = conf.ListUnknown }),
 			is[Reload](),
 		},
 		{"an unconfirmed reload is repeated for a further change", standby(func(in *Input) {
-			in.State.Applied.ListState = pgconfig.ListUnknown
+			in.State.Applied.ListState = conf.ListUnknown
 			in.Observed.Sampled = false
 			in.Data.DBs["db1"].Status.ListenAddress = "host9"
 		}), is[Reload]()},

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -21,7 +20,7 @@ func standbyClusterInput(s *cluster.StandbySettings, restore string) Input {
 	}
 	in.Data.DBs["db2"].Spec.FollowConfig = f
 	in.Stored.Followed.DB = ""
-	setApplied(&in, pgconfig.Standby, false)
+	setApplied(&in, conf.Standby, false)
 	return in
 }
 
@@ -42,7 +41,7 @@ func TestExternalPrimaryIsFollowed(t *testing.T) {
 	}
 	down(&in)
 	start, ok := Next(in).(Start)
-	if !ok || start.Mode != pgconfig.Standby {
+	if !ok || start.Mode != conf.Standby {
 		t.Fatalf("%T as %s, want a start as a standby", Next(in), start.Mode)
 	}
 	got := start.Config.Recovery.Parameters()
@@ -63,12 +62,12 @@ func TestStandbyClusterPromotionIsFailClosed(t *testing.T) {
 	db.Spec.FollowConfig = nil
 	db.Generation = 4
 	step, ok := Next(in).(Reload)
-	if !ok || step.Config.Parameters[pgconfig.SyncStandbyNames] != "stolonfakestandby" ||
+	if !ok || step.Config.Parameters[conf.SyncStandbyNames] != "stolonfakestandby" ||
 		step.Config.Recovery.PrimaryConninfo != "" {
 		t.Fatalf("%T with %q, want a reload with the placeholder first", Next(in),
-			step.Config.Parameters[pgconfig.SyncStandbyNames])
+			step.Config.Parameters[conf.SyncStandbyNames])
 	}
-	in.State.Applied = &pgconfig.Applied{Config: step.Config, ListState: pgconfig.ListActive}
+	in.State.Applied = &conf.Applied{Config: step.Config, ListState: conf.ListActive}
 	if got := Next(in); !is[Promote]().matches(got) {
 		t.Errorf("then %T (%s), want a promotion", got, got.Why())
 	}
@@ -113,7 +112,7 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 	} {
 		got := runOf(Next(tt.in))
 		archiveDisabled := got.ForeignArchive && got.Config.Parameters["archive_mode"] == "off"
-		if !tt.kind.matches(Next(tt.in)) || got.Mode != pgconfig.Standby || !archiveDisabled {
+		if !tt.kind.matches(Next(tt.in)) || got.Mode != conf.Standby || !archiveDisabled {
 			t.Errorf("%s: %T as %s with archive_mode %q, want %s as a standby that archives nothing", tt.name, Next(tt.in),
 				got.Mode, got.Config.Parameters["archive_mode"], tt.kind.kind)
 		} else if r := got.Config.Recovery.Parameters(); r["restore_command"] != tt.restore ||
@@ -159,7 +158,7 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 		run, configures := RunOf(Next(in))
 		if !configures {
 			t.Errorf("%s: %T, want a start or a reload", name, Next(in))
-		} else if got := run.Config.Recovery.Parameters()[pgconfig.RestoreCommand]; got != tt.want {
+		} else if got := run.Config.Recovery.Parameters()[conf.RestoreCommand]; got != tt.want {
 			t.Errorf("%s: restore_command = %q, want %q", name, got, tt.want)
 		}
 	}

@@ -3,9 +3,9 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/pgconfig"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -23,13 +23,13 @@ type State struct {
 	Zombie Zombie
 
 	// Applied is the configuration of the running instance, or nil if it is unknown.
-	Applied *pgconfig.Applied
+	Applied *conf.Applied
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (doc/protocol.md K10).
 	UsersLockedOut bool
 	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (doc/protocol.md K18).
 	ArchivingSuspended bool
-	Rollouts           pgconfig.Rollouts
+	Rollouts           conf.Rollouts
 	// ParametersValidated reports that PostgreSQL has accepted the user's parameters since the process started.
 	ParametersValidated bool
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.

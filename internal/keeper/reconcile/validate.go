@@ -3,7 +3,7 @@ package reconcile
 import (
 	"maps"
 
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 )
 
 // ValidationBefore returns the user's parameters if PostgreSQL must validate them before the step, so that no start
@@ -40,8 +40,8 @@ func UnvalidatedParameters(in Input, run Run) (params map[string]string, found b
 // HasUnvalidatedHBA reports whether run's configuration has the user's pgHBA, and PostgreSQL has yet to accept it.
 func HasUnvalidatedHBA(s State, run Run) bool {
 	lines := run.DB.Spec.PGHBA
-	if lines == nil || s.Rollouts.HBA.Status(lines) == pgconfig.Good {
+	if lines == nil || s.Rollouts.HBA.Status(lines) == conf.Good {
 		return false
 	}
-	return pgconfig.ContainsUserHBA(run.Config, lines)
+	return conf.ContainsUserHBA(run.Config, lines)
 }

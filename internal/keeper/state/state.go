@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/pgconfig"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -27,7 +27,7 @@ type State struct {
 	// MasterPosition is zero unless the position is current.
 	MasterPosition MasterPosition
 	// Rollouts is the durable part of the reconciler's rollouts.
-	Rollouts pgconfig.Rollouts
+	Rollouts conf.Rollouts
 }
 
 // Keeper identifies the keeper that owns the data directory. Its JSON format is that of 0.17.

@@ -5,22 +5,22 @@ import "testing"
 func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 	modern := Libpq{HasRequireAuth: true}
 	for _, tt := range []struct {
-		primary Primary
+		primary Upstream
 		want    string
 	}{
-		{Primary{Method: "scram-sha-256"}, "sslmode=prefer"},
-		{Primary{Method: "scram-sha-256", TLS: TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
-		{Primary{Method: "scram-sha-256", Libpq: modern}, "require_auth=scram-sha-256 sslmode=prefer"},
+		{Upstream{Method: "scram-sha-256"}, "sslmode=prefer"},
+		{Upstream{Method: "scram-sha-256", TLS: TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
+		{Upstream{Method: "scram-sha-256", Libpq: modern}, "require_auth=scram-sha-256 sslmode=prefer"},
 		{
-			Primary{Method: "md5", Libpq: modern, TLS: TLS{Mode: "require"}},
+			Upstream{Method: "md5", Libpq: modern, TLS: TLS{Mode: "require"}},
 			"require_auth=md5,scram-sha-256 sslmode=require",
 		},
 		{
-			Primary{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGPASSFILE", "PGPASSWORD", "PGUSER"}}},
+			Upstream{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGPASSFILE", "PGPASSWORD", "PGUSER"}}},
 			"passfile=/p password='' sslmode=prefer",
 		},
 		{
-			Primary{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGSERVICE"}}},
+			Upstream{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGSERVICE"}}},
 			"channel_binding=prefer gssencmode=prefer hostaddr='' options='' passfile=/p password='' sslmode=prefer " +
 				"target_session_attrs=any",
 		},

@@ -207,16 +207,16 @@ func FuzzFileRoundTripsValues(f *testing.F) {
 func TestConninfo(t *testing.T) {
 	tests := []struct {
 		name string
-		p    Primary
+		p    Upstream
 		want string
 	}{
-		{"sorted, empty values left out", Primary{
+		{"sorted, empty values left out", Upstream{
 			Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: "stolon_d42b6112",
 		},
 			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 sslmode=prefer user=repl"},
-		{"blank, quote and backslash", Primary{Host: "h", User: "r", Password: `a b'c\d`},
+		{"blank, quote and backslash", Upstream{Host: "h", User: "r", Password: `a b'c\d`},
 			`host=h password=a\ b\'c\\d sslmode=prefer user=r`},
-		{"TLS", Primary{Host: "h", User: "r", TLS: TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
+		{"TLS", Upstream{Host: "h", User: "r", TLS: TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
 			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},
 	}
 	for _, tt := range tests {
@@ -496,7 +496,7 @@ func TestParametersMatch017(t *testing.T) {
 		{"async.keeper0.postgresql.conf",
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471", MaxStandbys: 20, AdditionalWalSenders: 5},
 			&Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName("d42b6112"),
-				PrimaryConninfo: Primary{
+				PrimaryConninfo: Upstream{
 					Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: ApplicationName("d42b6112"),
 				}.Conninfo()}},
 		{"sync.keeper0.postgresql.conf",

@@ -51,8 +51,8 @@ func (t TLS) Required() bool {
 	return t.Mode == "require" || t.Mode == "verify-ca" || t.Mode == "verify-full"
 }
 
-// Primary is a server that a standby follows, and the user that it connects as.
-type Primary struct {
+// Upstream is a server that a standby follows, and the user that it connects as.
+type Upstream struct {
 	Host, Port string
 	User       string
 	Password   string // "" with trust, or when it is in Passfile
@@ -69,7 +69,7 @@ type Primary struct {
 }
 
 // Conninfo returns the standby's primary_conninfo.
-func (p Primary) Conninfo() string {
+func (p Upstream) Conninfo() string {
 	values := p.TLS.Settings()
 	maps.Copy(values, map[string]string{
 		"application_name": p.ApplicationName,

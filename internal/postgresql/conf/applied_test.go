@@ -1,18 +1,16 @@
-package pgconfig
+package conf
 
 import (
 	"slices"
 	"testing"
-
-	"stolon/internal/postgresql/conf"
 )
 
 func TestEqualAndDiff(t *testing.T) {
-	primary := conf.Config{}
-	isolated := conf.Config{Recovery: &conf.Recovery{Standby: true}}
-	streaming := conf.Config{Recovery: &conf.Recovery{Standby: true, PrimaryConninfo: "host=a"}}
+	primary := Config{}
+	isolated := Config{Recovery: &Recovery{Standby: true}}
+	streaming := Config{Recovery: &Recovery{Standby: true, PrimaryConninfo: "host=a"}}
 	tests := []struct {
-		a, b conf.Config
+		a, b Config
 		want []string
 	}{
 		{primary, primary, nil},
@@ -20,8 +18,8 @@ func TestEqualAndDiff(t *testing.T) {
 		{primary, isolated, []string{"recovery settings"}},
 		{streaming, primary, []string{"recovery settings"}},
 		{isolated, streaming, []string{"primary_conninfo", "restore_command"}},
-		{primary, conf.Config{HBA: []string{"host a"}}, []string{"pg_hba"}},
-		{primary, conf.Config{Parameters: params{"work_mem": "1MB"}}, []string{"work_mem"}},
+		{primary, Config{HBA: []string{"host a"}}, []string{"pg_hba"}},
+		{primary, Config{Parameters: params{"work_mem": "1MB"}}, []string{"work_mem"}},
 	}
 	for _, tt := range tests {
 		if got := Diff(tt.a, tt.b); !slices.Equal(got, tt.want) {
@@ -45,7 +43,7 @@ func TestContainsUserHBA(t *testing.T) {
 		{[]string{"last"}, nil, true},
 	}
 	for _, tt := range tests {
-		if got := ContainsUserHBA(conf.Config{HBA: tt.hba}, tt.lines); got != tt.want {
+		if got := ContainsUserHBA(Config{HBA: tt.hba}, tt.lines); got != tt.want {
 			t.Errorf("ContainsUserHBA(%q, %q) = %t, want %t", tt.hba, tt.lines, got, tt.want)
 		}
 	}

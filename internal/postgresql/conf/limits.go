@@ -1,4 +1,4 @@
-package pgconfig
+package conf
 
 import (
 	"fmt"

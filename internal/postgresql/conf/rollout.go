@@ -1,11 +1,10 @@
-package pgconfig
+package conf
 
 import (
 	"maps"
 	"reflect"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // Rollout tracks the changes of one setting that users control. A new value is Untried until PostgreSQL accepts or
@@ -108,7 +107,7 @@ func (p ParameterRollouts) Accept(params map[string]string) ParameterRollouts {
 }
 
 // Reject records that PostgreSQL has rejected these parameters.
-func (p ParameterRollouts) Reject(rejected map[string]conf.Refusal) ParameterRollouts {
+func (p ParameterRollouts) Reject(rejected map[string]Refusal) ParameterRollouts {
 	next := ParameterRollouts{}
 	maps.Copy(next, p)
 	for name, r := range rejected {
@@ -118,9 +117,9 @@ func (p ParameterRollouts) Reject(rejected map[string]conf.Refusal) ParameterRol
 }
 
 // resolve replaces each rejected value by the last good one, or omits the parameter, and returns a warning for it.
-func (p ParameterRollouts) resolve(desired map[string]string) (map[string]string, []conf.Warning) {
+func (p ParameterRollouts) resolve(desired map[string]string) (map[string]string, []Warning) {
 	resolved := map[string]string{}
-	var warnings []conf.Warning
+	var warnings []Warning
 	for _, name := range cluster.SortedKeys(desired) {
 		rollout := p[name]
 		if value, ok := rollout.Resolve(desired[name]); ok {
@@ -128,7 +127,7 @@ func (p ParameterRollouts) resolve(desired map[string]string) (map[string]string
 		}
 		if rollout.Status(desired[name]) == Rejected {
 			reason := "PostgreSQL rejects it: " + rollout.Rejected.Reason
-			warnings = append(warnings, conf.Warning{Parameter: name, Reason: reason})
+			warnings = append(warnings, Warning{Parameter: name, Reason: reason})
 		}
 	}
 	return resolved, warnings
@@ -218,10 +217,10 @@ func (r Rollouts) AfterStart(db *cluster.DB, inEffect map[string]string) Rollout
 
 // AfterFailedStart records that db failed to start with config, and rejects the values that it had never started
 // with. If config had the good values already, they were not the cause, and the desired ones are tried again.
-func (r Rollouts) AfterFailedStart(db *cluster.DB, config conf.Config) Rollouts {
+func (r Rollouts) AfterFailedStart(db *cluster.DB, config Config) Rollouts {
 	r = r.RetryStartup()
 	for name, rollout := range r.Startup {
-		if !conf.Managed(name) && config.Parameters[name] != rollout.LastGood {
+		if !Managed(name) && config.Parameters[name] != rollout.LastGood {
 			// An empty value stands for a parameter that was removed from the spec.
 			rollout.Rejected = &Rejection[string]{Value: db.Spec.PGParameters[name]}
 			r.Startup[name] = rollout

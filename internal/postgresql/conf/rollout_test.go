@@ -1,4 +1,4 @@
-package pgconfig
+package conf
 
 import (
 	"maps"
@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 type params = map[string]string
@@ -48,7 +47,7 @@ func TestRolloutResolve(t *testing.T) {
 
 func TestRejectedParametersFallBackOrAreOmitted(t *testing.T) {
 	accepted := ParameterRollouts{}.Accept(params{"work_mem": "8MB", "datestyle": "german"})
-	rollouts := accepted.Reject(map[string]conf.Refusal{
+	rollouts := accepted.Reject(map[string]Refusal{
 		"work_mem": {Value: "9MBB"}, "wrok_mem": {Value: "1"}, "datestyle": {Value: "osi"},
 	})
 
@@ -84,7 +83,7 @@ func TestSpecOverridesInitParameters(t *testing.T) {
 func failedStart() (Rollouts, *cluster.DB) {
 	db := dbWith(params{"shared_buffers": "9TB"})
 	inEffect := params{"shared_buffers": "1GB", "max_connections": "200", "port": "5431"}
-	return Rollouts{}.AfterStart(db, inEffect).AfterFailedStart(db, conf.Config{Parameters: db.Spec.PGParameters}), db
+	return Rollouts{}.AfterStart(db, inEffect).AfterFailedStart(db, Config{Parameters: db.Spec.PGParameters}), db
 }
 
 // It isn't known which of several new values kept PostgreSQL from starting.
@@ -111,7 +110,7 @@ func TestFailedStartRevertsAllParametersUntilOneChanges(t *testing.T) {
 
 func TestWhenRevertedParametersAreRetried(t *testing.T) {
 	rollouts, db := failedStart()
-	fallback := conf.Config{Parameters: rollouts.Reverted(db)}
+	fallback := Config{Parameters: rollouts.Reverted(db)}
 	tests := []struct {
 		name         string
 		rollouts     Rollouts
@@ -133,7 +132,7 @@ func TestWhenRevertedParametersAreRetried(t *testing.T) {
 func TestRolloutsRetainState(t *testing.T) {
 	startup, _ := failedStart()
 	goodParameters := ParameterRollouts{}.Accept(params{"a": "1"})
-	rejected := map[string]conf.Refusal{"a": {Value: "x"}}
+	rejected := map[string]Refusal{"a": {Value: "x"}}
 	goodHBA, badHBA := Rollout[[]string]{}.Accept([]string{"good"}), Rejection[[]string]{Value: []string{"bad"}}
 	all := Rollouts{"c", goodParameters.Reject(rejected), startup.Startup, goodHBA.Reject(badHBA)}
 

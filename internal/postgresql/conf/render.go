@@ -3,7 +3,7 @@
 //
 // Start with Renderer. Applied is what a running instance was given. Rollout keeps the last known good value of each
 // setting that users control, and falls back to it when PostgreSQL rejects a new one.
-package pgconfig
+package conf
 
 import (
 	"fmt"
@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // Parameters that several packages refer to.
@@ -77,14 +76,14 @@ type Setup struct {
 	ListenAddress    string
 	Port             string
 	AdvertiseAddress string
-	Superuser        conf.HBALogin
-	Replication      conf.HBALogin
+	Superuser        HBALogin
+	Replication      HBALogin
 	// Passfile holds the password for a standby's replication connection. It is "" with trust authentication.
 	Passfile string
 	// TLS secures that connection. If it is required, pg_hba.conf requires it of other instances too.
-	TLS conf.TLS
+	TLS TLS
 	// Libpq describes the library that makes that connection.
-	Libpq conf.Libpq
+	Libpq Libpq
 }
 
 // Instance holds the properties of an instance on which its configuration depends.
@@ -136,7 +135,7 @@ type Renderer struct {
 const processTitle = "update_process_title"
 
 // Render returns the configuration with which the instance starts in the given mode. The caller may modify it.
-func (r Renderer) Render(mode Mode, access Access) conf.Config {
+func (r Renderer) Render(mode Mode, access Access) Config {
 	params, _ := r.baseParameters(r.SyncNames(mode))
 	if mode != Primary {
 		r.raiseToStandbyMinimums(params)
@@ -162,12 +161,12 @@ func (r Renderer) Render(mode Mode, access Access) conf.Config {
 		r.addSlotSync(params, mode)
 	}
 
-	return conf.Config{Parameters: params, HBA: r.hba(access, params), Recovery: r.recovery(mode)}
+	return Config{Parameters: params, HBA: r.hba(access, params), Recovery: r.recovery(mode)}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a
 // restart, and a primary ignores the parameter.
-func (r Renderer) RenderForReload(mode Mode, access Access) conf.Config {
+func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 	config := r.Render(mode, access)
 	target := r.Instance.TargetTimeline
 	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {
@@ -184,14 +183,14 @@ func (r Renderer) RenderForReload(mode Mode, access Access) conf.Config {
 }
 
 // Warnings lists the user's settings that PostgreSQL doesn't get.
-func (r Renderer) Warnings() []conf.Warning {
+func (r Renderer) Warnings() []Warning {
 	_, warnings := r.baseParameters("")
 
 	major := r.Instance.MajorVersion
 	if r.settings().SyncLogicalSlots && major != 0 && major < slotSyncMajor {
 		reason := fmt.Sprintf("PostgreSQL %d loses its logical slots at a failover; %d and later can keep them",
 			major, slotSyncMajor)
-		warnings = append(warnings, conf.Warning{Parameter: "syncLogicalSlots", Reason: reason})
+		warnings = append(warnings, Warning{Parameter: "syncLogicalSlots", Reason: reason})
 	}
 	return warnings
 }
@@ -200,11 +199,11 @@ func (r Renderer) settings() cluster.Settings { return r.Data.Cluster.Spec.Setti
 
 // baseParameters returns the parameters that don't depend on the mode, with fallbacks for those that PostgreSQL has
 // rejected.
-func (r Renderer) baseParameters(syncNames string) (map[string]string, []conf.Warning) {
+func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning) {
 	spec := r.DB.Spec
 	user, rejected := r.Rollouts.Parameters.resolve(DesiredParameters(r.DB, r.Instance.InitParameters))
 
-	params, ignored := conf.Parameters(conf.ParametersInput{
+	params, ignored := Parameters(ParametersInput{
 		User:                 user,
 		ListenAddress:        r.Setup.ListenAddress,
 		Port:                 r.Setup.Port,

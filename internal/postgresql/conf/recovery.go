@@ -1,10 +1,9 @@
-package pgconfig
+package conf
 
 import (
 	"strconv"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 const (
@@ -36,11 +35,11 @@ func (r Renderer) wrapRestoreCommand(command string) string {
 	case command == "":
 		return ""
 	case streamsFromExternal(r.DB):
-		return conf.WrapRestoreCommand(r.Setup.Executable, command, conf.AlsoArchive)
+		return WrapRestoreCommand(r.Setup.Executable, command, AlsoArchive)
 	case FollowsExternal(r.DB), r.DB.Spec.InitMode == cluster.InitPITR:
 		return command
 	}
-	return conf.WrapRestoreCommand(r.Setup.Executable, command, conf.UpstreamOnly)
+	return WrapRestoreCommand(r.Setup.Executable, command, UpstreamOnly)
 }
 
 func streamsFromExternal(db *cluster.DB) bool {
@@ -52,7 +51,7 @@ func streamsFromExternal(db *cluster.DB) bool {
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.
-func (r Renderer) recovery(mode Mode) *conf.Recovery {
+func (r Renderer) recovery(mode Mode) *Recovery {
 	switch {
 	case mode == Primary:
 		return nil
@@ -62,15 +61,15 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 		return r.externalRecovery()
 	}
 
-	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(r.DB.UID)}
+	recovery := &Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName(r.DB.UID)}
 	followed := Followed(r.Data, r.DB)
 	if followed == nil || followed.Status.ListenAddress == "" {
 		return recovery // without a host it would connect to itself
 	}
 
-	primary := r.upstream(followed, conf.ApplicationName(r.DB.UID))
+	primary := r.upstream(followed, ApplicationName(r.DB.UID))
 	if r.syncsSlots() {
-		primary.Database = conf.SyncDatabase
+		primary.Database = SyncDatabase
 	}
 	recovery.PrimaryConninfo = primary.Conninfo()
 	return recovery
@@ -79,13 +78,13 @@ func (r Renderer) recovery(mode Mode) *conf.Recovery {
 // parkedRecovery returns the settings for replaying all local WAL, up to the last timeline that the data has followed
 // (doc/protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
 // which only a history file is left over.
-func (r Renderer) parkedRecovery() *conf.Recovery {
+func (r Renderer) parkedRecovery() *Recovery {
 	if command := r.Instance.ExternalArchive; command != "" {
 		// The promotion of a standby cluster replays the rest of its archive, on any timeline (K22).
-		return &conf.Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: &command}
+		return &Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: &command}
 	}
 
-	recovery := &conf.Recovery{Standby: true, TargetTimeline: "current"}
+	recovery := &Recovery{Standby: true, TargetTimeline: "current"}
 	if later := r.Instance.LaterTimeline; later != 0 {
 		recovery.TargetTimeline = strconv.FormatUint(later, 10)
 	}
@@ -93,8 +92,8 @@ func (r Renderer) parkedRecovery() *conf.Recovery {
 }
 
 // upstream returns the connection over which the instance streams from another DB.
-func (r Renderer) upstream(from *cluster.DB, applicationName string) conf.Primary {
-	return conf.Primary{
+func (r Renderer) upstream(from *cluster.DB, applicationName string) Upstream {
+	return Upstream{
 		Host:            from.Status.ListenAddress,
 		Port:            from.Status.Port,
 		User:            r.Setup.Replication.User,
@@ -108,9 +107,9 @@ func (r Renderer) upstream(from *cluster.DB, applicationName string) conf.Primar
 
 // externalRecovery returns the settings for following a primary outside of the cluster: by streaming, from its
 // archive, or both.
-func (r Renderer) externalRecovery() *conf.Recovery {
+func (r Renderer) externalRecovery() *Recovery {
 	follow := r.DB.Spec.FollowConfig
-	recovery := &conf.Recovery{Standby: true, TargetTimeline: "latest"}
+	recovery := &Recovery{Standby: true, TargetTimeline: "latest"}
 	if s := follow.StandbySettings; s != nil {
 		recovery.PrimaryConninfo = s.PrimaryConninfo
 		recovery.PrimarySlotName = s.PrimarySlotName
@@ -125,18 +124,18 @@ func (r Renderer) externalRecovery() *conf.Recovery {
 
 // RenderForCatchUp returns the configuration with which an elected standby streams from peer until its promotion. It
 // uses no replication slot, because the peer has none for it.
-func (r Renderer) RenderForCatchUp(peer *cluster.DB) conf.Config {
+func (r Renderer) RenderForCatchUp(peer *cluster.DB) Config {
 	config := r.RenderForReload(Parked, AllUsers)
-	config.Recovery.PrimaryConninfo = r.upstream(peer, conf.CatchUpApplicationName).Conninfo()
+	config.Recovery.PrimaryConninfo = r.upstream(peer, CatchUpApplicationName).Conninfo()
 	return config
 }
 
 // RenderForResync returns the configuration with which a standby that was restored as resyncConfig says recovers up
 // to the followed DB, which is on that timeline. The data is not verified yet, so it admits no users and can't confirm
 // commits.
-func (r Renderer) RenderForResync(timeline uint64) conf.Config {
+func (r Renderer) RenderForResync(timeline uint64) Config {
 	config := r.Render(Standby, InternalOnly)
-	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), conf.CatchUpApplicationName).Conninfo()
+	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), CatchUpApplicationName).Conninfo()
 	config.Recovery.RestoreCommand = &r.Data.Cluster.Spec.ResyncConfig.RestoreCommand
 	config.Recovery.TargetTimeline = strconv.FormatUint(timeline, 10) // the archive's latest may be another cluster's
 	disableApplyDelay(config.Parameters)
@@ -144,7 +143,7 @@ func (r Renderer) RenderForResync(timeline uint64) conf.Config {
 }
 
 // RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.
-func (r Renderer) RenderForRestore() (Mode, conf.Config) {
+func (r Renderer) RenderForRestore() (Mode, Config) {
 	pitr := r.DB.Spec.PITRConfig
 	if FollowsExternal(r.DB) {
 		config := r.Render(Standby, InternalOnly)
@@ -168,8 +167,8 @@ func (r Renderer) RenderForRestore() (Mode, conf.Config) {
 }
 
 // targetRecovery returns the source and the target of a point-in-time recovery.
-func targetRecovery(pitr *cluster.PITRConfig) *conf.Recovery {
-	recovery := &conf.Recovery{TargetTimeline: "latest"}
+func targetRecovery(pitr *cluster.PITRConfig) *Recovery {
+	recovery := &Recovery{TargetTimeline: "latest"}
 	if archive := pitr.ArchiveRecoverySettings; archive != nil {
 		recovery.RestoreCommand = &archive.RestoreCommand
 	}

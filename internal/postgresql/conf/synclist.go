@@ -1,10 +1,9 @@
-package pgconfig
+package conf
 
 import (
 	"slices"
 	"strings"
 
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -44,7 +43,7 @@ func (r Renderer) SyncNames(mode Mode) string {
 	spec := r.DB.Spec
 	if mode != Primary {
 		if r.settings().Synchronous() {
-			return conf.FakeStandby
+			return FakeStandby
 		}
 		return ""
 	}
@@ -58,14 +57,14 @@ func (r Renderer) SyncNames(mode Mode) string {
 		if r.hasJoined(uid) {
 			joined = append(joined, uid)
 		} else {
-			others = append(others, conf.FakeStandby)
+			others = append(others, FakeStandby)
 		}
 	}
 
 	if len(joined) == 0 && len(spec.SynchronousStandbys) > 0 {
-		return conf.FakeStandby // in effect since before the promotion
+		return FakeStandby // in effect since before the promotion
 	}
-	return conf.SyncNames(joined, others)
+	return SyncNames(joined, others)
 }
 
 // hasJoined reports whether the standby is known to have reached this primary's timeline.
@@ -83,5 +82,5 @@ func (r Renderer) hasJoined(uid string) bool {
 	}
 	isSeparator := func(c rune) bool { return strings.ContainsRune("(), ", c) }
 	listed := strings.FieldsFunc(r.Applied.Parameters[SyncStandbyNames], isSeparator)
-	return slices.Contains(listed, conf.ApplicationName(uid))
+	return slices.Contains(listed, ApplicationName(uid))
 }

@@ -1,16 +1,15 @@
-package pgconfig
+package conf
 
 import (
 	"maps"
 	"strings"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // RenderForInit returns the configuration for the first start of a new data directory. It admits no users, and
 // doesn't archive: the shutdown that follows would wait for the archive.
-func (r Renderer) RenderForInit() conf.Config {
+func (r Renderer) RenderForInit() Config {
 	config := r.Render(Primary, InternalOnly)
 	if _, isSet := config.Parameters["archive_mode"]; isSet {
 		config.Parameters["archive_mode"] = "off"
@@ -21,9 +20,9 @@ func (r Renderer) RenderForInit() conf.Config {
 // DisableForeignArchive returns config for the first start of data from another cluster. The data's own settings
 // would archive into that cluster's archive, whose archiver would then fail at the first file with the same name. So
 // only the settings in db's spec apply.
-func DisableForeignArchive(db *cluster.DB, config conf.Config) conf.Config {
+func DisableForeignArchive(db *cluster.DB, config Config) Config {
 	config.Parameters = maps.Clone(config.Parameters)
-	for name, off := range map[string]string{"archive_mode": "off", conf.ArchiveCommand: ""} {
+	for name, off := range map[string]string{"archive_mode": "off", ArchiveCommand: ""} {
 		if _, isSet := db.Spec.PGParameters[name]; !isSet {
 			config.Parameters[name] = off
 		}
@@ -35,7 +34,7 @@ func DisableForeignArchive(db *cluster.DB, config conf.Config) conf.Config {
 // db's spec doesn't have.
 func OmitForeignArchive(db *cluster.DB, inherited map[string]string) map[string]string {
 	inherited = maps.Clone(inherited)
-	for _, name := range []string{"archive_mode", conf.ArchiveCommand, "archive_library"} {
+	for _, name := range []string{"archive_mode", ArchiveCommand, "archive_library"} {
 		if _, isSet := db.Spec.PGParameters[name]; !isSet {
 			delete(inherited, name)
 		}
@@ -45,9 +44,9 @@ func OmitForeignArchive(db *cluster.DB, inherited map[string]string) map[string]
 
 // SuspendArchiving returns config with an empty archive_command. PostgreSQL then retains the files that it would
 // archive.
-func SuspendArchiving(config conf.Config) conf.Config {
+func SuspendArchiving(config Config) Config {
 	config.Parameters = maps.Clone(config.Parameters)
-	config.Parameters[conf.ArchiveCommand] = ""
+	config.Parameters[ArchiveCommand] = ""
 	return config
 }
 
@@ -56,7 +55,7 @@ func SuspendArchiving(config conf.Config) conf.Config {
 // after it has left the spec, so the guard also applies wherever a promotion can skip timelines.
 func guardArchiveCommand(params map[string]string) {
 	needed := strings.EqualFold(params["archive_mode"], "always") || params[RestoreCommand] != ""
-	if command := params[conf.ArchiveCommand]; needed && command != "" {
-		params[conf.ArchiveCommand] = conf.GuardArchiveCommand(command)
+	if command := params[ArchiveCommand]; needed && command != "" {
+		params[ArchiveCommand] = GuardArchiveCommand(command)
 	}
 }

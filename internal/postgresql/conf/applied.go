@@ -1,16 +1,14 @@
-package pgconfig
+package conf
 
 import (
 	"maps"
 	"slices"
-
-	"stolon/internal/postgresql/conf"
 )
 
 // Applied is the configuration that the running instance was last given. A nil *Applied stands for an unknown one,
 // as that of an instance that is older than the keeper process. It is never modified, only replaced.
 type Applied struct {
-	conf.Config
+	Config
 	// ListState says whether the list of synchronous standbys in Config is in effect.
 	ListState SyncListState
 }
@@ -56,7 +54,7 @@ func (a *Applied) WhileChangingSyncList(names string) *Applied {
 }
 
 // Confirmed returns the configuration, without the list of synchronous standbys unless that is in effect.
-func (a *Applied) Confirmed() conf.Config {
+func (a *Applied) Confirmed() Config {
 	if a.ListState == ListActive {
 		return a.Config
 	}
@@ -64,7 +62,7 @@ func (a *Applied) Confirmed() conf.Config {
 }
 
 // Without returns a copy of config without the named parameters.
-func Without(config conf.Config, names ...string) conf.Config {
+func Without(config Config, names ...string) Config {
 	config.Parameters = maps.Clone(config.Parameters)
 	for _, name := range names {
 		delete(config.Parameters, name)
@@ -73,15 +71,15 @@ func Without(config conf.Config, names ...string) conf.Config {
 }
 
 // WithoutRecovery returns a copy of config without the settings that a primary ignores.
-func WithoutRecovery(config conf.Config) conf.Config {
+func WithoutRecovery(config Config) Config {
 	config.Recovery = nil
 	return Without(config, TargetTimeline, RetryInterval)
 }
 
 // Diff returns the names of the settings that differ between a and b, or nil if they are equal. It never returns
 // values, which may be secrets.
-func Diff(a, b conf.Config) []string {
-	names := conf.Changed(a.Parameters, b.Parameters)
+func Diff(a, b Config) []string {
+	names := Changed(a.Parameters, b.Parameters)
 	if !slices.Equal(a.HBA, b.HBA) {
 		names = append(names, "pg_hba")
 	}
@@ -90,13 +88,13 @@ func Diff(a, b conf.Config) []string {
 	case (a.Recovery == nil) != (b.Recovery == nil):
 		names = append(names, "recovery settings")
 	case a.Recovery != nil:
-		names = append(names, conf.Changed(a.Recovery.Parameters(), b.Recovery.Parameters())...)
+		names = append(names, Changed(a.Recovery.Parameters(), b.Recovery.Parameters())...)
 	}
 	return names
 }
 
 // Equal reports whether a and b configure an instance in the same way.
-func Equal(a, b conf.Config) bool {
+func Equal(a, b Config) bool {
 	if !maps.Equal(a.Parameters, b.Parameters) || !slices.Equal(a.HBA, b.HBA) {
 		return false
 	}

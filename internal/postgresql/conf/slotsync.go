@@ -1,10 +1,8 @@
-package pgconfig
+package conf
 
 import (
 	"slices"
 	"strings"
-
-	"stolon/internal/postgresql/conf"
 )
 
 // slotSyncMajor is the first version whose standbys synchronize logical slots.
@@ -46,7 +44,7 @@ func (r Renderer) electableSlots() string {
 	spec := r.DB.Spec
 	var names []string
 	for _, uid := range spec.Followers {
-		standby, name := r.Data.DBs[uid], conf.SlotName(uid)
+		standby, name := r.Data.DBs[uid], SlotName(uid)
 		if standby == nil || !slices.Contains(r.Instance.Slots, name) {
 			continue
 		}

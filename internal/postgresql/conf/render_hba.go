@@ -1,10 +1,9 @@
-package pgconfig
+package conf
 
 import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // scramDefaultMajor is the first version that stores passwords as SCRAM by default.
@@ -12,7 +11,7 @@ const scramDefaultMajor = 14
 
 // hba returns the lines of pg_hba.conf for an instance with the given parameters.
 func (r Renderer) hba(access Access, params map[string]string) []string {
-	return conf.HBA(conf.HBAInput{
+	return HBA(HBAInput{
 		DB:           r.DB.UID,
 		Superuser:    r.Setup.Superuser,
 		Replication:  r.Setup.Replication,
@@ -75,7 +74,7 @@ func userHBA(rollout Rollout[[]string], desired []string, running bool) []string
 }
 
 // ContainsUserHBA reports whether config has the given lines of the user.
-func ContainsUserHBA(config conf.Config, lines []string) bool {
-	first := conf.UserHBAStart(config.HBA, lines)
+func ContainsUserHBA(config Config, lines []string) bool {
+	first := UserHBAStart(config.HBA, lines)
 	return first >= 0 && slices.Equal(config.HBA[first:first+len(lines)], lines)
 }

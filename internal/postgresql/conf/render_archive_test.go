@@ -1,22 +1,21 @@
-package pgconfig
+package conf
 
 import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 func TestArchiveCommandIsGuardedWhereItMayGetEmptyHistoryFiles(t *testing.T) {
 	for _, tt := range []struct{ mode, restore, command, want string }{
 		{"on", "", "store", "store"},
-		{"always", "", "store", conf.GuardArchiveCommand("store")},
-		{"on", "fetch", "store", conf.GuardArchiveCommand("store")},
+		{"always", "", "store", GuardArchiveCommand("store")},
+		{"on", "fetch", "store", GuardArchiveCommand("store")},
 		{"always", "fetch", "", ""},
 	} {
-		params := map[string]string{"archive_mode": tt.mode, RestoreCommand: tt.restore, conf.ArchiveCommand: tt.command}
-		if guardArchiveCommand(params); params[conf.ArchiveCommand] != tt.want {
-			t.Errorf("%+v: got %q", tt, params[conf.ArchiveCommand])
+		params := map[string]string{"archive_mode": tt.mode, RestoreCommand: tt.restore, ArchiveCommand: tt.command}
+		if guardArchiveCommand(params); params[ArchiveCommand] != tt.want {
+			t.Errorf("%+v: got %q", tt, params[ArchiveCommand])
 		}
 	}
 }
@@ -30,9 +29,9 @@ func TestRestoreCommandIsWrappedUnlessTheArchiveIsTheOnlySource(t *testing.T) {
 		spec cluster.DBSpec
 		want string
 	}{
-		"member": {cluster.DBSpec{}, conf.WrapRestoreCommand("", "fetch", conf.UpstreamOnly)},
+		"member": {cluster.DBSpec{}, WrapRestoreCommand("", "fetch", UpstreamOnly)},
 		"streaming": {
-			cluster.DBSpec{FollowConfig: external("host=outside")}, conf.WrapRestoreCommand("", "fetch", conf.AlsoArchive),
+			cluster.DBSpec{FollowConfig: external("host=outside")}, WrapRestoreCommand("", "fetch", AlsoArchive),
 		},
 		"archive only": {cluster.DBSpec{FollowConfig: external("")}, "fetch"},
 		"restore":      {cluster.DBSpec{InitMode: cluster.InitPITR}, "fetch"},
