@@ -1,5 +1,3 @@
-// Package publish writes a keeper's info to the store. The info is the keeper's heartbeat.
-// Start with Publisher.Run.
 package clusterview
 
 import (

@@ -1,5 +1,3 @@
-// Package diskhealth derives the health of a disk from periodic measurements. It is pure;
-// package monitor takes the measurements.
 package monitor
 
 import "stolon/internal/cluster"

@@ -125,7 +125,8 @@ func archiveStage(s *postgresql.Sample) stageReading {
 	if s.ArchivingFails {
 		stage.Cause = cluster.CommandFails
 	}
-	return stageReading{stage: stage, busy: s.Unarchived > 0 && s.ArchiveMode != "off", position: s.Archived * s.SegmentSize}
+	busy := s.Unarchived > 0 && s.ArchiveMode != "off"
+	return stageReading{stage: stage, busy: busy, position: s.Archived * s.SegmentSize}
 }
 
 // distance returns the bytes of WAL between two positions, or 0 if from is the later one.

@@ -1,8 +1,3 @@
-// Package stages measures the stages through which an instance's WAL passes: the backlog of each, when
-// it last advanced, and what it waits for. It uses no clock and does no I/O.
-//
-// Start with Tracker.Observe. readings.go says what work and progress are for each stage; the rest is the
-// same for all of them.
 package monitor
 
 import (
@@ -13,7 +8,9 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// stageTracker is what is remembered of earlier samples of one postmaster. The zero value has seen none.
+// stageTracker measures the stages through which the WAL of one postmaster passes: the backlog of each, when it last
+// advanced, and what it waits for. stageReadings says what work and progress are for each. The zero value has seen no
+// sample.
 type stageTracker struct {
 	at      mono.Time // of the last sample
 	history map[stageID]stageHistory

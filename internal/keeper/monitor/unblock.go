@@ -39,7 +39,7 @@ func replayNeededFor(view clusterview.View, r Report) string {
 }
 
 // unblockReplay ends a pause or a conflict that blocks a replay that the cluster waits for (doc/protocol.md K21).
-// recovery_min_apply_delay is left to package pgconfig, because a reload ends that wait.
+// recovery_min_apply_delay is left to conf.Renderer, because a reload ends that wait.
 func (m *Monitor) unblockReplay(ctx context.Context, r Report) {
 	view := m.opts.Cluster.View()
 	neededFor := replayNeededFor(view, r)

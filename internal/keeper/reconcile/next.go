@@ -4,7 +4,7 @@
 // and the State. The keeper's reconciler executes the step, passes each Result to Apply to get the new State, and
 // asks again, until there is nothing left to do.
 //
-// Start with Next, then read step.go and state.go. Package pgconfig renders the configuration that steps carry.
+// Start with Next, then read step.go and state.go. conf.Renderer renders the configuration that steps carry.
 package reconcile
 
 import (

@@ -1,8 +1,8 @@
 // Package conf renders and parses PostgreSQL's configuration: parameters, pg_hba.conf entries,
 // connection strings and recovery settings. It is pure, and its output is deterministic.
 //
-// Start with Config. Parameters (parameters.go) and HBA (hba.go) compute its parts, and File (file.go)
-// renders it as postgresql.conf.
+// Start with Config. Renderer computes it from the cluster data, File renders it as postgresql.conf, and Applied is
+// what a running instance was given.
 package conf
 
 // Config is the complete configuration of an instance.

@@ -1,8 +1,3 @@
-// Package pgconfig renders the configuration of a keeper's PostgreSQL instance: parameters, pg_hba.conf and recovery
-// settings. It is pure.
-//
-// Start with Renderer. Applied is what a running instance was given. Rollout keeps the last known good value of each
-// setting that users control, and falls back to it when PostgreSQL rejects a new one.
 package conf
 
 import (
