@@ -19,7 +19,6 @@ import (
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
-	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/state"
@@ -49,7 +48,7 @@ type Keeper struct {
 	publisher   *clusterview.Publisher
 	credentials *credentials.Manager
 	timelines   *timelines.Registry
-	lostWAL     *lostwal.Detector
+	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
 	grantor     *grantor
 	reconciler  *reconciler
@@ -216,7 +215,7 @@ func (k *Keeper) createComponents() (err error) {
 		Wake:        k.wakeMasterWatch,
 		Changed:     k.statusChanged,
 	})
-	k.lostWAL = lostwal.New(lostwal.Options{
+	k.lostWAL = newLostWALDetector(lostWALOptions{
 		Transitions: k.transitions,
 		Cluster:     k.reader,
 		Saved:       k.stored,

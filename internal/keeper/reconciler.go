@@ -12,7 +12,6 @@ import (
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
-	"stolon/internal/keeper/lostwal"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
@@ -64,7 +63,7 @@ type reconciler struct {
 	stored      *statefile.Store
 	credentials *credentials.Manager
 	timelines   *timelines.Registry
-	lostWAL     *lostwal.Detector
+	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
 	provisioner *provision.Provisioner
 	grantor     *grantor

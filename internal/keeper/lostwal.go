@@ -1,6 +1,6 @@
 // Package lostwal detects that a keeper's data has lost WAL, for example because its disk was restored
 // from a snapshot (doc/protocol.md K14).
-package lostwal
+package keeper
 
 import (
 	"context"
@@ -19,8 +19,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Options configures a Detector.
-type Options struct {
+// lostWALOptions configures a Detector.
+type lostWALOptions struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
 	Saved       *statefile.Store
@@ -30,10 +30,10 @@ type Options struct {
 	HasWALUpTo func(ctx context.Context, position wal.LSN) (bool, error)
 }
 
-// Detector stores the highest replay position that the keeper has published, and checks before each
+// lostWALDetector stores the highest replay position that the keeper has published, and checks before each
 // start that the data still reaches it. LostPosition may be called concurrently with Run.
-type Detector struct {
-	opts Options
+type lostWALDetector struct {
+	opts lostWALOptions
 
 	lock *semaphore.Weighted // guards state.State.Reached and checkedRevision
 	// checkedRevision is that of the last publication before the latest check. Its position has been
@@ -41,13 +41,15 @@ type Detector struct {
 	checkedRevision int64
 }
 
-// New returns a Detector. It does no I/O.
-func New(o Options) *Detector { return &Detector{opts: o, lock: semaphore.NewWeighted(1)} }
+// newLostWALDetector returns a Detector. It does no I/O.
+func newLostWALDetector(o lostWALOptions) *lostWALDetector {
+	return &lostWALDetector{opts: o, lock: semaphore.NewWeighted(1)}
+}
 
 // LostPosition returns the DB's published replay position if the stopped data directory no longer
 // reaches it, and 0 otherwise. The keeper's own files may have been rolled back together with the data,
 // so it also checks the position that the sentinels have recorded.
-func (d *Detector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
+func (d *lostWALDetector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
 	if c := run.Config.Recovery; c != nil && c.RestoreCommand != nil && *c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
@@ -99,7 +101,7 @@ func (d *Detector) LostPosition(ctx context.Context, run reconcile.Run, master b
 
 // Run stores the published position after each publication, until ctx ends. It is a separate loop so
 // that a stalled disk can't delay publications.
-func (d *Detector) Run(ctx context.Context) {
+func (d *lostWALDetector) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -113,7 +115,7 @@ func (d *Detector) Run(ctx context.Context) {
 	}
 }
 
-func (d *Detector) savePublished(ctx context.Context) error {
+func (d *lostWALDetector) savePublished(ctx context.Context) error {
 	if err := d.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -145,18 +147,18 @@ func (d *Detector) savePublished(ctx context.Context) error {
 }
 
 // load returns the stored position if it is this DB's, and otherwise an empty one.
-func (d *Detector) load(dbUID string) state.Reached {
+func (d *lostWALDetector) load(dbUID string) state.Reached {
 	if reached := d.opts.Saved.State().Reached; reached.DB == dbUID {
 		return reached
 	}
 	return state.Reached{DB: dbUID}
 }
 
-func (d *Detector) save(reached state.Reached) error {
+func (d *lostWALDetector) save(reached state.Reached) error {
 	return d.opts.Saved.Update(func(s *state.State) { s.Reached = reached })
 }
 
-func (d *Detector) recordedBySentinels(ctx context.Context, dbUID string) (cluster.Replayed, error) {
+func (d *lostWALDetector) recordedBySentinels(ctx context.Context, dbUID string) (cluster.Replayed, error) {
 	record, err := d.opts.Cluster.Store().ReplayedRecord().Get(ctx)
 	if err != nil || !record.Exists() {
 		return cluster.Replayed{}, err
