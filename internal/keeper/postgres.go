@@ -5,7 +5,6 @@ import (
 
 	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/provision"
 	"stolon/internal/postgresql"
 )
 
@@ -16,7 +15,7 @@ import (
 // Postmaster controls the server process. See postmaster.Postmaster.
 type Postmaster interface {
 	monitor.Postmaster
-	provision.Postmaster
+	provisionPostmaster
 	processController
 	configLoader
 
@@ -27,7 +26,7 @@ type Postmaster interface {
 type Client interface {
 	catchup.Client
 	monitor.Client
-	provision.Client
+	provisionClient
 	configClient
 	loginClient
 	maintenanceClient
@@ -38,7 +37,7 @@ type Client interface {
 
 // DataDirectory reads and changes the server's files. See datadir.Dir.
 type DataDirectory interface {
-	provision.DataDirectory
+	provisionDataDirectory
 	stoppedDataDirectory
 
 	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)

@@ -7,7 +7,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
@@ -45,7 +44,7 @@ func (p provisionRunner) Refuse(why string) {
 	p.r.statusChanged.Notify()
 }
 
-func (p provisionRunner) RecordResync(a provision.Attempt) {
+func (p provisionRunner) RecordResync(a resyncAttempt) {
 	p.r.metrics.recordResync(a.Method, a.Succeeded)
 	if !a.Succeeded {
 		return

@@ -13,7 +13,6 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/provision"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -65,7 +64,7 @@ type reconciler struct {
 	timelines   *timelines.Registry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
-	provisioner *provision.Provisioner
+	provisioner *provisioner
 	grantor     *grantor
 
 	status        statusSource
@@ -135,7 +134,7 @@ func newReconciler(k *Keeper) *reconciler {
 		reconciler: &r.state,
 		shutdown:   &k.shutdown,
 	}
-	r.provisioner = provision.New(provision.Options{
+	r.provisioner = newProvisioner(provisionOptions{
 		Transitions:   k.transitions,
 		Cluster:       k.reader,
 		Saved:         k.stored,

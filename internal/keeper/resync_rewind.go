@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // rewind tries pg_rewind. It returns false if a base backup is needed after all. An unavailable source
 // is an error, and so is retried: a base backup would need it too.
-func (p *Provisioner) rewind(
+func (p *provisioner) rewind(
 	ctx context.Context, run reconcile.Run, followed *cluster.DB, from postgresql.Source,
 ) (bool, error) {
 	from = p.opts.Credentials.AsSuperuser(from)

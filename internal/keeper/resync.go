@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -24,8 +24,8 @@ const (
 	slotPollInterval = 10 * time.Millisecond
 )
 
-// Attempt is one finished attempt to resync with one method.
-type Attempt struct {
+// resyncAttempt is one finished attempt to resync with one method.
+type resyncAttempt struct {
 	Method    reconcile.ResyncMethod
 	Succeeded bool
 	From      string // keeper of the followed DB
@@ -39,7 +39,7 @@ type Attempt struct {
 // the old data before the new data is complete.
 //
 // It may return nil without having finished if the step must be decided again.
-func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (p *provisioner) Resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	if len(step.Methods) == 0 {
 		return p.finishResync(step.Run)
 	}
@@ -63,7 +63,7 @@ func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 		}
 		start := p.opts.Transitions.Clock()
 		if succeeded, err = attempt(); err == nil {
-			p.recordAttempt(followed, start, Attempt{Method: method, Succeeded: succeeded})
+			p.recordAttempt(followed, start, resyncAttempt{Method: method, Succeeded: succeeded})
 		}
 		return succeeded, err
 	}
@@ -98,7 +98,7 @@ func (p *Provisioner) Resync(ctx context.Context, in reconcile.Input, step recon
 // waitForSlot waits until the followed DB has applied the generation that lists dbUID as a follower,
 // and so has created its replication slot. A standby that connected earlier would fail, and the master
 // would log an error. It waits at most once for each DB, and reports whether it did.
-func (p *Provisioner) waitForSlot(ctx context.Context, dbUID string, followed *cluster.DB) (waited bool) {
+func (p *provisioner) waitForSlot(ctx context.Context, dbUID string, followed *cluster.DB) (waited bool) {
 	pending := func(db *cluster.DB) bool {
 		return db != nil && db.Status.Healthy && db.Status.CurrentGeneration < followed.Generation
 	}
@@ -119,7 +119,7 @@ func (p *Provisioner) waitForSlot(ctx context.Context, dbUID string, followed *c
 
 // beginResync records that the data directory is to become the step's DB. The keeper then publishes
 // that DB's address, which strict access needs.
-func (p *Provisioner) beginResync(step reconcile.Resync) error {
+func (p *provisioner) beginResync(step reconcile.Resync) error {
 	return p.Save(func(s *state.State) {
 		rejoin := state.Rejoin{DiskRolledBack: step.KeepOldData, Forced: step.Forced}
 		if isIntact := !s.DB.Initializing || s.Rejoin.DB == s.DB.UID; isIntact {
@@ -134,7 +134,7 @@ func (p *Provisioner) beginResync(step reconcile.Resync) error {
 }
 
 // finishResync records that the data directory is now a standby's data of the DB.
-func (p *Provisioner) finishResync(run reconcile.Run) error {
+func (p *provisioner) finishResync(run reconcile.Run) error {
 	p.oldData.checked = false
 	p.opts.Monitor.SetWALEnd(monitor.WALEnd{})
 	err := p.Save(func(s *state.State) {
@@ -161,14 +161,14 @@ func (p *Provisioner) finishResync(run reconcile.Run) error {
 	return nil
 }
 
-func (p *Provisioner) recordAttempt(followed *cluster.DB, start mono.Time, a Attempt) {
+func (p *provisioner) recordAttempt(followed *cluster.DB, start mono.Time, a resyncAttempt) {
 	a.From = followed.Spec.KeeperUID
 	a.Duration = p.opts.Transitions.Clock.Since(start)
 	p.opts.Runner.RecordResync(a)
 }
 
 // recordTransferProgress parses a line of output of pg_basebackup or pg_rewind.
-func (p *Provisioner) recordTransferProgress(line string) {
+func (p *provisioner) recordTransferProgress(line string) {
 	if done, total, ok := postgresql.ParseProgress(line); ok {
 		p.opts.Runner.RecordProgress()
 		p.opts.Runner.SetTransferProgress(&cluster.BaseBackupProgress{Done: done, Total: total})

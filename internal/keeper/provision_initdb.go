@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 // InitNew creates a new data directory with initdb. Existing data is set aside.
-func (p *Provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
 	p.log.Info("initializing the database cluster", zap.String("db", run.DB.UID))
 	if err := p.Save(func(s *state.State) { s.DB = state.DB{UID: run.DB.UID, Initializing: true} }); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (p *Provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
 
 // bootstrap starts the new data, creates stolon's roles and stops it. It returns the parameters that
 // initdb has set.
-func (p *Provisioner) bootstrap(
+func (p *provisioner) bootstrap(
 	ctx context.Context, run reconcile.Run, passwords credentials.Passwords,
 ) (map[string]string, error) {
 	if err := p.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
@@ -70,7 +70,7 @@ func (p *Provisioner) bootstrap(
 
 // discardNewData removes data that InitNew has just created and that was never used. If each failed
 // attempt set it aside, it would fill the disk.
-func (p *Provisioner) discardNewData(ctx context.Context) error {
+func (p *provisioner) discardNewData(ctx context.Context) error {
 	if err := p.opts.Runner.Stop(ctx); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 	"stolon/internal/postgresql"
 )
 
-func (p *Provisioner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+func (p *provisioner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
 	return p.opts.DataDirectory.EstimateSpace(ctx, p.opts.Credentials.AsSuperuser(from))
 }
 
 // ensureSpace makes space for a base backup beside the old data or, if the operator allows that, in
 // its place. If that is impossible it returns an error, before the base backup could fill the disk.
-func (p *Provisioner) ensureSpace(
+func (p *provisioner) ensureSpace(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (postgresql.Space, error) {
 	space, err := p.estimateSpace(ctx, from)

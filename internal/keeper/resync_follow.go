@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"cmp"
@@ -29,7 +29,7 @@ var errPromotedExternally = errors.New("it was promoted manually in the meantime
 
 // FindWALEnd runs the instance without an upstream until it has replayed all its WAL, which gives the
 // monitor the exact end. If recovery fails, the end stays unknown for this DB.
-func (p *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 	p.log.Info("recovering the local data to find the end of its WAL", zap.String("db", run.DB.UID))
 	recoveryErr := p.recoverLocally(ctx, run)
 	if err := errors.Join(p.stopAndReset(ctx), ctx.Err()); err != nil {
@@ -46,7 +46,7 @@ func (p *Provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 	return nil
 }
 
-func (p *Provisioner) recoverLocally(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) recoverLocally(ctx context.Context, run reconcile.Run) error {
 	startCtx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
 	defer cancel()
 	if err := p.opts.Runner.StartWithConfig(startCtx, run); err != nil {
@@ -55,7 +55,7 @@ func (p *Provisioner) recoverLocally(ctx context.Context, run reconcile.Run) err
 	return p.opts.Monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, p.awaitWALEnd)
 }
 
-func (p *Provisioner) awaitWALEnd(ctx context.Context) error {
+func (p *provisioner) awaitWALEnd(ctx context.Context) error {
 	if err := p.waitStarted(ctx); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (p *Provisioner) awaitWALEnd(ctx context.Context) error {
 // follow starts the data, whose WAL is a prefix of the followed DB's, as a standby. It returns false if
 // the data doesn't stream after all. Until it streams, the data still belongs to its old DB, so an
 // interruption loses nothing.
-func (p *Provisioner) follow(ctx context.Context, run reconcile.Run) (bool, error) {
+func (p *provisioner) follow(ctx context.Context, run reconcile.Run) (bool, error) {
 	end := p.opts.Monitor.Observation().Report.WALEnd
 	followErr := p.opts.Runner.StartWithConfig(ctx, run)
 	if followErr == nil {
@@ -99,7 +99,7 @@ func (p *Provisioner) follow(ctx context.Context, run reconcile.Run) (bool, erro
 
 // waitForWAL waits until the standby streams beyond position. A running WAL receiver proves nothing
 // yet: it also runs briefly if the upstream rejects the request.
-func (p *Provisioner) waitForWAL(ctx context.Context, position wal.LSN) error {
+func (p *provisioner) waitForWAL(ctx context.Context, position wal.LSN) error {
 	if err := p.waitReady(ctx); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 
 // Adopt makes the existing data the DB's. Until that is recorded, the data still belongs to its
 // previous DB, so an interruption leaves nothing half done.
-func (p *Provisioner) Adopt(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) Adopt(ctx context.Context, run reconcile.Run) error {
 	p.log.Info("adopting the existing data", zap.String("db", run.DB.UID))
 	defer p.opts.Runner.ResetInstanceState()
 	if err := p.startAndAdopt(ctx, run); err != nil {
@@ -28,7 +28,7 @@ func (p *Provisioner) Adopt(ctx context.Context, run reconcile.Run) error {
 }
 
 // startAndAdopt performs the first start of existing data. It leaves nothing running.
-func (p *Provisioner) startAndAdopt(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) startAndAdopt(ctx context.Context, run reconcile.Run) error {
 	if err := p.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
 		return fmt.Errorf("first start: %w", err)
 	}
@@ -45,7 +45,7 @@ func (p *Provisioner) startAndAdopt(ctx context.Context, run reconcile.Run) erro
 }
 
 // finishAdoption stops the instance after its first start, and records that its data is the DB's.
-func (p *Provisioner) finishAdoption(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) finishAdoption(ctx context.Context, run reconcile.Run) error {
 	parameters, err := p.importParameters(ctx, run)
 	if err := errors.Join(err, p.opts.Runner.Stop(ctx)); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (p *Provisioner) finishAdoption(ctx context.Context, run reconcile.Run) err
 
 // importParameters returns the data's own parameters if the DB asks for them, and logs those that it
 // skips. The instance must be running after a first start.
-func (p *Provisioner) importParameters(ctx context.Context, run reconcile.Run) (map[string]string, error) {
+func (p *provisioner) importParameters(ctx context.Context, run reconcile.Run) (map[string]string, error) {
 	existing, err := p.opts.DataDirectory.ExistingConfig(ctx)
 	if err != nil {
 		return nil, err

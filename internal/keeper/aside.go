@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // oldData manages the data directories that were set aside (doc/protocol.md K9).
 type oldData struct {
-	opts Options
+	opts provisionOptions
 	log  *zap.Logger
 	// checked is set when all redundant directories have been removed since the last resync.
 	checked bool

@@ -3,7 +3,7 @@
 // Replaced data that may be the only copy of some transactions is set aside (aside.go).
 //
 // Start with Provisioner. Package reconcile decides which of these steps to take.
-package provision
+package keeper
 
 import (
 	"context"
@@ -25,8 +25,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// DataDirectory is the part of datadir.Dir that a Provisioner uses.
-type DataDirectory interface {
+// provisionDataDirectory is the part of datadir.Dir that a Provisioner uses.
+type provisionDataDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 
 	InitDB(ctx context.Context, o postgresql.InitDBOptions) error
@@ -48,20 +48,20 @@ type DataDirectory interface {
 	DropAside(ctx context.Context, name string) error
 }
 
-// Postmaster is the part of postmaster.Postmaster that a Provisioner uses.
-type Postmaster interface {
+// provisionPostmaster is the part of postmaster.Postmaster that a Provisioner uses.
+type provisionPostmaster interface {
 	Start(ctx context.Context, c conf.Config, firstStart bool) error
 	WaitReady(ctx context.Context) error
 }
 
-// Client is the part of client.Client that a Provisioner uses.
-type Client interface {
+// provisionClient is the part of client.Client that a Provisioner uses.
+type provisionClient interface {
 	SetRoles(ctx context.Context, r postgresql.Roles) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 }
 
-// Runner is the reconciler whose step the Provisioner executes.
-type Runner interface {
+// stepRunner is the reconciler whose step the Provisioner executes.
+type stepRunner interface {
 	// StartWithConfig starts the instance with the configuration of run.
 	StartWithConfig(ctx context.Context, run reconcile.Run) error
 	// Stop stops the instance.
@@ -79,32 +79,32 @@ type Runner interface {
 	// SetTransferProgress sets the progress of a base backup or rewind; nil means that none is running.
 	SetTransferProgress(*cluster.BaseBackupProgress)
 	// RecordResync records a finished attempt.
-	RecordResync(Attempt)
+	RecordResync(resyncAttempt)
 	// Refuse reports why there is no space for a base backup; "" means that there is.
 	Refuse(why string)
 }
 
-// Options configures a Provisioner.
-type Options struct {
+// provisionOptions configures a Provisioner.
+type provisionOptions struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
 	Saved         *statefile.Store
 	Monitor       *monitor.Monitor
 	Credentials   *credentials.Manager
 	Timelines     *timelines.Registry
-	Postmaster    Postmaster
-	Client        Client
-	DataDirectory DataDirectory
-	Runner        Runner
+	Postmaster    provisionPostmaster
+	Client        provisionClient
+	DataDirectory provisionDataDirectory
+	Runner        stepRunner
 	DataDir       string // the keeper's; absolute
 	BootUUID      string // of this process
 	// WithoutAside allows the old data to be removed before a base backup if both don't fit.
 	WithoutAside bool
 }
 
-// Provisioner gives a DB its data. It is not safe for concurrent use.
-type Provisioner struct {
-	opts    Options
+// provisioner gives a DB its data. It is not safe for concurrent use.
+type provisioner struct {
+	opts    provisionOptions
 	log     *zap.Logger
 	oldData *oldData
 
@@ -113,19 +113,19 @@ type Provisioner struct {
 	awaitedSlotFor string // the DB whose replication slot was last waited for
 }
 
-// New returns a Provisioner. It does no I/O.
-func New(o Options) *Provisioner {
-	return &Provisioner{opts: o, log: o.Transitions.Logger, oldData: &oldData{opts: o, log: o.Transitions.Logger}}
+// newProvisioner returns a Provisioner. It does no I/O.
+func newProvisioner(o provisionOptions) *provisioner {
+	return &provisioner{opts: o, log: o.Transitions.Logger, oldData: &oldData{opts: o, log: o.Transitions.Logger}}
 }
 
 // RemoveOldData removes the old data directories once the new data is streaming, if they contain
 // nothing that the cluster's history lacks (doc/protocol.md K9).
-func (p *Provisioner) RemoveOldData(ctx context.Context, in reconcile.Input) error {
+func (p *provisioner) RemoveOldData(ctx context.Context, in reconcile.Input) error {
 	return p.oldData.removeOnceStreaming(ctx, in.Data.Cluster.UID)
 }
 
 // Save edits the stored state, and records that the data directory now belongs to the current cluster.
-func (p *Provisioner) Save(edit func(*state.State)) error {
+func (p *provisioner) Save(edit func(*state.State)) error {
 	cd := p.opts.Cluster.View().Data
 	err := p.opts.Saved.Update(func(s *state.State) {
 		s.Origin = s.Origin.UsedIn(cd)
@@ -136,7 +136,7 @@ func (p *Provisioner) Save(edit func(*state.State)) error {
 }
 
 // stopAndReset stops the instance, and resets the reconciler's state of it even if that fails.
-func (p *Provisioner) stopAndReset(ctx context.Context) error {
+func (p *provisioner) stopAndReset(ctx context.Context) error {
 	defer p.opts.Runner.ResetInstanceState()
 	return p.opts.Runner.Stop(ctx)
 }
@@ -145,14 +145,14 @@ func (p *Provisioner) stopAndReset(ctx context.Context) error {
 const snapshotCheckInterval = time.Second
 
 // waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
-func (p *Provisioner) waitReady(ctx context.Context) error {
+func (p *provisioner) waitReady(ctx context.Context) error {
 	timeout := p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration
 	return p.opts.Monitor.WhileAdvancing(ctx, timeout, p.waitStarted)
 }
 
 // waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. That may have
 // to come from a master that no longer exists (doc/protocol.md K23).
-func (p *Provisioner) waitStarted(ctx context.Context) error {
+func (p *provisioner) waitStarted(ctx context.Context) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
 		err := p.opts.Postmaster.WaitReady(attemptCtx)
@@ -169,7 +169,7 @@ func (p *Provisioner) waitStarted(ctx context.Context) error {
 }
 
 // removeData removes the stopped data directory without keeping it.
-func (p *Provisioner) removeData(ctx context.Context) error {
+func (p *provisioner) removeData(ctx context.Context) error {
 	name, err := p.opts.DataDirectory.SetAside(ctx, "")
 	if err != nil || name == "" {
 		return err

@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assign
 }
 
 // baseBackup replaces the data with a base backup of the source, once that is complete.
-func (p *Provisioner) baseBackup(
+func (p *provisioner) baseBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
 	p.opts.Runner.Apply(reconcile.BaseBackupBegun{})
@@ -69,7 +69,7 @@ func (p *Provisioner) baseBackup(
 	defer p.opts.Runner.SetTransferProgress(nil)
 	start := p.opts.Transitions.Clock()
 	err = p.transfer(ctx, step.DB, from, meta)
-	attempt := Attempt{Method: reconcile.BaseBackup, Succeeded: err == nil}
+	attempt := resyncAttempt{Method: reconcile.BaseBackup, Succeeded: err == nil}
 	if !space.Estimated {
 		attempt.Size = megabytes(space.Needed)
 	}
@@ -88,7 +88,7 @@ func (p *Provisioner) baseBackup(
 
 // transfer runs pg_basebackup, at no more than maxBaseBackupRate. The rate of a running base backup
 // can't be changed, so it begins again without a limit if commits come to wait for this standby.
-func (p *Provisioner) transfer(
+func (p *provisioner) transfer(
 	ctx context.Context, db *cluster.DB, from postgresql.Source, meta postgresql.BackupMetadata,
 ) error {
 	logProgress := func(line string) {
@@ -122,7 +122,7 @@ func (p *Provisioner) transfer(
 
 // awaitWaitingCommits returns true once commits have waited for db for failInterval, which outlasts a
 // restart of another standby. It returns false when ctx ends.
-func (p *Provisioner) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
+func (p *provisioner) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
 	clock := p.opts.Transitions.Clock
 	since := clock()
 	for mono.Sleep(ctx, time.Second) {
@@ -147,14 +147,14 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 }
 
 // describeReplaced returns the note for the data that the step replaces.
-func (p *Provisioner) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
+func (p *provisioner) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
 	note, err := p.oldData.describe(ctx, step.DB.UID)
 	note.Exact = note.Exact && !p.opts.Saved.State().Rejoin.DiskRolledBack
 	return note, err
 }
 
 // beginBaseBackup stores the ID of a new base backup, and returns it with a description of the old data.
-func (p *Provisioner) beginBaseBackup(ctx context.Context, step reconcile.Resync) (postgresql.BackupMetadata, error) {
+func (p *provisioner) beginBaseBackup(ctx context.Context, step reconcile.Resync) (postgresql.BackupMetadata, error) {
 	note, err := p.describeReplaced(ctx, step)
 	if err != nil {
 		return postgresql.BackupMetadata{}, err

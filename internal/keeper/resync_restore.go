@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -38,7 +38,7 @@ type restoreAttempt struct {
 //
 // The old data is set aside first, unless it may be deleted (doc/protocol.md K9). So whatever is in the
 // data directory from then on can be removed, after a failure or a crash.
-func (p *Provisioner) restoreStandby(
+func (p *provisioner) restoreStandby(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (bool, error) {
 	if err := p.opts.Client.CheckReplicationLogin(ctx, from); err != nil {
@@ -66,12 +66,12 @@ func (p *Provisioner) restoreStandby(
 }
 
 // hasRestoreFailed reports whether a restore of the step's DB with the current commands has failed.
-func (p *Provisioner) hasRestoreFailed(in reconcile.Input, step reconcile.Resync) bool {
+func (p *provisioner) hasRestoreFailed(in reconcile.Input, step reconcile.Resync) bool {
 	config := in.Data.Cluster.Spec.ResyncConfig
 	return config != nil && p.failedRestore == restoreAttempt{step.DB.UID, *config}
 }
 
-func (p *Provisioner) sourceChanged(
+func (p *provisioner) sourceChanged(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) bool {
 	cd := p.opts.Cluster.View().Data
@@ -83,7 +83,7 @@ func (p *Provisioner) sourceChanged(
 }
 
 // fetchBackup runs the restore command, unless the data is already its result.
-func (p *Provisioner) fetchBackup(
+func (p *provisioner) fetchBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
 	status, err := p.opts.DataDirectory.Inspect(ctx)
@@ -113,12 +113,12 @@ func (p *Provisioner) fetchBackup(
 	return nil
 }
 
-func (p *Provisioner) isRestoredBackup(status postgresql.DataDirStatus) bool {
+func (p *provisioner) isRestoredBackup(status postgresql.DataDirStatus) bool {
 	return !status.Incomplete && p.opts.Saved.State().IsRestoredBackup(status.BackupID, status.StandbySignal)
 }
 
 // prepareRestore sets the old data aside, unless the restore may overwrite it.
-func (p *Provisioner) prepareRestore(
+func (p *provisioner) prepareRestore(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
 	note, err := p.describeReplaced(ctx, step)
@@ -150,7 +150,7 @@ func (p *Provisioner) prepareRestore(
 // mayOverwrite reports whether the described data may be overwritten before its replacement is
 // complete: it is left from an earlier restore, or the source has all of its transactions and is not
 // the only other copy (doc/protocol.md K9).
-func (p *Provisioner) mayOverwrite(
+func (p *provisioner) mayOverwrite(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
 ) (bool, error) {
 	if in.Observed.Restored {
@@ -166,7 +166,7 @@ func (p *Provisioner) mayOverwrite(
 }
 
 // discardRestored removes what a failed or interrupted restore has left in the data directory.
-func (p *Provisioner) discardRestored(ctx context.Context) error {
+func (p *provisioner) discardRestored(ctx context.Context) error {
 	status, err := p.opts.DataDirectory.Inspect(ctx)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (p *Provisioner) discardRestored(ctx context.Context) error {
 
 // recoverStandby checks that the restored data is an earlier state of the source, by recovering it
 // along the source's timeline until it streams. The instance is stopped afterwards.
-func (p *Provisioner) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (p *provisioner) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	source := lineageOf(in, step)
 	status, err := p.opts.DataDirectory.Inspect(ctx)
 	if err != nil {
@@ -214,7 +214,7 @@ func (p *Provisioner) recoverStandby(ctx context.Context, in reconcile.Input, st
 
 // awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it
 // fails only if the recovery makes no progress for dbWaitReadyTimeout.
-func (p *Provisioner) awaitRecovery(ctx context.Context, source lineage) error {
+func (p *provisioner) awaitRecovery(ctx context.Context, source lineage) error {
 	clock := p.opts.Transitions.Clock
 	var reached recoveryProgress
 	reachedAt, streamingSamples := clock(), 0
@@ -250,7 +250,7 @@ func (p *Provisioner) awaitRecovery(ctx context.Context, source lineage) error {
 type recoveryProgress struct{ fetched, replayed wal.LSN }
 
 // measureRecovery returns reached, advanced to the present. sample is nil until the data is consistent.
-func (p *Provisioner) measureRecovery(
+func (p *provisioner) measureRecovery(
 	sample *postgresql.Sample, reached recoveryProgress, source lineage,
 ) recoveryProgress {
 	if sample != nil {

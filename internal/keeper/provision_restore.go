@@ -1,4 +1,4 @@
-package provision
+package keeper
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const recoveryLogInterval = time.Minute
 
 // Restore creates the DB's data with the restore command and recovers it. Its progress is stored, so
 // that a retry neither sets the previous data aside twice nor repeats a command that has succeeded.
-func (p *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 	progress := p.opts.Saved.State().Restored
 	if progress.DB != run.DB.UID {
 		progress = state.Restored{DB: run.DB.UID}
@@ -63,11 +63,11 @@ func (p *Provisioner) Restore(ctx context.Context, run reconcile.Run) error {
 	return p.recoverRestored(ctx, run, config)
 }
 
-func (p *Provisioner) saveRestoreProgress(progress state.Restored) error {
+func (p *provisioner) saveRestoreProgress(progress state.Restored) error {
 	return p.opts.Saved.Update(func(s *state.State) { s.Restored = progress })
 }
 
-func (p *Provisioner) runRestoreCommand(ctx context.Context, run reconcile.Run) error {
+func (p *provisioner) runRestoreCommand(ctx context.Context, run reconcile.Run) error {
 	command := run.DB.Spec.PITRConfig.DataRestoreCommand
 	if err := p.opts.DataDirectory.Restore(ctx, command, p.logRestoreOutput); err != nil {
 		return fmt.Errorf("data restore command: %w", err)
@@ -77,13 +77,13 @@ func (p *Provisioner) runRestoreCommand(ctx context.Context, run reconcile.Run) 
 	return nil
 }
 
-func (p *Provisioner) logRestoreOutput(line string) {
+func (p *provisioner) logRestoreOutput(line string) {
 	p.log.Info("data restore command", zap.String("output", line))
 	p.opts.Runner.RecordProgress()
 }
 
 // recoverRestored starts the restored data with config, waits for its recovery, and adopts it.
-func (p *Provisioner) recoverRestored(ctx context.Context, run reconcile.Run, config conf.Config) error {
+func (p *provisioner) recoverRestored(ctx context.Context, run reconcile.Run, config conf.Config) error {
 	if err := p.opts.Postmaster.Start(ctx, config, true); err != nil {
 		return fmt.Errorf("start of the restored data: %w", err)
 	}
@@ -105,11 +105,11 @@ func (p *Provisioner) recoverRestored(ctx context.Context, run reconcile.Run, co
 }
 
 // waitForRecovery waits until the instance accepts connections, or its recovery has not advanced for syncTimeout.
-func (p *Provisioner) waitForRecovery(ctx context.Context) error {
+func (p *provisioner) waitForRecovery(ctx context.Context) error {
 	return p.opts.Monitor.WhileAdvancing(ctx, p.opts.Cluster.View().Settings().SyncTimeout.Duration, p.logUntilReady)
 }
 
-func (p *Provisioner) logUntilReady(ctx context.Context) error {
+func (p *provisioner) logUntilReady(ctx context.Context) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, recoveryLogInterval)
 		err := p.opts.Postmaster.WaitReady(attemptCtx)
