@@ -23,7 +23,6 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
-	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -47,7 +46,7 @@ type Keeper struct {
 	masterWatch *masterwatch.Watcher
 	publisher   *clusterview.Publisher
 	credentials *credentials.Manager
-	timelines   *timelines.Registry
+	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
 	grantor     *grantor
@@ -223,7 +222,7 @@ func (k *Keeper) createComponents() (err error) {
 		Published:   published,
 		HasWALUpTo:  o.DataDirectory.HasWALUpTo,
 	})
-	k.timelines = timelines.New(o.Store, k.reader, k.stored)
+	k.timelines = newTimelineRegistry(o.Store, k.reader, k.stored)
 	k.archiver = k.newArchiver()
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
 

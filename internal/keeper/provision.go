@@ -18,7 +18,6 @@ import (
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
-	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -91,7 +90,7 @@ type provisionOptions struct {
 	Saved         *statefile.Store
 	Monitor       *monitor.Monitor
 	Credentials   *credentials.Manager
-	Timelines     *timelines.Registry
+	Timelines     *timelineRegistry
 	Postmaster    provisionPostmaster
 	Client        provisionClient
 	DataDirectory provisionDataDirectory

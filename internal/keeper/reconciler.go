@@ -16,7 +16,6 @@ import (
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
-	"stolon/internal/keeper/timelines"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
@@ -61,7 +60,7 @@ type reconciler struct {
 	publisher   *clusterview.Publisher
 	stored      *statefile.Store
 	credentials *credentials.Manager
-	timelines   *timelines.Registry
+	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
 	provisioner *provisioner
@@ -256,7 +255,7 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 	}
 
 	in, err = r.readForAction(ctx, in.Observed)
-	if undecided, ok := errors.AsType[timelines.NotPromotedError](err); ok {
+	if undecided, ok := errors.AsType[notPromotedError](err); ok {
 		return in, reconcile.Wait(undecided), true
 	}
 	if err != nil {

@@ -3,7 +3,7 @@
 // doesn't prove that two instances have the same history.
 //
 // Start with Registry. ambiguity.go draws the conclusions.
-package timelines
+package keeper
 
 import (
 	"context"
@@ -16,22 +16,22 @@ import (
 	"stolon/internal/store"
 )
 
-// Registry is the list of each timeline's possible creators, which is kept in the store.
-type Registry struct {
+// timelineRegistry is the list of each timeline's possible creators, which is kept in the store.
+type timelineRegistry struct {
 	store  *store.Client // for writes, which are not retried
 	reader *clusterview.Reader
 	saved  *statefile.Store
 }
 
-// New returns the registry of the reader's cluster.
-func New(st *store.Client, reader *clusterview.Reader, saved *statefile.Store) *Registry {
-	return &Registry{store: st, reader: reader, saved: saved}
+// newTimelineRegistry returns the registry of the reader's cluster.
+func newTimelineRegistry(st *store.Client, reader *clusterview.Reader, saved *statefile.Store) *timelineRegistry {
+	return &timelineRegistry{store: st, reader: reader, saved: saved}
 }
 
 // AddMasterAsCreator adds the DB to a timeline's creators, on condition that it is still the master.
 // Whoever reads the list after another DB was elected therefore finds every DB that may still create
 // the timeline.
-func (r *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
+func (r *timelineRegistry) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
 	for {
 		view := r.reader.View()
 		if a := view.Assignment(); a.DB != dbUID || !a.Master {
@@ -50,12 +50,12 @@ func (r *Registry) AddMasterAsCreator(ctx context.Context, clusterUID string, ti
 
 // AddCreator adds the DB to a timeline's creators. It returns store.ErrConflict if the list was changed
 // concurrently.
-func (r *Registry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
+func (r *timelineRegistry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
 	return r.addCreator(ctx, clusterUID, timeline, dbUID, 0)
 }
 
 // addCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
-func (r *Registry) addCreator(
+func (r *timelineRegistry) addCreator(
 	ctx context.Context, clusterUID string, timeline uint64, dbUID string, dataRevision int64,
 ) error {
 	timelines, err := r.read(ctx, clusterUID)
@@ -74,7 +74,7 @@ func (r *Registry) addCreator(
 // creators returns the DBs that may have created a timeline. The primary to which clients are routed
 // counts as a creator of its timeline, because a keeper of 0.17 may have promoted it without recording
 // that.
-func (r *Registry) creators(ctx context.Context, clusterUID string, timeline uint64) (cluster.TimelineCreators, error) {
+func (r *timelineRegistry) creators(ctx context.Context, clusterUID string, timeline uint64) (cluster.TimelineCreators, error) {
 	timelines, err := r.read(ctx, clusterUID)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (r *Registry) creators(ctx context.Context, clusterUID string, timeline uin
 	return list, nil
 }
 
-func (r *Registry) read(ctx context.Context, clusterUID string) (store.Timelines, error) {
+func (r *timelineRegistry) read(ctx context.Context, clusterUID string) (store.Timelines, error) {
 	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
 		return store.Timelines{}, fmt.Errorf("read the creators of the timelines: %w", err)

@@ -1,4 +1,4 @@
-package timelines
+package keeper
 
 import (
 	"context"
@@ -9,15 +9,15 @@ import (
 	"stolon/internal/keeper/state"
 )
 
-// NotPromotedError means that the followed DB has not created its next timeline yet, so it is not known
+// notPromotedError means that the followed DB has not created its next timeline yet, so it is not known
 // whether that will be the local one.
-type NotPromotedError struct{ reconcile.Reason }
+type notPromotedError struct{ reconcile.Reason }
 
-func (e NotPromotedError) Error() string { return e.String() }
+func (e notPromotedError) Error() string { return e.String() }
 
 // Ambiguous reports whether any timeline from first to last may have been created by more than one DB.
 // The timeline that the local data's own promotion has created must have no other creator on record.
-func (r *Registry) Ambiguous(
+func (r *timelineRegistry) Ambiguous(
 	ctx context.Context, clusterUID string, first, last uint64, own state.Promotion,
 ) (bool, error) {
 	for timeline := max(first, 2); timeline <= last; timeline++ {
@@ -39,7 +39,7 @@ func (r *Registry) Ambiguous(
 // A DB adds itself to a timeline's creators before it is promoted, and only while it is the master. So a
 // DB that is on a timeline finds all its possible creators in the list, except for the followed DB if
 // that has yet to be promoted. The error is then a NotPromotedError.
-func (r *Registry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
+func (r *timelineRegistry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, error) {
 	if in.Data == nil || !in.Observed.Initialized {
 		return false, nil
 	}
@@ -71,7 +71,7 @@ func (r *Registry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, 
 		return false, nil
 	}
 	ambiguous, err := c.forNewUpstream(ctx)
-	if errors.As(err, new(NotPromotedError)) && !in.Observed.Running {
+	if errors.As(err, new(notPromotedError)) && !in.Observed.Running {
 		return true, nil // it runs without an upstream meanwhile
 	}
 	return ambiguous, err
@@ -79,7 +79,7 @@ func (r *Registry) AmbiguousFor(ctx context.Context, in reconcile.Input) (bool, 
 
 // A comparison compares the local data's timeline with that of the followed DB.
 type comparison struct {
-	registry    *Registry
+	registry    *timelineRegistry
 	in          reconcile.Input
 	clusterUID  string
 	followed    string // DB UID
@@ -105,7 +105,7 @@ func (c comparison) forNewUpstream(ctx context.Context) (bool, error) {
 		}
 		// It was elected before it learned of this timeline, and will create another one with the same
 		// number. Both will then be in the list.
-		return false, NotPromotedError{reconcile.Because(event.FollowedTimelineBehind, c.followed, c.theirs, c.own)}
+		return false, notPromotedError{reconcile.Because(event.FollowedTimelineBehind, c.followed, c.theirs, c.own)}
 	}
 
 	if c.in.Observed.End == nil {
@@ -149,7 +149,7 @@ func (c comparison) ownTimelineAmbiguous(ctx context.Context) (bool, error) {
 		}
 	}
 	if !c.followedIsRouted() {
-		return false, NotPromotedError{reconcile.Because(event.FollowedTimelineUnknown, c.followed, c.own)}
+		return false, notPromotedError{reconcile.Because(event.FollowedTimelineUnknown, c.followed, c.own)}
 	}
 	return true, nil
 }
