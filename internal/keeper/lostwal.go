@@ -1,5 +1,3 @@
-// Package lostwal detects that a keeper's data has lost WAL, for example because its disk was restored
-// from a snapshot (doc/protocol.md K14).
 package keeper
 
 import (

@@ -3,7 +3,6 @@ package keeper
 import (
 	"context"
 
-	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/postgresql"
 )
@@ -24,7 +23,7 @@ type Postmaster interface {
 
 // Client runs SQL on the server and on its peers. See client.Client.
 type Client interface {
-	catchup.Client
+	catchUpClient
 	monitor.Client
 	provisionClient
 	configClient

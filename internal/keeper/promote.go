@@ -12,7 +12,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -275,9 +274,9 @@ func awaitLastWAL(ctx context.Context, m *monitor.Monitor, logger *zap.Logger) e
 // whether it has changed the configuration of the instance.
 func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, step reconcile.Promote) bool {
 	reconfigured := false
-	var peers []catchup.Peer
+	var peers []catchUpPeer
 	for _, db := range step.Peers {
-		peers = append(peers, catchup.Peer{
+		peers = append(peers, catchUpPeer{
 			Keeper: db.Spec.KeeperUID,
 			Source: r.credentials.AsSuperuser(postgresql.Source{Host: db.Status.ListenAddress, Port: db.Status.Port}),
 			StreamFrom: func(ctx context.Context) error {

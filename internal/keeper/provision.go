@@ -1,8 +1,3 @@
-// Package provision gives a DB its data. It initializes new data (initdb.go), adopts existing data
-// (adopt.go), restores a backup (restore.go), or resyncs the data to make it a standby's (resync.go).
-// Replaced data that may be the only copy of some transactions is set aside (aside.go).
-//
-// Start with Provisioner. Package reconcile decides which of these steps to take.
 package keeper
 
 import (

@@ -9,7 +9,6 @@ import (
 
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/catchup"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/monitor"
@@ -52,7 +51,7 @@ type reconciler struct {
 	config  configClient
 	sql     maintenanceClient
 	dataDir stoppedDataDirectory
-	catchUp catchup.Standby
+	catchUp electedStandby
 	slots   *slotManager
 
 	reader      *clusterview.Reader
@@ -97,7 +96,7 @@ func newReconciler(k *Keeper) *reconciler {
 		config:  o.Client,
 		sql:     o.Client,
 		dataDir: o.DataDirectory,
-		catchUp: catchup.Standby{Client: o.Client, Postmaster: o.Postmaster, Clock: o.Clock, Log: k.log},
+		catchUp: electedStandby{Client: o.Client, Postmaster: o.Postmaster, Clock: o.Clock, Log: k.log},
 		slots: &slotManager{
 			client:      o.Client,
 			monitor:     k.monitor,

@@ -1,8 +1,3 @@
-// Package timelines records which DBs may have created each timeline (doc/protocol.md K7). Two standbys
-// that were promoted one after the other may both have created a timeline 2, so the number alone
-// doesn't prove that two instances have the same history.
-//
-// Start with Registry. ambiguity.go draws the conclusions.
 package keeper
 
 import (
@@ -31,7 +26,9 @@ func newTimelineRegistry(st *store.Client, reader *clusterview.Reader, saved *st
 // AddMasterAsCreator adds the DB to a timeline's creators, on condition that it is still the master.
 // Whoever reads the list after another DB was elected therefore finds every DB that may still create
 // the timeline.
-func (r *timelineRegistry) AddMasterAsCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
+func (r *timelineRegistry) AddMasterAsCreator(
+	ctx context.Context, clusterUID string, timeline uint64, dbUID string,
+) error {
 	for {
 		view := r.reader.View()
 		if a := view.Assignment(); a.DB != dbUID || !a.Master {
@@ -74,7 +71,9 @@ func (r *timelineRegistry) addCreator(
 // creators returns the DBs that may have created a timeline. The primary to which clients are routed
 // counts as a creator of its timeline, because a keeper of 0.17 may have promoted it without recording
 // that.
-func (r *timelineRegistry) creators(ctx context.Context, clusterUID string, timeline uint64) (cluster.TimelineCreators, error) {
+func (r *timelineRegistry) creators(
+	ctx context.Context, clusterUID string, timeline uint64,
+) (cluster.TimelineCreators, error) {
 	timelines, err := r.read(ctx, clusterUID)
 	if err != nil {
 		return nil, err

@@ -1,10 +1,4 @@
-// Package catchup makes an elected standby fetch the WAL that other standbys have received beyond
-// its own, before it is promoted (doc/protocol.md K17). Otherwise these standbys could not follow
-// it, and would need a rewind or a base backup.
-//
-// The election doesn't depend on it: the elected standby has every acknowledged commit already. So
-// every wait here is bounded, and a failure only costs a standby. Start with Standby.CatchUp.
-package catchup
+package keeper
 
 import (
 	"cmp"
@@ -30,8 +24,8 @@ const (
 	// stallTimeout is how long a peer may send nothing while the standby waits for WAL.
 	stallTimeout = 2 * time.Second
 	// reconnectInterval is how often a standby without a WAL receiver is signaled to start one.
-	reconnectInterval = 250 * time.Millisecond
-	pollInterval      = 10 * time.Millisecond
+	reconnectInterval   = 250 * time.Millisecond
+	catchUpPollInterval = 10 * time.Millisecond
 )
 
 var (
@@ -39,36 +33,36 @@ var (
 	errStalled      = fmt.Errorf("it sent no WAL for %s", stallTimeout)
 )
 
-// Client is the part of client.Client that a Standby uses. InspectPeer is called concurrently.
-type Client interface {
+// catchUpClient is the part of client.Client that a Standby uses. InspectPeer is called concurrently.
+type catchUpClient interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 }
 
-// Postmaster is the part of postmaster.Postmaster that a Standby uses.
-type Postmaster interface {
+// catchUpPostmaster is the part of postmaster.Postmaster that a Standby uses.
+type catchUpPostmaster interface {
 	WakeRecovery(ctx context.Context) error
 }
 
-// Peer is another standby of the cluster.
-type Peer struct {
+// catchUpPeer is another standby of the cluster.
+type catchUpPeer struct {
 	Keeper string
 	Source postgresql.Source // with the superuser's login
 	// StreamFrom configures the instance to stream from this peer.
 	StreamFrom func(ctx context.Context) error
 }
 
-// Fetch is the WAL that the standby has received from one peer.
-type Fetch struct {
+// fetchedWAL is the WAL that the standby has received from one peer.
+type fetchedWAL struct {
 	Keeper   string
 	From, To wal.LSN
 }
 
-// Standby is an elected standby that has not been promoted yet.
-type Standby struct {
-	Client     Client
-	Postmaster Postmaster
+// electedStandby is an elected standby that has not been promoted yet.
+type electedStandby struct {
+	Client     catchUpClient
+	Postmaster catchUpPostmaster
 	// Address is the host and port by which peers follow the standby.
 	Address string
 	Clock   mono.Clock
@@ -79,8 +73,8 @@ type Standby struct {
 // position that the standby has reached already; if no peer is past it, the instance is not
 // touched. CatchUp returns what it has fetched, and logs the peers from which it could not fetch. ctx must
 // have a deadline.
-func (s Standby) CatchUp(ctx context.Context, position wal.LSN, peers []Peer) []Fetch {
-	var fetched []Fetch
+func (s electedStandby) CatchUp(ctx context.Context, position wal.LSN, peers []catchUpPeer) []fetchedWAL {
+	var fetched []fetchedWAL
 	for _, peer := range s.inspectAll(ctx, peers) {
 		if peer.position <= position {
 			break
@@ -99,18 +93,18 @@ func (s Standby) CatchUp(ctx context.Context, position wal.LSN, peers []Peer) []
 	return fetched
 }
 
-// inspected is a peer with the end of its WAL.
-type inspected struct {
-	Peer
+// inspectedPeer is a peer with the end of its WAL.
+type inspectedPeer struct {
+	catchUpPeer
 	position wal.LSN // 0 if it is unknown
 }
 
 // inspectAll returns the peers with their positions, the most advanced first.
-func (s Standby) inspectAll(ctx context.Context, peers []Peer) []inspected {
+func (s electedStandby) inspectAll(ctx context.Context, peers []catchUpPeer) []inspectedPeer {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	out := make([]inspected, len(peers))
+	out := make([]inspectedPeer, len(peers))
 	var group sync.WaitGroup
 	for n, peer := range peers {
 		group.Go(func() {
@@ -119,18 +113,18 @@ func (s Standby) inspectAll(ctx context.Context, peers []Peer) []inspected {
 				s.Log.Warn("the final position of a standby is unknown, it may need a rewind or a base backup",
 					zap.String("keeper", peer.Keeper), zap.Error(err))
 			}
-			out[n] = inspected{Peer: peer, position: position}
+			out[n] = inspectedPeer{catchUpPeer: peer, position: position}
 		})
 	}
 	group.Wait()
 
-	slices.SortStableFunc(out, func(a, b inspected) int { return cmp.Compare(b.position, a.position) })
+	slices.SortStableFunc(out, func(a, b inspectedPeer) int { return cmp.Compare(b.position, a.position) })
 	return out
 }
 
 // finalPosition waits until the peer can get no WAL that the standby lacks, and returns the end of
 // its WAL. With an error it returns the last position that it has seen, or 0.
-func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) {
+func (s electedStandby) finalPosition(ctx context.Context, peer catchUpPeer) (wal.LSN, error) {
 	var position wal.LSN
 	var why error
 	for {
@@ -153,41 +147,41 @@ func (s Standby) finalPosition(ctx context.Context, peer Peer) (wal.LSN, error) 
 		default:
 			return state.Position, nil
 		}
-		mono.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, catchUpPollInterval)
 	}
 }
 
 // fetch streams from the peer until the standby has reached its position.
-func (s Standby) fetch(ctx context.Context, peer inspected) (Fetch, error) {
+func (s electedStandby) fetch(ctx context.Context, peer inspectedPeer) (fetchedWAL, error) {
 	own, err := s.Client.Sample(ctx)
 	for err == nil && own.Recovering { // until then the end of its WAL is unknown
-		mono.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, catchUpPollInterval)
 		own, err = s.Client.Sample(ctx)
 	}
 	if err != nil {
-		return Fetch{}, err
+		return fetchedWAL{}, err
 	}
 	if own.Position >= peer.position {
-		return Fetch{Keeper: peer.Keeper, From: own.Position, To: own.Position}, nil
+		return fetchedWAL{Keeper: peer.Keeper, From: own.Position, To: own.Position}, nil
 	}
 
 	if err := s.checkHistory(ctx, peer.Source, own); err != nil {
-		return Fetch{}, err
+		return fetchedWAL{}, err
 	}
 	s.Log.Info("fetching WAL from a standby that is ahead", zap.String("keeper", peer.Keeper),
 		zap.Stringer("from", own.Position), zap.Stringer("to", peer.position))
 	if err := peer.StreamFrom(ctx); err != nil {
-		return Fetch{}, err
+		return fetchedWAL{}, err
 	}
 	if err := s.awaitPosition(ctx, own.Position, peer.position); err != nil {
-		return Fetch{}, err
+		return fetchedWAL{}, err
 	}
-	return Fetch{Keeper: peer.Keeper, From: own.Position, To: peer.position}, nil
+	return fetchedWAL{Keeper: peer.Keeper, From: own.Position, To: peer.position}, nil
 }
 
 // checkHistory returns nil if the peer's WAL continues the standby's. Streaming starts at the
 // beginning of a segment, so WAL of another history would overwrite acknowledged commits.
-func (s Standby) checkHistory(ctx context.Context, peer postgresql.Source, own postgresql.Sample) error {
+func (s electedStandby) checkHistory(ctx context.Context, peer postgresql.Source, own postgresql.Sample) error {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	isPrefix, err := s.Client.IsPrefixOf(ctx, peer, own)
@@ -202,11 +196,11 @@ func (s Standby) checkHistory(ctx context.Context, peer postgresql.Source, own p
 
 // awaitPosition waits until the standby has flushed the WAL up to target. Time in which it replays
 // is no stall, because the promotion would wait for the replay too.
-func (s Standby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
+func (s electedStandby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
 	progressAt := s.Clock()
 	reconnectAt := progressAt.Add(reconnectInterval)
 	for {
-		mono.Sleep(ctx, pollInterval)
+		mono.Sleep(ctx, catchUpPollInterval)
 		own, err := s.Client.Sample(ctx)
 		if err != nil {
 			return err

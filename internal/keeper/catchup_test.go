@@ -1,4 +1,4 @@
-package catchup
+package keeper
 
 import (
 	"context"
@@ -132,7 +132,7 @@ func TestCatchUp(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &fakeInstance{start: time.Now(), peers: tt.peers, position: ownPosition}
 				f.replaysUntil = tt.replaysUntil
-				var peers []Peer
+				var peers []catchUpPeer
 				for n, p := range f.peers {
 					streamFrom := func(context.Context) error {
 						f.source = &f.peers[n]
@@ -140,14 +140,14 @@ func TestCatchUp(t *testing.T) {
 						return nil
 					}
 					source := postgresql.Source{Host: p.name}
-					peers = append(peers, Peer{Keeper: p.name, Source: source, StreamFrom: streamFrom})
+					peers = append(peers, catchUpPeer{Keeper: p.name, Source: source, StreamFrom: streamFrom})
 				}
 				elapsed := func() time.Duration { return time.Since(f.start) }
 				ctx, cancel := context.WithTimeout(t.Context(), deadline)
 				defer cancel()
 
 				clock := func() mono.Time { return mono.Time(elapsed()) }
-				standby := Standby{Client: f, Postmaster: f, Address: ownAddress, Clock: clock, Log: zap.NewNop()}
+				standby := electedStandby{Client: f, Postmaster: f, Address: ownAddress, Clock: clock, Log: zap.NewNop()}
 				fetched := standby.CatchUp(ctx, ownPosition, peers)
 
 				if !slices.Equal(f.streamedFrom, tt.wantSources) {
