@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -109,6 +110,21 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
 			t.Errorf("no script in doc/%s equals tests/integration/testdata/%s", page, name)
+		}
+	}
+}
+
+// Scripts and alerts that were written for 0.17 match these lines (doc/compat.md).
+func TestLogLinesOf017AreKept(t *testing.T) {
+	var source strings.Builder
+	for _, path := range findFiles(t, "internal", ".go") {
+		if !strings.HasSuffix(path, "_test.go") {
+			source.WriteString(readFile(t, path))
+		}
+	}
+	for line := range strings.Lines(readFile(t, "internal/archtest/testdata/log_lines_017.txt")) {
+		if literal := strconv.Quote(strings.TrimSpace(line)); !strings.Contains(source.String(), literal) {
+			t.Errorf("no daemon logs %s", literal)
 		}
 	}
 }

@@ -31,10 +31,10 @@ type History []HistoryEntry
 // HistoryEntry is a change to the cluster, or an observation that led to one.
 type HistoryEntry struct {
 	Time   time.Time  `json:"time"` // by the clock of the process that wrote it
-	What   event.Code `json:"what"`
+	What   event.Code `json:"code"`
 	Keeper string     `json:"keeper,omitempty"`
 	DB     string     `json:"db,omitempty"`
-	Why    string     `json:"why,omitempty"`
+	Why    string     `json:"reason,omitempty"`
 	By     string     `json:"by"` // "sentinel UID", "keeper UID", "proxy UID", or the operator's user@host
 	// Change is set in the entry with which a change of master began.
 	Change *MasterChange `json:"change,omitempty"`

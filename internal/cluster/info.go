@@ -84,7 +84,7 @@ type KeeperInfo struct {
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
-	SwitchoverProgress *SwitchoverProgress `json:"handover,omitempty"`
+	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
 	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the
 	// keeper neither starts nor stops PostgreSQL.
 	Paused string `json:"paused,omitempty"`
@@ -276,7 +276,7 @@ type ProxyInfo struct {
 	Replicas *ReplicaPort `json:"replicas,omitempty"`
 	// Refused is the DB to which clients are forwarded, if its address refuses connections; "" if it doesn't,
 	// or if that isn't known. It is not a Suspicion, but voids the keeper's grants as a sign of life (doc/protocol.md P9).
-	Refused string `json:"suspect,omitempty"`
+	Refused string `json:"refused,omitempty"`
 	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. It is only
 	// reported. At most one of Refused, Unanswered and Unreachable is set.
 	Unreachable string `json:"unreachable,omitempty"`

@@ -9,7 +9,7 @@ import (
 
 // During a rolling upgrade, a sentinel that can't decode a heartbeat considers its keeper dead.
 func TestEarlierVersionsDecodeInfosWithProblems(t *testing.T) {
-	problem := event.DiskHangs.Problem("k1", "/wal")
+	problem := event.DiskFails.Problem("k1", "/wal")
 	for _, info := range []any{
 		KeeperInfo{UID: "k1", Refuses: &problem, Problems: []event.Problem{problem}},
 		SentinelInfo{UID: "s1", Problems: []event.Problem{problem}},

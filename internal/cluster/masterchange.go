@@ -15,7 +15,7 @@ type MasterChange struct {
 	To   string `json:"to,omitempty"`
 	// Planned is true for a switchover that did not turn into a failover.
 	Planned bool   `json:"planned,omitempty"`
-	Why     string `json:"why,omitempty"`
+	Why     string `json:"reason,omitempty"`
 	By      string `json:"by,omitempty"` // the sentinel that elected To
 
 	// The ends of the phases, by the wall clock of the sentinel that led then. Each is zero until it has happened.

@@ -54,7 +54,7 @@ type Switchover struct {
 	Failed bool `json:"failed,omitempty"`
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`
-	Why       string `json:"why,omitempty"` // of a rollback
+	Why       string `json:"reason,omitempty"` // of a rollback
 }
 
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer

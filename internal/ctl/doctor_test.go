@@ -25,7 +25,7 @@ func TestDoctor(t *testing.T) {
 		Cluster  string
 		Findings []struct {
 			Severity, Code, Text string
-			Next                 []struct{ Do, Command string }
+			Remedy               []struct{ Description, Command string }
 		}
 	}
 	if err := json.Unmarshal([]byte(r.stdout), &out); err != nil {

@@ -118,7 +118,7 @@ func TestStatusDefaultFormat(t *testing.T) {
 	f.mustFail("unrecognised output format xml", "", "status")
 	var v map[string]any
 	out := f.mustRun("", "status", "-f", "json-v2")
-	if json.Unmarshal([]byte(out), &v) != nil || v["condition"] == nil || v["ifMasterDied"] == nil {
+	if json.Unmarshal([]byte(out), &v) != nil || v["condition"] == nil || v["failover"] == nil {
 		t.Errorf("json-v2 printed %s", out)
 	}
 }

@@ -1,6 +1,6 @@
-// Package event is the catalog of everything that stolon reports to people: history entries, log
-// lines, problems, and the reasons for a keeper's steps. Each has a stable Code. Programs, including
-// stolon itself, act on codes and never on text, so any text can be reworded here.
+// Package event is the catalog of the problems and history entries that stolon reports. Each has a stable
+// Code. Programs, including stolon itself, act on codes and never on text, so any text can be reworded here.
+// What is only logged has no code.
 //
 // Start with Definition, then Event and Problem. To add an event, add a constant and a Definition to
 // the catalog_*.go file of the component that produces it, and regenerate doc/reference/events.md with
@@ -19,17 +19,13 @@ type Class string
 const (
 	// ClassHistory is a change to the cluster. It is recorded in the history.
 	ClassHistory Class = "history"
-	// ClassLog is only logged.
-	ClassLog Class = "log"
 	// ClassProblem is a condition that needs an operator. "stolonctl status" lists it while it lasts.
 	ClassProblem Class = "problem"
-	// ClassReason explains why a keeper takes a step, waits, or refuses to continue.
-	ClassReason Class = "reason"
 )
 
 // Definition is an entry of the catalog.
 //
-// Text, Detail, Message and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the
+// Detail, Message and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the
 // subject of the event, and {name} for each name in Params.
 type Definition struct {
 	Code     Code
@@ -38,13 +34,13 @@ type Definition struct {
 	// Fences is true if the proxies disconnect all clients because of the event.
 	Fences bool
 
-	// Text says what happened. It is the log message, so only that of a reason has placeholders.
+	// Text says what happened. It is the log message, so it has no placeholders.
 	Text string
 	// Detail is the part of the explanation that is the same for every occurrence.
 	Detail string
 	// Message is the text of a Problem, if it is not made of Text and the explanation.
 	Message string
-	// Params names the elements of Event.Args. Those that no template uses are logged as fields.
+	// Params names the elements of Event.Args.
 	Params []string
 	// Remedy lists what an operator can do. Actions that lose data come last.
 	Remedy []Action
@@ -65,7 +61,7 @@ var definitions = indexByCode(Catalog())
 
 // Catalog returns all definitions. The caller must not modify the slices in them.
 func Catalog() []Definition {
-	return slices.Concat(sentinelEvents, keeperEvents, proxyEvents, operatorEvents, statusProblems, doctorProblems)
+	return slices.Concat(sentinelEvents, keeperEvents, operatorEvents, statusProblems, doctorProblems)
 }
 
 func indexByCode(all []Definition) map[Code]Definition {
@@ -85,23 +81,14 @@ func (c Code) Definition() Definition {
 	return Definition{Code: c, Severity: Warning, Text: string(c)}
 }
 
-// Text returns the text of c, with its placeholders unexpanded.
+// Text returns the text of c.
 func (c Code) Text() string { return c.Definition().Text }
 
-// Class returns where events with this code are reported.
-func (c Code) Class() Class { return c.Definition().Class }
+// IsHistory reports whether events with this code are recorded in the history.
+func (c Code) IsHistory() bool { return c.Definition().Class == ClassHistory }
 
-// Severity returns the severity of c.
-func (c Code) Severity() Severity { return c.Definition().Severity }
+// IsProblem reports whether events with this code are problems.
+func (c Code) IsProblem() bool { return c.Definition().Class == ClassProblem }
 
 // Fences reports whether the proxies disconnect all clients because of an event with this code.
 func (c Code) Fences() bool { return c.Definition().Fences }
-
-// LogLines returns the messages to log for c. There is at least one.
-func (c Code) LogLines() []string {
-	d := c.Definition()
-	if len(d.LegacyLog) > 0 {
-		return slices.Clone(d.LegacyLog)
-	}
-	return []string{d.Text}
-}

@@ -3,31 +3,29 @@ package event
 // Problems that only "stolonctl doctor" finds: failover.
 const (
 	NoSuccessor        Code = "no-successor"
-	NoSpareSyncStandby Code = "no-spare-synchronous-standby"
+	NoSpareSyncStandby Code = "no-spare-sync-standby"
 	StandbysLag        Code = "standbys-lag"
 	Asynchronous       Code = "asynchronous"
-	SpecConflict       Code = "spec-contradicts-itself"
+	SpecConflict       Code = "spec-conflict"
 )
 
 // Problems that only "stolonctl doctor" finds: the store.
 const (
-	StoreUnknown       Code = "store-unknown"
-	StoreMemberSilent  Code = "store-member-silent"
-	StoreHasOneMember  Code = "store-has-one-member"
-	StoreHasTwoMembers Code = "store-has-two-members"
-	StoreVersion       Code = "store-version"
-	StoreAlarm         Code = "store-alarm"
-	StoreFillsUp       Code = "store-fills-up"
-	StoreSlow          Code = "store-slow"
+	StoreUnknown      Code = "store-unknown"
+	StoreMemberSilent Code = "store-member-unreachable"
+	StoreNotRedundant Code = "store-not-redundant"
+	StoreVersion      Code = "store-version"
+	StoreAlarm        Code = "store-alarm"
+	StoreFillsUp      Code = "store-nearly-full"
+	StoreSlow         Code = "store-slow"
 )
 
 // Problems that only "stolonctl doctor" finds: PostgreSQL.
 const (
-	DiskFillsUp           Code = "disk-fills-up"
-	LowSpaceForBaseBackup Code = "no-room-for-a-copy"
+	DiskFillsUp           Code = "disk-space-low"
+	LowSpaceForBaseBackup Code = "low-space-for-base-backup"
 	NoArchive             Code = "no-archive"
 	UnlimitedSlots        Code = "unlimited-slots"
-	NoArchiveCommand      Code = "no-archive-command"
 	SlotHoldsWAL          Code = "slot-holds-wal"
 	UnsafeParameter       Code = "unsafe-parameter"
 	StandbyHasLowerLimits Code = "standby-has-lower-limits"
@@ -39,16 +37,12 @@ const (
 
 // Problems that only "stolonctl doctor" finds: processes and machines.
 const (
-	SameMachine            Code = "same-machine"
-	OneSentinel            Code = "one-sentinel"
-	OneProxy               Code = "one-proxy"
-	ProxyNotEnabled        Code = "proxy-not-enabled"
-	ProxyAdmitsSuperuser   Code = "proxy-admits-superuser"
-	ProxyAdmitsReplication Code = "proxy-admits-replication"
-	ClocksDiffer           Code = "clocks-differ"
-	OwnClockDiffers        Code = "own-clock-differs"
-	VersionsDiffer         Code = "versions-differ"
-	PostgresVersionsDiffer Code = "postgresql-versions-differ"
+	SameMachine          Code = "same-machine"
+	SingleProcess        Code = "single-process"
+	ProxyNotEnabled      Code = "proxy-not-enabled"
+	StrictAccessBypassed Code = "strict-access-bypassed"
+	ClocksDiffer         Code = "clocks-differ"
+	VersionsDiffer       Code = "versions-differ"
 )
 
 var doctorProblems = []Definition{
@@ -104,16 +98,11 @@ var doctorProblems = []Definition{
 		Remedy:  []Action{{Do: "start them, or replace them if they are permanently lost"}},
 	},
 	{
-		Code: StoreHasOneMember, Class: ClassProblem, Severity: Warning,
-		Text:    "the store has only one member",
-		Message: "The store has only one member. While it is down, a failed master is not replaced.",
+		Code: StoreNotRedundant, Class: ClassProblem, Severity: Warning,
+		Text:    "the store has fewer than three members",
+		Message: "The store has only {members}. While one is down, a failed master is not replaced.",
+		Params:  []string{"members"},
 		Remedy:  []Action{{Do: "run three members on three machines"}},
-	},
-	{
-		Code: StoreHasTwoMembers, Class: ClassProblem, Severity: Warning,
-		Text:    "the store has two members, and needs both",
-		Message: "The store has two members and needs both, so it fails more often than with one.",
-		Remedy:  []Action{{Do: "add a third member"}},
 	},
 	{
 		Code: StoreVersion, Class: ClassProblem, Severity: Warning,
@@ -193,12 +182,6 @@ var doctorProblems = []Definition{
 		}},
 	},
 	{
-		Code: NoArchiveCommand, Class: ClassProblem, Severity: Warning,
-		Text:    "archive_mode is on, but archive_command is empty",
-		Message: "archive_mode is on, but archive_command is empty. The master keeps all its WAL until its disk is full.",
-		Remedy:  []Action{{Do: "set archive_command in pgParameters, or archive_mode to off"}},
-	},
-	{
 		Code: SlotHoldsWAL, Class: ClassProblem, Severity: Warning,
 		Text:    "an inactive replication slot retains 256 MB of WAL or more",
 		Message: "Replication slot {slot} on keeper {keeper} is unused, but retains {size} of WAL. It can fill the disk.",
@@ -269,38 +252,21 @@ var doctorProblems = []Definition{
 		Remedy:  []Action{{Do: "run them on different machines"}},
 	},
 	{
-		Code: OneSentinel, Class: ClassProblem, Severity: Warning,
-		Text:    "there is only one sentinel",
-		Message: "There is only one sentinel, {sentinel}. While it is down, a failed master is not replaced.",
-		Params:  []string{"sentinel"},
+		Code: SingleProcess, Class: ClassProblem, Severity: Warning,
+		Text:    "there is only one sentinel, or only one proxy",
+		Message: "There is only one {kind}, {uid}. While it is down, {consequence}.",
+		Params:  []string{"kind", "uid", "consequence"},
+		Remedy:  []Action{{Do: "start a second one on another machine"}},
 	},
 	{
-		Code: ProxyAdmitsSuperuser, Class: ClassProblem, Severity: Warning,
+		Code: StrictAccessBypassed, Class: ClassProblem, Severity: Warning,
 		Text: "a proxy on a keeper's host defeats the strict access mode",
-		Message: "Every client can log in as the superuser, given its password, through the proxies on keepers' hosts " +
+		Message: "Every client can log in as the {role}, given its password, through the proxies on keepers' hosts " +
 			"({proxies}). PostgreSQL sees a keeper's address, which defaultSUReplAccessMode strict admits before pgHBA applies.",
-		Params: []string{"proxies"},
+		Params: []string{"role", "proxies", "flag"},
 		Remedy: []Action{
-			{Do: "start the keepers with --pg-su-auth-method cert (doc/operations/ssl.md), " +
-				"or move these proxies to other hosts"},
+			{Do: "start the keepers with {flag} cert (doc/operations/ssl.md), or move these proxies to other hosts"},
 		},
-	},
-	{
-		Code: ProxyAdmitsReplication, Class: ClassProblem, Severity: Warning,
-		Text: "a proxy on a keeper's host admits the replication user despite the strict access mode",
-		Message: "Every client can take a base backup, given the replication user's password, through the proxies on " +
-			"keepers' hosts ({proxies}). PostgreSQL sees a keeper's address, which defaultSUReplAccessMode strict admits.",
-		Params: []string{"proxies"},
-		Remedy: []Action{
-			{Do: "start the keepers with --pg-repl-auth-method cert (doc/operations/ssl.md), " +
-				"or move these proxies to other hosts"},
-		},
-	},
-	{
-		Code: OneProxy, Class: ClassProblem, Severity: Warning,
-		Text:    "there is only one proxy",
-		Message: "There is only one proxy, {proxy}. While it is down, clients can't connect.",
-		Params:  []string{"proxy"},
 	},
 	{
 		Code: ProxyNotEnabled, Class: ClassProblem, Severity: Warning,
@@ -310,7 +276,7 @@ var doctorProblems = []Definition{
 	},
 	{
 		Code: ClocksDiffer, Class: ClassProblem, Severity: Warning,
-		Text: "the clock of a process is off by 1 s or more",
+		Text: "the clock of a process is off by 1 s or more; a note if it is that of stolonctl",
 		Message: "Clocks differ: {offsets}. stolon doesn't depend on them, but after a failover now() jumps, and " +
 			"certificates may be rejected.",
 		Params: []string{"offsets"},
@@ -320,26 +286,10 @@ var doctorProblems = []Definition{
 		},
 	},
 	{
-		Code: OwnClockDiffers, Class: ClassProblem, Severity: Note,
-		Text:    "the clock of the machine that runs stolonctl is off by 1 s or more",
-		Message: "This machine's clock differs from the cluster's by {offset}.",
-		Params:  []string{"offset"},
-		Remedy:  []Action{{Do: "check whether its time is synchronized", Command: "timedatectl"}},
-	},
-	{
 		Code: VersionsDiffer, Class: ClassProblem, Severity: Note,
-		Text: "processes run different versions of stolon",
-		Message: "Processes run different versions: {versions}. Features that some of them lack are not used, so a " +
-			"failover may take longer.",
-		Params: []string{"versions"},
-		Remedy: []Action{{Do: "finish the upgrade"}},
-	},
-	{
-		Code: PostgresVersionsDiffer, Class: ClassProblem, Severity: Note,
-		Text: "keepers run different releases of PostgreSQL",
-		Message: "Keepers run different releases of PostgreSQL: {versions}. A failover changes the release that " +
-			"clients use.",
-		Params: []string{"versions"},
-		Remedy: []Action{{Do: "upgrade the remaining keepers, standbys first"}},
+		Text:    "processes run different versions of stolon or of PostgreSQL",
+		Message: "Processes run different versions of {program}: {versions}.",
+		Params:  []string{"program", "versions"},
+		Remedy:  []Action{{Do: "finish the upgrade"}},
 	},
 }

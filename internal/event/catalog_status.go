@@ -4,8 +4,8 @@ package event
 const (
 	ClusterPaused      Code = "paused"
 	PauseIgnored       Code = "pause-ignored"
-	MasterGone         Code = "master-gone"
-	KeeperGone         Code = "keeper-gone"
+	MasterGone         Code = "master-keeper-down"
+	KeeperGone         Code = "keeper-down"
 	PostgresDown       Code = "postgresql-down"
 	StandbyWithoutWAL  Code = "standby-without-wal"
 	CertificateExpires Code = "certificate-expires"
@@ -15,28 +15,21 @@ const (
 	PrimaryLost        Code = "primary-lost"
 	ArchivingFails     Code = "archiving-fails"
 	NoProgress         Code = "no-progress"
-	MasterUnreachable  Code = "proxies-cannot-reach-master"
+	MasterUnreachable  Code = "master-unreachable"
 	NoProxy            Code = "no-proxy"
-	ProxyGone          Code = "proxy-gone"
-	NoLeader           Code = "no-leading-sentinel"
-	NoStoreWrites      Code = "no-writes-to-the-store"
+	ProxyGone          Code = "proxy-down"
+	NoLeader           Code = "no-leader"
+	NoStoreWrites      Code = "no-store-writes"
+	KeeperRefuses      Code = "keeper-refuses"
 	DuplicateKeeper    Code = "duplicate-keeper"
 	StrayKey           Code = "stray-key"
-	ClusterDataInvalid Code = "cluster-data-unusable"
+	ClusterDataInvalid Code = "cluster-data-invalid"
 	SpecProblem        Code = "cluster-spec"
 	NotArchiving       Code = "not-archiving"
 	ArchiveBacklog     Code = "archive-backlog"
 	ArchiveGap         Code = "archive-gap"
-	DiskHangs          Code = "disk-hangs"
 	DiskFails          Code = "disk-fails"
 	DiskNearlyFull     Code = "disk-nearly-full"
-)
-
-// Codes under which "stolonctl status" lists what processes have published.
-const (
-	KeeperRefuses   Code = "keeper-refuses"
-	KeeperProblem   Code = "keeper-problem"
-	SentinelProblem Code = "sentinel-problem"
 )
 
 var statusProblems = []Definition{
@@ -180,7 +173,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: NotArchiving, Class: ClassProblem, Severity: Warning,
-		Text: "WAL is not archived, although the cluster spec has an archive_command",
+		Text: "WAL is not archived, although archive_mode or archive_command is set",
 	},
 	{
 		Code: ArchiveBacklog, Class: ClassProblem, Severity: Warning,
@@ -198,17 +191,10 @@ var statusProblems = []Definition{
 		},
 	},
 	{
-		Code: DiskHangs, Class: ClassProblem, Severity: Critical,
-		Text:    "writes to a keeper's disk never return",
-		Message: "The disk of keeper {keeper} at {path} hangs: writes never return.",
-		Params:  []string{"keeper", "path"},
-		Remedy:  []Action{{Do: "see the kernel's messages about it on its machine", Command: "dmesg"}},
-	},
-	{
 		Code: DiskFails, Class: ClassProblem, Severity: Critical,
-		Text:    "a keeper's disk rejects writes",
-		Message: "The disk of keeper {keeper} at {path} fails: it refuses writes.",
-		Params:  []string{"keeper", "path"},
+		Text:    "writes to a keeper's disk fail or never return",
+		Message: "The disk of keeper {keeper} at {path} {symptom}.",
+		Params:  []string{"keeper", "path", "symptom"},
 		Remedy:  []Action{{Do: "see the kernel's messages about it on its machine", Command: "dmesg"}},
 	},
 	{
@@ -223,15 +209,5 @@ var statusProblems = []Definition{
 		Text:    "a keeper refuses to apply the cluster data",
 		Message: "keeper {keeper}: {reason}",
 		Params:  []string{"keeper", "reason"},
-	},
-	{
-		Code: KeeperProblem, Class: ClassProblem, Severity: Warning,
-		Text:    "a keeper has published a problem",
-		Message: "{keepers}: {problem}",
-		Params:  []string{"keepers", "problem"},
-	},
-	{
-		Code: SentinelProblem, Class: ClassProblem, Severity: Warning,
-		Text: "the leading sentinel has published a problem without a code",
 	},
 }

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -34,7 +33,7 @@ func TestEveryCodeConstantIsDefined(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	constant := regexp.MustCompile(`(?m)^\s+\w+\s+Code = "(.*)"$`)
+	constant := regexp.MustCompile(`(?m)^(?:const)?\s+\w+\s+Code = "(.*)"$`)
 	count := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
@@ -56,26 +55,19 @@ func TestEveryCodeConstantIsDefined(t *testing.T) {
 func TestTemplatesUseOnlyDeclaredParameters(t *testing.T) {
 	for _, d := range Catalog() {
 		declared := slices.Concat(d.Params, []string{"db", "keeper", "proxy"})
-		for _, template := range d.templates() {
+		templates := []string{d.Detail, d.Message}
+		for _, a := range d.Remedy {
+			templates = append(templates, a.Do, a.Command)
+		}
+		for _, template := range templates {
 			for _, match := range placeholderPattern.FindAllStringSubmatch(template, -1) {
 				if !slices.Contains(declared, match[1]) {
 					t.Errorf("%s uses %s, which is not in its Params", d.Code, match[0])
 				}
 			}
 		}
-		if d.Class != ClassReason && placeholderPattern.MatchString(d.Text) {
+		if placeholderPattern.MatchString(d.Text) {
 			t.Errorf("%s: Text is %q, want a constant message", d.Code, d.Text)
-		}
-	}
-}
-
-// Scripts and alerts that were written for 0.17 match these lines.
-func TestLogLinesOf017AreKept(t *testing.T) {
-	for _, line := range goldenLines(t, "log_lines_017.golden") {
-		fields := strings.Split(line, "\t")
-		code, want := Code(fields[0]), fields[1:]
-		if got := code.LogLines(); !slices.Equal(got, want) {
-			t.Errorf("%s logs %q, want %q", code, got, want)
 		}
 	}
 }
@@ -85,15 +77,4 @@ func TestUnknownCodeIsDisplayedAsItIs(t *testing.T) {
 	if got := code.Text(); got != string(code) {
 		t.Errorf("text = %q, want the code", got)
 	}
-}
-
-// goldenLines returns the lines of a file in testdata, without comments.
-func goldenLines(t *testing.T, name string) []string {
-	t.Helper()
-	data, err := os.ReadFile("testdata/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	return slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "#") })
 }

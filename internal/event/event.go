@@ -1,15 +1,18 @@
 package event
 
 import (
+	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 )
 
-// Event is one occurrence of an entry of the catalog.
+// Event is one occurrence of an entry of the catalog, or a log line that a pure package returns.
 type Event struct {
-	Code Code
+	// Code is "" if the event is only logged. It then has a Level and a constant Message.
+	Code    Code
+	Level   Severity
+	Message string
 
 	// DB, Keeper and Proxy are the UIDs of the event's subject. Each may be empty.
 	DB     string
@@ -26,8 +29,24 @@ type Event struct {
 	Evidence *Evidence
 }
 
-// Text returns the catalog's text with the event's arguments.
-func (e Event) Text() string { return e.expand(e.Code.Text()) }
+// Text says what happened, without the subject or the cause.
+func (e Event) Text() string { return cmp.Or(e.Message, e.Code.Text()) }
+
+// Severity returns the severity of the event's code, or its Level.
+func (e Event) Severity() Severity {
+	if e.Code == "" {
+		return e.Level
+	}
+	return e.Code.Definition().Severity
+}
+
+// LogLines returns the messages to log. There is at least one.
+func (e Event) LogLines() []string {
+	if lines := e.Code.Definition().LegacyLog; len(lines) > 0 {
+		return slices.Clone(lines)
+	}
+	return []string{e.Text()}
+}
 
 // Explanation returns Why followed by the catalog's Detail. It may be empty.
 func (e Event) Explanation() string {
@@ -47,21 +66,9 @@ func (e Event) Actions() []Action {
 	return lastResortsLast(actions)
 }
 
-// Fields iterates over the names and values of the arguments that no template of the event uses.
-func (e Event) Fields() iter.Seq2[string, any] {
-	d := e.Code.Definition()
-	return func(yield func(string, any) bool) {
-		for i, name := range d.Params[:min(len(d.Params), len(e.Args))] {
-			if !d.uses(name) && !yield(name, e.Args[i]) {
-				return
-			}
-		}
-	}
-}
-
 // Problem renders the event with its remedy.
 func (e Event) Problem() Problem {
-	return Problem{Severity: e.Code.Severity().forProblem(), Code: e.Code, Text: e.message(), Remedy: e.Actions()}
+	return Problem{Severity: e.Severity().forProblem(), Code: e.Code, Text: e.message(), Remedy: e.Actions()}
 }
 
 // message returns the catalog's Message, or else "text (subject): explanation".
@@ -91,25 +98,9 @@ func (e Event) expand(template string) string {
 	var pairs []string
 	params := e.Code.Definition().Params
 	for i, name := range params[:min(len(params), len(e.Args))] {
-		pairs = append(pairs, placeholder(name), fmt.Sprint(e.Args[i]))
+		pairs = append(pairs, "{"+name+"}", fmt.Sprint(e.Args[i]))
 	}
 	// Earlier pairs take precedence, so an argument overrides the subject of the same name.
 	pairs = append(pairs, "{db}", e.DB, "{keeper}", e.Keeper, "{proxy}", e.Proxy)
 	return strings.NewReplacer(pairs...).Replace(template)
-}
-
-func placeholder(name string) string { return "{" + name + "}" }
-
-// templates returns all texts of d that may contain placeholders.
-func (d Definition) templates() []string {
-	templates := []string{d.Text, d.Detail, d.Message}
-	for _, a := range d.Remedy {
-		templates = append(templates, a.Do, a.Command)
-	}
-	return templates
-}
-
-// uses reports whether a template of d contains the parameter.
-func (d Definition) uses(param string) bool {
-	return slices.ContainsFunc(d.templates(), func(t string) bool { return strings.Contains(t, placeholder(param)) })
 }

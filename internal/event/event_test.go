@@ -2,7 +2,6 @@ package event
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -14,11 +13,10 @@ func TestProblemsSelectsWhatNeedsAnOperator(t *testing.T) {
 		want  string // "" if it is not a problem
 	}{
 		{Event{Code: NoEligibleMasters, Keeper: "k1", Why: "all are dead"}, "no eligible masters (k1): all are dead"},
-		{Event{Code: FenceOverdue, Proxy: "p1"}, FenceOverdue.Text() + " (p1): " + proxyNotFenced},
+		{Event{Code: FenceOverdue, Proxy: "p1"}, FenceOverdue.Text() + " (p1): " + FenceOverdue.Definition().Detail},
 		{Event{Code: ProxySilent, Proxy: "p1"}, ProxySilent.Text() + " (p1)"},
-		{Event{Code: WaitingForFence, Proxy: "p1"}, ""},
-		{Event{Code: MasterSuspected}, ""},
-		{Event{Code: RefusalReported, Keeper: "k1"}, ""}, // the keeper publishes that itself
+		{Event{Level: Error, Message: "only logged"}, ""},
+		{Event{Code: MasterFailed}, ""},
 	}
 	for _, tt := range tests {
 		var want []Problem
@@ -60,16 +58,6 @@ func TestArgumentsAreNotExpandedAgain(t *testing.T) {
 	}
 }
 
-func TestFieldsAreTheArgumentsThatNoTemplateUses(t *testing.T) {
-	got := maps.Collect(Event{Code: SyncStandbysChanged, Args: []any{"a", "b"}}.Fields())
-	if want := (map[string]any{"from": "a", "to": "b"}); !maps.Equal(got, want) {
-		t.Errorf("fields = %v, want %v", got, want)
-	}
-	if got := maps.Collect(Event{Code: DataMissing, Args: []any{"db1", "k1"}}.Fields()); len(got) > 0 {
-		t.Errorf("fields = %v, want none", got)
-	}
-}
-
 func TestProblemHasOneOfThreeSeverities(t *testing.T) {
 	for code, want := range map[Code]Severity{
 		ProxySilent:       Warning, // logged at debug level
@@ -91,7 +79,7 @@ func TestWithRemedyEndsWithTheCommand(t *testing.T) {
 }
 
 func TestProblemDecodesKnownAndUnknownCodes(t *testing.T) {
-	current := DiskHangs.Problem("k1", "/wal")
+	current := DiskFails.Problem("k1", "/wal", "hangs")
 	encoded, err := json.Marshal(current)
 	if err != nil {
 		t.Fatal(err)

@@ -13,13 +13,13 @@ type Problem struct {
 	Severity Severity `json:"severity,omitempty"`
 	Code     Code     `json:"code"`
 	Text     string   `json:"text"`
-	Remedy   []Action `json:"next,omitempty"`
+	Remedy   []Action `json:"remedy,omitempty"`
 }
 
 // Action is one way to resolve a problem.
 type Action struct {
 	// Do is the purpose of Command, such as "replace it now". Without a command, it is the instruction.
-	Do      string `json:"do"`
+	Do      string `json:"description"`
 	Command string `json:"command,omitempty"`
 	// LastResort marks an action that may give up data or durability. It follows all others in a remedy.
 	LastResort bool `json:"lastResort,omitempty"`
@@ -63,7 +63,7 @@ func (p Problem) With(actions ...Action) Problem {
 func Problems(events []Event) []Problem {
 	var problems []Problem
 	for _, e := range events {
-		if e.Code.Class() == ClassProblem {
+		if e.Code.IsProblem() {
 			problems = append(problems, e.Problem())
 		}
 	}

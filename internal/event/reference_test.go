@@ -15,8 +15,8 @@ const referencePath = "../../doc/reference/events.md"
 
 const referenceIntroduction = `# Events and problems
 <!-- Generated from internal/event by "go test ./internal/event -update". Do not edit. -->
-Every problem and event has a code that never changes. Match codes in scripts: texts may be reworded, except the log
-lines of 0.17. Words in braces stand for the values of one occurrence.
+Every problem and event has a code that never changes. Match codes in scripts: texts may be reworded.
+Words in braces stand for the values of one occurrence.
 `
 
 const problemIntroduction = `A **critical** problem affects clients now, or will at the next failure. A **warning**
@@ -52,7 +52,7 @@ func referencePage() string {
 	}{
 		{"In status and doctor", "These are derived from the store.", statusProblems},
 		{"Published by the leading sentinel", "Both commands list them too.", sentinelEvents},
-		{"Published by keepers", "Both commands list them under the code `keeper-problem`.", keeperEvents},
+		{"Published by keepers", "Both commands list them too.", keeperEvents},
 		{"Only in doctor", "See [status.md](../operations/status.md).", doctorProblems},
 	} {
 		heading("### "+section.title, section.introduction)
@@ -62,23 +62,10 @@ func referencePage() string {
 			})
 	}
 
-	heading("## History", "`stolonctl history` prints the text. Its JSON has the code in the field `what`.")
-	writeTable(&b, ofClass(Catalog(), ClassHistory), "code | text", func(d Definition) []string {
-		return []string{"`" + string(d.Code) + "`", d.Text}
+	heading("## History", "`stolonctl history` prints the text. Its JSON has the code in the field `code`.")
+	writeTable(&b, ofClass(Catalog(), ClassHistory), "text", func(d Definition) []string {
+		return []string{d.Text}
 	})
-
-	heading("## Log lines", "The sentinel also logs the history events and problems above.")
-	logged := ofClass(Catalog(), ClassLog)
-	writeTable(&b, logged, "level | lines", func(d Definition) []string {
-		return []string{min(d.Severity, Error).String(), "`" + strings.Join(d.Code.LogLines(), "`<br>`") + "`"}
-	})
-
-	heading("## Refusals of keepers", "`stolonctl status` lists them under the code `keeper-refuses`.")
-	refusals := slices.DeleteFunc(
-		ofClass(keeperEvents, ClassReason),
-		func(d Definition) bool { return d.Severity < Error },
-	)
-	writeTable(&b, refusals, "text | remedy", func(d Definition) []string { return []string{d.Text, remedyCell(d)} })
 	return b.String()
 }
 

@@ -86,7 +86,7 @@ func idleActivity(s status, why reconcile.Reason) string {
 		return awaitingStore
 	case view.Data == nil:
 		return "the cluster data can't be used"
-	case why.Code != "":
+	case why.String() != "":
 		return why.String()
 	case followsMember(view.DB()) && s.sample() != nil && !s.sample().ReceiverUp:
 		return "the standby receives no WAL from its master"

@@ -8,9 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 )
@@ -28,42 +26,44 @@ type compatLogger struct {
 	logged []stateLine
 }
 
-// stateLine is one of these lines.
-type stateLine struct {
-	code event.Code
-	arg  string // "" if the event has none
-}
+// stateLine is one of these lines, which may have one field.
+type stateLine struct{ message, key, value string }
+
+const parametersUnchanged = "postgres parameters not changed"
 
 // stateLines returns the lines that 0.17 would log for the status, in its order.
 func stateLines(s status, bootUUID string) []stateLine {
 	cd, db := s.cluster.Data, s.cluster.DB()
 	if cd == nil {
 		if s.cluster.Absent {
-			return []stateLine{{code: event.NoClusterData}}
+			return []stateLine{{message: "no cluster data available, waiting for it to appear"}}
 		}
 		return nil
 	}
 
 	switch keeper := cd.Keepers[s.cluster.KeeperUID]; {
 	case keeper == nil:
-		return []stateLine{{code: event.KeeperNotRegistered}}
+		return []stateLine{{message: "our keeper data is not available, waiting for it to appear"}}
 	case db == nil:
-		return []stateLine{{code: event.NoDB}}
+		return []stateLine{{message: "no db assigned"}}
 	case keeper.Status.BootUUID != bootUUID:
-		return []stateLine{{event.BootUIDDiffers, bootUUID}}
+		const message = "our db boot UID is different than the cluster data one, waiting for it to be updated"
+		return []stateLine{{message, "bootUUID", bootUUID}}
 	}
 
 	var lines []stateLine
 	if db.UID != s.stored.DB.UID {
-		lines = append(lines, stateLine{event.DBUIDDiffers, db.UID})
+		lines = append(lines, stateLine{"current db UID different than cluster data db UID", "cdDB", db.UID})
 	}
 
 	// A replaced master keeps its role in the cluster data until its DB is removed. It runs as a standby, and scripts
 	// must not find two masters.
 	isMaster := conf.ModeOf(cd, db) == conf.Primary
-	requested, reached := stateLine{code: event.MasterRoleRequested}, stateLine{code: event.AlreadyMaster}
+	requested := stateLine{message: "our db requested role is master"}
+	reached := stateLine{message: "already master"}
 	if !isMaster {
-		requested, reached = stateLine{event.StandbyRoleRequested, followedUID(db)}, stateLine{code: event.AlreadyStandby}
+		requested = stateLine{"our db requested role is standby", "followedDB", followedUID(db)}
+		reached = stateLine{message: "already standby"}
 	}
 	lines = append(lines, requested)
 	if sample := s.sample(); sample != nil && s.instance.Report.DBUID == db.UID && sample.Primary == isMaster {
@@ -101,8 +101,8 @@ func (c *compatLogger) repeat(ctx context.Context, source statusSource) {
 		}
 
 		if db := s.cluster.DB(); db != nil && db.UID == s.stored.DB.UID && db.Generation == s.stored.DB.Generation {
-			c.write(stateLine{code: event.ParametersUnchanged})
-			c.write(stateLine{code: event.HBAUnchanged})
+			c.log.Info(parametersUnchanged)
+			c.log.Info("postgres hba entries not changed")
 		}
 	}
 }
@@ -115,11 +115,11 @@ func (c *compatLogger) swapLogged(lines []stateLine) (previous []stateLine) {
 }
 
 func (c *compatLogger) write(line stateLine) {
-	e := event.Event{Code: line.code}
-	if line.arg != "" {
-		e.Args = []any{line.arg}
+	if line.value == "" {
+		c.log.Info(line.message)
+		return
 	}
-	log.Event(c.log, e)
+	c.log.Info(line.message, zap.String(line.key, line.value))
 }
 
 // logReload logs a reload that is about to begin.
@@ -127,7 +127,7 @@ func (c *compatLogger) logReload(applied *conf.Applied, step reconcile.Reload, p
 	switch {
 	case plan.AdmitsUsers:
 		c.log.Info("admitting users")
-	case applied == nil || step.Code == event.OperatorReload:
+	case applied == nil || step.Requested:
 		c.log.Info("reloading postgres instance", zap.Stringer("why", step.Reason))
 	case slices.Equal(applied.HBA, step.Config.HBA):
 		c.log.Info("postgres parameters changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
@@ -141,6 +141,6 @@ func (c *compatLogger) logReload(applied *conf.Applied, step reconcile.Reload, p
 func (c *compatLogger) logConverged() {
 	if c.parametersChanged {
 		c.parametersChanged = false
-		c.write(stateLine{code: event.ParametersUnchanged})
+		c.log.Info(parametersUnchanged)
 	}
 }

@@ -140,7 +140,7 @@ func (r *reconciler) replayAll(ctx context.Context, in reconcile.Input, db *clus
 		return true, nil
 	}
 
-	why := reconcile.Because(event.ReplayEndsEarly,
+	why := reconcile.ReplayEndsEarly(
 		sample.Replayed, sample.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
 	if in.PauseID != "" {
 		return false, errors.New(why.String()) // doc/protocol.md K15

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql/conf"
@@ -317,8 +316,8 @@ func TestPromotionWaitsForReplay(t *testing.T) {
 					t.Errorf("calls = %q, want a restart and no promotion", calls)
 				}
 				info := h.info()
-				if info.Refuses == nil || info.Refuses.Code != event.ReplayEndsEarly {
-					t.Errorf("refusal = %v, want %s", info.Refuses, event.ReplayEndsEarly)
+				if info.Refuses == nil || !strings.Contains(info.Refuses.Text, "replay ends at") {
+					t.Errorf("refusal = %v, want one about the end of replay", info.Refuses)
 				}
 				if s := info.PostgresState; s.Healthy || s.StartFailures < cluster.MaxStartFailures {
 					t.Errorf("reported %+v, want an instance that doesn't start", s)

@@ -40,7 +40,7 @@ func (p provisionRunner) Refuse(why string) {
 		p.r.apply(reconcile.StepBlocked{})
 		return
 	}
-	p.r.apply(reconcile.StepBlocked{Problem: &event.Problem{Code: event.NoSpaceForBaseBackup, Text: why}})
+	p.r.apply(reconcile.StepBlocked{Problem: &event.Problem{Code: event.KeeperRefuses, Text: why}})
 	p.r.statusChanged.Notify()
 }
 

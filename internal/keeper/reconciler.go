@@ -293,7 +293,7 @@ func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step recon
 		return nil
 	}
 
-	r.transitions.LogTransition("step", info.name+err.Error(), zap.ErrorLevel, info.failure.Text(),
+	r.transitions.LogTransition("step", info.name+err.Error(), zap.ErrorLevel, info.failure,
 		zap.String("step", info.name), zap.Stringer("why", step.Why()), zap.Error(err))
 	problem, activity := info.explainFailure(err)
 	r.conditions.stepFailure.set(problem)

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -131,8 +130,8 @@ type stepInfo struct {
 	name string
 	// activity is shown while the step runs. It is "" if the instance keeps serving.
 	activity string
-	// failure is logged if the step fails.
-	failure event.Code
+	// failure is logged if the step fails. Scripts match those of 0.17 (doc/compat.md).
+	failure string
 	// problem is published if the step fails. It is "" if another problem covers that.
 	problem string
 }
@@ -144,7 +143,7 @@ func (i stepInfo) explainFailure(err error) (problem, activity string) {
 		problem = i.problem + retrying
 	}
 	if i.activity != "" {
-		activity = cmp.Or(problem, i.failure.Text()+retrying)
+		activity = cmp.Or(problem, i.failure+retrying)
 	}
 	return problem, activity
 }
@@ -154,31 +153,33 @@ func describe(step reconcile.Step) stepInfo {
 		initializing = "the database is being initialized"
 		starting     = "PostgreSQL is being started"
 		stopping     = "PostgreSQL is being stopped"
-		failed       = event.StepFailed
+		failed       = "step failed, retrying"
 	)
 
 	switch step.(type) {
 	case reconcile.InitNew:
-		return stepInfo{"initdb", initializing, event.InitFailed, "the db can't be initialized"}
+		const failed = "failed to initialize postgres database cluster"
+		return stepInfo{"initdb", initializing, failed, "the db can't be initialized"}
 	case reconcile.Adopt:
 		return stepInfo{"adopt", initializing, failed, "the existing data can't be adopted"}
 	case reconcile.Restore:
-		return stepInfo{"restore", "a backup is being restored", event.RestoreFailed, "the backup can't be restored"}
+		const failed = "failed to restore postgres database cluster"
+		return stepInfo{"restore", "a backup is being restored", failed, "the backup can't be restored"}
 	case reconcile.Resync:
 		const resyncing = "the instance is being resynchronized with the master"
-		return stepInfo{"resync", resyncing, event.ResyncFailed, "the db can't be resynchronized"}
+		return stepInfo{"resync", resyncing, "failed to resync from followed instance", "the db can't be resynchronized"}
 	case reconcile.FindWALEnd:
 		return stepInfo{"find-wal-end", starting, failed, ""}
 	case reconcile.Start:
-		return stepInfo{"start", starting, event.StartFailed, "PostgreSQL does not start"}
+		return stepInfo{"start", starting, "failed to start postgres", "PostgreSQL does not start"}
 	case reconcile.Stop:
-		return stepInfo{"stop", stopping, event.StopFailed, ""}
+		return stepInfo{"stop", stopping, "failed to stop pg instance", ""}
 	case reconcile.Restart:
 		return stepInfo{"restart", starting, failed, ""}
 	case reconcile.Promote:
-		return stepInfo{"promote", "PostgreSQL is being promoted", event.PromoteFailed, ""}
+		return stepInfo{"promote", "PostgreSQL is being promoted", "failed to promote instance", ""}
 	case reconcile.Reload:
-		return stepInfo{"reload", "", event.ReloadFailed, ""}
+		return stepInfo{"reload", "", "failed to reload postgres instance", ""}
 	case reconcile.ChangeSlots, reconcile.DropMasterSlots:
 		return stepInfo{"slots", "", failed, ""}
 	case reconcile.RegisterTimeline:

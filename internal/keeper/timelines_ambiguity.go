@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 )
@@ -105,7 +104,9 @@ func (c comparison) forNewUpstream(ctx context.Context) (bool, error) {
 		}
 		// It was elected before it learned of this timeline, and will create another one with the same
 		// number. Both will then be in the list.
-		return false, notPromotedError{reconcile.Because(event.FollowedTimelineBehind, c.followed, c.theirs, c.own)}
+		why := reconcile.Because("waiting for the followed db's timeline: db %v is on timeline %v, this db on %v",
+			c.followed, c.theirs, c.own)
+		return false, notPromotedError{why}
 	}
 
 	if c.in.Observed.End == nil {
@@ -149,7 +150,9 @@ func (c comparison) ownTimelineAmbiguous(ctx context.Context) (bool, error) {
 		}
 	}
 	if !c.followedIsRouted() {
-		return false, notPromotedError{reconcile.Because(event.FollowedTimelineUnknown, c.followed, c.own)}
+		why := reconcile.Because("waiting for the followed db's timeline: db %v may have been on another timeline %v",
+			c.followed, c.own)
+		return false, notPromotedError{why}
 	}
 	return true, nil
 }

@@ -7,10 +7,10 @@ import (
 	"stolon/internal/event"
 )
 
-// Event logs e with the severity and the text from the catalog. If 0.17 logs several lines for it,
+// Event logs e with its severity and text. If 0.17 logs several lines for it,
 // all but the last are logged at info level, with the subject as their only fields.
-func Event(logger *zap.Logger, e event.Event, extra ...zap.Field) {
-	level := EventLevel(e.Code)
+func Event(logger *zap.Logger, e event.Event) {
+	level := eventLevel(e.Severity())
 	if !logger.Core().Enabled(level) {
 		return
 	}
@@ -26,22 +26,18 @@ func Event(logger *zap.Logger, e event.Event, extra ...zap.Field) {
 	add("keeper", e.Keeper)
 	add("proxy", e.Proxy)
 
-	lines := e.Code.LogLines()
+	lines := e.LogLines()
 	last := len(lines) - 1
 	for _, line := range lines[:last] {
 		logger.Info(line, fields...)
 	}
 
 	add("why", event.WithRemedy(e.Explanation(), e.Actions()))
-	for name, value := range e.Fields() {
-		fields = append(fields, zap.Any(name, value))
-	}
-	logger.Log(level, lines[last], append(fields, extra...)...)
+	logger.Log(level, lines[last], fields...)
 }
 
-// EventLevel returns the level at which events with the code are logged.
-func EventLevel(code event.Code) zapcore.Level {
-	switch code.Severity() {
+func eventLevel(severity event.Severity) zapcore.Level {
+	switch severity {
 	case event.Debug:
 		return zap.DebugLevel
 	case event.Info, event.Note:

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
@@ -143,7 +142,7 @@ func (c *checker) runCheck(ctx context.Context) {
 			p.opts.Health.SetWaiting(err.Error())
 		}
 		if c.failing.Due(start) {
-			log.Event(p.log, event.Event{Code: event.CheckFailed}, zap.Error(err))
+			p.log.Error("check function error", zap.Error(err))
 		}
 		c.schedule(p.opts.Clock().Add(maxRetryInterval))
 	}
@@ -170,7 +169,7 @@ func (c *checker) check(ctx context.Context) error {
 		terms := p.lease.Terms()
 		p.useAddressIfIP()
 		if terms.Reason != "" && !p.isResolving() {
-			p.logRoute(terms.Reason)
+			p.logRoute(zap.InfoLevel, terms.Reason)
 		}
 		switch {
 		case terms.Data == routing.DataUnusable:
@@ -256,7 +255,7 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 
 	c.recordPublished(check)
 	if p.route().Enabled {
-		p.logRoute(event.RouteOpened)
+		p.logRoute(zap.InfoLevel, "proxying to master address")
 	}
 	forwarded := p.relay.Target() != ""
 	p.lease.CompleteCheck(check, sent, earliestKeyExpiry)

@@ -9,9 +9,6 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
-
-	"stolon/internal/event"
-	"stolon/internal/log"
 )
 
 // reservedDescriptors is the number of file descriptors that clients can't use. They are for the
@@ -49,7 +46,7 @@ func (l *listener) open(ctx context.Context, serve func(context.Context, net.Lis
 	if _, port, err := net.SplitHostPort(addr.String()); err == nil {
 		address = net.JoinHostPort(l.host, port) // with --port 0 the kernel has chosen it
 	}
-	log.Event(l.log, event.Event{Code: event.ProxyListening}, zap.String("address", address))
+	l.log.Info("Starting proxying", zap.String("address", address))
 	l.addr.Store(&addr)
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -66,7 +63,7 @@ func (l *listener) close() {
 	if !l.isOpen() {
 		return
 	}
-	log.Event(l.log, event.Event{Code: event.ProxyStoppedListening})
+	l.log.Info("Stopping listening")
 	l.stop()
 	l.stop = nil
 }

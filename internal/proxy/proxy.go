@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
 	"stolon/internal/proxy/routing"
@@ -142,7 +142,7 @@ func New(o Options) (*Proxy, error) {
 // Run forwards clients until ctx ends, and then for up to ShutdownTimeout, or until the store is closed. It returns
 // nil after it has closed every connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
-	log.Event(p.log, event.Event{Code: event.ProxyStarted}, zap.String("uid", p.opts.UID))
+	p.log.Info("proxy uid", zap.String("uid", p.opts.UID))
 
 	stopping := ctx.Done()
 	if p.opts.ShutdownTimeout > 0 {
@@ -288,7 +288,7 @@ func (p *Proxy) expire() {
 	p.relay.SetTarget("", relay.Until(0))
 
 	p.lastLoggedRoute = ""
-	log.Event(p.log, event.Event{Code: event.CheckTimedOut})
+	p.log.Warn("check timeout timer fired")
 	p.opts.Health.SetWaiting("neither the store nor the keepers have renewed the lease within proxyTimeout")
 	if p.opts.StopListening {
 		p.closePorts()
@@ -359,13 +359,13 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 }
 
 // logRoute logs a message about the route, unless it would repeat the previous one. The caller holds mu.
-func (p *Proxy) logRoute(code event.Code, fields ...zap.Field) {
+func (p *Proxy) logRoute(level zapcore.Level, message string, fields ...zap.Field) {
 	route := p.route()
-	key := fmt.Sprint(code, route)
+	key := fmt.Sprint(message, route)
 	if key == p.lastLoggedRoute {
 		return
 	}
 	p.lastLoggedRoute = key
 	logger := p.log.With(zap.String("db", route.DB), zap.String("address", route.Address))
-	log.Event(logger, event.Event{Code: code}, fields...)
+	logger.Log(level, message, fields...)
 }

@@ -12,8 +12,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/event"
-	"stolon/internal/log"
 	"stolon/internal/mono"
 )
 
@@ -167,7 +165,7 @@ func (p *Proxy) applyLookup(result lookupResult) {
 	}
 	if result.err != nil {
 		if r.address == "" {
-			p.logRoute(event.MasterAddressUnresolved, zap.Error(result.err))
+			p.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
 		}
 		return
 	}
@@ -194,7 +192,7 @@ func (p *Proxy) applyLookup(result lookupResult) {
 
 func (p *Proxy) setAddress(ip, port string) {
 	p.resolver.address = net.JoinHostPort(ip, port)
-	log.Event(p.log, event.Event{Code: event.MasterAddressResolved},
+	p.log.Info("master address",
 		zap.String("db", p.route().DB), zap.String("address", p.resolver.address))
 }
 

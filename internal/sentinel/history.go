@@ -21,7 +21,7 @@ func (s *Sentinel) nextHistory(st *store.State, events []event.Event, at time.Ti
 	history := st.History()
 	history, changed := history.Merge(append(keeperEvents(st.Keepers), proxyEvents(st.Proxies, history)...))
 	for _, e := range events {
-		if e.Code.Class() != event.ClassHistory {
+		if !e.Code.IsHistory() {
 			continue
 		}
 		entry := cluster.HistoryEntry{

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/sentinel/plan"
 )
 
 // A reporter logs events and lasting conditions. It logs a condition when it begins, and again at growing intervals.
@@ -26,7 +27,7 @@ type reporter struct {
 
 // waitKey identifies something that the cluster waits for.
 type waitKey struct {
-	code              event.Code
+	text              string
 	db, keeper, proxy string
 }
 
@@ -41,7 +42,7 @@ func (r *reporter) events(events []event.Event) {
 func (r *reporter) waiting(events []event.Event, settings cluster.Settings) {
 	waits := map[waitKey]*log.Throttle{}
 	for _, e := range events {
-		key := waitKey{code: e.Code, db: e.DB, keeper: e.Keeper, proxy: e.Proxy}
+		key := waitKey{text: e.Text(), db: e.DB, keeper: e.Keeper, proxy: e.Proxy}
 		throttle := r.waits[key]
 		if throttle == nil {
 			throttle = &log.Throttle{}
@@ -61,7 +62,8 @@ func (r *reporter) waiting(events []event.Event, settings cluster.Settings) {
 // commitFailed logs that the store rejects writes, if a decision that could not be written says so. Its other events
 // describe cluster data that the store doesn't have.
 func (r *reporter) commitFailed(waiting []event.Event, settings cluster.Settings) {
-	if i := slices.IndexFunc(waiting, func(e event.Event) bool { return e.Code == event.StoreRejectsWrites }); i >= 0 {
+	rejects := func(e event.Event) bool { return e.Message == plan.StoreRejectsWrites }
+	if i := slices.IndexFunc(waiting, rejects); i >= 0 {
 		r.waiting(waiting[i:i+1], settings)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"stolon/internal/event"
 )
 
-const noKeepersMessage = "cannot choose initial master: no keepers registered"
+const noKeepersMessage = "cannot choose initial master"
 
 // A wait is logged at growing intervals, or with --log-compat in each sleepInterval.
 func TestWaitIsLoggedRepeatedly(t *testing.T) {

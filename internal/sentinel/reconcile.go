@@ -203,8 +203,11 @@ func (s *Sentinel) recordWaiting(d plan.Decision) {
 // createCluster writes the cluster data of the initial spec, if there is one.
 func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	if s.opts.InitialSpec == nil {
-		remedy := []event.Action{{Do: "create a cluster", Command: "stolonctl init"}}
-		s.reporter.waiting([]event.Event{{Code: event.NoClusterData, Remedy: remedy}}, s.settings)
+		s.reporter.waiting([]event.Event{{
+			Level:   event.Info,
+			Message: "no cluster data available, waiting for it to appear", // as in 0.17
+			Remedy:  []event.Action{{Do: "create a cluster", Command: "stolonctl init"}},
+		}}, s.settings)
 		return nil
 	}
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/health"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
@@ -194,7 +194,7 @@ func TestRejectedWritesAreOneOutage(t *testing.T) {
 		f.rejectWrites(errors.New("database space exceeded"))
 		f.publishKeeper("1") // the leader wants to record that this keeper is healthy
 		time.Sleep(25 * time.Second)
-		if f.logs.FilterMessage(event.StoreRejectsWrites.Text()).Len() == 0 {
+		if f.logs.FilterMessage(plan.StoreRejectsWrites).Len() == 0 {
 			t.Error("it was not logged that the store rejects writes")
 		}
 		if n := f.logs.FilterMessage(recovered).Len(); n != 0 {

@@ -61,7 +61,9 @@ func checkArchiving(f Facts) []event.Problem {
 	case c.Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster:
 		return []event.Problem{event.NoArchive.Problem()}
 	case c.NoArchiving:
-		return []event.Problem{event.NoArchiveCommand.Problem()}
+		const text = "archive_mode is on, but archive_command is empty. The master keeps all its WAL until its disk is full."
+		fix := event.Action{Do: "set archive_command in pgParameters, or archive_mode to off"}
+		return []event.Problem{event.NewProblem(event.NotArchiving, text, fix)}
 	}
 	return nil
 }

@@ -112,12 +112,19 @@ func checkStrictAccess(f Facts) []event.Problem {
 		}
 	}
 
+	if len(proxies) == 0 {
+		return nil
+	}
+
 	var problems []event.Problem
+	add := func(role, flag string) {
+		problems = append(problems, event.StrictAccessBypassed.Problem(role, commaList(proxies), flag))
+	}
 	if f.admitsWithoutCertificate(func(c cluster.Checkup) string { return c.SuperuserAuth }) {
-		problems = problemOfAll(event.ProxyAdmitsSuperuser, proxies)
+		add("superuser", "--pg-su-auth-method")
 	}
 	if f.admitsWithoutCertificate(func(c cluster.Checkup) string { return c.ReplicationAuth }) {
-		problems = append(problems, problemOfAll(event.ProxyAdmitsReplication, proxies)...)
+		add("replication user", "--pg-repl-auth-method")
 	}
 	return problems
 }
@@ -134,14 +141,13 @@ func (f Facts) admitsWithoutCertificate(methodOf func(cluster.Checkup) string) b
 // checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
 func checkRedundancy(f Facts) []event.Problem {
 	var problems []event.Problem
-	check := func(kind ProcessKind, code event.Code) {
+	check := func(kind ProcessKind, consequence string) {
 		if all := f.liveProcessesOf(kind); len(all) == 1 {
-			addOne := event.Action{Do: "start a second one on another machine"}
-			problems = append(problems, code.Problem(all[0].UID).With(addOne))
+			problems = append(problems, event.SingleProcess.Problem(kind, all[0].UID, consequence))
 		}
 	}
-	check(KindSentinel, event.OneSentinel)
-	check(KindProxy, event.OneProxy)
+	check(KindSentinel, "a failed master is not replaced")
+	check(KindProxy, "clients can't connect")
 	return problems
 }
 
@@ -187,7 +193,9 @@ func checkClocks(f Facts) []event.Problem {
 
 	problems := problemOfAll(event.ClocksDiffer, skewed)
 	if median.Abs() >= maxClockSkew {
-		problems = append(problems, event.OwnClockDiffers.Problem(median.Abs().Round(precision)))
+		own := event.ClocksDiffer.Problem(fmt.Sprintf("this machine is off by %s", median.Abs().Round(precision)))
+		own.Severity = event.Note
+		problems = append(problems, own)
 	}
 	return problems
 }
@@ -195,7 +203,7 @@ func checkClocks(f Facts) []event.Problem {
 // checkVersions reports that processes run different versions of stolon.
 func checkVersions(f Facts) []event.Problem {
 	versionOf := func(p liveProcess) string { return cmp.Or(p.Version, "an earlier version") }
-	return problemIfMixed(event.VersionsDiffer, groupProcesses(f.liveProcesses(), versionOf))
+	return problemIfMixed("stolon", groupProcesses(f.liveProcesses(), versionOf))
 }
 
 // checkPostgresVersions reports that keepers run different releases of PostgreSQL.
@@ -206,11 +214,11 @@ func checkPostgresVersions(f Facts) []event.Problem {
 			byVersion[k.PostgreSQL] = append(byVersion[k.PostgreSQL], k.UID)
 		}
 	}
-	return problemIfMixed(event.PostgresVersionsDiffer, sortedGroups(byVersion))
+	return problemIfMixed("PostgreSQL", sortedGroups(byVersion))
 }
 
 // problemIfMixed returns a problem that lists the groups, if there is more than one.
-func problemIfMixed(code event.Code, groups []processGroup) []event.Problem {
+func problemIfMixed(program string, groups []processGroup) []event.Problem {
 	if len(groups) < 2 {
 		return nil
 	}
@@ -218,5 +226,5 @@ func problemIfMixed(code event.Code, groups []processGroup) []event.Problem {
 	for _, g := range groups {
 		parts = append(parts, g.String())
 	}
-	return []event.Problem{code.Problem(strings.Join(parts, "; "))}
+	return []event.Problem{event.VersionsDiffer.Problem(program, strings.Join(parts, "; "))}
 }

@@ -31,11 +31,8 @@ func checkStoreQuorum(f Facts) []event.Problem {
 	if len(unreachable) > 0 {
 		problems = append(problems, unreachableMembers(voters, unreachable))
 	}
-	switch voters {
-	case 1:
-		problems = append(problems, event.StoreHasOneMember.Problem())
-	case 2:
-		problems = append(problems, event.StoreHasTwoMembers.Problem())
+	if voters == 1 || voters == 2 {
+		problems = append(problems, event.StoreNotRedundant.Problem(plural(voters, "one member", "two members")))
 	}
 	return problems
 }

@@ -146,7 +146,7 @@ func TestFindings(t *testing.T) {
 		}, 0, "", ""},
 		{"one synchronous standby", func(f *facts) {
 			f.Report.Keepers[2].State = status.KeeperDead
-		}, event.Warning, "no-spare-synchronous-standby", "minSynchronousStandbys: 1, available standbys: 1"},
+		}, event.Warning, "no-spare-sync-standby", "minSynchronousStandbys: 1, available standbys: 1"},
 		{"no synchronous standby is required", func(f *facts) {
 			f.Report.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
 		}, 0, "", ""},
@@ -161,16 +161,16 @@ func TestFindings(t *testing.T) {
 
 		{"a member of three is silent", func(f *facts) {
 			f.Store.Members[1].Error = "refused"
-		}, event.Critical, "store-member-silent",
+		}, event.Critical, "store-member-unreachable",
 			"1 of 3 members of the store don't answer: etcd-b (refused). If one more member fails"},
 		{"a member of five is silent", func(f *facts) {
 			f.Store.Members[1].Error = "refused"
 			f.Store.Members = append(f.Store.Members, status.Member{Name: "d"}, status.Member{Name: "e"})
-		}, event.Warning, "store-member-silent", "One more member may fail"},
-		{"one member", func(f *facts) { f.Store.Members = f.Store.Members[:1] }, event.Warning, "store-has-one-member", ""},
+		}, event.Warning, "store-member-unreachable", "One more member may fail"},
+		{"one member", func(f *facts) { f.Store.Members = f.Store.Members[:1] }, event.Warning, "store-not-redundant", ""},
 		{"two members and one without a vote", func(f *facts) {
 			f.Store.Members[0].Learner = true
-		}, event.Warning, "store-has-two-members", ""},
+		}, event.Warning, "store-not-redundant", ""},
 		{"the members can't be listed", func(f *facts) {
 			f.Store.Members, f.Store.Unknown = nil, "permission denied"
 		}, event.Note, "store-unknown", "permission denied"},
@@ -202,10 +202,10 @@ func TestFindings(t *testing.T) {
 		}, event.Critical, "store-alarm", "CORRUPT."},
 		{"the store fills up", func(f *facts) {
 			f.Store.Members[0].Size = 1.7 * gigabyte
-		}, event.Warning, "store-fills-up", "1.7 GB of its quota of 2.0 GB"},
+		}, event.Warning, "store-nearly-full", "1.7 GB of its quota of 2.0 GB"},
 		{"default quota", func(f *facts) {
 			f.Store.Members[0].Size, f.Store.Members[0].Quota = 1.8*gigabyte, 0
-		}, event.Warning, "store-fills-up", ""},
+		}, event.Warning, "store-nearly-full", ""},
 		{"a slow store", func(f *facts) {
 			f.Store.WriteTime = 140 * time.Millisecond
 		}, event.Warning, "store-slow", "takes 140ms"},
@@ -216,11 +216,11 @@ func TestFindings(t *testing.T) {
 		{"a disk is nearly full", func(f *facts) {
 			c := f.Keepers["keeper1"].Checkup
 			c.Volumes = append(c.Volumes, cluster.Volume{Path: "/wal", Free: 9 * gigabyte, Total: 100 * gigabyte})
-		}, event.Warning, "disk-fills-up", "keeper1 has only 9.0 GB of 100 GB free at /wal"},
+		}, event.Warning, "disk-space-low", "keeper1 has only 9.0 GB of 100 GB free at /wal"},
 		{"a disk is full", func(f *facts) {
 			c := f.Keepers["keeper1"].Checkup
 			c.Volumes = append(c.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
-		}, event.Critical, "disk-fills-up", "0 B"},
+		}, event.Critical, "disk-space-low", "0 B"},
 		{"status reports that disk already", func(f *facts) {
 			k := f.Keepers["keeper1"]
 			k.Checkup.Volumes = append(k.Checkup.Volumes, cluster.Volume{Path: "/wal", Total: 100 * gigabyte})
@@ -229,7 +229,7 @@ func TestFindings(t *testing.T) {
 		}, 0, "", ""},
 		{"no room for a copy", func(f *facts) {
 			f.Keepers["keeper1"].Checkup.Volumes[0].Free = 20 * gigabyte
-		}, event.Warning, "no-room-for-a-copy", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
+		}, event.Warning, "low-space-for-base-backup", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
 		{"no archiving", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["archive_mode"] = "off"
 		}, event.Warning, "no-archive", ""},
@@ -243,7 +243,7 @@ func TestFindings(t *testing.T) {
 		}, 0, "", ""},
 		{"no archive_command", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.NoArchiving = true
-		}, event.Warning, "no-archive-command", ""},
+		}, event.Warning, "not-archiving", ""},
 		{"an inactive slot", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "old", Retained: 5e9}}
 		}, event.Warning, "slot-holds-wal", "slot old on keeper keeper0 is unused, but retains 5.0 GB"},
@@ -289,10 +289,10 @@ func TestFindings(t *testing.T) {
 		}, event.Warning, "same-machine", "All proxies"},
 		{"one sentinel", func(f *facts) {
 			f.Report.Sentinels = f.Report.Sentinels[:1]
-		}, event.Warning, "one-sentinel", "There is only one sentinel, sentinela."},
+		}, event.Warning, "single-process", "There is only one sentinel, sentinela."},
 		{"one proxy", func(f *facts) {
 			f.Report.Proxies = f.Report.Proxies[:1]
-		}, event.Warning, "one-proxy", "There is only one proxy"},
+		}, event.Warning, "single-process", "There is only one proxy"},
 		{"a proxy that is not enabled", func(f *facts) {
 			f.Report.Proxies[1].State = status.NotEnabled
 		}, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},
@@ -303,7 +303,7 @@ func TestFindings(t *testing.T) {
 			for p := range f.Clocks {
 				f.Clocks[p] = -3 * time.Second
 			}
-		}, event.Note, "own-clock-differs", "by 3s"},
+		}, event.Note, "clocks-differ", "by 3s"},
 		{"an upgrade", func(f *facts) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{Program: cluster.Program{Version: "v2", Machine: "b"}}
 		}, event.Note, "versions-differ", "; v2 (proxyb)"},
@@ -312,7 +312,7 @@ func TestFindings(t *testing.T) {
 		}, event.Note, "versions-differ", "an earlier version (proxyb)"},
 		{"releases of PostgreSQL", func(f *facts) {
 			f.Report.Keepers[1].PostgreSQL = "17.4"
-		}, event.Note, "postgresql-versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
+		}, event.Note, "versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
 
 		{"synchronous_commit is local", func(f *facts) {
 			f.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "local"}
@@ -368,13 +368,13 @@ func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
 	for _, tt := range []struct {
 		mode                              cluster.SUReplAccessMode
 		proxyHost, superuser, replication string
-		want                              []event.Code
+		want                              string // the flag in the remedy
 	}{
-		{cluster.AccessStrict, "h1", "scram-sha-256", "cert", []event.Code{event.ProxyAdmitsSuperuser}},
-		{cluster.AccessStrict, "h1", "cert", "scram-sha-256", []event.Code{event.ProxyAdmitsReplication}},
-		{cluster.AccessStrict, "h1", "cert", "cert", nil},
-		{cluster.AccessStrict, "elsewhere", "md5", "md5", nil},
-		{cluster.AccessAll, "h1", "md5", "md5", nil},
+		{cluster.AccessStrict, "h1", "scram-sha-256", "cert", "--pg-su-auth-method"},
+		{cluster.AccessStrict, "h1", "cert", "scram-sha-256", "--pg-repl-auth-method"},
+		{cluster.AccessStrict, "h1", "cert", "cert", ""},
+		{cluster.AccessStrict, "elsewhere", "md5", "md5", ""},
+		{cluster.AccessAll, "h1", "md5", "md5", ""},
 	} {
 		f := healthy()
 		f.Data.Cluster.Spec.DefaultSUReplAccessMode = &tt.mode
@@ -383,11 +383,9 @@ func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
 		keeper.Checkup.SuperuserAuth, keeper.Checkup.ReplicationAuth = tt.superuser, tt.replication
 		f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID] = keeper, proxy
 
-		var got []event.Code
-		for _, p := range f.examine() {
-			got = append(got, p.Code)
-		}
-		if !slices.Equal(got, tt.want) {
+		got := f.examine()
+		found := len(got) == 1 && got[0].Code == event.StrictAccessBypassed && strings.Contains(got[0].String(), tt.want)
+		if tt.want == "" && len(got) > 0 || tt.want != "" && !found {
 			t.Errorf("with %+v: got %v", tt, got)
 		}
 	}

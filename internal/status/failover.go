@@ -13,7 +13,7 @@ type Failover struct {
 	Successor  string   `json:"successor,omitempty"`
 	// Impossible is true if no keeper could take over. If neither it nor Successor is set, that is unknown.
 	Impossible bool   `json:"impossible,omitempty"`
-	Why        string `json:"why,omitempty"` // why there is no Successor
+	Why        string `json:"reason,omitempty"` // why there is no Successor
 	// LossBytes is how much of the master's WAL the successor lacked according to the last reports.
 	// With synchronous replication, that WAL contains no acknowledged commit.
 	LossBytes   uint64 `json:"lossBytes"`

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -46,9 +45,8 @@ func findProblems(b *builder) []event.Problem {
 
 	for _, p := range b.Sentinels[b.Leader].Problems {
 		// blockedWrites has the master's latest report.
-		duplicate := p.Code == event.WritesBlocked || p.Code != "" && event.Contains(problems, p.Code)
+		duplicate := p.Code == event.WritesBlocked || event.Contains(problems, p.Code)
 		if !duplicate {
-			p.Code = cmp.Or(p.Code, event.SentinelProblem)
 			p.Severity = max(p.Severity, event.Warning)
 			problems = append(problems, p)
 		}
@@ -69,7 +67,7 @@ func masterProblems(b *builder) []event.Problem {
 		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
 	case master.isPostgresDown():
 		return postgresDownProblems(b, master)
-	case master.State != Running, b.hasJustHappened(event.Resumed), b.hasJustHappened(event.PauseExpired):
+	case master.State != Running, b.hasJustHappened(event.Resumed):
 		return nil // the proxies may have tried to reach it before it was started
 	}
 

@@ -29,9 +29,9 @@ func diskProblem(in Input, keeper string, disk cluster.DegradedDisk) (event.Prob
 	settings := in.Data.Cluster.Spec.Settings()
 	switch disk.State {
 	case cluster.DiskStalled:
-		return event.DiskHangs.Problem(keeper, disk.Path), true
+		return event.DiskFails.Problem(keeper, disk.Path, "hangs: writes never return"), true
 	case cluster.DiskFailing:
-		return event.DiskFails.Problem(keeper, disk.Path), true
+		return event.DiskFails.Problem(keeper, disk.Path, "fails: it refuses writes"), true
 	case cluster.DiskFull:
 		showUsage := event.Action{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + disk.Path}
 		return event.DiskNearlyFull.Problem(keeper, disk.Path, settings.MinFreeDiskSpace).With(showUsage), true

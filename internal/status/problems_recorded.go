@@ -80,7 +80,9 @@ func keeperProblems(in Input) []event.Problem {
 	for _, p := range distinct {
 		uids := keepersByText[p.Text]
 		keepers := plural(len(uids), "keeper ", "keepers ") + commaList(uids)
-		problems = append(problems, event.KeeperProblem.Problem(keepers, p.Text).With(p.Remedy...))
+		p.Text = keepers + ": " + p.Text
+		p.Severity = max(p.Severity, event.Warning)
+		problems = append(problems, p)
 	}
 	return problems
 }

@@ -12,7 +12,7 @@ import (
 // doc/operations/status.md shows the history of a real failover, which is in testdata/history.json, as
 // "stolonctl history" prints it.
 func TestDocumentationShowsCurrentHistory(t *testing.T) {
-	page, err := os.ReadFile("../../../doc/operations/status.md")
+	page, err := os.ReadFile("../../doc/operations/status.md")
 	if err != nil {
 		t.Fatal(err)
 	}

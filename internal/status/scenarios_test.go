@@ -270,7 +270,12 @@ var scenarios = []struct {
 	{"keeper_refuses", status.Impaired, func(s *fixture) {
 		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2"}
-			refusal := event.Event{Code: event.DataMissing, Args: []any{"db2", "keeper2"}}.Problem()
+			refusal := event.NewProblem(event.KeeperRefuses, "the data directory of db db2 is missing or incomplete",
+				event.Action{Do: "mount its disk"},
+				event.Action{
+					Do:      "replace its data with a new base backup, once another db is master",
+					Command: "stolonctl reinit keeper2", LastResort: true,
+				})
 			k.Refuses = &refusal
 		})
 	}},

@@ -49,7 +49,7 @@ type Report struct {
 	Keepers        []Keeper        `json:"keepers"`
 	Sentinels      []Sentinel      `json:"sentinels"`
 	Proxies        []Proxy         `json:"proxies"`
-	Failover       Failover        `json:"ifMasterDied"`
+	Failover       Failover        `json:"failover"`
 	Problems       []event.Problem `json:"problems"`
 	Verdicts       Verdicts        `json:"verdicts,omitempty"`
 

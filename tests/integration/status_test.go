@@ -23,7 +23,7 @@ type status struct {
 	Keepers   []struct{ UID, Role, State, Detail string }
 	Sentinels []struct{ UID, State string }
 	Proxies   []struct{ UID, State string }
-	Failover  struct{ Successor string } `json:"ifMasterDied"`
+	Failover  struct{ Successor string }
 	Problems  []struct{ Code, Text string }
 }
 
@@ -85,7 +85,7 @@ func TestStatusReportsFailedProcesses(t *testing.T) {
 
 	master.Kill()
 	awaitStatus(t, c, waitTimeout, "the master's keeper is silent", func(s status) bool {
-		return s.state(master) == "silent" && s.has("master-gone") && s.Failover.Successor != ""
+		return s.state(master) == "silent" && s.has("master-keeper-down") && s.Failover.Successor != ""
 	})
 	master.Start()
 	awaitStatus(t, c, waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
@@ -118,7 +118,7 @@ func TestStatusReportsFailedProcesses(t *testing.T) {
 		}
 	}
 	awaitStatus(t, c, waitTimeout, "writes wait", func(s status) bool {
-		return s.has("writes-wait-for-a-synchronous-standby") && s.Failover.Successor == ""
+		return s.has("writes-blocked") && s.Failover.Successor == ""
 	})
 	harness.Consistently(t, 25*time.Second, "dead remains dead", func() (string, bool) {
 		s := readStatus(t, c)
@@ -135,7 +135,7 @@ func TestStatusReportsStoppedKeeper(t *testing.T) {
 	standbys[0].Stop()
 	harness.Consistently(t, 30*time.Second, "it is stopped", func() (string, bool) {
 		s := readStatus(t, c)
-		return fmt.Sprintf("%+v", s), s.state(standbys[0]) == "stopped" && s.has("keeper-gone")
+		return fmt.Sprintf("%+v", s), s.state(standbys[0]) == "stopped" && s.has("keeper-down")
 	})
 }
 
@@ -198,7 +198,7 @@ func TestStatusReportsFailedStart(t *testing.T) {
 	defer other.Close()
 	k.Start()
 	awaitStatus(t, c, waitTimeout, "PostgreSQL does not start", func(s status) bool {
-		return s.state(k) == "can't start" && s.Condition == "impaired" && s.has("keeper-problem")
+		return s.state(k) == "can't start" && s.Condition == "impaired" && s.has("step-fails")
 	})
 	awaitProblem(t, c, "could not bind", "Address already in use")
 	other.Close()

@@ -152,7 +152,7 @@ func TestRestartPhase(t *testing.T) {
 
 func TestCanceledRestartLeavesOperationPending(t *testing.T) {
 	op := cluster.Operation{ID: "op1", Kind: cluster.OpRestart}
-	s := applyAll(State{}, DrainBegun{}, RestartAnnounced{Reason: Because(event.OperatorRestart), Operation: op})
+	s := applyAll(State{}, DrainBegun{}, RestartAnnounced{Reason: Because("requested"), Operation: op})
 	if !s.Results.Has(op) || s.Downtime.Reason == "" || !s.Downtime.Draining {
 		t.Errorf("after the announcement: results %v, downtime %+v; want both", s.Results, s.Downtime)
 	}
@@ -166,9 +166,9 @@ func TestCanceledRestartLeavesOperationPending(t *testing.T) {
 
 func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
 	settled := func(step Step) Result { return Settled{Input: masterInput(), Step: step} }
-	refused := settled(Refuse{Reason: Because(event.DataMissing, "db1", "keeper1")})
-	other := settled(Refuse{Reason: Because(event.DataMissing, "db2", "keeper1")})
-	forked := settled(Refuse{Reason: Because(event.WasMaster), Forked: true})
+	refused := settled(Refuse{Reason: dataMissing("db1", "keeper1")})
+	other := settled(Refuse{Reason: dataMissing("db2", "keeper1")})
+	forked := settled(Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true})
 	tests := []struct {
 		name          string
 		results       []Result

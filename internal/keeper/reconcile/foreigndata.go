@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -32,7 +31,7 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	}
 
 	clusterUID, dataDir := in.Data.Cluster.UID, in.Process.Setup.DataDir
-	overInit := Because(event.InitOverForeignData, dataOwner(in), clusterUID, in.Process.KeeperUID, dataDir)
+	overInit := initOverForeignData(dataOwner(in), clusterUID, in.Process.KeeperUID, dataDir)
 	switch db.Spec.InitMode {
 	case cluster.InitNew:
 		return overInit, true
@@ -43,7 +42,7 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
 			followedUID := db.Spec.FollowConfig.DBUID
-			return Because(event.ResyncOverForeignData, dataOwner(in), clusterUID, followedUID, dataDir), true
+			return resyncOverForeignData(dataOwner(in), clusterUID, followedUID, dataDir), true
 		}
 	}
 	return Reason{}, false
@@ -54,11 +53,11 @@ func explainWrongData(in Input, db *cluster.DB) Reason {
 	found, keeperUID := in.Stored.DB.UID, in.Process.KeeperUID
 	switch {
 	case found == db.UID: // the disk is from before the resync completed
-		return Because(event.DataMissing, db.UID, keeperUID)
+		return dataMissing(db.UID, keeperUID)
 	case in.HasForeignData() && in.Stored.Origin.ClusterUID != "":
-		return Because(event.StoreSwapped, found, db.UID, dataOwner(in), in.Data.Cluster.UID, keeperUID)
+		return storeSwapped(found, db.UID, dataOwner(in), in.Data.Cluster.UID, keeperUID)
 	default:
-		return Because(event.DataSwapped, found, db.UID, keeperUID)
+		return dataSwapped(found, db.UID, keeperUID)
 	}
 }
 
@@ -93,6 +92,6 @@ func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 	if db := in.Data.DBs[local.UID]; db != nil {
 		isNewer = local.Generation > db.Generation
 	}
-	why = Because(event.PrimaryNewer, observed.Timeline, master.UID, master.Status.TimelineID, in.Process.KeeperUID)
+	why = primaryNewer(observed.Timeline, master.UID, master.Status.TimelineID, in.Process.KeeperUID)
 	return why, isNewer
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -20,15 +19,15 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	case !observed.Running:
 		return startMaster(in, db)
 	case in.State.StopCause == StoppedForSwitchover:
-		return stop(in, Because(event.MasterSwitchoverAborted))
+		return stop(in, Because("the switchover was aborted during the shutdown; it is started again"))
 	case restartMayRepairLogins(in):
-		return restart(in, Because(event.LoginsBroken))
+		return restart(in, Because("every login failed with an error of the server"))
 	case listensElsewhere(in):
-		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
+		return restart(in, addressChanged(observed.Address, observed.Port))
 	case observed.AwaitsSnapshot && !observed.Recovering:
 		return promote(in, db)
 	case !observed.Sampled:
-		return Wait{Because(event.NotAcceptingConnections)}
+		return Wait{Because("waiting for the instance to accept connections")}
 	case !observed.Primary:
 		return promote(in, db)
 	default:
@@ -39,16 +38,16 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 func startMaster(in Input, db *cluster.DB) Step {
 	switch {
 	case in.State.LostWALDB == db.UID: // K14
-		return Refuse{Reason: Because(event.DataBehind, db.UID, in.Process.KeeperUID)}
+		return Refuse{Reason: dataBehind(db.UID, in.Process.KeeperUID)}
 	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
 		return Refuse{Reason: *in.State.Promotion.Refused}
 	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
 		config := in.Renderer(db).Render(conf.Parked, conf.AllUsers)
-		return Start{Because(event.ElectedAndDown), Run{DB: db, Mode: conf.Parked, Config: config}}
+		return Start{Because("elected master, to be promoted"), Run{DB: db, Mode: conf.Parked, Config: config}}
 	default:
 		config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
 		run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}
-		return Start{Because(event.IsMaster), run}
+		return Start{Because("master"), run}
 	}
 }
 
@@ -65,25 +64,25 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that
 	// promoted the instance has not registered the timeline.
 	if timeline := in.Observed.Timeline; timeline > 1 && in.State.RegisteredTimeline != timeline {
-		return RegisterTimeline{Because(event.CreatedTimeline, timeline), timeline}
+		return RegisterTimeline{Because("timeline %v was created by this db", timeline), timeline}
 	}
 	if step := restartOrRecord(in, db); step != nil {
 		return step
 	}
 	if in.State.UsersLockedOut {
-		return Wait{Because(event.SyncStandbysBehind)}
+		return Wait{Because("rejecting users until the synchronous standbys have caught up")}
 	}
 
 	sw := in.switchoverOf(db)
 	if sw != nil && sw.Phase == cluster.Preparing && in.State.SwitchoverProgress.Attempt != sw.Attempt {
-		return PrepareSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
+		return PrepareSwitchover{Because("switchover to db %v", sw.Target), sw}
 	}
 
 	switch restartNeed(in, db) { // restartOrRecord has postponed it
 	case restartRequested:
-		return Refuse{Reason: Because(event.RequestNeedsSyncStandbys, strings.Join(lagging, ", "))}
+		return Refuse{Reason: requestNeedsSyncStandbys(strings.Join(lagging, ", "))}
 	case restartDue:
-		return Refuse{Reason: Because(event.RestartNeedsSyncStandbys, strings.Join(lagging, ", "))}
+		return Refuse{Reason: restartNeedsSyncStandbys(strings.Join(lagging, ", "))}
 	default:
 		return converged(in)
 	}
@@ -116,7 +115,7 @@ func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
 	if attempted || !in.Observed.Running || sw.Phase != cluster.Stopping {
-		return Idle{Because(event.MasterSwitchoverPending)}
+		return Idle{Because("a switchover of this master is in progress")}
 	}
-	return StopForSwitchover{Because(event.SwitchoverTo, sw.Target), sw}
+	return StopForSwitchover{Because("switchover to db %v", sw.Target), sw}
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -31,7 +30,7 @@ func Next(in Input) Step {
 
 func nextUnlessPaused(in Input) Step {
 	if in.Data == nil {
-		return Idle{Because(event.NoClusterData)}
+		return Idle{Because("no cluster data")}
 	}
 	if why, isNewer := checkPrimaryIsNewer(in); isNewer {
 		return Refuse{Reason: why}
@@ -39,11 +38,11 @@ func nextUnlessPaused(in Input) Step {
 
 	keeper := in.Data.Keepers[in.Process.KeeperUID]
 	if keeper == nil {
-		return Idle{Because(event.KeeperNotRegistered)}
+		return Idle{Because("our keeper data is not available, waiting for it to appear")}
 	}
 	db := in.DB()
 	if db == nil {
-		return stopFirst(in, Because(event.NoDB), Idle{Because(event.NoDB)})
+		return stopFirst(in, Because("no db assigned"), Idle{Because("no db assigned")})
 	}
 	if keeper.Status.BootUUID != in.Process.BootUUID {
 		return awaitRegistration(in, db)
@@ -51,17 +50,17 @@ func nextUnlessPaused(in Input) Step {
 
 	stored := in.Stored.DB
 	if db.UID == stored.UID && db.Generation < stored.Generation { // doc/protocol.md K1
-		return Refuse{Reason: Because(event.StoreOlder, db.Generation, db.UID, stored.Generation)}
+		return Refuse{Reason: storeOlder(db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {
 		// A start would fail and be counted. A search for the end of WAL would fail and lead to a base backup.
-		return Wait{Because(event.PostmasterNotReaped)}
+		return Wait{Because("waiting for the parent process to reap the postmaster")}
 	}
 	if !stored.Holds(db.UID) {
 		return provision(in, db)
 	}
 	if !in.Observed.Initialized {
-		return Refuse{Reason: Because(event.DataMissing, db.UID, in.Process.KeeperUID)}
+		return Refuse{Reason: dataMissing(db.UID, in.Process.KeeperUID)}
 	}
 
 	mode := conf.ModeOf(in.Data, db)
@@ -75,12 +74,12 @@ func nextUnlessPaused(in Input) Step {
 // alone, unless it is a primary that the cluster has replaced (doc/protocol.md K3).
 func awaitRegistration(in Input, db *cluster.DB) Step {
 	if in.Process.Registered {
-		return stopFirst(in, Because(event.ProcessReplaced), Refuse{Reason: Because(event.DuplicateUID)})
+		return stopFirst(in, Because("another keeper process with our uid has taken over"), Refuse{Reason: duplicateUID()})
 	}
 	if in.Observed.runsAsPrimary() && conf.ModeOf(in.Data, db) != conf.Primary {
-		return stop(in, Because(event.MasterReplaced))
+		return stop(in, Because("it runs as a primary and the cluster has another master"))
 	}
-	return Idle{Because(event.ProcessNotRecorded)}
+	return Idle{Because("waiting for the leading sentinel to record this keeper process")}
 }
 
 // stop returns the step that stops the instance.
@@ -135,13 +134,13 @@ func restrictToPause(in Input, step Step) Step {
 		if in.State.StopCause != NotStopped {
 			return step
 		}
-		return Idle{Because(event.StartPaused)}
+		return Idle{Because("the cluster is paused; PostgreSQL is down, and would be started otherwise")}
 	case Stop:
 		if in.State.StopCause == StoppedForSwitchover { // that shutdown hangs, and a start must follow
 			return step
 		}
-		return Idle{Because(event.StopPaused, step.Why().String())}
+		return Idle{Because("the cluster is paused; PostgreSQL would be stopped otherwise: %v", step.Why().String())}
 	default:
-		return Idle{Because(event.StepPaused, step.Why().String())}
+		return Idle{Because("the cluster is paused; this would be done otherwise: %v", step.Why().String())}
 	}
 }

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -18,16 +17,16 @@ func promote(in Input, db *cluster.DB) Step {
 	applied, archive := in.State.Applied, renderer.Instance.ExternalArchive
 	lacksArchive := archive != "" && !applied.RestoresWith(archive)
 	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
-		return stop(in, Because(event.BeforePromotion))
+		return stop(in, Because("before promotion"))
 	}
 	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
 	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
-		return stop(in, Because(event.BeforePromotion))
+		return stop(in, Because("before promotion"))
 	}
 	if lacksArchive || !hasSyncList || applied.DelaysReplay() {
 		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
 		return Reload{
-			Reason:     Because(event.BeforePromotion),
+			Reason:     Because("before promotion"),
 			Run:        Run{DB: db, Mode: conf.Parked, Config: config},
 			Checkpoint: needsCheckpoint(applied, config),
 		}
@@ -36,7 +35,7 @@ func promote(in Input, db *cluster.DB) Step {
 	progress := in.State.Promotion
 	caughtUp := progress.CaughtUp == ElectionOf(db)
 	return Promote{
-		Reason:          Because(event.Elected),
+		Reason:          Because("elected master"),
 		DB:              db,
 		MayAwaitLastWAL: !caughtUp && progress.AwaitedLastWAL != db.UID && in.Observed.ReceiverUp,
 		Slots:           changeSlots(in.Observed.Slots, db),
@@ -116,7 +115,7 @@ func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 // FetchFrom returns the step that makes the elected db stream from a peer until its promotion.
 func FetchFrom(in Input, db, peer *cluster.DB) Reload {
 	run := Run{DB: db, Mode: conf.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
-	return Reload{Reason: Because(event.FetchesWAL, peer.UID), Run: run}
+	return Reload{Reason: Because("to fetch WAL from db %v before the promotion", peer.UID), Run: run}
 }
 
 // MustSuspendArchiving reports whether archive_command has to be emptied before a promotion. If the new primary

@@ -2,38 +2,37 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
 // provision returns the next step toward giving db its data.
 func provision(in Input, db *cluster.DB) Step {
 	if why, protected := checkForeignData(in, db); protected {
-		return stopFirst(in, Because(event.OtherClustersData), Refuse{Reason: why})
+		return stopFirst(in, Because("its data belongs to another cluster"), Refuse{Reason: why})
 	}
 
 	switch db.Spec.InitMode {
 	case cluster.InitNew:
 		run := Run{DB: db, Mode: conf.Primary, Config: in.Renderer(db).RenderForInit()}
-		return InitNew{Because(event.NewDB, db.UID), run}
+		return InitNew{Because("db %v must be initialized", db.UID), run}
 	case cluster.InitExisting:
-		return stopFirst(in, Because(event.ExistingData, db.UID), adopt(in, db))
+		return stopFirst(in, Because("db %v must adopt the existing data", db.UID), adopt(in, db))
 	case cluster.InitPITR:
-		return stopFirst(in, Because(event.FromBackup, db.UID), restore(in, db))
+		return stopFirst(in, Because("db %v must be restored from a backup", db.UID), restore(in, db))
 	case cluster.InitResync:
 		return resync(in, db)
 	case cluster.InitNone:
-		return stopFirst(in, Because(event.OtherDBsData), Refuse{Reason: explainWrongData(in, db)})
+		return stopFirst(in, Because("it belongs to another db"), Refuse{Reason: explainWrongData(in, db)})
 	default:
-		refuse := Refuse{Reason: Because(event.InitModeTooNew, db.Spec.InitMode)}
-		return stopFirst(in, Because(event.UnknownInitMode), refuse)
+		refuse := Refuse{Reason: Because(`init mode "%v" is not supported by this version`, db.Spec.InitMode)}
+		return stopFirst(in, Because("init mode not supported"), refuse)
 	}
 }
 
 // adopt returns the step that makes the existing data that of db.
 func adopt(in Input, db *cluster.DB) Step {
 	if !in.Observed.Initialized {
-		return Refuse{Reason: Because(event.NoExistingData, in.Process.Setup.DataDir)}
+		return Refuse{Reason: noExistingData(in.Process.Setup.DataDir)}
 	}
 
 	// If an operator has removed standby.signal, crash recovery may end on the timeline in pg_control (K22).
@@ -47,17 +46,18 @@ func adopt(in Input, db *cluster.DB) Step {
 	if conf.FollowsExternal(db) {
 		run = withForeignArchive(run)
 	}
-	return Adopt{Because(event.ExistingData, db.UID), run}
+	return Adopt{Because("db %v must adopt the existing data", db.UID), run}
 }
 
 // restore returns the step that restores db from a backup.
 func restore(in Input, db *cluster.DB) Step {
 	if db.Spec.PITRConfig == nil {
-		return Refuse{Reason: Because(event.NoPITRConfig)}
+		return Refuse{Reason: Because("the db to restore has no pitrConfig")}
 	}
 
 	mode, config := in.Renderer(db).RenderForRestore()
-	return Restore{Because(event.FromBackup, db.UID), withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
+	why := Because("db %v must be restored from a backup", db.UID)
+	return Restore{why, withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
 }
 
 func withForeignArchive(run Run) Run {

@@ -1,28 +1,153 @@
 package reconcile
 
 import (
-	"reflect"
+	"fmt"
+	"slices"
 
 	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
 )
 
-// Reason says why a step is taken, or why there is none. The zero value means no reason.
+// Reason says why a step is taken, or why there is none. It is only for people. The zero value means no reason.
 type Reason struct {
-	Code event.Code
-	args []any // the values of the code's parameters
+	text   string
+	remedy []event.Action // only of a refusal
 }
 
-// Because returns a reason. args are the values of the parameters that the catalog lists for the code.
-func Because(code event.Code, args ...any) Reason { return Reason{code, args} }
+// Because returns a reason with the formatted text.
+func Because(format string, args ...any) Reason { return Reason{text: fmt.Sprintf(format, args...)} }
+
+func (r Reason) with(remedy ...event.Action) Reason { return Reason{r.text, remedy} }
 
 // Why returns the reason itself, so that every type that embeds a Reason is a Step.
 func (r Reason) Why() Reason { return r }
 
-// Equal reports whether r and other have the same code and arguments.
-func (r Reason) Equal(other Reason) bool { return reflect.DeepEqual(r, other) }
+// Equal reports whether r and other have the same text and remedy.
+func (r Reason) Equal(other Reason) bool {
+	return r.text == other.text && slices.Equal(r.remedy, other.remedy)
+}
 
-// Problem returns the reason's text and remedy.
-func (r Reason) Problem() event.Problem { return event.Event{Code: r.Code, Args: r.args}.Problem() }
+// Problem returns the problem that the keeper publishes if it refuses for this reason.
+func (r Reason) Problem() event.Problem {
+	return event.NewProblem(event.KeeperRefuses, r.text, r.remedy...)
+}
 
 // String returns the text for logs and for "stolonctl status".
-func (r Reason) String() string { return r.Problem().String() }
+func (r Reason) String() string { return event.WithRemedy(r.text, r.remedy) }
+
+func addressChanged(address, port string) Reason {
+	return Because("it still listens on %s port %s, but the keeper's settings have changed", address, port)
+}
+
+// The rest of this file words the longer refusals. They need an operator, or a new base backup.
+
+func restoreClusterData(which string) event.Action {
+	return event.Action{Do: "restore the " + which, Command: "stolonctl clusterdata write"}
+}
+
+func adoptData(keeper string) event.Action {
+	return lastResort("create a cluster from the data of this keeper", event.AdoptCommand(keeper))
+}
+
+func reinit(keeper string) event.Action {
+	return lastResort("replace its data with a new base backup, once another db is master", "stolonctl reinit "+keeper)
+}
+
+func moveDataAway(dataDir string) event.Action {
+	return event.Action{Do: "to continue anyway, move " + dataDir + "/postgres away"}
+}
+
+func lastResort(do, command string) event.Action {
+	return event.Action{Do: do, Command: command, LastResort: true}
+}
+
+func duplicateUID() Reason {
+	return Because("another keeper process runs with our uid: every keeper needs its own; " +
+		"or the store was restored from an older state")
+}
+
+func storeOlder(stored int64, db string, applied int64) Reason {
+	return Because("the store holds generation %d of db %s, but generation %d is already applied: "+
+		"was the store restored from a backup?", stored, db, applied).
+		with(restoreClusterData("newest cluster data"))
+}
+
+func primaryNewer(timeline uint64, master string, masterTimeline uint64, keeper string) Reason {
+	return Because("the local primary, on timeline %d, is newer than the master that the store names (db %s, "+
+		"timeline %d): was the store restored or swapped? It is left running, but no client is forwarded to it",
+		timeline, master, masterTimeline).
+		with(restoreClusterData("newest cluster data"), adoptData(keeper))
+}
+
+func dataMissing(db, keeper string) Reason {
+	return Because("the data directory of db %s is missing or incomplete", db).
+		with(event.Action{Do: "mount its disk"}, reinit(keeper))
+}
+
+func dataBehind(db, keeper string) Reason {
+	return Because("the data of db %s ends before what it had reported: its disk was swapped or restored", db).
+		with(event.Action{Do: "mount the right disk"}, reinit(keeper))
+}
+
+// ReplayEndsEarly returns the reason why an instance that can't replay all of its WAL is not promoted.
+func ReplayEndsEarly(replayed wal.LSN, replayedTimeline uint64, end wal.LSN, timeline uint64, keeper string) Reason {
+	const repair = "copy the missing or damaged segment into pg_wal from another keeper or the archive, " +
+		"and restart the keeper"
+	const giveUp = "move the later segments out of pg_wal, and continue without their commits"
+	return Because("a promotion would lose commits: replay ends at %s on timeline %d, "+
+		"but the data had WAL up to %s on timeline %d", replayed, replayedTimeline, end, timeline).
+		with(event.Action{Do: repair}, lastResort(giveUp, event.AdoptCommand(keeper)))
+}
+
+func dataAhead(timeline uint64, position wal.LSN, followed, dataDir string) Reason {
+	return Because("the local data (timeline %d, at least %s) is ahead of db %s, whose base backup would replace it: "+
+		"was the store restored or swapped?", timeline, position, followed).
+		with(moveDataAway(dataDir))
+}
+
+func dataSwapped(found, assigned, keeper string) Reason {
+	const replace = "give this keeper a new base backup, once another db is master"
+	return Because("the data directory belongs to db %q, not to the assigned db %s: "+
+		"it was lost or swapped, or the store was restored", found, assigned).
+		with(restoreClusterData("newest cluster data"), lastResort(replace, "stolonctl removekeeper "+keeper))
+}
+
+func storeSwapped(found, assigned, owner, cluster, keeper string) Reason {
+	return Because("the data directory belongs to db %q of %s, not to the assigned db %s, "+
+		"and the store holds cluster %s: was the store swapped?", found, owner, assigned, cluster).
+		with(restoreClusterData("cluster data that belongs to this data"), adoptData(keeper))
+}
+
+func initOverForeignData(owner, cluster, keeper, dataDir string) Reason {
+	startOver := lastResort("start with an empty database, move "+dataDir+"/postgres away or run", "stolonctl init")
+	return Because("the local data belongs to %s, not to the new cluster %s: was the store wiped or swapped? "+
+		"The data is left untouched", owner, cluster).
+		with(restoreClusterData("cluster data that belongs to this data"), adoptData(keeper), startOver)
+}
+
+func resyncOverForeignData(owner, cluster, followed, dataDir string) Reason {
+	return Because("the local data belongs to %s, not to cluster %s, whose db %s would replace it: "+
+		"was the store swapped? The data is left untouched", owner, cluster, followed).
+		with(moveDataAway(dataDir))
+}
+
+func noExistingData(dataDir string) Reason {
+	startOver := lastResort("initialize the cluster with another spec", "stolonctl init")
+	return Because(`%s/postgres holds no complete data directory, which initMode "existing" requires`, dataDir).
+		with(event.Action{Do: "put the data there"}, startOver)
+}
+
+func restartNeedsSyncStandbys(standbys string) Reason {
+	return Because("changed parameters need a restart, which would lock users out until the synchronous standbys "+
+		"are back; it is postponed until these are in sync: %s", standbys)
+}
+
+func requestNeedsSyncStandbys(standbys string) Reason {
+	return Because("the requested restart would lock users out until the synchronous standbys are back; "+
+		"it is postponed until these are in sync: %s", standbys)
+}
+
+func timelineAmbiguous(followed string, timeline uint64) Reason {
+	return Because("not following db %s: two dbs may have created timeline %d, a new base backup is needed",
+		followed, timeline)
+}

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -23,7 +22,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 		Checkpoint: needsCheckpoint(applied, desired),
 	}
 	if applied == nil {
-		step.Reason = Because(event.ConfigUnknown)
+		step.Reason = Because("the active configuration is unknown")
 		return step
 	}
 
@@ -39,7 +38,8 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 		if !requested || !in.Observed.Sampled {
 			return nil
 		}
-		step.Reason = Because(event.OperatorReload)
+		step.Reason = Because("an operator requested a reload")
+		step.Requested = true
 		return step
 	}
 
@@ -51,7 +51,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 		return nil
 	}
 
-	step.Reason = Because(event.ConfigDiffers, strings.Join(conf.Diff(current, desired), ", "))
+	step.Reason = Because("%v", strings.Join(conf.Diff(current, desired), ", "))
 	return step
 }
 

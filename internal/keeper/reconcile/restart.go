@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -40,11 +39,11 @@ func restartOrRecord(in Input, db *cluster.DB) Step {
 
 	switch need := restartNeed(in, db); {
 	case need == restartRequested && allowed:
-		return restart(in, Because(event.OperatorRestart))
+		return restart(in, Because("an operator requested a restart"))
 	case need == restartDue && allowed:
-		return restart(in, Because(event.ParametersPending))
+		return restart(in, Because("changed parameters need a restart"))
 	case need == restartQueued:
-		return Wait{Because(event.RestartQueued)}
+		return Wait{Because("changed parameters need a restart, another standby restarts first")}
 	case in.Stored.DB.Generation != db.Generation:
 		return RecordGeneration{Generation: db.Generation}
 	default:

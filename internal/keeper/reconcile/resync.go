@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -17,12 +16,12 @@ const keepAllWAL = "2147483647"
 func resync(in Input, db *cluster.DB) Step {
 	followed := conf.Followed(in.Data, db)
 	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
-		return Refuse{Reason: Because(event.NoResyncSource)}
+		return Refuse{Reason: Because("the db to copy is not in the cluster data or has no address")}
 	}
 
 	config := in.Renderer(db).Render(conf.Standby, conf.AllUsers)
 	step := Resync{
-		Reason:     Because(event.ResyncFromFollowed, db.UID, followed.UID),
+		Reason:     Because("db %v must be resynchronized from db %v", db.UID, followed.UID),
 		Run:        Run{DB: db, Mode: conf.Standby, Config: config},
 		FollowedDB: followed.UID,
 	}
@@ -30,7 +29,7 @@ func resync(in Input, db *cluster.DB) Step {
 	case in.Observed.BackupComplete:
 		return step
 	case in.Observed.Running:
-		return stop(in, Because(event.ResyncPending, db.UID))
+		return stop(in, Because("it must be resynchronized as db %v", db.UID))
 	case promotedManually(in):
 		step.KeepOldData = true
 		step.Methods = replacingMethods(in)
@@ -47,7 +46,7 @@ func resync(in Input, db *cluster.DB) Step {
 	switch timeline, position := in.Observed.minimumEnd(); {
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (doc/protocol.md K9).
-		return Refuse{Reason: Because(event.DataAhead, timeline, position, followed.UID, in.Process.Setup.DataDir)}
+		return Refuse{Reason: dataAhead(timeline, position, followed.UID, in.Process.Setup.DataDir)}
 	case reusable && seeksWALEnd(in, db):
 		return findWALEnd(in, db)
 	case sameSystem && in.Stored.HasMasterSlots():
@@ -92,7 +91,8 @@ func findWALEnd(in Input, db *cluster.DB) Step {
 	if config.Parameters[conf.ArchiveCommand] != "" {
 		config = conf.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
 	}
-	return FindWALEnd{Because(event.EndOfWALUnknown, db.UID), Run{DB: db, Mode: conf.Parked, Config: config}}
+	why := Because("to determine where the local WAL ends before the data becomes db %v", db.UID)
+	return FindWALEnd{why, Run{DB: db, Mode: conf.Parked, Config: config}}
 }
 
 // inPlaceMethods returns the applicable methods that reuse the local data.

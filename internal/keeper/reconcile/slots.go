@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -74,7 +73,7 @@ func slotNames(slots []Slot) []string {
 // first runs as a standby of its successor. So a slot that a user creates on that standby is never
 // mistaken for one of them.
 func dropMasterSlots(in Input) Step {
-	why := Because(event.FormerMasterSlots)
+	why := Because("the replication slots from its time as master must be dropped")
 	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, Slot.isUserCreated) {
 		return stop(in, why)
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -22,13 +21,13 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 
 	switch {
 	case observed.runsAsPrimary():
-		return stop(in, Because(event.MasterReplaced))
+		return stop(in, Because("it runs as a primary and the cluster has another master"))
 	case promotedManually(in):
-		return Refuse{Reason: Because(event.WasMaster), Forked: true}
+		return Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true}
 	case wasMaster:
-		return Refuse{Reason: Because(event.WasMaster)}
+		return Refuse{Reason: Because("cannot move from master role to standby role")}
 	case followsDB && observed.Running && config.Recovery.PrimaryConninfo == "":
-		return Refuse{Reason: Because(event.NothingToFollow)}
+		return Refuse{Reason: Because("the db to follow is not in the cluster data or has no address")}
 	case followsDB && canDropMasterSlotsInPlace(in):
 		return dropMasterSlots(in)
 	case followsDB && changesFollowedDB(in, db) && in.Records.AmbiguousTimeline:
@@ -36,13 +35,13 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	case !observed.Running && mode == conf.Parked && in.Process.ShuttingDown:
 		// A former master would start during its successor's promotion, and the standbys would reconnect to it just
 		// before they have to follow the successor.
-		return Idle{Because(event.KeeperStopping)}
+		return Idle{Because("the keeper is stopping, so PostgreSQL is not started")}
 	case !observed.Running:
-		return Start{Because(event.IsNotMaster, mode), Run{DB: db, Mode: mode, Config: config}}
+		return Start{Because("%v", mode), Run{DB: db, Mode: mode, Config: config}}
 	case restartMayRepairLogins(in):
-		return restart(in, Because(event.LoginsBroken))
+		return restart(in, Because("every login failed with an error of the server"))
 	case listensElsewhere(in):
-		return restart(in, Because(event.ListenAddressChanged, observed.Address, observed.Port))
+		return restart(in, addressChanged(observed.Address, observed.Port))
 	default:
 		return nextForRunningStandby(in, db, mode)
 	}
@@ -56,7 +55,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
 	}
 	if !in.Observed.Sampled {
-		return Wait{Because(event.NotAcceptingConnections)}
+		return Wait{Because("waiting for the instance to accept connections")}
 	}
 	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
 		return step
@@ -90,14 +89,16 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 	switch {
 	case !in.Observed.Running:
 		config.Recovery.PrimaryConninfo = ""
-		return Start{Because(event.TimelineUnknown, followed), Run{DB: db, Mode: conf.Standby, Config: config}}
+		why := Because("to determine its timeline before it follows db %v", followed)
+		return Start{why, Run{DB: db, Mode: conf.Standby, Config: config}}
 	case !in.State.runsIsolated():
-		return stop(in, Because(event.TimelinesMayCollide, in.Stored.Followed.DB, followed))
+		return stop(in, Because("db %v, which it has followed, may create a timeline with the same ID as db %v, "+
+			"which it must follow now", in.Stored.Followed.DB, followed))
 	case seeksWALEnd(in, db):
-		return Wait{Because(event.RecoveringLocally)}
+		return Wait{Because("waiting for local recovery to finish, to determine the timeline")}
 	default:
 		timeline, _ := in.Observed.minimumEnd()
-		return Refuse{Reason: Because(event.TimelineAmbiguous, followed, timeline), Forked: true}
+		return Refuse{Reason: timelineAmbiguous(followed, timeline), Forked: true}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -137,7 +136,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 		{
 			"a requested reload is executed without a change",
 			standby(func(in *Input) { request(in, cluster.OpReload) }),
-			is(func(s Reload) bool { return s.Code == event.OperatorReload }),
+			is(func(s Reload) bool { return s.Requested }),
 		},
 		{
 			"a requested reload waits until the instance answers",
@@ -248,7 +247,7 @@ func TestStoppingKeeperDoesNotStartReplacedMaster(t *testing.T) {
 	}
 
 	in.Data.Cluster.Status.Master = "db2"
-	if step := Next(in); step.Why().Code != event.KeeperStopping {
+	if step := Next(in); !step.Why().Equal(Because("the keeper is stopping, so PostgreSQL is not started")) {
 		t.Errorf("after another master was elected the step is %T (%s), want Idle", step, step.Why())
 	}
 }

@@ -162,6 +162,8 @@ type (
 		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
 		// (doc/protocol.md K6).
 		Checkpoint bool
+		// Requested reports that nothing differs, and that an operator has requested the reload.
+		Requested bool
 	}
 
 	// ChangeSlots drops and creates replication slots, in that order.

@@ -11,7 +11,15 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
+)
+
+// The values of Decision.Reason, which are logged. All but the last are the lines of 0.17 (doc/compat.md).
+const (
+	noData    = "no clusterdata available, closing connections to master"
+	noProxy   = "no proxy object available, closing connections to master"
+	noDB      = "no db object available, closing connections to master"
+	notListed = "not proxying to master address since we aren't in the enabled proxies list"
+	badData   = "cluster data can't be used, closing connections to master"
 )
 
 // Route is the master according to the cluster data, and whether this proxy may forward clients to it.
@@ -43,7 +51,7 @@ type Decision struct {
 	CheckInterval time.Duration
 	Timeout       time.Duration
 	// Reason says why no client is forwarded. It is "" if the route is enabled.
-	Reason event.Code
+	Reason string
 }
 
 // PublishedTimeout returns the ProxyTimeout to publish while current is in force. It is the longer of
@@ -56,13 +64,13 @@ func (d Decision) PublishedTimeout(current time.Duration) time.Duration {
 // unusable is the error from decoding or validating it.
 func Decide(cd *cluster.ClusterData, unusable error, uid string) Decision {
 	if unusable != nil {
-		return withoutRoute(DataUnusable, nil, event.RouteWithInvalidData)
+		return withoutRoute(DataUnusable, nil, badData)
 	}
 	if cd == nil {
-		return withoutRoute(DataAbsent, nil, event.RouteWithoutClusterData)
+		return withoutRoute(DataAbsent, nil, noData)
 	}
 	if cd.Proxy == nil {
-		return withoutRoute(DataValid, cd.Cluster.Spec, event.RouteWithoutProxyObject)
+		return withoutRoute(DataValid, cd.Cluster.Spec, noProxy)
 	}
 
 	d := withoutRoute(DataValid, cd.Cluster.Spec, "")
@@ -70,20 +78,20 @@ func Decide(cd *cluster.ClusterData, unusable error, uid string) Decision {
 	d.Route.DB = cd.Proxy.Spec.MasterDBUID
 	db := cd.DBs[d.Route.DB]
 	if d.Route.DB == "" || db == nil {
-		d.Reason = event.RouteWithoutDB
+		d.Reason = noDB
 		return d
 	}
 
 	d.Route.Address = net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)
 	d.Route.Enabled = slices.Contains(cd.Proxy.Spec.EnabledProxies, uid)
 	if !d.Route.Enabled {
-		d.Reason = event.RouteNotEnabled
+		d.Reason = notListed
 	}
 	return d
 }
 
 // withoutRoute returns a decision with the timing of spec, or the default timing if spec is nil.
-func withoutRoute(data DataState, spec *cluster.Spec, reason event.Code) Decision {
+func withoutRoute(data DataState, spec *cluster.Spec, reason string) Decision {
 	settings := spec.Settings()
 	return Decision{
 		Data:          data,

@@ -6,15 +6,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
-)
-
-const (
-	noData    = event.RouteWithoutClusterData
-	noProxy   = event.RouteWithoutProxyObject
-	noDB      = event.RouteWithoutDB
-	notListed = event.RouteNotEnabled
-	unusable  = event.RouteWithInvalidData
 )
 
 func TestDecide(t *testing.T) {
@@ -57,7 +48,7 @@ func TestDecide(t *testing.T) {
 		{"no cluster data publishes nothing", nil, nil,
 			Decision{Data: DataAbsent, Reason: noData}},
 		{"unusable cluster data is a failed check", nil, errors.New("odd"),
-			Decision{Data: DataUnusable, Reason: unusable}},
+			Decision{Data: DataUnusable, Reason: badData}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -227,6 +227,11 @@ func (m *Member) Event(code event.Code, why string) event.Event {
 	return event.Event{Code: code, DB: m.UID, Keeper: m.KeeperUID, Why: why}
 }
 
+// Notice returns an event about the member that is only logged.
+func (m *Member) Notice(level event.Severity, message, why string) event.Event {
+	return event.Event{Level: level, Message: message, DB: m.UID, Keeper: m.KeeperUID, Why: why}
+}
+
 // HasMasterRole reports whether the DB is or was a master, of a standby cluster too.
 func HasMasterRole(db *cluster.DB) bool {
 	follow := db.Spec.FollowConfig

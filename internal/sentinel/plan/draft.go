@@ -126,7 +126,7 @@ func normalize(d *draft) {
 	}
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
 		if db := cd.DBs[uid]; db == nil || db.Spec == nil || d.keeperOf(db) == nil {
-			d.emit(event.Event{Code: event.OrphanedDBRemoved, DB: uid})
+			d.emit(event.Event{Code: event.DBRemoved, DB: uid, Why: "it has no keeper"})
 			delete(cd.DBs, uid)
 		}
 	}

@@ -61,13 +61,16 @@ func failOver(d *draft, c *election.Cluster, why string) {
 		restoreRoute(d, c)
 
 	case servesWithoutStore(c):
-		d.wait(master.Event(event.MasterWithoutStore, why))
+		d.wait(master.Notice(event.Warning,
+			"not replacing the master: it serves clients, but its keeper does not reach the store", why))
 
 	case masterMayRecover(c):
-		d.wait(master.Event(event.WaitingForMaster, why))
+		d.wait(master.Notice(event.Warning,
+			"not replacing the master yet: its PostgreSQL has failInterval to answer again", why))
 
 	case !electionCanFollow(c):
-		d.wait(master.Event(event.WaitingForCandidate, why))
+		d.wait(master.Notice(event.Warning,
+			"not replacing the master yet: the keepers that could take over have been silent too", why))
 		restoreRoute(d, c)
 
 	case !c.Fenced():
@@ -197,7 +200,7 @@ func restoreRoute(d *draft, c *election.Cluster) {
 
 func reportNoCandidates(d *draft, c *election.Cluster, why string) {
 	if c.AwaitsCatchUp() {
-		d.wait(c.Master.Event(event.WaitingForCatchUp, why))
+		d.wait(c.Master.Notice(event.Info, "waiting for a standby to catch up with the failed master", why))
 		return
 	}
 
@@ -218,9 +221,9 @@ func reportGate(d *draft, c *election.Cluster, choice election.Choice) {
 
 	switch choice.Gate {
 	case election.FinalPositions:
-		d.wait(event.Event{Code: event.WaitingForPositions})
+		d.wait(event.Event{Level: event.Debug, Message: "waiting for the standbys' final WAL positions"})
 	case election.LastWAL:
-		d.wait(event.Event{Code: event.WaitingForLastWAL, DB: choice.Best.UID})
+		d.wait(event.Event{Level: event.Info, Message: "waiting for the last WAL of the failed master", DB: choice.Best.UID})
 	case election.FollowerReports, election.LegacyLeases: // too short to be worth a log line
 	}
 }

@@ -29,14 +29,15 @@ func bumpRoute(d *draft) {
 // awaitFence reports whether all proxies are fenced, and reports those that are not. It waits
 // indefinitely for a running proxy that doesn't apply the route.
 func awaitFence(d *draft, c *election.Cluster) bool {
-	code := event.WaitingForFence
+	waiting := event.Event{Level: event.Info, Message: "waiting for a proxy to disconnect its clients"}
 	if d.timer.Now.Sub(d.detector.State.Route.Since) > detector.LegacyProxyTimeout(d.settings.ProxyTimeout.Duration) {
-		code = event.FenceOverdue
+		waiting = event.Event{Code: event.FenceOverdue}
 	}
 
 	pending := unfencedProxies(c)
 	for _, uid := range pending {
-		d.wait(event.Event{Code: code, Proxy: uid})
+		waiting.Proxy = uid
+		d.wait(waiting)
 	}
 	return len(pending) == 0
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -12,10 +13,13 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
+// StoreRejectsWrites is the message of the only Waiting event that also holds if its decision can't be written.
+const StoreRejectsWrites = "store rejects writes, failure detection is suspended"
+
 // recordKeepers registers new keepers, and records the detector's verdict about each keeper.
 func recordKeepers(d *draft) {
 	if d.detector.StoreRejectsWrites() {
-		d.wait(event.Event{Code: event.StoreRejectsWrites})
+		d.wait(event.Event{Level: event.Warning, Message: StoreRejectsWrites})
 	}
 
 	observed := d.detector.State.Keepers
@@ -138,9 +142,8 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 
 	if unverified := cluster.Intersect(status.SynchronousStandbys, report.UnverifiedStandbys); len(unverified) > 0 {
 		status.SynchronousStandbys = without(status.SynchronousStandbys, unverified...)
-		e := dbEvent(event.SyncStandbysInDoubt, db, "another WAL client has confirmed commits in their names")
-		e.Args = []any{unverified}
-		d.emit(e)
+		d.emit(dbEvent(event.SyncStandbysInDoubt, db,
+			"another WAL client has confirmed commits in the names of "+strings.Join(unverified, ", ")))
 	}
 
 	status.ListenAddress, status.Port = report.ListenAddress, report.Port

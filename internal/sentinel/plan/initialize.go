@@ -33,11 +33,11 @@ func awaitInitialMaster(d *draft, master *cluster.DB) {
 	report := d.detector.State.Report(master)
 	running := report != nil && report.Healthy
 	if !running || !detector.Converged(master) || !master.Status.Healthy {
-		code := event.WaitingForInitialMaster
 		if master.Spec.InitMode != cluster.InitNew && !d.keeperOf(master).Status.Healthy {
-			code = event.InitialKeeperUnreachable
+			waitForKeeper(d, master.Spec.KeeperUID, "its keeper is unreachable, and no other keeper can replace it")
+		} else {
+			d.wait(event.Event{Level: event.Debug, Message: "waiting for the initial master to initialize", DB: master.UID})
 		}
-		d.wait(dbEvent(code, master, ""))
 		return
 	}
 
@@ -51,10 +51,19 @@ func awaitInitialMaster(d *draft, master *cluster.DB) {
 	d.data.Cluster.Status.Phase = cluster.Normal
 }
 
+// waitForKeeper reports that the only keeper that can hold the initial master is unreachable.
+func waitForKeeper(d *draft, keeper, why string) {
+	d.wait(event.Event{Code: event.NoInitialMaster, Keeper: keeper, Why: why, Remedy: []event.Action{
+		{Do: "start that keeper"},
+		{Do: "initialize the cluster with another spec", Command: "stolonctl init", LastResort: true},
+	}})
+}
+
 func chooseInitialMaster(d *draft) {
 	if len(d.data.DBs) > 0 {
 		// There are no DBs before the initial master. An initdb could destroy their data.
-		d.wait(event.Event{Code: event.InconsistentClusterData})
+		const why = `its phase is "initializing" and it has no master, but it has dbs. Was it edited?`
+		d.wait(event.Event{Code: event.InconsistentClusterData, Why: why})
 		return
 	}
 
@@ -97,14 +106,14 @@ func chooseInitialKeeper(d *draft, mode cluster.InitMode) string {
 	if mode == cluster.InitExisting {
 		uid := d.settings.ExistingConfig.KeeperUID
 		if k := keepers[uid]; k == nil || !k.Status.Healthy {
-			d.wait(event.Event{Code: event.ExistingKeeperUnreachable, Keeper: uid})
+			waitForKeeper(d, uid, "the keeper in existingConfig is unreachable")
 			return ""
 		}
 		return uid
 	}
 
 	if len(keepers) == 0 {
-		d.wait(event.Event{Code: event.NoKeepersRegistered})
+		d.wait(event.Event{Code: event.NoInitialMaster, Why: "no keepers registered"})
 		return ""
 	}
 	var eligible []string
@@ -114,7 +123,7 @@ func chooseInitialKeeper(d *draft, mode cluster.InitMode) string {
 		}
 	}
 	if len(eligible) == 0 {
-		d.wait(event.Event{Code: event.NoEligibleInitialMaster})
+		d.wait(event.Event{Code: event.NoInitialMaster, Why: "no keeper is healthy and can be master"})
 		return ""
 	}
 	return eligible[d.in.Pick(len(eligible))]

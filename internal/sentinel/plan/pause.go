@@ -44,7 +44,7 @@ func reconcilePaused(d *draft) {
 		d.data.ResetMasterHealth()
 		d.records.Pause = nil
 		until := pause.Until.UTC().Format(time.DateTime)
-		d.emit(event.Event{Code: event.PauseExpired, Why: "it was set to end at " + until + " UTC"})
+		d.emit(event.Event{Code: event.Resumed, Why: "the pause was set to end at " + until + " UTC"})
 		return
 	}
 	if !pause.Until.IsZero() {
@@ -68,7 +68,7 @@ func reconcilePaused(d *draft) {
 	failure := masterFailure(c)
 	reportUnappliedSpec(d, c, failure)
 	if failure != "" {
-		d.wait(c.Master.Event(event.FailoverPaused,
+		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",
 			failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
 	}
 	if updateRoute(d, c) || !c.MasterServing() {

@@ -88,7 +88,8 @@ func Next(in Input, state detector.State) Decision {
 	recordDBs(d)
 
 	if overrides := d.data.Cluster.Spec.Overrides(); len(overrides) > 0 {
-		d.wait(event.Event{Code: event.InvalidSpecValues, Why: strings.Join(overrides, "; ")})
+		why := strings.Join(overrides, "; ")
+		d.wait(event.Event{Level: event.Warning, Message: "cluster spec has invalid values", Why: why})
 	}
 	reportRefusals(d)
 	if storeContradicted(d) {
@@ -100,7 +101,7 @@ func Next(in Input, state detector.State) Decision {
 	case phase == cluster.Initializing:
 		initialize(d)
 	case phase != cluster.Normal:
-		d.wait(event.Event{Code: event.UnknownPhase, Why: string(phase)})
+		d.wait(event.Event{Code: event.InconsistentClusterData, Why: "unknown cluster phase " + string(phase)})
 	case in.Pause != nil:
 		reconcilePaused(d)
 	default:
@@ -115,7 +116,8 @@ func Next(in Input, state detector.State) Decision {
 func reconcile(d *draft) {
 	removeDeadKeepers(d)
 	if d.data.Master() == nil {
-		d.wait(event.Event{Code: event.MasterNotFound, DB: d.data.Cluster.Status.Master})
+		const why = "it names a master db that it doesn't contain"
+		d.wait(event.Event{Code: event.InconsistentClusterData, DB: d.data.Cluster.Status.Master, Why: why})
 		return
 	}
 
@@ -141,7 +143,8 @@ func reconcile(d *draft) {
 	}
 
 	if d.detector.Suspected(c.Master.DB) {
-		d.wait(c.Master.Event(event.MasterSuspected, detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
+		d.wait(c.Master.Notice(event.Warning, "master suspected, but no standby can replace it",
+			detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
 	}
 	maintain(d, c)
 	clearForceFail(d, nil)

@@ -16,7 +16,10 @@ import (
 func reportRefusals(d *draft) {
 	for _, info := range liveKeepers(d) {
 		if info.Refuses != nil {
-			d.wait(event.Event{Code: event.RefusalReported, Keeper: info.UID, Why: info.Refuses.String()})
+			d.wait(event.Event{
+				Level: event.Error, Message: "keeper refuses to apply the cluster data",
+				Keeper: info.UID, Why: info.Refuses.String(),
+			})
 		}
 	}
 }

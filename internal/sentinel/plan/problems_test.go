@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -20,15 +21,17 @@ func reports(code event.Code, step func(*draft)) func(*draft) bool {
 }
 
 func TestRefusalsAndInvalidSpecsAreReported(t *testing.T) {
-	waitsFor := func(code event.Code) func(*fixture.Cluster) bool {
-		return func(f *fixture.Cluster) bool { return hasCode(next(f).Waiting, code) }
+	logs := func(message string) func(*fixture.Cluster) bool {
+		return func(f *fixture.Cluster) bool {
+			return slices.ContainsFunc(next(f).Waiting, func(e event.Event) bool { return e.Message == message })
+		}
 	}
 
-	p := fixture.Check(t, waitsFor(event.RefusalReported))
+	p := fixture.Check(t, logs("keeper refuses to apply the cluster data"))
 	p.False("no refusal")
 	p.True("refusal", func(f *fixture.Cluster) { f.A.Heartbeat.Info.Refuses = &event.Problem{Text: "no"} })
 
-	p = fixture.Check(t, waitsFor(event.InvalidSpecValues))
+	p = fixture.Check(t, logs("cluster spec has invalid values"))
 	p.False("valid spec")
 	p.True("invalid", func(f *fixture.Cluster) { f.Data.Cluster.Spec.SleepInterval = &cluster.Duration{Duration: -1} })
 }

@@ -30,11 +30,11 @@ func reinit(d *draft, c *election.Cluster) {
 		return
 	}
 	if why := reinitDelay(c, m); why != "" && (!request.Args.LastStandby || isReplaceable(c, m)) {
-		d.wait(m.Event(event.ReinitPending, why))
+		d.wait(m.Notice(event.Info, "waiting to reinitialize a standby", why))
 		return
 	}
 
-	removeDB(d, m.DB, event.ReinitStarted, "an operator asked for it")
+	removeDB(d, m.DB, event.DBRemoved, "an operator requested a reinit")
 	db := addStandby(d, request.Target.KeeperUID)
 	d.records.ForceResync[db.UID] = cluster.ForceResync{ClusterUID: d.data.Cluster.UID, DB: db.UID, Replaces: m.UID}
 	d.records.FinishOperation(request.Kind, cluster.Result{

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -28,7 +29,7 @@ func updateRoute(d *draft, c *election.Cluster) bool {
 func routeToMaster(d *draft, c *election.Cluster) bool {
 	master := c.Master
 	if !c.MasterServing() {
-		d.wait(master.Event(event.WaitingForMasterReady, ""))
+		d.wait(master.Notice(event.Info, "waiting for the master to be ready before clients are forwarded to it", ""))
 		return false
 	}
 	if !mayRouteUnfenced(d, c) && !awaitFence(d, c) {
@@ -72,7 +73,7 @@ func updateEnabledProxies(d *draft) bool {
 
 	d.data.Proxy.Spec.EnabledProxies = enabled
 	bumpRoute(d)
-	d.emit(event.Event{Code: event.EnabledProxiesChanged, Args: []any{enabled}})
+	d.emit(event.Event{Level: event.Info, Message: "enabled proxies changed", Why: fmt.Sprint(enabled)})
 	return true
 }
 

@@ -463,7 +463,7 @@ func (w *world) outputCommands() commands {
 		// problems prints the leader's problems, as "stolonctl status" would list them.
 		"problems": func(arguments) {
 			for _, e := range Next(w.input(), w.state).Waiting {
-				if e.Code.Class() == event.ClassProblem {
+				if e.Code.IsProblem() {
 					w.printf("      status: %s\n", describe(e))
 				}
 			}
@@ -477,9 +477,12 @@ func (w *world) printEvent(e event.Event) {
 	w.printf("%4ds %s\n", w.now.Sub(start)/time.Second, describe(e))
 }
 
-// summarize returns the event's code and subject.
+// summarize returns the event's code or message, and its subject.
 func summarize(e event.Event) string {
 	summary := string(e.Code)
+	if e.Code == "" {
+		summary = strconv.Quote(e.Message)
+	}
 	for _, subject := range []string{e.DB, e.Keeper, e.Proxy} {
 		if subject != "" {
 			summary += " " + subject
@@ -493,9 +496,6 @@ func describe(e event.Event) string {
 	text := summarize(e)
 	if why := event.WithRemedy(e.Why, e.Remedy); why != "" {
 		text += ": " + why
-	}
-	if e.Code == event.EnabledProxiesChanged {
-		text += fmt.Sprintf(": %v", e.Args[0])
 	}
 	return text
 }

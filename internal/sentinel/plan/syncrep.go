@@ -40,7 +40,6 @@ func updateSyncStandbys(d *draft, c *election.Cluster) {
 			Code: event.SyncStandbysChanged,
 			DB:   master.UID,
 			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(c, before), keeperUIDs(c, next)),
-			Args: []any{before, next},
 		})
 	}
 	syncrep.Apply(master, next, master.Status.SynchronousStandbys, d.settings)
@@ -64,9 +63,10 @@ func confirmSyncStandbys(d *draft, c *election.Cluster) syncrep.Confirmation {
 	}
 	if !confirmation.Complete() {
 		d.wait(event.Event{
-			Code: event.WaitingForSyncStandbys,
-			DB:   master.UID,
-			Args: []any{confirmation.Listed, confirmation.InSync},
+			Level:   event.Info,
+			Message: "waiting for new defined synchronous standbys to be in sync",
+			DB:      master.UID,
+			Why:     fmt.Sprintf("listed %v, in sync %v", confirmation.Listed, confirmation.InSync),
 		})
 	}
 	return confirmation

@@ -150,8 +150,9 @@ func awaitsFirstSyncStandby(c *election.Cluster) bool {
 // removeInvalidStandbys removes standbys whose data can't follow the master.
 func removeInvalidStandbys(d *draft, c *election.Cluster) {
 	for _, m := range c.Standbys(election.Invalid) {
-		removeDB(d, m.DB, event.DivergedDBRemoved,
-			fmt.Sprintf("system %s, timeline %d, position %s", m.DB.Status.SystemID, m.Timeline, m.Position))
+		removeDB(d, m.DB, event.DBRemoved,
+			fmt.Sprintf("its data has diverged: system %s, timeline %d, position %s",
+				m.DB.Status.SystemID, m.Timeline, m.Position))
 	}
 }
 
@@ -172,7 +173,7 @@ func removeStuckStandbys(d *draft) {
 			continue
 		}
 		if d.timer.Expired(position.Since.Add(stuckIntervals * d.settings.SleepInterval.Duration)) {
-			removeDB(d, db, event.StuckDBRemoved, "the master no longer has the WAL that it needs")
+			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
 		}
 	}
 }
@@ -187,7 +188,7 @@ func removeUnprovisionedStandbys(d *draft) {
 		needed := forced || slices.Contains(listed, uid)
 		unprovisioned := db.Spec.InitMode == cluster.InitResync && db.Status.CurrentGeneration == 0
 		if unprovisioned && !needed && d.keeperOf(db).Status.Ended == cluster.Stopped {
-			removeDB(d, db, event.StandbyRemoved, "its keeper stopped before the standby was created")
+			removeDB(d, db, event.DBRemoved, "its keeper stopped before the standby was created")
 		}
 	}
 }
@@ -229,14 +230,14 @@ func removeSurplusStandbys(d *draft, c *election.Cluster, surplus int) {
 
 	notReady := slices.Concat(unlisted(election.Failed), unlisted(election.Converging), unlisted(election.Initializing))
 	for _, m := range notReady {
-		removeDB(d, m.DB, event.StandbyRemoved, "there are enough other standbys")
+		removeDB(d, m.DB, event.DBRemoved, "there are enough other standbys")
 	}
 
 	ready := unlisted(election.Ready)
 	election.SortByProgress(ready)
 	slices.Reverse(ready)
 	for _, m := range ready[:min(surplus, len(ready))] {
-		removeDB(d, m.DB, event.StandbyRemoved, "more than maxStandbysPerSender")
+		removeDB(d, m.DB, event.DBRemoved, "more than maxStandbysPerSender")
 	}
 }
 

@@ -176,10 +176,10 @@ func (w *world) pass() (Input, Decision) {
 	changed := len(d.Events) > 0
 	waiting := map[string]bool{}
 	for _, e := range d.Waiting {
-		key := string(e.Code) + e.DB + e.Proxy
+		key := e.Text() + e.DB + e.Proxy
 		waiting[key] = true
 		changed = changed || !w.waiting[key]
-		if !w.waiting[key] && e.Code.Severity() > event.Debug {
+		if !w.waiting[key] && e.Severity() > event.Debug {
 			w.printEvent(e)
 		}
 	}

@@ -49,7 +49,7 @@ func (m *machine) considerRequest(request *cluster.Operation) *Intent {
 	switch {
 	case obstacle == nil:
 	case obstacle.Temporary && !m.phaseExpired(2*m.c.Settings.SleepInterval.Duration):
-		m.wait(event.Event{Code: event.WaitingForTarget, DB: m.c.Master.UID, Why: obstacle.Why})
+		m.wait(m.c.Master.Notice(event.Info, "waiting for the target of a switchover", obstacle.Why))
 	default:
 		m.emit(m.c.Master.Event(event.SwitchoverRefused, obstacle.Why))
 		m.fail(request.ID, obstacle.Why)
@@ -63,7 +63,7 @@ func (m *machine) considerSchedule(scheduled *cluster.ScheduledSwitchover) *Inte
 	switch {
 	case obstacle == nil:
 	case obstacle.Temporary:
-		m.wait(m.c.Master.Event(event.ScheduledSwitchoverBlocked, obstacle.Why))
+		m.wait(m.c.Master.Notice(event.Warning, "scheduled switchover can't start", obstacle.Why))
 	default:
 		m.emit(m.c.Master.Event(event.ScheduledSwitchoverDropped, obstacle.Why))
 		m.step.Records.Scheduled = nil

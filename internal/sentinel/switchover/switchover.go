@@ -192,7 +192,7 @@ func (m *machine) prepare() Action {
 	}
 
 	if !m.prepared() {
-		m.wait(event.Event{Code: event.WaitingForPreparation, DB: m.target.UID})
+		m.wait(event.Event{Level: event.Debug, Message: "waiting for the switchover to be prepared", DB: m.target.UID})
 		return Continue
 	}
 	if !c.Routed() {

@@ -49,33 +49,33 @@ proxies:
     clients: 38
     waitingClients: 0
     lastSeenSeconds: 0.9
-ifMasterDied:
+failover:
   impossible: true
-  why: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
+  reason: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
   lossBytes: 0
   synchronous: true
   text: "No keeper can take over from the master. Only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0."
 problems:
   - severity: "critical"
-    code: "writes-wait-for-a-synchronous-standby"
+    code: "writes-blocked"
     text: "writes wait for a synchronous standby: keeper1 is silent (last seen 12s ago)."
-    next:
-      - do: "start that keeper, or another one"
-      - do: "accept writes without a standby, at the risk of losing commits"
+    remedy:
+      - description: "start that keeper, or another one"
+      - description: "accept writes without a standby, at the risk of losing commits"
         command: "stolonctl update --patch '{\"minSynchronousStandbys\": 0}'"
         lastResort: true
   - severity: "warning"
-    code: "keeper-gone"
+    code: "keeper-down"
     text: "Keeper keeper1 is silent (last seen 12s ago)."
-    next:
-      - do: "see whether it is running on 10.0.0.2"
-      - do: "remove it, if it is permanently lost"
+    remedy:
+      - description: "see whether it is running on 10.0.0.2"
+      - description: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper1"
   - severity: "warning"
-    code: "keeper-gone"
+    code: "keeper-down"
     text: "Keeper keeper2 is silent (last seen 9s ago)."
-    next:
-      - do: "see whether it is running on 10.0.0.3"
-      - do: "remove it, if it is permanently lost"
+    remedy:
+      - description: "see whether it is running on 10.0.0.3"
+      - description: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper2"
 verdicts: "current"

@@ -3,9 +3,9 @@ package faults
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"stolon/internal/event"
 	"stolon/tests/sim/rng"
 	"stolon/tests/sim/world"
 )
@@ -70,7 +70,7 @@ func FinishUpgrade(w *world.World) {
 func DiscardDataAhead(w *world.World) error {
 	for _, p := range w.Processes(world.Keeper) {
 		info := w.Store.State().Keepers[p.Name]
-		isAhead := info.Refuses != nil && info.Refuses.Code == event.DataAhead
+		isAhead := info.Refuses != nil && strings.Contains(info.Refuses.Text, "is ahead of db")
 		if !isAhead || info.BootUUID != p.ID || p.Dead() {
 			continue
 		}
