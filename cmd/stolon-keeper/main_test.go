@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/flagutil/flagtest"
+	"stolon/internal/daemon/flagtest"
 	"stolon/internal/keeper"
 )
 

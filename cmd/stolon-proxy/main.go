@@ -20,9 +20,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
-	"stolon/internal/flagutil"
 	"stolon/internal/hook"
 	"stolon/internal/mono"
+	"stolon/internal/netutil"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/proxy"
 	"stolon/internal/proxy/relay"
@@ -194,7 +194,7 @@ func (o *options) checkListener(ctx context.Context) error {
 	}
 
 	if o.listenAddress != "" { // "" means all addresses
-		if err := flagutil.CheckHost("--listen-address", o.listenAddress); err != nil {
+		if err := netutil.CheckHost("--listen-address", o.listenAddress); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/flagutil/flagtest"
+	"stolon/internal/daemon/flagtest"
 )
 
 func TestFlagsMatch017(t *testing.T) { flagtest.Check(t, command(), "STPROXY") }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/flagutil/flagtest"
+	"stolon/internal/daemon/flagtest"
 )
 
 func TestFlagsMatch017(t *testing.T) { flagtest.Check(t, command(), "STSENTINEL") }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"stolon/internal/flagutil/flagtest"
+	"stolon/internal/daemon/flagtest"
 	"stolon/internal/store"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/netutil"
 )
 
 // checkAddresses validates the addresses and ports, and fills in the defaults of the advertised ones.
@@ -27,7 +27,7 @@ func (c *Config) checkAddresses(ctx context.Context, log *zap.Logger) error {
 
 	err := cmp.Or(
 		checkListenAddresses(c.ListenAddress),
-		flagutil.CheckHost("--pg-advertise-address", c.AdvertiseAddress),
+		netutil.CheckHost("--pg-advertise-address", c.AdvertiseAddress),
 		checkPort("--pg-port", c.Port),
 		checkPort("--pg-advertise-port", c.AdvertisePort),
 		c.Peer.check(),
@@ -46,7 +46,7 @@ func checkListenAddresses(list string) error {
 		if address == "*" {
 			continue
 		}
-		if err := flagutil.CheckHost("--pg-listen-address", address); err != nil {
+		if err := netutil.CheckHost("--pg-listen-address", address); err != nil {
 			return err
 		}
 	}

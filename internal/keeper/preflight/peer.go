@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/netutil"
 	"stolon/internal/peer"
 )
 
@@ -28,10 +28,10 @@ func (p *PeerConfig) check() error {
 	p.Port = cmp.Or(p.Port, strconv.Itoa(peer.DefaultPort))
 	err := cmp.Or(checkPort("--peer-port", p.Port), checkPort("--peer-advertise-port", cmp.Or(p.AdvertisePort, p.Port)))
 	if p.ListenAddress != "" && p.ListenAddress != "*" {
-		err = cmp.Or(err, flagutil.CheckHost("--peer-listen-address", p.ListenAddress))
+		err = cmp.Or(err, netutil.CheckHost("--peer-listen-address", p.ListenAddress))
 	}
 	if p.AdvertiseAddress != "" {
-		err = cmp.Or(err, flagutil.CheckHost("--peer-advertise-address", p.AdvertiseAddress))
+		err = cmp.Or(err, netutil.CheckHost("--peer-advertise-address", p.AdvertiseAddress))
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package flagutil
+package netutil
 
 import (
 	"fmt"
