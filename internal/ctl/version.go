@@ -3,7 +3,7 @@ package ctl
 import (
 	"github.com/spf13/cobra"
 
-	"stolon/internal/version"
+	"stolon/internal/flagutil"
 )
 
 func newVersionCommand(e *env) *cobra.Command {
@@ -12,7 +12,7 @@ func newVersionCommand(e *env) *cobra.Command {
 		Short:   "print the version",
 		Example: examples("stolonctl version"),
 		Run: func(*cobra.Command, []string) {
-			e.printf("stolonctl version %s\n", version.String())
+			e.printf("stolonctl version %s\n", flagutil.Version())
 		},
 	}
 }

@@ -12,8 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
-
-	"stolon/internal/version"
 )
 
 // argsKey is the context key of a command's unparsed arguments.
@@ -38,7 +36,7 @@ func Prepare(cmd *cobra.Command, prefix string, args []string, stdout, stderr io
 
 // AddVersion adds --version to a command, without cobra's shorthand -v.
 func AddVersion(cmd *cobra.Command) {
-	cmd.Version = version.String()
+	cmd.Version = Version()
 	cmd.Flags().Bool("version", false, "print the version")
 }
 
