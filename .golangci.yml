@@ -86,11 +86,11 @@ linters:
             - {pkg: database/sql, desc: only internal/postgresql and the drill run SQL}
             - {pkg: github.com/lib/pq, desc: only internal/postgresql and the drill run SQL}
         store-backends:
-          files: [$all, "!$test", "!**/tests/**", "!**/internal/store/open/**"]
+          files: [$all, "!$test", "!**/tests/**", "!**/internal/flagutil/**"]
           deny:
-            - {pkg: stolon/internal/store/kv/etcd, desc: use internal/store/open}
-            - {pkg: stolon/internal/store/kv/consul, desc: use internal/store/open}
-            - {pkg: stolon/internal/store/kv/kubernetes, desc: use internal/store/open}
+            - {pkg: stolon/internal/store/kv/etcd, desc: use internal/flagutil}
+            - {pkg: stolon/internal/store/kv/consul, desc: use internal/flagutil}
+            - {pkg: stolon/internal/store/kv/kubernetes, desc: use internal/flagutil}
         etcd:
           files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/etcd/**"]
           deny:

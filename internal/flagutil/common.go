@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/internal/store/open"
 )
 
 // Common holds the flags that every program has.
@@ -96,8 +95,8 @@ func (c *Common) Check() error {
 }
 
 // StoreConfig returns the configuration of the store backend.
-func (c *Common) StoreConfig() open.Config {
-	return open.Config{
+func (c *Common) StoreConfig() StoreConfig {
+	return StoreConfig{
 		ClusterName:   c.ClusterName,
 		Backend:       c.StoreBackend,
 		Endpoints:     c.StoreEndpoints,
@@ -121,13 +120,13 @@ func (c *Common) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreCo
 
 // OpenMeasured opens the store with the given configuration, and registers metrics of its
 // requests with r, unless that is nil.
-func (c *Common) OpenMeasured(config open.Config, r prometheus.Registerer) (*store.Client, error) {
-	b, err := open.Backend(config)
+func (c *Common) OpenMeasured(config StoreConfig, r prometheus.Registerer) (*store.Client, error) {
+	b, err := OpenBackend(config)
 	if err != nil {
 		return nil, err
 	}
 	if r != nil {
-		b = open.Instrument(b, r)
+		b = instrument(b, r)
 	}
 	return store.NewClient(b, config.Prefix(c.StorePrefix), c.ClusterName), nil
 }

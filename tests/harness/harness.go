@@ -23,8 +23,8 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/flagutil"
 	"stolon/internal/store"
-	"stolon/internal/store/open"
 	"stolon/tests/servers"
 )
 
@@ -210,7 +210,7 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 	for role, password := range map[string]string{"su": SuperuserPassword, "repl": ReplicationPassword} {
 		servers.WriteFile(t, c.passwordFile(role), password)
 	}
-	config := open.Config{
+	config := flagutil.StoreConfig{
 		Backend: c.Server.Backend, Endpoints: servers.Endpoints(c.Members), Timeout: 2 * time.Second,
 		CAFile: files.CAFile, CertFile: files.CertFile, KeyFile: files.KeyFile,
 	}
@@ -220,7 +220,7 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 		config.Kubeconfig = c.kubeconfig(nil)
 		config.ClusterName = c.Name
 	}
-	b, err := open.Backend(config)
+	b, err := flagutil.OpenBackend(config)
 	if err != nil {
 		t.Fatal(err)
 	}

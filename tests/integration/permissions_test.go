@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/consul/api"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"stolon/internal/flagutil"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -28,7 +28,7 @@ const storePage = "STOLON_TEST_STORE_PAGE"
 const testBase = "stolon/cluster/test/"
 
 // credentials are the clients' configurations for a store, by user.
-type credentials map[string]open.Config
+type credentials map[string]flagutil.StoreConfig
 
 func (c credentials) flags(user string) []string {
 	conf := c[user]
@@ -44,7 +44,7 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) kv.B
 	conf.Backend = server.Backend
 	conf.Endpoints = server.Endpoint
 	conf.Timeout = waitTimeout
-	b, err := open.Backend(conf)
+	b, err := flagutil.OpenBackend(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 			must(root.UserAdd(ctx, user, password))
 			must(root.RoleAdd(ctx, user))
 			must(root.UserGrantRole(ctx, user, user))
-			users[user] = open.Config{Username: user, Password: kv.Password{File: secretFile(t, password)}}
+			users[user] = flagutil.StoreConfig{Username: user, Password: kv.Password{File: secretFile(t, password)}}
 		}
 		permission, err := clientv3.StrToPermissionType(m[2])
 		must(permission, err)
@@ -111,7 +111,7 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		users[user] = open.Config{TokenFile: secretFile(t, token.SecretID)}
+		users[user] = flagutil.StoreConfig{TokenFile: secretFile(t, token.SecretID)}
 	}
 	return server, users
 }

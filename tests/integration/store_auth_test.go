@@ -20,10 +20,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"stolon/internal/flagutil"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/internal/store/open"
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -98,7 +98,7 @@ func writeSecret(t *testing.T, file, password string) {
 // asUser opens the store as our user.
 func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration) kv.Backend {
 	t.Helper()
-	b, err := open.Backend(open.Config{
+	b, err := flagutil.OpenBackend(flagutil.StoreConfig{
 		Backend:   "etcdv3",
 		Endpoints: endpoints,
 		Timeout:   timeout,
@@ -143,7 +143,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	}
 	defer c.Close()
 	admitUsersBy(t, c, t.Name())
-	as := open.Config{
+	as := flagutil.StoreConfig{
 		Backend:   "etcdv3",
 		Endpoints: e.Endpoint,
 		Timeout:   10 * time.Second,
@@ -152,7 +152,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 		KeyFile:   key,
 	}
 	kvtest.Run(t, func(t *testing.T) kv.Backend {
-		b, err := open.Backend(as)
+		b, err := flagutil.OpenBackend(as)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -320,18 +320,18 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 	file := secretFile(t, etcdPassword)
 	tests := []struct {
 		name string
-		conf open.Config
+		conf flagutil.StoreConfig
 		want string
 	}{
-		{"nobody", open.Config{}, "set --store-username and --store-password-file"},
+		{"nobody", flagutil.StoreConfig{}, "set --store-username and --store-password-file"},
 		{
 			"an unknown user",
-			open.Config{Username: "whoever", Password: kv.Password{File: file}},
+			flagutil.StoreConfig{Username: "whoever", Password: kv.Password{File: file}},
 			`etcd refuses user "whoever" with the password given; check --store-username and --store-password-file ` + file,
 		},
 		{
 			"a wrong password of the environment",
-			open.Config{
+			flagutil.StoreConfig{
 				Username: etcdUser,
 				Password: kv.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"},
 			},
@@ -339,7 +339,7 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 		},
 		{
 			"who may not",
-			open.Config{Username: etcdUser, Password: kv.Password{File: file}},
+			flagutil.StoreConfig{Username: etcdUser, Password: kv.Password{File: file}},
 			"the keys below --store-prefix",
 		},
 	}

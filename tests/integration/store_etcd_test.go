@@ -17,17 +17,17 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 
+	"stolon/internal/flagutil"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
 
 func openStore(t *testing.T, endpoints string, timeout time.Duration) kv.Backend {
 	t.Helper()
-	b, err := open.Backend(open.Config{Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout})
+	b, err := flagutil.OpenBackend(flagutil.StoreConfig{Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"stolon/internal/cluster"
+	"stolon/internal/flagutil"
 	"stolon/internal/store/kv"
-	"stolon/internal/store/open"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -120,14 +120,14 @@ func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := servers.StartStore(t, 1)[0]
 	relay := servers.StartRelay(t, server)
-	config := open.Config{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second}
+	config := flagutil.StoreConfig{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second}
 	if server.Backend == servers.Kubernetes {
 		server.CreateNamespace(harness.Namespace, servers.StolonRole())
 		config.ResourceKind = "configmap"
 		config.Kubeconfig = server.Kubeconfig(relay.Endpoint, harness.Namespace, servers.StolonUser)
 		config.ClusterName = "p"
 	}
-	b, err := open.Backend(config)
+	b, err := flagutil.OpenBackend(config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/store/open"
+	"stolon/internal/flagutil"
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
 
 // getOver opens the store and reads once.
-func getOver(t *testing.T, conf open.Config) error {
+func getOver(t *testing.T, conf flagutil.StoreConfig) error {
 	t.Helper()
-	b, err := open.Backend(conf)
+	b, err := flagutil.OpenBackend(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,25 +43,25 @@ func requiresCertificates(t *testing.T, server *servers.Store, ours *certs.Autho
 	otherCert, otherKey := theirs.Sign("client")
 	tests := []struct {
 		name  string
-		conf  open.Config
+		conf  flagutil.StoreConfig
 		names string // the flag at fault; "" when the read succeeds
 	}{
 		{
 			"the client's certificate and the right authority",
-			open.Config{CAFile: ours.File, CertFile: cert, KeyFile: key},
+			flagutil.StoreConfig{CAFile: ours.File, CertFile: cert, KeyFile: key},
 			"",
 		},
 		{
 			"an authority that did not sign the server's",
-			open.Config{CAFile: theirs.File, CertFile: cert, KeyFile: key},
+			flagutil.StoreConfig{CAFile: theirs.File, CertFile: cert, KeyFile: key},
 			"--store-ca-file",
 		},
-		{"the system's authorities", open.Config{CertFile: cert, KeyFile: key}, "--store-ca-file"},
-		{"any server is trusted", open.Config{SkipTLSVerify: true, CertFile: cert, KeyFile: key}, ""},
-		{"no client certificate", open.Config{CAFile: ours.File}, "--store-cert-file"},
+		{"the system's authorities", flagutil.StoreConfig{CertFile: cert, KeyFile: key}, "--store-ca-file"},
+		{"any server is trusted", flagutil.StoreConfig{SkipTLSVerify: true, CertFile: cert, KeyFile: key}, ""},
+		{"no client certificate", flagutil.StoreConfig{CAFile: ours.File}, "--store-cert-file"},
 		{
 			"a client certificate that nobody knows",
-			open.Config{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey},
+			flagutil.StoreConfig{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey},
 			"--store-cert-file",
 		},
 	}
@@ -91,7 +91,7 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 			cert, key := ours.Sign("client")
 			etcd := servers.StartEtcdTLS(t, serverCert, serverKey, ours.File)
 			otherCert, otherKey := theirs.Sign("client")
-			conf := open.Config{
+			conf := flagutil.StoreConfig{
 				Backend:   "etcdv3",
 				Endpoints: etcd.Endpoint,
 				Timeout:   5 * time.Second,
@@ -104,7 +104,7 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 				conf.CAFile, conf.CertFile, conf.KeyFile = theirs.File, cert, key
 				renewed = map[string]string{theirs.File: ours.File}
 			}
-			b, err := open.Backend(conf)
+			b, err := flagutil.OpenBackend(conf)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +184,7 @@ func renewClients(t *testing.T, server *servers.Store, old *certs.Authority, cer
 		}
 	}
 	server.Restart()
-	conf := open.Config{
+	conf := flagutil.StoreConfig{
 		Backend:   server.Backend,
 		Endpoints: server.Endpoint,
 		Timeout:   2 * time.Second,

@@ -1,5 +1,5 @@
 // Package open opens the backend that the --store-* flags select. It is the only package that imports every backend.
-package open
+package flagutil
 
 import (
 	"cmp"
@@ -16,11 +16,11 @@ import (
 	"stolon/internal/store/kv/kubernetes"
 )
 
-// DefaultTimeout is the request timeout where none is given, as in 0.17.
-const DefaultTimeout = 5 * time.Second
+// defaultStoreTimeout is the request timeout where none is given, as in 0.17.
+const defaultStoreTimeout = 5 * time.Second
 
-// Config has the values of the --store-* flags.
-type Config struct {
+// StoreConfig has the values of the --store-* flags.
+type StoreConfig struct {
 	Backend       string        // --store-backend
 	Endpoints     string        // --store-endpoints, comma separated; "" is the backend's default
 	Timeout       time.Duration // --store-timeout, of one request; 0 is DefaultTimeout
@@ -43,12 +43,12 @@ type Config struct {
 	Log          *zap.Logger
 }
 
-func (c Config) kubernetesAccess() kubernetes.Access {
+func (c StoreConfig) kubernetesAccess() kubernetes.Access {
 	return kubernetes.Access{Kubeconfig: c.Kubeconfig, Context: c.KubeContext, Namespace: c.Namespace}
 }
 
 // Check validates the combination of flags without opening anything.
-func (c Config) Check() error {
+func (c StoreConfig) Check() error {
 	switch c.Backend {
 	case "":
 		return errors.New("store backend type required (--store-backend etcdv3, consul or kubernetes)")
@@ -74,7 +74,7 @@ func (c Config) Check() error {
 	return fmt.Errorf("Unknown store backend: %q (--store-backend); use etcdv3, consul or kubernetes", c.Backend)
 }
 
-func (c Config) checkKubernetes() error {
+func (c StoreConfig) checkKubernetes() error {
 	switch {
 	case c.ResourceKind == "":
 		return errors.New("unspecified kubernetes resource kind; use --kube-resource-kind configmap")
@@ -87,16 +87,16 @@ func (c Config) checkKubernetes() error {
 	return nil
 }
 
-// Backend opens the store. It sends no request, so an unreachable store is no error. Each error names the flag at
+// OpenBackend opens the store. It sends no request, so an unreachable store is no error. Each error names the flag at
 // fault.
-func Backend(c Config) (kv.Backend, error) {
+func OpenBackend(c StoreConfig) (kv.Backend, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
 
 	var b kv.Backend
 	var err error
-	timeout := cmp.Or(c.Timeout, DefaultTimeout)
+	timeout := cmp.Or(c.Timeout, defaultStoreTimeout)
 	tls := kv.TLS{CertFile: c.CertFile, KeyFile: c.KeyFile, CAFile: c.CAFile, SkipVerify: c.SkipTLSVerify}
 	switch c.Backend {
 	case "etcdv3":
@@ -122,7 +122,7 @@ func Backend(c Config) (kv.Backend, error) {
 
 // Prefix returns the key prefix for the value of --store-prefix. Consul's keys never start with a slash, and Kubernetes
 // has namespaces instead.
-func (c Config) Prefix(prefix string) string {
+func (c StoreConfig) Prefix(prefix string) string {
 	switch c.Backend {
 	case "consul":
 		return strings.TrimLeft(prefix, "/")

@@ -1,4 +1,4 @@
-package open
+package flagutil
 
 import (
 	"context"
@@ -19,8 +19,8 @@ type instrumentedBackend struct {
 	watchRestarts prometheus.Counter
 }
 
-// Instrument returns b with metrics, which it registers with r.
-func Instrument(b kv.Backend, r prometheus.Registerer) kv.Backend {
+// instrument returns b with metrics, which it registers with r.
+func instrument(b kv.Backend, r prometheus.Registerer) kv.Backend {
 	factory := promauto.With(r)
 	m := instrumentedBackend{
 		Backend: b,

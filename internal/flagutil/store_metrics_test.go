@@ -1,4 +1,4 @@
-package open
+package flagutil
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func (r failingLease) Unwrap() kv.Lease          { return r.Lease }
 
 func TestRequestsAreMeasured(t *testing.T) {
 	r := prometheus.NewRegistry()
-	b := Instrument(failingBackend{memory.New().Client("c", nil)}, r)
+	b := instrument(failingBackend{memory.New().Client("c", nil)}, r)
 	lease, err := b.Grant(t.Context(), 1e10)
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func (w watchStub) Watch(context.Context, string) <-chan kv.Change { return w.ch
 
 func TestWatchRestartsAreCounted(t *testing.T) {
 	changes := make(chan kv.Change)
-	b := Instrument(watchStub{changes: changes}, prometheus.NewRegistry())
+	b := instrument(watchStub{changes: changes}, prometheus.NewRegistry())
 	out := b.Watch(t.Context(), "")
 	for i, ch := range []kv.Change{{Reset: true, Revision: 1}, {Revision: 2}, {Reset: true, Revision: 3}} {
 		changes <- ch
