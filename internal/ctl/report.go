@@ -15,7 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/flagutil"
-	"stolon/internal/redact"
+	"stolon/internal/log"
 	"stolon/internal/status"
 )
 
@@ -70,7 +70,7 @@ func (o *reportOptions) run(e *env, _ []string) error {
 
 // A bundle holds the files of a report. Its redactor removes from each file the secrets that it has seen so far.
 type bundle struct {
-	redactor redact.Redactor
+	redactor log.Redactor
 	files    []bundleFile
 }
 

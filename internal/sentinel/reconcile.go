@@ -10,8 +10,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/redact"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -181,7 +181,7 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 
 // logElectionInput logs, without secrets, everything on which an election was decided.
 func (s *Sentinel) logElectionInput(in plan.Input) {
-	redactor := redact.Redactor{KeepSingleWords: true}
+	redactor := log.Redactor{KeepSingleWords: true}
 	field := func(name string, value any) zap.Field {
 		return zap.Reflect(name, json.RawMessage(redactor.JSON(store.Encode(value))))
 	}

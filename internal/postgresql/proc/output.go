@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strings"
 
-	"stolon/internal/redact"
+	"stolon/internal/log"
 )
 
 const (
@@ -47,7 +47,7 @@ func (w *LineWriter) flush() {
 		return
 	}
 
-	line = new(redact.Redactor).Text(line) // a user's command may print secrets
+	line = new(log.Redactor).Text(line) // a user's command may print secrets
 	w.tail = append(w.tail, line)
 	w.tail = w.tail[max(0, len(w.tail)-tailLines):]
 	if w.OnLine != nil {

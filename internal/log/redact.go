@@ -1,6 +1,6 @@
 // Package redact removes secrets from data that people other than the cluster's operators
 // may read: bug reports, logs and the output of programs.
-package redact
+package log
 
 import (
 	"bytes"
