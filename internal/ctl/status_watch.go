@@ -10,7 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/status"
-	"stolon/internal/status/loader"
+	"stolon/internal/status/web"
 	"stolon/internal/store"
 )
 
@@ -42,7 +42,7 @@ func watchStatus(e *env, format string) error {
 		return storeDownError(err) // later outages are displayed instead
 	}
 
-	var writes loader.WriteTimer
+	var writes web.WriteTimer
 	var display statusDisplay = &streamDisplay{env: e}
 	if e.isTerminal() {
 		display = &terminalDisplay{env: e, showTransitions: format == "table"}

@@ -16,7 +16,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/status"
-	"stolon/internal/status/loader"
 	"stolon/internal/store"
 )
 
@@ -36,7 +35,7 @@ const (
 
 // Store is what the page reads. *store.Client implements it.
 type Store interface {
-	loader.Election
+	Election
 	State(ctx context.Context) (*store.State, error)
 }
 
@@ -52,7 +51,7 @@ type Page struct {
 	renderedAt time.Time
 	known      content // of the last successful read
 	knownAt    time.Time
-	writes     loader.WriteTimer
+	writes     WriteTimer
 }
 
 // New returns the page of a cluster.
@@ -179,8 +178,8 @@ func (p *Page) load(ctx context.Context) (content, error) {
 		return content{}, fmt.Errorf("the cluster data can't be read: %w; %s", err, cluster.Repair(err))
 	}
 
-	opts := loader.Options{ClusterName: p.clusterName, Now: time.Now(), SinceLastWrite: p.writes.Observe(state)}
-	snapshot, err := loader.Load(ctx, p.store, state, opts)
+	opts := LoadOptions{ClusterName: p.clusterName, Now: time.Now(), SinceLastWrite: p.writes.Observe(state)}
+	snapshot, err := Load(ctx, p.store, state, opts)
 	if err != nil {
 		return content{}, err
 	}

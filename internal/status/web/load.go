@@ -1,5 +1,5 @@
 // Package loader builds a status.Report from the store. It does the I/O that package status leaves out.
-package loader
+package web
 
 import (
 	"context"
@@ -21,8 +21,8 @@ type Election interface {
 	LeaderUID(ctx context.Context) (string, error)
 }
 
-// Options are the parts of a status.Input that don't come from the store. They are described there.
-type Options struct {
+// LoadOptions are the parts of a status.Input that don't come from the store. They are described there.
+type LoadOptions struct {
 	ClusterName    string
 	Now            time.Time
 	SinceLastWrite time.Duration
@@ -56,7 +56,7 @@ type Snapshot struct {
 //
 // It fails with state.DataErr, with ErrNoCluster, if the cluster data is invalid as a whole, or if the
 // store doesn't answer. The Snapshot then has only its State.
-func Load(ctx context.Context, election Election, state *store.State, opts Options) (Snapshot, error) {
+func Load(ctx context.Context, election Election, state *store.State, opts LoadOptions) (Snapshot, error) {
 	s := Snapshot{State: state}
 	switch {
 	case state.DataErr != nil:
