@@ -86,11 +86,11 @@ linters:
             - {pkg: database/sql, desc: only internal/postgresql and the drill run SQL}
             - {pkg: github.com/lib/pq, desc: only internal/postgresql and the drill run SQL}
         store-backends:
-          files: [$all, "!$test", "!**/tests/**", "!**/internal/flagutil/**"]
+          files: [$all, "!$test", "!**/tests/**", "!**/internal/daemon/**"]
           deny:
-            - {pkg: stolon/internal/store/kv/etcd, desc: use internal/flagutil}
-            - {pkg: stolon/internal/store/kv/consul, desc: use internal/flagutil}
-            - {pkg: stolon/internal/store/kv/kubernetes, desc: use internal/flagutil}
+            - {pkg: stolon/internal/store/kv/etcd, desc: use internal/daemon}
+            - {pkg: stolon/internal/store/kv/consul, desc: use internal/daemon}
+            - {pkg: stolon/internal/store/kv/kubernetes, desc: use internal/daemon}
         etcd:
           files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/etcd/**"]
           deny:
@@ -109,7 +109,6 @@ linters:
             - "!$test"
             - "!**/internal/ctl/**"
             - "!**/internal/daemon/**"
-            - "!**/internal/flagutil/**"
           deny:
             - {pkg: github.com/spf13, desc: take an Options struct instead of flags}
 

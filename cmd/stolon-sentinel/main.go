@@ -21,7 +21,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/sentinel"
-	"stolon/internal/status/web"
+	"stolon/internal/status/live"
 )
 
 func main() {
@@ -79,7 +79,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		if o.statusPage {
-			page, err := web.New(s.Store, o.ClusterName, o.StoreTimeout)
+			page, err := live.New(s.Store, o.ClusterName, o.StoreTimeout)
 			if err != nil {
 				return fmt.Errorf("cannot create the status page: %w", err)
 			}

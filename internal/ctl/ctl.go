@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 )
 
 // envPrefix is the prefix of the environment variables that set flags.
@@ -32,8 +32,8 @@ func Run(args []string, sys System) int {
 	e := &env{System: sys}
 
 	root := newRootCommand(e)
-	flagutil.Prepare(root, envPrefix, args, e.Stdout, e.Stderr)
-	err := flagutil.FromEnv(root.PersistentFlags(), envPrefix, e.Getenv)
+	daemon.PrepareCommand(root, envPrefix, args, e.Stdout, e.Stderr)
+	err := daemon.FlagsFromEnv(root.PersistentFlags(), envPrefix, e.Getenv)
 	if err == nil {
 		err = root.Execute()
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/status"
 	"stolon/internal/store"
 )
@@ -19,7 +19,7 @@ import (
 // env is what all commands share during one run of stolonctl.
 type env struct {
 	System
-	flags flagutil.Common
+	flags daemon.CommonFlags
 	store *store.Client // set by withStore
 }
 

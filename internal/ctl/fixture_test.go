@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -89,7 +89,7 @@ func (f *fixture) system(stdin io.Reader, stdout, stderr io.Writer) System {
 		User:     func() string { return "ann@db1" },
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		NewUID:   func() string { return "0badcafe" },
-		OpenStore: func(c *flagutil.Common) (*store.Client, error) {
+		OpenStore: func(c *daemon.CommonFlags) (*store.Client, error) {
 			if f.openErr != nil {
 				return nil, f.openErr
 			}

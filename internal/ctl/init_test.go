@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/cluster/clustertest"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -152,7 +152,7 @@ func (f *fixture) runRecorded(stdin, args string, dropResponses bool) (r result,
 	var out, stderr bytes.Buffer
 	w := f.system(strings.NewReader(stdin), &out, &stderr)
 	open := w.OpenStore
-	w.OpenStore = func(c *flagutil.Common) (*store.Client, error) {
+	w.OpenStore = func(c *daemon.CommonFlags) (*store.Client, error) {
 		st, err := open(c)
 		sent = &recorder{Backend: st.Raw().Backend, dropsResponses: dropResponses}
 		return st.With(sent), err

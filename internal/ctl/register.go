@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
-	"stolon/internal/flagutil"
 	"stolon/internal/register"
 )
 
@@ -31,13 +30,13 @@ func newRegisterCommand(e *env) *cobra.Command {
 		Short:   "register the healthy instances as services in Consul, and keep that up to date",
 		Example: examples("stolonctl register --register-backend consul --register-endpoints http://127.0.0.1:8500"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			flags := daemon.Flags{Common: e.flags, Debug: o.debug}
+			flags := daemon.Flags{CommonFlags: e.flags, Debug: o.debug}
 			return flags.Main(cmd, "register", func(ctx context.Context, d *daemon.Daemon) error {
 				return o.run(ctx, e, d)
 			})
 		},
 	}
-	flagutil.AddVersion(cmd)
+	daemon.AddVersion(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.backend, "register-backend", "consul", "where to register: consul")
 	flags.StringVar(&o.agent.Endpoint, "register-endpoints", "http://127.0.0.1:8500",

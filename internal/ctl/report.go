@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/log"
 	"stolon/internal/status"
 )
@@ -94,7 +94,7 @@ func collectBundle(e *env) (*bundle, error) {
 	b := &bundle{}
 	b.addStore(e.store.Dump(st)) // first, so that the redactor knows all secrets
 	b.addText("history.txt", status.RenderHistory(st.History(), 0, time.UTC, status.Style{Width: bundleWidth}), nil)
-	b.add("stolonctl.version", flagutil.Version()+"\n", nil)
+	b.add("stolonctl.version", daemon.Version()+"\n", nil)
 	b.addDiagnosis(e)
 	return b, nil
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/status"
-	"stolon/internal/status/web"
+	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
 
@@ -16,7 +16,7 @@ import (
 const writePollInterval = 250 * time.Millisecond
 
 // A snapshot is the state of the cluster at one revision, with its status. After an error it has at most the State.
-type snapshot struct{ web.Snapshot }
+type snapshot struct{ live.Snapshot }
 
 // keeper returns the status of a keeper, or nil if it doesn't exist.
 func (s snapshot) keeper(uid string) *status.Keeper {
@@ -41,7 +41,7 @@ func (e *env) loadSnapshot() (snapshot, error) {
 // ahead or the store accepts no writes. To distinguish these, it reads again until a process has written or should
 // have.
 func (e *env) loadVerifiedSnapshot() (snapshot, error) {
-	var writes web.WriteTimer
+	var writes live.WriteTimer
 	for first := true; ; first = false {
 		st, err := e.readState()
 		if err != nil {
@@ -70,10 +70,10 @@ func storeDownError(err error) error {
 
 // snapshotOf computes the status of a state. sinceLastWrite is as in status.Input.
 func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (snapshot, error) {
-	opts := web.LoadOptions{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
+	opts := live.LoadOptions{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
-	loaded, err := web.Load(ctx, e.store, st, opts)
+	loaded, err := live.Load(ctx, e.store, st, opts)
 	s := snapshot{loaded}
 	switch {
 	case err == nil:

@@ -10,7 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/status"
-	"stolon/internal/status/web"
+	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
 
@@ -42,7 +42,7 @@ func watchStatus(e *env, format string) error {
 		return storeDownError(err) // later outages are displayed instead
 	}
 
-	var writes web.WriteTimer
+	var writes live.WriteTimer
 	var display statusDisplay = &streamDisplay{env: e}
 	if e.isTerminal() {
 		display = &terminalDisplay{env: e, showTransitions: format == "table"}

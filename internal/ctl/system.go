@@ -12,7 +12,6 @@ import (
 	"golang.org/x/term"
 
 	"stolon/internal/daemon"
-	"stolon/internal/flagutil"
 	"stolon/internal/store"
 )
 
@@ -29,7 +28,7 @@ type System struct {
 	User      func() string
 	Now       func() time.Time
 	NewUID    func() string
-	OpenStore func(*flagutil.Common) (*store.Client, error)
+	OpenStore func(*daemon.CommonFlags) (*store.Client, error)
 	// Signals returns a context that SIGINT and SIGTERM cancel. Outside of Signals and stop, they end the process.
 	Signals func() (ctx context.Context, stop func())
 }
@@ -49,7 +48,7 @@ func HostSystem() System {
 		User:      userAndHost,
 		Now:       time.Now,
 		NewUID:    daemon.NewUID,
-		OpenStore: (*flagutil.Common).Open,
+		OpenStore: (*daemon.CommonFlags).Open,
 		Signals:   func() (context.Context, func()) { return daemon.Context(func() { os.Exit(1) }) },
 	}
 }

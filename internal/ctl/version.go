@@ -3,7 +3,7 @@ package ctl
 import (
 	"github.com/spf13/cobra"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 )
 
 func newVersionCommand(e *env) *cobra.Command {
@@ -12,7 +12,7 @@ func newVersionCommand(e *env) *cobra.Command {
 		Short:   "print the version",
 		Example: examples("stolonctl version"),
 		Run: func(*cobra.Command, []string) {
-			e.printf("stolonctl version %s\n", flagutil.Version())
+			e.printf("stolonctl version %s\n", daemon.Version())
 		},
 	}
 }

@@ -4,7 +4,8 @@
 // handling, after which the command validates its own flags. Daemon.Run opens the store and the
 // HTTP port, and runs the main loop.
 //
-// "stolonctl register" uses this package too, so it must not depend on Linux. What does is in pid1.
+// stolonctl shares the flags that identify a cluster and open its store (CommonFlags), so this package must not depend
+// on Linux. What does is in pid1. It is the only package that imports every backend of the store.
 package daemon
 
 import (
@@ -18,7 +19,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"stolon/internal/flagutil"
 	"stolon/internal/health"
 	"stolon/internal/store"
 )
@@ -65,7 +65,7 @@ func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Cont
 		flags:     f,
 		notifier:  systemdFromEnv(),
 	}
-	flagutil.WarnAboutPositionalArgs(d.Log, cmd)
+	warnAboutPositionalArgs(d.Log, cmd)
 
 	restoreSIGHUP := handleSIGHUP(func() {
 		d.Log.Info("SIGHUP ignored: passwords and certificates are reloaded automatically, other settings need a restart")

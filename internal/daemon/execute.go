@@ -7,8 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-
-	"stolon/internal/flagutil"
 )
 
 // Execute runs a daemon's root command with flags from the environment and from args, and returns
@@ -17,13 +15,13 @@ func Execute(
 	cmd *cobra.Command, envPrefix string, args []string, getenv func(string) string, stdout, stderr io.Writer,
 ) int {
 	cmd.Args = cobra.ArbitraryArgs // ignored with a warning; 0.17 ignores them too
-	flagutil.Prepare(cmd, envPrefix, args, stdout, stderr)
+	PrepareCommand(cmd, envPrefix, args, stdout, stderr)
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		fmt.Fprintf(stderr, "Error: %v\n%s\n", err, c.UsageString())
 		return err
 	})
 
-	err := flagutil.FromEnv(cmd.PersistentFlags(), envPrefix, getenv)
+	err := FlagsFromEnv(cmd.PersistentFlags(), envPrefix, getenv)
 	if err == nil {
 		err = cmd.Execute()
 	}

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/term"
 
-	"stolon/internal/flagutil"
 	"stolon/internal/log"
 )
 
@@ -19,7 +18,7 @@ const logFormatFlag = "log-format"
 
 // Flags holds the flags that every daemon has.
 type Flags struct {
-	flagutil.Common
+	CommonFlags
 	// Debug overrides the log level.
 	Debug bool
 
@@ -29,9 +28,9 @@ type Flags struct {
 	healthCheck   healthCheck
 }
 
-// Add adds the flags, including those of flagutil.Common.
+// Add adds the flags, including the CommonFlags.
 func (f *Flags) Add(fs *pflag.FlagSet) {
-	f.Common.Add(fs)
+	f.CommonFlags.Add(fs)
 	fs.BoolVar(&f.logColor, "log-color", false, "colour the log levels (default: only on a terminal)")
 	fs.StringVar(&f.logFormat, logFormatFlag, "text", "text, or json for one object per line")
 	fs.BoolVar(&f.Debug, "debug", false, "the same as --log-level=debug")

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stolon/internal/flagutil"
 	"stolon/internal/health"
 )
 
@@ -20,9 +19,9 @@ const (
 )
 
 func (h *healthCheck) addFlag(fs *pflag.FlagSet) {
-	fs.Var(h, flagutil.HealthCheckFlag, "instead of starting, check the liveness of the daemon at "+
+	fs.Var(h, healthCheckFlag, "instead of starting, check the liveness of the daemon at "+
 		"--metrics-listen-address, or with --healthcheck=ready its readiness; exit status 0 means healthy")
-	fs.Lookup(flagutil.HealthCheckFlag).NoOptDefVal = string(checkAlive)
+	fs.Lookup(healthCheckFlag).NoOptDefVal = string(checkAlive)
 }
 
 // String, Set and Type implement pflag.Value.

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
 )
 
 // NewUID returns a random identifier of 8 hexadecimal digits.
@@ -26,7 +25,7 @@ func NewBootUUID() string { return uuid.NewString() }
 // Program returns the description of this process that a daemon publishes in the store.
 func Program() cluster.Program {
 	return cluster.Program{
-		Version: flagutil.Version(),
+		Version: Version(),
 		Machine: machine(),
 		Host:    Host(),
 	}

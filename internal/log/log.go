@@ -1,5 +1,5 @@
-// Package log creates the daemons' loggers, in 0.17's format or as JSON, and limits how often
-// a persistent condition is logged (Throttle, Condition, Transitions).
+// Package log creates the daemons' loggers, in 0.17's format or as JSON, and limits how often a persistent condition
+// is logged (Throttle, Condition, Transitions). A Redactor removes secrets from logs and bug reports.
 package log
 
 import (

@@ -1,5 +1,3 @@
-// Package redact removes secrets from data that people other than the cluster's operators
-// may read: bug reports, logs and the output of programs.
 package log
 
 import (

@@ -4,9 +4,8 @@
 // machines, are only displayed.
 //
 // Start with Build, which returns the Report of "stolonctl status". Examine adds the checks of
-// "stolonctl doctor". Both describe what they find as an event.Problem. Package loader reads the input.
+// "stolonctl doctor". Both describe what they find as an event.Problem. Package live reads the input.
 // The Render functions format the results for terminals, and escape control sequences in text from the store.
-// Package web serves them to browsers.
 package status
 
 import (

@@ -23,7 +23,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/tests/servers"
 )
@@ -210,7 +210,7 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 	for role, password := range map[string]string{"su": SuperuserPassword, "repl": ReplicationPassword} {
 		servers.WriteFile(t, c.passwordFile(role), password)
 	}
-	config := flagutil.StoreConfig{
+	config := daemon.StoreConfig{
 		Backend: c.Server.Backend, Endpoints: servers.Endpoints(c.Members), Timeout: 2 * time.Second,
 		CAFile: files.CAFile, CertFile: files.CertFile, KeyFile: files.KeyFile,
 	}
@@ -220,7 +220,7 @@ func newOn(t testing.TB, members []*servers.Store, files *TLS) *Cluster {
 		config.Kubeconfig = c.kubeconfig(nil)
 		config.ClusterName = c.Name
 	}
-	b, err := flagutil.OpenBackend(config)
+	b, err := daemon.OpenBackend(config)
 	if err != nil {
 		t.Fatal(err)
 	}

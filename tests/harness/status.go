@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/mono"
 	"stolon/internal/status"
-	"stolon/internal/status/web"
+	"stolon/internal/status/live"
 )
 
 const (
@@ -72,7 +72,7 @@ func (c *Cluster) isShownHealthy(ctx context.Context) bool {
 	defer cancel()
 
 	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
-	opts := web.LoadOptions{Now: time.Now(), SinceLastWrite: MaxUnreportedOutage}
-	snapshot, err := web.Load(ctx, c.Store, state, opts)
+	opts := live.LoadOptions{Now: time.Now(), SinceLastWrite: MaxUnreportedOutage}
+	snapshot, err := live.Load(ctx, c.Store, state, opts)
 	return err == nil && snapshot.Report.Condition == status.Healthy
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -48,7 +48,7 @@ func TestEtcdReportsMembers(t *testing.T) {
 
 func TestConsulReportsMembers(t *testing.T) {
 	t.Parallel()
-	members := examine(t, closing(t, openConsul(t, flagutil.StoreConfig{Endpoints: servers.StartConsul(t, nil).Endpoint})))
+	members := examine(t, closing(t, openConsul(t, daemon.StoreConfig{Endpoints: servers.StartConsul(t, nil).Endpoint})))
 	if len(members) != 1 || members[0].Error != "" || members[0].Version == "" {
 		t.Errorf("members are %+v", members)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/consul/api"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/tests/harness"
@@ -28,7 +28,7 @@ const storePage = "STOLON_TEST_STORE_PAGE"
 const testBase = "stolon/cluster/test/"
 
 // credentials are the clients' configurations for a store, by user.
-type credentials map[string]flagutil.StoreConfig
+type credentials map[string]daemon.StoreConfig
 
 func (c credentials) flags(user string) []string {
 	conf := c[user]
@@ -44,7 +44,7 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) kv.B
 	conf.Backend = server.Backend
 	conf.Endpoints = server.Endpoint
 	conf.Timeout = waitTimeout
-	b, err := flagutil.OpenBackend(conf)
+	b, err := daemon.OpenBackend(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 			must(root.UserAdd(ctx, user, password))
 			must(root.RoleAdd(ctx, user))
 			must(root.UserGrantRole(ctx, user, user))
-			users[user] = flagutil.StoreConfig{Username: user, Password: kv.Password{File: secretFile(t, password)}}
+			users[user] = daemon.StoreConfig{Username: user, Password: kv.Password{File: secretFile(t, password)}}
 		}
 		permission, err := clientv3.StrToPermissionType(m[2])
 		must(permission, err)
@@ -111,7 +111,7 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		users[user] = flagutil.StoreConfig{TokenFile: secretFile(t, token.SecretID)}
+		users[user] = daemon.StoreConfig{TokenFile: secretFile(t, token.SecretID)}
 	}
 	return server, users
 }

@@ -20,7 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
@@ -98,7 +98,7 @@ func writeSecret(t *testing.T, file, password string) {
 // asUser opens the store as our user.
 func asUser(t *testing.T, endpoints, passwordFile string, timeout time.Duration) kv.Backend {
 	t.Helper()
-	b, err := flagutil.OpenBackend(flagutil.StoreConfig{
+	b, err := daemon.OpenBackend(daemon.StoreConfig{
 		Backend:   "etcdv3",
 		Endpoints: endpoints,
 		Timeout:   timeout,
@@ -143,7 +143,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 	}
 	defer c.Close()
 	admitUsersBy(t, c, t.Name())
-	as := flagutil.StoreConfig{
+	as := daemon.StoreConfig{
 		Backend:   "etcdv3",
 		Endpoints: e.Endpoint,
 		Timeout:   10 * time.Second,
@@ -152,7 +152,7 @@ func TestEtcdConformanceByCertificate(t *testing.T) {
 		KeyFile:   key,
 	}
 	kvtest.Run(t, func(t *testing.T) kv.Backend {
-		b, err := flagutil.OpenBackend(as)
+		b, err := daemon.OpenBackend(as)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -320,18 +320,18 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 	file := secretFile(t, etcdPassword)
 	tests := []struct {
 		name string
-		conf flagutil.StoreConfig
+		conf daemon.StoreConfig
 		want string
 	}{
-		{"nobody", flagutil.StoreConfig{}, "set --store-username and --store-password-file"},
+		{"nobody", daemon.StoreConfig{}, "set --store-username and --store-password-file"},
 		{
 			"an unknown user",
-			flagutil.StoreConfig{Username: "whoever", Password: kv.Password{File: file}},
+			daemon.StoreConfig{Username: "whoever", Password: kv.Password{File: file}},
 			`etcd refuses user "whoever" with the password given; check --store-username and --store-password-file ` + file,
 		},
 		{
 			"a wrong password of the environment",
-			flagutil.StoreConfig{
+			daemon.StoreConfig{
 				Username: etcdUser,
 				Password: kv.Password{Value: "wrong: secret", Variable: "STX_STORE_PASSWORD"},
 			},
@@ -339,7 +339,7 @@ func TestEtcdRejectsInvalidCredentials(t *testing.T) {
 		},
 		{
 			"who may not",
-			flagutil.StoreConfig{Username: etcdUser, Password: kv.Password{File: file}},
+			daemon.StoreConfig{Username: etcdUser, Password: kv.Password{File: file}},
 			"the keys below --store-prefix",
 		},
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
@@ -26,10 +26,10 @@ import (
 // shortSessions lowers Consul's minimum session TTL from 10 s. A session expires after twice its TTL.
 var shortSessions = map[string]any{"session_ttl_min": "1s"}
 
-func openConsul(t *testing.T, conf flagutil.StoreConfig) kv.Backend {
+func openConsul(t *testing.T, conf daemon.StoreConfig) kv.Backend {
 	t.Helper()
 	conf.Backend, conf.Timeout = "consul", 10*time.Second
-	b, err := flagutil.OpenBackend(conf)
+	b, err := daemon.OpenBackend(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,14 +40,14 @@ func TestConsulConformance(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, shortSessions)
 	kvtest.Run(t, func(t *testing.T) kv.Backend {
-		return within{openConsul(t, flagutil.StoreConfig{Endpoints: consul.Endpoint}), t.Name() + ": "}
+		return within{openConsul(t, daemon.StoreConfig{Endpoints: consul.Endpoint}), t.Name() + ": "}
 	})
 }
 
 func TestConsulLostResponseIsNoConflict(t *testing.T) {
 	t.Parallel()
 	relay := servers.StartRelay(t, servers.StartConsul(t, shortSessions))
-	lostResponseIsNoConflict(t, relay, openConsul(t, flagutil.StoreConfig{Endpoints: relay.Endpoint}))
+	lostResponseIsNoConflict(t, relay, openConsul(t, daemon.StoreConfig{Endpoints: relay.Endpoint}))
 }
 
 // rawConsul returns a plain client of Consul's library.
@@ -77,7 +77,7 @@ func TestConsulElectionInteroperatesWithLock(t *testing.T) {
 	t.Parallel()
 	const key = "c/sentinel-leader"
 	consul := servers.StartConsul(t, nil)
-	b := closing(t, openConsul(t, flagutil.StoreConfig{Endpoints: consul.Endpoint}))
+	b := closing(t, openConsul(t, daemon.StoreConfig{Endpoints: consul.Endpoint}))
 	theirs, err := rawConsul(t, consul, "").LockOpts(&api.LockOptions{
 		Key: key, Value: []byte("old"), SessionTTL: "10s", LockDelay: time.Millisecond, LockWaitTime: 15 * time.Second,
 	})
@@ -135,7 +135,7 @@ func TestConsulElectionInteroperatesWithLock(t *testing.T) {
 func TestConsulKeysOf017(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, shortSessions)
-	b, raw := closing(t, openConsul(t, flagutil.StoreConfig{Endpoints: consul.Endpoint})), rawConsul(t, consul, "")
+	b, raw := closing(t, openConsul(t, daemon.StoreConfig{Endpoints: consul.Endpoint})), rawConsul(t, consul, "")
 	write017 := func(value string) {
 		t.Helper()
 		pair, _, err := raw.KV().Get("c/keepers/info/k", nil)
@@ -221,7 +221,7 @@ func TestConsulKeysOf017(t *testing.T) {
 func TestConsulWatchSurvives(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, nil)
-	b := closing(t, openConsul(t, flagutil.StoreConfig{Endpoints: consul.Endpoint}))
+	b := closing(t, openConsul(t, daemon.StoreConfig{Endpoints: consul.Endpoint}))
 	var m kv.Mirror
 	w := b.Watch(t.Context(), "p/")
 	mustPut(t, b, "p/a", "1")
@@ -252,7 +252,7 @@ func TestConsulNoCallHangs(t *testing.T) {
 	consul := servers.StartConsul(t, nil)
 	nobody := fmt.Sprintf("http://127.0.0.1:%d", servers.Port(t))
 	backend := func(endpoint string) kv.Backend {
-		b, err := flagutil.OpenBackend(flagutil.StoreConfig{Backend: "consul", Endpoints: endpoint, Timeout: time.Second})
+		b, err := daemon.OpenBackend(daemon.StoreConfig{Backend: "consul", Endpoints: endpoint, Timeout: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +294,7 @@ func TestConsulWithACLToken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, conf := range map[string]flagutil.StoreConfig{"none": {}, "a wrong one": {TokenFile: file}} {
+	for name, conf := range map[string]daemon.StoreConfig{"none": {}, "a wrong one": {TokenFile: file}} {
 		write("dead0000-1111-4222-8333-444455556666")
 		conf.Endpoints = consul.Endpoint
 		b := closing(t, openConsul(t, conf))
@@ -327,7 +327,7 @@ func TestConsulWithACLToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := closing(t, openConsul(t, flagutil.StoreConfig{Endpoints: consul.Endpoint, TokenFile: file}))
+	b := closing(t, openConsul(t, daemon.StoreConfig{Endpoints: consul.Endpoint, TokenFile: file}))
 	write(token.SecretID) // a renewed token is used without a restart
 	l, err := b.Grant(t.Context(), 20*time.Second)
 	if err != nil {

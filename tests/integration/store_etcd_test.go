@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
@@ -27,7 +27,7 @@ import (
 
 func openStore(t *testing.T, endpoints string, timeout time.Duration) kv.Backend {
 	t.Helper()
-	b, err := flagutil.OpenBackend(flagutil.StoreConfig{Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout})
+	b, err := daemon.OpenBackend(daemon.StoreConfig{Backend: "etcdv3", Endpoints: endpoints, Timeout: timeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"stolon/internal/cluster"
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/internal/store/kv"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -120,14 +120,14 @@ func TestDeadStoreConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := servers.StartStore(t, 1)[0]
 	relay := servers.StartRelay(t, server)
-	config := flagutil.StoreConfig{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second}
+	config := daemon.StoreConfig{Backend: server.Backend, Endpoints: relay.Endpoint, Timeout: 4 * time.Second}
 	if server.Backend == servers.Kubernetes {
 		server.CreateNamespace(harness.Namespace, servers.StolonRole())
 		config.ResourceKind = "configmap"
 		config.Kubeconfig = server.Kubeconfig(relay.Endpoint, harness.Namespace, servers.StolonUser)
 		config.ClusterName = "p"
 	}
-	b, err := flagutil.OpenBackend(config)
+	b, err := daemon.OpenBackend(config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
 
 // getOver opens the store and reads once.
-func getOver(t *testing.T, conf flagutil.StoreConfig) error {
+func getOver(t *testing.T, conf daemon.StoreConfig) error {
 	t.Helper()
-	b, err := flagutil.OpenBackend(conf)
+	b, err := daemon.OpenBackend(conf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,25 +43,25 @@ func requiresCertificates(t *testing.T, server *servers.Store, ours *certs.Autho
 	otherCert, otherKey := theirs.Sign("client")
 	tests := []struct {
 		name  string
-		conf  flagutil.StoreConfig
+		conf  daemon.StoreConfig
 		names string // the flag at fault; "" when the read succeeds
 	}{
 		{
 			"the client's certificate and the right authority",
-			flagutil.StoreConfig{CAFile: ours.File, CertFile: cert, KeyFile: key},
+			daemon.StoreConfig{CAFile: ours.File, CertFile: cert, KeyFile: key},
 			"",
 		},
 		{
 			"an authority that did not sign the server's",
-			flagutil.StoreConfig{CAFile: theirs.File, CertFile: cert, KeyFile: key},
+			daemon.StoreConfig{CAFile: theirs.File, CertFile: cert, KeyFile: key},
 			"--store-ca-file",
 		},
-		{"the system's authorities", flagutil.StoreConfig{CertFile: cert, KeyFile: key}, "--store-ca-file"},
-		{"any server is trusted", flagutil.StoreConfig{SkipTLSVerify: true, CertFile: cert, KeyFile: key}, ""},
-		{"no client certificate", flagutil.StoreConfig{CAFile: ours.File}, "--store-cert-file"},
+		{"the system's authorities", daemon.StoreConfig{CertFile: cert, KeyFile: key}, "--store-ca-file"},
+		{"any server is trusted", daemon.StoreConfig{SkipTLSVerify: true, CertFile: cert, KeyFile: key}, ""},
+		{"no client certificate", daemon.StoreConfig{CAFile: ours.File}, "--store-cert-file"},
 		{
 			"a client certificate that nobody knows",
-			flagutil.StoreConfig{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey},
+			daemon.StoreConfig{CAFile: ours.File, CertFile: otherCert, KeyFile: otherKey},
 			"--store-cert-file",
 		},
 	}
@@ -91,7 +91,7 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 			cert, key := ours.Sign("client")
 			etcd := servers.StartEtcdTLS(t, serverCert, serverKey, ours.File)
 			otherCert, otherKey := theirs.Sign("client")
-			conf := flagutil.StoreConfig{
+			conf := daemon.StoreConfig{
 				Backend:   "etcdv3",
 				Endpoints: etcd.Endpoint,
 				Timeout:   5 * time.Second,
@@ -104,7 +104,7 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 				conf.CAFile, conf.CertFile, conf.KeyFile = theirs.File, cert, key
 				renewed = map[string]string{theirs.File: ours.File}
 			}
-			b, err := flagutil.OpenBackend(conf)
+			b, err := daemon.OpenBackend(conf)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +184,7 @@ func renewClients(t *testing.T, server *servers.Store, old *certs.Authority, cer
 		}
 	}
 	server.Restart()
-	conf := flagutil.StoreConfig{
+	conf := daemon.StoreConfig{
 		Backend:   server.Backend,
 		Endpoints: server.Endpoint,
 		Timeout:   2 * time.Second,

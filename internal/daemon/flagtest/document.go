@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"stolon/internal/daemon"
 	"stolon/internal/doctest"
-	"stolon/internal/flagutil"
 )
 
 // page is the command reference, relative to the package under test. The manual pages are made from its generated
@@ -23,7 +23,7 @@ var update = stdflag.Bool("update", false, "rewrite the generated sections of do
 func document(t *testing.T, root *cobra.Command) {
 	t.Helper()
 	common := pflag.NewFlagSet("common", pflag.ContinueOnError)
-	new(flagutil.Common).Add(common)
+	new(daemon.CommonFlags).Add(common)
 	doctest.Section(t, page, "common", flagList(common, nil), *update)
 
 	section := fmt.Sprintf("%s - %s\n\n%s", root.Name(), root.Short, flagList(root.LocalFlags(), common))

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stolon/internal/flagutil"
+	"stolon/internal/daemon"
 )
 
 //go:embed cli.json
@@ -32,7 +32,7 @@ func Check(t *testing.T, root *cobra.Command, prefix string) {
 	if err := json.Unmarshal(list, &flags); err != nil {
 		t.Fatal(err)
 	}
-	flagutil.Prepare(root, prefix, nil, io.Discard, io.Discard)
+	daemon.PrepareCommand(root, prefix, nil, io.Discard, io.Discard)
 	seen := 0
 	for _, want := range flags {
 		if want.Binary != root.Name() || want.Command == "help" { // cobra's own
@@ -58,7 +58,7 @@ func Check(t *testing.T, root *cobra.Command, prefix string) {
 		checkFlag(t, where, got, want)
 		env := ""
 		if got == persistent {
-			env = flagutil.EnvName(prefix, want.Flag)
+			env = daemon.EnvName(prefix, want.Flag)
 		}
 		if (want.Env == nil) != (env == "") || (want.Env != nil && *want.Env != env) {
 			t.Errorf("%s: environment variable %q, want %v", where, env, want.Env)

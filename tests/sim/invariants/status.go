@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/status"
-	"stolon/internal/status/web"
+	"stolon/internal/status/live"
 	"stolon/tests/sim/world"
 )
 
@@ -49,8 +49,8 @@ func (c *Checker) outage() time.Duration {
 // isShownHealthy reports whether "stolonctl status" would say that clients can write, and that nothing is wrong.
 func (c *Checker) isShownHealthy() bool {
 	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
-	opts := web.LoadOptions{Now: time.Now(), SinceLastWrite: maxUnreportedOutage}
-	snapshot, err := web.Load(c.w.Context(), knownLeader(c.w.Store.Leader()), c.w.Store.State(), opts)
+	opts := live.LoadOptions{Now: time.Now(), SinceLastWrite: maxUnreportedOutage}
+	snapshot, err := live.Load(c.w.Context(), knownLeader(c.w.Store.Leader()), c.w.Store.State(), opts)
 	return err == nil && snapshot.Report.Condition == status.Healthy && !snapshot.Report.StandbyCluster
 }
 

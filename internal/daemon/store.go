@@ -1,5 +1,4 @@
-// Package open opens the backend that the --store-* flags select. It is the only package that imports every backend.
-package flagutil
+package daemon
 
 import (
 	"cmp"

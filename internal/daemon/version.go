@@ -1,5 +1,4 @@
-// Package version reports the version of the running program.
-package flagutil
+package daemon
 
 import "runtime/debug"
 

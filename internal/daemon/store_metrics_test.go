@@ -1,4 +1,4 @@
-package flagutil
+package daemon
 
 import (
 	"context"

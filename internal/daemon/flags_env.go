@@ -1,4 +1,4 @@
-package flagutil
+package daemon
 
 import (
 	"fmt"
@@ -7,22 +7,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// HealthCheckFlag is the name of the daemons' flag that queries a running daemon instead of starting one.
-const HealthCheckFlag = "healthcheck"
+// healthCheckFlag is the name of the daemons' flag that queries a running daemon instead of starting one.
+const healthCheckFlag = "healthcheck"
 
 // sharedPrefix is the prefix of the environment variables that all programs read.
 const sharedPrefix = "STOLON"
 
 // InEnv reports whether the flag can be set in the environment. Flags that replace the
 // program's normal work can't, because all programs in a container share its environment.
-func InEnv(flag string) bool { return flag != "help" && flag != "version" && flag != HealthCheckFlag }
+func InEnv(flag string) bool { return flag != "help" && flag != "version" && flag != healthCheckFlag }
 
-// FromEnv sets flags from the environment: with prefix STKEEPER, --pg-port from STKEEPER_PG_PORT.
+// FlagsFromEnv sets flags from the environment: with prefix STKEEPER, --pg-port from STKEEPER_PG_PORT.
 // The flags that identify the cluster can also be set for all programs at once, as in
 // STOLON_CLUSTER_NAME; a program's own variable takes precedence. Empty variables are ignored.
 //
 // Call it before parsing the command line, which overrides both.
-func FromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) error {
+func FlagsFromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) error {
 	var lastErr error
 	fs.VisitAll(func(f *pflag.Flag) {
 		if !InEnv(f.Name) {

@@ -1,6 +1,4 @@
-// Package web serves a read-only status page: the role of each process, what would happen if the
-// master died now, each problem, and how long the last changes of master took.
-package web
+package live
 
 import (
 	"bytes"

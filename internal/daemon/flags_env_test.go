@@ -1,4 +1,4 @@
-package flagutil_test
+package daemon_test
 
 import (
 	"bytes"
@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"stolon/internal/daemon"
-	"stolon/internal/flagutil"
 )
 
 func env(m map[string]string) func(string) string { return func(k string) string { return m[k] } }
@@ -30,7 +29,7 @@ func parse(vars map[string]string, args ...string) (*pflag.FlagSet, string, erro
 	fs.SetOutput(&out)
 	new(daemon.Flags).Add(fs)
 
-	err := flagutil.FromEnv(fs, "STKEEPER", env(vars))
+	err := daemon.FlagsFromEnv(fs, "STKEEPER", env(vars))
 	if err == nil {
 		err = fs.Parse(args)
 	}
@@ -115,12 +114,12 @@ func TestCommonCheck(t *testing.T) {
 		{"c", "kubernetes", "--kube-resource-kind"},
 	}
 	for _, tt := range tests {
-		c := flagutil.Common{ClusterName: tt.name, StoreBackend: tt.backend, StoreTimeout: time.Second}
+		c := daemon.CommonFlags{ClusterName: tt.name, StoreBackend: tt.backend, StoreTimeout: time.Second}
 		if err := c.Check(); !errorMatches(err, tt.want) {
 			t.Errorf("Check of cluster %q, backend %q = %v, want %q", tt.name, tt.backend, err, tt.want)
 		}
 	}
-	c := flagutil.Common{ClusterName: "c", StoreBackend: "etcdv3"}
+	c := daemon.CommonFlags{ClusterName: "c", StoreBackend: "etcdv3"}
 	if err := c.Check(); err == nil || !strings.Contains(err.Error(), "--store-timeout") {
 		t.Errorf("Check without a timeout = %v", err)
 	}
@@ -168,11 +167,11 @@ func TestStorePassword(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			var c flagutil.Common
+			var c daemon.CommonFlags
 			fs := pflag.NewFlagSet("x", pflag.ContinueOnError)
 			fs.SetOutput(new(bytes.Buffer))
 			c.Add(fs)
-			err := flagutil.FromEnv(fs, "STPROXY", env(tt.vars))
+			err := daemon.FlagsFromEnv(fs, "STPROXY", env(tt.vars))
 			if err == nil {
 				err = fs.Parse(append([]string{"--cluster-name=c", "--store-backend=etcdv3"}, tt.args...))
 			}

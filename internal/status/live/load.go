@@ -1,5 +1,6 @@
-// Package loader builds a status.Report from the store. It does the I/O that package status leaves out.
-package web
+// Package live does the I/O that package status leaves out. Load builds a status.Report from the store. Page serves
+// it to browsers, together with the durations of the last changes of master.
+package live
 
 import (
 	"context"

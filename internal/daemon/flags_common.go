@@ -1,4 +1,4 @@
-package flagutil
+package daemon
 
 import (
 	"errors"
@@ -12,8 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// Common holds the flags that every program has.
-type Common struct {
+// CommonFlags holds the flags that every program has.
+type CommonFlags struct {
 	ClusterName     string
 	StoreBackend    string
 	StoreEndpoints  string
@@ -37,7 +37,7 @@ type Common struct {
 }
 
 // Add adds the flags that every program has.
-func (c *Common) Add(fs *pflag.FlagSet) {
+func (c *CommonFlags) Add(fs *pflag.FlagSet) {
 	fs.StringVar(&c.ClusterName, "cluster-name", "", "name of the cluster (required)")
 	fs.StringVar(&c.StoreBackend, "store-backend", "",
 		"store that holds the cluster's state: etcdv3, consul or kubernetes (required)")
@@ -67,7 +67,7 @@ func (c *Common) Add(fs *pflag.FlagSet) {
 }
 
 // AddCtl adds the flags that only stolonctl has. Call it after Add.
-func (c *Common) AddCtl(fs *pflag.FlagSet) {
+func (c *CommonFlags) AddCtl(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Kubeconfig, "kubeconfig", "",
 		"kubeconfig file (default: KUBECONFIG, ~/.kube/config, or the service account of this pod)")
 	fs.StringVar(&c.KubeContext, "kube-context", "", "context of the kubeconfig (default: its current context)")
@@ -78,7 +78,7 @@ func (c *Common) AddCtl(fs *pflag.FlagSet) {
 }
 
 // Check validates the flags that identify the cluster and its store.
-func (c *Common) Check() error {
+func (c *CommonFlags) Check() error {
 	if c.ClusterName == "" {
 		return errors.New("cluster name required (--cluster-name)")
 	}
@@ -95,7 +95,7 @@ func (c *Common) Check() error {
 }
 
 // StoreConfig returns the configuration of the store backend.
-func (c *Common) StoreConfig() StoreConfig {
+func (c *CommonFlags) StoreConfig() StoreConfig {
 	return StoreConfig{
 		ClusterName:   c.ClusterName,
 		Backend:       c.StoreBackend,
@@ -116,11 +116,11 @@ func (c *Common) StoreConfig() StoreConfig {
 }
 
 // Open opens the store of the cluster.
-func (c *Common) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreConfig(), nil) }
+func (c *CommonFlags) Open() (*store.Client, error) { return c.OpenMeasured(c.StoreConfig(), nil) }
 
 // OpenMeasured opens the store with the given configuration, and registers metrics of its
 // requests with r, unless that is nil.
-func (c *Common) OpenMeasured(config StoreConfig, r prometheus.Registerer) (*store.Client, error) {
+func (c *CommonFlags) OpenMeasured(config StoreConfig, r prometheus.Registerer) (*store.Client, error) {
 	b, err := OpenBackend(config)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,4 @@
-// Package flagutil holds what the command lines of all four programs share: the flags that
-// identify a cluster and its store (Common), and flag values from the environment (FromEnv).
-// The flags that only daemons have are in package daemon.
-package flagutil
+package daemon
 
 import (
 	"context"
@@ -17,9 +14,9 @@ import (
 // argsKey is the context key of a command's unparsed arguments.
 type argsKey struct{}
 
-// Prepare configures a root command to behave like those of 0.17. prefix is that of its
+// PrepareCommand configures a root command to behave like those of 0.17. prefix is that of its
 // environment variables.
-func Prepare(cmd *cobra.Command, prefix string, args []string, stdout, stderr io.Writer) {
+func PrepareCommand(cmd *cobra.Command, prefix string, args []string, stdout, stderr io.Writer) {
 	cmd.Long = fmt.Sprintf("%s\n\nEach flag can be set in the environment too: --store-backend by %s.",
 		cmd.Short, EnvName(prefix, "store-backend"))
 	cmd.SilenceUsage = true
@@ -40,9 +37,9 @@ func AddVersion(cmd *cobra.Command) {
 	cmd.Flags().Bool("version", false, "print the version")
 }
 
-// WarnAboutPositionalArgs logs each argument that belongs to no flag. The daemons ignore them, as
+// warnAboutPositionalArgs logs each argument that belongs to no flag. The daemons ignore them, as
 // in 0.17, but "--register-master false" then means the opposite of what the user intended.
-func WarnAboutPositionalArgs(log *zap.Logger, cmd *cobra.Command) {
+func warnAboutPositionalArgs(log *zap.Logger, cmd *cobra.Command) {
 	unparsed, _ := cmd.Context().Value(argsKey{}).([]string)
 	for _, arg := range cmd.Flags().Args() {
 		// As in "--pg-su-password= secret".
