@@ -8,7 +8,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -36,7 +35,7 @@ type asideNote struct {
 
 // withEnd returns the note with the end of the WAL, if that is known to be beyond the last checkpoint.
 // A standby may have followed timeline switches since that checkpoint.
-func (n asideNote) withEnd(end monitor.WALEnd) asideNote {
+func (n asideNote) withEnd(end postgresql.WALEnd) asideNote {
 	if end.Timeline >= n.Timeline && end.Position > n.Position {
 		n.Timeline = end.Timeline
 		n.Position = end.Position
@@ -68,7 +67,7 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error)
 		Exact:     status.State == postgresql.ShutDown,
 		Promotion: o.opts.Saved.State().Promotion,
 	}
-	return note.withEnd(o.opts.Monitor.Observation().Report.WALEnd), nil
+	return note.withEnd(o.opts.Monitor.Observation().WALEnd), nil
 }
 
 // setAside sets the data aside before an initdb or a restore. It is kept until an operator removes it:
@@ -167,14 +166,14 @@ func (o *oldData) removeRedundant(
 
 // removeOnceStreaming calls removeRedundant with the instance's own history, once after each resync.
 func (o *oldData) removeOnceStreaming(ctx context.Context, clusterUID string) error {
-	r := o.opts.Monitor.Observation().Report
-	isStreaming := r.Sample != nil && r.Sample.ReceiverUp
-	if o.checked || !r.DataDir.HasAsides || !isStreaming {
+	r := o.opts.Monitor.Observation()
+	isStreaming := r.HasSample() && r.ReceiverUp
+	if o.checked || !r.HasAsides || !isStreaming {
 		return nil
 	}
 
 	s := r.Sample
-	l := lineage{systemID: s.SystemID, timeline: s.TimelineID, position: s.Position, history: s.History}
+	l := lineage{systemID: s.ServerSystemID, timeline: s.TimelineID, position: s.Position, history: s.History}
 	err := o.removeRedundant(ctx, clusterUID, l, func(name string, note asideNote) {
 		fork := l.endOf(note.Timeline)
 		o.log.Warn("keeping the old data directory: it may hold transactions that the cluster lacks. "+

@@ -3,22 +3,22 @@ package keeper
 import (
 	"testing"
 
-	"stolon/internal/keeper/monitor"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
 // pg_control has the timeline of the last checkpoint, which a standby may have left since.
 func TestAsideNoteUsesKnownWALEnd(t *testing.T) {
 	checkpoint := asideNote{Timeline: 3, Position: 50}
-	exact := func(timeline uint64, position wal.LSN) monitor.WALEnd {
-		return monitor.WALEnd{Timeline: timeline, Position: position, Exact: true}
+	exact := func(timeline uint64, position wal.LSN) postgresql.WALEnd {
+		return postgresql.WALEnd{Timeline: timeline, Position: position, Exact: true}
 	}
 	for _, tt := range []struct {
 		name string
-		end  monitor.WALEnd
+		end  postgresql.WALEnd
 		want asideNote
 	}{
-		{"unknown", monitor.WALEnd{}, checkpoint},
+		{"unknown", postgresql.WALEnd{}, checkpoint},
 		{"on an earlier timeline", exact(2, 90), checkpoint},
 		{"before the checkpoint", exact(3, 40), checkpoint},
 		{"after the checkpoint", exact(3, 60), asideNote{Timeline: 3, Position: 60, Exact: true}},

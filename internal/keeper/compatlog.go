@@ -66,7 +66,7 @@ func stateLines(s status, bootUUID string) []stateLine {
 		reached = stateLine{message: "already standby"}
 	}
 	lines = append(lines, requested)
-	if sample := s.sample(); sample != nil && s.instance.Report.DBUID == db.UID && sample.Primary == isMaster {
+	if sample := s.sample(); sample != nil && s.instance.DBUID == db.UID && sample.Primary == isMaster {
 		lines = append(lines, reached)
 	}
 	return lines

@@ -126,7 +126,7 @@ func (f *fake) placeBackup(id string) {
 		HasAsides:          len(f.asides) > 0,
 		BackupID:           id,
 	}
-	f.sample = postgresql.Sample{SystemID: "7", TimelineID: 2, Position: 100, History: f.history}
+	f.sample = postgresql.Sample{ServerSystemID: "7", TimelineID: 2, Position: 100, History: f.history}
 }
 
 // setAside returns the name of the directory, or "" if there is no data.
@@ -437,7 +437,7 @@ func (f fakeClient) CreateSlot(ctx context.Context, name string) error {
 	if err := f.blocked(ctx); err != nil {
 		return err
 	}
-	return f.do("slot "+name, func() { f.slots = append(f.slots, postgresql.Slot{Name: name, Physical: true}) })
+	return f.do("slot "+name, func() { f.slots = append(f.slots, postgresql.Slot{Name: name}) })
 }
 
 func (f fakeClient) DropSlot(_ context.Context, name string) error {
@@ -480,7 +480,7 @@ func (f fakeDataDir) InitDB(context.Context, postgresql.InitDBOptions) error {
 		f.dataDir = postgresql.DataDirStatus{
 			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.ShutDown,
 		}
-		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
+		f.sample = postgresql.Sample{ServerSystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
 
@@ -490,7 +490,7 @@ func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
 			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
 			RecoverySignal: true,
 		}
-		f.sample = postgresql.Sample{SystemID: "7", TimelineID: 1, Position: 20}
+		f.sample = postgresql.Sample{ServerSystemID: "7", TimelineID: 1, Position: 20}
 	})
 }
 

@@ -58,7 +58,7 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 	}
 
 	response := cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal)}
-	if report := s.instance.Report; report.DataDir.Running && s.stored.DB.Holds(report.DBUID) {
+	if report := s.instance; report.Running && s.stored.DB.Holds(report.DBUID) {
 		response.Running = report.DBUID
 	}
 	return response

@@ -148,7 +148,7 @@ func TestDataIsAPrimarysFromWhenItsPromotionIsRecorded(t *testing.T) {
 	if !s.hasPrimaryData() {
 		t.Error("data that was not inspected counts as a standby's")
 	}
-	s.instance.Report.DataDir.StandbySignal = true
+	s.instance.StandbySignal = true
 	if s.hasPrimaryData() {
 		t.Error("a standby's data counts as a primary's")
 	}

@@ -62,7 +62,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}
-	if segment := s.instance.Report.DataDir.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
+	if segment := s.instance.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
 		info.Activity = "it is recovering, at WAL segment " + segment
 	}
 	switch login := s.instance.Login(); login.Failure {
@@ -71,7 +71,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	case cluster.LoginBroken:
 		info.Activity = "every login fails: " + login.Error
 	}
-	return info, s.instance.Report.Began
+	return info, s.instance.Began
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.
@@ -92,7 +92,7 @@ func foreignData(s status, in reconcile.Input) *cluster.ForeignData {
 		return nil
 	}
 
-	dir := s.instance.Report.DataDir
+	dir := s.instance.DataDirStatus
 	return &cluster.ForeignData{
 		ClusterUID: s.stored.Origin.ClusterUID,
 		SystemID:   dir.SystemID,
@@ -104,7 +104,7 @@ func foreignData(s status, in reconcile.Input) *cluster.ForeignData {
 
 // postgresState returns what is published about the instance.
 func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresState {
-	db, report := s.stored.DB, s.instance.Report
+	db, report := s.stored.DB, s.instance
 	forked := s.reconciler.Refusal.ForkedDB
 	st := &cluster.PostgresState{
 		UID:                db.UID,
@@ -131,31 +131,31 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 // hasPublishableSample reports whether the last sample describes the DB as it is now. That of an instance that hangs,
 // or that only serves its existing connections, does not.
 func hasPublishableSample(s status, now mono.Time) bool {
-	report := s.instance.Report
-	if report.Sample == nil || !s.stored.DB.Holds(report.DBUID) {
+	report := s.instance
+	if !report.HasSample() || !s.stored.DB.Holds(report.DBUID) {
 		return false
 	}
 
-	if db := s.cluster.DB(); report.AwaitsSnapshot() && db != nil && conf.FollowsExternal(db) {
+	if db := s.cluster.DB(); report.AwaitsSnapshot && db != nil && conf.FollowsExternal(db) {
 		return false // the master of a standby cluster must accept clients
 	}
 
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
-	promotedManually := report.Sample.Primary && s.stored.Followed.Standby && s.masterDB() == nil
+	promotedManually := report.Primary && s.stored.Followed.Standby && s.masterDB() == nil
 	return !isStale(s, now) && !promotedManually && !s.instance.Login().IsFatal()
 }
 
 // isStale reports whether the last inspection of the instance is too old to be published.
 func isStale(s status, now mono.Time) bool {
-	return now.Sub(s.instance.Report.At) > 2*s.cluster.Settings().SleepInterval.Duration
+	return now.Sub(s.instance.At) > 2*s.cluster.Settings().SleepInterval.Duration
 }
 
 func addSample(st *cluster.PostgresState, s status) {
-	report, sample := s.instance.Report, s.sample()
+	report, sample := s.instance, s.sample()
 
 	st.Generation = report.Generation
-	st.SystemID = sample.SystemID
+	st.SystemID = sample.ServerSystemID
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
 	st.AwaitsSnapshot = sample.AwaitsSnapshot
@@ -184,9 +184,9 @@ func addSample(st *cluster.PostgresState, s status) {
 	st.SynchronousStandbys = append([]string{}, report.InSync...) // never null in JSON
 	st.SyncGeneration = report.Generation
 	st.Missing = report.Disconnected
-	st.Replayed = report.Replayed()
-	st.Flushed = report.Flushed
-	st.Delays = report.Delays()
+	st.Replayed = report.ReplayPositions
+	st.Flushed = report.FlushPositions
+	st.Delays = report.Delays
 }
 
 // relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where

@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
@@ -61,14 +60,12 @@ func (r *reconciler) input() reconcile.Input {
 // inspect inspects the instance, and returns an input with the cached cluster data.
 func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	before := r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
-	report, err := r.monitor.Refresh(ctx)
+	observed, err := r.monitor.Refresh(ctx)
 	if err != nil {
 		return reconcile.Input{}, err
 	}
 
 	stored := r.stored.State()
-	observed := observedFrom(report, stored)
-	observed.LoginsBroken = r.monitor.Observation().Login().Failure == cluster.LoginBroken
 	inspected := reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}
 	if !observed.Running && before.IsStarting() {
 		inspected.StartError = r.process.ExitError().Error()
@@ -76,9 +73,8 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	after := r.apply(inspected)
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
-		r.monitor.SetSyncList(conf.SyncList{})
 	}
-	if incident := report.ArchiveIncident; incident != r.archiveIncident {
+	if incident := r.monitor.ArchiveIncident(); incident != r.archiveIncident {
 		r.archiveIncident = incident
 		r.addToHistory(event.ArchiveAbandoned, incident.Why)
 	}
@@ -88,7 +84,7 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 
 	view := r.reader.View()
 	if reconcile.DataIsUnusable(observed, stored, view.DB()) {
-		return reconcile.Input{}, errors.New(report.DataDir.Damaged)
+		return reconcile.Input{}, errors.New(observed.Damaged)
 	}
 	if observed.Sampled {
 		observed.Slots = r.slots.list(ctx, view)

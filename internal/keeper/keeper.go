@@ -27,6 +27,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -163,6 +164,7 @@ func (k *Keeper) createComponents() (err error) {
 		Postmaster:    o.Postmaster,
 		Client:        o.Client,
 		DataDirectory: o.DataDirectory,
+		SyncList:      func() conf.SyncList { return k.reconciler.state.get().SyncList },
 		Dial:          o.Dial,
 		Sampling:      o.Health.Loop("sample"),
 		Accepting:     o.Health.Loop("accept"),

@@ -103,7 +103,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 	r.apply(reconcile.StartBegun{Run: run})
 	r.monitor.ExpectTimeline(0)
 
-	standbySignal := r.monitor.Observation().Report.DataDir.StandbySignal
+	standbySignal := r.monitor.Observation().StandbySignal
 	err := r.stored.Update(func(s *state.State) {
 		s.UserAccess = run.UserAccess()
 		run.Record(s, standbySignal)
@@ -115,10 +115,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 		return err
 	}
 
-	applied := r.apply(reconcile.Started{Run: run, Now: r.clock()}).Applied
-	if run.Mode == conf.Primary { // its list is in effect before its first connection
-		r.monitor.SetSyncList(applied.SyncList())
-	}
+	r.apply(reconcile.Started{Run: run, Now: r.clock()})
 	logIgnoredSettings(r.transitions, r.input(), run.DB)
 
 	readyCtx, cancel := context.WithTimeout(ctx, readyTimeout)
@@ -207,5 +204,4 @@ func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, tim
 // resetInstance discards what is known about the instance that was running.
 func (r *reconciler) resetInstance() {
 	r.apply(reconcile.Stopped{})
-	r.monitor.SetSyncList(conf.SyncList{})
 }

@@ -116,7 +116,7 @@ const undefinedRole cluster.Role = "undefined"
 
 // localRole returns the role that the instance has, or had when it last ran.
 func localRole(s status) cluster.Role {
-	dir := s.instance.Report.DataDir
+	dir := s.instance.DataDirStatus
 	isPrimary := !dir.StandbySignal
 	if sample := s.sample(); sample != nil {
 		isPrimary = sample.Primary
@@ -141,7 +141,7 @@ func (m *metrics) setPrimaryState(s status) {
 	}
 
 	if db := s.cluster.DB(); db != nil && db.Spec.SynchronousReplication {
-		m.syncStandbys.WithLabelValues().Set(float64(len(s.instance.Report.InSync)))
+		m.syncStandbys.WithLabelValues().Set(float64(len(s.instance.InSync)))
 	}
 	m.unarchived.WithLabelValues().Set(float64(sample.Unarchived))
 	for _, row := range sample.Standbys {

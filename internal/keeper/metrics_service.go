@@ -21,7 +21,7 @@ func (k *Keeper) serviceReport() serviceReport {
 	s := k.status.load()
 	report := serviceReport{login: s.login(), problems: problems(s, &k.conditions), data: s.cluster.Data}
 	if s.sample() != nil {
-		report.stages = s.instance.Report.Stages
+		report.stages = s.instance.Stages
 	}
 	return report
 }

@@ -51,7 +51,7 @@ func problems(s status, c *conditions) []event.Problem {
 		add(event.NoWALSender, fmt.Sprintf("all %d WAL senders (max_wal_senders) are in use, "+
 			"so no further standby or backup can connect", len(sample.Standbys)))
 	}
-	if s.instance.Report.AwaitsSnapshot() {
+	if s.instance.AwaitsSnapshot {
 		add(event.AwaitsSnapshot, event.AwaitsSnapshot.Text())
 	}
 

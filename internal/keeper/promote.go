@@ -99,7 +99,7 @@ func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step 
 
 	probeCtx, cancel := context.WithTimeout(ctx, monitor.RestoreCommandTimeout)
 	defer cancel()
-	timeline, err := r.process.FreeTimeline(probeCtx, command, in.Observed.Timeline)
+	timeline, err := r.process.FreeTimeline(probeCtx, command, in.Observed.Timeline())
 	if err == nil || ctx.Err() != nil {
 		return timeline
 	}
@@ -190,8 +190,8 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 	var sample *postgresql.Sample
 	var stalledAt wal.LSN
 	var stalledSince mono.Time
-	err := r.monitor.Await(ctx, func(report monitor.Report) bool {
-		sample = report.Sample
+	err := r.monitor.Await(ctx, func(report postgresql.Observation) bool {
+		sample = &report.Sample
 		switch {
 		case sample.Primary || target.IsReached(sample.TimelineID, sample.Replayed):
 			return true
@@ -263,7 +263,7 @@ func awaitLastWAL(ctx context.Context, m *monitor.Monitor, logger *zap.Logger) e
 
 	waitCtx, cancel := context.WithTimeout(ctx, lastWALTimeout)
 	defer cancel()
-	err := m.Await(waitCtx, func(r monitor.Report) bool { return !r.Sample.ReceiverUp })
+	err := m.Await(waitCtx, func(r postgresql.Observation) bool { return !r.ReceiverUp })
 	if err != nil && ctx.Err() == nil {
 		logger.Warn("the old master still sends WAL, promoting anyway", zap.Error(err))
 	}

@@ -156,7 +156,7 @@ func (p *provisioner) waitStarted(ctx context.Context) error {
 			return err
 		}
 
-		if report, err := p.opts.Monitor.Refresh(ctx); err == nil && report.AwaitsSnapshot() && !report.Sample.Recovering {
+		if report, err := p.opts.Monitor.Refresh(ctx); err == nil && report.AwaitsSnapshot && !report.Recovering {
 			return nil
 		}
 	}

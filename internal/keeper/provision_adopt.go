@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -51,7 +50,7 @@ func (p *provisioner) finishAdoption(ctx context.Context, run reconcile.Run) err
 		return err
 	}
 
-	p.opts.Monitor.SetWALEnd(monitor.WALEnd{})
+	p.opts.Monitor.SetWALEnd(postgresql.WALEnd{})
 	return p.Save(func(s *state.State) {
 		s.Promotion = state.Promotion{}
 		s.Followed = state.Followed{}

@@ -7,13 +7,14 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
 // readForAction returns an input for which everything was read linearizably. Only such an input may lead to an action
 // (doc/protocol.md C6, K2).
-func (r *reconciler) readForAction(ctx context.Context, observed reconcile.Observed) (reconcile.Input, error) {
+func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Observation) (reconcile.Input, error) {
 	// The pause and the switchover must be read before the cluster data. They are read concurrently, because a
 	// promotion waits for each round trip.
 	requestsErr := make(chan error, 1)
@@ -28,7 +29,7 @@ func (r *reconciler) readForAction(ctx context.Context, observed reconcile.Obser
 	r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
 
 	in := r.input()
-	observed.End = in.Observed.End // the monitor may have found or invalidated it meanwhile
+	observed.WALEnd = in.Observed.WALEnd // the monitor may have found or invalidated it meanwhile
 	in.Observed = observed
 	in.Switchover = switchover
 

@@ -179,7 +179,7 @@ func (r *reconciler) run(ctx context.Context) {
 	var delay time.Duration
 	for {
 		var exited <-chan struct{}
-		if r.monitor.Observation().Report.DataDir.Running {
+		if r.monitor.Observation().Running {
 			if exited = r.process.Exited(); exited == nil {
 				delay = 0 // it has exited since the last inspection
 			}

@@ -58,7 +58,6 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		return err
 	}
 	if plan.ChangesSyncList {
-		r.monitor.SetSyncList(conf.SyncList{})
 		r.apply(reconcile.SyncListChanging{Names: step.Config.Parameters[conf.SyncStandbyNames]})
 	}
 	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
@@ -114,10 +113,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 		}
 	}
 
-	applied := r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true}).Applied
-	if plan.ChangesSyncList && step.Mode == conf.Primary {
-		r.monitor.SetSyncList(applied.SyncList())
-	}
+	r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true})
 	logIgnoredSettings(r.transitions, r.input(), step.DB)
 	return nil
 }

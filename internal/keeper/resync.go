@@ -8,7 +8,6 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -136,7 +135,7 @@ func (p *provisioner) beginResync(step reconcile.Resync) error {
 // finishResync records that the data directory is now a standby's data of the DB.
 func (p *provisioner) finishResync(run reconcile.Run) error {
 	p.oldData.checked = false
-	p.opts.Monitor.SetWALEnd(monitor.WALEnd{})
+	p.opts.Monitor.SetWALEnd(postgresql.WALEnd{})
 	err := p.Save(func(s *state.State) {
 		s.Promotion = state.Promotion{}
 		s.Followed = run.Followed(s.Followed)

@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -41,7 +41,7 @@ func (p *provisioner) FindWALEnd(ctx context.Context, run reconcile.Run) error {
 		p.log.Warn("the local data failed to recover, so the end of its WAL is unknown", zap.Error(recoveryErr))
 		return nil
 	}
-	end := p.opts.Monitor.Observation().Report.WALEnd
+	end := p.opts.Monitor.Observation().WALEnd
 	p.log.Info("the local data was recovered", zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 	return nil
 }
@@ -60,11 +60,11 @@ func (p *provisioner) awaitWALEnd(ctx context.Context) error {
 		return err
 	}
 
-	err := p.opts.Monitor.Await(ctx, func(r monitor.Report) bool { return r.WALEnd.Exact || r.Sample.Primary })
+	err := p.opts.Monitor.Await(ctx, func(r postgresql.Observation) bool { return r.WALEnd.Exact || r.Primary })
 	if err != nil {
 		return err
 	}
-	if !p.opts.Monitor.Observation().Report.WALEnd.Exact {
+	if !p.opts.Monitor.Observation().WALEnd.Exact {
 		return errPromotedExternally
 	}
 	return nil
@@ -74,7 +74,7 @@ func (p *provisioner) awaitWALEnd(ctx context.Context) error {
 // the data doesn't stream after all. Until it streams, the data still belongs to its old DB, so an
 // interruption loses nothing.
 func (p *provisioner) follow(ctx context.Context, run reconcile.Run) (bool, error) {
-	end := p.opts.Monitor.Observation().Report.WALEnd
+	end := p.opts.Monitor.Observation().WALEnd
 	followErr := p.opts.Runner.StartWithConfig(ctx, run)
 	if followErr == nil {
 		followErr = p.waitForWAL(ctx, end.Position)
@@ -105,13 +105,13 @@ func (p *provisioner) waitForWAL(ctx context.Context, position wal.LSN) error {
 	}
 
 	samples := 0
-	streams := func(r monitor.Report) bool {
-		if !r.Sample.ReceiverUp {
+	streams := func(r postgresql.Observation) bool {
+		if !r.ReceiverUp {
 			samples = 0
 			return false
 		}
 		samples++
-		return r.Sample.Position > position || samples > stableSamples
+		return r.Position > position || samples > stableSamples
 	}
 	err := p.opts.Monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
 		return p.opts.Monitor.Await(ctx, streams)

@@ -153,7 +153,7 @@ func (p *provisioner) prepareRestore(
 func (p *provisioner) mayOverwrite(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
 ) (bool, error) {
-	if in.Observed.Restored {
+	if in.HasRestoredData() {
 		return true, nil
 	}
 	hasOtherCopy := slices.ContainsFunc(in.Data.HealthyStandbys(), func(db *cluster.DB) bool {
@@ -221,19 +221,19 @@ func (p *provisioner) awaitRecovery(ctx context.Context, source lineage) error {
 
 	for mono.Sleep(ctx, recoveryPollInterval) {
 		r, err := p.opts.Monitor.Refresh(ctx)
-		if err == nil && !r.DataDir.Running {
+		if err == nil && !r.Running {
 			return monitor.ErrExited
 		}
 
 		streamingSamples++
-		if r.Sample == nil || !r.Sample.ReceiverUp || r.Sample.TimelineID != source.timeline {
+		if !r.HasSample() || !r.ReceiverUp || r.TimelineID != source.timeline {
 			streamingSamples = 0
 		}
 		if streamingSamples > stableSamples {
-			return source.checkSameHistory(r.Sample.History)
+			return source.checkSameHistory(r.History)
 		}
 
-		if now := p.measureRecovery(r.Sample, reached, source); now != reached {
+		if now := p.measureRecovery(r, reached, source); now != reached {
 			reached, reachedAt = now, clock()
 			p.opts.Runner.RecordProgress()
 		}
@@ -249,12 +249,12 @@ func (p *provisioner) awaitRecovery(ctx context.Context, source lineage) error {
 // recoveryProgress holds the highest positions that a recovery has reached.
 type recoveryProgress struct{ fetched, replayed wal.LSN }
 
-// measureRecovery returns reached, advanced to the present. sample is nil until the data is consistent.
+// measureRecovery returns reached, advanced to the present. There is no sample until the data is consistent.
 func (p *provisioner) measureRecovery(
-	sample *postgresql.Sample, reached recoveryProgress, source lineage,
+	o postgresql.Observation, reached recoveryProgress, source lineage,
 ) recoveryProgress {
-	if sample != nil {
-		reached.replayed = max(reached.replayed, sample.Replayed)
+	if o.HasSample() {
+		reached.replayed = max(reached.replayed, o.Replayed)
 	} else if segment, err := p.opts.DataDirectory.LastWrittenSegment(); err == nil {
 		// A backup that ended after its timeline was left never becomes consistent, but keeps fetching WAL.
 		reached.fetched = max(reached.fetched, min(segment, source.position))

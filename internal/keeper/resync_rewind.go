@@ -34,7 +34,7 @@ func (p *provisioner) rewind(
 	if err != nil {
 		return false, err
 	}
-	end := p.opts.Monitor.Observation().Report.WALEnd
+	end := p.opts.Monitor.Observation().WALEnd
 	p.opts.Monitor.InvalidateWALEnd()
 	defer p.opts.Runner.SetTransferProgress(nil)
 	if err := p.opts.DataDirectory.Rewind(ctx, from, p.recordTransferProgress); err != nil {

@@ -51,15 +51,15 @@ func (h *roleHook) report(ctx context.Context, role string) {
 
 // role returns the role of the instance, or "" if it is unknown or a primary that is not the elected master.
 func (s status) role() string {
-	report, db := s.instance.Report, s.cluster.DB()
+	report, db := s.instance, s.cluster.DB()
 	switch {
 	case report.At.IsZero() || db == nil:
 		return ""
-	case !report.DataDir.Running:
+	case !report.Running:
 		return roleStopped
-	case report.Sample == nil:
+	case !report.HasSample():
 		return ""
-	case !report.Sample.Primary:
+	case !report.Primary:
 		return roleStandby
 	case s.cluster.Data.Master() == db:
 		return roleMaster

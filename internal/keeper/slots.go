@@ -33,7 +33,7 @@ type slotManager struct {
 }
 
 // list returns the slots, or nil if they are unknown.
-func (m *slotManager) list(ctx context.Context, view clusterview.View) []reconcile.Slot {
+func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgresql.Slot {
 	if !m.failedAt.IsZero() && m.transitions.Clock.Since(m.failedAt) < view.Settings().SleepInterval.Duration {
 		return nil
 	}
@@ -46,12 +46,7 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []reconci
 		return nil
 	}
 	m.synced.set(postgresql.SyncedSlots(found))
-
-	slots := make([]reconcile.Slot, len(found))
-	for i, s := range found {
-		slots[i] = reconcile.Slot{Name: s.Name, Active: s.Active, Lost: s.Lost, Logical: !s.Physical, Synced: s.Synced}
-	}
-	return slots
+	return append([]postgresql.Slot{}, found...)
 }
 
 // change executes reconcile.ChangeSlots.

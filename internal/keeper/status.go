@@ -11,7 +11,6 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -55,7 +54,7 @@ type shutdownPhase struct {
 // status is an immutable snapshot of what the keeper knows.
 type status struct {
 	cluster    clusterview.View
-	instance   monitor.Observation
+	instance   postgresql.Observation
 	stored     state.State
 	reconciler reconcile.State
 	shutdown   shutdownPhase
@@ -83,7 +82,7 @@ func (src statusSource) load() status {
 // input returns the snapshot as an input of package reconcile, without Records, the keeper's setup and the
 // results of further queries.
 func (s status) input(now mono.Time) reconcile.Input {
-	in := reconcile.Input{
+	return reconcile.Input{
 		Now: now,
 		Process: reconcile.Process{
 			KeeperUID:    s.cluster.KeeperUID,
@@ -95,66 +94,19 @@ func (s status) input(now mono.Time) reconcile.Input {
 		Switchover: s.cluster.Switchover,
 		PauseID:    s.cluster.PauseID(),
 		Operations: s.cluster.Requests.Operations,
-		Observed:   observedFrom(s.instance.Report, s.stored),
+		Observed:   s.instance,
 		Stored:     s.stored,
 		State:      s.reconciler,
 	}
-	in.Observed.SyncListActive = s.instance.SyncList.State == conf.ListActive
-	in.Observed.LoginsBroken = s.instance.Login().Failure == cluster.LoginBroken
-	return in
-}
-
-// observedFrom converts a report of the monitor.
-func observedFrom(report monitor.Report, stored state.State) reconcile.Observed {
-	dir := report.DataDir
-	observed := reconcile.Observed{
-		Initialized:    dir.Initialized,
-		Damaged:        dir.Damaged != "",
-		SystemID:       dir.SystemID,
-		MajorVersion:   dir.MajorVersion,
-		SCRAM:          dir.Scram,
-		StandbySignal:  dir.StandbySignal,
-		InRecovery:     dir.State == postgresql.InArchiveRecovery || dir.State == postgresql.ShutDownInRecovery,
-		BackupComplete: stored.IsCompleteBackup(dir.BackupID),
-		Restored:       dir.Incomplete || stored.IsRestoredBackup(dir.BackupID, dir.StandbySignal),
-		Checkpoint:     dir.Checkpoint,
-		Timeline:       dir.CheckpointTimeline,
-		LaterTimeline:  dir.LaterTimeline,
-		Running:        dir.Running,
-		Address:        dir.Address,
-		Port:           dir.Port,
-		AdvancedAt:     report.AdvancedAt,
-		Exit: reconcile.Exit{
-			Clean:     dir.State == postgresql.ShutDown || dir.State == postgresql.ShutDownInRecovery,
-			Time:      dir.StateTime,
-			Status:    dir.ExitStatus,
-			ZombiePID: dir.ZombiePID,
-		},
-	}
-	if end := report.WALEnd; end.Exact {
-		observed.End = &reconcile.WALEnd{Timeline: end.Timeline, Position: end.Position, History: end.History}
-	}
-
-	if sample := report.Sample; sample != nil {
-		observed.Sampled = !sample.AwaitsSnapshot
-		observed.AwaitsSnapshot = sample.AwaitsSnapshot
-		observed.Primary = sample.Primary
-		observed.Timeline = sample.TimelineID
-		observed.Position = sample.Position
-		observed.ReceiverUp = sample.ReceiverUp
-		observed.AwaitsWAL = sample.AwaitsWAL
-		observed.Recovering = sample.Recovering
-		observed.LimitsTooLow = report.LimitsTooLow
-		observed.PendingRestart = sample.PendingRestart
-		observed.TargetTimeline = sample.FileParameters[conf.TargetTimeline]
-		observed.InSync = report.InSync
-		observed.Joined = report.Joined()
-	}
-	return observed
 }
 
 // sample returns the instance's last answer, or nil if it didn't answer.
-func (s status) sample() *postgresql.Sample { return s.instance.Report.Sample }
+func (s status) sample() *postgresql.Sample {
+	if !s.instance.HasSample() {
+		return nil
+	}
+	return &s.instance.Sample
+}
 
 // login returns why new logins to the running instance fail.
 func (s status) login() cluster.Login {
@@ -171,7 +123,7 @@ func (s status) masterDB() *cluster.DB { return s.cluster.MasterDB() }
 // hasPrimaryData reports whether the data could serve as the master's without a promotion. That holds from when a
 // promotion is recorded, and until the first inspection.
 func (s status) hasPrimaryData() bool {
-	isStandby := s.stored.Followed.Standby && s.instance.Report.DataDir.StandbySignal
+	isStandby := s.stored.Followed.Standby && s.instance.StandbySignal
 	return s.stored.DB.UID != "" && !s.stored.DB.Initializing && !isStandby
 }
 

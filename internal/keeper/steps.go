@@ -74,9 +74,6 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.RegisterTimeline:
 		return r.registerTimeline(ctx, in, step.Timeline)
 	case reconcile.RecordGeneration:
-		// A new generation may ask again which standbys are in sync. What a standby has flushed earlier proves
-		// nothing if its disk was restored since (doc/protocol.md K8).
-		r.monitor.ResetInSync()
 		return r.provisioner.Save(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
 	case reconcile.PrepareSwitchover:
 		return cancelable(func(ctx context.Context) error { return r.prepareSwitchover(ctx, step.Switchover) })

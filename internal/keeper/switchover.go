@@ -9,8 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -39,8 +39,8 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 	waitCtx, cancel := context.WithTimeout(ctx, checkpointPositionTimeout)
 	defer cancel()
 	var flushed, end wal.LSN
-	err := r.monitor.Await(waitCtx, func(report monitor.Report) bool {
-		flushed, end = cmp.Or(flushed, report.Sample.Position), report.Sample.Replayed
+	err := r.monitor.Await(waitCtx, func(report postgresql.Observation) bool {
+		flushed, end = cmp.Or(flushed, report.Position), report.Replayed
 		return end >= flushed
 	})
 	if ctx.Err() != nil || end == 0 {

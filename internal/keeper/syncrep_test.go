@@ -94,14 +94,14 @@ func TestRecreatedSlotDoesNotShowStandbyPosition(t *testing.T) {
 		h.pg.takeCalls()
 		h.pg.stream(0)
 		h.pg.set(func() {
-			h.pg.slots = []postgresql.Slot{{Name: conf.SlotName("db2"), Physical: true, Lost: true}}
-			h.pg.sample.Flushed = map[string]wal.LSN{conf.SlotName("db2"): 20}
+			h.pg.slots = []postgresql.Slot{{Name: conf.SlotName("db2"), Lost: true}}
+			h.pg.sample.SlotPositions = map[string]wal.LSN{conf.SlotName("db2"): 20}
 		})
 		settle(10 * time.Second)
 		if calls := h.pg.takeCalls(); !slices.Contains(calls, "slot stolon_db2") {
 			t.Fatalf("the slot was not recreated: %v", calls)
 		}
-		h.pg.set(func() { h.pg.sample.Flushed = map[string]wal.LSN{conf.SlotName("db2"): 500} })
+		h.pg.set(func() { h.pg.sample.SlotPositions = map[string]wal.LSN{conf.SlotName("db2"): 500} })
 		settle(10 * time.Second)
 		if at, reported := h.info().PostgresState.Flushed["db2"]; reported {
 			t.Errorf("flushed position = %d, but the standby had flushed 20", at)

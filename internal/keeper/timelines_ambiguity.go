@@ -56,11 +56,11 @@ func (r *timelineRegistry) AmbiguousFor(ctx context.Context, in reconcile.Input)
 		in:         in,
 		clusterUID: in.Data.Cluster.UID,
 		followed:   followed.UID,
-		own:        in.Observed.Timeline,
+		own:        in.Observed.Timeline(),
 		theirs:     in.FollowedReport(followed).TimelineID,
 	}
-	if in.Observed.End != nil {
-		c.own = in.Observed.End.Timeline
+	if in.Observed.WALEnd.Exact {
+		c.own = in.Observed.WALEnd.Timeline
 	}
 	if !in.Stored.DB.Holds(db.UID) {
 		return c.forResync(ctx)
@@ -89,7 +89,7 @@ type comparison struct {
 func (c comparison) forResync(ctx context.Context) (bool, error) {
 	// A primary receives no WAL, so its data is on the timeline that it created.
 	wasPrimary := !c.in.Stored.Followed.Standby && hasCreated(c.promotion(), c.own)
-	if c.in.Observed.End != nil || c.in.Observed.Sampled || wasPrimary {
+	if c.in.Observed.WALEnd.Exact || c.in.Observed.Sampled || wasPrimary {
 		return c.ownTimelineAmbiguous(ctx)
 	}
 	// The data may really be on a later timeline. Only those that the followed DB has too matter.
@@ -109,7 +109,7 @@ func (c comparison) forNewUpstream(ctx context.Context) (bool, error) {
 		return false, notPromotedError{why}
 	}
 
-	if c.in.Observed.End == nil {
+	if !c.in.Observed.WALEnd.Exact {
 		// WAL from the previous upstream may already be of a later timeline, up to the one that the
 		// followed DB would create now.
 		next, err := c.registry.creators(ctx, c.clusterUID, c.theirs+1)

@@ -1,5 +1,5 @@
-// Package postgresql holds the value types that the keeper exchanges with PostgreSQL. The packages
-// below it are the only code that runs PostgreSQL's programs, sends it SQL or writes into its data
+// Package postgresql holds the value types that the keeper exchanges with PostgreSQL; start with Observation. The
+// packages below it are the only code that runs PostgreSQL's programs, sends it SQL or writes into its data
 // directory. They execute and report; they never decide a role.
 //
 // The keeper works with three of them:

@@ -42,3 +42,9 @@ func LoginOf(err error) cluster.Login {
 	}
 	return cluster.Login{Failure: failed.Failure, Error: strings.TrimPrefix(failed.Cause.Error(), "pq: ")}
 }
+
+// ErrNotListening reports that a host has responded, but no PostgreSQL listens at the address.
+var ErrNotListening = errors.New("no PostgreSQL listens at the address")
+
+// ErrOtherServer reports that the server at an address doesn't hold the expected DB.
+var ErrOtherServer = errors.New("another server has the address")

@@ -10,10 +10,11 @@ import (
 // Sample is the state of a running instance. It is always complete: if any query fails, there is
 // no sample.
 type Sample struct {
-	Primary    bool // not in recovery
-	SystemID   string
-	TimelineID uint64
-	History    []cluster.TimelineHistory // oldest first; empty on timeline 1
+	Primary bool // not in recovery
+	// ServerSystemID is the system identifier according to the server, which has it even if its files are unreadable.
+	ServerSystemID string
+	TimelineID     uint64
+	History        []cluster.TimelineHistory // oldest first; empty on timeline 1
 
 	// Position is the end of the flushed WAL. On a standby it is the greater of the received and
 	// the replayed position. It may be inside a record, except on a standby that has replayed all
@@ -52,9 +53,9 @@ type Sample struct {
 	Standbys []ReplicationRow
 	// SendersExhausted reports that there are max_wal_senders of them, so that no standby can connect.
 	SendersExhausted bool
-	// Flushed is the flush position that each physical replication slot of a primary has recorded,
+	// SlotPositions has the flush position that each physical replication slot of a primary has recorded,
 	// or 0 if that is beyond the primary's own position. It outlives the standby's connection.
-	Flushed map[string]wal.LSN
+	SlotPositions map[string]wal.LSN
 	// SenderExited is closed when the WAL sender of any standby exits. It is nil if there is none.
 	SenderExited <-chan struct{}
 	// SyncNames is synchronous_standby_names in the backend that took the sample.
@@ -112,9 +113,9 @@ type PeerState struct {
 
 // Slot is a physical or logical replication slot.
 type Slot struct {
-	Name     string
-	Active   bool
-	Physical bool
+	Name    string
+	Active  bool
+	Logical bool
 	// Lost reports whether PostgreSQL has invalidated the slot. Since PostgreSQL 18 no client can
 	// use such a slot.
 	Lost bool

@@ -71,6 +71,16 @@ type DataDirStatus struct {
 	BackupID string
 }
 
+// InRecovery reports whether pg_control shows the state of a standby.
+func (s DataDirStatus) InRecovery() bool {
+	return s.State == InArchiveRecovery || s.State == ShutDownInRecovery
+}
+
+// WasShutDown reports whether pg_control shows a normal shutdown.
+func (s DataDirStatus) WasShutDown() bool {
+	return s.State == ShutDown || s.State == ShutDownInRecovery
+}
+
 // ControlState is PostgreSQL's DBState, as pg_controldata prints it.
 type ControlState string
 
@@ -91,3 +101,21 @@ type Disk struct {
 	WriteFailure cluster.DiskState
 	Err          error
 }
+
+// SenderShutdownTimeout is how long a fast shutdown waits for the standbys, before and after its checkpoint.
+const SenderShutdownTimeout = 5 * time.Second
+
+// StopMode is a shutdown mode, as in pg_ctl -m.
+type StopMode string
+
+// The shutdown modes.
+const (
+	Fast      StopMode = "fast"
+	Immediate StopMode = "immediate"
+	// FastWithoutArchiver is like Fast, but starts no further archive_command, and terminates a
+	// running one after 1 s.
+	FastWithoutArchiver StopMode = "fast without archiver"
+	// FastAfterArchiveCommand is like FastWithoutArchiver, but gives a running archive_command 10 s, unless it
+	// hangs already.
+	FastAfterArchiveCommand StopMode = "fast after archive_command"
+)

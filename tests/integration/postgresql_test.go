@@ -39,7 +39,7 @@ import (
 type node struct {
 	instance
 	t       *testing.T
-	options postgresql.Options
+	options proc.Options
 	roles   postgresql.Roles
 	method  string
 	logs    *observer.ObservedLogs
@@ -59,7 +59,7 @@ func newNode(t *testing.T, name string, roles postgresql.Roles, method string) *
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(socket) })
-	n := &node{t: t, roles: roles, method: method, logs: logs, options: postgresql.Options{
+	n := &node{t: t, roles: roles, method: method, logs: logs, options: proc.Options{
 		DataDir: filepath.Join(dir, "postgres"), BinDir: harness.PGBin(), SocketDir: socket,
 		Port:      strconv.Itoa(servers.Port(t)),
 		Superuser: roles.Superuser, SuperuserPassword: roles.SuperuserPassword, Log: zap.New(core),
@@ -276,7 +276,7 @@ func testLifecycle(t *testing.T, method string) {
 	}
 	controlData(t, a, l)
 	s := a.sample()
-	if !s.Primary || s.TimelineID != 1 || s.SystemID != l.SystemID || s.Position == 0 || s.Replayed > s.Position ||
+	if !s.Primary || s.TimelineID != 1 || s.ServerSystemID != l.SystemID || s.Position == 0 || s.Replayed > s.Position ||
 		s.OldestWAL == "" ||
 		s.History != nil {
 		t.Errorf("Sample of a primary = %+v", s)
@@ -305,7 +305,7 @@ func testSlots(t *testing.T, a *node) {
 	a.must(a.client.CreateSlot(ctx, conf.SlotName("c")))
 	a.must(a.client.DropSlot(ctx, conf.SlotName("c")))
 	slots, err := a.client.Slots(ctx)
-	if want := []postgresql.Slot{{Name: "stolon_b", Physical: true}}; err != nil || !slices.Equal(slots, want) {
+	if want := []postgresql.Slot{{Name: "stolon_b"}}; err != nil || !slices.Equal(slots, want) {
 		t.Errorf("Slots = %v, %v, want %v", slots, err, want)
 	}
 	a.must(a.client.CheckReplicationLogin(ctx, a.source(false, "")))
@@ -339,7 +339,7 @@ func testStandby(t *testing.T, a, b *node) {
 	}
 	b.caughtUp(a)
 	b.await("streaming", func() bool { return b.sample().ReceiverUp })
-	if s := b.sample(); s.Primary || s.TimelineID != 1 || s.SystemID != systemID || s.OldestWAL == "" {
+	if s := b.sample(); s.Primary || s.TimelineID != 1 || s.ServerSystemID != systemID || s.OldestWAL == "" {
 		t.Errorf("Sample of a standby = %+v", s)
 	}
 	if err := b.postmaster.Start(ctx, b.config(nil), false); err == nil {

@@ -171,7 +171,7 @@ func asKeeper(n *node, roles postgresql.Roles) error {
 	if err != nil {
 		return err
 	}
-	if s.SystemID == "" || s.Position == 0 || len(s.FileParameters) == 0 {
+	if s.ServerSystemID == "" || s.Position == 0 || len(s.FileParameters) == 0 {
 		return fmt.Errorf("sample %+v", s)
 	}
 	if v, err := i.client.Show(ctx, "max_connections"); err != nil || v == "" {

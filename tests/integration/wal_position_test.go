@@ -68,8 +68,8 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	t.Logf("the primary had flushed %s and reported %s; the standby had received %s, at last %s, and has replayed %s",
 		written.Position, written.Replayed, received.Position, b.query("select pg_last_wal_receive_lsn()"), replayed.Replayed)
 	slot := conf.SlotName("b")
-	if written.Flushed[slot] <= start {
-		t.Errorf("the primary knows that the standby has flushed %s, want more than %s", written.Flushed[slot], start)
+	if written.SlotPositions[slot] <= start {
+		t.Errorf("the primary knows that the standby has flushed %s, want more than %s", written.SlotPositions[slot], start)
 	}
 	// The highest position that the standby can have reported to the primary, possibly inside a record.
 	flushed, err := wal.ParseLSN(b.query("select pg_last_wal_receive_lsn()"))
@@ -152,7 +152,7 @@ func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
 	c.must(err)
 	c.must(unix.Kill(receiver, unix.SIGSTOP))
 	b.must(b.postmaster.Promote(ctx))
-	attested := b.sample().Flushed[conf.SlotName("c")]
+	attested := b.sample().SlotPositions[conf.SlotName("c")]
 	c.must(unix.Kill(receiver, unix.SIGCONT))
 	c.await("on the new timeline", func() bool { return c.sample().TimelineID == 2 })
 	c.caughtUp(b)
@@ -208,7 +208,7 @@ func TestPrimaryThatLostWALReportsItsStandby(t *testing.T) {
 	if s.Position >= reached {
 		t.Fatalf("the primary has come to %s again, the standby had %s", s.Position, reached)
 	}
-	if at, streams := s.Flushed[slot]; !streams || at > s.Position {
-		t.Errorf("the primary, at %s, tells of its standbys %v", s.Position, s.Flushed)
+	if at, streams := s.SlotPositions[slot]; !streams || at > s.Position {
+		t.Errorf("the primary, at %s, tells of its standbys %v", s.Position, s.SlotPositions)
 	}
 }

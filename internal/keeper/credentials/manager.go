@@ -67,8 +67,8 @@ func (m *Manager) Passfile() string {
 }
 
 // TLS returns the TLS settings for a login's connections to other instances.
-func (m *Manager) TLS(l Login) conf.TLS {
-	return conf.TLS{Mode: m.opts.SSLMode, RootCert: m.opts.SSLRootCert, Cert: l.Cert, Key: l.Key}
+func (m *Manager) TLS(l Login) postgresql.TLS {
+	return postgresql.TLS{Mode: m.opts.SSLMode, RootCert: m.opts.SSLRootCert, Cert: l.Cert, Key: l.Key}
 }
 
 // Passwords returns the current passwords.

@@ -145,7 +145,7 @@ func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.Vi
 		KeeperUID:    view.KeeperUID,
 		Data:         view.Data,
 		HealthySince: w.healthySince,
-		Stages:       w.opts.Monitor.Observation().Report.Stages,
+		Stages:       w.opts.Monitor.Observation().Stages,
 	}
 	if w.link != nil {
 		known.HeardAt = w.link.evidence.HeardAt()

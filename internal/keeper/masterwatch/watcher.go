@@ -23,13 +23,14 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
 )
 
 // Prober reaches the PostgreSQL of another keeper. See client.Client.
 type Prober interface {
 	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
-	OpenPeerSession(ctx context.Context, peer postgresql.Source, dbUID string) (postgresql.PeerSession, error)
+	OpenPeerSession(ctx context.Context, peer postgresql.Source, dbUID string) (pgwire.PeerSession, error)
 }
 
 // Options configures a Watcher.
@@ -120,7 +121,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		w.observeInstance(now, view, observation)
 
 		next := min(w.probe(now, view, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view, timing))
-		w.trackPosition(now, view, observation.Report.Began)
+		w.trackPosition(now, view, observation.Began)
 		w.updateStatus(now, timing)
 		delay = min(next.Sub(now), view.Settings().SleepInterval.Duration)
 	}
@@ -143,9 +144,9 @@ func (w *Watcher) takeResults() []result {
 }
 
 // observeInstance records the latest sample of the keeper's own instance.
-func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o monitor.Observation) {
-	sample := o.Report.Sample
-	fresh := sample != nil && now.Sub(o.Report.At) <= 2*view.Settings().SleepInterval.Duration
+func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o postgresql.Observation) {
+	sample := o.Sample
+	fresh := o.HasSample() && now.Sub(o.At) <= 2*view.Settings().SleepInterval.Duration
 	if !fresh || o.Login().IsFatal() {
 		w.healthySince = 0
 	} else if w.healthySince.IsZero() {
@@ -155,7 +156,7 @@ func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o monito
 	if w.link == nil {
 		return
 	}
-	standby := suspicion.Standby{Began: o.Report.Began}
+	standby := suspicion.Standby{Began: o.Began}
 	if follow := view.DB().Spec.FollowConfig; fresh && follow != nil && follow.DBUID == w.link.db {
 		standby.Streaming, standby.Position = sample.ReceiverUp, sample.Position
 	}

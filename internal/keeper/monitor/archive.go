@@ -49,8 +49,8 @@ type archiveTracker struct {
 
 // observe resumes an abandoned archive when that is due, and records how long the command has run and its rejections.
 // upstream is the result of healthyUpstream.
-func (a *archiveTracker) observe(r Report, upstream string) {
-	recovered := r.isPrimary() || (r.isStandby() && r.Sample.ReceiverUp)
+func (a *archiveTracker) observe(r postgresql.Observation, upstream string) {
+	recovered := r.Primary || (r.IsStandby() && r.ReceiverUp)
 	switch {
 	case recovered && r.At.Sub(a.abandonedAt) > archiveRetryInterval:
 		a.abandonedAt = 0
@@ -65,7 +65,7 @@ func (a *archiveTracker) observe(r Report, upstream string) {
 	}
 
 	switch {
-	case !r.DataDir.RunsRestoreCommand:
+	case !r.RunsRestoreCommand:
 		a.waitingSince = 0
 	case a.waitingSince.IsZero():
 		a.waitingSince = r.At
@@ -73,7 +73,7 @@ func (a *archiveTracker) observe(r Report, upstream string) {
 		a.waitingSince = max(a.waitingSince, r.AdvancedAt)
 	}
 
-	if why := r.DataDir.RestoreRejection; why != "" && why != a.rejection {
+	if why := r.RestoreRejection; why != "" && why != a.rejection {
 		a.rejection = why
 		a.incident = ArchiveIncident{At: r.At, Why: why}
 	}
@@ -133,7 +133,7 @@ func maySuspend(db *cluster.DB, dir postgresql.DataDirStatus) bool {
 
 // superviseRestoreCommand abandons the archive if its command hangs and the instance can stream instead.
 // It suspends the command while the archive is abandoned.
-func (m *Monitor) superviseRestoreCommand(r Report) {
+func (m *Monitor) superviseRestoreCommand(r postgresql.Observation) {
 	m.suspensionMu.Lock()
 	defer m.suspensionMu.Unlock()
 
@@ -142,7 +142,7 @@ func (m *Monitor) superviseRestoreCommand(r Report) {
 	if replayNeededFor(view, r) == "" {
 		timeout = unneededRestoreTimeout
 	}
-	optional := maySuspend(view.DB(), r.DataDir) && !m.opts.Saved.State().DB.Initializing
+	optional := maySuspend(view.DB(), r.DataDirStatus) && !m.opts.Saved.State().DB.Initializing
 	m.mu.Lock()
 	archive := m.archive
 	m.mu.Unlock()
@@ -153,7 +153,7 @@ func (m *Monitor) superviseRestoreCommand(r Report) {
 		m.AbandonArchive("restore_command hung")
 		suspend = true
 	}
-	if r.DataDir.Running && r.DataDir.RestoreSuspended != suspend {
+	if r.Running && r.RestoreSuspended != suspend {
 		err := m.opts.Postmaster.SuspendRestoreCommand(suspend)
 		if err != nil {
 			m.opts.Transitions.LogTransition("restore", err.Error(), zap.ErrorLevel,
@@ -162,4 +162,11 @@ func (m *Monitor) superviseRestoreCommand(r Report) {
 		}
 		m.opts.Transitions.LogTransition("restore", "", zap.InfoLevel, "")
 	}
+}
+
+// ArchiveIncident returns the latest incident, or the zero value.
+func (m *Monitor) ArchiveIncident() ArchiveIncident {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.archive.incident
 }

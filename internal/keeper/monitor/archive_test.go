@@ -12,20 +12,20 @@ import (
 func at(seconds time.Duration) mono.Time { return mono.Time(0).Add(seconds * time.Second) }
 
 // restoring returns a report of an instance that runs restore_command and accepts no connections.
-func restoring(now, advancedAt mono.Time) Report {
-	return Report{At: now, AdvancedAt: advancedAt, DataDir: postgresql.DataDirStatus{RunsRestoreCommand: true}}
+func restoring(now, advancedAt mono.Time) observation {
+	return observation{At: now, AdvancedAt: advancedAt, DataDirStatus: postgresql.DataDirStatus{RunsRestoreCommand: true}}
 }
 
 func TestRestoreCommandHangsOnlyWhileNothingAdvances(t *testing.T) {
 	var tracker archiveTracker
 	for _, tt := range []struct {
-		report Report
+		report observation
 		want   bool
 	}{
 		{restoring(at(1), 0), false},
 		{restoring(at(5), at(4)), false},
 		{restoring(at(7), at(4)), true},
-		{Report{At: at(8)}, false},
+		{observation{At: at(8)}, false},
 		{restoring(at(12), at(4)), false},
 	} {
 		tracker.observe(tt.report, "master")
@@ -37,7 +37,7 @@ func TestRestoreCommandHangsOnlyWhileNothingAdvances(t *testing.T) {
 
 func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
 	tracker := archiveTracker{abandonedAt: at(1), upstream: "master"}
-	tracker.observe(Report{At: at(20), AdvancedAt: at(19)}, "master")
+	tracker.observe(observation{At: at(20), AdvancedAt: at(19)}, "master")
 	if !tracker.abandoned() {
 		t.Fatal("the archive is retried while replay advances without it")
 	}
@@ -49,12 +49,13 @@ func TestSlowArchiveGetsMoreTimeIfStreamingFails(t *testing.T) {
 }
 
 func TestArchiveStaysAbandonedDuringTheTimelineSwitch(t *testing.T) {
-	streaming := &postgresql.Sample{ReceiverUp: true}
+	streaming := postgresql.Sample{ReceiverUp: true}
 	tracker := archiveTracker{abandonedAt: at(1)}
-	if tracker.observe(Report{At: at(2), Sample: streaming}, "master"); !tracker.abandoned() {
+	if tracker.observe(observation{At: at(2), Sampled: true, Sample: streaming}, "master"); !tracker.abandoned() {
 		t.Error("the archive is used as soon as the standby streams")
 	}
-	if tracker.observe(Report{At: at(12), AdvancedAt: at(12), Sample: streaming}, "master"); tracker.abandoned() {
+	tracker.observe(observation{At: at(12), AdvancedAt: at(12), Sampled: true, Sample: streaming}, "master")
+	if tracker.abandoned() {
 		t.Error("the archive is not used again")
 	}
 }

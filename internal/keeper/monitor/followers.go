@@ -22,17 +22,17 @@ type followerTracker struct {
 
 // disconnected returns the followers of db that have no WAL sender. Those that have not connected
 // since the instance was started are listed only after gracePeriod.
-func (f *followerTracker) disconnected(r Report, db *cluster.DB, gracePeriod time.Duration) []string {
-	if f.pid != r.DataDir.PID {
-		*f = followerTracker{pid: r.DataDir.PID, since: r.At}
+func (f *followerTracker) disconnected(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
+	if f.pid != r.PID {
+		*f = followerTracker{pid: r.PID, since: r.At}
 	}
-	if !r.isPrimary() || db == nil {
+	if !r.Primary || db == nil {
 		return nil
 	}
 
 	var connected, missing []string
 	for _, uid := range db.Spec.Followers {
-		streams := slices.ContainsFunc(r.Sample.Standbys, func(row postgresql.ReplicationRow) bool {
+		streams := slices.ContainsFunc(r.Standbys, func(row postgresql.ReplicationRow) bool {
 			return row.Slot == conf.SlotName(uid) && isSending(row)
 		})
 		hasConnected := streams || slices.Contains(f.connected, uid)
@@ -52,7 +52,7 @@ func (f *followerTracker) disconnected(r Report, db *cluster.DB, gracePeriod tim
 // counts only after its standby has reported a position.
 func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
 	positions := map[string]wal.LSN{}
-	if s == nil || !s.Primary {
+	if !s.Primary {
 		return positions
 	}
 
@@ -61,7 +61,7 @@ func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
 			f.reported = append(f.reported, uid)
 		}
 	}
-	for slot, position := range s.Flushed {
+	for slot, position := range s.SlotPositions {
 		if uid, ours := conf.DBUID(slot); ours && slices.Contains(f.reported, uid) {
 			positions[uid] = position
 		}

@@ -30,11 +30,11 @@ func TestDisconnectedFollowers(t *testing.T) {
 		{"restarted", 2, 7 * time.Second, nil, nil},
 		{"neither has connected", 2, 13 * time.Second, nil, []string{"db2", "db3"}},
 	} {
-		r := Report{At: mono.Time(step.at), Sample: &postgresql.Sample{Primary: true}}
-		r.DataDir.PID = step.pid
+		r := observation{At: mono.Time(step.at), Sampled: true, Sample: postgresql.Sample{Primary: true}}
+		r.PID = step.pid
 		for _, uid := range step.streams {
 			row := postgresql.ReplicationRow{Slot: conf.SlotName(uid), State: "streaming"}
-			r.Sample.Standbys = append(r.Sample.Standbys, row)
+			r.Standbys = append(r.Standbys, row)
 		}
 		if got := f.disconnected(r, db, gracePeriod); !slices.Equal(got, step.want) {
 			t.Errorf("%s: disconnected %q, want %q", step.name, got, step.want)
@@ -57,7 +57,7 @@ func TestNewSlotIsNotAFlushPosition(t *testing.T) {
 		{"it has reported a position", []postgresql.ReplicationRow{{Slot: "stolon_db2", Flush: 60}}, 60, 60},
 		{"it has disconnected", nil, 70, 70},
 	} {
-		s := postgresql.Sample{Primary: true, Standbys: step.rows, Flushed: map[string]wal.LSN{"stolon_db2": step.slot}}
+		s := postgresql.Sample{Primary: true, Standbys: step.rows, SlotPositions: map[string]wal.LSN{"stolon_db2": step.slot}}
 		if got := f.flushed(&s)["db2"]; got != step.want {
 			t.Errorf("%s: flush position %d, want %d", step.name, got, step.want)
 		}

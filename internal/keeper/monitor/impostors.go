@@ -16,28 +16,26 @@ import (
 // real standby is the one that holds its replication slot. An impostor is a WAL sender that has a
 // standby's name but not its slot.
 
-// sample returns a sample and the impostors in it. A WAL sender that is exiting can look like an
+// sample adds a sample to r, with its followers and impostors. A WAL sender that is exiting can look like an
 // impostor, so only those that are still there in a second sample count.
-func (m *Monitor) sample(ctx context.Context) (*postgresql.Sample, []postgresql.ReplicationRow, error) {
+func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().RequestTimeout.Duration)
 	defer cancel()
-	first, err := m.opts.Client.Sample(ctx)
-	if err != nil {
-		return nil, nil, err
+	sample, err := m.opts.Client.Sample(ctx)
+	candidates := findImpostors(&sample)
+	if err == nil && len(candidates) > 0 {
+		sample, err = m.opts.Client.Sample(ctx)
 	}
-	candidates := findImpostors(&first)
-	if len(candidates) == 0 {
-		return &first, nil, nil
+	if err != nil {
+		return err
 	}
 
-	second, err := m.opts.Client.Sample(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	confirmed := slices.DeleteFunc(findImpostors(&second), func(row postgresql.ReplicationRow) bool {
+	r.Sampled, r.Sample = true, sample
+	r.Followers = followersIn(*r)
+	r.Impostors = slices.DeleteFunc(findImpostors(&sample), func(row postgresql.ReplicationRow) bool {
 		return !slices.ContainsFunc(candidates, func(c postgresql.ReplicationRow) bool { return c.PID == row.PID })
 	})
-	return &second, confirmed, nil
+	return nil
 }
 
 func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
@@ -60,20 +58,17 @@ func isSending(row postgresql.ReplicationRow) bool {
 
 // confirmingImpostors returns the impostors whose names are in synchronous_standby_names. The others
 // are harmless.
-func (r Report) confirmingImpostors() []postgresql.ReplicationRow {
-	if r.Sample == nil {
-		return nil
-	}
-	listed, _ := conf.ParseSyncNames(r.Sample.SyncNames)
-	return slices.DeleteFunc(slices.Clone(r.impostors), func(row postgresql.ReplicationRow) bool {
+func confirmingImpostors(r postgresql.Observation) []postgresql.ReplicationRow {
+	listed, _ := conf.ParseSyncNames(r.SyncNames)
+	return slices.DeleteFunc(slices.Clone(r.Impostors), func(row postgresql.ReplicationRow) bool {
 		return !slices.Contains(listed, row.ApplicationName)
 	})
 }
 
 // terminateImpostors terminates the WAL senders that could confirm commits in a standby's name. Their
 // clients may reconnect at once, so this only shortens the time for which the standby is unverified.
-func (m *Monitor) terminateImpostors(ctx context.Context, r Report) {
-	for _, row := range r.confirmingImpostors() {
+func (m *Monitor) terminateImpostors(ctx context.Context, r postgresql.Observation) {
+	for _, row := range confirmingImpostors(r) {
 		m.opts.Transitions.LogTransition("impostor "+row.ApplicationName, "present", zap.ErrorLevel,
 			"a WAL client that is not the synchronous standby uses its application_name, terminating its connection",
 			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))

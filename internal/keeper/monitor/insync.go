@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -20,22 +21,26 @@ const unverifiedTimeout = time.Minute
 // position that was read after the last impostor had gone. Whatever impostors have confirmed is below
 // that position.
 type syncTracker struct {
+	// required is a position of the primary that was read after list had taken effect and generation was recorded, or
+	// 0. A standby that has flushed it has every commit that was acknowledged without it.
+	required   wal.LSN
 	list       conf.SyncList
-	epoch      int      // incremented with every change of the list
+	generation int64
+
 	unverified []string // sorted; replaced, never modified
 
 	hadImpostor  bool      // the previous sample had an impostor that could confirm commits
 	lastImpostor mono.Time // when any impostor was last seen
 }
 
-// observe updates the tracker with a report, and returns the standbys that it proves to be in sync.
-// epoch is the tracker's epoch from before the sample was taken.
-func (t *syncTracker) observe(r Report, epoch int) (inSync []string) {
-	if !r.isPrimary() {
+// observe updates the tracker with an observation, and returns the standbys that it proves to be in sync.
+// list must be active only if it was so throughout the sample.
+func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inSync []string) {
+	if !r.Primary {
 		return nil
 	}
 
-	confirming := r.confirmingImpostors()
+	confirming := confirmingImpostors(r)
 	for _, row := range confirming {
 		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(t.unverified, uid) {
 			t.unverified = append(slices.Clone(t.unverified), uid)
@@ -44,23 +49,28 @@ func (t *syncTracker) observe(r Report, epoch int) (inSync []string) {
 	}
 	recentImpostor := t.hadImpostor || len(confirming) > 0
 	t.hadImpostor = len(confirming) > 0
-	if len(r.impostors) > 0 {
+	if len(r.Impostors) > 0 {
 		t.lastImpostor = r.At
 	}
 
-	listIsActive := t.list.State == conf.ListActive && epoch == t.epoch && r.Sample.SyncNames == t.list.Names
-	if !listIsActive {
+	if !list.Active || r.SyncNames != list.Names {
 		return nil
+	}
+	// A new generation may ask again which standbys are in sync. What a standby has flushed earlier proves nothing if
+	// its disk was restored since.
+	if list != t.list || r.Generation != t.generation {
+		t.list, t.generation = list, r.Generation
+		t.required = 0
 	}
 	if recentImpostor {
-		t.list.Required = 0
+		t.required = 0
 		return nil
 	}
-	if t.list.Required == 0 {
-		t.list.Required = r.Sample.Position
+	if t.required == 0 {
+		t.required = r.Position
 	}
 
-	inSync = standbysInSync(r, t.list.Required)
+	inSync = standbysInSync(r, t.required)
 	listed, _ := conf.ParseSyncNames(t.list.Names)
 	timedOut := r.At.Sub(t.lastImpostor) > unverifiedTimeout
 	t.unverified = slices.DeleteFunc(slices.Clone(t.unverified), func(uid string) bool {
@@ -71,9 +81,9 @@ func (t *syncTracker) observe(r Report, epoch int) (inSync []string) {
 
 // standbysInSync returns the standbys for which commits wait now, and that have flushed required: all
 // that was acknowledged before commits waited for them. sync_state alone doesn't imply the latter.
-func standbysInSync(r Report, required wal.LSN) []string {
+func standbysInSync(r postgresql.Observation, required wal.LSN) []string {
 	inSync := []string{}
-	for uid, row := range r.standbys() {
+	for uid, row := range standbys(r) {
 		isSynchronous := row.ApplicationName == conf.ApplicationName(uid) && row.SyncState == "sync"
 		if isSynchronous && row.State == "streaming" && row.Flush >= required {
 			inSync = append(inSync, uid)

@@ -28,8 +28,9 @@ func TestImpostorsAreIdentifiedBySlot(t *testing.T) {
 		{"with a name of its own", row("archive", "", "streaming"), false},
 	} {
 		s := postgresql.Sample{Primary: true, SyncNames: "stolon_db2", Standbys: []postgresql.ReplicationRow{tt.row}}
-		r := Report{Sample: &s, impostors: findImpostors(&s)}
-		if got := len(r.confirmingImpostors()) > 0; got != tt.want {
+		r := observation{Sampled: true, Sample: s}
+		r.Impostors = findImpostors(&s)
+		if got := len(confirmingImpostors(r)) > 0; got != tt.want {
 			t.Errorf("%s: impostor %t, want %t", tt.name, got, tt.want)
 		}
 	}
@@ -54,15 +55,39 @@ func TestStandbyStaysUnverifiedAfterLeavingTheList(t *testing.T) {
 		{"disconnected", 5*time.Minute + 30*time.Second, "stolon_db3", nil, 1},
 		{"timed out", 7 * time.Minute, "stolon_db3", nil, 0},
 	} {
-		tracker.list = conf.SyncList{State: conf.ListActive, Names: step.names}
+		list := conf.SyncList{Active: true, Names: step.names}
 		sample := &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}
-		r := Report{At: mono.Time(step.at), Sample: sample, impostors: findImpostors(sample)}
+		r := observation{At: mono.Time(step.at), Sampled: true, Sample: *sample}
+		r.Impostors = findImpostors(sample)
 
-		tracker.observe(r, 0)
-		tracker.observe(r, 0) // the first sample after an impostor proves nothing
+		tracker.observe(r, list)
+		tracker.observe(r, list) // the first sample after an impostor proves nothing
 
 		if len(tracker.unverified) != step.want {
 			t.Errorf("%s: unverified %v, want %d", step.name, tracker.unverified, step.want)
+		}
+	}
+}
+
+// A standby that is in sync must flush a later position again after each of these changes (doc/protocol.md K8).
+func TestStandbyMustCatchUpAgain(t *testing.T) {
+	for name, change := range map[string]func(*observation, *conf.SyncList){
+		"new generation":             func(o *observation, _ *conf.SyncList) { o.Generation++ },
+		"the list took effect again": func(_ *observation, list *conf.SyncList) { list.Epoch++ },
+	} {
+		var tracker syncTracker
+		list := conf.SyncList{Active: true, Names: "stolon_db2"}
+		o := observation{Sampled: true, Sample: postgresql.Sample{Primary: true, SyncNames: list.Names, Position: 100}}
+		o.Standbys = []postgresql.ReplicationRow{
+			{ApplicationName: "stolon_db2", Slot: "stolon_db2", State: "streaming", SyncState: "sync", Flush: 100},
+		}
+		tracker.observe(o, list)
+
+		o.Position = 200
+		before := tracker.observe(o, list)
+		change(&o, &list)
+		if after := tracker.observe(o, list); len(before) != 1 || len(after) != 0 {
+			t.Errorf("%s: in sync before %v, after %v; want db2, then none", name, before, after)
 		}
 	}
 }

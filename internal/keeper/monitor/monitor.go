@@ -5,7 +5,7 @@
 // (unblock.go, archive.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
 // upstream is back.
 //
-// Start with Monitor, and with Observation for its results. Disks is independent of both.
+// Start with Monitor, and with postgresql.Observation for its results. Disks is independent of both.
 package monitor
 
 import (
@@ -80,6 +80,8 @@ type Options struct {
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
+	// SyncList returns the current list of synchronous standbys.
+	SyncList func() conf.SyncList
 	// Dial opens a TCP connection to the followed DB.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
@@ -91,7 +93,7 @@ type Options struct {
 	Publish mono.Signal
 	// Sampled is notified after each Refresh.
 	Sampled mono.Signal
-	// OnProbe is called when a connection probe has changed Observation.Login.
+	// OnProbe is called after each established result of a connection probe.
 	OnProbe func()
 }
 
@@ -108,11 +110,10 @@ type Monitor struct {
 	suspensionMu     sync.Mutex          // serializes changes of the suspension of restore_command; taken before mu
 
 	mu        sync.Mutex // guards what follows
-	report    Report
+	latest    postgresql.Observation
 	sync      syncTracker
 	followers followerTracker
 	stages    stageTracker
-	probed    probeResult
 	progress  progressTracker
 	archive   archiveTracker
 	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
@@ -142,113 +143,106 @@ func (m *Monitor) Run(ctx context.Context) {
 }
 
 // Observation returns the latest observation.
-func (m *Monitor) Observation() Observation {
+func (m *Monitor) Observation() postgresql.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return Observation{
-		Report:     m.report,
-		SyncList:   m.sync.list,
-		Unverified: m.sync.unverified,
-		Progress:   m.progress.count,
-		probed:     m.probed,
-	}
+	return m.latest
 }
 
 // RequestRefresh makes the sampling loop take a sample now, or another one if it is taking one.
 func (m *Monitor) RequestRefresh() { m.refreshRequested.Notify() }
 
 // Refresh inspects and samples the instance, and records the result. Calls are serialized. It is not
-// an error if the instance doesn't respond; the report then has no sample.
-func (m *Monitor) Refresh(ctx context.Context) (Report, error) {
+// an error if the instance doesn't respond; the observation then has no sample.
+func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	if err := m.refreshing.Acquire(ctx, 1); err != nil {
-		return Report{}, err
+		return postgresql.Observation{}, err
 	}
 	defer m.refreshing.Release(1)
 
-	m.mu.Lock()
-	previous, listEpoch := m.report, m.sync.epoch
-	m.mu.Unlock()
+	previous, list := m.Observation(), m.opts.SyncList()
 	r, err := m.collect(ctx)
 	if err != nil {
-		return Report{}, err
+		return postgresql.Observation{}, err
 	}
-	m.record(&r, listEpoch)
+	m.record(&r, list)
 	m.opts.Sampled.Notify()
 
-	if r.differsFrom(previous) {
+	if differ(r, previous) {
 		m.opts.Changed.Notify()
 		m.opts.Publish.Notify()
 	}
 	return r, nil
 }
 
-// collect returns the part of a report that doesn't depend on earlier ones.
-func (m *Monitor) collect(ctx context.Context) (r Report, err error) {
+// collect returns the part of an observation that doesn't depend on earlier ones.
+func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err error) {
 	db := m.opts.Saved.State().DB
-	r = Report{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
-	if r.DataDir, err = m.opts.DataDirectory.Inspect(ctx); err != nil {
-		return Report{}, err
+	r = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
+	if r.DataDirStatus, err = m.opts.DataDirectory.Inspect(ctx); err != nil {
+		return postgresql.Observation{}, err
 	}
-	if r.DataDir.Running {
-		if r.Sample, r.impostors, err = m.sample(ctx); err != nil && ctx.Err() == nil {
+	if r.Running {
+		if err := m.sample(ctx, &r); err != nil && ctx.Err() == nil {
 			m.log.Debug("the instance does not respond", zap.Error(err))
-			r.Login = postgresql.LoginOf(err)
+			r.SampleLogin = postgresql.LoginOf(err)
 		}
-		if r.Sample == nil && r.DataDir.StandbySignal {
-			r.Sample = m.sampleWithoutConnection(ctx, r.DataDir)
+		if !r.Sampled && r.StandbySignal {
+			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
 		}
 	}
-	if r.isStandby() && r.DataDir.RunsRestoreCommand {
-		r.Sample.ReplayWait, r.Sample.ReplayCommand = cluster.WaitsForCommand, conf.RestoreCommand
+	if r.IsStandby() && r.RunsRestoreCommand {
+		r.ReplayWait, r.ReplayCommand = cluster.WaitsForCommand, conf.RestoreCommand
 	}
-	r.LimitsTooLow = m.limitsTooLow(ctx, r.Sample)
+	r.LimitsTooLow = m.limitsTooLow(ctx, r.Limits)
 	r.At = m.clock()
 	return r, nil
 }
 
-// record completes a report and makes it the latest. listEpoch is from before its sample was taken.
-func (m *Monitor) record(r *Report, listEpoch int) {
+// record completes an observation and makes it the latest. list is from before its sample was taken.
+func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	view := m.opts.Cluster.View()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	samePostmaster := m.latest.PID == r.PID
 
-	r.InSync = m.sync.observe(*r, listEpoch)
+	list.Active = list.Active && list == m.opts.SyncList()
+	r.InSync = m.sync.observe(*r, list)
+	r.Unverified = m.sync.unverified
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
-	r.Flushed = m.followers.flushed(r.Sample)
-
-	if m.report.DataDir.PID != r.DataDir.PID {
-		m.stages = stageTracker{}
-	}
-	if r.Sample != nil {
-		m.stages, r.Stages = m.stages.Observe(r.Sample, r.At)
-	}
+	r.FlushPositions = m.followers.flushed(&r.Sample)
 
 	r.AdvancedAt = m.progress.observe(*r)
+	r.Progress = m.progress.count
 	m.archive.observe(*r, healthyUpstream(view))
-	r.ArchiveIncident = m.archive.incident
 
-	recoveredEarlier := m.report.Recovered && m.report.DataDir.PID == r.DataDir.PID
-	r.Recovered = recoveredEarlier || (r.Sample != nil && !r.Sample.Recovering)
-
-	r.WALEnd = m.report.WALEnd
-	if r.Sample != nil {
-		r.WALEnd = walEndOf(r.Sample, r.WALEnd)
-		r.WALEnd.Exact = r.WALEnd.Exact && r.Sample.TimelineID >= m.expectedTimeline
+	r.WALEnd = m.latest.WALEnd
+	if samePostmaster {
+		r.Recovered = m.latest.Recovered
+		r.ProbeLogin = m.latest.ProbeLogin
+	} else {
+		m.stages = stageTracker{}
 	}
-	m.report = *r
+	if r.HasSample() {
+		m.stages, r.Stages = m.stages.Observe(&r.Sample, r.At)
+		r.Recovered = r.Recovered || !r.Recovering
+		r.WALEnd = walEndOf(&r.Sample, r.WALEnd)
+		r.WALEnd.Exact = r.WALEnd.Exact && r.TimelineID >= m.expectedTimeline
+	}
+	m.latest = *r
 }
 
-// Await refreshes until a report that has a sample satisfies done. It returns ErrExited if the
+// Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
 // instance is not running.
-func (m *Monitor) Await(ctx context.Context, done func(Report) bool) error {
+func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
 	for {
 		r, err := m.Refresh(ctx)
-		if err == nil && r.Sample != nil && done(r) {
+		if err == nil && r.HasSample() && done(r) {
 			return nil
 		}
-		if err == nil && !r.DataDir.Running {
+		if err == nil && !r.Running {
 			return ErrExited
 		}
 
@@ -258,22 +252,6 @@ func (m *Monitor) Await(ctx context.Context, done func(Report) bool) error {
 		case <-tick.C:
 		}
 	}
-}
-
-// SetSyncList records the instance's list of synchronous standbys, and whether it is in effect.
-func (m *Monitor) SetSyncList(list conf.SyncList) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.sync.list = list
-	m.sync.epoch++
-}
-
-// ResetInSync makes standbys count as in sync only after they have flushed the primary's next
-// sampled position.
-func (m *Monitor) ResetInSync() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.sync.list.Required = 0
 }
 
 // RecordSlotDropped records that a replication slot was dropped.
@@ -287,22 +265,30 @@ func (m *Monitor) RecordSlotDropped(name string) {
 func (m *Monitor) RecordStopped() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report.Sample = nil
+	m.discardSample()
 }
 
 // RecordUnreadable records that the data directory is unreadable and the instance is down.
 func (m *Monitor) RecordUnreadable() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report.Sample = nil
-	m.report.DataDir.Running = false
+	m.discardSample()
+	m.latest.Running = false
+}
+
+// discardSample removes the latest sample, and what steps would conclude from it. The caller holds mu.
+func (m *Monitor) discardSample() {
+	m.latest.Sampled = false
+	m.latest.Sample = postgresql.Sample{}
+	m.latest.Followers = postgresql.Followers{Unverified: m.latest.Unverified}
+	m.latest.LimitsTooLow = false
 }
 
 // InvalidateWALEnd records that the data may get more WAL, so that its end is no longer exact.
 func (m *Monitor) InvalidateWALEnd() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report.WALEnd.Exact = false
+	m.latest.WALEnd.Exact = false
 }
 
 // ExpectTimeline records that the instance was started or its promotion requested, and the timeline that it
@@ -310,13 +296,13 @@ func (m *Monitor) InvalidateWALEnd() {
 func (m *Monitor) ExpectTimeline(timeline uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report.WALEnd.Exact = false
+	m.latest.WALEnd.Exact = false
 	m.expectedTimeline = timeline
 }
 
 // SetWALEnd records the end of the WAL after the data was replaced. The zero value means unknown.
-func (m *Monitor) SetWALEnd(end WALEnd) {
+func (m *Monitor) SetWALEnd(end postgresql.WALEnd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.report.WALEnd = end
+	m.latest.WALEnd = end
 }

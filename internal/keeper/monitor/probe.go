@@ -24,12 +24,6 @@ const (
 	maxProbeFailures = 2
 )
 
-// probeResult is the established result of the probes of one postmaster.
-type probeResult struct {
-	pid   int
-	login cluster.Login
-}
-
 // prober is the state of probeLoop.
 type prober struct {
 	failures   int       // consecutive fatal ones
@@ -59,21 +53,21 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 // one timeout. An instance that doesn't respond to the sampling session is not tested: it is unhealthy anyway, and
 // may be starting.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
-	before := m.Observation().Report
-	if before.AwaitsSnapshot() || (before.Sample == nil && !before.Login.IsFatal()) {
+	before := m.Observation()
+	if before.AwaitsSnapshot || (!before.HasSample() && !before.SampleLogin.IsFatal()) {
 		*p = prober{}
 		return
 	}
 
 	start := m.clock()
 	login, timedOut := m.tryLogin(ctx, p)
-	after := m.Observation().Report
+	after := m.Observation()
 	switch {
 	case ctx.Err() != nil:
 		return
 	case login.Failure == "":
 		p.failures = 0
-	case after.DataDir.PID != before.DataDir.PID || (after.Sample == nil && !after.Login.IsFatal()):
+	case after.PID != before.PID || (!after.HasSample() && !after.SampleLogin.IsFatal()):
 		p.failures = 0
 		return
 	case m.clock.Since(start) > 2*probeTimeout:
@@ -85,7 +79,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	default:
 		p.failures = 0
 	}
-	m.recordProbe(probeResult{pid: after.DataDir.PID, login: login})
+	m.recordProbe(after.PID, login)
 }
 
 // tryLogin tests the postmaster, and logs in unless that has succeeded within loginInterval.
@@ -118,29 +112,31 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 	return login, false
 }
 
-func (m *Monitor) recordProbe(result probeResult) {
+// recordProbe records the established result of the probes of the postmaster with that process ID.
+func (m *Monitor) recordProbe(pid int, login cluster.Login) {
 	m.mu.Lock()
-	previous := m.probed
-	m.probed = result
-	m.mu.Unlock()
-	if result.login == previous.login && (result.pid == previous.pid || result.login.Failure == "") {
-		return
+	changed := m.latest.PID == pid && m.latest.ProbeLogin != login
+	if changed {
+		m.latest.ProbeLogin = login
 	}
+	m.mu.Unlock()
 
 	level, message := zap.WarnLevel, "postgres refuses new logins"
 	switch {
-	case result.login.Failure == "":
+	case login.Failure == "":
 		level, message = zap.InfoLevel, "postgres answers new connections again"
-	case result.login.IsFatal():
+	case login.IsFatal():
 		level, message = zap.ErrorLevel, "postgres does not answer new connections, so it is not healthy"
 	}
 	var fields []zap.Field
-	if result.login.Failure != "" {
-		fields = append(fields, zap.String("error", result.login.Error))
+	if login.Failure != "" {
+		fields = append(fields, zap.String("error", login.Error))
 	}
-	m.opts.Transitions.LogTransition("accept", string(result.login.Failure), level, message, fields...)
+	m.opts.Transitions.LogTransition("accept", string(login.Failure), level, message, fields...)
 
-	m.opts.OnProbe()
-	m.opts.Publish.Notify()
-	m.opts.Changed.Notify()
+	m.opts.OnProbe() // even without a change, because an earlier postmaster may have failed
+	if changed {
+		m.opts.Publish.Notify()
+		m.opts.Changed.Notify()
+	}
 }

@@ -23,8 +23,8 @@ type progressTracker struct {
 	count      uint64 // Observation.Progress
 }
 
-// observe returns Report.AdvancedAt.
-func (p *progressTracker) observe(r Report) mono.Time {
+// observe returns Observation.AdvancedAt.
+func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 	if r.DBUID != p.dbUID {
 		p.dbUID = r.DBUID
 		p.segment, p.replayed = "", 0
@@ -33,24 +33,24 @@ func (p *progressTracker) observe(r Report) mono.Time {
 	}
 
 	// Recovery ends with a checkpoint. A restartpoint must not hide a restore_command that hangs.
-	checkpointing := r.DataDir.CheckpointedMiB > p.written && !r.DataDir.RunsRestoreCommand
-	scanning := p.scan.advances(r.DataDir)
-	advanced := r.DataDir.RecoverySegment > p.segment || checkpointing || scanning
-	p.written = max(p.written, r.DataDir.CheckpointedMiB)
-	p.segment = max(p.segment, r.DataDir.RecoverySegment)
-	if r.Sample != nil {
-		advanced = r.isStandby() && r.Sample.Replayed > p.replayed
+	checkpointing := r.CheckpointedMiB > p.written && !r.RunsRestoreCommand
+	scanning := p.scan.advances(r.DataDirStatus)
+	advanced := r.RecoverySegment > p.segment || checkpointing || scanning
+	p.written = max(p.written, r.CheckpointedMiB)
+	p.segment = max(p.segment, r.RecoverySegment)
+	if r.HasSample() {
+		advanced = r.IsStandby() && r.Replayed > p.replayed
 		p.segment = ""
 		p.written = 0
 		p.scan = scanTracker{}
-		p.replayed = max(p.replayed, r.Sample.Replayed)
+		p.replayed = max(p.replayed, r.Replayed)
 	}
 
 	if advanced {
 		p.advancedAt = r.At
 	}
 	// The replay of a standby that is in service says nothing about what its keeper has yet to do.
-	if advanced && (p.waiters > 0 || r.Sample == nil) {
+	if advanced && (p.waiters > 0 || !r.HasSample()) {
 		p.count++
 	}
 	return p.advancedAt
@@ -95,7 +95,7 @@ func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wai
 			return err
 		}
 
-		advancedAt := m.Observation().Report.AdvancedAt
+		advancedAt := m.Observation().AdvancedAt
 		if remaining = timeout - m.clock.Since(advancedAt); advancedAt.IsZero() || remaining <= 0 {
 			return err
 		}

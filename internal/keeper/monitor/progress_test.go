@@ -7,28 +7,32 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+type observation = postgresql.Observation
+
 func TestOnlyNewPositionsAreProgress(t *testing.T) {
-	starting := func(segment string) Report {
-		return Report{DataDir: postgresql.DataDirStatus{RecoverySegment: segment}}
+	starting := func(segment string) observation {
+		return observation{DataDirStatus: postgresql.DataDirStatus{RecoverySegment: segment}}
 	}
-	scanning := func(pid int, file string) Report {
-		return Report{DataDir: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
+	scanning := func(pid int, file string) observation {
+		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
 	}
-	replayed := func(position wal.LSN) Report { return Report{Sample: &postgresql.Sample{Replayed: position}} }
+	replayed := func(position wal.LSN) observation {
+		return observation{Sampled: true, Sample: postgresql.Sample{Replayed: position}}
+	}
 
 	for _, tt := range []struct {
 		name    string
 		waiters int
-		reports []Report
+		reports []observation
 		want    uint64
 	}{
-		{"crash recovery", 0, []Report{starting("1"), starting("1"), starting("2")}, 2},
-		{"recovery that starts again", 0, []Report{starting("2"), starting(""), starting("1"), starting("2")}, 1},
-		{"fsync", 0, []Report{scanning(1, "b"), scanning(1, "a"), scanning(1, ""), scanning(1, "a")}, 2},
-		{"fsync that starts again", 0, []Report{scanning(1, "a"), scanning(2, "b"), scanning(3, "c")}, 1},
-		{"fsync after a later crash", 0, []Report{scanning(1, "a"), replayed(1), scanning(2, "a")}, 2},
-		{"promotion", 1, []Report{replayed(1), replayed(2), replayed(2)}, 2},
-		{"standby in service", 0, []Report{replayed(1), replayed(2)}, 0},
+		{"crash recovery", 0, []observation{starting("1"), starting("1"), starting("2")}, 2},
+		{"recovery that starts again", 0, []observation{starting("2"), starting(""), starting("1"), starting("2")}, 1},
+		{"fsync", 0, []observation{scanning(1, "b"), scanning(1, "a"), scanning(1, ""), scanning(1, "a")}, 2},
+		{"fsync that starts again", 0, []observation{scanning(1, "a"), scanning(2, "b"), scanning(3, "c")}, 1},
+		{"fsync after a later crash", 0, []observation{scanning(1, "a"), replayed(1), scanning(2, "a")}, 2},
+		{"promotion", 1, []observation{replayed(1), replayed(2), replayed(2)}, 2},
+		{"standby in service", 0, []observation{replayed(1), replayed(2)}, 0},
 	} {
 		tracker := progressTracker{waiters: tt.waiters}
 		for _, r := range tt.reports {
@@ -52,7 +56,7 @@ func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
 		{postgresql.DataDirStatus{CheckpointedMiB: 9}, 2},
 		{postgresql.DataDirStatus{CheckpointedMiB: 12, RunsRestoreCommand: true}, 2},
 	} {
-		if tracker.observe(Report{DataDir: tt.dir}); tracker.count != tt.want {
+		if tracker.observe(observation{DataDirStatus: tt.dir}); tracker.count != tt.want {
 			t.Errorf("report %d: progress = %d, want %d", i, tracker.count, tt.want)
 		}
 	}

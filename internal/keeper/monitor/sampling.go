@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 // sampleLoop takes a sample every half sleepInterval, more often while a change is expected or commits
@@ -18,10 +19,10 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 	defer m.opts.Sampling.Suspend()
 	upstream := upstreamChecker{opts: m.opts}
 	var schedule pollSchedule
-	var connectionLost <-chan struct{}
+	var lost <-chan struct{}
 
 	interval := fastPollInterval // the reconciler takes the first sample
-	for m.refreshRequested.Wait(ctx, interval, connectionLost) {
+	for m.refreshRequested.Wait(ctx, interval, lost) {
 		r, err := m.Refresh(ctx)
 		if ctx.Err() != nil {
 			return
@@ -32,7 +33,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		} else {
 			m.opts.Transitions.LogTransition("sample", "", zap.InfoLevel, "")
 		}
-		connectionLost = r.connectionLost()
+		lost = connectionLost(r)
 
 		m.opts.Publish.Notify() // before the dial, which takes long if the master's address has gone
 		upstream.reconnect(ctx, r)
@@ -52,14 +53,14 @@ type pollSchedule struct {
 	standbyAt mono.Time // of the last sample of a standby
 }
 
-func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time.Duration {
-	if r.isStandby() {
+func (s *pollSchedule) next(view clusterview.View, r postgresql.Observation, now mono.Time) time.Duration {
+	if r.IsStandby() {
 		s.standbyAt = now
 	}
 	justPromoted := !s.standbyAt.IsZero() && now.Sub(s.standbyAt) < promotionPollTimeout
 
 	interval := min(view.Settings().SleepInterval.Duration, loginInterval) / 2
-	if r.isPrimary() && r.Sample.SyncNames != "" {
+	if r.Primary && r.SyncNames != "" {
 		interval = min(interval, syncPollInterval)
 	}
 	if !expectsChange(view, r) {
@@ -83,7 +84,7 @@ func (s *pollSchedule) next(view clusterview.View, r Report, now mono.Time) time
 }
 
 // expectsChange reports whether the cluster is waiting for a change of the instance.
-func expectsChange(view clusterview.View, r Report) bool {
+func expectsChange(view clusterview.View, r postgresql.Observation) bool {
 	if view.Data == nil {
 		return false
 	}
@@ -95,27 +96,27 @@ func expectsChange(view clusterview.View, r Report) bool {
 	switch {
 	case db == nil:
 		return false
-	case r.Sample == nil || db.UID != r.DBUID:
+	case !r.HasSample() || db.UID != r.DBUID:
 		return true
-	case r.Sample.Primary:
+	case r.Primary:
 		wanted := db.Spec.SynchronousStandbys
 		return db.Spec.SynchronousReplication && !cluster.SameSet(cluster.Intersect(r.InSync, wanted), wanted)
 	}
-	return !r.Sample.ReceiverUp
+	return !r.ReceiverUp
 }
 
 // hasJoiningSyncStandby reports whether a synchronous standby has not reached the primary's timeline yet,
 // but is connected or, just after the promotion, about to connect. Commits are waiting for that.
-func hasJoiningSyncStandby(db *cluster.DB, r Report, justPromoted bool) bool {
-	if db == nil || !r.isPrimary() {
+func hasJoiningSyncStandby(db *cluster.DB, r postgresql.Observation, justPromoted bool) bool {
+	if db == nil || !r.Primary {
 		return false
 	}
 
-	joined := r.Joined()
+	joined := r.Joined
 	isJoining := func(uid string) bool {
 		return slices.Contains(db.Spec.SynchronousStandbys, uid) && !slices.Contains(joined, uid)
 	}
-	for uid := range r.standbys() {
+	for uid := range standbys(r) {
 		if isJoining(uid) {
 			return true
 		}

@@ -22,9 +22,9 @@ type snapshotWait struct {
 	sample *postgresql.Sample
 }
 
-// sampleWithoutConnection returns the sample of a standby that awaits a snapshot, or nil (doc/protocol.md K23). The
-// caller is Refresh.
-func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.DataDirStatus) *postgresql.Sample {
+// sampleWithoutConnection returns the sample of a standby that awaits a snapshot, or the zero value
+// (doc/protocol.md K23). The caller is Refresh.
+func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.DataDirStatus) postgresql.Sample {
 	w := &m.snapshotWait
 	if w.pid != dir.PID || w.sample == nil {
 		*w = snapshotWait{pid: dir.PID, since: m.clock()}
@@ -33,16 +33,13 @@ func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.Da
 	sample, err := m.opts.DataDirectory.SampleRecovery(ctx, w.sample)
 	if err != nil {
 		m.log.Debug("cannot read the position of the standby from its files", zap.Error(err))
-		return nil
+		return postgresql.Sample{}
 	}
 	w.sample = sample
 	if sample == nil || m.clock.Since(w.since) < snapshotDelay {
-		return nil
+		return postgresql.Sample{}
 	}
 	m.opts.Transitions.LogTransition("snapshot", strconv.Itoa(dir.PID), zap.WarnLevel,
 		"standby awaits a snapshot, reporting its position from its files")
-	return sample
+	return *sample
 }
-
-// AwaitsSnapshot reports whether the instance is a standby whose Sample is from its files, and that answers no queries.
-func (r Report) AwaitsSnapshot() bool { return r.Sample != nil && r.Sample.AwaitsSnapshot }

@@ -12,16 +12,16 @@ import (
 )
 
 // replayNeededFor returns what waits for the standby's replay, or "" if nothing does.
-func replayNeededFor(view clusterview.View, r Report) string {
+func replayNeededFor(view clusterview.View, r postgresql.Observation) string {
 	db := view.DB()
-	startsAsStandby := r.Sample == nil && r.DataDir.Running && r.DataDir.StandbySignal
-	if db == nil || (!r.isStandby() && !startsAsStandby) {
+	startsAsStandby := !r.HasSample() && r.Running && r.StandbySignal
+	if db == nil || (!r.IsStandby() && !startsAsStandby) {
 		return ""
 	}
 
 	// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
-	delaysCommits := startsAsStandby || !r.Sample.ReceiverUp
-	if !delaysCommits && r.Sample.FileParameters["synchronous_commit"] == "remote_apply" {
+	delaysCommits := startsAsStandby || !r.ReceiverUp
+	if !delaysCommits && r.FileParameters["synchronous_commit"] == "remote_apply" {
 		delaysCommits = r.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 	}
 
@@ -40,10 +40,10 @@ func replayNeededFor(view clusterview.View, r Report) string {
 
 // unblockReplay ends a pause or a conflict that blocks a replay that the cluster waits for (doc/protocol.md K21).
 // recovery_min_apply_delay is left to conf.Renderer, because a reload ends that wait.
-func (m *Monitor) unblockReplay(ctx context.Context, r Report) {
+func (m *Monitor) unblockReplay(ctx context.Context, r postgresql.Observation) {
 	view := m.opts.Cluster.View()
 	neededFor := replayNeededFor(view, r)
-	if neededFor == "" || r.Sample == nil {
+	if neededFor == "" || !r.HasSample() {
 		return
 	}
 
@@ -53,14 +53,14 @@ func (m *Monitor) unblockReplay(ctx context.Context, r Report) {
 	mayStop := view.PauseID() == "" // doc/protocol.md K15
 
 	var err error
-	switch wait := r.Sample.ReplayWait; {
+	switch wait := r.ReplayWait; {
 	case wait == cluster.ReplayPaused:
 		// With limits that are too low PostgreSQL shuts down instead, and is started with the right ones.
 		if mayStop || !r.LimitsTooLow {
 			m.log.Warn("resuming the paused replay", why)
 			err = m.opts.Client.ResumeReplay(ctx)
 		}
-	case wait == cluster.ReplayConflict || r.Sample.Replayed < r.Sample.Position:
+	case wait == cluster.ReplayConflict || r.Replayed < r.Position:
 		var n int
 		if n, err = m.opts.Client.CancelRecoveryConflicts(ctx); n > 0 {
 			m.log.Warn("canceled queries that blocked replay", zap.Int("transactions", n), why)
@@ -71,16 +71,16 @@ func (m *Monitor) unblockReplay(ctx context.Context, r Report) {
 	}
 }
 
-// limitsTooLow returns Report.LimitsTooLow for a sample, which may be nil.
-func (m *Monitor) limitsTooLow(ctx context.Context, s *postgresql.Sample) bool {
-	if s == nil || s.Limits == nil {
+// limitsTooLow returns Observation.LimitsTooLow for Sample.Limits.
+func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool {
+	if limits == nil {
 		return false
 	}
 	minimums, err := m.opts.DataDirectory.StandbyMinimums(ctx)
 	if err != nil {
 		m.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
 	}
-	for name, limit := range s.Limits {
+	for name, limit := range limits {
 		if limit < minimums[name] {
 			return true
 		}

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -30,7 +31,7 @@ type upstreamChecker struct {
 }
 
 // accepts reports whether the standby has lost the followed DB, and that accepts connections.
-func (u *upstreamChecker) accepts(ctx context.Context, r Report) bool {
+func (u *upstreamChecker) accepts(ctx context.Context, r postgresql.Observation) bool {
 	followed := lostUpstream(u.opts.Cluster.View(), r)
 	if followed == nil {
 		return false
@@ -49,7 +50,7 @@ func (u *upstreamChecker) accepts(ctx context.Context, r Report) bool {
 // reconnect makes the standby reconnect if its upstream accepts connections. It gives up after
 // fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed, and
 // each attempt also runs restore_command.
-func (u *upstreamChecker) reconnect(ctx context.Context, r Report) {
+func (u *upstreamChecker) reconnect(ctx context.Context, r postgresql.Observation) {
 	if !u.accepts(ctx, r) {
 		u.acceptingSince = 0
 		return
@@ -72,12 +73,12 @@ func (u *upstreamChecker) reconnect(ctx context.Context, r Report) {
 
 // lostUpstream returns the DB from which the instance should be streaming but isn't, or nil. It also
 // returns nil if that DB has no address yet.
-func lostUpstream(view clusterview.View, r Report) *cluster.DB {
+func lostUpstream(view clusterview.View, r postgresql.Observation) *cluster.DB {
 	db := view.DB()
 	if db == nil || db.UID != r.DBUID {
 		return nil
 	}
-	if !r.isStandby() || r.Sample.ReceiverUp {
+	if !r.IsStandby() || r.ReceiverUp {
 		return nil
 	}
 	follow := db.Spec.FollowConfig

@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
 )
@@ -19,8 +18,8 @@ import (
 var requiredPrograms = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind"}
 
 // PostgresOptions returns the options of the keeper's PostgreSQL instance.
-func (c *Config) PostgresOptions(log *zap.Logger) postgresql.Options {
-	return postgresql.Options{
+func (c *Config) PostgresOptions(log *zap.Logger) proc.Options {
+	return proc.Options{
 		DataDir:           c.PostgresDir(),
 		BinDir:            c.BinDir,
 		WALDir:            c.WALDir,

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/credentials"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -49,7 +50,7 @@ func (l *Login) checkCert(t TLS) error {
 		return fmt.Errorf("%s cert needs %s and %s", l.flag("auth-method"), certFlag, keyFlag)
 	case l.Cert == "":
 		return nil
-	case !(conf.TLS{Mode: t.Mode}).Required():
+	case !(postgresql.TLS{Mode: t.Mode}).Required():
 		return fmt.Errorf("%s needs --pg-sslmode require, verify-ca or verify-full", certFlag)
 	}
 
@@ -84,7 +85,7 @@ func resolveFile(flag string, path *string) error {
 // WarnIfPasswordExposed logs a warning if the WAL receiver can't authenticate the master before it
 // sends the replication password.
 func (c *Config) WarnIfPasswordExposed(libpq conf.Libpq, log *zap.Logger) {
-	bindsChannel := conf.ChannelBinding(c.Replication.Method, conf.TLS{Mode: c.TLS.Mode}) != ""
+	bindsChannel := conf.ChannelBinding(c.Replication.Method, postgresql.TLS{Mode: c.TLS.Mode}) != ""
 	protected := libpq.HasRequireAuth || c.TLS.verifiesServer() || bindsChannel
 	if c.Replication.Password != "" && !protected {
 		log.Warn("libpq is older than 16, so the WAL receiver would send the replication password to any program " +

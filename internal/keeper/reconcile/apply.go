@@ -7,6 +7,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 // Result is something that the reconciler has observed or done. A step can have several, because its progress is
@@ -40,7 +41,7 @@ func (r ClusterSeen) applyTo(s *State) {
 type Inspected struct {
 	Now      mono.Time
 	WallTime time.Time
-	Observed Observed
+	Observed postgresql.Observation
 	Stored   state.State
 	// StartError is why an instance has exited that was still starting.
 	StartError string
@@ -48,7 +49,7 @@ type Inspected struct {
 
 func (r Inspected) applyTo(s *State) {
 	observed := r.Observed
-	if pid := observed.Exit.ZombiePID; pid != s.Zombie.PID {
+	if pid := observed.ZombiePID; pid != s.Zombie.PID {
 		s.Zombie = Zombie{PID: pid, Since: r.Now}
 	}
 
@@ -69,9 +70,9 @@ func (r Inspected) applyDown(s *State) {
 	hasData := r.Observed.Initialized && db.UID != "" && !db.Initializing
 	switch {
 	case s.Lifecycle == Starting || s.Lifecycle == Running:
-		s.beginOutage(unexpectedOutage(r.Observed.Exit, r.WallTime))
+		s.beginOutage(unexpectedOutage(r.Observed.DataDirStatus, r.WallTime))
 	case s.Lifecycle == Uninspected && hasData:
-		s.beginOutage(outageAtStartup(r.Observed.Exit))
+		s.beginOutage(outageAtStartup(r.Observed.DataDirStatus))
 	}
 
 	if s.IsStarting() {
@@ -89,7 +90,7 @@ func (s State) IsStarting() bool { return s.Lifecycle == Launched || s.Lifecycle
 func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running
 	s.StartFailures = StartFailures{}
-	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken
+	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken()
 
 	if r.Observed.ReceiverUp || r.Observed.Primary {
 		s.NoReceiverSince = 0

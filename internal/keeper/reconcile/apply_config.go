@@ -27,7 +27,19 @@ func (s *State) acceptDefaultHBA(run Run) {
 // SyncListChanging means that the instance is about to get this list of synchronous standbys.
 type SyncListChanging struct{ Names string }
 
-func (r SyncListChanging) applyTo(s *State) { s.Applied = s.Applied.WhileChangingSyncList(r.Names) }
+func (r SyncListChanging) applyTo(s *State) {
+	s.Applied = s.Applied.WhileChangingSyncList(r.Names)
+	s.SyncList.Active = false
+}
+
+// activateSyncList records that run's list of synchronous standbys is in effect, if it is that of a primary.
+func (s *State) activateSyncList(run Run) {
+	s.SyncList = conf.SyncList{
+		Active: run.Mode == conf.Primary,
+		Names:  run.Config.Parameters[conf.SyncStandbyNames],
+		Epoch:  s.SyncList.Epoch + 1,
+	}
+}
 
 // Reloaded means that the instance was reloaded.
 type Reloaded struct {
@@ -43,6 +55,9 @@ func (r Reloaded) applyTo(s *State) {
 	}
 	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
 	s.UsersLockedOut = r.Run.UsersLockedOut
+	if !s.SyncList.Active {
+		s.activateSyncList(r.Run)
+	}
 }
 
 // ParametersChecked is PostgreSQL's verdict on the user's parameters.

@@ -30,6 +30,7 @@ func (r Started) applyTo(s *State) {
 
 	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
 	s.UsersLockedOut = r.Run.UsersLockedOut
+	s.activateSyncList(r.Run) // it is in effect before the first connection
 }
 
 // StartFailed means that the instance could not be started.
@@ -86,6 +87,7 @@ type Stopped struct{}
 func (Stopped) applyTo(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
+	s.SyncList.Active = false
 	s.Promotion.Target = ReplayTarget{}
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false

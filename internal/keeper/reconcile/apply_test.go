@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -21,7 +22,11 @@ func applyAll(s State, results ...Result) State {
 }
 
 // inspected returns an inspection of db1's data.
-func inspected(observed Observed) Inspected {
+func running(sampled bool) postgresql.Observation {
+	return postgresql.Observation{DataDirStatus: postgresql.DataDirStatus{Running: true}, Sampled: sampled}
+}
+
+func inspected(observed postgresql.Observation) Inspected {
 	observed.Initialized = true
 	return Inspected{Now: 100, Observed: observed, Stored: state.State{DB: state.DB{UID: "db1"}}}
 }
@@ -33,8 +38,8 @@ func runWith(params map[string]string) Run {
 }
 
 func TestLifecycle(t *testing.T) {
-	isDown, silent := inspected(Observed{}), inspected(Observed{Running: true})
-	answers := inspected(Observed{Running: true, Sampled: true})
+	isDown, silent := inspected(postgresql.Observation{}), inspected(running(false))
+	answers := inspected(running(true))
 	started := Started{Run: runWith(nil)}
 	initializing := isDown
 	unassigned := isDown
@@ -87,7 +92,7 @@ func TestUserLockoutIsRestoredForItsDB(t *testing.T) {
 	}{{"db1", "db1", true}, {"db0", "db1", false}, {"", "", false}}
 	for _, tt := range tests {
 		s := NewState(state.State{DB: state.DB{UID: tt.db}, UserAccess: state.UserAccess{ClosedFor: tt.closedFor}}, true)
-		if got := Apply(s, inspected(Observed{})).UsersLockedOut; got != tt.want {
+		if got := Apply(s, inspected(postgresql.Observation{})).UsersLockedOut; got != tt.want {
 			t.Errorf("closed for %q with db %q: UsersLockedOut = %t, want %t", tt.closedFor, tt.db, got, tt.want)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -27,7 +28,7 @@ func TestSCRAMClusterHasNoMD5Lines(t *testing.T) {
 		{"PostgreSQL 13 with password_encryption", true, 13, "scram-sha-256", "scram-sha-256"},
 	} {
 		in := masterInput()
-		in.Observed.SCRAM, in.Observed.MajorVersion = tt.scram, tt.major
+		in.Observed.Scram, in.Observed.MajorVersion = tt.scram, tt.major
 		db := in.Data.DBs["db1"]
 		if tt.encryption != "" {
 			db.Spec.PGParameters = map[string]string{"password_encryption": tt.encryption}
@@ -199,8 +200,8 @@ func TestSynchronizedStandbySlots(t *testing.T) {
 		{"synchronous standby", func(*Input) {}, "stolon_db2"},
 		{"standby is not listed", func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }, ""},
 		{"standby was removed", func(in *Input) { delete(in.Data.DBs, "db2") }, ""},
-		{"no slots", func(in *Input) { in.Observed.Slots = []Slot{} }, ""},
-		{"only other slots", func(in *Input) { in.Observed.Slots = []Slot{{Name: "mine"}} }, ""},
+		{"no slots", func(in *Input) { in.Observed.Slots = []postgresql.Slot{} }, ""},
+		{"only other slots", func(in *Input) { in.Observed.Slots = []postgresql.Slot{{Name: "mine"}} }, ""},
 		{"syncLogicalSlots is off", func(in *Input) { in.Data.Cluster.Spec.SyncLogicalSlots = nil }, ""},
 		{"healthy asynchronous standby", async, "stolon_db2"},
 		{"unhealthy asynchronous standby", func(in *Input) { async(in); in.Data.DBs["db2"].Status.Healthy = false }, ""},
@@ -247,7 +248,7 @@ func TestInitParametersAreInheritedOnRequest(t *testing.T) {
 // A change of recovery_target_timeline would need a restart, which it isn't worth.
 func TestReloadKeepsTargetTimeline(t *testing.T) {
 	in := standbyInput()
-	in.Observed.TargetTimeline = "current"
+	setTargetTimeline(&in, "current")
 	got := in.Renderer(in.Data.DBs["db2"]).RenderForReload(conf.Standby, conf.AllUsers)
 	if got.Recovery.TargetTimeline != "current" || got.Parameters["recovery_target_timeline"] != "" {
 		t.Errorf("recovery_target_timeline = %q, want current", got.Recovery.TargetTimeline)
@@ -307,10 +308,10 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 		{"neither of two has joined", func(in *Input, _ *cluster.DB) {
 			in.Data.DBs["db1"].Spec.SynchronousStandbys = []string{"db2", "db3"}
 		}, conf.FakeStandby},
-		{"there is only the first timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 1 }, db2Name},
+		{"there is only the first timeline", func(in *Input, _ *cluster.DB) { setTimeline(in, 1) }, db2Name},
 		{"the primary has died before its first checkpoint", func(in *Input, _ *cluster.DB) {
 			down(in)
-			in.Observed.Timeline = 1
+			setTimeline(in, 1)
 			in.Stored.Promotion = state.Promotion{DB: "db1", Created: 2}
 		}, conf.FakeStandby},
 		{"it was removed while it was listed", func(in *Input, _ *cluster.DB) {
@@ -334,7 +335,8 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			in := masterInput()
-			in.Observed.Timeline, in.Observed.Joined = 2, nil
+			setTimeline(&in, 2)
+			in.Observed.Joined = nil
 			tt.edit(&in, in.Data.DBs["db2"])
 			if got := in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary,
 				conf.AllUsers).Parameters[conf.SyncStandbyNames]; got != tt.want {
@@ -354,7 +356,7 @@ func TestParkedInstanceStartsOnItsLastTimeline(t *testing.T) {
 	}
 
 	in.State.Applied = &conf.Applied{Config: config}
-	in.Observed.LaterTimeline, in.Observed.TargetTimeline = 0, ""
+	in.Observed.LaterTimeline, in.Observed.FileParameters = 0, nil
 	config = in.Renderer(in.DB()).RenderForReload(conf.Parked, conf.AllUsers)
 	if got := config.Recovery.TargetTimeline; got != "3" {
 		t.Errorf("recovery_target_timeline at a reload during the recovery = %q, want 3", got)

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
@@ -63,14 +64,19 @@ func masterInput() Input {
 				Replication: conf.HBALogin{User: "repl", Method: "md5"},
 			},
 		},
-		Observed: Observed{
-			Initialized: true, SystemID: "7", Checkpoint: 90, Timeline: 1,
-			Running: true, Sampled: true, Primary: true, Position: 100, SyncListActive: true,
-			InSync: []string{"db2"}, Joined: []string{"db2"}, Slots: []Slot{{Name: "stolon_db2", Active: true}},
+		Observed: postgresql.Observation{
+			DataDirStatus: postgresql.DataDirStatus{
+				Initialized: true, SystemID: "7", Checkpoint: 90, CheckpointTimeline: 1, Running: true,
+			},
+			Sampled:   true,
+			Sample:    postgresql.Sample{Primary: true, TimelineID: 1, Position: 100},
+			Followers: postgresql.Followers{InSync: []string{"db2"}, Joined: []string{"db2"}},
+			Slots:     []postgresql.Slot{{Name: "stolon_db2", Active: true}},
 		},
 		Stored: state.State{DB: state.DB{UID: "db1", Generation: 5}, Origin: state.Origin{ClusterUID: "c"}},
 	}
 	in.State.StartedAt = in.Now
+	in.State.SyncList.Active = true
 	setApplied(&in, conf.Primary, false)
 	return in
 }
@@ -83,11 +89,11 @@ func standbyInput() Input {
 	in.Stored.DB = state.DB{UID: "db2", Generation: 3}
 	in.Observed.Primary = false
 	in.Observed.StandbySignal = true
-	in.Observed.SyncListActive = false
+	in.State.SyncList.Active = false
 	in.Observed.ReceiverUp = true
 	in.Observed.InSync = nil
 	in.Observed.Joined = nil
-	in.Observed.Slots = []Slot{}
+	in.Observed.Slots = []postgresql.Slot{}
 	in.Stored.Followed.DB = "db1"
 	setApplied(&in, conf.Standby, false)
 	return in
@@ -111,7 +117,24 @@ func request(in *Input, kind cluster.OperationKind) cluster.Operation {
 	return op
 }
 
-func forgetWALEnd(in *Input) { in.Observed.End = nil }
+// setTimeline sets the timeline of the instance and of its last checkpoint.
+func setTimeline(in *Input, timeline uint64) {
+	in.Observed.TimelineID, in.Observed.CheckpointTimeline = timeline, timeline
+}
+
+func setTargetTimeline(in *Input, target string) {
+	in.Observed.FileParameters = map[string]string{conf.TargetTimeline: target}
+}
+
+// completeBackup makes the data directory the finished base backup of the resync in progress, if one is due.
+func completeBackup(in *Input) {
+	if db := in.DB(); db != nil && !in.Stored.DB.Holds(db.UID) {
+		in.Stored.DB.Initializing = true
+		in.Stored.Rejoin.BackupID, in.Observed.BackupID = "backup1", "backup1"
+	}
+}
+
+func forgetWALEnd(in *Input) { in.Observed.WALEnd = postgresql.WALEnd{} }
 
 // failRejoin records a failed attempt to reuse the data. Data without a known end is never tried as a standby.
 func failRejoin(in *Input, phase RejoinPhase) {
@@ -163,7 +186,7 @@ func assignResync(in *Input) {
 
 // setWALEnd sets the end of the local WAL to a position on timeline 1, which db2 left at 100.
 func setWALEnd(in *Input, position wal.LSN) {
-	in.Observed.End = &WALEnd{Timeline: 1, Position: position}
+	in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: position, Exact: true}
 	in.Data.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 100}}
 }
 

@@ -9,7 +9,7 @@ import (
 // another or an unknown cluster, or it has been in use although the cluster is only initializing, as after the store
 // was restored from that time.
 func (in Input) HasForeignData() bool {
-	hasData := in.Observed.Initialized || in.Observed.Damaged
+	hasData := in.Observed.Initialized || in.Observed.Damaged != ""
 	if in.Data == nil || !hasData {
 		return false
 	}
@@ -88,10 +88,10 @@ func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 		return Reason{}, false
 	}
 
-	isNewer = observed.Timeline > master.Status.TimelineID
+	isNewer = observed.Timeline() > master.Status.TimelineID
 	if db := in.Data.DBs[local.UID]; db != nil {
 		isNewer = local.Generation > db.Generation
 	}
-	why = primaryNewer(observed.Timeline, master.UID, master.Status.TimelineID, in.Process.KeeperUID)
+	why = primaryNewer(observed.Timeline(), master.UID, master.Status.TimelineID, in.Process.KeeperUID)
 	return why, isNewer
 }

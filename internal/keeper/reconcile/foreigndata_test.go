@@ -30,7 +30,7 @@ func TestHasForeignData(t *testing.T) {
 			in.Stored.DB.UID = "db7"
 			in.Stored.Origin.ClusterUID = "old"
 			in.Observed.Initialized = false
-			in.Observed.Damaged = true
+			in.Observed.Damaged = "unreadable"
 		}, true},
 		{"used data while the cluster is initializing", initializing, true},
 		{

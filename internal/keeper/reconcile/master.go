@@ -63,7 +63,7 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 
 	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that
 	// promoted the instance has not registered the timeline.
-	if timeline := in.Observed.Timeline; timeline > 1 && in.State.RegisteredTimeline != timeline {
+	if timeline := in.Observed.Timeline(); timeline > 1 && in.State.RegisteredTimeline != timeline {
 		return RegisterTimeline{Because("timeline %v was created by this db", timeline), timeline}
 	}
 	if step := restartOrRecord(in, db); step != nil {

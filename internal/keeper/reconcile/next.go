@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -76,7 +77,7 @@ func awaitRegistration(in Input, db *cluster.DB) Step {
 	if in.Process.Registered {
 		return stopFirst(in, Because("another keeper process with our uid has taken over"), Refuse{Reason: duplicateUID()})
 	}
-	if in.Observed.runsAsPrimary() && conf.ModeOf(in.Data, db) != conf.Primary {
+	if in.Observed.RunsAsPrimary() && conf.ModeOf(in.Data, db) != conf.Primary {
 		return stop(in, Because("it runs as a primary and the cluster has another master"))
 	}
 	return Idle{Because("waiting for the leading sentinel to record this keeper process")}
@@ -116,9 +117,9 @@ func RecordConverged(stored *state.State, in Input) {
 
 // DataIsUnusable reports whether nothing can be decided, because the instance is down and its data is unreadable. It
 // is false if that data is to be replaced anyway. db may be nil.
-func DataIsUnusable(observed Observed, stored state.State, db *cluster.DB) bool {
+func DataIsUnusable(observed postgresql.Observation, stored state.State, db *cluster.DB) bool {
 	willBeReplaced := db != nil && !stored.DB.Holds(db.UID)
-	return observed.Damaged && !observed.Running && !willBeReplaced
+	return observed.Damaged != "" && !observed.Running && !willBeReplaced
 }
 
 // restrictToPause returns what remains of a step while the cluster is paused (doc/protocol.md K15).

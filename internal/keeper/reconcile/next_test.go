@@ -48,7 +48,7 @@ func TestNextChecksItsAssignment(t *testing.T) {
 			in.Process.BootUUID = "new"
 			delete(in.Data.DBs, "db1")
 			elect(in)
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 		}), is(func(s Refuse) bool { return strings.Contains(s.String(), "stolonctl init --patch '{") })},
 		{
 			"a primary with a newer generation than the store's is left running",
@@ -59,13 +59,14 @@ func TestNextChecksItsAssignment(t *testing.T) {
 			in.Stored.DB, in.Stored.Origin.ClusterUID = state.DB{UID: "db7", Generation: 4}, "old"
 			delete(in.Data.DBs, "db1")
 			elect(in)
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 		}), is[Stop]()},
 		{"a newer primary of another system is stopped", master(func(in *Input) {
 			in.Stored.DB = state.DB{UID: "db7", Generation: 4}
 			delete(in.Data.DBs, "db1")
 			elect(in)
-			in.Observed.Timeline, in.Observed.SystemID = 2, "8"
+			setTimeline(in, 2)
+			in.Observed.SystemID = "8"
 		}), is[Stop]()},
 		{"a replaced primary whose db was removed is stopped", master(func(in *Input) {
 			in.Stored.DB = state.DB{UID: "db7", Generation: 4}
@@ -153,7 +154,7 @@ func TestReplacedOrUnregisteredDBNeverStartsAsPrimary(t *testing.T) {
 func TestNextDoesNotModifyItsInput(t *testing.T) {
 	in := standbyInput()
 	elect(&in)
-	in.Observed.TargetTimeline = "latest"
+	setTargetTimeline(&in, "latest")
 	in.State.Applied.Parameters["x"] = "y"
 	before, params := in.Data.Clone(), maps.Clone(in.State.Applied.Parameters)
 	Next(in)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 // Outage says why and since when the instance is down, so that its return can be recorded in the history. The zero
@@ -19,23 +20,23 @@ type Outage struct {
 }
 
 // outageAtStartup returns the outage that a new keeper process finds.
-func outageAtStartup(exit Exit) Outage {
+func outageAtStartup(dir postgresql.DataDirStatus) Outage {
 	outage := Outage{Code: event.PostgresStarted, Cause: "it had not been shut down normally"}
-	if exit.Clean {
+	if dir.WasShutDown() {
 		outage.Cause = "it had been shut down normally"
-		outage.Since, outage.Approximate = exit.Time, true
+		outage.Since, outage.Approximate = dir.StateTime, true
 	}
 	return outage
 }
 
 // unexpectedOutage returns the outage of an instance that the keeper has not stopped.
-func unexpectedOutage(exit Exit, now time.Time) Outage {
+func unexpectedOutage(dir postgresql.DataDirStatus, now time.Time) Outage {
 	outage := Outage{Code: event.PostgresStartedAgain, Cause: "it had ended unexpectedly", Since: now}
 	switch {
-	case exit.Clean:
+	case dir.WasShutDown():
 		outage.Cause = "it had been shut down, but not by the keeper"
-	case exit.Status != "":
-		outage.Cause += " (" + exit.Status + ")"
+	case dir.ExitStatus != "":
+		outage.Cause += " (" + dir.ExitStatus + ")"
 	}
 	return outage
 }

@@ -14,7 +14,7 @@ const restoreCommandReloadMajor = 14
 // for which the promotion waits (K22), must not be delayed, and must include the archive of a standby cluster.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
-	applied, archive := in.State.Applied, renderer.Instance.ExternalArchive
+	applied, archive := in.State.Applied, renderer.ExternalArchive
 	lacksArchive := archive != "" && !applied.RestoresWith(archive)
 	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
 		return stop(in, Because("before promotion"))
@@ -69,7 +69,7 @@ func (in Input) ExternalArchive() state.ExternalArchive {
 	}
 
 	isPromoted := hasData && !observed.StandbySignal
-	followedPromotion := hasData && !archive.Master && max(observed.Timeline, observed.LaterTimeline) > archive.Timeline
+	followedPromotion := hasData && !archive.Master && max(observed.Timeline(), observed.LaterTimeline) > archive.Timeline
 	switch {
 	case archive.ClusterUID != in.Data.Cluster.UID, isPromoted, followedPromotion:
 		return state.ExternalArchive{}

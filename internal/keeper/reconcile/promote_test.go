@@ -14,7 +14,8 @@ func promotedSync(in *Input) {
 	in.Observed.Primary = true
 	in.Observed.StandbySignal = false
 	in.Observed.ReceiverUp = false
-	in.Observed.Timeline, in.Observed.TargetTimeline = 2, "latest"
+	setTimeline(in, 2)
+	setTargetTimeline(in, "latest")
 	in.Stored.Promotion.DB, in.State.RegisteredTimeline = "db2", 2
 }
 
@@ -158,7 +159,7 @@ func TestNextPromotes(t *testing.T) {
 			elect(in)
 			in.Observed.Primary = true
 			in.Observed.StandbySignal = false
-			in.Observed.TargetTimeline = "latest"
+			setTargetTimeline(in, "latest")
 		}), is(func(s Reload) bool { return s.Config.Parameters["recovery_target_timeline"] == "latest" })},
 		{
 			"a generation is recorded last",

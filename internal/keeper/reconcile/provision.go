@@ -36,7 +36,7 @@ func adopt(in Input, db *cluster.DB) Step {
 	}
 
 	// If an operator has removed standby.signal, crash recovery may end on the timeline in pg_control (K22).
-	wouldMissTimeline := in.Observed.InRecovery && in.Observed.LaterTimeline != 0
+	wouldMissTimeline := in.Observed.InRecovery() && in.Observed.LaterTimeline != 0
 	mode := conf.ModeOf(in.Data, db)
 	if mode == conf.Primary && (in.Observed.StandbySignal || wouldMissTimeline) {
 		mode = conf.Parked // it is promoted afterwards

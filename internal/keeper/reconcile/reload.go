@@ -98,7 +98,7 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 	plan := ReloadPlan{
 		Config:                step.Config,
 		TerminateStaleSenders: isPrimary && listsStandbys && in.Stored.Promotion.StaleSenders,
-		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || (isPrimary && !in.Observed.SyncListActive),
+		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || (isPrimary && !in.State.SyncList.Active),
 		TerminateReceiver:     leavesFollowed && in.Observed.ReceiverUp && !in.Observed.AwaitsWAL,
 		AdmitsUsers:           in.State.UsersLockedOut && !step.UsersLockedOut,
 	}

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -19,7 +20,7 @@ func TestPlanReload(t *testing.T) {
 		{"converged standby", standbyInput(), ReloadPlan{}},
 		{"another list", master(func(in *Input) { setActiveList(in, "other") }), ReloadPlan{ChangesSyncList: true}},
 		{
-			"the monitor has no list", master(func(in *Input) { in.Observed.SyncListActive = false }),
+			"the monitor has no list", master(func(in *Input) { in.State.SyncList.Active = false }),
 			ReloadPlan{ChangesSyncList: true},
 		},
 		{"end of a lockout", master(func(in *Input) { in.State.UsersLockedOut = true }), ReloadPlan{AdmitsUsers: true}},
@@ -27,7 +28,8 @@ func TestPlanReload(t *testing.T) {
 		{
 			"placeholder after a promotion", master(func(in *Input) {
 				promoted(in)
-				in.Observed.Timeline, in.Observed.Joined = 2, nil
+				setTimeline(in, 2)
+				in.Observed.Joined = nil
 				setActiveList(in, conf.FakeStandby)
 			}),
 			ReloadPlan{},
@@ -57,21 +59,23 @@ func TestValidationBefore(t *testing.T) {
 	params := map[string]string{"work_mem": "8MB"}
 	run := runWith(params)
 	validated := Apply(State{}, ParametersChecked{Parameters: params})
+	pending := running(true)
+	pending.PendingRestart = true
 	tests := []struct {
 		name     string
 		step     Step
-		observed Observed
+		observed postgresql.Observation
 		state    State
 		want     bool
 	}{
-		{"start", Start{Run: run}, Observed{}, State{}, true},
-		{"start with validated parameters", Start{Run: run}, Observed{}, validated, false},
-		{"start with other parameters", Start{Run: runWith(nil)}, Observed{}, validated, true},
-		{"first start of the process", Start{Run: run}, Observed{}, State{Rollouts: validated.Rollouts}, true},
-		{"reload", Reload{Run: run}, Observed{Running: true}, State{}, false},
-		{"reload with a pending restart", Reload{Run: run}, Observed{Running: true, PendingRestart: true}, State{}, true},
-		{"initialization while running", InitNew{Run: run}, Observed{Running: true, PendingRestart: true}, State{}, false},
-		{"step without a configuration", DropMasterSlots{}, Observed{}, State{}, false},
+		{"start", Start{Run: run}, postgresql.Observation{}, State{}, true},
+		{"start with validated parameters", Start{Run: run}, postgresql.Observation{}, validated, false},
+		{"start with other parameters", Start{Run: runWith(nil)}, postgresql.Observation{}, validated, true},
+		{"first start of the process", Start{Run: run}, postgresql.Observation{}, State{Rollouts: validated.Rollouts}, true},
+		{"reload", Reload{Run: run}, running(true), State{}, false},
+		{"reload with a pending restart", Reload{Run: run}, pending, State{}, true},
+		{"initialization while running", InitNew{Run: run}, pending, State{}, false},
+		{"step without a configuration", DropMasterSlots{}, postgresql.Observation{}, State{}, false},
 	}
 	for _, tt := range tests {
 		if _, got := ValidationBefore(Input{Observed: tt.observed, State: tt.state}, tt.step); got != tt.want {

@@ -23,12 +23,12 @@ const (
 )
 
 func restart(in Input, why Reason) Restart {
-	return Restart{Reason: why, Primary: in.Observed.Primary, LoginsBroken: in.Observed.LoginsBroken}
+	return Restart{Reason: why, Primary: in.Observed.Primary, LoginsBroken: in.Observed.LoginsBroken()}
 }
 
 // restartMayRepairLogins reports whether logins are broken, and a restart has not been tried (doc/protocol.md K19).
 func restartMayRepairLogins(in Input) bool {
-	return in.Observed.LoginsBroken && !in.State.RestartedForLogins && !in.paused()
+	return in.Observed.LoginsBroken() && !in.State.RestartedForLogins && !in.paused()
 }
 
 // restartOrRecord restarts the instance if that is needed and allowed, and otherwise records the applied generation.

@@ -390,7 +390,10 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 	}
 	for role, in := range map[string]Input{"master": masterInput(), "standby": standbyInput()} {
 		inspect := func(broken bool) {
-			in.Observed.LoginsBroken = broken
+			in.Observed.ProbeLogin = cluster.Login{}
+			if broken {
+				in.Observed.ProbeLogin.Failure = cluster.LoginBroken
+			}
 			in.State = Apply(in.State, Inspected{Now: in.Now, Observed: in.Observed, Stored: in.Stored})
 		}
 

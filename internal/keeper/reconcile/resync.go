@@ -26,7 +26,7 @@ func resync(in Input, db *cluster.DB) Step {
 		FollowedDB: followed.UID,
 	}
 	switch {
-	case in.Observed.BackupComplete:
+	case in.HasCompleteBackup():
 		return step
 	case in.Observed.Running:
 		return stop(in, Because("it must be resynchronized as db %v", db.UID))
@@ -37,13 +37,13 @@ func resync(in Input, db *cluster.DB) Step {
 	}
 
 	source := in.FollowedReport(followed)
-	hasOwnData := in.Observed.Initialized && !in.Observed.Restored
+	hasOwnData := in.Observed.Initialized && !in.HasRestoredData()
 	sameSystem := hasOwnData && in.Observed.SystemID == followed.Status.SystemID
 	// Timeline numbers and positions can be compared only within one unambiguous history.
 	sameHistory := sameSystem && in.Observed.SystemID != "" && !in.Records.AmbiguousTimeline
 	reusable := sameHistory && in.Stored.DataPhase() != state.Rewriting
 
-	switch timeline, position := in.Observed.minimumEnd(); {
+	switch timeline, position := in.Observed.MinimumEnd(); {
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (doc/protocol.md K9).
 		return Refuse{Reason: dataAhead(timeline, position, followed.UID, in.Process.Setup.DataDir)}
@@ -56,7 +56,7 @@ func resync(in Input, db *cluster.DB) Step {
 	step.KeepOldData = diskRolledBack(in, source)
 	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
 	if reusable && !step.KeepOldData {
-		_, end := in.Observed.minimumEnd()
+		_, end := in.Observed.MinimumEnd()
 		step.Fork = &wal.Fork{Master: sourceBranch(source), OwnEnd: end}
 	}
 	if reusable && !step.KeepOldData && !step.Forced {
@@ -105,7 +105,7 @@ func inPlaceMethods(in Input, db *cluster.DB, source cluster.PostgresState) []Re
 	// A rewind keeps no old data (doc/protocol.md K9). The source in a standby cluster is in recovery, which
 	// pg_rewind accepts only since PostgreSQL 14.
 	allowed := db.Spec.UsePgrewind && !isStandbyCluster(in.Data)
-	if timeline, _ := in.Observed.minimumEnd(); allowed && timeline < source.TimelineID {
+	if timeline, _ := in.Observed.MinimumEnd(); allowed && timeline < source.TimelineID {
 		methods = append(methods, Rewind)
 	}
 	return methods
@@ -114,8 +114,8 @@ func inPlaceMethods(in Input, db *cluster.DB, source cluster.PostgresState) []Re
 // canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.
 // PostgreSQL checks that again, with the complete history, when it connects.
 func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
-	end := in.Observed.End
-	if end == nil || in.State.Rejoin.phaseOf(db) == RejoinFollowFailed {
+	end := in.Observed.WALEnd
+	if !end.Exact || in.State.Rejoin.phaseOf(db) == RejoinFollowFailed {
 		return false
 	}
 	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {
@@ -134,14 +134,14 @@ func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 // primary since, started manually or by a keeper of 0.17, it has written different WAL at the lost positions, which no
 // comparison of positions reveals (doc/protocol.md K9). Data that belonged to no DB is a backup, and may end anywhere.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
-	stored, end := in.Stored, in.Observed.End
+	stored, end := in.Stored, in.Observed.WALEnd
 	wasMaster := stored.DB.UID != "" && stored.Followed.DB == "" && !isStandbyCluster(in.Data)
 	switch {
 	case stored.DB.Initializing:
 		return stored.Rejoin.DiskRolledBack // as found when the resync began
 	case !wasMaster:
 		return false
-	case end == nil:
+	case !end.Exact:
 		return in.Records.AmbiguousTimeline // then the end is never sought
 	default:
 		fork, _ := sourceBranch(source).Left(end.Timeline) // 0 if unknown

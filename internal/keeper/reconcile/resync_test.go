@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -19,7 +20,7 @@ func TestNextResyncs(t *testing.T) {
 		},
 		{
 			"a missing data directory is never ahead",
-			master(func(in *Input) { assignResync(in); in.Observed.Initialized, in.Observed.Timeline = false, 3 }),
+			master(func(in *Input) { assignResync(in); in.Observed.Initialized = false; setTimeline(in, 3) }),
 			is[Resync](),
 		},
 		{
@@ -54,7 +55,7 @@ func TestNextResyncs(t *testing.T) {
 		},
 		{
 			"manually promoted data is replaced and kept, regardless of its timeline",
-			master(func(in *Input) { assignResync(in); in.Stored.Followed.Standby, in.Observed.Timeline = true, 7 }),
+			master(func(in *Input) { assignResync(in); in.Stored.Followed.Standby = true; setTimeline(in, 7) }),
 			is(func(s Resync) bool {
 				return s.KeepOldData && slices.Equal(s.Methods, []ResyncMethod{BaseBackup})
 			}),
@@ -146,7 +147,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return !tries(s, Follow) })},
 		{"data on the source's timeline is not rewound", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.End = &WALEnd{Timeline: 2, Position: 100}
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, Exact: true}
 			in.Data.DBs["db2"].Status.OlderWalFile = "000000020000000000000001"
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
@@ -181,8 +182,8 @@ func TestNextResyncs(t *testing.T) {
 		},
 		{"data that ends past the same timeline is kept", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline = 2
-			in.Observed.End = &WALEnd{Timeline: 2, Position: 101}
+			setTimeline(in, 2)
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 101, Exact: true}
 		}), is[Refuse]()},
 		{
 			"data is not reused in a forced resync",
@@ -197,7 +198,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return s.Forced && !tries(s, Rewind) && !tries(s, Follow) })},
 		{
 			"a complete base backup is not repeated",
-			master(func(in *Input) { assignResync(in); in.Observed.BackupComplete = true }),
+			master(func(in *Input) { assignResync(in); completeBackup(in) }),
 			is(func(s Resync) bool { return len(s.Methods) == 0 }),
 		},
 		{
@@ -207,48 +208,51 @@ func TestNextResyncs(t *testing.T) {
 		},
 		{
 			"data that is ahead on a later timeline is kept",
-			master(func(in *Input) { assignResync(in); in.Observed.Timeline = 3 }),
+			master(func(in *Input) { assignResync(in); setTimeline(in, 3) }),
 			is[Refuse](),
 		},
 		{
 			"data that is ahead on the same timeline is kept",
-			master(func(in *Input) { assignResync(in); in.Observed.Timeline, in.Observed.Checkpoint = 2, 101 }),
+			master(func(in *Input) { assignResync(in); setTimeline(in, 2); in.Observed.Checkpoint = 101 }),
 			is[Refuse](),
 		},
 		{"a later report of the source shows that the data is not ahead", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline, in.Observed.Checkpoint = 2, 101
+			setTimeline(in, 2)
+			in.Observed.Checkpoint = 101
 			in.Records.Followed = &cluster.PostgresState{UID: "db2", Healthy: true, TimelineID: 2, XLogPos: 200}
 		}), is[FindWALEnd]()},
 		{"a report of another db is ignored", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline, in.Observed.Checkpoint = 2, 101
+			setTimeline(in, 2)
+			in.Observed.Checkpoint = 101
 			in.Records.Followed = &cluster.PostgresState{UID: "db1", Healthy: true, TimelineID: 2, XLogPos: 200}
 		}), is[Refuse]()},
 		{"an unhealthy report is ignored", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline, in.Observed.Checkpoint = 2, 101
+			setTimeline(in, 2)
+			in.Observed.Checkpoint = 101
 			in.Records.Followed = &cluster.PostgresState{UID: "db2", TimelineID: 2, XLogPos: 200}
 		}), is[Refuse]()},
 		{"data with an unknown system ID is never ahead", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline = 3
+			setTimeline(in, 3)
 			in.Observed.SystemID = ""
 			in.Data.DBs["db2"].Status.SystemID = ""
 		}), is[Resync]()},
 		{
 			"data at the source's position is not ahead",
-			master(func(in *Input) { assignResync(in); in.Observed.Timeline, in.Observed.Checkpoint = 2, 100 }),
+			master(func(in *Input) { assignResync(in); setTimeline(in, 2); in.Observed.Checkpoint = 100 }),
 			is[FindWALEnd](),
 		},
 		{
 			"data of another system is never ahead",
-			master(func(in *Input) { assignResync(in); in.Observed.Timeline, in.Observed.SystemID = 3, "8" }),
+			master(func(in *Input) { assignResync(in); setTimeline(in, 3); in.Observed.SystemID = "8" }),
 			is[Resync](),
 		},
 		{"data on an ambiguous timeline is never ahead", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 			in.Observed.Checkpoint = 101
 			in.Records.AmbiguousTimeline = true
 		}), is[Resync]()},
@@ -278,7 +282,9 @@ func TestNextResyncs(t *testing.T) {
 func TestCanFollow(t *testing.T) {
 	const segment = wal.LSN(16 << 20)
 	end := func(timeline uint64, position wal.LSN) func(*Input) {
-		return func(in *Input) { in.Observed.End = &WALEnd{Timeline: timeline, Position: position} }
+		return func(in *Input) {
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: timeline, Position: position, Exact: true}
+		}
 	}
 	gone := func(uid string, healthy bool) func(*Input) {
 		return func(in *Input) {

@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -132,7 +133,7 @@ var situations = []situation{
 	{"not answering", func(in *Input, _ *cluster.DB) { in.Observed.Sampled, in.Observed.Primary = false, false }},
 	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Observed.StandbySignal = !in.Observed.StandbySignal }},
 	{"no data", func(in *Input, _ *cluster.DB) { in.Observed.Initialized = false }},
-	{"damaged", func(in *Input, _ *cluster.DB) { in.Observed.Initialized, in.Observed.Damaged = false, true }},
+	{"damaged", func(in *Input, _ *cluster.DB) { in.Observed.Initialized, in.Observed.Damaged = false, "unreadable" }},
 	{"zombie postmaster", func(in *Input, _ *cluster.DB) { in.State.Zombie = Zombie{PID: 7, Since: in.Now} }},
 	{"new process", func(in *Input, _ *cluster.DB) { in.Process.BootUUID, in.Process.Registered = "new", false }},
 	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Process.KeeperUID) }},
@@ -175,13 +176,13 @@ var situations = []situation{
 	{"a limit lowered", func(in *Input, _ *cluster.DB) {
 		in.Observed.StandbyMinimums = map[string]int{"max_connections": 300}
 	}},
-	{"target timeline in files", func(in *Input, _ *cluster.DB) { in.Observed.TargetTimeline = "latest" }},
+	{"target timeline in files", func(in *Input, _ *cluster.DB) { setTargetTimeline(in, "latest") }},
 	{"inherited parameters", func(in *Input, db *cluster.DB) {
 		db.Spec.IncludePreviousConfig, in.Stored.DB.InitPGParameters = true, map[string]string{"archive_mode": "before"}
 	}},
 	{"removed follower", func(in *Input, db *cluster.DB) {
 		db.Spec.Followers = append(db.Spec.Followers, "db7")
-		in.Observed.Slots = append(in.Observed.Slots, Slot{Name: "stolon_db7", Active: true})
+		in.Observed.Slots = append(in.Observed.Slots, postgresql.Slot{Name: "stolon_db7", Active: true})
 	}},
 	{"asynchronous", func(in *Input, _ *cluster.DB) {
 		off := false
@@ -192,7 +193,7 @@ var situations = []situation{
 	}},
 	{"unknown slots", func(in *Input, _ *cluster.DB) { in.Observed.Slots = nil }},
 	{"other slots", func(in *Input, _ *cluster.DB) {
-		in.Observed.Slots = []Slot{
+		in.Observed.Slots = []postgresql.Slot{
 			{Name: "stolon_db7"}, {Name: "stolon_db6", Active: true}, {Name: "mine"}, {Name: "stolon_app", Logical: true},
 		}
 	}},
@@ -216,17 +217,23 @@ var situations = []situation{
 		}
 	}},
 	{"just promoted", func(in *Input, db *cluster.DB) { in.Stored.Promotion.DB = db.UID }},
-	{"timeline registered", func(in *Input, _ *cluster.DB) { in.State.RegisteredTimeline = in.Observed.Timeline }},
+	{"timeline registered", func(in *Input, _ *cluster.DB) { in.State.RegisteredTimeline = in.Observed.Timeline() }},
 	{"lost WAL", func(in *Input, db *cluster.DB) { in.State.LostWALDB = db.UID }},
 	{"followed another", func(in *Input, _ *cluster.DB) { in.Stored.Followed.DB = "db0" }},
 	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.Records.AmbiguousTimeline = true }},
 	{"unknown end", func(in *Input, _ *cluster.DB) { forgetWALEnd(in) }},
-	{"end past the fork", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 1, Position: 101} }},
-	{"end on the same timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 2, Position: 100} }},
-	{"end of a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.End = &WALEnd{Timeline: 3, Position: 100} }},
+	{"end past the fork", func(in *Input, _ *cluster.DB) {
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: 101, Exact: true}
+	}},
+	{"end on the same timeline", func(in *Input, _ *cluster.DB) {
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, Exact: true}
+	}},
+	{"end of a later timeline", func(in *Input, _ *cluster.DB) {
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 3, Position: 100, Exact: true}
+	}},
 	{"end not found", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinEndNotFound) }},
 	{"did not stream", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinFollowFailed) }},
-	{"base backup complete", func(in *Input, _ *cluster.DB) { in.Observed.BackupComplete = true }},
+	{"base backup complete", func(in *Input, _ *cluster.DB) { completeBackup(in) }},
 	{"later report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", true) }},
 	{"unhealthy report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", false) }},
 	{"report of a third db", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db3", true) }},
@@ -251,7 +258,7 @@ var situations = []situation{
 	{"of an unknown cluster", func(in *Input, _ *cluster.DB) { in.Stored.Origin.ClusterUID = "" }},
 	{"of a cluster never used", func(in *Input, _ *cluster.DB) { in.Stored.Origin.New = true }},
 	{"discard allowed", func(in *Input, _ *cluster.DB) { in.Records.DiscardAllowed = true }},
-	{"a later timeline", func(in *Input, _ *cluster.DB) { in.Observed.Timeline = 3 }},
+	{"a later timeline", func(in *Input, _ *cluster.DB) { setTimeline(in, 3) }},
 	{"preparing a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Preparing) }},
 	{"stopping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Stopping) }},
 	{"shipping for a switchover", func(in *Input, db *cluster.DB) { in.Switchover = handingOver(db, cluster.Replaying) }},

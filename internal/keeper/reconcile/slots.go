@@ -4,13 +4,14 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 // changeSlots returns the changes that give db the physical slots of its followers and its additional
 // slots. It never touches a slot that stolon didn't create. The result is empty if the existing slots
 // are unknown.
-func changeSlots(existing []Slot, db *cluster.DB) ChangeSlots {
+func changeSlots(existing []postgresql.Slot, db *cluster.DB) ChangeSlots {
 	var step ChangeSlots
 	if existing == nil {
 		return step
@@ -32,7 +33,7 @@ func changeSlots(existing []Slot, db *cluster.DB) ChangeSlots {
 		}
 		// A lost slot is dropped and created again, because its standby could never stream from it.
 		obsolete := slot.Lost || !missing[slot.Name]
-		if obsolete && slot.isManaged() && !slot.Active {
+		if obsolete && isManaged(slot) && !slot.Active {
 			step.Drop = append(step.Drop, slot.Name)
 		} else {
 			delete(missing, slot.Name)
@@ -44,25 +45,13 @@ func changeSlots(existing []Slot, db *cluster.DB) ChangeSlots {
 }
 
 // isManaged reports whether the slot is one of stolon's.
-func (s Slot) isManaged() bool {
+func isManaged(s postgresql.Slot) bool {
 	_, hasStolonName := conf.DBUID(s.Name)
 	return hasStolonName && !s.Logical
 }
 
 // isUserCreated reports whether a user created the slot on this instance.
-func (s Slot) isUserCreated() bool { return !s.isManaged() && !s.Synced }
-
-// slotNames returns the names of the slots, or nil if slots is nil.
-func slotNames(slots []Slot) []string {
-	if slots == nil {
-		return nil
-	}
-	names := make([]string, len(slots))
-	for i, slot := range slots {
-		names[i] = slot.Name
-	}
-	return names
-}
+func isUserCreated(s postgresql.Slot) bool { return !isManaged(s) && !s.Synced }
 
 // dropMasterSlots returns the next step toward removing the slots that users created while the data
 // was a master's. An instance that has none is not stopped for that.
@@ -74,7 +63,7 @@ func slotNames(slots []Slot) []string {
 // mistaken for one of them.
 func dropMasterSlots(in Input) Step {
 	why := Because("the replication slots from its time as master must be dropped")
-	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, Slot.isUserCreated) {
+	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, isUserCreated) {
 		return stop(in, why)
 	}
 	return DropMasterSlots{Reason: why, Stopped: !in.Observed.Running}

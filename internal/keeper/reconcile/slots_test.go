@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -13,19 +14,20 @@ func TestNextChangesSlots(t *testing.T) {
 	checkNext(t, []nextCase{
 		{
 			"an invalidated slot is recreated",
-			master(func(in *Input) { in.Observed.Slots = []Slot{{Name: "stolon_db2", Lost: true}} }),
+			master(func(in *Input) { in.Observed.Slots = []postgresql.Slot{{Name: "stolon_db2", Lost: true}} }),
 			is(func(s ChangeSlots) bool {
 				return slices.Equal(s.Drop, []string{"stolon_db2"}) && slices.Equal(s.Create, []string{"stolon_db2"})
 			}),
 		},
 		{
 			"missing slots are created",
-			master(func(in *Input) { in.Observed.Slots = []Slot{} }),
+			master(func(in *Input) { in.Observed.Slots = []postgresql.Slot{} }),
 			is(func(s ChangeSlots) bool { return slices.Equal(s.Create, []string{"stolon_db2"}) && s.Drop == nil }),
 		},
 		{"inactive slots of removed dbs are dropped", master(func(in *Input) {
-			in.Observed.Slots = append(in.Observed.Slots, Slot{Name: "stolon_db8"}, Slot{Name: "stolon_db7", Active: true},
-				Slot{Name: "mine"})
+			in.Observed.Slots = append(in.Observed.Slots, postgresql.Slot{Name: "stolon_db8"},
+				postgresql.Slot{Name: "stolon_db7", Active: true},
+				postgresql.Slot{Name: "mine"})
 		}), is(func(s ChangeSlots) bool { return slices.Equal(s.Drop, []string{"stolon_db8"}) && s.Create == nil })},
 		{
 			"an inactive slot of a follower is kept",
@@ -64,15 +66,15 @@ func TestNextHandlesUserSlots(t *testing.T) {
 			is[Done](),
 		},
 		{"slots that users created on a standby stay", standby(func(in *Input) {
-			in.Observed.Slots = []Slot{{Name: "backup"}, {Name: "stolon_app", Logical: true}}
+			in.Observed.Slots = []postgresql.Slot{{Name: "backup"}, {Name: "stolon_app", Logical: true}}
 		}), is[Done]()},
 		{"a standby cluster's former master is stopped to drop its slots", standby(func(in *Input) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
-			in.Observed.Slots = []Slot{{Name: "backup", Active: true}}
+			in.Observed.Slots = []postgresql.Slot{{Name: "backup", Active: true}}
 		}), is[Stop]()},
 		{"a former master is not stopped for synchronized slots or stolon's", standby(func(in *Input) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
-			in.Observed.Slots = []Slot{{Name: "app", Logical: true, Synced: true}, {Name: "stolon_db7"}}
+			in.Observed.Slots = []postgresql.Slot{{Name: "app", Logical: true, Synced: true}, {Name: "stolon_db7"}}
 		}), is[DropMasterSlots]()},
 		{"a former master is not stopped while its slots are unknown", standby(func(in *Input) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
@@ -80,7 +82,7 @@ func TestNextHandlesUserSlots(t *testing.T) {
 		}), is[Done]()},
 		{"a master that has returned keeps its slots", master(func(in *Input) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
-			in.Observed.Slots = append(in.Observed.Slots, Slot{Name: "app", Logical: true})
+			in.Observed.Slots = append(in.Observed.Slots, postgresql.Slot{Name: "app", Logical: true})
 		}), is[Done]()},
 		{"unknown slots block nothing", master(func(in *Input) { in.Observed.Slots = nil }), is[Done]()},
 	})

@@ -20,7 +20,7 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	wasMaster := mode == conf.Standby && !observed.StandbySignal && in.Stored.DB.Generation > 0
 
 	switch {
-	case observed.runsAsPrimary():
+	case observed.RunsAsPrimary():
 		return stop(in, Because("it runs as a primary and the cluster has another master"))
 	case promotedManually(in):
 		return Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true}
@@ -97,7 +97,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 	case seeksWALEnd(in, db):
 		return Wait{Because("waiting for local recovery to finish, to determine the timeline")}
 	default:
-		timeline, _ := in.Observed.minimumEnd()
+		timeline, _ := in.Observed.MinimumEnd()
 		return Refuse{Reason: timelineAmbiguous(followed, timeline), Forked: true}
 	}
 }
@@ -106,5 +106,5 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 func seeksWALEnd(in Input, db *cluster.DB) bool {
 	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
 	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
-	return in.Observed.End == nil && in.State.Rejoin.phaseOf(db) != RejoinEndNotFound && !timedOut
+	return !in.Observed.WALEnd.Exact && in.State.Rejoin.phaseOf(db) != RejoinEndNotFound && !timedOut
 }

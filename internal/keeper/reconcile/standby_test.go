@@ -45,17 +45,17 @@ func TestNextKeepsTimelinesApart(t *testing.T) {
 		{"a created timeline is registered before the generation is recorded", master(func(in *Input) {
 			in.Data.DBs["db1"].Generation = 6
 			in.Stored.Promotion.DB = "db1"
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 		}), is[RegisterTimeline]()},
 		{
 			"a timeline that a keeper of 0.17 created is registered",
-			master(func(in *Input) { in.Observed.Timeline = 2 }),
+			master(func(in *Input) { setTimeline(in, 2) }),
 			is[RegisterTimeline](),
 		},
 		{"a timeline is registered once", master(func(in *Input) {
 			in.Stored.Promotion.DB = "db1"
 			in.State.RegisteredTimeline = 2
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 		}), is[Done]()},
 		{
 			"a standby without a previous source ignores an ambiguous timeline",
@@ -200,7 +200,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 		{"a manually promoted standby is stopped", standby(func(in *Input) {
 			in.Observed.Primary = true
 			in.Observed.StandbySignal = false
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 		}), is[Stop]()},
 		{"a standby that was promoted manually at its first start needs a resync", standby(func(in *Input) {
 			down(in)
@@ -211,7 +211,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 		{"a manually promoted standby whose db was removed is stopped", standby(func(in *Input) {
 			in.Observed.Primary = true
 			in.Observed.StandbySignal = false
-			in.Observed.Timeline = 2
+			setTimeline(in, 2)
 			in.Stored.Followed.Standby = true
 			delete(in.Data.DBs, "db2")
 		}), is[Stop]()},

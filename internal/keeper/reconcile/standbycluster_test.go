@@ -129,7 +129,7 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 	member := func() Input {
 		in := standbyInput()
 		master := in.Data.Master()
-		master.Status.TimelineID = in.Observed.Timeline
+		master.Status.TimelineID = in.Observed.Timeline()
 		master.Spec.FollowConfig = standbyClusterInput(nil, command).DB().Spec.FollowConfig
 		in.Stored.ExternalArchive = in.ExternalArchive()
 		master.Spec.FollowConfig = nil

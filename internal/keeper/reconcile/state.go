@@ -24,6 +24,8 @@ type State struct {
 
 	// Applied is the configuration of the running instance, or nil if it is unknown.
 	Applied *conf.Applied
+	// SyncList is the list with which the monitor compares the standbys (doc/protocol.md K8).
+	SyncList conf.SyncList
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (doc/protocol.md K10).
 	UsersLockedOut bool

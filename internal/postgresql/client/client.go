@@ -14,7 +14,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/waldir"
 )
@@ -47,7 +46,7 @@ type Client struct {
 }
 
 // New returns a client of the instance. It connects on first use.
-func New(o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client, error) {
+func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}

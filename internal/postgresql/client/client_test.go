@@ -7,14 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
 )
 
 // newClient returns a client that takes process pid for the running postmaster. With pid 0 none is
 // running.
-func newClient(t *testing.T, o postgresql.Options, pid int) *Client {
+func newClient(t *testing.T, o proc.Options, pid int) *Client {
 	t.Helper()
 	tracker := proc.NewTracker(o.DataDir)
 	if pid != 0 {
@@ -29,12 +28,12 @@ func newClient(t *testing.T, o postgresql.Options, pid int) *Client {
 }
 
 func TestNewNamesTheInvalidField(t *testing.T) {
-	good := postgresql.Options{DataDir: "/x/postgres", Port: "5432", Superuser: "su"}
-	for field, edit := range map[string]func(*postgresql.Options){
-		"":          func(o *postgresql.Options) {},
-		"DataDir":   func(o *postgresql.Options) { o.DataDir = "postgres" },
-		"port":      func(o *postgresql.Options) { o.Port = "54a" },
-		"Superuser": func(o *postgresql.Options) { o.Superuser = "" },
+	good := proc.Options{DataDir: "/x/postgres", Port: "5432", Superuser: "su"}
+	for field, edit := range map[string]func(*proc.Options){
+		"":          func(o *proc.Options) {},
+		"DataDir":   func(o *proc.Options) { o.DataDir = "postgres" },
+		"port":      func(o *proc.Options) { o.Port = "54a" },
+		"Superuser": func(o *proc.Options) { o.Superuser = "" },
 	} {
 		o := good
 		edit(&o)
@@ -47,7 +46,7 @@ func TestNewNamesTheInvalidField(t *testing.T) {
 
 // A login that a shutdown interrupts would be logged as a fatal error.
 func TestCheckLoginWaitsWhileSuspended(t *testing.T) {
-	c := newClient(t, postgresql.Options{DataDir: t.TempDir(), Port: "5432", Superuser: "su"}, 0)
+	c := newClient(t, proc.Options{DataDir: t.TempDir(), Port: "5432", Superuser: "su"}, 0)
 	attempted := false
 	c.local.hosts = func() []string {
 		attempted = true

@@ -65,7 +65,7 @@ func newEndpoint(host, port, user string, programs *proc.Runner, timeout time.Du
 }
 
 // localEndpoint reaches the local server through a socket.
-func localEndpoint(o postgresql.Options, server *localServer, programs *proc.Runner) (endpoint, error) {
+func localEndpoint(o proc.Options, server *localServer, programs *proc.Runner) (endpoint, error) {
 	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, o.RequestTimeout)
 	if err != nil {
 		return endpoint{}, err

@@ -37,7 +37,7 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 	}
 	inv := cluster.Inventory{SyncedSlots: postgresql.SyncedSlots(slots)}
 	for _, s := range slots {
-		if _, ourName := conf.DBUID(s.Name); !ourName || !s.Physical {
+		if _, ourName := conf.DBUID(s.Name); !ourName || s.Logical {
 			inv.Slots = append(inv.Slots, s.Name)
 		}
 	}

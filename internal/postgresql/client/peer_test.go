@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/tests/certs"
 	"stolon/tests/impostor"
@@ -44,7 +43,7 @@ func TestLoginRejectsWeakerAuthMethod(t *testing.T) {
 				t.Run(tt.name+"/"+method+"/"+sslmode, func(t *testing.T) {
 					server := impostor.Listen(t, "tcp", "127.0.0.1:0", tt.attack, withTLS)
 					from := sourceAt(server, method)
-					from.TLS = conf.TLS{Mode: sslmode}
+					from.TLS = postgresql.TLS{Mode: sslmode}
 					c := newClient(t, testutil.Options(t), 0)
 
 					err := c.CheckPeerLogin(t.Context(), from)

@@ -56,7 +56,7 @@ const usesReservedSlot = `
 // is known to be another one, which then gets no credentials. It also fails if the server is full.
 func (c *Client) OpenPeerSession(
 	ctx context.Context, peer postgresql.Source, dbUID string,
-) (postgresql.PeerSession, error) {
+) (pgwire.PeerSession, error) {
 	e, err := c.peerEndpoint(peer)
 	if err != nil {
 		return nil, err

@@ -102,12 +102,12 @@ func scanPID(rows *sql.Rows) (pid int, err error) {
 func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		slots, err = queryRows(ctx, conn, `
-			select slot_name, active, slot_type = 'physical', coalesce(wal_status = 'lost', false),
+			select slot_name, active, slot_type = 'logical', coalesce(wal_status = 'lost', false),
 				coalesce((to_jsonb(s)->>'synced')::bool, false) -- since 17
 			from pg_replication_slots s
 			where not temporary order by slot_name`,
 			func(rows *sql.Rows) (s postgresql.Slot, err error) {
-				err = rows.Scan(&s.Name, &s.Active, &s.Physical, &s.Lost, &s.Synced)
+				err = rows.Scan(&s.Name, &s.Active, &s.Logical, &s.Lost, &s.Synced)
 				return s, err
 			})
 		return err

@@ -54,34 +54,19 @@ type sampler struct {
 }
 
 func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample, error) {
-	state, err := queryState(ctx, conn)
+	var s postgresql.Sample
+	state, err := queryState(ctx, conn, &s)
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
-	s := postgresql.Sample{
-		Primary:        !state.inRecovery,
-		SystemID:       state.systemID,
-		ReceiverUp:     state.receiverPID != 0,
-		ReceiverPID:    state.receiverPID,
-		ReceiverExited: m.receiver.exited(state.receiverPID),
-		SyncNames:      state.syncNames,
-		ArchiveMode:    state.archiveMode,
-		PendingRestart: state.pendingRestart,
-		CommitWait:     fromSeconds(state.commitWait),
-		SegmentSize:    state.segmentSize,
-		AwaitsDisk:     state.awaitsDisk,
-		ReceiverSilent: state.receiverSilent,
-		Archived:       state.archived,
-		ArchivingFails: state.archivingFails,
-	}
-	s.ReplayWait = classifyReplayWait(state.replayWait)
+	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
 	if s.ReplayWait == cluster.ReplayPaused {
 		if s.Limits, err = queryLimits(ctx, conn); err != nil {
 			return postgresql.Sample{}, err
 		}
 	}
 
-	segments, err := m.walDir.Segments(state.segmentSize)
+	segments, err := m.walDir.Segments(s.SegmentSize)
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
@@ -104,7 +89,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if s.Standbys, err = queryStandbys(ctx, conn); err != nil {
 		return postgresql.Sample{}, err
 	}
-	if s.Flushed, err = querySlotPositions(ctx, conn); err != nil {
+	if s.SlotPositions, err = querySlotPositions(ctx, conn); err != nil {
 		return postgresql.Sample{}, err
 	}
 	s.SendersExhausted = len(s.Standbys) >= max(state.maxSenders, 1)
@@ -139,7 +124,7 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 	}
 	s.Position = state.flushed.lsn
 	s.Replayed = m.boundaries.lastFlushed(conn, state.inserted.lsn, s.Position)
-	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, state.segmentSize)
+	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, s.SegmentSize)
 	return err
 }
 
@@ -148,7 +133,7 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 	s.AwaitsWAL = state.awaitsWAL
 	s.Recovering = !state.received.valid && !state.awaitsWAL
 	s.Position = max(state.received.lsn, s.Replayed)
-	if state.receiverPID == 0 && state.awaitsWAL {
+	if !s.ReceiverUp && state.awaitsWAL {
 		s.Position = s.Replayed // anything received beyond that is an incomplete record
 	}
 
@@ -174,33 +159,20 @@ func (m *sampler) history(timeline uint64) ([]cluster.TimelineHistory, error) {
 	return history, nil
 }
 
-// serverState is the result of the first query of a sample.
+// serverState holds the results of a sample's first query from which fields of the sample are derived.
 type serverState struct {
-	inRecovery         bool
-	systemID           string
-	segmentSize        uint64
-	checkpointTimeline uint64
-	syncNames          string
-	archiveMode        string
-	maxSenders         int
-	pendingRestart     bool
-	commitWait         float64 // seconds
+	maxSenders int
 
 	// On a primary.
 	inserted, flushed nullLSN
 	segment           sql.NullString // name of the current segment
-	awaitsDisk        bool
-	archived          uint64
-	archivingFails    bool
 
 	// On a standby.
 	received, replayed  nullLSN
 	receivedTimeline    uint64 // 0 without a WAL receiver
 	minRecoveryTimeline uint64
-	receiverPID         int // 0 unless the WAL receiver is streaming
-	receiverSilent      bool
+	checkpointTimeline  uint64
 	awaitsWAL           bool
-	replayWait          string // the startup process's wait event, as "type:name"
 }
 
 // startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL. A startup process that is frozen while it
@@ -208,11 +180,11 @@ type serverState struct {
 const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRetrieveRetryInterval'
 	or wait_event = 'RecoveryWalStream' and coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576)`
 
-// queryState relies on the order of its columns: if there is no receiver, and then replay is
+// queryState fills in s. It relies on the order of its columns: if there is no receiver, and then replay is
 // waiting, the replayed position that is read afterwards is the end of the WAL.
-func queryState(ctx context.Context, q querier) (serverState, error) {
+func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverState, error) {
 	rows, err := queryRows(ctx, q, `
-		select pg_is_in_recovery(),
+		select not pg_is_in_recovery(),
 			(select system_identifier::text from pg_control_system()),
 			(select bytes_per_wal_segment from pg_control_init()),
 			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
@@ -239,13 +211,18 @@ func queryState(ctx context.Context, q querier) (serverState, error) {
 				where backend_type = 'startup'), ''),
 			archived_count, coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false)
 		from pg_stat_archiver`,
-		func(rows *sql.Rows) (s serverState, err error) {
-			err = rows.Scan(&s.inRecovery, &s.systemID, &s.segmentSize, &s.receiverPID, &s.awaitsWAL,
-				&s.inserted, &s.flushed, &s.segment, &s.received, &s.replayed,
-				&s.receivedTimeline, &s.minRecoveryTimeline, &s.checkpointTimeline,
-				&s.syncNames, &s.archiveMode, &s.maxSenders, &s.pendingRestart, &s.commitWait,
-				&s.awaitsDisk, &s.receiverSilent, &s.replayWait, &s.archived, &s.archivingFails)
-			return s, err
+		func(rows *sql.Rows) (state serverState, err error) {
+			var commitWait float64
+			var replayWait string
+			err = rows.Scan(&s.Primary, &s.ServerSystemID, &s.SegmentSize, &s.ReceiverPID, &state.awaitsWAL,
+				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
+				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
+				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.PendingRestart, &commitWait,
+				&s.AwaitsDisk, &s.ReceiverSilent, &replayWait, &s.Archived, &s.ArchivingFails)
+			s.ReceiverUp = s.ReceiverPID != 0
+			s.CommitWait = fromSeconds(commitWait)
+			s.ReplayWait = classifyReplayWait(replayWait)
+			return state, err
 		})
 	if err != nil {
 		return serverState{}, err
@@ -289,7 +266,7 @@ func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
 	return limits, nil
 }
 
-// querySlotPositions returns Sample.Flushed. A slot can be ahead of the primary for two reasons:
+// querySlotPositions returns Sample.SlotPositions. A slot can be ahead of the primary for two reasons:
 // both instances had received the beginning of a record, which the promotion then discarded, or the
 // primary has lost WAL. The primary's own position is read after the slots.
 func querySlotPositions(ctx context.Context, q querier) (map[string]wal.LSN, error) {

@@ -13,11 +13,6 @@ type Applied struct {
 	ListState SyncListState
 }
 
-// SyncList returns the list of synchronous standbys.
-func (a *Applied) SyncList() SyncList {
-	return SyncList{State: a.ListState, Names: a.Parameters[SyncStandbyNames]}
-}
-
 // HasSyncList reports whether names is known to be in effect as synchronous_standby_names.
 func (a *Applied) HasSyncList(names string) bool {
 	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names

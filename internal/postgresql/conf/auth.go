@@ -3,6 +3,8 @@ package conf
 import (
 	"maps"
 	"slices"
+
+	"stolon/internal/postgresql"
 )
 
 // AnyButCleartext is the require_auth value that refuses only to send the password in cleartext.
@@ -27,7 +29,7 @@ func RequireAuth(method string) string {
 // ChannelBinding returns libpq's channel_binding for a role with the given method: "require" where
 // every connection uses SCRAM over TLS, else "". It keeps an impostor from relaying the exchange to
 // a real server, and makes a libpq without require_auth refuse all other methods.
-func ChannelBinding(method string, tls TLS) string {
+func ChannelBinding(method string, tls postgresql.TLS) string {
 	if method == "scram-sha-256" && tls.Required() {
 		return "require"
 	}

@@ -1,6 +1,10 @@
 package conf
 
-import "testing"
+import (
+	"testing"
+
+	"stolon/internal/postgresql"
+)
 
 func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 	modern := Libpq{HasRequireAuth: true}
@@ -9,10 +13,10 @@ func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 		want    string
 	}{
 		{Upstream{Method: "scram-sha-256"}, "sslmode=prefer"},
-		{Upstream{Method: "scram-sha-256", TLS: TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
+		{Upstream{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
 		{Upstream{Method: "scram-sha-256", Libpq: modern}, "require_auth=scram-sha-256 sslmode=prefer"},
 		{
-			Upstream{Method: "md5", Libpq: modern, TLS: TLS{Mode: "require"}},
+			Upstream{Method: "md5", Libpq: modern, TLS: postgresql.TLS{Mode: "require"}},
 			"require_auth=md5,scram-sha-256 sslmode=require",
 		},
 		{

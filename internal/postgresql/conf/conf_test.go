@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"stolon/internal/postgresql"
 )
 
 func TestParameters(t *testing.T) {
@@ -216,7 +218,8 @@ func TestConninfo(t *testing.T) {
 			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 sslmode=prefer user=repl"},
 		{"blank, quote and backslash", Upstream{Host: "h", User: "r", Password: `a b'c\d`},
 			`host=h password=a\ b\'c\\d sslmode=prefer user=r`},
-		{"TLS", Upstream{Host: "h", User: "r", TLS: TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
+		{"TLS", Upstream{Host: "h", User: "r",
+			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
 			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},
 	}
 	for _, tt := range tests {

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql"
 )
 
 // Conninfo returns a libpq connection string, sorted by key and without empty values. The text must
@@ -29,28 +31,6 @@ var conninfoEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `\'`, " ", `\ `, "\n", "\\\n", "\r", "\\\r", "\t", "\\\t", "\f", "\\\f", "\v", "\\\v",
 )
 
-// TLS is libpq's TLS settings for a connection to another instance.
-type TLS struct {
-	Mode      string // sslmode; "" is prefer
-	RootCert  string // path of the CA certificates
-	Cert, Key string // paths of the client's certificate and its key
-}
-
-// Settings returns the TLS keywords of a connection string.
-func (t TLS) Settings() map[string]string {
-	return map[string]string{
-		"sslcert":     t.Cert,
-		"sslkey":      t.Key,
-		"sslmode":     cmp.Or(t.Mode, "prefer"),
-		"sslrootcert": t.RootCert,
-	}
-}
-
-// Required reports whether connections without TLS are refused.
-func (t TLS) Required() bool {
-	return t.Mode == "require" || t.Mode == "verify-ca" || t.Mode == "verify-full"
-}
-
 // Upstream is a server that a standby follows, and the user that it connects as.
 type Upstream struct {
 	Host, Port string
@@ -62,7 +42,7 @@ type Upstream struct {
 	ApplicationName string
 	// Database is where a standby synchronizes logical slots from, if any.
 	Database string
-	TLS      TLS
+	TLS      postgresql.TLS
 	// Method is the user's authentication method. No weaker one is accepted, if Libpq can enforce that.
 	Method string
 	Libpq  Libpq

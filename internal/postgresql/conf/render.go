@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 )
 
 // Parameters that several packages refer to.
@@ -76,42 +77,9 @@ type Setup struct {
 	// Passfile holds the password for a standby's replication connection. It is "" with trust authentication.
 	Passfile string
 	// TLS secures that connection. If it is required, pg_hba.conf requires it of other instances too.
-	TLS TLS
+	TLS postgresql.TLS
 	// Libpq describes the library that makes that connection.
 	Libpq Libpq
-}
-
-// Instance holds the properties of an instance on which its configuration depends.
-type Instance struct {
-	// MajorVersion is the version of the data directory, or 0 if it is unknown.
-	MajorVersion int
-	// SCRAM reports that a keeper initialized the data with scram-sha-256, so that it has no older password hashes.
-	SCRAM   bool
-	Running bool
-	// Recovering reports that a standby is replaying the WAL that it had when it was started.
-	Recovering bool
-	// ReceiverDown reports that a standby answers queries and has no WAL receiver.
-	ReceiverDown bool
-	// Disconnected reports that a standby has had no WAL receiver for a long time.
-	Disconnected bool
-	// Timeline is the latest timeline that the data is on, or that its promotion created.
-	Timeline uint64
-	// Sampled reports that the instance accepts connections.
-	Sampled bool
-	// LaterTimeline is the last timeline that stopped data has followed since its last checkpoint, or 0.
-	LaterTimeline uint64
-	// TargetTimeline is recovery_target_timeline in the configuration files, or "" if it is not set.
-	TargetTimeline string
-	// ExternalArchive is the restore_command of a standby cluster whose master the DB is, until its promotion.
-	ExternalArchive string
-	// Joined holds the DB UIDs of the standbys that stream this primary's timeline.
-	Joined []string
-	// Slots holds the names of the replication slots. It is nil if they are unknown.
-	Slots []string
-	// StandbyMinimums holds the values that the data requires to start as a standby; nil if they are unknown.
-	StandbyMinimums map[string]int
-	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
-	InitParameters map[string]string
 }
 
 // Renderer renders the configuration of one DB.
@@ -121,7 +89,17 @@ type Renderer struct {
 	// Switchover is the switchover in which DB hands the master role over, or nil.
 	Switchover *cluster.Switchover
 	Setup      Setup
-	Instance   Instance
+
+	Instance postgresql.Observation
+	// Timeline is the latest timeline that the data is on, or that its promotion created.
+	Timeline uint64
+	// Disconnected reports that a standby has had no WAL receiver for a long time.
+	Disconnected bool
+	// ExternalArchive is the restore_command of a standby cluster whose master the DB is, until its promotion.
+	ExternalArchive string
+	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
+	InitParameters map[string]string
+
 	// Applied is the configuration of the running instance, or nil if it is unknown.
 	Applied  *Applied
 	Rollouts Rollouts
@@ -163,7 +141,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 // restart, and a primary ignores the parameter.
 func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 	config := r.Render(mode, access)
-	target := r.Instance.TargetTimeline
+	target := r.Instance.FileParameters[TargetTimeline]
 	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {
 		target = r.Applied.Recovery.TargetTimeline // it accepts no connections yet
 	}
@@ -196,7 +174,7 @@ func (r Renderer) settings() cluster.Settings { return r.Data.Cluster.Spec.Setti
 // rejected.
 func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning) {
 	spec := r.DB.Spec
-	user, rejected := r.Rollouts.Parameters.resolve(DesiredParameters(r.DB, r.Instance.InitParameters))
+	user, rejected := r.Rollouts.Parameters.resolve(DesiredParameters(r.DB, r.InitParameters))
 
 	params, ignored := Parameters(ParametersInput{
 		User:                 user,
@@ -239,7 +217,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 		return true
 	case Standby:
 		followed := Followed(r.Data, r.DB)
-		return r.Instance.Disconnected && followed != nil && !followed.Status.Healthy
+		return r.Disconnected && followed != nil && !followed.Status.Healthy
 	default:
 		return false
 	}
@@ -248,7 +226,8 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 // blocksCommits reports whether commits or an election wait for the DB's replay. Until that has reached the end of the
 // local WAL, a standby neither starts to stream nor reports whether its data is complete (doc/protocol.md K21).
 func (r Renderer) blocksCommits() bool {
-	return (r.Instance.Recovering || r.Instance.ReceiverDown) && CommitsNeed(r.Data, r.DB)
+	receiverDown := r.Instance.Sampled && !r.Instance.Primary && !r.Instance.ReceiverUp
+	return (r.Instance.Recovering || receiverDown) && CommitsNeed(r.Data, r.DB)
 }
 
 // CommitsNeed reports whether db is a synchronous standby, or the master has too few of them that are healthy.

@@ -49,7 +49,7 @@ func (r Renderer) peerAddresses() []string {
 func (r Renderer) userAuthMethod(passwordEncryption string) string {
 	const scram = "scram-sha-256"
 	scramByDefault := passwordEncryption == "" && r.Instance.MajorVersion >= scramDefaultMajor
-	if r.Instance.SCRAM && (passwordEncryption == scram || scramByDefault) {
+	if r.Instance.Scram && (passwordEncryption == scram || scramByDefault) {
 		return scram
 	}
 	return ""

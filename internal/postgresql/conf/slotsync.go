@@ -3,6 +3,8 @@ package conf
 import (
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql"
 )
 
 // slotSyncMajor is the first version whose standbys synchronize logical slots.
@@ -45,7 +47,8 @@ func (r Renderer) electableSlots() string {
 	var names []string
 	for _, uid := range spec.Followers {
 		standby, name := r.Data.DBs[uid], SlotName(uid)
-		if standby == nil || !slices.Contains(r.Instance.Slots, name) {
+		exists := slices.ContainsFunc(r.Instance.Slots, func(s postgresql.Slot) bool { return s.Name == name })
+		if standby == nil || !exists {
 			continue
 		}
 

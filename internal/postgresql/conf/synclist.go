@@ -3,27 +3,24 @@ package conf
 import (
 	"slices"
 	"strings"
-
-	"stolon/internal/postgresql/wal"
 )
 
-// SyncList is the list of synchronous standbys that an instance was given.
+// SyncList is a list of synchronous standbys that is known to be in effect on a primary, or has Active false.
 type SyncList struct {
-	State SyncListState
-	Names string // synchronous_standby_names
-	// Required is a position of the primary that was read after the list took effect, or 0 before that. A standby
-	// that has flushed it has every commit that was acknowledged without it.
-	Required wal.LSN
+	Active bool
+	Names  string // synchronous_standby_names
+	// Epoch increases whenever a list takes effect, so that two periods with the same names differ.
+	Epoch int
 }
 
-// SyncListState says whether a SyncList is in effect.
+// SyncListState says whether a list of synchronous standbys is in effect.
 //
 //	reloaded while the instance accepted no connections  -> ListUnknown
 //	reloaded while another list was in effect            -> ListNotEmpty or ListUnknown
 //	shown by a new connection                            -> ListActive
 type SyncListState int
 
-// The states of a SyncList.
+// The states of a list.
 const (
 	// ListUnknown means that any list may be in effect, including an empty one.
 	ListUnknown SyncListState = iota
@@ -69,11 +66,11 @@ func (r Renderer) SyncNames(mode Mode) string {
 
 // hasJoined reports whether the standby is known to have reached this primary's timeline.
 func (r Renderer) hasJoined(uid string) bool {
-	if r.Instance.Timeline <= 1 || slices.Contains(r.Instance.Joined, uid) {
+	if r.Timeline <= 1 || slices.Contains(r.Instance.Joined, uid) {
 		return true
 	}
 	if standby := r.Data.DBs[uid]; standby != nil {
-		return standby.Status.TimelineID >= r.Instance.Timeline
+		return standby.Status.TimelineID >= r.Timeline
 	}
 
 	// The standby was removed, and the list is about to change. It had joined if it is listed.

@@ -43,7 +43,7 @@ type Dir struct {
 }
 
 // New returns the data directory o.DataDir, which need not exist. It does no I/O.
-func New(o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner, client Client) *Dir {
+func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner, client Client) *Dir {
 	o = o.WithDefaults()
 	l := layout{dataDir: o.DataDir}
 	return &Dir{

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
-func newDir(t *testing.T, o postgresql.Options) *Dir {
+func newDir(t *testing.T, o proc.Options) *Dir {
 	t.Helper()
 	tracker := proc.NewTracker(o.DataDir)
 	programs := proc.NewRunner(o.BinDir)

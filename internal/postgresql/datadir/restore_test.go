@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
@@ -97,11 +96,11 @@ func TestCanceledRestoreIsCleanedUp(t *testing.T) {
 func TestTerminateRestoreKillsOrphans(t *testing.T) {
 	const variable = "STOLON_TEST_RESTORE_TO"
 	if dir := os.Getenv(variable); dir != "" { // this is the keeper
-		d := newDir(t, postgresql.Options{DataDir: dir, Superuser: "su", Port: "5432"})
+		d := newDir(t, proc.Options{DataDir: dir, Superuser: "su", Port: "5432"})
 		t.Fatal(d.Restore(t.Context(), "sleep 1000 & touch %d/begun; wait", nil))
 	}
 	dir := filepath.Join(t.TempDir(), "postgres")
-	d := newDir(t, postgresql.Options{DataDir: dir, Superuser: "su", Port: "5432"})
+	d := newDir(t, proc.Options{DataDir: dir, Superuser: "su", Port: "5432"})
 	keeper := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	keeper.Env = append(os.Environ(), variable+"="+dir)
 	if err := keeper.Start(); err != nil {

@@ -87,7 +87,7 @@ func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sa
 
 	s := &postgresql.Sample{
 		AwaitsSnapshot: true,
-		SystemID:       status.SystemID,
+		ServerSystemID: status.SystemID,
 		TimelineID:     timeline,
 		Position:       max(end, known),
 		OldestWAL:      segments.Oldest(),

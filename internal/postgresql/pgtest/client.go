@@ -22,7 +22,7 @@ type Client struct{ instance *Instance }
 // Client returns the instance's SQL client.
 func (i *Instance) Client() Client { return Client{i} }
 
-// flushedByStandbys returns Sample.Flushed.
+// flushedByStandbys returns Sample.SlotPositions.
 func (srv *server) flushedByStandbys() map[string]wal.LSN {
 	out := map[string]wal.LSN{}
 	for slot, at := range srv.flushed {
@@ -138,7 +138,7 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	err := c.query(ctx, "sample state", func(srv *server) error {
 		d := srv.data
 		s = postgresql.Sample{
-			Primary: srv.primary, SystemID: d.systemID, TimelineID: d.timeline.id, Position: d.end(), Replayed: d.end(),
+			Primary: srv.primary, ServerSystemID: d.systemID, TimelineID: d.timeline.id, Position: d.end(), Replayed: d.end(),
 			ReceiverUp: srv.receiverUp, AwaitsWAL: !srv.primary && !srv.replaying, ReceiverExited: srv.receiverExited,
 			AtEnd: !srv.primary && !srv.replaying, History: d.timeline.history(), PendingRestart: srv.pendingRestart(),
 			SyncNames: srv.config.Parameters[syncNames], OldestWAL: wal.SegmentName(d.timeline.id, firstLSN, segmentSize),
@@ -168,7 +168,7 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	}
 	err = c.query(ctx, "sample standbys", func(srv *server) error {
 		s.Standbys, s.SenderExited = srv.rows(), srv.senderExited
-		s.FileParameters, s.Flushed = settings(srv.config), srv.flushedByStandbys()
+		s.FileParameters, s.SlotPositions = settings(srv.config), srv.flushedByStandbys()
 		return nil
 	})
 	if err != nil {
@@ -273,7 +273,7 @@ func (c Client) Slots(ctx context.Context) ([]postgresql.Slot, error) {
 	var out []postgresql.Slot
 	err := c.query(ctx, "slots", func(srv *server) error {
 		for _, name := range slices.Sorted(maps.Keys(srv.data.slots)) {
-			out = append(out, postgresql.Slot{Name: name, Active: srv.slotActive(name), Physical: true})
+			out = append(out, postgresql.Slot{Name: name, Active: srv.slotActive(name)})
 		}
 		return nil
 	})

@@ -98,7 +98,7 @@ func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*p
 	d, last := srv.data, srv.data.lastOnDisk()
 	s := &postgresql.Sample{
 		AwaitsSnapshot: true,
-		SystemID:       d.systemID,
+		ServerSystemID: d.systemID,
 		TimelineID:     last.timeline.id,
 		History:        last.timeline.history(),
 		Position:       last.end,

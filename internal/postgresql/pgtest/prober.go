@@ -50,7 +50,7 @@ func (p Prober) ProbePeer(ctx context.Context, peer postgresql.Source, accepted 
 // OpenPeerSession identifies the server, and logs in as the superuser.
 func (p Prober) OpenPeerSession(
 	ctx context.Context, peer postgresql.Source, dbUID string,
-) (postgresql.PeerSession, error) {
+) (pgwire.PeerSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 

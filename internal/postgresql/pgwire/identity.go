@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 var (
@@ -66,4 +67,13 @@ func probeIdentity(
 		return postgresql.ErrOtherServer
 	}
 	return nil
+}
+
+// A PeerSession is an idle session on another instance. It is not safe for concurrent use.
+type PeerSession interface {
+	// Ping returns the flush position of a primary, or 0 if the server has answered without one. After an error the
+	// session can only be closed.
+	Ping(ctx context.Context) (wal.LSN, error)
+	// Close ends the session without waiting for the server.
+	Close()
 }

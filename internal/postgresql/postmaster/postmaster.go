@@ -13,7 +13,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
 )
@@ -56,7 +55,7 @@ type Postmaster struct {
 
 // New returns the postmaster of a data directory. It does no I/O.
 func New(
-	o postgresql.Options, tracker *proc.Tracker, programs *proc.Runner, dir *datadir.Dir, client Client,
+	o proc.Options, tracker *proc.Tracker, programs *proc.Runner, dir *datadir.Dir, client Client,
 ) *Postmaster {
 	return &Postmaster{
 		dir:      dir,

@@ -21,7 +21,7 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
-func newPostmaster(t *testing.T, o postgresql.Options) *Postmaster {
+func newPostmaster(t *testing.T, o proc.Options) *Postmaster {
 	t.Helper()
 	tracker := proc.NewTracker(o.DataDir)
 	programs := proc.NewRunner(o.BinDir)

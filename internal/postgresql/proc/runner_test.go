@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"stolon/internal/postgresql/internal/testutil"
 )
 
 func TestEnvironmentOmitsSecretsAndOverrides(t *testing.T) {
@@ -46,7 +44,7 @@ func TestEnvironmentOmitsSecretsAndOverrides(t *testing.T) {
 
 func TestRunPassesSecretInMemory(t *testing.T) {
 	binDir := t.TempDir()
-	testutil.Script(t, binDir, "p",
+	installScript(t, binDir, "p",
 		`cat /proc/self/fd/3; cat /proc/self/fd/3; stat -L -c %a:%F /proc/self/fd/3; echo "$0 $@"`)
 	var lines []string
 	err := NewRunner(binDir).Run(t.Context(), Command{Name: "p", Args: []string{"x"},
@@ -59,7 +57,7 @@ func TestRunPassesSecretInMemory(t *testing.T) {
 
 func TestRunErrorHasRedactedOutput(t *testing.T) {
 	binDir := t.TempDir()
-	testutil.Script(t, binDir, "p",
+	installScript(t, binDir, "p",
 		`printf 'one\rtwo\n'; echo "STATEMENT:  ALTER USER x PASSWORD 's3cret'"; echo "+ PGPASSWORD=s3cret three" >&2; `+
 			`exit 3`)
 	err := NewRunner(binDir).Run(t.Context(), Command{Name: "p"})
@@ -70,7 +68,7 @@ func TestRunErrorHasRedactedOutput(t *testing.T) {
 
 func TestCancelKillsProcessGroup(t *testing.T) {
 	binDir := t.TempDir()
-	testutil.Script(t, binDir, "p", "sleep 600 & echo $!; wait")
+	installScript(t, binDir, "p", "sleep 600 & echo $!; wait")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	began := time.Now()
@@ -102,5 +100,12 @@ func TestLongLinesAreTruncated(t *testing.T) {
 	want := []string{strings.Repeat("x", maxLineLength), "next"}
 	if len(w.partial) > maxLineLength || !slices.Equal(got, want) {
 		t.Errorf("%d bytes kept, %d lines emitted", len(w.partial), len(got))
+	}
+}
+
+func installScript(t *testing.T, binDir, name, script string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(binDir, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -9,8 +9,6 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
-
-	"stolon/internal/postgresql"
 )
 
 const (
@@ -31,7 +29,7 @@ type SocketLayout struct {
 }
 
 // NewSocketLayout returns the layout of an instance. It does no I/O.
-func NewSocketLayout(o postgresql.Options) SocketLayout {
+func NewSocketLayout(o Options) SocketLayout {
 	l := SocketLayout{
 		dataDir:    o.DataDir,
 		privateDir: filepath.Join(filepath.Dir(o.DataDir), privateDirName),

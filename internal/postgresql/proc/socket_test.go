@@ -1,4 +1,4 @@
-package proc
+package proc_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/proc"
 )
 
 func TestPlanOmitsUnusableDirectories(t *testing.T) {
@@ -18,12 +19,12 @@ func TestPlanOmitsUnusableDirectories(t *testing.T) {
 	squatted := t.TempDir()
 	testutil.Must(t, os.Chmod(exclusive, 0o755))
 	testutil.Must(t, os.Chmod(shared, 0o777))
-	testutil.Must(t, os.Mkdir(NewSocketLayout(o).Path(squatted)+".lock", 0o700))
+	testutil.Must(t, os.Mkdir(proc.NewSocketLayout(o).Path(squatted)+".lock", 0o700))
 	testutil.Must(t, os.Mkdir(o.DataDir, 0o700))
-	testutil.Must(t, os.Symlink(shared, NewSocketLayout(o).PrivateDir()))
+	testutil.Must(t, os.Symlink(shared, proc.NewSocketLayout(o).PrivateDir()))
 	o.SocketDir = strings.Join([]string{squatted, shared, "/missing", exclusive}, ",")
 
-	plan := NewSocketLayout(o).Plan()
+	plan := proc.NewSocketLayout(o).Plan()
 
 	private := plan.All[0]
 	if got, want := strings.Join(plan.All, ","), private+","+shared+","+exclusive; got != want {
@@ -47,7 +48,7 @@ func TestLockFileOfListeningSocketIsKept(t *testing.T) {
 	l, err := net.Listen("unix", filepath.Join(o.SocketDir, ".s.PGSQL.5432"))
 	testutil.Must(t, err)
 	defer l.Close()
-	NewSocketLayout(o).RemoveStaleLockFiles()
+	proc.NewSocketLayout(o).RemoveStaleLockFiles()
 	if !testutil.Exists(lock) {
 		t.Error("the lock of another server's socket was removed")
 	}

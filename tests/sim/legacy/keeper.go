@@ -236,7 +236,7 @@ func (k *keeper) sample(ctx context.Context) time.Duration {
 	}
 	if sample, err := k.pg.Sample(ctx); err == nil {
 		state.Healthy = true
-		state.SystemID = sample.SystemID
+		state.SystemID = sample.ServerSystemID
 		state.TimelineID = sample.TimelineID
 		state.XLogPos = sample.Position
 		state.TimelinesHistory = sample.History[max(0, len(sample.History)-2):]

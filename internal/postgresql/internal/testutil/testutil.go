@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -18,10 +18,10 @@ var dataDirEntries = strings.Fields(`PG_VERSION base global global/pg_control pg
 
 // Options describes an instance whose data directory doesn't exist yet. Its only program is a
 // postgres that prints version 15.
-func Options(t *testing.T) postgresql.Options {
+func Options(t *testing.T) proc.Options {
 	t.Helper()
 	dataDir := filepath.Join(t.TempDir(), "postgres")
-	o := postgresql.Options{DataDir: dataDir, BinDir: t.TempDir(), Port: "5432", Superuser: "su"}
+	o := proc.Options{DataDir: dataDir, BinDir: t.TempDir(), Port: "5432", Superuser: "su"}
 	Script(t, o.BinDir, "postgres", "echo 'postgres (PostgreSQL) 15.4'")
 	return o
 }

@@ -1,4 +1,4 @@
-package postgresql
+package proc
 
 import (
 	"errors"
@@ -54,21 +54,3 @@ func (o Options) WithDefaults() Options {
 	}
 	return o
 }
-
-// SenderShutdownTimeout is how long a fast shutdown waits for the standbys, before and after its checkpoint.
-const SenderShutdownTimeout = 5 * time.Second
-
-// StopMode is a shutdown mode, as in pg_ctl -m.
-type StopMode string
-
-// The shutdown modes.
-const (
-	Fast      StopMode = "fast"
-	Immediate StopMode = "immediate"
-	// FastWithoutArchiver is like Fast, but starts no further archive_command, and terminates a
-	// running one after 1 s.
-	FastWithoutArchiver StopMode = "fast without archiver"
-	// FastAfterArchiveCommand is like FastWithoutArchiver, but gives a running archive_command 10 s, unless it
-	// hangs already.
-	FastAfterArchiveCommand StopMode = "fast after archive_command"
-)

@@ -1,0 +1,123 @@
+package postgresql
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
+)
+
+// Observation is everything that a keeper has observed of its instance. The keeper's monitor produces it; steps are
+// decided, configurations rendered and heartbeats built from it. Standbys are identified by their DB UIDs. Its slices
+// and maps are never modified.
+type Observation struct {
+	Began, At mono.Time // when the inspection began and ended
+	// DBUID and Generation are those of the data directory when the inspection began.
+	DBUID      string
+	Generation int64
+
+	DataDirStatus
+	// Sampled reports that the instance has answered the keeper's queries.
+	Sampled bool
+	// Sample is zero unless HasSample is true.
+	Sample
+
+	// SampleLogin is why there is no sample, if the server has ended the keeper's login. ProbeLogin is the established
+	// result of the test logins to the same postmaster. Login combines them.
+	SampleLogin, ProbeLogin cluster.Login
+
+	// Recovered reports whether the instance has replayed the WAL that it had at startup.
+	Recovered bool
+	// AdvancedAt is when recovery last got further than before; zero if it never has.
+	AdvancedAt mono.Time
+	// Progress increases when a recovery advances for which the keeper waits.
+	Progress uint64
+	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
+	LimitsTooLow bool
+	WALEnd       WALEnd
+	// Stages has the stages of the WAL that have work or have stalled.
+	Stages cluster.Stages
+
+	Followers
+
+	// Slots and StandbyMinimums are queried only for a decision, and are nil if they are unknown. The latter holds the
+	// parameter values that the data requires to start as a standby.
+	Slots           []Slot
+	StandbyMinimums map[string]int
+}
+
+// Followers is what a primary knows about its standbys.
+type Followers struct {
+	// Joined lists the standbys that stream the primary's current timeline.
+	Joined []string
+	// InSync lists the standbys that have every acknowledged commit (doc/protocol.md K8).
+	InSync []string
+	// Disconnected lists the followers that have no WAL sender.
+	Disconnected []string
+	// Impostors are the WAL senders that have a standby's name but not its slot.
+	Impostors []ReplicationRow
+	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that have not been proven
+	// to be in sync since.
+	Unverified []string
+	// FlushPositions and ReplayPositions are what each has last reported. If a standby later reports less, it was
+	// replaced by a clone that uses its slot and name.
+	FlushPositions, ReplayPositions map[string]wal.LSN
+	// Delays has the replication lag of the standbys that have one.
+	Delays map[string]cluster.Delay
+}
+
+// WALEnd is the known end of the WAL in a data directory.
+type WALEnd struct {
+	Timeline uint64
+	Position wal.LSN
+	History  []cluster.TimelineHistory // oldest first
+	// Exact reports whether the WAL ends exactly there, which is known only after the data has run as a standby
+	// without a source of WAL. Otherwise Position is a lower bound.
+	Exact bool
+}
+
+// HasSample reports whether Sample is valid: the instance has answered, or it is a standby that accepts no connections
+// but can be promoted (doc/protocol.md K23).
+func (o Observation) HasSample() bool { return o.Sampled || o.AwaitsSnapshot }
+
+// IsStandby reports whether the sample is that of a standby.
+func (o Observation) IsStandby() bool { return o.HasSample() && !o.Primary }
+
+// RunsAsPrimary reports whether a primary is running. Without an answer, the data directory decides.
+func (o Observation) RunsAsPrimary() bool {
+	if o.Sampled {
+		return o.Running && o.Primary
+	}
+	return o.Running && !o.StandbySignal
+}
+
+// Timeline returns the current timeline. Without a sample it is that of the checkpoint, which may be an earlier one.
+func (o Observation) Timeline() uint64 {
+	if o.HasSample() {
+		return o.TimelineID
+	}
+	return o.CheckpointTimeline
+}
+
+// MinimumEnd returns how far the data reaches: exactly if its end is known, and otherwise at least.
+func (o Observation) MinimumEnd() (timeline uint64, position wal.LSN) {
+	if o.WALEnd.Exact {
+		return o.WALEnd.Timeline, o.WALEnd.Position
+	}
+	return o.Timeline(), o.Checkpoint
+}
+
+// Login returns why new logins to the running instance fail. Only repeated probes establish a fatal failure.
+func (o Observation) Login() cluster.Login {
+	switch {
+	case !o.Running:
+		return cluster.Login{}
+	case o.SampleLogin.IsRefused():
+		return o.SampleLogin
+	case o.HasSample() || o.ProbeLogin.IsFatal():
+		return o.ProbeLogin
+	}
+	return cluster.Login{}
+}
+
+// LoginsBroken reports whether logins keep failing with a system error or an internal one.
+func (o Observation) LoginsBroken() bool { return o.Login().Failure == cluster.LoginBroken }
