@@ -24,15 +24,8 @@ type View struct {
 // To change records, edit a Clone: assign new values to its fields and map entries, but never write through its
 // pointers. The store writes the difference.
 type Records struct {
-	// Election is the record of the last election (doc/protocol.md S11).
-	Election *ElectionRecord
-	// Forked has the DBs that may have created a timeline that differs from the master's (doc/protocol.md K7), by
-	// UID.
-	Forked map[string]ForkedRecord
-	// LastRoute is the DB to which the proxies last forwarded clients. It exists only while they are fenced.
-	LastRoute *LastRoute
-	// Replayed has the recorded WAL positions of the DBs.
-	Replayed ReplayedRecord
+	LeaderState
+
 	// Init says which data an operator allowed to be discarded for a new cluster.
 	Init *InitRecord
 	// SpecExtensions has the last known values of the spec's fields that programs of 0.17 remove.
@@ -50,16 +43,36 @@ type Records struct {
 	// Operations are those that have been submitted and not withdrawn. The leading sentinel deletes one when it
 	// answers it.
 	Operations Operations `json:",omitempty"`
-	// Results has the leading sentinel's last result of each kind of operation.
-	Results Results `json:",omitempty"`
 
 	// Switchover is the switchover in progress.
 	Switchover *Switchover
 	// Scheduled is a switchover that an operator has scheduled.
 	Scheduled *ScheduledSwitchover `json:",omitempty"`
+}
 
-	// ForceResync has the DBs that were added by an OpReinit, by UID.
-	ForceResync map[string]ForceResync `json:",omitempty"`
+// LeaderState is what the leading sentinel adds to the cluster data, and writes only together with that. A sentinel of
+// 0.17 changes the cluster data without it, so each part names what it is valid for.
+type LeaderState struct {
+	// Election is the record of the last election (doc/protocol.md S11).
+	Election *ElectionRecord `json:"election,omitempty"`
+	// Forked has the masters that were replaced before their successors had reached their timelines, and so may have
+	// created a timeline that differs from the master's (doc/protocol.md K7). It maps their UIDs to the successors'.
+	Forked map[string]string `json:"forked,omitempty"`
+	// LastRoute is the DB to which the proxies last forwarded clients. It exists only while they are fenced.
+	LastRoute *LastRoute `json:"lastRoute,omitempty"`
+	// Replayed has the recorded WAL positions of the DBs.
+	Replayed ReplayedRecord `json:"replayed,omitzero"`
+	// ForceResync has the DBs that were added by an OpReinit and have no data yet, by UID.
+	ForceResync map[string]ForceResync `json:"forceResync,omitempty"`
+	// Results has the last result of each kind of operation that the leader executes.
+	Results Results `json:"results,omitempty"`
+}
+
+// ForceResync instructs a DB's keeper to take a base backup, even if its data could follow the master
+// (doc/protocol.md K16).
+type ForceResync struct {
+	ClusterUID string `json:"clusterUID"`
+	Replaces   string `json:"replaces"` // the keeper's previous DB
 }
 
 // DuplicateKeeper describes two keepers with one UID (doc/protocol.md K24), by the host:port of their instances.
@@ -148,13 +161,6 @@ type ElectionRecord struct {
 	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
 	// primary. This holds only for this election, because the previous master could be elected next.
 	PreviousDown bool `json:"previousDown,omitempty"`
-}
-
-// ForkedRecord marks a master that was replaced before its successor had reached its timeline.
-type ForkedRecord struct {
-	ClusterUID string `json:"clusterUID"`
-	DB         string `json:"db"`
-	ReplacedBy string `json:"replacedBy"`
 }
 
 // LastRoute is the master to which the proxies forwarded clients before they were fenced. While no other master has

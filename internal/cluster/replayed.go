@@ -6,8 +6,7 @@ import "stolon/internal/postgresql/wal"
 // leader, or a keeper whose disk was restored from a snapshot, has no other source for them.
 type ReplayedRecord struct {
 	ClusterUID string `json:"clusterUID"`
-	// Master is the DB to whose WAL the Attested positions refer. It is empty in records that predate this
-	// field.
+	// Master is the DB to whose WAL the Attested positions refer.
 	Master string              `json:"master,omitempty"`
 	DBs    map[string]Replayed `json:"dbs"` // by DB UID
 }

@@ -169,7 +169,8 @@ func (f *fixture) awaitOperation(kind cluster.OperationKind) (cluster.Operation,
 // putResult writes a result as the leading sentinel does.
 func (f *fixture) putResult(kind cluster.OperationKind, result cluster.Result) {
 	f.t.Helper()
-	f.put(f.store.Raw().ResultKey(kind), string(store.Encode(result)))
+	state := cluster.LeaderState{Results: cluster.Results{kind: result}}
+	f.put(f.store.Raw().ExtKey(store.ExtState), string(store.Encode(state)))
 }
 
 func containsAll(text string, parts ...string) bool {

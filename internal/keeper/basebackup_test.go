@@ -265,29 +265,29 @@ func TestDamagedDataIsReplacedByBaseBackup(t *testing.T) {
 func TestForcedResyncTakesBaseBackup(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		order  cluster.ForceResync
+		order  map[string]cluster.ForceResync
 		breaks bool // the first base backup fails, and another DB replaces the one that it was for
 		want   []string
 	}{
 		{name: "not requested", want: []string{"stop fast", "start", "stop fast", "start"}},
 		{
 			name:  "requested",
-			order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db4"},
+			order: map[string]cluster.ForceResync{"db4": {ClusterUID: "cluster1"}},
 			want:  []string{"stop fast", "start", "stop fast", "basebackup host2", "start", "dropaside"},
 		},
 		{
 			name:  "requested for another DB",
-			order: cluster.ForceResync{ClusterUID: "cluster1", DB: "db1"},
+			order: map[string]cluster.ForceResync{"db1": {ClusterUID: "cluster1"}},
 			want:  []string{"stop fast", "start", "stop fast", "start"},
 		},
 		{
 			name:  "requested in another cluster",
-			order: cluster.ForceResync{ClusterUID: "cluster0", DB: "db4"},
+			order: map[string]cluster.ForceResync{"db4": {ClusterUID: "cluster0"}},
 			want:  []string{"stop fast", "start", "stop fast", "start"},
 		},
 		{
 			name:   "the db is replaced",
-			order:  cluster.ForceResync{ClusterUID: "cluster1", DB: "db4"},
+			order:  map[string]cluster.ForceResync{"db4": {ClusterUID: "cluster1"}},
 			breaks: true,
 			want:   []string{"basebackup host2", "start", "dropaside"},
 		},
@@ -297,8 +297,9 @@ func TestForcedResyncTakesBaseBackup(t *testing.T) {
 				h := runningStandby(t, false)
 				defer h.stop()
 				h.pg.takeCalls()
+				value := store.Encode(cluster.LeaderState{ForceResync: tt.order})
 				if _, err := h.client.Raw().Commit(t.Context(), nil,
-					[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtForceResync + "db4"), Value: store.Encode(tt.order)}}); err != nil {
+					[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtState), Value: value}}); err != nil {
 					t.Fatal(err)
 				}
 				h.pg.set(func() { h.pg.block = tt.breaks })

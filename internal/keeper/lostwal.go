@@ -157,7 +157,7 @@ func (d *lostWALDetector) save(reached state.Reached) error {
 }
 
 func (d *lostWALDetector) recordedBySentinels(ctx context.Context, dbUID string) (cluster.Replayed, error) {
-	record, err := d.opts.Cluster.Store().ReplayedRecord().Get(ctx)
+	record, err := d.opts.Cluster.Store().LeaderStateRecord().Get(ctx)
 	if err != nil || !record.Exists() {
 		return cluster.Replayed{}, err
 	}
@@ -169,7 +169,7 @@ func (d *lostWALDetector) recordedBySentinels(ctx context.Context, dbUID string)
 	if cd := d.opts.Cluster.View().Data; cd != nil {
 		master = cd.Cluster.Status.Master
 	}
-	return record.Value.ValidUnder(master)[dbUID], nil
+	return record.Value.Replayed.ValidUnder(master)[dbUID], nil
 }
 
 // withoutRecordedLoss removes a loss that a sentinel has recorded. If it were published again, it would

@@ -18,11 +18,11 @@ import (
 // format, which names no master.
 func (h *harness) recordReplayed(master string, r cluster.Replayed) {
 	h.t.Helper()
-	value := store.Encode(cluster.ReplayedRecord{
+	value := store.Encode(cluster.LeaderState{Replayed: cluster.ReplayedRecord{
 		ClusterUID: "cluster1", Master: master, DBs: map[string]cluster.Replayed{"db1": r},
-	})
+	}})
 	if _, err := h.client.Raw().Commit(context.Background(), nil,
-		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtReplayed), Value: value}}); err != nil {
+		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtState), Value: value}}); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -76,11 +76,8 @@ func readResyncForced(ctx context.Context, records *store.Client, in reconcile.I
 		return false, nil
 	}
 
-	order, err := records.ForceResyncRecord(db.UID).Get(ctx)
-	if err != nil || order.Value == nil {
-		return false, err
-	}
-	return order.Value.ClusterUID == in.Data.Cluster.UID && order.Value.DB == db.UID, nil
+	record, err := records.LeaderStateRecord().Get(ctx)
+	return record.Value.ForceResync[db.UID].ClusterUID == in.Data.Cluster.UID, err
 }
 
 // readDiscardAllowed reads whether an operator allows this cluster to replace foreign local data.

@@ -2,7 +2,7 @@
 // that 0.17 doesn't have. Callers use typed values. Keys, JSON and the conditions of each write are confined to this
 // package, and the backends to package kv. Nothing here makes decisions.
 //
-// Start with Client. records.go has the table of all records.
+// Start with Client. keys.go names all keys.
 //
 //   - To read everything, use Client.State or a Watcher; for one value, a Record.
 //   - Each daemon publishes its info with a Heartbeat.

@@ -45,12 +45,12 @@ func TestKeys(t *testing.T) {
 
 	raw := store.NewClient(nil, "p", "c").Raw()
 	for got, want := range map[string]string{
-		raw.ClusterDataKey():   "p/c/clusterdata",
-		raw.KeeperKey("k"):     "p/c/keepers/info/k",
-		raw.SentinelKey("s"):   "p/c/sentinels/info/s",
-		raw.ProxyKey("p"):      "p/c/proxies/info/p",
-		raw.ElectionKey():      "p/c/sentinel-leader",
-		raw.ExtKey("forked/k"): "p/c/ext/forked/k",
+		raw.ClusterDataKey():      "p/c/clusterdata",
+		raw.KeeperKey("k"):        "p/c/keepers/info/k",
+		raw.SentinelKey("s"):      "p/c/sentinels/info/s",
+		raw.ProxyKey("p"):         "p/c/proxies/info/p",
+		raw.ElectionKey():         "p/c/sentinel-leader",
+		raw.ExtKey("withdrawn/k"): "p/c/ext/withdrawn/k",
 	} {
 		if got != want {
 			t.Errorf("key = %q, want %q", got, want)

@@ -85,7 +85,7 @@ func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.
 // recordOp returns the write of a key below ext/. A nil value deletes it.
 func (c *Candidate) recordOp(name string, value []byte) kv.Op {
 	op := kv.Op{Key: c.client.keys.ExtKey(name), Value: value, Delete: value == nil}
-	if def, _ := lookup(name); def.leaderSession && !op.Delete {
+	if name == ExtSwitchover && !op.Delete { // it ends with the session of its leader
 		op.Lease = c.candidacy.Lease()
 	}
 	return op

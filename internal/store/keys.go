@@ -7,12 +7,10 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// Names of the keys below ext/. A name that ends with a slash is followed by a UID. They are exported for tests only.
+// Names of the keys below ext/. A name that ends with a slash is followed by a UID. doc/internals/store.md
+// describes them. They are exported for tests only.
 const (
-	ExtElection       = "election"
-	ExtForked         = "forked/"
-	ExtLastRoute      = "lastroute"
-	ExtReplayed       = "replayed"
+	ExtState          = "state"
 	ExtInit           = "init"
 	ExtSpecExtensions = "spec"
 	ExtWithdrawn      = "withdrawn/"
@@ -22,10 +20,8 @@ const (
 	ExtHistory        = "history"
 	ExtPause          = "requests/pause"
 	ExtOperations     = "requests/"
-	ExtResults        = "results/"
 	ExtSwitchover     = "switchover/state"
 	ExtScheduled      = "switchover/scheduled"
-	ExtForceResync    = "reinit/db/"
 )
 
 // Names of 0.17's keys, and of the directory that it never reads, below a cluster's base.
@@ -73,11 +69,6 @@ func (l layout) ExtKey(name string) string { return l.base + extDir + name }
 // keeper gets all of them with one read.
 func (l layout) OperationKey(kind cluster.OperationKind) string {
 	return l.ExtKey(ExtOperations + string(kind))
-}
-
-// ResultKey returns the key of the leading sentinel's last result of that kind.
-func (l layout) ResultKey(kind cluster.OperationKind) string {
-	return l.ExtKey(ExtResults + string(kind))
 }
 
 // dataUnchanged returns the condition that the cluster data has the revision; 0 means that it doesn't exist.

@@ -240,9 +240,9 @@ func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease
 	}
 
 	// The leader deletes an operation in the write that records its result.
-	result, readErr := jsonRecord[*cluster.Result](o.client, o.client.keys.ResultKey(op.Kind)).Get(ctx)
+	state, readErr := o.client.LeaderStateRecord().Get(ctx)
 	switch {
-	case result.Value != nil && result.Value.ID == op.ID:
+	case state.Value.Results[op.Kind].ID == op.ID:
 		return nil
 	case readErr == nil && stored != nil:
 		return ErrConflict

@@ -95,10 +95,10 @@ func TestSubmitSucceedsIfTheOperationFinishesBeforeTheResponse(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			case errors.Is(r.Err, store.ErrConflict):
-				result := store.Encode(cluster.Result{ID: op.ID, State: cluster.OperationSucceeded})
+				results := cluster.Results{op.Kind: {ID: op.ID, State: cluster.OperationSucceeded}}
 				_, err := executor.Commit(ctx, nil, []kv.Op{
 					{Key: executor.OperationKey(op.Kind), Delete: true},
-					{Key: executor.ResultKey(op.Kind), Value: result},
+					{Key: executor.ExtKey(store.ExtState), Value: store.Encode(cluster.LeaderState{Results: results})},
 				})
 				finished.Store(err == nil)
 			}

@@ -111,20 +111,12 @@ func (c *Client) KeeperRecord(uid string) Record[*cluster.KeeperInfo] {
 
 // SwitchoverRecord returns the switchover in progress.
 func (c *Client) SwitchoverRecord() Record[*cluster.Switchover] {
-	record := jsonRecord[*cluster.Switchover](c, c.keys.ExtKey(ExtSwitchover))
-	record.decode = func(value []byte) (*cluster.Switchover, error) {
-		s, err := decodeJSON[*cluster.Switchover](value)
-		if s == nil || s.ID == "" {
-			return nil, err
-		}
-		return s, nil
-	}
-	return record
+	return Record[*cluster.Switchover]{client: c, key: c.keys.ExtKey(ExtSwitchover), decode: decodeSwitchover}
 }
 
-// ReplayedRecord returns the WAL positions that sentinels have recorded. They may be another cluster's.
-func (c *Client) ReplayedRecord() Record[cluster.ReplayedRecord] {
-	return jsonRecord[cluster.ReplayedRecord](c, c.keys.ExtKey(ExtReplayed))
+// LeaderStateRecord returns what the leading sentinel adds to the cluster data. It may be another cluster's.
+func (c *Client) LeaderStateRecord() Record[cluster.LeaderState] {
+	return jsonRecord[cluster.LeaderState](c, c.keys.ExtKey(ExtState))
 }
 
 // InitRecord returns the record of the last "stolonctl init". It may be another cluster's.
@@ -135,9 +127,4 @@ func (c *Client) InitRecord() Record[*cluster.InitRecord] {
 // SpecExtensionsRecord returns the fields of the spec that 0.17 drops. They may be another cluster's.
 func (c *Client) SpecExtensionsRecord() Record[*cluster.SpecExtensions] {
 	return jsonRecord[*cluster.SpecExtensions](c, c.keys.ExtKey(ExtSpecExtensions))
-}
-
-// ForceResyncRecord returns the order to give a DB its data by a base backup. It may be another cluster's.
-func (c *Client) ForceResyncRecord(dbUID string) Record[*cluster.ForceResync] {
-	return jsonRecord[*cluster.ForceResync](c, c.keys.ExtKey(ExtForceResync+dbUID))
 }

@@ -1,36 +1,18 @@
 package store
 
 import (
-	"flag"
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/doctest"
 	"stolon/internal/store/kv"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of records in doc/internals/store.md")
-
-func TestKeyTable(t *testing.T) {
-	var want strings.Builder
-	want.WriteString("| key | content | written by | deleted when | valid for |\n|---|---|---|---|---|\n")
-	for _, d := range definitions {
-		fmt.Fprintf(&want, "| `%s` | %s | %s | %s | %s |\n", extDir+d.name+d.id, d.content, d.writer, d.lifetime, d.validFor)
-	}
-
-	doctest.Section(t, "../../doc/internals/store.md", "records", want.String(), *update)
-}
-
 // storedRecords has a valid value for each record of cluster.Records, by name.
 var storedRecords = map[string]string{
-	ExtElection:                  `{"clusterUID":"c","db":"a"}`,
-	ExtForked + "a":              `{"clusterUID":"c","db":"a"}`,
-	ExtLastRoute:                 `{"clusterUID":"c","db":"a"}`,
-	ExtReplayed:                  `{"clusterUID":"c"}`,
+	ExtState:                     `{"election":{"db":"a"},"forked":{"a":"b"},"replayed":{"clusterUID":"c"}}`,
 	ExtInit:                      `{"clusterUID":"c"}`,
 	ExtSpecExtensions:            `{"clusterUID":"c"}`,
 	ExtDuplicates + "k":          `{"running":"a:1","refused":"b:1"}`,
@@ -39,10 +21,8 @@ var storedRecords = map[string]string{
 	ExtPause:                     `{"clusterUID":"c","id":"1"}`,
 	ExtOperations + "reinit":     `{"id":"1","kind":"reinit","target":{"clusterUID":"c"}}`,
 	ExtOperations + "switchover": `{"id":"1","kind":"switchover","target":{"clusterUID":"c"}}`,
-	ExtResults + "reinit":        `{"id":"1"}`,
 	ExtSwitchover:                `{"clusterUID":"c","id":"1"}`,
 	ExtScheduled:                 `{"clusterUID":"c"}`,
-	ExtForceResync + "a":         `{"clusterUID":"c","db":"a"}`,
 }
 
 // decodeRecords returns the records of a cluster that has these values below ext/.
@@ -56,13 +36,13 @@ func decodeRecords(clusterUID string, values map[string]string) cluster.Records 
 	return c.Raw().Decode(kv.Snapshot{Pairs: pairs}).Records
 }
 
-// A field without a definition would silently never be stored.
+// A field that the codec lacks would silently never be stored.
 func TestEveryFieldOfRecordsIsStored(t *testing.T) {
 	records := reflect.ValueOf(decodeRecords("c", storedRecords))
 	for i := range records.NumField() {
 		name := records.Type().Field(i).Name
 		if records.Field(i).IsZero() {
-			t.Errorf("Records.%s is not decoded; add it to definitions and to storedRecords", name)
+			t.Errorf("Records.%s is not decoded; add it to decodeRecord and to storedRecords", name)
 		}
 	}
 }
@@ -75,11 +55,7 @@ func TestRecordsOfAnotherClusterAreAbsent(t *testing.T) {
 }
 
 func TestUndecodableRecordsAreAbsentExceptMarks(t *testing.T) {
-	want := cluster.Records{
-		Forked:      map[string]cluster.ForkedRecord{"a": {}},
-		ForceResync: map[string]cluster.ForceResync{"a": {}},
-		Withdrawn:   []string{"p"},
-	}
+	want := cluster.Records{Withdrawn: []string{"p"}}
 	for _, value := range []string{"", "{", "null", "[1]"} {
 		values := map[string]string{}
 		for name := range storedRecords {
@@ -100,7 +76,7 @@ func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 
 	after.Pause = nil
 	after.Switchover = &cluster.Switchover{ID: "2"}
-	after.Forked["b"] = cluster.ForkedRecord{DB: "b"}
+	after.Forked["b"] = "c"
 	delete(after.Forked, "a")
 
 	var got []string
@@ -108,9 +84,7 @@ func TestOnlyChangedRecordsAreWritten(t *testing.T) {
 	for _, name := range cluster.SortedKeys(changed) {
 		got = append(got, fmt.Sprintf("%s deleted=%t", name, changed[name] == nil))
 	}
-	want := []string{
-		"forked/a deleted=true", "forked/b deleted=false", "requests/pause deleted=true", ExtSwitchover + " deleted=false",
-	}
+	want := []string{"requests/pause deleted=true", "state deleted=false", "switchover/state deleted=false"}
 	if !slices.Equal(got, want) || before.Equal(after) {
 		t.Errorf("changes = %q, want %q", got, want)
 	}

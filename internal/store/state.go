@@ -84,9 +84,7 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		case strings.HasPrefix(name, electionName+"/"):
 			st.Strays = append(st.Strays, pair.Key)
 		case strings.HasPrefix(name, extDir):
-			if def, id := lookup(strings.TrimPrefix(name, extDir)); def.field != nil {
-				def.field.decode(&st.Records, id, pair.Value, clusterUID(st.Data))
-			}
+			decodeRecord(&st.Records, strings.TrimPrefix(name, extDir), pair.Value, clusterUID(st.Data))
 		}
 		if err != nil {
 			st.Undecodable[pair.Key] = err

@@ -247,7 +247,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	}
 	record.PositionFinal = elected.Evidence.Complete || winner.HasFinalPosition()
 	if c.MayHaveForked(winner) {
-		d.records.Forked[old.UID] = cluster.ForkedRecord{ClusterUID: clusterUID, DB: old.UID, ReplacedBy: winner.UID}
+		d.records.Forked[old.UID] = winner.UID
 	}
 	d.wal.forgetAttested()
 

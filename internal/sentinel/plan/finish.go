@@ -85,7 +85,7 @@ func bumpGenerations(d *draft) {
 
 // dropObsoleteMarks deletes the records about DBs that were removed, and forced resyncs that are done.
 func dropObsoleteMarks(d *draft) {
-	maps.DeleteFunc(d.records.Forked, func(uid string, _ cluster.ForkedRecord) bool { return d.data.DBs[uid] == nil })
+	maps.DeleteFunc(d.records.Forked, func(uid, _ string) bool { return d.data.DBs[uid] == nil })
 	maps.DeleteFunc(d.records.ForceResync, func(uid string, _ cluster.ForceResync) bool {
 		db := d.data.DBs[uid]
 		return db == nil || db.Spec.InitMode != cluster.InitResync

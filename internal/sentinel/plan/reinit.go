@@ -36,7 +36,7 @@ func reinit(d *draft, c *election.Cluster) {
 
 	removeDB(d, m.DB, event.DBRemoved, "an operator requested a reinit")
 	db := addStandby(d, request.Target.KeeperUID)
-	d.records.ForceResync[db.UID] = cluster.ForceResync{ClusterUID: d.data.Cluster.UID, DB: db.UID, Replaces: m.UID}
+	d.records.ForceResync[db.UID] = cluster.ForceResync{ClusterUID: d.data.Cluster.UID, Replaces: m.UID}
 	d.records.FinishOperation(request.Kind, cluster.Result{
 		ID: request.ID, State: cluster.OperationSucceeded, DBUID: db.UID,
 	})

@@ -211,7 +211,7 @@ var ofNode = []variation[node]{
 		replayed[n.db.UID] = cluster.Replayed{Position: 900, LostFrom: 1 << 40, Losses: 1}
 		n.in.Replayed.DBs = replayed
 	}},
-	{"forked", func(n *node) { n.in.Forked[n.db.UID] = cluster.ForkedRecord{} }},
+	{"forked", func(n *node) { n.in.Forked[n.db.UID] = "successor" }},
 	{"removed", func(n *node) { delete(n.in.Data.DBs, n.db.UID) }},
 }
 

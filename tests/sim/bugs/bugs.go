@@ -226,7 +226,7 @@ var table = []Bug{
 	{"old-data-always-deleted", destroyedData, when(profile(world.Partitions), asynchronous), hideAsideCommits}, // K9
 	{ // K7
 		"timeline-creator-ignored", destroyedData, when(scenario("promotion-never-reported"), rewind),
-		all(hideOtherTimelineCreators, hideRecords(store.ExtForked)),
+		all(hideOtherTimelineCreators, hideForkedMarks()),
 	},
 	{ // K7
 		"pending-timeline-ignored", destroyedData, when(scenario("promotion-completes-late")),

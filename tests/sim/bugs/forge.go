@@ -112,6 +112,13 @@ func hideRecords(name string) Injection {
 	})
 }
 
+// hideForkedMarks hides from the sentinels which DBs may have created a timeline of their own.
+func hideForkedMarks() Injection {
+	return forgeForSentinels(func(all pairs) pairs {
+		return edit(all, world.RecordPath+store.ExtState, func(s *cluster.LeaderState) { s.Forked = nil })
+	})
+}
+
 func editProxyInfos(f func(*cluster.ProxyInfo)) Injection {
 	return forgeForSentinels(func(all pairs) pairs { return edit(all, world.ProxyInfoPath, f) })
 }

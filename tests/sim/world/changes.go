@@ -44,7 +44,7 @@ type Change struct {
 	Proxies   []*cluster.ProxyInfo
 
 	Switchover *cluster.Switchover
-	Resyncs    []*cluster.ForceResync
+	Resyncs    map[string]cluster.ForceResync // all that are pending, by DB
 	Pause      *cluster.Pause
 	Resumed    bool // the pause record was deleted
 }
@@ -77,13 +77,16 @@ func (s *Store) decodeChange(raw kv.Change) Change {
 			}
 		case s.Keys.ExtKey(store.ExtSwitchover):
 			ch.Switchover = Decode[cluster.Switchover](pair, "")
+		case s.Keys.ExtKey(store.ExtState):
+			if state := Decode[cluster.LeaderState](pair, ""); state != nil {
+				ch.Resyncs = state.ForceResync
+			}
 		case s.Keys.ExtKey(store.ExtPause):
 			ch.Pause = Decode[cluster.Pause](pair, "")
 		default:
 			ch.Keepers = appendDecoded(ch.Keepers, pair, KeeperInfoPath)
 			ch.Sentinels = appendDecoded(ch.Sentinels, pair, sentinelInfoPath)
 			ch.Proxies = appendDecoded(ch.Proxies, pair, ProxyInfoPath)
-			ch.Resyncs = appendDecoded(ch.Resyncs, pair, s.Keys.ExtKey(store.ExtForceResync))
 		}
 	}
 	return ch
