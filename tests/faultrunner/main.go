@@ -36,6 +36,7 @@ var (
 	interval    = flag.Duration("interval", time.Minute, "soak: time between faults; the cluster recovers first anyway")
 	lasting     = flag.Duration("lasts", 0, "measure: replaces the duration of faults that have a fixed one")
 	synchronous = flag.Bool("sync", false, "measure: use synchronous replication, as the other modes do")
+	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions; not for Patroni")
 	systemName  = flag.String("system", "stolon", "one of "+names(systems)+"; Patroni only for measure")
 	extraSpec   = flag.String("spec", "{}", `fields of stolon's cluster spec, such as {"silenceTimeout": "3s"}`)
 	busyLoops   = flag.Int("busy-loops", 2*runtime.NumCPU(), `number of processes that saturate the CPUs in "saturate"`)
@@ -60,7 +61,8 @@ func main() {
 	flag.Parse()
 	m := modes[*modeName]
 	isPatroni := strings.HasPrefix(*systemName, "patroni")
-	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni && *modeName != "measure") {
+	needsStolon := *modeName != "measure" || *inUse
+	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni && needsStolon) {
 		flag.Usage()
 		os.Exit(2)
 	}

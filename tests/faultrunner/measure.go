@@ -51,6 +51,9 @@ func measureOnce(s *site, f fault) result {
 		s.manager.colocateLeaders()
 	}
 	s.awaitHealthy()
+	if *inUse {
+		defer harness.FullUsage.OpenIdleSessions(s.manager.proxies()[0])()
+	}
 	time.Sleep(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
 	s.recordRoles()
 
@@ -91,6 +94,11 @@ func measureOnce(s *site, f fault) result {
 // measure prints one line for each run and a summary, and returns the exit status.
 func measure(ctx context.Context, f fault) int {
 	label := fmt.Sprintf("%s, %s, sync %t", *systemName, f.name, *synchronous)
+	spec := harness.Spec{"synchronousReplication": *synchronous}
+	if *inUse {
+		label += ", in use"
+		spec["pgParameters"] = harness.FullUsage.Parameters()
+	}
 	runsPerSite := *runs
 	if systems[*systemName].singleRun {
 		runsPerSite = 1
@@ -100,7 +108,10 @@ func measure(ctx context.Context, f fault) int {
 	lost := 0
 	for len(results) < *runs {
 		status := harness.Run(func(t *harness.Script) {
-			s := newSite(t, harness.Spec{"synchronousReplication": *synchronous})
+			s := newSite(t, spec)
+			if *inUse {
+				harness.FullUsage.Start(s.manager.proxies()[0])
+			}
 			for range runsPerSite {
 				if ctx.Err() != nil {
 					t.Fatal("interrupted")

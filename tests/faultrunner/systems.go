@@ -116,7 +116,7 @@ func (m stolonManager) masterHost() int {
 
 func (m stolonManager) kill(host int) func() { return kill(m.Keepers[host]) }
 
-func (m stolonManager) switchover() { m.Ctl("switchover", "--yes") }
+func (m stolonManager) switchover() { m.t.Log(m.Ctl("switchover", "--yes")) }
 
 func (m stolonManager) colocateLeaders() {
 	i := slices.Index(m.Sentinels, m.Leader())
