@@ -118,10 +118,10 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"log each client with the address and port that pg_stat_activity shows for it")
 
 	fs.IntVar(&o.keepAliveIdle, "tcp-keepalive-idle", 0,
-		"idle seconds before the first keepalive probe to a client; 0 for the system's default")
+		"idle seconds before the first keepalive probe to a client; 0 for 15")
 	fs.IntVar(&o.keepAliveCount, "tcp-keepalive-count", 0,
-		"unanswered probes before a client is disconnected; 0 for the system's default")
-	fs.IntVar(&o.keepAliveInterval, "tcp-keepalive-interval", 0, "seconds between probes; 0 for the system's default")
+		"unanswered probes before a client is disconnected; 0 for 9")
+	fs.IntVar(&o.keepAliveInterval, "tcp-keepalive-interval", 0, "seconds between probes; 0 for 15")
 }
 
 func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
@@ -256,12 +256,13 @@ func (o *options) parseAccess() error {
 	return nil
 }
 
-// keepAlive always enables keepalives. A flag of 0 becomes -1, which selects the system's default.
+// keepAlive always enables keepalives. A flag of 0 selects Go's default, as in 0.17. With Linux's, a client that
+// has vanished would keep its session and its locks for over two hours.
 func (o *options) keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{
 		Enable:   true,
-		Idle:     cmp.Or(time.Duration(o.keepAliveIdle)*time.Second, -1),
-		Interval: cmp.Or(time.Duration(o.keepAliveInterval)*time.Second, -1),
-		Count:    cmp.Or(o.keepAliveCount, -1),
+		Idle:     time.Duration(o.keepAliveIdle) * time.Second,
+		Interval: time.Duration(o.keepAliveInterval) * time.Second,
+		Count:    o.keepAliveCount,
 	}
 }

@@ -65,7 +65,7 @@ func TestKeepAlive(t *testing.T) {
 		o    options
 		want net.KeepAliveConfig
 	}{
-		{options{}, net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}},
+		{options{}, net.KeepAliveConfig{Enable: true}}, // Go's defaults
 		{
 			options{keepAliveIdle: 1, keepAliveCount: 2, keepAliveInterval: 3},
 			net.KeepAliveConfig{Enable: true, Idle: time.Second, Count: 2, Interval: 3 * time.Second},
