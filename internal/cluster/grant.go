@@ -27,7 +27,7 @@ type GrantResponse struct {
 	Granted bool `json:"granted,omitempty"`
 	// Refusal is why the request was not granted. It is informational.
 	Refusal string `json:"refusal,omitempty"`
-	// Running is the UID of the DB whose postmaster ran at the keeper's last inspection, or "". A refusal
-	// has it too.
-	Running string `json:"running,omitempty"`
+	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. A refusal
+	// has it too. No response names a DB, because clients are not authenticated.
+	RunsMaster bool `json:"runsMaster,omitempty"`
 }

@@ -57,11 +57,9 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 		g.ledger.Record(request, g.clock())
 	}
 
-	response := cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal)}
-	if report := s.instance; report.Running && s.stored.DB.Holds(report.DBUID) {
-		response.Running = report.DBUID
-	}
-	return response
+	report := s.instance
+	runsMaster := report.Running && report.DBUID == request.Master && s.stored.DB.Holds(report.DBUID)
+	return cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal), RunsMaster: runsMaster}
 }
 
 // recordAnonymous makes the keeper wait for one lease from now on; see grant.Ledger.RecordAnonymous.

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,12 +24,25 @@ func grantingStandby(t *testing.T) *harness {
 	h := runningStandby(t, false)
 	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db2" })
 	settle(time.Second)
-	if got, want := h.requestGrant(), (cluster.GrantResponse{Granted: true, Running: "db1"}); got != want {
+	if got, want := h.requestGrant(), (cluster.GrantResponse{Granted: true}); got != want {
 		t.Fatalf("response = %+v, want %+v", got, want)
 	}
 	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
 	settle(0)
 	return h
+}
+
+// A DB's UID is part of its application_name, so a stranger must not learn it.
+func TestPeerPortConfirmsButDoesNotRevealTheDB(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		for _, db := range []string{"", "db1", "db2"} {
+			response := h.keeper.grantor.answer(cluster.GrantRequest{Master: db})
+			if response.RunsMaster != (db == "db1") || strings.Contains(string(store.Encode(response)), "db1") {
+				t.Errorf("response for %q = %+v, want no UID, and a confirmation only for db1", db, response)
+			}
+		}
+	})
 }
 
 // wantPromotionAfter checks that the instance is promoted after d, but not earlier.

@@ -67,10 +67,10 @@ func (k *keepers) dial(_ context.Context, to cluster.Peer) (net.Conn, error) {
 func (k *keepers) respond(db string, request cluster.GrantRequest) (response cluster.GrantResponse, answers bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if request.Master != "" {
+	if request.Proxy != "" {
 		k.requests = append(k.requests, request)
 	}
-	return cluster.GrantResponse{Granted: true, Running: db}, !k.frozen[db]
+	return cluster.GrantResponse{Granted: true, RunsMaster: request.Master == db}, !k.frozen[db]
 }
 
 // runWithGrants runs f with a client of a proxy that has published a short lease.

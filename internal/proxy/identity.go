@@ -125,7 +125,7 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 	requestCtx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 
-	response, err := v.client.RequestGrant(requestCtx, cluster.GrantRequest{}) // it is refused
+	response, err := v.client.RequestGrant(requestCtx, cluster.GrantRequest{Master: v.db}) // it is refused
 	if err != nil {
 		if ctx.Err() == nil {
 			v.askKeeperAt = v.clock().Add(v.cooldown.Next())
@@ -133,7 +133,7 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 		return false
 	}
 	v.cooldown.Reset()
-	return response.Running == v.db
+	return response.RunsMaster
 }
 
 // identify is identity.Verify for the server at address.
