@@ -71,7 +71,7 @@ func withLastInfos(
 func (p *Proxy) applyStandbys() {
 	r, o := &p.replicas, p.opts.Replicas
 	before := r.streaming()
-	r.standbys = routing.Standbys(p.applied.data, r.keepers, o.MaxLag)
+	r.standbys = routing.Standbys(p.applied.data, r.keepers, o.MaxLag, r.standbys, p.opts.Clock())
 
 	var targets []relay.Standby
 	for _, standby := range r.standbys {

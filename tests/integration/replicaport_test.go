@@ -76,7 +76,8 @@ func (s pinnedSession) value(t *testing.T, expression string) (value string) {
 
 func TestReplicaPort(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
+	spec := harness.FastSpec(harness.Spec{"failInterval": "1h"})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec})
 	_, standbys := c.Roles()
 	replicas := c.Proxies[0].SQL()
 	replicas.Port = strconv.Itoa(servers.Port(t))
@@ -115,11 +116,15 @@ func TestReplicaPort(t *testing.T) {
 		k.SQL().Query("select pg_wal_replay_pause()")
 	}
 	promoted.SQL().Query("create table filler as select generate_series(1, 100000)")
+	awaitHTTPStatus(t, url+"/replica", http.StatusServiceUnavailable)
+	if got := sessions[other.Port].value(t, port); got != other.Port {
+		t.Errorf("the session with the standby that has just begun to lag returns %s, want %s", got, other.Port)
+	}
+	c.Patch(`{"failInterval": "5s"}`)
 	harness.Await(t, waitTimeout, "the lagging standby loses its session", func() (string, bool) {
 		got := sessions[other.Port].value(t, port)
 		return got, got == "lost"
 	})
-	awaitHTTPStatus(t, url+"/replica", http.StatusServiceUnavailable)
 	replicas.AwaitQuery(waitTimeout, "select "+port, promoted.Port)
 
 	other.SQL().Query("select pg_wal_replay_resume()")

@@ -1,10 +1,12 @@
 package routing
 
 import (
+	"cmp"
 	"net"
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 )
 
 // Standby is a standby that may have sessions of the read-only port.
@@ -14,13 +16,17 @@ type Standby struct {
 	Zone    string
 	Lag     uint64 // bytes of the master's WAL that it has not replayed
 	// Streaming means that it may get new clients. One that isn't keeps its sessions, so that they outlast
-	// a change of master, until it lags too much.
+	// a change of master or a bulk load.
 	Streaming bool
+	// LaggingSince is since when its Lag has exceeded the limit; 0 if it doesn't.
+	LaggingSince mono.Time
 }
 
-// Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs.
-// cd may be nil. keepers are the keepers' infos by UID.
-func Standbys(cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64) []Standby {
+// Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. One of the
+// previous result may exceed that for failInterval. cd may be nil. keepers are the keepers' infos by UID.
+func Standbys(
+	cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64, previous []Standby, now mono.Time,
+) []Standby {
 	if cd == nil || cd.Master() == nil {
 		return nil
 	}
@@ -50,9 +56,18 @@ func Standbys(cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, ma
 			Lag:       uint64(end - min(replayed, end)),
 			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
 		}
-		if standby.Lag <= maxLag {
-			standbys = append(standbys, standby)
+		if standby.Lag > maxLag {
+			i := slices.IndexFunc(previous, func(s Standby) bool { return s.Keeper == standby.Keeper })
+			if i < 0 {
+				continue
+			}
+			standby.Streaming = false
+			standby.LaggingSince = cmp.Or(previous[i].LaggingSince, now)
+			if now.Sub(standby.LaggingSince) >= cd.Cluster.Spec.Settings().FailInterval.Duration {
+				continue
+			}
 		}
+		standbys = append(standbys, standby)
 	}
 	return standbys
 }

@@ -3,8 +3,10 @@ package routing
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -18,7 +20,7 @@ type pair struct {
 func newPair() pair {
 	p := pair{
 		cd: &cluster.ClusterData{
-			Cluster: &cluster.Cluster{Status: cluster.ClusterStatus{Master: "m"}},
+			Cluster: &cluster.Cluster{Spec: &cluster.Spec{}, Status: cluster.ClusterStatus{Master: "m"}},
 			DBs: map[string]*cluster.DB{
 				"m": {UID: "m", Spec: &cluster.DBSpec{KeeperUID: "km", Role: cluster.RoleMaster}},
 				"s": {
@@ -72,8 +74,33 @@ func TestStandbys(t *testing.T) {
 	} {
 		p := newPair()
 		tt.change(p)
-		if got := Standbys(p.cd, p.keepers, 100); !slices.Equal(got, tt.want) {
+		if got := Standbys(p.cd, p.keepers, 100, nil, 1); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: Standbys() = %+v, want %+v", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestStandbyKeepsItsSessionsUnlessItsLagPersists(t *testing.T) {
+	p := newPair()
+	var standbys []Standby
+	for _, step := range []struct {
+		second          time.Duration
+		lag             wal.LSN
+		sessions, newly bool
+	}{
+		{1, 100, true, true},
+		{2, 101, true, false},
+		{21, 100, true, true},
+		{22, 101, true, false},
+		{41, 101, true, false},
+		{42, 101, false, false}, // after failInterval
+		{43, 101, false, false},
+		{44, 100, true, true},
+	} {
+		p.standby.ReplayPos = p.master.XLogPos - step.lag
+		standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(step.second*time.Second))
+		if kept := len(standbys) == 1; kept != step.sessions || (kept && standbys[0].Streaming != step.newly) {
+			t.Errorf("Standbys() = %+v, want %+v", standbys, step)
 		}
 	}
 }
