@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -57,20 +58,25 @@ type Decision struct {
 	History cluster.History
 }
 
-// Commit writes a decision that was based on st, if the cluster data is unchanged since.
+// Commit writes a decision that was based on st, if the cluster data and the operations that it answers are
+// unchanged since.
 func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	keys := c.client.keys
 
 	var ops []kv.Op
+	conds := []kv.Condition{c.candidacy.Leading()}
 	changed := changedRecords(st.Records, d.Records)
 	for _, name := range cluster.SortedKeys(changed) {
 		ops = append(ops, c.recordOp(name, changed[name]))
+		if key := keys.ExtKey(name); strings.HasPrefix(name, ExtOperations) { // its submitter may have replaced it
+			conds = append(conds, kv.Condition{Key: key, Revision: st.pair(key).Revision})
+		}
 	}
 	if d.History != nil {
 		ops = append(ops, kv.Op{Key: keys.ExtKey(ExtHistory), Value: Encode(d.History)})
 	}
 
-	_, err := commitData(ctx, c.client, d.Data, st.DataRevision, ops, c.candidacy.Leading())
+	_, err := commitData(ctx, c.client, d.Data, st.DataRevision, ops, conds...)
 	return err
 }
 

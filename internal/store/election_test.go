@@ -81,3 +81,18 @@ func TestWritesOfCandidateAreConditional(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderDoesNotDeleteANewerOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := client(nil)
+		leader := electLeader(t, c)
+		key := c.Raw().OperationKey(cluster.OpSwitchover)
+		put(t, c, key, `{"id": "1", "kind": "switchover"}`)
+		st := readState(t, c)
+		put(t, c, key, `{"id": "2", "kind": "switchover"}`)
+
+		if err := leader.Commit(t.Context(), st, store.Decision{Data: st.Data}); !errors.Is(err, store.ErrConflict) {
+			t.Errorf("Commit() = %v, want a conflict", err)
+		}
+	})
+}
