@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/daemon"
+	"stolon/internal/store"
 )
 
 // envPrefix is the prefix of the environment variables that set flags.
@@ -44,14 +45,27 @@ func Run(args []string, sys System) int {
 		return 0
 	}
 
-	exit, ok := errors.AsType[*exitError](err)
-	if !ok {
-		exit = &exitError{code: 1, err: err}
-	}
+	exit := exitOf(err)
 	if exit.err != nil {
 		e.notef("%v\n", exit.err)
 	}
 	return exit.code
+}
+
+// exitUnknown is the exit code of a command that has submitted a change, and can't tell whether it takes effect.
+const exitUnknown = 3
+
+// exitOf returns the message and the exit code for a command's error.
+func exitOf(err error) *exitError {
+	if exit, ok := errors.AsType[*exitError](err); ok {
+		return exit
+	}
+	// The errors that wrap it would say that the command has failed.
+	if unknown, ok := errors.AsType[*store.UnknownOutcomeError](err); ok {
+		return &exitError{code: exitUnknown, err: fmt.Errorf("the outcome is unknown: %w\n"+
+			`The change may take effect, or have done so. See "stolonctl status" before you repeat the command`, unknown)}
+	}
+	return &exitError{code: 1, err: err}
 }
 
 func newRootCommand(e *env) *cobra.Command {

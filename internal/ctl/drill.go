@@ -101,8 +101,8 @@ func runDrill(e *env, connInfo string, switchover cluster.Operation) error {
 	}
 	e.printf("%d rows were acknowledged; the longest pause was %.2f s\n", result.Rows, result.LongestGap.Seconds())
 	if missing := result.Missing; len(missing) > 0 {
-		return errors.Join(drillErr,
-			fmt.Errorf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d", len(missing), missing[0]))
+		return &exitError{code: 1, err: errors.Join(drillErr,
+			fmt.Errorf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d", len(missing), missing[0]))}
 	}
 	e.printf("no acknowledged row is missing\n")
 	return drillErr

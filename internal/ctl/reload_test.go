@@ -20,7 +20,7 @@ func TestReloadWaitsForResult(t *testing.T) {
 			"keeper0")
 		f.upgradeProcesses()
 		r := f.run("", "reload", "keeper0")
-		if r.code != 1 || !strings.Contains(r.stderr, "keeper0: not reloaded: its keeper has not answered within 30s") {
+		if r.code != exitUnknown || !strings.Contains(r.stderr, "keeper keeper0 has not answered within 30s") {
 			t.Errorf("reload without an answer: %+v", r)
 		}
 		f.daemons.Go(func() { f.executeReload("keeper0") })

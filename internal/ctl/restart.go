@@ -137,7 +137,7 @@ func (o *restartOptions) restart(e *env, step status.RestartStep) error {
 		op:         op,
 		history:    event.RestartRequested,
 		timeout:    o.timeout,
-		timeoutErr: fmt.Errorf("PostgreSQL has not returned within %s (--timeout)", o.timeout),
+		timeoutErr: fmt.Errorf("PostgreSQL on %s has not returned within %s (--timeout)", step.Keeper, o.timeout),
 		done:       func(store.Progress) bool { return hasRestarted(e, op) },
 	})
 	if err != nil {

@@ -112,8 +112,8 @@ func (e *env) confirm() (bool, error) {
 // backup, finishes that first.
 const keeperTimeout = 30 * time.Second
 
-// errInterrupted reports that a signal has ended the wait for an operation.
-var errInterrupted = errors.New(`interrupted; the operation may still be executed, see "stolonctl status"`)
+// withdrawnTimeout is how long a command waits for the end of an operation that it has withdrawn.
+const withdrawnTimeout = 15 * time.Second
 
 // An execution says how to submit an operation and how long to wait for it.
 type execution struct {
@@ -134,7 +134,7 @@ func (e *env) newOperation(kind cluster.OperationKind, target cluster.OperationT
 }
 
 // execute submits an operation, waits for it, and withdraws it. It returns the last progress that it has seen, even
-// with an error. Its errors are those of store.Client.Execute, or errInterrupted.
+// with an error. That is a *store.UnknownOutcomeError unless the operation is known to have no effect.
 func (e *env) execute(x execution) (store.Progress, error) {
 	if x.history != "" {
 		entry := cluster.HistoryEntry{What: x.history, Keeper: x.op.Target.KeeperUID}
@@ -145,29 +145,47 @@ func (e *env) execute(x execution) (store.Progress, error) {
 
 	ctx, stop := e.Signals()
 	defer stop()
-	progress, err := e.executeContext(ctx, x)
-	if err != nil && ctx.Err() != nil {
-		return progress, errInterrupted
-	}
-	return progress, err
+	return e.executeContext(ctx, x)
 }
 
 // executeContext is execute for a caller that handles signals itself, or lets them end the process. It records no
 // history.
 func (e *env) executeContext(ctx context.Context, x execution) (last store.Progress, err error) {
 	if x.timeoutErr == nil {
-		x.timeoutErr = fmt.Errorf(`its keeper has not answered within %s; "stolonctl status" shows what it is doing`,
-			x.timeout)
+		x.timeoutErr = fmt.Errorf("keeper %s has not answered within %s", x.op.Target.KeeperUID, x.timeout)
 	}
 	if x.done == nil {
 		x.done = func(p store.Progress) bool { return p.Result != nil }
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
-	defer cancel()
-	err = e.store.Operations().Execute(ctx, x.op, func(p store.Progress) bool {
+	done := func(p store.Progress) bool {
 		last = p
 		return x.done(p)
-	})
-	return last, err
+	}
+
+	waitCtx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
+	defer cancel()
+	err = e.store.Operations().Execute(waitCtx, x.op, done)
+	unknown, ok := errors.AsType[*store.UnknownOutcomeError](err)
+	if !ok {
+		return last, err
+	}
+	if ctx.Err() != nil {
+		unknown.Cause = errors.New("interrupted")
+	}
+	if x.op.Kind.Traits().Executor != cluster.LeadingSentinel {
+		return last, unknown
+	}
+
+	// The leader completes or aborts what it has begun, and begins nothing that has been withdrawn.
+	ended := func(p store.Progress) bool { return done(p) || (unknown.Withdrawn && p.Phase == "") }
+	endCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawnTimeout+e.flags.StoreTimeout)
+	defer cancel()
+	if e.store.Operations().Observe(endCtx, x.op, ended) != nil {
+		return last, unknown
+	}
+	if last.Result == nil {
+		return last, unknown.Cause
+	}
+	return last, nil
 }

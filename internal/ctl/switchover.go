@@ -18,8 +18,6 @@ const (
 	// cutoverTimeout is the longest time that a switchover takes after its preparation: the sum of the timeouts of its
 	// phases, and the election of another leader.
 	cutoverTimeout = time.Minute
-	// withdrawnTimeout is how long the command waits for the end of a switchover that it has withdrawn.
-	withdrawnTimeout = 15 * time.Second
 )
 
 // toUsage describes the flag --to.
@@ -158,14 +156,11 @@ func runSwitchover(e *env, op cluster.Operation) error {
 		timeoutErr: errors.New("no sentinel reported its end in time"),
 		done:       phases.observe,
 	})
-	if withdrawn, ok := errors.AsType[*store.WithdrawnError](err); ok {
-		err = awaitWithdrawn(e, op, phases, withdrawn)
+	if err == nil && phases.result.State != cluster.OperationSucceeded {
+		err = errors.New(cluster.Printable(phases.result.Reason))
 	}
 	if err != nil {
-		return err
-	}
-	if phases.result.State != cluster.OperationSucceeded {
-		return fmt.Errorf("not switched over: %s", cluster.Printable(phases.result.Reason))
+		return switchoverError(e, op, err)
 	}
 
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -188,20 +183,15 @@ func runSwitchover(e *env, op cluster.Operation) error {
 	return nil
 }
 
-// awaitWithdrawn waits for the result of a switchover that was withdrawn. The sentinel aborts it if clients are still
-// connected, and completes it otherwise.
-func awaitWithdrawn(e *env, op cluster.Operation, phases *phaseLog, withdrawn *store.WithdrawnError) error {
-	if errors.Is(withdrawn.Cause, context.Canceled) {
-		withdrawn.Cause = errors.New("interrupted")
+// switchoverError describes a switchover that was not seen to succeed. The master may have moved all the same: in a
+// failover, or because the leader died between the election and its result.
+func switchoverError(e *env, op cluster.Operation, err error) error {
+	if _, ok := errors.AsType[*store.UnknownOutcomeError](err); ok {
+		return err
 	}
-	if phases.current == phaseSubmitted {
-		return fmt.Errorf("not switched over: %w", withdrawn)
+	if cd, _ := e.readData(); cd != nil && cd.Master() != nil && cd.Master().Spec.KeeperUID != op.Target.KeeperUID {
+		return &store.UnknownOutcomeError{Cause: fmt.Errorf("%w; but keeper %s has the master now, perhaps by a failover",
+			err, cd.Master().Spec.KeeperUID)}
 	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), withdrawnTimeout)
-	defer cancel()
-	if e.store.Operations().Observe(ctx, op, phases.observe) != nil {
-		return fmt.Errorf(`the outcome of the switchover is unknown: %w; see "stolonctl status"`, withdrawn)
-	}
-	return nil
+	return fmt.Errorf("not switched over: %w", err)
 }

@@ -157,3 +157,20 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 		})
 	}
 }
+
+// A leader that dies after the election leaves no result, and the next one refuses the request.
+func TestSwitchoverIsNotReportedAsFailedIfTheMasterHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		f.electSentinel()
+		ended := make(chan result, 1)
+		go func() { ended <- f.run("", "switchover", "--yes") }()
+		synctest.Wait()
+		f.elect("keeper0")
+		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationFailed})
+		if r := <-ended; r.code != exitUnknown || !strings.Contains(r.stderr, "keeper keeper0 has the master now") {
+			t.Errorf("stolonctl switchover ended with %+v, want an unknown outcome", r)
+		}
+	})
+}

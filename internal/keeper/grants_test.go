@@ -36,6 +36,7 @@ func grantingStandby(t *testing.T) *harness {
 func TestPeerPortConfirmsButDoesNotRevealTheDB(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, false)
+		defer h.stop()
 		for _, db := range []string{"", "db1", "db2"} {
 			response := h.keeper.grantor.answer(cluster.GrantRequest{Master: db})
 			if response.RunsMaster != (db == "db1") || strings.Contains(string(store.Encode(response)), "db1") {

@@ -84,7 +84,7 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 		err = k.opts.Store.Operations().Execute(ctx, op, finished)
 	}
 
-	_, withdrawn := errors.AsType[*store.WithdrawnError](err)
+	_, withdrawn := errors.AsType[*store.UnknownOutcomeError](err)
 	switch {
 	case withdrawn:
 		k.log.Warn("switchover timed out, stopping anyway", zap.Error(err))

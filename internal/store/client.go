@@ -15,6 +15,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"stolon/internal/cluster"
@@ -33,6 +34,23 @@ var (
 
 // TimeoutError is the error of a request that the store did not answer within its timeout.
 type TimeoutError = kv.TimeoutError
+
+// UnknownOutcomeError reports that an operator's change or an operation has been sent, but not seen to succeed or fail.
+type UnknownOutcomeError struct {
+	Cause error
+	// Withdrawn reports that the operation has been deleted. Its executor may still complete it if it has started.
+	// Otherwise the operation expires within seconds.
+	Withdrawn bool
+}
+
+func (e *UnknownOutcomeError) Error() string { return e.Cause.Error() }
+func (e *UnknownOutcomeError) Unwrap() error { return e.Cause }
+
+// isUnanswered reports whether a write has failed without a refusal by the store.
+func isUnanswered(err error) bool {
+	return errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, context.Canceled)
+}
 
 // Client accesses one cluster. It is safe for concurrent use.
 type Client struct {

@@ -86,7 +86,7 @@ type Progress struct {
 }
 
 // Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
-// returns nil once done reports true, an error of Submit, or a *WithdrawnError.
+// returns nil once done reports true, an error of Submit, or an *UnknownOutcomeError.
 func (o OperationClient) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -104,7 +104,7 @@ func (o OperationClient) Execute(ctx context.Context, op cluster.Operation, done
 	if finished {
 		return nil // the operation expires even if it could not be withdrawn
 	}
-	return &WithdrawnError{Cause: cause, Failure: err}
+	return &UnknownOutcomeError{Cause: cause, Withdrawn: err == nil}
 }
 
 // Observe is Execute for an operation that was submitted earlier, and may have been withdrawn. It returns the cause
@@ -118,24 +118,6 @@ func (o OperationClient) Observe(ctx context.Context, op cluster.Operation, done
 	}
 	return context.Cause(ctx)
 }
-
-// WithdrawnError reports that an operation was submitted, and withdrawn before it was seen to finish. Its executor
-// may have started it, and may still complete it.
-type WithdrawnError struct {
-	// Cause is that of the caller's context, or why the operation could no longer be kept or executed.
-	Cause error
-	// Failure is not nil if the operation could not be deleted, and is left to expire.
-	Failure error
-}
-
-func (e *WithdrawnError) Error() string {
-	if e.Failure != nil {
-		return fmt.Sprintf("%v; the request could not be withdrawn, but expires within seconds: %v", e.Cause, e.Failure)
-	}
-	return e.Cause.Error()
-}
-
-func (e *WithdrawnError) Unwrap() error { return e.Cause }
 
 // progressPrefix returns the prefix of the keys that the executors of op write.
 func (o OperationClient) progressPrefix(op cluster.Operation) string {
@@ -201,9 +183,12 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 	}
 
 	if err := o.create(ctx, op, lease); err != nil {
-		_ = revoke() // the write may have succeeded
-		if errors.Is(err, ErrConflict) {
+		withdrawn := revoke() == nil
+		switch {
+		case errors.Is(err, ErrConflict):
 			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
+		case isUnanswered(err):
+			return nil, &UnknownOutcomeError{Cause: err, Withdrawn: withdrawn}
 		}
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,8 @@ type transaction struct {
 }
 
 // compareAndSwap reads the state and writes the transaction that build returns for it. It starts again if the cluster
-// data has changed in between, until ctx ends. If build returns errNoChange, it returns nil.
+// data has changed in between, until ctx ends. If build returns errNoChange, it returns nil. If the write gets no
+// answer, it returns an *UnknownOutcomeError.
 func (c *Client) compareAndSwap(ctx context.Context, build func(*State) (transaction, error)) error {
 	for {
 		st, err := c.State(ctx)
@@ -47,7 +49,11 @@ func (c *Client) compareAndSwap(ctx context.Context, build func(*State) (transac
 		if len(tx.history) > 0 {
 			tx.ops = append(tx.ops, c.keys.put(ExtHistory, st.History().With(tx.history...)))
 		}
-		if _, err := commitData(ctx, c, tx.data, st.DataRevision, tx.ops); !errors.Is(err, ErrConflict) {
+		_, err = commitData(ctx, c, tx.data, st.DataRevision, tx.ops)
+		if isUnanswered(err) {
+			return &UnknownOutcomeError{Cause: err}
+		}
+		if !errors.Is(err, ErrConflict) {
 			return err
 		}
 	}
@@ -138,8 +144,10 @@ type Replacement struct {
 // that is in use by then (doc/protocol.md C7).
 func (c *Client) Replace(ctx context.Context, r Replacement) error {
 	uid := r.Data.Cluster.UID
-	responseLost := false
+	var lost error // of a write without a response, until a read has shown its outcome
 	build := func(st *State) (transaction, error) {
+		responseLost := lost != nil
+		lost = nil
 		if responseLost && clusterUID(st.Data) == uid {
 			return transaction{}, errNoChange // the previous attempt has succeeded
 		}
@@ -162,9 +170,9 @@ func (c *Client) Replace(ctx context.Context, r Replacement) error {
 		err := c.compareAndSwap(ctx, build)
 		// Only a new cluster UID shows whether a write with an unknown outcome has happened.
 		if !errors.Is(err, ErrOutcomeUnknown) || uid == clusterUID(r.Old) {
-			return err
+			return cmp.Or(lost, err)
 		}
-		responseLost = true
+		lost = err
 	}
 }
 
