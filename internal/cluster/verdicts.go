@@ -14,4 +14,8 @@ type Verdicts struct {
 	Candidates []string `json:"candidates,omitempty"`
 	// WhyNoCandidate is set if there is a Master, but no Candidates.
 	WhyNoCandidate string `json:"whyNoCandidate,omitempty"`
+	// SwitchoverRefusals says why "stolonctl switchover --force" would be refused, by the value of --to. UnforcedRefusal
+	// says why any switchover without --force would be.
+	SwitchoverRefusals map[string]string `json:"switchoverRefusals,omitempty"`
+	UnforcedRefusal    string            `json:"unforcedRefusal,omitempty"`
 }

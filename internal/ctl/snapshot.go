@@ -89,3 +89,8 @@ func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite ti
 func isServing(k *status.Keeper) bool {
 	return k != nil && (k.State == status.Streaming || k.State == status.Running)
 }
+
+// receivesWAL reports whether the keeper has a standby that receives WAL, even with lag.
+func receivesWAL(k status.Keeper) bool {
+	return k.State == status.Streaming || k.State == status.CatchingUp || k.State == status.Replaying
+}

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -99,6 +101,11 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	if err := e.store.Operations().CheckExecutor(ctx, op.Kind); err != nil {
 		return err
 	}
+	if o.dryRun {
+		if err := o.predict(e); err != nil {
+			return err
+		}
+	}
 
 	effect := fmt.Sprintf("The master moves from keeper %s to %s; clients are disconnected and wait for a moment.",
 		op.Target.KeeperUID, describeSuccessor(o.to))
@@ -109,6 +116,33 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 		question:    effect,
 		apply:       func() error { return runSwitchover(e, op) },
 	}, o.planOptions)
+}
+
+// predict returns an error if the leading sentinel would refuse the switchover in the present state.
+func (o *switchoverOptions) predict(e *env) error {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+	if s.Report.Verdicts != status.Current {
+		return fmt.Errorf("can't tell whether the switchover would be refused: %s", s.Report.Verdicts.Explanation())
+	}
+
+	verdicts := s.State.Sentinels[s.Leader].Verdicts
+	why := verdicts.SwitchoverRefusals[o.to]
+	if target := s.keeper(o.to); target != nil && !receivesWAL(*target) {
+		why = cmp.Or(why, fmt.Sprintf("keeper %s doesn't stream from the master (%s)", o.to, target.State))
+	}
+	if o.to == "" && s.Report.Failover.Impossible {
+		why = cmp.Or(why, s.Report.Failover.Why)
+	}
+	if !o.force {
+		why = cmp.Or(why, verdicts.UnforcedRefusal)
+	}
+	if why != "" {
+		return fmt.Errorf("would not be switched over: %s", cluster.Printable(why))
+	}
+	return nil
 }
 
 func describeSuccessor(keeper string) string {

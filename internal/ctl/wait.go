@@ -3,7 +3,6 @@ package ctl
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -80,9 +79,8 @@ func checkSettled(rep status.Report) error {
 		return errors.New(rep.Verdicts.Explanation())
 	}
 
-	receiving := []status.KeeperState{status.Streaming, status.CatchingUp, status.Replaying}
 	for _, k := range rep.Keepers {
-		if k.Role == status.Standby && !slices.Contains(receiving, k.State) {
+		if k.Role == status.Standby && !receivesWAL(k) {
 			return fmt.Errorf("the standby of keeper %s is not streaming yet (%s)", k.UID, k.State)
 		}
 	}

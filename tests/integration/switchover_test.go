@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/cluster"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/tests/harness"
+	"stolon/tests/servers"
 )
 
 // A switchover loses nothing, with and without synchronous replication: no
@@ -229,6 +232,45 @@ func TestFrozenStandbyDoesNotHoldUpShutdown(t *testing.T) {
 	master.Stop()
 	if !master.Logged(mark, "terminating a WAL sender") || master.Logged(mark, "did not stop in time") {
 		t.Error("the shutdown did not end by the termination of the WAL sender")
+	}
+}
+
+func TestDryRunOfSwitchoverChecksTheTarget(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 3, Spec: harness.FastSpec(harness.Spec{"failInterval": "1h"})})
+	_, standbys := c.Roles()
+	awaitDryRun := func(to string, want int) {
+		t.Helper()
+		harness.Await(t, waitTimeout, fmt.Sprintf("a dry run to %q exits with %d", to, want), func() (string, bool) {
+			_, stderr, code := c.RunCtl("", "switchover", "--dry-run", "--to="+to)
+			return stderr, code == want && (want == 0 || strings.HasPrefix(stderr, "would not be switched over: "))
+		})
+	}
+
+	awaitDryRun(standbys[0].UID, 0)
+	standbys[0].Stop()
+	awaitDryRun(standbys[0].UID, 1)
+	awaitDryRun("", 0)
+	standbys[1].KillBoth()
+	awaitDryRun(standbys[1].UID, 1)
+	awaitDryRun("", 1)
+}
+
+func TestSwitchoverThatLosesTheStoreReportsAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	master, _ := c.Roles()
+	relay := servers.StartRelay(t, c.Server)
+
+	master.SignalServer("checkpointer", unix.SIGSTOP) // the preparation waits for it
+	mark := master.Mark()
+	ctl := c.StartCtl("switchover", "--yes", "--store-timeout=2s", "--store-endpoints="+relay.Endpoint)
+	master.AwaitLog(waitTimeout, mark, "preparing a switchover")
+	relay.Partition()
+	master.SignalServer("checkpointer", unix.SIGCONT)
+
+	if code := ctl.AwaitExit(2 * waitTimeout); code != 3 || !ctl.Logged(0, "the outcome is unknown") {
+		t.Errorf("stolonctl switchover: exit status %d, %q; want 3 and an unknown outcome", code, ctl.Log())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/switchover"
 )
 
 // Verdicts returns what the leader publishes for "stolonctl status", and when that may change although nothing else
@@ -31,6 +32,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 	if master := d.data.Master(); master != nil && d.data.Cluster.Status.Phase == cluster.Normal {
 		v.Master = master.UID
 		v.Candidates, v.WhyNoCandidate = successors(d)
+		v.SwitchoverRefusals, v.UnforcedRefusal = switchover.Refusals(d.members())
 	}
 	return v, d.timer.Wake()
 }

@@ -112,8 +112,16 @@ func TestVerdictsNameSilentProcesses(t *testing.T) {
 		SilentKeepers: []string{"keeper0"}, SilentProxies: []string{"proxy1", "proxy2"},
 		Master: got.Master, Candidates: []string{"keeper1"},
 	}
+	want.SwitchoverRefusals, want.UnforcedRefusal = got.SwitchoverRefusals, got.UnforcedRefusal
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestVerdictsSayWhichSwitchoversWouldBeRefused(t *testing.T) {
+	got := verdicts(t, 3, heartbeat(func(info *cluster.KeeperInfo) { info.Stopping = true }, "keeper1"))
+	if refused := cluster.SortedKeys(got.SwitchoverRefusals); !slices.Equal(refused, []string{"keeper1"}) {
+		t.Errorf("got %+v, want a refusal only for keeper1", got)
 	}
 }
 

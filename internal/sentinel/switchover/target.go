@@ -18,6 +18,22 @@ type Obstacle struct {
 	Temporary bool
 }
 
+// Refusals returns why a forced switchover would be refused at once, by the keeper that it names or "" for none, and
+// why only one without force would be.
+func Refusals(c *election.Cluster) (byKeeper map[string]string, unforced string) {
+	byKeeper = map[string]string{}
+	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
+		_, obstacle := chooseTarget(c, c.Data.TargetOf(c.Master.DB), cluster.OperationArgs{To: to, Force: true})
+		if obstacle != nil && !obstacle.Temporary && to != c.Master.KeeperUID {
+			byKeeper[to] = obstacle.Why
+		}
+	}
+	if obstacle := checkCluster(c, false); obstacle != nil && !obstacle.Temporary {
+		unforced = obstacle.Why
+	}
+	return byKeeper, unforced
+}
+
 func permanent(format string, args ...any) *Obstacle {
 	return &Obstacle{Why: fmt.Sprintf(format, args...)}
 }
