@@ -83,11 +83,11 @@ groups:
         annotations:
           summary: '{{ $value }} members of the store of {{ $labels.cluster }} do not answer: "stolonctl status" names them.'
       - alert: StolonCertificateExpires
-        expr: stolon_certificate_expiry_seconds - time() < 30 * 24 * 3600
+        expr: stolon_certificate_renewal_due_seconds < time()
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate in {{ $labels.source }} on {{ $labels.instance }} has expired, or will within 30 days."
+          summary: "The certificate in {{ $labels.source }} on {{ $labels.instance }} has expired, or soon will."
       # Above its quota etcd rejects writes until space is freed.
       - alert: StolonStoreNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8

@@ -50,7 +50,7 @@ tests:
       - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k2",stage="archive",cause="failure"}', values: 1x200}
       - {series: 'stolon_keeper_wal_stage_stalled{cluster="main",instance="k3",stage="replay",cause="paused"}', values: 1x200}
       - {series: 'stolon_store_members{cluster="main",instance="s1",state="unreachable"}', values: 1x200}
-      - {series: 'stolon_certificate_expiry_seconds{cluster="main",instance="k2",source="ssl_cert_file"}', values: 86400x200}
+      - {series: 'stolon_certificate_renewal_due_seconds{cluster="main",instance="k2",source="ssl_cert_file"}', values: 0x200}
       - {series: 'stolon_keeper_login_fails{cluster="main",instance="k2",reason="full"}', values: 1x200}
       - {series: 'stolon_keeper_problem{cluster="main",instance="k2",code="bad-certificates"}', values: 1x200}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k2",standby="k3"}', values: 300000000x200}

@@ -2,9 +2,6 @@ package cluster
 
 import "time"
 
-// CertificateWarningPeriod is how long before its expiry a certificate is reported.
-const CertificateWarningPeriod = 30 * 24 * time.Hour
-
 // Surroundings is what a daemon has found out about the things that it depends on. No decision uses it.
 type Surroundings struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
@@ -18,4 +15,6 @@ type Surroundings struct {
 type Certificate struct {
 	Source  string    `json:"source"` // the flag or parameter that names the file
 	Expires time.Time `json:"expires"`
+	// RenewalDue is from when the expiry is reported.
+	RenewalDue time.Time `json:"renewalDue"`
 }

@@ -73,7 +73,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: CertificateExpires, Class: ClassProblem, Severity: Warning,
-		Text:    "a certificate expires within 30 days; critical once it has",
+		Text:    "a certificate has less than 30 days and a fifth of its lifetime left; critical once it has expired",
 		Message: "The certificate in {source} of {processes} {expiry}. Whoever verifies it rejects it from then on.",
 		Params:  []string{"source", "processes", "expiry"},
 		Remedy:  []Action{{Do: "replace the file with a renewed certificate"}},

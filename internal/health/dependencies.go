@@ -20,6 +20,10 @@ import (
 const (
 	certificateInterval = 10 * time.Second
 	memberInterval      = 30 * time.Second
+
+	// A certificate's renewal is due in the last fifth of its lifetime, but at most maxRenewalPeriod before its expiry.
+	renewalPeriodDivisor = 5
+	maxRenewalPeriod     = 30 * 24 * time.Hour
 )
 
 // CertificateFile is a PEM file with certificates. One without a Path, or without a readable certificate, is ignored.
@@ -32,7 +36,7 @@ type CertificateFile struct {
 
 // DependencyWatcher keeps the latest cluster.Surroundings. It is safe for concurrent use.
 type DependencyWatcher struct {
-	expiry, members *prometheus.GaugeVec
+	expiry, renewal, members *prometheus.GaugeVec
 
 	mu      sync.Mutex
 	files   []func() []CertificateFile
@@ -46,6 +50,7 @@ func NewDependencyWatcher(r prometheus.Registerer) *DependencyWatcher {
 	}
 	return &DependencyWatcher{
 		expiry:  gauge("stolon_certificate_expiry_seconds", "Unix time at which the certificate expires.", "source"),
+		renewal: gauge("stolon_certificate_renewal_due_seconds", "Unix time from which its expiry is a problem.", "source"),
 		members: gauge("stolon_store_members", "Voting members of the store that are reachable or unreachable.", "state"),
 	}
 }
@@ -85,8 +90,8 @@ func (w *DependencyWatcher) readCertificates() {
 	var found []cluster.Certificate
 	for _, list := range lists {
 		for _, file := range list() {
-			if expires, ok := file.expiry(); ok {
-				found = append(found, cluster.Certificate{Source: file.Source, Expires: expires})
+			if certificate, ok := file.read(); ok {
+				found = append(found, certificate)
 			}
 		}
 	}
@@ -96,31 +101,35 @@ func (w *DependencyWatcher) readCertificates() {
 	for _, c := range w.current.Certificates {
 		if !slices.Contains(found, c) {
 			w.expiry.DeleteLabelValues(c.Source)
+			w.renewal.DeleteLabelValues(c.Source)
 		}
 	}
 	for _, c := range found {
 		w.expiry.WithLabelValues(c.Source).Set(float64(c.Expires.Unix()))
+		w.renewal.WithLabelValues(c.Source).Set(float64(c.RenewalDue.Unix()))
 	}
 	w.current.Certificates = found
 }
 
-// expiry returns when the file becomes unusable.
-func (f CertificateFile) expiry() (time.Time, bool) {
+// read returns the certificate with which the file becomes unusable.
+func (f CertificateFile) read() (cluster.Certificate, bool) {
 	content, _ := os.ReadFile(f.Path) // the code that uses the file reports that it is unreadable
-	var times []time.Time
+	var all []cluster.Certificate
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
-		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
-			times = append(times, certificate.NotAfter.UTC())
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+			due := c.NotAfter.Add(-min(c.NotAfter.Sub(c.NotBefore)/renewalPeriodDivisor, maxRenewalPeriod))
+			all = append(all, cluster.Certificate{Source: f.Source, Expires: c.NotAfter.UTC(), RenewalDue: due.UTC()})
 		}
 	}
 
+	byExpiry := func(a, b cluster.Certificate) int { return a.Expires.Compare(b.Expires) }
 	switch {
-	case len(times) == 0:
-		return time.Time{}, false
+	case len(all) == 0:
+		return cluster.Certificate{}, false
 	case f.Authorities:
-		return slices.MaxFunc(times, time.Time.Compare), true
+		return slices.MaxFunc(all, byExpiry), true
 	}
-	return slices.MinFunc(times, time.Time.Compare), true
+	return slices.MinFunc(all, byExpiry), true
 }
 
 // WatchMembers queries the members of the store periodically until ctx ends. list has its own timeout.

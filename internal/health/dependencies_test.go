@@ -33,3 +33,11 @@ func TestOnlyAMinorityOfMembersIsReportedAsUnreachable(t *testing.T) {
 		t.Errorf("got %+v, want nothing known", got)
 	}
 }
+
+func TestRenewalIsDueInTheLastFifthOfTheLifetime(t *testing.T) {
+	cert, _ := certs.New(t, t.TempDir(), "ca").Sign("server") // for 90 days
+	c, _ := CertificateFile{Path: cert}.read()
+	if days := int(c.Expires.Sub(c.RenewalDue).Hours() / 24); days != 18 {
+		t.Errorf("the renewal is due %d days before the expiry, want 18", days)
+	}
+}

@@ -13,7 +13,7 @@ func certificateProblems(b *builder) []event.Problem {
 	users := map[cluster.Certificate][]string{}
 	add := func(kind ProcessKind, uid string, s cluster.Surroundings) {
 		for _, c := range s.Certificates {
-			if c.Expires.Sub(b.Now) >= cluster.CertificateWarningPeriod {
+			if b.Now.Before(c.RenewalDue) {
 				continue
 			}
 			if users[c] == nil {

@@ -86,10 +86,15 @@ var scenarios = []struct {
 			k.Problems = []event.Problem{{Code: event.NoLogin, Text: "PostgreSQL runs, but the keeper can't log in"}}
 		})
 	}},
+	{"certificate_due_for_renewal", status.Healthy, func(s *fixture) {
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Certificates = []cluster.Certificate{{Source: "ssl_cert_file", Expires: now.AddDate(0, 0, 1), RenewalDue: now}}
+		})
+	}},
 	{"certificates_and_store_member", status.Impaired, func(s *fixture) {
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
 			k.Certificates = []cluster.Certificate{
-				{Source: "--store-ca-file", Expires: now.AddDate(0, 0, 31)},
+				{Source: "--store-ca-file", Expires: now.AddDate(0, 0, 7), RenewalDue: now.AddDate(0, 0, 5)},
 				{Source: "--store-cert-file", Expires: now.AddDate(0, 0, 29)},
 				{Source: "ssl_cert_file", Expires: now.Add(-3 * time.Hour)},
 			}

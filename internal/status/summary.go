@@ -173,10 +173,15 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 			text += fmt.Sprintf(" %s is taking a base backup.", k.UID)
 		}
 	}
-	if len(rep.Problems) > 0 {
+	if slices.ContainsFunc(rep.Problems, impairs) {
 		return Impaired, text
 	}
 	return Healthy, text
+}
+
+// impairs reports whether the problem affects the cluster now. Otherwise it is advice about the future.
+func impairs(p event.Problem) bool {
+	return p.Code != event.CertificateExpires || p.Severity == event.Critical
 }
 
 func (rep Report) hasProxy(state ProcessState) bool {

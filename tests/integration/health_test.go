@@ -69,6 +69,7 @@ const alertRules, dashboard = "STOLON_TEST_ALERTS", "STOLON_TEST_DASHBOARD"
 // conditionalMetrics don't exist in a healthy, idle cluster without certificates.
 var conditionalMetrics = []string{
 	"stolon_certificate_expiry_seconds",
+	"stolon_certificate_renewal_due_seconds",
 	"stolon_keeper_disk_degraded",
 	"stolon_keeper_login_fails",
 	"stolon_keeper_problem",
