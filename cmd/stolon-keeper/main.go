@@ -19,16 +19,11 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/walrestore"
 )
 
 func main() {
 	if os.Getpid() == 1 {
 		os.Exit(pid1.Run(os.Args[1:], os.Stderr))
-	}
-	if len(os.Args) > 1 && os.Args[1] == conf.RestoreWALFlag {
-		os.Exit(walrestore.Main(os.Args[2:], os.Stderr))
 	}
 	os.Exit(run(os.Args[1:], os.Getenv, os.Stdout, os.Stderr))
 }
@@ -71,11 +66,6 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		return errors.New("--hook-timeout must be positive, such as 5s")
 	}
 
-	executable, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("find the path of stolon-keeper: %w", err)
-	}
-
 	pg, err := openPostgres(ctx, c, d.Log)
 	if err != nil {
 		return err
@@ -90,7 +80,6 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 			Program:      daemon.Program(),
 			Surroundings: s.Surroundings,
 
-			Executable:       executable,
 			DataDir:          c.DataDir,
 			ListenAddress:    c.ListenAddress,
 			Port:             c.Port,

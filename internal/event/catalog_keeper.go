@@ -6,7 +6,6 @@ const (
 	PostgresStartedAgain  Code = "postgres-started-again"
 	PostgresRestarted     Code = "postgres-restarted"
 	FetchedWAL            Code = "fetched-wal"
-	ArchiveAbandoned      Code = "archive-abandoned"
 	StandbyKeptData       Code = "standby-kept-data"
 	StandbyRewound        Code = "standby-rewound"
 	StandbyRestored       Code = "standby-restored"
@@ -34,7 +33,6 @@ var keeperEvents = []Definition{
 	{Code: PostgresStartedAgain, Class: ClassHistory, Severity: Warning, Text: "PostgreSQL started again"},
 	{Code: PostgresRestarted, Class: ClassHistory, Severity: Info, Text: "PostgreSQL restarted"},
 	{Code: FetchedWAL, Class: ClassHistory, Severity: Info, Text: "fetched WAL before its promotion"},
-	{Code: ArchiveAbandoned, Class: ClassHistory, Severity: Warning, Text: "continued without the archive"},
 	{Code: StandbyKeptData, Class: ClassHistory, Severity: Info, Text: "became a standby with its existing data"},
 	{Code: StandbyRewound, Class: ClassHistory, Severity: Info, Text: "became a standby after pg_rewind"},
 	{Code: StandbyRestored, Class: ClassHistory, Severity: Info, Text: "became a standby from a restored backup"},

@@ -182,14 +182,6 @@ func (f fakePostmaster) StopForSwitchover(context.Context, string) (wal.LSN, err
 	return f.sample.Position, f.do("hand over", func() { f.dataDir.State = postgresql.ShutDown; f.down() })
 }
 
-func (f fakePostmaster) SuspendRestoreCommand(bool) error { return nil }
-
-func (f fakePostmaster) FreeTimeline(_ context.Context, _ string, current uint64) (uint64, error) {
-	return current + 1, nil
-}
-
-func (f fakePostmaster) SkipTimelines(_, _ uint64) error { return nil }
-
 func (f fakePostmaster) ExitError() error { return errors.New("FATAL: bad checkpoint") }
 
 func (f fakePostmaster) TerminateWALReceiver(int) {}
@@ -456,6 +448,8 @@ func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) 
 	defer f.mu.Unlock()
 	return f.dataDir, f.fails["inspect"]
 }
+
+func (f fakeDataDir) RestoreWAL(context.Context, postgresql.MissingWAL) (int, error) { return 0, nil }
 
 func (f fakeDataDir) LastRecord(context.Context, wal.LSN) (uint64, wal.LSN, error) {
 	f.mu.Lock()

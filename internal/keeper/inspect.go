@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/reconcile"
@@ -19,6 +18,7 @@ import (
 
 // stoppedDataDirectory is what the reconciler does with the data directory itself. All of it works without a server.
 type stoppedDataDirectory interface {
+	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 	RemoveUserSlots(ctx context.Context) ([]string, error)
@@ -31,7 +31,6 @@ func setupOf(o Options, manager *credentials.Manager) conf.Setup {
 		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
 	}
 	return conf.Setup{
-		Executable:       o.Executable,
 		DataDir:          o.DataDir,
 		ListenAddress:    o.ListenAddress,
 		Port:             o.Port,
@@ -73,10 +72,6 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	after := r.apply(inspected)
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
-	}
-	if incident := r.monitor.ArchiveIncident(); incident != r.archiveIncident {
-		r.archiveIncident = incident
-		r.addToHistory(event.ArchiveAbandoned, incident.Why)
 	}
 	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
 		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))

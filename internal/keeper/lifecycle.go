@@ -43,8 +43,6 @@ type processController interface {
 	ExitError() error
 	Stop(ctx context.Context, mode postgresql.StopMode) error
 	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
-	FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error)
-	SkipTimelines(current, next uint64) error
 	WakeRecovery(ctx context.Context) error
 	Promote(ctx context.Context) error
 	TerminateWALReceiver(pid int)

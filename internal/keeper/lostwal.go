@@ -48,7 +48,7 @@ func newLostWALDetector(o lostWALOptions) *lostWALDetector {
 // reaches it, and 0 otherwise. The keeper's own files may have been rolled back together with the data,
 // so it also checks the position that the sentinels have recorded.
 func (d *lostWALDetector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
-	if c := run.Config.Recovery; c != nil && c.RestoreCommand != nil && *c.RestoreCommand != "" {
+	if c := run.Config.Recovery; c != nil && c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
 	if err := d.lock.Acquire(ctx, 1); err != nil {

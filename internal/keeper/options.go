@@ -31,8 +31,6 @@ type Options struct {
 	UID string
 	// DataDir is an absolute path. PostgreSQL's data directory is DataDir/postgres.
 	DataDir string
-	// Executable is the path of the keeper's program, through which a standby runs its restore_command.
-	Executable string
 
 	// ListenAddress and Port are PostgreSQL's listen_addresses and port.
 	ListenAddress string

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -36,12 +35,6 @@ const (
 // promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
 // decided again on a fresh read.
 func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
-	if in.ExternalArchive().Master {
-		if err := r.monitor.ResumeArchive(); err != nil {
-			return fmt.Errorf("resume restore_command: %w", err)
-		}
-	}
-
 	storeTimeout := min(r.storeTimeout, promotionCallTimeout)
 	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store, storeTimeout) {
 		r.apply(reconcile.LastWALAwaited{DB: step.DB})
@@ -55,9 +48,6 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		cancel()
 	}
 	reconfigured := step.CatchUp && r.fetchFromPeers(ctx, in, step)
-	if step.CatchUp {
-		r.apply(reconcile.ArchiveProbed{FreeTimeline: r.freeTimeline(ctx, in, step)})
-	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -82,35 +72,10 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		DB:           step.DB.UID,
 		Timeline:     sample.TimelineID,
 		Position:     sample.Position,
-		Created:      max(sample.TimelineID+1, r.state.get().Promotion.FreeTimeline),
+		Created:      sample.TimelineID + 1,
 		StaleSenders: true,
 	}
 	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
-}
-
-// freeTimeline returns the first timeline that the archive doesn't have, or 0 without a restore_command. The archive
-// would refuse the files of a second timeline with the same number.
-func (r *reconciler) freeTimeline(ctx context.Context, in reconcile.Input, step reconcile.Promote) uint64 {
-	parameters := conf.DesiredParameters(step.DB, in.Stored.DB.InitParametersOf(step.DB.UID))
-	command := parameters[conf.RestoreCommand]
-	if command == "" {
-		return 0
-	}
-
-	probeCtx, cancel := context.WithTimeout(ctx, monitor.RestoreCommandTimeout)
-	defer cancel()
-	timeline, err := r.process.FreeTimeline(probeCtx, command, in.Observed.Timeline())
-	if err == nil || ctx.Err() != nil {
-		return timeline
-	}
-
-	r.log.Warn("cannot probe the archive, it may already have the new timeline",
-		zap.Uint64("timeline", timeline), zap.Error(err))
-	if !in.ExternalArchive().Master {
-		r.monitor.AbandonArchive(fmt.Sprintf("restore_command hung or failed, so the archive may already have "+
-			"timeline %d; if archiving fails, a switchover begins another timeline", timeline))
-	}
-	return timeline
 }
 
 // replayAll waits until the standby has replayed all that it must have before its promotion (doc/protocol.md K22), and
@@ -221,11 +186,8 @@ func (r *reconciler) createTimeline(
 ) error {
 	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	// Standbys read the successors of their timeline under the next number, even if that is skipped.
-	for _, timeline := range slices.Compact([]uint64{p.Timeline + 1, p.Created}) {
-		if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, timeline, p.DB); err != nil {
-			return fmt.Errorf("register timeline %d: %w", timeline, err)
-		}
+	if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, p.Created, p.DB); err != nil {
+		return fmt.Errorf("register timeline %d: %w", p.Created, err)
 	}
 	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
 		return err
@@ -235,9 +197,6 @@ func (r *reconciler) createTimeline(
 	r.log.Info("promoting to master",
 		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
 	r.monitor.ExpectTimeline(p.Created)
-	if err := r.process.SkipTimelines(p.Timeline, p.Created); err != nil {
-		return fmt.Errorf("skip the timelines that the archive has: %w", err)
-	}
 	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
 	if err := r.monitor.WhileAdvancing(ctx, timeout, r.process.Promote); err != nil {
 		return err

@@ -76,8 +76,6 @@ type reconciler struct {
 	state    latest[reconcile.State]
 	backoff  mono.Backoff
 	longStep *stepCanceler
-	// archiveIncident is the last one that was added to the history.
-	archiveIncident monitor.ArchiveIncident
 }
 
 func newReconciler(k *Keeper) *reconciler {

@@ -40,7 +40,7 @@ func TestRestoredStandbyIsVerifiedBeforeItIsUsed(t *testing.T) {
 
 		settle(time.Second)
 		h.pg.set(func() {
-			if r := h.pg.config.Recovery; r == nil || r.TargetTimeline != "2" || *r.RestoreCommand != "get %f %p" {
+			if r := h.pg.config.Recovery; r == nil || r.TargetTimeline != "2" || r.RestoreCommand != "get %f %p" {
 				t.Errorf("it recovers with %+v, want timeline 2 from the archive", r)
 			}
 		})
@@ -49,7 +49,7 @@ func TestRestoredStandbyIsVerifiedBeforeItIsUsed(t *testing.T) {
 		}
 
 		settle(time.Minute)
-		if st := h.info().PostgresState; !st.Healthy || h.pg.attempts != 0 || h.pg.config.Recovery.RestoreCommand != nil {
+		if st := h.info().PostgresState; !st.Healthy || h.pg.attempts != 0 || h.pg.config.Recovery.RestoreCommand != "" {
 			t.Errorf("got %+v after %d base backups, want a standby without the archive", st, h.pg.attempts)
 		}
 	})

@@ -66,6 +66,8 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 			r.apply(reconcile.OperationExecuted{Operation: op, State: cluster.OperationSucceeded})
 		}
 		return err
+	case reconcile.RestoreWAL:
+		return r.restoreWAL(ctx, step)
 	case reconcile.ChangeSlots:
 		r.slots.change(ctx, step)
 		return nil
@@ -179,6 +181,8 @@ func describe(step reconcile.Step) stepInfo {
 		return stepInfo{"reload", "", "failed to reload postgres instance", ""}
 	case reconcile.ChangeSlots, reconcile.DropMasterSlots:
 		return stepInfo{"slots", "", failed, ""}
+	case reconcile.RestoreWAL:
+		return stepInfo{"restore-wal", "", failed, ""}
 	case reconcile.RegisterTimeline:
 		return stepInfo{"register-timeline", "", failed, ""}
 	case reconcile.RecordGeneration:

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
 )
 
 // InitDBOptions configures a new data directory.
@@ -116,4 +117,19 @@ func (t TLS) Settings() map[string]string {
 // Required reports whether connections without TLS are refused.
 func (t TLS) Required() bool {
 	return t.Mode == "require" || t.Mode == "verify-ca" || t.Mode == "verify-full"
+}
+
+// MissingWAL describes the WAL that a standby needs from the archive, because it can't stream it.
+type MissingWAL struct {
+	// Command is the user's restore_command.
+	Command     string
+	SegmentSize uint64
+	// Timeline and Position are the end of the standby's WAL.
+	Timeline uint64
+	Position wal.LSN
+	// TargetTimeline is the upstream's, whose history file the standby has received. If it is 0, the standby follows
+	// the history files of the archive.
+	TargetTimeline uint64
+	// Until is the start of the first segment that is not needed, or 0 if all are.
+	Until wal.LSN
 }

@@ -73,7 +73,7 @@ type Sample struct {
 	// PendingRestart reports whether a changed parameter requires a restart.
 	PendingRestart bool
 
-	OldestWAL   string // name of the oldest segment in pg_wal
+	OldestWAL   string // name of the oldest segment from which a standby can stream
 	SegmentSize uint64 // in bytes
 	// Unarchived is the number of WAL files that the instance has yet to archive, and ArchiveWait is how
 	// long the first of them has waited.

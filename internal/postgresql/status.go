@@ -47,13 +47,6 @@ type DataDirStatus struct {
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
-	// RestoreSuspendable reports whether that command runs through the keeper's program.
-	RestoreSuspendable bool
-	// RestoresExternalWAL reports whether it also reads the archive of a primary outside of the cluster.
-	RestoresExternalWAL bool
-	// RestoreSuspended and RestoreRejection are Suspended and Rejection of walrestore.Archive.
-	RestoreSuspended bool
-	RestoreRejection string
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

@@ -25,6 +25,7 @@ func TestConformance(t *testing.T) {
 		"Restartpoints":              conformRestartpoints,
 		"OverflowedSnapshot":         conformOverflowedSnapshot,
 		"RestoreCommand":             conformRestoreCommand,
+		"RestoreWAL":                 conformRestoreWAL,
 		"PromotionWithoutArchive":    conformPromotionWithoutRestoreCommand,
 		"Rewind":                     conformRewind,
 	} {
@@ -294,7 +295,7 @@ func behindArchive(
 	primary.must(primary.insert(4))
 
 	fromArchive = withoutSource("latest")
-	fromArchive.RestoreCommand = new("cp " + primary.archive + "/%f %p")
+	fromArchive.RestoreCommand = "cp " + primary.archive + "/%f %p"
 	return primary, standby, fromArchive
 }
 
@@ -317,6 +318,26 @@ func conformRestoreCommand(t *testing.T, newServer func() *conformanceServer) {
 	s.start(fromArchive)
 	s.promote()
 	s.want("after the promotion", 2, 1, 2, 3, 4, 5)
+}
+
+// A standby replays the segments that the keeper puts into pg_wal while it runs.
+func conformRestoreWAL(t *testing.T, newServer func() *conformanceServer) {
+	_, s, fromArchive := behindArchive(newServer)
+	s.start(withoutSource("latest"))
+	s.awaitEndOfWAL()
+	end := s.sample()
+	segments, err := s.dataDir.RestoreWAL(short(t), postgresql.MissingWAL{
+		Command: fromArchive.RestoreCommand, SegmentSize: end.SegmentSize, Timeline: end.TimelineID, Position: end.Position,
+	})
+	if segments != 2 || err != nil {
+		t.Fatalf("got %d segments and the error %v, want 2", segments, err)
+	}
+	s.await("the segments are replayed", func() bool { return len(s.rows()) >= 3 })
+
+	s.kill()
+	s.start(withoutSource("latest"))
+	s.promote()
+	s.want("after the promotion", 2, 1, 2, 3)
 }
 
 func conformPromotionWithoutRestoreCommand(t *testing.T, newServer func() *conformanceServer) {

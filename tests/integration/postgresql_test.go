@@ -519,7 +519,7 @@ func timelineWithoutReceiver(t *testing.T, a, b *node) {
 	if err := a.postmaster.Start(ctx, a.config(nil), false); err == nil {
 		t.Error("a standby's data starts as a primary")
 	}
-	a.start(&conf.Recovery{Standby: true, TargetTimeline: "current", RestoreCommand: new(string)})
+	a.start(&conf.Recovery{Standby: true, TargetTimeline: "current"})
 	if s := a.sample(); s.TimelineID != 2 || s.Primary || s.ReceiverUp {
 		t.Errorf("Sample of a standby of nobody = %+v", s)
 	}

@@ -14,7 +14,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/walrestore"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -148,7 +147,8 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 	promoted(t, c)
 }
 
-// doc/protocol.md K21. The archive is still used for a timeline that the primary can't deliver.
+// doc/protocol.md K21. The archive is still used for a timeline that the primary can't deliver, and a foreign history
+// file of the next one has no effect.
 func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
@@ -159,20 +159,21 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	primary.SQL().Query("create table rows as select 1 as n")
 	config := streaming(primary)
 	config["archiveRecoverySettings"] = harness.Spec{
-		"restoreCommand": "test -e " + a.Path("hang") + " && sleep 600; " + a.RestoreCommand(),
+		"restoreCommand": hangOnRequest(a) + "; " + a.RestoreCommand(),
 	}
 	c := standbyCluster(t, primary, 1, config, nil)
 	k := c.Keepers[0]
 	k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
 
 	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
-	k.SignalServer("walreceiver", unix.SIGTERM) // then it tries the archive
-	awaitProblem(t, c, "restore_command hangs")
+	k.SignalServer("walreceiver", unix.SIGTERM)
 	primary.SQL().Query("insert into rows values (2)")
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
-	c.AwaitHistory(waitTimeout, "restore_command hung")
+	k.Restart()
+	k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
 
 	must(t, os.Remove(a.Path("hang")))
+	must(t, os.WriteFile(a.Path("wal/00000003.history"), []byte("garbage\n"), 0o600))
 	source.AwaitCaughtUp(waitTimeout, primary, successor)
 	primary.Stop()
 	source.AwaitMaster(waitTimeout, successor)
@@ -182,31 +183,31 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 }
 
-// doc/protocol.md K21. The promotion begins while restore_command is suspended, and the command then takes longer than
-// that of an elected standby may. With synchronous replication the configuration is also reloaded before it.
+// doc/protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
+// afterwards. With synchronous replication the configuration is also reloaded before it.
 func TestStandbyClusterIsPromotedWithAllOfASlowArchive(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
 	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
 	config := streaming(primary)
 	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": fmt.Sprintf(
-		"test -e %s && sleep 600; test -e %s && test -e %s && sleep 6; %s",
-		a.Path("hang"), a.Path("slow"), a.Path("wal/%f"), a.RestoreCommand())}
+		"%s; test -e %s && test -e %s && sleep 6; %s",
+		hangOnRequest(a), a.Path("slow"), a.Path("wal/%f"), a.RestoreCommand())}
 	c := standbyCluster(t, primary, 1, config, harness.Spec{"synchronousReplication": true})
 	k := c.Keepers[0]
 	k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
 
 	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
 	must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
+	k.SignalServer("startup", unix.SIGSTOP) // it starts no other WAL receiver
 	k.SignalServer("walreceiver", unix.SIGTERM)
 	k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
 	primary.SQL().Query("insert into rows values (2)")
 	segment := primary.SQL().Query("select pg_walfile_name(pg_switch_wal())")
 	primary.SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
 	primary.Stop()
-	harness.Await(t, waitTimeout, "restore_command is suspended", func() (string, bool) {
-		return "", walrestore.Archive{DataDir: k.PGDir()}.Suspended()
-	})
+	k.SignalServer("startup", unix.SIGCONT)
+	awaitHang(t, a)
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1")
 
 	must(t, os.Remove(a.Path("hang")))

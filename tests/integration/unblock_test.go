@@ -4,15 +4,12 @@ package integration
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/postgresql/walrestore"
 	"stolon/tests/harness"
 )
 
@@ -87,79 +84,6 @@ func TestNothingOptionalBlocksRecovery(t *testing.T) {
 		free()
 		c.writer.WantAll(t, c.Proxies[0].SQL())
 	})
-
-	t.Run("a hanging restore_command", func(t *testing.T) {
-		t.Parallel()
-		hangs := filepath.Join(t.TempDir(), "hangs")
-		command := fmt.Sprintf("test -e %s && sleep 600; false", hangs)
-		c := startSyncCluster(t, map[string]string{"restore_command": command})
-		if err := os.WriteFile(hangs, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-
-		c.killAndAwaitCommits(t, c.master)
-		c.AwaitHistory(waitTimeout, "restore_command hung")
-		c.writer.WantAll(t, c.Proxies[0].SQL())
-	})
-
-	// PostgreSQL alone would replace its last segment with the outdated one, and exit at the history file.
-	t.Run("an outdated segment and a corrupt history file in the archive", func(t *testing.T) {
-		t.Parallel()
-		a := harness.NewArchive(t)
-		c := startSyncCluster(t, map[string]string{
-			"archive_mode": "on", "archive_command": a.ArchiveCommand(), "restore_command": "cp '" + a.Path("wal/%f") + "' %p",
-		})
-		must(t, os.WriteFile(a.Path("wal/00000002.history"), []byte("garbage\n"), 0o600))
-		segment := c.master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
-		a.Run("cp", filepath.Join(c.master.PGDir(), "pg_wal", segment), a.Path("wal"))
-		c.writer.AwaitRows(t, waitTimeout, 20)
-		harness.Await(t, waitTimeout, "the spare standby rejects the segment", func() (string, bool) {
-			c.spare.SignalServer("walreceiver", unix.SIGTERM) // then it tries the archive
-			return restoreRejection(c.spare)
-		})
-		c.AwaitHistory(waitTimeout, "lacks WAL that this standby has received")
-
-		c.killAndAwaitCommits(t, c.master)
-		c.writer.WantAll(t, c.Proxies[0].SQL())
-
-		c.master.Start()
-		c.AwaitHealthy(waitTimeout, 3)
-		awaitArchived(t, c.Cluster, waitTimeout)
-		if _, err := os.Stat(a.Path("wal/00000003.history")); err != nil {
-			t.Errorf("the new timeline is not archived as the third: %v", err)
-		}
-	})
-}
-
-// A standby receives the empty history file of a skipped timeline, and PostgreSQL marks it for archiving.
-func TestSkippedTimelineKeepsItsHistoryInTheArchive(t *testing.T) {
-	t.Parallel()
-	const history = "1\t0/1000000\tno recovery target specified\n"
-	a := harness.NewArchive(t)
-	must(t, os.WriteFile(a.Path("wal/00000002.history"), []byte(history), 0o600))
-	overwrite := "cp %p " + a.Path("wal/%f")
-	c := startSyncCluster(t, map[string]string{
-		"archive_mode": "always", "archive_command": overwrite, "restore_command": a.RestoreCommand(),
-	})
-
-	c.killAndAwaitCommits(t, c.master)
-	c.spare.SQL().AwaitQuery(waitTimeout,
-		"select count(*) from pg_ls_archive_statusdir() where name ~ '^0000000[23].history.done'", "2")
-	if got, err := os.ReadFile(a.Path("wal/00000002.history")); string(got) != history {
-		t.Errorf("the archive's history of timeline 2 = %q, %v, want %q", got, err, history)
-	}
-	if got, err := os.ReadFile(a.Path("wal/00000003.history")); len(got) == 0 {
-		t.Errorf("the history of timeline 3 is not archived: %v", err)
-	}
-	if got := c.Data().Cluster.Spec.PGParameters["archive_command"]; got != overwrite {
-		t.Errorf("the spec's archive_command = %q, want %q", got, overwrite)
-	}
-}
-
-// restoreRejection returns why the keeper's standby has last rejected a segment of the archive, if it has.
-func restoreRejection(k *harness.Keeper) (string, bool) {
-	why := walrestore.Archive{DataDir: k.PGDir()}.Rejection()
-	return why, why != ""
 }
 
 // Users who have all WAL senders keep them, although commits wait for the standby. Status says so.
@@ -201,35 +125,6 @@ func TestExhaustedWALSendersAreReported(t *testing.T) {
 	}
 	writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	writer.WantAll(t, c.Proxies[0].SQL())
-}
-
-// A standby that was down catches up from the archive if the master no longer has the WAL.
-func TestStandbyRestoresFromAWorkingArchive(t *testing.T) {
-	t.Parallel()
-	a := harness.NewArchive(t)
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{
-			"archive_mode": "on", "archive_command": a.ArchiveCommand(),
-			"restore_command": a.RestoreCommand() + " && touch " + a.Path("restored-%f"),
-		}),
-	})})
-	master, standby := pair(c)
-	fillSegments(master, 1)
-	master.SQL().Query("insert into segments default values")
-	partial := master.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
-	c.AwaitCaughtUp(waitTimeout, master, standby)
-	standby.KillBoth()
-
-	fillSegments(master, 2)
-	awaitArchived(t, c, waitTimeout)
-	standby.Start()
-	standby.SQL().AwaitQuery(waitTimeout, countSegments, master.SQL().Query(countSegments))
-	if _, err := os.Stat(a.Path("restored-" + partial)); err != nil {
-		t.Errorf("the partly received segment was not restored: %v", err)
-	}
-	if why, rejected := restoreRejection(standby); rejected {
-		t.Errorf("want no rejection, got %s", why)
-	}
 }
 
 // doc/protocol.md K20.

@@ -2,7 +2,7 @@
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
 // It never starts or reconfigures the instance. It only ends what blocks a standby that the cluster waits for
-// (unblock.go, archive.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
+// (unblock.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
 // upstream is back.
 //
 // Start with Monitor, and with postgresql.Observation for its results. Disks is independent of both.
@@ -69,7 +69,6 @@ type Client interface {
 // Postmaster is the part of postmaster.Postmaster that a Monitor uses.
 type Postmaster interface {
 	WakeRecovery(ctx context.Context) error
-	SuspendRestoreCommand(suspended bool) error
 }
 
 // Options configures a Monitor.
@@ -107,7 +106,6 @@ type Monitor struct {
 	refreshRequested mono.Signal
 	refreshing       *semaphore.Weighted // held during Refresh
 	snapshotWait     snapshotWait        // guarded by refreshing
-	suspensionMu     sync.Mutex          // serializes changes of the suspension of restore_command; taken before mu
 
 	mu        sync.Mutex // guards what follows
 	latest    postgresql.Observation
@@ -115,7 +113,6 @@ type Monitor struct {
 	followers followerTracker
 	stages    stageTracker
 	progress  progressTracker
-	archive   archiveTracker
 	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
 	expectedTimeline uint64
@@ -214,7 +211,6 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 
 	r.AdvancedAt = m.progress.observe(*r)
 	r.Progress = m.progress.count
-	m.archive.observe(*r, healthyUpstream(view))
 
 	r.WALEnd = m.latest.WALEnd
 	if samePostmaster {

@@ -38,7 +38,6 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		m.opts.Publish.Notify() // before the dial, which takes long if the master's address has gone
 		upstream.reconnect(ctx, r)
 		m.unblockReplay(ctx, r)
-		m.superviseRestoreCommand(r)
 		m.terminateImpostors(ctx, r)
 		m.opts.Publish.Notify()
 

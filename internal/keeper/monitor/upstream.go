@@ -48,8 +48,7 @@ func (u *upstreamChecker) accepts(ctx context.Context, r postgresql.Observation)
 }
 
 // reconnect makes the standby reconnect if its upstream accepts connections. It gives up after
-// fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed, and
-// each attempt also runs restore_command.
+// fastPollTimeout: the standby may be unable to stream, for example because the WAL was removed.
 func (u *upstreamChecker) reconnect(ctx context.Context, r postgresql.Observation) {
 	if !u.accepts(ctx, r) {
 		u.acceptingSince = 0

@@ -12,11 +12,6 @@ type CaughtUp struct{ DB *cluster.DB }
 
 func (r CaughtUp) applyTo(s *State) { s.Promotion.CaughtUp = ElectionOf(r.DB) }
 
-// ArchiveProbed means that the archive was asked which timelines it has.
-type ArchiveProbed struct{ FreeTimeline uint64 }
-
-func (r ArchiveProbed) applyTo(s *State) { s.Promotion.FreeTimeline = r.FreeTimeline }
-
 // ReplayTargetFound means that the end of the elected DB's WAL has been read.
 type ReplayTargetFound ReplayTarget
 

@@ -129,7 +129,7 @@ func DataIsUnusable(observed postgresql.Observation, stored state.State, db *clu
 // that a pause leaves nothing down that an operator didn't stop.
 func restrictToPause(in Input, step Step) Step {
 	switch step.(type) {
-	case Done, Idle, Wait, Refuse, Reload, ChangeSlots, RegisterTimeline, RecordGeneration, Promote:
+	case Done, Idle, Wait, Refuse, Reload, ChangeSlots, RegisterTimeline, RecordGeneration, Promote, RestoreWAL:
 		return step
 	case Start:
 		if in.State.StopCause != NotStopped {

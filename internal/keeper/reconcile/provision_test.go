@@ -250,7 +250,7 @@ func TestBackupWithoutArchiveIsRestored(t *testing.T) {
 		{"without an archive", nil, conf.NoArchive},
 		{"with restore_command in pgParameters", func(_ *Input, s *cluster.DBSpec) {
 			s.PGParameters = map[string]string{"restore_command": "cp a/%f %p"}
-		}, ""},
+		}, "cp a/%f %p"},
 	} {
 		if got := runOf(Next(initInput(cluster.InitPITR,
 			tt.edit))).Config.Recovery.Parameters()["restore_command"]; got != tt.want {

@@ -55,7 +55,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
 	}
 	if !in.Observed.Sampled {
-		return Wait{Because("waiting for the instance to accept connections")}
+		return restoreWALFirst(in, db, Wait{Because("waiting for the instance to accept connections")})
 	}
 	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
 		return step
@@ -63,7 +63,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := restartOrRecord(in, db); step != nil {
 		return step
 	}
-	return converged(in)
+	return restoreWALFirst(in, db, converged(in))
 }
 
 // promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is

@@ -47,7 +47,7 @@ func TestExternalPrimaryIsFollowed(t *testing.T) {
 	got := start.Config.Recovery.Parameters()
 	for name, want := range map[string]string{"primary_conninfo": "host=outside", "primary_slot_name": "slot",
 		"recovery_min_apply_delay": "5s", "recovery_target_timeline": "latest",
-		"restore_command": conf.WrapRestoreCommand("", "fetch %f %p", conf.AlsoArchive)} {
+		"restore_command": ""} {
 		if got[name] != want {
 			t.Errorf("%s = %q at the first start, want %q", name, got[name], want)
 		}
@@ -106,7 +106,7 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 			"restored, and follows its own archive",
 			initInput(cluster.InitPITR, external("from its own")),
 			is[Restore](),
-			conf.WrapRestoreCommand("", "from its own", conf.AlsoArchive),
+			"from its own",
 		},
 		{"restored without an archive", initInput(cluster.InitPITR, bare), is[Restore](), ""},
 	} {

@@ -39,8 +39,10 @@ type State struct {
 
 	// NoReceiverSince is since when a standby has had no WAL receiver. It is zero while there is one.
 	NoReceiverSince mono.Time
-	Rejoin          Rejoin
-	Promotion       PromotionProgress
+	// ArchiveReadAt is when the last RestoreWAL ended.
+	ArchiveReadAt mono.Time
+	Rejoin        Rejoin
+	Promotion     PromotionProgress
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
 	RegisteredTimeline uint64
 	// LostWALDB is the UID of the DB whose data ends before a position that it has reported
@@ -164,8 +166,6 @@ type PromotionProgress struct {
 	// more, on its last timeline. If that doesn't help, Refused says why it stays down (doc/protocol.md K22).
 	EndedEarly string
 	Refused    *Reason
-	// FreeTimeline is the first timeline that the archive lacked at that election, or 0 without an archive.
-	FreeTimeline uint64
 }
 
 // ReplayTarget is the timeline and position that an elected standby must have replayed before its promotion.

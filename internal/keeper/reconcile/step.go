@@ -11,6 +11,7 @@ import (
 //	InitNew, Adopt, Restore, Resync, FindWALEnd   give the DB its data
 //	Start, Stop, Restart, Promote                 change what runs
 //	Reload, ChangeSlots, DropMasterSlots          change how it runs
+//	RestoreWAL                                    gives a standby the WAL that it can't stream
 //	RegisterTimeline, RecordGeneration            record what was done
 //	PrepareSwitchover, StopForSwitchover          hand the master role over
 type Step interface {

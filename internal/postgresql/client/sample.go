@@ -70,7 +70,6 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
-	s.OldestWAL = segments.Oldest()
 	if s.Primary {
 		err = m.addPrimaryPosition(&s, state, conn)
 	} else {
@@ -79,6 +78,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
+	s.OldestWAL = segments.Oldest(s.Position)
 	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
 		return postgresql.Sample{}, err
 	}

@@ -20,7 +20,7 @@ func (a *Applied) HasSyncList(names string) bool {
 
 // RestoresWith reports whether command is known to be the standby's restore_command.
 func (a *Applied) RestoresWith(command string) bool {
-	return a != nil && a.Recovery != nil && a.Recovery.Parameters()[RestoreCommand] == command
+	return a != nil && a.Recovery != nil && a.Recovery.RestoreCommand == command
 }
 
 // DelaysReplay reports whether recovery_min_apply_delay is set. a must not be nil.

@@ -20,7 +20,7 @@ type Recovery struct {
 	PrimaryConninfo string
 	PrimarySlotName string
 	MinApplyDelay   string
-	RestoreCommand  *string // nil: the user's, but none for a standby that follows no server
+	RestoreCommand  string // empty for a standby that has an upstream (doc/protocol.md K21)
 	// TargetTimeline is "latest", "current" or a number.
 	TargetTimeline string
 	// Target holds the recovery_target* parameters of a PITR by their full
@@ -29,9 +29,8 @@ type Recovery struct {
 }
 
 // Parameters returns the recovery settings as parameters. primary_conninfo and primary_slot_name are
-// set even if they are empty, so that no user parameter can make a standby follow the wrong server.
-// restore_command and recovery_min_apply_delay keep the user's values unless r sets them. However, a
-// standby that follows no server gets no WAL from an archive either.
+// set even if they are empty, so that no user parameter can make a standby follow the wrong server, and so is
+// restore_command for a standby that follows none. recovery_min_apply_delay keeps the user's value unless r sets it.
 func (r *Recovery) Parameters() map[string]string {
 	out := map[string]string{
 		"primary_conninfo":  r.PrimaryConninfo,
@@ -40,11 +39,8 @@ func (r *Recovery) Parameters() map[string]string {
 	if r.MinApplyDelay != "" {
 		out["recovery_min_apply_delay"] = r.MinApplyDelay
 	}
-	switch {
-	case r.RestoreCommand != nil:
-		out["restore_command"] = *r.RestoreCommand
-	case r.Standby && r.PrimaryConninfo == "":
-		out["restore_command"] = ""
+	if r.RestoreCommand != "" || r.PrimaryConninfo == "" {
+		out[RestoreCommand] = r.RestoreCommand
 	}
 	if r.TargetTimeline != "" {
 		out["recovery_target_timeline"] = r.TargetTimeline

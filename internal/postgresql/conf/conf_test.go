@@ -133,7 +133,7 @@ func TestFileIsSortedAndEscaped(t *testing.T) {
 		},
 		Recovery: &Recovery{
 			Standby: true, PrimaryConninfo: `password=a\ b\'c\\d`, PrimarySlotName: "stolon_x",
-			RestoreCommand: &restore, TargetTimeline: "latest",
+			RestoreCommand: restore, TargetTimeline: "latest",
 		},
 	}
 	want := `archive_command = 'test ''x'' \\ y'

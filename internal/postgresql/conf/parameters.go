@@ -132,9 +132,6 @@ func Reported(file, asked map[string]string) map[string]string {
 			out[name] = value
 		}
 	}
-	if command, guarded := strings.CutPrefix(file[ArchiveCommand], emptyHistoryGuard); guarded {
-		out[ArchiveCommand] = command
-	}
 	for name, value := range asked {
 		if Managed(name) && ignoreReason(name, value, asked) == "" {
 			out[name] = value

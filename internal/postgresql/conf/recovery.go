@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"cmp"
 	"strconv"
 
 	"stolon/internal/cluster"
@@ -27,25 +28,30 @@ func FollowsExternal(db *cluster.DB) bool {
 	return follow != nil && follow.Type == cluster.FollowExternal
 }
 
-// wrapRestoreCommand returns the command to run for the user's restore_command (doc/protocol.md K21). Where the archive
-// may be the only source of WAL, that is the command itself: PostgreSQL must get its failures, and it can't be
-// suspended.
-func (r Renderer) wrapRestoreCommand(command string) string {
-	switch {
-	case command == "":
+// MissingWALCommand returns the restore_command that the keeper runs if the standby can't stream, or "" if there is
+// none. PostgreSQL runs the command itself only where the archive is the sole source of WAL (doc/protocol.md K21).
+func (r Renderer) MissingWALCommand() string {
+	if FollowsExternal(r.DB) && !streamsFromExternal(r.DB) {
 		return ""
-	case streamsFromExternal(r.DB):
-		return WrapRestoreCommand(r.Setup.Executable, command, AlsoArchive)
-	case FollowsExternal(r.DB), r.DB.Spec.InitMode == cluster.InitPITR:
-		return command
 	}
-	return WrapRestoreCommand(r.Setup.Executable, command, UpstreamOnly)
+	return cmp.Or(r.externalRestoreCommand(), r.userRestoreCommand())
 }
 
-func streamsFromExternal(db *cluster.DB) bool {
-	if !FollowsExternal(db) {
-		return false
+// externalRestoreCommand returns the restoreCommand of standbyConfig if the DB leads a standby cluster, or "".
+func (r Renderer) externalRestoreCommand() string {
+	if !FollowsExternal(r.DB) || r.DB.Spec.FollowConfig.ArchiveRecoverySettings == nil {
+		return ""
 	}
+	return r.DB.Spec.FollowConfig.ArchiveRecoverySettings.RestoreCommand
+}
+
+// userRestoreCommand returns the restore_command of pgParameters, or "".
+func (r Renderer) userRestoreCommand() string {
+	return DesiredParameters(r.DB, r.InitParameters)[RestoreCommand]
+}
+
+// streamsFromExternal reports whether db, which follows an external primary, has a connection string for it.
+func streamsFromExternal(db *cluster.DB) bool {
 	settings := db.Spec.FollowConfig.StandbySettings
 	return settings != nil && settings.PrimaryConninfo != ""
 }
@@ -81,7 +87,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 func (r Renderer) parkedRecovery() *Recovery {
 	if command := r.ExternalArchive; command != "" {
 		// The promotion of a standby cluster replays the rest of its archive, on any timeline (K22).
-		return &Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: &command}
+		return &Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: command}
 	}
 
 	recovery := &Recovery{Standby: true, TargetTimeline: "current"}
@@ -105,8 +111,8 @@ func (r Renderer) upstream(from *cluster.DB, applicationName string) Upstream {
 	}
 }
 
-// externalRecovery returns the settings for following a primary outside of the cluster: by streaming, from its
-// archive, or both.
+// externalRecovery returns the settings for following a primary outside of the cluster: by streaming if there is a
+// connection string, and otherwise from its archive.
 func (r Renderer) externalRecovery() *Recovery {
 	follow := r.DB.Spec.FollowConfig
 	recovery := &Recovery{Standby: true, TargetTimeline: "latest"}
@@ -115,9 +121,8 @@ func (r Renderer) externalRecovery() *Recovery {
 		recovery.PrimarySlotName = s.PrimarySlotName
 		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
 	}
-	if archive := follow.ArchiveRecoverySettings; archive != nil {
-		command := r.wrapRestoreCommand(archive.RestoreCommand)
-		recovery.RestoreCommand = &command
+	if !streamsFromExternal(r.DB) {
+		recovery.RestoreCommand = r.externalRestoreCommand()
 	}
 	return recovery
 }
@@ -136,7 +141,7 @@ func (r Renderer) RenderForCatchUp(peer *cluster.DB) Config {
 func (r Renderer) RenderForResync(timeline uint64) Config {
 	config := r.Render(Standby, InternalOnly)
 	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), CatchUpApplicationName).Conninfo()
-	config.Recovery.RestoreCommand = &r.Data.Cluster.Spec.ResyncConfig.RestoreCommand
+	config.Recovery.RestoreCommand = r.Data.Cluster.Spec.ResyncConfig.RestoreCommand
 	config.Recovery.TargetTimeline = strconv.FormatUint(timeline, 10) // the archive's latest may be another cluster's
 	disableApplyDelay(config.Parameters)
 	return SuspendArchiving(config)
@@ -145,35 +150,30 @@ func (r Renderer) RenderForResync(timeline uint64) Config {
 // RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.
 func (r Renderer) RenderForRestore() (Mode, Config) {
 	pitr := r.DB.Spec.PITRConfig
+	var command string
+	if archive := pitr.ArchiveRecoverySettings; archive != nil {
+		command = archive.RestoreCommand
+	}
+	command = cmp.Or(r.externalRestoreCommand(), command, r.userRestoreCommand())
+
 	if FollowsExternal(r.DB) {
 		config := r.Render(Standby, InternalOnly)
-		if archive := pitr.ArchiveRecoverySettings; archive != nil && config.Recovery.RestoreCommand == nil {
-			config.Recovery.RestoreCommand = &archive.RestoreCommand
-		}
+		config.Recovery.RestoreCommand = command
 		return Standby, config
 	}
 
 	config := r.Render(Primary, InternalOnly)
-	config.Recovery = targetRecovery(pitr)
-	if config.Recovery.RestoreCommand == nil && config.Parameters[RestoreCommand] == "" {
-		// PostgreSQL requires one, even if the backup includes its WAL.
-		command := NoArchive
-		config.Recovery.RestoreCommand = &command
-	}
+	config.Recovery = targetRecovery(pitr.RecoveryTargetSettings)
+	config.Recovery.RestoreCommand = cmp.Or(command, NoArchive) // required even if the backup includes its WAL
 	// Without hot standby, recovery doesn't pause at settings that are lower than those of the backup's server, and
 	// the first accepted connection shows that recovery has finished.
 	config.Parameters["hot_standby"] = "off"
 	return Primary, config
 }
 
-// targetRecovery returns the source and the target of a point-in-time recovery.
-func targetRecovery(pitr *cluster.PITRConfig) *Recovery {
+// targetRecovery returns the settings for the target of a point-in-time recovery, which may be nil.
+func targetRecovery(target *cluster.RecoveryTargetSettings) *Recovery {
 	recovery := &Recovery{TargetTimeline: "latest"}
-	if archive := pitr.ArchiveRecoverySettings; archive != nil {
-		recovery.RestoreCommand = &archive.RestoreCommand
-	}
-
-	target := pitr.RecoveryTargetSettings
 	if target == nil {
 		return recovery
 	}

@@ -66,8 +66,6 @@ const (
 
 // Setup holds the keeper's command-line settings that affect the instance.
 type Setup struct {
-	// Executable is the keeper's program, through which restore_command runs.
-	Executable       string
 	DataDir          string
 	ListenAddress    string
 	Port             string
@@ -125,11 +123,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
 	}
-	// A primary gets the same value as a standby, because a change needs a restart before PostgreSQL 14.
-	if command := params[RestoreCommand]; command != "" {
-		params[RestoreCommand] = r.wrapRestoreCommand(command)
-	}
-	guardArchiveCommand(params)
+	delete(params, RestoreCommand) // only Recovery sets it (doc/protocol.md K21)
 	if r.syncsSlots() {
 		r.addSlotSync(params, mode)
 	}

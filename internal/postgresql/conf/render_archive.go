@@ -2,10 +2,12 @@ package conf
 
 import (
 	"maps"
-	"strings"
 
 	"stolon/internal/cluster"
 )
+
+// ArchiveCommand is the name of that parameter.
+const ArchiveCommand = "archive_command"
 
 // RenderForInit returns the configuration for the first start of a new data directory. It admits no users, and
 // doesn't archive: the shutdown that follows would wait for the archive.
@@ -48,14 +50,4 @@ func SuspendArchiving(config Config) Config {
 	config.Parameters = maps.Clone(config.Parameters)
 	config.Parameters[ArchiveCommand] = ""
 	return config
-}
-
-// guardArchiveCommand keeps the empty history files of skipped timelines from archive_command. Only a WAL receiver with
-// archive_mode = always marks them for archiving, and it wakes the archiver at once. That mode may still be in effect
-// after it has left the spec, so the guard also applies wherever a promotion can skip timelines.
-func guardArchiveCommand(params map[string]string) {
-	needed := strings.EqualFold(params["archive_mode"], "always") || params[RestoreCommand] != ""
-	if command := params[ArchiveCommand]; needed && command != "" {
-		params[ArchiveCommand] = GuardArchiveCommand(command)
-	}
 }

@@ -6,38 +6,37 @@ import (
 	"stolon/internal/cluster"
 )
 
-func TestArchiveCommandIsGuardedWhereItMayGetEmptyHistoryFiles(t *testing.T) {
-	for _, tt := range []struct{ mode, restore, command, want string }{
-		{"on", "", "store", "store"},
-		{"always", "", "store", GuardArchiveCommand("store")},
-		{"on", "fetch", "store", GuardArchiveCommand("store")},
-		{"always", "fetch", "", ""},
-	} {
-		params := map[string]string{"archive_mode": tt.mode, RestoreCommand: tt.restore, ArchiveCommand: tt.command}
-		if guardArchiveCommand(params); params[ArchiveCommand] != tt.want {
-			t.Errorf("%+v: got %q", tt, params[ArchiveCommand])
+// doc/protocol.md K21.
+func TestPostgreSQLGetsRestoreCommandOnlyIfTheArchiveIsItsOnlySource(t *testing.T) {
+	external := func(conninfo string) *cluster.FollowConfig {
+		return &cluster.FollowConfig{
+			Type:                    cluster.FollowExternal,
+			StandbySettings:         &cluster.StandbySettings{PrimaryConninfo: conninfo},
+			ArchiveRecoverySettings: &cluster.ArchiveRecoverySettings{RestoreCommand: "external"},
 		}
 	}
-}
-
-func TestRestoreCommandIsWrappedUnlessTheArchiveIsTheOnlySource(t *testing.T) {
-	external := func(conninfo string) *cluster.FollowConfig {
-		settings := &cluster.StandbySettings{PrimaryConninfo: conninfo}
-		return &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: settings}
-	}
 	for name, tt := range map[string]struct {
-		spec cluster.DBSpec
-		want string
+		follow           *cluster.FollowConfig
+		postgres, keeper string
 	}{
-		"member": {cluster.DBSpec{}, WrapRestoreCommand("", "fetch", UpstreamOnly)},
-		"streaming": {
-			cluster.DBSpec{FollowConfig: external("host=outside")}, WrapRestoreCommand("", "fetch", AlsoArchive),
-		},
-		"archive only": {cluster.DBSpec{FollowConfig: external("")}, "fetch"},
-		"restore":      {cluster.DBSpec{InitMode: cluster.InitPITR}, "fetch"},
+		"member":       {&cluster.FollowConfig{Type: cluster.FollowInternal}, "", "own"},
+		"streaming":    {external("host=outside"), "", "external"},
+		"archive only": {external(""), "external", ""},
 	} {
-		if got := (Renderer{DB: &cluster.DB{Spec: &tt.spec}}).wrapRestoreCommand("fetch"); got != tt.want {
-			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		parameters := map[string]string{RestoreCommand: "own", "archive_mode": "always", ArchiveCommand: "store"}
+		r := Renderer{
+			Data: &cluster.ClusterData{Cluster: &cluster.Cluster{Spec: &cluster.Spec{}}},
+			DB:   &cluster.DB{Spec: &cluster.DBSpec{FollowConfig: tt.follow, PGParameters: parameters}},
+		}
+		config := r.Render(Standby, AllUsers)
+		if got := config.Recovery.Parameters()[RestoreCommand]; got != tt.postgres {
+			t.Errorf("%s: PostgreSQL runs %q, want %q", name, got, tt.postgres)
+		}
+		if got := r.MissingWALCommand(); got != tt.keeper {
+			t.Errorf("%s: the keeper runs %q, want %q", name, got, tt.keeper)
+		}
+		if got := config.Parameters[ArchiveCommand]; got != "store" {
+			t.Errorf("%s: archive_command = %q, want the user's", name, got)
 		}
 	}
 }

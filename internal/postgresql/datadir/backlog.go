@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -80,7 +81,7 @@ func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, re
 		if err := transfer(e.File, pgWAL, b.dir(clusterUID), redo, keepSize); err != nil {
 			return err
 		}
-		if err := errors.Join(atomicfile.SyncDir(string(b.dir(clusterUID))), b.markDone(e.Name)); err != nil {
+		if err := errors.Join(atomicfile.SyncDir(string(b.dir(clusterUID))), b.layout.markArchived(e.Name)); err != nil {
 			return err
 		}
 	}
@@ -169,9 +170,9 @@ func copyLargeFile(from, to string) error {
 	return os.Rename(temporary, to)
 }
 
-// markDone makes the instance's archiver ignore a file.
-func (b *Backlog) markDone(name string) error {
-	pgWAL := b.layout.wal()
+// markArchived makes the instance's archiver ignore a file.
+func (l layout) markArchived(name string) error {
+	pgWAL := l.wal()
 	if exists(pgWAL.Path(name)) {
 		if err := os.WriteFile(pgWAL.StatusPath(name, wal.Done), nil, 0o600); err != nil {
 			return err
@@ -185,7 +186,7 @@ func (b *Backlog) SkipPastFork(own wal.Branch) error {
 	entries, err := b.layout.wal().Entries()
 	for _, e := range entries {
 		if left, known := own.Left(e.Timeline); e.Kind == wal.Segment && e.Status != wal.Done && known && left < e.End {
-			err = errors.Join(err, b.markDone(e.Name))
+			err = errors.Join(err, b.layout.markArchived(e.Name))
 		}
 	}
 	return ignoreNotExist(err)
@@ -236,9 +237,8 @@ func (b *Backlog) Archive(ctx context.Context, clusterUID, name, command string)
 	return errors.Join(removeFile(dir.StatusPath(name, wal.Ready)), removeFile(dir.Path(name)))
 }
 
-// runCommand runs an archive_command as PostgreSQL would: in the data directory, with a relative path for %p, and with
-// its output on standard error. That output may contain secrets, so it is neither logged nor part of the error. path
-// is relative to the data directory's parent.
+// runCommand runs an archive_command with a relative path for %p, as PostgreSQL would. path is relative to the data
+// directory's parent.
 func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
 	dataDir, err := filepath.EvalSymlinks(b.layout.dataDir)
 	if err != nil {
@@ -252,17 +252,25 @@ func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
 		return err
 	}
 
-	c := proc.Shell(strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path)).Replace(command))
+	if err := runWALCommand(ctx, b.programs, dataDir, command, path); err != nil {
+		return fmt.Errorf("archive_command: %w", err)
+	}
+	return nil
+}
+
+// runWALCommand runs an archive_command or a restore_command for the file at path as PostgreSQL would: in the data
+// directory, and with its output on standard error. That output may contain secrets, so it is neither logged nor part
+// of the error.
+func runWALCommand(ctx context.Context, programs *proc.Runner, dataDir, command, path string) error {
+	const restartPoint = "000000000000000000000000" // with which the command removes nothing from the archive
+	placeholders := strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path), "%r", restartPoint)
+	c := proc.Shell(placeholders.Replace(command))
 	c.Dir = dataDir
 	c.OnLine = func(line string) { fmt.Fprintln(os.Stderr, line) }
-	err = b.programs.Run(ctx, c)
 
-	var exit *exec.ExitError
-	switch {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay): // a background process may keep the output open
+	err := programs.Run(ctx, c)
+	if errors.Is(err, exec.ErrWaitDelay) { // a background process may keep the output open
 		return nil
-	case errors.As(err, &exit):
-		return fmt.Errorf("archive_command: %w", exit)
 	}
-	return fmt.Errorf("archive_command: %w", errors.Unwrap(err))
+	return cmp.Or(errors.Unwrap(err), err)
 }

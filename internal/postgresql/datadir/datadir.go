@@ -16,7 +16,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/walrestore"
 )
 
 // Client is the part of client.Client that a Dir uses.
@@ -100,14 +99,8 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 			return 0, err
 		}
 	}
-	if err := d.cleanUpAfterCrash(ctx); err != nil {
-		return 0, err
-	}
-	return status.MajorVersion, d.Archive().Reset()
+	return status.MajorVersion, d.cleanUpAfterCrash(ctx)
 }
-
-// Archive returns the archive from which the data directory restores WAL. Its Command is not set.
-func (d *Dir) Archive() walrestore.Archive { return walrestore.Archive{DataDir: d.Path()} }
 
 // cleanUpAfterCrash terminates the children of a dead postmaster and removes its postmaster.pid, if
 // that would prevent a start. No postmaster may be running.

@@ -85,13 +85,8 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
 		if status.StandbySignal || status.State != postgresql.InProduction {
-			command := postmaster.StartupCommand()
-			status.RunsRestoreCommand = command != ""
-			status.RestoreSuspendable = conf.IsWrappedRestoreCommand(command)
-			status.RestoresExternalWAL = conf.ReadsExternalArchive(command)
+			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
-		status.RestoreSuspended = d.Archive().Suspended()
-		status.RestoreRejection = d.Archive().Rejection()
 		return status, nil
 	}
 

@@ -90,7 +90,6 @@ func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sa
 		ServerSystemID: status.SystemID,
 		TimelineID:     timeline,
 		Position:       max(end, known),
-		OldestWAL:      segments.Oldest(),
 	}
 	for _, e := range history {
 		s.History = append(s.History,

@@ -1,8 +1,10 @@
 package pgtest
 
 import (
+	"context"
 	"time"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -52,10 +54,6 @@ func (srv *server) hasArchive() bool {
 
 // nextArchived returns the records that restore_command would add to the standby's WAL. World.mu must be held.
 func (srv *server) nextArchived() []record {
-	if !srv.hasArchive() {
-		return nil
-	}
-
 	d := srv.data
 	for _, file := range srv.instance.world.archive {
 		end := countUpTo(file.wal, srv.target)
@@ -76,7 +74,7 @@ func (srv *server) restoreArchive(until <-chan struct{}) {
 		return
 	}
 
-	for records := srv.nextArchived(); records != nil; records = srv.nextArchived() {
+	for records := srv.nextArchived(); records != nil && srv.hasArchive(); records = srv.nextArchived() {
 		srv.restoring = true
 		duration := i.delayLocked("restore_command", 100*time.Millisecond, 300*time.Millisecond)
 		i.world.mu.Unlock()
@@ -89,4 +87,36 @@ func (srv *server) restoreArchive(until <-chan struct{}) {
 		srv.restoring = false
 		srv.appendReceived(records, 0)
 	}
+}
+
+// RestoreWAL adds the archive's files to the WAL of a running standby, until that streams. A simulated upstream
+// removes no WAL, so it ignores the limits of the request.
+func (dir DataDir) RestoreWAL(ctx context.Context, _ postgresql.MissingWAL) (segments int, err error) {
+	i := dir.instance
+	for {
+		duration := i.delay("restore_command", 100*time.Millisecond, 300*time.Millisecond)
+		if !i.world.sleep(duration, ctx.Done()) || !i.waitDiskWritable(ctx.Done()) {
+			return segments, ctx.Err()
+		}
+		if !i.restoreFile() {
+			return segments, nil
+		}
+		segments++
+	}
+}
+
+// restoreFile adds the next archived file to the standby's WAL, and reports whether it has.
+func (i *Instance) restoreFile() bool {
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	srv := i.srv
+	if srv == nil || srv.receiverUp || srv.isDoneReceiving() {
+		return false
+	}
+
+	records := srv.nextArchived()
+	if records != nil {
+		srv.appendReceived(records, 0)
+	}
+	return records != nil
 }

@@ -18,17 +18,6 @@ type Postmaster struct{ instance *Instance }
 // Postmaster returns the instance's process control.
 func (i *Instance) Postmaster() Postmaster { return Postmaster{i} }
 
-// SuspendRestoreCommand does nothing: a simulated standby runs no restore_command.
-func (p Postmaster) SuspendRestoreCommand(bool) error { return nil }
-
-// FreeTimeline returns the next timeline, for the same reason.
-func (p Postmaster) FreeTimeline(_ context.Context, _ string, current uint64) (uint64, error) {
-	return current + 1, nil
-}
-
-// SkipTimelines does nothing, for the same reason.
-func (p Postmaster) SkipTimelines(_, _ uint64) error { return nil }
-
 // ExitError returns an error without a reason.
 func (p Postmaster) ExitError() error { return errors.New("postgres exited unexpectedly") }
 

@@ -66,26 +66,6 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 	return process.Signal(unix.SIGUSR1)
 }
 
-// FreeTimeline returns the first timeline after current that is not in the archive of restoreCommand. If the probe
-// fails, it returns the error together with the result of the last successful one.
-func (p *Postmaster) FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error) {
-	archive := p.dir.Archive()
-	archive.Command = restoreCommand
-	err := archive.ProbeTimelines(ctx, current+1)
-	return archive.FreeTimeline(current), err
-}
-
-// SkipTimelines makes a promotion from the current timeline skip the numbers before next.
-func (p *Postmaster) SkipTimelines(current, next uint64) error {
-	return p.dir.Archive().SkipTimelines(current, next)
-}
-
-// SuspendRestoreCommand terminates a running restore_command and makes further ones fail at once, or ends that. It
-// affects only a command that is wrapped by conf.WrapRestoreCommand.
-func (p *Postmaster) SuspendRestoreCommand(suspended bool) error {
-	return p.dir.Archive().Suspend(suspended)
-}
-
 // WakeRecovery makes a standby that has lost its primary reconnect now, instead of after
 // wal_retrieve_retry_interval.
 //

@@ -114,15 +114,9 @@ func (p *Process) PendingLogins() []int {
 	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" })
 }
 
-// StartupCommand returns the command line of the command that the startup process of a postmaster is running, or "".
-// PostgreSQL has no wait event for that before version 15, and can't be asked for it before recovery is consistent.
-func (p *Process) StartupCommand() string {
-	commands := children(p.childOfType("startup"))
-	if len(commands) == 0 {
-		return ""
-	}
-	return strings.Join(CommandLine(commands[0]), " ")
-}
+// StartupRunsCommand reports whether the startup process of a postmaster is running a command. PostgreSQL has no wait
+// event for that before version 15, and can't be asked for it before recovery is consistent.
+func (p *Process) StartupRunsCommand() bool { return len(children(p.childOfType("startup"))) > 0 }
 
 // ArchiveCommandAge returns how long the archiver of a postmaster has been running its current command, or 0 if it runs
 // none or that is unknown.

@@ -76,6 +76,16 @@ func Diverged(followed, own Branch) bool {
 	return known && left < own.Position
 }
 
+// TimelineAt returns the timeline on which the branch has the byte at a position. The history must be complete.
+func (b Branch) TimelineAt(position LSN) uint64 {
+	for _, e := range b.History {
+		if position < e.SwitchPoint {
+			return e.Timeline
+		}
+	}
+	return b.Timeline
+}
+
 // Left returns the position at which the branch left an older timeline, or 0 if it was never on that
 // timeline. known is false for a timeline that precedes the first entry of the history.
 func (b Branch) Left(timeline uint64) (at LSN, known bool) {

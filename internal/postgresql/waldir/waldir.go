@@ -3,7 +3,6 @@
 package waldir
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -197,14 +196,23 @@ type Segments struct {
 	Size  uint64 // of each, in bytes
 }
 
-// Oldest returns the name of the segment with the lowest position, or "" if there is none.
-func (s Segments) Oldest() string {
-	if len(s.Names) == 0 {
-		return ""
+// Oldest returns the name of the first of the consecutive segments that lead up to a position, or "" if there is none.
+// An earlier one that only waits for the archiver doesn't count, because no standby could stream on from there.
+func (s Segments) Oldest(position wal.LSN) string {
+	names := map[string]string{} // of the earliest timeline at each position
+	for _, name := range slices.Backward(s.Names) {
+		names[wal.WithoutTimeline(name)] = name
 	}
-	return slices.MinFunc(s.Names, func(a, b string) int {
-		return cmp.Or(cmp.Compare(wal.WithoutTimeline(a), wal.WithoutTimeline(b)), cmp.Compare(a, b))
-	})
+
+	var oldest string
+	for ; position > 0; position -= min(position, wal.LSN(s.Size)) {
+		name, exists := names[wal.WithoutTimeline(wal.SegmentName(1, position-1, s.Size))]
+		if !exists {
+			break
+		}
+		oldest = name
+	}
+	return oldest
 }
 
 // NewestTimeline returns the highest timeline of any segment.

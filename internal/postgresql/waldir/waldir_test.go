@@ -43,10 +43,14 @@ func TestTimelineAt(t *testing.T) {
 			t.Errorf("TimelineAt(%v) = %d, %v, want %d", pos, got, err, want)
 		}
 	}
-	if got, want := segments.Oldest(), "000000010000000000000002"; got != want {
+	if got, want := segments.Oldest(0x4000100), "000000010000000000000002"; got != want {
 		t.Errorf("oldest = %q, want %q", got, want)
 	}
-	if got := (Segments{}).Oldest(); got != "" {
+	segments.Names = slices.DeleteFunc(segments.Names, func(name string) bool { return name[23] == '3' })
+	if got, want := segments.Oldest(0x5000000), "000000010000000000000004"; got != want {
+		t.Errorf("oldest after a gap = %q, want %q", got, want)
+	}
+	if got := (Segments{}).Oldest(0); got != "" {
 		t.Errorf("oldest of none = %q", got)
 	}
 }

@@ -227,6 +227,8 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 		if report.Generation == db.Generation && obs.GenerationStart == 0 {
 			obs.GenerationStart = report.XLogPos
 		}
+	} else {
+		obs.Position.Since = o.now // a standby that returns has time to restore WAL before it counts as stuck
 	}
 
 	if o.view.Newest < o.previous.Store.Revision {

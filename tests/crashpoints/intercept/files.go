@@ -79,6 +79,11 @@ func (d dataDirectory) RestoreStandby(ctx context.Context, command, id string, p
 	return d.next.RestoreStandby(ctx, command, id, progress)
 }
 
+func (d dataDirectory) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (int, error) {
+	d.before("RestoreWAL")
+	return d.next.RestoreWAL(ctx, missing)
+}
+
 func (d dataDirectory) RemoveUserSlots(ctx context.Context) ([]string, error) {
 	d.before("RemoveUserSlots")
 	return d.next.RemoveUserSlots(ctx)

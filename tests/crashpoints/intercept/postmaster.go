@@ -12,7 +12,6 @@ import (
 type postmasterReader interface {
 	Exited() <-chan struct{}
 	ExitError() error
-	FreeTimeline(ctx context.Context, restoreCommand string, current uint64) (uint64, error)
 	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) // no scenario has any
 	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
 	Version(ctx context.Context) (major, minor int, err error)
@@ -45,11 +44,6 @@ func (p postmaster) Reload(ctx context.Context, c conf.Config) error {
 	return p.next.Reload(ctx, c)
 }
 
-func (p postmaster) SkipTimelines(current, next uint64) error {
-	p.before("SkipTimelines")
-	return p.next.SkipTimelines(current, next)
-}
-
 func (p postmaster) Promote(ctx context.Context) error {
 	p.before("Promote")
 	return p.next.Promote(ctx)
@@ -63,9 +57,4 @@ func (p postmaster) TerminateWALReceiver(pid int) {
 func (p postmaster) WakeRecovery(ctx context.Context) error {
 	p.before("WakeRecovery")
 	return p.next.WakeRecovery(ctx)
-}
-
-func (p postmaster) SuspendRestoreCommand(suspended bool) error {
-	p.before("SuspendRestoreCommand")
-	return p.next.SuspendRestoreCommand(suspended)
 }

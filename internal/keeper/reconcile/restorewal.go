@@ -1,0 +1,56 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// RestoreWAL gives a running standby WAL from the archive, because it can't stream that (doc/protocol.md K21).
+type RestoreWAL struct {
+	Reason
+	DB      *cluster.DB
+	Missing postgresql.MissingWAL
+}
+
+// ArchiveRead means that a RestoreWAL has ended, with or without success.
+type ArchiveRead struct{ Now mono.Time }
+
+func (r ArchiveRead) applyTo(s *State) { s.ArchiveReadAt = r.Now }
+
+// restoreWALFirst returns a RestoreWAL if one is due, and otherwise then. One is due every sleepInterval while a
+// standby can't stream from an external primary, or needs WAL that the followed DB has removed.
+func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
+	observed := in.Observed
+	waited := in.Now.Sub(max(in.State.NoReceiverSince, in.State.ArchiveReadAt))
+	if !observed.AwaitsWAL || observed.ReceiverUp || waited < in.Data.Cluster.Spec.Settings().SleepInterval.Duration {
+		return then
+	}
+
+	missing := postgresql.MissingWAL{
+		Command:     in.Renderer(db).MissingWALCommand(),
+		SegmentSize: observed.SegmentSize,
+		Timeline:    observed.TimelineID,
+		Position:    observed.Position,
+	}
+	if missing.Command == "" {
+		return then
+	}
+	if conf.FollowsExternal(db) {
+		return RestoreWAL{DB: db, Missing: missing}
+	}
+
+	// The followed DB removes a segment only after archiving it. The archive's later ones may be a replaced master's.
+	followed := conf.Followed(in.Data, db)
+	if followed == nil || !followed.Status.Healthy {
+		return then
+	}
+	missing.TargetTimeline = followed.Status.TimelineID
+	_, missing.Until, _ = wal.ParseSegmentName(followed.Status.OlderWalFile, observed.SegmentSize) // 0 if unknown
+	if missing.TargetTimeline == 0 || missing.Position >= missing.Until {
+		return then
+	}
+	return RestoreWAL{DB: db, Missing: missing}
+}
