@@ -307,18 +307,6 @@ func (f fakeClient) CheckReplicationLogin(context.Context, postgresql.Source) er
 	return f.fails["replication login"]
 }
 
-func (f fakeClient) ConfigFileErrors(context.Context) (map[string]string, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	out := map[string]string{}
-	if _, ok := f.config.Parameters["wrong"]; ok {
-		out["wrong"] = "unrecognized configuration parameter"
-	} else if f.typo != "" && strings.HasSuffix(f.config.Parameters["work_mem"], f.typo) && !f.sample.PendingRestart {
-		out["work_mem"] = "setting could not be applied"
-	}
-	return out, nil
-}
-
 func (f fakeClient) PendingRestart(context.Context) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

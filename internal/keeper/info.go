@@ -176,7 +176,7 @@ func addSample(st *cluster.PostgresState, s status) {
 	var desired map[string]string
 	if db := s.cluster.DB(); db != nil {
 		desired = conf.DesiredParameters(db, s.stored.DB.InitParametersOf(db.UID))
-		st.Reverted = len(s.reconciler.Rollouts.Reverted(db)) > 0
+		st.Reverted = len(s.reconciler.LastGood.Reverted(db)) > 0
 	}
 	st.PGParameters = conf.Reported(sample.FileParameters, desired)
 	st.RestartDue = sample.PendingRestart && s.reconciler.Restart != reconcile.RestartComplete

@@ -77,8 +77,8 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 	r.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
 	err = r.launch(ctx, run)
 	if err != nil && ctx.Err() == nil {
-		rollouts := r.apply(reconcile.StartFailed{Error: stableMessage(err), Run: &run}).Rollouts
-		if reverted := rollouts.Reverted(run.DB); len(reverted) > 0 {
+		lastGood := r.apply(reconcile.StartFailed{Error: stableMessage(err), Run: &run}).LastGood
+		if reverted := lastGood.Reverted(run.DB); len(reverted) > 0 {
 			r.log.Error("postgres does not start with the changed parameters, reverting them",
 				zap.Strings("parameters", cluster.SortedKeys(reverted)))
 		}

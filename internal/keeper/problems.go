@@ -3,6 +3,7 @@ package keeper
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -66,45 +67,47 @@ func problems(s status, c *conditions) []event.Problem {
 
 // rejectedSettings describes each setting in the DB's spec that is not in effect because PostgreSQL has rejected it.
 func rejectedSettings(s status) []string {
-	db, rollouts := s.cluster.DB(), s.reconciler.Rollouts
+	db, good, rejected := s.cluster.DB(), s.reconciler.LastGood, s.reconciler.Rejected
 	if db == nil {
 		return nil
 	}
 
 	var texts []string
 	for _, name := range cluster.SortedKeys(db.Spec.PGParameters) {
-		if rollout := rollouts.Parameters[name]; rollout.Status(db.Spec.PGParameters[name]) == conf.Rejected {
-			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s",
-				name, rollout.Rejected.Reason, describeFallback(name, rollout)))
+		if reason, isRejected := rejected.Parameter(name, db.Spec.PGParameters[name]); isRejected {
+			texts = append(texts,
+				fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, describeFallback(name, good)))
+		} else if slices.Contains(s.instance.InvalidExtensionParameters, strings.ToLower(name)) {
+			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: its extension rejects the value; "+
+				"the previous one stays in use until the next start, and then the default", name))
 		}
 	}
 
-	if reverted := rollouts.Reverted(db); len(reverted) > 0 {
+	if reverted := good.Reverted(db); len(reverted) > 0 {
 		texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL did not start with the change of %s (see its log), "+
 			`so it runs with the previous values; correct it with "stolonctl update", or restart this keeper to retry`,
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
-	if hba := rollouts.HBA; hba.Status(db.Spec.PGHBA) == conf.Rejected {
-		lines := hba.Rejected.Value
-		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(hba.Rejected.Index, len(lines)-1)]), "$1=...")
+	if lines := db.Spec.PGHBA; rejected.IsHBA(lines) {
+		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(rejected.HBAIndex, len(lines)-1)]), "$1=...")
 		fallback := "only the lines before it are in effect"
-		if hba.HasLastGood {
+		if good.HasHBA {
 			fallback = "the previous pgHBA stays in effect"
 		}
-		texts = append(texts, `pgHBA: PostgreSQL refuses "`+line+`": `+hba.Rejected.Reason+"; "+fallback)
+		texts = append(texts, `pgHBA: PostgreSQL refuses "`+line+`": `+rejected.HBAReason+"; "+fallback)
 	}
 	return texts
 }
 
 // describeFallback says what PostgreSQL gets instead of a rejected value of the parameter.
-func describeFallback(name string, rollout conf.Rollout[string]) string {
-	switch {
-	case !rollout.HasLastGood:
+func describeFallback(name string, good conf.LastGood) string {
+	switch value, exists := good.Parameters[name]; {
+	case !exists:
 		return "it is left out, as if it were not set"
-	case !publicValue.MatchString(rollout.LastGood) || strings.Contains(name, "."):
+	case !publicValue.MatchString(value) || strings.Contains(name, "."):
 		return "its last accepted value stays in use"
 	default:
-		return "its last accepted value stays in use: " + rollout.LastGood
+		return "its last accepted value stays in use: " + value
 	}
 }

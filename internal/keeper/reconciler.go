@@ -154,9 +154,9 @@ func (r *reconciler) apply(result reconcile.Result) reconcile.State {
 	after := reconcile.Apply(before, result)
 	r.state.set(after)
 
-	if !after.Rollouts.Equal(before.Rollouts) {
+	if !after.LastGood.Equal(before.LastGood) {
 		// A failure must not block the step, and is retried once the instance has converged.
-		r.trySave("rollouts", func(s *state.State) { s.Rollouts = after.Rollouts.Durable() })
+		r.trySave("last good", func(s *state.State) { s.LastGood = after.LastGood })
 	}
 	return after
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -31,7 +30,6 @@ type configLoader interface {
 type configClient interface {
 	Show(ctx context.Context, name string) (string, error)
 	PendingRestart(ctx context.Context) (map[string]string, error)
-	ConfigFileErrors(ctx context.Context) (map[string]string, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
@@ -82,8 +80,8 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 			r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
 		}
 	}
-	if accepted, err := r.checkReloadedFiles(ctx, step.Run); !accepted || err != nil {
-		return err
+	if !r.checkReloadedHBA(ctx, step.Run) {
+		return nil
 	}
 	return r.confirmReload(ctx, step, plan)
 }
@@ -155,49 +153,22 @@ func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, 
 		}
 		return false
 	}
-	if len(rejected) > 0 || !in.Observed.Running { // only a running instance itself can accept them
-		r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected})
-	}
+	r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected})
 	return len(rejected) > 0
 }
 
-// checkReloadedFiles asks the instance whether it accepts the user's parameters and pgHBA after a reload.
-func (r *reconciler) checkReloadedFiles(ctx context.Context, run reconcile.Run) (accepted bool, err error) {
-	if params, found := reconcile.UnvalidatedParameters(r.input(), run); found {
-		fileErrors, err := r.config.ConfigFileErrors(ctx)
-		if err != nil {
-			return false, err
-		}
-		rejected := matchFileErrors(params, fileErrors)
-		r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected, Written: &run.Config})
-		if len(rejected) > 0 {
-			return false, nil
-		}
-	}
-
+// checkReloadedHBA asks the instance whether it accepts the user's pgHBA after a reload.
+func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (accepted bool) {
 	if !reconcile.HasUnvalidatedHBA(r.state.get(), run) {
-		return true, nil
+		return true
 	}
 	line, reason, err := r.config.HBAFileError(ctx)
 	if err != nil {
 		r.log.Debug("cannot check pg_hba.conf", zap.Error(err))
-		return true, nil
+		return true
 	}
 	r.apply(reconcile.HBAChecked{Run: run, InvalidLine: line, Error: reason})
-	return line == 0, nil
-}
-
-// matchFileErrors returns the parameters for which there is an error. Names are case-insensitive.
-func matchFileErrors(params, fileErrors map[string]string) map[string]conf.Refusal {
-	rejected := map[string]conf.Refusal{}
-	for name, value := range params {
-		for invalid, reason := range fileErrors {
-			if strings.EqualFold(name, invalid) {
-				rejected[name] = conf.Refusal{Value: value, Reason: reason}
-			}
-		}
-	}
-	return rejected
+	return line == 0
 }
 
 // logIgnoredSettings logs the user's settings that db's instance doesn't get.

@@ -70,6 +70,9 @@ type Sample struct {
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string
+	// InvalidExtensionParameters names those of them that a loaded extension rejects, in lower case. No validation
+	// beforehand finds these.
+	InvalidExtensionParameters []string
 	// PendingRestart reports whether a changed parameter requires a restart.
 	PendingRestart bool
 

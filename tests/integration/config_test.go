@@ -141,6 +141,19 @@ func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 	wantReported("keeper "+added.UID, "shared_buffers", "it is left out, as if it were not set")
 }
 
+// Only the running server knows the parameters of its extensions.
+func TestInvalidParameterOfAnExtensionIsReported(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"shared_preload_libraries": "pg_stat_statements"})})})
+	c.Patch(`{"pgParameters":{"pg_stat_statements.track":"some","pg_stat_statements.max":"999"}}`)
+	harness.Await(t, waitTimeout, "status reports only the invalid value", func() (string, bool) {
+		status := c.Ctl("status")
+		return status, strings.Contains(status, "refuses pg_stat_statements.track") &&
+			!strings.Contains(status, "refuses pg_stat_statements.max")
+	})
+}
+
 // Of the values for wal_level, only logical has an effect (CFG-2).
 func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 	t.Parallel()

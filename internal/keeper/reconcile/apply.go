@@ -30,7 +30,7 @@ type ClusterSeen struct {
 
 func (r ClusterSeen) applyTo(s *State) {
 	if r.Data != nil {
-		s.Rollouts = s.Rollouts.ForCluster(r.Data.Cluster.UID)
+		s.LastGood = s.LastGood.ForCluster(r.Data.Cluster.UID)
 	}
 	if s.ArchivingSuspended && !awaitsRoute(r.Data, r.KeeperUID) {
 		s.endArchivingSuspension()

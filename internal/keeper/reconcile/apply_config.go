@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"maps"
+
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 )
@@ -20,7 +22,7 @@ func (r ReloadBegun) applyTo(s *State) {
 // acceptDefaultHBA records that PostgreSQL accepts the lines that it gets while pgHBA is not set.
 func (s *State) acceptDefaultHBA(run Run) {
 	if run.DB.Spec.PGHBA == nil {
-		s.Rollouts.HBA = s.Rollouts.HBA.Accept(nil)
+		s.LastGood.HBA, s.LastGood.HasHBA = nil, true
 	}
 }
 
@@ -64,30 +66,26 @@ func (r Reloaded) applyTo(s *State) {
 type ParametersChecked struct {
 	Parameters map[string]string
 	Rejected   map[string]conf.Refusal
-	// Written is the configuration in the instance's files, if the check followed a reload. Otherwise it is nil.
-	Written *conf.Config
 }
 
 func (r ParametersChecked) applyTo(s *State) {
 	if len(r.Rejected) == 0 {
-		s.Rollouts.Parameters = s.Rollouts.Parameters.Accept(r.Parameters)
+		s.LastGood.Parameters = r.Parameters
 		s.ParametersValidated = true
 		return
 	}
 
-	// The others are not accepted yet: PostgreSQL may have stopped at the first error.
-	s.Rollouts.Parameters = s.Rollouts.Parameters.Reject(r.Rejected)
+	rejected := map[string]conf.Refusal{}
+	maps.Copy(rejected, s.Rejected.Parameters)
+	maps.Copy(rejected, r.Rejected)
+	s.Rejected.Parameters = rejected
 
-	if r.Written != nil && s.Applied != nil {
-		// The next step finds that the files differ, and writes the fallbacks. Nothing new is known about the list
-		// of synchronous standbys.
-		applied := *s.Applied
-		applied.Parameters = conf.Without(*r.Written, conf.SyncStandbyNames).Parameters
-		if names, isSet := s.Applied.Parameters[conf.SyncStandbyNames]; isSet {
-			applied.Parameters[conf.SyncStandbyNames] = names
-		}
-		s.Applied = &applied
-	}
+	// Another version of PostgreSQL may reject a good value.
+	s.LastGood.Parameters = maps.Clone(s.LastGood.Parameters)
+	maps.DeleteFunc(s.LastGood.Parameters, func(name, value string) bool {
+		_, isRejected := s.Rejected.Parameter(name, value)
+		return isRejected
+	})
 }
 
 // HBAChecked is PostgreSQL's verdict on the pg_hba.conf of a reload.
@@ -101,13 +99,14 @@ type HBAChecked struct {
 func (r HBAChecked) applyTo(s *State) {
 	lines := r.Run.DB.Spec.PGHBA
 	if r.InvalidLine == 0 {
-		s.Rollouts.HBA = s.Rollouts.HBA.Accept(lines)
+		s.LastGood.HBA, s.LastGood.HasHBA = lines, true
 		return
 	}
 
 	ownLines := conf.UserHBAStart(r.Run.Config.HBA, lines)
-	index := max(r.InvalidLine-1-ownLines, 0)
-	s.Rollouts.HBA = s.Rollouts.HBA.Reject(conf.Rejection[[]string]{Value: lines, Reason: r.Error, Index: index})
+	s.Rejected.HBA = lines
+	s.Rejected.HBAIndex = max(r.InvalidLine-1-ownLines, 0)
+	s.Rejected.HBAReason = r.Error
 
 	if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
 		applied := *s.Applied
@@ -122,7 +121,7 @@ type PendingRestartListed struct {
 	InEffect map[string]string
 }
 
-func (r PendingRestartListed) applyTo(s *State) { s.Rollouts = s.Rollouts.AfterStart(r.DB, r.InEffect) }
+func (r PendingRestartListed) applyTo(s *State) { s.LastGood = s.LastGood.AfterStart(r.DB, r.InEffect) }
 
 // ArchivingSuspended means that the instance was reloaded with an empty archive_command.
 type ArchivingSuspended struct{}

@@ -43,7 +43,7 @@ type StartFailed struct {
 func (r StartFailed) applyTo(s *State) {
 	s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.Error}
 	if r.Run != nil {
-		s.Rollouts = s.Rollouts.AfterFailedStart(r.Run.DB, r.Run.Config)
+		s.LastGood = s.LastGood.AfterFailedStart(r.Run.DB, r.Run.Config)
 	}
 }
 

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"maps"
 	"reflect"
 	"slices"
 	"testing"
@@ -104,7 +103,7 @@ func TestRevertedParametersAreRetriedOnlyIfKeeperFindsInstanceDown(t *testing.T)
 		PendingRestartListed{DB: run.DB, InEffect: map[string]string{"shared_buffers": "1GB"}}, StartFailed{Run: &run})
 
 	for _, running := range []bool{true, false} {
-		reverted := NewState(state.State{Rollouts: s.Rollouts.Durable()}, running).Rollouts.Reverted(run.DB)
+		reverted := NewState(state.State{LastGood: s.LastGood}, running).LastGood.Reverted(run.DB)
 		if (len(reverted) > 0) != running {
 			t.Errorf("running %t: reverted parameters = %v", running, reverted)
 		}
@@ -213,23 +212,16 @@ func TestPauseIsAcknowledgedWhenNothingIsLeftToStart(t *testing.T) {
 	}
 }
 
-func TestRejectedReloadIsRewritten(t *testing.T) {
+func TestRejectedHBAIsRewritten(t *testing.T) {
 	before := runWith(map[string]string{"work_mem": "8MB", conf.SyncStandbyNames: "old"})
 	run := runWith(map[string]string{"work_mem": "8MBB", conf.SyncStandbyNames: "new"})
 	run.DB.Spec.PGHBA = []string{"host a", "wrong"}
 	run.Config.HBA = []string{"local", "host a", "wrong", "local"}
 	s := Apply(State{}, Started{Run: before})
 
-	rejected := map[string]conf.Refusal{"work_mem": {Value: "8MBB"}}
-	got := Apply(s, ParametersChecked{Rejected: rejected, Written: &run.Config})
-	want := map[string]string{"work_mem": "8MBB", conf.SyncStandbyNames: "old"}
-	if !maps.Equal(got.Applied.Parameters, want) || got.ParametersValidated {
-		t.Errorf("applied parameters = %v, validated %t; want %v", got.Applied.Parameters, got.ParametersValidated, want)
-	}
-
-	got = Apply(s, HBAChecked{Run: run, InvalidLine: 3})
-	if !slices.Equal(got.Applied.HBA, run.Config.HBA) || got.Rollouts.HBA.Rejected.Index != 1 {
-		t.Errorf("applied HBA = %q with %+v, want the written lines and index 1", got.Applied.HBA, got.Rollouts.HBA.Rejected)
+	got := Apply(s, HBAChecked{Run: run, InvalidLine: 3})
+	if !slices.Equal(got.Applied.HBA, run.Config.HBA) || got.Rejected.HBAIndex != 1 {
+		t.Errorf("applied HBA = %q with %+v, want the written lines and index 1", got.Applied.HBA, got.Rejected)
 	}
 
 	if !reflect.DeepEqual(s, Apply(State{}, Started{Run: before})) || before.Config.Parameters["work_mem"] != "8MB" {

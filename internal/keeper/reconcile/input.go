@@ -123,7 +123,8 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Disconnected:   in.Observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		InitParameters: in.Stored.DB.InitParametersOf(db.UID),
 		Applied:        in.State.Applied,
-		Rollouts:       in.State.Rollouts,
+		LastGood:       in.State.LastGood,
+		Rejected:       in.State.Rejected,
 	}
 	if archive := in.ExternalArchive(); archive.Master {
 		r.ExternalArchive = archive.RestoreCommand

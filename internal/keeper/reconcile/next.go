@@ -112,7 +112,7 @@ func converged(in Input) Done {
 // RecordConverged updates what is on disk after Next has returned Done for in.
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
-	stored.Rollouts = in.State.Rollouts.Durable()
+	stored.LastGood = in.State.LastGood
 }
 
 // DataIsUnusable reports whether nothing can be decided, because the instance is down and its data is unreadable. It

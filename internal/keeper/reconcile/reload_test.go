@@ -59,8 +59,6 @@ func TestValidationBefore(t *testing.T) {
 	params := map[string]string{"work_mem": "8MB"}
 	run := runWith(params)
 	validated := Apply(State{}, ParametersChecked{Parameters: params})
-	pending := running(true)
-	pending.PendingRestart = true
 	tests := []struct {
 		name     string
 		step     Step
@@ -71,10 +69,8 @@ func TestValidationBefore(t *testing.T) {
 		{"start", Start{Run: run}, postgresql.Observation{}, State{}, true},
 		{"start with validated parameters", Start{Run: run}, postgresql.Observation{}, validated, false},
 		{"start with other parameters", Start{Run: runWith(nil)}, postgresql.Observation{}, validated, true},
-		{"first start of the process", Start{Run: run}, postgresql.Observation{}, State{Rollouts: validated.Rollouts}, true},
-		{"reload", Reload{Run: run}, running(true), State{}, false},
-		{"reload with a pending restart", Reload{Run: run}, pending, State{}, true},
-		{"initialization while running", InitNew{Run: run}, pending, State{}, false},
+		{"first start of the process", Start{Run: run}, postgresql.Observation{}, State{LastGood: validated.LastGood}, true},
+		{"reload", Reload{Run: run}, running(true), State{}, true},
 		{"step without a configuration", DropMasterSlots{}, postgresql.Observation{}, State{}, false},
 	}
 	for _, tt := range tests {

@@ -297,13 +297,13 @@ var situations = []situation{
 	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Observed.MajorVersion = 16 }},
 	{"new pgHBA", func(_ *Input, db *cluster.DB) { db.Spec.PGHBA = []string{"host a", "host b"} }},
 	{"rejected pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.Rollouts.HBA.Rejected = &conf.Rejection[[]string]{Value: []string{"host a", "host b"}, Index: 1}
+		in.State.Rejected = conf.Rejected{HBA: []string{"host a", "host b"}, HBAIndex: 1}
 	}},
 	{"old pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host old"})
+		in.State.LastGood = conf.LastGood{HBA: []string{"host old"}, HasHBA: true}
 	}},
 	{"accepted pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.Rollouts.HBA = in.State.Rollouts.HBA.Accept([]string{"host a", "host b"})
+		in.State.LastGood = conf.LastGood{HBA: []string{"host a", "host b"}, HasHBA: true}
 	}},
 }
 

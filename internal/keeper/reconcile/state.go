@@ -31,7 +31,9 @@ type State struct {
 	UsersLockedOut bool
 	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (doc/protocol.md K18).
 	ArchivingSuspended bool
-	Rollouts           conf.Rollouts
+	// LastGood is saved as state.State.LastGood, but a failure to do so blocks no step.
+	LastGood conf.LastGood
+	Rejected conf.Rejected
 	// ParametersValidated reports that PostgreSQL has accepted the user's parameters since the process started.
 	ParametersValidated bool
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
@@ -66,10 +68,10 @@ type State struct {
 // NewState returns the state of a new keeper process. running is whether it has found PostgreSQL running.
 func NewState(stored state.State, running bool) State {
 	closedFor := stored.UserAccess.ClosedFor
-	s := State{UsersLockedOut: closedFor != "" && closedFor == stored.DB.UID, Rollouts: stored.Rollouts}
+	s := State{UsersLockedOut: closedFor != "" && closedFor == stored.DB.UID, LastGood: stored.LastGood}
 	if !running {
 		// A running instance is not restarted only to fail again, but one that is down gets another attempt.
-		s.Rollouts = s.Rollouts.RetryStartup()
+		s.LastGood.FailedStart = nil
 	}
 	return s
 }

@@ -6,22 +6,15 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// ValidationBefore returns the user's parameters if PostgreSQL must validate them before the step, so that no start
-// fails because of an invalid value. A running instance validates them after a reload instead, except while a restart
-// is pending: it reports no error for a parameter that already waits for one.
+// ValidationBefore returns the user's parameters in the configuration that the step writes, unless PostgreSQL has
+// accepted exactly those. An invalid one would make a start fail, and an unknown name makes a reload apply nothing.
+// Each keeper process validates them once, because it may use another version of PostgreSQL.
 func ValidationBefore(in Input, step Step) (params map[string]string, needed bool) {
 	run, configures := RunOf(step)
-	_, isReload := step.(Reload)
-	hidesErrors := isReload && in.Observed.PendingRestart
-	if !configures || (in.Observed.Running && !hidesErrors) {
+	if !configures {
 		return nil, false
 	}
-	return UnvalidatedParameters(in, run)
-}
 
-// UnvalidatedParameters returns the user's parameters in run's configuration, unless PostgreSQL has accepted exactly
-// those. Each keeper process validates them once, because it may use another version of PostgreSQL.
-func UnvalidatedParameters(in Input, run Run) (params map[string]string, found bool) {
 	params = map[string]string{}
 	for _, source := range []map[string]string{in.Stored.DB.InitPGParameters, run.DB.Spec.PGParameters} {
 		for name := range source {
@@ -31,7 +24,7 @@ func UnvalidatedParameters(in Input, run Run) (params map[string]string, found b
 		}
 	}
 
-	if in.State.ParametersValidated && maps.Equal(params, in.State.Rollouts.Parameters.LastGood()) {
+	if in.State.ParametersValidated && maps.Equal(params, in.State.LastGood.Parameters) {
 		return nil, false
 	}
 	return params, true
@@ -40,7 +33,7 @@ func UnvalidatedParameters(in Input, run Run) (params map[string]string, found b
 // HasUnvalidatedHBA reports whether run's configuration has the user's pgHBA, and PostgreSQL has yet to accept it.
 func HasUnvalidatedHBA(s State, run Run) bool {
 	lines := run.DB.Spec.PGHBA
-	if lines == nil || s.Rollouts.HBA.Status(lines) == conf.Good {
+	if lines == nil || s.LastGood.IsHBA(lines) || s.Rejected.IsHBA(lines) {
 		return false
 	}
 	return conf.ContainsUserHBA(run.Config, lines)

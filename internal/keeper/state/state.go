@@ -26,8 +26,7 @@ type State struct {
 	ExternalArchive ExternalArchive
 	// MasterPosition is zero unless the position is current.
 	MasterPosition MasterPosition
-	// Rollouts is the durable part of the reconciler's rollouts.
-	Rollouts conf.Rollouts
+	LastGood       conf.LastGood
 }
 
 // Keeper identifies the keeper that owns the data directory. Its JSON format is that of 0.17.

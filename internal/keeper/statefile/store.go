@@ -31,7 +31,7 @@ func filesOf(s *state.State) []file {
 		{"rejoinstate", &s.Rejoin},
 		{"restorestate", &s.Restored},
 		{"originstate", &s.Origin},
-		{rolloutsFile, &s.Rollouts},
+		{rolloutsFile, &s.LastGood},
 		{"reachedstate", &s.Reached},
 		{"slotstate", &s.MasterSlots},
 		{"externalstate", &s.ExternalArchive},

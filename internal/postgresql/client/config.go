@@ -43,21 +43,6 @@ func (c *Client) PendingRestart(ctx context.Context) (current map[string]string,
 	return current, nil
 }
 
-// ConfigFileErrors returns the parameters in the configuration files that the server rejects, with
-// the reasons. If a name is unknown, the server applies no change at all, and reports invalid values
-// only after that name is removed.
-func (c *Client) ConfigFileErrors(ctx context.Context) (reasons map[string]string, err error) {
-	// A parameter that is pending a restart has an error too, although its value is valid.
-	err = c.shared.run(ctx, selectMap(&reasons, `
-		select f.name, f.error
-		from pg_file_settings f left join pg_settings s on lower(s.name) = lower(f.name)
-		where f.name is not null and f.error is not null and not coalesce(s.pending_restart, false)`))
-	if err != nil {
-		return nil, fmt.Errorf("check the parameters: %w", err)
-	}
-	return reasons, nil
-}
-
 // HBAFileError returns the first line of pg_hba.conf that the server rejects, counted from 1, and
 // the reason. line is 0 if the file is valid. While it is invalid, the server keeps its old rules.
 func (c *Client) HBAFileError(ctx context.Context) (line int, reason string, err error) {

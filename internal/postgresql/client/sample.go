@@ -94,9 +94,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	}
 	s.SendersExhausted = len(s.Standbys) >= max(state.maxSenders, 1)
 	s.SenderExited = m.senders.anyExited(s.Standbys)
-	s.FileParameters, err = queryMap(ctx, conn, `
-		select name, setting from pg_file_settings
-		where name is not null and setting is not null order by seqno`)
+	err = addFileParameters(ctx, conn, &s)
 	if err == nil && s.Primary {
 		s.Wraparound, err = queryWraparound(ctx, conn)
 	}
@@ -249,6 +247,27 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 			r.ReplayDelay = fromSeconds(replayLag)
 			return r, err
 		})
+}
+
+// addFileParameters sets s.FileParameters and s.InvalidExtensionParameters. A parameter that is pending a restart has
+// an error too, although its value is valid.
+func addFileParameters(ctx context.Context, q querier, s *postgresql.Sample) error {
+	s.FileParameters = map[string]string{}
+	_, err := queryRows(ctx, q, `
+		select name, setting, error is not null and name like '%.%' and
+			lower(name) not in (select lower(name) from pg_settings where pending_restart)
+		from pg_file_settings where name is not null and setting is not null order by seqno`,
+		func(rows *sql.Rows) (name string, err error) {
+			var value string
+			var invalid bool
+			err = rows.Scan(&name, &value, &invalid)
+			s.FileParameters[name] = value
+			if invalid {
+				s.InvalidExtensionParameters = append(s.InvalidExtensionParameters, strings.ToLower(name))
+			}
+			return name, err
+		})
+	return err
 }
 
 // queryLimits returns Sample.Limits.

@@ -100,7 +100,8 @@ type Renderer struct {
 
 	// Applied is the configuration of the running instance, or nil if it is unknown.
 	Applied  *Applied
-	Rollouts Rollouts
+	LastGood LastGood
+	Rejected Rejected
 }
 
 const processTitle = "update_process_title"
@@ -168,7 +169,7 @@ func (r Renderer) settings() cluster.Settings { return r.Data.Cluster.Spec.Setti
 // rejected.
 func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning) {
 	spec := r.DB.Spec
-	user, rejected := r.Rollouts.Parameters.resolve(DesiredParameters(r.DB, r.InitParameters))
+	user, rejected := r.userParameters()
 
 	params, ignored := Parameters(ParametersInput{
 		User:                 user,
@@ -181,7 +182,7 @@ func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning
 		SyncNames:            syncNames,
 		Major:                r.Instance.MajorVersion,
 	})
-	maps.Copy(params, r.Rollouts.Reverted(r.DB))
+	maps.Copy(params, r.LastGood.Reverted(r.DB))
 	return params, append(ignored, rejected...)
 }
 

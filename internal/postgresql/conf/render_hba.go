@@ -19,7 +19,7 @@ func (r Renderer) hba(access Access, params map[string]string) []string {
 		Strict:       r.settings().DefaultSUReplAccessMode == cluster.AccessStrict,
 		Others:       r.peerAddresses(),
 		UsersKeptOut: access == InternalOnly,
-		Users:        userHBA(r.Rollouts.HBA, r.DB.Spec.PGHBA, r.Instance.Running),
+		Users:        r.userHBA(),
 		UsersMethod:  r.userAuthMethod(params["password_encryption"]),
 		SlotSync:     r.syncsSlots(),
 	})
@@ -53,24 +53,6 @@ func (r Renderer) userAuthMethod(passwordEncryption string) string {
 		return scram
 	}
 	return ""
-}
-
-// userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.
-//
-// One invalid line keeps PostgreSQL from starting, and makes a reload ignore the whole file. So untried lines are
-// omitted from a start, and applied once the instance runs. If they are rejected and there are no good ones to fall
-// back to, the lines before the invalid one are used: they mean the same without the rest.
-func userHBA(rollout Rollout[[]string], desired []string, running bool) []string {
-	if desired == nil {
-		return nil
-	}
-	if rollout.Status(desired) == Untried && !running {
-		return []string{}
-	}
-	if lines, ok := rollout.Resolve(desired); ok {
-		return lines
-	}
-	return slices.Clip(desired[:min(rollout.Rejected.Index, len(desired))])
 }
 
 // ContainsUserHBA reports whether config has the given lines of the user.

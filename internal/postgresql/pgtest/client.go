@@ -191,11 +191,6 @@ func (c Client) Show(ctx context.Context, name string) (string, error) {
 	return value, err
 }
 
-// ConfigFileErrors finds none.
-func (c Client) ConfigFileErrors(ctx context.Context) (map[string]string, error) {
-	return nil, ctx.Err()
-}
-
 // PendingRestart lists none.
 func (c Client) PendingRestart(ctx context.Context) (map[string]string, error) {
 	return nil, ctx.Err()

@@ -12,7 +12,6 @@ type clientReader interface {
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
-	ConfigFileErrors(ctx context.Context) (map[string]string, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory

@@ -1,0 +1,143 @@
+package conf
+
+import (
+	"maps"
+	"slices"
+
+	"stolon/internal/cluster"
+)
+
+// LastGood is the part of users' settings that PostgreSQL has last accepted. It replaces what PostgreSQL rejects, so
+// that a mistake in the cluster spec doesn't take the instance down. It outlives the keeper process. Its maps and
+// slices are never modified, only replaced.
+type LastGood struct {
+	// ClusterUID is the cluster whose settings Parameters and HBA are.
+	ClusterUID string            `json:"clusterUID"`
+	Parameters map[string]string `json:"parameters,omitempty"`
+	// HBA is valid if HasHBA is true. It is nil if pgHBA was not set.
+	HBA    []string `json:"hba"`
+	HasHBA bool     `json:"hasHBA,omitempty"`
+
+	// InEffect has the running instance's values of the parameters that wait for a restart. Only a start shows whether
+	// a valid value works, as with too large a shared_buffers, and that start may be the one after a crash.
+	InEffect map[string]string `json:"inEffect,omitempty"`
+	// FailedStart has the spec's values of those parameters when a start has failed; "" for one that it had removed.
+	FailedStart map[string]string `json:"failedStart,omitempty"`
+}
+
+// Rejected holds the settings that PostgreSQL has rejected. The next keeper process tries them again, because it may
+// use another version of PostgreSQL.
+type Rejected struct {
+	Parameters map[string]Refusal
+	// HBA is nil unless a pgHBA was rejected. HBAIndex is the position of its first invalid line.
+	HBA       []string
+	HBAIndex  int
+	HBAReason string
+}
+
+// Parameter returns why PostgreSQL has rejected that value, if it has.
+func (r Rejected) Parameter(name, value string) (reason string, rejected bool) {
+	refusal, exists := r.Parameters[name]
+	return refusal.Reason, exists && refusal.Value == value
+}
+
+// IsHBA reports whether PostgreSQL has rejected these lines.
+func (r Rejected) IsHBA(lines []string) bool { return r.HBA != nil && slices.Equal(r.HBA, lines) }
+
+// IsHBA reports whether PostgreSQL has accepted these lines. nil differs from an empty list.
+func (g LastGood) IsHBA(lines []string) bool {
+	return g.HasHBA && (g.HBA == nil) == (lines == nil) && slices.Equal(g.HBA, lines)
+}
+
+// Equal reports whether g and other have the same settings.
+func (g LastGood) Equal(other LastGood) bool {
+	sameHBA := g.HasHBA == other.HasHBA && (!g.HasHBA || g.IsHBA(other.HBA))
+	return g.ClusterUID == other.ClusterUID && sameHBA && maps.Equal(g.Parameters, other.Parameters) &&
+		maps.Equal(g.InEffect, other.InEffect) && maps.Equal(g.FailedStart, other.FailedStart)
+}
+
+// ForCluster discards the settings of another cluster.
+func (g LastGood) ForCluster(clusterUID string) LastGood {
+	if g.ClusterUID == clusterUID {
+		return g
+	}
+	return LastGood{ClusterUID: clusterUID, InEffect: g.InEffect, FailedStart: g.FailedStart}
+}
+
+// Reverted returns the values that replace those with which db failed to start. It isn't known which parameter was
+// at fault, so all are tried again as soon as one of them is changed.
+func (g LastGood) Reverted(db *cluster.DB) map[string]string {
+	reverted := map[string]string{}
+	for name, value := range g.FailedStart {
+		if db.Spec.PGParameters[name] != value {
+			return nil
+		}
+		reverted[name] = g.InEffect[name]
+	}
+	return reverted
+}
+
+// AfterStart records that db is running. inEffect has the current values of the parameters that wait for a restart.
+func (g LastGood) AfterStart(db *cluster.DB, inEffect map[string]string) LastGood {
+	reverted := g.Reverted(db)
+	if len(reverted) == 0 {
+		g.FailedStart = nil
+	}
+	g.InEffect = map[string]string{}
+	maps.Copy(g.InEffect, inEffect)
+	maps.Copy(g.InEffect, reverted)
+	return g
+}
+
+// AfterFailedStart records that db failed to start with config, and so reverts the values that it had never started
+// with. If config had the good values already, they were not the cause, and the desired ones are tried again.
+func (g LastGood) AfterFailedStart(db *cluster.DB, config Config) LastGood {
+	g.FailedStart = map[string]string{}
+	for name, value := range g.InEffect {
+		if !Managed(name) && config.Parameters[name] != value {
+			g.FailedStart[name] = db.Spec.PGParameters[name]
+		}
+	}
+	return g
+}
+
+// userParameters returns the parameters that users want. It replaces each rejected value by the last good one, or
+// omits the parameter, and returns a warning for it.
+func (r Renderer) userParameters() (map[string]string, []Warning) {
+	params := DesiredParameters(r.DB, r.InitParameters)
+	var warnings []Warning
+	for _, name := range cluster.SortedKeys(params) {
+		reason, rejected := r.Rejected.Parameter(name, params[name])
+		if !rejected {
+			continue
+		}
+		warnings = append(warnings, Warning{Parameter: name, Reason: "PostgreSQL rejects it: " + reason})
+		delete(params, name)
+		if value, exists := r.LastGood.Parameters[name]; exists {
+			params[name] = value
+		}
+	}
+	return params, warnings
+}
+
+// userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.
+//
+// One invalid line keeps PostgreSQL from starting, and makes a reload ignore the whole file. So untried lines are
+// omitted from a start, and applied once the instance runs. If they are rejected and there are no good ones to fall
+// back to, the lines before the invalid one are used: they mean the same without the rest.
+func (r Renderer) userHBA() []string {
+	desired := r.DB.Spec.PGHBA
+	rejected := r.Rejected.IsHBA(desired)
+	switch {
+	case desired == nil:
+		return nil
+	case rejected && r.LastGood.HasHBA:
+		return r.LastGood.HBA
+	case rejected:
+		return slices.Clip(desired[:min(r.Rejected.HBAIndex, len(desired))])
+	case r.Instance.Running || r.LastGood.IsHBA(desired):
+		return desired
+	default:
+		return []string{}
+	}
+}
