@@ -1,9 +1,8 @@
 package main
 
 import (
-	"time"
-
 	"strconv"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -20,27 +19,20 @@ type options struct {
 	daemon.Flags
 	config preflight.Config
 
-	uid                string
-	canBeMaster        bool
-	canBeSyncReplica   bool
-	switchoverOnStop   bool
-	resyncWithoutAside bool
-	logCompat          bool
-
 	roleHook    string
 	hookTimeout time.Duration
 }
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
+	c := &o.config
 	o.Add(fs)
-	daemon.AddLogCompat(fs, &o.logCompat)
+	daemon.AddLogCompat(fs, &c.LogCompat)
 
-	fs.StringVar(&o.uid, "uid", "",
+	fs.StringVar(&c.UID, "uid", "",
 		"keeper uid: lower-case letters, digits and underscores (default: the uid in the data directory, or a random one)")
-	fs.StringVar(&o.uid, "id", "", "the same as --uid")
+	fs.StringVar(&c.UID, "id", "", "the same as --uid")
 	_ = fs.MarkDeprecated("id", "please use --uid") // the flag exists
 
-	c := &o.config
 	fs.StringVar(&c.DataDir, "data-dir", "", "directory for the keeper's state and PostgreSQL's data (required)")
 	fs.StringVar(&c.WALDir, "wal-dir", "", "directory for WAL on a separate disk; "+
 		"used for data directories that are created from now on (default: in the data directory)")
@@ -57,44 +49,45 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.SocketDirs, "pg-socket-dir", conf.DefaultSocketDir, "directories with PostgreSQL's socket for local "+
 		"clients, separated by commas, or none; the keeper has a private socket in --data-dir")
 
-	fs.StringVar(&c.Peer.ListenAddress, "peer-listen-address", "",
+	fs.StringVar(&c.PeerPort.ListenAddress, "peer-listen-address", "",
 		"address of the peer port, which proxies and other keepers connect to (default: --pg-listen-address)")
-	fs.StringVar(&c.Peer.Port, "peer-port", strconv.Itoa(peer.DefaultPort),
+	fs.StringVar(&c.PeerPort.Port, "peer-port", strconv.Itoa(peer.DefaultPort),
 		"port for connections from proxies and other keepers; if it is in use, one of the next nine or any free port")
-	fs.StringVar(&c.Peer.AdvertiseAddress, "peer-advertise-address", "",
+	fs.StringVar(&c.PeerPort.AdvertiseAddress, "peer-advertise-address", "",
 		"address for connections to the peer port from other machines (default: --pg-advertise-address)")
-	fs.StringVar(&c.Peer.AdvertisePort, "peer-advertise-port", "",
+	fs.StringVar(&c.PeerPort.AdvertisePort, "peer-advertise-port", "",
 		"port for connections to the peer port from other machines (default: --peer-port)")
 
-	addLoginFlags(fs, &c.Replication, "required")
-	addLoginFlags(fs, &c.Superuser, "default the user that runs the keeper")
+	superuser, replication := c.Roles()
+	addLoginFlags(fs, replication, "required")
+	addLoginFlags(fs, superuser, "default the user that runs the keeper")
 	fs.StringVar(&c.TLS.Mode, "pg-sslmode", "prefer",
 		"sslmode of this keeper's connections to other instances, as in libpq: "+preflight.SSLModes+
 			"; with require or stricter, pg_hba.conf accepts the superuser and the replication user only over TLS")
 	fs.StringVar(&c.TLS.RootCert, "pg-sslrootcert", "",
 		"file with CA certificates, PEM, to verify the certificates of other instances")
 
-	fs.BoolVar(&o.canBeMaster, "can-be-master", true, "this keeper's db may become master")
-	fs.BoolVar(&o.canBeSyncReplica, "can-be-synchronous-replica", true,
+	fs.BoolVar(&c.CanBeMaster, "can-be-master", true, "this keeper's db may become master")
+	fs.BoolVar(&c.CanBeSynchronousReplica, "can-be-synchronous-replica", true,
 		"this keeper's db may become a synchronous standby")
 	fs.StringVar(&c.Zone, "zone", "", "name of the data centre, rack or host whose failure affects this machine; "+
 		"synchronous standbys are spread over zones if possible")
 	fs.IntVar(&c.Priority, "priority", cluster.DefaultPriority,
 		"among keepers with the same data, the one with the highest priority becomes master; 0 means never")
 
-	fs.BoolVar(&o.switchoverOnStop, "switchover-on-stop", false,
+	fs.BoolVar(&c.SwitchoverOnStop, "switchover-on-stop", false,
 		"before a normal stop, move the master to a standby; takes up to 30s")
 	fs.StringVar(&o.roleHook, "role-hook", "",
 		"shell command to run when PostgreSQL's role has changed; $STOLON_ROLE is master, standby or stopped")
 	fs.DurationVar(&o.hookTimeout, "hook-timeout", hook.DefaultTimeout, "time after which --role-hook is killed")
-	fs.BoolVar(&o.resyncWithoutAside, "resync-without-aside", false,
+	fs.BoolVar(&c.ResyncWithoutAside, "resync-without-aside", false,
 		"if there is no space for a base backup beside the old data, delete the old data first; "+
 			"until the base backup is complete, this keeper then has no data")
 }
 
 // addLoginFlags adds the flags of one role. userDefault completes the help text of its user name.
-func addLoginFlags(fs *pflag.FlagSet, l *preflight.Login, userDefault string) {
-	flag, role := l.Role.FlagName, l.Role.String()
+func addLoginFlags(fs *pflag.FlagSet, l preflight.Role, userDefault string) {
+	flag, role := l.FlagName, l.Name
 
 	fs.StringVar(&l.User, flag("username"), "", "name of the "+role+" ("+userDefault+"); the same on all keepers")
 	fs.StringVar(&l.Method, flag("auth-method"), "md5", "how PostgreSQL authenticates the "+role+
@@ -103,7 +96,7 @@ func addLoginFlags(fs *pflag.FlagSet, l *preflight.Login, userDefault string) {
 		"password of the "+role+"; other users of this machine can see it, so use the file instead")
 	fs.StringVar(&l.PasswordFile, flag("passwordfile"), "",
 		"file with the password of the "+role+"; a changed password is applied automatically")
-	fs.StringVar(&l.Cert, flag("sslcert"), "", "file with the certificate, PEM, with which this keeper logs in "+
+	fs.StringVar(&l.TLS.Cert, flag("sslcert"), "", "file with the certificate, PEM, with which this keeper logs in "+
 		"to other instances as the "+role+"; its common name must be the user name")
-	fs.StringVar(&l.Key, flag("sslkey"), "", "file with the key of --"+flag("sslcert")+", PEM, mode 0600")
+	fs.StringVar(&l.TLS.Key, flag("sslkey"), "", "file with the key of --"+flag("sslcert")+", PEM, mode 0600")
 }

@@ -15,7 +15,6 @@ import (
 	"stolon/internal/daemon/pid1"
 	"stolon/internal/hook"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/preflight"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
@@ -34,7 +33,7 @@ func run(args []string, getenv func(string) string, stdout, stderr io.Writer) in
 }
 
 func command() *cobra.Command {
-	o := options{config: preflight.NewConfig()}
+	var o options
 	cmd := &cobra.Command{
 		Use:   "stolon-keeper",
 		Short: "run one PostgreSQL instance of a cluster",
@@ -59,7 +58,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		return err
 	}
 	defer unlock()
-	if err := keeper.CheckUID(o.uid); err != nil {
+	if err := keeper.CheckUID(c.UID); err != nil {
 		return err
 	}
 	if o.hookTimeout <= 0 {
@@ -73,55 +72,7 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 	defer pg.client.Close()
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
-		peerListener, ownPeer := c.ListenPeer(ctx, s.Log)
-		k, err := keeper.New(keeper.Options{
-			UID:          o.uid,
-			BootUUID:     daemon.NewBootUUID(),
-			Program:      daemon.Program(),
-			Surroundings: s.Surroundings,
-
-			DataDir:          c.DataDir,
-			ListenAddress:    c.ListenAddress,
-			Port:             c.Port,
-			AdvertiseAddress: c.AdvertiseAddress,
-			AdvertisePort:    c.AdvertisePort,
-			PeerListener:     peerListener,
-			Peer:             ownPeer,
-
-			Superuser:   c.Superuser.Credentials(),
-			Replication: c.Replication.Credentials(),
-			Passwords:   c.ReadPasswords,
-			SSLMode:     c.TLS.Mode,
-			SSLRootCert: c.TLS.RootCert,
-			Libpq:       pg.libpq,
-
-			CanBeMaster:             o.canBeMaster && c.Priority > 0,
-			CanBeSynchronousReplica: o.canBeSyncReplica,
-			Zone:                    c.Zone,
-			Priority:                c.Priority,
-			ResyncWithoutAside:      o.resyncWithoutAside,
-			SwitchoverOnStop:        o.switchoverOnStop,
-			RoleHook:                hook.Command(o.roleHook, o.hookTimeout),
-
-			Postmaster:    pg.postmaster,
-			Prober:        pg.client,
-			DialPeer:      peer.DialTLS,
-			Client:        pg.client,
-			DataDirectory: pg.dataDir,
-			Checkup:       pg.client.Checkup,
-			Disks:         pg.dataDir.MeasureDisks,
-			Backlog:       pg.dataDir.NewBacklog(),
-			Files:         statefile.Dir(c.DataDir),
-
-			Store:        s.Store,
-			StoreTimeout: o.StoreTimeout,
-			Clock:        mono.Now,
-			NewUID:       daemon.NewUID,
-			Log:          s.Log,
-			LogCompat:    o.logCompat,
-			Metrics:      s.Metrics,
-			Health:       s.Health,
-		})
+		k, err := keeper.New(o.keeperOptions(ctx, pg, s))
 		if err != nil {
 			return fmt.Errorf("cannot create keeper: %w", err)
 		}
@@ -129,4 +80,35 @@ func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 		k.ServeHealth(s.Mux)
 		return k.Run(ctx)
 	})
+}
+
+// keeperOptions adds the keeper's dependencies to the values of its flags. It opens the peer port.
+func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Services) keeper.Options {
+	k := o.config.Options
+	k.CanBeMaster = k.CanBeMaster && k.Priority > 0
+	k.Passwords = o.config.ReadPasswords
+	k.RoleHook = hook.Command(o.roleHook, o.hookTimeout)
+	k.PeerListener, k.Peer = o.config.ListenPeer(ctx, s.Log)
+	k.DialPeer = peer.DialTLS
+
+	k.Postmaster = pg.postmaster
+	k.Client = pg.client
+	k.Prober = pg.client
+	k.Checkup = pg.client.Checkup
+	k.DataDirectory = pg.dataDir
+	k.Disks = pg.dataDir.MeasureDisks
+	k.Backlog = pg.dataDir.NewBacklog()
+	k.Files = statefile.Dir(k.DataDir)
+
+	k.Store = s.Store
+	k.StoreTimeout = o.StoreTimeout
+	k.Clock = mono.Now
+	k.NewUID = daemon.NewUID
+	k.BootUUID = daemon.NewBootUUID()
+	k.Program = daemon.Program()
+	k.Surroundings = s.Surroundings
+	k.Log = s.Log
+	k.Metrics = s.Metrics
+	k.Health = s.Health
+	return k
 }

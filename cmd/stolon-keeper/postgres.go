@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/postgresql/client"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/postmaster"
 	"stolon/internal/postgresql/proc"
@@ -19,7 +18,6 @@ type postgres struct {
 	postmaster *postmaster.Postmaster
 	client     *client.Client
 	dataDir    *datadir.Dir
-	libpq      conf.Libpq
 }
 
 // openPostgres creates the components and verifies that the instance can be managed.
@@ -49,9 +47,9 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 	}
 
 	proc.LogEnvironment(log)
-	if pg.libpq, err = programs.Libpq(ctx); err != nil {
+	if c.Libpq, err = programs.Libpq(ctx); err != nil {
 		return pg, fmt.Errorf("%w (--pg-bin-path)", err)
 	}
-	c.WarnIfPasswordExposed(pg.libpq, log)
+	c.WarnIfPasswordExposed(log)
 	return pg, nil
 }

@@ -11,9 +11,9 @@ import (
 // certificateFiles returns the certificates of the keeper's roles, and those of the running instance.
 func (k *Keeper) certificateFiles() []health.CertificateFile {
 	files := []health.CertificateFile{
-		{Source: "--pg-sslrootcert", Path: k.opts.SSLRootCert, Authorities: true},
-		{Source: "--pg-su-sslcert", Path: k.credentials.TLS(k.opts.Superuser).Cert},
-		{Source: "--pg-repl-sslcert", Path: k.credentials.TLS(k.opts.Replication).Cert},
+		{Source: "--pg-sslrootcert", Path: k.opts.Superuser.TLS.RootCert, Authorities: true},
+		{Source: "--pg-su-sslcert", Path: k.opts.Superuser.TLS.Cert},
+		{Source: "--pg-repl-sslcert", Path: k.opts.Replication.TLS.Cert},
 	}
 	sample := k.status.load().sample()
 	if sample == nil || slices.Contains([]string{"", "off", "false", "no", "0"}, sample.FileParameters["ssl"]) {

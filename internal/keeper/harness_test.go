@@ -21,9 +21,9 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/event"
 	"stolon/internal/health"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -77,11 +77,14 @@ func (h *harness) start() {
 	var uids atomic.Int32
 	began := time.Now()
 	k, err := New(Options{
-		UID: "keeper1", DataDir: "/data", ListenAddress: "host1", Port: "5432", AdvertiseAddress: "host1",
-		AdvertisePort: "5432",
-		Superuser:     credentials.Login{User: "postgres", Password: passwordPrefix + "1", Method: credentials.MD5},
-		Replication:   credentials.Login{User: "repl", Password: passwordPrefix + "2", Method: credentials.MD5},
-		CanBeMaster:   true, CanBeSynchronousReplica: true,
+		UID: "keeper1",
+		Setup: conf.Setup{
+			DataDir: "/data", ListenAddress: "host1", Port: "5432",
+			AdvertiseAddress: "host1", AdvertisePort: "5432",
+			Superuser:   postgresql.Login{User: "postgres", Password: passwordPrefix + "1", Method: postgresql.MD5},
+			Replication: postgresql.Login{User: "repl", Password: passwordPrefix + "2", Method: postgresql.MD5},
+		},
+		CanBeMaster: true, CanBeSynchronousReplica: true,
 		Store: store.NewClient(h.server.Client("keeper1", func(ctx context.Context, r memory.Request) error {
 			if hook, _ := h.hook.Load().(memory.Hook); hook != nil {
 				return hook(ctx, r)

@@ -8,11 +8,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -24,23 +22,6 @@ type stoppedDataDirectory interface {
 	RemoveUserSlots(ctx context.Context) ([]string, error)
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-}
-
-func setupOf(o Options, manager *credentials.Manager) conf.Setup {
-	hbaLogin := func(l credentials.Login) conf.HBALogin {
-		return conf.HBALogin{User: l.User, Method: string(l.Method), Local: l.Local()}
-	}
-	return conf.Setup{
-		DataDir:          o.DataDir,
-		ListenAddress:    o.ListenAddress,
-		Port:             o.Port,
-		AdvertiseAddress: o.AdvertiseAddress,
-		Superuser:        hbaLogin(o.Superuser),
-		Replication:      hbaLogin(o.Replication),
-		Passfile:         manager.Passfile(),
-		TLS:              manager.TLS(o.Replication),
-		Libpq:            o.Libpq,
-	}
 }
 
 // withRequestTimeout limits a query to the cluster's requestTimeout.

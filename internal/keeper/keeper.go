@@ -18,7 +18,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/state"
@@ -46,7 +45,7 @@ type Keeper struct {
 	disks       *monitor.Disks
 	masterWatch *masterwatch.Watcher
 	publisher   *clusterview.Publisher
-	credentials *credentials.Manager
+	credentials *credentials
 	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
@@ -187,20 +186,7 @@ func (k *Keeper) createComponents() (err error) {
 		Published:     published,
 		UpToDate:      k.recordUpToDate,
 	})
-	k.credentials, err = credentials.New(credentials.Options{
-		Transitions:          k.transitions,
-		Superuser:            o.Superuser,
-		Replication:          o.Replication,
-		SSLMode:              o.SSLMode,
-		SSLRootCert:          o.SSLRootCert,
-		Read:                 o.Passwords,
-		DataDir:              o.DataDir,
-		Files:                o.Files,
-		Cluster:              k.reader,
-		SetSuperuserPassword: o.Client.SetPassword,
-		IsStreaming:          func() bool { return k.status.load().streamsIfStandby() },
-		Changed:              k.wakeReconciler,
-	})
+	k.credentials, err = newCredentials(o, k.transitions)
 	if err != nil {
 		return err
 	}
@@ -313,7 +299,8 @@ func (k *Keeper) loops() []func(context.Context) {
 	}
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
-		k.lostWAL.Run, k.credentials.Run, k.disks.Run, k.grantor.run, logins.run,
+		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run,
+		func(ctx context.Context) { k.credentials.run(ctx, k.status, k.wakeReconciler) },
 	}
 
 	if k.opts.Backlog != nil {

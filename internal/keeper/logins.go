@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -38,7 +37,7 @@ type upstreamErrors struct {
 // otherwise show only when it reconnects, which may be during a failover.
 type upstreamProbe struct {
 	client      loginClient
-	credentials *credentials.Manager
+	credentials *credentials
 	clock       mono.Clock
 	status      statusSource
 	result      *latest[upstreamErrors]

@@ -15,7 +15,6 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
@@ -29,26 +28,9 @@ import (
 type Options struct {
 	// UID is the keeper's UID. If it is "", the saved one is used, or a new one is generated.
 	UID string
-	// DataDir is an absolute path. PostgreSQL's data directory is DataDir/postgres.
-	DataDir string
-
-	// ListenAddress and Port are PostgreSQL's listen_addresses and port.
-	ListenAddress string
-	Port          string
-	// AdvertiseAddress and AdvertisePort are where other processes reach the instance.
-	AdvertiseAddress string
-	AdvertisePort    string
-
-	Superuser   credentials.Login
-	Replication credentials.Login
+	conf.Setup
 	// Passwords reads the passwords again. If it is nil, they never change.
 	Passwords func() (superuser, replication string, err error)
-	// SSLMode ("" means prefer) and SSLRootCert are libpq's settings for connections to other instances. If SSLMode
-	// requires TLS, pg_hba.conf requires it of both roles.
-	SSLMode     string
-	SSLRootCert string
-	// Libpq describes the client library of the WAL receiver.
-	Libpq conf.Libpq
 
 	// These are published; see cluster.KeeperInfo.
 	CanBeMaster             bool

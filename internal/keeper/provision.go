@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -84,7 +83,7 @@ type provisionOptions struct {
 	Cluster       *clusterview.Reader
 	Saved         *statefile.Store
 	Monitor       *monitor.Monitor
-	Credentials   *credentials.Manager
+	Credentials   *credentials
 	Timelines     *timelineRegistry
 	Postmaster    provisionPostmaster
 	Client        provisionClient

@@ -7,7 +7,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 )
@@ -48,7 +47,7 @@ func (p *provisioner) InitNew(ctx context.Context, run reconcile.Run) error {
 // bootstrap starts the new data, creates stolon's roles and stops it. It returns the parameters that
 // initdb has set.
 func (p *provisioner) bootstrap(
-	ctx context.Context, run reconcile.Run, passwords credentials.Passwords,
+	ctx context.Context, run reconcile.Run, passwords passwordSet,
 ) (map[string]string, error) {
 	if err := p.opts.Postmaster.Start(ctx, run.Config, true); err != nil {
 		return nil, fmt.Errorf("first start: %w", err)

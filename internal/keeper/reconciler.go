@@ -10,7 +10,6 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -58,7 +57,7 @@ type reconciler struct {
 	monitor     *monitor.Monitor
 	publisher   *clusterview.Publisher
 	stored      *statefile.Store
-	credentials *credentials.Manager
+	credentials *credentials
 	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
@@ -82,7 +81,7 @@ func newReconciler(k *Keeper) *reconciler {
 	o := k.opts
 	r := &reconciler{
 		keeperUID:    k.uid,
-		setup:        setupOf(o, k.credentials),
+		setup:        o.Setup,
 		store:        o.Store,
 		storeTimeout: o.StoreTimeout,
 		clock:        o.Clock,

@@ -1,7 +1,6 @@
 package postgresql
 
 import (
-	"cmp"
 	"regexp"
 	"strconv"
 
@@ -37,14 +36,11 @@ type ExistingConfig struct {
 // Source is another instance, and the login for it. PostgreSQL's programs get the password in a
 // private file, never in their arguments.
 type Source struct {
-	Host, Port     string
-	User, Password string // Password is empty with trust
-	// Method is the user's authentication method. No weaker one is accepted (conf.RequireAuth).
-	Method          string
+	Host, Port string
+	Login
 	ApplicationName string
 	Slot            string // replication slot for a base backup, if any
 	MaxRate         uint32 // of a base backup, in MiB/s; 0 for no limit
-	TLS             TLS
 	// Tablespaces are the locations of the source's tablespaces, as returned in Space.
 	Tablespaces []string
 }
@@ -95,28 +91,6 @@ func ParseProgress(line string) (done, total int64, ok bool) {
 	done, doneErr := strconv.ParseInt(m[1], 10, 53)
 	total, totalErr := strconv.ParseInt(m[2], 10, 53)
 	return done << 10, total << 10, doneErr == nil && totalErr == nil
-}
-
-// TLS is libpq's TLS settings for a connection to another instance.
-type TLS struct {
-	Mode      string // sslmode; "" is prefer
-	RootCert  string // path of the CA certificates
-	Cert, Key string // paths of the client's certificate and its key
-}
-
-// Settings returns the TLS keywords of a connection string.
-func (t TLS) Settings() map[string]string {
-	return map[string]string{
-		"sslcert":     t.Cert,
-		"sslkey":      t.Key,
-		"sslmode":     cmp.Or(t.Mode, "prefer"),
-		"sslrootcert": t.RootCert,
-	}
-}
-
-// Required reports whether connections without TLS are refused.
-func (t TLS) Required() bool {
-	return t.Mode == "require" || t.Mode == "verify-ca" || t.Mode == "verify-full"
 }
 
 // MissingWAL describes the WAL that a standby needs from the archive, because it can't stream it.

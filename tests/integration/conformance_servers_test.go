@@ -168,7 +168,7 @@ func (s *conformanceServer) config(recovery *conf.Recovery) conf.Config {
 }
 
 func (s *conformanceServer) source() postgresql.Source {
-	return postgresql.Source{Host: s.host, Port: s.port, User: "su", Method: "trust"}
+	return postgresql.Source{Host: s.host, Port: s.port, Login: postgresql.Login{User: "su", Method: "trust"}}
 }
 
 func (s *conformanceServer) must(err error) {

@@ -103,8 +103,8 @@ func (n *node) config(r *conf.Recovery) conf.Config {
 	})
 	return conf.Config{Parameters: params, Recovery: r, HBA: conf.HBA(conf.HBAInput{
 		DB:          n.options.Port,
-		Superuser:   conf.HBALogin{User: n.roles.Superuser, Method: n.method},
-		Replication: conf.HBALogin{User: n.roles.Replication, Method: n.method},
+		Superuser:   postgresql.Login{User: n.roles.Superuser, Method: n.method},
+		Replication: postgresql.Login{User: n.roles.Replication, Method: n.method},
 		Users:       []string{"host all all 127.0.0.1/32 " + n.method},
 	})}
 }
@@ -114,7 +114,8 @@ func (n *node) behind(name string) *conf.Recovery {
 	return &conf.Recovery{
 		Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(name),
 		PrimaryConninfo: conf.Upstream{
-			Host: "127.0.0.1", Port: n.options.Port, User: n.roles.Replication, Password: n.roles.ReplicationPassword,
+			Host: "127.0.0.1", Port: n.options.Port,
+			Login:           postgresql.Login{User: n.roles.Replication, Password: n.roles.ReplicationPassword},
 			ApplicationName: conf.ApplicationName(name),
 		}.Conninfo(),
 	}
@@ -124,9 +125,7 @@ func (n *node) source(superuser bool, slot string) postgresql.Source {
 	s := postgresql.Source{
 		Host:            "127.0.0.1",
 		Port:            n.options.Port,
-		User:            n.roles.Replication,
-		Password:        n.roles.ReplicationPassword,
-		Method:          n.method,
+		Login:           postgresql.Login{User: n.roles.Replication, Password: n.roles.ReplicationPassword, Method: n.method},
 		ApplicationName: "stolon_copy",
 		Slot:            slot,
 	}

@@ -30,7 +30,7 @@ func (c *Config) checkAddresses(ctx context.Context, log *zap.Logger) error {
 		netutil.CheckHost("--pg-advertise-address", c.AdvertiseAddress),
 		checkPort("--pg-port", c.Port),
 		checkPort("--pg-advertise-port", c.AdvertisePort),
-		c.Peer.check(),
+		c.PeerPort.check(),
 	)
 	if err != nil {
 		return err

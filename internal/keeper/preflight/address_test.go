@@ -3,6 +3,8 @@ package preflight
 import (
 	"fmt"
 	"testing"
+
+	"stolon/internal/postgresql/conf"
 )
 
 func TestAddresses(t *testing.T) {
@@ -25,7 +27,7 @@ func TestAddresses(t *testing.T) {
 		{"[::1]", "10.0.0.1", "", "without brackets", ""},
 	}
 	for _, tt := range tests {
-		c := &Config{ListenAddress: tt.listen, AdvertiseAddress: tt.advertise, Port: "6000"}
+		c := &Config{Options: withSetup(conf.Setup{ListenAddress: tt.listen, AdvertiseAddress: tt.advertise, Port: "6000"})}
 		l, logged := newLogger()
 		err := c.checkAddresses(t.Context(), l)
 		if !errorMatches(err, tt.err) {
@@ -42,13 +44,13 @@ func TestAddresses(t *testing.T) {
 
 func TestPorts(t *testing.T) {
 	for _, port := range []string{"", "abc", "0", "-1", "99999", " 5432"} {
-		c := &Config{ListenAddress: "10.0.0.1", Port: port}
+		c := &Config{Options: withSetup(conf.Setup{ListenAddress: "10.0.0.1", Port: port})}
 		l, _ := newLogger()
 		want := fmt.Sprintf("--pg-port %q is not a number from 1 to 65535", port)
 		if err := c.checkAddresses(t.Context(), l); err == nil || err.Error() != want {
 			t.Errorf("checkAddresses with port %q = %v", port, err)
 		}
-		c = &Config{ListenAddress: "10.0.0.1", Port: "5432", AdvertisePort: port}
+		c = &Config{Options: withSetup(conf.Setup{ListenAddress: "10.0.0.1", Port: "5432", AdvertisePort: port})}
 		if err := c.checkAddresses(t.Context(), l); port != "" && !errorMatches(err, "--pg-advertise-port") {
 			t.Errorf("checkAddresses with advertised port %q = %v", port, err)
 		}

@@ -6,11 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"stolon/internal/postgresql/conf"
 )
 
 func TestDataDirIsCreatedAndChecked(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	c := &Config{DataDir: dir}
+	c := &Config{Options: withSetup(conf.Setup{DataDir: dir})}
 	l, logged := newLogger()
 	accepted := func(what, warning string) {
 		t.Helper()
@@ -66,7 +68,7 @@ func TestDataDirIsCreatedAndChecked(t *testing.T) {
 		must(os.Chown(pgdata, 12345, 12345))
 		rejected("another user's PostgreSQL directory")
 	}
-	file := &Config{DataDir: tempFile(t, "", 0o600)}
+	file := &Config{Options: withSetup(conf.Setup{DataDir: tempFile(t, "", 0o600)})}
 	if err := file.makeDataDir(l); !errorMatches(err, "cannot create data dir: ") {
 		t.Errorf("a file as data dir: %v", err)
 	}

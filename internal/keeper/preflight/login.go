@@ -11,53 +11,33 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/credentials"
+	"stolon/internal/postgresql"
 )
 
 // maxIdentifierLength is the number of bytes at which PostgreSQL truncates a name.
 const maxIdentifierLength = 63
 
-// Role is one of the two database roles that a keeper manages. Its value is the infix of its flags.
-type Role string
+// Role is one of the two database roles that a keeper manages, with the values of its flags.
+type Role struct {
+	*postgresql.Login
+	Name  string // in messages
+	infix string // of its flags
+}
 
-// The roles.
-const (
-	Superuser   Role = "su"
-	Replication Role = "repl"
-)
-
-// String returns the name of the role in messages.
-func (r Role) String() string {
-	if r == Superuser {
-		return "superuser"
-	}
-	return "replication user"
+// Roles returns the roles, which refer to c.
+func (c *Config) Roles() (superuser, replication Role) {
+	return Role{&c.Superuser, "superuser", "su"}, Role{&c.Replication, "replication user", "repl"}
 }
 
 // FlagName returns the name of one of the role's flags: "pg-su-password" for "password".
-func (r Role) FlagName(suffix string) string { return "pg-" + string(r) + "-" + suffix }
-
-// Login holds the values of one role's flags.
-type Login struct {
-	Role         Role
-	User         string
-	Method       string
-	Password     string // after Config.Run also if it came from PasswordFile
-	PasswordFile string
-	Cert         string
-	Key          string
-}
-
-// Credentials returns the login in the form that the keeper uses.
-func (l *Login) Credentials() credentials.Login {
-	return credentials.Login{User: l.User, Password: l.Password, Method: l.method(), Cert: l.Cert, Key: l.Key}
-}
+func (l Role) FlagName(suffix string) string { return "pg-" + l.infix + "-" + suffix }
 
 // ReadPasswords reads the password files again and returns the current passwords.
 func (c *Config) ReadPasswords() (superuser, replication string, err error) {
-	su, repl := c.Superuser, c.Replication
+	copied := *c
+	su, repl := copied.Roles()
 	silent := zap.NewNop()
-	for _, l := range []*Login{&su, &repl} {
+	for _, l := range []Role{su, repl} {
 		if err := errors.Join(l.readPasswordFile(silent), l.trimPassword(silent), l.checkValues()); err != nil {
 			return "", "", err
 		}
@@ -71,7 +51,7 @@ func (c *Config) ReadPasswords() (superuser, replication string, err error) {
 
 // checkLogins validates the flags of both roles and reads their password files.
 func (c *Config) checkLogins(log *zap.Logger) error {
-	su, repl := &c.Superuser, &c.Replication
+	su, repl := c.Roles()
 	for _, check := range []func() error{
 		repl.checkMethod,
 		repl.checkUserGiven,
@@ -109,14 +89,12 @@ func (c *Config) checkLogins(log *zap.Logger) error {
 	return nil
 }
 
-func (l *Login) flag(suffix string) string { return "--" + l.Role.FlagName(suffix) }
+func (l Role) flag(suffix string) string { return "--" + l.FlagName(suffix) }
 
-func (l *Login) method() credentials.AuthMethod { return credentials.AuthMethod(l.Method) }
-
-func (l *Login) hasPassword() bool { return l.Password != "" || l.PasswordFile != "" }
+func (l Role) hasPassword() bool { return l.Password != "" || l.PasswordFile != "" }
 
 // defaultToCurrentUser names the role after the operating system user, unless it has a name.
-func (l *Login) defaultToCurrentUser() error {
+func (l Role) defaultToCurrentUser() error {
 	if l.User != "" {
 		return nil
 	}
@@ -126,31 +104,31 @@ func (l *Login) defaultToCurrentUser() error {
 		return nil
 	}
 	if l.User = os.Getenv("USER"); l.User == "" {
-		return fmt.Errorf("cannot get current user: %w; name the %s with %s", err, l.Role, l.flag("username"))
+		return fmt.Errorf("cannot get current user: %w; name the %s with %s", err, l.Name, l.flag("username"))
 	}
 	return nil
 }
 
-func (l *Login) checkMethod() error {
-	switch l.method() {
-	case credentials.MD5, credentials.ScramSHA256, credentials.Cert, credentials.Trust:
+func (l Role) checkMethod() error {
+	switch l.Method {
+	case postgresql.MD5, postgresql.ScramSHA256, postgresql.Cert, postgresql.Trust:
 		return nil
 	}
 	return fmt.Errorf("%s must be one of: md5, scram-sha-256, cert, trust", l.flag("auth-method"))
 }
 
-func (l *Login) checkUserGiven() error {
+func (l Role) checkUserGiven() error {
 	if l.User == "" {
 		return fmt.Errorf("%s is required", l.flag("username"))
 	}
 	return nil
 }
 
-func (l *Login) checkTrust(log *zap.Logger) error {
-	if l.method() != credentials.Trust {
+func (l Role) checkTrust(log *zap.Logger) error {
+	if l.Method != postgresql.Trust {
 		return nil
 	}
-	log.Warn("not utilizing a password for the "+l.Role.String()+": anybody who can reach PostgreSQL can log in as it",
+	log.Warn("not utilizing a password for the "+l.Name+": anybody who can reach PostgreSQL can log in as it",
 		zap.String("flag", l.flag("auth-method")))
 	if l.hasPassword() {
 		return fmt.Errorf("can not utilize %s trust together with %s or %s",
@@ -159,11 +137,11 @@ func (l *Login) checkTrust(log *zap.Logger) error {
 	return nil
 }
 
-func (l *Login) checkPasswordGiven() error {
+func (l Role) checkPasswordGiven() error {
 	switch {
-	case l.method() == credentials.Trust:
+	case l.Method == postgresql.Trust:
 		return nil
-	case !l.hasPassword() && l.method() != credentials.Cert:
+	case !l.hasPassword() && l.Method != postgresql.Cert:
 		return fmt.Errorf("one of %s or %s is required", l.flag("password"), l.flag("passwordfile"))
 	case l.Password != "" && l.PasswordFile != "":
 		return fmt.Errorf("only one of %s or %s must be provided", l.flag("password"), l.flag("passwordfile"))
@@ -173,8 +151,8 @@ func (l *Login) checkPasswordGiven() error {
 
 // checkPeerLogin verifies that a superuser with a certificate and no password can log in at the Unix
 // socket. That uses peer authentication, so it must have the name of the operating system user.
-func (l *Login) checkPeerLogin() error {
-	if l.method() != credentials.Cert || l.hasPassword() {
+func (l Role) checkPeerLogin() error {
+	if l.Method != postgresql.Cert || l.hasPassword() {
 		return nil
 	}
 	if current, err := user.Current(); err != nil || current.Username != l.User {
@@ -184,13 +162,13 @@ func (l *Login) checkPeerLogin() error {
 	return nil
 }
 
-func (l *Login) readPasswordFile(log *zap.Logger) error {
+func (l Role) readPasswordFile(log *zap.Logger) error {
 	if l.PasswordFile == "" {
 		return nil
 	}
 	info, err := os.Stat(l.PasswordFile)
 	if err != nil {
-		return fmt.Errorf("cannot read pg %s password: %w", l.Role, err)
+		return fmt.Errorf("cannot read pg %s password: %w", l.Name, err)
 	}
 	if secretTooOpen(ownerOf(info), info.Mode()) {
 		log.Warn("password file permissions are too open: chmod 0600 it",
@@ -199,31 +177,31 @@ func (l *Login) readPasswordFile(log *zap.Logger) error {
 
 	content, err := os.ReadFile(l.PasswordFile)
 	if err != nil {
-		return fmt.Errorf("cannot read pg %s password: %w", l.Role, err)
+		return fmt.Errorf("cannot read pg %s password: %w", l.Name, err)
 	}
 	l.Password = string(content)
 	if l.Password == "" {
-		return fmt.Errorf("cannot read pg %s password: %s %s is empty", l.Role, l.flag("passwordfile"), l.PasswordFile)
+		return fmt.Errorf("cannot read pg %s password: %s %s is empty", l.Name, l.flag("passwordfile"), l.PasswordFile)
 	}
 	return nil
 }
 
-func (l *Login) trimPassword(log *zap.Logger) error {
+func (l Role) trimPassword(log *zap.Logger) error {
 	trimmed := strings.TrimRight(l.Password, "\r\n")
-	if l.method() == credentials.Trust || trimmed == l.Password {
+	if l.Method == postgresql.Trust || trimmed == l.Password {
 		return nil
 	}
 
-	log.Warn(l.Role.String() + " password contain trailing new line, removing")
+	log.Warn(l.Name + " password contain trailing new line, removing")
 	l.Password = trimmed
 	if trimmed == "" {
-		return fmt.Errorf("%s password is empty after removing trailing new line", l.Role)
+		return fmt.Errorf("%s password is empty after removing trailing new line", l.Name)
 	}
 	return nil
 }
 
 // checkValues rejects a name or password that PostgreSQL would reject or truncate during initialization.
-func (l *Login) checkValues() error {
+func (l Role) checkValues() error {
 	userFlag, passwordFlag := l.flag("username"), l.flag("password")
 	if l.PasswordFile != "" {
 		passwordFlag = l.flag("passwordfile")

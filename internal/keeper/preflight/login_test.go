@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/keeper/credentials"
+	"stolon/internal/postgresql"
 )
 
 func TestCheckLogins(t *testing.T) {
 	cert, key := tempFile(t, "c", 0o644), tempFile(t, "k", 0o600)
-	useTrust := func(l *Login) { l.Method, l.Password = "trust", "" }
-	useFile := func(l *Login, file string) { l.Password, l.PasswordFile = "", file }
+	useTrust := func(l *postgresql.Login) { l.Method, l.Password = "trust", "" }
+	useFile := func(l *postgresql.Login, file string) { l.Password, l.PasswordFile = "", file }
 	useCert := func(c *Config, key string) {
 		c.TLS.Mode = "require"
-		c.Superuser.Cert, c.Superuser.Key = cert, key
+		c.Superuser.TLS.Cert, c.Superuser.TLS.Key = cert, key
 	}
 
 	tests := []struct {
@@ -191,7 +191,7 @@ func TestCheckLogins(t *testing.T) {
 		{
 			name: "one user, two methods",
 			edit: func(c *Config) {
-				c.Replication = Login{Role: Replication, User: "su", Password: "s", Method: "scram-sha-256"}
+				c.Replication = postgresql.Login{User: "su", Password: "s", Method: "scram-sha-256"}
 			},
 			err: "do not support different auth methods when utilizing superuser for replication.",
 		},
@@ -217,9 +217,9 @@ func TestCheckLogins(t *testing.T) {
 			if err != nil {
 				return
 			}
-			for _, login := range []Login{c.Superuser, c.Replication} {
+			for _, login := range []postgresql.Login{c.Superuser, c.Replication} {
 				if want := login.User[:1]; login.Method != "trust" && login.Password != want {
-					t.Errorf("password of the %s = %q, want %q", login.Role, login.Password, want)
+					t.Errorf("password of the %s = %q, want %q", login.User, login.Password, want)
 				}
 			}
 		})
@@ -229,17 +229,17 @@ func TestCheckLogins(t *testing.T) {
 func TestCheckTLS(t *testing.T) {
 	root := tempFile(t, "x", 0o644)
 	for _, tt := range []struct {
-		in  TLS
+		in  postgresql.TLS
 		err string
 	}{
-		{TLS{Mode: "prefer"}, ""},
-		{TLS{Mode: "verify-full", RootCert: root}, ""},
-		{TLS{Mode: "on"}, "--pg-sslmode must be one of: disable, allow, prefer, require, verify-ca, verify-full"},
-		{TLS{Mode: "verify-ca"}, "--pg-sslmode verify-ca needs --pg-sslrootcert"},
-		{TLS{Mode: "require", RootCert: "/nowhere/ca"}, "--pg-sslrootcert: open /nowhere/ca"},
-		{TLS{Mode: "Require"}, "--pg-sslmode must be one of"},
+		{postgresql.TLS{Mode: "prefer"}, ""},
+		{postgresql.TLS{Mode: "verify-full", RootCert: root}, ""},
+		{postgresql.TLS{Mode: "on"}, "--pg-sslmode must be one of: disable, allow, prefer, require, verify-ca, verify-full"},
+		{postgresql.TLS{Mode: "verify-ca"}, "--pg-sslmode verify-ca needs --pg-sslrootcert"},
+		{postgresql.TLS{Mode: "require", RootCert: "/nowhere/ca"}, "--pg-sslrootcert: open /nowhere/ca"},
+		{postgresql.TLS{Mode: "Require"}, "--pg-sslmode must be one of"},
 	} {
-		if err := tt.in.check(); !errorMatches(err, tt.err) {
+		if err := (&Config{TLS: tt.in}).checkTLS(); !errorMatches(err, tt.err) {
 			t.Errorf("check of %+v = %v, want %q", tt.in, err, tt.err)
 		}
 	}
@@ -259,19 +259,19 @@ func TestPasswordFileModeIsThatOfTheLinkTarget(t *testing.T) {
 }
 
 func TestSuperuserDefaultsToSystemUser(t *testing.T) {
-	var l Login
+	l := Role{Login: &postgresql.Login{}}
 	if err := l.defaultToCurrentUser(); err != nil || l.User == "" {
 		t.Errorf("defaultToCurrentUser = %v, user %q", err, l.User)
 	}
-	l = Login{User: "me"}
+	l.User = "me"
 	if err := l.defaultToCurrentUser(); err != nil || l.User != "me" {
 		t.Errorf("defaultToCurrentUser = %v, user %q", err, l.User)
 	}
 }
 
 func TestAuthMethodsAreAccepted(t *testing.T) {
-	for _, m := range []credentials.AuthMethod{credentials.Trust, credentials.MD5, credentials.ScramSHA256} {
-		if l := (&Login{Method: string(m)}); l.checkMethod() != nil || l.Credentials().Method != m {
+	for _, m := range []string{postgresql.Trust, postgresql.MD5, postgresql.ScramSHA256} {
+		if l := (Role{Login: &postgresql.Login{Method: m}}); l.checkMethod() != nil {
 			t.Errorf("method %s is not accepted", m)
 		}
 	}

@@ -40,7 +40,7 @@ func (p *PeerConfig) check() error {
 // a failure is only logged; the listener is then nil.
 func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener, cluster.Peer) {
 	const noPeerPort = "no peer port: clients are not served during a store outage (--peer-listen-address, --peer-port)"
-	wanted, _ := strconv.Atoi(c.Peer.Port) // both were validated
+	wanted, _ := strconv.Atoi(c.PeerPort.Port) // both were validated
 	postgresPort, _ := strconv.Atoi(c.Port)
 	tcp, err := peer.Listen(ctx, c.peerListenHost(), wanted, postgresPort) // PostgreSQL may not be running yet
 	if err != nil {
@@ -54,19 +54,19 @@ func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener,
 		return nil, cluster.Peer{}
 	}
 
-	port := cmp.Or(c.Peer.AdvertisePort, c.Peer.Port)
+	port := cmp.Or(c.PeerPort.AdvertisePort, c.PeerPort.Port)
 	if opened := l.Addr().(*net.TCPAddr).Port; opened != wanted {
 		port = strconv.Itoa(opened)
 		log.Info("the peer port is in use or equals --pg-port, listening on another (--peer-port)", zap.Int("port", opened))
 	}
-	address := net.JoinHostPort(cmp.Or(c.Peer.AdvertiseAddress, c.AdvertiseAddress), port)
+	address := net.JoinHostPort(cmp.Or(c.PeerPort.AdvertiseAddress, c.AdvertiseAddress), port)
 	return l, cluster.Peer{Address: address, Fingerprint: fingerprint}
 }
 
 // peerListenHost returns the one address to listen on, or "" for all. Of several addresses of PostgreSQL it is the
 // advertised one, or else the first.
 func (c *Config) peerListenHost() string {
-	hosts := strings.Split(strings.ReplaceAll(cmp.Or(c.Peer.ListenAddress, c.ListenAddress), " ", ""), ",")
+	hosts := strings.Split(strings.ReplaceAll(cmp.Or(c.PeerPort.ListenAddress, c.ListenAddress), " ", ""), ",")
 	switch {
 	case slices.Contains(hosts, "*"):
 		return ""

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.uber.org/zap"
+
+	"stolon/internal/postgresql/conf"
 )
 
 // A command line from before the peer port existed may give PostgreSQL the same number.
@@ -16,7 +18,8 @@ func TestPeerPortLeavesThePortOfPostgreSQLFree(t *testing.T) {
 	host, port, _ := net.SplitHostPort(unused.Addr().String())
 	_ = unused.Close()
 
-	c := &Config{ListenAddress: host, AdvertiseAddress: host, Port: port, Peer: PeerConfig{Port: port}}
+	c := &Config{Options: withSetup(conf.Setup{ListenAddress: host, AdvertiseAddress: host, Port: port}),
+		PeerPort: PeerConfig{Port: port}}
 	l, advertised := c.ListenPeer(t.Context(), zap.NewNop())
 	if l == nil {
 		t.Fatal("ListenPeer() opened no port")

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"stolon/internal/postgresql/conf"
 )
 
 func TestSecretMayBeGroupReadableOnlyIfRootOwnsIt(t *testing.T) {
@@ -64,7 +66,7 @@ func TestDataDirIsUsableAfterFSGroupWasApplied(t *testing.T) {
 	}
 
 	log, _ := newLogger()
-	c := &Config{DataDir: volume}
+	c := &Config{Options: withSetup(conf.Setup{DataDir: volume})}
 	if err := c.makeDataDir(log); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper"
 	"stolon/internal/keeper/statefile"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -27,32 +29,18 @@ const (
 	maxZoneLength = 63
 )
 
-// Config holds the values of the keeper's flags that need checking.
+// Config holds the values of the keeper's flags.
 // Run fills in defaults, makes paths absolute and reads the password files.
 type Config struct {
-	DataDir        string
+	keeper.Options
+
 	DisableLocking bool
 	WALDir         string
 	BinDir         string
 	SocketDirs     string // separated by commas
-
-	ListenAddress    string
-	Port             string
-	AdvertiseAddress string
-	AdvertisePort    string
-	Peer             PeerConfig
-
-	Superuser   Login
-	Replication Login
-	TLS         TLS
-
-	Zone     string
-	Priority int
-}
-
-// NewConfig returns an empty Config.
-func NewConfig() Config {
-	return Config{Superuser: Login{Role: Superuser}, Replication: Login{Role: Replication}}
+	PeerPort       PeerConfig
+	// TLS has the mode and the CA certificates, which Run gives to both logins.
+	TLS postgresql.TLS
 }
 
 // PostgresDir returns PostgreSQL's data directory.
@@ -60,7 +48,8 @@ func (c *Config) PostgresDir() string { return filepath.Join(c.DataDir, "postgre
 
 // CheckRequired runs the checks that 0.17 runs before it validates the store's flags.
 func (c *Config) CheckRequired() error {
-	if err := c.Superuser.defaultToCurrentUser(); err != nil {
+	su, _ := c.Roles()
+	if err := su.defaultToCurrentUser(); err != nil {
 		return err
 	}
 	if c.DataDir == "" {
@@ -81,7 +70,7 @@ func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err e
 		func() error { return c.checkWALDir(log) },
 		c.makeSocketDirs,
 		func() error { return c.checkAddresses(ctx, log) },
-		c.TLS.check,
+		c.checkTLS,
 		func() error { return c.checkLogins(log) },
 		func() error { return c.checkPrograms(ctx) },
 	} {

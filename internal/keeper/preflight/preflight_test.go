@@ -12,16 +12,21 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"stolon/internal/keeper"
 	"stolon/internal/log"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // validConfig returns a Config that passes checkLogins.
 func validConfig() *Config {
 	return &Config{
-		ListenAddress: "10.0.0.1",
-		Port:          "5432",
-		Replication:   Login{Role: Replication, User: "repl", Method: "md5", Password: "r"},
-		Superuser:     Login{Role: Superuser, User: "su", Method: "md5", Password: "s"},
+		Options: withSetup(conf.Setup{
+			ListenAddress: "10.0.0.1",
+			Port:          "5432",
+			Replication:   postgresql.Login{User: "repl", Method: "md5", Password: "r"},
+			Superuser:     postgresql.Login{User: "su", Method: "md5", Password: "s"},
+		}),
 	}
 }
 
@@ -76,3 +81,5 @@ func TestHangingDiskIsLoggedOnce(t *testing.T) {
 		}
 	})
 }
+
+func withSetup(s conf.Setup) keeper.Options { return keeper.Options{Setup: s} }

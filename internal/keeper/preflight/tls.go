@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/keeper/credentials"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -18,48 +17,44 @@ import (
 // SSLModes lists the values of --pg-sslmode, for help and error messages.
 const SSLModes = "disable, allow, prefer, require, verify-ca, verify-full"
 
-// TLS holds the flags that secure the connections to other instances.
-type TLS struct {
-	Mode     string
-	RootCert string
-}
+func verifiesServer(t postgresql.TLS) bool { return strings.HasPrefix(t.Mode, "verify-") }
 
-func (t *TLS) verifiesServer() bool { return strings.HasPrefix(t.Mode, "verify-") }
-
-func (t *TLS) check() error {
+func (c *Config) checkTLS() error {
+	t := &c.TLS
 	if !slices.Contains(strings.Split(SSLModes, ", "), t.Mode) {
 		return fmt.Errorf("--pg-sslmode must be one of: %s", SSLModes)
 	}
-	if t.verifiesServer() && t.RootCert == "" {
+	if verifiesServer(*t) && t.RootCert == "" {
 		return fmt.Errorf("--pg-sslmode %s needs --pg-sslrootcert", t.Mode)
 	}
 	return resolveFile("--pg-sslrootcert", &t.RootCert)
 }
 
-// checkCert validates the role's client certificate and key.
-func (l *Login) checkCert(t TLS) error {
+// checkCert validates the role's client certificate and key, and completes its TLS settings with t.
+func (l Role) checkCert(t postgresql.TLS) error {
+	l.TLS.Mode, l.TLS.RootCert = t.Mode, t.RootCert
 	certFlag, keyFlag := l.flag("sslcert"), l.flag("sslkey")
-	if err := cmp.Or(resolveFile(certFlag, &l.Cert), resolveFile(keyFlag, &l.Key)); err != nil {
+	if err := cmp.Or(resolveFile(certFlag, &l.TLS.Cert), resolveFile(keyFlag, &l.TLS.Key)); err != nil {
 		return err
 	}
 
 	switch {
-	case (l.Cert == "") != (l.Key == ""):
+	case (l.TLS.Cert == "") != (l.TLS.Key == ""):
 		return fmt.Errorf("%s and %s must be given together", certFlag, keyFlag)
-	case l.method() == credentials.Cert && l.Cert == "":
+	case l.Method == postgresql.Cert && l.TLS.Cert == "":
 		return fmt.Errorf("%s cert needs %s and %s", l.flag("auth-method"), certFlag, keyFlag)
-	case l.Cert == "":
+	case l.TLS.Cert == "":
 		return nil
-	case !(postgresql.TLS{Mode: t.Mode}).Required():
+	case !t.Required():
 		return fmt.Errorf("%s needs --pg-sslmode require, verify-ca or verify-full", certFlag)
 	}
 
-	info, err := os.Stat(l.Key)
+	info, err := os.Stat(l.TLS.Key)
 	if err != nil {
 		return fmt.Errorf("%s: %w", keyFlag, err)
 	}
 	if secretTooOpen(ownerOf(info), info.Mode()) {
-		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", keyFlag, l.Key, info.Mode().Perm())
+		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", keyFlag, l.TLS.Key, info.Mode().Perm())
 	}
 	return nil
 }
@@ -84,9 +79,9 @@ func resolveFile(flag string, path *string) error {
 
 // WarnIfPasswordExposed logs a warning if the WAL receiver can't authenticate the master before it
 // sends the replication password.
-func (c *Config) WarnIfPasswordExposed(libpq conf.Libpq, log *zap.Logger) {
-	bindsChannel := conf.ChannelBinding(c.Replication.Method, postgresql.TLS{Mode: c.TLS.Mode}) != ""
-	protected := libpq.HasRequireAuth || c.TLS.verifiesServer() || bindsChannel
+func (c *Config) WarnIfPasswordExposed(log *zap.Logger) {
+	bindsChannel := conf.ChannelBinding(c.Replication.Method, c.TLS) != ""
+	protected := c.Libpq.HasRequireAuth || verifiesServer(c.TLS) || bindsChannel
 	if c.Replication.Password != "" && !protected {
 		log.Warn("libpq is older than 16, so the WAL receiver would send the replication password to any program " +
 			"that listens on the master's port; install a newer libpq, or use --pg-sslmode verify-full")

@@ -60,8 +60,8 @@ func masterInput() Input {
 			KeeperUID: "keeper1", BootUUID: "boot1", Registered: true,
 			Setup: conf.Setup{
 				DataDir: "/data", ListenAddress: "host1", Port: "5432",
-				Superuser:   conf.HBALogin{User: "postgres", Method: "md5"},
-				Replication: conf.HBALogin{User: "repl", Method: "md5"},
+				Superuser:   postgresql.Login{User: "postgres", Method: "md5"},
+				Replication: postgresql.Login{User: "repl", Method: "md5"},
 			},
 		},
 		Observed: postgresql.Observation{

@@ -16,7 +16,8 @@ import (
 
 func sourceAt(s *impostor.Server, method string) postgresql.Source {
 	host, port, _ := net.SplitHostPort(s.Addr().String())
-	return postgresql.Source{Host: host, Port: port, User: "u", Password: "s3cret", Method: method}
+	return postgresql.Source{Host: host, Port: port,
+		Login: postgresql.Login{User: "u", Password: "s3cret", Method: method}}
 }
 
 func TestLoginRejectsWeakerAuthMethod(t *testing.T) {

@@ -12,11 +12,13 @@ func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 		primary Upstream
 		want    string
 	}{
-		{Upstream{Method: "scram-sha-256"}, "sslmode=prefer"},
-		{Upstream{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}}, "channel_binding=require sslmode=require"},
-		{Upstream{Method: "scram-sha-256", Libpq: modern}, "require_auth=scram-sha-256 sslmode=prefer"},
+		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}}, "sslmode=prefer"},
+		{Upstream{Login: postgresql.Login{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}}},
+			"channel_binding=require sslmode=require"},
+		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}, Libpq: modern},
+			"require_auth=scram-sha-256 sslmode=prefer"},
 		{
-			Upstream{Method: "md5", Libpq: modern, TLS: postgresql.TLS{Mode: "require"}},
+			Upstream{Login: postgresql.Login{Method: "md5", TLS: postgresql.TLS{Mode: "require"}}, Libpq: modern},
 			"require_auth=md5,scram-sha-256 sslmode=require",
 		},
 		{

@@ -213,13 +213,13 @@ func TestConninfo(t *testing.T) {
 		want string
 	}{
 		{"sorted, empty values left out", Upstream{
-			Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: "stolon_d42b6112",
+			Host: "127.0.0.1", Port: "25472", Login: postgresql.Login{User: "repl"}, ApplicationName: "stolon_d42b6112",
 		},
 			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 sslmode=prefer user=repl"},
-		{"blank, quote and backslash", Upstream{Host: "h", User: "r", Password: `a b'c\d`},
+		{"blank, quote and backslash", Upstream{Host: "h", Login: postgresql.Login{User: "r", Password: `a b'c\d`}},
 			`host=h password=a\ b\'c\\d sslmode=prefer user=r`},
-		{"TLS", Upstream{Host: "h", User: "r",
-			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
+		{"TLS", Upstream{Host: "h", Login: postgresql.Login{User: "r",
+			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}}},
 			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},
 	}
 	for _, tt := range tests {
@@ -262,7 +262,7 @@ func TestPassfileLineEscapesColonAndBackslash(t *testing.T) {
 }
 
 func TestHBA(t *testing.T) {
-	su, repl := HBALogin{User: "stolon", Method: "trust"}, HBALogin{User: "repl", Method: "md5"}
+	su, repl := postgresql.Login{User: "stolon", Method: "trust"}, postgresql.Login{User: "repl", Method: "md5"}
 	local := []string{"local postgres stolon trust", "local replication repl md5"}
 	everywhere := []string{
 		"host all stolon 0.0.0.0/0 trust", "host all stolon ::0/0 trust",
@@ -309,16 +309,16 @@ func TestHBA(t *testing.T) {
 			"hostssl postgres repl 0.0.0.0/0 md5", "hostssl postgres repl ::0/0 md5",
 		})},
 		{"certificates", HBAInput{
-			Superuser: HBALogin{User: "stolon", Method: "cert", Local: "peer"}, Replication: HBALogin{User: "repl",
-				Method: "cert", Local: "md5"}, Strict: true, Others: []string{"::1"}, UsersKeptOut: true,
+			Superuser: postgresql.Login{User: "stolon", Method: "cert"}, Replication: postgresql.Login{User: "repl",
+				Method: "cert", Password: "r"}, Strict: true, Others: []string{"::1"}, UsersKeptOut: true,
 		},
 			[]string{
 				"local postgres stolon peer", "local replication repl md5", "hostssl all stolon ::1/128 cert",
 				"hostssl replication repl ::1/128 cert",
 			}},
 		{"the users' lines don't apply to a superuser with a certificate", HBAInput{
-			Superuser: HBALogin{User: "stolon", Method: "cert", Local: "trust"}, Replication: repl, Strict: true,
-		}, slices.Concat(local, []string{"host all stolon all reject"}, users)},
+			Superuser: postgresql.Login{User: "stolon", Method: "cert"}, Replication: repl, Strict: true,
+		}, slices.Concat([]string{"local postgres stolon peer", local[1], "host all stolon all reject"}, users)},
 		{"internal only", HBAInput{Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true}, local},
 		{"internal only, with pgHBA", HBAInput{
 			Superuser: su, Replication: repl, Strict: true, UsersKeptOut: true, Users: []string{"x"},
@@ -333,12 +333,14 @@ func TestHBA(t *testing.T) {
 				`host all stolon "samenet" trust`, `host replication repl "samenet" md5`,
 			})},
 		{"names that mean something else are quoted", HBAInput{
-			Superuser: HBALogin{User: "all", Method: "scram-sha-256"}, Replication: HBALogin{User: `a "b",+`, Method: "md5"},
+			Superuser:    postgresql.Login{User: "all", Method: "scram-sha-256"},
+			Replication:  postgresql.Login{User: `a "b",+`, Method: "md5"},
 			UsersKeptOut: true, Strict: true,
 		},
 			[]string{`local postgres "all" scram-sha-256`, `local replication "a ""b"",+" md5`}},
 		{"a group sign is quoted", HBAInput{
-			Superuser: HBALogin{User: "+dba", Method: "md5"}, Replication: HBALogin{User: "re-pl", Method: "md5"},
+			Superuser:    postgresql.Login{User: "+dba", Method: "md5"},
+			Replication:  postgresql.Login{User: "re-pl", Method: "md5"},
 			UsersKeptOut: true, Strict: true,
 		},
 			[]string{`local postgres "+dba" md5`, `local replication re-pl md5`}},
@@ -482,8 +484,8 @@ func TestHBAMatches017(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := Config{
-		HBA: HBA(HBAInput{Superuser: HBALogin{User: "stolon", Method: "trust"},
-			Replication: HBALogin{User: "repl", Method: "trust"}}),
+		HBA: HBA(HBAInput{Superuser: postgresql.Login{User: "stolon", Method: "trust"},
+			Replication: postgresql.Login{User: "repl", Method: "trust"}}),
 	}
 	if got, want := HBAFile(c), string(text)+"local all stolon trust\n"; got != want {
 		t.Errorf("HBAFile = %s\nwant %s", got, want)
@@ -500,7 +502,8 @@ func TestParametersMatch017(t *testing.T) {
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471", MaxStandbys: 20, AdditionalWalSenders: 5},
 			&Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName("d42b6112"),
 				PrimaryConninfo: Upstream{
-					Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: ApplicationName("d42b6112"),
+					Host: "127.0.0.1", Port: "25472",
+					Login: postgresql.Login{User: "repl"}, ApplicationName: ApplicationName("d42b6112"),
 				}.Conninfo()}},
 		{"sync.keeper0.postgresql.conf",
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477", MaxStandbys: 20, AdditionalWalSenders: 5,

@@ -34,18 +34,14 @@ var conninfoEscaper = strings.NewReplacer(
 // Upstream is a server that a standby follows, and the user that it connects as.
 type Upstream struct {
 	Host, Port string
-	User       string
-	Password   string // "" with trust, or when it is in Passfile
+	postgresql.Login
 	// Passfile is the path of a libpq password file. PostgreSQL logs the conninfo
 	// whenever it changes, so a password is better kept out of it.
 	Passfile        string
 	ApplicationName string
 	// Database is where a standby synchronizes logical slots from, if any.
 	Database string
-	TLS      postgresql.TLS
-	// Method is the user's authentication method. No weaker one is accepted, if Libpq can enforce that.
-	Method string
-	Libpq  Libpq
+	Libpq    Libpq
 }
 
 // Conninfo returns the standby's primary_conninfo.

@@ -6,18 +6,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql"
 )
 
-// HBALogin is one of stolon's roles and its authentication method: trust, md5, scram-sha-256 or, with
-// TLS only, cert.
-type HBALogin struct {
-	User, Method string
-	// Local is the method for connections through a socket. The default is Method.
-	Local string
-}
-
 // hbaLine returns the entry that admits the role to a database from an address.
-func (l HBALogin) hbaLine(database, address string, tlsOnly bool) string {
+func hbaLine(l postgresql.Login, database, address string, tlsOnly bool) string {
 	kind := "host"
 	if tlsOnly || l.Method == "cert" {
 		kind = "hostssl"
@@ -25,16 +19,16 @@ func (l HBALogin) hbaLine(database, address string, tlsOnly bool) string {
 	return strings.Join([]string{kind, database, hbaName(l.User), address, l.Method}, " ")
 }
 
-// local returns the entry that admits the role to a database through a socket.
-func (l HBALogin) local(database string) string {
-	return strings.Join([]string{"local", database, hbaName(l.User), cmp.Or(l.Local, l.Method)}, " ")
+// localLine returns the entry that admits the role to a database through a socket.
+func localLine(l postgresql.Login, database string) string {
+	return strings.Join([]string{"local", database, hbaName(l.User), l.LocalMethod()}, " ")
 }
 
 // HBAInput is the input of HBA.
 type HBAInput struct {
 	// DB is the UID of the DB that the instance holds, by which proxies identify it; "" for none.
 	DB                     string
-	Superuser, Replication HBALogin
+	Superuser, Replication postgresql.Login
 	// Strict admits stolon's roles only from the addresses in Others, instead of from any address.
 	Strict bool
 	// Others are the advertised addresses of the cluster's other DBs, when
@@ -71,13 +65,13 @@ func proberLines(keptOut bool) []string {
 	if keptOut {
 		method = "password"
 	}
-	prober := HBALogin{User: Prober, Method: method}
-	return []string{prober.hbaLine(Prober, "0.0.0.0/0", false), prober.hbaLine(Prober, "::0/0", false)}
+	prober := postgresql.Login{User: Prober, Method: method}
+	return []string{hbaLine(prober, Prober, "0.0.0.0/0", false), hbaLine(prober, Prober, "::0/0", false)}
 }
 
 // HBA returns the lines of pg_hba.conf.
 func HBA(in HBAInput) []string {
-	lines := []string{in.Superuser.local("postgres"), in.Replication.local("replication")}
+	lines := []string{localLine(in.Superuser, "postgres"), localLine(in.Replication, "replication")}
 	addresses := []string{"0.0.0.0/0", "::0/0"}
 	if in.Strict {
 		addresses = nil
@@ -85,29 +79,30 @@ func HBA(in HBAInput) []string {
 			addresses = append(addresses, hbaAddress(other))
 		}
 		for _, a := range addresses { // 0.17 orders these by address, and the others by role
-			lines = append(lines, in.Superuser.hbaLine("all", a, in.TLSOnly),
-				in.Replication.hbaLine("replication", a, in.TLSOnly))
+			lines = append(lines, hbaLine(in.Superuser, "all", a, in.TLSOnly),
+				hbaLine(in.Replication, "replication", a, in.TLSOnly))
 		}
 	} else {
 		for _, a := range addresses {
-			lines = append(lines, in.Superuser.hbaLine("all", a, in.TLSOnly))
+			lines = append(lines, hbaLine(in.Superuser, "all", a, in.TLSOnly))
 		}
 		for _, a := range addresses {
-			lines = append(lines, in.Replication.hbaLine("replication", a, in.TLSOnly))
+			lines = append(lines, hbaLine(in.Replication, "replication", a, in.TLSOnly))
 		}
 	}
 	if in.SlotSync {
 		for _, a := range addresses {
-			lines = append(lines, in.Replication.hbaLine(SyncDatabase, a, in.TLSOnly))
+			lines = append(lines, hbaLine(in.Replication, SyncDatabase, a, in.TLSOnly))
 		}
 	}
 	if in.Superuser.Method == "cert" && !in.UsersKeptOut {
 		// The users' lines would admit it by its password: without TLS, or from an address that isn't listed.
-		lines = append(lines, HBALogin{User: in.Superuser.User, Method: "reject"}.hbaLine("all", "all", false))
+		rejected := postgresql.Login{User: in.Superuser.User, Method: "reject"}
+		lines = append(lines, hbaLine(rejected, "all", "all", false))
 	}
 	if in.DB != "" {
-		identity := HBALogin{User: Prober, Method: "password"}
-		lines = append(lines, identity.hbaLine(hbaName(IdentityDatabase(in.DB)), "all", false))
+		identity := postgresql.Login{User: Prober, Method: "password"}
+		lines = append(lines, hbaLine(identity, hbaName(IdentityDatabase(in.DB)), "all", false))
 	}
 	switch {
 	case in.UsersKeptOut:
@@ -122,7 +117,7 @@ func HBA(in HBAInput) []string {
 
 	// The keeper needs other databases than postgres if that is missing, and to list unlogged tables. This line is
 	// the last one, so that it overrides none of the user's.
-	return append(lines, in.Superuser.local("all"))
+	return append(lines, localLine(in.Superuser, "all"))
 }
 
 // UserHBAStart returns the index at which a result of HBA has the user's lines, if it has them.

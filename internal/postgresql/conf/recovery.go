@@ -99,14 +99,14 @@ func (r Renderer) parkedRecovery() *Recovery {
 
 // upstream returns the connection over which the instance streams from another DB.
 func (r Renderer) upstream(from *cluster.DB, applicationName string) Upstream {
+	login := r.Setup.Replication
+	login.Password = "" // it is in the password file
 	return Upstream{
 		Host:            from.Status.ListenAddress,
 		Port:            from.Status.Port,
-		User:            r.Setup.Replication.User,
-		Method:          r.Setup.Replication.Method,
-		Passfile:        r.Setup.Passfile,
+		Login:           login,
+		Passfile:        r.Setup.Passfile(),
 		ApplicationName: applicationName,
-		TLS:             r.Setup.TLS,
 		Libpq:           r.Setup.Libpq,
 	}
 }

@@ -66,18 +66,28 @@ const (
 
 // Setup holds the keeper's command-line settings that affect the instance.
 type Setup struct {
-	DataDir          string
-	ListenAddress    string
-	Port             string
-	AdvertiseAddress string
-	Superuser        HBALogin
-	Replication      HBALogin
-	// Passfile holds the password for a standby's replication connection. It is "" with trust authentication.
-	Passfile string
-	// TLS secures that connection. If it is required, pg_hba.conf requires it of other instances too.
-	TLS postgresql.TLS
-	// Libpq describes the library that makes that connection.
+	// DataDir is an absolute path. PostgreSQL's data directory is DataDir/postgres.
+	DataDir string
+	// ListenAddress and Port are PostgreSQL's listen_addresses and port.
+	ListenAddress, Port string
+	// AdvertiseAddress and AdvertisePort are where other processes reach the instance.
+	AdvertiseAddress, AdvertisePort string
+	// Superuser and Replication have the passwords with which the keeper was started. If their connections require
+	// TLS, pg_hba.conf requires it of other instances too.
+	Superuser, Replication postgresql.Login
+	// Libpq describes the client library of the WAL receiver.
 	Libpq Libpq
+}
+
+// PassfileName is the name of the WAL receiver's password file in Setup.DataDir.
+const PassfileName = "replication.pgpass"
+
+// Passfile returns the path of the WAL receiver's password file, or "" if it needs no password.
+func (s Setup) Passfile() string {
+	if s.Replication.Password == "" {
+		return ""
+	}
+	return s.DataDir + "/" + PassfileName
 }
 
 // Renderer renders the configuration of one DB.

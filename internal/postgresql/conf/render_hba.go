@@ -15,7 +15,7 @@ func (r Renderer) hba(access Access, params map[string]string) []string {
 		DB:           r.DB.UID,
 		Superuser:    r.Setup.Superuser,
 		Replication:  r.Setup.Replication,
-		TLSOnly:      r.Setup.TLS.Required(),
+		TLSOnly:      r.Setup.Replication.TLS.Required(),
 		Strict:       r.settings().DefaultSUReplAccessMode == cluster.AccessStrict,
 		Others:       r.peerAddresses(),
 		UsersKeptOut: access == InternalOnly,

@@ -15,7 +15,8 @@ func TestSpaceIsEstimatedIfSourceIsDown(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
 	// no socket is there
-	s, err := d.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"})
+	s, err := d.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432",
+		Login: postgresql.Login{User: "su"}})
 	testutil.Must(t, err)
 	if !s.Estimated || s.Needed != s.Current || s.Current == 0 {
 		t.Errorf("EstimateSpace = %+v, want an estimate", s)
@@ -28,7 +29,7 @@ func TestEstimateSpaceRemovesLeftovers(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	d.external.walParent = filepath.Join(t.TempDir(), "wal")
 	testutil.Must(t, os.MkdirAll(d.external.walParent, 0o700))
-	from := postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}
+	from := postgresql.Source{Host: t.TempDir(), Port: "5432", Login: postgresql.Login{User: "su"}}
 	_, err := d.external.prepareBackup(t.Context(), nil)
 	testutil.Must(t, err)
 	leftovers := []string{
