@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/daemon"
 	"stolon/internal/daemon/pid1"
 	"stolon/internal/hook"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 )
@@ -98,7 +98,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.DataDirectory = pg.dataDir
 	k.Disks = pg.dataDir.MeasureDisks
 	k.Backlog = pg.dataDir.NewBacklog()
-	k.Files = statefile.Dir(k.DataDir)
+	k.Files = atomicfile.Dir(k.DataDir)
 
 	k.Store = s.Store
 	k.StoreTimeout = o.StoreTimeout

@@ -3,6 +3,7 @@ package atomicfile
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -34,4 +35,24 @@ func SyncDir(dir string) error {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
+}
+
+// Dir is the path of a directory with small files.
+type Dir string
+
+// Load returns the content of a file, or nil and no error if it doesn't exist.
+func (d Dir) Load(name string) ([]byte, error) {
+	data, err := os.ReadFile(filepath.Join(string(d), name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return data, err
+}
+
+// Save replaces a file atomically. The new content is durable when it returns.
+func (d Dir) Save(name string, data []byte) error {
+	if err := Replace(string(d), name, string(data)); err != nil {
+		return err
+	}
+	return SyncDir(string(d))
 }

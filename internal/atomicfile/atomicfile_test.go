@@ -34,3 +34,26 @@ func TestReplaceLeavesOneCompleteFile(t *testing.T) {
 		t.Errorf("%d entries are left, %v", len(left), err)
 	}
 }
+
+func TestSaveReplacesFileWithMode0600(t *testing.T) {
+	dir := t.TempDir()
+	f := Dir(dir)
+	if b, err := f.Load("dbstate"); b != nil || err != nil {
+		t.Errorf("Load of a missing file = %q, %v", b, err)
+	}
+	for _, text := range []string{"one", "two"} {
+		if err := f.Save("dbstate", []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+		if b, err := f.Load("dbstate"); string(b) != text || err != nil {
+			t.Errorf("Load = %q, %v, want %q", b, err, text)
+		}
+	}
+	info, err := os.Stat(filepath.Join(dir, "dbstate"))
+	if err != nil || info.Mode() != 0o600 {
+		t.Errorf("mode %v, %v, want 0600", info.Mode(), err)
+	}
+	if entries, _ := os.ReadDir(dir); len(entries) != 1 {
+		t.Errorf("left behind: %v", entries)
+	}
+}

@@ -90,7 +90,9 @@ func TestCompleteBaseBackupIsMovedIntoPlaceAfterCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		h.save("dbstate", string(store.Encode(state.DB{UID: "db1", Initializing: true})))
-		h.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", BackupID: "boot0-1", BackupSource: "db2"})))
+		h.editSaved(func(s *state.State) {
+			s.Rejoin = state.Rejoin{DB: "db1", BackupID: "boot0-1", BackupSource: "db2"}
+		})
 		h.pg.unfinishedBackupID = "boot0-1"
 		h.pg.fails["basebackup host2"] = errors.New("no route to host")
 		h.pg.fails["space"] = errors.New("no route to host")
@@ -157,7 +159,9 @@ func TestCompleteBaseBackupIsNotRepeatedAfterCrash(t *testing.T) {
 		h.pg.takeCalls()
 		// As if the keeper had been killed just before it recorded the base backup.
 		h.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		h.save("rejoinstate", string(store.Encode(state.Rejoin{BackupID: h.pg.dataDir.BackupID})))
+		h.editSaved(func(s *state.State) {
+			s.Rejoin = state.Rejoin{BackupID: h.pg.dataDir.BackupID}
+		})
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.Keepers["keeper1"].Status.BootUUID = "boot2"
 			cd.DBs["db1"].Spec.InitMode = cluster.InitResync
@@ -177,8 +181,12 @@ func TestCompleteBaseBackupRemembersItsSource(t *testing.T) {
 		h.stop()
 		h.pg.takeCalls()
 		h.save("dbstate", `{"UID":"db1","Generation":0,"Initializing":true,"InitPGParameters":null}`)
-		h.save("rejoinstate", string(store.Encode(state.Rejoin{BackupID: h.pg.dataDir.BackupID, BackupSource: "db2"})))
-		h.save("followedstate", `{"db":""}`)
+		h.editSaved(func(s *state.State) {
+			s.Rejoin = state.Rejoin{BackupID: h.pg.dataDir.BackupID, BackupSource: "db2"}
+		})
+		h.editSaved(func(s *state.State) {
+			s.Followed = state.Followed{}
+		})
 		if _, err := h.client.Raw().Commit(t.Context(), nil,
 			[]kv.Op{{Key: h.client.Raw().ExtKey("timelines/cluster1/2"), Value: []byte(`{"db2":"","db3":"db0"}`)}}); err != nil {
 			t.Fatal(err)
@@ -212,7 +220,9 @@ func TestEarlierBaseBackupIsNotUsedForNextDB(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := returnedMaster(t, false, func(h *harness, cd *cluster.ClusterData) {
 			h.pg.set(func() { h.pg.dataDir.BackupID = "boot0-1" })
-			h.save("rejoinstate", string(store.Encode(state.Rejoin{DB: "db1", BackupID: "boot0-1", Forced: true})))
+			h.editSaved(func(s *state.State) {
+				s.Rejoin = state.Rejoin{DB: "db1", BackupID: "boot0-1", Forced: true}
+			})
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {
 				db.Spec.UsePgrewind = true

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
@@ -43,14 +44,14 @@ func TestKeeperDoesNotClaimUIDOfRunningKeeper(t *testing.T) {
 	for _, tt := range []claimCase{
 		{"new directory, other keeper alive", "host9", "there", "", true, true, 0},
 		{"new directory, other keeper of 0.17 alive", "host9", "", "", true, true, 0},
-		{"used directory, other keeper alive", "host9", "there", `{"id":"here"}`, true, true, 0},
-		{"copied directory, other keeper alive", "host9", "here", `{"id":"here"}`, true, true, 0},
-		{"copied directory, other keeper of 0.17 alive", "host9", "", `{"id":"here"}`, true, true, 0},
+		{"used directory, other keeper alive", "host9", "there", `{"dataDirID":"here"}`, true, true, 0},
+		{"copied directory, other keeper alive", "host9", "here", `{"dataDirID":"here"}`, true, true, 0},
+		{"copied directory, other keeper of 0.17 alive", "host9", "", `{"dataDirID":"here"}`, true, true, 0},
 		{"new directory, other keeper dead", "host9", "there", "", false, false, 10 * time.Second},
 		{"new directory at the same address", "host1", "there", "", false, false, 10 * time.Second},
-		{"moved after a crash", "host9", "here", `{"id":"here"}`, false, false, 10 * time.Second},
-		{"next process of the same keeper", "host1", "here", `{"id":"here"}`, false, false, 0},
-		{"next process of the same keeper after an upgrade", "host1", "", `{"id":"here"}`, false, false, 0},
+		{"moved after a crash", "host9", "here", `{"dataDirID":"here"}`, false, false, 10 * time.Second},
+		{"next process of the same keeper", "host1", "here", `{"dataDirID":"here"}`, false, false, 0},
+		{"next process of the same keeper after an upgrade", "host1", "", `{"dataDirID":"here"}`, false, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { checkClaim(t, tt) })
@@ -62,7 +63,7 @@ func checkClaim(t *testing.T, tt claimCase) {
 	h := newHarness(t)
 	h.create(nil, func(*cluster.ClusterData) {})
 	if tt.own != "" {
-		h.files.m["identitystate"], h.files.m["keeperstate"] = []byte(tt.own),
+		h.files.m[state.FileName], h.files.m["keeperstate"] = []byte(tt.own),
 			[]byte(`{"UID":"keeper1","ClusterUID":"cluster1"}`)
 	}
 	other := cluster.KeeperInfo{
@@ -120,7 +121,7 @@ func TestReplacedKeeperExits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t)
 			h.create(nil, func(*cluster.ClusterData) {})
-			h.files.m["identitystate"] = []byte(`{"id":"here"}`)
+			h.files.m[state.FileName] = []byte(`{"dataDirID":"here"}`)
 			h.files.m["keeperstate"] = []byte(`{"UID":"keeper1","ClusterUID":"cluster1"}`)
 			unreachable := func(context.Context, memory.Request) error { return errors.New("unreachable") }
 			if !connectedAtStart {

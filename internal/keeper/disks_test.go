@@ -102,7 +102,7 @@ func TestStalledDiskDoesNotStopHeartbeats(t *testing.T) {
 		}
 		close(stalled)
 		settle(10 * time.Second)
-		if got := h.reached(); got.Position != 50 {
+		if got := h.saved().Reached; got.Position != 50 {
 			t.Errorf("stored %+v after the disk recovered, want position 50", got)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -596,11 +597,11 @@ func (f fakeDataDir) RemoveUserSlots(context.Context) (removed []string, err err
 	return removed, nil
 }
 
-// memFiles implements statefile.Files in memory.
+// memFiles implements Files in memory.
 type memFiles struct {
 	mu sync.Mutex
 	m  map[string][]byte
-	// If stalled is not nil, writes of reachedstate block until it is closed.
+	// If stalled is not nil, writes of state.FileName block until it is closed.
 	stalled chan struct{}
 	// full makes every write fail.
 	full bool
@@ -624,7 +625,7 @@ func (f *memFiles) Save(name string, data []byte) error {
 	f.mu.Lock()
 	stalled := f.stalled
 	f.mu.Unlock()
-	if stalled != nil && name == "reachedstate" {
+	if stalled != nil && name == state.FileName {
 		<-stalled
 	}
 	f.mu.Lock()

@@ -21,6 +21,7 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/event"
 	"stolon/internal/health"
+	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -309,4 +310,18 @@ func problemCodes(problems []event.Problem) []event.Code {
 		codes = append(codes, p.Code)
 	}
 	return codes
+}
+
+// saved returns the state in the keeper's files.
+func (h *harness) saved() state.State {
+	h.t.Helper()
+	return mustOpen(h.t, h.files).State()
+}
+
+// editSaved changes the state in the files of a keeper that is not running.
+func (h *harness) editSaved(edit func(*state.State)) {
+	h.t.Helper()
+	if err := mustOpen(h.t, h.files).Update(edit); err != nil {
+		h.t.Fatal(err)
+	}
 }

@@ -21,7 +21,6 @@ import (
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -34,11 +33,11 @@ import (
 type Keeper struct {
 	opts        Options
 	uid         string
-	dataDirID   string // see state.Identity
+	dataDirID   string // see state.State.DataDirID
 	log         *zap.Logger
 	transitions *log.Transitions
 	metrics     *metrics
-	stored      *statefile.Store
+	stored      *stateStore
 
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
@@ -75,7 +74,7 @@ func New(o Options) (*Keeper, error) {
 		o.Dial = netutil.Dial
 	}
 
-	stored, err := statefile.Open(o.Files)
+	stored, err := openState(o.Files)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +119,7 @@ func (k *Keeper) loadIdentity() error {
 		k.uid = k.opts.NewUID()
 		k.log.Info("uid generated", zap.String("uid", k.uid))
 	}
-	k.dataDirID = stored.Identity.ID
+	k.dataDirID = stored.DataDirID
 	if k.dataDirID == "" {
 		k.dataDirID = k.opts.NewUID()
 	}
@@ -134,7 +133,7 @@ func (k *Keeper) loadIdentity() error {
 // saveIdentity records that the data directory belongs to this keeper.
 func (k *Keeper) saveIdentity() error {
 	return k.stored.Update(func(s *state.State) {
-		s.Keeper.UID, s.Identity.ID = k.uid, k.dataDirID
+		s.Keeper.UID, s.DataDirID = k.uid, k.dataDirID
 		if s.Origin.ClusterUID == "" && s.DB.UID != "" {
 			s.Origin.ClusterUID = s.Keeper.ClusterUID // 0.17 records only the latter
 		}
@@ -159,7 +158,7 @@ func (k *Keeper) createComponents() (err error) {
 	k.monitor = monitor.New(monitor.Options{
 		Transitions:   k.transitions,
 		Cluster:       k.reader,
-		Saved:         k.stored,
+		Stored:        k.stored.State,
 		Postmaster:    o.Postmaster,
 		Client:        o.Client,
 		DataDirectory: o.DataDirectory,
@@ -191,16 +190,17 @@ func (k *Keeper) createComponents() (err error) {
 		return err
 	}
 	k.masterWatch = masterwatch.New(masterwatch.Options{
-		Transitions: k.transitions,
-		Cluster:     k.reader,
-		Monitor:     k.monitor,
-		Store:       o.Store,
-		Saved:       k.stored,
-		Prober:      o.Prober,
-		AsSuperuser: k.credentials.AsSuperuser,
-		DialPeer:    o.DialPeer,
-		Wake:        k.wakeMasterWatch,
-		Changed:     k.statusChanged,
+		Transitions:  k.transitions,
+		Cluster:      k.reader,
+		Monitor:      k.monitor,
+		Store:        o.Store,
+		Stored:       k.stored.State,
+		UpdateStored: k.stored.Update,
+		Prober:       o.Prober,
+		AsSuperuser:  k.credentials.AsSuperuser,
+		DialPeer:     o.DialPeer,
+		Wake:         k.wakeMasterWatch,
+		Changed:      k.statusChanged,
 	})
 	k.lostWAL = newLostWALDetector(lostWALOptions{
 		Transitions: k.transitions,

@@ -15,7 +15,6 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -52,7 +51,7 @@ type processController interface {
 func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 	asMaster := run.StartsMaster(r.reader.View().Data)
 	lost, err := r.lostWAL.LostPosition(ctx, run, asMaster)
-	if _, diskFailed := errors.AsType[*statefile.WriteError](err); diskFailed {
+	if _, diskFailed := errors.AsType[*stateWriteError](err); diskFailed {
 		r.apply(reconcile.StartFailed{Error: stableMessage(err)}) // PostgreSQL would fail on that disk too
 	}
 	if err != nil {
@@ -103,7 +102,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 
 	standbySignal := r.monitor.Observation().StandbySignal
 	err := r.stored.Update(func(s *state.State) {
-		s.UserAccess = run.UserAccess()
+		s.LockedOutDB = run.LockedOutDB()
 		run.Record(s, standbySignal)
 	})
 	if err != nil {

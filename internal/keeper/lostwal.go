@@ -11,7 +11,6 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
@@ -21,7 +20,7 @@ import (
 type lostWALOptions struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
-	Saved       *statefile.Store
+	Saved       *stateStore
 	Publisher   *clusterview.Publisher
 	Published   mono.Signal // notified after each publication
 	// HasWALUpTo is datadir.Dir.HasWALUpTo.

@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"context"
-	"encoding/json"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,15 +24,6 @@ func (h *harness) recordReplayed(master string, r cluster.Replayed) {
 		[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtState), Value: value}}); err != nil {
 		h.t.Fatal(err)
 	}
-}
-
-// reached returns the position that the keeper has stored.
-func (h *harness) reached() (r state.Reached) {
-	h.t.Helper()
-	if err := json.Unmarshal([]byte(h.file("reachedstate")), &r); err != nil {
-		h.t.Fatal(err)
-	}
-	return r
 }
 
 func TestMasterThatLostWALIsNotStarted(t *testing.T) {
@@ -63,7 +53,7 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 				if tt.files {
 					h.crash()
 					h.recordReplayed(tt.master, cluster.Replayed{Position: 20, Attested: tt.attested})
-					delete(h.files.m, "reachedstate")
+					h.editSaved(func(s *state.State) { s.Reached = state.Reached{} })
 				}
 				h.pg.kill()
 				h.pg.set(func() { h.pg.sample.Position = tt.restored })
@@ -130,7 +120,7 @@ func TestStandbyReportsLostWAL(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
 		settle(10 * time.Second)
-		if got := h.reached(); got.DB != "db1" || got.Position != 100 {
+		if got := h.saved().Reached; got.DB != "db1" || got.Position != 100 {
 			t.Fatalf("stored %+v, want db1 at 100", got)
 		}
 		h.pg.kill()
@@ -180,16 +170,14 @@ func TestFalseLossIsCleared(t *testing.T) {
 		settle(10 * time.Second)
 		h.crash()
 		h.pg.kill()
-		r := h.reached()
+		r := h.saved().Reached
 		r.Lost = r.Position
-		if err := h.files.Save("reachedstate", store.Encode(r)); err != nil {
-			t.Fatal(err)
-		}
+		h.editSaved(func(s *state.State) { s.Reached = r })
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
 		settle(10 * time.Second)
-		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 || h.reached().Lost != 0 {
-			t.Errorf("reported %+v, stored %+v", s, h.reached())
+		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 || h.saved().Reached.Lost != 0 {
+			t.Errorf("reported %+v, stored %+v", s, h.saved().Reached)
 		}
 	})
 }

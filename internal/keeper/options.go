@@ -16,7 +16,6 @@ import (
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/masterwatch"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
@@ -68,7 +67,7 @@ type Options struct {
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
 	// Files are those in DataDir.
-	Files statefile.Files
+	Files Files
 	// Dial opens a TCP connection. The default is netutil.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Prober and DialPeer reach the master and its keeper; see masterwatch.Options. Either may be nil.

@@ -13,6 +13,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store/kv/memory"
 )
@@ -178,8 +179,8 @@ func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
 					h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil || kv != nil {
 					t.Errorf("creators of timeline 3: %v, %v", kv, err)
 				}
-				if p := h.file("promotionstate"); p != "" {
-					t.Errorf("recorded %s", p)
+				if p := h.saved().Promotion; p != (state.Promotion{}) {
+					t.Errorf("recorded %+v", p)
 				}
 			})
 		})

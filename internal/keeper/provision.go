@@ -11,7 +11,6 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -81,7 +80,7 @@ type stepRunner interface {
 type provisionOptions struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
-	Saved         *statefile.Store
+	Saved         *stateStore
 	Monitor       *monitor.Monitor
 	Credentials   *credentials
 	Timelines     *timelineRegistry

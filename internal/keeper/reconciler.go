@@ -13,7 +13,6 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
@@ -56,7 +55,7 @@ type reconciler struct {
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
 	publisher   *clusterview.Publisher
-	stored      *statefile.Store
+	stored      *stateStore
 	credentials *credentials
 	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector

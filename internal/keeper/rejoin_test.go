@@ -113,7 +113,9 @@ func TestOldMasterIsOnItsOwnTimeline(t *testing.T) {
 			fork := []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 20}}
 			h.pg.set(func() { h.pg.history = fork })
 			cd.DBs["db2"].Status.TimelinesHistory = fork
-			h.save("promotionstate", `{"db":"db1","created":1}`)
+			h.editSaved(func(s *state.State) {
+				s.Promotion = state.Promotion{DB: "db1", Created: 1}
+			})
 		}, `{"db2":"db1","db0":""}`)
 		defer h.stop()
 		settle(time.Minute)

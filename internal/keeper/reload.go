@@ -106,7 +106,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 		}
 	}
 	if plan.AdmitsUsers {
-		if err := r.stored.Update(func(s *state.State) { s.UserAccess = state.UserAccess{} }); err != nil {
+		if err := r.stored.Update(func(s *state.State) { s.LockedOutDB = "" }); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -64,7 +63,7 @@ type status struct {
 type statusSource struct {
 	reader     *clusterview.Reader
 	monitor    *monitor.Monitor
-	stored     *statefile.Store
+	stored     *stateStore
 	reconciler *latest[reconcile.State]
 	shutdown   *latest[shutdownPhase]
 }

@@ -7,7 +7,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/store"
 )
 
@@ -15,11 +14,11 @@ import (
 type timelineRegistry struct {
 	store  *store.Client // for writes, which are not retried
 	reader *clusterview.Reader
-	saved  *statefile.Store
+	saved  *stateStore
 }
 
 // newTimelineRegistry returns the registry of the reader's cluster.
-func newTimelineRegistry(st *store.Client, reader *clusterview.Reader, saved *statefile.Store) *timelineRegistry {
+func newTimelineRegistry(st *store.Client, reader *clusterview.Reader, saved *stateStore) *timelineRegistry {
 	return &timelineRegistry{store: st, reader: reader, saved: saved}
 }
 

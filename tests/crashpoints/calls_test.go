@@ -18,7 +18,7 @@ import (
 )
 
 // isPeriodic reports whether a keeper repeats the call whatever else it does. Only the first time is a point.
-func isPeriodic(call string) bool { return call == "Save-reachedstate" || call == "RemoveIfEmpty" }
+func isPeriodic(call string) bool { return call == "Save-reached" || call == "RemoveIfEmpty" }
 
 // A callServer receives the calls of a trial's keepers. Between begin and end, it records them as points, and executes
 // the crash.

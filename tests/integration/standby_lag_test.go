@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/tests/harness"
 )
 
@@ -83,8 +85,10 @@ func TestAsynchronousFailoverAfterPowerFailure(t *testing.T) {
 func awaitMasterPosition(t *testing.T, c *harness.Cluster, standby *harness.Keeper) {
 	t.Helper()
 	harness.Await(t, waitTimeout, standby.UID+" has stored the master's position", func() (string, bool) {
-		saved, err := os.ReadFile(filepath.Join(standby.DataDir, "masterstate"))
-		return fmt.Sprintf("%s, %v", saved, err), strings.Contains(string(saved), c.Data().Master().UID)
+		saved, err := os.ReadFile(filepath.Join(standby.DataDir, state.FileName))
+		var stored state.State
+		_ = json.Unmarshal(saved, &stored) // it may not exist yet
+		return fmt.Sprintf("%s, %v", saved, err), stored.MasterPosition.DB == c.Data().Master().UID
 	})
 }
 

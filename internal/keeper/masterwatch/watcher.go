@@ -18,7 +18,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/masterwatch/suspicion"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/statefile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
@@ -39,7 +39,9 @@ type Options struct {
 	Cluster     *clusterview.Reader
 	Monitor     *monitor.Monitor
 	Store       *store.Client
-	Saved       *statefile.Store
+	// Stored returns the durable state, and UpdateStored changes it.
+	Stored       func() state.State
+	UpdateStored func(func(*state.State)) error
 
 	// Prober may be nil. The keeper then only refutes the suspicions against its own DB.
 	Prober Prober

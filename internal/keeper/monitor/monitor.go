@@ -21,7 +21,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/statefile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -75,7 +75,7 @@ type Postmaster interface {
 type Options struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
-	Saved         *statefile.Store
+	Stored        func() state.State
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
@@ -174,7 +174,7 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 
 // collect returns the part of an observation that doesn't depend on earlier ones.
 func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err error) {
-	db := m.opts.Saved.State().DB
+	db := m.opts.Stored().DB
 	r = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
 	if r.DataDirStatus, err = m.opts.DataDirectory.Inspect(ctx); err != nil {
 		return postgresql.Observation{}, err

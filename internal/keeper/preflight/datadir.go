@@ -119,3 +119,22 @@ func (c *Config) checkWALDir(log *zap.Logger) error {
 	}
 	return nil
 }
+
+// lockDataDir excludes other keepers from the data directory until the returned file is closed or the process exits.
+// It takes the same POSIX lock as 0.17, so that each version excludes the other.
+func lockDataDir(dir string) (*os.File, error) {
+	path := filepath.Join(dir, "lock")
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return nil, fmt.Errorf("cannot take exclusive lock on data dir %q: %w", path, err)
+	}
+
+	if err := unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
+		_ = f.Close() // nothing was written
+		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
+			err = errors.New("another keeper is using it")
+		}
+		return nil, fmt.Errorf("cannot take exclusive lock on data dir %q: %w", path, err)
+	}
+	return f, nil
+}

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"stolon/internal/postgresql/conf"
@@ -71,5 +73,36 @@ func TestDataDirIsCreatedAndChecked(t *testing.T) {
 	file := &Config{Options: withSetup(conf.Setup{DataDir: tempFile(t, "", 0o600)})}
 	if err := file.makeDataDir(l); !errorMatches(err, "cannot create data dir: ") {
 		t.Errorf("a file as data dir: %v", err)
+	}
+}
+
+// A POSIX lock only excludes other processes, so the second keeper is a subprocess.
+func TestLockDataDirExcludesOtherProcesses(t *testing.T) {
+	if dir := os.Getenv("STOLON_TEST_LOCK"); dir != "" {
+		_, err := lockDataDir(dir)
+		t.Fatalf("second lock: %v", err)
+	}
+	dir := t.TempDir()
+	lock, err := lockDataDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	second := func() string {
+		cmd := exec.Command(os.Args[0], "-test.run=^TestLockDataDirExcludesOtherProcesses$")
+		cmd.Env = append(os.Environ(), "STOLON_TEST_LOCK="+dir)
+		out, _ := cmd.CombinedOutput()
+		return string(out)
+	}
+	if out := second(); !strings.Contains(out, `second lock: cannot take exclusive lock on data dir "`+dir+`/lock"`) {
+		t.Errorf("while locked: %s", out)
+	}
+	if err := lock.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if out := second(); !strings.Contains(out, "second lock: <nil>") {
+		t.Errorf("after: %s", out)
+	}
+	if info, err := os.Stat(filepath.Join(dir, "lock")); err != nil || info.Mode() != 0o644 {
+		t.Errorf("lock file: %v, %v", info, err)
 	}
 }

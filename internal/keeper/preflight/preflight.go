@@ -17,7 +17,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
-	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
 )
 
@@ -82,7 +81,7 @@ func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err e
 	if c.DisableLocking {
 		return func() {}, nil
 	}
-	lock, err := statefile.LockDataDir(c.DataDir)
+	lock, err := lockDataDir(c.DataDir)
 	if err != nil {
 		return nil, fmt.Errorf("%w (--data-dir)", err)
 	}

@@ -90,7 +90,7 @@ func TestUserLockoutIsRestoredForItsDB(t *testing.T) {
 		want          bool
 	}{{"db1", "db1", true}, {"db0", "db1", false}, {"", "", false}}
 	for _, tt := range tests {
-		s := NewState(state.State{DB: state.DB{UID: tt.db}, UserAccess: state.UserAccess{ClosedFor: tt.closedFor}}, true)
+		s := NewState(state.State{DB: state.DB{UID: tt.db}, LockedOutDB: tt.closedFor}, true)
 		if got := Apply(s, inspected(postgresql.Observation{})).UsersLockedOut; got != tt.want {
 			t.Errorf("closed for %q with db %q: UsersLockedOut = %t, want %t", tt.closedFor, tt.db, got, tt.want)
 		}

@@ -56,12 +56,12 @@ func (r Run) Record(stored *state.State, standbySignal bool) {
 	}
 }
 
-// UserAccess returns what must be on disk before the instance is started (doc/protocol.md K10).
-func (r Run) UserAccess() state.UserAccess {
+// LockedOutDB returns what must be on disk before the instance is started (doc/protocol.md K10).
+func (r Run) LockedOutDB() string {
 	if r.UsersLockedOut && r.DB.Spec.SynchronousReplication {
-		return state.UserAccess{ClosedFor: r.DB.UID}
+		return r.DB.UID
 	}
-	return state.UserAccess{}
+	return ""
 }
 
 // StartsMaster reports whether the instance is started as the master, possibly to be promoted. It must not start if it

@@ -67,7 +67,7 @@ type State struct {
 
 // NewState returns the state of a new keeper process. running is whether it has found PostgreSQL running.
 func NewState(stored state.State, running bool) State {
-	closedFor := stored.UserAccess.ClosedFor
+	closedFor := stored.LockedOutDB
 	s := State{UsersLockedOut: closedFor != "" && closedFor == stored.DB.UID, LastGood: stored.LastGood}
 	if !running {
 		// A running instance is not restarted only to fail again, but one that is down gets another attempt.

@@ -1,5 +1,4 @@
-// Package state defines what a keeper must remember across restarts. It is pure; package statefile stores it. Start
-// with State.
+// Package state defines what a keeper must remember across restarts. It is pure. Start with State.
 package state
 
 import (
@@ -10,34 +9,40 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// FileName is the file in the keeper's data directory that has the JSON of State.
+const FileName = "localstate"
+
 // State is everything that outlives the keeper process. Its maps and slices are never modified, only replaced.
+//
+// Keeper and DB are stored in the files of 0.17. A keeper of 0.17 may have replaced the data since the rest was
+// written, which is why a record that depends on the data names its DB.
 type State struct {
-	Keeper          Keeper
-	Identity        Identity
-	DB              DB
-	Origin          Origin
-	Promotion       Promotion
-	Followed        Followed
-	UserAccess      UserAccess
-	Rejoin          Rejoin
-	Restored        Restored
-	Reached         Reached
-	MasterSlots     MasterSlots
-	ExternalArchive ExternalArchive
+	Keeper Keeper `json:"-"`
+	DB     DB     `json:"-"`
+
+	// DataDirID distinguishes the data directory from others that have, or had, the same keeper UID.
+	DataDirID string `json:"dataDirID,omitempty"`
+	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
+	// the keeper is killed meanwhile (doc/protocol.md K10).
+	LockedOutDB string `json:"lockedOutDB,omitempty"`
+
+	Promotion       Promotion       `json:"promotion,omitzero"`
+	Followed        Followed        `json:"followed,omitzero"`
+	Rejoin          Rejoin          `json:"rejoin,omitzero"`
+	Restored        Restored        `json:"restored,omitzero"`
+	Origin          Origin          `json:"origin,omitzero"`
+	LastGood        conf.LastGood   `json:"lastGood,omitzero"`
+	Reached         Reached         `json:"reached,omitzero"`
+	MasterSlots     MasterSlots     `json:"masterSlots,omitzero"`
+	ExternalArchive ExternalArchive `json:"externalArchive,omitzero"`
 	// MasterPosition is zero unless the position is current.
-	MasterPosition MasterPosition
-	LastGood       conf.LastGood
+	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
 }
 
 // Keeper identifies the keeper that owns the data directory. Its JSON format is that of 0.17.
 type Keeper struct {
 	UID        string
 	ClusterUID string
-}
-
-// Identity distinguishes the data directory from others that have, or had, the same keeper UID.
-type Identity struct {
-	ID string `json:"id"`
 }
 
 // DB identifies the DB whose data is in the data directory. Its JSON format is that of 0.17.
@@ -155,13 +160,6 @@ type ExternalArchive struct {
 	Timeline uint64 `json:"timeline"`
 	// Master reports that the data has followed no other DB since, so that any later timeline is the archive's too.
 	Master bool `json:"master,omitempty"`
-}
-
-// UserAccess records that a primary admits no users until its synchronous standbys have caught up, in case the keeper
-// is killed meanwhile (doc/protocol.md K10).
-type UserAccess struct {
-	// ClosedFor is the UID of that DB, or "" if users are admitted.
-	ClosedFor string `json:"closedFor"`
 }
 
 // Rejoin is the progress of a resync.

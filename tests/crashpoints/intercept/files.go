@@ -1,11 +1,15 @@
 package intercept
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"maps"
+	"slices"
 
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/statefile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -135,11 +139,33 @@ type filesReader interface {
 
 type files struct {
 	filesReader
-	next   statefile.Files
+	next   keeper.Files
 	before func(name string)
 }
 
 func (f files) Save(name string, data []byte) error {
-	f.before("Save-" + name)
+	if name == state.FileName {
+		previous, _ := f.Load(name) // if that fails, every record counts as changed
+		f.before("Save-" + changedRecord(previous, data))
+	} else {
+		f.before("Save-" + name)
+	}
 	return f.next.Save(name, data)
+}
+
+// changedRecord returns the first key, in alphabetical order, in which two versions of the state differ. Unlike the
+// number of writes, that doesn't depend on how often a position was saved in between.
+func changedRecord(before, after []byte) string {
+	var a, b map[string]json.RawMessage
+	_ = json.Unmarshal(before, &a) // it may not exist
+	_ = json.Unmarshal(after, &b)
+
+	keys := slices.Concat(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b)))
+	slices.Sort(keys)
+	for _, key := range keys {
+		if !bytes.Equal(a[key], b[key]) {
+			return key
+		}
+	}
+	return "nothing"
 }

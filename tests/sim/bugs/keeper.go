@@ -47,8 +47,9 @@ func (b *soleCreator) List(ctx context.Context, prefix string) (kv.Snapshot, err
 		return snapshot, err
 	}
 
-	var promotion state.Promotion
-	_ = json.Unmarshal(b.host.StateFiles()["promotionstate"], &promotion) // it may not exist
+	var stored state.State
+	_ = json.Unmarshal(b.host.StateFiles()[state.FileName], &stored) // it may not exist
+	promotion := stored.Promotion
 	if promotion.DB == "" {
 		return kv.Snapshot{}, nil
 	}

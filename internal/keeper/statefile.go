@@ -1,0 +1,107 @@
+package keeper
+
+import (
+	"encoding/json"
+	"fmt"
+	"sync"
+
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/store"
+)
+
+// Files is a directory of small files. See atomicfile.Dir.
+type Files interface {
+	// Load returns the content of a file, or nil and no error if it doesn't exist.
+	Load(name string) ([]byte, error)
+	// Save replaces a file atomically. The new content is durable when it returns.
+	Save(name string, data []byte) error
+}
+
+// stateFile is a part of the state that is stored in a file of its own.
+type stateFile struct {
+	name  string
+	value any // points into a state.State
+}
+
+// filesOf returns the files of s in the order in which they are written. dbstate is written last: it is the commit
+// point. keeperstate and dbstate are those of 0.17, which ignores the third.
+func filesOf(s *state.State) []stateFile {
+	return []stateFile{{"keeperstate", &s.Keeper}, {state.FileName, s}, {"dbstate", &s.DB}}
+}
+
+// stateStore holds the state as it is on disk. It is safe for concurrent use.
+type stateStore struct {
+	files Files
+
+	// writing is held during an update. A stalled disk can block it indefinitely.
+	writing mono.Mutex
+	// contents holds what each file is known to contain. It is guarded by writing.
+	contents map[string]string
+
+	mu    sync.Mutex
+	state state.State
+}
+
+// openState reads the state. A missing file stands for the zero value.
+func openState(files Files) (*stateStore, error) {
+	s := &stateStore{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
+	for _, f := range filesOf(&s.state) {
+		data, err := files.Load(f.name)
+		if err == nil && data != nil {
+			err = json.Unmarshal(data, f.value)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read local state %s: %w", f.name, err)
+		}
+		s.contents[f.name] = string(store.Encode(f.value))
+	}
+	return s, nil
+}
+
+// State returns the current state. It never waits for the disk.
+func (s *stateStore) State() state.State {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state
+}
+
+// Update edits the state, and durably replaces each file that differs before the change becomes visible. If that
+// fails, it returns a *stateWriteError and the state is unchanged. The next Update then rewrites the files that may
+// already have been replaced.
+func (s *stateStore) Update(edit func(*state.State)) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+
+	next := s.State()
+	edit(&next)
+
+	for _, f := range filesOf(&next) {
+		text := string(store.Encode(f.value))
+		if text == s.contents[f.name] {
+			continue
+		}
+		delete(s.contents, f.name) // unknown if the write fails
+		if err := s.files.Save(f.name, []byte(text)); err != nil {
+			return &stateWriteError{File: f.name, Err: err}
+		}
+		s.contents[f.name] = text
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state = next
+	return nil
+}
+
+// stateWriteError reports that a state file could not be written, for example because the disk is full.
+type stateWriteError struct {
+	File string
+	Err  error
+}
+
+// Error implements the error interface.
+func (e *stateWriteError) Error() string { return "save local state " + e.File + ": " + e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *stateWriteError) Unwrap() error { return e.Err }
