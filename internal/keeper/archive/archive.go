@@ -150,7 +150,10 @@ func (a *Archiver) drain(ctx context.Context) (failure error) {
 			status.Failure = err.Error()
 		} else {
 			a.opts.Transitions.Logger.Info("WAL file of the backlog archived", zap.String("file", name))
-			status = cluster.ArchiveStatus{Backlog: status.Backlog - 1}
+			status.Backlog--
+			if failure == nil { // otherwise the file that has failed is still in the backlog
+				status.Failure = ""
+			}
 		}
 		a.setStatus(status)
 	}
