@@ -114,7 +114,7 @@ func (k *Keeper) claimUID(ctx context.Context) error {
 	}
 
 	switch {
-	case previous.stopped, previous.bootUUID == k.opts.BootUUID:
+	case previous.hasReleased(), previous.bootUUID == k.opts.BootUUID:
 	case previous.mayBeElsewhere(k.address(), k.dataDirID, k.stored.State().Keeper.UID == ""):
 		if previous, err = k.awaitHolderGone(ctx, previous); err != nil {
 			return err
@@ -133,6 +133,9 @@ func (k *Keeper) claimUID(ctx context.Context) error {
 func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, error) {
 	k.log.Info("another keeper had this uid, waiting until no member reaches it",
 		zap.String("keeper", k.uid), zap.String("address", first.address))
+	if first.reserved {
+		k.log.Warn("that keeper has recently had a duplicate, so its uid is reserved for it for up to five minutes")
+	}
 	k.conditions.activity.set("the keeper at " + first.address + " had this uid, and may still run")
 
 	before, err := k.opts.Store.State(ctx)
@@ -145,11 +148,11 @@ func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, err
 		silent := k.opts.Clock() > silentAt
 		current, err := k.readHolder(ctx)
 		switch {
-		case err != nil, current.stopped:
+		case err != nil, current.hasReleased():
 			return current, err
 		case current.infoUID != "" && current.infoUID != first.infoUID, k.keeperAnswers(ctx, current):
 			return current, k.refuseClaim(ctx, current)
-		case !silent:
+		case !silent, current.reserved:
 			continue
 		case k.opts.Postmaster.Exited() != nil:
 			return current, nil // the instance that others reach is this keeper's own, from before a change of address
@@ -173,7 +176,8 @@ func (k *Keeper) refuseClaim(ctx context.Context, running holder) error {
 		k.log.Warn("cannot record the duplicate uid in the store", zap.Error(err))
 	}
 	return fmt.Errorf("%w: keeper %q is at %s, and this one at %s. Give this one an empty --data-dir and a --uid of "+
-		"its own, or stop the other one first", errUIDTaken, k.uid, duplicate.Running, duplicate.Refused)
+		"its own. To replace the other one, stop it; this one can start five minutes later",
+		errUIDTaken, k.uid, duplicate.Running, duplicate.Refused)
 }
 
 // address returns the advertised address of the instance.
@@ -184,7 +188,12 @@ func (k *Keeper) address() string {
 // readHolder reads which process had this keeper's UID last.
 func (k *Keeper) readHolder(ctx context.Context) (holder, error) {
 	var data store.Versioned[*cluster.ClusterData]
+	var duplicate store.Versioned[cluster.DuplicateKeeper]
 	var reads errgroup.Group
+	reads.Go(func() (err error) {
+		duplicate, err = k.opts.Store.DuplicateRecord(k.uid).Get(ctx)
+		return err
+	})
 	reads.Go(func() (err error) {
 		data, err = k.opts.Store.DataRecord().Get(ctx)
 		return err
@@ -194,7 +203,10 @@ func (k *Keeper) readHolder(ctx context.Context) (holder, error) {
 	if err := cmp.Or(reads.Wait(), err); err != nil {
 		return holder{}, err
 	}
-	return holderOf(k.uid, info.Value, data.Value), nil
+
+	h := holderOf(k.uid, info.Value, data.Value)
+	h.reserved = h.address != "" && h.address == duplicate.Value.Running && h.address != k.address()
+	return h, nil
 }
 
 // keeperAnswers reports whether the holder's process answers on its peer port. Only that process has the certificate.

@@ -98,6 +98,31 @@ func checkClaim(t *testing.T, tt claimCase) {
 	}
 }
 
+// The keeper was refused a moment ago, and the other one has since announced a shutdown from which it doesn't return.
+func TestRefusedKeeperWaitsUntilItsRefusalHasExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.create(nil, func(*cluster.ClusterData) {})
+		h.publishAs(cluster.KeeperInfo{
+			InfoUID: "0", BootUUID: "other", Stopping: true,
+			PostgresState: &cluster.PostgresState{ListenAddress: "host9", Port: "5432"},
+		})
+		refusal := cluster.DuplicateKeeper{Running: "host9:5432", Refused: "host1:5432"}
+		if err := h.client.ReportDuplicateKeeper(t.Context(), "keeper1", refusal); err != nil {
+			t.Fatal(err)
+		}
+
+		h.start()
+		defer h.stop()
+		for _, want := range []string{"other", "boot1"} {
+			settle(4 * time.Minute)
+			if got := h.info().BootUUID; got != want {
+				t.Errorf("process %s has the uid, want %s", got, want)
+			}
+		}
+	})
+}
+
 // wantUIDTaken requires that the keeper has exited, and has left the other keeper's info alone.
 func (h *harness) wantUIDTaken() {
 	h.t.Helper()

@@ -20,6 +20,9 @@ type holder struct {
 	address string // host:port of its instance
 	// stopped reports that it has announced its shutdown outside a pause. Its instance may still be shutting down.
 	stopped bool
+	// reserved reports that a duplicate of it was recently refused, and that it has another address than this keeper. A
+	// supervisor keeps restarting a duplicate, which would take the UID during any restart of the holder.
+	reserved bool
 
 	heartbeatInterval time.Duration
 }
@@ -57,6 +60,9 @@ func holderOf(uid string, info *cluster.KeeperInfo, cd *cluster.ClusterData) hol
 	}
 	return h
 }
+
+// hasReleased reports whether this keeper may take the UID at once.
+func (h holder) hasReleased() bool { return h.stopped && !h.reserved }
 
 // mayBeElsewhere reports whether the holder may be anything but an earlier process of the keeper with this address and
 // data directory. The ID of a directory is copied with it, so that alone proves nothing. An info of 0.17 names no

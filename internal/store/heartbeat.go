@@ -16,7 +16,7 @@ import (
 // deadline, as for any silent proxy.
 const withdrawnTTL = 10 * time.Minute
 
-// duplicateTTL is how long the store holds that a keeper was refused. It spans the restarts by a supervisor.
+// duplicateTTL is how long the store holds that a keeper was refused. It spans a reboot of the running one.
 const duplicateTTL = 5 * time.Minute
 
 // A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each
@@ -156,6 +156,11 @@ func (h *Heartbeat) setLease(lease kv.Lease) {
 // again. A missing info would not show that, because keys can disappear for other reasons.
 func (c *Client) WithdrawProxy(ctx context.Context, uid string) error {
 	return c.putExpiring(ctx, ExtWithdrawn+uid, struct{}{}, withdrawnTTL)
+}
+
+// DuplicateRecord returns what ReportDuplicateKeeper has recently written for a UID.
+func (c *Client) DuplicateRecord(uid string) Record[cluster.DuplicateKeeper] {
+	return jsonRecord[cluster.DuplicateKeeper](c, c.keys.ExtKey(ExtDuplicates+uid))
 }
 
 // ReportDuplicateKeeper records that a keeper exits because another one runs with its UID.

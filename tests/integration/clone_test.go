@@ -71,6 +71,18 @@ func TestClonedKeeperIsRefused(t *testing.T) {
 		}
 	}
 
+	// A supervisor starts the clone again while the original is being restarted.
+	original.Stop()
+	mark := clone.Mark()
+	clone.Start()
+	clone.AwaitLog(waitTimeout, mark, awaitsHolder)
+	original.Start()
+	if code := clone.AwaitExit(waitTimeout); code != 1 {
+		t.Errorf("exit status of the restarted clone = %d, want 1", code)
+	}
+	original.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	postmaster, process = original.Postmaster(), c.Data().Keepers[original.UID].Status.BootUUID
+
 	original.Relay.Partition()
 	wantRefused()
 }
