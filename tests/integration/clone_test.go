@@ -122,3 +122,30 @@ func TestKeeperStartsAtAnotherAddress(t *testing.T) {
 	k.KillPostgres()
 	awaitServesAt(c, moved)
 }
+
+// doc/protocol.md K14. The master is moved with a copy that lacks its last commit, which the standby reports only after
+// the master has stopped.
+func TestMasterThatIsMovedWithAnOutdatedCopyIsNotStarted(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "20s"}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	master.SQL().Query(makeTable)
+	moved := cloneOf(t, c, master)
+
+	standby.Process.Freeze()
+	master.SQL().Query(insert(1))
+	master.Stop()
+	standby.Process.Resume()
+	c.AwaitHeartbeats(waitTimeout, standby)
+	c.AwaitHeartbeats(waitTimeout, standby) // the first may have an earlier sample
+
+	moved.Start()
+	moved.AwaitLog(waitTimeout, 0, "the data directory has lost WAL")
+	c.AwaitMaster(waitTimeout, standby)
+	if got := standby.SQL().Query(selectRows); got != "1" {
+		t.Errorf("rows = %q, want 1", got)
+	}
+}

@@ -80,10 +80,10 @@ func recordAttested(d *draft, c *election.Cluster) {
 
 // replayedFromMaster returns how far the standbys have replayed the master's WAL. It omits those that
 // never streamed from the master, which may be on another timeline with the same number
-// (doc/protocol.md K7).
+// (doc/protocol.md K7). It also applies while the master is down, because standbys report its last WAL only then.
 func replayedFromMaster(c *election.Cluster) wal.LSN {
-	master := c.Master.Report
-	if !master.Primary {
+	master := c.Master.Observed.LastHealthy
+	if master == nil || !master.Primary {
 		return 0
 	}
 

@@ -105,6 +105,7 @@ func TestPositionsAreAttestedByOthers(t *testing.T) {
 
 	p := check(t, attested("m", 1001), flushed(1))
 	p.True("a standby attests the master")
+	p.True("also after the master has stopped", func(f *fixture.Cluster) { f.M.Report = &cluster.PostgresState{UID: "m"} })
 	p.False("it has never streamed from it", func(f *fixture.Cluster) { f.M.Report.Flushed = nil })
 	p.False("it follows another DB", func(f *fixture.Cluster) { f.A.Spec.FollowConfig.DBUID = "b" })
 	p.False("it follows nothing", func(f *fixture.Cluster) { f.A.Spec.FollowConfig = nil })
