@@ -136,8 +136,8 @@ func hasPublishableSample(s status, now mono.Time) bool {
 		return false
 	}
 
-	if db := s.cluster.DB(); report.AwaitsSnapshot && db != nil && conf.FollowsExternal(db) {
-		return false // the master of a standby cluster must accept clients
+	if db := s.cluster.DB(); report.AwaitsSnapshot && db != nil && conf.ServesStandbyCluster(s.cluster.Data, db) {
+		return false
 	}
 
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was

@@ -14,14 +14,19 @@ import (
 // that starts from there accepts no connections until a primary has sent it a complete snapshot.
 func overflowSnapshot(c *harness.Cluster) {
 	master, standbys := c.Roles()
-	master.SQL().Query("create table savepoints (n int)")
-	master.SQL().Hold("begin; " + strings.Repeat("savepoint s; insert into savepoints values (1); ", 100))
-	master.SQL().Query("checkpoint")
-	master.SQL().Query("insert into savepoints values (2)")
+	checkpointWithSavepoints(master)
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	for _, standby := range standbys {
 		standby.SQL().Query("checkpoint")
 	}
+}
+
+// checkpointWithSavepoints makes the checkpoint for such a restartpoint, and then commits a row with the value 2.
+func checkpointWithSavepoints(primary *harness.Keeper) {
+	primary.SQL().Query("create table savepoints (n int)")
+	primary.SQL().Hold("begin; " + strings.Repeat("savepoint s; insert into savepoints values (1); ", 100))
+	primary.SQL().Query("checkpoint")
+	primary.SQL().Query("insert into savepoints values (2)")
 }
 
 // awaitSnapshotStatus waits until status says that a standby awaits a snapshot.
@@ -77,4 +82,23 @@ func TestOperatorContinuesWithStandbyWithoutSnapshot(t *testing.T) {
 	if got := other.SQL().Query("select sum(n) from savepoints"); got != "2" {
 		t.Errorf("the sum of the committed rows is %s, want 2", got)
 	}
+}
+
+// The external primary is lost, and the standby cluster is restarted before its promotion.
+func TestStandbyClusterWithoutSnapshotIsPromoted(t *testing.T) {
+	t.Parallel()
+	primary := externalPrimary(t, nil)
+	c := standbyCluster(t, primary, 1, streaming(primary), nil)
+	k := c.Keepers[0]
+	checkpointWithSavepoints(primary)
+	k.SQL().AwaitQuery(waitTimeout, "select sum(n) from savepoints", "2")
+	k.SQL().Query("checkpoint")
+
+	primary.Kill()
+	primary.KillAllOfPostgres()
+	k.Restart()
+	awaitProblem(t, c, "awaits a snapshot", "no eligible masters")
+
+	c.Ctl("promote", "-y")
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
 }

@@ -51,7 +51,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}
-	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.FollowsExternal(db) {
+	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.ServesStandbyCluster(in.Data, db) {
 		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
 	}
 	if !in.Observed.Sampled {

@@ -28,6 +28,12 @@ func FollowsExternal(db *cluster.DB) bool {
 	return follow != nil && follow.Type == cluster.FollowExternal
 }
 
+// ServesStandbyCluster reports whether db follows the external primary of a cluster that is not to be promoted. It is
+// then of no use unless it accepts connections (doc/protocol.md K23).
+func ServesStandbyCluster(cd *cluster.ClusterData, db *cluster.DB) bool {
+	return FollowsExternal(db) && cd.Cluster.Spec.Settings().Role == cluster.RoleStandby
+}
+
 // MissingWALCommand returns the restore_command that the keeper runs if the standby can't stream, or "" if there is
 // none. PostgreSQL runs the command itself only where the archive is the sole source of WAL (doc/protocol.md K21).
 func (r Renderer) MissingWALCommand() string {
