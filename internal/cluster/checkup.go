@@ -13,7 +13,7 @@ type Program struct {
 }
 
 // Checkup holds the diagnostics that a keeper collects once a minute. "stolonctl doctor" evaluates
-// them; no decision depends on them.
+// them; no decision depends on them, except that an election prefers matching Collations.
 type Checkup struct {
 	Time time.Time `json:"time"`
 	// Volumes are the file systems that hold the data, its WAL and its tablespaces.
@@ -36,6 +36,30 @@ type Checkup struct {
 	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
+	// Collations has the versions of the instance's collation libraries, by "libc" and "ICU".
+	Collations map[string]string `json:"collations,omitempty"`
+	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local.
+	AsyncCommits []AsyncCommit `json:"asyncCommits,omitempty"`
+}
+
+// AsyncCommit is an object whose commits wait for no standby.
+type AsyncCommit struct {
+	Object string `json:"object"` // such as "role app in database shop"
+	Remedy string `json:"remedy"` // an SQL statement
+}
+
+// CollationMismatch describes a collation library whose version differs from the master's, so that it may sort text
+// in another order than the indexes have. It returns "" if none is known. Either Checkup may be nil.
+func (c *Checkup) CollationMismatch(master *Checkup) string {
+	if c == nil || master == nil {
+		return ""
+	}
+	for _, library := range SortedKeys(c.Collations) {
+		if own, masters := c.Collations[library], master.Collations[library]; own != masters && masters != "" {
+			return library + " " + own + " instead of " + masters
+		}
+	}
+	return ""
 }
 
 // MinRetainedWAL is the amount of WAL, in bytes, from which an inactive slot is reported.

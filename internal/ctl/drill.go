@@ -60,6 +60,7 @@ func (o *drillOptions) run(e *env, _ []string) error {
 			"Then the master moves from keeper %s to another keeper, so all clients are disconnected and wait for a "+
 			"moment. At the end it drops the table.", drill.Table, switchover.Target.KeeperUID),
 		movesMaster: true,
+		successor:   o.to,
 		prompt:      promptOnTerminal,
 		apply:       func() error { return runDrill(e, o.connInfo, switchover) },
 	}, o.planOptions)

@@ -21,6 +21,8 @@ type actionPlan struct {
 	preview string
 	// movesMaster adds unreplicatedWarning to the preview and to the prompt.
 	movesMaster bool
+	// successor is the keeper that takes over then; "" for the best one.
+	successor string
 
 	prompt promptPolicy
 	// question is printed to standard error before a prompt.
@@ -64,6 +66,9 @@ func (e *env) runPlan(plan actionPlan, opts planOptions) error {
 	}
 	if plan.movesMaster && (opts.dryRun || e.prompts(plan.prompt, opts)) {
 		e.printf("%s\n", unreplicatedWarning)
+	}
+	if plan.movesMaster {
+		e.warnOfCollations(plan.successor)
 	}
 	if opts.dryRun {
 		return nil

@@ -112,6 +112,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	return e.runPlan(actionPlan{
 		preview:     effect,
 		movesMaster: true,
+		successor:   o.to,
 		prompt:      promptAlways,
 		question:    effect,
 		apply:       func() error { return runSwitchover(e, op) },

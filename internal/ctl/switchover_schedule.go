@@ -36,6 +36,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 	return e.runPlan(actionPlan{
 		preview:     "would be scheduled: " + effect,
 		movesMaster: true,
+		successor:   o.to,
 		prompt:      promptAlways,
 		question: fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
 			status.FormatDuration(at.Sub(e.Now())), effect),

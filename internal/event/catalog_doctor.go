@@ -28,6 +28,8 @@ const (
 	UnlimitedSlots        Code = "unlimited-slots"
 	SlotHoldsWAL          Code = "slot-holds-wal"
 	UnsafeParameter       Code = "unsafe-parameter"
+	AsyncCommits          Code = "asynchronous-commits"
+	CollationMismatch     Code = "collation-mismatch"
 	StandbyHasLowerLimits Code = "standby-has-lower-limits"
 	RestartPending        Code = "restart-pending"
 	RewindImpossible      Code = "rewind-impossible"
@@ -194,6 +196,23 @@ var doctorProblems = []Definition{
 		Params:  []string{"parameter", "keepers", "consequence"},
 		Remedy: []Action{
 			{Do: "turn it on", Command: `stolonctl update --patch '{"pgParameters": {"{parameter}": null}}'`},
+		},
+	},
+	{
+		Code: AsyncCommits, Class: ClassProblem, Severity: Warning,
+		Text:    "a subscription, role or database of a synchronous cluster has synchronous_commit off or local",
+		Message: "Because of its synchronous_commit, the commits of {object} wait for no standby. A failover may lose them.",
+		Params:  []string{"object"},
+	},
+	{
+		Code: CollationMismatch, Class: ClassProblem, Severity: Warning,
+		Text: "a standby has another version of libc or ICU than the master",
+		Message: "Keeper {keeper} has other collations than the master ({versions}), and may sort text differently. " +
+			"Its indexes on text may then miss rows and, once it is the master, accept duplicate keys.",
+		Params: []string{"keeper", "versions"},
+		Remedy: []Action{
+			{Do: "install the same version of the operating system on all keepers"},
+			{Do: "if this is an upgrade, run REINDEX in each database as soon as an upgraded keeper is the master"},
 		},
 	},
 	{

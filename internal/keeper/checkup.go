@@ -12,19 +12,31 @@ import (
 
 const (
 	checkupInterval = time.Minute
-	// checkupRetryInterval precedes the first checkup, and follows one that the instance didn't answer.
+	// checkupRetryInterval follows a checkup that the instance didn't answer.
 	checkupRetryInterval = 5 * time.Second
-	checkupTimeout       = 5 * time.Second
-	dataSizeInterval     = time.Hour
+	// checkupPollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
+	checkupPollInterval = time.Second
+	checkupTimeout      = 5 * time.Second
+	dataSizeInterval    = time.Hour
 )
 
 // runCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
 func (k *Keeper) runCheckups(ctx context.Context) {
 	var dataSize int64
 	var measuredAt mono.Time
+	var dueAt mono.Time
+	var checkedPID int
+	var collations map[string]string // an election needs those of a master that has failed
 
-	for delay := checkupRetryInterval; mono.Sleep(ctx, delay); {
+	for mono.Sleep(ctx, checkupPollInterval) {
 		now := k.opts.Clock()
+		report := k.status.load().instance
+		restarted := report.Sampled && report.PID != checkedPID
+		if restarted {
+			checkedPID = report.PID
+		} else if now < dueAt {
+			continue
+		}
 		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
 
 		checkupCtx, cancel := context.WithTimeout(ctx, checkupTimeout)
@@ -36,18 +48,21 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 
 		if err != nil {
 			k.log.Debug("the instance did not answer the checkup", zap.Error(err))
-			delay = checkupRetryInterval
+			dueAt = k.opts.Clock().Add(checkupRetryInterval)
+			checkup.Collations = collations
 		} else {
 			if measure {
 				dataSize, measuredAt = checkup.DataSize, now
 			}
 			checkup.DataSize = dataSize
-			delay = checkupInterval
+			collations = checkup.Collations
+			dueAt = now.Add(checkupInterval)
 		}
 
 		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
 		checkup.SuperuserAuth = string(k.opts.Superuser.Method)
 		checkup.ReplicationAuth = string(k.opts.Replication.Method)
 		k.conditions.checkup.set(&checkup)
+		k.statusChanged.Notify()
 	}
 }

@@ -60,6 +60,8 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkSlotLimit,
 	checkInactiveSlots,
 	checkUnsafeParameters,
+	checkAsyncCommits,
+	checkCollations,
 	checkStandbyLimits,
 	checkPendingRestarts,
 	checkRewind,

@@ -123,6 +123,35 @@ func checkUnsafeParameters(f Facts) []event.Problem {
 	return problems
 }
 
+// checkAsyncCommits finds subscriptions, roles and databases that are exempt from synchronous replication.
+func checkAsyncCommits(f Facts) []event.Problem {
+	if !f.settings().Synchronous() {
+		return nil
+	}
+	var problems []event.Problem
+	for _, c := range f.checkup(f.Report.Master).AsyncCommits {
+		remedy := event.Action{Do: "make them wait, with SQL in that database", Command: c.Remedy}
+		problems = append(problems, event.AsyncCommits.Problem(c.Object).With(remedy))
+	}
+	return problems
+}
+
+// checkCollations finds standbys that may sort text in another order than the master.
+func checkCollations(f Facts) []event.Problem {
+	return CollationProblems(f.Keepers, f.Report.Master, cluster.SortedKeys(f.Keepers)...)
+}
+
+// CollationProblems reports those of the keepers that have another version of a collation library than the master's.
+func CollationProblems(infos map[string]cluster.KeeperInfo, master string, keepers ...string) []event.Problem {
+	var problems []event.Problem
+	for _, uid := range keepers {
+		if mismatch := infos[uid].Checkup.CollationMismatch(infos[master].Checkup); mismatch != "" {
+			problems = append(problems, event.CollationMismatch.Problem(uid, mismatch))
+		}
+	}
+	return problems
+}
+
 // checkStandbyLimits finds standbys with a lower limit than the master, such as max_connections.
 func checkStandbyLimits(f Facts) []event.Problem {
 	var problems []event.Problem

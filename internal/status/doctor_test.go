@@ -265,6 +265,11 @@ func TestFindings(t *testing.T) {
 		{"no checksums", func(f *facts) {
 			f.set("keeper0", "data_checksums", "off")
 		}, event.Note, "no-data-checksums", "(keeper0)"},
+		{"other collations", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.Collations = map[string]string{"ICU": "153.120", "libc": "2.36"}
+			f.Keepers["keeper1"].Checkup.Collations = map[string]string{"libc": "2.41"}
+			f.Keepers["keeper2"].Checkup.Collations = map[string]string{"libc": "2.36"}
+		}, event.Warning, "collation-mismatch", "keeper1 has other collations than the master (libc 2.41 instead of 2.36)"},
 		{"a password as MD5", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.MD5Passwords = 1
 		}, event.Note, "md5-passwords", "The password of 1 role is"},

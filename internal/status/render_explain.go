@@ -100,7 +100,8 @@ func describeLoss(c cluster.MasterChange) string {
 			c.From, c.To)
 	case c.Election.Synchronous:
 		return "No acknowledged commit. Each commit had waited for a synchronous standby, " +
-			"and only a standby with all of them could be elected."
+			"and only a standby with all of them could be elected. Commits with synchronous_commit off or local are " +
+			"exempt; off is the default of a subscription."
 	}
 	return fmt.Sprintf("Commits that %s had not received, because replication was asynchronous. When it was elected, "+
 		"it lacked %s of the WAL up to the last known position of %s, and it may lack any later WAL. "+

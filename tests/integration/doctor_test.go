@@ -3,6 +3,8 @@
 package integration
 
 import (
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -55,6 +57,38 @@ func TestConsulReportsMembers(t *testing.T) {
 }
 
 // The queries of "stolonctl doctor" work with every supported version of PostgreSQL.
+func TestDoctorNamesCommitsThatWaitForNoStandby(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	master, _ := c.Roles()
+	for _, statement := range []string{
+		"create subscription feed connection 'dbname=none' publication p with (connect = false)",
+		"create role app",
+		"alter role app set synchronous_commit = local",
+		"alter role app in database postgres set synchronous_commit = 'OFF'",
+		"alter database postgres set synchronous_commit = off",
+		"alter role all set synchronous_commit = off",
+		"alter database template1 set synchronous_commit = remote_apply",
+	} {
+		master.SQL().Query(statement)
+	}
+
+	awaitRemedies := func(want int) (remedies []string) {
+		c.Ctl("restart", "--yes", "--in-place", master.UID) // instead of a minute's wait for the next checkup
+		harness.Await(t, waitTimeout, fmt.Sprint("doctor names ", want, " objects"), func() (string, bool) {
+			out, _, _ := c.RunCtl("", "doctor", "--format=json")
+			remedies = regexp.MustCompile(`alter [^"]*synchronous_commit[^"]*`).FindAllString(out, -1)
+			return out, len(remedies) == want
+		})
+		return remedies
+	}
+	for _, remedy := range awaitRemedies(5) {
+		master.SQL().Query(remedy)
+	}
+	awaitRemedies(0)
+}
+
 func TestCheckup(t *testing.T) {
 	t.Parallel()
 	n := newNode(
@@ -88,6 +122,9 @@ func TestCheckup(t *testing.T) {
 		len(c.InactiveSlots) != 0 ||
 		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
+	}
+	if icu := n.query("select collversion from pg_collation where collname = 'und-x-icu'"); c.Collations["ICU"] != icu {
+		t.Errorf("collations = %v, want ICU %s", c.Collations, icu)
 	}
 	for name := range strings.FieldsSeq(n.query("select string_agg(name, " +
 		"' ') from pg_settings where context = 'postmaster'")) {

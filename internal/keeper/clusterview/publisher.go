@@ -156,7 +156,9 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	info.Activity, info.ActivitySince = "", time.Time{}
 	info.BaseBackup = nil
 	info.Progress = 0
-	info.Checkup = nil
+	if info.Checkup != nil {
+		info.Checkup = &cluster.Checkup{Collations: info.Checkup.Collations}
+	}
 	info.MasterPosition = nil
 	if info.PostgresState == nil {
 		return info

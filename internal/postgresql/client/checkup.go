@@ -16,6 +16,36 @@ import (
 // databaseSizeQuery returns the total size of all databases. The server stats each of their files.
 const databaseSizeQuery = "select (select sum(pg_database_size(oid)) from pg_database)::bigint"
 
+// collationsQuery returns Checkup.Collations. All collations of a library have its version, except C and its variants.
+// The argument adds those of the databases, which need not be in pg_collation.
+const collationsQuery = `
+	select json_strip_nulls(json_build_object(
+		'ICU', (select min(pg_collation_actual_version(oid)) from pg_collation where collname = 'und-x-icu'),
+		'libc', coalesce((select pg_collation_actual_version(oid) from pg_collation
+			where collprovider = 'c' and collcollate !~* '^(C|POSIX)($|[.])' limit 1), %s)))`
+
+// databaseCollationQuery is the argument of collationsQuery from the major version databaseCollationVersions on.
+const (
+	databaseCollationQuery = `
+		(select min(pg_database_collation_actual_version(oid)) from pg_database where datlocprovider = 'c')`
+	databaseCollationVersions = 15
+)
+
+// asyncCommitsQuery returns Checkup.AsyncCommits. The default of a subscription is off.
+const asyncCommitsQuery = `
+	select coalesce(json_agg(found), '[]') from (select object, remedy from (
+		select format('subscription %I in database %I', subname, datname), subsynccommit,
+			format('alter subscription %I set (synchronous_commit = on)', subname)
+		from pg_subscription join pg_database d on d.oid = subdbid
+		union all
+		select object, split_part(setting, '=', 2), format('alter %s reset synchronous_commit', object)
+		from pg_db_role_setting left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase,
+			unnest(setconfig) as setting,
+			coalesce(nullif(concat_ws(' in ', 'role ' || quote_ident(rolname), 'database ' || quote_ident(datname)), ''),
+				'role all') as object
+		where setting like 'synchronous_commit=%') as s (object, value, remedy)
+	where lower(value) in ('off', 'local', 'false', 'no', '0') order by object limit 5) as found`
+
 // Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is
 // expensive to compute, and is included only if withSize is set.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
@@ -24,8 +54,13 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		return checkup, errNotReady
 	}
 
-	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		if err := queryCheckup(ctx, conn, &checkup); err != nil || !withSize {
+	major, _, err := c.local.programs.Version(ctx)
+	if err != nil {
+		return checkup, fmt.Errorf("checkup: %w", err)
+	}
+
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
 			return err
 		}
 		return conn.QueryRowContext(ctx, databaseSizeQuery).Scan(&checkup.DataSize)
@@ -36,8 +71,13 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	return checkup, nil
 }
 
-func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error {
-	var settings, slots []byte
+func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Checkup) error {
+	ofDatabases := "null"
+	if major >= databaseCollationVersions {
+		ofDatabases = databaseCollationQuery
+	}
+
+	var settings, slots, collations, asyncCommits []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
@@ -48,11 +88,13 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error
 					case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end,
 					restart_lsn)::bigint as held
 				from pg_replication_slots where not active and restart_lsn is not null
-				order by held desc limit 3) as s where held >= $2), '[]')`,
+				order by held desc limit 3) as s where held >= $2), '[]'),
+			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`), (`+asyncCommitsQuery+`)`,
 		pq.Array(cluster.CheckupSettings()), cluster.MinRetainedWAL).
-		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots)
+		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots, &collations, &asyncCommits)
 	if err != nil {
 		return err
 	}
-	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.InactiveSlots))
+	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.InactiveSlots),
+		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits))
 }

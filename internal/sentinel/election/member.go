@@ -54,6 +54,8 @@ type Member struct {
 	DisksHealthy        bool
 	CanBeMaster         bool
 	CanBeSynchronous    bool
+	// CollationsMatch is false if it is known to have another version of a collation library than the master.
+	CollationsMatch bool
 	// Legacy is true if its keeper runs 0.17, which reports less and doesn't guard its promotion.
 	Legacy bool
 	// Leaving is true if its keeper is stopping or has stopped, or an operator wants the DB replaced.
@@ -127,6 +129,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		m.NeedsResync = report.Forked
 	}
 
+	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(d.State.Keepers[master.Spec.KeeperUID].Info.Checkup) == ""
 	m.relateTo(master, d.State.Report(master))
 	m.State = m.deriveState(keeper, db == master)
 	return m

@@ -14,6 +14,7 @@ func SortByProgress(members []*Member) {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
 			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion (doc/protocol.md V3)
+			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
 			cmp.Compare(b.Priority(), a.Priority()),
@@ -23,11 +24,15 @@ func SortByProgress(members []*Member) {
 	})
 }
 
-// SortByPreference sorts members that can all take over without loss: those with healthy disks
-// first, then by priority. It is stable.
+// SortByPreference sorts members that can all take over without loss: those with the master's collations
+// first, then those with healthy disks, then by priority. It is stable.
 func SortByPreference(members []*Member) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
-		return cmp.Or(trueFirst(a.DisksHealthy, b.DisksHealthy), cmp.Compare(b.Priority(), a.Priority()))
+		return cmp.Or(
+			trueFirst(a.CollationsMatch, b.CollationsMatch),
+			trueFirst(a.DisksHealthy, b.DisksHealthy),
+			cmp.Compare(b.Priority(), a.Priority()),
+		)
 	})
 }
 

@@ -79,6 +79,10 @@ func TestVerdictsRankTheCandidates(t *testing.T) {
 	down := heartbeat(func(info *cluster.KeeperInfo) {
 		info.PostgresState.Healthy, info.PostgresState.ReplayPos = false, 0
 	}, one)
+	libc := func(version string, keepers ...string) edit {
+		checkup := &cluster.Checkup{Collations: map[string]string{"libc": version}}
+		return heartbeat(func(info *cluster.KeeperInfo) { info.Checkup = checkup }, keepers...)
+	}
 	otherTimeline := heartbeat(func(info *cluster.KeeperInfo) { info.PostgresState.TimelineID = 7 }, one)
 
 	for name, tt := range map[string]struct {
@@ -87,6 +91,7 @@ func TestVerdictsRankTheCandidates(t *testing.T) {
 	}{
 		"idle":                        {nil, []string{one, two}},
 		"priority":                    {[]edit{preferred}, []string{two, one}},
+		"other collations":            {[]edit{preferred, libc("2.36", "keeper0"), libc("2.41", two)}, []string{one, two}},
 		"both have flushed all":       {[]edit{masterAhead(farLag, farLag)}, []string{one, two}},
 		"one is slightly behind":      {[]edit{masterAhead(farLag-500, farLag)}, []string{two, one}},
 		"one lags":                    {[]edit{masterAhead(0, farLag)}, []string{two}},
