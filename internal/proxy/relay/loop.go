@@ -3,8 +3,10 @@ package relay
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -17,9 +19,9 @@ const (
 	maxRead = 128 << 10
 	// maxEvents is the number of sockets that one epoll_wait reports.
 	maxEvents = 256
-	// busyWaitMillis is how long after its last event a loop waits without telling the runtime's scheduler.
-	// Telling it costs thread switches, which take more CPU time than the query's system calls.
-	busyWaitMillis = 10
+	// A loop is busy after busyRounds rounds without a gap of busyGap, and until the next such gap; see wait.
+	busyRounds = 32
+	busyGap    = 10 * time.Millisecond
 )
 
 // loop is an event loop: one goroutine that transfers the data of many established sessions with one buffer.
@@ -33,6 +35,8 @@ type loop struct {
 	used     int // the bytes of buf that received refers to
 	received []received
 	holding  map[*session]struct{}
+	rounds   int      // since the last gap
+	polled   *os.File // a duplicate of epoll in the runtime's poller; nil while the loop is busy
 
 	mu      sync.Mutex
 	wakeup  int // an eventfd; -1 once closed
@@ -51,6 +55,7 @@ func newLoop(gate *fence.Gate) (*loop, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create an epoll instance: %w", err)
 	}
+	_ = unix.SetNonblock(epoll, true) // so that os.NewFile polls it; otherwise park falls back
 	wakeup, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
 		_ = unix.Close(epoll)
@@ -78,6 +83,7 @@ func (l *loop) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	_ = l.polled.Close()
 	_ = unix.Close(l.epoll)
 	_ = unix.Close(l.wakeup)
 	l.wakeup = -1
@@ -171,13 +177,9 @@ func (l *loop) forget(socket *loopSocket) {
 func (l *loop) run(stop <-chan struct{}) {
 	wakeup := int32(l.wakeup)
 	events := make([]unix.EpollEvent, maxEvents)
-	busy := false
 	for {
-		n, timedOut := l.wait(events, busy)
-		busy = busy && !timedOut
-		for _, event := range events[:n] {
+		for _, event := range events[:l.wait(events)] {
 			if event.Fd != wakeup {
-				busy = true
 				l.handle(event)
 				continue
 			}
@@ -195,19 +197,58 @@ func (l *loop) run(stop <-chan struct{}) {
 	}
 }
 
-// wait waits for events, and returns their number. A signal, such as the runtime's request to yield,
-// ends it early.
-func (l *loop) wait(events []unix.EpollEvent, busy bool) (n int, timedOut bool) {
-	if !busy {
+// wait waits for events, and returns their number, which may be 0.
+//
+// A busy loop waits without telling the runtime's scheduler, whose thread switches take more CPU time than a query's
+// system calls. But the runtime's monitor thread polls at a high rate whenever a processor has just become active, so
+// for a short burst, such as a login, it is cheaper to park.
+func (l *loop) wait(events []unix.EpollEvent) int {
+	if l.rounds < busyRounds {
+		start := time.Now()
+		n := l.park(events)
+		l.rounds++
+		if time.Since(start) >= busyGap {
+			l.rounds = 0
+		}
+		return n
+	}
+
+	if l.polled != nil { // each event would wake another thread
+		_ = l.polled.Close()
+		l.polled = nil
+	}
+	n := l.poll(events, busyGap)
+	if n == 0 {
+		l.rounds = 0
+	}
+	return max(n, 0)
+}
+
+// park waits for events in the runtime's poller.
+func (l *loop) park(events []unix.EpollEvent) (n int) {
+	if l.polled == nil {
+		if fd, err := unix.FcntlInt(uintptr(l.epoll), unix.F_DUPFD_CLOEXEC, 0); err == nil {
+			l.polled = os.NewFile(uintptr(fd), "epoll")
+		}
+	}
+	raw, err := l.polled.SyscallConn()
+	if err == nil {
+		err = raw.Read(func(uintptr) bool {
+			n = l.poll(events, 0)
+			return n != 0
+		})
+	}
+	if err != nil { // the process has no free file descriptor
 		n, _ = unix.EpollWait(l.epoll, events, -1)
-		return max(n, 0), false
 	}
-	count, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT,
-		uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), busyWaitMillis, 0, 0)
-	if errno != 0 {
-		return 0, false
-	}
-	return int(count), count == 0
+	return max(n, 0)
+}
+
+// poll is epoll_wait without the runtime's scheduler. It returns -1 after a signal, such as a request to yield.
+func (l *loop) poll(events []unix.EpollEvent, timeout time.Duration) int {
+	n, _, _ := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.epoll),
+		uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(timeout.Milliseconds()), 0, 0)
+	return int(n)
 }
 
 // handle advances the directions that wait for the event. It may be that of an earlier socket with the
