@@ -45,6 +45,8 @@ type Switchover struct {
 	Target     string          `json:"target"`
 	Phase      SwitchoverPhase `json:"phase"`
 	Timeout    time.Duration   `json:"timeout"` // nanoseconds in JSON, of each phase before Stopping
+	// Margin is how long a slow store delays a report of the proxies, in addition to Timeout.
+	Margin time.Duration `json:"margin,omitempty"`
 	// Position is where the master's last record begins; known from
 	// Replaying on.
 	Position wal.LSN `json:"position,omitempty"`

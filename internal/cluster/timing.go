@@ -7,8 +7,8 @@ const (
 	// MinInfoTTL is the shortest TTL of the lease of a process's info, as in 0.17.
 	MinInfoTTL = 20 * time.Second
 
-	// LeaderSessionTTL is the TTL of a sentinel's session in the leader election. It is how long the
-	// other sentinels wait after the leader has died.
+	// LeaderSessionTTL is the TTL of a sentinel's session in the leader election, unless its store timeout is
+	// longer. It is how long the other sentinels wait after the leader has died.
 	LeaderSessionTTL = 5 * time.Second
 
 	// ShutdownCheckpointTimeout is how long a keeper waits for its master's shutdown checkpoint in a

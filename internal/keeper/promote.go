@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// promotionCallTimeout limits each call that delays a promotion: to the store, or to create the slots.
-	promotionCallTimeout = time.Second
+	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
+	promotionSlotsTimeout = time.Second
 	// maxPromotionInputAge is the time after which the preparations have made the step's input stale.
-	maxPromotionInputAge = promotionCallTimeout / 2
+	maxPromotionInputAge = promotionSlotsTimeout / 2
 	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
@@ -35,15 +35,14 @@ const (
 // promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
 // decided again on a fresh read.
 func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
-	storeTimeout := min(r.storeTimeout, promotionCallTimeout)
-	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store, storeTimeout) {
+	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store) {
 		r.apply(reconcile.LastWALAwaited{DB: step.DB})
 		return awaitLastWAL(ctx, r.monitor, r.log)
 	}
 
 	began := r.clock()
 	if !step.Slots.IsEmpty() {
-		slotsCtx, cancel := context.WithTimeout(ctx, promotionCallTimeout)
+		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
 		r.slots.change(slotsCtx, step.Slots)
 		cancel()
 	}
@@ -75,7 +74,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		Created:      sample.TimelineID + 1,
 		StaleSenders: true,
 	}
-	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion, storeTimeout)
+	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion)
 }
 
 // replayAll waits until the standby has replayed all that it must have before its promotion (doc/protocol.md K22), and
@@ -181,12 +180,8 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
 // have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
-func (r *reconciler) createTimeline(
-	ctx context.Context, clusterUID string, p state.Promotion, storeTimeout time.Duration,
-) error {
-	storeCtx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	if err := r.timelines.AddMasterAsCreator(storeCtx, clusterUID, p.Created, p.DB); err != nil {
+func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p state.Promotion) error {
+	if err := r.timelines.AddMasterAsCreator(ctx, clusterUID, p.Created, p.DB); err != nil {
 		return fmt.Errorf("register timeline %d: %w", p.Created, err)
 	}
 	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
@@ -207,9 +202,7 @@ func (r *reconciler) createTimeline(
 
 // leaderRuns017 reports whether a sentinel of 0.17 leads. It elects while clients are still writing, for example after
 // "stolonctl failkeeper".
-func leaderRuns017(ctx context.Context, client *store.Client, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func leaderRuns017(ctx context.Context, client *store.Client) bool {
 	return errors.Is(client.Operations().CheckLeader(ctx), store.ErrOldLeader)
 }
 
@@ -262,9 +255,6 @@ func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, ste
 // registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the
 // promotion, or has turned out to be another one.
 func (r *reconciler) registerTimeline(ctx context.Context, in reconcile.Input, timeline uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, r.storeTimeout)
-	defer cancel()
-
 	dbUID := in.Stored.DB.UID
 	err := r.stored.Update(func(s *state.State) {
 		if s.Promotion.DB != dbUID {

@@ -36,13 +36,12 @@ const (
 // from reconcile.Next, executes it, and repeats. Only its goroutine starts, stops or configures the instance, and
 // only apply changes its state.
 type reconciler struct {
-	keeperUID    string
-	setup        conf.Setup
-	store        *store.Client
-	storeTimeout time.Duration
-	clock        mono.Clock
-	log          *zap.Logger
-	transitions  *log.Transitions
+	keeperUID   string
+	setup       conf.Setup
+	store       *store.Client
+	clock       mono.Clock
+	log         *zap.Logger
+	transitions *log.Transitions
 
 	process processController
 	loader  configLoader
@@ -79,13 +78,12 @@ type reconciler struct {
 func newReconciler(k *Keeper) *reconciler {
 	o := k.opts
 	r := &reconciler{
-		keeperUID:    k.uid,
-		setup:        o.Setup,
-		store:        o.Store,
-		storeTimeout: o.StoreTimeout,
-		clock:        o.Clock,
-		log:          k.log,
-		transitions:  k.transitions,
+		keeperUID:   k.uid,
+		setup:       o.Setup,
+		store:       o.Store,
+		clock:       o.Clock,
+		log:         k.log,
+		transitions: k.transitions,
 
 		process: o.Postmaster,
 		loader:  o.Postmaster,

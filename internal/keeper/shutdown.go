@@ -24,9 +24,8 @@ const (
 	switchoverRetryInterval = 500 * time.Millisecond
 	// drainTimeout is how long a keeper waits for the replacement of its synchronous standby before it stops it.
 	drainTimeout = 3 * time.Second
-	// finalPublishTimeout limits the last calls to the store, before the instance is stopped and after that. A master's
-	// announcement gets at least Options.StoreTimeout.
-	finalPublishTimeout = 2 * time.Second
+	// finalInspectionTimeout limits the inspection of a stopped master's data.
+	finalInspectionTimeout = 2 * time.Second
 	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
 	announceRetryInterval = 250 * time.Millisecond
 )
@@ -134,36 +133,36 @@ func (k *Keeper) shutDown() error {
 	phase.stopping = true
 	k.shutdown.set(phase)
 
-	timeout := finalPublishTimeout
-	if k.status.load().masterDB() != nil { // an unannounced restart causes a failover (doc/protocol.md S14)
-		timeout = max(timeout, k.opts.StoreTimeout)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	endRetries := k.announceShutdown(ctx)
+	ctx := context.Background()
+	endRetries, err := k.announceShutdown(ctx)
 	defer endRetries()
-	if k.reader.IsPaused(ctx) {
+	paused := k.reader.View().PauseID() != ""
+	if !errors.Is(err, context.DeadlineExceeded) { // a store that is down delays the shutdown by only one timeout
+		paused = k.reader.IsPaused(ctx)
+	}
+	if paused {
 		k.log.Info("the cluster is paused, leaving PostgreSQL running")
 		return nil
 	}
 
-	if err := k.reconciler.shutDown(context.Background(), postgresql.Fast, stopTimeout); err != nil {
+	if err := k.reconciler.shutDown(ctx, postgresql.Fast, stopTimeout); err != nil {
 		return fmt.Errorf("stop postgres: %w", err)
 	}
 	endRetries()
-	k.publishShutdownCheckpoint()
+	k.publishShutdownCheckpoint(ctx)
 	return nil
 }
 
-// announceShutdown publishes the keeper's info. If that fails, it retries in the background until endRetries is called.
-func (k *Keeper) announceShutdown(ctx context.Context) (endRetries func()) {
-	err := k.publisher.Publish(ctx)
+// announceShutdown publishes the keeper's info. If that fails, it returns the error, and retries in the background
+// until endRetries is called.
+func (k *Keeper) announceShutdown(ctx context.Context) (endRetries func(), err error) {
+	err = k.publisher.Publish(ctx)
 	if err == nil {
-		return func() {}
+		return func() {}, nil
 	}
 	k.log.Warn("cannot publish that this keeper is stopping, retrying", zap.Error(err))
 
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, cancel := context.WithCancel(ctx)
 	var retries sync.WaitGroup
 	retries.Go(func() {
 		for k.publisher.Publish(ctx) != nil {
@@ -175,20 +174,20 @@ func (k *Keeper) announceShutdown(ctx context.Context) (endRetries func()) {
 	return func() {
 		cancel()
 		retries.Wait()
-	}
+	}, err
 }
 
 // publishShutdownCheckpoint publishes where the WAL of a cleanly stopped master ends. If another DB is elected, that
 // shows whether anything was lost. No decision depends on it.
-func (k *Keeper) publishShutdownCheckpoint() {
+func (k *Keeper) publishShutdownCheckpoint(ctx context.Context) {
 	s := k.status.load()
 	if db := s.masterDB(); db == nil || db.UID != s.stored.DB.UID {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), finalPublishTimeout)
+	inspectCtx, cancel := context.WithTimeout(ctx, finalInspectionTimeout)
 	defer cancel()
-	dir, err := k.opts.DataDirectory.Inspect(ctx)
+	dir, err := k.opts.DataDirectory.Inspect(inspectCtx)
 	if err != nil || dir.State != postgresql.ShutDown {
 		return
 	}

@@ -342,6 +342,9 @@ func (c *checker) withdraw(ctx context.Context) {
 	p := c.p
 	if err := p.opts.Store.WithdrawProxy(ctx, p.opts.UID); err != nil {
 		p.log.Warn("cannot record that this proxy has stopped; sentinels will wait for its deadline", zap.Error(err))
+		if errors.Is(err, context.DeadlineExceeded) {
+			return // each further call would take as long
+		}
 	}
 
 	if terms := p.lease.Terms(); len(terms.Grantors) > 0 {

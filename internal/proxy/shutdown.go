@@ -9,12 +9,8 @@ import (
 	"stolon/internal/mono"
 )
 
-const (
-	// clientPollInterval is how often a proxy that is shutting down counts its clients.
-	clientPollInterval = 50 * time.Millisecond
-	// withdrawTimeout bounds the store calls at shutdown.
-	withdrawTimeout = 2 * time.Second
-)
+// clientPollInterval is how often a proxy that is shutting down counts its clients.
+const clientPollInterval = 50 * time.Millisecond
 
 // awaitLastClient makes the proxy unready and closes its ports. It returns when the last client has gone, after
 // ShutdownTimeout, or when ctx ends. Checks and fences continue meanwhile.
@@ -41,9 +37,7 @@ func (p *Proxy) shutDown() {
 	p.relay.Fence()
 	p.lease.End()
 
-	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
-	defer cancel()
-	p.checker.withdraw(ctx)
+	p.checker.withdraw(context.Background())
 
 	for _, l := range p.ports() {
 		l.wait()

@@ -96,11 +96,11 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 		return err
 	}
 	sent := s.opts.Clock()
-	st, err := s.read(ctx)
+	st, usable, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
-	if !s.observe(st, true) || !s.urgentWriteDue(st, sent) || s.overdue.leader != uid {
+	if !usable || !s.urgentWriteDue(st, sent) || s.overdue.leader != uid {
 		return nil
 	}
 

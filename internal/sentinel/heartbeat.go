@@ -15,6 +15,7 @@ import (
 type heartbeat struct {
 	publisher *store.Heartbeat
 	published cluster.SentinelInfo // the last one
+	sentAt    mono.Time            // when its write was sent
 
 	dueAt   mono.Time
 	retryAt mono.Time // after a failure, nothing is written just to test the store before this
@@ -39,7 +40,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 	if written {
 		s.checkStoreRecovered()
 		s.evidence.RecordWrite(s.settings, sent)
-		s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
+		s.evidence.RecordLatency(s.settings, s.heartbeat.sentAt, s.opts.Clock())
 	}
 	return nil
 }
@@ -65,6 +66,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 
 	info.InfoUID = s.opts.NewUID()
 	info.Published = cluster.Published(s.opts.Wall())
+	s.heartbeat.sentAt = s.opts.Clock()
 	if err := s.heartbeat.publisher.PublishSentinel(ctx, info); err != nil {
 		return false, err
 	}

@@ -12,7 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// historyTimeout limits a write of the history alone, because the next decision waits for it.
+// historyTimeout is how much longer than other calls a write of the history alone may take. The next decision waits
+// for it.
 const historyTimeout = 200 * time.Millisecond
 
 // nextHistory returns the history of st with the events that keepers and proxies have reported, and then those events
@@ -73,7 +74,7 @@ func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout+s.evidence.Store.Delay(1))
 	defer cancel()
 	if err := s.session.candidate.SaveHistory(ctx, st, history); err != nil {
 		s.log.Debug("cannot add the reported events to the history", zap.Error(err))

@@ -86,7 +86,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	// Timeouts are evaluated as of the request, and observations are dated by the response. With a slow store, both err
 	// on the safe side.
 	sent := s.opts.Clock()
-	st, err := s.read(ctx)
+	st, usable, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	if !st.HasData() {
 		return s.createCluster(ctx, st)
 	}
-	if !s.observe(st, true) || !s.session.leads() {
+	if !usable || !s.session.leads() {
 		return nil
 	}
 
@@ -110,15 +110,19 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	return nil
 }
 
-// read reads the store linearizably.
-func (s *Sentinel) read(ctx context.Context) (*store.State, error) {
+// read reads the store linearizably, and returns the result of observe.
+func (s *Sentinel) read(ctx context.Context) (st *store.State, usable bool, err error) {
 	sent := s.opts.Clock()
-	st, err := s.opts.Store.State(ctx)
-	if err == nil {
-		s.newestRead = st.Newest
-		s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
+	st, err = s.opts.Store.State(ctx)
+	if err != nil {
+		return nil, false, err
 	}
-	return st, err
+
+	s.newestRead = st.Newest
+	usable = s.observe(st, true)
+	// This comes last, or the call that ends an outage would make that look like a slow store.
+	s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
+	return st, usable, nil
 }
 
 // observe records the reports in st for failure detection. It returns false if st has no usable cluster data.

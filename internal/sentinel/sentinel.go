@@ -9,6 +9,7 @@ package sentinel
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,8 +24,9 @@ import (
 const (
 	// coalesceInterval is how long changes of the store are collected before the next reconciliation.
 	coalesceInterval = 5 * time.Millisecond
-	// shutdownTimeout limits the resignation at the end of Run.
-	shutdownTimeout = 2 * time.Second
+	// maxCallsPerIteration counts the store calls of runDueTasks. The most are those of a follower that renews its
+	// session, publishes its heartbeat and deposes the leader.
+	maxCallsPerIteration = 8
 )
 
 // Sentinel is a sentinel process.
@@ -43,6 +45,8 @@ type Sentinel struct {
 	session   session
 	heartbeat heartbeat
 	overdue   overdueWrite
+	// renewals are the goroutines of keepSession.
+	renewals sync.WaitGroup
 
 	// evidence has the observations from which package plan detects failures.
 	evidence    detector.State
@@ -82,6 +86,7 @@ func (s *Sentinel) Run(ctx context.Context) error {
 	s.log.Info("sentinel uid", zap.String("uid", s.opts.UID))
 	s.watcher = s.opts.Store.NewWatcher(ctx)
 	defer s.shutdown()
+	defer s.renewals.Wait()
 
 	liveness := s.opts.Health.Loop("watch and decide")
 	defer liveness.Suspend()
@@ -93,7 +98,7 @@ func (s *Sentinel) Run(ctx context.Context) error {
 
 		next := min(s.session.renewAt, s.heartbeat.dueAt, s.writeDueAt(), s.reconcileAt)
 		delay := max(0, s.opts.Clock.Until(next))
-		liveness.Beat(delay + 4*s.opts.StoreTimeout) // an iteration renews, publishes, reads and writes
+		liveness.Beat(delay + maxCallsPerIteration*s.opts.StoreTimeout)
 		s.opts.Health.SetWaiting(s.notReadyReason())
 		timer.Reset(delay)
 	}
@@ -155,6 +160,7 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 		s.maintainSession(ctx)
 	}
 	s.checkElected()
+	defer s.keepSession(ctx)()
 
 	heartbeatDue := s.opts.Clock() >= min(s.heartbeat.dueAt, s.writeDueAt())
 	if heartbeatDue {
@@ -192,12 +198,11 @@ func (s *Sentinel) notReadyReason() string {
 
 // shutdown resigns and deletes the info, so that no process has to wait for their expiry.
 func (s *Sentinel) shutdown() {
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
-	defer cancel()
-
+	ctx := context.Background()
 	if s.session.role != noSession {
 		if err := s.session.candidate.Resign(ctx); err != nil {
 			s.log.Warn("cannot resign, the session will expire", zap.Error(err))
+			return // and so will the info
 		}
 	}
 	if err := s.heartbeat.publisher.Revoke(ctx); err != nil {

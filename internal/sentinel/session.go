@@ -3,6 +3,7 @@ package sentinel
 import (
 	"context"
 	"errors"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -38,6 +39,29 @@ type session struct {
 
 func (s *session) leads() bool { return s.role == newLeader || s.role == leader }
 
+// sessionTTL returns the TTL of the session, which must outlast a call that renews it.
+func (s *Sentinel) sessionTTL() time.Duration {
+	return max(cluster.LeaderSessionTTL, s.opts.StoreTimeout)
+}
+
+// keepSession renews the session until stop is called, because the calls of one iteration together may take longer
+// than its TTL. It ends when they must have returned, so a leader that is stuck still loses its session.
+func (s *Sentinel) keepSession(ctx context.Context) (stop func()) {
+	candidate := s.session.candidate
+	if candidate == nil {
+		return func() {}
+	}
+
+	busy, cancel := context.WithTimeout(ctx, maxCallsPerIteration*s.opts.StoreTimeout)
+	due := s.opts.Clock.Until(s.session.renewAt)
+	s.renewals.Go(func() {
+		for delay := due; mono.Sleep(busy, delay); delay = renewInterval {
+			s.renewals.Go(func() { _ = candidate.Renew(ctx) }) // renewSession reports a failure
+		}
+	})
+	return cancel
+}
+
 // maintainSession joins the leader election or renews the session, and schedules the next call.
 func (s *Sentinel) maintainSession(ctx context.Context) {
 	s.session.renewAt = s.opts.Clock().Add(renewInterval)
@@ -50,7 +74,7 @@ func (s *Sentinel) maintainSession(ctx context.Context) {
 
 func (s *Sentinel) joinElection(ctx context.Context) {
 	// ctx is the lifetime of the candidacy, so it has no deadline. The backend limits the call.
-	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, cluster.LeaderSessionTTL)
+	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, s.sessionTTL())
 	if err != nil {
 		s.reporter.storeError("join the leader election", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
@@ -79,7 +103,7 @@ func (s *Sentinel) renewSession(ctx context.Context) {
 	case err != nil:
 		s.reporter.storeError("renew the session", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
-		if s.opts.Clock.Since(s.session.renewedAt) > cluster.LeaderSessionTTL {
+		if s.opts.Clock.Since(s.session.renewedAt) > s.sessionTTL() {
 			s.metrics.isLeader.Set(0) // another sentinel may lead by now
 		}
 	default:

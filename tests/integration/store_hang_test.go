@@ -56,6 +56,32 @@ func TestHungStoreConnectionHasNoEffect(t *testing.T) {
 	wantNoFailover(t, c, before, w)
 }
 
+// Each call to the store takes longer than a second, but less than --store-timeout.
+func TestFailoverWithSlowStore(t *testing.T) {
+	t.Parallel()
+	const latency = 1200 * time.Millisecond
+	spec := harness.Spec{"initMode": "new", "synchronousReplication": true, "pgParameters": harness.Parameters(nil)}
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1, Spec: spec, Relays: true, Flags: []string{"--store-timeout=5s"},
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, _ := c.Roles()
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+
+	c.Sentinels[0].Relay.DelayResponses(latency)
+	c.Proxies[0].Relay.DelayResponses(latency)
+	for _, k := range c.Keepers {
+		k.Relay.DelayResponses(latency)
+	}
+	master.KillBoth()
+
+	successor := c.AwaitNewMaster(2*time.Minute, master)
+	w.AwaitRowsSince(t, 2*time.Minute, time.Now(), 20)
+	w.Stop()
+	w.WantAll(t, successor.SQL())
+}
+
 // slowEtcd answers each read after a while.
 type slowEtcd struct {
 	etcdserverpb.UnimplementedKVServer

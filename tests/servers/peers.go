@@ -127,7 +127,7 @@ func (j *peerProxy) forward(c net.Conn, to *Store) {
 	}
 	var ends sync.WaitGroup
 	pass := func() bool { j.awaitConnected(from, to); return true }
-	ends.Go(func() { copyData(server, io.MultiReader(&head, c), pass) })
+	ends.Go(func() { copyData(server, io.NopCloser(io.MultiReader(&head, c)), pass) })
 	ends.Go(func() { copyData(c, server, pass) })
 	ends.Wait()
 }

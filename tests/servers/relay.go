@@ -1,11 +1,13 @@
 package servers
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"net/url"
 	"sync"
 	"testing"
+	"time"
 )
 
 // A Relay forwards connections to a store, like a load balancer.
@@ -16,6 +18,7 @@ type Relay struct {
 	mu          sync.Mutex
 	pairs       map[*pair]bool
 	partitioned bool
+	delay       time.Duration
 }
 
 // A pair is a client's connection and the corresponding connection to the store.
@@ -80,6 +83,13 @@ func (r *Relay) DropResponses() {
 	}
 }
 
+// DelayResponses delays all further data from the store by d, on all connections.
+func (r *Relay) DelayResponses(d time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.delay = d
+}
+
 // Drop closes the connections that exist.
 func (r *Relay) Drop() {
 	r.mu.Lock()
@@ -111,16 +121,50 @@ func (r *Relay) forward(client net.Conn) {
 		}
 	}
 	ends.Go(func() { copyData(server, client, pass(false)) })
-	ends.Go(func() { copyData(client, server, pass(true)) })
+	ends.Go(func() { copyData(client, r.delayed(server, &ends), pass(true)) })
 	ends.Wait()
 	r.mu.Lock()
 	delete(r.pairs, p)
 	r.mu.Unlock()
 }
 
+// delayed returns the data of src, each part the relay's delay after it has arrived.
+func (r *Relay) delayed(src io.Reader, work *sync.WaitGroup) io.ReadCloser {
+	type part struct {
+		data []byte
+		due  time.Time
+	}
+	parts := make(chan part, 4096)
+	work.Go(func() {
+		defer close(parts)
+		buf := make([]byte, 32<<10)
+		for {
+			n, err := src.Read(buf)
+			if err != nil {
+				return
+			}
+			r.mu.Lock()
+			due := time.Now().Add(r.delay)
+			r.mu.Unlock()
+			parts <- part{bytes.Clone(buf[:n]), due}
+		}
+	})
+
+	out, in := io.Pipe()
+	work.Go(func() {
+		defer in.Close()
+		for p := range parts {
+			time.Sleep(time.Until(p.due))
+			_, _ = in.Write(p.data) // after the reader has closed, the rest is discarded
+		}
+	})
+	return out
+}
+
 // copyData copies the data that pass allows until one side closes, and then closes both.
-func copyData(dst net.Conn, src io.Reader, pass func() bool) {
+func copyData(dst net.Conn, src io.ReadCloser, pass func() bool) {
 	defer dst.Close()
+	defer src.Close()
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := src.Read(buf)

@@ -115,6 +115,19 @@ func TestNeedlessFailoversDoNotRecur(t *testing.T) {
 	runAndReport(t, jobs)
 }
 
+func TestSlowStoreKeepsClusterAvailable(t *testing.T) {
+	var jobs []Job
+	for _, s := range scenarios.NearMisses() {
+		if !strings.HasPrefix(s.Name, "slow-store-") {
+			continue
+		}
+		for n := range cmp.Or(*seedCount, shortOr(1, 4)) {
+			jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Scenario: s.Name})
+		}
+	}
+	runAndReport(t, jobs)
+}
+
 func selectedSeeds(t *testing.T) []uint64 {
 	if *oneSeed != 0 {
 		return []uint64{*oneSeed}

@@ -93,25 +93,25 @@ func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
 	case k.Info.Stopping:
 		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due (doc/protocol.md S14)
 	}
-	return k.HeartbeatAt.Add(max(fail+d.slowStoreMargin(uid), d.ReportTimeout()))
+	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()) + d.slowStoreMargin(uid))
 }
 
 // Reporting reports whether the keeper's next heartbeat is not overdue.
 func (d *Detector) Reporting(k KeeperObservation) bool {
-	return !d.Timer.Expired(k.HeartbeatAt.Add(MaxHeartbeatGap(&d.Settings)))
+	return !d.Timer.Expired(k.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)))
 }
 
 // KeeperSilent reports whether the keeper has missed a heartbeat by so much that an operator should know. Unlike
 // Reporting, it allows for a delay of one second however short sleepInterval is.
 func (d *Detector) KeeperSilent(k KeeperObservation) bool {
-	gap := max(MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
+	gap := max(d.State.Store.MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
 	return d.Timer.Expired(k.HeartbeatAt.Add(gap))
 }
 
 // Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
 // the silence may be common to both, and end for the silent one in a moment (doc/protocol.md S21).
 func (d *Detector) Outlived(k, silent KeeperObservation) bool {
-	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(MaxHeartbeatGap(&d.Settings)) {
+	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)) {
 		return false
 	}
 	return k.ResumedAt <= silent.HeartbeatAt || d.Timer.Expired(k.ResumedAt.Add(d.Settings.FailInterval.Duration))
@@ -148,13 +148,11 @@ func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
 
 // failInterval returns how long the DB may be reported as unhealthy.
 func (d *Detector) failInterval(db *cluster.DB) time.Duration {
+	interval := d.Settings.FailInterval.Duration
 	if sw := d.Records.Switchover; sw != nil && sw.Phase == cluster.RollingBack && sw.Master == db.UID {
-		return max(d.Settings.FailInterval.Duration, rollbackTimeout)
+		interval = max(interval, rollbackTimeout)
 	}
-	if uid := db.Spec.KeeperUID; d.State.Keepers[uid].Info.Stopping { // it fails together with its keeper
-		return d.Settings.FailInterval.Duration + d.slowStoreMargin(uid)
-	}
-	return d.Settings.FailInterval.Duration
+	return interval + d.State.Store.Delay(ConvergenceCalls) // its keeper may be starting it
 }
 
 // awaitsRecovery reports whether the failing DB is a master whose recovery has advanced within failInterval, and no
@@ -235,7 +233,8 @@ func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.G
 func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
 	timeout, obs := d.convergenceTimeout(db), d.State.DBs[db.UID]
 	lastProgress := max(obs.Generation.Since, obs.Progress.Since)
-	return !Converged(db) && timeout != 0 && d.Timer.Expired(lastProgress.Add(timeout))
+	deadline := lastProgress.Add(timeout + d.State.Store.Delay(ConvergenceCalls))
+	return !Converged(db) && timeout != 0 && d.Timer.Expired(deadline)
 }
 
 // convergenceTimeout returns how long the DB may take to apply its generation, or 0 for no limit.

@@ -37,7 +37,7 @@ func TestKeeperVerdict(t *testing.T) {
 	latency := func(d time.Duration) fixture.Edit {
 		return func(f *fixture.Cluster) { f.State.Store.MaxLatency.Value = d }
 	}
-	slowStore := latency(time.Second)
+	slowStore := latency(1200 * time.Millisecond)
 	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
 
 	for _, tt := range []struct {
@@ -59,7 +59,8 @@ func TestKeeperVerdict(t *testing.T) {
 		{"slow store times out", slowStore, failInterval + 4*time.Second + 1, detector.Failed},
 		{"slow store, stopped", fixture.All(slowStore, fixture.Stopping("a")), failInterval + 4*time.Second, detector.Alive},
 		{"slow store after failure", fixture.All(slowStore, fixture.KeeperUnhealthy("a")), failInterval + 1, detector.Failed},
-		{"very slow store", latency(time.Minute), 2*failInterval + 1, detector.Failed},
+		{"very slow store", latency(time.Minute), 3 * time.Minute, detector.Alive},
+		{"ordinary store", latency(200 * time.Millisecond), failInterval + 1, detector.Failed},
 		{"short failInterval", shortFailInterval, reportTimeout, detector.Alive},
 		{"short failInterval times out", shortFailInterval, reportTimeout + 1, detector.Failed},
 		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},

@@ -21,7 +21,7 @@ func (o *observer) observeGrants() {
 	}
 	silentFrom := k.HeartbeatAt
 	if stored.Status.Healthy { // until then, a proxy may report a grant from before the keeper died
-		silentFrom = silentFrom.Add(MaxHeartbeatGap(&settings) + cluster.LeaseDuration)
+		silentFrom = silentFrom.Add(o.next.Store.MaxHeartbeatGap(&settings) + cluster.LeaseDuration)
 	}
 
 	for _, proxyUID := range cd.Proxy.Spec.EnabledProxies {

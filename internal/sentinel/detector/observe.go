@@ -98,7 +98,7 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	info, stored := o.view.Keepers[uid], o.view.Data.Keepers[uid]
 	if info.ClusterUID == o.view.Data.Cluster.UID && info.InfoUID != before.Info.InfoUID {
 		settings := o.view.Data.Cluster.Spec.Settings()
-		wasSilent := o.now.Sub(k.HeartbeatAt) > MaxHeartbeatGap(&settings)
+		wasSilent := o.now.Sub(k.HeartbeatAt) > o.next.Store.MaxHeartbeatGap(&settings)
 		if wasSilent || (stored != nil && !stored.Status.Healthy) {
 			k.ResumedAt = o.now
 		}

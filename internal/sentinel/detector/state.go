@@ -50,7 +50,7 @@ type StoreObservation struct {
 	// LastWrite is when a write of any process was last observed.
 	LastWrite mono.Time
 	// MaxLatency is the duration of this sentinel's slowest successful call. A faster call replaces it after
-	// MaxHeartbeatGap.
+	// 1.5 sleepInterval.
 	MaxLatency Tracked[time.Duration] `json:",omitzero"`
 	// Revision is that of the newest key.
 	Revision int64

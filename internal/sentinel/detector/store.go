@@ -13,10 +13,29 @@ import (
 // when a role was lost. A write by any process shows that writes work. If there is none, the
 // leading sentinel writes its own info.
 
+// The numbers of consecutive store calls for which timeouts allow (doc/protocol.md C9).
+const (
+	// gapCalls lie between two heartbeats or reads: a renewal, a write or a read, and one more after a conflict.
+	gapCalls = 3
+	// ReportCalls are needed by a keeper that has restarted or reconnected: two reads, a lease and the write.
+	ReportCalls = 4
+	// ConvergenceCalls are needed by a keeper to start, stop or promote its instance, and to report that. Each of the
+	// steps begins with several reads.
+	ConvergenceCalls = 30
+)
+
+// ordinaryLatency is the duration of a call for which all timeouts allow without a margin.
+const ordinaryLatency = 200 * time.Millisecond
+
+// Delay returns how much longer than ordinary ones that many calls may take, judging by this sentinel's recent calls.
+func (o *StoreObservation) Delay(calls int) time.Duration {
+	return time.Duration(calls) * max(0, o.MaxLatency.Value-ordinaryLatency)
+}
+
 // MaxHeartbeatGap returns the longest interval between two heartbeats, or two reads of the store,
 // that is not an outage. They are one sleepInterval apart, and may be late.
-func MaxHeartbeatGap(settings *cluster.Settings) time.Duration {
-	return settings.SleepInterval.Duration * 3 / 2
+func (o *StoreObservation) MaxHeartbeatGap(settings *cluster.Settings) time.Duration {
+	return settings.SleepInterval.Duration*3/2 + o.Delay(gapCalls)
 }
 
 // WriteDue returns when the leading sentinel must write, unless it observes another write before.
@@ -39,20 +58,18 @@ func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 // RecordLatency records that the store has answered a call of this sentinel that was sent at that time.
 func (s *State) RecordLatency(settings cluster.Settings, sent, now mono.Time) {
 	latency, slowest := now.Sub(sent), s.Store.MaxLatency
-	if latency >= slowest.Value || now.Sub(slowest.Since) > MaxHeartbeatGap(&settings) {
+	if latency >= slowest.Value || now.Sub(slowest.Since) > settings.SleepInterval.Duration*3/2 {
 		s.Store.MaxLatency = Tracked[time.Duration]{Value: latency, Since: now}
 	}
 }
 
-// slowStoreMargin returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected,
-// at most failInterval. A keeper that has failed gets none, or a slow call would make it healthy again.
+// slowStoreMargin returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected.
+// A keeper that has failed gets none, or a slow call would make it healthy again.
 func (d *Detector) slowStoreMargin(keeperUID string) time.Duration {
 	if stored := d.Data.Keepers[keeperUID]; stored == nil || !stored.Status.Healthy {
 		return 0
 	}
-
-	const calls = 4 // two reads, a lease and the write
-	return min(calls*d.State.Store.MaxLatency.Value, d.Settings.FailInterval.Duration)
+	return d.State.Store.Delay(ReportCalls)
 }
 
 func (s *State) resetTimeouts(now mono.Time) {
@@ -84,11 +101,11 @@ func (o *StoreObservation) observe(v cluster.View, now mono.Time, linearizable b
 }
 
 func (o *StoreObservation) responseOverdue(settings *cluster.Settings, now mono.Time) bool {
-	return !o.LastResponse.IsZero() && now.Sub(o.LastResponse) > MaxHeartbeatGap(settings)
+	return !o.LastResponse.IsZero() && now.Sub(o.LastResponse) > o.MaxHeartbeatGap(settings)
 }
 
 func (o *StoreObservation) writeOverdue(settings *cluster.Settings, now mono.Time) bool {
-	return !o.LastWrite.IsZero() && now.Sub(o.LastWrite) > MaxHeartbeatGap(settings)
+	return !o.LastWrite.IsZero() && now.Sub(o.LastWrite) > o.MaxHeartbeatGap(settings)
 }
 
 // StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats

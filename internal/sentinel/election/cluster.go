@@ -54,7 +54,7 @@ func New(in Input) *Cluster {
 	c := &Cluster{Record: in.Record, Detector: d, Data: d.Data, Settings: &d.Settings, Timer: d.Timer}
 	c.fencedAt = d.State.Route.Since
 	c.receiverDeadline = c.fencedAt.Add(receiverTimeout)
-	c.reportDeadline = c.fencedAt.Add(d.ReportTimeout())
+	c.reportDeadline = c.fencedAt.Add(d.ReportTimeout() + d.State.Store.Delay(detector.ReportCalls))
 
 	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
 		c.Members = append(c.Members, newMember(in, d.Data.DBs[uid]))

@@ -120,7 +120,7 @@ func masterMayRecover(c *election.Cluster) bool {
 func masterReportMayBeStale(c *election.Cluster) bool {
 	d := c.Detector
 	keptReporting := func(m *election.Member) bool { return !resumedWithin(d, m, d.Settings.FailInterval.Duration) }
-	return resumedWithin(d, c.Master, detector.MaxHeartbeatGap(&d.Settings)) &&
+	return resumedWithin(d, c.Master, d.State.Store.MaxHeartbeatGap(&d.Settings)) &&
 		!slices.ContainsFunc(c.Candidates(), keptReporting)
 }
 

@@ -26,7 +26,7 @@ func recordKeepers(d *draft) {
 	for _, uid := range cluster.SortedKeys(observed) {
 		// A keeper that was removed after it had stopped or died must stay removed.
 		k := observed[uid]
-		recent := d.timer.Now <= k.HeartbeatAt.Add(detector.MaxHeartbeatGap(d.settings))
+		recent := d.timer.Now <= k.HeartbeatAt.Add(d.detector.State.Store.MaxHeartbeatGap(d.settings))
 		running := k.HeartbeatSeen && !k.Info.Stopping && recent
 		if !running || d.data.Keepers[uid] != nil {
 			continue

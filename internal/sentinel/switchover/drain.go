@@ -5,6 +5,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
 )
 
 // hookReportTimeout is how long a proxy may take to start its hook and to report its end.
@@ -22,7 +23,7 @@ func (m *machine) awaitProxies() Action {
 	if len(resumed) > 0 {
 		return m.repeat("the leading sentinel was too slow, and proxy " + resumed[0] + " forwards requests again")
 	}
-	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.Timeout) {
+	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.Timeout+m.sw.Margin) {
 		return Continue
 	}
 	return m.approachFence()
@@ -41,6 +42,7 @@ func (m *machine) repeat(why string) Action {
 // approachFence enters the next phase in which a proxy has a part, or else fences the proxies.
 func (m *machine) approachFence() Action {
 	sw := *m.sw
+	sw.Margin = m.c.Detector.State.Store.Delay(detector.ReportCalls)
 	if hooked := m.awaitedProxies(cluster.Pausing); sw.Phase == cluster.Preparing && len(hooked) > 0 {
 		var longest time.Duration
 		for _, uid := range hooked {

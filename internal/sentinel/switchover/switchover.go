@@ -20,6 +20,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
 
@@ -186,7 +187,7 @@ func (m *machine) prepare() Action {
 	if sw.AwaitsProxies() {
 		return m.awaitProxies()
 	}
-	if m.phaseExpired(sw.Timeout) {
+	if m.keepersLate(sw.Timeout) {
 		return m.fail(sw.ID, fmt.Sprintf(
 			"the preparation (a checkpoint, and the target catching up) took longer than %s (--timeout)", sw.Timeout))
 	}
@@ -259,9 +260,9 @@ func (m *machine) awaitShutdown() Action {
 			return m.elect(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
-	case m.phaseExpired(cluster.SwitchoverShutdownTimeout):
+	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
-	case m.phaseExpired(responseTimeout) && m.sw.Failed && h == nil:
+	case m.keepersLate(responseTimeout) && m.sw.Failed && h == nil:
 		return m.rollBack("the keeper of the failed master does not answer")
 	}
 	return Hold
@@ -271,7 +272,7 @@ func (m *machine) awaitReplay() Action {
 	switch {
 	case m.canElect(*m.sw):
 		return m.elect(*m.sw)
-	case m.phaseExpired(replayTimeout):
+	case m.keepersLate(replayTimeout):
 		return m.rollBack(fmt.Sprintf("the target did not replay the old master's last record within %s", replayTimeout))
 	}
 	return Hold
@@ -354,6 +355,11 @@ func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
 
 func (m *machine) phaseExpired(timeout time.Duration) bool {
 	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
+}
+
+// keepersLate is phaseExpired for a phase that waits for keepers. Their calls to the store don't count.
+func (m *machine) keepersLate(timeout time.Duration) bool {
+	return m.phaseExpired(timeout + m.c.Detector.State.Store.Delay(detector.ConvergenceCalls))
 }
 
 func (m *machine) emit(e event.Event) { m.step.Events = append(m.step.Events, e) }

@@ -40,9 +40,12 @@ type Candidate struct {
 }
 
 // EnterQueue creates the candidate's key, and returns a candidacy that watches the other keys in the background until
-// ctx ends. entry limits only the write.
-func EnterQueue(ctx, entry context.Context, b Backend, background *Background, c Candidate) (Candidacy, error) {
-	created, err := b.Commit(entry, []Condition{{Key: c.Key}}, []Op{{Key: c.Key, Value: []byte(c.UID), Lease: c.Lease}})
+// ctx ends.
+func EnterQueue(ctx context.Context, b Backend, background *Background, c Candidate) (Candidacy, error) {
+	// In a slow store, the lease would not outlast this write and the caller's first renewal.
+	background.Go(ctx, func(ctx context.Context) { _ = c.Lease.Renew(ctx) })
+
+	created, err := b.Commit(ctx, []Condition{{Key: c.Key}}, []Op{{Key: c.Key, Value: []byte(c.UID), Lease: c.Lease}})
 	if err != nil {
 		// The key may have been written. Revoking the lease deletes it; if that fails too, the lease expires.
 		background.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = c.Lease.Revoke(ctx) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
 	"stolon/tests/sim/world"
@@ -25,8 +26,11 @@ func (c *Checker) WatchStatus() {
 		outage := c.outage()
 		delay = time.Second - outage%time.Second
 
+		// A report takes that many round trips to the store (doc/protocol.md C9).
+		reportDelay := detector.ReportCalls * 2 * c.w.Store.Faults().Latency
+
 		switch {
-		case outage < maxUnreportedOutage-clientRecovery || !c.isShownHealthy():
+		case outage < maxUnreportedOutage+reportDelay-clientRecovery || !c.isShownHealthy():
 			healthySince = time.Time{}
 		case healthySince.IsZero():
 			healthySince = time.Now()

@@ -47,6 +47,13 @@ var nearMisses = []Scenario{
 	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},
 	{"leader-freezes-with-master", leaderFreezesWithMaster, requires(selected, candidate, twoSentinels, fullReports)},
 
+	// Each call to the store takes most of its timeout (slowstore.go).
+	{"slow-store-master-dies", withSlowStore(killMaster), requiresSlowStore},
+	{"slow-store-master-hangs", withSlowStore(hangMaster), requiresSlowStore},
+	{"slow-store-leader-dies", withSlowStore(killMasterAndLeader), requiresSlowStore},
+	{"slow-store-switchover", withSlowStore(switchOverSlowly), requiresSlowStore},
+	{"slow-store-restart", withSlowStore(restartMasterKeeper), requiresSlowStore},
+
 	// Switchovers.
 	{
 		"switchover-with-frozen-standby", switchoverWithFrozenStandby,

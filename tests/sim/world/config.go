@@ -149,6 +149,17 @@ func (c *Config) UseShortIntervals() {
 	c.Spec.ConvergenceTimeout = SpecDuration(15 * time.Second)
 }
 
+// UseDefaultIntervals undoes UseShortIntervals.
+func (c *Config) UseDefaultIntervals() {
+	c.Spec.SleepInterval = nil
+	c.Spec.FailInterval = nil
+	c.Spec.ProxyCheckInterval = nil
+	c.Spec.ProxyTimeout = nil
+	c.Spec.RequestTimeout = nil
+	c.Spec.ConvergenceTimeout = nil
+	c.RecoveryTimeout = 200 * time.Second
+}
+
 // UseNearMisses selects the profile NearMisses.
 func (c *Config) UseNearMisses() {
 	c.Profile = NearMisses

@@ -28,11 +28,9 @@ type candidate struct {
 // Campaign implements kv.Backend. A candidate that enters while there is no leader
 // is elected at once; waiting candidates are elected in no particular order.
 func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
-	entry, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
 	// This session has the health check of the agent's node. That detects a lost machine sooner than the TTL, and deposing
 	// a leader by mistake is harmless.
-	l, err := b.newSession(entry, ttl, b.client.Session().Create)
+	l, err := b.newSession(ctx, ttl, b.client.Session().Create)
 	if err != nil {
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
@@ -41,7 +39,7 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 		elected: make(chan struct{}), done: make(chan struct{}),
 	}
 
-	held, err := c.lockKey(entry)
+	held, err := c.lockKey(ctx)
 	if err != nil {
 		// The key may have been acquired. Destroying the session deletes it; if that fails too, the session expires.
 		b.work.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = l.Revoke(ctx) })

@@ -13,14 +13,12 @@ import (
 // Campaign implements kv.Backend. The key is <prefix>/<lease ID in hex>, as in etcd's concurrency package. That package
 // isn't used because it keeps the lease alive in the background, even for a leader that is stuck.
 func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
-	entry, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
-	l, err := b.newLease(entry, ttl)
+	l, err := b.newLease(ctx, ttl)
 	if err != nil {
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 	key := fmt.Sprintf("%s/%x", prefix, int64(l.id))
-	return kv.EnterQueue(ctx, entry, b, &b.work, kv.Candidate{Key: key, UID: uid, Lease: l})
+	return kv.EnterQueue(ctx, b, &b.work, kv.Candidate{Key: key, UID: uid, Lease: l})
 }
 
 // Leader implements kv.Backend.

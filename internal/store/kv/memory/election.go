@@ -10,14 +10,12 @@ import (
 
 // Campaign implements kv.Backend, as etcd does.
 func (c *Client) Campaign(ctx context.Context, prefix, uid string, ttl time.Duration) (kv.Candidacy, error) {
-	entry, cancel := context.WithTimeout(ctx, c.hedger.Timeout)
-	defer cancel()
-	l, err := c.newLease(entry, ttl)
+	l, err := c.newLease(ctx, ttl)
 	if err != nil {
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 	key := fmt.Sprintf("%s/%016x", prefix, l.id)
-	return kv.EnterQueue(ctx, entry, c, &c.background, kv.Candidate{Key: key, UID: uid, Lease: l})
+	return kv.EnterQueue(ctx, c, &c.background, kv.Candidate{Key: key, UID: uid, Lease: l})
 }
 
 // Leader implements kv.Backend.

@@ -133,7 +133,7 @@ func TestEveryRequestPassesTheHook(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-cand.Elected()
-		_ = cand.Lease().Renew(t.Context())
+		synctest.Wait() // for the first renewal
 		_, _ = b.Leader(t.Context(), "e")
 		_, _ = b.Get(t.Context(), "k")
 		_ = cand.Resign(t.Context())
