@@ -121,7 +121,7 @@ func TestSlowStoreKeepsClusterAvailable(t *testing.T) {
 		if !strings.HasPrefix(s.Name, "slow-store-") {
 			continue
 		}
-		for n := range cmp.Or(*seedCount, shortOr(1, 4)) {
+		for n := range shortOr(1, 4) {
 			jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Scenario: s.Name})
 		}
 	}
