@@ -54,16 +54,16 @@ func (i *Instance) HangDisk() (release func()) {
 
 // waitDiskWritable waits while the disk hangs. It returns false if until is closed first.
 func (i *Instance) waitDiskWritable(until <-chan struct{}) bool {
-	return i.waitFaultCleared(&i.diskHung, until)
+	return i.waitFaultCleared(&i.diskHung, until, nil)
 }
 
 // waitPostmasterResponsive waits while the postmaster hangs. It returns false if until is closed first.
 func (i *Instance) waitPostmasterResponsive(until <-chan struct{}) bool {
-	return i.waitFaultCleared(&i.postmasterHung, until)
+	return i.waitFaultCleared(&i.postmasterHung, until, nil)
 }
 
-// waitFaultCleared waits for the end of a fault. It returns false if until is closed first.
-func (i *Instance) waitFaultCleared(fault *chan struct{}, until <-chan struct{}) bool {
+// waitFaultCleared waits for the end of a fault. It returns false if until or changed is closed first.
+func (i *Instance) waitFaultCleared(fault *chan struct{}, until, changed <-chan struct{}) bool {
 	i.world.mu.Lock()
 	cleared := *fault
 	i.world.mu.Unlock()
@@ -74,6 +74,7 @@ func (i *Instance) waitFaultCleared(fault *chan struct{}, until <-chan struct{})
 	case <-cleared:
 		return true
 	case <-until:
+	case <-changed:
 	case <-i.world.closed:
 	}
 	return false

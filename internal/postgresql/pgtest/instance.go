@@ -45,7 +45,10 @@ func (i *Instance) delayLocked(name string, lo, hi time.Duration) time.Duration 
 }
 
 // waitUnfrozen waits while the instance is frozen. It returns false if until is closed first.
-func (i *Instance) waitUnfrozen(until <-chan struct{}) bool {
+func (i *Instance) waitUnfrozen(until <-chan struct{}) bool { return i.waitUnfrozenOr(until, nil) }
+
+// waitUnfrozenOr is waitUnfrozen with a second channel that ends the wait.
+func (i *Instance) waitUnfrozenOr(until, changed <-chan struct{}) bool {
 	for {
 		i.world.mu.Lock()
 		frozen := i.frozen
@@ -56,6 +59,8 @@ func (i *Instance) waitUnfrozen(until <-chan struct{}) bool {
 		select {
 		case <-frozen:
 		case <-until:
+			return false
+		case <-changed:
 			return false
 		case <-i.world.closed:
 			return false

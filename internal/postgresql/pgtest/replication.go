@@ -171,7 +171,7 @@ func (srv *server) stream(follow conf.Recovery, changed <-chan struct{}) {
 	if !i.world.sleep(i.delay("connect", time.Millisecond, 10*time.Millisecond), srv.halt, changed) {
 		return
 	}
-	if !srv.reach(upstream, changed) || !upstream.waitPostmasterResponsive(srv.halt) {
+	if !srv.reach(upstream, changed) || !upstream.waitFaultCleared(&upstream.postmasterHung, srv.halt, changed) {
 		return
 	}
 	s := &sender{name: info["application_name"], slot: follow.PrimarySlotName}
@@ -192,9 +192,10 @@ func (srv *server) stream(follow conf.Recovery, changed <-chan struct{}) {
 	srv.disconnect(upstream, remote, s, changed)
 }
 
-// reach waits until a message of the WAL receiver is read by the upstream.
+// reach waits until a message of the WAL receiver is read by the upstream. A change of primary_conninfo ends every
+// wait for the upstream, because the startup process then terminates the receiver.
 func (srv *server) reach(upstream *Instance, changed <-chan struct{}) bool {
-	return srv.instance.waitReachable(upstream.host, srv.halt, changed) && upstream.waitUnfrozen(srv.halt)
+	return srv.instance.waitReachable(upstream.host, srv.halt, changed) && upstream.waitUnfrozenOr(srv.halt, changed)
 }
 
 // isDoneReceiving reports whether the server has exited or its WAL receiver has stopped permanently.
@@ -329,7 +330,7 @@ func (srv *server) replicate(
 	takes := func(operation string, longest time.Duration) bool {
 		return i.world.sleep(i.delay(operation, 200*time.Microsecond, longest), srv.halt)
 	}
-	sent := takes("ship", 2*time.Millisecond) && upstream.waitUnfrozen(srv.halt)
+	sent := takes("ship", 2*time.Millisecond) && upstream.waitUnfrozenOr(srv.halt, changed)
 	received := sent && i.waitReachable(upstream.host, srv.halt, changed) && i.waitUnfrozen(srv.halt)
 	flushed := received && takes("write", 3*time.Millisecond) && i.waitDiskWritable(srv.halt)
 	if !flushed {
