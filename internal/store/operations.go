@@ -6,14 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store/kv"
 )
 
-// operationTTL is how long an operation outlives a submitter that was killed. With Consul it may be 20 s.
+// operationTTL is how long an operation outlives a submitter that was killed, unless the store is slow. With
+// Consul it may be 20 s.
 const operationTTL = 5 * time.Second
+
+// operationRenewInterval is how often the submitter renews the lease, and checks the executor.
+const operationRenewInterval = operationTTL / 5
 
 var (
 	// ErrInProgress reports that another operation of the same kind exists.
@@ -172,18 +179,22 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 	if err := o.CheckExecutor(ctx, op.Kind); err != nil {
 		return nil, err
 	}
-	lease, err := o.client.backend.Grant(ctx, operationTTL)
+	lease, ttl, err := o.grant(ctx)
 	if err != nil {
 		return nil, err
 	}
-	revoke := func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTTL)
-		defer cancel()
-		return lease.Revoke(ctx)
+
+	keepCtx, stop := context.WithCancelCause(ctx)
+	var keeping sync.WaitGroup
+	keeping.Go(func() { keepLease(keepCtx, lease, ttl, stop) })
+	withdraw := func() error {
+		stop(nil)
+		keeping.Wait()
+		return lease.Revoke(context.WithoutCancel(ctx))
 	}
 
 	if err := o.create(ctx, op, lease); err != nil {
-		withdrawn := revoke() == nil
+		withdrawn := withdraw() == nil
 		switch {
 		case errors.Is(err, ErrConflict):
 			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
@@ -193,19 +204,28 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 		return nil, err
 	}
 
-	renewCtx, stop := context.WithCancel(ctx)
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		if err := o.renewOperation(renewCtx, lease, op.Kind); err != nil {
-			abandoned(err)
+	keeping.Go(func() {
+		for mono.Sleep(keepCtx, operationRenewInterval) {
+			if err := o.CheckExecutor(keepCtx, op.Kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
+				stop(err)
+			}
 		}
-	}()
-	return &Submission{withdraw: func() error {
-		stop()
-		<-stopped
-		return revoke()
-	}}, nil
+		if cause := context.Cause(keepCtx); ctx.Err() == nil && !errors.Is(cause, context.Canceled) {
+			abandoned(cause)
+		}
+	})
+	return &Submission{withdraw: withdraw}, nil
+}
+
+// grant returns the lease of an operation and its TTL, which is at least twice the duration of a call.
+func (o OperationClient) grant(ctx context.Context) (kv.Lease, time.Duration, error) {
+	sent := time.Now()
+	lease, err := o.client.backend.Grant(ctx, operationTTL)
+	ttl := max(operationTTL, 2*time.Since(sent))
+	if err == nil && ttl > operationTTL {
+		lease, err = o.client.backend.Grant(ctx, ttl) // the first one expires unused
+	}
+	return lease, ttl, err
 }
 
 // create writes op, or returns ErrConflict if there is another operation of its kind.
@@ -236,28 +256,23 @@ func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease
 	}
 }
 
-// renewOperation renews the lease until ctx ends. It returns an error if the operation can no longer succeed.
-func (o OperationClient) renewOperation(ctx context.Context, lease kv.Lease, kind cluster.OperationKind) error {
-	ticker := time.NewTicker(operationTTL / 5)
-	defer ticker.Stop()
+// keepLease renews the lease until ctx ends, and calls lost when it must have expired. The renewals wait for no other
+// call, not even for each other (doc/protocol.md C9).
+func keepLease(ctx context.Context, lease kv.Lease, ttl time.Duration, lost func(error)) {
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
 
-	renewed := time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-
-		switch err := lease.Renew(ctx); {
-		case err == nil:
-			renewed = time.Now()
-		case errors.Is(err, ErrLeaseLost), time.Since(renewed) > operationTTL:
-			return fmt.Errorf("the store was unreachable: %w", err)
-		}
-		if err := o.CheckExecutor(ctx, kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
-			return err
-		}
+	var renewed atomic.Pointer[time.Time]
+	renewed.Store(new(time.Now()))
+	for mono.Sleep(ctx, operationRenewInterval) {
+		renewals.Go(func() {
+			switch err := lease.Renew(ctx); {
+			case err == nil:
+				renewed.Store(new(time.Now()))
+			case errors.Is(err, ErrLeaseLost), time.Since(*renewed.Load()) > ttl:
+				lost(fmt.Errorf("the store was unreachable: %w", err))
+			}
+		})
 	}
 }
 

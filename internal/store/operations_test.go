@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -43,6 +44,41 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The submitter must keep its operation if the store is slow from the beginning, or becomes slow afterwards.
+func TestOperationIsKeptInASlowStore(t *testing.T) {
+	for name, tt := range map[string]struct{ before, after time.Duration }{
+		"2 s":          {2 * time.Second, 2 * time.Second},
+		"4.5 s":        {4500 * time.Millisecond, 4500 * time.Millisecond},
+		"suddenly 3 s": {0, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := memory.New()
+				fast := store.NewClient(server.Client("fast", nil), "p", "c")
+				put(t, fast, fast.Raw().SentinelKey("s"), `{"uid":"s","infoUID":"1"}`)
+				var latency atomic.Int64
+				latency.Store(int64(tt.before))
+				slow := store.NewClient(server.Client("slow", func(ctx context.Context, r memory.Request) error {
+					if r.Stage == memory.Before {
+						mono.Sleep(ctx, time.Duration(latency.Load()))
+					}
+					return ctx.Err()
+				}), "p", "c")
+
+				op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}
+				submission, err := slow.Operations().Submit(t.Context(), op)
+				must(t, err)
+				latency.Store(int64(tt.after))
+				time.Sleep(time.Minute)
+				if got, err := fast.Operations().Requests(t.Context()); err != nil || got.Operations[op.Kind].ID != op.ID {
+					t.Errorf("Requests() = %v, %v; want operation %s", got.Operations, err, op.ID)
+				}
+				must(t, submission.Withdraw())
+			})
+		})
 	}
 }
 
