@@ -44,6 +44,7 @@ type fake struct {
 
 	// These fields inject faults.
 	fails               map[string]error // by the name of the call
+	inspectDelay        time.Duration    // of the data directory
 	block               bool             // base backups and the creation of slots wait until they are canceled
 	silent              bool             // it runs, but answers no query
 	silentAfterReload   bool
@@ -433,6 +434,10 @@ func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return c
 type fakeDataDir struct{ *fake }
 
 func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) {
+	var delay time.Duration
+	f.set(func() { delay = f.inspectDelay })
+	time.Sleep(delay)
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.dataDir, f.fails["inspect"]

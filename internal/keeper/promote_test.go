@@ -155,6 +155,21 @@ func TestTerminatedSenderDoesNotCountAsJoined(t *testing.T) {
 	})
 }
 
+// The failure of a slot is remembered only for one sleepInterval, which the next inspection may take.
+func TestSlotsThatAlwaysTimeOutDelayPromotionOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, true)
+		defer h.stop()
+		h.pg.set(func() { h.pg.block, h.pg.inspectDelay = true, 6*time.Second })
+		h.elect()
+		settle(2 * time.Minute)
+		if got := h.pg.takeCalls(); !slices.Contains(got, "promote") {
+			t.Errorf("calls = %q, want a promotion", got)
+		}
+		h.pg.set(func() { h.pg.block, h.pg.inspectDelay = false, 0 })
+	})
+}
+
 // If the slots take long, the input of the promotion is stale.
 func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
 	for name, replaced := range map[string]bool{"still elected": false, "another was elected": true} {

@@ -34,11 +34,15 @@ func promote(in Input, db *cluster.DB) Step {
 
 	progress := in.State.Promotion
 	caughtUp := progress.CaughtUp == ElectionOf(db)
+	var slots ChangeSlots
+	if !caughtUp { // only one attempt, because a slow one postpones the promotion
+		slots = changeSlots(in.Observed.Slots, db)
+	}
 	return Promote{
 		Reason:          Because("elected master"),
 		DB:              db,
 		MayAwaitLastWAL: !caughtUp && progress.AwaitedLastWAL != db.UID && in.Observed.ReceiverUp,
-		Slots:           changeSlots(in.Observed.Slots, db),
+		Slots:           slots,
 		CatchUp:         !caughtUp,
 		Peers:           catchUpPeers(in, db),
 	}
