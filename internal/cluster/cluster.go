@@ -200,11 +200,7 @@ type DBStatus struct {
 }
 
 // TimelineHistory is one line of a timeline history file; a DB keeps its last two.
-type TimelineHistory struct {
-	TimelineID  uint64  `json:"timelineID,omitempty"`
-	SwitchPoint wal.LSN `json:"switchPoint,omitempty"`
-	Reason      string  `json:"reason,omitempty"`
-}
+type TimelineHistory = wal.HistoryEntry
 
 // Proxy is the desired state of all proxies.
 type Proxy struct {

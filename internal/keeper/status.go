@@ -140,5 +140,5 @@ func (s status) branch() wal.Branch {
 	if sample == nil {
 		return wal.Branch{}
 	}
-	return reconcile.Branch(sample.TimelineID, sample.Position, sample.History)
+	return wal.Branch{Timeline: sample.TimelineID, Position: sample.Position, History: sample.History}
 }

@@ -126,7 +126,8 @@ func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 	if end.Position < oldest {
 		return false // the source has removed the WAL that follows
 	}
-	return !wal.Diverged(sourceBranch(source), Branch(end.Timeline, end.Position, end.History))
+	own := wal.Branch{Timeline: end.Timeline, Position: end.Position, History: end.History}
+	return !wal.Diverged(sourceBranch(source), own)
 }
 
 // diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
@@ -154,14 +155,5 @@ func isStandbyCluster(cd *cluster.ClusterData) bool {
 }
 
 func sourceBranch(source cluster.PostgresState) wal.Branch {
-	return Branch(source.TimelineID, source.XLogPos, source.TimelinesHistory)
-}
-
-// Branch converts a reported timeline, position and history.
-func Branch(timeline uint64, position wal.LSN, history []cluster.TimelineHistory) wal.Branch {
-	b := wal.Branch{Timeline: timeline, Position: position}
-	for _, entry := range history {
-		b.History = append(b.History, wal.HistoryEntry{Timeline: entry.TimelineID, SwitchPoint: entry.SwitchPoint})
-	}
-	return b
+	return wal.Branch{Timeline: source.TimelineID, Position: source.XLogPos, History: source.TimelinesHistory}
 }

@@ -82,7 +82,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
 		return postgresql.Sample{}, err
 	}
-	if s.History, err = m.history(s.TimelineID); err != nil {
+	if s.History, err = m.walDir.History(s.TimelineID); err != nil {
 		return postgresql.Sample{}, err
 	}
 
@@ -142,19 +142,6 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 	s.TimelineID = max(state.receivedTimeline, state.minRecoveryTimeline, state.checkpointTimeline, inFiles)
 	s.AtEnd = state.awaitsWAL && s.Replayed == s.Position && segments.NewestTimeline() <= s.TimelineID
 	return nil
-}
-
-func (m *sampler) history(timeline uint64) ([]cluster.TimelineHistory, error) {
-	entries, err := m.walDir.History(timeline)
-	if err != nil {
-		return nil, err
-	}
-	var history []cluster.TimelineHistory
-	for _, e := range entries {
-		history = append(history,
-			cluster.TimelineHistory{TimelineID: e.Timeline, SwitchPoint: e.SwitchPoint, Reason: e.Reason})
-	}
-	return history, nil
 }
 
 // serverState holds the results of a sample's first query from which fields of the sample are derived.

@@ -43,7 +43,8 @@ func newBacklog(t *testing.T, statuses ...wal.ArchiveStatus) (b *Backlog, pgWAL 
 }
 
 func forkedIn(segment wal.LSN) wal.Branch {
-	return wal.Branch{Timeline: 2, History: []wal.HistoryEntry{{Timeline: 1, SwitchPoint: testSegment(segment).Start + 1}}}
+	history := []wal.HistoryEntry{{TimelineID: 1, SwitchPoint: testSegment(segment).Start + 1}}
+	return wal.Branch{Timeline: 2, History: history}
 }
 
 func TestBacklogKeepsCompleteSegmentsUpToTheFork(t *testing.T) {

@@ -100,7 +100,7 @@ func continuation(dir waldir.Dir, timeline uint64, standby postgresql.MissingWAL
 	}
 
 	left, _ := branch.Left(standby.Timeline) // 0 if it was never on that timeline
-	if left == 0 || left < standby.Position || history[len(history)-1].Timeline >= timeline {
+	if left == 0 || left < standby.Position || history[len(history)-1].TimelineID >= timeline {
 		return branch, fmt.Errorf("timeline %d doesn't continue timeline %d at %s",
 			timeline, standby.Timeline, standby.Position)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
@@ -88,12 +87,9 @@ func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sa
 	s := &postgresql.Sample{
 		AwaitsSnapshot: true,
 		ServerSystemID: status.SystemID,
+		History:        history,
 		TimelineID:     timeline,
 		Position:       max(end, known),
-	}
-	for _, e := range history {
-		s.History = append(s.History,
-			cluster.TimelineHistory{TimelineID: e.Timeline, SwitchPoint: e.SwitchPoint, Reason: e.Reason})
 	}
 	s.SegmentSize, err = dir.SegmentSize(segments.Names...)
 	return s, err

@@ -7,11 +7,11 @@ import (
 )
 
 // A HistoryEntry is a line of a timeline history file: an ancestor timeline and the position at which
-// its successor branched off.
+// its successor branched off. Its JSON is that of stolon 0.17.
 type HistoryEntry struct {
-	Timeline    uint64
-	SwitchPoint LSN
-	Reason      string
+	TimelineID  uint64 `json:"timelineID,omitempty"`
+	SwitchPoint LSN    `json:"switchPoint,omitempty"`
+	Reason      string `json:"reason,omitempty"`
 }
 
 // HistoryFileName returns the name of a timeline's history file.
@@ -37,10 +37,10 @@ func ParseHistory(text string) ([]HistoryEntry, error) {
 		if err != nil {
 			return nil, fmt.Errorf("timeline history line %q: %w", line, err)
 		}
-		if n := len(out); n > 0 && timeline <= out[n-1].Timeline {
-			return nil, fmt.Errorf("timeline history line %q: timeline after %d", line, out[n-1].Timeline)
+		if n := len(out); n > 0 && timeline <= out[n-1].TimelineID {
+			return nil, fmt.Errorf("timeline history line %q: timeline after %d", line, out[n-1].TimelineID)
 		}
-		out = append(out, HistoryEntry{Timeline: timeline, SwitchPoint: switchPoint, Reason: reason})
+		out = append(out, HistoryEntry{TimelineID: timeline, SwitchPoint: switchPoint, Reason: reason})
 	}
 	return out, nil
 }
@@ -68,7 +68,7 @@ func Diverged(followed, own Branch) bool {
 		return true
 	}
 	for _, e := range own.History {
-		if left, known := followed.Left(e.Timeline); known && left != e.SwitchPoint {
+		if left, known := followed.Left(e.TimelineID); known && left != e.SwitchPoint {
 			return true
 		}
 	}
@@ -80,7 +80,7 @@ func Diverged(followed, own Branch) bool {
 func (b Branch) TimelineAt(position LSN) uint64 {
 	for _, e := range b.History {
 		if position < e.SwitchPoint {
-			return e.Timeline
+			return e.TimelineID
 		}
 	}
 	return b.Timeline
@@ -93,10 +93,10 @@ func (b Branch) Left(timeline uint64) (at LSN, known bool) {
 		return 0, false
 	}
 	for _, e := range b.History {
-		if e.Timeline == timeline {
+		if e.TimelineID == timeline {
 			return e.SwitchPoint, true
 		}
-		known = known || e.Timeline < timeline
+		known = known || e.TimelineID < timeline
 	}
 	return 0, known
 }

@@ -137,7 +137,7 @@ func FuzzParseHistory(f *testing.F) {
 			return
 		}
 		for i := 1; i < len(entries); i++ {
-			if entries[i].Timeline <= entries[i-1].Timeline {
+			if entries[i].TimelineID <= entries[i-1].TimelineID {
 				t.Errorf("ParseHistory(%q): timelines don't increase: %v", text, entries)
 			}
 		}
@@ -148,7 +148,9 @@ func TestDiverged(t *testing.T) {
 	at := func(timeline uint64, pos LSN, history ...HistoryEntry) Branch {
 		return Branch{Timeline: timeline, Position: pos, History: history}
 	}
-	left := func(timeline uint64, pos LSN) HistoryEntry { return HistoryEntry{Timeline: timeline, SwitchPoint: pos} }
+	left := func(timeline uint64, pos LSN) HistoryEntry {
+		return HistoryEntry{TimelineID: timeline, SwitchPoint: pos}
+	}
 	tests := []struct {
 		name          string
 		followed, own Branch

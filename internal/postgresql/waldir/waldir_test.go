@@ -59,9 +59,9 @@ func TestHistory(t *testing.T) {
 	dir, _ := newDir(t, map[string]string{"00000004.history": "1\t0/10\ta\n2\t0/20\tb\n3\t0/30\tc\n"})
 	got, err := dir.History(4)
 	want := []wal.HistoryEntry{
-		{Timeline: 1, SwitchPoint: 0x10, Reason: "a"},
-		{Timeline: 2, SwitchPoint: 0x20, Reason: "b"},
-		{Timeline: 3, SwitchPoint: 0x30, Reason: "c"},
+		{TimelineID: 1, SwitchPoint: 0x10, Reason: "a"},
+		{TimelineID: 2, SwitchPoint: 0x20, Reason: "b"},
+		{TimelineID: 3, SwitchPoint: 0x30, Reason: "c"},
 	}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("history(4) = %+v, %v", got, err)

@@ -187,11 +187,7 @@ func (m *Member) divergesFrom(master *cluster.DB) bool {
 }
 
 func branchOf(db *cluster.DB) wal.Branch {
-	b := wal.Branch{Timeline: db.Status.TimelineID, Position: db.Status.XLogPos}
-	for _, h := range db.Status.TimelinesHistory {
-		b.History = append(b.History, wal.HistoryEntry{Timeline: h.TimelineID, SwitchPoint: h.SwitchPoint})
-	}
-	return b
+	return wal.Branch{Timeline: db.Status.TimelineID, Position: db.Status.XLogPos, History: db.Status.TimelinesHistory}
 }
 
 // ReportedHealthy reports whether the last report says that the DB is healthy. Unlike Healthy, it
