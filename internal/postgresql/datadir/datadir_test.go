@@ -1,24 +1,28 @@
 package datadir
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/client"
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
 )
 
 func newDir(t *testing.T, o proc.Options) *Dir {
 	t.Helper()
-	tracker := proc.NewTracker(o.DataDir)
-	programs := proc.NewRunner(o.BinDir)
-	sql, err := client.New(o, tracker, programs)
-	testutil.Must(t, err)
-	return New(o, tracker, programs, sql)
+	return New(o, proc.NewTracker(o.DataDir), proc.NewRunner(o.BinDir), unreachablePeers{})
+}
+
+// unreachablePeers is the Client of a Dir whose source is down.
+type unreachablePeers struct{ Client }
+
+func (unreachablePeers) PeerStorage(context.Context, postgresql.Source) (uint64, []string, error) {
+	return 0, nil, syscall.ECONNREFUSED
 }
 
 // awaitNextTick returns when a new file would be newer than path.
